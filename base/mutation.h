@@ -26,8 +26,16 @@
 	M(CLUSTER_REMOVES_EARLY,                                                                   \
 	  "a segment is removed before the bytes that replace it are there")                       \
 	M(CLUSTER_CHANGES_EARLY, "a list is changed before a majority has the one before it")      \
+	M(CLUSTER_TRUSTS_LOCK,                                                                     \
+	  "a member that has lost the root lock publishes over the roots of others")               \
+	M(UPLOAD_BEFORE_MAJORITY, "a member uploads bytes that no majority has")                   \
+	M(DEPOSED_WRITER_UPLOADS,                                                                  \
+	  "a member goes on in the cloud behind one that was elected later")                       \
 	M(TREE_REMOVES_POINTED, "a segment goes into which a change points that is replayed")      \
 	M(TREE_REMOVES_RUNS_NEEDS, "a segment goes into which an item of a run points")            \
+	M(TREE_REMOVES_PLACED, "a segment goes in which pages of a file wait for their map")       \
+	M(TREE_KEEPS_OLD_ADDRESSES, "a map that changes during a sweep keeps its victim")          \
+	M(TREE_VICTIM_UNNAMED, "a change during a sweep points into a segment that nothing names") \
 	M(TREE_RUN_NOT_FLUSHED, "a Head names a run that is not durable")                          \
 	M(TREE_HEAD_NOT_FLUSHED, "segments go before the Head is durable that does without them")  \
 	M(TREE_WITHOUT_DATA, "a change counts though bytes are missing to which it points")        \
@@ -125,12 +133,10 @@
 	M(UPLOAD_NOT_DURABLE, "bytes leave the machine before they are durable here")              \
 	M(FSYNC_NOT_COMMITTED, "fsync of a segment returns before its commit")                     \
 	M(SYNC_WRITE_NOT_COMMITTED, "a write with O_SYNC returns before its commit")               \
-	M(SMALL_FSYNC_NOT_COMMITTED, "fsync of a small file returns before its commit")            \
-	M(SMALL_RENAME_UNLOGGED, "the rename of a small file is not recorded")                     \
-	M(SMALL_UNLINK_UNLOGGED, "the removal of a small file is not recorded")                    \
+	M(FILE_FSYNC_NOT_COMMITTED, "fsync of a file returns before its commit")                   \
+	M(ROOT_LEAVES_FILES, "a root does not take the small files with it")                       \
 	M(META_ROLLS_EARLY, "small files go to a new segment before the old one is durable")       \
-	M(COMPACT_REMOVES_EARLY, "old small files go before their copies are durable")             \
-	M(COMPACT_WITHOUT_RESET, "old small files are copied and still count")                     \
+	M(IMPORT_ENDS_EARLY, "small files of an earlier version count before all are there")       \
 	M(ATOM_FSYNC_NOT_COMMITTED, "fsync in atoms/in returns before its commit")                 \
 	M(SEGMENT_UNPROTECTED, "a segment is removed that a kept root may need")                   \
 	M(COPY_UNCHECKED, "a copy in wal/in enters though its sums differ")

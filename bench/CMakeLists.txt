@@ -1,13 +1,15 @@
-# Each bench_*.c is a program, and nullfs is one. Other sources here are shared by all of them.
+# Each bench_*.c is a program, and so are nullfs and memfs. Other sources here are shared by all of them.
 file(GLOB programs CONFIGURE_DEPENDS bench_*.c)
 file(GLOB shared CONFIGURE_DEPENDS *.c)
-list(REMOVE_ITEM shared ${programs} "${CMAKE_CURRENT_SOURCE_DIR}/nullfs.c")
+list(REMOVE_ITEM shared ${programs} "${CMAKE_CURRENT_SOURCE_DIR}/nullfs.c" "${CMAKE_CURRENT_SOURCE_DIR}/memfs.c")
 protofs_include_root(bench "${CMAKE_CURRENT_SOURCE_DIR}" root)
 
 protofs_program(nullfs nullfs.c)
 target_link_libraries(nullfs PRIVATE protofs_base PkgConfig::FUSE3)
+protofs_program(memfs memfs.c)
+target_link_libraries(memfs PRIVATE protofs_fs PkgConfig::FUSE3)
 
-# store.c is for bench_engine alone, bare_s3.c for bench_s3.
+# store.c is for bench_engine and bench_tree, bare_s3.c for bench_s3.
 list(FILTER shared EXCLUDE REGEX "/(store|bare_s3)\\.c$")
 foreach(source IN LISTS programs)
 	cmake_path(GET source STEM name)
@@ -17,6 +19,8 @@ foreach(source IN LISTS programs)
 endforeach()
 
 target_sources(bench_engine PRIVATE store.c)
+target_sources(bench_tree PRIVATE store.c)
+target_link_libraries(bench_tree PRIVATE protofs_tree)
 foreach(name IN ITEMS bench_engine bench_paths)
 	target_link_libraries(${name} PRIVATE protofs_engine)
 endforeach()

@@ -57,8 +57,8 @@ class Bench:
             with self.mount(where, mountpoint) as pid:
                 yield mountpoint, where, pid
 
-    def mount(self, where, mountpoint):
-        return mounts.mounted([self.protofs, "mount", where, mountpoint, "-f"], mountpoint)
+    def mount(self, where, mountpoint, *flags):
+        return mounts.mounted([self.protofs, "mount", where, mountpoint, "-f", *flags], mountpoint)
 
     @contextlib.contextmanager
     def null(self, like, *args, pinned=False):

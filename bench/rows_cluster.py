@@ -1,12 +1,25 @@
 """A cluster of three members on this machine, against a store that belongs to none."""
 
 import contextlib
+import fcntl
 import json
+import multiprocessing
+import os
+import random
+import signal
 import socket
+import struct
+import subprocess
+import time
+import uuid
+from collections import namedtuple
+from pathlib import Path
 
 import mounts
 import report
 
+MIB = 1 << 20
+ANOTHER_DISK = Path("/dev/shm")  # a member that fills must not take the disk from the one whose fsync is measured
 START_TIMEOUT_S = 60
 
 
@@ -28,33 +41,235 @@ def is_level(mountpoint, count):
         member["votes"] and (member["level"] or member["node"] == state["node"]) for member in state["members"])
 
 
+Member = namedtuple("Member", "store point pid")
+
+
+def join(b, top, number, members):
+    """Makes the store of another member, or of the first. Returns it, and its mountpoint."""
+    where = top / f"store{number}"
+    if members:
+        word = mounts.run(b.protofs, "cluster", "invite", "-q", members[0].point).strip()
+        mounts.run(b.protofs, "cluster", "join", where, word, "--listen", free_address())
+    else:
+        mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address())
+    return where, top / f"mnt{number}"
+
+
 @contextlib.contextmanager
 def cluster(b, count):
-    """COUNT members that are level. Yields the mountpoint of the one that writes."""
+    """COUNT members that are level. The first one writes."""
     with mounts.scratch(b.dir) as top, contextlib.ExitStack() as mounted:
-        points = [top / f"mnt{n}" for n in range(count)]
-        for n, point in enumerate(points):
-            where = top / f"store{n}"
-            if n == 0:
-                mounts.run(b.protofs, "cluster", "create", where, "--listen", free_address())
-            else:
-                word = mounts.run(b.protofs, "cluster", "invite", "-q", points[0]).strip()
-                mounts.run(b.protofs, "cluster", "join", where, word, "--listen", free_address())
-            mounted.enter_context(b.mount(where, point))
-        mounts.wait_for(lambda: is_level(points[0], count), "members that are level", START_TIMEOUT_S)
-        yield points[0]
+        members: list[Member] = []
+        for number in range(count):
+            where, point = join(b, top, number, members)
+            members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))
+        mounts.wait_for(lambda: is_level(members[0].point, count), "members that are level", START_TIMEOUT_S)
+        yield members
 
 
 def fsync(b):
     """All members share one disk here: on machines of their own they would flush at the same time."""
     results = []
-    for threads in (1, 16, 64):
-        with cluster(b, 3) as ours, b.store() as (alone, _, _):
-            rates, _ = b.program("bench_mount", "committers", "--ours", ours, "--base", alone, "--threads", threads)
+    for threads, limit in ((1, 0.5), (16, 0.7), (64, 0.6)):
+        with cluster(b, 3) as members, b.store() as (alone, _, _):
+            rates, _ = b.program("bench_mount", "committers", "--ours", members[0].point, "--base", alone,
+                                 "--threads", threads)
         who = "1 committer" if threads == 1 else f"{threads} committers"
         results.append(report.ratio(f"quorum-{threads}", f"append 4 KiB + fsync in a cluster of three, {who}",
-                                    rates["committers"], "quorum", ["local"]))
+                                    rates["committers"], "quorum", ["local"], limit))
     return results
 
 
-GROUPS = {"cluster": fsync}
+# ---- Roots ------------------------------------------------------------------------------------------
+
+def append(path, data):
+    with open(path, "ab", buffering=0) as file:
+        file.write(data)
+        os.fsync(file.fileno())
+
+
+def new_root(point):
+    """The text of a root whose atom is durable."""
+    name = uuid.uuid4()
+    append(point / f"space/{name}", struct.pack("<QB", 1, 0) + b"x")
+    return json.dumps({"transaction_id": str(name), "offset": 0}).encode()
+
+
+def publish(point, text):
+    temporary = f"{point}/space/space_root.{os.getpid()}.tmp"
+    with open(temporary, "wb", buffering=0) as file:
+        file.write(text)
+    os.rename(temporary, f"{point}/space/space_root")
+
+
+def publish_for(point, seconds, in_turns):
+    """Publications a second."""
+    text, count, end = new_root(point), 0, time.monotonic() + seconds
+    with open(point / "space/space_root.lock", "rb") as lock:
+        while time.monotonic() < end:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            publish(point, text)
+            count += 1
+            if in_turns:
+                fcntl.flock(lock, fcntl.LOCK_UN)
+    return count / seconds
+
+
+def visible_ms(members, texts):
+    """From the return of a publication on the writer until both others show it."""
+    times = []
+    for text in texts:
+        publish(members[0].point, text)
+        begin = time.monotonic()
+        for other in members[1:]:
+            while (other.point / "space/space_root").read_bytes() != text:
+                pass
+        times.append(1000 * (time.monotonic() - begin))
+    return times
+
+
+def roots(b):
+    seconds = b.batch_ms / 1000
+    with cluster(b, 3) as members, multiprocessing.Pool(3) as pool:
+        rounds = [(publish_for(members[0].point, seconds, False), publish_for(members[1].point, seconds, False),
+                   sum(pool.starmap(publish_for, [(member.point, seconds, True) for member in members])))
+                  for _ in range(b.rounds)]
+        times = visible_ms(members, 25 * b.rounds * [new_root(members[0].point), new_root(members[0].point)])
+    writer, other, turns = zip(*rounds)
+    return [report.figure("roots-writer", "roots from the writer, which keeps the lock", "/s", writer, 400, False),
+            report.figure("roots-other", "roots from another member, which keeps the lock", "/s", other, 400, False),
+            report.figure("roots-turns", "roots from three members that take the lock in turns", "/s", turns, 50, False),
+            report.figure("roots-seen", "a published root is seen on both others", "ms", times, 3),
+            report.figure("roots-seen-p99", "the same, 99th percentile", "ms", [report.percentile(times, 0.99)], 15)]
+
+
+def take_over_s(b):
+    with cluster(b, 3) as (writer, *others):
+        text, begin = new_root(writer.point), time.monotonic()
+        os.kill(writer.pid, signal.SIGKILL)
+
+        def has_published():
+            with contextlib.suppress(OSError):
+                publish(others[0].point, text)
+                return True
+            return False
+        mounts.wait_for(has_published, "another member publishes", START_TIMEOUT_S)
+        return time.monotonic() - begin
+
+
+def take_over(b):
+    times = [take_over_s(b) for _ in range(b.pick(3, 10, 30))]
+    return [report.figure("take-over", "the writer is killed, until another member has published", "s", times, 5)]
+
+
+# ---- Copies -----------------------------------------------------------------------------------------
+
+def stream(path, size):
+    piece = os.urandom(MIB)
+    with open(path, "wb", buffering=0) as file:
+        for _ in range(size // MIB):
+            file.write(piece)
+        os.fsync(file.fileno())
+
+
+def pages(b):
+    """Every member has every byte, so a page of another member's segment is read from the own disk."""
+    size, chance, results = 256 * MIB, random.Random(1), []
+    with cluster(b, 3) as members:
+        name = f"space/{uuid.uuid4()}"
+        stream(members[1].point / name, size)
+        mounts.wait_for(lambda: (members[2].point / name).stat().st_size == size, "the copy", START_TIMEOUT_S)
+        with open(members[2].point / name, "rb", buffering=0) as file:
+            for page, called, limit in ((4096, "4k", 1), (MIB, "1m", 5)):
+                times = []
+                for offset in chance.sample(range(0, size, MIB), 100):
+                    begin = time.monotonic()
+                    os.pread(file.fileno(), page, offset)
+                    times.append(1000 * (time.monotonic() - begin))
+                results.append(report.figure(f"page-{called}", f"{page >> 10} KiB that another member has written",
+                                             "ms", times, limit))
+    return results
+
+
+@contextlib.contextmanager
+def rsync_server(top, directory):
+    """Yields the URL of DIRECTORY."""
+    host, port = free_address().split(":")
+    (top / "rsyncd.conf").write_text(f"[store]\npath = {directory}\nuse chroot = no\n"
+                                     + ("uid = 0\n" if os.getuid() == 0 else ""), encoding="utf-8")
+    with subprocess.Popen(["rsync", "--daemon", "--no-detach", f"--address={host}", f"--port={port}",
+                           f"--config={top}/rsyncd.conf"], stdin=subprocess.DEVNULL) as server:
+        try:
+            mounts.wait_for(lambda: subprocess.run(["rsync", f"rsync://{host}:{port}"], capture_output=True).returncode == 0,
+                            "rsync's server", START_TIMEOUT_S)
+            yield f"rsync://{host}:{port}/store/"
+        finally:
+            server.terminate()
+
+
+def commits_until(path, is_over):
+    """Appends of 4 KiB with an fsync, a second."""
+    count, begin = 0, time.monotonic()
+    with open(path, "ab", buffering=0) as file:
+        while count % 16 or not count or not is_over():
+            file.write(bytes(4096))
+            os.fsync(file.fileno())
+            count += 1
+    return count / (time.monotonic() - begin)
+
+
+def fill_once(b, top, members, number, commits):
+    """A member joins, fills and is removed. Fills a second, or with COMMITS, those of the writer meanwhile."""
+    writer = members[0].point
+    where, point = join(b, top, number, members)
+    begin = time.monotonic()
+    with b.mount(where, point):
+        def is_full():
+            return is_level(writer, len(members) + 1)
+        if commits:
+            rate = commits_until(writer / f"space/{uuid.uuid4()}", is_full)
+        else:
+            mounts.wait_for(is_full, "the new member", 10 * START_TIMEOUT_S, 0.02)
+            rate = 1 / (time.monotonic() - begin)
+        mounts.run(b.protofs, "cluster", "remove", writer, cluster_of(point)["node"])
+    mounts.run("rm", "-r", where)
+    return rate
+
+
+def fill(b):
+    size = b.pick(256, 1024, 2048) * MIB
+    b.need(4 * size)
+    sides: dict[str, dict[int, float]] = {"member": {}, "rsync": {}, "meanwhile": {}, "without": {}}
+    with (cluster(b, 1) as members, mounts.scratch(b.dir) as top, mounts.scratch(ANOTHER_DISK) as elsewhere,
+          rsync_server(top, members[0].store / "segments") as url):
+        stream(members[0].point / f"space/{uuid.uuid4()}", size)
+        for n in range(b.pick(3, 5, 9)):
+            sides["member"][n] = fill_once(b, top, members, 2 * n, False)
+            begin = time.monotonic()
+            mounts.run("rsync", "-r", "--fsync", url, top / "copy")
+            sides["rsync"][n] = 1 / (time.monotonic() - begin)
+            mounts.run("rm", "-r", top / "copy")
+            sides["meanwhile"][n] = fill_once(b, elsewhere, members, 2 * n + 1, True)
+            end = time.monotonic() + 1
+            sides["without"][n] = commits_until(members[0].point / f"space/{uuid.uuid4()}", lambda: time.monotonic() > end)
+    return [report.ratio("fill", f"a new member copies {size // MIB} MiB", {k: sides[k] for k in ("member", "rsync")},
+                         "member", ["rsync"], 0.8),
+            report.ratio("fill-fsync", "append 4 KiB + fsync meanwhile", {k: sides[k] for k in ("meanwhile", "without")},
+                         "meanwhile", ["without"], 0.8)]
+
+
+def hung(b):
+    size = b.pick(256, 2048, 2048) * MIB
+    b.need(3 * size)
+    with cluster(b, 3) as members:
+        os.kill(members[2].pid, signal.SIGSTOP)
+        try:
+            stream(members[0].point / f"space/{uuid.uuid4()}", size)
+            memory = mounts.memory_mib(members[0].pid, "VmHWM")
+        finally:
+            os.kill(members[2].pid, signal.SIGCONT)
+    return [report.figure("hung-memory", f"the writer's most memory while a member hangs and {size // MIB} MiB are written",
+                          "MiB", [memory], 128)]
+
+
+GROUPS = {"quorum": fsync, "roots": roots, "take-over": take_over, "pages": pages, "fill": fill, "hung": hung}

@@ -24,7 +24,8 @@ import rows_tree
 TOP = Path(__file__).resolve().parent.parent
 TMPFS = ("tmpfs", "ramfs")
 GROUPS = rows.GROUPS | rows_tree.GROUPS | rows_cloud.GROUPS | rows_cluster.GROUPS
-SETS = {"local": [*rows.GROUPS, *rows_tree.GROUPS], "cloud": list(rows_cloud.GROUPS)}
+SETS = {"local": [*rows.GROUPS, "tree", "beside"], "cloud": list(rows_cloud.GROUPS),
+        "cluster": list(rows_cluster.GROUPS)}
 
 
 def parse_args():

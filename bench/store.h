@@ -1,4 +1,4 @@
-/* A store for bench_engine: its disk and its engine, made, filled and removed. */
+/* A store for benchmarks: its disk and its engine, made, filled and removed. */
 #ifndef PROTOFS_BENCH_STORE_H
 #define PROTOFS_BENCH_STORE_H
 

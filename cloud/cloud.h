@@ -224,6 +224,15 @@ struct uploader;
 /* Each takes a thread, a connection and a block of memory. */
 #define CLOUD_TRANSFERS_MAX 64
 
+/* Of a store that is the writer of a cluster. The members take turns at one place, each in its term: see docs/PROTOCOL.md. */
+struct uploader_member {
+	struct uuid cluster;
+	uint64_t term;
+	bool alone; /* the only member: an empty place is no sign that it is the wrong one */
+	/* Only what a majority has is uploaded, so every later writer has all that is in the place. Borrowed. NULL: no member. */
+	struct remote_keeper *majority;
+};
+
 struct uploader_options {
 	uint64_t block_size;
 	uint64_t upload_interval_ms; /* 0: 5,000 */
@@ -243,6 +252,7 @@ struct uploader_options {
 	 * since stays so, and says how to go on. With TAKE_BACK it goes on nevertheless.
 	 */
 	bool take_over, take_back;
+	struct uploader_member member;
 	const struct clock *clock; /* NULL: the system's */
 	/* Told once of each failure and when it is over; any thread, no lock held. May be NULL. */
 	void (*report)(void *arg, const struct reterr *event);

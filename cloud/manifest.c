@@ -136,6 +136,10 @@ static void put_manifest(struct print *p, const struct manifest *m)
 	put_string(p, "host", m->host);
 	put_number(p, "epoch", m->epoch);
 	put_session(p, m->session);
+	if (!uuid_is_zero(&m->cluster)) {
+		put_uuid(p, "cluster", &m->cluster);
+		put_number(p, "term", m->term);
+	}
 	put_number(p, "block_size", m->block_size);
 	if (m->since == 0) {
 		put_true(p, "full");

@@ -51,8 +51,10 @@ struct manifest {
 	struct hash since_hash; /* of the bytes of SINCE; given if it is neither 0 nor n-1 */
 	struct uuid owner;      /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
-	uint64_t epoch;   /* grows with each session that writes here */
-	uint64_t session; /* random: tells two of one store apart */
+	uint64_t epoch;      /* grows with each session that writes here */
+	uint64_t session;    /* random: tells two of one store apart */
+	struct uuid cluster; /* of which the owner is the writer; zero: none */
+	uint64_t term;       /* in which it was elected */
 	uint64_t block_size;
 	struct source_root root;           /* seq 0: none yet */
 	struct manifest_segment *segments; /* by UUID, each once */

@@ -24,6 +24,8 @@ enum member {
 	MEMBER_HOST,
 	MEMBER_EPOCH,
 	MEMBER_SESSION,
+	MEMBER_CLUSTER,
+	MEMBER_TERM,
 	MEMBER_BLOCK_SIZE,
 	MEMBER_FULL,
 	MEMBER_SINCE,
@@ -61,6 +63,8 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_HOST] = {"host", AT_TOP, KIND_STRING, 0, true},
 	[MEMBER_EPOCH] = {"epoch", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, true},
 	[MEMBER_SESSION] = {"session", AT_TOP, KIND_STRING, 0, true},
+	[MEMBER_CLUSTER] = {"cluster", AT_TOP, KIND_STRING, 0, false},
+	[MEMBER_TERM] = {"term", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
@@ -158,6 +162,8 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->n;
 	case MEMBER_EPOCH:
 		return &m->epoch;
+	case MEMBER_TERM:
+		return &m->term;
 	case MEMBER_BLOCK_SIZE:
 		return &m->block_size;
 	case MEMBER_SINCE:
@@ -265,6 +271,8 @@ static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 		return take_hash(text, size, &m->previous);
 	case MEMBER_OWNER:
 		return take_uuid(text, size, &m->owner);
+	case MEMBER_CLUSTER:
+		return take_uuid(text, size, &m->cluster);
 	case MEMBER_HOST:
 		return take_host(text, size, m->host);
 	case MEMBER_SESSION:

@@ -214,6 +214,8 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 		.owner = plan->store,
 		.epoch = chain->epoch + claim,
 		.session = plan->session,
+		.cluster = plan->member.cluster,
+		.term = plan->member.term,
 		.block_size = plan->table.block_size,
 		.root = chain->root,
 	};

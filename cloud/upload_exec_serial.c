@@ -279,13 +279,21 @@ static int compare_after_gap(struct upload_io *io, const struct manifest_segment
 	return r == -ENOMEM ? r : 0;
 }
 
+/* Whether a member of this store's cluster has put the newest manifest. */
+static bool is_of_cluster(const struct upload_plan *plan)
+{
+	return upload_is_member(plan) &&
+	       uuid_equal(&plan->chain_read.newest.cluster, &plan->member.cluster);
+}
+
 /*
  * A segment of ours that is there and not here was removed here, and the place keeps it; unless this store has never known
  * of it: it came after this directory was copied.
  */
 static bool was_removed(const struct upload_plan *plan, const struct uuid *segment)
 {
-	return plan->journal.gap || upload_table_find(&plan->remembered, segment);
+	return plan->journal.gap || is_of_cluster(plan) ||
+	       upload_table_find(&plan->remembered, segment);
 }
 
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
@@ -297,7 +305,7 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
 		if (mine && was_removed(plan, &entry->uuid)) {
 			/* Or this disk has lost it, as it has lost records of the journal: then the place keeps it. */
-			coverage->lost = plan->journal.gap;
+			coverage->lost = plan->journal.gap && !upload_is_member(plan);
 			return 0;
 		}
 		return refuse(ret,
@@ -306,7 +314,7 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 			      &entry->uuid, entry->length, 0);
 	}
 	coverage->created_ns = here.created_ns;
-	if (mine && plan->journal.gap)
+	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
 	if (here.durable < entry->length)
 		return refuse(ret,
@@ -347,8 +355,18 @@ static int compare_chain(struct upload_io *io, struct upload_plan *plan, bool ta
 {
 	struct manifest_chain *chain = &plan->chain_read;
 	const struct manifest *newest = &chain->newest;
-	bool mine = uuid_equal(&newest->owner, &plan->store);
+	/* Members have copies of the owner's bytes, and no clone of them. */
+	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
+		    (upload_is_member(plan) && take_over);
 	struct source_root root;
+	if (is_of_cluster(plan) && newest->term > plan->member.term &&
+	    !mutated(MUTATE_DEPOSED_WRITER_UPLOADS)) {
+		ret->fenced = true;
+		return reterr_set(&ret->err, -EROFS,
+				  "this member uploads no more: the one on host %s was elected "
+				  "after it, and goes on",
+				  newest->host);
+	}
 	if (!mine && !take_over) {
 		ret->fenced = true;
 		return plan->journal.newcomer
@@ -395,7 +413,8 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 	int r = manifest_chain_read(io->store, &ret->err, &plan->chain_read);
 	if (r == -ENOENT) {
 		ret->r = 0; /* nobody wrote here yet */
-		ret->empty = plan->remembered.count > 0 || has_inherited(io->source);
+		ret->empty = plan->remembered.count > 0 || has_inherited(io->source) ||
+			     (upload_is_member(plan) && !plan->member.alone);
 		return;
 	}
 	if (r == 0)
@@ -426,6 +445,35 @@ static int grow_scan(struct upload_scan *scan)
 	return 0;
 }
 
+/*
+ * Only what a majority has. No segment ends: a member that was the writer can have more of it, and brings that along when it is
+ * elected again.
+ */
+static void hold_back(struct remote_keeper *majority, struct upload_scan *scan)
+{
+	for (size_t i = 0; i < scan->count; i++) {
+		struct source_segment *segment = &scan->segments[i];
+		if ((i < scan->asked && scan->seen[i] != SEEN_HERE) || segment->inherited)
+			continue;
+		uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
+		segment->final = false;
+		if (safe >= segment->durable || mutated(MUTATE_UPLOAD_BEFORE_MAJORITY))
+			continue;
+		segment->durable = safe;
+		scan->held_back = true;
+	}
+}
+
+static void hold_back_root(struct segment_source *source, struct remote_keeper *majority,
+			   struct upload_scan *scan)
+{
+	uint64_t safe = majority->ops->safe_root(majority);
+
+	scan->held_back = safe < scan->root.seq;
+	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, NULL) < 0)
+		scan->root = (struct source_root){.seq = 0};
+}
+
 static void run_scan(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
 {
 	struct segment_source *source = io->source;
@@ -435,6 +483,8 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 	scan->removals = source->ops->removals(source);
 	/* The root first: what it relies on is in the lengths that follow. */
 	source->ops->root(source, &scan->root);
+	if (upload_is_member(plan))
+		hold_back_root(source, plan->member.majority, scan);
 	for (size_t i = 0; i < scan->asked; i++) {
 		struct uuid uuid = scan->segments[i].uuid;
 		const bool found = source->ops->find(source, &uuid, &scan->segments[i]);
@@ -452,6 +502,8 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 		scan->segments[scan->count++] = segment;
 		after = segment.number;
 	}
+	if (upload_is_member(plan))
+		hold_back(plan->member.majority, scan);
 }
 
 /* XXH3-128 of [FROM, TO) of SEGMENT. */

@@ -116,9 +116,9 @@ static bool has_owned(const struct upload_plan *plan)
 /* What the journal says of another owner holds, until this store takes over from him. */
 static void judge_fence(struct upload_plan *plan)
 {
-	if (has_owned(plan) && !plan->take_back)
+	if (has_owned(plan) && !plan->take_back && !upload_is_member(plan))
 		plan->take_over = false;
-	if (!plan->journal.fenced || plan->take_over) {
+	if (!plan->journal.fenced || plan->take_over || upload_is_member(plan)) {
 		plan->trouble.error = (struct reterr){.code = 0};
 		return;
 	}
@@ -175,10 +175,11 @@ int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 	plan->journal.newcomer = plan->journal.bytes == 0 && !plan->journal.gap;
 	/*
 	 * Nothing is known yet, it is old, or it was another store's chain that was being taken over. (Who takes a place back may
-	 * not know yet that he has lost it.)
+	 * not know yet that he has lost it. Other members of a cluster may have gone on there.)
 	 */
 	if (plan->phase == PHASE_RECOVER || (plan->journal.fenced && plan->take_over) ||
-	    plan->take_back || !uuid_equal(&plan->chain.owner, &plan->store) || plan->journal.gap)
+	    plan->take_back || upload_is_member(plan) ||
+	    !uuid_equal(&plan->chain.owner, &plan->store) || plan->journal.gap)
 		return forget_but_lost(plan, &plan->remembered);
 	for (size_t i = 0; i < table->count; i++) {
 		struct upload_segment *s = &table->segments[i];

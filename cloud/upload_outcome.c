@@ -219,7 +219,14 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 {
 	struct upload_segment *s = step->kind >= UPLOAD_BLOCK ? &plan->table.segments[step->index]
 							      : NULL;
-	if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
+	/* The writer before may not know yet that it is deposed. The terms in the manifests decide who goes on. */
+	if (result->fenced && upload_is_member(plan) && !s && step->kind != UPLOAD_RECOVER) {
+		struct upload_result again = {.r = -EAGAIN};
+		(void)reterr_set(&again.err, again.r,
+				 "another member has written to the cloud meanwhile");
+		plan->overtaken = true;
+		try_later(plan, now_ms, &again);
+	} else if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
 		upload_stop_for_good(&plan->trouble, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		deletion_refused(plan, now_ms, result);
@@ -237,7 +244,8 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 static void judge_place(struct upload_plan *plan, struct upload_result *result)
 {
 	if (result->r == 0 && result->empty && plan->emptiness == EMPTY_IS_ASKED)
-		result->r = upload_refuse_empty(&result->err);
+		result->r = upload_is_member(plan) ? upload_refuse_empty_member(&result->err)
+						   : upload_refuse_empty(&result->err);
 	if (result->weak && plan->conditional) {
 		plan->conditional = false;
 		upload_note_weak(&plan->trouble);

@@ -67,8 +67,8 @@ void upload_check_owner(struct upload_io *io, struct upload_plan *plan, bool cla
 	}
 	if (!none && uuid_equal(&owner.owner, &plan->store) && owner.session == plan->session)
 		return;
-	bool gives_way = none ||
-			 (claiming && (plan->take_over || uuid_equal(&owner.owner, &plan->store)));
+	bool gives_way = none || (claiming && (plan->take_over || upload_is_member(plan) ||
+					       uuid_equal(&owner.owner, &plan->store)));
 	if (!gives_way) {
 		refuse(&owner, ret);
 		return;

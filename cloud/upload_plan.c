@@ -18,8 +18,12 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.removals.keep_ms = options->keep_ms,
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,
+		.member = options->member,
 		.conditional = true,
-		.emptiness = options->anonymous ? EMPTY_IS_ASKED : EMPTY_IS_LOST,
+		.emptiness = options->anonymous ||
+					     (options->member.majority && !options->member.alone)
+				     ? EMPTY_IS_ASKED
+				     : EMPTY_IS_LOST,
 		.look = true,
 		.source.changed = true,
 	};
@@ -206,7 +210,7 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 static bool save_fence(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	plan->trouble.unsaved = false;
-	if (plan->journal.newcomer || mutated(MUTATE_FENCE_FORGOTTEN))
+	if (plan->journal.newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
 		return false;
 	if (upload_record_begin(&plan->journal.record) < 0 ||
 	    upload_record_fenced(&plan->journal.record, plan->trouble.error.text, &plan->place) <
@@ -214,6 +218,16 @@ static bool save_fence(struct upload_plan *plan, uint64_t now_ms, struct upload_
 	    upload_record_end(&plan->journal.record) < 0)
 		return false;
 	return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+}
+
+/* False: not yet. Transfers that are out name their segments by the table that is forgotten. */
+static bool begin_anew(struct upload_plan *plan)
+{
+	if (plan->transfers_out > 0 || plan->journal.saving != SAVING_NOTHING)
+		return false;
+	upload_forget_place(plan);
+	plan->overtaken = plan->owner_fresh = plan->owner_mine = false;
+	return true;
 }
 
 bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
@@ -224,6 +238,8 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 		return plan->trouble.unsaved && save_fence(plan, now_ms, ret);
 	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->trouble.retry_ms)
 		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+	if (plan->overtaken && !begin_anew(plan))
+		return false;
 	if (plan->room.state == ROOM_GIVE)
 		return out(plan, now_ms, 0, UPLOAD_EVICT, ret);
 	if (plan->source.changed && now_ms >= plan->source.after_ms)
@@ -329,7 +345,7 @@ static bool may_remove(const struct upload_plan *plan)
 
 bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (plan->trouble.state == UPLOADER_FENCED || plan->phase != PHASE_RUN ||
+	if (plan->trouble.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
 	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
 		return false;
 	bool found = !plan->no_transfer && may_speak(plan, now_ms) &&

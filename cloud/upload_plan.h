@@ -20,7 +20,7 @@
  *   upload_plan      the next step
  *
  * A session, which is the time from start to stop or kill:
- *   RECOVER  no journal: learn from the place who we are there
+ *   RECOVER  no journal, or other members of a cluster have had their turn: learn from the place who we are there
  *   VERIFY   the place still ends with the manifest that the journal says
  *   CLAIM    put a manifest of this session before any object: another session of the same store,
  *            which may run in a copy of it, cannot put its next one
@@ -37,6 +37,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
+#include "cloud/cloud.h"
 #include "cloud/manifest_chain.h"
 #include "cloud/restore_point.h"
 #include "cloud/upload_draft.h"
@@ -70,6 +71,7 @@ struct upload_plan {
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t interval_ms, session, disk_max;
 	bool take_over, take_back, conditional;
+	struct uploader_member member;
 
 	/* The session. */
 	enum upload_phase phase;
@@ -79,8 +81,9 @@ struct upload_plan {
 	bool verify_alone; /* the place seems empty: to be looked at without transfers */
 	bool place_empty;  /* there was nothing in it when this session began */
 	bool recovered;    /* this session began without a journal */
-	bool owner_fresh;  /* the owner object was ours after the last manifest */
-	bool owner_mine;   /* ... and of this session */
+	bool overtaken; /* another member has put a manifest: the session begins anew when no transfer is out */
+	bool owner_fresh; /* the owner object was ours after the last manifest */
+	bool owner_mine;  /* ... and of this session */
 
 	/* What is known. */
 	struct upload_table table;
@@ -123,7 +126,13 @@ struct upload_plan_options {
 	 */
 	bool take_over, take_back, conditional;
 	bool anonymous; /* the place: see struct block_store_status */
+	struct uploader_member member;
 };
+
+static inline bool upload_is_member(const struct upload_plan *plan)
+{
+	return plan->member.majority != NULL;
+}
 
 /* -ENOMEM. Done accepts one that init failed for, or a zeroed one. */
 MUST_CHECK int upload_plan_init(struct upload_plan *plan,

@@ -97,8 +97,21 @@ void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
 	upload_table_wake(&plan->table, s);
 }
 
-static int take_one(struct upload_plan *plan, const struct source_segment *seen,
-		    enum upload_seen how, uint64_t now_ms)
+static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
+		       struct upload_segment **ret)
+{
+	int r = upload_table_add(&plan->table, uuid, ret);
+	if (r < 0 || plan->source.scan.after != 0 || plan->place_empty)
+		return r;
+	/* What an earlier session put may be there, though the journal was lost. */
+	(*ret)->doubt = UPLOAD_AHEAD * plan->table.block_size;
+	if (plan->recovered)
+		(*ret)->trash = 0;
+	return 0;
+}
+
+static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how,
+		    uint64_t now_ms)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &seen->uuid);
 	if (how != SEEN_HERE) {
@@ -109,6 +122,9 @@ static int take_one(struct upload_plan *plan, const struct source_segment *seen,
 			upload_note_away(plan, s);
 		return 0;
 	}
+	/* A majority had what is in the place, even if this writer has not heard that from it yet. */
+	if (s && upload_is_member(plan) && seen->durable < upload_covered(s))
+		seen->durable = upload_covered(s);
 	if (seen->durable == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
 	if (s && !seen->inherited && came_back(plan, s, seen)) {
@@ -117,16 +133,9 @@ static int take_one(struct upload_plan *plan, const struct source_segment *seen,
 			upload_set_gone(plan, s, GONE_BACK);
 		upload_segment_returned(s);
 	}
-	if (!s) {
-		int r = upload_table_add(&plan->table, &seen->uuid, &s);
-		if (r < 0)
-			return r;
-		/* What an earlier session put may be there, though the journal was lost. */
-		if (plan->source.scan.after == 0 && !plan->place_empty)
-			s->doubt = UPLOAD_AHEAD * plan->table.block_size;
-		if (plan->source.scan.after == 0 && plan->recovered && !plan->place_empty)
-			s->trash = 0;
-	}
+	int r = s ? 0 : add_segment(plan, &seen->uuid, &s);
+	if (r < 0)
+		return r;
 	upload_segment_see(s, seen, now_ms);
 	plan->journal.lost_unsaved = plan->journal.lost_unsaved || (s->lost && s->unsaved);
 	if (s->lost && s->lost_at > 0) {
@@ -207,6 +216,8 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 		upload_plan_changed(plan, now_ms);
 	else
 		plan->source.removals_seen = scan->removals;
+	if (scan->held_back) /* nobody tells when a majority has it */
+		upload_plan_changed(plan, now_ms);
 	plan->source.looked = true;
 	upload_table_settle(&plan->table);
 	if (plan->disk_max > 0)
@@ -226,8 +237,9 @@ bool upload_dirty(const struct upload_plan *plan)
 	    plan->damage.gaps > plan->damage.gaps_left)
 		return true;
 	/* That another store is the owner from now on has to be said, though nothing else has. */
-	if (plan->phase == PHASE_CLAIM && plan->chain.n > 0 &&
-	    !uuid_equal(&plan->chain.owner, &plan->store))
+	if (plan->phase == PHASE_CLAIM &&
+	    (upload_is_member(plan) ||
+	     (plan->chain.n > 0 && !uuid_equal(&plan->chain.owner, &plan->store))))
 		return true;
 	/* A repair has found that a reader cannot go back to a full list: the next one is. */
 	if (plan->chain.n > 0 && plan->chain.run_count == 0)

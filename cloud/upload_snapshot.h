@@ -33,6 +33,7 @@ struct upload_scan {
 	enum upload_seen *seen;          /* of those asked for */
 	size_t asked, count, capacity;
 	bool all;          /* all that are known were asked for */
+	bool held_back;    /* the source has more, which no majority has yet */
 	uint64_t removals; /* that the source had told of when it began */
 	uint64_t began_ms;
 	uint64_t since_ms; /* what is new came at this time at the earliest */

@@ -100,6 +100,17 @@ int upload_refuse_empty(struct reterr *err)
 	return r;
 }
 
+int upload_refuse_empty_member(struct reterr *err)
+{
+	int r = reterr_set(
+		err, -ENOMEDIUM,
+		"the cloud is empty, though members of this cluster may have uploaded: see that all of them "
+		"name the same one, and can reach it. If it is new, or all is to be uploaded there anew: "
+		"`echo cloud > MOUNTPOINT/.ctl/accept`");
+	err->answered = true;
+	return r;
+}
+
 int cloud_check_place(struct block_store *place, struct reterr *err)
 {
 	struct block_store_status status;

@@ -51,6 +51,7 @@ void upload_trouble_over(struct upload_trouble *trouble, enum upload_kind kind);
 void upload_stop_for_good(struct upload_trouble *trouble, const struct upload_result *result);
 /* The place is empty, and may be another one. Returns -ENOMEDIUM. */
 int upload_refuse_empty(struct reterr *err);
+int upload_refuse_empty_member(struct reterr *err);
 /* The place turned out not to refuse second puts. */
 void upload_note_weak(struct upload_trouble *trouble);
 

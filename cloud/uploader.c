@@ -76,7 +76,8 @@ static void tell(struct uploader *u)
 	if (plan->trouble.state == UPLOADER_FENCED && !plan->trouble.unsaved && !u->fence_told) {
 		struct reterr why = plan->trouble.error;
 		pthread_mutex_unlock(&u->lock);
-		u->io.source->ops->fence(u->io.source, &why);
+		if (!upload_is_member(plan)) /* its cluster decides who writes */
+			u->io.source->ops->fence(u->io.source, &why);
 		pthread_mutex_lock(&u->lock);
 		u->fence_told = true;
 	}
@@ -249,6 +250,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.keep_ms = options->keep_ms > 0 ? options->keep_ms : KEEP_DEFAULT_MS,
 		.take_over = options->take_over,
 		.take_back = options->take_back,
+		.member = options->member,
 	};
 	if (options->place)
 		plan.place = hash_of(options->place, strlen(options->place));

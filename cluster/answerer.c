@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cluster/request_message.h"
 #include "cluster/running.h"
 
 enum { FIRST_FRAME_MS = 10000 };
@@ -115,8 +116,13 @@ static int answer(struct answerer *a, const struct message *message, struct rete
 	}
 	if (r == 0 && mark != 0)
 		r = set_mark(a, mark);
-	if (r == 0 && is_copy(message->type) && cluster->options.copied)
-		cluster->options.copied(cluster->options.arg);
+	if (r == 0 && is_copy(message->type)) {
+		(void)pthread_mutex_lock(&cluster->lock);
+		(void)pthread_cond_broadcast(&cluster->copied);
+		(void)pthread_mutex_unlock(&cluster->lock);
+		if (cluster->options.copied)
+			cluster->options.copied(cluster->options.arg);
+	}
 	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD) {
 		(void)pthread_mutex_lock(&cluster->lock);
 		cluster_moved(cluster);
@@ -136,11 +142,19 @@ static int greet(struct answerer *a, struct buf *bytes, struct reterr *err)
 		return r;
 	struct slice payload = {bytes->data, bytes->size};
 	const struct net *net = &a->cluster->net;
+	if (type == FRAME_REQUEST && a->link->peer != 0) {
+		serve_requests(a->cluster, a->link, bytes);
+		return -EPIPE;
+	}
+	if (type == FRAME_FETCH && a->link->peer != 0) {
+		serve_fetch(a->cluster, a->link, payload);
+		return -EPIPE;
+	}
 	if (type >= MESSAGE_TYPES && net->serve)
 		(void)net->serve(net->arg, a->cluster, a->link, type, payload);
 	if (a->link->peer == 0 || message_read(type, payload, &hello) < 0)
 		return -EPIPE;
-	return frame_greet(&a->cluster->identity, a->link, &hello, err);
+	return frame_greet(a->cluster, a->link, &hello, err);
 }
 
 static void *answer_all(void *arg)

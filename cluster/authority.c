@@ -16,7 +16,7 @@
 
 #include "cluster/certificate.h"
 
-enum { SERIAL_BITS = 127, DAY_S = 86400 };
+enum { SERIAL_BITS = 127 };
 
 /* The cleanup attribute wants functions of pointers to pointers. */
 static void bio_done(BIO **bio)
@@ -114,13 +114,10 @@ static bool set_serial(X509 *certificate)
 	return done;
 }
 
-/* From yesterday on: the clocks of the members may differ. */
+/* From 1970 on, so that a member whose clock was set back stays one. */
 static bool set_time(X509 *certificate, int64_t until_s)
 {
-	time_t now = time(NULL);
-	time_t from = until_s < now ? (time_t)until_s - DAY_S : now - DAY_S;
-
-	if (!ASN1_TIME_set(X509_getm_notBefore(certificate), from))
+	if (!ASN1_TIME_set(X509_getm_notBefore(certificate), 0))
 		return false;
 	if (until_s == AUTHORITY_FOREVER) /* RFC 5280, 4.1.2.5 */
 		return ASN1_TIME_set_string(X509_getm_notAfter(certificate), "99991231235959Z") ==

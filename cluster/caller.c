@@ -137,7 +137,7 @@ static int dial(struct caller *caller, const struct member *member)
 		if (cluster->closing)
 			link->ops->shut(link);
 		(void)pthread_mutex_unlock(&cluster->lock);
-		r = frame_greet(&cluster->identity, link, NULL, &err);
+		r = frame_greet(cluster, link, NULL, &err);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
 	if (r == -EACCES || r == -EPROTO) /* the others: it is away, as status shows */
@@ -226,6 +226,13 @@ int callers_start(struct cluster *cluster)
 		caller->runs = true;
 	}
 	return 0;
+}
+
+void callers_wake(struct cluster *cluster)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core_has_work(&cluster->core, cluster->core.peers[i].node))
+			(void)pthread_cond_signal(&cluster->callers[i].wake);
 }
 
 void callers_stop(struct cluster *cluster)

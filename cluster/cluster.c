@@ -192,6 +192,7 @@ static void *run_clock(void *arg)
 		end_gathering(cluster);
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
+		pulse_check(cluster);
 		cluster_moved(cluster);
 		bool tells = must_tell(cluster);
 		cluster->told |= tells;
@@ -244,7 +245,7 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	cluster->source = source;
 	cluster->sink = role == CLUSTER_WRITES ? NULL : sink;
 	cluster->attached = true;
-	cluster->keeper_stopped = false; /* that was for the last mount */
+	cluster->keeper_stopped = false; /* that was for the last role */
 	cluster->attached_role = role;
 	cluster->told = false;
 	core_attach(&cluster->core, source, role == CLUSTER_WRITES);
@@ -252,6 +253,14 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 		(void)pthread_cond_signal(&cluster->callers[i].wake);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
+}
+
+void cluster_serve(struct cluster *cluster, struct request_server *server)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	cluster->server = server;
+	atomic_store(&cluster->serves, server != NULL);
+	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
 /* Under LOCK. Whoever sends from the store to a member that takes nothing is not waited for. */
@@ -274,6 +283,8 @@ void cluster_detach(struct cluster *cluster)
 	cluster->source = NULL;
 	cluster->sink = NULL;
 	cluster->attached = false;
+	atomic_store(&cluster->serves, false);
+	asking_end(cluster);
 	core_attach(&cluster->core, NULL, false);
 	keeper_check(cluster);
 	while (cluster->users > 0 && now_ms() < until_ms)
@@ -293,6 +304,11 @@ enum cluster_role cluster_role(struct cluster *cluster)
 	enum cluster_role role = role_of(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return role;
+}
+
+struct slice cluster_settings(const struct cluster *cluster)
+{
+	return cluster->options.settings;
 }
 
 /* ---- Start and end --------------------------------------------------------------------------- */
@@ -315,7 +331,11 @@ static void init_threads(struct cluster *cluster)
 	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
 	cond_init(&cluster->idle);
 	cond_init(&cluster->agreed);
+	cond_init(&cluster->unlocked);
+	cond_init(&cluster->line_free);
+	cond_init(&cluster->copied);
 	cond_init(&cluster->clock_wake);
+	cond_init(&cluster->pulse.wake);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		cluster->callers[i].cluster = cluster;
 		cluster->callers[i].slot = i;
@@ -337,6 +357,8 @@ static int start(struct cluster *cluster, struct reterr *err)
 	int r = answerers_start(cluster);
 	if (r == 0)
 		r = callers_start(cluster);
+	if (r == 0)
+		r = pulse_start(cluster);
 	if (r == 0)
 		r = -pthread_create(&cluster->clock, NULL, run_clock, cluster);
 	cluster->ticks = r == 0;
@@ -366,10 +388,12 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	cluster->options = *options;
 	cluster->identity = *identity;
 	cluster->net = *net;
+	cluster->locker.node = identity->node;
 	cluster->core.save = save_state;
 	cluster->core.save_arg = cluster;
 	init_threads(cluster);
 	keeper_init(cluster);
+	fetch_init(cluster);
 	r = start(cluster, err);
 	if (r < 0) {
 		cluster_close(cluster);
@@ -390,6 +414,7 @@ void cluster_close(struct cluster *cluster)
 	cluster_wake_clock(cluster);
 	answerers_stop(cluster);
 	callers_stop(cluster);
+	pulse_stop(cluster);
 	if (cluster->ticks)
 		(void)pthread_join(cluster->clock, NULL);
 	if (cluster->net.free)
@@ -400,7 +425,11 @@ void cluster_close(struct cluster *cluster)
 	}
 	(void)pthread_cond_destroy(&cluster->idle);
 	(void)pthread_cond_destroy(&cluster->agreed);
+	(void)pthread_cond_destroy(&cluster->unlocked);
+	(void)pthread_cond_destroy(&cluster->line_free);
+	(void)pthread_cond_destroy(&cluster->copied);
 	(void)pthread_cond_destroy(&cluster->clock_wake);
+	(void)pthread_cond_destroy(&cluster->pulse.wake);
 	(void)pthread_mutex_destroy(&cluster->clock_lock);
 	(void)pthread_mutex_destroy(&cluster->taking);
 	(void)pthread_mutex_destroy(&cluster->lock);

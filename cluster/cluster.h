@@ -14,11 +14,13 @@
 #include <stdint.h>
 
 #include <protofs/remote.h>
+#include <protofs/request.h>
 #include <protofs/segment_sink.h>
 #include <protofs/segment_source.h>
 
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "base/slice.h"
 #include "cluster/identity.h"
 #include "cluster/list.h"
 
@@ -30,7 +32,10 @@ enum cluster_role {
 };
 
 struct cluster_options {
+	const char *cloud; /* its URL, which the members compare; borrowed. NULL: none */
 	const char *store; /* its directory; borrowed */
+	struct slice
+		settings; /* what a store that joins is to remember; borrowed, and never looked into */
 	/* The role is another one than that with which the store is attached. Any thread, no lock held; returns at once. */
 	void (*role_changed)(void *arg);
 	/* Bytes, roots or removals of the writer have reached this store, as a follower. The same. */
@@ -47,6 +52,8 @@ MUST_CHECK int cluster_open(const struct cluster_options *options, struct reterr
 void cluster_close(struct cluster *cluster);
 
 enum cluster_role cluster_role(struct cluster *cluster);
+/* Those of its options. */
+struct slice cluster_settings(const struct cluster *cluster);
 
 /*
  * SOURCE and SINK are the store, opened for ROLE; borrowed until cluster_detach. SINK is NULL for the writer, whose engine
@@ -59,6 +66,30 @@ void cluster_detach(struct cluster *cluster);
 
 /* What an fsync of the writer waits for: a majority. Its level is "quorum". Lives as long as CLUSTER. */
 struct remote_keeper *cluster_keeper(struct cluster *cluster);
+/* Reads the copies of the other members, for bytes that are damaged here. It has READ only, and lives as long as CLUSTER. */
+struct remote_reader *cluster_others(struct cluster *cluster);
+
+/* ---- Programs on all members ------------------------------------------------------------------ */
+
+/* The writer: from now on SERVER serves the requests of the others. Borrowed until cluster_detach. NULL: no more are begun. */
+void cluster_serve(struct cluster *cluster, struct request_server *server);
+
+/*
+ * A follower: has the writer serve REQUEST, and returns when this member's copy shows the result. Between cluster_attach and
+ * cluster_detach, as the next two. The server's errors; -EROFS no writer could be asked for some seconds; -EIO it was lost, so
+ * that the request may be done or not; -EINTR CALLER is gone; -ECANCELED the keeper was stopped.
+ */
+MUST_CHECK int cluster_ask(struct cluster *cluster, const struct request *request,
+			   const struct remote_caller *caller, uint64_t *ret_seq,
+			   struct reterr *err);
+
+/*
+ * Takes the root lock for this member, which then has the newest root. One caller at a time, until cluster_unlock. The lock can
+ * be lost unnoticed, and is had at once while there is no writer: so publish with a base. -EAGAIN another member has it, and WAIT
+ * is false; -EINTR; -ECANCELED.
+ */
+MUST_CHECK int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller *caller);
+void cluster_unlock(struct cluster *cluster);
 
 /* ---- Members -------------------------------------------------------------------------------- */
 

@@ -110,7 +110,8 @@ static int admit(struct service *service, struct reterr *err)
 	CLEANUP(buf_done) struct buf certificate = {0};
 	const struct identity *identity = service->identity;
 	struct control_joined joined = {.cluster = identity->cluster,
-					.block_size = identity->block_size};
+					.block_size = identity->block_size,
+					.settings = cluster_settings(service->cluster)};
 
 	int r = identity_read_file(identity, "ca.pem", &authority, err);
 	if (r == 0)

@@ -3,7 +3,8 @@
  *
  *   request   u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes certificate
  *   failure   u32 errno, u32 writer, text address, text
- *   joined    16 bytes cluster, u64 block_size, u32 node, bytes authority, bytes authority_key, bytes certificate, the list (list.c)
+ *   joined    16 bytes cluster, u64 block_size, u32 node, bytes authority, bytes authority_key, bytes certificate, the list (list.c),
+ *             bytes settings, unless there are none
  *   status    u8 role, u8 majority, u32 writer, u64 term, the list without its term, then for each member:
  *             u8 connected, u8 level, u64 behind, u64 heard_ms
  *
@@ -142,19 +143,22 @@ int control_write_joined(const struct control_joined *joined, struct buf *out)
 		r = add_slice(out, joined->authority_key);
 	if (r == 0)
 		r = add_slice(out, joined->certificate);
-	return r < 0 ? r : member_list_write(&joined->list, out);
+	if (r == 0)
+		r = member_list_write(&joined->list, out);
+	return r < 0 || joined->settings.size == 0 ? r : add_slice(out, joined->settings);
 }
 
 int control_read_joined(struct slice payload, struct control_joined *ret)
 {
-	struct control_joined joined;
+	struct control_joined joined = {.node = 0};
 	struct slice fixed;
 
 	if (slice_take(&payload, JOINED_FIXED, &fixed) < 0 ||
 	    take_bytes(&payload, &joined.authority) < 0 ||
 	    take_bytes(&payload, &joined.authority_key) < 0 ||
 	    take_bytes(&payload, &joined.certificate) < 0 ||
-	    member_list_take(&payload, &joined.list) < 0)
+	    member_list_take(&payload, &joined.list) < 0 ||
+	    (payload.size > 0 && take_bytes(&payload, &joined.settings) < 0))
 		return -EBADMSG;
 	memcpy(joined.cluster.bytes, fixed.data, sizeof(joined.cluster.bytes));
 	joined.block_size = load_le64(fixed.data + 16);

@@ -62,6 +62,7 @@ struct control_joined {
 	struct slice authority_key; /* ca.key */
 	struct slice certificate;   /* node.pem */
 	struct member_list list;
+	struct slice settings; /* of struct cluster_options */
 };
 
 MUST_CHECK int control_write_joined(const struct control_joined *joined, struct buf *out);

@@ -100,7 +100,7 @@ static int take_bytes(struct segment_source *source, struct segment_sink *sink,
 	struct source_segment here;
 	uint64_t offset = segment->length, length = 0;
 
-	if (source->ops->find(source, &segment->uuid, &here)) {
+	if (source->ops->find(source, &segment->uuid, &here) && here.length > 0) {
 		length = here.length;
 		if (here.node != segment->node || here.created_ns != segment->created_ns) {
 			/* Another one of that name: nobody who counts has it any more. */

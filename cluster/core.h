@@ -240,11 +240,15 @@ MUST_CHECK int core_want(struct core *core, const struct remote_length *lengths,
 void core_want_root(struct core *core);
 /* 0: a majority has nothing of it, or it was removed. */
 uint64_t core_safe_length(struct core *core, const struct uuid *segment);
+/* The same, also where nobody has waited for it: it looks how much is durable here. */
+uint64_t core_look_safe(struct core *core, const struct uuid *segment);
 uint64_t core_safe_root(const struct core *core);
 /* Bytes that PEER lacks, as far as this member knows. */
 uint64_t core_behind(const struct core *core, const struct peer *peer);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
+/* Whether those that can be reached are a majority without this member. */
+bool core_others_can_elect(const struct core *core);
 
 /* Whether a majority has the newest list. */
 bool core_list_agreed(const struct core *core);

@@ -50,6 +50,24 @@ uint64_t core_safe_length(struct core *core, const struct uuid *uuid)
 	return segment ? segment->safe : 0;
 }
 
+uint64_t core_look_safe(struct core *core, const struct uuid *uuid)
+{
+	struct source_segment info;
+	struct segment *segment;
+
+	if (!core->source || !core->writable || !core->source->ops->find(core->source, uuid, &info))
+		return 0;
+	if (member_list_majority(&core->state.list) == 1)
+		return info.durable;
+	segment = core_segment(core, uuid);
+	if (!segment || segment->info.created_ns != info.created_ns)
+		return 0;
+	if (info.durable > segment->durable)
+		segment->durable = info.durable;
+	count_safe(core, segment);
+	return segment->safe;
+}
+
 uint64_t core_safe_root(const struct core *core)
 {
 	uint64_t there[MEMBERS_MAX];

@@ -43,9 +43,9 @@ void core_step_down(struct core *core)
 	enter(core, CORE_FOLLOWS);
 }
 
-bool core_has_majority(const struct core *core)
+static unsigned voters_heard(const struct core *core)
 {
-	unsigned count = core_is_voter(core, core->node);
+	unsigned count = 0;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
@@ -53,7 +53,18 @@ bool core_has_majority(const struct core *core)
 			 core->now_ms < peer->heard_ms + CORE_ELECTION_MS &&
 			 core_is_voter(core, peer->node);
 	}
-	return count >= member_list_majority(&core->state.list);
+	return count;
+}
+
+bool core_has_majority(const struct core *core)
+{
+	return voters_heard(core) + core_is_voter(core, core->node) >=
+	       member_list_majority(&core->state.list);
+}
+
+bool core_others_can_elect(const struct core *core)
+{
+	return voters_heard(core) >= member_list_majority(&core->state.list);
 }
 
 /* ---- The candidate --------------------------------------------------------------------------- */

@@ -217,6 +217,9 @@ static int see(struct core *core, const struct source_segment *info)
 {
 	struct segment *segment;
 
+	/* A program of a follower has made the name only. The bytes that others have under it count. */
+	if (info->length == 0 && !core->writable)
+		return 0;
 	int r = core_add_segment(core, info, true, &segment);
 	if (r < 0)
 		return r;

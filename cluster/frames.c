@@ -31,20 +31,49 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 		     : 0;
 }
 
-static int say_hello(const struct identity *identity, struct link *link, struct reterr *err)
+/* What HELLO says of the cloud: the hash of its URL, or nothing. */
+static struct slice cloud_of(const struct cluster *cluster, struct hash *room)
+{
+	const char *url = cluster->options.cloud;
+
+	if (url)
+		*room = hash_of(url, strlen(url));
+	return (struct slice){.data = (const uint8_t *)room, .size = url ? sizeof(*room) : 0};
+}
+
+/* They still work together: nothing is lost while the cluster lives. */
+static void compare_clouds(struct cluster *cluster, const struct link *link, struct slice theirs)
+{
+	struct reterr why;
+	struct hash room;
+	const struct slice ours = cloud_of(cluster, &room);
+
+	if (ours.size == theirs.size &&
+	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0))
+		return;
+	(void)reterr_set(
+		&why, -EINVAL,
+		"member %u and this one do not name the same cloud, so the upload stops when "
+		"another one writes: give all members the same `cloud =` in cloud.conf",
+		link->peer);
+	cluster_report(cluster, &why);
+}
+
+static int say_hello(const struct cluster *cluster, struct link *link, struct reterr *err)
 {
 	const struct message hello = {.type = MESSAGE_HELLO,
 				      .from = MESSAGE_VERSION_OLDEST,
 				      .to = MESSAGE_VERSION + 1,
-				      .uuid = identity->cluster};
+				      .uuid = cluster->identity.cluster};
+	struct hash room;
 
-	return frame_send(link, &hello, (struct slice){0}, err);
+	return frame_send(link, &hello, cloud_of(cluster, &room), err);
 }
 
-static int check_hello(const struct identity *identity, const struct link *link,
+static int check_hello(struct cluster *cluster, const struct link *link,
 		       const struct message *hello, struct reterr *err)
 {
-	if (hello->type != MESSAGE_HELLO || !uuid_equal(&hello->uuid, &identity->cluster))
+	if (hello->type != MESSAGE_HELLO || !uuid_equal(&hello->uuid, &cluster->identity.cluster))
 		return reterr_set(err, -EPROTO, "member %u belongs to another cluster", link->peer);
 	if (hello->from > MESSAGE_VERSION || hello->to <= MESSAGE_VERSION_OLDEST)
 		return reterr_set(
@@ -52,21 +81,22 @@ static int check_hello(const struct identity *identity, const struct link *link,
 			"member %u runs a version of protofs that does not understand this one. "
 			"Install the same version on all members",
 			link->peer);
+	compare_clouds(cluster, link, hello->tail);
 	return 0;
 }
 
-int frame_greet(const struct identity *identity, struct link *link, const struct message *first,
+int frame_greet(struct cluster *cluster, struct link *link, const struct message *first,
 		struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct message hello;
 
 	if (first) {
-		int r = check_hello(identity, link, first, err);
-		return r < 0 ? r : say_hello(identity, link, err);
+		int r = check_hello(cluster, link, first, err);
+		return r < 0 ? r : say_hello(cluster, link, err);
 	}
-	int r = say_hello(identity, link, err);
+	int r = say_hello(cluster, link, err);
 	if (r == 0)
 		r = frame_receive(link, LINK_SILENCE_MS, &bytes, &hello, err);
-	return r < 0 ? r : check_hello(identity, link, &hello, err);
+	return r < 0 ? r : check_hello(cluster, link, &hello, err);
 }

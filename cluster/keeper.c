@@ -93,13 +93,6 @@ static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr
 	return is_safe(cluster, waiter) ? 0 : reterr_set(err, -EINTR, "the caller is gone");
 }
 
-static void wake_callers(struct cluster *cluster)
-{
-	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core_has_work(&cluster->core, cluster->core.peers[i].node))
-			(void)pthread_cond_signal(&cluster->callers[i].wake);
-}
-
 static void leave(struct cluster *cluster, struct waiter *waiter)
 {
 	struct waiter **next = &cluster->waiters;
@@ -139,7 +132,7 @@ static void expect(struct remote_keeper *keeper, const struct remote_length *len
 	(void)pthread_mutex_lock(&cluster->lock);
 	/* Without memory, they are sent when they are waited for. */
 	if (writes(cluster) && core_want(&cluster->core, lengths, count, false) == 0)
-		wake_callers(cluster);
+		callers_wake(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
@@ -154,7 +147,7 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	if (writes(cluster))
 		r = core_want(&cluster->core, lengths, count, true);
 	if (r == 0) {
-		wake_callers(cluster);
+		callers_wake(cluster);
 		r = wait_for(cluster, &waiter, err);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -170,7 +163,7 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (writes(cluster))
 		core_want_root(&cluster->core);
-	wake_callers(cluster);
+	callers_wake(cluster);
 	int r = wait_for(cluster, &waiter, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r;
@@ -191,7 +184,7 @@ static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *seg
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	uint64_t length = core_safe_length(&cluster->core, segment);
+	uint64_t length = writes(cluster) ? core_look_safe(&cluster->core, segment) : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return length;
 }
@@ -201,7 +194,11 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	uint64_t seq = core_safe_root(&cluster->core);
+	struct segment_source *source = writes(cluster) ? cluster->source : NULL;
+	if (source && member_list_majority(&cluster->core.state.list) ==
+			      1) /* no other member makes the core look */
+		source->ops->root(source, &cluster->core.root);
+	uint64_t seq = source ? core_safe_root(&cluster->core) : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return seq;
 }

@@ -23,6 +23,7 @@ void membership_done(struct membership *membership)
 	buf_done(&membership->authority);
 	buf_done(&membership->authority_key);
 	buf_done(&membership->certificate);
+	buf_done(&membership->settings);
 	buf_done(&membership->key);
 }
 
@@ -150,6 +151,9 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 	if (r == 0)
 		r = buf_append(&membership->certificate, joined.certificate.data,
 			       joined.certificate.size);
+	membership->settings.max = CONTROL_SIZE_MAX;
+	if (r == 0)
+		r = buf_append(&membership->settings, joined.settings.data, joined.settings.size);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 

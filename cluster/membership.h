@@ -16,6 +16,7 @@ struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
 	struct buf authority, authority_key, certificate, key;
+	struct buf settings; /* that the inviting member has given, for whoever makes the store */
 };
 
 /*

@@ -31,7 +31,7 @@ enum field {
 };
 
 static const uint16_t fields_of[MESSAGE_TYPES] = {
-	[MESSAGE_HELLO] = RANGE | UUID,
+	[MESSAGE_HELLO] = RANGE | UUID | TAIL,
 	[MESSAGE_VOTE] = FLAGS | TERM | LIST,
 	[MESSAGE_VOTED] = FLAGS | TERM | NUMBER,
 	[MESSAGE_LEAD] = TERM,

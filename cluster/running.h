@@ -3,6 +3,7 @@
  *
  * Threads, and the file that has them:
  *   the clock     elections that are due, the end of a gathering, and the callbacks to cmd/      cluster.c
+ *   the pulse     asks the writer's disk whether it still answers                                pulse.c
  *   callers       one for each other member, and one that hears its answers                      caller.c
  *   answerers     one for each connection from others, and one that flushes for it               answerer.c
  *
@@ -39,7 +40,11 @@ struct net {
 };
 
 enum {
-	ANSWERERS_MAX = 64,
+	LINES_MAX = 8,          /* requests of one member that are under way at once */
+	ASKERS_SERVED_MAX = 96, /* links with requests, of all members */
+	ANSWERERS_MAX = 64 + ASKERS_SERVED_MAX,
+	LOCK_TURN_MS = 200,       /* who has not got the root lock by then asks again */
+	HOLDER_SILENCE_MS = 2000, /* then a member loses the root lock */
 	DIAL_MS = 2000,
 	DIAL_PAUSE_MS = 100,
 	DIAL_PAUSE_MAX_MS = 2000,
@@ -90,8 +95,37 @@ struct waiter {
 	struct waiter *next;
 };
 
+/* A link to the writer, for requests. Whoever has taken it is alone with the rest. */
+struct line {
+	bool taken; /* under LOCK of the cluster */
+	struct link *link;
+	uint64_t term, used_ms;
+};
+
+/* A member that has the root lock, or waits for it. */
+struct locker {
+	uint32_t node;
+	struct locker *next;
+};
+
+/* The copies of the other members. */
+struct others {
+	struct remote_reader reader;
+	struct cluster *cluster;
+	atomic_uint answered; /* the place in the list of the member that has answered last */
+};
+
+struct pulse {
+	pthread_t thread;
+	bool runs;
+	/* Under LOCK of the cluster: */
+	pthread_cond_t wake;
+	uint64_t began_ms; /* of the flush that is under way; 0: none is */
+};
+
 struct cluster {
 	struct remote_keeper keeper;
+	struct others others;
 	struct cluster_options options;
 	struct identity identity;
 	struct net net;
@@ -112,6 +146,15 @@ struct cluster {
 	struct answerer *answerers;
 	unsigned answerer_count;
 	uint64_t connections;
+	struct request_server *server; /* of the writer */
+	atomic_bool serves;            /* there is one; also read without LOCK */
+	atomic_uint askers_served;
+	struct locker *lockers,
+		locker; /* in their order, the first of which has the lock; and this member's own */
+	pthread_cond_t unlocked;
+	struct line lines[LINES_MAX], lock_line;
+	pthread_cond_t line_free;
+	pthread_cond_t copied; /* bytes or roots of the writer have come */
 	bool keeper_stopped;
 	bool closing;
 
@@ -119,6 +162,7 @@ struct cluster {
 	struct caller callers[MEMBERS_MAX];
 	pthread_t accepter, clock;
 	bool accepts, ticks;
+	struct pulse pulse;
 
 	pthread_mutex_t clock_lock;
 	pthread_cond_t clock_wake;
@@ -154,10 +198,35 @@ void cluster_leave_store(struct cluster *cluster, struct store_use *use);
 /* caller.c */
 MUST_CHECK int callers_start(struct cluster *cluster);
 void callers_stop(struct cluster *cluster);
+/* Under LOCK: wakes those that have something to send. */
+void callers_wake(struct cluster *cluster);
+
+/* serving.c */
+/* Answers the request in BYTES, which was the first frame on LINK, and those that follow it. */
+void serve_requests(struct cluster *cluster, struct link *link, struct buf *bytes);
+/* Under LOCK, which is let go meanwhile. -EAGAIN others had the lock for all of WAIT_MS. */
+MUST_CHECK int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms);
+/* Under LOCK. No effect if LOCKER does not have it. */
+void root_lock_give(struct cluster *cluster, const struct locker *locker);
+
+/* asking.c */
+/* Under LOCK, when nobody asks any more: hangs up, and gives up the root lock. */
+void asking_end(struct cluster *cluster);
+
+/* fetch.c */
+void fetch_init(struct cluster *cluster);
+/* Answers the FRAME_FETCH with PAYLOAD, which was the first frame on LINK. */
+void serve_fetch(struct cluster *cluster, struct link *link, struct slice payload);
 
 /* answerer.c */
 MUST_CHECK int answerers_start(struct cluster *cluster);
 void answerers_stop(struct cluster *cluster);
+
+/* pulse.c */
+MUST_CHECK int pulse_start(struct cluster *cluster);
+void pulse_stop(struct cluster *cluster); /* when it is CLOSING */
+/* Under LOCK: a writer whose disk hangs steps down. */
+void pulse_check(struct cluster *cluster);
 
 /* keeper.c */
 void keeper_init(struct cluster *cluster);
@@ -171,7 +240,7 @@ MUST_CHECK int frame_send(struct link *link, const struct message *message, stru
 MUST_CHECK int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
 			     struct message *ret, struct reterr *err);
 /* The first message of each end: versions, and the cluster. FIRST is that of the other end, or NULL if this one begins. -EPROTO */
-MUST_CHECK int frame_greet(const struct identity *identity, struct link *link,
-			   const struct message *first, struct reterr *err);
+MUST_CHECK int frame_greet(struct cluster *cluster, struct link *link, const struct message *first,
+			   struct reterr *err);
 
 #endif

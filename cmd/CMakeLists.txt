@@ -2,8 +2,7 @@
 # others, so that it can be tested like them.
 protofs_module(cmd
 	MODULES fs cloud cluster engine base
-	LIBRARIES PkgConfig::FUSE3 PkgConfig::INIH PkgConfig::YAJL PkgConfig::MSGPACK
-		PkgConfig::MICROHTTPD)
+	LIBRARIES PkgConfig::FUSE3 PkgConfig::INIH PkgConfig::YAJL PkgConfig::MICROHTTPD)
 
 # liburing has no function that tells.
 set_source_files_properties(version.c PROPERTIES

@@ -25,7 +25,7 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 }
 
 static const struct argp_option common_options[] = {
-	{"verbose", 'v', NULL, 0, "Say what is done, twice: in detail", -1},
+	{"verbose", 'v', NULL, 0, "Say what is done", -1},
 	{"quiet", 'q', NULL, 0, "Only errors, no progress", -1},
 	{0},
 };

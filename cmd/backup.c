@@ -485,7 +485,7 @@ static int judge_unread(struct backup *backup, struct reterr *err)
 }
 
 /*
- * The small files of a mount move: all are written to a new segment, then the old ones are removed.
+ * The files of a mount move: a sweep writes what is needed of a segment to another one, and then removes it.
  * Where one has gone, the new one may be missing in the listing: it is made again.
  */
 static int copy_segments(struct backup *backup, struct reterr *err)

@@ -119,19 +119,12 @@ static int inherit(struct clone *clone, struct engine *e, const struct restore_s
 static int make_clone(const struct clone *clone, struct engine *e, struct reterr *err)
 {
 	const struct source_root *from = &clone->point.root;
-	struct engine_root root = {
-		.seq = from->seq,
-		.pointer = {.segment = from->segment, .offset = from->offset},
-		.time_ns = from->time_ns,
-		.node = from->node,
-		.payload_size = from->payload_size,
-	};
-	_Static_assert(sizeof(root.payload) == sizeof(from->payload), "the payload of a root");
+	struct engine_root root;
 
-	if (from->payload_size > sizeof(root.payload))
-		return reterr_set(err, -EBADMSG, "the root of the newest manifest is damaged");
-	memcpy(root.payload, from->payload, from->payload_size);
-	int r = engine_make_clone(e, from->seq ? &root : NULL, err);
+	int r = store_segments_root(from, &root, err);
+	if (r < 0)
+		return r;
+	r = engine_make_clone(e, from->seq ? &root : NULL, err);
 	return r == -EINVAL ? -EBADMSG : r; /* its bytes are not there */
 }
 

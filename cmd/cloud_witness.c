@@ -28,16 +28,10 @@ static int restore(void *arg, const struct uuid *segment, uint64_t length)
 
 static int restore_root(struct engine *engine, const struct source_root *root, struct reterr *err)
 {
-	struct engine_root copy = {
-		.seq = root->seq,
-		.pointer = {.segment = root->segment, .offset = root->offset},
-		.time_ns = root->time_ns,
-		.node = root->node,
-		.payload_size = root->payload_size,
-	};
-	_Static_assert(sizeof(copy.payload) == sizeof(root->payload), "the payload of a root");
-	memcpy(copy.payload, root->payload, root->payload_size);
-	return engine_restore_root(engine, &copy, err);
+	struct engine_root copy;
+
+	int r = store_segments_root(root, &copy, err);
+	return r < 0 ? r : engine_restore_root(engine, &copy, err);
 }
 
 int cloud_witness_restore(struct engine *engine, struct reterr *err)

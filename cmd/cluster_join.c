@@ -100,10 +100,28 @@ static void warn_of_loopback(const struct joining *joining)
 		    identity->listen, strrchr(identity->listen, ':') + 1, address);
 }
 
+/* A member that joins uploads to the same cloud as the one that has invited it. */
+static int write_settings(const struct joining *joining, struct reterr *err)
+{
+	const struct buf *text = &joining->membership.settings;
+	struct settings settings = {0};
+
+	if (text->size == 0)
+		return 0;
+	int r = settings_parse((struct slice){.data = text->data, .size = text->size}, &settings,
+			       err);
+	if (r == 0)
+		r = settings_save(joining->directory, &settings, err);
+	settings_done(&settings);
+	return r;
+}
+
 static int write_membership(void *arg, struct reterr *err)
 {
 	const struct joining *joining = arg;
-	return membership_write(&joining->membership, joining->directory, err);
+
+	int r = write_settings(joining, err);
+	return r < 0 ? r : membership_write(&joining->membership, joining->directory, err);
 }
 
 /* ---- create ----------------------------------------------------------------------------------- */
@@ -125,19 +143,13 @@ static int create_new(struct joining *joining, struct reterr *err)
 	return r == -EEXIST ? store_format(joining->directory, &format, err) : r;
 }
 
-/* What it has in the cloud alone would never reach the others. */
-static int check_cloud(const struct joining *joining, struct reterr *err)
+static int check_settings(const struct joining *joining, struct reterr *err)
 {
 	struct settings settings = {0};
 
 	int r = settings_load(joining->directory, &settings, err);
-	if (r == 0 && settings.cloud)
-		r = reterr_set(
-			err, -EINVAL,
-			"it has the cloud '%.200s', and a member of a cluster has none. If all "
-			"of its data is on this disk, let " SETTINGS_FILE
-			" have the line `# none` only",
-			settings.cloud);
+	if (r == 0)
+		r = settings_check_member(&settings, true, err);
 	settings_done(&settings);
 	return r;
 }
@@ -159,7 +171,7 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	}
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
-		r = check_cloud(joining, err);
+		r = check_settings(joining, err);
 	if (r == 0)
 		r = store_geometry(store, &geometry, err);
 	if (r == 0)

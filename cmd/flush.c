@@ -146,7 +146,11 @@ int flush_mount(const char *mountpoint)
 		return EXIT_CODE_USAGE;
 	}
 	if (r < 0) {
-		log_error("cannot flush '%s': %s", mountpoint, strerror(-r));
+		log_error(
+			"cannot flush '%s': %s", mountpoint,
+			r == -EROFS
+				? "the mount is read-only and uploads nothing. Of the members of a cluster, the one that writes uploads"
+				: strerror(-r));
 		return EXIT_CODE_FAILED;
 	}
 	flush.top = top;

@@ -13,6 +13,7 @@
 #include "cmd/cloud_fsck.h"
 #include "cmd/fsck_session.h"
 #include "cmd/log.h"
+#include "cmd/member.h"
 #include "cmd/mountinfo.h"
 #include "cmd/settings.h"
 #include "cmd/store.h"
@@ -230,21 +231,13 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	return left || given_up.problems > given_up.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-static void advise_member(const char *store)
-{
-	log_error(
-		"'%s' is a member of a cluster, and the others have its data: remove this member with "
-		"`protofs cluster remove`, and let an empty store join",
-		store);
-}
-
 /* A repair may cut off what the member has acknowledged, and the others count on that. */
 static int refuse_member(const char *store)
 {
 	if (!identity_exists(store))
 		return EXIT_CODE_DONE;
 	log_error("cannot repair '%s'", store);
-	advise_member(store);
+	member_advise(store);
 	return EXIT_CODE_FAILED;
 }
 
@@ -258,7 +251,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 			"it again after `protofs umount`, or use `protofs backup`",
 			fsck->options.store);
 	if (identity_exists(fsck->options.store)) {
-		advise_member(fsck->options.store);
+		member_advise(fsck->options.store);
 		return;
 	}
 	if (!fsck->options.repair && result->problems > result->pages_damaged)
@@ -291,8 +284,11 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 		return EXIT_CODE_FAILED;
 	}
 	bool unknown = cloud_is_unknown(fsck, &result);
+	const bool files_lost = result.problems == result.fixed &&
+				!fsck_session_tree_is_whole(session);
+	result.problems += files_lost;
 	print_result(fsck, &result);
-	if (result.problems > result.fixed + unknown)
+	if (result.problems > result.fixed + unknown + files_lost)
 		advise(fsck, session, &result);
 	if (result.problems > result.fixed)
 		return EXIT_CODE_FAILED;

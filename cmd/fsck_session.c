@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "cloud/cloud.h"
+#include "cluster/identity.h"
 #include "cmd/cloud_fsck.h"
 #include "cmd/log.h"
+#include "cmd/member.h"
 #include "cmd/progress.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -184,6 +186,41 @@ void fsck_session_name_files(struct fsck_session *session)
 		(void)!tree_close(tree, NULL); /* nothing was changed in it */
 	}
 	(void)!store_shut(&session->store, NULL);
+}
+
+static void on_tree_event(void *arg, const struct reterr *event)
+{
+	/* Other errors are those of bytes that only the cloud has. */
+	if (event->code == -EBADMSG)
+		*(struct reterr *)arg = *event;
+}
+
+bool fsck_session_tree_is_whole(struct fsck_session *session)
+{
+	static const struct engine_options options = {.read_only = true};
+	struct reterr damage = {0};
+	const struct tree_options tree_options = {.no_flusher = true,
+						  .member =
+							  identity_exists(session->options->store),
+						  .report = on_tree_event,
+						  .arg = &damage};
+	struct tree *tree;
+
+	if (store_open(&session->store, &options, NULL) < 0)
+		return true; /* the check says why */
+	if (tree_open(session->store.engine, &tree_options, NULL, &tree) == 0)
+		(void)!tree_close(tree, NULL); /* nothing was changed in it */
+	(void)!store_shut(&session->store, NULL);
+	if (damage.code != 0 && tree_options.member) {
+		log_error("'%s': %s", session->options->store, damage.text);
+		member_advise(session->options->store);
+	} else if (damage.code != 0) {
+		log_error(
+			"'%s': %s. No repair brings that back: restore a backup or clone the cloud, or mount "
+			"the store and copy its files to a new one",
+			session->options->store, damage.text);
+	}
+	return damage.code == 0;
 }
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)

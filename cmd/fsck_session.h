@@ -46,6 +46,8 @@ void fsck_session_end(struct fsck_session *session);
 /* Logs what it finds. Problems are no error; -EAGAIN nothing was repaired, since who may have lost bytes cannot be asked now. */
 MUST_CHECK int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
 				  struct reterr *err);
+/* After a check that has left no problem: whether the log of the ordinary files can be read to its end. If not, that is logged. */
+bool fsck_session_tree_is_whole(struct fsck_session *session);
 /* Logs which files the check has found damaged. */
 void fsck_session_name_files(struct fsck_session *session);
 /* For a store that is to be repaired. RESULT is zeroed if nothing is gone. */

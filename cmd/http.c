@@ -15,6 +15,7 @@ enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
 
 struct http {
 	struct fs *fs;
+	bool is_public;                                  /* other machines can ask */
 	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one for each socket that listens */
 };
 
@@ -160,7 +161,12 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	(void)state;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET");
-	if (!is_asked_by_address(connection))
+	/* Errors name files. Who wants others to see the page puts a proxy with passwords before 127.0.0.1. */
+	if (http->is_public && strcmp(url, "/") == 0)
+		return refuse(
+			connection, MHD_HTTP_FORBIDDEN,
+			"other machines can ask here, so there are only /healthz and /metrics");
+	if (!http->is_public && !is_asked_by_address(connection))
 		return refuse(connection, MHD_HTTP_FORBIDDEN, "ask for 127.0.0.1 or localhost");
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
 		if (strcmp(url, pages[i].path) != 0)
@@ -192,21 +198,23 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 	return 0;
 }
 
-int http_start(const char *address, struct fs *fs, struct http **ret, struct reterr *err)
+int http_start(const char *address, bool is_public, struct fs *fs, struct http **ret,
+	       struct reterr *err)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
 	sigset_t all, before;
 
-	if (!address_is_loopback(address))
+	if (!is_public && !address_is_loopback(address))
 		return reterr_set(
 			err, -EINVAL,
 			"http=%.200s: only this machine may ask, so take 127.0.0.1:PORT or "
-			"localhost:PORT",
+			"localhost:PORT. With http_public, all machines may ask for /healthz and /metrics",
 			address);
 	struct http *http = calloc(1, sizeof(*http));
 	if (!http)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	http->fs = fs;
+	http->is_public = is_public;
 	int count = address_listen(address, sockets, err);
 	if (count < 0) {
 		free(http);

@@ -8,6 +8,8 @@
 #ifndef PROTOFS_CMD_HTTP_H
 #define PROTOFS_CMD_HTTP_H
 
+#include <stdbool.h>
+
 #include "base/attr.h"
 #include "base/reterr.h"
 
@@ -15,10 +17,10 @@ struct fs;
 struct http;
 
 /*
- * Answers at ADDRESS, HOST:PORT, until http_stop(), which must come before fs_free(). -EINVAL others than this machine could ask; or the
+ * Answers at ADDRESS, HOST:PORT, until http_stop(), which must come before fs_free(). -EINVAL other machines could ask, and it is not IS_PUBLIC; or the
  * errors of address_listen.
  */
-MUST_CHECK int http_start(const char *address, struct fs *fs, struct http **ret,
+MUST_CHECK int http_start(const char *address, bool is_public, struct fs *fs, struct http **ret,
 			  struct reterr *err);
 /* Accepts NULL. On return nobody uses FS any more. */
 void http_stop(struct http *http);

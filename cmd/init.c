@@ -50,7 +50,9 @@ static int check_settings(const struct init *init, struct reterr *err)
 			"nothing keeps what is uploaded to mem:; only a mem: store can have "
 			"such a cloud, at its mount");
 	int r = init->settings.cloud ? cloud_url_check_new(init->settings.cloud, err) : 0;
-	return r < 0 ? r : settings_check(&init->settings, err);
+	if (r == 0)
+		r = settings_check(&init->settings, err);
+	return r < 0 ? r : settings_check_member(&init->settings, false, err);
 }
 
 /* Before it is a store: one that has lost the word of its cloud would never upload. */

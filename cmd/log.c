@@ -30,8 +30,8 @@ void log_adjust(int step)
 	int level = (int)output.level + step;
 	if (level < LOG_LEVEL_ERROR)
 		level = LOG_LEVEL_ERROR;
-	if (level > LOG_LEVEL_DETAIL)
-		level = LOG_LEVEL_DETAIL;
+	if (level > LOG_LEVEL_INFO)
+		level = LOG_LEVEL_INFO;
 	output.level = (enum log_level)level;
 }
 
@@ -94,8 +94,6 @@ static int priority_of(enum log_level level)
 		return LOG_WARNING;
 	case LOG_LEVEL_INFO:
 		return LOG_INFO;
-	case LOG_LEVEL_DETAIL:
-		return LOG_DEBUG;
 	}
 	return LOG_ERR;
 }
@@ -177,14 +175,6 @@ void log_info(const char *format, ...)
 	va_list args;
 	va_start(args, format);
 	log_va(LOG_LEVEL_INFO, format, args);
-	va_end(args);
-}
-
-void log_detail(const char *format, ...)
-{
-	va_list args;
-	va_start(args, format);
-	log_va(LOG_LEVEL_DETAIL, format, args);
 	va_end(args);
 }
 

@@ -13,7 +13,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
-enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARNING, LOG_LEVEL_INFO, LOG_LEVEL_DETAIL };
+enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARNING, LOG_LEVEL_INFO };
 
 /* -v (STEP 1) and -q (STEP -1), each time they are given. Warnings are the default. */
 void log_adjust(int step);
@@ -30,7 +30,6 @@ void log_to_file(void);
 void log_error(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_info(const char *format, ...) PRINTF_LIKE(1, 2);
-void log_detail(const char *format, ...) PRINTF_LIKE(1, 2);
 
 /* A report callback of the layers beneath: a warning. ARG means nothing. */
 void log_event(void *arg, const struct reterr *event);

@@ -2,15 +2,15 @@
  * The life of a member's daemon:
  *
  *   the store is locked, the cluster opened
+ *   wait a little for a writer
  *   again and again:
- *     wait for a role
- *     open the engine for it, attach, mount, serve
- *     the role changes: end the mount, detach, close the engine
+ *     open the engine for the role, attach, mount or resume, serve
+ *     the role changes: suspend the mount, detach, close the engine
  *   unmounted, or a signal: close the cluster, then the store
  *
  * A writer whose disk fails is opened anew. If that does not help, it ends, so that another member can be elected.
  *
- * Between two roles the mountpoint stays as a dead mount, so that nobody writes to the directory below it.
+ * Between two roles the mount stays, and its requests wait in the kernel.
  */
 #include "cmd/member.h"
 
@@ -21,13 +21,16 @@
 
 #include <protofs/clock.h>
 
+#include "base/buf.h"
+#include "cloud/cloud.h"
 #include "cluster/cluster.h"
 #include "cmd/holder.h"
 #include "cmd/log.h"
-#include "cmd/mountinfo.h"
 #include "cmd/options.h"
 #include "cmd/serve.h"
 #include "cmd/store.h"
+#include "cmd/store_cloud.h"
+#include "cmd/store_requests.h"
 #include "cmd/store_segments.h"
 #include "cmd/verb.h"
 #include "fs/fs.h"
@@ -37,6 +40,7 @@ enum {
 	ROLE_WAIT_MS = 5000,    /* for a writer, before a member is mounted that has none */
 	SETTLE_WAIT_MS = 10000, /* for a majority to get what was written before the unmount */
 	POLL_MS = 10,
+	SETTINGS_SIZE_MAX = 16 << 10,
 	DISK_FAILURES_MAX = 3, /* then a writer ends */
 };
 
@@ -48,6 +52,7 @@ struct self {
 	_Atomic(struct engine *) writer; /* that engine, while this member writes */
 	atomic_bool disk_failed;         /* of this writer */
 	unsigned disk_failures;
+	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
 };
 
 static uint64_t now_ms(void)
@@ -106,7 +111,7 @@ static void show_status(void *arg, struct members_status *ret)
 	_Static_assert((int)MEMBERS_SHOWN_MAX >= (int)MEMBERS_MAX, "members");
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
-		/* One that was just elected has still to be mounted for it. */
+		/* One that was just elected has still to open its engine for it. */
 		.writes = status.role == CLUSTER_WRITES && !self->serve->follows,
 		.node = self->identity.node,
 		.term = status.term,
@@ -117,6 +122,30 @@ static void show_status(void *arg, struct members_status *ret)
 	};
 	for (unsigned i = 0; i < status.count; i++)
 		show_member(&status.members[i], &ret->members[i]);
+}
+
+static uint64_t safe_length(void *arg, const struct uuid *segment)
+{
+	const struct self *self = arg;
+	struct remote_keeper *keeper = cluster_keeper(self->cluster);
+
+	return keeper->ops->safe_length(keeper, segment);
+}
+
+static int ask(void *arg, const struct request *request, const struct remote_caller *caller,
+	       uint64_t *ret_seq, struct reterr *err)
+{
+	return cluster_ask(((struct self *)arg)->cluster, request, caller, ret_seq, err);
+}
+
+static int lock(void *arg, bool wait, const struct remote_caller *caller)
+{
+	return cluster_lock(((struct self *)arg)->cluster, wait, caller);
+}
+
+static void unlock(void *arg)
+{
+	cluster_unlock(((struct self *)arg)->cluster);
 }
 
 static void stop_waiting(void *arg)
@@ -145,11 +174,9 @@ static bool wait_for_role(const struct self *self)
 	} while (serve_pause(POLL_MS) && now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!serve_pause(0))
 		return false;
-	if (!self->serve->again)
-		log_warning(
-			"'%s' can only be read, as its cluster has no writer: mount the stores of "
-			"the other members. `protofs cluster status` says more",
-			self->serve->store);
+	log_warning("'%s' can only be read, as its cluster has no writer: mount the stores of "
+		    "the other members. `protofs cluster status` says more",
+		    self->serve->store);
 	return true;
 }
 
@@ -200,22 +227,55 @@ static void settle(const struct self *self)
 	}
 }
 
+/* The writer's fsync waits for a majority, and it uploads. */
+static int begin_writing(struct self *self, struct reterr *err)
+{
+	const struct options *options = self->serve->options;
+	struct cluster_status status;
+
+	if (options->settings.durability != DURABILITY_LOCAL)
+		engine_set_keeper(self->store.engine, cluster_keeper(self->cluster));
+	cluster_status(self->cluster, &status);
+	/* Who is deposed already has a successor's term, and follows in a moment. */
+	if (!self->store.cloud || status.role != CLUSTER_WRITES)
+		return 0;
+	const struct uploader_member member = {.cluster = self->identity.cluster,
+					       .term = status.term,
+					       .alone = status.count == 1,
+					       .majority = cluster_keeper(self->cluster)};
+	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
+					options->take_over || options->take_back, serve_report,
+					err);
+}
+
 /* Mounts the engine, which is open, until that ends. As serve_engine(). */
 static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct serve *serve = self->serve;
-	const struct fs_cluster shown = {.status = show_status, .stop = stop_waiting, .arg = self};
+	const struct fs_cluster shown = {.status = show_status,
+					 .safe_length = safe_length,
+					 .ask = ask,
+					 .lock = lock,
+					 .unlock = unlock,
+					 .stop = stop_waiting,
+					 .arg = self};
 	struct store_segments segments;
+	struct store_requests requests;
 
+	store_requests_init(&requests, self->store.engine,
+			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
 	store_segments_init_cluster(&segments, self->store.engine);
 	cluster_attach(self->cluster, role, &segments.source,
 		       role == CLUSTER_FOLLOWS ? &segments.sink : NULL);
-	if (role == CLUSTER_WRITES && serve->options->settings.durability != DURABILITY_LOCAL)
-		engine_set_keeper(self->store.engine, cluster_keeper(self->cluster));
+	int code = role == CLUSTER_WRITES ? begin_writing(self, err) : 0;
+	if (code == 0 && role == CLUSTER_WRITES)
+		cluster_serve(self->cluster, &requests.server);
 	serve->cluster = &shown;
 	serve->follows = role == CLUSTER_FOLLOWS;
-	int code = serve_engine(serve, &self->store, err);
+	if (code == 0)
+		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
+	cluster_serve(self->cluster, NULL);
 	if (role == CLUSTER_WRITES)
 		settle(self);
 	cluster_detach(self->cluster);
@@ -250,6 +310,21 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 	return EXIT_CODE_FAILED;
 }
 
+/* Such a member may lack what it has acknowledged, and can take no more. The others must not count on it. */
+static int check_whole(struct engine *engine, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	if (!stats.damaged || !stats.read_only)
+		return 0;
+	return reterr_set(
+		err, -EBADMSG,
+		"this member is damaged: %.280s. Remove it with `protofs cluster remove`, and let "
+		"an empty store join. `-o ro` mounts what is left, without the cluster",
+		stats.read_only_reason);
+}
+
 /* The exit code. */
 static int run_role(struct self *self)
 {
@@ -257,18 +332,32 @@ static int run_role(struct self *self)
 	struct engine_options options = serve_engine_options(self->serve);
 	struct reterr err = {0};
 
-	serve_unchanged(); /* from here on every change ends the mount */
+	serve_unchanged(); /* from here on every change ends the role */
 	enum cluster_role role = cluster_role(self->cluster);
+	if (self->serve->kept)
+		log_warning("'%s' is opened anew, as this member %s now", store,
+			    role == CLUSTER_WRITES ? "writes" : "follows");
 	options.member = role == CLUSTER_WRITES ? ENGINE_WRITER : ENGINE_FOLLOWER;
+	options.take_over = false; /* that is about the cloud here: no copy of a member is one */
+	options.strict_root =
+		true; /* the next holder of the root lock would not see a root that waits for its bytes */
+	options.others = cluster_others(self->cluster);
 	options.report = report;
 	options.report_arg = self;
 	int r = store_open_with_cloud(&self->store, store, &self->serve->options->settings,
-				      STORE_CLOUD_READ, &options, &err);
+				      STORE_CLOUD_LOOK, &options, &err);
+	if (r == 0)
+		r = check_whole(self->store.engine, &err);
+	if (r == 0 && self->store.cloud)
+		r = settings_remember(store, &self->serve->options->settings, &err);
 	if (r < 0) {
+		(void)!store_shut(&self->store, NULL);
 		log_error("cannot mount '%s': %s", store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
+	engine_skip_numbers(self->store.engine, self->number_last);
 	int code = serve_writable(self, role, &err);
+	self->number_last = engine_number_last(self->store.engine);
 	r = store_shut(&self->store, code < 0 ? NULL : &err);
 	if (code < 0)
 		r = code;
@@ -307,59 +396,87 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-/* Where the next role could not be taken, nobody comes to put a mount in the place of the dead one. */
-static void clear_mountpoint(const char *mountpoint)
-{
-	struct mountinfo there;
-
-	if (mountinfo_at(mountpoint, &there) < 0)
-		return;
-	if (mountinfo_is_dead(&there))
-		(void)!mountinfo_unmount(mountpoint, true);
-	mountinfo_done(&there);
-}
-
 static int run_roles(struct self *self)
 {
-	struct serve *serve = self->serve;
-	int code = EXIT_CODE_DONE;
+	int code;
 
-	while (code == EXIT_CODE_DONE && wait_for_role(self)) {
+	if (!wait_for_role(self))
+		return EXIT_CODE_DONE;
+	do
 		code = run_role(self);
-		if (!serve_changes())
-			break;
-		log_info("'%s' has another role in its cluster: it is mounted anew", serve->store);
-		serve->again = true;
-	}
-	clear_mountpoint(serve->mountpoint);
+	while (code == EXIT_CODE_DONE && self->serve->kept && serve_pause(0));
+	serve_end(self->serve);
 	return code;
+}
+
+/* What a store that joins is to remember: the cloud, and how it is reached. */
+static int print_settings(const struct settings *settings, struct buf *ret)
+{
+	struct settings shared = *settings;
+
+	shared.server_id = 0; /* each member has its own number */
+	return settings->cloud ? settings_print(&shared, ret) : 0;
+}
+
+/* A directory that is missing is one that is not mounted, unless no member can have uploaded there. */
+static int make_place(const struct self *self, struct reterr *err)
+{
+	const struct serve *serve = self->serve;
+	struct settings stored = {0};
+	struct cluster_status status;
+	struct block_store *place;
+
+	int r = settings_load(serve->store, &stored, err);
+	cluster_status(self->cluster, &status);
+	const bool is_new = !stored.cloud ||
+			    (status.count == 1 && !store_is_in_cloud(serve->store));
+	settings_done(&stored);
+	if (r < 0 || !serve->options->settings.cloud || !is_new)
+		return r;
+	r = store_cloud_open_place(&serve->options->settings, STORE_CLOUD_PLACE_MAKE, err, &place);
+	if (r == 0)
+		block_store_free(place);
+	return r;
+}
+
+static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
+{
+	const struct serve *serve = self->serve;
+
+	int r = identity_read(serve->store, &self->identity, err);
+	if (r == 0)
+		r = print_settings(&serve->options->settings, settings);
+	const struct cluster_options options = {
+		.store = serve->store,
+		.cloud = serve->options->settings.cloud,
+		.settings = {.data = settings->data, .size = settings->size},
+		.role_changed = role_changed,
+		.copied = copied,
+		.report = serve_report,
+		.arg = self,
+	};
+	if (r == 0)
+		r = cluster_open(&options, err, &self->cluster);
+	if (r < 0)
+		return r;
+	r = make_place(self, err);
+	if (r < 0)
+		cluster_close(self->cluster);
+	return r;
 }
 
 int member_run(struct serve *serve)
 {
+	CLEANUP(buf_done) struct buf settings = {.max = SETTINGS_SIZE_MAX};
 	struct self self = {.serve = serve};
-	const struct cluster_options options = {
-		.store = serve->store,
-		.role_changed = role_changed,
-		.copied = copied,
-		.report = serve_report,
-		.arg = &self,
-	};
 	struct reterr err = {0};
 
 	int code = serve_begin(serve);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = serve->options->settings.cloud
-			? reterr_set(
-				  &err, -EINVAL,
-				  "a member of a cluster has no cloud: its data is on the other "
-				  "members; take `cloud` out of the options and of " SETTINGS_FILE)
-			: serve_open(serve, take_store, &self.store, &err);
+	int r = serve_open(serve, take_store, &self.store, &err);
 	if (r == 0) {
-		r = identity_read(serve->store, &self.identity, &err);
-		if (r == 0)
-			r = cluster_open(&options, &err, &self.cluster);
+		r = open_cluster(&self, &settings, &err);
 		if (r < 0)
 			store_abandon(&self.store);
 	}
@@ -374,4 +491,12 @@ int member_run(struct serve *serve)
 	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;
+}
+
+void member_advise(const char *store)
+{
+	log_error(
+		"'%s' is a member of a cluster, and the others have its data: remove this member with "
+		"`protofs cluster remove`, and let an empty store join",
+		store);
 }

@@ -9,4 +9,7 @@ struct serve;
 /* As serve_run(), for a store that is a member of a cluster. */
 MUST_CHECK int member_run(struct serve *serve);
 
+/* Says what to do about STORE, a member that is damaged. */
+void member_advise(const char *store);
+
 #endif

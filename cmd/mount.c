@@ -83,7 +83,11 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 static int resolve_settings(struct mount *mount, struct reterr *err)
 {
 	const char *store = store_is_memory(mount->store) ? NULL : mount->store;
-	return settings_resolve(store, &mount->options.settings, err);
+
+	int r = settings_resolve(store, &mount->options.settings, err);
+	return r < 0 ? r
+		     : settings_check_member(&mount->options.settings,
+					     store && identity_exists(store), err);
 }
 
 /* What was taken, but may not have been meant. */

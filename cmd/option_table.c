@@ -69,12 +69,13 @@ const struct option_row option_table[] = {
 	 "The daemon's messages go to FILE, not to syslog"},
 	{"http", OPTION_TEXT, 0, MOUNT(http), 0, 0, "HOST:PORT",
 	 "Tell programs of this machine over HTTP how the mount is: 127.0.0.1:9100"},
+	FLAG("http_public", http_public, "Other machines may ask there for /metrics and /healthz"),
 	FLAG("debug", debug, "Show every request; implies -f"),
 
 	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",
 	 "Where blocks are uploaded: s3://BUCKET/PREFIX or file:///DIR"},
 	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "LEVEL",
-	 "What fsync and publishing wait for: local, this disk (default), or cloud"},
+	 "What fsync waits for: local (default), quorum (default in a cluster), or cloud"},
 	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
 	 "TIME", "How long bytes may wait for their upload (default 5s)"},
 	{"transfers", OPTION_NUMBER, VALUE_COUNT, CLOUD(transfers), 1, CLOUD_TRANSFERS_MAX, "N",
@@ -247,20 +248,17 @@ static int read_answer(const struct option_row *option, const char *value, bool 
 	return reterr_set(err, -EINVAL, "option %s: yes or no, not '%.100s'", option->name, value);
 }
 
+static const char *const durabilities[] = {
+	[DURABILITY_LOCAL] = "local", [DURABILITY_QUORUM] = "quorum", [DURABILITY_CLOUD] = "cloud"};
+
 static int set_durability(enum option_durability *durability, const char *level, struct reterr *err)
 {
-	if (strcasecmp(level, "quorum") == 0)
-		return reterr_set(err, -EINVAL,
-				  "durability=quorum needs peers, and this store is in no cluster; "
-				  "durability=local and durability=cloud are what it can have");
-	if (strcasecmp(level, "local") == 0)
-		*durability = DURABILITY_LOCAL;
-	else if (strcasecmp(level, "cloud") == 0)
-		*durability = DURABILITY_CLOUD;
-	else
-		return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'",
-				  level);
-	return 0;
+	for (size_t i = DURABILITY_LOCAL; i < ARRAY_SIZE(durabilities); i++)
+		if (strcasecmp(level, durabilities[i]) == 0) {
+			*durability = (enum option_durability)i;
+			return 0;
+		}
+	return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'", level);
 }
 
 static int read_number(const struct option_row *option, const char *value, uint64_t *ret,
@@ -404,8 +402,7 @@ int option_print(const struct option_row *option, const struct settings *setting
 	if (option->kind == OPTION_ANSWER)
 		return buf_append_text(out, value.answer == OPTION_YES ? "yes" : "no");
 	if (option->kind == OPTION_DURABILITY)
-		return buf_append_text(out,
-				       value.durability == DURABILITY_CLOUD ? "cloud" : "local");
+		return buf_append_text(out, durabilities[value.durability]);
 	return buf_printf(out, "%" PRIu64 "%s", value.number,
 			  option->unit == VALUE_TIME || option->unit == VALUE_AGE ? "ms" : "");
 }

@@ -35,9 +35,10 @@ enum option_kind {
 enum option_answer { OPTION_UNSET, OPTION_NO, OPTION_YES };
 
 enum option_durability {
-	DURABILITY_UNSET, /* local */
+	DURABILITY_UNSET, /* local, and in a cluster quorum */
 	DURABILITY_LOCAL,
 	DURABILITY_CLOUD,
+	DURABILITY_QUORUM,
 };
 
 struct option_owner {

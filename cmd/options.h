@@ -36,8 +36,9 @@ struct options {
 	uint64_t memory_size; /* of a mem: store */
 	uint64_t receivers;
 	uint64_t spin_us;
-	char *log_path;           /* owned; NULL: syslog */
-	char *http;               /* owned; NULL: nobody can ask by HTTP */
+	char *log_path; /* owned; NULL: syslog */
+	char *http;     /* owned; NULL: nobody can ask by HTTP */
+	bool http_public;
 	struct settings settings; /* of the cloud, as far as they were given */
 	const char *unit_missing; /* as in struct settings */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */

@@ -70,9 +70,10 @@ static int check_writable(int top, struct reterr *err)
 static int make_durable(int top)
 {
 	CLEANUP(fd_close) int space = openat(top, "space", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (space < 0 || fsync(space) < 0 || fsync(top) < 0)
+	if (space < 0 || fsync(space) < 0)
 		return -errno;
-	return 0;
+	/* A member of a cluster that follows has no files of its own to sync. */
+	return fsync(top) < 0 && errno != EROFS ? -errno : 0;
 }
 
 int remount(const char *mountpoint, const struct options *options, struct reterr *err)

@@ -26,6 +26,7 @@
 #include "cmd/settings.h"
 #include "cmd/store.h"
 #include "cmd/store_cloud.h"
+#include "cmd/store_segments.h"
 #include "engine/engine.h"
 
 struct bucket {
@@ -69,16 +70,9 @@ static int bucket_root(struct restore_from *from, struct engine_root *ret, struc
 
 	if (root->seq == 0)
 		return reterr_set(err, -ENOENT, "its newest manifest names no root");
-	if (root->payload_size > sizeof(ret->payload))
-		return reterr_set(err, -EBADMSG, "the root of its newest manifest is damaged");
-	*ret = (struct engine_root){
-		.pointer = {.segment = root->segment, .offset = root->offset},
-		.time_ns = root->time_ns,
-		.node = root->node,
-		.payload_size = root->payload_size,
-	};
-	memcpy(ret->payload, root->payload, root->payload_size);
-	return 0;
+	int r = store_segments_root(root, ret, err);
+	ret->seq = 0; /* it gets a number of the new store */
+	return r;
 }
 
 static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
@@ -217,15 +211,14 @@ void restore_tell_lost(const struct restore_point *point)
 	for (size_t i = 0; i < point->segment_count; i++) {
 		const struct restore_segment *segment = &point->segments[i];
 		bool files = segment->class == ENGINE_CLASS_META ||
-			     segment->class == ENGINE_CLASS_RESTORED;
+			     segment->class == ENGINE_CLASS_RESTORED ||
+			     engine_class_is_tree((enum engine_class)segment->class);
 		if (segment->lost)
 			log_warning(
 				"segment %s: the object with byte %" PRIu64
 				" is missing; the %" PRIu64 " bytes from there on are left out%s",
 				uuid_format(&segment->uuid, uuid), segment->length, segment->lost,
-				files ? ", and small files of space/ may be missing or have an "
-					"older content"
-				      : "");
+				files ? ", and files may be missing or have an older content" : "");
 	}
 }
 

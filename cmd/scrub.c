@@ -9,11 +9,13 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "cluster/identity.h"
 #include "cmd/args.h"
 #include "cmd/cloud_away.h"
 #include "cmd/cloud_fsck.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
+#include "cmd/member.h"
 #include "cmd/progress.h"
 #include "cmd/segments.h"
 #include "cmd/store.h"
@@ -65,10 +67,14 @@ static error_t parse_scrub(int key, char *arg, struct argp_state *state)
 static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t offset,
 		    const char *why)
 {
-	char uuid[UUID_TEXT_LENGTH + 1];
+	char uuid[UUID_TEXT_LENGTH + 1], place[96];
+
 	scrub->problems++;
-	log_error("'%s': segment %s, byte %" PRIu64 ": %s", scrub->path, uuid_format(segment, uuid),
-		  offset, why);
+	(void)snprintf(place, sizeof(place), "segment %s, byte %" PRIu64 ": ",
+		       uuid_format(segment, uuid), offset);
+	/* A mount names the place itself. */
+	log_error("'%s': %s%s", scrub->path, strncmp(why, place, strlen(place)) == 0 ? "" : place,
+		  why);
 }
 
 static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_t offset, int r,
@@ -202,10 +208,16 @@ static void say_what_to_do(const struct scrub *scrub, const struct where *where)
 			"the cloud of '%s' is away, and what is only there cannot be read now: %s. "
 			"Scrub it again when the cloud is there: what cannot be read then is damaged",
 			where->path, why.text);
-	if (!away || scrub->unread < scrub->problems)
+	if (away && scrub->unread >= scrub->problems)
+		return;
+	char *store = NULL;
+	if (where_store(scrub->path, &store, NULL) == 0 && identity_exists(store))
+		member_advise(store);
+	else
 		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
 			  "`protofs fsck`",
 			  where->path);
+	free(store);
 }
 
 static int scrub_cloud(const struct scrub *scrub, struct where *where)

@@ -35,7 +35,7 @@ enum {
 };
 
 static atomic_bool stop_wanted;   /* by a signal */
-static atomic_bool change_wanted; /* by serve_change(): the mount is to begin anew */
+static atomic_bool change_wanted; /* by serve_change(): the role is to end */
 
 /*
  * The filesystem that a signal stops and the engine reports to; NULL before and after. `reporting`
@@ -45,6 +45,13 @@ static atomic_bool change_wanted; /* by serve_change(): the mount is to begin an
  */
 static _Atomic(struct fs *) serving;
 static pthread_mutex_t reporting = PTHREAD_MUTEX_INITIALIZER;
+
+/* What the engine reports while a filesystem is being made, and reads its files, belongs into that one's .ctl/errors. Under `reporting`. */
+static struct {
+	bool wanted;
+	unsigned count;
+	struct reterr events[8];
+} early;
 
 static const int stop_signals[] = {SIGTERM, SIGINT, SIGHUP};
 
@@ -103,17 +110,35 @@ void serve_report(void *arg, const struct reterr *event)
 {
 	(void)pthread_mutex_lock(&reporting);
 	struct fs *fs = atomic_load(&serving);
+	const bool kept = !fs && early.wanted && early.count < ARRAY_SIZE(early.events);
 	if (fs)
 		fs_report(fs, event);
+	if (kept)
+		early.events[early.count++] = *event;
 	(void)pthread_mutex_unlock(&reporting);
-	if (!fs)
+	if (!fs && !kept)
 		log_event(arg, event);
+}
+
+/* Until set_serving(). */
+static void keep_events(void)
+{
+	(void)pthread_mutex_lock(&reporting);
+	early.wanted = true;
+	(void)pthread_mutex_unlock(&reporting);
 }
 
 static void set_serving(struct fs *fs)
 {
 	(void)pthread_mutex_lock(&reporting);
 	atomic_store(&serving, fs);
+	for (unsigned i = 0; i < early.count; i++)
+		if (fs)
+			fs_report(fs, &early.events[i]);
+		else
+			log_event(NULL, &early.events[i]);
+	early.count = 0;
+	early.wanted = false;
 	/* Who has wanted that before could not say so to FS. */
 	if (fs && atomic_load(&change_wanted))
 		fs_stop(fs);
@@ -135,7 +160,7 @@ void serve_change(void)
 	(void)pthread_mutex_unlock(&reporting);
 }
 
-bool serve_changes(void)
+static bool role_changes(void)
 {
 	return atomic_load(&change_wanted) && !atomic_load(&stop_wanted);
 }
@@ -292,26 +317,13 @@ static int leave_terminal(struct serve *serve, struct engine *engine, struct ret
 	return 0;
 }
 
-/* The dead mount that the last role has left goes, for the next one. -ENOENT somebody has unmounted it meanwhile. */
-static int replace_mount(const struct serve *serve, struct reterr *err)
-{
-	struct mountinfo there;
-	int r = mountinfo_at(serve->mountpoint, &there);
-
-	if (r < 0)
-		return reterr_set(err, r, "it was unmounted");
-	r = mountinfo_is_dead(&there) ? mountinfo_unmount(serve->mountpoint, true) : -EBUSY;
-	mountinfo_done(&there);
-	return r < 0 ? reterr_set(err, r, "the mount before it is in the way: %s", strerror(-r))
-		     : 0;
-}
-
 /* A mount that was there already does not end for want of a port. */
 static int answer_http(struct serve *serve, struct fs *fs, struct reterr *err)
 {
-	int r = http_start(serve->options->http, fs, &serve->http, err);
+	int r = http_start(serve->options->http, serve->options->http_public, fs, &serve->http,
+			   err);
 
-	if (r == 0 || !serve->again)
+	if (r == 0 || !serve->kept)
 		return r;
 	log_warning("nobody is told over HTTP how '%s' is: %s", serve->mountpoint,
 		    store_why(err, r));
@@ -321,16 +333,12 @@ static int answer_http(struct serve *serve, struct fs *fs, struct reterr *err)
 static int serve_mounted(struct serve *serve, struct fs *fs, struct engine *engine)
 {
 	struct reterr err = {0};
-	int r = serve->again ? replace_mount(serve, &err) : 0;
-	if (r == -ENOENT)
-		return EXIT_CODE_DONE;
-	if (r == 0 && serve->options->http)
-		r = answer_http(serve, fs, &err);
-	if (r == 0)
+	int r = serve->options->http ? answer_http(serve, fs, &err) : 0;
+	if (r == 0 && !serve->kept)
 		r = fs_mount(fs, &err);
 	if (r == 0) {
 		tell_state(serve, engine);
-		r = serve->again ? 0 : leave_terminal(serve, engine, &err);
+		r = serve->kept ? 0 : leave_terminal(serve, engine, &err);
 	}
 	if (r < 0) {
 		log_error("cannot mount '%s' at '%s': %s", serve->store, serve->mountpoint,
@@ -374,26 +382,36 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	};
 	struct engine *engine = store->engine;
 	struct reterr cause = {0};
-	struct fs *fs;
+	struct fs *fs = serve->kept;
 
-	int r = fs_new(engine, &fs_options, &cause, &fs);
+	keep_events();
+	int r = fs ? fs_resume(fs, engine, &fs_options, &cause)
+		   : fs_new(engine, &fs_options, &cause, &fs);
+	set_serving(r == 0 ? fs : NULL);
 	if (r < 0) {
 		log_error("cannot mount '%s': %s", serve->store, store_why(&cause, r));
 		return EXIT_CODE_FAILED;
 	}
-	set_serving(fs);
 	begin_to_stop(serve);
 	int code = serve_mounted(serve, fs, engine);
 	http_stop(serve->http);
 	serve->http = NULL;
 	/* A second signal must not end the commit that the first one asked for. */
 	mask_stops(SIG_BLOCK);
-	if (serve_changes())
-		fs_keep_mountpoint(fs);
-	r = fs_unmount(fs, err);
+	serve->kept = code == EXIT_CODE_DONE && role_changes() ? fs : NULL;
+	r = serve->kept ? fs_finish(fs, err) : fs_unmount(fs, err);
 	set_serving(NULL); /* from here on the engine reports to the log */
-	fs_free(fs);
+	if (serve->kept)
+		fs_suspend(fs);
+	else
+		fs_free(fs);
 	return r < 0 ? r : code;
+}
+
+void serve_end(struct serve *serve)
+{
+	fs_free(serve->kept);
+	serve->kept = NULL;
 }
 
 /*

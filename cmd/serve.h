@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 
 struct daemon;
+struct fs;
 struct fs_cluster;
 struct http;
 struct options;
@@ -25,7 +26,7 @@ struct serve {
 	/* Of a member of a cluster: */
 	const struct fs_cluster *cluster; /* NULL: it is none */
 	bool follows;                     /* its present role */
-	bool again;                       /* it was mounted in another role before */
+	struct fs *kept;                  /* the mount of an earlier role; NULL: there is none */
 };
 
 /*
@@ -34,7 +35,7 @@ struct serve {
  */
 MUST_CHECK int serve_run(struct serve *serve);
 
-/* ---- Its parts, for member.c, which opens and mounts a store once for each role -------------------- */
+/* ---- Its parts, for member.c, which opens a store once for each role ------------------------------- */
 
 /* Once, before there are threads: signals wait from here on until something is mounted. The exit code. */
 MUST_CHECK int serve_begin(const struct serve *serve);
@@ -47,23 +48,23 @@ MUST_CHECK int serve_open(const struct serve *serve, serve_open_fn *open, struct
 			  struct reterr *err);
 
 /*
- * Mounts STORE, whose engine is open, and serves until it ends. The exit code; -errno: not all that the filesystem has
- * accepted could be kept.
+ * Mounts STORE, whose engine is open, or goes on with the mount that was KEPT, and serves until the mount or the role ends. The
+ * exit code; -errno: not all that the filesystem has accepted could be kept.
  */
 MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
+/* Ends the mount that was kept, if there is one. */
+void serve_end(struct serve *serve);
 
 /* For the engine's callback, and others like it: .ctl/errors, or the log. */
 void serve_report(void *arg, const struct reterr *event);
 
 /*
- * Ends the mount, so that it can begin anew in another role: serve_changes() is then true, unless a signal asks for the end
- * of all. Any thread; returns at once.
+ * Ends the role. The mount is kept for the next one, unless a signal asks for the end of all. Any thread; returns at once.
  */
 void serve_change(void);
-bool serve_changes(void);
-/* The mount that follows is the one that was wanted. */
+/* The role that follows is the one that was wanted. */
 void serve_unchanged(void);
-/* Waits while nothing is mounted. False: a signal asks for the end. */
+/* Waits while nothing is served. False: a signal asks for the end. */
 MUST_CHECK bool serve_pause(uint64_t wait_ms);
 /* Another member's changes have reached the engine. Any thread; returns at once. */
 void serve_copied(void);

@@ -58,3 +58,22 @@ int settings_check(const struct settings *settings, struct reterr *err)
 			"and this store has no cloud=URL");
 	return 0;
 }
+
+int settings_check_member(const struct settings *settings, bool is, struct reterr *err)
+{
+	if (!is && settings->durability == DURABILITY_QUORUM)
+		return reterr_set(
+			err, -EINVAL,
+			"durability=quorum needs peers, and this store is in no cluster: see `protofs cluster create`");
+	if (is && settings->disk_max)
+		return reterr_set(err, -EINVAL,
+				  "each member of a cluster keeps all data on its disk: take "
+				  "disk_max out of the options and of " SETTINGS_FILE);
+	/* The cloud would learn that a segment is gone before a majority has what replaces it. */
+	if (is && settings->cloud && settings->durability == DURABILITY_LOCAL)
+		return reterr_set(
+			err, -EINVAL,
+			"a member of a cluster that has a cloud needs durability=quorum, "
+			"the default, or cloud: take `local` out of the options and of " SETTINGS_FILE);
+	return 0;
+}

@@ -61,6 +61,9 @@ bool settings_any(const struct settings *settings);
 /* Whether they go together. -EINVAL: ERR says what is missing. */
 MUST_CHECK int settings_check(const struct settings *settings, struct reterr *err);
 
+/* The same for a store that IS a member of a cluster, or is none. */
+MUST_CHECK int settings_check_member(const struct settings *settings, bool is, struct reterr *err);
+
 /* TEXT is the file's. -EINVAL it holds what is no setting: ERR names the line. -ENOMEM. */
 MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct reterr *err);
 

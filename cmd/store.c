@@ -216,6 +216,7 @@ static int add_cloud(struct store *store, const char *path, const struct setting
 		.node = geometry.node,
 		.in_cloud = geometry.in_cloud,
 		.read_only = options->read_only,
+		.member = options->member != ENGINE_ALONE,
 		.keep_all = use == STORE_CLOUD_FETCH,
 		.report = options->report,
 		.report_arg = options->report_arg,
@@ -259,7 +260,8 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 {
 	struct engine_options with = *options;
 
-	with.witnesses = true;
+	/* What the disk of a member has lost comes back from the others. Its journal is as old as its last term. */
+	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
 	if (!settings->cloud)
 		return open_without_cloud(store, path, &with, err);
 	int r = add_cloud(store, path, settings, use, options, err);
@@ -271,9 +273,9 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 	r = store_open(store, &with, err);
 	if (r == 0)
 		store_cloud_set_engine(store->cloud, store->engine);
-	if (r == 0)
+	if (r == 0 && with.witnesses)
 		r = cloud_witness_learn(store->engine, store->cloud, err);
-	if (r == 0)
+	if (r == 0 && with.witnesses)
 		r = cloud_witness_restore(store->engine, err);
 	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
 		r = store_cloud_start(store->cloud, store->engine, options->take_over,

@@ -16,6 +16,7 @@
 
 #include "cloud/cloud.h"
 #include "cmd/backup_dir.h"
+#include "cmd/both_keepers.h"
 #include "cmd/cloud_sums.h"
 #include "cmd/io.h"
 #include "cmd/settings.h"
@@ -58,6 +59,8 @@ struct store_cloud {
 
 	/* From store_cloud_start to store_cloud_stop; nobody else is there then. */
 	struct store_segments source;
+	struct uploader_member member;
+	struct both_keepers keepers;
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 };
@@ -194,7 +197,7 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 	};
 
 	enum store_cloud_place how = STORE_CLOUD_PLACE_MAKE;
-	if (cloud->options.in_cloud)
+	if (cloud->options.in_cloud || cloud->options.member)
 		how = STORE_CLOUD_PLACE_AWAIT;
 	else if (cloud->options.read_only)
 		how = STORE_CLOUD_PLACE_THERE;
@@ -239,11 +242,6 @@ int store_cloud_place(struct store_cloud *cloud, struct reterr *err, struct bloc
 	if (r == 0)
 		*ret = cloud->place;
 	return r;
-}
-
-bool store_cloud_cached(struct store_cloud *cloud, const char *key, char *ret_path, size_t size)
-{
-	return atomic_load(&cloud->connected) && block_cache_has(cloud->cache, key, ret_path, size);
 }
 
 /* ---- The engine's reader -------------------------------------------------------------------- */
@@ -365,7 +363,9 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	struct block_cache_status cache = {0};
 
 	*ret = (struct cloud_status){
-		.durability = settings->durability == DURABILITY_CLOUD ? "cloud" : "local",
+		.durability = settings->durability == DURABILITY_CLOUD ? "cloud"
+			      : cloud->options.member                  ? "quorum"
+								       : "local",
 		.state = CLOUD_READING,
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
@@ -373,6 +373,8 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	ret->conditional = ret->place.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
+	if (ret->state == CLOUD_FENCED && cloud->options.member) /* its store stays writable */
+		ret->state = CLOUD_FAILED;
 	cloud_status_judge(ret, clock->now_ms(clock));
 	block_cache_status(cloud->cache, &cache);
 	ret->cache_hits = cache.hits;
@@ -616,6 +618,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.place = place,
 		.take_over = take_over,
 		.take_back = take_back,
+		.member = cloud->member,
 		.report = cloud->options.report,
 		.report_arg = cloud->options.report_arg,
 	};
@@ -625,9 +628,23 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	if (r < 0)
 		return r;
 	atomic_store(&cloud->uploader, uploader);
-	if (settings->durability == DURABILITY_CLOUD)
-		engine_set_keeper(engine, uploader_keeper(uploader));
+	if (settings->durability != DURABILITY_CLOUD)
+		return 0;
+	both_keepers_init(&cloud->keepers, cloud->member.majority, uploader_keeper(uploader));
+	engine_set_keeper(engine, cloud->member.majority ? &cloud->keepers.keeper
+							 : uploader_keeper(uploader));
 	return 0;
+}
+
+int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
+			     const struct uploader_member *member, bool take_over,
+			     void (*report)(void *arg, const struct reterr *event),
+			     struct reterr *err)
+{
+	cloud->member = *member;
+	cloud->options.report = report;
+	cloud->options.report_arg = NULL;
+	return store_cloud_start(cloud, engine, take_over, false, err);
 }
 
 void store_cloud_end_upload(struct store_cloud *cloud)

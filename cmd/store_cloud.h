@@ -25,6 +25,7 @@ struct remote_reader;
 struct segment_source;
 struct settings;
 struct store_cloud;
+struct uploader_member;
 struct uuid;
 
 struct store_cloud_options {
@@ -38,6 +39,7 @@ struct store_cloud_options {
 	 * fetched is kept elsewhere, and for as long as this lives only.
 	 */
 	bool read_only;
+	bool member;   /* of a cluster */
 	bool keep_all; /* of what is read, though the disk may be slower than the cloud */
 	/* What nobody waits for; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
@@ -69,8 +71,6 @@ void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine);
 /* The place and its cache, connected; for verbs that look there themselves. */
 MUST_CHECK int store_cloud_place(struct store_cloud *cloud, struct reterr *err,
 				 struct block_store **ret);
-/* Whether KEY is in the cache, and in which file: at least 128 bytes. */
-bool store_cloud_cached(struct store_cloud *cloud, const char *key, char *ret_path, size_t size);
 
 /* As cloud_sums_find, of its place. False also while that cannot be asked. */
 bool store_cloud_sum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
@@ -82,6 +82,12 @@ bool store_cloud_sum(struct store_cloud *cloud, const struct uuid *segment, uint
  */
 MUST_CHECK int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool take_over,
 				 bool take_back, struct reterr *err);
+
+/* The same for the writer of a cluster. REPORT takes the place of that of the options: trouble with the cloud is none of its disk. */
+MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
+					const struct uploader_member *member, bool take_over,
+					void (*report)(void *arg, const struct reterr *event),
+					struct reterr *err);
 
 /* Ends that: the place and its cache stay. */
 void store_cloud_end_upload(struct store_cloud *cloud);

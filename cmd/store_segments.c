@@ -29,6 +29,21 @@ static void describe_root(const struct engine_root *root, struct source_root *re
 	memcpy(ret->payload, root->payload, root->payload_size);
 }
 
+int store_segments_root(const struct source_root *root, struct engine_root *ret, struct reterr *err)
+{
+	*ret = (struct engine_root){
+		.seq = root->seq,
+		.pointer = {.segment = root->segment, .offset = root->offset},
+		.time_ns = root->time_ns,
+		.node = root->node,
+		.payload_size = root->payload_size,
+	};
+	if (root->payload_size > sizeof(ret->payload))
+		return reterr_set(err, -EBADMSG, "root %" PRIu64 " is damaged", root->seq);
+	memcpy(ret->payload, root->payload, root->payload_size);
+	return 0;
+}
+
 static void source_root(struct segment_source *source, struct source_root *ret)
 {
 	struct engine_root root;
@@ -143,10 +158,9 @@ static int no_segment(const struct uuid *uuid, struct reterr *err)
 	return reterr_set(err, -ENOENT, "segment %s was removed", uuid_format(uuid, text));
 }
 
-static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
-		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_segment(struct engine *e, const struct uuid *uuid, void *data, size_t size,
+			uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
 {
-	struct engine *e = engine_of(source);
 	struct engine_segment *segment = engine_segment_find(e, uuid);
 	struct engine_segment_info info;
 
@@ -158,8 +172,21 @@ static int source_read(struct segment_source *source, const struct uuid *uuid, v
 	*ret = 0;
 	if (left == 0)
 		return 0;
-	return engine_read(e, segment, data, left < size ? (size_t)left : size, offset, 0, ret,
+	return engine_read(e, segment, data, left < size ? (size_t)left : size, offset, flags, ret,
 			   err);
+}
+
+static int source_read(struct segment_source *source, const struct uuid *uuid, void *data,
+		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return read_segment(engine_of(source), uuid, data, size, offset, 0, ret, err);
+}
+
+static int source_read_own(struct segment_source *source, const struct uuid *uuid, void *data,
+			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return read_segment(engine_of(source), uuid, data, size, offset, ENGINE_READ_DISK, ret,
+			    err);
 }
 
 static bool source_here(struct segment_source *source, const struct uuid *uuid, uint64_t from,
@@ -346,6 +373,7 @@ static const struct segment_source_ops source_ops = {
 	.removed = source_removed,
 	.removals = source_removals,
 	.read = source_read,
+	.read_own = source_read_own,
 	.here = source_here,
 	.sums = source_sums,
 	.first_frame = source_first_frame,
@@ -394,15 +422,10 @@ static int sink_remove(struct segment_sink *sink, const struct uuid *segment, st
 static int sink_root_put(struct segment_sink *sink, const struct source_root *root,
 			 struct reterr *err)
 {
-	struct engine_root copy = {
-		.seq = root->seq,
-		.pointer = {.segment = root->segment, .offset = root->offset},
-		.time_ns = root->time_ns,
-		.node = root->node,
-		.payload_size = root->payload_size,
-	};
-	memcpy(copy.payload, root->payload, sizeof(copy.payload));
-	return engine_copy_root(engine_behind(sink), &copy, err);
+	struct engine_root copy;
+
+	int r = store_segments_root(root, &copy, err);
+	return r < 0 ? r : engine_copy_root(engine_behind(sink), &copy, err);
 }
 
 static int sink_root_cut(struct segment_sink *sink, uint64_t seq, struct reterr *err)

@@ -28,4 +28,8 @@ void store_segments_init(struct store_segments *ret, struct engine *engine);
 /* The same for the cluster. */
 void store_segments_init_cluster(struct store_segments *ret, struct engine *engine);
 
+/* ROOT as the engine takes it. -EBADMSG its payload is too large. */
+MUST_CHECK int store_segments_root(const struct source_root *root, struct engine_root *ret,
+				   struct reterr *err);
+
 #endif

@@ -538,8 +538,7 @@ static int open_direct(struct direct *direct, const char *path, enum where_acces
 	/* The other members would not have what is written here. */
 	if (access == WHERE_WRITE && identity_exists(path))
 		return reterr_set(err, -EROFS,
-				  "it is a member of a cluster: mount it, and name the mountpoint "
-				  "of the member that writes");
+				  "it is a member of a cluster: mount it, and name the mountpoint");
 	direct->chunk = io_alloc(CHUNK_SIZE);
 	if (!direct->chunk)
 		return reterr_set(err, -ENOMEM, "out of memory");

@@ -63,7 +63,7 @@ DIR *where_mount_directory(struct mounted *mounted, const char *path)
 	return directory;
 }
 
-/* An extended where_mount_attribute as text; empty where there is none. */
+/* An extended attribute as text; empty where there is none. */
 void where_mount_attribute(const char *path, const char *name, char *text, size_t size)
 {
 	ssize_t n = lgetxattr(path, name, text, size - 1);
@@ -94,11 +94,17 @@ static void last_event(struct mounted *mounted, char *text, size_t size)
 			*c = ' ';
 }
 
-/* WHAT where_mount_failed with R. Only the codes that hide a reason are looked up. */
+/* WHAT failed with R. Only the codes that hide a reason are looked up. */
 int where_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
 {
 	char why[RETERR_TEXT_SIZE / 2];
 
+	if (r == -ECANCELED || r == -ESTALE)
+		return reterr_set(
+			err, -ECANCELED,
+			"%s: meanwhile the mount has ended, or has got another role in its "
+			"cluster. This may have been done or not: look, and try again",
+			what);
 	why[0] = '\0';
 	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
 		last_event(mounted, why, sizeof(why));

@@ -50,7 +50,7 @@ void where_mount_directory_close(DIR **directory);
 /* An extended attribute of an absolute path, as text; empty where there is none. */
 void where_mount_attribute(const char *path, const char *name, char *text, size_t size);
 
-/* WHAT failed with R, which is returned. Where the code hides a reason, .ctl/errors is asked. */
+/* WHAT failed with R, which is returned; -ESTALE as -ECANCELED. Where the code hides a reason, .ctl/errors is asked. */
 int where_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err);
 /* -ENOENT */
 int where_mount_no_segment(const struct uuid *uuid, struct reterr *err);

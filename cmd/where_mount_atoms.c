@@ -100,8 +100,8 @@ int where_mount_put(struct where *where, struct source *source, struct engine_po
 		r = read_address(mounted, path, ret, err);
 	if (r == 0)
 		r = check_format(mounted, source, ret, err);
-	/* What is incomplete must not become an atom when it is closed. */
-	if (r < 0 && ftruncate(fd, 0) < 0)
+	/* What is incomplete must not become an atom when it is closed. A stale file cannot. */
+	if (r < 0 && ftruncate(fd, 0) < 0 && errno != ESTALE)
 		log_warning("cannot take back what was written to atoms/in: %s", strerror(errno));
 	(void)unlinkat(mounted->top, path, 0);
 	return r;

@@ -207,6 +207,14 @@ static void link_target(const struct engine_root *wanted, char *target, size_t s
 		(void)snprintf(target, size, "../atoms/%s", text_pointer(&wanted->pointer, text));
 }
 
+/* A link that waits in roots/ goes with the role of a member. */
+static int rename_failed(struct mounted *mounted, int r, const char *link, struct reterr *err)
+{
+	if (r == -ENOENT && faccessat(mounted->top, link, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
+		r = -ECANCELED;
+	return where_mount_failed(mounted, r, "cannot publish", err);
+}
+
 /* -EBUSY the root moved since the link was made; -ESTALE it was not EXPECTED then. */
 static int try_publish(struct mounted *mounted, uint64_t expected, const struct engine_root *wanted,
 		       struct reterr *err)
@@ -233,7 +241,7 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 				       newest.seq, expected);
 	}
 	if (r == 0 && renameat(mounted->top, path, mounted->top, "roots/current") < 0)
-		r = where_mount_failed(mounted, -errno, "cannot publish", err);
+		r = rename_failed(mounted, -errno, path, err);
 	if (r < 0)
 		(void)unlinkat(mounted->top, path, 0);
 	return r;

@@ -7,6 +7,8 @@
 #   docker compose -f docker/compose.yaml exec b protofs cluster status /srv/data
 #   docker compose -f docker/compose.yaml up --detach # a comes back, and follows
 #
+# Each member answers a Prometheus at port 9100; grafana.json is a board for it.
+#
 # member.sh was tried without containers. This file was not tried with a container engine yet.
 
 x-member: &member

@@ -35,4 +35,4 @@ elif [ ! -d "$store/cluster" ]; then
 	done
 	protofs cluster join "$store" - --listen "$address" <"$words/$name"
 fi
-exec protofs mount "$store" "$mountpoint" -f -o allow_other
+exec protofs mount "$store" "$mountpoint" -f -o allow_other -o "http=${HTTP:-*:9100},http_public"

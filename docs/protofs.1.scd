@@ -76,7 +76,7 @@ quotes.
 	Print what the command takes.
 
 *-v*, *--verbose*
-	Say what is done. Twice: in detail.
+	Say what is done.
 
 *-q*, *--quiet*
 	Print only errors. Without it, long work shows a progress bar if standard error is a terminal.
@@ -164,6 +164,10 @@ _Options_
 	Tell programs of this machine how the mount is, over HTTP: _/metrics_ for Prometheus; _/healthz_, which is 200, or 503
 	and what is wrong; and _/_, a page for people. _HOST_ must be 127.0.0.1, [::1] or localhost.
 
+*http_public*
+	_HOST_ of *http* can be any address of this machine, or \* for all of them. Whoever reaches it gets _/metrics_ and
+	_/healthz_, without a password and without TLS. The page for people is not shown then, since errors name files.
+
 *size*=_SIZE_
 	The memory that a *mem:* store may take. The default is 1G.
 
@@ -189,8 +193,8 @@ _Options_
 not know is refused. Options for *mount*(8) itself, such as *noauto* or *\_netdev*, are ignored. Mounts are always nosuid
 and nodev.
 
-If the store is a member of a cluster, the mount is writable on the member that writes, and read-only on the others. When
-that changes, the store is mounted anew at the same place. With *ro* it is mounted as it is, without the cluster.
+If the store is a member of a cluster, ordinary files can be changed only on the member that writes. When another one
+does, the store stays mounted; files that are open for writing must be opened again. With *ro* it is mounted as it is, without the cluster.
 
 *mount -o remount,ro* _MNT_ makes a mount read-only and its data durable, and *remount,rw* makes it writable again.
 *noexec*, *noatime* (and back with *atime*), *sync* and *dirsync* can be changed in the same way. All other options stay as they are until the next
@@ -394,8 +398,8 @@ In a mount you can also write "keep _N_", or the number of the oldest root to ke
 
 # SEVERAL MACHINES
 
-Three or five machines, the members of a cluster, can keep one store. One of them writes, the others copy everything, and
-_fsync_ waits until a majority has the data. _CLUSTER.md_ in the documentation is the manual.
+Three or five machines, the members of a cluster, can keep one store. All of them read files, and write
+atoms and roots. One of them changes ordinary files. _fsync_ waits until a majority has the data. _CLUSTER.md_ in the documentation is the manual.
 
 ## protofs cluster create STORE
 
@@ -443,8 +447,9 @@ options of *mount*, flags of *init* and *clone*, and lines of the store's file _
 	have the cloud *mem:*. A store remembers the first URL that it is mounted with, and refuses another one. A URL
 	cannot contain a password. In the name of a directory, %20 is a space; in an S3 prefix it is three characters.
 
-*durability*=local|cloud
-	What *fsync* and the publication of a root wait for: this disk, which is the default, or the cloud.
+*durability*=local|quorum|cloud
+	What *fsync* and the publication of a root wait for: this disk, a majority of the cluster, or the cloud. The default
+	is *local*, and for a member of a cluster *quorum*. There, *cloud* waits for the majority, too.
 
 *upload_interval*=_TIME_
 	How long new data may wait for its upload. The default is 5s. A shorter time costs more requests. Full blocks are
@@ -537,7 +542,7 @@ each root). To write to:
 |  _prune_
 :  see *protofs prune*
 |  _accept_
-:  a UUID takes a segment from _wal/in/_ without its checksums; "space" gives up changes of small files that cannot be read;
+:  a UUID takes a segment from _wal/in/_ without its checksums; "space" gives up changes of small files that version 0.1.0 made and that cannot be read;
    "cloud" confirms that an empty bucket is the right one
 
 If these directories refuse something, _.ctl/errors_ says why.
@@ -557,8 +562,8 @@ Segments, atoms and roots have extended attributes, which *getfattr -d* shows. T
 |  _user.protofs.xxh3_
 :  the XXH3-128 checksum of an atom's payload, of a root's text, or of a segment's sums
 |  _user.protofs.durable_
-:  "local=_N_ quorum=_N_ cloud=_N_": how many bytes, from the first one on, are on this disk, on other nodes (always 0), and
-   in the cloud
+:  "local=_N_ quorum=_N_ cloud=_N_": how many bytes, from the first one on, are on this disk, on a majority of the cluster
+   (only its writer knows that), and in the cloud
 |  _user.protofs.state_
 :  volatile (not on the disk yet), open, sealed or damaged; of a root: published, or dangling (its atom is not there yet)
 |  _user.protofs.format_
@@ -622,21 +627,32 @@ cannot be read this way.
 # LIMITS
 
 |[ *machines*
-:< one machine mounts a store. Others can mount read-only clones of its cloud
+:< one machine mounts a store, or up to seven as a cluster, of which one changes ordinary files. Others can mount read-only
+   clones of its cloud
 |  *ordinary files*
 :  any number. Data that was deleted or overwritten stays in the cloud for *bucket_keep*
 |  *an atom*
 :  64 GiB; 2 GiB through _atoms/in_
 |  *a segment in space/*
 :  64 GiB
-|  *small files in space/*
-:  1,000 of 1 MiB each
+|  *space_root.\*.tmp in space/*
+:  1,000 of 1 MiB each, in memory only. Other files there are like ordinary ones
 |  *a store with a cloud*
 :  524,288 segments. Beyond that nothing is uploaded, and _.ctl/upload_ says so
 |  *ulimit -f*
 :  a hard limit below 325 MB stops the daemon's writes, unless it has CAP_SYS_RESOURCE
-|  *file handles, as of NFS*
-:  those of small files in _space/_ do not survive a restart of the daemon
+|  *a full disk*
+:  the store goes on by itself when there is space again. But if a mount finds that a crash has taken bytes which only the cloud
+   has, and the disk has no room for them, the store is read-only until it is mounted again
+|  *many small segments*
+:  each one costs about a dozen flushes of the disk, from its first byte until it is sealed
+|  *copies of a disk*
+:  the copy of a store with a cloud is recognized by its directory, volume, machine or hardware. A copy that keeps all four
+   passes for the original
+|  *restoring into a store that has files*
+:  only the small files of _space/_ are taken over, and not if the daemon is killed at that moment. Restore into a new store
+|  *O_PATH*
+:  a descriptor with O_PATH does not keep an ordinary file or a symbolic link that is removed: *fstat* fails with ESTALE
 |  *links in atoms/in*
 :  the newest 100,000. The atoms of older ones stay
 |  *security*

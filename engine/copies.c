@@ -49,11 +49,16 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 				  : 0;
 }
 
+/* *RET is NULL, or a segment without a byte that a program of this member has made. */
 static int begin_copy(struct engine *e, const struct engine_copied *copied,
 		      struct engine_segment **ret, struct reterr *err)
 {
 	int r = engine_class_is_tree(copied->class) ? engine_require_tree(e, err) : 0;
-	if (r == 0)
+	if (r == 0 && *ret && (*ret)->class != copied->class) {
+		r = segment_remove(*ret);
+		*ret = NULL;
+	}
+	if (r == 0 && !*ret)
 		r = segment_add(e, &copied->uuid, 0, copied->class, ret);
 	if (r < 0)
 		return r;
@@ -102,7 +107,7 @@ int engine_copy_append(struct engine *e, const struct engine_copied *copied, con
 		r = check_end(segment, copied, offset, err);
 	if (r < 0 || size == 0)
 		return r;
-	if (!segment)
+	if (offset == 0)
 		r = begin_copy(e, copied, &segment, &cause);
 	if (r == 0)
 		r = append_all(segment, data, size);

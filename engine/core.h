@@ -173,6 +173,7 @@ struct engine {
 	struct engine_pointer root_dropped; /* the last of them */
 	atomic_bool root_refused;           /* see roots_leave_refused */
 
+	atomic_bool asked_others;  /* for bytes that are damaged here */
 	atomic_bool disk_max_told; /* that the store is above it */
 	atomic_bool disk_full;     /* a commit met -ENOSPC, and none has succeeded since */
 	/* A full disk has refused a removal, and the catalogue may still hold its record. */
@@ -332,10 +333,10 @@ void part_close_files(struct engine *e);
 
 /*
  * Exactly SIZE bytes, which must exist. May take as long as the place is away: no lock held, no claim.
- * -ENOENT there is no reader; -EBADMSG the place does not have them; its other errors.
+ * -EIO READER is NULL; -EBADMSG the place does not have them; its other errors.
  */
-MUST_CHECK int remote_read(struct engine *e, const struct uuid *segment, void *data, size_t size,
-			   uint64_t offset, struct reterr *err);
+MUST_CHECK int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, struct reterr *err);
 /* Whether the byte at OFFSET would be read from elsewhere. Takes the lock. */
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);
 

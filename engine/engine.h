@@ -51,6 +51,8 @@ enum {
 
 enum {
 	ENGINE_FRAME_HEADER_SIZE = 9, /* u64 payload size, u8 format */
+	/* Reads are verified in such pages: long ones of whole pages are fastest. */
+	ENGINE_PAGE_SIZE = 64 << 10,
 	ENGINE_ROOT_PAYLOAD_MAX = 512,
 	ENGINE_ROOT_BARRIER_MAX = 16,
 };
@@ -151,6 +153,8 @@ struct engine_options {
 	 */
 	bool take_over;
 	enum engine_member member;
+	/* Reads the copies of other members. It is asked for damaged bytes, before READER is. Borrowed until engine_close; can be NULL. */
+	struct remote_reader *others;
 };
 
 /*
@@ -236,6 +240,12 @@ PROTOFS_API struct engine_segment *engine_segment_find(struct engine *e, const s
 PROTOFS_API struct engine_segment *engine_segment_at(struct engine *e, uint32_t number);
 /* The next segment after number AFTER that was not removed. Begin with 0. NULL at the end. */
 PROTOFS_API struct engine_segment *engine_segment_next(struct engine *e, uint32_t after);
+/* Whether bytes that are damaged on this disk were read from another member since the open. */
+bool engine_has_asked_others(const struct engine *e);
+/* The greatest number that a segment has, or has had since the open. */
+uint32_t engine_number_last(const struct engine *e);
+/* New segments get numbers above LAST, which somebody remembers from an earlier open. */
+void engine_skip_numbers(struct engine *e, uint32_t last);
 PROTOFS_API void engine_segment_info(struct engine *e, struct engine_segment *segment,
 				     struct engine_segment_info *ret);
 /* When a segment was last added or removed; 0: never. Segments without a byte do not count. Takes no lock. */
@@ -248,7 +258,7 @@ PROTOFS_API const struct uuid *engine_segment_uuid(const struct engine_segment *
 
 /*
  * Registers a foreign segment; it costs nothing on disk before its first byte. -EEXIST if there is
- * one of that UUID (RET is set to it), -EMFILE beyond 2^25 numbers.
+ * one of that UUID (RET is set to it), -EMFILE beyond 2^25 numbers. A follower can, too: its bytes then come as a copy.
  */
 PROTOFS_API MUST_CHECK int engine_segment_create(struct engine *e, const struct uuid *uuid,
 						 struct engine_segment **ret);
@@ -418,6 +428,11 @@ struct engine_position {
  */
 PROTOFS_API MUST_CHECK int engine_commit(struct engine *e, const struct engine_position *positions,
 					 size_t count, struct reterr *err);
+
+/* The same on this disk only, without waiting for the cloud. */
+PROTOFS_API MUST_CHECK int engine_commit_here(struct engine *e,
+					      const struct engine_position *positions, size_t count,
+					      struct reterr *err);
 
 /* Commits everything that was appended so far. */
 PROTOFS_API MUST_CHECK int engine_sync(struct engine *e, struct reterr *err);

@@ -113,7 +113,7 @@ static struct part *part_from(struct engine_segment *segment, uint64_t from, siz
 	return found;
 }
 
-/* ---- Segments that are elsewhere ------------------------------------------------------------ */
+/* ---- Segments without an index: they are elsewhere, or a member's is damaged ---------------- */
 
 /*
  * Where to begin to follow headers to the first frame at or after FROM: behind the last one that
@@ -129,7 +129,7 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	uint64_t known = segment->frame_known <= from ? segment->frame_known : 0;
 	segment_unlock(segment);
 	*ret = known;
-	if (from - known <= 1 || !reader)
+	if (from - known <= 1 || !reader || !segment->inherited)
 		return 0;
 	int r = reader->ops->frame_before(reader, &segment->uuid, from, &hint, NULL);
 	if (r < 0)
@@ -140,14 +140,16 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	return 0;
 }
 
-/* Nothing of the frames is here: their headers are followed, and no list of them is kept. */
-static int remote_frames(struct walk *walk, uint64_t from, struct engine_frame *frames,
-			 size_t count, size_t *ret)
+/* No index of the frames is here, or it is damaged: their headers are followed, and no list of them is kept. */
+static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame *frames,
+			  size_t count, size_t *ret)
 {
 	struct engine_segment *segment = walk->segment;
-	uint64_t length = segment->length; /* never changes */
 	uint64_t offset;
 
+	segment_lock(segment);
+	uint64_t length = segment->length;
+	segment_unlock(segment);
 	if (from >= length || count == 0)
 		return 0;
 	int r = remote_frame_before(walk, from, &offset);
@@ -179,7 +181,7 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 	*ret = 0;
 	int r = segment_load_parts(segment, NULL);
 	if (r == 0 && segment->inherited)
-		r = remote_frames(&walk, from, frames, count, &n);
+		r = follow_headers(&walk, from, frames, count, &n);
 	for (size_t at = 0; r == 0 && n < count && !segment->inherited; at++) {
 		uint64_t end;
 		size_t got = 0;
@@ -192,6 +194,10 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 		if (r == 0 && got && n && frames[n].offset <= frames[n - 1].offset)
 			r = -EBADMSG;
 		n += got;
+	}
+	if ((r == -EBADMSG || r == -EIO) && e->options.others && !segment->inherited) {
+		n = 0;
+		r = follow_headers(&walk, from, frames, count, &n);
 	}
 	if (r < 0)
 		return r;

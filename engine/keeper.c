@@ -131,6 +131,12 @@ int engine_commit(struct engine *e, const struct engine_position *positions, siz
 	return engine_commit_for(e, positions, count, NULL, err);
 }
 
+int engine_commit_here(struct engine *e, const struct engine_position *positions, size_t count,
+		       struct reterr *err)
+{
+	return commit_positions(e, positions, count, err);
+}
+
 int engine_sync_for(struct engine *e, const struct remote_caller *caller, struct reterr *err)
 {
 	struct remote_keeper *keeper = atomic_load(&e->keeper);

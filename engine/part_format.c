@@ -44,8 +44,11 @@ int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag, u
 {
 	static const uint8_t never_written[PART_ENTRY_SIZE];
 
+	/* Most slots of a table are empty, and need no hash. */
+	if (memcmp(bytes, never_written, PART_ENTRY_SIZE) == 0)
+		return -ENODATA;
 	if (load_le64(bytes + 56) != hash64_of(bytes, 56))
-		return memcmp(bytes, never_written, PART_ENTRY_SIZE) == 0 ? -ENODATA : -EBADMSG;
+		return -EBADMSG;
 	if (load_le64(bytes + 16) != sequence || load_le64(bytes + 40) != tag ||
 	    load_le64(bytes + 48) != 0 || load_le32(bytes + 8) == 0)
 		return -EBADMSG;

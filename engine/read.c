@@ -16,6 +16,8 @@
  */
 enum { READ_AROUND_SIZE = 256 << 10, READ_AROUND_REMOTE_SIZE = 2 * PART_PAGE_SIZE };
 
+_Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "what callers are told");
+
 /* The durable bytes of one part, while they are being read. */
 struct source {
 	struct engine_segment *segment;
@@ -81,8 +83,8 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 	int r = 0;
 
 	if (away)
-		r = remote_read(source->segment->engine, &source->segment->uuid, data, away,
-				source->part->start + at, err);
+		r = remote_read(source->segment->engine->options.reader, &source->segment->uuid,
+				data, away, source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
 	r = disk_read_full(sealed->note, data + away, size - away, at + away - local_from);
@@ -92,27 +94,62 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 /* Whether somebody else may have what this disk has lost. Who asks for the disk's own bytes is told of them. */
 static bool has_copy(const struct source *source)
 {
-	return source->segment->engine->options.reader && !source->remote &&
+	const struct engine_options *options = &source->segment->engine->options;
+
+	return (options->reader || options->others) && !source->remote &&
 	       !(source->flags & ENGINE_READ_DISK);
 }
 
-/* A page that is damaged here, as WHY says, from whoever has a copy: right if it matches the sum that is kept here. */
+/* Whether READER, which can be NULL, has the page as the sum WANTED says, which is kept here. */
+static bool read_copy_of(struct remote_reader *reader, const struct source *source, uint64_t page,
+			 uint8_t *data, const struct hash *wanted)
+{
+	size_t size = page_size(source, page);
+
+	if (!reader || remote_read(reader, &source->segment->uuid, data, size,
+				   source->part->start + page * PART_PAGE_SIZE, NULL) < 0)
+		return false;
+	struct hash got = hash_of(data, size);
+	return hash_equal(&got, wanted);
+}
+
+/* Once for a part. Not -EIO, for which a writer would give way: nothing that it writes is in doubt. */
+static void tell_of_others(const struct source *source, const struct reterr *why)
+{
+	struct reterr event;
+
+	atomic_store(&source->segment->engine->asked_others, true);
+	if (atomic_exchange(&source->part->copy_told, true))
+		return;
+	reterr_set(
+		&event, -EBADMSG,
+		"%.300s. The bytes were read from another member. Look at the disk, and replace this member: "
+		"`protofs cluster remove`, and let an empty store join",
+		why->text);
+	engine_report(source->segment->engine, &event);
+}
+
+bool engine_has_asked_others(const struct engine *e)
+{
+	return atomic_load(&e->asked_others);
+}
+
+/* A page that is damaged here, as WHY says, from whoever has a copy. */
 static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 		      const struct hash *wanted, const struct reterr *why)
 {
 	struct engine *e = source->segment->engine;
 	struct reterr event;
-	size_t size = page_size(source, page);
 
 	if (!has_copy(source))
 		return false;
 	/* While the place is away this waits: whoever reads next can know. */
 	atomic_store(&source->segment->asks, true);
-	if (remote_read(e, &source->segment->uuid, data, size,
-			source->part->start + page * PART_PAGE_SIZE, NULL) < 0)
-		return false;
-	struct hash got = hash_of(data, size);
-	if (!hash_equal(&got, wanted))
+	if (read_copy_of(e->options.others, source, page, data, wanted)) {
+		tell_of_others(source, why);
+		return true;
+	}
+	if (!read_copy_of(e->options.reader, source, page, data, wanted))
 		return false;
 	if (!atomic_exchange(&source->part->copy_told, true)) {
 		reterr_set(
@@ -270,6 +307,21 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 	return 0;
 }
 
+/* A part cannot be opened, as WHY says, so none of its sums is here. Another member verifies the bytes by its own. */
+static bool read_of_others(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
+			   const struct reterr *why)
+{
+	struct remote_reader *others = source->segment->engine->options.others;
+
+	if (!others || !has_copy(source))
+		return false;
+	atomic_store(&source->segment->asks, true);
+	if (remote_read(others, &source->segment->uuid, data, size, offset, NULL) < 0)
+		return false;
+	tell_of_others(source, why);
+	return true;
+}
+
 /* The bytes of a part that is known and referenced. No lock held. */
 static int read_located(struct engine *e, struct source *source, uint64_t offset, uint8_t *data,
 			size_t size, struct reterr *err)
@@ -277,10 +329,15 @@ static int read_located(struct engine *e, struct source *source, uint64_t offset
 	struct part *part = source->part;
 	int r = 0;
 
-	if (!part->wal && !part->bare)
-		r = part_acquire_sealed(e, &source->segment->uuid, part, err, &source->sealed);
-	if (r < 0)
-		return r;
+	if (!part->wal && !part->bare) {
+		struct reterr why = {0};
+		r = part_acquire_sealed(e, &source->segment->uuid, part, &why, &source->sealed);
+		if ((r == -EBADMSG || r == -EIO) &&
+		    read_of_others(source, offset, data, size, &why))
+			return 0;
+		if (r < 0)
+			return why.code ? reterr_set(err, r, "%s", why.text) : r;
+	}
 	source->remote = part->bare || (source->sealed && !source->sealed->data);
 	r = read_source(source, offset - part->start, data, size, err);
 	if (source->sealed)

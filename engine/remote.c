@@ -17,10 +17,9 @@ static int refused(const char *segment, uint64_t offset, struct reterr *err)
 			  segment, offset);
 }
 
-int remote_read(struct engine *e, const struct uuid *segment, void *data, size_t size,
+int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data, size_t size,
 		uint64_t offset, struct reterr *err)
 {
-	struct remote_reader *reader = e->options.reader;
 	char text[UUID_TEXT_LENGTH + 1];
 	uint8_t *to = data;
 

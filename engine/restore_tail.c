@@ -42,7 +42,7 @@ static int compare(struct engine_segment *segment, uint64_t from, size_t size, u
 	if (r == 0 && got != size)
 		r = -EIO;
 	if (r == 0)
-		r = remote_read(e, &segment->uuid, buffer + size, size, from, err);
+		r = remote_read(e->options.reader, &segment->uuid, buffer + size, size, from, err);
 	if (r == 0 && memcmp(buffer, buffer + size, size) != 0)
 		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on are others there",
 			       from);
@@ -74,7 +74,8 @@ int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct r
 		r = compare_ends(segment, segment->durable, buffer, err);
 	for (uint64_t at = segment->durable; r == 0 && at < length; at += PIECE_SIZE) {
 		size_t size = length - at < PIECE_SIZE ? (size_t)(length - at) : PIECE_SIZE;
-		r = remote_read(segment->engine, &segment->uuid, buffer, size, at, err);
+		r = remote_read(segment->engine->options.reader, &segment->uuid, buffer, size, at,
+				err);
 	}
 	free(buffer);
 	return r;
@@ -103,7 +104,8 @@ static int bring_back(struct engine_segment *segment, uint64_t from, uint64_t to
 
 	while (r == 0 && written == 0 && at < to) {
 		size = to - at < size ? (size_t)(to - at) : size;
-		r = remote_read(segment->engine, &segment->uuid, buffer, size, at, err);
+		r = remote_read(segment->engine->options.reader, &segment->uuid, buffer, size, at,
+				err);
 		if (r == 0)
 			written = segment_append_owned(segment, buffer, size);
 		if (r == 0 && written == 0)

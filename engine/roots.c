@@ -223,8 +223,10 @@ static int judge_owned(struct engine *e, uint64_t expected, bool whole, struct e
 		if (e->options.strict_root)
 			return reterr_set(
 				err, -ENODATA,
-				"the root points at bytes that are not written yet, and strict_root "
-				"is set");
+				"the root points at bytes that are not written yet, and %s",
+				e->options.member == ENGINE_ALONE
+					? "strict_root is set"
+					: "a cluster takes no such root. For ProtoBase, use the storage of the Python package `protofs`, which writes them first");
 		hold(e, root, last.root.seq);
 	}
 	return r;

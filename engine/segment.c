@@ -316,6 +316,19 @@ struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
 	return NULL;
 }
 
+uint32_t engine_number_last(const struct engine *e)
+{
+	return atomic_load(&e->number_last);
+}
+
+void engine_skip_numbers(struct engine *e, uint32_t last)
+{
+	(void)pthread_mutex_lock(&e->lock);
+	if (last > atomic_load(&e->number_last))
+		atomic_store(&e->number_last, last);
+	(void)pthread_mutex_unlock(&e->lock);
+}
+
 uint64_t engine_segments_changed_ns(const struct engine *e)
 {
 	return atomic_load(&e->segments_changed_ns);
@@ -400,10 +413,8 @@ void engine_segment_info(struct engine *e, struct engine_segment *segment,
 
 int engine_segment_create(struct engine *e, const struct uuid *uuid, struct engine_segment **ret)
 {
-	int r = engine_check_writable(e, NULL);
-	if (r < 0)
-		return r;
-	return segment_add(e, uuid, 0, ENGINE_CLASS_FOREIGN, ret);
+	int r = engine_check_running(e, NULL);
+	return r < 0 ? r : segment_add(e, uuid, 0, ENGINE_CLASS_FOREIGN, ret);
 }
 
 void engine_segment_set_time(struct engine *e, struct engine_segment *segment, uint64_t time_ns)
@@ -565,7 +576,8 @@ static int take_for_removal(struct engine_segment *segment)
 	segment_await(segment, REMOVAL_CLAIMS);
 	if (segment->state == SEGMENT_REMOVED)
 		r = -ENOENT;
-	else if (segment->writers)
+	else if (segment->writers &&
+		 segment->engine->options.member != ENGINE_FOLLOWER) /* its writer decides */
 		r = -EBUSY;
 	if (r == 0)
 		segment_take(segment, REMOVAL_CLAIMS);

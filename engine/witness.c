@@ -90,8 +90,8 @@ static bool read_header(struct judge *judge, struct engine_segment *segment, uin
 	if (segment->durable < end) {
 		if (!can_ask(judge))
 			return false;
-		int r = remote_read(e, &segment->uuid, header, ENGINE_FRAME_HEADER_SIZE, offset,
-				    &judge->why);
+		int r = remote_read(e->options.reader, &segment->uuid, header,
+				    ENGINE_FRAME_HEADER_SIZE, offset, &judge->why);
 		judge->away = r < 0 && r != -EBADMSG;
 		return r == 0;
 	}

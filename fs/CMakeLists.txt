@@ -1,3 +1,3 @@
 protofs_module(fs
 	MODULES tree engine base
-	LIBRARIES PkgConfig::FUSE3 PkgConfig::YAJL PkgConfig::MSGPACK)
+	LIBRARIES PkgConfig::FUSE3 PkgConfig::YAJL)

@@ -33,6 +33,7 @@
 #include <strings.h>
 
 #include "base/mutation.h"
+#include "fs/change.h"
 #include "fs/format_check.h"
 #include "fs/inbox.h"
 #include "fs/space.h"
@@ -127,6 +128,7 @@ static const struct view view_link = {
 	.getattr = link_getattr,
 	.setattr = link_setattr,
 	.readlink = link_readlink,
+	.any_member = true,
 };
 
 /* ---- From content to atom ------------------------------------------------------------------- */
@@ -230,20 +232,20 @@ MUST_CHECK static int make_atom(struct call *call, struct inbox_file *file, cons
 	bool temporary = is_temporary(name, final);
 	uint64_t size = file->content.size;
 
-	int r = space_holds_root(call) ? space_flush_all(space_of(call), &call->err) : 0;
+	int r = space_holds_root(call) ? space_commit_files(call) : 0;
 	if (r == 0 && !temporary)
 		r = link_new(call->fs, file, &link);
 	if (r < 0)
 		return r;
 	uint8_t format = format_for(final, &file->content, &why);
-	r = engine_append_from(call->engine, ENGINE_CLASS_LOG, format, size, content_source,
-			       &file->content, &file->pointer);
+	r = change_append_atom(call, format, size, content_source, &file->content, &file->pointer);
 	if (r < 0) {
+		why = call->err;
 		if (link)
 			node_unref(fs_nodes(call->fs), &link->node, 1);
 		return reterr_set(&call->err, r,
 				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
-				  size, strerror(-r));
+				  size, why.code == r ? why.text : strerror(-r));
 	}
 	if (why.code)
 		fs_report(call->fs, &why);
@@ -287,16 +289,10 @@ static int file_fsync(struct call *call, uint64_t handle)
 	if (r < 0 || !has_pointer)
 		return r;
 
-	struct engine_position position = {
-		.segment = engine_segment_find(call->engine, &pointer.segment),
-		.length = end,
-	};
-	if (!position.segment)
+	struct engine_segment *segment = engine_segment_find(call->engine, &pointer.segment);
+	if (!segment)
 		return -EIO;
-	const struct remote_caller caller = call_caller(call);
-	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED)
-		       ? 0
-		       : engine_commit_for(call->engine, &position, 1, &caller, &call->err);
+	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(call, segment, end);
 }
 
 /* The atom is made here, so that what O_SYNC asked for is done here, too. */
@@ -360,6 +356,7 @@ static const struct view view_file = {
 	.flush = file_flush,
 	.fsync = file_fsync,
 	.release = file_release,
+	.any_member = true,
 };
 
 /* ---- The directory -------------------------------------------------------------------------- */
@@ -465,6 +462,7 @@ static const struct view view_in = {
 	.mknod = in_mknod,
 	.unlink = in_unlink,
 	.rename = in_rename,
+	.any_member = true,
 };
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)

@@ -87,6 +87,11 @@ const struct fs_options *fs_options(const struct fs *fs)
 	return &fs->options;
 }
 
+bool fs_commits_elsewhere(const struct fs *fs)
+{
+	return fs->options.cloud || fs->options.cluster;
+}
+
 struct engine *fs_engine(const struct fs *fs)
 {
 	return fs->engine;

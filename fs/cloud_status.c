@@ -222,7 +222,9 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 	if (r == 0)
 		r = buf_printf(out, "fsync      waits for %s\n",
 			       strcmp(status->durability, "cloud") == 0 ? "the cloud"
-									: "the local disk");
+			       : strcmp(status->durability, "quorum") == 0
+				       ? "a majority of the cluster"
+				       : "the local disk");
 	if (r == 0)
 		r = buf_printf(out, "writers    a second one is %s\n",
 			       status->conditional

@@ -2,10 +2,12 @@
 #ifndef PROTOFS_FS_CORE_H
 #define PROTOFS_FS_CORE_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <sys/types.h>
 
 #include "fs/fs.h"
+#include "fs/unlinked.h"
 #include "fs/version.h"
 #include "fs/view.h"
 #include "fs/wire.h"
@@ -15,22 +17,38 @@ enum { FS_SCRATCH_SIZE = 1 << 20 };
 
 struct crew;
 struct error_ring;
+struct flock_table;
 struct follower;
+struct open_table;
 struct park_watch;
 
 struct fs {
+	/* ---- Of one role. A mount outside of clusters has only one. */
 	struct fs_options options; /* defaults filled in; immutable */
-	struct engine *engine;
-	uint64_t started_ns;
-	uint64_t errors_before; /* that the engine had met when this was made */
-	uid_t uid;              /* of all files */
-	gid_t gid;
+	struct engine *engine;     /* NULL between two roles */
+	bool was_writer;           /* of a cluster, in an earlier role */
 
-	/* The dispatch: filled by fs_new, immutable from then on, so read without locks. */
+	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
 	const struct view *faces[NODE_FACES];
 	struct node fixed[NODE_FIXED_MAX];
 	void *states[FS_MODULES];
+
+	struct follower *follower; /* NULL: this mount does not follow */
+
+	/* Of a follower: change.c. */
+	atomic_bool has_asked; /* the writer to take bytes */
+	pthread_mutex_t atoms_lock;
+	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
+
+	atomic_bool tree_replaced; /* by that of restored segments, in this mount */
+	struct unlinked unlinked;
+
+	/* ---- Of the mount */
+	uint64_t started_ns;
+	uint64_t errors_before; /* that the engines had met when they came here */
+	uid_t uid;              /* of all files */
+	gid_t gid;
 
 	struct node_table *nodes;
 	struct text_table *texts;
@@ -38,14 +56,15 @@ struct fs {
 	struct crew *crew;
 	struct park_watch *watch;
 	struct atime_mode *atime_mode;
-	struct follower *follower; /* NULL: this mount does not follow */
+	/* Both NULL if the store belongs to no cluster: the kernel keeps the locks, and the views' own handles. */
+	struct flock_table *flocks;
+	struct open_table *opens;
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct wire wire;
 	bool mounted; /* the thread of fs_mount, fs_run and fs_unmount */
 	bool aborted; /* the same: we have ended the connection ourselves */
 	dev_t device; /* of the mount, from fs_mount on; 0: unknown */
-	bool stays;   /* the same: fs_keep_mountpoint() */
 };
 
 extern const struct module *const fs_modules[FS_MODULES];

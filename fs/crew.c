@@ -12,6 +12,7 @@
 
 #include "base/invariant.h"
 #include "fs/version.h"
+#include "fs/wire.h"
 
 enum {
 	CREW_STACK_SIZE = 256 << 10,
@@ -21,6 +22,7 @@ enum {
 	CREW_LARGE_SIZE = 64 << 10,
 	CREW_LARGE_MAX = 8, /* threads with more than that in their buffers that are away at once */
 	CREW_TELL_S = 10,   /* how long the kernel may take, at the end, for what it is told */
+	CREW_POSTPONE_S = 1, /* how long a request waits for that before it gives up */
 };
 
 /* One thread. Its fields are its own, but for what names the crew's lock. */
@@ -28,6 +30,7 @@ struct hand {
 	struct crew *crew;
 	pthread_t thread;
 	struct fuse_buf request;
+	const void *served; /* the request of its operation; NULL: it was freed */
 	void *scratch;
 	size_t scratch_size;
 	bool is_large;          /* its operation uses more than CREW_LARGE_SIZE of its buffers */
@@ -37,6 +40,13 @@ struct hand {
 	struct hand *next;      /* crew's lock */
 	struct hand *next_idle; /* crew's lock */
 	sem_t called; /* posted when it is taken from the idle ones, as a receiver or for the end */
+};
+
+/* A request that the end of a run has cancelled. Each has a caller that waits in the kernel, which bounds them. */
+struct postponed {
+	struct postponed *next;
+	size_t size;
+	uint64_t bytes[];
 };
 
 struct crew {
@@ -50,6 +60,7 @@ struct crew {
 	atomic_uint spins_in_vain;         /* in a row, and then the request came at once */
 	atomic_int_least64_t spin_from_ns; /* nobody polls before */
 	atomic_bool is_ready;
+	atomic_bool repeats; /* requests of the last run are left */
 
 	pthread_mutex_t lock;  /* a leaf */
 	struct hand *hands;    /* all that were started; lock */
@@ -63,9 +74,10 @@ struct crew {
 	unsigned receiving; /* lock */
 	unsigned telling;   /* threads that tell the kernel something; lock */
 	pthread_cond_t told;
-	bool leaving; /* nobody begins to; lock */
-	bool ending;  /* lock */
-	int result;   /* lock */
+	bool leaving;                /* nobody begins to; lock */
+	bool ending;                 /* lock */
+	int result;                  /* lock */
+	struct postponed *postponed; /* lock */
 };
 
 /* libfuse hands no context to operations that could lead to their thread. */
@@ -90,6 +102,10 @@ void crew_free(struct crew *crew)
 	if (!crew)
 		return;
 	invariant(crew->threads == 0);
+	for (struct postponed *request = crew->postponed, *next; request; request = next) {
+		next = request->next;
+		free(request);
+	}
 	sem_destroy(&crew->called);
 	pthread_cond_destroy(&crew->large_late_less);
 	pthread_cond_destroy(&crew->told);
@@ -101,6 +117,17 @@ void crew_stop(struct crew *crew)
 {
 	atomic_store(&crew->ended, true);
 	(void)sem_post(&crew->called);
+}
+
+void crew_resume(struct crew *crew)
+{
+	pthread_mutex_lock(&crew->lock);
+	crew->leaving = crew->ending = false;
+	atomic_store(&crew->repeats, crew->postponed != NULL);
+	pthread_mutex_unlock(&crew->lock);
+	atomic_store(&crew->ended, false);
+	atomic_store(&crew->is_ready, false);
+	atomic_store(&crew->spinning, false);
 }
 
 void crew_look(struct crew *crew)
@@ -133,6 +160,7 @@ static void hand_free_buffers(struct hand *hand)
 {
 	free(hand->request.mem);
 	hand->request.mem = NULL;
+	hand->served = NULL;
 	free(hand->scratch);
 	hand->scratch = NULL;
 	hand->scratch_size = 0;
@@ -279,13 +307,40 @@ CANCELLED_FRAME static int hand_await(struct hand *hand)
 	return r;
 }
 
+/* Serves a request that the last run has postponed. False: none is left. */
+static bool hand_repeat(struct hand *hand)
+{
+	struct crew *crew = hand->crew;
+
+	pthread_mutex_lock(&crew->lock);
+	struct postponed *request = atomic_load(&crew->ended) ? NULL : crew->postponed;
+	if (request)
+		crew->postponed = request->next;
+	else
+		atomic_store(&crew->repeats, false);
+	pthread_mutex_unlock(&crew->lock);
+	if (!request)
+		return false;
+	const struct fuse_buf buf = {.mem = request->bytes, .size = request->size};
+	hand->is_large = false;
+	hand->served = request->bytes;
+	fuse_session_process_buf(crew->session, &buf);
+	free(request);
+	return true;
+}
+
 CANCELLED_FRAME static void *hand_run(void *arg)
 {
 	struct hand *hand = arg;
 	struct crew *crew = hand->crew;
+	int state;
+
 	hand_self = hand;
+	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 
 	while (hand->receiving || hand_join(hand)) {
+		if (atomic_load(&crew->repeats) && hand_repeat(hand))
+			continue;
 		int r = hand_await(hand);
 		if (r == -EINTR || r == -EAGAIN)
 			continue;
@@ -296,6 +351,7 @@ CANCELLED_FRAME static void *hand_run(void *arg)
 			break;
 		}
 		hand->is_large = r > CREW_LARGE_SIZE;
+		hand->served = hand->request.mem;
 		fuse_session_process_buf(crew->session, &hand->request);
 		if (!atomic_load(&crew->is_ready) && !atomic_exchange(&crew->is_ready, true))
 			crew->options.ready(crew->options.arg);
@@ -427,18 +483,18 @@ void crew_told(struct crew *crew)
 {
 	pthread_mutex_lock(&crew->lock);
 	if (--crew->telling == 0)
-		(void)pthread_cond_signal(&crew->told);
+		(void)pthread_cond_broadcast(&crew->told);
 	pthread_mutex_unlock(&crew->lock);
 }
 
 /* While the receivers still serve what the kernel may wait for. False: it takes too long. */
-static bool crew_await_told(struct crew *crew)
+static bool crew_await_told(struct crew *crew, unsigned seconds)
 {
 	struct timespec until;
 	int r = 0;
 
 	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += CREW_TELL_S;
+	until.tv_sec += seconds;
 	pthread_mutex_lock(&crew->lock);
 	while (crew->telling > 0 && r == 0)
 		r = pthread_cond_clockwait(&crew->told, &crew->lock, CLOCK_MONOTONIC, &until);
@@ -460,6 +516,36 @@ static struct timespec time_in(unsigned ms)
 		time.tv_nsec -= NS_PER_S;
 	}
 	return time;
+}
+
+bool crew_can_postpone(void)
+{
+	const struct hand *hand = hand_self;
+
+	if (!hand || !hand->served || wire_repeatable(hand->served) == 0)
+		return false;
+	pthread_mutex_lock(&hand->crew->lock);
+	const bool leaving = hand->crew->leaving;
+	pthread_mutex_unlock(&hand->crew->lock);
+	/* Who still tells the kernel something may wait for a page or a directory that this request holds. */
+	return leaving && crew_await_told(hand->crew, CREW_POSTPONE_S);
+}
+
+int crew_postpone(void)
+{
+	struct crew *crew = hand_self->crew;
+	const size_t size = wire_repeatable(hand_self->served);
+	struct postponed *request = malloc(sizeof(*request) + size);
+
+	if (!request)
+		return -ENOMEM;
+	request->size = size;
+	memcpy(request->bytes, hand_self->served, size);
+	pthread_mutex_lock(&crew->lock);
+	request->next = crew->postponed;
+	crew->postponed = request;
+	pthread_mutex_unlock(&crew->lock);
+	return 0;
 }
 
 /* Returns when there is a reason to end. */
@@ -486,7 +572,7 @@ static void crew_wait(struct crew *crew)
 	pthread_mutex_unlock(&crew->lock);
 	if (crew->options.ending)
 		crew->options.ending(crew->options.arg);
-	if (!crew_await_told(crew) && crew->options.stuck)
+	if (!crew_await_told(crew, CREW_TELL_S) && crew->options.stuck)
 		crew->options.stuck(crew->options.arg);
 
 	pthread_mutex_lock(&crew->lock);
@@ -514,10 +600,7 @@ static void crew_wait(struct crew *crew)
 
 int crew_run(struct crew *crew, struct fuse_session *session)
 {
-	int state;
 	crew->session = session;
-	/* Threads inherit it: cancelled only where hand_receive() says so. */
-	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 
 	int r = 0;
 	pthread_mutex_lock(&crew->lock);

@@ -27,7 +27,7 @@ struct fuse_session;
 struct crew_options {
 	unsigned receivers; /* at least 1 */
 	unsigned spin_us;
-	/* Called once, by a thread of the crew, when the first request, INIT, has been answered. */
+	/* Called once in each run, by a thread of the crew, when the first request has been answered. */
 	void (*ready)(void *arg);
 	/* Called by the thread of crew_run each LOOK_MS after crew_look(), until it returns false. */
 	bool (*look)(void *arg);
@@ -53,6 +53,13 @@ MUST_CHECK int crew_run(struct crew *crew, struct fuse_session *session);
 
 /* Async-signal-safe. */
 void crew_stop(struct crew *crew);
+
+/* After crew_run: it can run again, and begins with the requests that were postponed. */
+void crew_resume(struct crew *crew);
+/* Whether this run ends, and the calling thread's request may be served twice. May wait for a second. */
+bool crew_can_postpone(void);
+/* That request is served anew in the next run, so it must get no answer now. -ENOMEM. */
+MUST_CHECK int crew_postpone(void);
 
 /* From now on LOOK is called. Never waits. */
 void crew_look(struct crew *crew);

@@ -7,9 +7,12 @@
 #include <time.h>
 
 #include "engine/engine.h"
+#include "fs/change.h"
 #include "fs/crew.h"
 #include "fs/members_status.h"
+#include "fs/opens.h"
 #include "fs/reply.h"
+#include "fs/view_tree.h"
 #include "fs/xattr.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
@@ -51,12 +54,34 @@ bool dispatch_begin(struct call *call, fuse_req_t req, fuse_ino_t id, const stru
 	return false;
 }
 
-/* Another member of the cluster writes. */
-static int refuse_follower(struct call *call)
+static bool goes_on(struct call *call, int r)
+{
+	if (r < 0)
+		reply_error(call, r);
+	return r == 0;
+}
+
+bool dispatch_begin_open(struct call *call, fuse_req_t req, fuse_ino_t id,
+			 struct fuse_file_info *info, const struct view **ret)
+{
+	return dispatch_begin(call, req, id, ret) &&
+	       goes_on(call, info ? opens_use(call->fs, &info->fh, &call->err) : 0);
+}
+
+bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
+			   struct fuse_file_info *info, const struct view **ret)
+{
+	return dispatch_begin(call, req, id, ret) &&
+	       goes_on(call, info ? opens_change(call->fs, &info->fh, &call->err) : 0);
+}
+
+int call_check_writer(struct call *call)
 {
 	const struct fs_cluster *cluster = call->fs->options.cluster;
 	struct members_status status = {0};
 
+	if (!call->fs->options.follows)
+		return 0;
 	if (cluster)
 		cluster->status(cluster->arg, &status);
 	const struct member_status *writer = members_writer(&status);
@@ -71,7 +96,7 @@ static int refuse_follower(struct call *call)
 int dispatch_may_change(struct call *call, const struct view *view)
 {
 	if (call->fs->options.follows)
-		return refuse_follower(call);
+		return view->any_member ? 0 : call_check_writer(call);
 	if (call->fs->options.read_only)
 		return reterr_set(&call->err, -EROFS, "the store is mounted read-only (option ro)");
 	if (view->read_only)
@@ -90,11 +115,10 @@ int dispatch_refusal(struct call *call, const struct view *view, const char *wha
 
 int dispatch_sync(struct call *call)
 {
-	if (call->fs->options.read_only)
+	if (call->fs->options.read_only && !call->fs->options.follows)
 		return 0;
 	call_block(call);
-	const struct remote_caller caller = call_caller(call);
-	return engine_sync_for(call->engine, &caller, &call->err);
+	return change_commit(call, NULL, 0);
 }
 
 void dispatch_refresh_node(const struct call *call, uint64_t id)
@@ -128,6 +152,8 @@ void dispatch_close(const struct call *call, uint64_t id, struct node *node, uin
 
 static void dispatch_forget_one(struct fs *fs, uint64_t id, uint64_t count)
 {
+	if (node_kind(id) == NODE_TREE)
+		view_tree_forget(fs, id);
 	if (node_kind(id) != NODE_ALLOCATED || id < NODE_FIXED_MAX)
 		return;
 	/* It is there: the kernel holds the references that it returns. */
@@ -153,7 +179,7 @@ static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_inf
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
 
 	struct entry entry = {.id = id};
@@ -194,7 +220,7 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 
 	struct setting setting = setting_of(attr, flags);
@@ -362,6 +388,7 @@ const struct fuse_lowlevel_ops dispatch_ops = {
 	.flush = dispatch_flush,
 	.fsync = dispatch_fsync,
 	.release = dispatch_release,
+	.flock = dispatch_flock,
 	.fallocate = dispatch_fallocate,
 	.lseek = dispatch_lseek,
 	.copy_file_range = dispatch_copy,

@@ -11,6 +11,13 @@
 MUST_CHECK bool dispatch_begin(struct call *call, fuse_req_t req, fuse_ino_t id,
 			       const struct view **ret);
 
+/* The same for a request about an open file, whose handle in INFO becomes the view's. False also if the file is stale. */
+MUST_CHECK bool dispatch_begin_open(struct call *call, fuse_req_t req, fuse_ino_t id,
+				    struct fuse_file_info *info, const struct view **ret);
+/* The same for a change or an fsync. */
+MUST_CHECK bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
+				      struct fuse_file_info *info, const struct view **ret);
+
 /* What read-only mounts and views refuse before the view is asked: 0 or -EROFS, with its reason. */
 MUST_CHECK int dispatch_may_change(struct call *call, const struct view *view);
 
@@ -63,6 +70,7 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info);
 void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info);
 void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info);
+void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op);
 void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size,
 			struct fuse_file_info *info);
 void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file_info *info,

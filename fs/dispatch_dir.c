@@ -5,11 +5,19 @@
 #include "fs/crew.h"
 #include "fs/dispatch.h"
 #include "fs/listing.h"
+#include "fs/opens.h"
 #include "fs/reply.h"
+#include "fs/view_tree.h"
 
-/* The directory that the directory ID is in; 0: nobody finds it by a listing. */
-static uint64_t parent_of(uint64_t id)
+/* The directory that the directory of CALL is in; 0: nobody finds it by a listing. */
+static uint64_t parent_of(struct call *call)
 {
+	const uint64_t id = call->id;
+
+	if (node_kind(id) == NODE_TREE)
+		return view_tree_parent(call);
+	if (node_kind(id) == NODE_SNAP) /* its slot is of this mount only */
+		return 0;
 	if (node_kind(id) == NODE_SEGMENT)
 		return node_offset(id) == NODE_FACE_ATOMS ? NODE_ATOMS : 0;
 	switch (id) {
@@ -32,7 +40,7 @@ static uint64_t parent_of(uint64_t id)
  */
 static int lookup_by_handle(struct call *call, const char *name, struct entry *ret)
 {
-	uint64_t id = strcmp(name, "..") == 0 ? parent_of(call->id) : call->id;
+	uint64_t id = strcmp(name, "..") == 0 ? parent_of(call) : call->id;
 	int r = id ? fs_entry_of(call, id, ret) : -ESTALE;
 	ret->id = id;
 	ret->entry_timeout = FS_NEVER;
@@ -73,12 +81,12 @@ void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 		view->releasedir(&call, opened.handle);
 }
 
-static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, uint64_t handle,
-			  bool plus)
+static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+			  struct fuse_file_info *info, bool plus)
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
 
 	struct listing listing = {.req = req, .fs = call.fs, .plus = plus};
@@ -93,7 +101,7 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 		r = -EINVAL;
 	if (r == 0) {
 		uint64_t from = listing_begin(&listing, id, (uint64_t)offset);
-		r = view->readdir(&call, handle, from, &listing);
+		r = view->readdir(&call, info->fh, from, &listing);
 	}
 	/*
 	 * What was listed before an error is worth more than the error, which the next request
@@ -108,22 +116,24 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 void dispatch_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		      struct fuse_file_info *info)
 {
-	dispatch_list(req, id, size, offset, info->fh, false);
+	dispatch_list(req, id, size, offset, info, false);
 }
 
 void dispatch_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			  struct fuse_file_info *info)
 {
-	dispatch_list(req, id, size, offset, info->fh, true);
+	dispatch_list(req, id, size, offset, info, true);
 }
 
 void dispatch_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
 	struct call call;
 	const struct view *view;
+	const bool is_known = opens_remove(fuse_req_userdata(req), &info->fh);
+
 	if (!dispatch_begin(&call, req, id, &view))
 		return;
-	if (view->releasedir)
+	if (is_known && view->releasedir)
 		view->releasedir(&call, info->fh);
 	reply_error(&call, 0);
 }
@@ -131,10 +141,9 @@ void dispatch_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *i
 void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info)
 {
 	(void)datasync;
-	(void)info;
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 	reply_error(&call, view->fsyncdir ? view->fsyncdir(&call) : dispatch_sync(&call));
 }
@@ -219,8 +228,8 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 	int r = change_begin(&call, view, view->mkdir != NULL, "directories");
 	if (r == -EPERM)
 		reterr_set(&call.err, r,
-			   "a store has no directories but its own: files go "
-			   "into space/ and atoms/in/ themselves");
+			   "directories can be made among the ordinary files only, not in space/, "
+			   "atoms/ or wal/");
 	if (r == 0)
 		r = view->mkdir(&call, name, masked(&call, view, mode), &entry);
 	if (r < 0)

@@ -5,6 +5,8 @@
 #include "engine/engine.h"
 #include "fs/crew.h"
 #include "fs/dispatch.h"
+#include "fs/flock.h"
+#include "fs/opens.h"
 #include "fs/reply.h"
 
 void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
@@ -56,7 +58,7 @@ void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
 
 	if (size > FS_SCRATCH_SIZE)
@@ -82,7 +84,7 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 
 	int r = dispatch_may_change(&call, view);
@@ -103,7 +105,7 @@ void dispatch_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
 	reply_error(&call, view->flush ? view->flush(&call, info->fh) : 0);
 }
@@ -113,7 +115,7 @@ void dispatch_fsync(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_fil
 	(void)datasync;
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 	reply_error(&call, view->fsync ? view->fsync(&call, info->fh) : dispatch_sync(&call));
 }
@@ -122,20 +124,36 @@ void dispatch_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 {
 	struct call call;
 	const struct view *view;
+	struct fs *fs = fuse_req_userdata(req);
+	const bool is_known = opens_remove(fs, &info->fh);
+
+	if (info->flock_release && fs->flocks)
+		flock_release(fs, id, info->lock_owner);
 	if (!dispatch_begin(&call, req, id, &view))
 		return;
-	if (view->release)
+	if (is_known && view->release)
 		view->release(&call, info->fh, info->flags);
 	reply_error(&call, 0);
+}
+
+void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, int op)
+{
+	struct call call;
+	const struct view *view;
+	if (!dispatch_begin(&call, req, id, &view))
+		return;
+	int r = flock_apply(&call, info->lock_owner, op);
+	reply_error(&call, r);
+	if (r == 0 && call.untold)
+		flock_release(call.fs, id, info->lock_owner);
 }
 
 void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size,
 			struct fuse_file_info *info)
 {
-	(void)info;
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 	int r = dispatch_may_change(&call, view);
 	if (r == 0)
@@ -149,15 +167,15 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 		   fuse_ino_t to, off_t to_offset, struct fuse_file_info *to_info, size_t size,
 		   int flags)
 {
-	(void)info;
-	(void)to_info;
 	(void)flags;
 	uint64_t copied = 0;
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
-	int r = view->copy ? dispatch_may_change(&call, view) : -EXDEV;
+	int r = opens_change(call.fs, &to_info->fh, &call.err);
+	if (r == 0)
+		r = view->copy ? dispatch_may_change(&call, view) : -EXDEV;
 	if (r == 0 && (offset < 0 || to_offset < 0))
 		r = -EINVAL;
 	if (r == 0)
@@ -172,14 +190,14 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 void dispatch_lseek(fuse_req_t req, fuse_ino_t id, off_t offset, int whence,
 		    struct fuse_file_info *info)
 {
-	(void)info;
 	uint64_t found = 0;
 	struct call call;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
-	int r = view->seek && offset >= 0 ? view->seek(&call, (uint64_t)offset, whence, &found)
-					  : -EINVAL;
+	int r = !view->seek  ? -EINVAL
+		: offset < 0 ? -ENXIO
+			     : view->seek(&call, (uint64_t)offset, whence, &found);
 	if (r < 0)
 		reply_error(&call, r);
 	else

@@ -9,7 +9,6 @@
 #include <protofs/clock.h>
 
 #include "fs/core.h"
-#include "fs/space.h"
 #include "fs/view_tree.h"
 
 enum { RETRY_MS = 1000 };
@@ -29,8 +28,6 @@ static bool update(struct fs *fs)
 	struct reterr err = {0};
 
 	int r = view_tree_follow(fs, &err);
-	if (r == 0)
-		r = space_follow(fs_state(fs, FS_MODULE_SPACE), &err);
 	if (r < 0)
 		fs_report(fs, &err);
 	return r == 0;
@@ -104,15 +101,22 @@ int follower_new(struct fs *fs, struct follower **ret)
 	return r;
 }
 
-void follower_free(struct follower *follower)
+void follower_end(struct follower *follower)
 {
-	if (!follower)
+	if (!follower || follower->ends)
 		return;
 	(void)pthread_mutex_lock(&follower->lock);
 	follower->ends = true;
 	(void)pthread_cond_signal(&follower->wake);
 	(void)pthread_mutex_unlock(&follower->lock);
 	(void)pthread_join(follower->thread, NULL);
+}
+
+void follower_free(struct follower *follower)
+{
+	if (!follower)
+		return;
+	follower_end(follower);
 	(void)pthread_cond_destroy(&follower->wake);
 	(void)pthread_mutex_destroy(&follower->lock);
 	free(follower);

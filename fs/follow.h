@@ -12,7 +12,8 @@ struct fs;
 
 /* FS has all its modules. -ENOMEM; -EAGAIN there can be no further thread. */
 MUST_CHECK int follower_new(struct fs *fs, struct follower **ret);
-/* On return no update runs any more. Accepts NULL. */
+/* On return no update runs any more, though it can still be woken. Both accept NULL. */
+void follower_end(struct follower *follower);
 void follower_free(struct follower *follower);
 /* Something has come. Returns at once. */
 void follower_wake(struct follower *follower);

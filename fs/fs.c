@@ -3,16 +3,20 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include <protofs/clock.h>
 
+#include "base/invariant.h"
 #include "engine/engine.h"
 #include "fs/atime.h"
 #include "fs/core.h"
 #include "fs/crew.h"
 #include "fs/errors.h"
+#include "fs/flock.h"
 #include "fs/follow.h"
+#include "fs/opens.h"
 #include "fs/text.h"
 
 #define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
@@ -49,6 +53,8 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 static void stop_waiting(void *arg)
 {
 	const struct fs *fs = arg;
+	if (fs->flocks)
+		flock_table_stop(fs->flocks, true);
 	if (fs->options.cluster)
 		fs->options.cluster->stop(fs->options.cluster->arg);
 	if (fs->options.cloud)
@@ -73,18 +79,115 @@ static void caller_left(void *arg)
 	engine_caller_left(fs->engine);
 }
 
+/* The first request of a role has been answered. */
+static void ready(void *arg)
+{
+	struct fs *fs = arg;
+
+	session_ready(fs);
+	if (!fs->was_writer)
+		return;
+	crew_leave();
+	opens_forget_data(fs);
+}
+
+/* ---- One role -------------------------------------------------------------------------------- */
+
+static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	fs->engine = e;
+	engine_stats(e, &stats);
+	fs->errors_before += stats.errors;
+	int r = 0;
+	for (size_t i = 0; i < FS_MODULES && r == 0; i++)
+		r = fs_modules[i]->start(fs, err, &fs->states[i]);
+	if (r == 0 && fs->options.follows)
+		r = follower_new(fs, &fs->follower);
+	return r;
+}
+
+int fs_finish(struct fs *fs, struct reterr *err)
+{
+	int result = 0;
+
+	follower_end(fs->follower);
+	/* One that fails keeps no other from giving the engine what it has, and from ending its threads. */
+	for (size_t i = 0; i < FS_MODULES; i++) {
+		if (!fs_modules[i]->finish || !fs->states[i])
+			continue;
+		int r = fs_modules[i]->finish(fs, fs->states[i], result < 0 ? NULL : err);
+		if (result == 0)
+			result = r;
+	}
+	return result;
+}
+
+/* SUSPEND: another role follows. */
+static void role_end(struct fs *fs, bool suspend)
+{
+	(void)fs_finish(fs, NULL);
+	follower_free(fs->follower);
+	fs->follower = NULL;
+	for (size_t i = FS_MODULES; i-- > 0;) {
+		const struct module *module = fs_modules[i];
+		if (fs->states[i] && suspend && module->suspend) {
+			module->suspend(fs, fs->states[i]);
+			continue;
+		}
+		if (fs->states[i] && module->stop)
+			module->stop(fs, fs->states[i]);
+		fs->states[i] = NULL;
+	}
+	if (fs->nodes)
+		node_table_clear(fs->nodes);
+	fs->engine = NULL;
+}
+
+void fs_suspend(struct fs *fs)
+{
+	role_end(fs, true);
+	memset(fs->kinds, 0, sizeof(fs->kinds));
+	memset(fs->faces, 0, sizeof(fs->faces));
+	atomic_store(&fs->unlinked.count, 0);
+	atomic_store(&fs->has_asked, false);
+	fs->atoms_end = (struct remote_length){.length = 0};
+}
+
+int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options, struct reterr *err)
+{
+	const bool wrote = !fs->options.follows;
+
+	invariant(fs->opens && options->cluster && !fs->engine);
+	fs->was_writer |= wrote;
+	options_fill(fs, options);
+	flock_table_stop(fs->flocks, false);
+	int r = role_begin(fs, e, err);
+	if (r < 0) {
+		fs_suspend(fs);
+		return r;
+	}
+	opens_resume(fs, wrote);
+	crew_resume(fs->crew);
+	return 0;
+}
+
+/* ---- The mount ------------------------------------------------------------------------------- */
+
 static int parts_new(struct fs *fs)
 {
 	const struct park_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
-	struct crew_options crew = {.receivers = fs->options.receivers,
-				    .spin_us = fs->options.spin_us,
-				    .ready = session_ready,
-				    .look = look,
-				    .look_ms = PARK_LOOK_MS,
-				    .ending = stop_waiting,
-				    .stuck = session_abort,
-				    .arg = fs};
+	const struct crew_options crew = {.receivers = fs->options.receivers,
+					  .spin_us = fs->options.spin_us,
+					  .ready = ready,
+					  .look = look,
+					  .look_ms = PARK_LOOK_MS,
+					  .ending = stop_waiting,
+					  .stuck = session_abort,
+					  .arg = fs};
+
 	int r = error_ring_new(&fs->errors);
 	if (r == 0)
 		r = node_table_new(&fs->nodes);
@@ -96,36 +199,26 @@ static int parts_new(struct fs *fs)
 		r = park_watch_new(&watch, &fs->watch);
 	if (r == 0)
 		r = atime_mode_new(&fs->atime_mode);
-	return r;
-}
-
-static int modules_start(struct fs *fs, struct reterr *err)
-{
-	int r = 0;
-	for (size_t i = 0; i < FS_MODULES && r == 0; i++) {
-		if (fs_modules[i])
-			r = fs_modules[i]->start(fs, err, &fs->states[i]);
-	}
+	if (r == 0 && fs->options.cluster)
+		r = flock_table_new(&fs->flocks);
+	if (r == 0 && fs->options.cluster)
+		r = open_table_new(&fs->opens);
 	return r;
 }
 
 int fs_new(struct engine *e, const struct fs_options *options, struct reterr *err, struct fs **ret)
 {
-	struct engine_stats stats;
 	struct fs *fs = calloc(1, sizeof(*fs));
 	if (!fs)
 		return -ENOMEM;
-	fs->engine = e;
+	pthread_mutex_init(&fs->atoms_lock, NULL);
+	pthread_mutex_init(&fs->unlinked.lock, NULL);
 	fs->started_ns = clock_system()->wall_ns(clock_system());
-	engine_stats(e, &stats);
-	fs->errors_before = stats.errors;
 	options_fill(fs, options);
 
 	int r = parts_new(fs);
 	if (r == 0)
-		r = modules_start(fs, err);
-	if (r == 0 && options->follows)
-		r = follower_new(fs, &fs->follower);
+		r = role_begin(fs, e, err);
 	if (r < 0) {
 		fs_free(fs);
 		return r;
@@ -136,48 +229,32 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 
 int fs_unmount(struct fs *fs, struct reterr *err)
 {
-	int result = 0;
-
 	session_end(fs);
-	follower_free(fs->follower);
-	fs->follower = NULL;
-	/* One that fails keeps no other from giving the engine what it has, and from ending its threads. */
-	for (size_t i = 0; i < FS_MODULES; i++) {
-		if (!fs_modules[i] || !fs_modules[i]->finish || !fs->states[i])
-			continue;
-		int r = fs_modules[i]->finish(fs, fs->states[i], result < 0 ? NULL : err);
-		if (result == 0)
-			result = r;
-	}
-	return result;
+	return fs_finish(fs, err);
 }
 
 void fs_free(struct fs *fs)
 {
 	if (!fs)
 		return;
-	(void)fs_unmount(fs, NULL);
-	for (size_t i = FS_MODULES; i-- > 0;) {
-		if (fs_modules[i] && fs_modules[i]->stop && fs->states[i])
-			fs_modules[i]->stop(fs, fs->states[i]);
-	}
+	session_end(fs);
+	role_end(fs, false);
 	node_table_free(fs->nodes);
 	text_table_free(fs->texts);
 	crew_free(fs->crew);
 	park_watch_free(fs->watch);
 	atime_mode_free(fs->atime_mode);
 	error_ring_free(fs->errors);
+	flock_table_free(fs->flocks);
+	open_table_free(fs->opens);
+	pthread_mutex_destroy(&fs->atoms_lock);
+	pthread_mutex_destroy(&fs->unlinked.lock);
 	free(fs);
 }
 
 void fs_stop(struct fs *fs)
 {
 	crew_stop(fs->crew);
-}
-
-void fs_keep_mountpoint(struct fs *fs)
-{
-	fs->stays = true;
 }
 
 void fs_copied(struct fs *fs)

@@ -6,8 +6,11 @@
  * Life of a mount: fs_new, fs_mount, fs_run (blocks), fs_unmount, fs_free; then the caller closes
  * the engine, which commits what is left. fs_unmount must come first: views append until then.
  *
- * Threads: one thread calls these in that order. fs_stop and fs_report may be called from any
- * thread from fs_new to fs_free; fs_stop also from a signal handler.
+ * A member of a cluster opens its engine anew for each role, and stays mounted. Between two runs: fs_finish, fs_suspend, the
+ * other engine, fs_resume. Requests wait in the kernel meanwhile.
+ *
+ * Threads: one thread calls these in that order. fs_stop, fs_copied and fs_report may be called from any
+ * thread from fs_new to fs_free, unless it is suspended; fs_stop also from a signal handler.
  *
  * Errors are -errno.
  */
@@ -29,6 +32,7 @@ struct fs;
 struct hash;
 struct members_status;
 struct remote_caller;
+struct request;
 struct uuid;
 
 #define FS_BLOB_SIZE_MAX_DEFAULT ((uint64_t)2 << 30)
@@ -69,7 +73,14 @@ struct fs_cloud {
 /* What the mount shows of the cluster to which its store belongs. */
 struct fs_cluster {
 	void (*status)(void *arg, struct members_status *ret); /* any thread; at once */
-	/* Every wait for a majority ends, as those for a cloud: see struct fs_cloud. */
+	/* How many bytes of SEGMENT a majority has. Only the writer knows: the others say 0. */
+	uint64_t (*safe_length)(void *arg, const struct uuid *segment);
+	/* As cluster_ask, cluster_lock and cluster_unlock of cluster/cluster.h. */
+	int (*ask)(void *arg, const struct request *request, const struct remote_caller *caller,
+		   uint64_t *ret_seq, struct reterr *err);
+	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
+	void (*unlock)(void *arg);
+	/* Every wait for a majority or the writer ends, as those for a cloud: see struct fs_cloud. */
 	void (*stop)(void *arg);
 	void *arg;
 };
@@ -106,8 +117,8 @@ struct fs_options {
 	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */
 	const struct fs_cluster *cluster; /* the same; NULL: the store belongs to none */
 	/*
-	 * Another member of the cluster writes, and the engine copies. Every path answers EROFS to changes, and the kernel
-	 * remembers nothing for more than 20 ms. Call fs_copied() when something has come.
+	 * Another member of the cluster writes, and the engine copies. Atoms and roots go to the writer, all other changes
+	 * are refused, and the kernel remembers nothing for more than 20 ms. Call fs_copied() when something has come.
 	 */
 	bool follows;
 
@@ -145,16 +156,22 @@ MUST_CHECK int fs_run(struct fs *fs, struct reterr *err);
 void fs_stop(struct fs *fs);
 
 /*
- * Detaches the mount if it is still there; open files get ENOTCONN. Then gives the engine what was
- * accepted and nobody has synced. -errno: some of that is lost, and ERR says why. May be called again.
+ * After fs_run: gives the engine what was accepted and nobody has synced. -errno: some of that is lost, and ERR says why. May be
+ * called again.
  */
+int fs_finish(struct fs *fs, struct reterr *err);
+
+/* Detaches the mount if it is still there; open files get ENOTCONN. Then as fs_finish. */
 int fs_unmount(struct fs *fs, struct reterr *err);
 
+/* Of a member of a cluster, after fs_finish: lets go of the engine, the cloud and the cluster. Then fs_resume or fs_free. */
+void fs_suspend(struct fs *fs);
 /*
- * The next fs_unmount leaves the mountpoint behind, at which every access answers ENOTCONN. So nobody writes to the
- * directory below it until the caller has unmounted it, or mounts something else there.
+ * Goes on with E, in the role that OPTIONS say; what they say of the mount is as before. Files stay open as fs/opens.h says. The
+ * errors of fs_new, after which it is still suspended.
  */
-void fs_keep_mountpoint(struct fs *fs);
+MUST_CHECK int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
+			 struct reterr *err);
 
 /* Accepts NULL and a filesystem that was never mounted. */
 void fs_free(struct fs *fs);

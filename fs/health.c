@@ -38,10 +38,12 @@ int fs_health(const struct fs *fs, struct reterr *err)
 				"the cluster has no writer: see `protofs cluster status`");
 		/* Elected as a follower, or the writer no more. */
 		if ((members.writer == members.node) == fs_options(fs)->follows)
+			return reterr_set(err, -EAGAIN, "this member is about to change its role");
+		if (members_fills(&members))
 			return reterr_set(
 				err, -EAGAIN,
-				"this member has another role now, and is about to be mounted "
-				"anew");
+				"this member is new, and shows an earlier state until it has "
+				"copied everything");
 		if (members.writes && !members.majority)
 			return reterr_set(err, -EAGAIN,
 					  "fsync waits for a majority of the cluster: see `protofs "

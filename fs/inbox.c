@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "fs/change.h"
 #include "fs/inbox_impl.h"
 
 static size_t chain_of(const char *text)
@@ -374,7 +375,7 @@ int inbox_create(struct call *call, struct inbox *box, const char *text, mode_t 
 	if (strlen(text) >= INBOX_NAME_SIZE)
 		return -ENAMETOOLONG;
 	/* Now, and not only when it is closed: shells look at no error of close(2). */
-	int r = engine_check_writable(call->engine, &call->err);
+	int r = change_check(call);
 	if (r == 0 && box->options.allow)
 		r = box->options.allow(call, text);
 	if (r < 0)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "fs/change.h"
 #include "fs/inbox_impl.h"
 
 static bool writes(int flags)
@@ -188,7 +189,7 @@ int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct s
 int inbox_file_open(struct call *call, int flags, struct opened *ret)
 {
 	struct inbox_file *file = inbox_file_of(call->node);
-	int r = writes(flags) ? engine_check_writable(call->engine, &call->err) : 0;
+	int r = writes(flags) ? change_check(call) : 0;
 	if (r == 0 && (flags & O_TRUNC))
 		r = inbox_file_truncate(call, file, 0);
 	if (r < 0)

@@ -13,6 +13,14 @@ const struct member_status *members_writer(const struct members_status *status)
 	return NULL;
 }
 
+bool members_fills(const struct members_status *status)
+{
+	for (unsigned i = 0; i < status->count; i++)
+		if (status->members[i].node == status->node)
+			return !status->members[i].votes;
+	return false;
+}
+
 /* ---- For people ----------------------------------------------------------------------------- */
 
 MUST_CHECK static int text_role(const struct members_status *status, struct buf *out)
@@ -34,8 +42,9 @@ MUST_CHECK static int text_role(const struct members_status *status, struct buf 
 		return buf_printf(out, "cluster    this member begins to write, term %" PRIu64 "\n",
 				  status->term);
 	return buf_printf(out,
-			  "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "\n",
-			  writer->node, status->term);
+			  "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
+			  writer->node, status->term,
+			  members_fills(status) ? "; STILL FILLS: it shows an earlier state" : "");
 }
 
 MUST_CHECK static int text_state(const struct members_status *status,

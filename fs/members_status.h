@@ -39,6 +39,8 @@ struct members_status {
 
 /* NULL: there is no writer, or it is not in the list. */
 const struct member_status *members_writer(const struct members_status *status);
+/* Whether this member is new, and has not had everything yet. */
+bool members_fills(const struct members_status *status);
 
 /* All append to OUT, or to W's: 0; -ENOMEM; -EFBIG. */
 MUST_CHECK int members_status_as_text(const struct members_status *status, struct buf *out);

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/invariant.h"
 
@@ -51,10 +52,10 @@ int node_table_new(struct node_table **ret)
 	return 0;
 }
 
-void node_table_free(struct node_table *table)
+void node_table_clear(struct node_table *table)
 {
-	if (!table)
-		return;
+	memset(table->fixed, 0, sizeof(table->fixed));
+	table->count = 0;
 	for (size_t i = 0; i < NODE_CHAINS; i++) {
 		while (table->chains[i]) {
 			struct node *node = table->chains[i];
@@ -63,6 +64,13 @@ void node_table_free(struct node_table *table)
 				node->free(node);
 		}
 	}
+}
+
+void node_table_free(struct node_table *table)
+{
+	if (!table)
+		return;
+	node_table_clear(table);
 	pthread_mutex_destroy(&table->lock);
 	free(table);
 }

@@ -12,10 +12,10 @@
  *   2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
  *   5  root: (seq << 1 | by-time) in the lower 61 bits
  *   6  files of snapshots: slot << 45 | the number of the inode
- *   7  files and directories of the tree: the number of the inode
+ *   7  files and directories of the tree: the number of the inode, and NODE_SMALL of those in space/
  *
- * Segment numbers are the engine's: never reused while it is open, so an id never changes its
- * meaning within a mount.
+ * Segment numbers are the engine's: never reused while it is open, nor by the engine of a member's next
+ * role, so an id never changes its meaning within a mount.
  */
 #ifndef PROTOFS_FS_NODE_H
 #define PROTOFS_FS_NODE_H
@@ -107,6 +107,9 @@ static inline uint64_t node_offset(uint64_t id)
 	return id & NODE_OFFSET_MAX;
 }
 
+/* Set in the ids of small files, which are files of the tree that are in space/. None ever leaves it. */
+#define NODE_SMALL ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
+
 /* Of the tree's INODE, whose number has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)
 {
@@ -115,7 +118,12 @@ static inline uint64_t node_of_tree(uint64_t inode)
 
 static inline uint64_t node_tree_inode(uint64_t id)
 {
-	return id & (((uint64_t)1 << NODE_KIND_SHIFT) - 1);
+	return id & (NODE_SMALL - 1);
+}
+
+static inline bool node_is_small(uint64_t id)
+{
+	return node_kind(id) == NODE_TREE && (id & NODE_SMALL);
 }
 
 /* The same INODE as it was in a snapshot. */
@@ -159,6 +167,8 @@ struct node_table;
 MUST_CHECK int node_table_new(struct node_table **ret);
 /* Accepts NULL. Every node that is left is freed, whatever its references. */
 void node_table_free(struct node_table *table);
+/* The same for the nodes alone, while no request is served. Their ids are not given again. */
+void node_table_clear(struct node_table *table);
 
 /*
  * Enters NODE with one reference, the caller's, and gives it an id that no node of this mount had

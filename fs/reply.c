@@ -6,6 +6,8 @@
 #include "base/hash.h"
 #include "base/le.h"
 #include "engine/engine.h"
+#include "fs/crew.h"
+#include "fs/opens.h"
 
 /* What is worth a line in .ctl/errors even if no operation said why. */
 static bool error_is_grave(int error)
@@ -60,18 +62,30 @@ static bool reply_arrived(struct call *call, int r)
 	return r == 0;
 }
 
+/* What has waited for the cloud or for a lock when a member's role ended waits on in the next one. */
+static void postpone(struct call *call)
+{
+	if (!call_finish(call))
+		return;
+	if (crew_postpone() < 0) {
+		(void)reply_arrived(call, fuse_reply_err(call->req, ECANCELED));
+		return;
+	}
+	fuse_reply_none(call->req);
+	call_done(call);
+}
+
 void reply_error(struct call *call, int result)
 {
+	if (result == -ECANCELED && call->fs->options.cluster && crew_can_postpone()) {
+		postpone(call);
+		return;
+	}
 	/* That somebody was killed is no news. */
 	if (result < 0 && result != -EINTR)
 		error_record(call, -result);
 	if (call_finish(call))
 		(void)reply_arrived(call, fuse_reply_err(call->req, error_shown(-result)));
-}
-
-void reply_none(struct call *call)
-{
-	call_done(call);
 }
 
 /*
@@ -94,20 +108,25 @@ static uint64_t generation_of(const struct fs *fs, uint64_t id)
 	return generation;
 }
 
-/* What another member changes, the kernel learns of by asking. */
+/* What another member changes, the kernel learns of by asking. Nothing makes it forget all that a writer has told it. */
 static double timeout_of(const struct fs *fs, double timeout)
 {
-	return fs->options.follows && timeout > FS_BRIEFLY ? FS_BRIEFLY : timeout;
+	const double most = fs->options.follows ? FS_BRIEFLY : FS_MEMBER_MAX;
+
+	return fs->options.cluster && timeout > most ? most : timeout;
 }
 
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
+	/* A small file can be renamed to space_root, which another member replaces. */
+	const bool is_asked = fs->options.cluster && node_is_small(entry->id);
+
 	return (struct fuse_entry_param){
 		.ino = entry->id,
 		.generation = generation_of(fs, entry->id),
 		.attr = entry->attr,
 		.attr_timeout = timeout_of(fs, entry->attr_timeout),
-		.entry_timeout = timeout_of(fs, entry->entry_timeout),
+		.entry_timeout = is_asked ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
 	};
 }
 
@@ -148,11 +167,14 @@ void reply_attr(struct call *call, const struct entry *entry)
 						    timeout_of(call->fs, entry->attr_timeout)));
 }
 
-static struct fuse_file_info file_info(const struct fs *fs, const struct opened *opened, int flags)
+/* False: the call has ended without a file. */
+static bool open_finish(struct call *call, uint64_t id, const struct opened *opened, int flags,
+			struct fuse_file_info *ret)
 {
-	const bool keeps = !fs->options.follows;
+	/* The kernel may still have bytes of an earlier writer's that are lost. */
+	const bool keeps = !call->fs->options.follows && !call->fs->was_writer;
 
-	return (struct fuse_file_info){
+	*ret = (struct fuse_file_info){
 		.flags = flags,
 		.fh = opened->handle,
 		.direct_io = opened->direct_io,
@@ -160,25 +182,42 @@ static struct fuse_file_info file_info(const struct fs *fs, const struct opened 
 		.cache_readdir = opened->cache_readdir && keeps,
 		.noflush = opened->flushless,
 	};
+	int r = opens_add(call->fs, id, flags, &ret->fh);
+	if (r < 0) {
+		reply_error(call, r);
+		return false;
+	}
+	if (call_finish(call))
+		return true;
+	(void)opens_remove(call->fs, &ret->fh);
+	return false;
 }
 
 bool reply_open(struct call *call, const struct opened *opened, int flags)
 {
-	if (!call_finish(call))
+	struct fuse_file_info info;
+
+	if (!open_finish(call, call->id, opened, flags, &info))
 		return false;
-	struct fuse_file_info info = file_info(call->fs, opened, flags);
-	return reply_arrived(call, fuse_reply_open(call->req, &info));
+	if (reply_arrived(call, fuse_reply_open(call->req, &info)))
+		return true;
+	(void)opens_remove(call->fs, &info.fh);
+	return false;
 }
 
 bool reply_create(struct call *call, const struct entry *entry, const struct opened *opened,
 		  int flags)
 {
-	if (!call_finish(call))
+	struct fuse_file_info info;
+
+	if (!open_finish(call, entry->id, opened, flags, &info))
 		return false;
 	struct fuse_entry_param param = entry_param(call->fs, entry);
-	struct fuse_file_info info = file_info(call->fs, opened, flags);
 	struct node *node = entry_ref(call, entry);
-	return entry_arrived(call, node, fuse_reply_create(call->req, &param, &info));
+	if (entry_arrived(call, node, fuse_reply_create(call->req, &param, &info)))
+		return true;
+	(void)opens_remove(call->fs, &info.fh);
+	return false;
 }
 
 bool reply_data(struct call *call, const void *data, size_t size)

@@ -32,7 +32,4 @@ void reply_statfs(struct call *call, const struct statvfs *statfs);
  */
 void reply_xattr(struct call *call, const struct buf *value, size_t size);
 
-/* Ends a call that is answered by other means. */
-void reply_none(struct call *call);
-
 #endif

@@ -5,6 +5,7 @@
 
 #include "base/mutation.h"
 #include "fs/atom_memo.h"
+#include "fs/change.h"
 #include "fs/xattr.h"
 
 /* Reads that are worth another receiver: below, the copy is shorter than waking one. */
@@ -15,10 +16,14 @@ bool segment_file_is_final(const struct engine_segment_info *info)
 	return info->final;
 }
 
+bool segment_file_may_go(const struct engine_segment_info *info)
+{
+	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
+}
+
 double segment_file_entry_timeout(const struct engine_segment_info *info)
 {
-	bool may_go = info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
-	return segment_file_is_final(info) && !may_go ? FS_FOREVER : FS_NEVER;
+	return segment_file_is_final(info) && !segment_file_may_go(info) ? FS_FOREVER : FS_NEVER;
 }
 
 /* Whether SEGMENT, in which none counts, begins with small files nevertheless. Never changes. */
@@ -106,13 +111,6 @@ int segment_file_view_read(struct call *call, uint64_t handle, int flags, void *
 	return segment_file_read(call, segment, flags, data, size, offset, ret);
 }
 
-int segment_file_commit(struct call *call, struct engine_segment *segment)
-{
-	struct engine_position all = {.segment = segment, .length = UINT64_MAX};
-	const struct remote_caller caller = call_caller(call);
-	return engine_commit_for(call->engine, &all, 1, &caller, &call->err);
-}
-
 int segment_file_fsync(struct call *call, uint64_t handle)
 {
 	struct engine_segment *segment = call_segment(call);
@@ -122,11 +120,10 @@ int segment_file_fsync(struct call *call, uint64_t handle)
 	if (!segment)
 		return -ESTALE;
 	engine_segment_info(call->engine, segment, &info);
-	/* What is durable here may not be in the cloud yet, for which the commit waits if it has to. */
-	if (info.durable >= info.length && !fs_options(call->fs)->cloud)
+	if (info.durable >= info.length && !fs_commits_elsewhere(call->fs))
 		return 0;
 	call_block(call);
-	return mutated(MUTATE_FSYNC_NOT_COMMITTED) ? 0 : segment_file_commit(call, segment);
+	return mutated(MUTATE_FSYNC_NOT_COMMITTED) ? 0 : change_commit(call, segment, UINT64_MAX);
 }
 
 int segment_file_getxattr(struct call *call, const char *name, struct buf *ret)

@@ -17,8 +17,10 @@ bool segment_file_is_final(const struct engine_segment_info *info);
  * class. Only theirs have ordered UUIDs.
  */
 bool segment_file_is_trees(const struct engine_segment_info *info);
+/* A sweep of the tree may remove it without telling the kernel. */
+bool segment_file_may_go(const struct engine_segment_info *info);
 
-/* Of a name that leads to it. Segments of small files go when these are compacted. */
+/* Of a name that leads to it. */
 double segment_file_entry_timeout(const struct engine_segment_info *info);
 
 /*
@@ -45,9 +47,6 @@ MUST_CHECK int segment_file_read(struct call *call, struct engine_segment *segme
 /* struct view's read, of the segment that the call's id names. */
 int segment_file_view_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
 			   uint64_t offset, struct slice *ret);
-
-/* Makes all of SEGMENT durable, at the caller's level. After call_leave() or call_block(). */
-MUST_CHECK int segment_file_commit(struct call *call, struct engine_segment *segment);
 
 /* struct view's fsync of whatever shows bytes of the segment that the call's id names: sync(1) takes any name. */
 int segment_file_fsync(struct call *call, uint64_t handle);

@@ -19,13 +19,14 @@ enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
 	const struct fs *fs = userdata;
-	/* All locks stay with the kernel, which answers at once: ProtoDB takes one for each root. */
+	/* Outside of clusters all locks stay with the kernel, which answers at once: ProtoDB takes one for each root. */
 	static const unsigned wanted =
 		FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_READ |
 		FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV |
 		FUSE_CAP_EXPORT_SUPPORT | FUSE_CAP_POSIX_ACL | FUSE_CAP_DONT_MASK;
-	/* Of a follower everything changes beside the kernel: it compares times and sizes before it reads. */
-	const unsigned follows = fs->options.follows ? FUSE_CAP_AUTO_INVAL_DATA : 0;
+	/* Each member may follow, and then everything changes beside the kernel: it compares times and sizes before it reads. */
+	const unsigned member =
+		fs->options.cluster ? FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_FLOCK_LOCKS : 0;
 	/*
 	 * Bytes are verified in memory, so splice gains nothing. Neither way of invalidating data:
 	 * what can change beside the kernel is opened direct_io, and with EXPLICIT_INVAL_DATA a
@@ -40,7 +41,7 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 					 FUSE_CAP_FLOCK_LOCKS | FUSE_CAP_ASYNC_DIO;
 	conn->want |= conn->capable & wanted;
 	conn->want &= ~unwanted;
-	conn->want |= conn->capable & follows;
+	conn->want |= conn->capable & member;
 	conn->max_write = FS_SCRATCH_SIZE;
 	conn->max_read =
 		fs->options.read_size_max; /* as the mount option, or libfuse ends the session */
@@ -204,7 +205,8 @@ void session_abort(void *arg)
 static ssize_t read_request(int fd, void *data, size_t size, void *arg)
 {
 	struct fs *fs = arg;
-	return wire_read(&fs->wire, fd, data, size);
+	return fs->opens ? wire_read_whole(&fs->wire, fd, data, size)
+			 : wire_read(&fs->wire, fd, data, size);
 }
 
 static ssize_t write_reply(int fd, struct iovec *iov, int count, void *arg)
@@ -240,6 +242,8 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		return reterr_set(err, -ENOMEM, "libfuse has no memory");
 	fs->mounted = true;
 	fs->device = device_there(fs);
+	if (fs->opens && fcntl(fuse_session_fd(fs->session), F_SETFL, O_NONBLOCK) < 0)
+		return reterr_set(err, -errno, "/dev/fuse cannot be polled: %s", strerror(errno));
 	return 0;
 }
 
@@ -278,21 +282,6 @@ static void hide_abort(const struct fs *fs)
 	close(fd);
 }
 
-/*
- * Ends the connection and leaves the mount. What takes the descriptor's place is a pipe without a reader: libfuse takes that for
- * a connection that somebody else has ended, and does not unmount.
- */
-static void leave_dead(const struct fs *fs)
-{
-	int ends[2];
-	if (pipe2(ends, O_CLOEXEC) < 0)
-		return; /* session_end() closes the descriptor: it is the same, but for some bytes that libfuse loses */
-	close(ends[0]);
-	(void)dup3(ends[1], fuse_session_fd(fs->session), O_CLOEXEC);
-	close(ends[1]);
-	fuse_session_unmount(fs->session);
-}
-
 void session_end(struct fs *fs)
 {
 	if (!fs->session)
@@ -300,9 +289,7 @@ void session_end(struct fs *fs)
 	/* Waiters first: their requests belong to the session. */
 	if (fs->aborted && device_there(fs) == fs->device)
 		hide_abort(fs);
-	if (fs->mounted && fs->stays)
-		leave_dead(fs);
-	else if (fs->mounted && !is_replaced(fs))
+	if (fs->mounted && !is_replaced(fs))
 		fuse_session_unmount(fs->session);
 	fs->mounted = false;
 	fuse_session_destroy(fs->session);

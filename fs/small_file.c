@@ -3,8 +3,6 @@
 #include <errno.h>
 #include <string.h>
 
-#include <msgpack.h>
-
 #include "fs/msgpack_reader.h"
 
 static const char *const small_file_ops[] = {
@@ -27,50 +25,6 @@ bool small_file_name_ok(const char *name, size_t length)
 		return false;
 	return !(name[0] == '.' && (length == 1 || (length == 2 && name[1] == '.')));
 }
-
-/* ---- Encoding -------------------------------------------------------------------------------- */
-
-static int pack_write(void *arg, const char *data, size_t size)
-{
-	return buf_append(arg, data, size);
-}
-
-static int pack_text(msgpack_packer *packer, const char *text)
-{
-	size_t length = strlen(text);
-	int r = msgpack_pack_str(packer, length);
-	return r < 0 ? r : msgpack_pack_str_body(packer, text, length);
-}
-
-static int pack_key(msgpack_packer *packer, enum small_file_key key, int r)
-{
-	return r < 0 ? r : pack_text(packer, small_file_keys[key]);
-}
-
-int small_file_encode(const struct small_file_change *change, struct buf *prefix)
-{
-	if (change->content.size > SMALL_FILE_SIZE_MAX ||
-	    !small_file_name_ok(change->name, strnlen(change->name, sizeof(change->name))))
-		return -EINVAL;
-
-	msgpack_packer packer;
-	msgpack_packer_init(&packer, prefix, pack_write);
-	int r = msgpack_pack_map(&packer, KEYS);
-	r = pack_key(&packer, KEY_OP, r);
-	r = r < 0 ? r : pack_text(&packer, small_file_ops[change->op]);
-	r = pack_key(&packer, KEY_SEQ, r);
-	r = r < 0 ? r : msgpack_pack_uint64(&packer, change->seq);
-	r = pack_key(&packer, KEY_NAME, r);
-	r = r < 0 ? r : pack_text(&packer, change->name);
-	r = pack_key(&packer, KEY_MODE, r);
-	r = r < 0 ? r : msgpack_pack_uint32(&packer, change->mode);
-	r = pack_key(&packer, KEY_MTIME, r);
-	r = r < 0 ? r : msgpack_pack_int64(&packer, change->mtime_ns);
-	r = pack_key(&packer, KEY_CONTENT, r);
-	return r < 0 ? r : msgpack_pack_bin(&packer, change->content.size);
-}
-
-/* ---- Decoding -------------------------------------------------------------------------------- */
 
 static bool item_is_text(const struct msgpack_item *item, const char *text)
 {

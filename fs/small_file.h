@@ -1,5 +1,6 @@
 /*
- * The payload of a frame of format 0x87: one change to the small files of space/, as MessagePack.
+ * The payload of a frame of format 0x87: one change to the small files of space/, as MessagePack. Earlier versions
+ * wrote these frames; this one only reads them.
  *
  *   {"op": str, "seq": uint, "name": str, "mode": uint, "mtime": int, "content": bin}
  *
@@ -24,7 +25,6 @@
 #include <stdint.h>
 
 #include "base/attr.h"
-#include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 
@@ -51,13 +51,6 @@ struct small_file_change {
 	int64_t mtime_ns;
 	struct slice content; /* borrowed from the payload */
 };
-
-/*
- * Appends to PREFIX all of the payload but the bytes of the content, which follow it. -ENOMEM,
- * -EFBIG;
- * -EINVAL a name or content that is too long.
- */
-MUST_CHECK int small_file_encode(const struct small_file_change *change, struct buf *prefix);
 
 /* -EBADMSG, with ERR saying what is wrong. */
 MUST_CHECK int small_file_decode(struct slice payload, struct small_file_change *ret,

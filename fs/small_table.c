@@ -33,10 +33,8 @@ static void list_remove(struct small_list *list, struct small_entry *entry)
 	list->count--;
 }
 
-static int list_add(struct small_list *list, size_t count_max, const struct small_entry *entry)
+static int list_add(struct small_list *list, const struct small_entry *entry)
 {
-	if (list->count == count_max)
-		return -ENOSPC;
 	if (list->count == list->capacity) {
 		size_t capacity = list->capacity ? 2 * list->capacity : TABLE_CAPACITY_FIRST;
 		struct small_entry *grown = reallocarray(list->entries, capacity, sizeof(*grown));
@@ -59,24 +57,18 @@ static int table_set(struct small_table *table, const struct small_entry *entry)
 {
 	struct small_entry *old = list_find(&table->files, entry->name);
 	if (!old)
-		return list_add(&table->files, table->count_max, entry);
+		return list_add(&table->files, entry);
 	*old = *entry;
 	return 0;
 }
 
-/*
- * A copy has no more of them than there can be files: if there are, the first one is of another copy,
- * which was not finished.
- */
 static int table_set_older(struct small_table *table, const struct small_entry *entry)
 {
 	struct small_list *older = &table->older;
 	struct small_entry *old = list_find(older, entry->name);
-	if (!old && older->count > 0 && older->count == table->count_max)
-		old = older->entries;
 	if (old)
 		list_remove(older, old);
-	return list_add(older, table->count_max, entry);
+	return list_add(older, entry);
 }
 
 static void table_unlink(struct small_table *table, const char *name)
@@ -165,26 +157,12 @@ int small_table_apply(struct small_table *table, const struct small_file_change 
 		r = table_set_older(table, &entry);
 		break;
 	}
-	if (change->seq >= table->next_seq)
-		table->next_seq = change->seq + 1;
 	return r;
-}
-
-static void list_doubt(struct small_list *list)
-{
-	for (size_t i = 0; i < list->count; i++)
-		list->entries[i].doubtful = true;
-}
-
-void small_table_doubt(struct small_table *table)
-{
-	list_doubt(&table->files);
-	list_doubt(&table->older);
 }
 
 void small_table_done(struct small_table *table)
 {
 	free(table->files.entries);
 	free(table->older.entries);
-	*table = (struct small_table){.count_max = table->count_max};
+	*table = (struct small_table){0};
 }

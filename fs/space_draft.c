@@ -33,21 +33,19 @@ static void draft_free(struct space_draft *draft)
 	free(draft);
 }
 
-int space_draft_open(struct call *call, struct small_file *before, int flags, struct opened *ret)
+int space_draft_open(struct call *call, struct space_text *before, int flags, struct opened *ret)
 {
 	struct space_draft *draft = calloc(1, sizeof(*draft));
 	uint8_t text[ROOT_JSON_SIZE_MAX];
 	size_t size = 0;
-	int r = 0;
 
 	if (!draft)
 		return -ENOMEM;
 	pthread_mutex_init(&draft->lock, NULL);
 	draft->text.max = sizeof(text);
 	if (before && !(flags & O_TRUNC))
-		r = small_file_read(before, text, sizeof(text), 0, &size, &call->err);
-	if (r == 0)
-		r = buf_append(&draft->text, text, size);
+		size = space_text_read(before, text, sizeof(text), 0);
+	int r = buf_append(&draft->text, text, size);
 	if (r < 0) {
 		draft_free(draft);
 		return r;
@@ -72,7 +70,7 @@ static int draft_getattr(struct call *call, const uint64_t *handle, struct entry
 		size = draft->text.size;
 		pthread_mutex_unlock(&draft->lock);
 	}
-	attr_file(call->fs, &ret->attr, call->id, 0644, size, (uint64_t)small_file_now_ns());
+	attr_file(call->fs, &ret->attr, call->id, 0644, size, space_now_ns());
 	return 0;
 }
 
@@ -164,26 +162,14 @@ static int draft_take(struct space_draft *draft, struct buf *ret)
 
 static int draft_publish(struct call *call, struct space_draft *draft)
 {
-	struct space *space = fs_state(call->fs, FS_MODULE_SPACE);
-	CLEANUP(buf_done) struct buf text = {.max = SMALL_FILE_SIZE_MAX};
-	struct small_file *file;
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 
 	int r = draft_take(draft, &text);
-	if (r == 1)
-		return 0;
-	if (r == 0)
-		r = small_file_new(space, 0644, &file);
-	if (r < 0)
-		return r;
-	pthread_mutex_lock(&space->lock);
-	file->size = text.size;
-	file->bytes = text;
-	text = (struct buf){0};
-	pthread_mutex_unlock(&space->lock);
+	if (r != 0)
+		return r == 1 ? 0 : r;
 	call_leave(call);
-	r = space_root_publish(call, file);
+	r = space_root_publish(call, (struct slice){.data = text.data, .size = text.size}, NULL);
 	space_root_changed(call);
-	small_file_put(space, file);
 	return r;
 }
 
@@ -219,4 +205,5 @@ const struct view view_space_draft = {
 	.flush = draft_flush,
 	.fsync = draft_fsync,
 	.release = draft_release,
+	.any_member = true,
 };

@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <sys/pidfd.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "fs/space.h"
@@ -49,6 +50,13 @@ static bool publisher_is_gone(const struct space_held *held)
 	return held->publisher > 0 && poll(&wait, 1, 0) == 1;
 }
 
+/* With the lock held: the watcher looks within a second. */
+static void watch(struct space_held *held)
+{
+	held->watcher_needed = true;
+	pthread_cond_signal(&held->watcher_wake);
+}
+
 void space_held_begin(struct call *call, const struct engine_pointer *pointer, bool hidden)
 {
 	struct space *space = space_of(call);
@@ -69,7 +77,7 @@ void space_held_begin(struct call *call, const struct engine_pointer *pointer, b
 	held->pointer = *pointer;
 	held->state = hidden ? HELD_HIDDEN : HELD_SHOWN;
 	held->closing = false;
-	space_flusher_wake_locked(space);
+	watch(held);
 	pthread_mutex_unlock(&space->lock);
 }
 
@@ -90,7 +98,7 @@ void space_held_closed(struct space *space, const struct uuid *segment)
 	if (held->state == HELD_SHOWN && held->closing &&
 	    uuid_equal(&held->pointer.segment, segment)) {
 		held->state = HELD_LEFT;
-		space_flusher_wake_locked(space);
+		watch(held);
 	}
 	pthread_mutex_unlock(&space->lock);
 }
@@ -133,7 +141,10 @@ int space_held_root(struct call *call, struct engine_root *ret)
 	return state == HELD_HIDDEN ? -ENOENT : r;
 }
 
-void space_held_tick(struct space *space)
+/* ---- The watcher ---------------------------------------------------------------------------- */
+
+/* Drops the root that is held if nobody is left who could write its bytes. */
+static void look(struct space *space)
 {
 	struct engine_root root;
 
@@ -144,15 +155,60 @@ void space_held_tick(struct space *space)
 	}
 	pthread_mutex_lock(&space->lock);
 	if (waits)
-		space_flusher_wake_locked(space);
+		space->held.watcher_needed = true;
 	else
 		publisher_forget(&space->held);
 	pthread_mutex_unlock(&space->lock);
 }
 
+/* L: sleeps while no root is held, and then for a second. False: the mount ends. */
+static bool sleep_until_needed(struct space *space)
+{
+	struct space_held *held = &space->held;
+	struct timespec until;
+	int r = 0;
+
+	while (!held->watcher_needed && !held->watcher_ends)
+		pthread_cond_wait(&held->watcher_wake, &space->lock);
+	clock_gettime(CLOCK_MONOTONIC, &until);
+	until.tv_sec++;
+	while (!held->watcher_ends && r != ETIMEDOUT)
+		r = pthread_cond_timedwait(&held->watcher_wake, &space->lock, &until);
+	held->watcher_needed = false;
+	return !held->watcher_ends;
+}
+
+static void *run(void *arg)
+{
+	struct space *space = arg;
+
+	pthread_mutex_lock(&space->lock);
+	while (sleep_until_needed(space)) {
+		pthread_mutex_unlock(&space->lock);
+		look(space);
+		pthread_mutex_lock(&space->lock);
+	}
+	pthread_mutex_unlock(&space->lock);
+	return NULL;
+}
+
+int space_held_start(struct space *space)
+{
+	int r = -pthread_create(&space->held.watcher, NULL, run, space);
+	space->held.watcher_runs = r == 0;
+	return r;
+}
+
 void space_held_stop(struct space *space)
 {
+	struct space_held *held = &space->held;
+
 	pthread_mutex_lock(&space->lock);
-	publisher_forget(&space->held);
+	held->watcher_ends = true;
+	pthread_cond_signal(&held->watcher_wake);
 	pthread_mutex_unlock(&space->lock);
+	if (held->watcher_runs)
+		pthread_join(held->watcher, NULL);
+	held->watcher_runs = false;
+	publisher_forget(held);
 }

@@ -1,5 +1,6 @@
 /*
- * space/space_root.lock: an empty file on which clients take the root lock with flock(2). The lock itself is the kernel's.
+ * space/space_root.lock: an empty file on which clients take the root lock with flock(2). The lock itself is the kernel's, or in
+ * a cluster that of flock.c.
  * It is always there, and can be removed: tar does so before it writes its own, which is the same one again.
  */
 #include <errno.h>
@@ -66,4 +67,5 @@ const struct view view_space_lock = {
 	.setattr = lock_setattr,
 	.open = lock_open,
 	.read = lock_read,
+	.any_member = true,
 };

@@ -6,7 +6,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "fs/change.h"
 #include "fs/core.h"
+#include "fs/flock.h"
 #include "fs/process.h"
 #include "fs/root_json.h"
 #include "fs/space.h"
@@ -27,8 +29,8 @@ bool space_holds_root(const struct call *call)
 
 bool space_root_is_settled(const struct call *call)
 {
-	/* With a cloud a root can be out although its rename has failed, of which the kernel then learns nothing. */
-	return !space_holds_root(call) && !fs_options(call->fs)->cloud;
+	/* With a cloud, or in a cluster, a root can be out although its rename has failed, of which the kernel then learns nothing. */
+	return !space_holds_root(call) && !fs_commits_elsewhere(call->fs);
 }
 
 void space_root_changed(const struct call *call)
@@ -48,23 +50,25 @@ static int root_text(struct call *call, struct buf *ret, uint64_t *ret_time_ns)
 				     : root_json_print(&root.pointer, ret);
 }
 
-/* With the lock held: gives up the root that is shown for FILE, whose reference it takes. */
-static struct small_file *root_replace(struct space *space, struct small_file *file)
+/* FILE is what space_root shows from now on, instead of the one before. */
+static void root_show(struct space *space, struct space_text *file)
 {
-	struct small_file *old = space->root;
+	pthread_mutex_lock(&space->lock);
+	struct space_text *old = space->root;
+	node_ref(&file->node, 1);
 	file->frozen = true;
-	file->dirty = false;
 	space->root = file;
-	return old;
+	pthread_mutex_unlock(&space->lock);
+	space_text_put(space, old);
 }
 
 /* The shown root with a new reference, if it holds exactly TEXT. */
-static struct small_file *root_get(struct space *space, const struct buf *text)
+static struct space_text *root_get(struct space *space, const struct buf *text)
 {
 	pthread_mutex_lock(&space->lock);
-	struct small_file *file = space->root;
-	if (file &&
-	    (file->size != text->size || memcmp(file->bytes.data, text->data, text->size) != 0))
+	struct space_text *file = space->root;
+	if (file && (file->bytes.size != text->size ||
+		     memcmp(file->bytes.data, text->data, text->size) != 0))
 		file = NULL;
 	if (file)
 		node_ref(&file->node, 1);
@@ -73,32 +77,26 @@ static struct small_file *root_get(struct space *space, const struct buf *text)
 }
 
 static int root_file_new(struct space *space, const struct buf *text, uint64_t time_ns,
-			 struct small_file **ret)
+			 struct space_text **ret)
 {
-	struct small_file *file;
-	int r = small_file_new(space, 0644, &file);
+	struct space_text *file;
+	int r = space_text_new(space, 0644, &file);
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&space->lock);
 	r = buf_append(&file->bytes, text->data, text->size);
-	struct small_file *old = NULL;
-	if (r == 0) {
-		file->size = text->size;
-		file->mtime_ns = (int64_t)time_ns;
-		node_ref(&file->node, 1);
-		old = root_replace(space, file);
-	}
+	file->mtime_ns = (int64_t)time_ns;
 	pthread_mutex_unlock(&space->lock);
-	if (old)
-		node_unref(fs_nodes(space->fs), &old->node, 1);
-	if (r < 0)
-		node_unref(fs_nodes(space->fs), &file->node, 1);
-	else
-		*ret = file;
-	return r;
+	if (r < 0) {
+		space_text_put(space, file);
+		return r;
+	}
+	root_show(space, file);
+	*ret = file;
+	return 0;
 }
 
-int space_root_file(struct call *call, struct small_file **ret)
+int space_root_file(struct call *call, struct space_text **ret)
 {
 	struct space *space = space_of(call);
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
@@ -115,8 +113,12 @@ int space_root_file(struct call *call, struct small_file **ret)
 static bool holds_lock(const struct call *call)
 {
 	pid_t process;
-	return call_process(call, &process) == 0 &&
-	       process_holds_lock(process, fs_options(call->fs)->mountpoint, NODE_ROOT_LOCK);
+
+	if (call_process(call, &process) < 0)
+		return false;
+	return call->fs->flocks ? flock_has_root(call->fs, process)
+				: process_holds_lock(process, fs_options(call->fs)->mountpoint,
+						     NODE_ROOT_LOCK);
 }
 
 static int root_fence(struct call *call)
@@ -157,59 +159,34 @@ static int root_parse(struct slice text, struct engine_pointer *ret, struct rete
 	return r;
 }
 
-int space_root_publish(struct call *call, struct small_file *file)
+int space_root_publish(struct call *call, struct slice text, struct space_text *file)
 {
-	struct space *space = file->space;
-	uint8_t text[ROOT_JSON_SIZE_MAX + 1];
-	CLEANUP(buf_done) struct buf bytes = {.max = SMALL_FILE_SIZE_MAX};
-	size_t size = 0;
 	struct engine_pointer pointer;
 
 	int r = root_fence(call);
 	if (r == 0)
-		r = small_file_read(file, text, sizeof(text), 0, &size, &call->err);
-	if (r == 0)
-		r = root_parse((struct slice){.data = text, .size = size}, &pointer, &call->err);
-	if (r == 0)
-		r = buf_append(&bytes, text, size);
+		r = root_parse(text, &pointer, &call->err);
 	int comes = r == 0 ? check_segment(call, &pointer) : r;
 	if (comes < 0)
 		return comes;
-	/* All that was written before the root goes with it, also what nobody has flushed. */
-	if (r == 0)
-		r = space_flush_all(space, &call->err);
+	/* All that was written before the root is durable before it, also what nobody has flushed. */
+	r = space_commit_files(call);
 	/*
 	 * The base is whatever is current now: POSIX gives a rename no other, and the lock orders
 	 * clients.
 	 */
-	const struct remote_caller caller = call_caller(call);
 	if (r == 0)
-		r = engine_root_publish_for(call->engine, ENGINE_ROOT_EXPECT_ANY, &pointer, text,
-					    size, NULL, &caller, &call->err);
+		r = change_publish(call, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
 	if (r < 0)
 		return r;
 	if (r == 1)
 		space_held_begin(call, &pointer, comes == 1);
-	if (r == 1 && comes == 1)
-		return 0;
-
-	pthread_mutex_lock(&space->lock);
-	node_ref(&file->node, 1);
-	/* A file that was kept is in a segment, perhaps, which may go: a root's text stays here. */
-	if (!file->loaded) {
-		file->bytes = bytes;
-		file->loaded = true;
-		file->size = size;
-		bytes = (struct buf){0};
-	}
-	struct small_file *old = root_replace(space, file);
-	pthread_mutex_unlock(&space->lock);
-	if (old)
-		node_unref(fs_nodes(space->fs), &old->node, 1);
+	if (file && !(r == 1 && comes == 1))
+		root_show(space_of(call), file);
 	return 0;
 }
 
-static bool root_is_shown(struct small_file *file)
+static bool root_is_shown(struct space_text *file)
 {
 	pthread_mutex_lock(&file->space->lock);
 	bool shown = file->space->root == file;
@@ -217,24 +194,22 @@ static bool root_is_shown(struct small_file *file)
 	return shown;
 }
 
-int space_root_getxattr(struct call *call, struct small_file *file, const char *name,
+int space_root_getxattr(struct call *call, struct space_text *file, const char *name,
 			struct buf *ret)
 {
 	uint8_t text[ROOT_JSON_SIZE_MAX];
 	struct engine_root root;
-	size_t size = 0;
 
 	if (!root_is_shown(file))
 		return -ENODATA;
 	int r = root_newest(call, &root);
-	if (r == 0)
-		r = small_file_read(file, text, sizeof(text), 0, &size, &call->err);
 	if (r < 0)
 		return r;
+	size_t size = space_text_read(file, text, sizeof(text), 0);
 	return xattr_root(call, &root, (struct slice){.data = text, .size = size}, name, ret);
 }
 
-int space_root_listxattr(struct small_file *file, struct buf *ret)
+int space_root_listxattr(struct space_text *file, struct buf *ret)
 {
 	return root_is_shown(file) ? xattr_root_list(ret) : 0;
 }

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "fs/change.h"
 #include "fs/segment_file.h"
 #include "fs/space.h"
 
@@ -43,10 +44,10 @@ void space_segment_entry(struct call *call, const struct engine_segment_info *in
 	segment_file_attr(call, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
 	ret->attr.st_blksize = SEGMENT_BLOCK_SIZE;
 	/*
-	 * Foreign segments grow through this node only, so the kernel sees every change. One
+	 * Outside of clusters foreign segments grow through this node only, so the kernel sees every change. One
 	 * without a byte may go without the kernel's doing.
 	 */
-	if (info->class == ENGINE_CLASS_FOREIGN) {
+	if (info->class == ENGINE_CLASS_FOREIGN && !fs_options(call->fs)->cluster) {
 		ret->attr_timeout = FS_FOREVER;
 		ret->entry_timeout = info->state == ENGINE_SEGMENT_VOLATILE ? FS_NEVER : FS_FOREVER;
 	}
@@ -76,7 +77,7 @@ static int segment_getattr(struct call *call, const uint64_t *handle, struct ent
 /* With zeros, to LENGTH bytes: copying tools skip them, or make a file as long as it will be. */
 static int segment_grow(struct call *call, struct engine_segment *segment, uint64_t length)
 {
-	static uint8_t zeros[SEGMENT_COMPARE_SIZE];
+	static const uint8_t zeros[SEGMENT_COMPARE_SIZE];
 	struct engine_segment_info info;
 	int r = 0;
 
@@ -84,13 +85,11 @@ static int segment_grow(struct call *call, struct engine_segment *segment, uint6
 	for (;;) {
 		engine_segment_info(call->engine, segment, &info);
 		uint64_t left = length > info.length ? length - info.length : 0;
-		struct iovec iov = {.iov_base = zeros,
-				    .iov_len = left < sizeof(zeros) ? (size_t)left : sizeof(zeros)};
+		const size_t size = left < sizeof(zeros) ? (size_t)left : sizeof(zeros);
 		if (r < 0 || left == 0)
 			return r;
-		r = call_interrupted(call)
-			    ? -EINTR
-			    : engine_segment_append_at(call->engine, segment, info.length, &iov, 1);
+		r = call_interrupted(call) ? -EINTR
+					   : change_append(call, segment, info.length, zeros, size);
 		if (r == -ESTALE) /* somebody else has appended meanwhile */
 			r = 0;
 	}
@@ -187,7 +186,7 @@ static int segment_open(struct call *call, int flags, struct opened *ret)
 	}
 	if (!segment_is_writable(&info))
 		return -EROFS;
-	r = engine_segment_check(call->engine, segment, &call->err);
+	r = change_check_segment(call, segment);
 	if (r < 0)
 		return r;
 	ret->handle = HANDLE_WRITER;
@@ -285,15 +284,8 @@ static int segment_take(struct call *call, struct engine_segment *segment, bool 
 		size -= repeated;
 		offset += repeated;
 	}
-	/* engine_segment_append() only reads what an iovec, which has no const, points at. */
-	union {
-		const void *from;
-		void *base;
-	} bytes = {.from = data};
-	struct iovec iov = {.iov_base = bytes.base, .iov_len = size};
 	/* The kernel lets one write of a file through at a time, but for that of who was killed in the middle. */
-	int r = anywhere ? engine_segment_append(call->engine, segment, &iov, 1, NULL)
-			 : engine_segment_append_at(call->engine, segment, offset, &iov, 1);
+	int r = change_append(call, segment, anywhere ? CHANGE_AT_END : offset, data, size);
 	return r == -ESTALE ? -EPERM : r;
 }
 
@@ -310,9 +302,10 @@ static int segment_write(struct call *call, uint64_t handle, int flags, const vo
 	/* The first byte of a part makes files. */
 	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(call);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
-	    publishes || fs_options(call->fs)->appends_wait || (!anywhere && offset < info.length))
+	    publishes || fs_options(call->fs)->appends_wait || fs_options(call->fs)->follows ||
+	    (!anywhere && offset < info.length))
 		call_leave(call);
-	r = publishes ? space_flush_all(space_of(call), &call->err) : 0;
+	r = publishes ? space_commit_files(call) : 0;
 	if (r == 0)
 		r = segment_take(call, segment, anywhere, data, size, offset);
 	if (r == 0 && rewrite)
@@ -320,9 +313,9 @@ static int segment_write(struct call *call, uint64_t handle, int flags, const vo
 	/* The kernel sends no FSYNC behind a direct write. */
 	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
 		return r;
-	if (fs_options(call->fs)->cloud)
+	if (fs_commits_elsewhere(call->fs))
 		call_taken(call);
-	return segment_file_commit(call, segment);
+	return change_commit(call, segment, UINT64_MAX);
 }
 
 static int segment_flush(struct call *call, uint64_t handle)
@@ -335,6 +328,13 @@ static int segment_flush(struct call *call, uint64_t handle)
 	if (rewrite && atomic_load(&rewrite->written) == 0)
 		return -EPERM;
 	return rewrite_check(call, rewrite);
+}
+
+/* A segment that was begun under another writer takes no more bytes. */
+static bool segment_resume(struct call *call, int flags)
+{
+	(void)call;
+	return (flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC);
 }
 
 static void segment_release(struct call *call, uint64_t handle, int flags)
@@ -358,11 +358,11 @@ static int refuse_unlink(struct call *call, const struct engine_segment_info *in
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (!info->small_files)
+	if (!info->small_files && !segment_file_is_trees(info))
 		return -EPERM;
 	return reterr_set(
 		&call->err, -EPERM,
-		"space/%s holds small files of space/ and stays: remove those, by their names",
+		"space/%s holds small files of space/, or other files, and stays: remove those, by their names",
 		uuid_format(&info->uuid, text));
 }
 
@@ -382,11 +382,14 @@ int space_segment_unlink(struct call *call, const struct uuid *uuid)
 	}
 	if (!space_segment_is_listed(&info))
 		return refuse_unlink(call, &info);
+	int r = call_check_writer(call);
+	if (r < 0)
+		return r;
 
 	call_leave(call);
 	bool unprotected = fs_options(call->fs)->noprotect || mutated(MUTATE_SEGMENT_UNPROTECTED);
-	int r = unprotected ? engine_segment_remove(call->engine, segment)
-			    : engine_segment_remove_unneeded(call->engine, segment);
+	r = unprotected ? engine_segment_remove(call->engine, segment)
+			: engine_segment_remove_unneeded(call->engine, segment);
 	if (r == -EPERM)
 		return reterr_set(
 			&call->err, r,
@@ -414,6 +417,8 @@ const struct view view_space_segment = {
 	.flush = segment_flush,
 	.fsync = segment_file_fsync,
 	.release = segment_release,
+	.resume = segment_resume,
 	.getxattr = segment_file_getxattr,
 	.listxattr = segment_file_listxattr,
+	.any_member = true,
 };

@@ -105,3 +105,11 @@ void text_release(struct call *call, uint64_t handle, int flags)
 	pthread_mutex_unlock(&table->lock);
 	text_free(open);
 }
+
+/* The table lasts as long as the mount. */
+bool text_resume(struct call *call, int flags)
+{
+	(void)call;
+	(void)flags;
+	return true;
+}

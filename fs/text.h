@@ -1,7 +1,7 @@
 /*
  * Files whose text is made when they are opened, and does not change for that reader: .ctl/,
- * *.json, *.sum. Such a file's operations are text_open at the end of its own open, text_read and
- * text_release.
+ * *.json, *.sum. Such a file's operations are text_open at the end of its own open, text_read,
+ * text_release and text_resume.
  */
 #ifndef PROTOFS_FS_TEXT_H
 #define PROTOFS_FS_TEXT_H
@@ -29,5 +29,6 @@ struct slice text_of(uint64_t handle);
 int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret);
 void text_release(struct call *call, uint64_t handle, int flags);
+bool text_resume(struct call *call, int flags);
 
 #endif

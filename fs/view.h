@@ -81,6 +81,9 @@ void call_taken(struct call *call);
 /* True if the caller has got EINTR. An operation can then stop early. */
 bool call_interrupted(const struct call *call);
 
+/* -EROFS on a follower of a cluster, with a reason that names the writer. */
+MUST_CHECK int call_check_writer(struct call *call);
+
 /* Whether the caller is in the group GID. */
 bool call_in_group(const struct call *call, gid_t gid);
 
@@ -95,6 +98,7 @@ MUST_CHECK int call_process(const struct call *call, pid_t *ret);
 /* For how many seconds the kernel may answer by itself. */
 #define FS_FOREVER 86400.0 /* for what changes only by requests of the kernel */
 #define FS_NEVER 0.0
+#define FS_MEMBER_MAX 1.0 /* on the writer of a cluster, which may be a follower at any time */
 /* For directories whose times the daemon changes. Each path leads through them, so 0 would cost a request for each. */
 #define FS_BRIEFLY 0.02
 
@@ -197,6 +201,11 @@ struct view {
 	int (*fsync)(struct call *call, uint64_t handle); /* NULL: commits everything */
 	/* NULL: 0. CALL has no caller: uid, gid and pid are 0. Must not commit, since nobody waits for it. */
 	void (*release)(struct call *call, uint64_t handle, int flags);
+	/*
+	 * A member of a cluster has another role, and the view has started anew: whether a file or directory that was opened with
+	 * FLAGS goes on with its handle. CALL is as for RELEASE. NULL: it does if the view has nothing to release.
+	 */
+	bool (*resume)(struct call *call, int flags);
 	int (*allocate)(struct call *call, int mode, uint64_t offset,
 			uint64_t size); /* fallocate(2). NULL: EOPNOTSUPP */
 	/* SEEK_DATA and SEEK_HOLE. NULL: EINVAL, and tools read all of it */
@@ -226,11 +235,15 @@ struct view {
 	bool masks;
 	/* If a changing operation is NULL, the answer is EROFS instead of EPERM. */
 	bool read_only;
+	/* Also a follower of a cluster is asked for changes. It makes them by change.h, or says call_check_writer(). */
+	bool any_member;
 };
 
 /* ---- What the core offers ------------------------------------------------------------------- */
 
 const struct fs_options *fs_options(const struct fs *fs);
+/* Whether a commit may wait for the cloud, or for other members: what is durable here is not enough then. */
+bool fs_commits_elsewhere(const struct fs *fs);
 struct engine *fs_engine(const struct fs *fs);
 struct node_table *fs_nodes(const struct fs *fs);
 struct text_table *fs_texts(const struct fs *fs);
@@ -289,7 +302,7 @@ enum fs_module {
 struct module {
 	/*
 	 * Registers the module's views (fs_set_view, fs_add_fixed), and makes its state, which fs_state() then returns. Called
-	 * before the mount.
+	 * before the mount, and on a member of a cluster for each role.
 	 */
 	int (*start)(struct fs *fs, struct reterr *err, void **ret_state);
 	/*
@@ -302,6 +315,11 @@ struct module {
 	 * must not use STATE then. Can be NULL.
 	 */
 	void (*stop)(struct fs *fs, void *state);
+	/*
+	 * Between two roles it is called in the place of STOP. STATE lets go of the engine and of other modules, and the next START
+	 * finds it in RET_STATE. Can be NULL.
+	 */
+	void (*suspend)(struct fs *fs, void *state);
 };
 
 /* fs/modules.c lists them. */

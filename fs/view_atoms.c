@@ -254,6 +254,7 @@ static const struct view view_atom_json = {
 	.read = text_read,
 	.fsync = segment_file_fsync,
 	.release = text_release,
+	.resume = text_resume,
 	.getxattr = atom_getxattr,
 	.listxattr = atom_listxattr,
 	.read_only = true,
@@ -267,10 +268,9 @@ static void segment_entry(struct call *call, struct engine_segment *segment, str
 	engine_segment_info(call->engine, segment, &info);
 	ret->id = node_make(NODE_SEGMENT, engine_segment_number(segment), NODE_FACE_ATOMS);
 	/*
-	 * What removes a segment says so to the kernel, but for those of small files, and an import
-	 * that fails.
+	 * What removes a segment says so to the kernel, but for those of files, and an import that fails.
 	 */
-	bool may_go = info.class == ENGINE_CLASS_META ||
+	bool may_go = segment_file_may_go(&info) ||
 		      (info.class == ENGINE_CLASS_RESTORED && !info.final);
 	ret->entry_timeout = may_go ? FS_NEVER : FS_FOREVER;
 	ret->attr_timeout = info.final ? FS_FOREVER : FS_BRIEFLY;

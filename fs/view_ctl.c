@@ -53,10 +53,13 @@ static void stats_now(struct call *call, struct engine_stats *ret)
 {
 	engine_stats(call->engine, ret);
 	ret->errors = fs_errors_total(call->fs);
+	ret->damaged |= engine_has_asked_others(call->engine);
 	if (fs_options(call->fs)->follows && !ret->read_only) {
 		ret->read_only = true;
-		(void)snprintf(ret->read_only_reason, sizeof(ret->read_only_reason),
-			       "another member of the cluster writes");
+		(void)snprintf(
+			ret->read_only_reason, sizeof(ret->read_only_reason),
+			"ordinary files can be changed only on the member of the cluster that writes%s",
+			ret->damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
 	}
 }
 
@@ -144,19 +147,15 @@ static int make_upload(struct call *call, struct buf *out)
 
 MUST_CHECK static int sync_all(struct call *call)
 {
-	int r = space_flush_all(space_of(call), &call->err);
+	int r = view_tree_flush(call->fs);
 	const struct remote_caller caller = call_caller(call);
-	if (r == 0)
-		r = view_tree_flush(call->fs);
 	return r < 0 ? r : engine_sync_for(call->engine, &caller, &call->err);
 }
 
-/* For a backup: what can be made durable is, also where a small file cannot be recorded. */
+/* For a backup: what can be made durable is, also where a file cannot be. */
 MUST_CHECK static int sync_here(struct call *call)
 {
-	int flushed = space_flush_all(space_of(call), &call->err);
-	if (flushed == 0)
-		flushed = view_tree_flush(call->fs);
+	int flushed = view_tree_flush(call->fs);
 	int r = engine_sync_here(call->engine, flushed < 0 ? NULL : &call->err);
 	return flushed < 0 ? flushed : r;
 }
@@ -188,8 +187,6 @@ static int do_flush(struct call *call, const char *text)
 		r = 0; /* what was accepted before is durable: flush says why the rest is not */
 	if (r < 0)
 		return r;
-	/* Or it comes behind the upload, and who unmounts then is told that something was written. */
-	space_tidy(space_of(call));
 	return cloud->flush(cloud->arg, &caller, &call->err);
 }
 
@@ -353,6 +350,7 @@ static const struct view view_ctl_file = {
 	.read = text_read,
 	.write = file_write,
 	.release = text_release,
+	.resume = text_resume,
 };
 
 static const struct view view_ctl_roots = {

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "fs/change.h"
 #include "fs/decimal.h"
 #include "fs/roots_pending.h"
 #include "fs/space.h"
@@ -91,13 +92,14 @@ MUST_CHECK static int publish(struct call *call, const struct wish *wish, uint64
 	call_leave(call);
 	int r = wish_resolve(call, wish, &wanted);
 	if (r == 0)
-		r = space_flush_all(space_of(call), &call->err);
+		r = space_commit_files(call);
 	if (r < 0)
 		return r;
-	const struct remote_caller caller = call_caller(call);
-	r = engine_root_publish_for(call->engine, base, &wanted.pointer, wanted.payload,
-				    wanted.payload_size, &newest, &caller, &call->err);
+	r = change_publish(call, base, &wanted.pointer,
+			   (struct slice){wanted.payload, wanted.payload_size});
 	space_root_changed(call);
+	if (r == -ESTALE && engine_root_current(call->engine, &newest) < 0)
+		newest.seq = 0;
 	if (r == -ESTALE)
 		return reterr_set(&call->err, -EBUSY,
 				  "the link to become roots/current was made when root %" PRIu64
@@ -295,6 +297,7 @@ static const struct view view_roots = {
 	.symlink = roots_symlink,
 	.unlink = roots_unlink,
 	.rename = roots_rename,
+	.any_member = true,
 };
 
 static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_state)

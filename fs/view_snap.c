@@ -3,6 +3,9 @@
  *
  * A snapshot that somebody has looked into is a *past*, with a slot. A node id has the slot and the number of the inode. No slot
  * is used twice in a mount, so that an id never means something else.
+ *
+ * A snapshot can be given up at any time, also by another member of a cluster, and then a merge drops what it kept. So what was
+ * read from it counts only if it is still there afterwards.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -20,7 +23,7 @@ struct past {
 	unsigned users; /* operations that read it now */
 	bool gone;      /* the last user frees it */
 	struct tree_snapshot snapshot;
-	struct tree *tree;
+	struct tree *tree; /* NULL: a role has ended, and nobody has looked into it since */
 };
 
 struct snaps {
@@ -41,13 +44,24 @@ static struct tree *present_of(const struct call *call)
 
 /* ---- Pasts ---------------------------------------------------------------------------------- */
 
-/* L: the link to the first past of which this is the slot, or if it is 0 the snapshot's number. */
-static struct past **find_past(struct snaps *snaps, uint32_t slot, uint64_t number)
+/* L: the past that has SLOT; NULL: none. */
+static struct past *past_of_slot(const struct snaps *snaps, uint32_t slot)
 {
-	struct past **link = &snaps->pasts;
-	while (*link && (slot ? (*link)->slot != slot : (*link)->snapshot.number != number))
-		link = &(*link)->next;
-	return link;
+	struct past *past = snaps->pasts;
+	while (past && past->slot != slot)
+		past = past->next;
+	return past;
+}
+
+/* L: the same for SNAPSHOT. */
+static struct past *past_of_snapshot(const struct snaps *snaps,
+				     const struct tree_snapshot *snapshot)
+{
+	struct past *past = snaps->pasts;
+	while (past && (past->snapshot.number != snapshot->number ||
+			past->snapshot.time_ns != snapshot->time_ns))
+		past = past->next;
+	return past;
 }
 
 static void past_free(struct past *past)
@@ -56,31 +70,73 @@ static void past_free(struct past *past)
 	free(past);
 }
 
-/* The past of the node that CALL is about; then past_put(). -ESTALE it was given up. */
+/* L */
+MUST_CHECK static int past_load(const struct call *call, struct past *past)
+{
+	return past->tree ? 0 : tree_snapshot_open(present_of(call), &past->snapshot, &past->tree);
+}
+
+/* The past of the node that CALL is about; then past_end(). -ESTALE it was given up. */
 MUST_CHECK static int past_get(const struct call *call, struct past **ret)
 {
 	struct snaps *snaps = snaps_of(call);
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = *find_past(snaps, node_snap_slot(call->id), 0);
-	if (*ret)
+	*ret = past_of_slot(snaps, node_snap_slot(call->id));
+	int r = *ret ? past_load(call, *ret) : -ESTALE;
+	if (r == 0)
 		(*ret)->users++;
 	(void)pthread_mutex_unlock(&snaps->lock);
-	return *ret ? 0 : -ESTALE;
+	return r;
 }
 
-static void past_put(const struct call *call, struct past *past)
+/* L: nobody finds PAST any more. */
+static void past_forget(struct snaps *snaps, struct past *past)
+{
+	struct past **link = &snaps->pasts;
+	while (*link != past)
+		link = &(*link)->next;
+	*link = past->next;
+	past->gone = true;
+}
+
+/* Ends a use of PAST whose result is R. Returns that, or -ESTALE if the snapshot was given up. */
+MUST_CHECK static int past_end(const struct call *call, struct past *past, int r)
 {
 	struct snaps *snaps = snaps_of(call);
+	int there = tree_snapshot_check(present_of(call), &past->snapshot);
 
 	(void)pthread_mutex_lock(&snaps->lock);
+	if (there == -ESTALE && !past->gone)
+		past_forget(snaps, past);
 	bool last = --past->users == 0 && past->gone;
 	(void)pthread_mutex_unlock(&snaps->lock);
 	if (last)
 		past_free(past);
+	return there < 0 ? there : r;
 }
 
-/* The same for SNAPSHOT, which gets a slot if it has none. */
+/* Frees the pasts of snapshots that were given up, and that nobody has looked into since. */
+static void pasts_tidy(const struct call *call)
+{
+	struct snaps *snaps = snaps_of(call);
+
+	for (uint32_t below = UINT32_MAX;;) {
+		(void)pthread_mutex_lock(&snaps->lock);
+		struct past *past = snaps->pasts; /* the greatest slot is the first */
+		while (past && past->slot >= below)
+			past = past->next;
+		if (past)
+			past->users++;
+		(void)pthread_mutex_unlock(&snaps->lock);
+		if (!past)
+			return;
+		below = past->slot;
+		(void)!past_end(call, past, 0);
+	}
+}
+
+/* As past_get(), for SNAPSHOT, which gets a slot if it has none. */
 MUST_CHECK static int past_open(const struct call *call, const struct tree_snapshot *snapshot,
 				struct past **ret)
 {
@@ -88,8 +144,10 @@ MUST_CHECK static int past_open(const struct call *call, const struct tree_snaps
 	int r = 0;
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	struct past *past = *find_past(snaps, 0, snapshot->number);
-	if (!past) {
+	struct past *past = past_of_snapshot(snaps, snapshot);
+	if (past) {
+		r = past_load(call, past);
+	} else {
 		past = calloc(1, sizeof(*past));
 		r = past ? tree_snapshot_open(present_of(call), snapshot, &past->tree) : -ENOMEM;
 		if (r == 0 && snaps->slots == NODE_SNAP_SLOT_MAX)
@@ -109,23 +167,6 @@ MUST_CHECK static int past_open(const struct call *call, const struct tree_snaps
 	}
 	(void)pthread_mutex_unlock(&snaps->lock);
 	return r;
-}
-
-/* Nobody finds the past of the snapshot NUMBER any more. */
-static void past_forget(const struct call *call, uint64_t number)
-{
-	struct snaps *snaps = snaps_of(call);
-
-	(void)pthread_mutex_lock(&snaps->lock);
-	struct past **link = find_past(snaps, 0, number), *past = *link;
-	bool last = past && past->users == 0;
-	if (past) {
-		*link = past->next;
-		past->gone = true;
-	}
-	(void)pthread_mutex_unlock(&snaps->lock);
-	if (last)
-		past_free(past);
 }
 
 /* ---- What is in a snapshot ------------------------------------------------------------------ */
@@ -151,8 +192,7 @@ static int snap_getattr(struct call *call, const uint64_t *handle, struct entry 
 	r = tree_attr(past->tree, node_snap_inode(call->id), &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 static int snap_lookup(struct call *call, const char *name, struct entry *ret)
@@ -166,8 +206,7 @@ static int snap_lookup(struct call *call, const char *name, struct entry *ret)
 	r = tree_lookup(past->tree, node_snap_inode(call->id), name, &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 struct filling {
@@ -204,8 +243,7 @@ static int snap_readdir(struct call *call, uint64_t handle, uint64_t offset,
 		return r;
 	filling.past = past;
 	r = tree_list(past->tree, node_snap_inode(call->id), offset, list_name, &filling);
-	past_put(call, past);
-	return r < 0 ? r : filling.result;
+	return past_end(call, past, r < 0 ? r : filling.result);
 }
 
 static int snap_open(struct call *call, int flags, struct opened *ret)
@@ -229,9 +267,8 @@ static int snap_read(struct call *call, uint64_t handle, int flags, void *data, 
 	if (r < 0)
 		return r;
 	r = tree_read(past->tree, node_snap_inode(call->id), data, size, offset, &count);
-	past_put(call, past);
 	*ret = (struct slice){.data = data, .size = count};
-	return r;
+	return past_end(call, past, r);
 }
 
 static int snap_readlink(struct call *call, struct buf *ret)
@@ -241,8 +278,7 @@ static int snap_readlink(struct call *call, struct buf *ret)
 	if (r < 0)
 		return r;
 	r = tree_readlink(past->tree, node_snap_inode(call->id), ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 static int snap_getxattr(struct call *call, const char *name, struct buf *ret)
@@ -252,8 +288,7 @@ static int snap_getxattr(struct call *call, const char *name, struct buf *ret)
 	if (r < 0)
 		return r;
 	r = tree_getxattr(past->tree, node_snap_inode(call->id), name, ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 static int snap_listxattr(struct call *call, struct buf *ret)
@@ -263,8 +298,7 @@ static int snap_listxattr(struct call *call, struct buf *ret)
 	if (r < 0)
 		return r;
 	r = tree_listxattr(past->tree, node_snap_inode(call->id), ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 static const struct view view_past = {
@@ -326,8 +360,7 @@ static int fill_snapshot(struct call *call, const struct tree_snapshot *snapshot
 	r = tree_attr(past->tree, TREE_TOP, &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	past_put(call, past);
-	return r;
+	return past_end(call, past, r);
 }
 
 static int snaps_lookup(struct call *call, const char *name, struct entry *ret)
@@ -354,7 +387,10 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 
 	if (snapshot->number <= listing->after)
 		return true;
-	listing->result = fill_snapshot(listing->call, snapshot, &entry);
+	int r = fill_snapshot(listing->call, snapshot, &entry);
+	if (r == -ESTALE)
+		return true; /* it was given up meanwhile */
+	listing->result = r;
 	return listing->result == 0 &&
 	       listing_add(listing->listing, snapshot->name, &entry, snapshot->number);
 }
@@ -364,8 +400,18 @@ static int snaps_readdir(struct call *call, uint64_t handle, uint64_t offset,
 {
 	struct listing_snaps snaps = {.call = call, .listing = listing, .after = offset};
 	(void)handle;
+	if (offset == 0)
+		pasts_tidy(call);
 	int r = tree_snapshots(present_of(call), list_snapshot, &snaps);
 	return r < 0 ? r : snaps.result;
+}
+
+/* Who has made a snapshot, or given one up, relies on it. */
+static int sync_snapshots(struct call *call)
+{
+	const struct remote_caller caller = call_caller(call);
+
+	return tree_sync(present_of(call), TREE_TOP, &caller, &call->err);
 }
 
 static int snaps_mkdir(struct call *call, const char *name, mode_t mode, struct entry *ret)
@@ -375,20 +421,17 @@ static int snaps_mkdir(struct call *call, const char *name, mode_t mode, struct 
 	(void)mode;
 	call_leave(call);
 	int r = tree_snapshot_make(present_of(call), name, &snapshot);
+	if (r == 0)
+		r = sync_snapshots(call);
 	return r < 0 ? r : fill_snapshot(call, &snapshot, ret);
 }
 
 static int snaps_rmdir(struct call *call, const char *name)
 {
-	struct summary summary = {.name = name};
-
 	call_leave(call);
-	int r = tree_snapshots(present_of(call), summarize, &summary);
-	if (r == 0)
-		r = tree_snapshot_remove(present_of(call), name);
-	if (r == 0)
-		past_forget(call, summary.found.number);
-	return r;
+	int r = tree_snapshot_remove(present_of(call), name);
+	pasts_tidy(call);
+	return r < 0 ? r : sync_snapshots(call);
 }
 
 static const struct view view_snaps = {
@@ -404,19 +447,29 @@ static const struct view view_snaps = {
 
 static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	struct snaps *snaps = calloc(1, sizeof(*snaps));
-
 	(void)err;
+	fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
+	fs_set_view(fs, NODE_SNAP, &view_past);
+	if (*ret_state)
+		return 0;
+	struct snaps *snaps = calloc(1, sizeof(*snaps));
 	if (!snaps)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&snaps->lock, NULL);
-	/* What another member writes is shown as it is now only. */
-	if (!fs->options.follows) {
-		fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
-		fs_set_view(fs, NODE_SNAP, &view_past);
-	}
 	*ret_state = snaps;
 	return 0;
+}
+
+/* The slots stay, so that whoever reads a snapshot goes on. */
+static void module_snap_suspend(struct fs *fs, void *state)
+{
+	const struct snaps *snaps = state;
+
+	(void)fs;
+	for (struct past *past = snaps->pasts; past; past = past->next) {
+		(void)!tree_close(past->tree, NULL);
+		past->tree = NULL;
+	}
 }
 
 static void module_snap_stop(struct fs *fs, void *state)
@@ -433,4 +486,5 @@ static void module_snap_stop(struct fs *fs, void *state)
 	free(snaps);
 }
 
-const struct module module_snap = {.start = module_snap_start, .stop = module_snap_stop};
+const struct module module_snap = {
+	.start = module_snap_start, .stop = module_snap_stop, .suspend = module_snap_suspend};

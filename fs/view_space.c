@@ -12,6 +12,16 @@
 
 static const char root_name[] = "space_root";
 static const char lock_name[] = "space_root.lock";
+static const char temporary_prefix[] = "space_root.";
+static const char temporary_suffix[] = ".tmp";
+
+static bool is_temporary(const char *name)
+{
+	size_t length = strlen(name), prefix = strlen(temporary_prefix),
+	       suffix = strlen(temporary_suffix);
+	return length >= prefix + suffix && memcmp(name, temporary_prefix, prefix) == 0 &&
+	       strcmp(name + length - suffix, temporary_suffix) == 0;
+}
 
 enum space_name space_name_of(struct space *space, const char *name, struct uuid *ret_uuid)
 {
@@ -19,6 +29,8 @@ enum space_name space_name_of(struct space *space, const char *name, struct uuid
 		return SPACE_NAME_ROOT;
 	if (strcmp(name, lock_name) == 0)
 		return SPACE_NAME_LOCK;
+	if (is_temporary(name))
+		return SPACE_NAME_TEMPORARY;
 	/* ProtoDB looks for segments by 32 hex digits, too. They are listed with dashes. */
 	if (uuid_parse_typed(name, ret_uuid) == 0)
 		return SPACE_NAME_SEGMENT;
@@ -36,7 +48,7 @@ static int segment_named(const char *name, int r, struct entry *entry)
 
 static int name_check(const char *name)
 {
-	return strlen(name) > SMALL_FILE_NAME_MAX ? -ENAMETOOLONG : 0;
+	return strlen(name) > TREE_NAME_MAX ? -ENAMETOOLONG : 0;
 }
 
 /* ---- The directory --------------------------------------------------------------------------- */
@@ -73,39 +85,43 @@ static int space_setattr(struct call *call, const uint64_t *handle, const struct
 	return space_getattr(call, handle, ret);
 }
 
-/* Releases the reference of FILE. */
-static void entry_of_file(struct call *call, struct small_file *file, struct entry *ret)
+/* Releases the reference of TEXT. */
+static void entry_of_text(struct call *call, struct space_text *text, struct entry *ret)
 {
-	small_file_entry(call, file, ret);
+	space_text_entry(call, text, ret);
 	/*
 	 * Ours goes, but the name's keeps it until the reply; and if another thread takes the name
 	 * away in between, the kernel gets ESTALE for the node and looks again.
 	 */
-	node_unref(fs_nodes(call->fs), &file->node, 1);
+	space_text_put(space_of(call), text);
 }
 
-/*
- * Which file a change that cannot be read was about, nobody knows: of a name that is not there it
- * cannot be said that it never was. What happened was reported when the changes were read.
- */
-static int small_file_missing(struct space *space, const char *name)
+static int root_lookup(struct call *call, struct entry *ret)
 {
-	if (small_file_name_is_temporary(name))
+	struct space_text *text;
+	int r = space_root_file(call, &text);
+	if (r < 0)
+		return r;
+	entry_of_text(call, text, ret);
+	if (space_root_is_settled(call))
+		ret->entry_timeout = FS_FOREVER;
+	return 0;
+}
+
+static int temporary_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct space_text *text = space_text_get(space_of(call), name);
+	if (!text)
 		return -ENOENT;
-	pthread_mutex_lock(&space->lock);
-	bool damaged = space->damaged;
-	pthread_mutex_unlock(&space->lock);
-	return damaged ? -EIO : -ENOENT;
+	entry_of_text(call, text, ret);
+	return 0;
 }
 
 static int space_lookup(struct call *call, const char *name, struct entry *ret)
 {
 	struct uuid uuid;
-	struct small_file *file = NULL;
-	const enum space_name kind = space_name_of(space_of(call), name, &uuid);
-	int r = 0;
 
-	switch (kind) {
+	switch (space_name_of(space_of(call), name, &uuid)) {
 	case SPACE_NAME_SEGMENT:
 	case SPACE_NAME_COPYING:
 		return segment_named(name, space_segment_lookup(call, &uuid, ret), ret);
@@ -114,20 +130,21 @@ static int space_lookup(struct call *call, const char *name, struct entry *ret)
 			       ? -ENOENT
 			       : fs_entry_of(call, NODE_ROOT_LOCK, ret);
 	case SPACE_NAME_ROOT:
-		r = space_root_file(call, &file);
-		break;
+		return root_lookup(call, ret);
+	case SPACE_NAME_TEMPORARY:
+		return temporary_lookup(call, name, ret);
 	case SPACE_NAME_FILE:
-		file = small_file_get(space_of(call), name);
-		if (!file)
-			r = small_file_missing(space_of(call), name);
 		break;
 	}
-	if (r < 0 || !file)
-		return r < 0 ? r : -ENOENT;
-	entry_of_file(call, file, ret);
-	if (kind == SPACE_NAME_ROOT && space_root_is_settled(call))
-		ret->entry_timeout = FS_FOREVER;
-	return 0;
+	return space_file_lookup(call, name, ret);
+}
+
+void space_touch(struct space *space)
+{
+	uint64_t now_ns = space_now_ns();
+	pthread_mutex_lock(&space->lock);
+	space->changed_ns = now_ns;
+	pthread_mutex_unlock(&space->lock);
 }
 
 /* Passes R on; a success has changed the directory. */
@@ -161,6 +178,12 @@ static int lock_create(struct call *call, int flags, struct entry *ret, struct o
 	return fs_entry_of(call, NODE_ROOT_LOCK, ret);
 }
 
+/* The name may have come since the lookup, by somebody who was killed meanwhile: the kernel looks again. */
+static int created(int r, int flags, const struct opened *opened)
+{
+	return r == -EEXIST && opened && !(flags & O_EXCL) ? -ESTALE : r;
+}
+
 static int space_create_any(struct call *call, const char *name, mode_t mode, int flags,
 			    struct entry *ret, struct opened *ret_opened)
 {
@@ -178,6 +201,9 @@ static int space_create_any(struct call *call, const char *name, mode_t mode, in
 		return lock_create(call, flags, ret, ret_opened);
 	case SPACE_NAME_COPYING:
 		return -EEXIST;
+	case SPACE_NAME_TEMPORARY:
+		r = space_text_create(call, name, mode, ret, ret_opened);
+		return created(r, flags, ret_opened);
 	case SPACE_NAME_FILE:
 		break;
 	}
@@ -186,9 +212,8 @@ static int space_create_any(struct call *call, const char *name, mode_t mode, in
 		r = space_segment_create(call, &uuid, flags & ~O_EXCL, ret, ret_opened);
 		return segment_named(name, r, ret);
 	}
-	r = small_file_create(call, name, mode, ret, ret_opened);
-	/* It has come since the lookup, by somebody who was killed meanwhile: the kernel looks again. */
-	return r == -EEXIST && ret_opened && !(flags & O_EXCL) ? -ESTALE : r;
+	r = space_file_create(call, name, mode, flags, ret, ret_opened);
+	return created(r, flags, ret_opened);
 }
 
 static int space_create(struct call *call, const char *name, mode_t mode, int flags,
@@ -220,10 +245,12 @@ static int space_unlink_any(struct call *call, const char *name)
 	case SPACE_NAME_COPYING:
 		space_copying_end(space_of(call), name);
 		return 0;
+	case SPACE_NAME_TEMPORARY:
+		return space_text_unlink(space_of(call), name);
 	case SPACE_NAME_FILE:
 		break;
 	}
-	return small_file_unlink(call, name);
+	return space_file_unlink(call, name);
 }
 
 static int space_unlink(struct call *call, const char *name)
@@ -238,33 +265,30 @@ static int space_rename(struct call *call, const char *from, const char *to, uns
 
 static int space_fsyncdir(struct call *call)
 {
-	struct space *space = space_of(call);
-
 	/* A root is durable when its rename returns, a segment with its first byte. */
-	if (!space_log_is_pending(space))
+	if (space_is_committed(call))
 		return 0;
 	call_block(call);
-	const struct remote_caller caller = call_caller(call);
-	return space_log_commit(space, &caller, &call->err);
+	return space_commit_files(call);
 }
 
 /* ---- The listing ----------------------------------------------------------------------------- */
 
 /*
- * Positions: 1 behind the lock, 2 behind the root; then segments by number, then files by the order
- * of their creation.
+ * Positions: 1 behind the lock, 2 behind the root; then segments by number, then temporary files by the order of their
+ * creation, then small files (SPACE_FILES_BEGIN).
  */
 enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
 #define POSITION_SEGMENTS ((uint64_t)1 << 32)
-#define POSITION_FILES ((uint64_t)1 << 40)
+#define POSITION_TEXTS ((uint64_t)1 << 40)
 
 static bool list_root(struct call *call, struct listing *listing)
 {
-	struct small_file *file;
+	struct space_text *text;
 	struct entry entry;
-	if (space_root_file(call, &file) < 0)
+	if (space_root_file(call, &text) < 0)
 		return true;
-	entry_of_file(call, file, &entry);
+	entry_of_text(call, text, &entry);
 	return listing_add(listing, root_name, &entry, POSITION_ROOT);
 }
 
@@ -287,36 +311,19 @@ static bool list_segments(struct call *call, uint32_t after, struct listing *lis
 	return true;
 }
 
-/* The first linked file at or behind ORDER, with its name and a reference. */
-static struct small_file *file_from(struct space *space, uint64_t order,
-				    char name[static SMALL_FILE_NAME_MAX + 1])
+static bool list_texts(struct call *call, uint64_t order, struct listing *listing)
 {
-	pthread_mutex_lock(&space->lock);
-	struct small_file *file = space->files;
-	while (file && !(file->linked && file->order >= order))
-		file = file->next;
-	if (file) {
-		strcpy(name, file->name);
-		node_ref(&file->node, 1);
-	}
-	pthread_mutex_unlock(&space->lock);
-	return file;
-}
-
-static void list_files(struct call *call, uint64_t order, struct listing *listing)
-{
-	struct space *space = space_of(call);
-	char name[SMALL_FILE_NAME_MAX + 1];
-	struct small_file *file;
+	char name[TREE_NAME_MAX + 1];
+	struct space_text *text;
 	bool added = true;
 
-	while (added && (file = file_from(space, order, name)) != NULL) {
+	while (added && (text = space_text_from(space_of(call), order, name)) != NULL) {
 		struct entry entry;
-		order = file->order + 1;
-		small_file_entry(call, file, &entry);
-		added = listing_add(listing, name, &entry, POSITION_FILES + order);
-		node_unref(fs_nodes(call->fs), &file->node, 1);
+		order = text->order + 1;
+		entry_of_text(call, text, &entry);
+		added = listing_add(listing, name, &entry, POSITION_TEXTS + order);
 	}
+	return added;
 }
 
 static int space_readdir(struct call *call, uint64_t handle, uint64_t offset,
@@ -332,14 +339,16 @@ static int space_readdir(struct call *call, uint64_t handle, uint64_t offset,
 	}
 	if (offset < POSITION_ROOT && !list_root(call, listing))
 		return 0;
-	if (offset < POSITION_FILES) {
+	if (offset < POSITION_TEXTS) {
 		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)
 							    : 0;
 		if (!list_segments(call, after, listing))
 			return 0;
 	}
-	list_files(call, offset > POSITION_FILES ? offset - POSITION_FILES : 0, listing);
-	return 0;
+	if (offset < SPACE_FILES_BEGIN &&
+	    !list_texts(call, offset > POSITION_TEXTS ? offset - POSITION_TEXTS : 0, listing))
+		return 0;
+	return space_file_list(call, offset, listing);
 }
 
 static const struct view view_space = {
@@ -353,6 +362,7 @@ static const struct view view_space = {
 	.mknod = space_mknod,
 	.unlink = space_unlink,
 	.rename = space_rename,
+	.any_member = true,
 };
 
 /* ---- The module ------------------------------------------------------------------------------ */
@@ -364,20 +374,22 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 		return -ENOMEM;
 	space->fs = fs;
 	space->engine = fs_engine(fs);
-	space->next_seq = 1;
-	pthread_mutex_init(&space->change, NULL);
+	pthread_mutex_init(&space->importing, NULL);
 	pthread_mutex_init(&space->lock, NULL);
 	pthread_condattr_t attr;
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&space->flusher_wake, &attr);
+	pthread_cond_init(&space->held.watcher_wake, &attr);
 	pthread_condattr_destroy(&attr);
 	/* From here on space_stop() cleans up. */
 	*ret_state = space;
 
-	int r = space_replay(space, err);
+	/* What earlier mounts have changed is durable here, but may not be elsewhere yet. */
+	if (fs_commits_elsewhere(fs) && !fs_options(fs)->follows)
+		atomic_store(&space->changes, 1);
+	int r = space_import(space, err);
 	if (r == 0)
-		r = space_flusher_start(space);
+		r = space_held_start(space);
 	fs_add_fixed(fs, NODE_SPACE, &view_space);
 	fs_add_fixed(fs, NODE_ROOT_LOCK, &view_space_lock);
 	fs_add_fixed(fs, NODE_ROOT_DRAFT, &view_space_draft);
@@ -388,7 +400,9 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 static int space_finish(struct fs *fs, void *state, struct reterr *err)
 {
 	(void)fs;
-	return space_flusher_stop(state, err);
+	(void)err;
+	space_held_stop(state);
+	return 0;
 }
 
 static void space_stop(struct fs *fs, void *state)
@@ -396,13 +410,13 @@ static void space_stop(struct fs *fs, void *state)
 	(void)fs;
 	struct space *space = state;
 
-	/* The nodes outlive us, until the table goes. */
-	for (struct small_file *file = space->files; file; file = file->next)
-		file->space = NULL;
 	space_held_stop(space);
-	pthread_cond_destroy(&space->flusher_wake);
+	/* The nodes outlive us, until the table goes. */
+	for (struct space_text *text = space->texts; text; text = text->next)
+		text->space = NULL;
+	pthread_cond_destroy(&space->held.watcher_wake);
 	pthread_mutex_destroy(&space->lock);
-	pthread_mutex_destroy(&space->change);
+	pthread_mutex_destroy(&space->importing);
 	free(space);
 }
 

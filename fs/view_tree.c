@@ -9,12 +9,15 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "engine/engine.h"
 #include "fs/atime.h"
 #include "fs/core.h"
+#include "fs/members_status.h"
+#include "fs/space.h"
 #include "fs/view_top.h"
 #include "fs/xattr.h"
 #include "tree/tree.h"
@@ -35,9 +38,12 @@ static struct tree *tree_to_look_into(struct call *call)
 	return tree;
 }
 
-static uint64_t id_of(uint64_t inode)
+/* What CALL leads to from a file or directory of space/ is in space/, too. */
+static uint64_t id_of(const struct call *call, uint64_t inode)
 {
-	return inode == TREE_TOP ? (uint64_t)NODE_TOP : node_of_tree(inode);
+	if (inode == TREE_TOP)
+		return NODE_TOP;
+	return node_of_tree(inode) | (node_is_small(call->id) ? NODE_SMALL : 0);
 }
 
 static uint64_t inode_of(uint64_t id)
@@ -49,6 +55,18 @@ static uint64_t inode_of(uint64_t id)
 static bool is_ours(const struct call *call, uint64_t directory, const char *name)
 {
 	return directory == NODE_TOP && name && top_find(call->fs, name) != 0;
+}
+
+/* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
+static bool may_be_replaced(const struct call *call)
+{
+	return !call->fs->options.read_only && !tree_has_own_log(tree_of(call));
+}
+
+/* Whether the bytes and listings that the kernel has are still true. */
+static bool keeps_cache(const struct call *call)
+{
+	return !atomic_load(&call->fs->tree_replaced);
 }
 
 /* ---- Attributes ----------------------------------------------------------------------------- */
@@ -91,9 +109,28 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 
 static void entry_fill(const struct call *call, const struct tree_attr *attr, struct entry *ret)
 {
-	view_tree_entry(attr, id_of(attr->inode), ret);
+	view_tree_entry(attr, id_of(call, attr->inode), ret);
 	if (attr->inode == TREE_TOP)
 		ret->attr.st_nlink += top_count(call->fs);
+	if (may_be_replaced(call)) {
+		ret->entry_timeout = FS_NEVER;
+		ret->attr_timeout = FS_BRIEFLY;
+	}
+	if (!node_is_small(ret->id))
+		return;
+	/* A name there can lead to something else without the kernel's doing: to a root, for example. */
+	ret->entry_timeout = FS_NEVER;
+	ret->attr.st_mode &= S_IFMT | 0777;
+	ret->attr.st_uid = call->fs->uid;
+	ret->attr.st_gid = call->fs->gid;
+}
+
+/* Passes R on. What was changed in space/ is durable before the next root. */
+static int noted(const struct call *call, int r)
+{
+	if (r == 0 && node_is_small(call->id))
+		space_note_change(call);
+	return r;
 }
 
 static int tree_node_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
@@ -133,7 +170,7 @@ static int tree_node_setattr(struct call *call, const uint64_t *handle,
 		set |= TREE_DROP_SETID;
 	if (setting->valid & SET_SIZE)
 		call_leave(call);
-	int r = tree_set(tree_of(call), inode_of(call->id), set, &attr, &attr);
+	int r = noted(call, tree_set(tree_of(call), inode_of(call->id), set, &attr, &attr));
 	if (r == 0)
 		entry_fill(call, &attr, ret);
 	return r;
@@ -147,6 +184,9 @@ static void note_access(struct call *call, int flags, bool cached)
 {
 	uint64_t inode = inode_of(call->id);
 
+	/* A backup that reads space/ must not make wal/ grow. */
+	if (node_is_small(call->id))
+		return;
 	if (flags & O_NOATIME || !tree_access_counts(tree_of(call), inode) ||
 	    !atime_is_kept(call->fs->atime_mode, call->fs->device))
 		return;
@@ -165,7 +205,8 @@ static int tree_node_lookup(struct call *call, const char *name, struct entry *r
 		return fs_entry_of(call, top_find(call->fs, name), ret);
 	int r = tree_lookup(tree_to_look_into(call), inode_of(call->id), name, &attr);
 	if (r == -ENOENT) {
-		*ret = (struct entry){.entry_timeout = FS_FOREVER};
+		*ret = (struct entry){.entry_timeout = may_be_replaced(call) ? FS_NEVER
+									     : FS_FOREVER};
 		return 0;
 	}
 	if (r == 0)
@@ -175,8 +216,7 @@ static int tree_node_lookup(struct call *call, const char *name, struct entry *r
 
 static int tree_node_opendir(struct call *call, struct opened *ret)
 {
-	ret->cache_readdir = true;
-	ret->keep_cache = true;
+	ret->cache_readdir = ret->keep_cache = keeps_cache(call);
 	note_access(call, 0, true);
 	return tree_hold(tree_of(call), inode_of(call->id));
 }
@@ -211,19 +251,26 @@ static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mod
 	return batch->count < LIST_BATCH;
 }
 
+/* Of a listing: what comes before it is of names that are ours. */
+static uint64_t positions_begin(const struct call *call)
+{
+	return node_is_small(call->id) ? SPACE_FILES_BEGIN : TOP_POSITIONS;
+}
+
 static bool list_batch(struct call *call, const struct batch *batch, struct listing *listing)
 {
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
 		struct tree_attr attr;
-		struct entry entry = {.id = id_of(listed->inode),
+		struct entry entry = {.id = id_of(call, listed->inode),
 				      .attr = {.st_mode = listed->mode}};
 		if (listing_wants_attr(listing)) {
 			if (tree_attr(tree_of(call), listed->inode, &attr) < 0)
 				continue; /* removed meanwhile */
 			entry_fill(call, &attr, &entry);
 		}
-		if (!listing_add(listing, listed->name, &entry, TOP_POSITIONS + listed->position))
+		if (!listing_add(listing, listed->name, &entry,
+				 positions_begin(call) + listed->position))
 			return false;
 	}
 	return true;
@@ -239,7 +286,7 @@ static int tree_node_readdir(struct call *call, uint64_t handle, uint64_t offset
 	(void)handle;
 	if (call->id == NODE_TOP && offset < TOP_POSITIONS)
 		r = top_list(call, offset, listing, &full);
-	uint64_t after = offset > TOP_POSITIONS ? offset - TOP_POSITIONS : 0;
+	uint64_t begin = positions_begin(call), after = offset > begin ? offset - begin : 0;
 	while (r == 0 && !full) {
 		batch.count = 0;
 		r = tree_list(tree_to_look_into(call), inode_of(call->id), after, note_entry,
@@ -254,10 +301,15 @@ static int tree_node_readdir(struct call *call, uint64_t handle, uint64_t offset
 
 static int tree_node_fsyncdir(struct call *call)
 {
+	/* The caller may mean changes that this member took while it wrote, and those may be lost. */
+	if (call->fs->was_writer && call->fs->options.follows)
+		return call_check_writer(call);
 	call_block(call);
 	const struct remote_caller caller = call_caller(call);
 	int r = tree_sync(tree_of(call), inode_of(call->id), &caller, &call->err);
 	/* Whoever syncs the mountpoint means all that is below it, also in space/. */
+	if (r == 0 && call->id == NODE_TOP)
+		r = space_commit_files(call);
 	if (r == 0 && call->id == NODE_TOP)
 		r = engine_sync_for(call->engine, &caller, &call->err);
 	return r;
@@ -282,7 +334,7 @@ MUST_CHECK static int make(struct call *call, const char *name, mode_t mode, dev
 
 	if (is_ours(call, call->id, name))
 		return -EEXIST;
-	int r = tree_make(tree_of(call), &wanted, &attr);
+	int r = noted(call, tree_make(tree_of(call), &wanted, &attr));
 	if (r == 0)
 		entry_fill(call, &attr, ret);
 	return r;
@@ -323,7 +375,7 @@ static int tree_node_link(struct call *call, uint64_t id, const char *name, stru
 
 	if (is_ours(call, call->id, name))
 		return -EEXIST;
-	if (node_kind(id) != NODE_TREE)
+	if (node_kind(id) != NODE_TREE || node_is_small(id))
 		return -EXDEV;
 	int r = tree_link(tree_of(call), inode_of(id), inode_of(call->id), name, &attr);
 	if (r == 0)
@@ -331,18 +383,39 @@ static int tree_node_link(struct call *call, uint64_t id, const char *name, stru
 	return r;
 }
 
+/* Before NAME in DIRECTORY is removed or replaced. Then removed(). */
+static uint64_t keep(const struct call *call, uint64_t directory, const char *name)
+{
+	return unlinked_keep(&call->fs->unlinked, tree_of(call), inode_of(directory), name);
+}
+
+/* Passes R on. */
+static int removed(const struct call *call, uint64_t kept, int r)
+{
+	if (r < 0)
+		unlinked_drop(&call->fs->unlinked, tree_of(call), kept);
+	return noted(call, r);
+}
+
+void view_tree_forget(struct fs *fs, uint64_t id)
+{
+	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), inode_of(id));
+}
+
 static int tree_node_unlink(struct call *call, const char *name)
 {
 	if (is_ours(call, call->id, name))
 		return -EISDIR;
-	return tree_unlink(tree_of(call), inode_of(call->id), name);
+	const uint64_t kept = keep(call, call->id, name);
+	return removed(call, kept, tree_unlink(tree_of(call), inode_of(call->id), name));
 }
 
 static int tree_node_rmdir(struct call *call, const char *name)
 {
 	if (is_ours(call, call->id, name))
 		return -EBUSY;
-	return tree_rmdir(tree_of(call), inode_of(call->id), name);
+	const uint64_t kept = keep(call, call->id, name);
+	return removed(call, kept, tree_rmdir(tree_of(call), inode_of(call->id), name));
 }
 
 static int tree_node_move(struct call *call, const char *from, uint64_t directory, const char *to,
@@ -353,7 +426,10 @@ static int tree_node_move(struct call *call, const char *from, uint64_t director
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
 	call_leave(call);
-	return tree_rename(tree_of(call), inode_of(call->id), from, inode_of(directory), to, flags);
+	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(call, directory, to);
+	return removed(call, kept,
+		       tree_rename(tree_of(call), inode_of(call->id), from, inode_of(directory), to,
+				   flags));
 }
 
 static int tree_node_readlink(struct call *call, struct buf *ret)
@@ -373,11 +449,11 @@ static int tree_node_open(struct call *call, int flags, struct opened *ret)
 	int r = tree_hold(tree_of(call), inode);
 	if (r == 0 && flags & O_TRUNC) {
 		call_leave(call);
-		r = tree_set(tree_of(call), inode, set, &attr, &attr);
+		r = noted(call, tree_set(tree_of(call), inode, set, &attr, &attr));
 		if (r < 0)
 			tree_release(tree_of(call), inode);
 	}
-	ret->keep_cache = !(flags & O_TRUNC);
+	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(call);
 	ret->flushless = true;
 	return r;
 }
@@ -389,6 +465,13 @@ static void tree_node_release(struct call *call, uint64_t handle, int flags)
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		note_access(call, flags, true);
 	tree_release(tree_of(call), inode_of(call->id));
+}
+
+/* Also one that is open for writing: a program that has mapped it would die of a read that fails. */
+static bool tree_node_resume(struct call *call, int flags)
+{
+	(void)flags;
+	return tree_hold(tree_of(call), inode_of(call->id)) == 0;
 }
 
 /* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
@@ -423,10 +506,35 @@ static int tree_node_read(struct call *call, uint64_t handle, int flags, void *d
 	return r;
 }
 
+uint64_t view_tree_parent(struct call *call)
+{
+	uint64_t parent;
+
+	call_block(call);
+	return tree_parent(tree_of(call), inode_of(call->id), &parent) < 0 ? 0
+									   : id_of(call, parent);
+}
+
 /* Where the bytes are, only a read finds out, and what says so may be in the cloud itself. */
 static bool tree_node_is_remote(struct call *call)
 {
 	return fs_options(call->fs)->cloud != NULL;
+}
+
+/* Before the caller changes the bytes of the node ID by a way on which the kernel does not see to its set-id bits. */
+MUST_CHECK static int drop_setid(struct call *call, uint64_t id)
+{
+	struct tree_attr attr;
+
+	if (call->uid == 0 || tree_attr(tree_of(call), inode_of(id), &attr) < 0 ||
+	    !(attr.mode & (S_ISUID | S_ISGID)))
+		return 0;
+	if (!call_in_group(call, (gid_t)attr.gid))
+		attr.mode &= ~(uint32_t)S_ISGID;
+	int r = tree_set(tree_of(call), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr,
+			 &attr);
+	fs_forget_attr(call->fs, id);
+	return r;
 }
 
 static int tree_node_write(struct call *call, uint64_t handle, int flags, const void *data,
@@ -434,11 +542,13 @@ static int tree_node_write(struct call *call, uint64_t handle, int flags, const 
 {
 	struct tree *tree = tree_of(call);
 	(void)handle;
-	(void)flags;
-	if (tree_write_waits(tree))
+	int r = flags & O_DIRECT ? drop_setid(call, call->id) : 0;
+	if (r < 0)
+		return r;
+	if (tree_write_waits(tree, size))
 		call_leave(call);
-	return tree_write(tree, inode_of(call->id), data, size, offset,
-			  call->uid == 0 ? TREE_KEEP_SETID : 0);
+	return noted(call, tree_write(tree, inode_of(call->id), data, size, offset,
+				      call->uid == 0 ? TREE_KEEP_SETID : 0));
 }
 
 static int tree_node_fsync(struct call *call, uint64_t handle)
@@ -449,8 +559,11 @@ static int tree_node_fsync(struct call *call, uint64_t handle)
 
 static int tree_node_allocate(struct call *call, int mode, uint64_t offset, uint64_t size)
 {
+	int r = drop_setid(call, call->id);
+	if (r < 0)
+		return r;
 	call_leave(call);
-	return tree_allocate(tree_of(call), inode_of(call->id), mode, offset, size);
+	return noted(call, tree_allocate(tree_of(call), inode_of(call->id), mode, offset, size));
 }
 
 static int tree_node_copy(struct call *call, uint64_t offset, uint64_t to, uint64_t to_offset,
@@ -458,6 +571,9 @@ static int tree_node_copy(struct call *call, uint64_t offset, uint64_t to, uint6
 {
 	if (node_kind(to) != NODE_TREE)
 		return -EXDEV;
+	int r = drop_setid(call, to);
+	if (r < 0)
+		return r;
 	call_leave(call);
 	return tree_copy(tree_of(call), inode_of(call->id), offset, inode_of(to), to_offset, size,
 			 call->uid == 0 ? TREE_KEEP_SETID : 0, ret);
@@ -517,19 +633,20 @@ static int tree_node_setxattr(struct call *call, const char *name, const void *v
 		return -ENOTSUP;
 	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(call))
 		flags |= TREE_XATTR_DROP_SETGID;
-	return tree_setxattr(tree_of(call), inode_of(call->id), name, value, size, flags);
+	return noted(call,
+		     tree_setxattr(tree_of(call), inode_of(call->id), name, value, size, flags));
 }
 
 static int tree_node_removexattr(struct call *call, const char *name)
 {
 	if (!is_kept(name))
 		return -ENOTSUP;
-	int r = tree_removexattr(tree_of(call), inode_of(call->id), name);
+	int r = noted(call, tree_removexattr(tree_of(call), inode_of(call->id), name));
 	/* An ACL that is not there says the same as the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
 }
 
-static const struct view view_tree = {
+const struct view view_tree = {
 	.name = "files",
 	.getattr = tree_node_getattr,
 	.setattr = tree_node_setattr,
@@ -552,6 +669,7 @@ static const struct view view_tree = {
 	.write = tree_node_write,
 	.fsync = tree_node_fsync,
 	.release = tree_node_release,
+	.resume = tree_node_resume,
 	.allocate = tree_node_allocate,
 	.seek = tree_node_seek,
 	.copy = tree_node_copy,
@@ -572,12 +690,22 @@ static void report(void *arg, const struct reterr *event)
 	fs_report(arg, event);
 }
 
+static uint64_t term_of(const struct fs_cluster *cluster)
+{
+	struct members_status status = {0};
+
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	return status.term;
+}
+
 static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct tree_options options = {.uid = fs->uid,
 					     .gid = fs->gid,
 					     .follows = fs->options.follows,
 					     .member = fs->options.cluster != NULL,
+					     .term = term_of(fs->options.cluster),
 					     .report = report,
 					     .arg = fs};
 	struct tree *tree;

@@ -9,6 +9,14 @@ struct tree_attr;
 /* What the kernel is told of a file with ATTR that has the node ID. */
 void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret);
 
+extern const struct view view_tree;
+
+/* The node of the directory that has the directory of CALL. 0: it is gone. */
+uint64_t view_tree_parent(struct call *call);
+
+/* The kernel has forgotten the node ID. */
+void view_tree_forget(struct fs *fs, uint64_t id);
+
 /* What programs have written to files goes to the engine's log; nothing is durable yet. */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 

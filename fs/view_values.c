@@ -297,6 +297,7 @@ static const struct view view_values = {
 	.read = text_read,
 	.fsync = segment_file_fsync,
 	.release = text_release,
+	.resume = text_resume,
 	.readlink = values_readlink,
 	.read_only = true,
 };

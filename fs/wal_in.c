@@ -247,17 +247,18 @@ MUST_CHECK static int take_in(struct call *call, struct pair *pair, const struct
 {
 	struct blob *copy = &pair->segment->content;
 	struct engine_stage *stage;
-	int r = blob_to_stage(copy, &stage);
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	size_t size;
+
+	int r = blob_read(copy, header, sizeof(header), 0, &size);
 	if (r == 0)
-		r = engine_import(call->engine, &pair->uuid, stage, &call->err);
+		r = blob_to_stage(copy, &stage);
+	if (r == 0)
+		r = space_restore(call, &pair->uuid, stage, header[sizeof(header) - 1]);
 	if (r < 0)
 		return r;
 
 	say_what_was_not_checked(call, &pair->uuid, copy->size, verdict);
-	/* It is in: small files that cannot be shown now are there after the next mount. */
-	struct reterr why = {0};
-	if (space_restored(call->fs, &pair->uuid, &why) < 0)
-		fs_report(call->fs, &why);
 	space_touch(space_of(call));
 	pair->segment->entered = true;
 	blob_done(copy);

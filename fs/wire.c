@@ -1,6 +1,9 @@
 #include "fs/wire.h"
 
+#include <fcntl.h>
 #include <linux/fuse.h>
+#include <poll.h>
+#include <pthread.h>
 #include <unistd.h>
 
 /* A thread can be cancelled in read(2), and leaves this frame as it is. */
@@ -23,6 +26,18 @@ __attribute__((no_sanitize("address"))) ssize_t wire_read(struct wire *wire, int
 	return got;
 }
 
+__attribute__((no_sanitize("address"))) ssize_t wire_read_whole(struct wire *wire, int fd,
+								void *data, size_t size)
+{
+	struct pollfd device = {.fd = fd, .events = POLLIN};
+	int state;
+
+	if (poll(&device, 1, -1) < 0)
+		return -1;
+	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+	return wire_read(wire, fd, data, size); /* EAGAIN: another thread was faster */
+}
+
 ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count)
 {
 	const struct fuse_out_header *header = iov[0].iov_base;
@@ -35,4 +50,30 @@ ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count)
 		init->flags |= FUSE_HANDLE_KILLPRIV_V2;
 	}
 	return writev(fd, iov, count);
+}
+
+size_t wire_repeatable(const void *request)
+{
+	const struct fuse_in_header *header = request;
+	const struct fuse_open_in *open = (const void *)(header + 1);
+
+	switch (header->opcode) {
+	case FUSE_OPEN:
+		return (open->flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY ? header->len : 0;
+	case FUSE_LOOKUP:
+	case FUSE_GETATTR:
+	case FUSE_READLINK:
+	case FUSE_READ:
+	case FUSE_LSEEK:
+	case FUSE_OPENDIR:
+	case FUSE_READDIR:
+	case FUSE_READDIRPLUS:
+	case FUSE_GETXATTR:
+	case FUSE_LISTXATTR:
+	case FUSE_SETLK:
+	case FUSE_SETLKW:
+		return header->len;
+	default:
+		return 0;
+	}
 }

@@ -22,6 +22,14 @@ struct wire {
 };
 
 ssize_t wire_read(struct wire *wire, int fd, void *data, size_t size);
+/*
+ * The same for a mount that outlives its threads, whose FD has O_NONBLOCK. A thread that is cancelled in read(2) may have got a
+ * request, and its caller would wait for ever. Here it can be cancelled only before; it must enable that again afterwards.
+ */
+ssize_t wire_read_whole(struct wire *wire, int fd, void *data, size_t size);
 ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count);
+
+/* The size of REQUEST if it changes nothing, or only a lock, so that it can be served once more; else 0. */
+size_t wire_repeatable(const void *request);
 
 #endif

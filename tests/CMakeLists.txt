@@ -19,7 +19,8 @@ protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
 # A limit ends what hangs, and nothing that is slow: on a machine that builds beside it a test takes twenty times as long.
 set(timeout_s 1800)
 set(watchdog_s 1700)	# of a script, which says more of a hang than ctest does
-set(case_patience 30)	# times the 4 s that `check` gives a case
+set(case_s 30)		# of a case that names no limit of its own
+set(case_patience 30)	# multiplies the limit of every case
 
 # protofs_test(<name> LABELS l... COMMAND c...)
 function(protofs_test name)
@@ -28,7 +29,7 @@ function(protofs_test name)
 	set_tests_properties(${name} PROPERTIES
 		LABELS "${arg_LABELS}"
 		TIMEOUT ${timeout_s}
-		ENVIRONMENT CK_TIMEOUT_MULTIPLIER=${case_patience}
+		ENVIRONMENT "CK_DEFAULT_TIMEOUT=${case_s};CK_TIMEOUT_MULTIPLIER=${case_patience}"
 		SKIP_RETURN_CODE ${skip_code})
 endfunction()
 
@@ -57,7 +58,7 @@ endif()
 # --- tests/unit ---
 # Calls that fail in turn, thousands of times, in one thread: ThreadSanitizer takes minutes for each and has nothing to
 # find. It leaves them out; all other builds run them. Whatever starts a thread does not belong here.
-set(one_thread cloud.uploader_crash cloud.uploader_plan cloud.uploader_remove cloud.uploader_two engine.catalogue_faults
+set(one_thread cloud.uploader_crash cloud.uploader_members cloud.uploader_plan cloud.uploader_remove cloud.uploader_two engine.catalogue_faults
 	engine.root_log_faults fs.format_check tree.model)
 foreach(module IN LISTS modules)
 	file(GLOB sources CONFIGURE_DEPENDS unit/${module}/test_*.c)
@@ -122,7 +123,7 @@ endforeach()
 # Those that `./dev test` runs under the sanitizers too: short, and through most of the code.
 set(smoke client concurrent)
 # Those that start S3 servers or clusters do so one at a time: ten daemons and more each.
-set(servers bare_restore cloud_s3 cluster s3_client storm upload_kill9)
+set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_faults cluster_roles s3_client storm upload_kill9)
 # The longest ones begin first, so that nothing is left to wait for at the end.
 set(long cloud_file cloud_s3 cluster kill9_rounds model mutation power s3_client sim upload_kill9)
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "base/mutation.h"
 #include "tree/core.h"
 
 /* ---- Building ------------------------------------------------------------------------------- */
@@ -31,18 +32,12 @@ int change_begin(struct tree *tree, struct change *ret)
 
 static int add_item(struct change *change, const struct item *item)
 {
-	if (change->count == CHANGE_ITEMS_MAX ||
+	if (change->count - change->names == CHANGE_ITEMS_MAX ||
 	    change->items.size + change->data.size + item->value.size + ITEM_HEADER_SIZE >
 		    CHANGE_SIZE_MAX - CHANGE_HEADER_SIZE)
 		return -EFBIG;
 	change->count++;
 	return item_append(&change->items, item);
-}
-
-int change_put(struct change *change, struct key key, const void *value, size_t size)
-{
-	invariant(size <= ITEM_VALUE_MAX);
-	return add_item(change, &(struct item){.key = key, .value = {.data = value, .size = size}});
 }
 
 int change_drop(struct change *change, struct key key)
@@ -66,6 +61,46 @@ static bool own_item(const struct change *change, struct key key, struct item *r
 		}
 	}
 	return any;
+}
+
+/* SEGMENT, to which an item points up to the byte END, has its number in the log. */
+static int name_segment(struct change *change, struct tree_segment *segment, uint64_t end)
+{
+	uint8_t value[sizeof(segment->uuid.bytes) + 1];
+	struct item item = {.key = key_of(ITEM_SEGMENT, 0, segment->number),
+			    .value = {.data = value, .size = sizeof(value)}};
+	struct item there;
+
+	if (segment == change->tree->data && end > change->needed)
+		change->needed = end;
+	if (segment->named || own_item(change, item.key, &there) ||
+	    (mutated(MUTATE_TREE_VICTIM_UNNAMED) && segment->victim))
+		return 0;
+	memcpy(value, segment->uuid.bytes, sizeof(segment->uuid.bytes));
+	value[sizeof(segment->uuid.bytes)] = (uint8_t)segment->class;
+	int r = add_item(change, &item);
+	change->names += r == 0;
+	return r;
+}
+
+/* Also what a map only keeps must be named: the run that is being written may have moved it, and then names it no more. */
+int change_put(struct change *change, struct key key, const void *value, size_t size)
+{
+	const struct item item = {.key = key, .value = {.data = value, .size = size}};
+	struct map map;
+	int r = 0;
+
+	invariant(size <= ITEM_VALUE_MAX);
+	const unsigned count = item_map(&item, &map) ? map.count : 0;
+	for (unsigned i = 0; r == 0 && i < count; i++) {
+		const struct extent *extent = &map.extents[i];
+		struct tree_segment *segment =
+			segment_by_number(change->tree, pointer_segment(extent->pointer));
+		if (segment) /* else the bytes are in the change itself */
+			r = name_segment(change, segment,
+					 pointer_offset(extent->pointer) + extent_stored(extent));
+	}
+	return r < 0 ? r : add_item(change, &item);
 }
 
 int change_get(struct change *change, struct key key, struct item_copy *ret)
@@ -101,23 +136,6 @@ int change_embed(struct change *change, const void *data, size_t size, uint64_t 
 		return -EFBIG;
 	*ret = pointer_make(0, ENGINE_FRAME_HEADER_SIZE + CHANGE_HEADER_SIZE + change->data.size);
 	return buf_append(&change->data, data, size);
-}
-
-int change_points(struct change *change, struct tree_segment *segment, uint64_t end)
-{
-	uint8_t value[sizeof(segment->uuid.bytes) + 1];
-
-	if (segment == change->tree->data && end > change->needed)
-		change->needed = end;
-	if (segment->named)
-		return 0;
-	memcpy(value, segment->uuid.bytes, sizeof(segment->uuid.bytes));
-	value[sizeof(segment->uuid.bytes)] = (uint8_t)segment->class;
-	struct key key = key_of(ITEM_SEGMENT, 0, segment->number);
-	struct item there;
-	if (own_item(change, key, &there))
-		return 0;
-	return change_put(change, key, value, sizeof(value));
 }
 
 /* ---- Making it true ------------------------------------------------------------------------- */
@@ -235,21 +253,37 @@ int change_apply(struct tree *tree, struct buf *items, uint64_t seq, uint32_t lo
 	return r;
 }
 
+static int put_aside(const struct change *change)
+{
+	struct tree *tree = change->tree;
+	uint8_t size[4];
+
+	store_le32(size, (uint32_t)change->items.size);
+	int r = buf_reserve(&tree->adopted, sizeof(size) + change->items.size);
+	if (r == 0)
+		r = buf_append(&tree->adopted, size, sizeof(size));
+	if (r == 0)
+		r = buf_append(&tree->adopted, change->items.data, change->items.size);
+	tree->adopted_count += r == 0;
+	return r;
+}
+
 /* Logged, and then put into the table. Memory for that is there before the log says it. */
 static int make_true(struct change *change)
 {
 	struct tree *tree = change->tree;
-	uint64_t offset;
+	uint64_t offset = 0;
 
 	(void)pthread_rwlock_wrlock(&tree->items_lock);
 	int r = memtable_reserve(tree->items, change->count, change->items.size);
 	(void)pthread_rwlock_unlock(&tree->items_lock);
 	change->let_go = let_go(change);
 	if (r == 0)
-		r = log_append(tree, change, &offset);
+		r = change->adopts ? put_aside(change) : log_append(tree, change, &offset);
 	if (r < 0)
 		return r;
-	r = change_apply(tree, &change->items, change->seq, tree->log->number, offset);
+	r = change_apply(tree, &change->items, change->seq, tree->log ? tree->log->number : 0,
+			 offset);
 	invariant(r == 0);
 	tree->seq = change->seq;
 	tree->data_needed = change->needed;

@@ -89,8 +89,10 @@ MUST_CHECK static int begin(struct tree *tree)
 	if (r < 0)
 		return r;
 	(void)pthread_mutex_lock(&tree->change_lock);
+	r = log_adopted(tree);
 	bool has_log = tree->log || !uuid_is_zero(&tree->log_before);
-	r = has_log ? freeze(tree, fresh) : 0;
+	if (r == 0 && has_log)
+		r = freeze(tree, fresh);
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	if (r < 0 || !has_log)
 		memtable_free(fresh);
@@ -280,30 +282,30 @@ static bool is_needed(const struct tree *tree, const struct engine_segment_info 
 		return false;
 	if (known == tree->data)
 		return true;
+	if (atomic_load(&known->placed) > 0 && !mutated(MUTATE_TREE_REMOVES_PLACED))
+		return true;
 	if (known->needed > 0 && !mutated(MUTATE_TREE_REMOVES_RUNS_NEEDS))
 		return true;
 	return known->pointed > tree->replay.seq && !mutated(MUTATE_TREE_REMOVES_POINTED);
 }
 
-/*
- * Whether the segment may go, of which the tree knows KNOWN. Nobody reads it from then on. Bytes that are placed and not mapped yet
- * are in no change: nobody has such meanwhile.
- */
+/* Whether the segment may go, of which the tree knows KNOWN. Nobody reads it from then on. */
 static bool let_go(struct tree *tree, const struct engine_segment_info *info,
 		   struct tree_segment *known)
 {
 	(void)pthread_mutex_lock(&tree->change_lock);
 	bool needed = is_needed(tree, info, known);
 	(void)pthread_mutex_unlock(&tree->change_lock);
-	if (needed) /* mostly, and then no flush has to wait */
+	if (needed) /* mostly, and then no writer has to wait */
 		return false;
-	(void)pthread_rwlock_wrlock(&tree->placing);
+	/* A segment of data that somebody has just begun is tree->data when he gives this lock back. */
+	(void)pthread_mutex_lock(&tree->data_lock);
 	(void)pthread_mutex_lock(&tree->change_lock);
 	needed = is_needed(tree, info, known);
 	if (!needed && known)
 		known->engine = NULL;
 	(void)pthread_mutex_unlock(&tree->change_lock);
-	(void)pthread_rwlock_unlock(&tree->placing);
+	(void)pthread_mutex_unlock(&tree->data_lock);
 	return !needed;
 }
 
@@ -318,18 +320,19 @@ static void remove_unneeded(struct tree *tree)
 	while ((segment = engine_segment_next(tree->engine, number))) {
 		number = engine_segment_number(segment);
 		engine_segment_info(tree->engine, segment, &info);
+		/* Small files of an earlier version are the tree's once it has adopted them. */
+		bool ours = engine_class_is_tree(info.class) ||
+			    (info.class == ENGINE_CLASS_META && tree_has_space(tree));
 		/* If it stays, the next checkpoint removes it. */
-		if (engine_class_is_tree(info.class) &&
-		    let_go(tree, &info, segment_by_uuid(tree, &info.uuid)))
+		if (ours && let_go(tree, &info, segment_by_uuid(tree, &info.uuid)))
 			(void)!engine_segment_remove(tree->engine, segment);
 	}
 }
 
 /* ---- All of it ------------------------------------------------------------------------------ */
 
-int checkpoint(struct tree *tree, bool all, bool move)
+int checkpoint(struct tree *tree, bool all, struct moves *moves)
 {
-	struct moves *moves = NULL;
 	struct run *run = NULL;
 
 	int r = begin(tree);
@@ -337,11 +340,8 @@ int checkpoint(struct tree *tree, bool all, bool move)
 		return r;
 	unsigned count = all ? tree->view->count : runs_to_merge(tree);
 	r = engine_require_runs(tree->engine, NULL);
-	if (r == 0 && move)
-		r = moves_new(tree, &moves);
 	if (r == 0)
 		r = merge_runs(tree, count, moves, &run);
-	moves_free(moves);
 	if (r == 0)
 		r = publish(tree, run, count);
 	if (r == 0)
@@ -358,7 +358,7 @@ int tree_checkpoint(struct tree *tree, bool always)
 	if (tree->read_only)
 		return -EROFS;
 	(void)pthread_mutex_lock(&tree->sweep_lock);
-	int r = always || checkpoint_is_due(tree) ? checkpoint(tree, false, false) : 0;
+	int r = always || checkpoint_is_due(tree) ? checkpoint(tree, false, NULL) : 0;
 	(void)pthread_mutex_unlock(&tree->sweep_lock);
 	return r;
 }

@@ -52,8 +52,8 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 }
 
 /* change_lock: of PAGES pages from the page FROM of the copied file on, what is stored goes to MAP from page TO on. */
-MUST_CHECK static int share_extents(struct change *change, const struct copy *copy, uint64_t from,
-				    unsigned pages, unsigned to, struct map *map)
+MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsigned pages,
+				    unsigned to, struct map *map)
 {
 	struct map source;
 
@@ -68,15 +68,8 @@ MUST_CHECK static int share_extents(struct change *change, const struct copy *co
 		map_clear(&source, first + count, CHUNK_PAGES - first - count);
 		for (unsigned i = 0; i < source.count; i++) {
 			struct extent extent = source.extents[i];
-			uint64_t end = pointer_offset(extent.pointer) + extent_stored(&extent);
 			extent.first = (uint8_t)(extent.first - first + to);
 			map_set(map, &extent);
-			r = change_points(
-				change,
-				segment_by_number(copy->tree, pointer_segment(extent.pointer)),
-				end);
-			if (r < 0)
-				return r;
 		}
 		from += count;
 		to += count;
@@ -99,7 +92,7 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 		return r;
 	inode->stored -= map_stored(&map);
 	map_clear(&map, at, pages);
-	r = share_extents(change, copy,
+	r = share_extents(copy,
 			  copy->from_offset / PAGE_SIZE_ + first - copy->to_offset / PAGE_SIZE_,
 			  pages, at, &map);
 	if (r < 0)
@@ -168,11 +161,8 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 		r = data_flush(tree, copy->to);
 	uint64_t first = copy->to_offset / PAGE_SIZE_;
 	uint64_t end = (copy->to_offset + size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
-	/* A sweep must not remove a segment between the look at the map and the change. */
-	(void)pthread_rwlock_rdlock(&tree->placing);
 	while (r == 0 && first < end)
 		r = share_some(copy, &first, end);
-	(void)pthread_rwlock_unlock(&tree->placing);
 	*ret = size;
 	return r;
 }

@@ -1,7 +1,7 @@
 /*
  * What the files of the tree share. Nothing outside tree/ includes this.
  *
- * Locks, outermost first: tree.sweep_lock, file.lock, tree.placing, tree.data_lock, tree.change_lock, then one of the leaves: tree.items_lock,
+ * Locks, outermost first: tree.sweep_lock, tree.flush_lock, file.lock, tree.data_lock, tree.change_lock, then one of the leaves: tree.items_lock,
  * tree.segments_lock, files.lock.
  */
 #ifndef PROTOFS_TREE_CORE_H
@@ -26,11 +26,13 @@ struct tree_segment {
 	uint32_t number;
 	enum engine_class class;
 	_Atomic(struct engine_segment *) engine; /* NULL: it is not there any more */
-	bool named;       /* an item or a Head in the log says its number; change_lock */
-	uint64_t pointed; /* the last change that points into it; change_lock */
+	bool named;           /* an item or a Head in the log says its number; change_lock */
+	uint64_t pointed;     /* the last change that points into it; change_lock */
+	atomic_size_t placed; /* pages of files that are here, and in no map yet */
 	/* sweep_lock: */
 	uint64_t needed; /* bytes, as the runs say */
 	bool victim;     /* what is needed of it is moved */
+	struct tree_segment *next_retired;
 };
 
 struct view;
@@ -47,10 +49,15 @@ struct tree {
 	struct tree_options options;
 	struct uuid uuid;
 	atomic_uint_least64_t seed; /* of the hashes of names; a follower may learn it later */
-	int64_t opened_ns; /* the times of a top directory in which nothing was changed yet */
+	int64_t opened_ns; /* the times of a directory that is always there, until something is changed in it */
+	bool restored; /* of tree_open_restored() */
+	bool damaged;  /* immutable after open: the log cannot be read to the end */
+	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
+
 	/* Segments of earlier mounts may not be in the cloud yet, for which a commit can wait. */
 	atomic_bool earlier;
-	bool read_only; /* immutable after open: the log is damaged, or another member's */
+	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */
+	atomic_bool own_log;
 
 	/* Of a follower: a read of a file has it, and whoever changes what is shown writes it. */
 	pthread_rwlock_t shown;
@@ -66,7 +73,10 @@ struct tree {
 	struct replay_point frozen_at; /* behind the last change in FROZEN */
 	uint64_t *frozen_views; /* the present, and the snapshots that there were then: see struct filter */
 	size_t frozen_view_count;
-	uint64_t log_end;     /* of the last change in LOG */
+	uint64_t log_end; /* of the last change in LOG */
+	/* The items of the newest changes, which tree_adopt() has made and the log lacks; each behind its u32 size. */
+	struct buf adopted;
+	uint64_t adopted_count;
 	uint64_t data_needed; /* changes point into DATA up to this byte */
 
 	pthread_rwlock_t items_lock;
@@ -82,7 +92,8 @@ struct tree {
 	pthread_mutex_t segments_lock;
 	struct tree_segment **segments; /* by number; [0] is NULL */
 	size_t segment_count, segment_capacity;
-	struct uuid uuid_last; /* the newest of them */
+	struct uuid uuid_last;        /* the newest of them */
+	struct tree_segment *retired; /* by tree_replace(): a reader may still have one */
 
 	pthread_mutex_t data_lock; /* of DATA; comes before segments_lock */
 	struct tree_segment *data; /* where pages go */
@@ -92,13 +103,15 @@ struct tree {
 	atomic_ullong needed;       /* bytes, as the runs say, and their own */
 	atomic_ullong runs_size;
 	atomic_ullong changed; /* bytes that were written or deleted since the last sweep */
-	/* Whoever places pages reads it until they are mapped; a sweep writes it while it decides what may go. */
-	pthread_rwlock_t placing;
+
+	/* Held from when a file leaves the list of those with pages until the log has it. So nobody misses it in both. */
+	pthread_mutex_t flush_lock;
 
 	atomic_llong room; /* bytes that room_take() may give without looking at the disk */
 	atomic_llong swept_for_room_ns; /* when a full disk last had one swept */
 
 	struct atimes *atimes;
+	_Atomic(uint8_t *) span_buffers[8]; /* that no long read uses now: read.c */
 	struct files *files;
 	struct flusher *flusher;
 };
@@ -155,11 +168,12 @@ enum {
 struct change {
 	struct tree *tree;
 	struct buf items;
-	size_t count;
-	struct buf data; /* pages of files that go into the change itself */
-	uint64_t needed; /* bytes of DATA to which its items point */
-	uint64_t let_go; /* bytes that files had, and do not have any more */
+	size_t count, names; /* items, and how many of them name segments */
+	struct buf data;     /* pages of files that go into the change itself */
+	uint64_t needed;     /* bytes of DATA to which its items point */
+	uint64_t let_go;     /* bytes that files had, and do not have any more */
 	uint64_t seq;
+	bool adopts; /* it waits in tree.adopted, and goes to the log before the next other one */
 };
 
 /*
@@ -182,8 +196,6 @@ MUST_CHECK int change_inode(struct change *change, uint64_t number, struct inode
 MUST_CHECK int change_put_inode(struct change *change, uint64_t number, const struct inode *inode);
 /* The pointer to bytes that are appended to the change itself. */
 MUST_CHECK int change_embed(struct change *change, const void *data, size_t size, uint64_t *ret);
-/* SEGMENT, to which an item points up to the byte END, has its number in the log. */
-MUST_CHECK int change_points(struct change *change, struct tree_segment *segment, uint64_t end);
 
 /* Puts ITEMS, which change SEQ in LOG at OFFSET has, into the table. ITEMS is changed: its pointers become absolute. */
 MUST_CHECK int change_apply(struct tree *tree, struct buf *items, uint64_t seq, uint32_t log,
@@ -195,6 +207,9 @@ MUST_CHECK int change_apply(struct tree *tree, struct buf *items, uint64_t seq, 
 MUST_CHECK int log_replay(struct tree *tree, struct reterr *err);
 /* change_lock: appends a change; RET is where its frame begins in tree->log. */
 MUST_CHECK int log_append(struct tree *tree, const struct change *change, uint64_t *ret);
+
+/* change_lock: appends the changes that wait in tree.adopted. */
+MUST_CHECK int log_adopted(struct tree *tree);
 
 /* change.c. items_lock: ITEM says that there is a snapshot, or not any more. */
 MUST_CHECK int snapshot_note(struct tree *tree, const struct item *item);
@@ -209,20 +224,24 @@ MUST_CHECK int log_turn(struct tree *tree);
 
 /*
  * sweep_lock: writes the items in memory to a run, together with the newest runs, or with ALL. The log before them is not
- * replayed any more, and segments that nothing needs go. MOVE: what is needed of victims is moved, too.
+ * replayed any more, and segments that nothing needs go. With MOVES, what is needed of victims is moved, too.
  */
-MUST_CHECK int checkpoint(struct tree *tree, bool all, bool move);
+struct moves;
+MUST_CHECK int checkpoint(struct tree *tree, bool all, struct moves *moves);
 /* Whether so much is in memory or in the log that one is worth it. */
 bool checkpoint_is_due(const struct tree *tree);
 /* sweep_lock: tree_segment.needed of all. Their sum. */
 uint64_t count_needed(struct tree *tree);
 
-/* sweep.c. Moves the bytes of ITEM that lie in victims. VALUE has room for any map. */
-struct moves;
-MUST_CHECK int move_item(struct moves *moves, struct item *item, uint8_t *value);
+/* move.c. What a sweep has copied out of its victims. */
 MUST_CHECK int moves_new(struct tree *tree, struct moves **ret);
 void moves_free(struct moves *moves); /* accepts NULL */
-/* Whether so much was written or deleted that a sweep is worth a look. */
+/* Moves the bytes of ITEM that lie in victims. If there are any, ITEM gets a new value in VALUE, which has room for any map. */
+MUST_CHECK int move_item(struct moves *moves, struct item *item, uint8_t *value);
+/* sweep_lock: the same for the items in memory, each by a change. */
+MUST_CHECK int move_changed(struct moves *moves);
+
+/* sweep.c. Whether so much was written or deleted that a sweep is worth a look. */
 bool sweep_is_due(struct tree *tree);
 
 /* ---- Names ---------------------------------------------------------------------------------- */
@@ -266,11 +285,20 @@ void file_put(struct tree *tree, struct file *file);
 bool file_is_held(struct tree *tree, uint64_t inode);
 /* The file whose pages are longest in memory, or NULL; then file_put(). */
 struct file *files_oldest(struct tree *tree);
-/* Bytes of all pages in memory. */
+/* How many have something that the log does not know. */
+size_t files_dirty(struct tree *tree);
+/* Bytes that all pages take in memory. */
 size_t files_size(const struct files *files);
 
 /* data.c. L: the log says everything about FILE: its pages, size and times. */
 MUST_CHECK int data_flush(struct tree *tree, struct file *file);
+/*
+ * The same for the file whose pages are longest in memory; 1: there is none. If it fails, that file is tried again later. UNHURRIED:
+ * its placed pages are flushed first, so that the next fsync of another file need not wait for them.
+ */
+MUST_CHECK int data_flush_oldest(struct tree *tree, bool unhurried);
+/* The same for all files that were written to before the call. */
+MUST_CHECK int data_flush_all(struct tree *tree, bool unhurried);
 /* The same if INODE is in memory. */
 MUST_CHECK int data_flush_inode(struct tree *tree, uint64_t inode);
 /*
@@ -295,6 +323,12 @@ MUST_CHECK int data_map(struct tree *tree, uint64_t inode, uint64_t number, stru
 /* What the kernel takes for an offset. */
 #define FILE_SIZE_MAX ((uint64_t)1 << 62)
 
+/* Pages that one atom takes. */
+enum { PLACE_PAGES_MAX = 2 * CHUNK_PAGES };
+/* Appends one atom of PAGES pages. Their segment stays until data_unplace() was called for all of them. */
+MUST_CHECK int data_place(struct tree *tree, const struct iovec *iov, int count, size_t pages,
+			  uint64_t *ret_pointer);
+void data_unplace(struct tree *tree, uint64_t pointer, size_t pages);
 /* Appends SIZE bytes, at most CHUNK_SIZE, to the segment where pages go. */
 MUST_CHECK int data_append(struct tree *tree, const void *data, size_t size, uint64_t *ret_pointer);
 
@@ -303,7 +337,7 @@ MUST_CHECK int data_drop_setid(struct tree *tree, uint64_t number, const struct 
 /* L: the file ends at SIZE. */
 MUST_CHECK int data_truncate(struct tree *tree, struct file *file, uint64_t size);
 
-/* flusher.c: gives pages to the log by itself, about a second after they were written. */
+/* flusher.c: gives pages to the log about a second after they were written, and makes checkpoints and sweeps when they are due. */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
 void flusher_stop(struct flusher *flusher); /* accepts NULL */
 

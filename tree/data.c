@@ -1,5 +1,5 @@
 /*
- * The bytes of files, from the pages in memory to the segments of the engine and back.
+ * The bytes of files, from the pages in memory to the segments of the engine.
  *
  * Pages take one of two ways to the log. A few go into a change itself, so that an fsync has one segment to flush. More
  * of them are placed first, that is, appended to a segment of the class TREE_DATA, and then a change says where they are.
@@ -13,9 +13,8 @@
 #include "tree/head.h"
 
 enum {
-	PLACE_PAGES_MAX = 252, /* an atom of them is accepted at once */
 	EMBED_SIZE_MAX = 64 << 10,
-	SWEPT_AWAY_MAX = 8, /* times that a sweep may move bytes from under a reader */
+	COMMIT_FIRST_PAGES = 256, /* placed pages of a file that are worth a flush of their own */
 };
 
 /* Of a data segment: a share of the disk, since space comes back as whole segments. */
@@ -85,84 +84,6 @@ int data_attr(struct tree *tree, uint64_t number, struct inode *ret, bool *ret_s
 	return r;
 }
 
-/* ---- Reading -------------------------------------------------------------------------------- */
-
-int data_read_pointer(struct tree *tree, uint64_t pointer, void *data, size_t size)
-{
-	struct tree_segment *segment = segment_by_number(tree, pointer_segment(pointer));
-	struct engine_segment *engine = segment ? segment->engine : NULL;
-
-	return engine ? segment_read(tree->engine, engine, data, size, pointer_offset(pointer))
-		      : -ENOENT;
-}
-
-/* L: SIZE bytes from OFFSET on within the chunk that MAP describes, as they are stored. */
-MUST_CHECK static int read_stored(struct tree *tree, const struct map *map, uint8_t *data,
-				  size_t size, uint64_t offset)
-{
-	memset(data, 0, size);
-	for (unsigned i = 0; i < map->count; i++) {
-		const struct extent *extent = &map->extents[i];
-		uint64_t begin = extent->first * (uint64_t)PAGE_SIZE_;
-		uint64_t end = begin + extent_stored(extent);
-		uint64_t from = begin > offset ? begin : offset;
-		uint64_t to = end < offset + size ? end : offset + size;
-		if (from >= to)
-			continue;
-		int r = data_read_pointer(tree, extent->pointer + (from - begin),
-					  data + (from - offset), (size_t)(to - from));
-		if (r < 0)
-			return r;
-	}
-	return 0;
-}
-
-struct copying {
-	uint8_t *data;
-	uint64_t offset, end; /* of DATA in the file */
-};
-
-/* What is in memory takes the place of what is stored. */
-static bool copy_page(void *arg, uint64_t number, struct page *page)
-{
-	const struct copying *copying = arg;
-	uint64_t begin = number * PAGE_SIZE_;
-	uint64_t from = begin > copying->offset ? begin : copying->offset;
-	uint64_t to = begin + PAGE_SIZE_ < copying->end ? begin + PAGE_SIZE_ : copying->end;
-
-	if (begin >= copying->end)
-		return false;
-	if (from < to)
-		memcpy(copying->data + (from - copying->offset), page->bytes + (from - begin),
-		       (size_t)(to - from));
-	return true;
-}
-
-int data_read(struct tree *tree, const struct file *file, uint8_t *data, size_t size,
-	      uint64_t offset)
-{
-	struct map map;
-
-	for (size_t done = 0; done < size;) {
-		uint64_t at = offset + done, inside = at % CHUNK_SIZE;
-		size_t piece = size - done;
-		if (piece > CHUNK_SIZE - inside)
-			piece = (size_t)(CHUNK_SIZE - inside);
-		int r, tries = 0;
-		do {
-			r = data_map(tree, file->inode, at / CHUNK_SIZE, &map);
-			if (r == 0)
-				r = read_stored(tree, &map, data + done, piece, inside);
-		} while (r == -ENOENT && !tree->options.follows && ++tries < SWEPT_AWAY_MAX);
-		if (r < 0)
-			return r == -ENOENT && !tree->options.follows ? -EIO : r;
-		done += piece;
-	}
-	struct copying copying = {.data = data, .offset = offset, .end = offset + size};
-	file_each_page(file, offset / PAGE_SIZE_, copy_page, &copying);
-	return 0;
-}
-
 int data_inode(struct tree *tree, const struct file *file, struct inode *ret)
 {
 	int r = items_inode(tree, file->inode, ret);
@@ -172,57 +93,6 @@ int data_inode(struct tree *tree, const struct file *file, struct inode *ret)
 		return S_ISDIR(ret->mode) ? -EISDIR : -EINVAL;
 	overlay(file, ret);
 	return 0;
-}
-
-/* L */
-MUST_CHECK static int read_file(struct tree *tree, const struct file *file, void *data, size_t size,
-				uint64_t offset, size_t *ret)
-{
-	struct inode there;
-	int r = data_inode(tree, file, &there);
-
-	if (r == 0 && offset < there.size) {
-		if (size > there.size - offset)
-			size = (size_t)(there.size - offset);
-		r = data_read(tree, file, data, size, offset);
-		if (r == 0)
-			*ret = size;
-	}
-	return r;
-}
-
-/* L: what is shown stays the same meanwhile. If the writer has removed a segment, its changes say where the bytes are now. */
-MUST_CHECK static int read_followed(struct tree *tree, const struct file *file, void *data,
-				    size_t size, uint64_t offset, size_t *ret)
-{
-	for (int tries = 0; tries < SWEPT_AWAY_MAX; tries++) {
-		(void)pthread_rwlock_rdlock(&tree->shown);
-		int r = read_file(tree, file, data, size, offset, ret);
-		(void)pthread_rwlock_unlock(&tree->shown);
-		if (r != -ENOENT && r != -EREMCHG)
-			return r;
-		r = tree_follow(tree, NULL);
-		if (r < 0 && r != -EAGAIN)
-			return r;
-	}
-	return -EIO;
-}
-
-int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
-	      size_t *ret)
-{
-	struct file *file;
-
-	*ret = 0;
-	int r = file_get(tree, inode, &file);
-	if (r < 0)
-		return r;
-	(void)pthread_rwlock_rdlock(&file->lock);
-	r = tree->options.follows ? read_followed(tree, file, data, size, offset, ret)
-				  : read_file(tree, file, data, size, offset, ret);
-	(void)pthread_rwlock_unlock(&file->lock);
-	file_put(tree, file);
-	return r;
 }
 
 /* ---- Placing -------------------------------------------------------------------------------- */
@@ -286,55 +156,63 @@ MUST_CHECK static int data_segment(struct tree *tree, uint64_t size, struct tree
 	return 0;
 }
 
-/* Appends one atom; RET is the pointer to its first byte. */
-MUST_CHECK static int append_data(struct tree *tree, const struct iovec *iov, int count,
-				  uint64_t size, uint64_t *ret)
+int data_place(struct tree *tree, const struct iovec *iov, int count, size_t pages, uint64_t *ret)
 {
 	struct tree_segment *segment;
-	uint64_t offset;
+	uint64_t offset, size = ENGINE_FRAME_HEADER_SIZE;
 
+	for (int i = 0; i < count; i++)
+		size += iov[i].iov_len;
 	(void)pthread_mutex_lock(&tree->data_lock);
-	int r = data_segment(tree, size + ENGINE_FRAME_HEADER_SIZE, &segment);
+	int r = data_segment(tree, size, &segment);
 	if (r == 0)
 		r = engine_segment_atom(tree->engine, segment->engine, FORMAT_DATA, iov, count,
 					&offset);
-	(void)pthread_mutex_unlock(&tree->data_lock);
 	if (r == 0)
-		*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
-	return r;
+		atomic_fetch_add(&segment->placed, pages);
+	(void)pthread_mutex_unlock(&tree->data_lock);
+	if (r < 0)
+		return r;
+	atomic_fetch_add(&tree->changed, (uint64_t)pages * PAGE_SIZE_);
+	*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
+	return 0;
+}
+
+void data_unplace(struct tree *tree, uint64_t pointer, size_t pages)
+{
+	atomic_fetch_sub(&segment_by_number(tree, pointer_segment(pointer))->placed, pages);
 }
 
 int data_append(struct tree *tree, const void *data, size_t size, uint64_t *ret_pointer)
 {
 	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
-	return append_data(tree, &iov, 1, size, ret_pointer);
+	return data_place(tree, &iov, 1, 0, ret_pointer);
 }
 
 /* New pages that follow each other in the file, up to an atom of them. */
 struct placing {
 	struct tree *tree;
-	uint64_t size; /* of the file */
-	struct page *pages[PLACE_PAGES_MAX];
+	struct file *file;
 	struct iovec iov[PLACE_PAGES_MAX];
 	int count;
-	uint64_t next;
+	uint64_t next; /* the page behind them */
 	int result;
 };
 
 static int place_atom(struct placing *placing)
 {
-	uint64_t pointer, size = (uint64_t)placing->count * PAGE_SIZE_;
+	const size_t count = (size_t)placing->count;
+	uint64_t pointer;
 
-	if (placing->count == 0)
+	if (count == 0)
 		return 0;
-	int r = append_data(placing->tree, placing->iov, placing->count, size, &pointer);
+	int r = data_place(placing->tree, placing->iov, placing->count, count, &pointer);
 	if (r < 0)
 		return r;
-	atomic_fetch_add(&placing->tree->changed, size);
-	for (int i = 0; i < placing->count; i++) {
-		placing->pages[i]->pointer = pointer + (uint64_t)i * PAGE_SIZE_;
-		placing->pages[i]->missing = (uint16_t)(PAGE_SIZE_ - placing->iov[i].iov_len);
-	}
+	for (size_t i = 0; i < count; i++)
+		file_page_place(placing->tree, placing->file, placing->next - count + i,
+				pointer + i * PAGE_SIZE_,
+				(uint16_t)(PAGE_SIZE_ - placing->iov[i].iov_len));
 	placing->count = 0;
 	return 0;
 }
@@ -358,17 +236,16 @@ static bool place_page(void *arg, uint64_t number, struct page *page)
 		placing->result = place_atom(placing);
 	if (placing->result < 0)
 		return false;
-	placing->pages[placing->count] = page;
 	placing->iov[placing->count++] = (struct iovec){
-		.iov_base = page->bytes, .iov_len = page_used(number, placing->size)};
+		.iov_base = page->bytes, .iov_len = page_used(number, placing->file->size)};
 	placing->next = number + 1;
 	return true;
 }
 
 /* L: every page gets its place in a DATA segment. */
-MUST_CHECK static int data_place(struct tree *tree, struct file *file)
+MUST_CHECK static int place_all(struct tree *tree, struct file *file)
 {
-	struct placing placing = {.tree = tree, .size = file->size};
+	struct placing placing = {.tree = tree, .file = file};
 	file_each_page(file, 0, place_page, &placing);
 	return placing.result < 0 ? placing.result : place_atom(&placing);
 }
@@ -389,27 +266,20 @@ struct mapping {
 	int result;
 };
 
-static int extent_end(struct mapping *mapping)
+static void extent_end(struct mapping *mapping)
 {
-	struct tree *tree = mapping->change->tree;
-	struct extent *extent = &mapping->extent;
-
-	if (extent->pages == 0)
-		return 0;
-	map_set(&mapping->map, extent);
-	uint32_t number = pointer_segment(extent->pointer);
-	uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
-	extent->pages = 0;
-	return number ? change_points(mapping->change, segment_by_number(tree, number), end) : 0;
+	if (mapping->extent.pages > 0)
+		map_set(&mapping->map, &mapping->extent);
+	mapping->extent.pages = 0;
 }
 
 static int chunk_end(struct mapping *mapping)
 {
 	uint8_t value[MAP_SIZE_MAX];
 
-	int r = extent_end(mapping);
-	if (r < 0 || !mapping->open)
-		return r;
+	extent_end(mapping);
+	if (!mapping->open)
+		return 0;
 	mapping->open = false;
 	mapping->inode.stored += map_stored(&mapping->map);
 	if (mapping->chunk == 0) {
@@ -421,12 +291,15 @@ static int chunk_end(struct mapping *mapping)
 			  value, size);
 }
 
-/* Whether another chunk still fits beside the inode and a segment's number. */
+/* Whether another chunk still fits beside the last one and the inode, with the names of the segments into which all three point. */
 static bool has_room(const struct change *change)
 {
-	return change->count + 8 < CHANGE_ITEMS_MAX &&
-	       change->items.size + change->data.size + 4 * ITEM_VALUE_MAX + PAGE_SIZE_ <
-		       CHANGE_SIZE_MAX;
+	enum { NAMES_SIZE = 3 * CHUNK_PAGES * (ITEM_HEADER_SIZE + sizeof(struct uuid) + 1) };
+
+	return change->count + 8 < CHANGE_ITEMS_MAX && change->items.size + change->data.size +
+								       4 * ITEM_VALUE_MAX +
+								       PAGE_SIZE_ + NAMES_SIZE <
+							       CHANGE_SIZE_MAX;
 }
 
 static int chunk_begin(struct mapping *mapping, uint64_t chunk)
@@ -481,9 +354,9 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 		extent->missing = one.missing;
 		return true;
 	}
-	mapping->result = extent_end(mapping);
+	extent_end(mapping);
 	*extent = one;
-	return mapping->result == 0;
+	return true;
 }
 
 static bool is_mapped(void *arg, uint64_t number, struct page *page)
@@ -533,15 +406,6 @@ static bool count_new(void *arg, uint64_t number, struct page *page)
 	return *size <= EMBED_SIZE_MAX;
 }
 
-/* A flush that failed has left pages with places. A sweep since then may have removed their segment. */
-static bool forget_place(void *arg, uint64_t number, struct page *page)
-{
-	(void)number;
-	if (page->pointer && !segment_by_number(arg, pointer_segment(page->pointer))->engine)
-		page->pointer = 0;
-	return true;
-}
-
 static bool every_page(void *arg, uint64_t number, struct page *page)
 {
 	(void)arg;
@@ -557,14 +421,11 @@ int data_flush(struct tree *tree, struct file *file)
 
 	if (!file->written)
 		return 0;
-	(void)pthread_rwlock_rdlock(&tree->placing);
-	file_each_page(file, 0, forget_place, tree);
 	file_each_page(file, 0, count_new, &size);
 	if (size > EMBED_SIZE_MAX)
-		r = data_place(tree, file);
+		r = place_all(tree, file);
 	while (r == 0 && file->written)
 		r = map_some(tree, file);
-	(void)pthread_rwlock_unlock(&tree->placing);
 	if (r != -ESTALE)
 		return r;
 	/* It was removed meanwhile. */
@@ -583,4 +444,55 @@ int data_flush_inode(struct tree *tree, uint64_t inode)
 	(void)pthread_rwlock_unlock(&file->lock);
 	file_put(tree, file);
 	return r;
+}
+
+/* What fails here is told to whoever syncs these bytes. */
+static void commit_data(struct tree *tree)
+{
+	(void)pthread_mutex_lock(&tree->change_lock);
+	const struct engine_position all = {.segment = tree->data ? tree->data->engine : NULL,
+					    .length = UINT64_MAX};
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	if (all.segment)
+		(void)!engine_commit_here(tree->engine, &all, 1, NULL);
+}
+
+/* flush_lock */
+MUST_CHECK static int flush_oldest(struct tree *tree, bool unhurried)
+{
+	struct file *file = files_oldest(tree);
+
+	if (!file)
+		return 1;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	if (unhurried && file->placed_pages >= COMMIT_FIRST_PAGES)
+		commit_data(tree);
+	int r = data_flush(tree, file);
+	(void)pthread_rwlock_unlock(&file->lock);
+	if (r < 0)
+		file_note_dirty(tree, file);
+	file_put(tree, file);
+	return r;
+}
+
+int data_flush_oldest(struct tree *tree, bool unhurried)
+{
+	(void)pthread_mutex_lock(&tree->flush_lock);
+	int r = flush_oldest(tree, unhurried);
+	(void)pthread_mutex_unlock(&tree->flush_lock);
+	return r;
+}
+
+int data_flush_all(struct tree *tree, bool unhurried)
+{
+	int result = 0;
+
+	(void)pthread_mutex_lock(&tree->flush_lock);
+	size_t left = files_dirty(tree);
+	(void)pthread_mutex_unlock(&tree->flush_lock);
+	for (; left > 0; left--) {
+		int r = data_flush_oldest(tree, unhurried);
+		result = r < 0 ? r : result;
+	}
+	return result;
 }

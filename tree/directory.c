@@ -112,7 +112,7 @@ int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr
 	if (r < 0)
 		return r;
 	uint64_t number = tree->inode_last + 1;
-	r = number < TREE_INODE_MAX ? make(&change, wanted, number, &inode) : -ENOSPC;
+	r = number < TREE_SPACE ? make(&change, wanted, number, &inode) : -ENOSPC;
 	if (r == 0)
 		tree->inode_last =
 			number; /* a number is not used again, even if the change fails */
@@ -120,43 +120,6 @@ int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr
 	if (r == 0)
 		attr_of(number, &inode, ret);
 	return r;
-}
-
-int tree_link(struct tree *tree, uint64_t number, uint64_t directory, const char *name,
-	      struct tree_attr *ret)
-{
-	struct name_entry entry;
-	struct change change;
-	struct inode parent, inode;
-
-	int r = data_flush_inode(tree, number);
-	if (r == 0)
-		r = change_begin(tree, &change);
-	if (r < 0)
-		return r;
-	r = change_inode(&change, number, &inode);
-	if (r == 0 && S_ISDIR(inode.mode))
-		r = -EPERM;
-	if (r == 0 && inode.links >= LINKS_MAX)
-		r = -EMLINK;
-	/* It was made without a name, and somebody holds it. */
-	if (r == 0 && inode.links == 0)
-		r = change_drop(&change, key_of(ITEM_ORPHAN, 0, number));
-	if (r == 0)
-		r = parent_get(&change, directory, &parent);
-	if (r == 0)
-		r = name_find(tree, &change, directory, name, &entry) == 0 ? -EEXIST : 0;
-	if (r == 0) {
-		inode.links++;
-		inode.ctime_ns = tree_now_ns();
-		r = name_add(&change, directory, name, number, inode.mode);
-	}
-	if (r == 0)
-		r = change_put_inode(&change, directory, &parent);
-	if (r == 0)
-		r = change_put_inode(&change, number, &inode);
-	r = change_end(&change, r);
-	return r < 0 ? r : tree_attr(tree, number, ret);
 }
 
 int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
@@ -231,6 +194,70 @@ int tree_unlink(struct tree *tree, uint64_t parent, const char *name)
 int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 {
 	return remove_name(tree, parent, name, S_IFDIR);
+}
+
+/* ---- Linking -------------------------------------------------------------------------------- */
+
+/* NAME is free afterwards. If it is taken: -EEXIST, unless the link REPLACES what is there. */
+MUST_CHECK static int free_name(struct change *change, uint64_t directory, const char *name,
+				bool replaces)
+{
+	struct name_entry entry;
+
+	int r = name_find(change->tree, change, directory, name, &entry);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	r = replaces ? may_go(change->tree, &entry, S_IFREG) : -EEXIST;
+	if (r == 0)
+		r = name_remove(change, directory, &entry);
+	return r < 0 ? r : drop_link(change, entry.inode);
+}
+
+MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
+			       const char *name, bool replaces)
+{
+	struct change change;
+	struct inode parent, inode;
+
+	int r = data_flush_inode(tree, number);
+	if (r == 0)
+		r = change_begin(tree, &change);
+	if (r < 0)
+		return r;
+	r = change_inode(&change, number, &inode);
+	if (r == 0 && S_ISDIR(inode.mode))
+		r = -EPERM;
+	if (r == 0 && inode.links >= LINKS_MAX)
+		r = -EMLINK;
+	/* It was made without a name, and somebody holds it. */
+	if (r == 0 && inode.links == 0)
+		r = change_drop(&change, key_of(ITEM_ORPHAN, 0, number));
+	if (r == 0)
+		r = parent_get(&change, directory, &parent);
+	if (r == 0)
+		r = free_name(&change, directory, name, replaces);
+	if (r == 0) {
+		inode.links++;
+		inode.ctime_ns = tree_now_ns();
+		r = name_add(&change, directory, name, number, inode.mode);
+	}
+	if (r == 0)
+		r = change_put_inode(&change, directory, &parent);
+	if (r == 0)
+		r = change_put_inode(&change, number, &inode);
+	return change_end(&change, r);
+}
+
+int tree_link(struct tree *tree, uint64_t number, uint64_t directory, const char *name,
+	      struct tree_attr *ret)
+{
+	int r = add_link(tree, number, directory, name, false);
+	return r < 0 ? r : tree_attr(tree, number, ret);
+}
+
+int tree_link_over(struct tree *tree, uint64_t number, uint64_t directory, const char *name)
+{
+	return add_link(tree, number, directory, name, true);
 }
 
 /* ---- Renaming ------------------------------------------------------------------------------- */

@@ -13,7 +13,8 @@ struct files {
 	pthread_mutex_t lock; /* a leaf */
 	struct file *chains[FILE_CHAINS];
 	struct file *dirty, **dirty_end; /* with pages, the oldest first */
-	atomic_size_t pages;
+	size_t dirty_count;
+	atomic_size_t size; /* of pages and chunks */
 };
 
 int files_new(struct files **ret)
@@ -60,7 +61,7 @@ void files_free(struct files *files)
 
 size_t files_size(const struct files *files)
 {
-	return atomic_load(&files->pages) * PAGE_SIZE_;
+	return atomic_load(&files->size);
 }
 
 /* ---- The table ------------------------------------------------------------------------------ */
@@ -152,6 +153,7 @@ void file_note_dirty(struct tree *tree, struct file *file)
 		file->dirty_next = NULL;
 		*files->dirty_end = file;
 		files->dirty_end = &file->dirty_next;
+		files->dirty_count++;
 	}
 	(void)pthread_mutex_unlock(&files->lock);
 }
@@ -166,11 +168,20 @@ struct file *files_oldest(struct tree *tree)
 		files->dirty = file->dirty_next;
 		if (!files->dirty)
 			files->dirty_end = &files->dirty;
+		files->dirty_count--;
 		file->dirty = false;
 		file->users++;
 	}
 	(void)pthread_mutex_unlock(&files->lock);
 	return file;
+}
+
+size_t files_dirty(struct tree *tree)
+{
+	(void)pthread_mutex_lock(&tree->files->lock);
+	size_t count = tree->files->dirty_count;
+	(void)pthread_mutex_unlock(&tree->files->lock);
+	return count;
 }
 
 /* ---- Pages ---------------------------------------------------------------------------------- */
@@ -194,17 +205,27 @@ static bool is_chunk(const struct file *file, size_t at, uint64_t number)
 	return at < file->chunk_count && file->chunks[at]->number == number;
 }
 
+static bool is_there(const struct page *page)
+{
+	return page->bytes || page->pointer;
+}
+
 struct page *file_page(const struct file *file, uint64_t page)
 {
 	size_t at = chunk_at(file, page / CHUNK_PAGES);
 	if (!is_chunk(file, at, page / CHUNK_PAGES))
 		return NULL;
 	struct page *found = &file->chunks[at]->pages[page % CHUNK_PAGES];
-	return found->bytes ? found : NULL;
+	return is_there(found) ? found : NULL;
 }
 
-static int chunk_add(struct file *file, size_t at, uint64_t number)
+/* L: a chunk without a page goes with the next page that is dropped. */
+static int chunk_make(struct tree *tree, struct file *file, uint64_t number)
 {
+	size_t at = chunk_at(file, number);
+
+	if (is_chunk(file, at, number))
+		return 0;
 	if (file->chunk_count == file->chunk_capacity) {
 		size_t capacity = file->chunk_capacity ? 2 * file->chunk_capacity : 4;
 		struct chunk **chunks = realloc(file->chunks, capacity * sizeof(struct chunk *));
@@ -221,28 +242,63 @@ static int chunk_add(struct file *file, size_t at, uint64_t number)
 		(file->chunk_count - at) * sizeof(struct chunk *));
 	file->chunks[at] = chunk;
 	file->chunk_count++;
+	atomic_fetch_add(&tree->files->size, sizeof(*chunk));
 	return 0;
+}
+
+/* L: PAGE of CHUNK is not in memory any more. */
+static void page_clear(struct tree *tree, struct file *file, struct chunk *chunk, struct page *page)
+{
+	if (page->bytes)
+		atomic_fetch_sub(&tree->files->size, PAGE_SIZE_);
+	if (page->pointer) {
+		data_unplace(tree, page->pointer, 1);
+		file->placed_pages--;
+	}
+	chunk->count -= is_there(page);
+	free(page->bytes);
+	*page = (struct page){0};
 }
 
 int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct page **ret)
 {
-	uint64_t number = page / CHUNK_PAGES;
-	size_t at = chunk_at(file, number);
-
-	if (!is_chunk(file, at, number) && chunk_add(file, at, number) < 0)
+	if (chunk_make(tree, file, page / CHUNK_PAGES) < 0)
 		return -ENOMEM;
-	struct chunk *chunk = file->chunks[at];
+	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
 	struct page *found = &chunk->pages[page % CHUNK_PAGES];
 	if (!found->bytes) {
-		found->bytes = malloc(PAGE_SIZE_);
-		if (!found->bytes)
-			return -ENOMEM; /* a chunk without a page goes with the next that is dropped */
-		found->pointer = 0;
+		uint8_t *bytes = malloc(PAGE_SIZE_);
+		if (!bytes)
+			return -ENOMEM;
+		page_clear(tree, file, chunk, found);
+		found->bytes = bytes;
 		chunk->count++;
-		atomic_fetch_add(&tree->files->pages, 1);
+		atomic_fetch_add(&tree->files->size, PAGE_SIZE_);
 	}
 	*ret = found;
 	return 0;
+}
+
+int file_pages_reserve(struct tree *tree, struct file *file, uint64_t first, uint64_t count)
+{
+	int r = 0;
+
+	for (uint64_t number = first / CHUNK_PAGES; r == 0 && number * CHUNK_PAGES < first + count;
+	     number++)
+		r = chunk_make(tree, file, number);
+	return r;
+}
+
+void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64_t pointer,
+		     uint16_t missing)
+{
+	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
+	struct page *found = &chunk->pages[page % CHUNK_PAGES];
+
+	page_clear(tree, file, chunk, found);
+	*found = (struct page){.pointer = pointer, .missing = missing};
+	chunk->count++;
+	file->placed_pages++;
 }
 
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg)
@@ -251,7 +307,7 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 		struct chunk *chunk = file->chunks[i];
 		for (unsigned j = 0; j < CHUNK_PAGES; j++) {
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
-			if (chunk->pages[j].bytes && number >= first &&
+			if (is_there(&chunk->pages[j]) && number >= first &&
 			    !fn(arg, number, &chunk->pages[j]))
 				return;
 		}
@@ -261,27 +317,24 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg)
 {
-	size_t kept = chunk_at(file, first / CHUNK_PAGES), dropped = 0;
+	size_t kept = chunk_at(file, first / CHUNK_PAGES);
 
 	for (size_t i = kept; i < file->chunk_count; i++) {
 		struct chunk *chunk = file->chunks[i];
 		for (unsigned j = 0; j < CHUNK_PAGES; j++) {
 			struct page *page = &chunk->pages[j];
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
-			if (!page->bytes || number < first || !fn(arg, number, page))
-				continue;
-			free(page->bytes);
-			*page = (struct page){0};
-			chunk->count--;
-			dropped++;
+			if (is_there(page) && number >= first && fn(arg, number, page))
+				page_clear(tree, file, chunk, page);
 		}
-		if (chunk->count)
+		if (chunk->count) {
 			file->chunks[kept++] = chunk;
-		else
-			free(chunk);
+			continue;
+		}
+		free(chunk);
+		atomic_fetch_sub(&tree->files->size, sizeof(*chunk));
 	}
 	file->chunk_count = kept;
-	atomic_fetch_sub(&tree->files->pages, dropped);
 }
 
 /* ---- Who holds a file ----------------------------------------------------------------------- */

@@ -2,8 +2,11 @@
  * A file in memory: what was written to it and is not in the log yet. It is there while somebody holds the inode or has
  * pages of it, and for the time of an operation.
  *
- * A page is NEW (its bytes are here only) or PLACED (they are in a DATA segment, at POINTER, and no map says so yet).
- * Writing to a placed page makes it new again. When a map has its address, the page goes.
+ * A page is NEW (its bytes are here only) or PLACED (they are in a DATA segment only, and no map says so yet). A segment stays
+ * as long as pages are placed in it. When a map has the address of a page, the page goes.
+ *
+ *   a short write -> NEW -> PLACED -> in a map        a long write -> PLACED
+ *   NEW -> in a map, inside the change itself          a short write to a PLACED page -> NEW
  */
 #ifndef PROTOFS_TREE_FILE_H
 #define PROTOFS_TREE_FILE_H
@@ -11,9 +14,10 @@
 #include "tree/core.h"
 
 struct page {
-	uint8_t *bytes;   /* PAGE_SIZE_ of them; NULL: this page is not in memory */
-	uint64_t pointer; /* 0: NEW */
-	uint16_t missing; /* of a placed page: bytes at its end that were not stored */
+	uint8_t *bytes;   /* of a NEW one: PAGE_SIZE_ of them */
+	uint64_t pointer; /* of a PLACED one. With neither, the page is not in memory */
+	uint16_t missing; /* of a PLACED one: bytes at its end that were not stored */
+	bool unfilled;    /* a write has made it, and may still fail */
 };
 
 /* 64 pages of a file, of which at least one is in memory. */
@@ -39,7 +43,7 @@ struct file {
 	bool written;               /* the log does not know size or times yet */
 	struct chunk **chunks;      /* by number */
 	size_t chunk_count, chunk_capacity;
-	size_t new_pages, placed_pages;
+	size_t placed_pages;
 };
 
 /* FILE has something that the log does not know: the flusher will see to it. */
@@ -47,9 +51,15 @@ void file_note_dirty(struct tree *tree, struct file *file);
 
 /* L: NULL: it is not in memory. */
 struct page *file_page(const struct file *file, uint64_t page);
-/* L: the page; if it was not in memory, it is new and its bytes are undefined. -ENOMEM. */
+/* L: the page is NEW. If it was not before, its bytes are undefined. -ENOMEM. */
 MUST_CHECK int file_page_make(struct tree *tree, struct file *file, uint64_t page,
 			      struct page **ret);
+/* L: file_page_place() cannot fail for COUNT pages from FIRST on. -ENOMEM. */
+MUST_CHECK int file_pages_reserve(struct tree *tree, struct file *file, uint64_t first,
+				  uint64_t count);
+/* L: the page is PLACED at POINTER, for which data_place() has counted it in its segment. */
+void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64_t pointer,
+		     uint16_t missing);
 /* L: calls FN for each page in memory from FIRST on, in order, until it returns false. */
 typedef bool file_page_fn(void *arg, uint64_t number, struct page *page);
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg);

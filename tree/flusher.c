@@ -1,4 +1,7 @@
-/* The thread that gives files to the log which nobody syncs. */
+/*
+ * The two threads that work for nobody in particular. One gives files to the log which nobody syncs. The other one makes
+ * checkpoints and sweeps, which can take minutes.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,14 +13,17 @@ enum { PAUSE_S = 60 };
 
 struct flusher {
 	struct tree *tree;
-	pthread_t thread;
+	pthread_t threads[2];
+	unsigned thread_count;
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
 	bool stop; /* lock */
-	/* Its thread's: */
-	bool failed, checkpoint_failed; /* the last time, which was reported */
-	int pause;                      /* rounds without a checkpoint */
-	uint64_t seq;                   /* of the last change when the last round ended */
+	/* Of the thread that flushes: */
+	bool failed;  /* the last time, which was reported */
+	uint64_t seq; /* of the last change when the last round ended */
+	/* Of the thread that sweeps: */
+	bool checkpoint_failed;
+	int pause; /* rounds without a checkpoint */
 };
 
 /* L: false: the flusher is to end. */
@@ -30,30 +36,6 @@ static bool wait_a_second(struct flusher *flusher)
 	while (!flusher->stop && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
 	return !flusher->stop;
-}
-
-/* All files that were written to before this round began. */
-static int flush_files(struct tree *tree)
-{
-	struct file *file, *first = NULL;
-	int result = 0;
-
-	while ((file = files_oldest(tree)) && file != first) {
-		(void)pthread_rwlock_wrlock(&file->lock);
-		int r = data_flush(tree, file);
-		(void)pthread_rwlock_unlock(&file->lock);
-		if (r < 0) {
-			result = r;
-			first = first ? first : file;
-			file_note_dirty(tree, file);
-		}
-		file_put(tree, file);
-	}
-	if (file) {
-		file_note_dirty(tree, file);
-		file_put(tree, file);
-	}
-	return result;
 }
 
 /* Access times go along when the log has grown anyway. */
@@ -86,13 +68,17 @@ static void tell(struct flusher *flusher, int r, bool *told, const char *what, c
 
 static void flush_round(struct flusher *flusher)
 {
-	int r = flush_files(flusher->tree);
+	int r = data_flush_all(flusher->tree, true);
 	tell(flusher, r, &flusher->failed, "files that were written cannot be kept",
 	     "They stay in memory, and are tried again");
 	write_atimes(flusher);
-	if (r < 0 || flusher->pause-- > 0)
+}
+
+static void sweep_round(struct flusher *flusher)
+{
+	if (!tree_has_own_log(flusher->tree) || flusher->pause-- > 0)
 		return;
-	r = tree_checkpoint(flusher->tree, false);
+	int r = tree_checkpoint(flusher->tree, false);
 	tell(flusher, r, &flusher->checkpoint_failed, "names of files cannot be written in order",
 	     "They are safe, but take memory, and mounts take longer. It is tried again each minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
@@ -100,22 +86,31 @@ static void flush_round(struct flusher *flusher)
 		(void)!tree_sweep(flusher->tree, false); /* tried again when more has changed */
 }
 
-static void *run(void *arg)
+static void *run(struct flusher *flusher, void (*round)(struct flusher *flusher))
 {
-	struct flusher *flusher = arg;
-
 	(void)pthread_mutex_lock(&flusher->lock);
 	while (wait_a_second(flusher)) {
 		(void)pthread_mutex_unlock(&flusher->lock);
-		flush_round(flusher);
+		round(flusher);
 		(void)pthread_mutex_lock(&flusher->lock);
 	}
 	(void)pthread_mutex_unlock(&flusher->lock);
 	return NULL;
 }
 
+static void *run_flushes(void *arg)
+{
+	return run(arg, flush_round);
+}
+
+static void *run_sweeps(void *arg)
+{
+	return run(arg, sweep_round);
+}
+
 int flusher_start(struct tree *tree, struct flusher **ret)
 {
+	void *(*const mains[])(void *) = {run_flushes, run_sweeps};
 	pthread_condattr_t attr;
 	struct flusher *flusher = calloc(1, sizeof(*flusher));
 	if (!flusher)
@@ -127,10 +122,13 @@ int flusher_start(struct tree *tree, struct flusher **ret)
 	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	(void)pthread_cond_init(&flusher->wake, &attr);
 	(void)pthread_condattr_destroy(&attr);
-	int r = -pthread_create(&flusher->thread, NULL, run, flusher);
-	if (r < 0) {
-		free(flusher);
-		return r;
+	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {
+		unsigned i = flusher->thread_count;
+		int r = -pthread_create(&flusher->threads[i], NULL, mains[i], flusher);
+		if (r < 0) {
+			flusher_stop(flusher);
+			return r;
+		}
 	}
 	*ret = flusher;
 	return 0;
@@ -142,9 +140,10 @@ void flusher_stop(struct flusher *flusher)
 		return;
 	(void)pthread_mutex_lock(&flusher->lock);
 	flusher->stop = true;
-	(void)pthread_cond_signal(&flusher->wake);
+	(void)pthread_cond_broadcast(&flusher->wake);
 	(void)pthread_mutex_unlock(&flusher->lock);
-	(void)pthread_join(flusher->thread, NULL);
+	for (unsigned i = 0; i < flusher->thread_count; i++)
+		(void)pthread_join(flusher->threads[i], NULL);
 	(void)pthread_cond_destroy(&flusher->wake);
 	(void)pthread_mutex_destroy(&flusher->lock);
 	free(flusher);

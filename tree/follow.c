@@ -7,10 +7,13 @@
  *  - What comes next needs a segment that a sweep has removed meanwhile. Replay then begins later.
  *
  * The new state takes the place of the old one when it is whole, that is, as soon as it has all items.
+ *
+ * A tree without a log of its own gets a new state in the same way, when segments of a backup are copied in.
  */
 #include <errno.h>
 #include <stdlib.h>
 
+#include "tree/file.h"
 #include "tree/replay.h"
 
 /* sweep_lock: applies what has come behind the last change; 1: something has. -ESTALE NEWEST does not lead back to it. */
@@ -154,4 +157,50 @@ int tree_follow(struct tree *tree, struct reterr *err)
 		any = true;
 	(void)pthread_mutex_unlock(&tree->sweep_lock);
 	return r < 0 ? r : any ? 0 : -EAGAIN;
+}
+
+/* ---- A tree that is being restored ---------------------------------------------------------- */
+
+/* change_lock: readers that have found a segment of OLD may use it until TREE is closed. */
+static void retire_segments(struct tree *tree, struct tree *old)
+{
+	for (size_t i = 0; i < old->segment_count; i++) {
+		struct tree_segment *segment = old->segments[i];
+		if (!segment)
+			continue;
+		segment->next_retired = tree->retired;
+		tree->retired = segment;
+	}
+	old->segment_count = 0;
+}
+
+/* sweep_lock, change_lock */
+static void take_restored(struct tree *tree, struct tree *restored)
+{
+	const struct buf adopted = tree->adopted;
+
+	exchange(tree, restored);
+	retire_segments(tree, restored);
+	tree->adopted = restored->adopted;
+	tree->adopted_count = restored->adopted_count;
+	restored->adopted = adopted;
+	atomic_store(&tree->items_size, atomic_load(&restored->items_size));
+	atomic_store(&tree->logged, atomic_load(&restored->logged));
+	atomic_store(&tree->changed, atomic_load(&restored->changed));
+	atomic_store(&tree->earlier, true);
+	(void)count_needed(tree);
+}
+
+int tree_replace(struct tree *tree, struct tree *restored)
+{
+	(void)pthread_mutex_lock(&tree->sweep_lock);
+	(void)pthread_mutex_lock(&tree->change_lock);
+	bool busy = tree->read_only || tree_has_own_log(tree) || files_size(tree->files) > 0;
+	bool same = uuid_equal(&tree->uuid, &restored->uuid) && tree->seq == restored->seq &&
+		    tree->adopted_count == 0;
+	if (!busy && !same)
+		take_restored(tree, restored);
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	(void)pthread_mutex_unlock(&tree->sweep_lock);
+	return busy ? -EBUSY : 0;
 }

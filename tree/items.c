@@ -255,7 +255,7 @@ static bool is_there(void *arg, const struct item *item)
 
 	if (object != 0 && key_type(item->key) == ITEM_INODE)
 		all->inode = object;
-	if (object != 0 && object != TREE_TOP && object != all->inode)
+	if (object != 0 && object != TREE_TOP && object != TREE_SPACE && object != all->inode)
 		return true;
 	return all->fn(all->arg, item);
 }
@@ -269,8 +269,8 @@ int items_all(struct tree *tree, items_fn *fn, void *arg)
 
 /* ---- Inodes --------------------------------------------------------------------------------- */
 
-/* The top is there before anything was changed. */
-static struct inode first_top(const struct tree *tree)
+/* TREE_TOP and TREE_SPACE are there before anything was changed. */
+static struct inode first_directory(const struct tree *tree)
 {
 	return (struct inode){
 		.mode = S_IFDIR | 0755,
@@ -291,9 +291,9 @@ int inode_of(const struct tree *tree, uint64_t number, int r, const struct item_
 		return inode_parse(item->value, ret);
 	if (r != -ENOENT)
 		return r;
-	if (number != TREE_TOP)
+	if (number != TREE_TOP && number != TREE_SPACE)
 		return -ESTALE;
-	*ret = first_top(tree);
+	*ret = first_directory(tree);
 	return 0;
 }
 

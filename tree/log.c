@@ -32,7 +32,7 @@ MUST_CHECK static int log_begin(struct tree *tree)
 		.tree = tree->uuid,
 		.before = tree->log_before,
 		.replay = tree->replay,
-		.seq = tree->seq,
+		.seq = tree->seq - tree->adopted_count,
 		.before_end = tree->log_before_end,
 		.inode_next = tree->inode_last + 1,
 		.seed = tree->seed,
@@ -51,6 +51,7 @@ MUST_CHECK static int log_begin(struct tree *tree)
 	tree->replay = head.replay;
 	segment->named = true;
 	tree->log = segment;
+	atomic_store(&tree->own_log, true);
 	tree->log_end = offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len;
 	return 0;
 }
@@ -69,7 +70,7 @@ void log_count(struct tree *tree, uint64_t size, const uint8_t *header)
 	atomic_fetch_add(&tree->changed, size + let_go);
 }
 
-int log_append(struct tree *tree, const struct change *change, uint64_t *ret)
+MUST_CHECK static int append(struct tree *tree, const struct change *change, uint64_t *ret)
 {
 	uint8_t header[CHANGE_HEADER_SIZE] = {0};
 
@@ -94,10 +95,45 @@ int log_append(struct tree *tree, const struct change *change, uint64_t *ret)
 	return r;
 }
 
+int log_adopted(struct tree *tree)
+{
+	struct buf *adopted = &tree->adopted;
+	size_t done = 0;
+	int r = 0;
+
+	while (r == 0 && tree->adopted_count > 0) {
+		const size_t size = load_le32(adopted->data + done);
+		const struct change change = {
+			.items = {.data = adopted->data + done + 4, .size = size},
+			.seq = tree->seq - tree->adopted_count + 1};
+		uint64_t offset;
+		r = append(tree, &change, &offset);
+		if (r == 0) {
+			done += 4 + size;
+			tree->adopted_count--;
+		}
+	}
+	if (done > 0) {
+		adopted->size -= done;
+		memmove(adopted->data, adopted->data + done, adopted->size);
+	}
+	return r;
+}
+
+int log_append(struct tree *tree, const struct change *change, uint64_t *ret)
+{
+	int r = log_adopted(tree);
+	return r < 0 ? r : append(tree, change, ret);
+}
+
 int log_commit(struct tree *tree)
 {
 	struct engine_position positions[2];
 	size_t count = 0;
+
+	int r = log_adopted(tree);
+	if (r < 0)
+		return r;
 	if (tree->log)
 		positions[count++] = (struct engine_position){.segment = tree->log->engine,
 							      .length = UINT64_MAX};

@@ -138,7 +138,7 @@ MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct 
 
 int head_newest(struct tree *tree, const struct uuid *below, struct head *ret, struct reterr *err)
 {
-	int r = head_among(tree, false, below, ret, err);
+	int r = tree->restored ? 0 : head_among(tree, false, below, ret, err);
 	return r == 0 ? head_among(tree, true, below, ret, err) : r;
 }
 
@@ -270,7 +270,7 @@ MUST_CHECK static int items_count(struct tree *tree, struct slice items)
 			struct slice header;
 			if (slice_take(&map, INODE_HEADER_SIZE, &header) < 0)
 				return -EBADMSG;
-			if (item.key.object > tree->inode_last)
+			if (item.key.object > tree->inode_last && item.key.object != TREE_SPACE)
 				tree->inode_last = item.key.object;
 		}
 		if (!map_counts(tree, map))
@@ -510,10 +510,35 @@ static void note_newest(struct tree *tree)
 	for (uint32_t number = 0; (segment = engine_segment_next(tree->engine, number));
 	     number = engine_segment_number(segment)) {
 		engine_segment_info(tree->engine, segment, &info);
+		if (may_be_log(&info, false) && !tree->restored)
+			atomic_store(&tree->own_log, true);
 		if ((may_be_log(&info, false) || may_be_log(&info, true)) &&
 		    memcmp(&info.uuid, &tree->uuid_last, sizeof(info.uuid)) > 0)
 			tree->uuid_last = info.uuid;
 	}
+}
+
+/* Whether the engine knows that bytes of SEGMENT are lost, and does not know how many. */
+static bool is_cut(struct tree *tree, struct engine_segment *segment, uint64_t *ret_length)
+{
+	struct engine_segment_info info;
+	engine_segment_info(tree->engine, segment, &info);
+	*ret_length = info.length;
+	return info.state == ENGINE_SEGMENT_DAMAGED;
+}
+
+/* The log ends, but its last changes may be lost, or the bytes to which they point: that is no torn end. */
+MUST_CHECK static int check_end(struct tree *tree, const struct head *newest, struct reterr *err)
+{
+	uint64_t length, unused;
+	bool cut = is_cut(tree, newest->segment, &length);
+
+	for (uint32_t i = 1; !cut && tree->log_before_end < length && i < segments_count(tree);
+	     i++) {
+		const struct tree_segment *segment = segment_by_number(tree, i);
+		cut = segment && segment->engine && is_cut(tree, segment->engine, &unused);
+	}
+	return cut ? reterr_set(err, -EBADMSG, "the end of the log of files is damaged") : 0;
 }
 
 int log_replay(struct tree *tree, struct reterr *err)
@@ -527,6 +552,8 @@ int log_replay(struct tree *tree, struct reterr *err)
 		r = tree_begin_at(tree, &newest, &chain, view);
 	if (r == 0 && chain.count)
 		r = chain_replay(tree, &chain, newest.replay.offset, err);
+	if (r == 0 && chain.count)
+		r = check_end(tree, &newest, err);
 	free(chain.heads);
 	note_newest(tree);
 	return r;

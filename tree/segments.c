@@ -25,7 +25,9 @@ static int enter(struct tree *tree, struct tree_segment *segment)
 	tree->segments[segment->number] = segment;
 	if (segment->number >= tree->segment_count)
 		tree->segment_count = segment->number + (size_t)1;
-	if (memcmp(&segment->uuid, &tree->uuid_last, sizeof(segment->uuid)) > 0)
+	/* Segments of earlier versions have random UUIDs. */
+	if (uuid_is_ordered(&segment->uuid) &&
+	    memcmp(&segment->uuid, &tree->uuid_last, sizeof(segment->uuid)) > 0)
 		tree->uuid_last = segment->uuid;
 	return 0;
 }
@@ -116,6 +118,11 @@ void segments_free(struct tree *tree)
 	for (size_t i = 0; i < tree->segment_count; i++)
 		free(tree->segments[i]);
 	free(tree->segments);
+	while (tree->retired) {
+		struct tree_segment *segment = tree->retired;
+		tree->retired = segment->next_retired;
+		free(segment);
+	}
 }
 
 int segment_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,

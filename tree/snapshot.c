@@ -94,6 +94,18 @@ int tree_snapshot_remove(struct tree *tree, const char *name)
 	return change_end(&change, r);
 }
 
+/* A follower can have seen a snapshot that no majority had. The next writer gives its number to another change. */
+int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
+{
+	struct item_copy item;
+
+	int r = items_get(tree, key_of(ITEM_SNAPSHOT, 0, snapshot->number), &item);
+	if (r == 0 && (item.value.size <= SNAPSHOT_HEADER_SIZE ||
+		       (int64_t)load_le64(item.value.data) != snapshot->time_ns))
+		r = -ENOENT;
+	return r == -ENOENT ? -ESTALE : r;
+}
+
 int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
 {
 	int r = tree_blank(tree->engine, &tree->options, ret);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/mutation.h"
 #include "tree/file.h"
 #include "tree/run.h"
 
@@ -24,7 +25,7 @@ static void init_locks(struct tree *tree)
 	(void)pthread_mutex_init(&tree->data_lock, NULL);
 	(void)pthread_mutex_init(&tree->segments_lock, NULL);
 	(void)pthread_mutex_init(&tree->sweep_lock, NULL);
-	(void)pthread_rwlock_init(&tree->placing, NULL);
+	(void)pthread_mutex_init(&tree->flush_lock, NULL);
 	(void)pthread_rwlock_init(&tree->items_lock, NULL);
 	/* Readers that never pause would keep a follower from going on. */
 	(void)pthread_rwlockattr_init(&attr);
@@ -43,6 +44,9 @@ void tree_free(struct tree *tree)
 	block_cache_free(tree->blocks);
 	free(tree->snapshots);
 	free(tree->frozen_views);
+	buf_done(&tree->adopted);
+	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers); i++)
+		free(atomic_load(&tree->span_buffers[i]));
 	atimes_free(tree->atimes);
 	files_free(tree->files);
 	segments_free(tree);
@@ -50,7 +54,7 @@ void tree_free(struct tree *tree)
 	(void)pthread_mutex_destroy(&tree->data_lock);
 	(void)pthread_mutex_destroy(&tree->segments_lock);
 	(void)pthread_mutex_destroy(&tree->sweep_lock);
-	(void)pthread_rwlock_destroy(&tree->placing);
+	(void)pthread_mutex_destroy(&tree->flush_lock);
 	(void)pthread_rwlock_destroy(&tree->items_lock);
 	(void)pthread_rwlock_destroy(&tree->shown);
 	free(tree);
@@ -69,6 +73,7 @@ int tree_blank(struct engine *e, const struct tree_options *options, struct tree
 	tree->options = *options;
 	tree->opened_ns = tree_now_ns();
 	tree->inode_last = TREE_TOP;
+	tree->adopted.max = SIZE_MAX;
 	init_locks(tree);
 	int r = memtable_new(&tree->items);
 	if (r == 0)
@@ -131,7 +136,7 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 static void turn_read_only(struct tree *tree, const struct reterr *why)
 {
 	struct reterr event = {0};
-	tree->read_only = true;
+	tree->damaged = tree->read_only = true;
 	reterr_set(&event, why->code,
 		   "the files of this store are read-only, and may be older than they were: %s",
 		   why->text);
@@ -159,14 +164,40 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		turn_read_only(tree, why.code ? &why
 					      : &(struct reterr){.code = r,
 								 .text = "its log cannot be read"});
-	if (tree->read_only || engine_check_writable(tree->engine, NULL) < 0)
+	if (tree->restored || engine_check_writable(tree->engine, NULL) < 0)
+		tree->read_only = true;
+	if (tree->read_only)
 		return 0;
 	atomic_store(&tree->earlier, segments_count(tree) > 1);
 	(void)count_needed(tree);
-	r = remove_orphans(tree);
+	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
 	if (r < 0 || tree->options.no_flusher)
 		return r;
 	return flusher_start(tree, &tree->flusher);
+}
+
+bool tree_is_damaged(const struct tree *tree)
+{
+	return tree->damaged;
+}
+
+bool tree_has_own_log(const struct tree *tree)
+{
+	return atomic_load(&tree->own_log);
+}
+
+/*
+ * The last writer may have given numbers to files that are lost with it, and programs on other members may still have those open.
+ * So each writer begins behind a gap, and in a range of its term's own, in case that nothing is left of the last one.
+ */
+static void skip_inodes(struct tree *tree)
+{
+	const uint64_t gap = (uint64_t)1 << 24, end = TREE_INODE_MAX / 2;
+
+	if (tree->inode_last < end)
+		tree->inode_last += gap;
+	if (tree->options.term < end / gap && tree->inode_last < tree->options.term * gap)
+		tree->inode_last = tree->options.term * gap;
 }
 
 int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
@@ -176,11 +207,39 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	int r = tree_blank(e, options, &tree);
 	if (r == 0)
 		r = tree_fill(tree);
+	if (r == 0 && options->member && !options->follows) {
+		(void)pthread_mutex_lock(&tree->change_lock);
+		skip_inodes(tree);
+		(void)pthread_mutex_unlock(&tree->change_lock);
+	}
 	if (r < 0) {
 		tree_free(tree);
 		return reterr_set(err, r, "the tree of files cannot be opened: %s", strerror(-r));
 	}
 	*ret = tree;
+	return 0;
+}
+
+int tree_open_restored(struct tree *tree, struct tree **ret)
+{
+	const struct tree_options options = {.uid = tree->options.uid, .gid = tree->options.gid};
+	struct tree *restored;
+
+	int r = tree_blank(tree->engine, &options, &restored);
+	if (r < 0)
+		return r;
+	restored->restored = true;
+	r = tree_fill(restored);
+	if (r < 0) {
+		tree_free(restored);
+		return r;
+	}
+	/* If it takes TREE's place, a file that it adopts must not be taken for one that somebody has open. */
+	(void)pthread_mutex_lock(&tree->change_lock);
+	if (restored->inode_last < tree->inode_last)
+		restored->inode_last = tree->inode_last;
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	*ret = restored;
 	return 0;
 }
 
@@ -224,9 +283,13 @@ MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *call
 		positions[count++] = (struct engine_position){.segment = tree->data->engine,
 							      .length = tree->data_needed};
 	(void)pthread_mutex_unlock(&tree->change_lock);
+	if (mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED))
+		return 0;
 	if (atomic_load(&tree->earlier))
 		return commit_earlier(tree, caller, err);
-	return count ? engine_commit_for(tree->engine, positions, count, caller, err) : 0;
+	if (count == 0)
+		return 0;
+	return engine_commit_for(tree->engine, positions, count, caller, err);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
@@ -236,19 +299,42 @@ int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *cal
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
+struct names {
+	uint64_t inodes[256];
+	size_t count;
+	uint64_t position; /* of the last one */
+};
+
+static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode,
+		       uint64_t position)
+{
+	struct names *names = arg;
+	(void)name;
+	(void)mode;
+	names->inodes[names->count++] = inode;
+	names->position = position;
+	return names->count < ARRAY_SIZE(names->inodes);
+}
+
+int tree_sync_files(struct tree *tree, uint64_t directory, const struct remote_caller *caller,
+		    struct reterr *err)
+{
+	struct names names = {.count = 0};
+	int r;
+
+	do {
+		names.count = 0;
+		r = tree_list(tree, directory, names.position, note_inode, &names);
+		for (size_t i = 0; r == 0 && i < names.count; i++)
+			r = data_flush_inode(tree, names.inodes[i]);
+	} while (r == 0 && names.count > 0);
+	return r < 0 ? r : commit(tree, caller, err);
+}
+
 int tree_flush(struct tree *tree)
 {
-	struct file *file;
-	int r = 0;
+	int r = data_flush_all(tree, false);
 
-	while (r == 0 && (file = files_oldest(tree))) {
-		(void)pthread_rwlock_wrlock(&file->lock);
-		r = data_flush(tree, file);
-		(void)pthread_rwlock_unlock(&file->lock);
-		if (r < 0)
-			file_note_dirty(tree, file);
-		file_put(tree, file);
-	}
 	atimes_settle(tree);
 	return r;
 }

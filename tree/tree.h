@@ -5,7 +5,8 @@
  * crash the tree is what the first N changes made of it, names and contents, and every change that was acknowledged
  * by tree_sync() is among them. docs/TREE.md has the formats and the reasons.
  *
- * An inode is named by its number, which is never used again. The top directory is TREE_TOP.
+ * An inode is named by its number, which is never used again. The top directory is TREE_TOP. TREE_SPACE is another one
+ * that is always there, and no directory leads to it.
  *
  * Threads: every function may be called from any thread, but for tree_close(). Functions may wait for the disk.
  *
@@ -36,6 +37,8 @@ enum {
 
 /* Inode numbers are below it. */
 #define TREE_INODE_MAX ((uint64_t)1 << 45)
+/* The directory of the small files of space/. Stores that are older than it have given all low numbers to other files. */
+#define TREE_SPACE (TREE_INODE_MAX - 1)
 
 struct tree_attr {
 	uint64_t inode;
@@ -57,6 +60,7 @@ struct tree_options {
 	bool follows;
 	/* Other members may have written its segments, and the newest bytes may be lost with one of them. */
 	bool member;
+	uint64_t term; /* of the member that writes: a later writer has a greater one */
 	/* Told of each failure that no caller waits for, from any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -68,6 +72,8 @@ struct tree_options {
  */
 MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
 			 struct tree **ret);
+/* Its log cannot be read to the end, so what is not there may have been. */
+bool tree_is_damaged(const struct tree *tree);
 /* Gives the engine everything that was written, and frees TREE (accepts NULL) also when that fails. */
 int tree_close(struct tree *tree, struct reterr *err);
 
@@ -86,6 +92,42 @@ MUST_CHECK int tree_follow(struct tree *tree, struct reterr *err);
 
 /* Whether names and attributes may have to come from the cloud, so that a look at them can take long. */
 bool tree_is_away(struct tree *tree);
+
+/* ---- Restored trees ------------------------------------------------------------------------- */
+
+/* Whether this store has a log of its own. Until its first change it has none, and shows what restored segments hold. */
+bool tree_has_own_log(const struct tree *tree);
+
+/* Opens a second tree of the same engine, in which only restored segments count. It is read-only, and reports nothing. */
+MUST_CHECK int tree_open_restored(struct tree *tree, struct tree **ret);
+/*
+ * TREE shows from now on what RESTORED shows, which must be closed next. Whoever keeps names, attributes or bytes asks for them
+ * again. -EBUSY TREE has a log of its own, or a file was written to.
+ */
+MUST_CHECK int tree_replace(struct tree *tree, struct tree *restored);
+
+/* ---- Files of earlier versions -------------------------------------------------------------- */
+
+/* Whether the small files of space/ are in TREE_SPACE. Always true if the tree FOLLOWS: the writer adopts them. */
+bool tree_has_space(struct tree *tree);
+
+struct engine_segment;
+/* A file whose SIZE bytes lie in SEGMENT already, from OFFSET on. */
+struct tree_adopted {
+	const char *name;
+	uint32_t mode, uid, gid;
+	int64_t mtime_ns;
+	struct engine_segment *segment;
+	uint64_t offset, size;
+};
+
+/*
+ * Makes a file in TREE_SPACE of each of FILES, unless its name is there already, and copies no byte. Then tree_has_space() is
+ * true. The files stay in memory until the next change, so a store that is only read is not changed.
+ */
+MUST_CHECK int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count);
+/* Gives the log the adopted files without another change. The next tree_sync() makes them durable. */
+MUST_CHECK int tree_log_adopted(struct tree *tree);
 
 /* ---- Names and attributes ------------------------------------------------------------------- */
 
@@ -134,6 +176,8 @@ MUST_CHECK int tree_make(struct tree *tree, const struct tree_new *wanted, struc
 /* Another name for INODE. -EEXIST, -EPERM a directory, -EMLINK. */
 MUST_CHECK int tree_link(struct tree *tree, uint64_t inode, uint64_t parent, const char *name,
 			 struct tree_attr *ret);
+/* The same for a file without a name. Another one that has this name loses it, as by a rename. */
+MUST_CHECK int tree_link_over(struct tree *tree, uint64_t inode, uint64_t parent, const char *name);
 /* -ENOENT, -EISDIR; -ENOTDIR, -ENOTEMPTY for tree_rmdir(). What is open stays until tree_release(). */
 MUST_CHECK int tree_unlink(struct tree *tree, uint64_t parent, const char *name);
 MUST_CHECK int tree_rmdir(struct tree *tree, uint64_t parent, const char *name);
@@ -174,8 +218,8 @@ MUST_CHECK int tree_write(struct tree *tree, uint64_t inode, const void *data, s
  */
 MUST_CHECK int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
 			 uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
-/* Whether tree_write() is likely to wait for the disk now: so much is in memory. */
-bool tree_write_waits(const struct tree *tree);
+/* Whether tree_write() of SIZE bytes is likely to wait for the disk now. */
+bool tree_write_waits(const struct tree *tree, size_t size);
 /* What fallocate(2) does with MODE. */
 MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 			     uint64_t size);
@@ -193,6 +237,9 @@ struct remote_caller;
  */
 MUST_CHECK int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
 			 struct reterr *err);
+/* The same for all files that have a name in DIRECTORY. */
+MUST_CHECK int tree_sync_files(struct tree *tree, uint64_t directory,
+			       const struct remote_caller *caller, struct reterr *err);
 
 /*
  * Writes items that are in memory to the disk in order, so that a mount need not make them again, if they are many, or ALWAYS.
@@ -226,7 +273,7 @@ struct tree_snapshot {
 
 /* Keeps the present state of all files, with what was written to them, under NAME. -EEXIST, -ENAMETOOLONG, -ENOSPC. */
 MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
-/* Gives it up. A tree that was opened of it must have been closed. -ENOENT. */
+/* Gives it up. -ENOENT. */
 MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
 /* Calls FN for each, the oldest first, until it returns false. */
 typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
@@ -237,6 +284,8 @@ MUST_CHECK int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg
  */
 MUST_CHECK int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot,
 				  struct tree **ret);
+/* -ESTALE: TREE has SNAPSHOT no more. What was read from a snapshot's tree is right only if this returns 0 afterwards. */
+MUST_CHECK int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot);
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
 

@@ -11,6 +11,9 @@
 /* What all files together may have in memory; who writes then gives pages to the log first. */
 enum { MEMORY_MAX = 64 << 20 };
 
+/* A write of so many whole pages places them at once, and saves their copy in memory. */
+enum { LONG_PAGES_MIN = 32, LONG_PAGES_MAX = 2 * PLACE_PAGES_MAX };
+
 /* ---- Writing -------------------------------------------------------------------------------- */
 
 struct range {
@@ -42,17 +45,14 @@ static bool is_in(void *arg, uint64_t number, struct page *page)
 	return number >= pages->offset && number < range_end(pages);
 }
 
-/* The pointer of a page that is being made, and has no bytes yet. */
-#define PAGE_UNFILLED UINT64_MAX
-
 static bool is_unfilled(void *arg, uint64_t number, struct page *page)
 {
 	(void)arg;
 	(void)number;
-	return page->pointer == PAGE_UNFILLED;
+	return page->unfilled;
 }
 
-/* L: the page NUMBER is in memory. What is in RANGE is still to be written. */
+/* L: the page NUMBER is NEW. What is in RANGE is still to be written. */
 MUST_CHECK static int page_make(struct tree *tree, struct file *file, uint64_t number,
 				uint64_t size, const struct range *range)
 {
@@ -61,22 +61,24 @@ MUST_CHECK static int page_make(struct tree *tree, struct file *file, uint64_t n
 	struct page *page;
 	int r = 0;
 
-	if (file_page(file, number))
+	const struct page *there = file_page(file, number);
+	if (there && there->bytes)
 		return 0;
-	bool whole = begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
+	/* A placed page keeps its bytes, in case the write fails. */
+	bool whole = !there && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
 	if (!whole)
 		r = page_load(tree, file, number, size, old);
 	if (r == 0)
 		r = file_page_make(tree, file, number, &page);
 	if (r < 0)
 		return r;
-	page->pointer = PAGE_UNFILLED;
+	page->unfilled = !there;
 	if (!whole)
 		memcpy(page->bytes, old, PAGE_SIZE_);
 	return 0;
 }
 
-/* L: all pages of RANGE are, or none that was not there before. */
+/* L: all pages of RANGE are. After an error, the caller drops those that are unfilled. */
 MUST_CHECK static int pages_make(struct tree *tree, struct file *file, uint64_t size,
 				 const struct range *range)
 {
@@ -84,10 +86,8 @@ MUST_CHECK static int pages_make(struct tree *tree, struct file *file, uint64_t 
 	uint64_t end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	int r = 0;
 
-	for (uint64_t number = first; r == 0 && number < end; number++)
+	for (uint64_t number = first; r == 0 && range->size > 0 && number < end; number++)
 		r = page_make(tree, file, number, size, range);
-	if (r < 0)
-		file_drop_pages(tree, file, first, is_unfilled, NULL);
 	return r;
 }
 
@@ -104,7 +104,7 @@ static void pages_fill(struct file *file, const struct range *range, const uint8
 			memcpy(page->bytes + inside, data + done, (size_t)piece);
 		else
 			memset(page->bytes + inside, 0, (size_t)piece);
-		page->pointer = 0;
+		page->unfilled = false;
 		done += piece;
 	}
 }
@@ -118,14 +118,65 @@ static void note_written(struct tree *tree, struct file *file, uint64_t size)
 	file_note_dirty(tree, file);
 }
 
-/* L: DATA, or zeros if it is NULL. */
+/* L: the COUNT pages from FIRST on are placed, with the bytes of DATA; or none of them is. */
+MUST_CHECK static int pages_place(struct tree *tree, struct file *file, uint64_t first,
+				  size_t count, const uint8_t *data)
+{
+	uint64_t pointers[LONG_PAGES_MAX / PLACE_PAGES_MAX];
+	size_t done = 0;
+
+	int r = file_pages_reserve(tree, file, first, count);
+	while (r == 0 && done < count) {
+		size_t pages = count - done < PLACE_PAGES_MAX ? count - done : PLACE_PAGES_MAX;
+		const struct iovec iov = {.iov_base = (void *)(uintptr_t)(data + done * PAGE_SIZE_),
+					  .iov_len = pages * PAGE_SIZE_};
+		r = data_place(tree, &iov, 1, pages, &pointers[done / PLACE_PAGES_MAX]);
+		done += r == 0 ? pages : 0;
+	}
+	for (size_t i = 0; i < done; i++) {
+		uint64_t pointer = pointers[i / PLACE_PAGES_MAX] + i % PLACE_PAGES_MAX * PAGE_SIZE_;
+		if (r == 0)
+			file_page_place(tree, file, first + i, pointer, 0);
+		else
+			data_unplace(tree, pointer, 1);
+	}
+	return r;
+}
+
+/* The whole pages of RANGE, if they are placed at once; else none. */
+static struct range long_part(const struct range *range)
+{
+	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	uint64_t end = range_end(range) / PAGE_SIZE_;
+
+	if (end < first + LONG_PAGES_MIN || end > first + LONG_PAGES_MAX)
+		return (struct range){.offset = range_end(range)};
+	return (struct range){.offset = first * PAGE_SIZE_, .size = (end - first) * PAGE_SIZE_};
+}
+
+/* L: DATA, or zeros if it is NULL. All or nothing. */
 MUST_CHECK static int write_range(struct tree *tree, struct file *file, const struct inode *inode,
 				  const struct range *range, const uint8_t *data)
 {
-	int r = pages_make(tree, file, inode->size, range);
-	if (r < 0)
+	const struct range middle = data ? long_part(range)
+					 : (struct range){.offset = range_end(range)};
+	const struct range head = {.offset = range->offset, .size = middle.offset - range->offset};
+	const struct range tail = {.offset = range_end(&middle),
+				   .size = range_end(range) - range_end(&middle)};
+
+	int r = pages_make(tree, file, inode->size, &head);
+	if (r == 0)
+		r = pages_make(tree, file, inode->size, &tail);
+	if (r == 0 && middle.size > 0)
+		r = pages_place(tree, file, middle.offset / PAGE_SIZE_,
+				(size_t)(middle.size / PAGE_SIZE_), data + head.size);
+	if (r < 0) {
+		file_drop_pages(tree, file, range->offset / PAGE_SIZE_, is_unfilled, NULL);
 		return r;
-	pages_fill(file, range, data);
+	}
+	pages_fill(file, &head, data);
+	if (tail.size > 0)
+		pages_fill(file, &tail, data + head.size + middle.size);
 	note_written(tree, file, range_end(range) > inode->size ? range_end(range) : inode->size);
 	return 0;
 }
@@ -141,25 +192,17 @@ int data_drop_setid(struct tree *tree, uint64_t number, const struct inode *inod
 /* Files that were written to longest ago give their pages to the log, until all fit into memory. */
 MUST_CHECK static int make_room(struct tree *tree)
 {
-	while (files_size(tree->files) > MEMORY_MAX) {
-		struct file *file = files_oldest(tree);
-		if (!file)
-			return 0;
-		(void)pthread_rwlock_wrlock(&file->lock);
-		int r = data_flush(tree, file);
-		(void)pthread_rwlock_unlock(&file->lock);
-		if (r < 0)
-			file_note_dirty(tree, file);
-		file_put(tree, file);
-		if (r < 0)
-			return r;
-	}
-	return 0;
+	int r = 0;
+
+	while (r == 0 && files_size(tree->files) > MEMORY_MAX)
+		r = data_flush_oldest(tree, false);
+	return r < 0 ? r : 0;
 }
 
-bool tree_write_waits(const struct tree *tree)
+bool tree_write_waits(const struct tree *tree, size_t size)
 {
-	return files_size(tree->files) > MEMORY_MAX / 2;
+	return size >= (size_t)LONG_PAGES_MIN * PAGE_SIZE_ ||
+	       files_size(tree->files) > MEMORY_MAX / 2;
 }
 
 int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
@@ -297,10 +340,11 @@ static void cut_pages(struct tree *tree, struct file *file, uint64_t size)
 	struct page *last = size % PAGE_SIZE_ ? file_page(file, size / PAGE_SIZE_) : NULL;
 
 	file_drop_pages(tree, file, first, is_in, &gone);
-	if (last) {
-		memset(last->bytes + size % PAGE_SIZE_, 0, PAGE_SIZE_ - size % PAGE_SIZE_);
-		last->pointer = 0;
-	}
+	const uint16_t cut = (uint16_t)(PAGE_SIZE_ - size % PAGE_SIZE_);
+	if (last && last->bytes)
+		memset(last->bytes + size % PAGE_SIZE_, 0, cut);
+	else if (last && last->missing < cut)
+		last->missing = cut;
 }
 
 int data_truncate(struct tree *tree, struct file *file, uint64_t size)

@@ -276,12 +276,12 @@ MUST_CHECK static int get(struct tree *tree, uint64_t inode, const char *name, s
 MUST_CHECK static int get_followed(struct tree *tree, uint64_t inode, const char *name,
 				   struct buf *ret)
 {
-	(void)pthread_rwlock_rdlock(&tree->shown);
+	(void)pthread_rwlock_rdlock(&tree->present->shown);
 	int r = get(tree, inode, name, ret);
-	(void)pthread_rwlock_unlock(&tree->shown);
+	(void)pthread_rwlock_unlock(&tree->present->shown);
 	if (r != -ENOENT && r != -EREMCHG)
 		return r;
-	r = tree_follow(tree, NULL);
+	r = tree_follow(tree->present, NULL);
 	return r == 0 || r == -EAGAIN ? -ENOENT : r;
 }
 

@@ -150,6 +150,10 @@ struct segment_source_ops {
 
 	/* Nothing is written to this store any more, REASON says why. */
 	void (*fence)(struct segment_source *source, const struct reterr *reason);
+
+	/* As READ, but what is damaged on this disk is an error, though somebody else may have it. Only a cluster calls it. */
+	int (*read_own)(struct segment_source *source, const struct uuid *segment, void *data,
+			size_t size, uint64_t offset, size_t *ret, struct reterr *err);
 };
 
 #define SOURCE_RECORD_MAX ((size_t)8 << 20)

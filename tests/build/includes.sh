@@ -17,7 +17,6 @@ declare -A owners=(
 	['microhttpd\.h']="cmd"
 	['(fuse3/)?fuse(_.*)?\.h']="fs cmd bench e2e"
 	['yajl/.*']="cloud cluster fs cmd"
-	['msgpack\.h|msgpack/.*']="fs cmd"
 	['check\.h']="tests"
 )
 

@@ -1,4 +1,5 @@
 """Clusters on loopback for tests: stores in one directory, a daemon for each, ports of the system's choice."""
+import itertools
 import select
 import socket
 
@@ -17,6 +18,8 @@ class Network:
     def __init__(self, cluster):
         self.cluster = cluster
         self.away = set()  # members that are cut off
+        self.blocked = set()  # pairs of members: nothing of the first arrives at the second
+        self.slow = {}  # member -> seconds for which each piece from it or to it is held up
 
     def lead_to(self, member):
         """An address that leads to MEMBER's own."""
@@ -32,17 +35,20 @@ class Network:
     def _pass_on(self, caller, port, member):
         host, to = member.address.split(":")
         with caller, contextlib.suppress(OSError), socket.create_connection((host, int(to))) as callee:
-            ends = {member, self._member_at(port)}
+            calling = self._member_at(port)
             other = {caller: callee, callee: caller}
+            ways = {caller: (calling, member), callee: (member, calling)}
             while True:
-                ready = select.select(other, [], [], 0.05)[0]
-                while ends & self.away:
-                    time.sleep(0.01)
-                for end in ready:
+                ready = select.select([end for end in other if self._passes(*ways[end])], [], [], 0.05)[0]
+                for end in (end for end in ready if self._passes(*ways[end])):
                     data = end.recv(MIB)
                     if not data:
                         return
+                    time.sleep(max(self.slow.get(one, 0) for one in ways[end]))
                     other[end].sendall(data)
+
+    def _passes(self, sender, receiver):
+        return not {sender, receiver} & self.away and (sender, receiver) not in self.blocked
 
     def _member_at(self, port):
         """Whose end of a connection has PORT; None: it is no member's."""
@@ -75,13 +81,14 @@ class Member:
     def begin(self, word=None):
         """Makes the store, alone or as WORD invites it, and mounts it."""
         if word is None:
+            self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
             self.store.__enter__()
-            protofs("cluster", "create", self.store, "--listen", self.address, "--address", self.shown)
+            protofs("cluster", "create", self.store, "--listen", self.address, "--address", self.shown, **self.cluster.daemon)
         else:
             self.store.init = False
             self.store.__enter__()
             protofs("cluster", "join", self.store, word, "--listen", self.address, "--address", self.shown)
-        self.mount = self.store.mount(*self.cluster.options).start()
+        self.mount = self.store.mount(*self.cluster.options, **self.cluster.daemon).start()
 
     def state(self):
         """What it says of the cluster. None while it is not mounted, or between two roles."""
@@ -104,14 +111,19 @@ class Member:
 
 
 class Cluster:
-    """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off."""
+    """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off.
 
-    def __init__(self, count=3, *options, network=False, first_at=None):
+    The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env.
+    """
+
+    def __init__(self, count=3, *options, network=False, first_at=None, **daemon):
+        self.daemon = daemon
         self.count = count
         self.first_at = first_at
         self.network = Network(self) if network else None
         self.options = options
         self.members = []
+        self.numbers = itertools.count(1)
         self.base = None
 
     def __enter__(self):
@@ -147,13 +159,23 @@ class Cluster:
 
     def add(self, at=None):
         """Another member, which the writer invites; its store is made at AT, if that is given."""
-        member = Member(self, len(self.members) + 1, at)
+        member = Member(self, next(self.numbers), at)
         word = None
         if self.members:
             word = protofs("cluster", "invite", "-q", self.writer()).out.strip()
         self.members.append(member)
         member.begin(word)
         return member
+
+    def replace(self, member):
+        """MEMBER has lost its disk, and another one joins."""
+        node = wait_for(member.state, "the member's state")["node"]
+        member.kill9()
+        self.members.remove(member)
+        remove_tree(member.store.dir)
+        wait_for(lambda: protofs("cluster", "remove", self.writer(), node, ok=None).code == 0, "the member is removed")
+        self.wait_level(votes_only=True)
+        return self.add()
 
     def alive(self):
         return [member for member in self.members if member.alive()]
@@ -164,18 +186,89 @@ class Cluster:
             return next((member for member in self.alive() if member.role() == "writer"), None)
         return wait_for(find, "a member that writes")
 
+    def elect(self, member):
+        """Restarts each other writer, until MEMBER is the one."""
+        while (writer := self.writer()) is not member:
+            writer.mount.umount()
+            self.writer()
+            writer.start()
+            self.wait_level()
+        return member
+
     def followers(self):
         writer = self.writer()
         return [member for member in self.alive() if member is not writer]
 
-    def wait_level(self):
-        """Until the writer knows that all members have everything."""
+    def wait_level(self, votes_only=False):
+        """Until the writer knows that all members have everything; with VOTES_ONLY, that all of them count."""
         def level():
             state = self.writer().state()
             return state and len(state["members"]) == len(self.members) and all(
                 member["node"] == state["node"] or
-                (member["votes"] and member["level"] and member["bytes_behind"] == 0) for member in state["members"])
+                (member["votes"] and member["level"] and (votes_only or member["bytes_behind"] == 0))
+                for member in state["members"])
         wait_for(level, "all members are level")
+
+
+class Work:
+    """Threads that write files to whichever member writes, each file with an fsync, and remember what was acknowledged."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.done = {}  # name -> content
+        self.ends = False
+        self.broken = []
+        self.threads = [threading.Thread(target=self._run, args=(n,), daemon=True) for n in range(3)]
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
+
+    def stop(self):
+        self.ends = True
+        for thread in self.threads:
+            thread.join(PATIENCE)
+            check(not thread.is_alive(), "a thread that writes does not end")
+        check_eq(self.broken, [], "what ended the threads that write")
+
+    def wait(self, count):
+        """COUNT more files."""
+        wanted = len(self.done) + count
+        wait_for(lambda: len(self.done) >= wanted or self.broken, f"{count} more files are written")
+
+    def _run(self, number):
+        try:
+            for n in range(1 << 30):
+                while not self.ends and not self._write(f"{number}-{n}", b"%d %d " % (number, n) * (1 + n * 37 % 3000)):
+                    time.sleep(0.01)
+                if self.ends:
+                    return
+        except Exception as error:
+            self.broken.append(repr(error))
+
+    def _write(self, name, content):
+        """False: this member does not write, or not any more. Nobody knows what became of the file."""
+        with contextlib.suppress(OSError, Failure):
+            for member in self.cluster.alive():
+                if member.role() == "writer":
+                    write(member / name, content, sync=True)
+                    self.done[name] = content
+                    return True
+        return False
+
+    def check(self, member):
+        lost = [name for name, content in list(self.done.items()) if self._read(member / name) != content]
+        check_eq(lost, [], f"lost of {len(self.done)} acknowledged files")
+
+    @staticmethod
+    def _read(path):
+        with contextlib.suppress(FileNotFoundError):
+            return read(path)
+        return None
 
 
 def picture(top):

@@ -6,11 +6,13 @@
  * A loop device over "image" is a disk that dies on demand: what stands above it sees real EIOs from the block layer, on
  * every way to the disk, io_uring among them. The bytes are those of the file BACKING.
  *
- * CONTROL is a file of 12 little-endian 32-bit words that the test maps too, a triple of {reads, writes, flushes} each:
+ * CONTROL is a file of 14 little-endian 32-bit words that the test maps too. Most are triples of {reads, writes, flushes}:
  *   0  error   errno to fail with; 0: succeed
  *   3  skip    how many still succeed before the first failure
  *   6  count   how many were asked for so far; failfs adds, the test reads and resets
  *   9  times   how many fail, then error becomes 0; 0: all from then on
+ *  12  power   0: it is never cut; 1: it is on; 2: the test cuts it; 3: it is off, and everything fails
+ *  13  seed    decides which of the sectors that no flush has covered survive a cut
  */
 #define FUSE_USE_VERSION 35
 
@@ -18,8 +20,10 @@
 #include <fcntl.h>
 #include <fuse3/fuse.h>
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -32,17 +36,72 @@ struct control {
 	_Atomic int32_t skip[OPERATIONS];
 	_Atomic int32_t count[OPERATIONS];
 	_Atomic int32_t times[OPERATIONS];
+	_Atomic int32_t power, seed;
+};
+
+enum power { POWER_ALWAYS, POWER_ON, POWER_CUT, POWER_OFF };
+enum { SECTOR = 512 };
+
+/* A write that no flush has covered yet: what was there before it. */
+struct unflushed {
+	struct unflushed *earlier;
+	off_t offset;
+	size_t size;
+	char before[];
 };
 
 static const char image_path[] = "/image";
 
 static int backing;
 static struct control *control;
+static struct unflushed *newest;
+
+static void remember(size_t size, off_t offset)
+{
+	struct unflushed *write = malloc(sizeof(*write) + size);
+
+	if (!write)
+		abort();
+	*write = (struct unflushed){.earlier = newest, .offset = offset, .size = size};
+	if (pread(backing, write->before, size, offset) != (ssize_t)size)
+		abort();
+	newest = write;
+}
+
+/* Of each sector, LOST in a hundred go back to what they were before one of these writes. */
+static void settle(unsigned lost)
+{
+	unsigned seed = (unsigned)atomic_load(&control->seed);
+
+	while (newest) {
+		struct unflushed *write = newest;
+		for (size_t at = 0; lost > 0 && at < write->size; at += SECTOR)
+			if ((unsigned)rand_r(&seed) % 100 < lost &&
+			    pwrite(backing, write->before + at, SECTOR,
+				   write->offset + (off_t)at) != SECTOR)
+				abort();
+		newest = write->earlier;
+		free(write);
+	}
+}
+
+static bool has_power(void)
+{
+	static const unsigned lost[] = {0, 2, 50, 100};
+
+	if (atomic_load(&control->power) == POWER_CUT) {
+		settle(lost[(unsigned)atomic_load(&control->seed) % 4]);
+		atomic_store(&control->power, POWER_OFF);
+	}
+	return atomic_load(&control->power) != POWER_OFF;
+}
 
 /* 0, or the error that the test wants. The filesystem runs in one thread: the words change under the test's hand only. */
 static int verdict(enum operation operation)
 {
 	atomic_fetch_add(&control->count[operation], 1);
+	if (!has_power())
+		return -EIO;
 	int error = atomic_load(&control->error[operation]);
 	if (error == 0)
 		return 0;
@@ -114,6 +173,8 @@ static int fail_write(const char *path, const char *data, size_t size, off_t off
 	int r = verdict(OPERATION_WRITE);
 	if (r < 0)
 		return r;
+	if (atomic_load(&control->power) != POWER_ALWAYS)
+		remember(size, offset);
 	ssize_t n = pwrite(backing, data, size, offset);
 	return n < 0 ? -errno : (int)n;
 }
@@ -123,7 +184,10 @@ static int fail_fsync(const char *path, int data_only, struct fuse_file_info *in
 	(void)path;
 	(void)data_only;
 	(void)info;
-	return verdict(OPERATION_FLUSH);
+	int r = verdict(OPERATION_FLUSH);
+	if (r == 0)
+		settle(0);
+	return r;
 }
 
 int main(int argc, char **argv)

@@ -9,6 +9,8 @@ from lib import *
 
 READ, WRITE, FLUSH = range(3)
 OPERATIONS = ("read", "write", "flush")
+WORDS_SIZE, POWER, POWER_SEED = 56, 12, 13
+POWER_ON, POWER_CUT, POWER_OFF = 1, 2, 3
 
 
 def as_root():
@@ -31,9 +33,13 @@ def failfs_binary():
 
 
 class FailingDisk:
-    """A mounted ext4 without a journal, on a disk that fails when told to. `path` is where it is mounted."""
+    """A mounted ext4 without a journal, on a disk that fails when told to. `path` is where it is mounted.
 
-    def __init__(self, size=192 * MIB):
+    With LOSES_POWER it has a journal, and its power can be cut.
+    """
+
+    def __init__(self, size=192 * MIB, loses_power=False):
+        self.loses_power = loses_power
         as_root()
         self.size = size
 
@@ -54,13 +60,16 @@ class FailingDisk:
         with open(backing, "wb") as file:
             file.truncate(self.size)
         with open(control, "wb") as file:
-            file.write(bytes(48))
+            file.write(bytes(WORDS_SIZE))
         # Without a journal an EIO reaches who caused it, and no one else; the disk is well again afterwards.
-        run(["mkfs.ext4", "-q", "-F", "-O", "^has_journal", "-E", "lazy_itable_init=0", backing])
+        run(["mkfs.ext4", "-q", "-F", "-O", "has_journal" if self.loses_power else "^has_journal",
+             "-E", "lazy_itable_init=0", backing])
         with open(control, "r+b") as file:
-            self.words = mmap.mmap(file.fileno(), 48)
+            self.words = mmap.mmap(file.fileno(), WORDS_SIZE)
+        self.word(POWER, POWER_ON if self.loses_power else 0)
         process = subprocess.Popen([failfs_binary(), backing, control, fuse], preexec_fn=die_with_parent)
         self.stack.callback(self._end, process, fuse)
+        self.pid = process.pid
         wait_for(lambda: is_mounted(fuse) or process.poll() is not None, "failfs to be mounted")
         check(process.poll() is None, "failfs ended at once")
         self.loop = run(["losetup", "--find", "--show", f"{fuse}/image"]).out.strip()
@@ -90,6 +99,30 @@ class FailingDisk:
         self.word(3 + operation, skip)
         self.word(9 + operation, times)
         self.word(operation, error)
+
+    @contextlib.contextmanager
+    def hanging(self):
+        """Meanwhile the disk answers nothing."""
+        os.kill(self.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self.pid, signal.SIGCONT)
+
+    def cut_power(self, seed):
+        """Of what no flush has covered, SEED decides which sectors stay. From now on everything fails."""
+        self.word(POWER_SEED, seed)
+        self.word(POWER, POWER_CUT)
+        with contextlib.suppress(OSError), open(self.loop, "rb") as device:
+            os.fsync(device.fileno())  # an idle disk notices it so
+        wait_for(lambda: self.word(POWER) == POWER_OFF, "the power is off")
+
+    def boot(self):
+        """After the cut, when nobody uses the disk any more. The kernel forgets all that it knew of it."""
+        wait_for(lambda: run(["umount", self.path], ok=None).code == 0, "the disk is unmounted")
+        run(["blockdev", "--flushbufs", self.loop])
+        self.word(POWER, POWER_ON)
+        run(["mount", self.loop, self.path])
 
     def heal(self):
         for operation in (READ, WRITE, FLUSH):

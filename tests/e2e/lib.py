@@ -194,6 +194,15 @@ def protofs(*args, **kwargs):
     return run([PROTOFS, *args], **kwargs)
 
 
+def refused(*args, code=1, says=(), **kwargs):
+    """A command that must fail with CODE, and say why: all of SAYS, behind the program's name."""
+    done = protofs(*args, ok=code, **kwargs)
+    for word in says:
+        check_in(str(word), done.err, f"the message of protofs {' '.join(map(str, args))}")
+    check(done.err.startswith("protofs"), f"the message does not begin with the program's name: {done.err!r}")
+    return done
+
+
 def have(program):
     return shutil.which(program, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin")
 

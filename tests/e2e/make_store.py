@@ -21,6 +21,7 @@ class Contents:
     def __init__(self, mnt):
         self.mnt = mnt
         self.atoms, self.segments, self.files, self.roots = {}, {}, {}, {}
+        self.ordinary = {}
 
     def put(self, data, format="raw"):
         pointer = put(self.mnt, data, format)
@@ -52,7 +53,7 @@ class Contents:
         return {
             "atoms": self.atoms,
             "segments": {n: {"size": len(d), "xxh3": xxh3(d)} for n, d in self.segments.items()},
-            "files": {n: base64.b64encode(d).decode() for n, d in self.files.items()},
+            "ordinary": self.ordinary, "files": {n: base64.b64encode(d).decode() for n, d in self.files.items()},
             "roots": self.roots,
         }
 
@@ -60,6 +61,39 @@ class Contents:
 def dull(number, size):
     """SIZE bytes that no other NUMBER has, and that take no room in an archive."""
     return (b"%015d\n" % number * (size // 16 + 1))[:size]
+
+
+def small_files_with_a_past(contents):
+    """Changed in place, renamed over each other, removed, and moved to another segment by a compaction."""
+    space = f"{contents.mnt}/space"
+    contents.file("large", dull(4, 1 << 20))
+    for n in range(200):
+        contents.file("often", dull(n, 30_000))
+    contents.file("edited", b"0123456789")
+    with open(f"{space}/edited", "r+b", buffering=0) as file:
+        file.seek(5)
+        file.write(b"five")
+        file.truncate(12)
+    contents.files["edited"] = b"01234five9\0\0"
+    contents.file("moved", b"moved here\n")
+    contents.file("replaced", b"x")
+    os.rename(f"{space}/moved", f"{space}/replaced")
+    contents.files["replaced"] = contents.files.pop("moved")
+    for n in range(30):
+        contents.file(f"note {n}", b"note %d\n" % n)
+    for n in range(0, 30, 3):
+        contents.remove(f"note {n}")
+    sync_directory(space)
+
+
+def ordinary_files(contents):
+    """Version 0.1.0, whose top directory lists space/, has none."""
+    if "space" in os.listdir(contents.mnt):
+        return
+    os.mkdir(f"{contents.mnt}/directory")
+    for name, data in (("directory/first", b"the first file\n"), ("large", dull(5, 300_000))):
+        write(f"{contents.mnt}/{name}", data, sync=True)
+        contents.ordinary[name] = {"size": len(data), "xxh3": xxh3(data)}
 
 
 def fill(contents):
@@ -70,6 +104,8 @@ def fill(contents):
     contents.file("gone", b"x")
     contents.remove("gone")
     contents.file("empty", b"")
+    small_files_with_a_past(contents)
+    ordinary_files(contents)
     contents.set_root(contents.put(b'{"name": "ada"}', "json"))
     contents.set_root(contents.put(msgpack.packb({"name": "bob"}), "msgpack"))
     contents.put(b"raw")

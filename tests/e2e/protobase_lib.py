@@ -19,11 +19,12 @@ def names(*args, **kwargs):
 
 
 class Clients:
-    """Two clients that commit to one database, and what was acknowledged to them."""
+    """Clients that commit to one database, and what was acknowledged to them: two at MNT, or one on each of MEMBERS."""
 
-    def __init__(self, store, mnt):
+    def __init__(self, store, mnt, members=()):
         self.mnt = mnt
-        self.logs = {name: os.path.join(store.base, f"acknowledged-{name}") for name in "ab"}
+        self.members = dict(zip("abcdefg", members))
+        self.logs = {name: os.path.join(store.base, f"acknowledged-{name}") for name in self.members or "ab"}
         self.errors = os.path.join(store.base, "errors")
         self.running = {}
         python("""
@@ -42,9 +43,10 @@ space.close()
         """Starts those that do not run."""
         for name, log in self.logs.items():
             if name not in self.running:
+                args = [str(self.members[name]), "db", name, "reopen"] if self.members else [self.mnt, "db", name]
                 with open(log, "a") as out, open(self.errors, "a") as err:
                     self.running[name] = subprocess.Popen(
-                        ["/usr/bin/python3", f"{PACKAGE}/tests/commit_forever.py", self.mnt, "db", name],
+                        ["/usr/bin/python3", f"{PACKAGE}/tests/commit_forever.py", *args],
                         stdout=out, stderr=err, env=ENVIRONMENT, preexec_fn=die_with_parent)
 
     def kill9(self):

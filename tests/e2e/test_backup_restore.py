@@ -520,8 +520,8 @@ def small_files_that_move_during_a_backup():
         with stopped_backup(mnt, target, large):
             deadline = time.monotonic() + PATIENCE
             while os.path.exists(mnt / f"wal/{old}"):
-                check(time.monotonic() < deadline, "the small files were not compacted")
-                write(mnt / "space/busy", random_bytes(100_000), sync=True)
+                check(time.monotonic() < deadline, "no sweep has moved the small files")
+                write(mnt / "space/busy", random_bytes(8 * MIB), sync=True)
         with Store(init=False) as other:
             protofs("restore", target, other.dir)
             with other.mount() as again:

@@ -309,8 +309,8 @@ def errors_say_why():
             write(mnt / f"space/{segment}", frame(b"x"))
         publish(mnt, Pointer(segments[0], 0))
         for want, why, refused_calls in [
-                (errno.EFBIG, "1 MiB", [lambda: write(mnt / "space/two", bytes(2 * MIB)),
-                                        lambda: os.truncate(mnt / "space/two", 2 * MIB)]),
+                (errno.EFBIG, "1 MiB", [lambda: write(mnt / "space/space_root.2.tmp", bytes(2 * MIB)),
+                                        lambda: os.truncate(mnt / "space/space_root.2.tmp", 2 * MIB)]),
                 (errno.EPERM, "directories", [lambda: os.mkdir(mnt / "space/d"), lambda: os.mkdir(mnt / "atoms/in/d")]),
                 (errno.EROFS, "remove the name", [overwrite, overwrite]),
                 (errno.EPERM, "noprotect", [lambda s=s: os.unlink(mnt / f"space/{s}") for s in segments])]:

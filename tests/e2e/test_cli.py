@@ -6,15 +6,6 @@ VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "fsck"
          "clone", "cluster", "prune", "bench", "version")
 
 
-def refused(*args, code=1, says=(), **kwargs):
-    """A command that must fail with CODE, say why on stderr (all of SAYS), and print nothing."""
-    done = protofs(*args, ok=code, **kwargs)
-    for word in says:
-        check_in(str(word), done.err, f"the message of protofs {' '.join(map(str, args))}")
-    check(done.err.startswith("protofs"), f"the message does not begin with the program's name: {done.err!r}")
-    return done
-
-
 @contextlib.contextmanager
 def both(*init_args, **mount_args):
     """Yields a function that names the same store twice: first itself, later its mount."""

@@ -93,13 +93,6 @@ def durable(path):
     return {k: int(v) for k, v in (item.split("=") for item in text.split())}
 
 
-def refused(*args, code=1, says=(), **kwargs):
-    done = protofs(*args, ok=code, **kwargs)
-    for word in says:
-        check_in(str(word), done.err, f"the message of protofs {' '.join(map(str, args))}")
-    return done
-
-
 # ---- The life of a store -------------------------------------------------------------------------
 
 
@@ -2134,6 +2127,7 @@ def scrub_cloud_reads_every_object_also_while_mounted():
         flip(os.path.join(store.cloud.dir, f"wal/{pointer.segment}/{BLOCK:020}"), 77)
         done = refused("scrub", mnt, "--cloud", says=[pointer.segment, f"{BLOCK:020}"])
         check_in("1 problems", done.out, "scrub --cloud of a damaged object")
+        flush(mnt)  # or the mount may write to the bucket while it is emptied
         empty_bucket(store)
         refused("scrub", mnt, "--cloud", says=["there is no manifest"])
     with Store() as store:
@@ -2209,7 +2203,7 @@ def a_bucket_that_has_lost_an_object_gives_back_the_rest():
         for lost in (files, pointer.segment):
             shutil.rmtree(f"{bucket}/wal/{lost}")
         refused("restore", bucket, f"{store.base}/new", "--accept",
-                says=[files, "small files of space/ may be missing", f"its root points at {pointer}"])
+                says=[files, "files may be missing", f"its root points at {pointer}"])
 
 
 @test

@@ -2,70 +2,6 @@
 """Three members keep one store: followers show what the writer writes, and no acknowledged byte is lost with a member."""
 from cluster_lib import *
 from failing_disk import WRITE, FailingDisk
-import protobase_lib as protobase
-
-WRITERS = 3
-
-
-class Work:
-    """Threads that write files to whichever member writes, each file with an fsync, and remember what was acknowledged."""
-
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.done = {}  # name -> content
-        self.ends = False
-        self.broken = []
-        self.threads = [threading.Thread(target=self._run, args=(n,), daemon=True) for n in range(WRITERS)]
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.stop()
-
-    def stop(self):
-        self.ends = True
-        for thread in self.threads:
-            thread.join(PATIENCE)
-            check(not thread.is_alive(), "a thread that writes does not end")
-        check_eq(self.broken, [], "what ended the threads that write")
-
-    def wait(self, count):
-        """COUNT more files."""
-        wanted = len(self.done) + count
-        wait_for(lambda: len(self.done) >= wanted or self.broken, f"{count} more files are written")
-
-    def _run(self, number):
-        try:
-            for n in range(1 << 30):
-                while not self.ends and not self._write(f"{number}-{n}", b"%d %d " % (number, n) * (1 + n * 37 % 3000)):
-                    time.sleep(0.01)
-                if self.ends:
-                    return
-        except Exception as error:
-            self.broken.append(repr(error))
-
-    def _write(self, name, content):
-        """False: this member does not write, or not any more. Nobody knows what became of the file."""
-        with contextlib.suppress(OSError, Failure):
-            for member in self.cluster.alive():
-                if member.role() == "writer":
-                    write(member / name, content, sync=True)
-                    self.done[name] = content
-                    return True
-        return False
-
-    def check(self, member):
-        lost = [name for name, content in list(self.done.items()) if self._read(member / name) != content]
-        check_eq(lost, [], f"lost of {len(self.done)} acknowledged files")
-
-    @staticmethod
-    def _read(path):
-        with contextlib.suppress(FileNotFoundError):
-            return read(path)
-        return None
 
 
 @test
@@ -99,6 +35,54 @@ def followers_show_what_the_writer_writes():
             check_eq(read(follower / "space/settings"), b"a small file", "a small file")
             check_eq(Pointer.of_json(read(follower / "space/space_root")), pointer, "space_root")
         wait_same([writer, *followers])
+
+
+def sweep(cluster):
+    """Gives the writer a reason to merge its runs and move its data, and waits until all members have removed the old segments."""
+    write(cluster.writer() / "garbage", bytes(range(256)) * (100 * MIB // 256), sync=True)
+    cluster.wait_level()
+    os.unlink(cluster.writer() / "garbage")
+    for member in cluster.members:
+        wait_for(lambda: int(run(["du", "-sm", member.store.dir], ok=(0, 1)).out.split()[0]) < 60, "a sweep", interval=0.5)
+
+
+@test
+def followers_show_snapshots():
+    """Also after the writer has merged its runs and moved the data, and never one that was given up."""
+    with Cluster() as cluster:
+        writer, follower, kept = cluster.writer(), cluster.followers()[0], {}
+        for name in ("monday", "tuesday"):
+            write(writer / "file", random_bytes(2 * MIB))
+            write(writer / f"of {name}", name.encode())
+            os.setxattr(writer / "file", "user.day", name.encode() * 3000)
+            os.mkdir(writer / f"snap/{name}")
+            kept[name] = picture(writer / f"snap/{name}")
+        wait_for(lambda: sorted(os.listdir(follower / "snap")) == sorted(kept), "the follower lists the snapshots")
+        check_errno(errno.EROFS, "a snapshot on a follower", lambda: os.mkdir(follower / "snap/sunday"))
+        check_errno(errno.EROFS, "giving one up there", lambda: os.rmdir(follower / "snap/monday"))
+        for _ in range(2):
+            for name, files in kept.items():
+                check_eq(picture(follower / f"snap/{name}"), files, f"{name} on the follower")
+                check_eq(os.getxattr(follower / f"snap/{name}/file", "user.day"), name.encode() * 3000, "an attribute")
+            write(writer / "file", random_bytes(2 * MIB), sync=True)
+            sweep(cluster)
+
+        held = os.open(follower / "snap/monday/file", os.O_RDONLY | os.O_DIRECT)
+        try:
+            os.rmdir(writer / "snap/monday")
+            sweep(cluster)
+            os.mkdir(writer / "snap/wednesday")
+            wait_for(lambda: os.path.exists(follower / "snap/wednesday"), "the follower has seen all that")
+            check_errno(errno.ESTALE, "reading what was given up", lambda: os.pread(held, 4096, 0))
+        finally:
+            os.close(held)
+        check_eq(sorted(os.listdir(follower / "snap")), ["tuesday", "wednesday"], "the snapshots that are left")
+        check_eq(picture(follower / "snap/tuesday"), kept["tuesday"], "the one that was kept")
+
+        os.rmdir(writer / "snap/tuesday")
+        os.mkdir(writer / "snap/thursday")
+        writer.kill9()
+        check_eq(sorted(os.listdir(cluster.writer() / "snap")), ["thursday", "wednesday"], "the snapshots of the next writer")
 
 
 @test
@@ -166,6 +150,26 @@ def without_a_majority_fsync_waits_and_reading_goes_on():
 
 
 @test
+def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
+    with Cluster(3, "flush_interval=10ms") as cluster:
+        writer, followers = cluster.writer(), cluster.followers()
+        path = writer / f"space/{new_uuid()}"
+        with open(path, "ab", buffering=0) as file:
+            for follower in followers:
+                os.kill(follower.mount.pid, signal.SIGSTOP)
+            file.write(frame(b"x" * 91))
+            wait_for(lambda: os.getxattr(path, "user.protofs.durable").startswith(b"local=100 quorum=0"), "the disk has the bytes")
+            waiting = threading.Thread(target=os.fsync, args=(file.fileno(),), daemon=True)
+            waiting.start()
+            waiting.join(0.5)
+            check(waiting.is_alive(), "an fsync returned without a majority")
+            for follower in followers:
+                os.kill(follower.mount.pid, signal.SIGCONT)
+            waiting.join(PATIENCE)
+            check(not waiting.is_alive(), "an fsync goes on waiting though the majority is back")
+
+
+@test
 def a_writer_that_is_cut_off_acknowledges_nothing():
     with Cluster(network=True) as cluster:
         old = cluster.writer()
@@ -197,7 +201,7 @@ def a_writer_that_is_cut_off_acknowledges_nothing():
 @test
 def a_writer_whose_disk_fails_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
-        failing = cluster.writer()
+        failing = cluster.elect(cluster.members[0])
         write(failing / "before", b"before", sync=True)
         disk.fail(WRITE)
         with contextlib.suppress(OSError):
@@ -243,28 +247,6 @@ def a_member_joins_while_somebody_writes():
         work.stop()
         wait_same(cluster.members)
         work.check(cluster.members[2])
-
-
-@test
-def commits_of_protobase_survive():
-    with Cluster() as cluster:
-        writer = cluster.writer()
-        clients = protobase.Clients(writer.store, str(writer))
-        clients.start()
-        clients.wait_for_commits(10)
-        writer.kill9()
-        clients.kill9()
-        clients.mnt = str(cluster.writer())
-        check(clients.check() >= 20, "commits were acknowledged")
-        clients.start()
-        clients.wait_for_commits(5)
-        clients.kill9()
-        clients.check()
-        writer.start()
-        cluster.wait_level()
-        clients.mnt = str(writer)
-        wait_for(lambda: read(writer / "space/space_root") == read(cluster.writer() / "space/space_root"), "the same root")
-        clients.check()
 
 
 main()

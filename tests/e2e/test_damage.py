@@ -267,46 +267,39 @@ def what_is_gone_is_taken_from_a_backup():
             mnt.umount()
 
 
+SMALL = b"a small file " * 3000
+
+
+def damaged_space(store, mnt, which):
+    """Small files; then the smallest (0: the log) or largest (-1: data) of their segments is damaged. Its name."""
+    write(mnt / "space/small", SMALL, sync=True)
+    for name in "one", "two", "three":
+        write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
+    mnt.umount()
+    part = sorted((p for p in files_of(store) if "/segments/" in p), key=os.path.getsize)[which]
+    flip(part, 20_000)
+    mnt.start()
+    return os.path.basename(os.path.dirname(part))
+
+
 @test
-def a_file_of_space_whose_changes_are_damaged_is_an_error_until_that_is_accepted():
+def a_file_of_space_whose_names_are_damaged_is_an_error():
+    """It is not taken for one that never was."""
     with Store(*GEOMETRY) as store, store.mount() as mnt:
-        write(mnt / "space/lost", words(40_000), sync=True)
-        write(mnt / "space/filler", random_bytes(100_000), sync=True)
-        write(mnt / "space/kept", b"whole", sync=True)
-        mnt.umount()
-        (meta,) = [p for p in files_of(store) if "/segments/" in p]
-        flip(meta, 20_000)
-        mnt.start()
-        name = os.path.basename(os.path.dirname(meta))
+        name = damaged_space(store, mnt, 0)
         check_in(name, errors_text(mnt), ".ctl/errors names the segment")
-        check_errno(errno.EIO, "opening a file that may be the damaged one", read, mnt / "space/lost")
-        check_errno(errno.EIO, "making it anew", write, mnt / "space/lost", b"as if it had never been")
-        check_eq(read(mnt / "space/kept"), b"whole", "a file whose changes can be read")
+        check_errno(errno.EIO, "opening a file that may have been there", read, mnt / "space/small")
+        check_errno((errno.EIO, errno.EROFS), "making it anew", write, mnt / "space/small", b"as if it had never been")
         publish(mnt, put(mnt, b"roots can be published meanwhile"))
-        write(mnt / ".ctl/accept", b"space", flags=os.O_WRONLY)
-        check_errno(errno.ENOENT, "the file that was given up", read, mnt / "space/lost")
-        write(mnt / "space/lost", b"made anew", sync=True)
-        check_errno(errno.EINVAL, "accepting again", write, mnt / ".ctl/accept", b"space", flags=os.O_WRONLY)
-        mnt.umount()
-        store.fsck("--deep")
-        mnt.start()
-        check_eq((read(mnt / "space/kept"), read(mnt / "space/lost")), (b"whole", b"made anew"), "files afterwards")
-        check_eq(errors_text(mnt), "", ".ctl/errors after it")
 
 
 @test
 def a_file_that_cannot_be_read_keeps_no_root_from_going_out():
-    """Its mode is recorded together with its content: both cannot be had."""
     with Store(*GEOMETRY) as store, store.mount() as mnt:
-        write(mnt / "space/a", b"perhaps not the newest", sync=True)
-        for name in "one", "lost", "two":
-            write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
-        mnt.umount()
-        (meta,) = [p for p in files_of(store) if "/segments/" in p]
-        flip(meta, 100_000)
-        mnt.start()
-        check_errno(errno.EIO, "reading it", read, mnt / "space/a")
-        check_errno(errno.EIO, "chmod of it", os.chmod, mnt / "space/a", 0o600)
+        damaged_space(store, mnt, -1)
+        check_errno(errno.EIO, "reading it", read, mnt / "space/one")
+        check_eq(read(mnt / "space/small"), SMALL, "a file whose bytes are elsewhere")
+        os.chmod(mnt / "space/one", 0o600)
         publish(mnt, put(mnt, b"a root after that"))
 
 

@@ -5,10 +5,12 @@ stores/<version of the format>.tar.xz are made by make_store.py with the program
 """
 import base64
 import glob
+import itertools
 
 from lib import *
 
 ARCHIVES = sorted(glob.glob(os.path.join(HERE, "stores", "*.tar.xz")))
+UUID_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.sum)?$")
 
 
 @contextlib.contextmanager
@@ -38,6 +40,8 @@ def check_contents(mnt, want, roots=True):
         check_sum(f"{mnt}/atoms/{pointer}", atom)
     for segment, stream in want["segments"].items():
         check_sum(f"{mnt}/wal/{segment}", stream)
+    for name, file in want.get("ordinary", {}).items():
+        check_sum(f"{mnt}/{name}", file)
     files = {name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}
     check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the small files")
     newest = list(want["roots"].values())[-1]
@@ -101,6 +105,36 @@ def a_backup_is_restored():
                 with store.mount() as mnt:
                     check_contents(mnt, expected["stopped"], roots=False)
                     check_writable(mnt)
+
+
+@test
+def a_backup_is_copied_into_a_mount():
+    """Its files are there at once, whether the store has files of its own or not."""
+    with unpacked("backup") as places:
+        for (top, expected), own in itertools.product(places, (False, True)):
+            with Store() as store, store.mount() as mnt:
+                want = {name: base64.b64decode(text) for name, text in expected["stopped"]["files"].items()}
+                if own:
+                    want["own"] = b"was here before"
+                    write(f"{mnt}/space/own", want["own"])
+                segments = [path for path in glob.glob(f"{top}/backup/**", recursive=True) if UUID_TEXT.search(path)]
+                run(["cp", *filter(os.path.isfile, segments), f"{mnt}/wal/in/"])
+                for when in ("at once", "after a remount"):
+                    check_eq({name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}, want, when)
+                    mnt.remount()
+
+
+@test
+def reading_leaves_the_store_to_the_earlier_version():
+    with unpacked("stopped", "stopped.cloud") as places:
+        for top, expected in places:
+            if expected["stopped"].get("ordinary"):
+                continue  # reading them sets their access times
+            with Store(init=False, at=f"{top}/stopped") as store:
+                before = store.segments()
+                with store.mount("take_over") as mnt:
+                    check_contents(mnt, expected["stopped"])
+                check_eq(store.segments(), before, "the segments")
 
 
 @test

@@ -414,35 +414,24 @@ def leave_room(disk, free_kib):
 
 
 @test
-def an_unmount_that_loses_a_change_of_a_small_file_fails():
-    """A truncate is answered before it is recorded; on a full disk it never is."""
+def a_full_disk_refuses_changes_of_small_files_at_once():
+    """What was accepted is in the backup, and after the next mount."""
     with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
         write(mnt / "space/file", b"old")
         mnt.remount()  # from now on the first change needs room of its own
         leave_room(disk, 0)
-        os.truncate(mnt / "space/file", 0)
-        check_eq(read(mnt / "space/file"), b"", "the file before the unmount")
-        check_in("could not make everything durable", protofs("umount", mnt, ok=1).err, "what umount says")
-        check_eq(mnt.daemon.wait(), 1, "exit code of the daemon")
-        mnt.ended()
-        check_in("closed cleanly: the small file file cannot be recorded", mnt.output(), "what the daemon says at its end")
-
-
-@test
-def a_backup_that_lacks_a_change_of_a_small_file_fails():
-    """The mount shows what a full disk does not take. All else is copied."""
-    with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
-        write(mnt / "space/file", b"old")
-        mnt.remount()
-        leave_room(disk, 0)
-        os.truncate(mnt / "space/file", 0)
-        done = protofs("backup", mnt, f"{store.base}/backup", ok=1)
-        check_in("small file file cannot be recorded", done.err, "what backup says")
+        check_errno(errno.ENOSPC, "truncate", os.truncate, mnt / "space/file", 0)
+        check_errno(errno.ENOSPC, "an append", append, mnt / "space/file", b"more")
+        check_eq(read(mnt / "space/file"), b"old", "the file")
+        protofs("backup", mnt, f"{store.base}/backup")
         with Store(init=False) as other:
             protofs("restore", f"{store.base}/backup", other.dir)
             with other.mount() as again:
-                check_eq(read(again / "space/file"), b"old", "the file as far as the disk has it")
+                check_eq(read(again / "space/file"), b"old", "the file in the backup")
+        mnt.umount()
         os.unlink(f"{disk}/ballast")
+        mnt.start()
+        check_eq(read(mnt / "space/file"), b"old", "the file after the next mount")
 
 
 @test

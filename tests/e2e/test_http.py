@@ -24,6 +24,7 @@ def asked(store, *options):
                 reply = connection.getresponse()
                 return reply.status, reply.getheader("Content-Type"), reply.read().decode()
 
+        ask.url = f"http://127.0.0.1:{port}/"
         yield mnt, ask
 
 
@@ -90,7 +91,7 @@ def a_member_is_ill_without_a_writer():
                     return None
 
                 wait_for(both_vote, "two that vote")
-                check_eq(health(ask_second), (200, "ok\n"), "a member that follows")
+                wait_for(lambda: health(ask_second) == (200, "ok\n"), "a member that follows, and knows that it has everything")
                 first.kill9()
                 code, text = wait_for(lambda: (health(ask_second) or (200,))[0] != 200 and health(ask_second), "503")
                 check_eq(code, 503, text)
@@ -98,6 +99,39 @@ def a_member_is_ill_without_a_writer():
                 first.start()
                 for ask in (ask_first, ask_second):
                     wait_for(lambda ask=ask: health(ask) == (200, "ok\n"), "both are well again")
+
+
+@test
+def a_browser_shows_the_members_the_cloud_and_the_errors():
+    with Store() as store, temporary_dir() as profile:
+        protofs("cluster", "create", store)
+        with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):
+            write(mnt / "atoms/in/<img src=x>.json", b"{")
+            # The browser finds no other host, so it tells nobody of itself.
+            page = run(["chromium", "--headless", "--no-sandbox", "--disable-gpu", f"--user-data-dir={profile}", "--dump-dom",
+                        "--no-proxy-server", "--disable-background-networking",
+                        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ask.url]).out
+    for text in ("<title>protofs</title>", "this member writes", f"file://{store.base}/bucket", "&lt;img src=x&gt;.json"):
+        check_in(text, page, "what the browser has made of the page")
+    check_eq(set(re.findall(r"<(\w+)", page)) - {"html", "head", "meta", "title", "style", "body", "h1", "h2", "p", "strong", "pre"},
+             set(), "elements that could fetch or run something")
+
+
+@test
+def the_board_for_grafana_shows_metrics_that_exist():
+    board = json.loads(read(os.path.join(os.path.dirname(__file__), "../../docker/grafana.json")))
+    shown = set(re.findall(r"protofs_\w+", " ".join(target["expr"] for panel in board["panels"] for target in panel["targets"])))
+    with Store() as store:
+        protofs("cluster", "create", store)
+        with asked(store, f"cloud=file://{store.base}/bucket") as (_, ask):
+            check(len(shown) >= 10, "the board shows something")
+            check_eq(shown - set(re.findall(r"^\w+", ask("/metrics")[2], re.MULTILINE)), set(), "metrics that there are not")
+
+
+@test
+def other_machines_get_figures_and_no_names():
+    with Store() as store, asked(store, "http_public") as (_, ask):
+        check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/")], [200, 200, 403], "the answers")
 
 
 @test

@@ -171,7 +171,7 @@ def other_users_come_in_with_allow_other_only():
 
 @test
 def small_files_are_as_private_elsewhere():
-    """Their segment shows them, too, in wal/ and atoms/, and a restored one still does when it is not needed any more."""
+    """Their segment shows them, too, in wal/ and atoms/, and a restored one still does."""
     if os.geteuid() != 0:
         skip("needs root to become another user")
     with Store() as store, Store(init=False) as restored:
@@ -183,11 +183,6 @@ def small_files_are_as_private_elsewhere():
             protofs("backup", mnt, f"{store.base}/backup")
         protofs("restore", f"{store.base}/backup", restored.dir)
         with restored.mount("allow_other") as mnt:
-            check_private(restored, mnt, segment, pointer)
-            for _ in range(40):
-                write(mnt / "space/busy", random_bytes(10_000), sync=True)
-            mnt.remount()
-            check_in(segment, os.listdir(mnt / "space"), "the restored segment, whose files are in a new one")
             check_private(restored, mnt, segment, pointer)
 
 

@@ -217,10 +217,12 @@ def file_handles_outlive_the_daemon():
         segment = new_uuid()
         append(mnt / f"space/{segment}", frame(b"x"))
         write(mnt / "space/small", b"x", sync=True)
-        names = (f"atoms/{pointer}", f"atoms/{pointer}.frame", f"atoms/{pointer.segment}", f"wal/{segment}", f"wal/{segment}.sum",
-                 f"space/{segment}", "roots/1", "roots/by-time", "wal/in", "atoms", "space")
+        os.makedirs(mnt / "a/deep/directory")
+        write(mnt / "a/deep/file", b"y")
+        names = ("a/deep/directory", "a/deep/file", f"atoms/{pointer}",
+                 f"atoms/{pointer}.frame", f"atoms/{pointer.segment}", f"wal/{segment}", f"wal/{segment}.sum",
+                 f"space/{segment}", "space/small", "roots/1", "roots/by-time", "wal/in", "atoms", "space")
         handles = {name: handle_of(mnt / name) for name in names}
-        small = handle_of(mnt / "space/small")
         mnt.remount()
         write(mnt / "space/other", b"must not be taken for it", sync=True)
         for name, handle in handles.items():
@@ -229,7 +231,6 @@ def file_handles_outlive_the_daemon():
             if not os.path.isdir(mnt / name):
                 check_eq(os.read(fd, 1 << 20), read(mnt / name), f"{name} by its handle")
             os.close(fd)
-        check_errno(errno.ESTALE, "a small file, whose id was of that mount", open_handle, mnt, small)
 
 
 main()

@@ -3,7 +3,7 @@
 from lib import *
 
 FILE_MAX = MIB
-FILES_MAX = 1000
+FILES = 1100
 
 
 # ---- Ordinary small files ----
@@ -77,29 +77,58 @@ def small_files_edit_in_place():
 
 
 @test
-def limits_of_small_files():
+def small_files_are_files_like_others():
+    """They may be large and many, grow without being written anew, and have extended attributes."""
     with Store() as store, store.mount() as mnt:
-        space = mnt / "space"
-        write(f"{space}/full", bytes(FILE_MAX), sync=True)
-        check_errno((errno.EFBIG, errno.ENOSPC), "a small file of 1 MiB and a byte", append, f"{space}/full", b"x")
-        check_errno((errno.EFBIG, errno.ENOSPC), "truncate beyond 1 MiB", os.truncate, f"{space}/full", FILE_MAX + 1)
-        check_eq(read(f"{space}/full"), bytes(FILE_MAX), "the full file")
-        made = 1
-        try:
-            for made in range(1, FILES_MAX + 10):
-                write(f"{space}/f{made}", b"%d" % made)
-        except OSError as error:
-            check_in(error.errno, (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE), "errno of one file too many")
-        check(FILES_MAX - 2 <= made <= FILES_MAX + 2, f"file number {made} was refused, want about {FILES_MAX}")
+        space, data = mnt / "space", random_bytes(20 * MIB)
+        write(f"{space}/large", data, sync=True)
+        before = kept(mnt)
+        for n in range(20):
+            append(f"{space}/large", b"%03d" % n, sync=True)
+        check(kept(mnt) - before < 2 * MIB, f"20 appends of 3 bytes have written {kept(mnt) - before} bytes")
+        os.setxattr(f"{space}/large", "user.colour", b"red")
+        for n in range(FILES):
+            write(f"{space}/f{n}", b"%d" % n)
         os.unlink(f"{space}/f1")
-        write(f"{space}/again", b"room after an unlink")
-        # Segments are not counted.
-        append(f"{space}/{new_uuid()}", frame(b"x"))
         publish(mnt, put(mnt, b"root"))
         mnt.kill9()
         mnt.start()
-        check_eq(read(f"{space}/f{FILES_MAX - 5}"), b"%d" % (FILES_MAX - 5), "one of many")
-        check(not os.path.exists(f"{space}/f1"), "an unlinked file is back")
+        check_eq(read(f"{space}/large"), data + b"".join(b"%03d" % n for n in range(20)), "the large file")
+        check_eq(os.getxattr(f"{space}/large", "user.colour"), b"red", "its attribute")
+        check_eq(set(small_names(mnt)), {"large", *(f"f{n}" for n in range(FILES) if n != 1)}, "names")
+        check_eq(read(f"{space}/f{FILES - 1}"), b"%d" % (FILES - 1), "one of many")
+
+
+def kept(mnt):
+    """Bytes in all segments."""
+    return sum(os.stat(mnt / f"wal/{name}").st_size for name in os.listdir(mnt / "wal") if len(name) == 36)
+
+
+@test
+def a_temporary_root_is_no_place_for_more():
+    with Store() as store, store.mount() as mnt:
+        path = mnt / "space/space_root.1.abc.tmp"
+        write(path, bytes(MIB))
+        check_errno(errno.EFBIG, "1 MiB and a byte", append, path, b"x")
+        check_errno(errno.EFBIG, "truncate beyond 1 MiB", os.truncate, path, MIB + 1)
+        check_eq(read(path), bytes(MIB), "the full file")
+
+
+@test
+def temporary_files_and_small_files_take_each_other_s_names():
+    with Store() as store, store.mount() as mnt:
+        temporary, kept_name = mnt / "space/space_root.old.tmp", mnt / "space/space_root.old"
+        write(kept_name, b"replaced", sync=True)
+        write(temporary, b"first", mode=0o600)
+        os.rename(temporary, kept_name)
+        append(kept_name, b", and more")
+        check_eq(small_names(mnt), ["space_root.old"], "names")
+        mnt.kill9()
+        mnt.start()
+        check_eq((read(kept_name), os.stat(kept_name).st_mode & 0o777), (b"first, and more", 0o600), "the small file")
+        os.rename(kept_name, temporary)
+        check_eq(read(temporary), b"first, and more", "the temporary file")
+        check(not os.path.exists(kept_name), "the small file is still there")
 
 
 @test
@@ -141,41 +170,6 @@ def an_unlinked_open_file_stays_usable():
         check_eq(read(path), b"newer", "the file that was renamed onto it")
         os.close(fd)
         check_eq(small_names(mnt), ["tmpfile"], "names")
-
-
-@test
-def memory_that_unlinked_files_hold_comes_back():
-    """Appends are refused while it is full, leave nothing behind, and roots are published meanwhile."""
-    with Store() as store, store.mount() as mnt:
-        space, root = mnt / "space", put(mnt, b"root")
-        write(f"{space}/log", b"begin")
-        held = []
-        for n in range(32):
-            write(f"{space}/f{n}", bytes(FILE_MAX))
-            held.append(os.open(f"{space}/f{n}", os.O_RDWR))
-            os.unlink(f"{space}/f{n}")
-            os.pwrite(held[-1], b"x", 0)
-        for _ in range(40):
-            check_errno(errno.ENOSPC, "an append without memory", append, f"{space}/log", b"x" * 100_000)
-        check_errno(errno.ENOSPC, "truncate to more without memory", os.truncate, f"{space}/log", FILE_MAX)
-        os.truncate(f"{space}/log", 3)
-        publish(mnt, root)
-        for fd in held:
-            os.close(fd)
-
-        def appended():
-            try:
-                append(f"{space}/log", b"end")
-                return True
-            except OSError as error:
-                check_eq(error.errno, errno.ENOSPC, "errno")
-                return False
-
-        wait_for(appended, "memory for an append")
-        publish(mnt, root)
-        check_eq(read(f"{space}/log"), b"begend", "the file")
-        mnt.remount()
-        check_eq(read(f"{space}/log"), b"begend", "the file after the next mount")
 
 
 @test
@@ -327,7 +321,7 @@ def restored_small_files_do_not_go_with_their_segment():
         for options in ((), ("noprotect",)):
             with restored.mount(*options) as mnt:
                 check_eq(sorted(os.listdir(mnt / "space")), ["doc1", "doc2", "space_root.lock"], "what space/ lists")
-                check_errno(errno.EPERM, "rm of the segment of small files", os.unlink, mnt / f"space/{segment}")
+                check_errno(errno.EPERM, "rm of the segment of files", os.unlink, mnt / f"space/{segment}")
                 check_in(f"space/{segment} holds small files", errors_text(mnt), "why, and what to do")
                 check_errno((errno.EPERM, errno.EROFS), "rm in wal/", os.unlink, mnt / f"wal/{segment}")
                 if have("rsync"):

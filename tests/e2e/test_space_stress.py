@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Everything in space/ at once: small files, locks, fsyncs and publications, with signals into the waits."""
 import multiprocessing
+import threading
 
 from lib import *
 
@@ -159,6 +160,60 @@ def everything_at_once():
         mnt.start()
         check_eq(small_files_of(mnt), before, "the small files after kill -9")
         check_eq(read(mnt / "space/last"), b"synced", "the one that was synced")
+        mnt.umount()
+        store.fsck("--deep")
+
+
+def replace(path, data, sync=False):
+    write(f"{path}.new", data, sync=sync)
+    os.rename(f"{path}.new", path)
+
+
+@test
+def a_crash_loses_nothing_that_was_synced():
+    """Several write, replace and sync; each knows what it was told is durable."""
+    with Store() as store, store.mount() as mnt:
+        want = {f"quiet{n}": random_bytes(rng.randrange(50_000)) for n in range(8)}
+        for name, data in want.items():
+            write(mnt / f"space/{name}", data, sync=True)
+        body = random_bytes(60_000)
+        done = [0, 0, 0]
+
+        def churn(who):
+            n = done[who]
+            try:
+                while True:
+                    n += 1
+                    data = b"%d %d " % (who, n) + body
+                    path = mnt / f"space/busy{who}"
+                    (replace if n % 3 else write)(path, data, sync=n % 2 == 0)
+                    if n % 3:  # the rename comes behind the fsync
+                        fd = os.open(path, os.O_RDWR)
+                        os.fsync(fd)
+                        os.close(fd)
+                        done[who] = n
+            except OSError:
+                pass  # the daemon was killed
+
+        for n in range(6):
+            threads = [threading.Thread(target=churn, args=(who,)) for who in range(len(done))]
+            for thread in threads:
+                thread.start()
+            time.sleep(rng.uniform(0.9, 2.2))
+            mnt.kill9()
+            for thread in threads:
+                thread.join()
+            mnt.start()
+            for name, data in want.items():
+                check_eq(read(mnt / f"space/{name}"), data, f"{name} after crash {n}")
+            for who in range(len(done)):
+                data = read(mnt / f"space/busy{who}")
+                if not data:
+                    continue  # it was just truncated
+                head = data.split(b" ", 2)
+                check_eq((int(head[0]), head[2]), (who, body), f"busy{who} after crash {n}")
+                check(int(head[1]) >= done[who], f"busy{who} is {int(head[1])} after crash {n}, {done[who]} was durable")
+                done[who] = int(head[1])
         mnt.umount()
         store.fsck("--deep")
 

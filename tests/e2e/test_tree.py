@@ -202,6 +202,7 @@ def what_programs_ask_for():
             check_eq(file.read(), b"012xy56789", "a file that is open has no name, and is there")
             file.write(b"more")
             check_eq(os.fstat(file.fileno()).st_nlink, 0, "its links")
+            check_errno(errno.ENXIO, "data before the first byte", os.lseek, file.fileno(), -1, os.SEEK_DATA)
         os.mkdir(mnt / "full")
         for i in range(500):
             write(mnt / f"full/{i}", b"%d" % i)
@@ -214,6 +215,22 @@ def what_programs_ask_for():
         check_errno(errno.ENOTEMPTY, "rmdir", os.rmdir, mnt / "full")
         check_errno(errno.ENAMETOOLONG, "a long name", write, mnt / ("x" * 256), b"")
         shutil.rmtree(mnt / "full")
+
+
+@test
+def who_changes_the_bytes_of_a_program_takes_its_set_id_bits():
+    if os.geteuid() != 0:
+        skip("only root can be another user")
+    with Store() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        path = mnt / "program"
+        write(path, bytes(4096))
+        for command in (["dd", "if=/dev/zero", f"of={path}", "count=1", "bs=4k", "oflag=direct", "conv=notrunc"],
+                        ["fallocate", "--punch-hole", "--length", "100", path]):
+            for mode in (0o6777, 0o6666):
+                os.chmod(path, mode)
+                run(["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", *command])
+                check_eq(run(["stat", "-c", "%a", path]).out, "%o\n" % (mode & 0o777), f"the mode after {command[0]}")
 
 
 @test
@@ -245,6 +262,37 @@ def what_few_programs_ask_for():
         check(read(mnt / "a") == read(mnt / "f") == data, "a copy")
         check(read(mnt / "b") == b"other" + data[5:], "a copy that was changed")
         check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 250, "five copies take no space")
+
+
+@test
+def what_is_removed_stays_while_it_is_used():
+    """The kernel opens pipes by itself, and a working directory is not open at all."""
+    with Store() as store:
+        with store.mount() as mnt:
+            os.mkfifo(mnt / "removed")
+            os.mkfifo(mnt / "replaced")
+            os.mkdir(mnt / "folder")
+            write(mnt / "folder/file", b"")
+            check_errno(errno.ENOTEMPTY, "removing a directory with a file", os.rmdir, mnt / "folder")
+            fds = [os.open(mnt / "removed", os.O_RDWR), os.open(mnt / "replaced", os.O_RDWR), os.open(mnt / "folder", os.O_PATH)]
+            os.unlink(mnt / "removed")
+            os.rename(mnt / "folder/file", mnt / "replaced")
+            os.rmdir(mnt / "folder")
+            os.fchmod(fds[0], 0o640)
+            check_eq([os.fstat(fd).st_nlink for fd in fds], [0, 0, 0], "the links of what was removed")
+            check_eq(os.fstat(fds[0]).st_mode, 0o10640, "the mode of the pipe")
+            for fd in fds:
+                os.close(fd)
+
+            # More than are ever kept at once: each one goes when the kernel forgets it.
+            for _ in range(1500):
+                os.mkfifo(mnt / "pipe")
+                fd = os.open(mnt / "pipe", os.O_RDWR)
+                os.unlink(mnt / "pipe")
+                check_eq(os.fstat(fd).st_nlink, 0, "the links of a pipe")
+                os.close(fd)
+            check_eq(os.listdir(mnt), ["replaced"], "the names that are left")
+        store.fsck("--deep")
 
 
 @test
@@ -326,6 +374,59 @@ def deleted_files_give_their_space_back():
         check_eq(len(read(mnt / "stays")), MIB, "what was not deleted")
 
 
+def files_with_a_past(store, target):
+    """Three mounts change files, so a backup has several segments, and each prefix of them shows something else."""
+    for round_ in range(3):
+        with store.mount() as mnt:
+            write(mnt / "text", b"round %d" % round_)
+            write(mnt / f"large{round_}", words(200_000), sync=True)
+            write(mnt / "space/settings", b"round %d" % round_)
+            write(mnt / f"space/brief{round_}", b"brief", sync=True)
+            if round_:
+                os.unlink(mnt / f"space/brief{round_ - 1}")
+            want = {name: read(mnt / name) for name in os.listdir(mnt)}
+    with store.mount() as mnt:
+        shutil.copytree(mnt / "wal", target, ignore=shutil.ignore_patterns("in"))
+    return want, {"settings": b"round 2", "brief2": b"brief"}
+
+
+def copy_in_and_look(target, mnt, order):
+    """The kernel learns of every state on the way."""
+    for name in order(name for name in os.listdir(target) if len(name) == 36):
+        run(["cp", f"{target}/{name}", f"{target}/{name}.sum", mnt / "wal/in"])
+        os.path.exists(mnt / "large2")
+        found = ({name: read(mnt / name) for name in os.listdir(mnt)},
+                 {name: read(mnt / f"space/{name}") for name in small_names(mnt)})
+    return found
+
+
+@test
+def files_of_a_backup_appear_while_it_is_copied_in():
+    with Store() as store:
+        want = files_with_a_past(store, f"{store.base}/wal")
+        for order in (sorted, lambda names: sorted(names, reverse=True)):
+            with Store() as other, other.mount() as mnt:
+                check_eq(copy_in_and_look(f"{store.base}/wal", mnt, order), want, "files and small files")
+                append(mnt / "text", b", and more")
+                mnt.kill9()
+                mnt.start()
+                check_eq((read(mnt / "text"), read(mnt / "large0")), (b"round 2, and more", want[0]["large0"]), "later")
+
+
+@test
+def a_store_with_files_takes_only_the_small_files_of_a_backup():
+    with Store() as store, Store() as other, other.mount() as mnt:
+        _, small = files_with_a_past(store, f"{store.base}/wal")
+        write(mnt / "own", b"own")
+        write(mnt / "space/own", b"own")
+        want = ({"own": b"own"}, small | {"own": b"own"})
+        check_eq(copy_in_and_look(f"{store.base}/wal", mnt, sorted), want, "files and small files")
+        check_in("Restore them into a new store", errors_text(mnt), ".ctl/errors")
+        mnt.kill9()
+        mnt.start()
+        check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want[1], "after kill -9")
+
+
 @test
 def a_full_disk():
     """ENOSPC comes before bytes are accepted, nothing is lost by it, and removing files gives room again."""
@@ -394,6 +495,19 @@ def damage_has_the_name_of_a_file():
         check_in("'photos/b', from byte", read_text(mnt / ".ctl/errors"), ".ctl/errors")
         for name in ("photos/2025/a", "c"):
             check(read(mnt / name) == files[name], f"{name} can be read")
+
+
+@test
+def fsck_tells_of_a_log_that_lacks_a_piece():
+    with Store() as store:
+        for name in "abc":  # each mount begins a segment of the log
+            with store.mount() as mnt:
+                write(mnt / name, b"x", sync=True)
+        middle = store.segments()[1]
+        for where in ("segments", "sealed"):
+            shutil.rmtree(store / f"{where}/{middle}")
+        check_in("the log of files", store.fsck("--repair", ok=1).err, "what the repair says")
+        check_in("copy its files to a new one", store.fsck(ok=1).err, "what a later check says")
 
 
 @test

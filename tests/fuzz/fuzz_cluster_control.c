@@ -5,6 +5,7 @@
 
 #include "base/invariant.h"
 #include "cluster/control_message.h"
+#include "cluster/request_message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -24,9 +25,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct control_failure failure;
 	struct control_joined joined;
 	struct cluster_status status;
+	struct request asked;
+	struct answer answer;
+	struct fetch fetch;
 
 	if (size == 0)
 		return 0;
+	if (request_read(FRAME_REQUEST, in, &asked) == 0)
+		invariant(asked.kind < REQUEST_KINDS &&
+			  asked.data.data + asked.data.size == data + size);
+	if (answer_read(FRAME_ANSWER, in, &answer) == 0)
+		invariant(answer.result.code <= 0 && strlen(answer.result.text) < size);
+	if (fetch_read(in, &fetch) == 0)
+		invariant(fetch.size > 0 && fetch.size <= FETCH_SIZE_MAX);
 	in.data++;
 	in.size--;
 	switch (data[0] % 4) {

@@ -17,7 +17,6 @@
 #include "fs/node.h"
 #include "fs/roots_pending.h"
 #include "fs/small_file.h"
-#include "fs/space.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -76,7 +75,6 @@ static void try_mount(const char *text)
 	if (small_file_name_ok(text, strlen(text)))
 		invariant(*text && !strchr(text, '/') && strcmp(text, ".") != 0 &&
 			  strcmp(text, "..") != 0);
-	(void)small_file_name_is_temporary(text);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

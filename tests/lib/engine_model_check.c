@@ -22,7 +22,9 @@ static void compare_bytes(struct engine_model *model, const struct model_segment
 	else if (r < 0 || got != length)
 		model_problem(model, "segment %s: read of %zu bytes: %d, %zu bytes (%s)", name,
 			      length, r, got, err.text);
-	for (size_t i = 0; i < length && r == 0 && got == length; i++) {
+	const bool differs = r == 0 && got == length && length > 0 &&
+			     memcmp(data, segment->bytes.data, length) != 0;
+	for (size_t i = 0; differs && i < length; i++) {
 		if (data[i] == segment->bytes.data[i])
 			continue;
 		model_problem(model, "segment %s: wrong byte at %zu of %zu", name, i, length);

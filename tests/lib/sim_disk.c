@@ -465,6 +465,15 @@ static int sim_size(struct disk_file *base, uint64_t *ret)
 	return r;
 }
 
+static uint64_t sim_next_data(struct disk_file *base, uint64_t offset)
+{
+	struct sim_disk *disk = sim_disk_of(base->disk);
+	lock_disk(disk);
+	uint64_t next = sim_image_next_data(&file_of(base)->inode->live, offset);
+	unlock_disk(disk);
+	return next;
+}
+
 static int sim_truncate(struct disk_file *base, uint64_t size)
 {
 	struct sim_disk *disk = sim_disk_of(base->disk);
@@ -560,6 +569,7 @@ static const struct disk_ops sim_ops = {
 	.commit = sim_commit,
 	.flush = sim_flush,
 	.size = sim_size,
+	.next_data = sim_next_data,
 	.truncate = sim_truncate,
 	.reserve = sim_reserve,
 	.mkdir = sim_mkdir,

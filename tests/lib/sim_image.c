@@ -1,5 +1,6 @@
 #include "tests/lib/sim_image.h"
 
+#include <stdbool.h>
 #include <string.h>
 
 #include "base/invariant.h"
@@ -11,18 +12,36 @@ static uint8_t zero_page[SIM_PAGE_SIZE];
 static void page_free(struct sim_image *image, size_t index)
 {
 	uint8_t *page = image->pages[index];
-	if (!page)
-		return;
 	if (page != zero_page)
 		sim_free(page);
 	image->pages[index] = NULL;
 	image->allocated -= SIM_PAGE_SIZE;
 }
 
+/* The first page from INDEX on that is allocated, or page_count. A part is mostly a hole, which is skipped in strides. */
+static size_t page_next(const struct sim_image *image, size_t index)
+{
+	enum { STRIDE = 64 };
+	static uint8_t *const none[STRIDE];
+
+	while (index < image->page_count && !image->pages[index]) {
+		const bool is_hole = index % STRIDE == 0 && index + STRIDE <= image->page_count &&
+				     memcmp((const void *)(image->pages + index),
+					    (const void *)none, sizeof(none)) == 0;
+		index += is_hole ? STRIDE : 1;
+	}
+	return index;
+}
+
+static void pages_free(struct sim_image *image, size_t from)
+{
+	for (size_t i = page_next(image, from); i < image->page_count; i = page_next(image, i + 1))
+		page_free(image, i);
+}
+
 void sim_image_done(struct sim_image *image)
 {
-	for (size_t i = 0; i < image->page_count; i++)
-		page_free(image, i);
+	pages_free(image, 0);
 	sim_free((void *)image->pages);
 	*image = (struct sim_image){0};
 }
@@ -31,7 +50,7 @@ static void pages_extend(struct sim_image *image, size_t count)
 {
 	if (count <= image->page_count)
 		return;
-	size_t more = image->page_count * 2 > count ? image->page_count * 2 : count;
+	size_t more = count + count / 16;
 	image->pages = sim_realloc((void *)image->pages, more * sizeof(uint8_t *));
 	memset((void *)(image->pages + image->page_count), 0,
 	       (more - image->page_count) * sizeof(uint8_t *));
@@ -49,9 +68,9 @@ void sim_image_copy(struct sim_image *to, const struct sim_image *from)
 {
 	*to = (struct sim_image){.allocated = from->allocated, .size = from->size};
 	pages_extend(to, from->page_count);
-	for (size_t i = 0; i < from->page_count; i++) {
+	for (size_t i = page_next(from, 0); i < from->page_count; i = page_next(from, i + 1)) {
 		uint8_t *page = from->pages[i];
-		to->pages[i] = page && page != zero_page ? page_copy(page) : page;
+		to->pages[i] = page != zero_page ? page_copy(page) : page;
 	}
 }
 
@@ -71,6 +90,17 @@ void sim_image_read(const struct sim_image *image, void *data, size_t size, uint
 		offset += piece;
 		size -= piece;
 	}
+}
+
+uint64_t sim_image_next_data(const struct sim_image *image, uint64_t offset)
+{
+	size_t index = page_next(image, (size_t)(offset / SIM_PAGE_SIZE));
+
+	while (index < image->page_count && image->pages[index] == zero_page)
+		index = page_next(image, index + 1);
+	if (index >= image->page_count)
+		return UINT64_MAX;
+	return (uint64_t)index * SIM_PAGE_SIZE > offset ? (uint64_t)index * SIM_PAGE_SIZE : offset;
 }
 
 static void page_write(struct sim_image *image, size_t index, const uint8_t *data, size_t size,
@@ -131,7 +161,6 @@ void sim_image_resize(struct sim_image *image, uint64_t size)
 	size_t index = (size_t)(size / SIM_PAGE_SIZE);
 	if (within && index < image->page_count && image->pages[index])
 		page_write(image, index, NULL, SIM_PAGE_SIZE - within, within);
-	for (size_t i = index + (within ? 1 : 0); i < image->page_count; i++)
-		page_free(image, i);
+	pages_free(image, index + (within ? 1 : 0));
 	invariant(image->allocated % SIM_PAGE_SIZE == 0);
 }

@@ -20,6 +20,8 @@ void sim_image_copy(struct sim_image *to, const struct sim_image *from);
 
 /* Zeros where nothing was written, also beyond the size. */
 void sim_image_read(const struct sim_image *image, void *data, size_t size, uint64_t offset);
+/* As disk_ops.next_data. */
+uint64_t sim_image_next_data(const struct sim_image *image, uint64_t offset);
 /* DATA NULL: zeros. Does not change the size. */
 void sim_image_write(struct sim_image *image, const void *data, size_t size, uint64_t offset);
 /* Counts the pages of a range as allocated. */

@@ -50,7 +50,10 @@ static void bytes(const struct source_model_segment *s, uint8_t *data, size_t si
 		size_t skip = (offset + i) % 8, count = 8 - skip;
 		if (count > size - i)
 			count = size - i;
-		memcpy(data + i, (uint8_t *)&word + skip, count);
+		if (count == sizeof(word)) /* without a call */
+			memcpy(data + i, &word, sizeof(word));
+		else
+			memcpy(data + i, (uint8_t *)&word + skip, count);
 		i += count;
 	}
 }
@@ -69,6 +72,18 @@ static void model_root(struct segment_source *source, struct source_root *ret)
 	pthread_mutex_lock(&m->lock);
 	*ret = m->root;
 	pthread_mutex_unlock(&m->lock);
+}
+
+static int model_root_at(struct segment_source *source, uint64_t seq, struct source_root *ret,
+			 struct reterr *err)
+{
+	struct source_model *m = model_of(source);
+	pthread_mutex_lock(&m->lock);
+	const bool kept = seq > 0 && seq <= m->barrier_count;
+	if (kept)
+		*ret = m->barriers[seq - 1]->root;
+	pthread_mutex_unlock(&m->lock);
+	return kept ? 0 : reterr_set(err, -ENOENT, "there is no such root");
 }
 
 static bool model_next(struct segment_source *source, uint32_t after, struct source_segment *ret)
@@ -347,6 +362,7 @@ static void model_fence(struct segment_source *source, const struct reterr *reas
 
 static const struct segment_source_ops model_ops = {
 	.root = model_root,
+	.root_at = model_root_at,
 	.next = model_next,
 	.find = model_find,
 	.removed = model_removed,

@@ -4,7 +4,7 @@ import errno
 import model_state
 from model_ops import UUIDS
 from model_state import (
-    FILE_MAX, OPEN_ROOT, LOCK, Mismatch, File, Open, Segment, Root, is_temporary, brief,
+    TEMPORARY_MAX, OPEN_ROOT, LOCK, Mismatch, File, Open, Segment, Root, is_temporary, brief,
     name_of, frames_of, pointer_of, check_root_text)
 
 PAGE = 4096
@@ -115,14 +115,14 @@ def put_bytes(s, place, o, at, data, result):
     f = s.files[o.key]
     if o.append and model_state.wrong != "append":
         at = len(f.content)
-    if f.frozen:
-        want_error(result, errno.EPERM)
+    if f.frozen or f.moved:
+        want_error(result, errno.ESTALE if f.moved else errno.EPERM)
         return None
-    if at + len(data) > FILE_MAX:
+    if f.temporary and at + len(data) > TEMPORARY_MAX:
         if not result.ok and not result.lost:
             want_error(result, errno.EFBIG)
             return None
-        data = data[:FILE_MAX - at]
+        data = data[:TEMPORARY_MAX - at]
         if result.ok:
             if not 0 < result.value <= len(data):
                 raise Mismatch(f"wrote {result.value}, a file has room for {len(data)}")
@@ -244,9 +244,9 @@ def resized(content, size):
 
 def resize(s, key, size, result):
     f = s.files[key]
-    if f.frozen:
-        return want_error(result, errno.EPERM)
-    if size > FILE_MAX:
+    if f.frozen or f.moved:
+        return want_error(result, errno.ESTALE if f.moved else errno.EPERM)
+    if f.temporary and size > TEMPORARY_MAX:
         return want_error(result, errno.EFBIG)
     want_ok(result)
     return s.change(key, content=resized(f.content, size), mtime=None)
@@ -411,22 +411,35 @@ def rename(s, process, number, args, result):
     target = s.find(new)
     if target is not None and stay:
         return want_error(result, errno.EEXIST)
+    if is_temporary(new) != s.files[key].temporary:
+        return rename_by_copy(s, key, new, number, result)
     want_ok(result)
     if target == key:
         return None
     if model_state.wrong == "rename" and target is not None:
         return drop_name(s, key)
     f = s.files[key]
-    temporary = is_temporary(new)
     if not f.temporary:
         s.flush(key)
-        s.log += ((("unlink", old, None) if temporary else ("rename", old, new)),)
+        s.log += (("rename", old, new),)
     if target is not None:
         drop_name(s, target, recorded=False)
-    s.files[key] = f._replace(name=new, temporary=temporary, dirty=False)
-    if f.temporary and not temporary:
-        s.record(key)
+    s.files[key] = f._replace(name=new, dirty=False)
     return None
+
+
+def rename_by_copy(s, key, new, copy, result):
+    """Between a temporary file and a small file. Whoever has the old one open keeps it."""
+    f, target = s.files[key], s.find(new)
+    if len(f.content) > TEMPORARY_MAX:
+        return want_error(result, errno.EFBIG)
+    want_ok(result)
+    if target is not None:
+        drop_name(s, target, recorded=False)
+    s.files[copy] = f._replace(name=new, temporary=not f.temporary, dirty=False)
+    s.record(copy)
+    s.files[key] = f._replace(moved=f.temporary)
+    return drop_name(s, key)
 
 
 def rename_to_root(s, process, key, stay, result):
@@ -443,7 +456,8 @@ def rename_to_root(s, process, key, stay, result):
     f = s.files[key]
     if s.is_kept(f):
         s.log += (("unlink", f.name, None),)
-    s.files[key] = f._replace(name=None, frozen=True, dirty=False)
+    # A temporary file is what space_root shows. Who has another one open goes on with it.
+    s.files[key] = f._replace(name=None, frozen=f.temporary, dirty=False)
     s.forget(key)
     return None
 

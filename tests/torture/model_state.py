@@ -5,10 +5,11 @@ A State is one possibility. An operation's result either fits a state, which giv
 not: Mismatch. After operations that ran at the same time there may be several states, as many as there are orders
 that explain all results.
 
-What a kill -9 may take away. Changes of small files form one sequence, `log`: what is left is a prefix of it, and never
-less than what was acknowledged, which is folded into `base`. A change that nobody has flushed ("maybe") may be left or
-not, for as long as its version lasts. A segment keeps a prefix of its bytes, never less than `durable`. A published
-root is there, and all that was written before it. Temporary names, links that wait and held roots go.
+What a kill -9 may take away. Changes of small files' names form one sequence, `log`: what is left is a prefix of it, and
+never less than what was acknowledged, which is folded into `base`. Bytes and attributes that nobody has flushed ("maybe")
+may be left or not, each for itself, until the file is flushed: by fsync, a rename or a root. A segment keeps a prefix of
+its bytes, never less than `durable`. A published root is there, and all that was written before it. Temporary names, links
+that wait and held roots go.
 """
 import errno
 import json
@@ -17,7 +18,7 @@ import struct
 from collections import namedtuple
 
 
-FILE_MAX = 1 << 20
+TEMPORARY_MAX = 1 << 20
 FRAME_MAX = 64 << 30
 ROOT_TEXT_MAX = 512
 HEADER = struct.Struct("<QB")
@@ -45,7 +46,8 @@ class Mismatch(Exception):
 
 
 # name: None without one. dirty: has changed since its last frame. mtime: None is unknown.
-File = namedtuple("File", "name content mode mtime dirty temporary frozen")
+# moved: a temporary file that a rename has copied to a small file.
+File = namedtuple("File", "name content mode mtime dirty temporary frozen moved", defaults=[False])
 # kind "file", "segment" or "gone".
 # rewritten: of a segment that was opened with O_TRUNC and keeps its bytes, those that were written again; None: not so.
 Open = namedtuple("Open", "kind key access append sync position rewritten", defaults=[None])
@@ -268,13 +270,10 @@ class State:
             yield names
 
     def close(self, process, slot):
-        """What close(2) does: a file that could be written is flushed."""
+        """What close(2) does: nothing becomes durable."""
         o = self.opens.pop((process, slot), None)
-        if o is None or o.kind != "file":
-            return
-        if o.access != "r":
-            self.flush(o.key)
-        self.forget(o.key)
+        if o is not None and o.kind == "file":
+            self.forget(o.key)
 
     def close_all(self):
         for process, slot in list(self.opens):
@@ -330,8 +329,10 @@ def replay(names, event):
             names[more] = names.pop(name)
 
 
-def fits(version, seen):
-    return version[0] == seen[0] and version[1] == seen[1] and version[2] in (None, seen[2])
+def fits(versions, seen):
+    """Content, mode and time may each be of another version."""
+    contents, modes, times = zip(*versions)
+    return seen[0] in contents and seen[1] in modes and (None in times or seen[2] in times)
 
 
 def compare_files(names, seen):
@@ -339,7 +340,7 @@ def compare_files(names, seen):
     if set(names) != set(seen.files):
         return f"small files are {sorted(seen.files)}, want {sorted(names)}"
     for name, versions in names.items():
-        if not any(fits(v, seen.files[name]) for v in versions):
+        if not fits(versions, seen.files[name]):
             want = " or ".join(brief(v) for v in versions)
             return f"the small file {name} is {brief(seen.files[name])}, want {want}"
     return None

@@ -1,14 +1,18 @@
 #!/usr/bin/env python3
 """
-A cluster on loopback whose members are killed, stopped, cut off and unmounted at random, alone and together, while clients write.
+A cluster on loopback whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together, while clients
+write, and whoever is the writer uploads.
 
 Each client appends numbered lines to a file of its own, and each line is acknowledged by an fsync. After every change of the
-writer it reads the file there: all lines up to the last acknowledged one must be in it, in order and once. At the end all
-members must show the same.
+writer it reads the file there: all lines up to the last acknowledged one must be in it, in order and once. On all members, others
+count up the root under its lock: no number may be acknowledged twice, and the roots must count without a gap. At the end all
+members, and a clone of the cloud, must show the same.
 """
 
 import contextlib
+import fcntl
 import os
+import random
 import signal
 import threading
 import time
@@ -19,7 +23,7 @@ os.environ.setdefault("PROTOFS", str(part.protofs()))
 
 import cluster_lib  # noqa: E402: it reads the environment
 
-SHORT_ROUNDS = 6
+SHORT_ROUNDS = 8
 CLIENTS = 4
 WRITER_WAIT_S = 120
 
@@ -75,11 +79,74 @@ class Client(threading.Thread):
         return count
 
 
+class Counter(threading.Thread):
+    """Publishes, on any member, an atom with the number of the root's atom and one more."""
+
+    def __init__(self, cluster, acknowledged):
+        super().__init__(daemon=True)
+        self.cluster, self.acknowledged = cluster, acknowledged
+        self.ends = False
+        self.lost = []
+
+    def run(self):
+        while not self.ends:
+            with contextlib.suppress(OSError, IndexError), contextlib.ExitStack() as opened:
+                # After a restart of its daemon the mount is another one, which has not given the lock.
+                def opened_in(directory, name, flags=os.O_RDONLY):
+                    descriptor = os.open(name, flags, dir_fd=directory)
+                    opened.callback(os.close, descriptor)
+                    return descriptor
+                space = opened_in(None, random.choice(self.cluster.alive()) / "space")
+                segment = cluster_lib.new_uuid()
+                self.count(space, opened_in(space, "space_root.lock"), segment,
+                           opened_in(space, segment, os.O_WRONLY | os.O_CREAT | os.O_APPEND))
+            time.sleep(0.05)
+
+    def count(self, space, lock, segment, atoms):
+        def opener(name, flags):
+            return os.open(name, flags, dir_fd=space)
+        for offset in range(0, 50 * 17, 17):
+            time.sleep(0.02)
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            with open("space_root", "rb", opener=opener) as file:
+                root = cluster_lib.Pointer.of_json(file.read())
+            with open(root.segment, "rb", opener=opener) as file:
+                number = int(os.pread(file.fileno(), 8, root.offset + 9)) + 1
+            os.write(atoms, cluster_lib.frame(b"%08d" % number))
+            os.fsync(atoms)
+            with open(f"space_root.{segment}.tmp", "wb", buffering=0, opener=opener) as file:
+                file.write(cluster_lib.Pointer(segment, offset).json())
+            os.rename(f"space_root.{segment}.tmp", "space_root", src_dir_fd=space, dst_dir_fd=space)
+            if number in self.acknowledged:
+                self.lost.append(f"the number {number} was acknowledged twice")
+            self.acknowledged.add(number)
+            fcntl.flock(lock, fcntl.LOCK_UN)
+
+
+class Garbage(threading.Thread):
+    """Overwrites large files, so that sweeps remove segments meanwhile."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.cluster = cluster
+        self.ends = False
+        self.lost = []
+
+    def run(self):
+        while not self.ends:
+            for member in self.cluster.alive():
+                with contextlib.suppress(OSError, AttributeError, ValueError):
+                    if member.role() == "writer":
+                        cluster_lib.write(member / f"garbage{random.randrange(3)}", bytes(2 << 20), sync=True)
+            time.sleep(0.3)
+
+
 def disturb(report, cluster):
     """One trouble, and its end."""
     chance = report.random
     kind = chance.choice(["kill the writer", "kill the writer", "kill one", "kill all", "stop the writer", "stop one",
-                          "stop two", "cut off the writer", "cut off the writer", "cut off one", "unmount the writer"])
+                          "stop two", "cut off the writer", "cut off the writer", "cut off one", "unmount the writer",
+                          "silence the writer", "deafen the writer", "split two", "burn one"])
     members = list(cluster.members)
     chance.shuffle(members)
     if "the writer" in kind:
@@ -94,46 +161,91 @@ def disturb(report, cluster):
             os.kill(member.mount.pid, signal.SIGSTOP)
         elif kind.startswith("cut"):
             cluster.network.away = set(victims)
+        elif kind.startswith("silence"):
+            cluster.network.blocked = {(member, other) for other in cluster.members}
+        elif kind.startswith("deafen"):
+            cluster.network.blocked = {(other, member) for other in cluster.members}
+        elif kind.startswith("split"):
+            cluster.network.blocked = {tuple(victims), tuple(victims[::-1])}
+        elif kind.startswith("burn"):
+            cluster.wait_level(votes_only=True)  # a majority must be left
+            cluster.replace(member)
+            cluster.wait_level(votes_only=True)
+            return
         else:
             member.mount.terminate()
     time.sleep(chance.choice([0, 0.5, 2, 5]))
     for member in victims:
         if kind.startswith("stop"):
             os.kill(member.mount.pid, signal.SIGCONT)
-    cluster.network.away = set()
+    cluster.network.away, cluster.network.blocked = set(), set()
     # Without a majority a member is mounted after some seconds, too.
     for member in victims:
         if not member.alive():
             member.start()
 
 
+def check_roots(mnt, acknowledged):
+    """Root N is of the number N - 1."""
+    count = int(os.path.basename(os.readlink(mnt / "roots/current")))
+    numbers = [int(cluster_lib.read(mnt / f"atoms/{cluster_lib.Pointer.of_json(cluster_lib.read(mnt / f'roots/{n}'))}"))
+               for n in range(1, count + 1)]
+    cluster_lib.check_eq(numbers, list(range(count)), "the numbers of all roots")
+    cluster_lib.check(acknowledged <= set(numbers), f"{max(acknowledged)} was acknowledged, and {count - 1} is the newest")
+
+
+def check_cloud(cluster, url):
+    writer = cluster.writer()
+    cluster_lib.write(writer / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    with cluster_lib.Store(init=False) as clone:
+        cluster_lib.protofs("clone", url, clone)
+        with clone.mount() as mnt:
+            cluster_lib.check_eq(cluster_lib.picture(mnt), cluster_lib.picture(writer), "the files in the cloud")
+            cluster_lib.check_eq(cluster_lib.read(mnt / "space/space_root"), cluster_lib.read(writer / "space/space_root"),
+                                 "the root in the cloud")
+
+
+def work(report, cluster):
+    counted = {0}
+    cluster_lib.publish(cluster.writer(), cluster_lib.put(cluster.writer(), b"%08d" % 0))
+    cluster_lib.write(cluster.writer() / ".ctl/flush", b"1", flags=os.O_WRONLY)
+    clients = [Client(cluster, n) for n in range(CLIENTS)]
+    threads = [*clients, Counter(cluster, counted), Counter(cluster, counted), Garbage(cluster)]
+    for thread in threads:
+        thread.start()
+    rounds = 0
+    while rounds < SHORT_ROUNDS if report.short else report.seconds_left() > 0:
+        lines, roots = sum(client.acknowledged for client in clients), len(counted)
+        cluster_lib.wait_for(lambda: any(thread.lost for thread in threads) or len(counted) > roots + 2 and
+                             sum(client.acknowledged for client in clients) > lines + 20, "clients that write")
+        if any(thread.lost for thread in threads):
+            break
+        disturb(report, cluster)
+        rounds += 1
+    for thread in threads:
+        thread.ends = True
+    for thread in threads:
+        thread.join(WRITER_WAIT_S)
+    cluster.wait_level()
+    cluster_lib.wait_same(cluster.members)
+    for client in clients:
+        client.check(cluster_lib.read(cluster.writer() / client.name), cluster.writer())
+        report.tried("lines with an fsync each", client.acknowledged)
+    for text in (text for thread in threads for text in thread.lost):
+        report.lost()
+        report.fail(f"{text}; --seed {report.seed}")
+    check_roots(cluster.writer(), counted)
+    report.tried("roots", len(counted))
+    report.tried("troubles", rounds)
+
+
 def main(report):
     cluster_lib.rng.seed(report.seed)
-    with cluster_lib.Cluster(report.random.choice([3, 3, 5]), network=True) as cluster:
-        clients = [Client(cluster, n) for n in range(CLIENTS)]
-        for client in clients:
-            client.start()
-        rounds = 0
-        while rounds < SHORT_ROUNDS if report.short else report.seconds_left() > 0:
-            before = sum(client.acknowledged for client in clients)
-            cluster_lib.wait_for(lambda: any(client.lost for client in clients) or
-                                 sum(client.acknowledged for client in clients) > before + 20, "clients that write")
-            if any(client.lost for client in clients):
-                break
-            disturb(report, cluster)
-            rounds += 1
-        cluster.wait_level()
-        for client in clients:
-            client.ends = True
-            client.join(WRITER_WAIT_S)
-        cluster_lib.wait_same(cluster.members)
-        for client in clients:
-            client.check(cluster_lib.read(cluster.writer() / client.name), cluster.writer())
-            report.tried("lines with an fsync each", client.acknowledged)
-            for text in client.lost:
-                report.lost()
-                report.fail(f"{text}; --seed {report.seed}")
-        report.tried("troubles", rounds)
+    with cluster_lib.temporary_dir() as top, cluster_lib.Store("--cloud", f"file://{top}/bucket") as first:
+        with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=True,
+                                 first_at=first.dir) as cluster:
+            work(report, cluster)
+            check_cloud(cluster, f"file://{top}/bucket")
 
 
 part.run(main, "a cluster loses members, and nothing that was acknowledged")

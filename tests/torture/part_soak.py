@@ -20,14 +20,13 @@ from weather import Weather
 import lib
 from cloud_lib import FaultServer, S3Store, cloud_of, flush, flush_and_stop, state_is
 from lib import MIB, Failure, check, check_eq, protofs, stats, wait_for
+from wall_clock import WallClock
 
 # See part_storm: a child of ours must not stop the server that the daemon waits for.
 subprocess._USE_VFORK = False
 
 CLIENTS = (Writer, Writer, Writer, Publisher, SmallWriter, SmallWriter, AtomWriter, Reader, Reader)
 DISK_MAX = 64 * MIB
-FAKETIME = ("/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
-            "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1")
 
 # What each may grow by over the second half, as a part of its mean, and what is never too much (in its unit): the engine
 # keeps 128 sealed parts open, and the client of S3 64 connections, which a short run has not all used yet.
@@ -46,27 +45,10 @@ class Soak:
         self.world.may_fill = True
         self.samples = []
         self.begin = time.monotonic()
-        self.library = next((path for path in FAKETIME if os.path.exists(path)), None)
-        self.clock_file = os.path.join(store.base, "clock")
+        self.clock = WallClock(os.path.join(store.base, "clock"))
         self.mount = lib.Mount(store, "upload_interval=500ms", "segment_size=8M", f"disk_max={DISK_MAX}",
-                               env={**store.env, **self.clock_env()})
+                               env={**store.env, **self.clock.env})
         self.before = {}
-
-    def clock_env(self):
-        """A clock that set_clock moves, of the daemon alone, and only the one that people read."""
-        if not self.library:
-            self.report.note("no jumps of the clock: libfaketime is not installed (Debian: faketime)")
-            return {}
-        self.set_clock(0)
-        return {"LD_PRELOAD": self.library, "FAKETIME_TIMESTAMP_FILE": self.clock_file, "FAKETIME_NO_CACHE": "1",
-                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-                # Else each wait with a timeout ends at once: the threads of the daemon would spin.
-                "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
-
-    def set_clock(self, seconds):
-        with open(self.clock_file + ".new", "w") as file:
-            file.write(f"{seconds:+d}")
-        os.rename(self.clock_file + ".new", self.clock_file)
 
     # ---- What happens to it
 
@@ -98,8 +80,8 @@ class Soak:
         elif kind == "slow":
             self.server.fault("hang", seconds=0.3, answer=True, times=None)
             self.report.injected("S3 slow")
-        elif kind == "clock" and self.library:
-            self.set_clock(rng.choice((-86400, -600, 0, 600, 86400)))
+        elif kind == "clock":
+            self.clock.set(rng.choice((-86400, -600, 0, 600, 86400)))
             self.report.injected("jump of the clock")
         self.work(rng.choice((0.5, 1.0)) if self.report.short else rng.uniform(1, 8))
         if back:
@@ -150,7 +132,7 @@ class Soak:
     def judge(self):
         world, mount = self.world, self.mount
         self.weather.calm()
-        self.set_clock(0)
+        self.clock.set(0)
         if not world.finish(5 if self.report.short else 60):
             self.die_and_live()
             world.must_finish()

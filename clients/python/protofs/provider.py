@@ -73,7 +73,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def append(self, data: bytes) -> tuple[uuid.UUID, int]:
         """Takes DATA and says where it is. It is durable after the next sync()."""
         with self._lock:
-            if self._segment.end >= SEGMENT_SIZE:
+            if self._segment.end >= SEGMENT_SIZE or self._segment.is_over():
                 self._begin_segment()
             return self._segment.id, self._segment.append(data)
 

@@ -78,6 +78,8 @@ class RootLock:
                     if time.monotonic() > deadline:
                         raise self._timed_out("another process") from None
                     time.sleep(_POLL_S)
+            # The daemon of a cluster learns of a close only later, and would refuse the next taker meanwhile.
+            held.callback(fcntl.flock, file, fcntl.LOCK_UN)
             self._space = space
             self._held = held.pop_all()
 

@@ -15,12 +15,14 @@ from __future__ import annotations
 import errno
 import os
 import threading
+import time
 import uuid
 
 from .errors import ProtofsError
 from .mount import Mount
 
 PENDING_MAX = 8 << 20  # bytes; a larger transaction is written while it is being made
+_IDLE_S = 0.1  # no cluster changes its writer in less
 
 
 class Segment:
@@ -36,6 +38,7 @@ class Segment:
         self._tail = (0, bytearray())
         self._memory = threading.Lock()  # of _tail; never held during I/O
         self._writing = threading.Lock()  # taken first
+        self._synced_at = 0.0
 
     @property
     def durable(self) -> int:
@@ -48,6 +51,23 @@ class Segment:
         with self._memory:
             durable, pending = self._tail
             return durable + len(pending)
+
+    def is_over(self) -> bool:
+        """Whether all of it is durable, and it takes no more bytes, as when a cluster has another writer.
+
+        It is asked before an offset is handed out, since that cannot be taken back.
+        """
+        if time.monotonic() < self._synced_at + _IDLE_S or not 0 < self.durable == self.end:
+            return False
+        check_process(self._pid, self._mount)
+        with self._writing:
+            self._close_file()
+            try:
+                self._file = self._open()
+            except OSError:
+                return True  # if a new segment has the same trouble, sync() explains it
+            self._synced_at = time.monotonic()
+            return False
 
     def append(self, data: bytes) -> int:
         """Takes DATA and returns its offset. It is durable after the next sync()."""
@@ -82,6 +102,7 @@ class Segment:
                     with self._memory:
                         durable, pending = self._tail
                         self._tail = (durable + len(data), pending[len(data):])
+                    self._synced_at = time.monotonic()
                 except BaseException:
                     self._close_file()
                     raise

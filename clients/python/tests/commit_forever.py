@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """Commits to a mount until it is killed, and prints each commit that was acknowledged.
 
-usage: commit_forever.py MNT DATABASE NAME
+usage: commit_forever.py MNT DATABASE NAME [reopen]
 
 Several may run at once. They add to one dictionary, so that each commit builds on those before it: a lost one shows.
+With `reopen`, a new storage is opened after each failure, as in a cluster.
 """
 
 import itertools
@@ -26,18 +27,21 @@ def commit(database, value):
     return key
 
 
-def main(mountpoint, name, client):
-    space = ObjectSpace(Storage(mountpoint))
-    database = space.open_database(name)
+def main(mountpoint, name, client, reopen=False):
+    database = None
     for n in itertools.count():
         value = f"{client}.{os.getpid()}.{n}"
         while True:
             try:
+                if database is None:
+                    database = ObjectSpace(Storage(mountpoint)).open_database(name)
                 key = commit(database, value)
                 break
             except ProtofsError as error:  # the daemon was killed, and will be back
                 print(error, file=sys.stderr, flush=True)
                 time.sleep(0.02)
+                if reopen:
+                    database = None
             except Exception as error:
                 if type(error).__name__ != "ProtoLockingException":  # somebody else was faster
                     raise

@@ -11,7 +11,7 @@ static struct block_store *below, *net;
 static struct uploader *uploader;
 static uint32_t log_number;
 static atomic_uint reports;
-static struct reterr last_report, last_io_report;
+static struct reterr last_report, why_kept;
 static pthread_mutex_t report_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static void on_report(void *arg, const struct reterr *event)
@@ -19,8 +19,8 @@ static void on_report(void *arg, const struct reterr *event)
 	(void)arg;
 	pthread_mutex_lock(&report_lock);
 	last_report = *event;
-	if (event->code == -EIO)
-		last_io_report = *event;
+	if (strstr(event->text, "the model keeps it"))
+		why_kept = *event;
 	pthread_mutex_unlock(&report_lock);
 	atomic_fetch_add(&reports, 1);
 }
@@ -471,10 +471,10 @@ START_TEST(test_evict)
 }
 END_TEST
 
-static bool told_of_io(void)
+static bool told_why_kept(void)
 {
 	pthread_mutex_lock(&report_lock);
-	bool told = last_io_report.code != 0;
+	bool told = why_kept.code != 0;
 	pthread_mutex_unlock(&report_lock);
 	return told;
 }
@@ -498,15 +498,15 @@ START_TEST(test_evict_fails)
 	uint32_t other = source_model_add(&source, &uuid, 2, true);
 	source_model_append(&source, other, 101 * BLOCK);
 	flush();
-	while (evicted_of(1) < 83 * BLOCK || !told_of_io()) /* 26 of 109 stay */
+	while (evicted_of(1) < 83 * BLOCK || !told_why_kept()) /* 26 of 109 stay */
 		(void)usleep(1000);
 	ck_assert_uint_eq(evicted_of(0), 0);
 	ck_assert_uint_lt(evicted_of(1), 87 * BLOCK);
 	ck_assert_uint_lt(source.disk_used_calls, source.evictions);
 	pthread_mutex_lock(&report_lock);
-	/* While much is not uploaded yet, that it does not fit may be told, too. */
-	ck_assert_int_eq(last_io_report.code, -EIO);
-	ck_assert_ptr_nonnull(strstr(last_io_report.text, "the model keeps it"));
+	/* The cause is told once: alone, or with the news that too much is not uploaded yet. */
+	ck_assert_int_eq(why_kept.code, strstr(why_kept.text, "disk_max") ? -ENOSPC : -EIO);
+	ck_assert_ptr_nonnull(strstr(why_kept.text, "cannot leave this disk"));
 	pthread_mutex_unlock(&report_lock);
 }
 END_TEST

@@ -211,23 +211,17 @@ static inline int load_one(void *arg, const void *record, size_t size)
 	return r;
 }
 
-static inline void writer_start_as(struct writer *w, struct source_model *source,
-				   struct block_store *net, struct uuid store, uint64_t session,
-				   bool take_over, uint64_t block_size)
+/* OPTIONS says who the writer is; what all writers have in common is filled in here. */
+static inline void writer_start_with(struct writer *w, struct source_model *source,
+				     struct block_store *net, struct upload_plan_options options)
 {
 	struct block_store_status status;
-	*w = (struct writer){.source = source, .net = net, .store = store};
+	*w = (struct writer){.source = source, .net = net, .store = options.store};
 	block_store_status(net, &status);
-	const struct upload_plan_options options = {
-		.store = store,
-		.host = "test",
-		.block_size = block_size,
-		.interval_ms = INTERVAL_MS,
-		.keep_ms = KEEP_MS,
-		.session = session,
-		.take_over = take_over,
-		.conditional = status.conditional,
-	};
+	options.host = "test";
+	options.interval_ms = INTERVAL_MS;
+	options.keep_ms = KEEP_MS;
+	options.conditional = status.conditional;
 	w->plan = calloc(1, sizeof(*w->plan));
 	ck_assert_ptr_nonnull(w->plan);
 	ck_assert_int_eq(upload_plan_init(w->plan, &options), 0);
@@ -235,7 +229,18 @@ static inline void writer_start_as(struct writer *w, struct source_model *source
 			 0);
 	ck_assert_int_eq(upload_plan_loaded(w->plan, NULL), 0);
 	w->io = (struct upload_io){
-		.source = &source->source, .store = net, .block_size = block_size};
+		.source = &source->source, .store = net, .block_size = options.block_size};
+}
+
+static inline void writer_start_as(struct writer *w, struct source_model *source,
+				   struct block_store *net, struct uuid store, uint64_t session,
+				   bool take_over, uint64_t block_size)
+{
+	writer_start_with(w, source, net,
+			  (struct upload_plan_options){.store = store,
+						       .block_size = block_size,
+						       .session = session,
+						       .take_over = take_over});
 }
 
 static inline void writer_start(struct writer *w, struct source_model *source,

@@ -41,6 +41,12 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	(void)pthread_mutex_unlock(&lock);
 }
 
+struct slice cluster_settings(const struct cluster *cluster)
+{
+	(void)cluster;
+	return (struct slice){.size = 0};
+}
+
 int cluster_add(struct cluster *cluster, const struct member *member, struct member_list *ret,
 		struct reterr *err)
 {

@@ -153,7 +153,6 @@ static const struct {
 	{"size=lots", "lots"},
 	{"receivers=0", "receivers"},
 	{"receivers=65", "receivers"},
-	{"durability=quorum", "needs peers"},
 	{"durability=all", "all"},
 	{"durability", "needs a value"},
 	{"cloud=s3://key:secret@bucket/prefix", "no name and password"},

@@ -468,7 +468,10 @@ START_TEST(a_follower_writes_nothing_by_itself)
 	ck_assert_int_eq(engine_check_writable(e, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, "another member") != NULL, "%s", err.text);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), -EROFS);
-	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), -EROFS);
+	/* It may know of a segment whose bytes the writer will take, but it stores none itself. */
+	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
+	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);
+	engine_segment_forget(e, segment);
 	ck_assert_int_eq(engine_segment_begin(e, ENGINE_CLASS_TREE_LOG, &uuid, &segment), -EROFS);
 	segment = engine_segment_find(e, &(struct uuid){{1}});
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);

@@ -69,12 +69,17 @@ START_TEST(test_text_of_a_follower)
 
 	status.writes = false;
 	status.node = 3;
+	status.members[2].votes = true;
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	const char *text = text_of(&out);
 	ck_assert_ptr_nonnull(strstr(text, "this member follows node 1, term 7\n"));
 	ck_assert_ptr_nonnull(strstr(text, "2  host2:7420  follows\n"));
 	buf_clear(&out);
-	status.writer = status.node; /* elected, and not mounted for it yet */
+	status.members[2].votes = false;
+	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
+	ck_assert_ptr_nonnull(strstr(text_of(&out), "term 7; STILL FILLS"));
+	buf_clear(&out);
+	status.writer = status.node; /* elected, and not open for it yet */
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	ck_assert_ptr_nonnull(strstr(text_of(&out), "this member begins to write, term 7\n"));
 	buf_clear(&out);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fs/small_file.h"
+#include "tests/lib/old_change.h"
 
 static const uint8_t reset_seq[8] = {1};
 
@@ -36,12 +37,15 @@ static const struct small_file_change changes[] = {
 /* The whole payload; the caller releases it. */
 static struct buf encode(const struct small_file_change *change)
 {
-	struct buf payload = {.max = SMALL_FILE_PAYLOAD_MAX};
-	ck_assert_int_eq(small_file_encode(change, &payload), 0);
-	ck_assert_uint_le(payload.size, SMALL_FILE_PREFIX_MAX);
-	if (change->content.size > 0)
-		ck_assert_int_eq(buf_append(&payload, change->content.data, change->content.size),
-				 0);
+	static const char *const ops[] = {"set", "unlink", "rename", "reset", "older"};
+	struct buf payload = {.max = SMALL_FILE_PAYLOAD_MAX + 1000};
+	const struct old_change old = {.op = ops[change->op],
+				       .name = change->name,
+				       .seq = change->seq,
+				       .mode = change->mode,
+				       .mtime_ns = change->mtime_ns,
+				       .content = change->content};
+	old_change_append(&old, &payload);
 	return payload;
 }
 
@@ -153,10 +157,13 @@ START_TEST(test_limits)
 	buf_done(&payload);
 
 	change.content.size++;
-	ck_assert_int_eq(small_file_encode(&change, &payload), -EINVAL);
+	payload = encode(&change);
+	ck_assert_int_eq(decode(payload.data, payload.size, &got), -EBADMSG);
+	buf_done(&payload);
 	change.content.size = 0;
 	change.name[0] = '\0';
-	ck_assert_int_eq(small_file_encode(&change, &payload), -EINVAL);
+	payload = encode(&change);
+	ck_assert_int_eq(decode(payload.data, payload.size, &got), -EBADMSG);
 	buf_done(&payload);
 }
 END_TEST

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -21,32 +22,33 @@ static struct engine *open_engine(struct disk *disk)
 	return engine;
 }
 
-static struct engine_pointer append(struct engine *engine, uint8_t format, struct buf *payload)
+static struct fs *open_fs(struct engine *engine)
 {
-	struct engine_pointer pointer;
-	struct iovec iov = {.iov_base = payload->data, .iov_len = payload->size};
-	ck_assert_int_eq(engine_append(engine, ENGINE_CLASS_META, format, &iov, 1, &pointer), 0);
-	buf_done(payload);
-	return pointer;
+	const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
+	struct fs *fs;
+	ck_assert_int_eq(fs_new(engine, &options, NULL, &fs), 0);
+	return fs;
 }
 
-/* A small file that points at an atom. It is sealed, and what comes next needs room. */
+/* A small file that points at an atom. What is changed next needs room of its own. */
 static void make_root_file(struct disk *disk)
 {
+	const struct tree_new wanted = {.parent = TREE_SPACE, .name = from, .mode = S_IFREG | 0600};
+	const struct iovec iov = {.iov_base = (char[]){"atom"}, .iov_len = 4};
+	struct buf text = {.max = 1000};
 	struct engine *engine = open_engine(disk);
-	struct buf payload = {.max = SMALL_FILE_PAYLOAD_MAX}, text = {.max = 1000};
-	struct small_file_change change = {.op = SMALL_FILE_SET, .seq = 1, .mode = 0600};
+	struct fs *fs = open_fs(engine);
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct engine_pointer pointer;
+	struct tree_attr attr;
 
-	ck_assert_int_eq(buf_append(&payload, "atom", 4), 0);
-	struct engine_pointer pointer = append(engine, ENGINE_FORMAT_RAW, &payload);
+	ck_assert_int_eq(
+		engine_append(engine, ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, &iov, 1, &pointer), 0);
 	ck_assert_int_eq(root_json_print(&pointer, &text), 0);
-	strcpy(change.name, from);
-	change.content = (struct slice){.data = text.data, .size = text.size};
-	payload = (struct buf){.max = SMALL_FILE_PAYLOAD_MAX};
-	ck_assert_int_eq(small_file_encode(&change, &payload), 0);
-	ck_assert_int_eq(buf_append(&payload, text.data, text.size), 0);
-	(void)append(engine, ENGINE_FORMAT_SMALL_FILE, &payload);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_write(tree, attr.inode, text.data, text.size, 0, 0), 0);
 	buf_done(&text);
+	fs_free(fs);
 	ck_assert_int_eq(engine_close(engine, NULL), 0);
 }
 
@@ -55,13 +57,12 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	struct disk *disk = sim_disk_new(1);
 	struct disk_space space;
 	struct engine_root root;
-	struct fs *fs;
+	struct tree_attr attr;
 
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	make_root_file(disk);
 	struct engine *engine = open_engine(disk);
-	const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
-	ck_assert_int_eq(fs_new(engine, &options, NULL, &fs), 0);
+	struct fs *fs = open_fs(engine);
 
 	ck_assert_int_eq(disk->ops->space(disk, &space), 0);
 	sim_disk_set_space(disk, space.total - space.available);
@@ -72,9 +73,7 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	ck_assert_int_eq(engine_root_current(engine, &root), 0);
 	ck_assert_uint_eq(root.seq, 1);
 
-	struct small_file *file = small_file_get(fs_state(fs, FS_MODULE_SPACE), from);
-	ck_assert_ptr_nonnull(file);
-	small_file_put(fs_state(fs, FS_MODULE_SPACE), file);
+	ck_assert_int_eq(tree_lookup(fs_state(fs, FS_MODULE_TREE), TREE_SPACE, from, &attr), 0);
 	struct buf errors = {.max = 100000};
 	ck_assert_int_eq(fs_errors_text(fs, &errors), 0);
 	ck_assert_int_eq(buf_append(&errors, "", 1), 0);

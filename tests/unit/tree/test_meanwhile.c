@@ -5,6 +5,7 @@
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,7 +15,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
-#include "tree/tree.h"
+#include "tree/core.h"
 
 enum { FILES = 8, WORDS_MAX = 30000, ROUNDS = THOROUGH ? 200 : 60, CUT_EVERY = 12 };
 
@@ -137,12 +138,167 @@ START_TEST(changes_go_on_during_checkpoints)
 }
 END_TEST
 
+/* ---- Space ---------------------------------------------------------------------------------- */
+
+enum { PAGE = 4096, PAGES = 512, SWEEPS = 6 };
+
+struct overwriter {
+	struct tree *tree;
+	uint64_t inode;
+	uint32_t numbers[PAGES]; /* of the last write to each page */
+	atomic_uint writes;
+	atomic_uint allowed; /* it waits when it has made so many */
+	atomic_bool end;
+	int result;
+};
+
+static int write_page(struct overwriter *o, unsigned page, uint32_t number)
+{
+	uint32_t words[PAGE / sizeof(uint32_t)];
+
+	for (size_t i = 0; i < ARRAY_SIZE(words); i++)
+		words[i] = number;
+	o->numbers[page] = number;
+	return tree_write(o->tree, o->inode, words, PAGE, (uint64_t)page * PAGE, 0);
+}
+
+/* Each change copies a map whose other pages lie in old segments. Pages with even numbers are never written again. */
+static void *overwrite(void *arg)
+{
+	struct overwriter *o = arg;
+
+	while (o->result == 0 && !atomic_load(&o->end)) {
+		unsigned number = atomic_load(&o->writes);
+		if (number >= atomic_load(&o->allowed)) {
+			(void)sched_yield();
+			continue;
+		}
+		o->result = write_page(o, (number * 2654435761u >> 16) % PAGES | 1, number);
+		if (o->result == 0)
+			o->result = tree_flush(o->tree);
+		atomic_store(&o->writes, number + 1);
+	}
+	return NULL;
+}
+
+static struct uuid first_data_segment(struct engine *engine)
+{
+	struct engine_segment_info info = {.number = 0};
+
+	while (info.class != ENGINE_CLASS_TREE_DATA)
+		engine_segment_info(engine, engine_segment_next(engine, info.number), &info);
+	return info.uuid;
+}
+
+/* As a database does, which never pauses. */
+START_TEST(space_comes_back_while_a_file_is_overwritten)
+{
+	const struct tree_options large = {.no_flusher = true, .data_size = 64 << 20};
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "0", .mode = S_IFREG | 0600};
+	static struct overwriter o;
+	struct disk *disk = sim_disk_new(1);
+	struct engine *engine;
+	struct tree_attr attr;
+	pthread_t thread;
+
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &large, NULL, &o.tree), 0);
+	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
+	o.inode = attr.inode;
+	for (unsigned i = 0; i < 3 * PAGES; i++) {
+		ck_assert_int_eq(write_page(&o, i % PAGES, i), 0);
+		ck_assert_int_eq(i % PAGES == PAGES - 1 ? tree_flush(o.tree) : 0, 0);
+	}
+	const struct uuid garbage = first_data_segment(engine);
+	ck_assert_int_eq(pthread_create(&thread, NULL, overwrite, &o), 0);
+	for (unsigned i = 0; i < SWEEPS && engine_segment_find(engine, &garbage); i++) {
+		atomic_store(&o.allowed, atomic_load(&o.writes) + 20000);
+		ck_assert_int_eq(tree_sweep(o.tree, true), 0);
+	}
+	atomic_store(&o.end, true);
+	ck_assert_int_eq(pthread_join(thread, NULL), 0);
+	ck_assert_int_eq(o.result, 0);
+	ck_assert(!engine_segment_find(engine, &garbage));
+	for (int mount = 0; mount < 2; mount++) {
+		for (unsigned page = 0; page < PAGES; page++) {
+			uint32_t word;
+			size_t size;
+			ck_assert_int_eq(tree_read(o.tree, o.inode, &word, sizeof(word),
+						   (uint64_t)page * PAGE + 40, &size),
+					 0);
+			ck_assert_uint_eq(word, o.numbers[page]);
+		}
+		ck_assert_int_eq(tree_close(o.tree, NULL), 0);
+		ck_assert_int_eq(mount == 0 ? tree_open(engine, &large, NULL, &o.tree) : 0, 0);
+	}
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+END_TEST
+
+/*
+ * A change keeps the addresses of a victim in its map, while a run is written that moves them and does not name the victim any
+ * more. The power fails before the sweep gets to that map.
+ */
+START_TEST(a_change_during_a_sweep_counts_after_a_cut)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "0", .mode = S_IFREG | 0600};
+	static struct overwriter o;
+	struct disk *disk = sim_disk_new(1);
+	struct engine *engine;
+	struct tree_attr attr;
+	struct moves *moves;
+	uint32_t word;
+	size_t size;
+
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &o.tree), 0);
+	ck_assert_int_eq(tree_make(o.tree, &wanted, &attr), 0);
+	o.inode = attr.inode;
+	for (unsigned page = 0; page < CHUNK_PAGES; page++)
+		ck_assert_int_eq(write_page(&o, page, page), 0);
+	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
+	o.tree->data->victim = true;
+	ck_assert_int_eq(data_end(o.tree), 0);
+
+	/* A checkpoint that fails leaves its table frozen, so the next change is behind it. */
+	sim_disk_fail_own(disk, SIM_MKDIR, 1, -ENOSPC);
+	ck_assert_int_lt(checkpoint(o.tree, true, NULL), 0);
+	ck_assert_ptr_nonnull(o.tree->frozen);
+	ck_assert_int_eq(write_page(&o, 1, 1000), 0);
+	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
+	ck_assert_int_eq(moves_new(o.tree, &moves), 0);
+	ck_assert_int_eq(checkpoint(o.tree, true, moves), 0);
+	moves_free(moves);
+
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	ck_assert_int_eq(tree_close(o.tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &o.tree), 0);
+	for (unsigned page = 0; page < CHUNK_PAGES; page++) {
+		ck_assert_int_eq(tree_read(o.tree, o.inode, &word, sizeof(word),
+					   (uint64_t)page * PAGE, &size),
+				 0);
+		ck_assert_uint_eq(word, o.numbers[page]);
+	}
+	ck_assert_int_eq(tree_close(o.tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(crashed);
+	disk_free(disk);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("meanwhile");
 	TCase *tests = tcase_create("meanwhile");
 	tcase_set_timeout(tests, 120);
 	tcase_add_loop_test(tests, changes_go_on_during_checkpoints, 1, THOROUGH ? 4 : 2);
+	tcase_add_test(tests, space_comes_back_while_a_file_is_overwritten);
+	tcase_add_test(tests, a_change_during_a_sweep_counts_after_a_cut);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

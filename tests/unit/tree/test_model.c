@@ -270,13 +270,15 @@ static void op_write(struct model *model)
 	if (node < 0)
 		return;
 	struct content *now = &model->nodes[node].now;
-	size_t size = (size_t)draw(model, draw(model, 3) ? 5000 : 150000);
+	size_t size = (size_t)draw(model, draw(model, 3) ? 5000 : 250000);
 	uint64_t offset = draw(model, 2) ? now->size : draw(model, SIZE_MAX_ / 2);
 	if (offset + size > SIZE_MAX_)
 		return;
 	uint8_t *data = malloc(size + 1);
 	invariant(data != NULL);
-	memset(data, (int)draw(model, 255) + 1, size);
+	const uint64_t first = draw(model, 255);
+	for (size_t i = 0; i < size; i++)
+		data[i] = (uint8_t)((first + i / 509) % 255 + 1);
 	tell(model, "write", node, (int)size, offset);
 	CHECK(model, tree_write(model->tree, model->nodes[node].inode, data, size, offset, 0) == 0);
 	if (size > 0) {

@@ -87,12 +87,39 @@ START_TEST(names_wait_for_their_bytes)
 }
 END_TEST
 
+/* A long write leaves its bytes in a segment, and nowhere else. No item points there until the file goes to the log. */
+START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
+{
+	const struct tree_options options = {.no_flusher = true};
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "new", .mode = S_IFREG | 0600};
+	static uint8_t data[SIZE];
+	struct disk *disk = sim_disk_new(7);
+	struct engine *engine;
+	struct tree *tree;
+	struct tree_attr attr;
+
+	memset(data, 'x', SIZE);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
+	ck_assert_int_eq(tree_sweep(tree, true), 0);
+	ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
+	ck_assert_int_eq(size_after_cut(disk, 1), SIZE);
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("order");
 	TCase *tests = tcase_create("order");
 	tcase_set_timeout(tests, 60);
 	tcase_add_test(tests, names_wait_for_their_bytes);
+	tcase_add_test(tests, a_sweep_leaves_bytes_that_wait_for_their_map);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

@@ -1,0 +1,105 @@
+/*
+ * Bytes that are damaged on one member's disk come from another one: both ends of that. Any member asks any other, with or without a
+ * writer. Damage is rare, so each question has a link of its own.
+ *
+ * Whoever answers reads its own disk only, so two members with the same damage do not ask each other for ever. It sends only bytes that
+ * match its checksums.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cluster/request_message.h"
+#include "cluster/running.h"
+
+enum { ANSWER_MS = 5000 };
+
+/* ---- Asking ---------------------------------------------------------------------------------- */
+
+/* RET gets the bytes. -ENODATA: MEMBER does not have them whole either. */
+static int fetch_from(struct cluster *cluster, const struct member *member,
+		      const struct fetch *fetch, struct buf *ret)
+{
+	struct link *link;
+	uint8_t type = 0;
+
+	int r = cluster->net.dial(cluster->net.arg, member, &link, NULL);
+	if (r < 0)
+		return r;
+	r = fetch_send(link, fetch, NULL);
+	if (r == 0)
+		r = link->ops->receive(link, ANSWER_MS, &type, ret, NULL);
+	link->ops->free(link);
+	return r == 0 && (type != FRAME_FETCHED || ret->size != fetch->size) ? -ENODATA : r;
+}
+
+/* The member that has answered last is asked first, so that one that is away costs its time once, and not for each page. */
+static int read_of_others(struct remote_reader *reader, const struct uuid *segment, void *data,
+			  size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct others *others = (struct others *)reader;
+	struct cluster *cluster = others->cluster;
+	const struct fetch fetch = {.segment = *segment,
+				    .offset = offset,
+				    .size = size < FETCH_SIZE_MAX ? size : FETCH_SIZE_MAX};
+	CLEANUP(buf_done) struct buf bytes = {.max = FETCH_SIZE_MAX};
+	const unsigned first = atomic_load(&others->answered);
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const struct member_list list = cluster->core.state.list;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	for (unsigned i = 0; i < list.count; i++) {
+		const unsigned index = (first + i) % list.count;
+		if (list.members[index].node == cluster->identity.node ||
+		    fetch_from(cluster, &list.members[index], &fetch, &bytes) < 0)
+			continue;
+		atomic_store(&others->answered, index);
+		memcpy(data, bytes.data, bytes.size);
+		*ret = bytes.size;
+		return 0;
+	}
+	return reterr_set(err, -ENOENT, "no member that can be reached has them");
+}
+
+void fetch_init(struct cluster *cluster)
+{
+	static const struct remote_reader_ops ops = {.read = read_of_others};
+
+	cluster->others.reader.ops = &ops;
+	cluster->others.cluster = cluster;
+}
+
+struct remote_reader *cluster_others(struct cluster *cluster)
+{
+	return &cluster->others.reader;
+}
+
+/* ---- Answering ------------------------------------------------------------------------------- */
+
+/* Certificates outlive the membership, so the list decides. */
+static bool is_member(struct cluster *cluster, uint32_t node)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	const bool is = member_list_find(&cluster->core.state.list, node) != NULL;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return is;
+}
+
+void serve_fetch(struct cluster *cluster, struct link *link, struct slice payload)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = FETCH_SIZE_MAX};
+	struct store_use store;
+	struct fetch fetch;
+	size_t size = 0;
+
+	if (!is_member(cluster, link->peer) || fetch_read(payload, &fetch) < 0 ||
+	    buf_reserve(&bytes, fetch.size) < 0)
+		return;
+	cluster_use_store(cluster, &store);
+	if (store.source && store.source->ops->read_own(store.source, &fetch.segment, bytes.data,
+							fetch.size, fetch.offset, &size, NULL) < 0)
+		size = 0;
+	cluster_leave_store(cluster, &store);
+	const struct iovec iov = {.iov_base = bytes.data, .iov_len = size};
+	(void)link->ops->send(link, FRAME_FETCHED, &iov, 1,
+			      NULL); /* who gets nothing asks another one */
+}

@@ -1,0 +1,117 @@
+#include "cluster/request_message.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/le.h"
+
+enum {
+	PLACE_SIZE = 24,
+	REQUEST_BASE = 8 + PLACE_SIZE,
+	REQUEST_FIXED = REQUEST_BASE + 8 + PLACE_SIZE,
+	ANSWER_FIXED = 24,
+	FETCH_FIXED = PLACE_SIZE + 8,
+	ERRNO_MAX = 511,
+};
+
+static int send_two(struct link *link, uint8_t type, struct slice fixed, struct slice rest,
+		    struct reterr *err)
+{
+	const struct iovec iov[] = {
+		{.iov_base = (void *)(uintptr_t)fixed.data, .iov_len = fixed.size},
+		{.iov_base = (void *)(uintptr_t)rest.data, .iov_len = rest.size}};
+
+	return link->ops->send(link, type, iov, rest.size > 0 ? 2 : 1, err);
+}
+
+static void store_place(uint8_t *to, const struct remote_length *place)
+{
+	memcpy(to, place->segment.bytes, sizeof(place->segment.bytes));
+	store_le64(to + sizeof(place->segment.bytes), place->length);
+}
+
+static void load_place(const uint8_t *from, struct remote_length *ret)
+{
+	memcpy(ret->segment.bytes, from, sizeof(ret->segment.bytes));
+	ret->length = load_le64(from + sizeof(ret->segment.bytes));
+}
+
+int request_send(struct link *link, const struct request *request, struct reterr *err)
+{
+	uint8_t fixed[REQUEST_FIXED];
+
+	store_le64(fixed, request->kind);
+	store_place(fixed + 8, &request->at);
+	store_le64(fixed + REQUEST_BASE, request->base_seq);
+	store_place(fixed + REQUEST_BASE + 8, &request->base);
+	return send_two(link, FRAME_REQUEST, (struct slice){fixed, sizeof(fixed)}, request->data,
+			err);
+}
+
+int request_read(uint8_t type, struct slice payload, struct request *ret)
+{
+	struct slice fixed;
+
+	if (type != FRAME_REQUEST || slice_take(&payload, REQUEST_FIXED, &fixed) < 0 ||
+	    load_le64(fixed.data) >= REQUEST_KINDS || payload.size > REQUEST_DATA_MAX)
+		return -EBADMSG;
+	ret->kind = (enum request_kind)load_le64(fixed.data);
+	load_place(fixed.data + 8, &ret->at);
+	ret->base_seq = load_le64(fixed.data + REQUEST_BASE);
+	load_place(fixed.data + REQUEST_BASE + 8, &ret->base);
+	ret->data = payload;
+	return 0;
+}
+
+int answer_send(struct link *link, const struct answer *answer, struct reterr *err)
+{
+	const char *text = answer->result.code ? answer->result.text : "";
+	uint8_t fixed[ANSWER_FIXED];
+
+	store_le64(fixed, (uint64_t)-answer->result.code);
+	store_le64(fixed + 8, answer->newest);
+	store_le64(fixed + 16, answer->published);
+	return send_two(link, FRAME_ANSWER, (struct slice){fixed, sizeof(fixed)},
+			(struct slice){(const uint8_t *)text, strlen(text)}, err);
+}
+
+int answer_read(uint8_t type, struct slice payload, struct answer *ret)
+{
+	struct slice fixed;
+
+	if (type != FRAME_ANSWER || slice_take(&payload, ANSWER_FIXED, &fixed) < 0 ||
+	    load_le64(fixed.data) > ERRNO_MAX || payload.size >= RETERR_TEXT_SIZE)
+		return -EBADMSG;
+	*ret = (struct answer){.result.code = -(int)load_le64(fixed.data),
+			       .newest = load_le64(fixed.data + 8),
+			       .published = load_le64(fixed.data + 16)};
+	if (payload.size > 0)
+		memcpy(ret->result.text, payload.data, payload.size);
+	return 0;
+}
+
+int fetch_send(struct link *link, const struct fetch *fetch, struct reterr *err)
+{
+	uint8_t fixed[FETCH_FIXED];
+
+	store_place(fixed, &(struct remote_length){fetch->segment, fetch->offset});
+	store_le64(fixed + PLACE_SIZE, fetch->size);
+	return send_two(link, FRAME_FETCH, (struct slice){fixed, sizeof(fixed)}, (struct slice){0},
+			err);
+}
+
+int fetch_read(struct slice payload, struct fetch *ret)
+{
+	struct remote_length place;
+	struct slice fixed;
+
+	if (slice_take(&payload, FETCH_FIXED, &fixed) < 0)
+		return -EBADMSG;
+	const uint64_t size = load_le64(fixed.data + PLACE_SIZE);
+	if (size == 0 || size > FETCH_SIZE_MAX)
+		return -EBADMSG;
+	load_place(fixed.data, &place);
+	*ret = (struct fetch){
+		.segment = place.segment, .offset = place.length, .size = (size_t)size};
+	return 0;
+}

@@ -1,0 +1,169 @@
+/*
+ * The writer's end of the requests of other members, and the root lock.
+ *
+ * The lock only spares work: a root is published if the one on which it builds is still the newest, whoever has the lock. So the
+ * writer can take the lock from a member that it does not hear, and the next writer begins with a lock that is free.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cluster/request_message.h"
+#include "cluster/running.h"
+
+/* ---- The root lock; under LOCK --------------------------------------------------------------- */
+
+static void leave_queue(struct cluster *cluster, const struct locker *locker)
+{
+	struct locker **next = &cluster->lockers;
+
+	while (*next && *next != locker)
+		next = &(*next)->next;
+	if (!*next)
+		return;
+	*next = locker->next;
+	(void)pthread_cond_broadcast(&cluster->unlocked);
+}
+
+static bool is_heard(struct cluster *cluster, uint32_t node)
+{
+	const struct peer *peer = core_peer(&cluster->core, node);
+
+	return node == cluster->identity.node ||
+	       (peer && peer->phase != PEER_AWAY && now_ms() < peer->heard_ms + HOLDER_SILENCE_MS);
+}
+
+static bool has_lock(struct cluster *cluster, const struct locker *locker)
+{
+	while (cluster->lockers && cluster->lockers != locker &&
+	       !is_heard(cluster, cluster->lockers->node))
+		leave_queue(cluster, cluster->lockers);
+	return cluster->lockers == locker;
+}
+
+int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms)
+{
+	const uint64_t until_ms = now_ms() + wait_ms;
+	struct locker **end = &cluster->lockers;
+
+	leave_queue(cluster, locker);
+	while (*end)
+		end = &(*end)->next;
+	locker->next = NULL;
+	*end = locker;
+	while (!has_lock(cluster, locker) && now_ms() < until_ms)
+		wait_until(&cluster->unlocked, &cluster->lock, until_ms);
+	if (cluster->lockers == locker)
+		return 0;
+	leave_queue(cluster, locker);
+	return -EAGAIN;
+}
+
+void root_lock_give(struct cluster *cluster, const struct locker *locker)
+{
+	leave_queue(cluster, locker);
+}
+
+/* ---- Requests -------------------------------------------------------------------------------- */
+
+static bool is_over(void *arg)
+{
+	return !atomic_load(&((struct cluster *)arg)->serves);
+}
+
+/* Under LOCK. Certificates outlive the membership, so the list decides. */
+static int check_asker(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	if (!member_list_find(&cluster->core.state.list, node))
+		return reterr_set(err, -EACCES, "this member was removed from its cluster");
+	if (is_over(cluster) || cluster->core.phase != CORE_LEADS)
+		return reterr_set(err, -EREMCHG, "member %u does not write now",
+				  cluster->identity.node);
+	return 0;
+}
+
+/* Under LOCK, which is let go meanwhile. Who has asked waits for his own copy of the result, so that is sent at once. */
+static int serve_with_store(struct cluster *cluster, const struct request *request,
+			    struct answer *answer)
+{
+	const struct remote_caller caller = {.gone = is_over, .arg = cluster};
+	struct request_server *server = cluster->server;
+	const struct remote_length end = {request->at.segment,
+					  request->at.length + request->data.size};
+
+	cluster->users++;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	int r = server->serve(server, request, &caller, &answer->published, &answer->result);
+	if (r == 0 && request->kind == REQUEST_APPEND && request->data.size > 0)
+		cluster->keeper.ops->expect(&cluster->keeper, &end, 1);
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (--cluster->users == 0)
+		(void)pthread_cond_broadcast(&cluster->idle);
+	return r;
+}
+
+/* Under LOCK. */
+static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
+{
+	const struct peer *peer = core_peer(&cluster->core, node);
+	struct source_root root = {.seq = 0};
+
+	if (cluster->source)
+		cluster->source->ops->root(cluster->source, &root);
+	if (peer && peer->root_sent < root.seq) {
+		core_want_root(&cluster->core);
+		callers_wake(cluster);
+	}
+	return root.seq;
+}
+
+static int serve_one(struct cluster *cluster, struct link *link, struct locker *locker,
+		     const struct request *request)
+{
+	struct answer answer = {.newest = 0};
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	int r = check_asker(cluster, link->peer, &answer.result);
+	if (request->kind == REQUEST_UNLOCK)
+		root_lock_give(cluster, locker);
+	else if (r == 0 && request->kind >= REQUEST_LOCK)
+		r = root_lock_take(cluster, locker,
+				   request->kind == REQUEST_LOCK ? LOCK_TURN_MS : 0);
+	else if (r == 0)
+		r = serve_with_store(cluster, request, &answer);
+	if (request->kind == REQUEST_PUBLISH || (r == 0 && request->kind >= REQUEST_LOCK))
+		answer.newest = send_newest_root(cluster, link->peer);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (r == 0 || answer.result.code == 0)
+		answer.result.code = r;
+	return request->kind == REQUEST_UNLOCK ? 0 : answer_send(link, &answer, NULL);
+}
+
+static bool holds(struct cluster *cluster, const struct locker *locker)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	const bool is_first = cluster->lockers == locker;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return is_first;
+}
+
+void serve_requests(struct cluster *cluster, struct link *link, struct buf *bytes)
+{
+	struct locker locker = {.node = link->peer};
+	uint8_t type = FRAME_REQUEST;
+	struct request request;
+
+	int r = atomic_fetch_add(&cluster->askers_served, 1) < ASKERS_SERVED_MAX ? 0 : -EBUSY;
+	while (r == 0 &&
+	       request_read(type, (struct slice){bytes->data, bytes->size}, &request) == 0) {
+		r = serve_one(cluster, link, &locker, &request);
+		if (r < 0)
+			break;
+		do
+			r = link->ops->receive(link, LINK_SILENCE_MS, &type, bytes, NULL);
+		while (r == -ETIMEDOUT && holds(cluster, &locker));
+	}
+	atomic_fetch_sub(&cluster->askers_served, 1);
+	(void)pthread_mutex_lock(&cluster->lock);
+	root_lock_give(cluster, &locker);
+	(void)pthread_mutex_unlock(&cluster->lock);
+}

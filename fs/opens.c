@@ -1,0 +1,165 @@
+#include "fs/opens.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "fs/core.h"
+
+/* It changes between two roles only. */
+enum open_state {
+	OPEN_WHOLE,
+	OPEN_READS, /* it was open while this member wrote, and that has ended */
+	OPEN_STALE,
+};
+
+struct open_file {
+	uint64_t id, handle;
+	int flags;
+	enum open_state state;
+	struct open_file *next, **link; /* the table's mutex */
+};
+
+struct open_table {
+	pthread_mutex_t lock; /* of all below */
+	struct open_file *first;
+	size_t count;
+};
+
+int open_table_new(struct open_table **ret)
+{
+	*ret = calloc(1, sizeof(**ret));
+	if (!*ret)
+		return -ENOMEM;
+	pthread_mutex_init(&(*ret)->lock, NULL);
+	return 0;
+}
+
+void open_table_free(struct open_table *table)
+{
+	if (!table)
+		return;
+	for (struct open_file *file = table->first, *next; file; file = next) {
+		next = file->next;
+		free(file);
+	}
+	pthread_mutex_destroy(&table->lock);
+	free(table);
+}
+
+static struct open_file *file_of(uint64_t handle)
+{
+	return (struct open_file *)(uintptr_t)handle;
+}
+
+int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
+{
+	struct open_table *table = fs->opens;
+	if (!table)
+		return 0;
+	struct open_file *file = malloc(sizeof(*file));
+	if (!file)
+		return -ENOMEM;
+	*file = (struct open_file){.id = id, .handle = *handle, .flags = flags};
+	pthread_mutex_lock(&table->lock);
+	file->next = table->first;
+	file->link = &table->first;
+	if (file->next)
+		file->next->link = &file->next;
+	table->first = file;
+	table->count++;
+	pthread_mutex_unlock(&table->lock);
+	*handle = (uintptr_t)file;
+	return 0;
+}
+
+int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
+{
+	if (!fs->opens)
+		return 0;
+	const struct open_file *file = file_of(*handle);
+	if (file->state == OPEN_STALE)
+		return reterr_set(err, -ESTALE,
+				  "a program uses a file that it has opened before this member of "
+				  "the cluster changed its role: it has to open the file again");
+	*handle = file->handle;
+	return 0;
+}
+
+int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
+{
+	if (fs->opens && file_of(*handle)->state == OPEN_READS)
+		return reterr_set(
+			err, -ESTALE,
+			"a program changes or syncs a file that it has opened before this "
+			"member of the cluster stopped writing: what it had not synced "
+			"then may be lost");
+	return opens_use(fs, handle, err);
+}
+
+bool opens_remove(struct fs *fs, uint64_t *handle)
+{
+	struct open_table *table = fs->opens;
+	if (!table)
+		return true;
+	struct open_file *file = file_of(*handle);
+	const bool is_known = file->state != OPEN_STALE;
+
+	pthread_mutex_lock(&table->lock);
+	*file->link = file->next;
+	if (file->next)
+		file->next->link = file->link;
+	table->count--;
+	pthread_mutex_unlock(&table->lock);
+	*handle = file->handle;
+	free(file);
+	return is_known;
+}
+
+/* Allocated nodes have gone with the last role, but for the fixed ones. */
+static bool resumes(struct fs *fs, const struct open_file *file)
+{
+	struct call call = {.fs = fs, .engine = fs->engine, .id = file->id};
+
+	if (file->id < NODE_FIXED_MAX)
+		call.node = node_get(fs->nodes, file->id);
+	atomic_init(&call.wait.state, PARK_ANSWERED); /* there is no request that could wait */
+	const struct view *view = fs_view_of(fs, file->id, call.node);
+	if (!view)
+		return false;
+	if (view->resume)
+		return view->resume(&call, file->flags);
+	return !view->release && !view->releasedir;
+}
+
+/* Nobody opens or closes meanwhile, so this takes no lock. */
+void opens_resume(struct fs *fs, bool wrote)
+{
+	for (struct open_file *file = fs->opens->first; file; file = file->next) {
+		if (file->state == OPEN_STALE || !resumes(fs, file))
+			file->state = OPEN_STALE;
+		else if (wrote)
+			file->state = OPEN_READS;
+	}
+}
+
+void opens_forget_data(struct fs *fs)
+{
+	struct open_table *table = fs->opens;
+	size_t count = 0;
+
+	pthread_mutex_lock(&table->lock);
+	uint64_t *ids = calloc(table->count + 1, sizeof(*ids));
+	if (!ids) { /* the next open of each file drops its bytes */
+		pthread_mutex_unlock(&table->lock);
+		return;
+	}
+	for (const struct open_file *file = table->first; file; file = file->next)
+		if (file->state != OPEN_WHOLE)
+			ids[count++] = file->id;
+	pthread_mutex_unlock(&table->lock);
+	for (size_t i = 0; i < count; i++)
+		fs_forget_data(fs, ids[i]);
+	free(ids);
+}

@@ -1,0 +1,37 @@
+/*
+ * The open files and directories of a member of a cluster. Its mount outlives the engine, which is opened anew for each role,
+ * so the kernel gets a handle of this table in the place of the view's own.
+ *
+ * When a role ends, an open file goes on if its view can resume it. Otherwise it is stale: it can be locked and closed, and all
+ * else is ESTALE. A file that was open under a writer can only be read afterwards, as what it has changed may be lost.
+ *
+ * Thread-safe. The table's mutex is a leaf. On a mount without a cluster there is no table, and handles pass as they are.
+ */
+#ifndef PROTOFS_FS_OPENS_H
+#define PROTOFS_FS_OPENS_H
+
+#include "fs/view.h"
+
+struct open_table;
+
+MUST_CHECK int open_table_new(struct open_table **ret);
+void open_table_free(struct open_table *table); /* accepts NULL */
+
+/* The node ID was opened with FLAGS. HANDLE is the view's, and then the kernel's. -ENOMEM. */
+MUST_CHECK int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
+
+/* In the next three, HANDLE is the kernel's, and then the view's. */
+
+/* -ESTALE, and ERR says why. */
+MUST_CHECK int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
+/* The same for a change or an fsync. */
+MUST_CHECK int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
+/* It is closed. False: it was stale, so that its view has nothing to release. */
+bool opens_remove(struct fs *fs, uint64_t *handle);
+
+/* The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. */
+void opens_resume(struct fs *fs, bool wrote);
+/* The kernel drops the bytes that it has of open files. Waits, as fs_forget_data(). */
+void opens_forget_data(struct fs *fs);
+
+#endif

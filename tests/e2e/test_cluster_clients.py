@@ -1,0 +1,217 @@
+#!/usr/bin/python3
+"""Programs on all members of a cluster append to segments, make atoms, and publish roots under one lock."""
+import concurrent.futures
+import fcntl
+
+from cluster_lib import *
+import protobase_lib as protobase
+
+
+@contextlib.contextmanager
+def locked(member, how=fcntl.LOCK_EX, name="space/space_root.lock"):
+    with open(member / name, "rb") as file:
+        fcntl.flock(file, how)
+        yield file
+        fcntl.flock(file, fcntl.LOCK_UN)
+
+
+def is_free(member, how=fcntl.LOCK_EX, **name):
+    with contextlib.suppress(BlockingIOError), locked(member, how | fcntl.LOCK_NB, **name):
+        return True
+    return False
+
+
+def new_atom(member, payload, segment=None):
+    """In a segment of space/, durably."""
+    segment = segment or new_uuid()
+    with open(member / f"space/{segment}", "ab", buffering=0) as file:
+        offset = os.fstat(file.fileno()).st_size
+        file.write(frame(payload))
+        os.fsync(file.fileno())
+    return Pointer(segment, offset)
+
+
+def root_of(member):
+    return Pointer.of_json(read(member / "space/space_root"))
+
+
+def count_up(member, times):
+    """The root is a number: each time, one more."""
+    segment = new_uuid()
+    for _ in range(times):
+        with locked(member):
+            publish(member, new_atom(member, b"%d" % (int(read(member / f"atoms/{root_of(member)}")) + 1), segment))
+
+
+def in_thread(function, *args):
+    """A future."""
+    return concurrent.futures.ThreadPoolExecutor(1).submit(function, *args)
+
+
+@test
+def all_members_count_under_one_lock():
+    with Cluster() as cluster:
+        publish(cluster.followers()[0], new_atom(cluster.followers()[0], b"0"))
+        for counting in [in_thread(count_up, member, 50) for member in 2 * cluster.members]:
+            counting.result()
+        for member in cluster.members:
+            with locked(member):
+                check_eq(read(member / f"atoms/{root_of(member)}"), b"300", f"the count on {member.name}")
+            check_eq(errors_text(member), "", "errors")
+
+
+@test
+def a_follower_takes_atoms_and_roots_as_any_mount():
+    with Cluster(2) as cluster:
+        writer, (follower,) = cluster.writer(), cluster.followers()
+        payloads = [random_bytes(size) for size in (1, MIB - 9, MIB - 8, 5 * MIB)]
+        pointers = [put(follower, payload) for payload in payloads]
+        for member in cluster.members:
+            check_eq([read(member / f"atoms/{pointer}") for pointer in pointers], payloads, f"the atoms on {member.name}")
+        protofs("root", follower, "set", pointers[0])
+        check_eq(root_of(writer), pointers[0], "the root that the command has set")
+        write(follower / "space/space_root", pointers[1].json())
+        check_eq(root_of(writer), pointers[1], "the root that was written")
+        os.symlink(f"../atoms/{pointers[2]}", follower / "roots/next")
+        protofs("root", writer, "set", pointers[3])
+        check_errno(errno.EBUSY, "a root on top of an older one", os.rename, follower / "roots/next", follower / "roots/current")
+        check_eq(root_of(follower), pointers[3], "the root that it has lost against")
+
+        name, data = new_uuid(), frame(random_bytes(3 * MIB))
+        write(follower / f"space/{name}", data[:100])
+        check_eq(os.stat(writer / f"space/{name}").st_size, 100, "its size on the writer")
+        write(follower / f"space/{name}", data)  # as cp does it again
+        check_eq((read(writer / f"space/{name}"), os.stat(writer / f"space/{name}").st_size), (data, len(data)), "the copy")
+        check_errno(errno.EROFS, "the removal of a segment", os.unlink, follower / f"space/{name}")
+        with open(follower / f"space/{name}", "ab", buffering=0) as file:
+            os.unlink(writer / f"space/{name}")
+            wait_for(lambda: not os.path.exists(follower / f"space/{name}"), "the segment goes, though it is open")
+            check_errno(errno.ESTALE, "a write to it", file.write, b"x")
+
+
+@test
+def a_root_before_its_bytes_is_refused():
+    with Cluster(2) as cluster:
+        for member in cluster.members:
+            pointer = new_atom(member, b"x")
+            check_errno(errno.ENODATA, "the root", publish, member, pointer._replace(offset=10))
+            check_in("Python package `protofs`", errors_text(member), "the reason")
+
+
+@test
+def the_lock_is_that_of_flock():
+    with Cluster() as cluster:
+        writer, (one, two) = cluster.writer(), cluster.followers()
+        for holder in (writer, one):
+            with locked(holder):
+                check_eq([is_free(member) for member in cluster.members], 3 * [False], "who can have the lock")
+                for member in cluster.members:
+                    run(["timeout", "0.3", "flock", member / "space/space_root.lock", "true"], ok=124)
+                waiting = in_thread(lock_once, two)
+            waiting.result(PATIENCE)
+        with subprocess.Popen(["flock", "-F", one / "space/space_root.lock", "sleep", "600"]) as holder:
+            try:
+                wait_for(lambda: not is_free(two), "the lock is taken")
+            finally:
+                holder.kill()
+        wait_for(lambda: is_free(two), "a process that is killed frees the lock")
+        with contextlib.suppress(OSError), locked(one):
+            one.kill9()
+            wait_for(lambda: is_free(two), "a member that is killed frees the lock")
+        one.start()
+
+        write(writer / "file", b"")
+        with locked(writer, fcntl.LOCK_SH, "file") as file:
+            check(is_free(writer, fcntl.LOCK_SH, name="file") and not is_free(writer, name="file"), "a shared lock")
+            fcntl.flock(file, fcntl.LOCK_EX)
+            check(not is_free(writer, fcntl.LOCK_SH, name="file"), "a lock that has become exclusive")
+        check(is_free(writer, name="file"), "a lock that was given up")
+
+
+def lock_once(member):
+    with locked(member):
+        pass
+
+
+@test
+def a_member_that_has_lost_the_lock_publishes_nothing():
+    with Cluster() as cluster:
+        one, two = cluster.followers()
+        publish(one, new_atom(one, b"0"))
+        with locked(one):
+            stale = new_atom(one, b"on top of 0")
+            os.kill(one.mount.pid, signal.SIGSTOP)
+            count_up(two, 1)
+            os.kill(one.mount.pid, signal.SIGCONT)
+            cluster.wait_level()
+            check_errno(errno.ENOLCK, "the root", publish, one, stale)
+            check_in("take the lock again", errors_text(one), "the reason")
+        count_up(one, 1)
+        check_eq(read(one / f"atoms/{root_of(one)}"), b"2", "the count")
+
+
+@test
+def without_a_writer_readers_go_on_and_writers_are_told():
+    with Cluster() as cluster:
+        writer, (one, two) = cluster.writer(), cluster.followers()
+        pointer = new_atom(one, b"0")
+        publish(one, pointer)
+        for member in (writer, two):
+            member.kill9()
+        with locked(one):
+            check_eq(root_of(one), pointer, "the root")
+        check_errno(errno.EROFS, "new bytes", new_atom, one, b"1")
+        check_in("writer of its cluster", errors_text(one), "the reason")
+        for member in (writer, two):
+            member.start()
+        cluster.wait_level()
+        check_errno(errno.EROFS, "more bytes in a segment of the last writer", new_atom, one, b"1", pointer.segment)
+        check_in("open a new segment", errors_text(one), "the reason")
+        count_up(one, 1)
+
+
+@test
+def protobase_commits_on_all_members_while_they_are_killed():
+    with Cluster() as cluster:
+        clients = protobase.Clients(cluster.members[0].store, str(cluster.followers()[0]), cluster.members)
+        clients.start()
+        for victim in (cluster.writer, lambda: cluster.followers()[0], cluster.writer):
+            clients.wait_for_commits(5)
+            member = victim()
+            member.kill9()
+            cluster.writer()
+            member.start()
+        clients.wait_for_commits(5)
+        clients.kill9()
+        for member in cluster.members:
+            clients.mnt = str(member)
+            check(clients.check() >= 60, "commits were acknowledged")
+
+
+@test
+def a_storage_that_was_idle_goes_on_under_the_next_writer():
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        script = """
+import sys
+from protofs import Storage
+storage = Storage(sys.argv[1])
+for line in sys.stdin:
+    with storage.root_context_manager():
+        storage.set_current_root(storage.push_atom({"line": line}).result())
+    print("committed", flush=True)
+"""
+        clients = [stack.enter_context(subprocess.Popen(["/usr/bin/python3", "-c", script, str(member)], env=protobase.ENVIRONMENT,
+                                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0))
+                   for member in cluster.members]
+        for _ in range(2):
+            for client in clients:
+                client.stdin.write(b"commit\n")
+                check_eq(client.stdout.readline(), b"committed\n", "the answer")
+            writer = cluster.writer()
+            writer.kill9()
+            cluster.writer()
+            writer.start()
+            cluster.wait_level()
+
+
+main()

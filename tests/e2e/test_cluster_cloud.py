@@ -1,0 +1,186 @@
+#!/usr/bin/python3
+"""A cluster with a cloud: whoever writes uploads, the next writer goes on in the same place, and the bucket outlives them all."""
+from cloud_lib import *
+from cluster_lib import *
+
+
+@contextlib.contextmanager
+def cluster_of(store, *options, count=3, **more):
+    with Cluster(count, QUICK, *options, first_at=store.dir, env=store.env, **more) as cluster:
+        yield cluster
+
+
+def manifests(store):
+    source = store.source()
+    return [json.loads(source.get(f"roots/{number:020d}")) for number in bare_restore.Place(source).manifests]
+
+
+def save(member, files, name, size=3 * BLOCK):
+    files[name] = random_bytes(size)
+    write(member / name, files[name], sync=True)
+
+
+def check_files(mnt, files):
+    check_eq({name: xxh3(read(mnt / name)) for name in files}, {name: xxh3(data) for name, data in files.items()}, "the files")
+
+
+@test
+def the_bucket_outlives_all_members_and_founds_the_next_cluster():
+    files = {}
+    with S3Store(rgw()) as store:
+        with store.mount() as mnt:
+            save(mnt, files, "before the cluster")
+            flush_and_stop(mnt)
+        with cluster_of(store) as cluster:
+            for turn in range(3):
+                writer = cluster.writer()
+                save(writer, files, f"turn {turn}")
+                pointer = put(writer, b"root %d" % turn)
+                set_root(writer, pointer)
+                flush(writer)
+                save(writer, files, f"only on a majority {turn}")
+                writer.kill9()
+                cluster.writer()
+                writer.start()
+                cluster.wait_level()
+            writer = cluster.writer()
+            check_uploaded(store, writer)
+            check_eq(cloud_of(writer)["durability"], "quorum", "what fsync waits for")
+            size = os.stat(writer / f"wal/{pointer.segment}").st_size
+            check_eq(os.getxattr(writer / f"wal/{pointer.segment}", "user.protofs.durable").decode(),
+                     f"local={size} quorum={size} cloud={size}", "where a segment is")
+            for member in cluster.alive():
+                member.kill9()
+                member.mount.abandon()
+        terms = [manifest.get("term", 0) for manifest in manifests(store)]
+        check(terms == sorted(terms) and len(set(terms)) >= 5, f"the terms of the manifests are {terms}")
+        with store.clone("--take-over") as other, cluster_of(other, count=2) as cluster:
+            for member in cluster.members:
+                wait_for(lambda: os.path.exists(member / "only on a majority 2"), "the new member shows the files")
+                check_files(member, files)
+                check_eq(Pointer.of_json(read(member / "space/space_root")), pointer, "the root")
+            save(cluster.writer(), files, "in the next cluster")
+            flush(cluster.writer())
+        with store.clone() as other, other.mount() as mnt:
+            check_files(mnt, files)
+
+
+@test
+def fsync_can_wait_for_a_majority_and_the_cloud():
+    files = {}
+    with faulty("--durability", "cloud") as (_, store), cluster_of(store) as cluster:
+        for turn in range(2):
+            writer = cluster.writer()
+            check_eq(cloud_of(writer)["durability"], "cloud", "what fsync waits for")
+            save(writer, files, f"turn {turn}")
+            writer.kill9()
+            with store.clone() as other, other.mount() as mnt:
+                check_files(mnt, files)
+            check_files(cluster.writer(), files)
+            writer.start()
+
+
+@test
+def a_writer_that_is_cut_off_uploads_nothing_new():
+    files = {}
+    with faulty() as (_, store), cluster_of(store, network=True) as cluster:
+        old = cluster.writer()
+        save(old, files, "acknowledged")
+        flush(old)
+        cluster.network.away.add(old)
+        name = new_uuid()
+        with contextlib.suppress(OSError):
+            append(old / f"space/{name}", frame(random_bytes(3 * BLOCK)), sync=False)
+        new = wait_for(lambda: next((m for m in cluster.members if m is not old and m.role() == "writer"), None), "a new writer")
+        save(new, files, "by the next writer")
+        flush(new)
+        check_eq([key for key in store.objects() if name in key], [], "objects of bytes that no majority had")
+        cluster.network.away.clear()
+        cluster.wait_level()
+        check_uploaded(store, cluster.writer())
+        with store.clone() as other, other.mount() as mnt:
+            check_files(mnt, files)
+
+
+@test
+def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
+    files = {}
+    with faulty() as (_, store), cluster_of(store) as cluster:
+        writer, (behind, level) = cluster.writer(), cluster.followers()
+        save(writer, files, "all have this")
+        cluster.wait_level()
+        behind.kill9()
+        save(writer, files, "two have this")
+        flush(writer)
+        for member in (level, writer):
+            member.kill9()
+        for member in (behind, level):
+            member.mount.abandon()
+            protofs("cluster", "create", member.store, "--leave", env=store.env)
+        before = store.objects()
+        with behind.store.mount("take_over", env=store.env) as mnt:
+            wait_for(state_is(mnt, "failed"), "the upload stops")
+            check_in("Clone the place", upload_text(mnt), "the advice")
+        check_eq(store.objects(), before, "the bucket, after a member that is behind has tried")
+        with level.store.mount("take_over", env=store.env) as mnt:
+            save(mnt, files, "alone")
+            flush(mnt)
+        with store.clone() as other, other.mount() as mnt:
+            check_files(mnt, files)
+
+
+@test
+def a_cloud_is_added_to_a_cluster():
+    files = {}
+    with faulty() as (_, store), Cluster(env=store.env) as cluster:
+        save(cluster.writer(), files, "without a cloud")
+        for member in cluster.members:
+            member.mount.umount()
+            member.mount = member.store.mount(f"cloud={store.url}", env=store.env).start()
+        cluster.wait_level()
+        save(cluster.writer(), files, "with it")
+        check_in("do not name the same cloud", cluster.members[0].mount.output(), "the log while only one had it")
+        wait_for(lambda: ".ctl/accept" in upload_text(cluster.writer()), "the question")
+        check_eq(store.objects(), {}, "the bucket before the answer")
+        write(cluster.writer() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
+        wait_for(state_is(cluster.writer(), "idle"), "the upload")
+        flush(cluster.writer())
+        with store.clone() as other, other.mount() as mnt:
+            check_files(mnt, files)
+
+
+@test
+def a_new_writer_makes_no_directory_that_is_not_mounted():
+    files = {}
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
+        writer = cluster.writer()
+        save(writer, files, "before")
+        flush(writer)
+        os.rename(f"{top}/bucket", f"{top}/away")
+        writer.kill9()
+        writer = cluster.writer()
+        save(writer, files, "meanwhile")
+        wait_for(lambda: "is its filesystem mounted" in upload_text(writer), "the reason")
+        check_eq(os.listdir(top), ["away"], "the directories")
+        os.rename(f"{top}/away", f"{top}/bucket")
+        flush(writer)
+        protofs("clone", f"file://{top}/bucket", f"{top}/clone")
+        with Store(init=False, at=f"{top}/clone") as clone, clone.mount() as mnt:
+            check_files(mnt, files)
+
+
+@test
+def what_a_member_with_a_cloud_cannot_do():
+    with faulty() as (_, store):
+        with cluster_of(store, count=2) as cluster:
+            follower, = cluster.followers()
+            refused("umount", follower, "--flush", says=["the one that writes uploads"])
+        with temporary_dir() as mnt:
+            refused("mount", store, mnt, "-o", "disk_max=1G", code=2, says=["disk_max", "all data"], env=store.env)
+            refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)
+        protofs("fsck", store, env=store.env)
+    with faulty("--disk-max", "1G") as (_, store):
+        refused("cluster", "create", store, code=2, says=["disk_max"], env=store.env)
+
+
+main()

@@ -1,0 +1,243 @@
+#!/usr/bin/python3
+"""A cluster whose members are there, but not well: damaged copies, a slow link, a disk that hangs, clocks that jump, a long pause."""
+import concurrent.futures
+import glob
+import ssl
+import struct
+import uuid
+
+from cluster_lib import *
+from failing_disk import FailingDisk
+from wall_clock import WallClock
+
+FETCH = 98
+MARK = b"these bytes will be damaged"
+
+
+def damage(member):
+    """Changes a bit of each MARK on the disk of MEMBER, which is mounted anew, so that it has nothing in memory."""
+    member.mount.umount()
+    found = 0
+    for where, _, names in os.walk(member.store.dir):
+        for path in (os.path.join(where, name) for name in names):
+            for match in re.finditer(MARK, read(path)):
+                flip(path, match.start())
+                found += 1
+    check(found > 0, f"{member.name} has the bytes")
+    member.start()
+
+
+def write_marked(cluster):
+    """A file and an atom that hold MARK: their paths and their bytes."""
+    writer = cluster.writer()
+    content = random_bytes(MIB) + MARK + random_bytes(MIB)
+    write(writer / "file", content, sync=True)
+    pointer = put(writer, content)
+    cluster.wait_level()
+    return ["file", f"atoms/{pointer.segment}/{pointer.offset}"], content
+
+
+@test
+def damaged_bytes_are_read_from_another_member():
+    """Whichever member has the only whole copy. A new member gets whole bytes from a writer whose own are damaged."""
+    with Cluster() as cluster:
+        names, content = write_marked(cluster)
+        whole, *damaged = cluster.followers() + [cluster.writer()]
+        for member in damaged:
+            damage(member)
+            cluster.wait_level()
+        while cluster.writer() is whole:
+            whole.mount.umount()
+            cluster.writer()
+            whole.start()
+            cluster.wait_level()
+        term = cluster.writer().state()["term"]
+        for member in damaged:
+            for name in names:
+                check_eq(read(member / name), content, f"{name} on {member.name}")
+            check_in("read from another member", errors_text(member), "what it says")
+            check_in("protofs_damaged 1", read_text(member / ".ctl/metrics"), "its metrics")
+            check_in("DAMAGED", read_text(member / ".ctl/status"), "its status")
+            check_in("do not match their checksum", protofs("scrub", member, ok=1).err, "what scrub says")
+        check_eq(cluster.writer().state()["term"], term, "the term, as damage is no reason for an election")
+        protofs("scrub", whole)
+        new = cluster.add()
+        cluster.wait_level()
+        protofs("scrub", new)
+        for member in cluster.members[:]:
+            member.mount.umount()
+        new.store.fsck("--deep")
+        with new.store.mount("ro") as mnt:
+            check_eq([read(mnt / name) for name in names], [content, content], "what the new member has")
+
+
+def shorten(path):
+    os.truncate(path, os.path.getsize(path) // 2)
+
+
+def flip_middle(path):
+    flip(path, os.path.getsize(path) // 2)
+
+
+@test
+def a_member_whose_files_are_broken_shows_the_right_bytes():
+    """Each kind of file is broken in all segments at once, so also in the log that has the names."""
+    with Cluster() as cluster:
+        names, content = write_marked(cluster)
+        for member in cluster.members:  # so that the segments are sealed everywhere, and nobody adds to them
+            member.mount.umount()
+            member.start()
+            cluster.wait_level()
+        member = cluster.followers()[0]
+        for pattern, spoil in (("segments/*/*", shorten), ("segments/*/*", flip_middle), ("sealed/*/*.table", flip_middle),
+                               ("sealed/*/*.index", flip_middle), ("sealed/*/*.index", os.unlink)):
+            what = f"{spoil.__name__} of {pattern}"
+            member.mount.umount()
+            whole = {path: read(path) for path in glob.glob(f"{member.store.dir}/{pattern}")}
+            for path in whole:
+                spoil(path)
+            member.start()
+            check_in("read from another member", errors_text(member), f"what the mount has found after {what}")
+            check_eq([read(member / name) == content for name in names], [True, True], f"the bytes after {what}")
+            check_in("cluster remove", protofs("scrub", member, ok=1).err, f"what scrub advises after {what}")
+            member.mount.umount()
+            for path, data in whole.items():
+                write(path, data)
+            member.start()
+
+
+@test
+def a_member_that_has_lost_data_takes_no_part():
+    with Cluster() as cluster:
+        write_marked(cluster)
+        member = cluster.followers()[0]
+        member.mount.umount()
+        for path in glob.glob(f"{member.store.dir}/segments/*/*"):
+            os.unlink(path)
+        said = protofs("mount", member.store, member, ok=1).err
+        check_in("this member is damaged", said, "why it is not mounted")
+        check_in("cluster remove", said, "what to do")
+        write(cluster.writer() / "after", b"the others go on", sync=True)
+
+
+@test
+def what_is_damaged_on_all_members_is_an_error():
+    with Cluster() as cluster:
+        names, _ = write_marked(cluster)
+        write(cluster.writer() / "other", b"whole", sync=True)
+        for member in cluster.members:
+            damage(member)
+            cluster.wait_level()
+        for member in cluster.members:
+            for name in names:
+                check_errno(errno.EIO, f"{name} on {member.name}", lambda: read(member / name))
+            check_eq(read(member / "other"), b"whole", "another file")
+
+
+def fetch(member, pointer, size, asker):
+    """What MEMBER answers to FETCH, if the certificate of the member ASKER asks; None: nobody's."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.load_verify_locations(f"{member.store.dir}/cluster/ca.pem")
+    if asker:
+        context.load_cert_chain(f"{asker.store.dir}/cluster/node.pem", f"{asker.store.dir}/cluster/node.key")
+    host, port = member.address.split(":")
+    with socket.create_connection((host, int(port)), PATIENCE) as plain, context.wrap_socket(plain) as link:
+        link.sendall(struct.pack("<IB16sQQ", 32, FETCH, uuid.UUID(pointer.segment).bytes, pointer.offset, size))
+        with contextlib.suppress(ssl.SSLError, ConnectionError):
+            return link.makefile("rb").read(5 + size)
+    return b""
+
+
+@test
+def only_members_get_bytes():
+    with Cluster() as cluster:
+        writer, (stays, goes) = cluster.writer(), cluster.followers()
+        pointer = put(writer, MARK)
+        size = len(frame(MARK))
+        protofs("cluster", "remove", writer, goes.state()["node"])
+        check_in(MARK, fetch(writer, pointer, size, stays), "what a member gets")
+        check_eq(fetch(writer, pointer, size, goes), b"", "what a member gets that was removed")
+        check_eq(fetch(writer, pointer, size, None), b"", "what a stranger gets")
+
+
+@test
+def a_slow_link_holds_up_no_fsync():
+    with Cluster(network=True) as cluster, Work(cluster) as work:
+        slow, files = cluster.followers()[0], 200
+        cluster.network.slow[slow] = PATIENCE / files * 4  # were it waited for, the files would not be done in time
+        work.wait(files)
+        cluster.network.slow.clear()
+        work.stop()
+        cluster.wait_level()
+        wait_same(cluster.members)
+        work.check(slow)
+
+
+@test
+def a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
+    with FailingDisk() as disk, Cluster(2) as cluster:
+        hanging = cluster.add(f"{disk.path}/store")
+        cluster.wait_level()
+        with Work(cluster) as work:
+            with disk.hanging():
+                work.wait(100)
+                check(any(member["bytes_behind"] > 0 or not member["level"] for member in cluster.writer().state()["members"]
+                          if member["address"] == hanging.shown), "the writer says who is behind")
+            work.wait(10)
+        cluster.wait_level()
+        wait_same(cluster.members)
+        work.check(hanging)
+
+
+@test
+def clocks_that_jump_lose_nothing():
+    """Each member has a clock of its own, and each writer's is years from that of the one before."""
+    with temporary_dir() as top, Cluster() as cluster:
+        clocks = {member: WallClock(f"{top}/{n}") for n, member in enumerate(cluster.members)}
+        for member, clock in clocks.items():
+            member.mount.umount()
+            member.mount = member.store.mount(env=clock.env).start()
+            cluster.wait_level()
+        with Work(cluster) as work:
+            for years in (5, -5, 0):
+                writer = cluster.writer()
+                clocks[writer].set(years * 365 * 86400)
+                work.wait(20)
+                write(writer / "now", b"%d" % years, sync=True)
+                check(abs(os.stat(writer / "now").st_mtime - time.time() - years * 365 * 86400) < 86400, "the clock has jumped")
+                publish(writer, pointer := put(writer, b"%d" % years))
+                writer.kill9()
+                work.wait(20)
+                check_eq(read(cluster.writer() / "now"), b"%d" % years, "the newest content")
+                check_eq(Pointer.of_json(read(cluster.writer() / "space/space_root")), pointer, "the newest root")
+                writer.start()
+                cluster.wait_level(votes_only=True)
+        cluster.wait_level()
+        wait_same(cluster.members)
+        work.check(cluster.writer())
+
+
+@test
+def a_writer_that_wakes_from_a_pause_acknowledges_nothing():
+    """Its program's write has waited in the kernel all the time, and is the first thing that it sees."""
+    with Cluster() as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        old, others = cluster.writer(), cluster.followers()
+        write(old / "file", b"before", sync=True)
+        fd = os.open(old / "file", os.O_WRONLY | os.O_SYNC)
+        os.kill(old.mount.pid, signal.SIGSTOP)
+        try:
+            late = pool.submit(os.pwrite, fd, b"stale!", 0)
+            new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "another writer")
+            write(new / "file", b"newest", sync=True)
+        finally:
+            os.kill(old.mount.pid, signal.SIGCONT)
+        check(isinstance(late.exception(PATIENCE), OSError), "the write of the old writer fails")
+        with contextlib.suppress(OSError):
+            os.close(fd)
+        cluster.wait_level()
+        wait_same([new, *cluster.members])
+        check_eq(read(old / "file"), b"newest", "what the old writer shows")
+
+
+main()

@@ -1,0 +1,178 @@
+#!/usr/bin/python3
+"""A member stays mounted when it becomes the writer or stops being it, and tells programs what they must not count on."""
+import fcntl
+
+from cluster_lib import *
+from failing_disk import FailingDisk
+
+
+def opened(stack, path, flags=os.O_RDONLY):
+    fd = os.open(path, flags)
+    stack.callback(os.close, fd)
+    return fd
+
+
+def cut_off(cluster, old):
+    """Returns the member that writes in its place. OLD does not know of it yet."""
+    cluster.network.away = {old}
+    others = [member for member in cluster.members if member is not old]
+    return wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
+
+
+def bring_back(cluster, old):
+    cluster.network.away = set()
+    wait_for(lambda: old.role() == "follower", "the old writer follows")
+    cluster.wait_level()
+
+
+@contextlib.contextmanager
+def reading(members, expected):
+    """Threads read the file "folder/file" all the time. Each read must succeed, and none may hang."""
+    wrong, ends = [], threading.Event()
+
+    def run(member):
+        while not ends.is_set() and not wrong:
+            try:
+                if read(member / "folder/file") != expected or "file" not in os.listdir(member / "folder"):
+                    wrong.append(f"{member.name}: other bytes or names")
+            except OSError as error:
+                wrong.append(f"{member.name}: {error}")
+    threads = [threading.Thread(target=run, args=(member,), daemon=True) for member in members * 2]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        ends.set()
+        for thread in threads:
+            thread.join(PATIENCE)
+    check(not any(thread.is_alive() for thread in threads), "a read hangs")
+    check_eq(wrong, [], "reads that failed")
+
+
+@test
+def readers_go_on_when_their_member_becomes_the_writer():
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        old, followers, content = cluster.writer(), cluster.followers(), random_bytes(100_000)
+        os.mkdir(old / "folder")
+        write(old / "folder/file", content, sync=True)
+        pointer = put(old, b'{"answer": 42}', "json")
+        os.mkdir(old / "snap/monday")
+        atom = f"atoms/{pointer.segment}/{pointer.offset}"
+        names = ["folder/file", "snap/monday/folder/file", atom, f"{atom}.json", f"space/{pointer.segment}"]
+        expected = [read(old / name) for name in names]
+        files, folders = {}, {}
+        for member in followers:
+            wait_for(lambda: all(os.path.exists(member / name) for name in names), f"{member.name} has everything")
+            files[member] = [opened(stack, member / name) for name in names]
+            folders[member] = opened(stack, member / "folder")
+
+        with reading(followers, content):
+            old.kill9()
+            new = cluster.writer()
+        for name, fd, before in zip(names, files[new], expected):
+            check_eq(os.pread(fd, len(before), 0), before, f"{name}, which was open")
+        check_eq(os.listdir(folders[new]), ["file"], "a directory that was open")
+        os.rename("file", "renamed", src_dir_fd=folders[new], dst_dir_fd=folders[new])
+        os.unlink("renamed", dir_fd=folders[new])
+        os.fsync(folders[new])
+        os.posix_fadvise(files[new][0], 0, 0, os.POSIX_FADV_DONTNEED)
+        check_eq(os.pread(files[new][0], MIB, 0), content, "a file that was open, and is removed now")
+
+
+@test
+def locks_and_those_who_wait_for_them_stay():
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        old, followers, held, waiting = cluster.writer(), cluster.followers(), {}, {}
+        write(old / "lock", b"", sync=True)
+        wait_same(cluster.members)
+        for member in followers:
+            held[member] = os.open(member / "lock", os.O_RDONLY)
+            fcntl.flock(held[member], fcntl.LOCK_EX)
+            second = opened(stack, member / "lock")
+            waiting[member] = threading.Thread(target=fcntl.flock, args=(second, fcntl.LOCK_EX), daemon=True)
+            waiting[member].start()
+        old.kill9()
+        cluster.writer()
+        for member in followers:
+            third = opened(stack, member / "lock")
+            check_errno(errno.EAGAIN, "a lock that another one has", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            check(waiting[member].is_alive(), "who waits for a lock has stopped")
+            os.close(held[member])
+            waiting[member].join(PATIENCE)
+            check(not waiting[member].is_alive(), "who waits for a lock does not get it")
+            check_errno(errno.EAGAIN, "the lock that was waited for", fcntl.flock, third, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+
+@test
+def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
+    with Cluster(network=True) as cluster, contextlib.ExitStack() as stack:
+        old = cluster.writer()
+        os.mkdir(old / "folder")
+        write(old / "folder/file", b"stays", sync=True)
+        write(old / "changed", b"synced", sync=True)
+        writing, watching = opened(stack, old / "changed", os.O_RDWR), opened(stack, old / "changed")
+        folder = opened(stack, old / "folder")
+        check_eq(os.pread(watching, 100, 0), b"synced", "what the kernel keeps")
+        with reading([old], b"stays"):
+            new = cut_off(cluster, old)
+            os.pwrite(writing, b"lost!!", 0)
+            write(old / "lost", b"of the old writer")
+            lost = opened(stack, old / "lost")
+            check(not os.path.exists(old / "after"), "a name that the kernel remembers to be missing")
+            write(new / "after", b"of the new writer", sync=True)
+            bring_back(cluster, old)
+
+        check_errno(errno.ESTALE, "an fsync of bytes that are lost", os.fsync, writing)
+        check_errno(errno.ESTALE, "a write behind them", os.pwrite, writing, b"x", 6)
+        check_errno(errno.ESTALE, "cutting it", os.ftruncate, writing, 0)
+        check_errno(errno.ESTALE, "an fsync by a reader", os.fsync, watching)
+        check_errno(errno.ESTALE, "an fsync of a directory", os.fsync, folder)
+        check_errno(errno.EROFS, "an fsync of the file, opened again", os.fsync, opened(stack, old / "changed"))
+        check_in("before this member of the cluster stopped writing", errors_text(old), "the reason")
+        wait_for(lambda: os.pread(watching, 100, 0) == b"synced", "a reader sees what the cluster has")
+        os.posix_fadvise(writing, 0, 0, os.POSIX_FADV_DONTNEED)
+        check_eq(os.pread(writing, 100, 0), b"synced", "what the one reads who has written")
+        wait_for(lambda: os.path.exists(old / "after") and not os.path.exists(old / "lost"), "the names of the cluster")
+        check_eq(os.listdir(folder), ["file"], "a directory that was open")
+        check_errno(errno.ESTALE, "a read of a file that is lost", os.pread, lost, 100, 0)
+
+        cluster.elect(old)
+        check_errno(errno.ESTALE, "a write, now that this member writes again", os.pwrite, writing, b"x", 6)
+        check_errno(errno.ESTALE, "an fsync then", os.fsync, writing)
+        write(old / "changed", b"opened again", sync=True)
+
+
+@test
+def a_new_file_is_not_taken_for_a_lost_one():
+    """A follower may show a file that no majority has, and have it open."""
+    with Cluster(5, "flush_interval=10ms", network=True) as cluster, contextlib.ExitStack() as stack:
+        old, (witness, *others) = cluster.writer(), cluster.followers()
+        write(old / "before", b"before", sync=True)
+        cluster.wait_level()
+        cluster.network.blocked = {pair for a in (old, witness) for b in others for pair in ((a, b), (b, a))}
+        write(old / "lost", b"of the old writer")
+        wait_for(lambda: os.path.exists(witness / "lost"), "a follower shows it")
+        lost = opened(stack, witness / "lost", os.O_RDONLY | os.O_DIRECT)
+        new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
+        write(new / "secret", b"of the new writer", sync=True)
+        cluster.network.blocked = set()
+        wait_for(lambda: os.path.exists(witness / "secret"), "the follower shows the new file")
+        check_errno(errno.ESTALE, "a read of the lost one", os.pread, lost, 4096, 0)
+
+
+@test
+def a_writer_whose_disk_hangs_gives_way():
+    with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
+        old, others = cluster.elect(cluster.members[0]), cluster.followers()
+        write(old / "before", b"before", sync=True)
+        with disk.hanging():
+            new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
+            check_eq(read(new / "before"), b"before", "what was acknowledged")
+            write(new / "after", b"after", sync=True)
+        wait_for(lambda: old.role() == "follower", "the old writer follows")
+        check_in("has not answered", errors_text(old) + old.mount.output(), "what it says")
+        wait_same(cluster.members)
+
+
+main()

@@ -1,0 +1,25 @@
+"""A wall clock that a test moves, for one daemon. The monotonic clock stays the system's."""
+import glob
+import os
+
+import lib
+
+
+class WallClock:
+    """The daemon that is started with ENV reads it. FILE holds how far it is from the system's."""
+
+    def __init__(self, file):
+        libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+        if not libraries:
+            lib.skip("libfaketime is not installed (apt install faketime)")
+        self.file = file
+        self.set(0)
+        self.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": file, "FAKETIME_NO_CACHE": "1",
+                    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+                    # Else each wait with a timeout ends at once: the threads of the daemon would spin.
+                    "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+
+    def set(self, seconds):
+        with open(self.file + ".new", "w") as file:
+            file.write(f"{seconds:+d}")
+        os.rename(self.file + ".new", self.file)

@@ -1,0 +1,140 @@
+/*
+ * Files of earlier versions, whose bytes lie in segments that are not the tree's. The maps of the new files point there,
+ * so nothing is copied. A sweep moves the bytes later, as it does with others.
+ */
+#include <errno.h>
+#include <sys/stat.h>
+
+#include "base/mutation.h"
+#include "tree/core.h"
+
+bool tree_has_space(struct tree *tree)
+{
+	struct item_copy item;
+	return tree->options.follows ||
+	       items_get(tree, key_of(ITEM_INODE, TREE_SPACE, 0), &item) == 0;
+}
+
+/* change_lock: the tree's own number for SEGMENT, which it may not have met yet. */
+MUST_CHECK static int number_of(struct tree *tree, struct engine_segment *segment, uint32_t *ret)
+{
+	const struct uuid *uuid = engine_segment_uuid(segment);
+	struct engine_segment_info info;
+	uint32_t count = segments_count(tree);
+
+	for (*ret = 1; *ret < count; ++*ret) {
+		const struct tree_segment *known = segment_by_number(tree, *ret);
+		if (known && uuid_equal(&known->uuid, uuid))
+			return 0;
+	}
+	engine_segment_info(tree->engine, segment, &info);
+	int r = segment_learn(tree, *ret, uuid, info.class);
+	if (r == 0)
+		segment_by_number(tree, *ret)->named = false;
+	return r;
+}
+
+/* The map of the chunk NUMBER of FILE, whose bytes begin at POINTER. */
+static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_t number,
+		      struct map *ret)
+{
+	uint64_t begin = number * CHUNK_SIZE;
+	uint64_t size = file->size - begin < CHUNK_SIZE ? file->size - begin : CHUNK_SIZE;
+	uint64_t pages = (size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+
+	ret->count = size ? 1 : 0;
+	ret->extents[0] = (struct extent){
+		.pointer = pointer + begin,
+		.pages = (uint8_t)pages,
+		.missing = (uint16_t)(pages * PAGE_SIZE_ - size),
+	};
+}
+
+MUST_CHECK static int put_bytes(struct change *change, const struct tree_adopted *file,
+				uint64_t inode, struct map *ret_first)
+{
+	uint8_t value[MAP_SIZE_MAX];
+	struct map map;
+	uint32_t number;
+
+	ret_first->count = 0;
+	if (file->size == 0)
+		return 0;
+	int r = number_of(change->tree, file->segment, &number);
+	const uint64_t pointer = pointer_make(number, file->offset);
+	map_chunk(file, pointer, 0, ret_first);
+	for (uint64_t chunk = 1; r == 0 && chunk * CHUNK_SIZE < file->size; chunk++) {
+		map_chunk(file, pointer, chunk, &map);
+		r = change_put(change, key_of(ITEM_MAP, inode, chunk), value,
+			       map_store(&map, value));
+	}
+	return r;
+}
+
+/* change_lock */
+MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *file)
+{
+	struct name_entry there;
+	struct change change;
+	struct inode inode = {
+		.mode = S_IFREG | file->mode,
+		.links = 1,
+		.uid = file->uid,
+		.gid = file->gid,
+		.size = file->size,
+		.stored = file->size,
+		.atime_ns = file->mtime_ns,
+		.mtime_ns = file->mtime_ns,
+		.ctime_ns = tree->opened_ns,
+		.birth_ns = file->mtime_ns,
+	};
+
+	int r = name_find(tree, NULL, TREE_SPACE, file->name, &there);
+	if (r != -ENOENT)
+		return r; /* from an attempt that a crash has ended */
+	uint64_t number = ++tree->inode_last;
+	change_start(tree, &change);
+	change.adopts = true;
+	r = put_bytes(&change, file, number, &inode.map);
+	if (r == 0)
+		r = name_add(&change, TREE_SPACE, file->name, number, inode.mode);
+	if (r == 0)
+		r = change_put_inode(&change, number, &inode);
+	return change_finish(&change, r);
+}
+
+/* change_lock: the last change of an adoption. Without it in the log, the next mount goes on. */
+MUST_CHECK static int put_directory(struct tree *tree)
+{
+	struct change change;
+	struct inode directory;
+
+	change_start(tree, &change);
+	change.adopts = true;
+	int r = change_inode(&change, TREE_SPACE, &directory);
+	if (r == 0)
+		r = change_put_inode(&change, TREE_SPACE, &directory);
+	return change_finish(&change, r);
+}
+
+int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count)
+{
+	(void)pthread_mutex_lock(&tree->sweep_lock);
+	(void)pthread_mutex_lock(&tree->change_lock);
+	int r = mutated(MUTATE_IMPORT_ENDS_EARLY) ? put_directory(tree) : 0;
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = adopt_one(tree, &files[i]);
+	if (r == 0)
+		r = put_directory(tree);
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	(void)pthread_mutex_unlock(&tree->sweep_lock);
+	return r;
+}
+
+int tree_log_adopted(struct tree *tree)
+{
+	struct change change;
+
+	int r = change_begin(tree, &change);
+	return r < 0 ? r : change_end(&change, log_adopted(tree));
+}

@@ -1,0 +1,273 @@
+/* Reading the bytes of a file: what its maps say, and over that the pages in memory. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tree/file.h"
+
+enum { SWEPT_AWAY_MAX = 8 }; /* times that a sweep may move bytes from under a reader */
+
+enum {
+	SPAN_PIECES_MAX = 16,
+	SPAN_SIZE_MIN = 256 << 10,
+	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the longest read of a mount, and its headers */
+};
+
+int data_read_pointer(struct tree *tree, uint64_t pointer, void *data, size_t size)
+{
+	struct tree_segment *segment = segment_by_number(tree, pointer_segment(pointer));
+	struct engine_segment *engine = segment ? segment->engine : NULL;
+
+	return engine ? segment_read(tree->engine, engine, data, size, pointer_offset(pointer))
+		      : -ENOENT;
+}
+
+/* The bytes FROM to TO of a file lie at POINTER. */
+struct piece {
+	uint64_t pointer, from, to;
+};
+
+static uint64_t piece_end(const struct piece *piece)
+{
+	return piece->pointer + (piece->to - piece->from);
+}
+
+/*
+ * The bytes from OFFSET to END of a file, on their way to DATA. Pieces that follow each other in a segment, with at most the header
+ * of an atom between them, are a span, and are read together.
+ */
+struct reading {
+	struct tree *tree;
+	uint8_t *data;
+	uint64_t offset, end;
+	struct piece span[SPAN_PIECES_MAX]; /* still to be read */
+	unsigned count;
+	int result;
+};
+
+static uint8_t *place_of(const struct reading *reading, const struct piece *piece)
+{
+	return reading->data + (piece->from - reading->offset);
+}
+
+/*
+ * Whether the bytes before END are sealed, and on this disk. Open parts gain more from the kernel's read-ahead. What is elsewhere has
+ * a cache of its own, and an error there must not be waited for twice.
+ */
+static bool is_sealed_here(struct tree *tree, struct engine_segment *segment, uint64_t end)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(tree->engine, segment, &info);
+	return end <= info.sealed && info.remote == 0 && !info.asks;
+}
+
+/* A fresh buffer costs a page fault for each 4 KiB, so some are kept. NULL: no memory. */
+static uint8_t *buffer_take(struct tree *tree)
+{
+	uint8_t *buffer = NULL;
+
+	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers) && !buffer; i++)
+		buffer = atomic_exchange(&tree->span_buffers[i], NULL);
+	return buffer ? buffer : aligned_alloc(PAGE_SIZE_, SPAN_SIZE_MAX + 2 * ENGINE_PAGE_SIZE);
+}
+
+static void buffer_give(struct tree *tree, uint8_t *buffer)
+{
+	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers) && buffer; i++)
+		buffer = atomic_exchange(&tree->span_buffers[i], buffer);
+	free(buffer);
+}
+
+/*
+ * The headers keep the pages of a file from meeting those that the engine verifies. So a long span is widened to the engine's
+ * pages: it is then one request to the disk, and passes no cache. False: each piece is to be read by itself, which finds the
+ * right error.
+ */
+static bool read_span(const struct reading *reading)
+{
+	const uint64_t first = reading->span[0].pointer;
+	const uint64_t size = piece_end(&reading->span[reading->count - 1]) - first;
+	const uint64_t skip = pointer_offset(first) % ENGINE_PAGE_SIZE;
+	const uint64_t pages = (skip + size + ENGINE_PAGE_SIZE - 1) / ENGINE_PAGE_SIZE;
+	struct tree *tree = reading->tree;
+	size_t got = 0;
+
+	if (size < SPAN_SIZE_MIN || size > SPAN_SIZE_MAX)
+		return false;
+	const struct tree_segment *segment = segment_by_number(tree, pointer_segment(first));
+	struct engine_segment *engine = segment ? segment->engine : NULL;
+	if (!engine || !is_sealed_here(tree, engine, pointer_offset(first) + size))
+		return false;
+	uint8_t *buffer = buffer_take(tree->present);
+	const bool done = buffer &&
+			  engine_read(tree->engine, engine, buffer,
+				      (size_t)pages * ENGINE_PAGE_SIZE,
+				      pointer_offset(first) - skip, 0, &got, NULL) == 0 &&
+			  got >= skip + size;
+	for (unsigned i = 0; done && i < reading->count; i++) {
+		const struct piece *piece = &reading->span[i];
+		memcpy(place_of(reading, piece), buffer + skip + (piece->pointer - first),
+		       (size_t)(piece->to - piece->from));
+	}
+	buffer_give(tree->present, buffer);
+	return done;
+}
+
+MUST_CHECK static int read_pending(struct reading *reading)
+{
+	const bool done = reading->count == 0 || read_span(reading);
+	int r = 0;
+
+	for (unsigned i = 0; !done && r == 0 && i < reading->count; i++) {
+		const struct piece *piece = &reading->span[i];
+		r = data_read_pointer(reading->tree, piece->pointer, place_of(reading, piece),
+				      (size_t)(piece->to - piece->from));
+	}
+	reading->count = 0;
+	return r;
+}
+
+/* The SIZE bytes at POINTER are those of the file from BEGIN on. They lie behind all earlier ones. */
+MUST_CHECK static int read_piece(struct reading *reading, uint64_t pointer, uint64_t begin,
+				 uint64_t size)
+{
+	const uint64_t from = begin > reading->offset ? begin : reading->offset;
+	const uint64_t to = begin + size < reading->end ? begin + size : reading->end;
+	const struct piece piece = {.pointer = pointer + (from - begin), .from = from, .to = to};
+	struct piece *last = reading->count ? &reading->span[reading->count - 1] : NULL;
+	int r = 0;
+
+	if (from >= to)
+		return 0;
+	if (last && from == last->to && piece.pointer == piece_end(last)) {
+		last->to = to;
+		return 0;
+	}
+	if (last && (piece.pointer != piece_end(last) + ENGINE_FRAME_HEADER_SIZE ||
+		     pointer_segment(piece.pointer) != pointer_segment(last->pointer) ||
+		     reading->count == SPAN_PIECES_MAX))
+		r = read_pending(reading);
+	if (r == 0)
+		reading->span[reading->count++] = piece;
+	return r;
+}
+
+/* The bytes of the file from FROM to TO are zeros, as far as they are read. */
+static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to)
+{
+	from = from > reading->offset ? from : reading->offset;
+	to = to < reading->end ? to : reading->end;
+	if (from < to)
+		memset(reading->data + (from - reading->offset), 0, (size_t)(to - from));
+}
+
+/* L: what the maps of INODE say. */
+MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
+{
+	uint64_t known = reading->offset;
+	struct map map;
+	int r = 0;
+
+	reading->count = 0;
+	for (uint64_t chunk = known / CHUNK_SIZE; r == 0 && chunk * CHUNK_SIZE < reading->end;
+	     chunk++) {
+		r = data_map(reading->tree, inode, chunk, &map);
+		for (unsigned i = 0; r == 0 && i < map.count; i++) {
+			const struct extent *extent = &map.extents[i];
+			uint64_t begin = chunk * CHUNK_SIZE + extent->first * (uint64_t)PAGE_SIZE_;
+			read_zeros(reading, known, begin);
+			known = begin + extent_stored(extent);
+			r = read_piece(reading, extent->pointer, begin, extent_stored(extent));
+		}
+	}
+	read_zeros(reading, known, reading->end);
+	return r < 0 ? r : read_pending(reading);
+}
+
+/* What is in memory takes the place of what is stored. */
+static bool read_page(void *arg, uint64_t number, struct page *page)
+{
+	struct reading *reading = arg;
+	uint64_t begin = number * PAGE_SIZE_, end = begin + PAGE_SIZE_;
+	uint64_t from = begin > reading->offset ? begin : reading->offset;
+
+	if (begin >= reading->end)
+		return false;
+	if (page->bytes) {
+		memcpy(reading->data + (from - reading->offset), page->bytes + (from - begin),
+		       (size_t)((end < reading->end ? end : reading->end) - from));
+		return true;
+	}
+	read_zeros(reading, end - page->missing, end);
+	reading->result = read_piece(reading, page->pointer, begin, PAGE_SIZE_ - page->missing);
+	return reading->result == 0;
+}
+
+int data_read(struct tree *tree, const struct file *file, uint8_t *data, size_t size,
+	      uint64_t offset)
+{
+	struct reading reading = {.tree = tree, .offset = offset, .end = offset + size};
+	int r, tries = 0;
+
+	reading.data = data;
+	do
+		r = read_stored(&reading, file->inode);
+	while (r == -ENOENT && !tree->options.follows && ++tries < SWEPT_AWAY_MAX);
+	if (r == 0) {
+		file_each_page(file, offset / PAGE_SIZE_, read_page, &reading);
+		r = reading.result < 0 ? reading.result : read_pending(&reading);
+	}
+	return r == -ENOENT && !tree->options.follows ? -EIO : r;
+}
+
+/* L */
+MUST_CHECK static int read_file(struct tree *tree, const struct file *file, void *data, size_t size,
+				uint64_t offset, size_t *ret)
+{
+	struct inode there;
+	int r = data_inode(tree, file, &there);
+
+	if (r == 0 && offset < there.size) {
+		if (size > there.size - offset)
+			size = (size_t)(there.size - offset);
+		r = data_read(tree, file, data, size, offset);
+		if (r == 0)
+			*ret = size;
+	}
+	return r;
+}
+
+/* L: what is shown stays the same meanwhile. If the writer has removed a segment, its changes say where the bytes are now. */
+MUST_CHECK static int read_followed(struct tree *tree, const struct file *file, void *data,
+				    size_t size, uint64_t offset, size_t *ret)
+{
+	for (int tries = 0; tries < SWEPT_AWAY_MAX; tries++) {
+		(void)pthread_rwlock_rdlock(&tree->present->shown);
+		int r = read_file(tree, file, data, size, offset, ret);
+		(void)pthread_rwlock_unlock(&tree->present->shown);
+		if (r != -ENOENT && r != -EREMCHG)
+			return r;
+		r = tree_follow(tree->present, NULL);
+		if (r < 0 && r != -EAGAIN)
+			return r;
+	}
+	return -EIO;
+}
+
+int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
+	      size_t *ret)
+{
+	struct file *file;
+
+	*ret = 0;
+	int r = file_get(tree, inode, &file);
+	if (r < 0)
+		return r;
+	(void)pthread_rwlock_rdlock(&file->lock);
+	r = tree->options.follows ? read_followed(tree, file, data, size, offset, ret)
+				  : read_file(tree, file, data, size, offset, ret);
+	(void)pthread_rwlock_unlock(&file->lock);
+	file_put(tree, file);
+	return r;
+}
