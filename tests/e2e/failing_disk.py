@@ -103,7 +103,7 @@ class FailingDisk:
     @contextlib.contextmanager
     def hanging(self):
         """Meanwhile the disk answers nothing."""
-        os.kill(self.pid, signal.SIGSTOP)
+        pause(self.pid)
         try:
             yield
         finally:

@@ -357,6 +357,16 @@ def children_of(pid):
     return found
 
 
+def pause(pid):
+    """SIGSTOP, and waits until it has stopped all threads of PID: on a busy machine some go on working for a while."""
+    def runs(task):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/stat") as file:
+            return file.read().rpartition(")")[2].split()[0] not in "TtZX"
+        return False
+    os.kill(pid, signal.SIGSTOP)
+    wait_for(lambda: not any(map(runs, os.listdir(f"/proc/{pid}/task"))), f"process {pid} to stop", interval=0.001)
+
+
 def waits_for_daemon(pid):
     """PID sleeps in a request that a FUSE daemon has not answered yet."""
     with open(f"/proc/{pid}/wchan") as file:

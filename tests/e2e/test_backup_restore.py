@@ -499,7 +499,7 @@ def stopped_backup(where, target, large):
     backup = subprocess.Popen([PROTOFS, "backup", where.path, target], stdout=subprocess.DEVNULL)
     try:
         wait_for(lambda: os.path.exists(f"{target}/wal/{large}"), "the backup to begin", interval=0.001)
-        backup.send_signal(signal.SIGSTOP)
+        pause(backup.pid)
         check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not stopped in time")
         yield backup
     finally:
@@ -608,7 +608,7 @@ def a_segment_that_is_removed_while_it_is_read():
         scrub = subprocess.Popen([PROTOFS, "scrub", mnt.path, "--json"], stdout=subprocess.PIPE)
         try:
             wait_for(lambda: str(mnt / f"wal/{second}") in open_files(scrub.pid), "scrub to begin", interval=0.001)
-            scrub.send_signal(signal.SIGSTOP)
+            pause(scrub.pid)
             os.unlink(mnt / f"space/{second}")
         finally:
             scrub.send_signal(signal.SIGCONT)

@@ -134,7 +134,7 @@ def without_a_majority_fsync_waits_and_reading_goes_on():
         write(writer / "before", b"before", sync=True)
         wait_same([writer, *followers])
         for follower in followers:
-            os.kill(follower.mount.pid, signal.SIGSTOP)
+            pause(follower.mount.pid)
         waiting = threading.Thread(target=write, args=(writer / "after", b"after"), kwargs={"sync": True}, daemon=True)
         waiting.start()
         wait_for(lambda: (writer.state() or {"majority": True})["majority"] is False, "the writer misses its majority")
@@ -156,7 +156,7 @@ def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
         path = writer / f"space/{new_uuid()}"
         with open(path, "ab", buffering=0) as file:
             for follower in followers:
-                os.kill(follower.mount.pid, signal.SIGSTOP)
+                pause(follower.mount.pid)
             file.write(frame(b"x" * 91))
             wait_for(lambda: os.getxattr(path, "user.protofs.durable").startswith(b"local=100 quorum=0"), "the disk has the bytes")
             waiting = threading.Thread(target=os.fsync, args=(file.fileno(),), daemon=True)

@@ -140,7 +140,7 @@ def a_member_that_has_lost_the_lock_publishes_nothing():
         publish(one, new_atom(one, b"0"))
         with locked(one):
             stale = new_atom(one, b"on top of 0")
-            os.kill(one.mount.pid, signal.SIGSTOP)
+            pause(one.mount.pid)
             count_up(two, 1)
             os.kill(one.mount.pid, signal.SIGCONT)
             cluster.wait_level()

@@ -225,11 +225,12 @@ def a_writer_that_wakes_from_a_pause_acknowledges_nothing():
         old, others = cluster.writer(), cluster.followers()
         write(old / "file", b"before", sync=True)
         fd = os.open(old / "file", os.O_WRONLY | os.O_SYNC)
-        os.kill(old.mount.pid, signal.SIGSTOP)
+        pause(old.mount.pid)
         try:
             late = pool.submit(os.pwrite, fd, b"stale!", 0)
             new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "another writer")
             write(new / "file", b"newest", sync=True)
+            check(not late.done(), "the write has ended though its daemon stands still")
         finally:
             os.kill(old.mount.pid, signal.SIGCONT)
         check(isinstance(late.exception(PATIENCE), OSError), "the write of the old writer fails")

@@ -226,7 +226,7 @@ def a_stopped_daemon_does_not_hold_its_callers_for_ever():
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
         append(path, frame(b"x"))
-        os.kill(mnt.pid, signal.SIGSTOP)
+        pause(mnt.pid)
         try:
             child = os.fork()
             if child == 0:

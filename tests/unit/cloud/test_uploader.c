@@ -61,6 +61,14 @@ static void stop(void)
 	uploader = NULL;
 }
 
+/* stop() has stopped the way to the place for good. */
+static void restart_net(void)
+{
+	const struct faulty_options none = {.seed = 1};
+	block_store_free(net);
+	ck_assert_int_eq(faulty_store_new(below, &none, &net), 0);
+}
+
 static void teardown(void)
 {
 	if (uploader)
@@ -514,10 +522,8 @@ END_TEST
 /* As a restart of the program does it. */
 static void start_again_with(struct uploader_options options)
 {
-	const struct faulty_options none = {.seed = 1};
 	stop();
-	block_store_free(net);
-	ck_assert_int_eq(faulty_store_new(below, &none, &net), 0);
+	restart_net();
 	start_with(options);
 	/* Nothing leaves before the place is known to be ours. */
 	struct uuid uuid = source_model_uuid(2);
@@ -617,7 +623,10 @@ START_TEST(test_directory_rolled_back)
 	source_model_append(&source, log_number, BLOCK);
 	start();
 	flush();
+	stop(); /* The uploader may write to its journal after a flush, too. */
 	size_t records = source.journal_count;
+	restart_net();
+	start();
 	for (unsigned i = 0; i < 3; i++) {
 		source_model_append(&source, log_number, BLOCK);
 		flush();
@@ -626,9 +635,7 @@ START_TEST(test_directory_rolled_back)
 	ck_assert_uint_gt(source.journal_count, records);
 	while (source.journal_count > records)
 		free(source.journal[--source.journal_count].data);
-	const struct faulty_options none = {.seed = 1};
-	block_store_free(net);
-	ck_assert_int_eq(faulty_store_new(below, &none, &net), 0);
+	restart_net();
 	start();
 	struct uploader_status status = wait_state(UPLOADER_FENCED);
 	ck_assert_msg(strstr(status.error.text, "rolled back"), "%s", status.error.text);
@@ -742,9 +749,7 @@ START_TEST(test_bad_journal)
 	source_model_append(&source, log_number, 100);
 	flush();
 	stop();
-	block_store_free(net);
-	const struct faulty_options none = {.seed = 1};
-	ck_assert_int_eq(faulty_store_new(below, &none, &net), 0);
+	restart_net();
 	source.journal[source.journal_count - 1].data[9] ^= 1;
 	ck_assert_int_eq(uploader_start(&source.source, net, &options, &err, &uploader), -EBADMSG);
 	ck_assert_int_eq(err.code, -EBADMSG);
