@@ -653,7 +653,9 @@ static atomic_bool watching;
 static void *watch_disk(void *arg)
 {
 	uint64_t *most = arg;
-	while (atomic_load(&watching)) {
+	/* It looks once more at the end, since it may not have run at all before. */
+	for (bool again = true; again;) {
+		again = atomic_load(&watching);
 		uint64_t bytes = disk_bytes(NULL);
 		*most = bytes > *most ? bytes : *most;
 	}
@@ -761,7 +763,9 @@ START_TEST(files_vanish_under_races)
 	open_cache(20);
 	atomic_store(&watching, true);
 	ck_assert_int_eq(pthread_create(&vandal, NULL, vandalise, NULL), 0);
-	run_threads(read_randomly);
+	do /* The readers may be done before the vandal has had its turn. */
+		run_threads(read_randomly);
+	while (status_now().damaged == 0);
 	atomic_store(&watching, false);
 	ck_assert_int_eq(pthread_join(vandal, NULL), 0);
 	ck_assert_uint_gt(status_now().damaged, 0);
@@ -913,6 +917,27 @@ START_TEST(any_number_is_kept)
 }
 END_TEST
 
+/* The block is in memory, and stays there until it is let go, as if somebody were reading it. */
+static struct flight *hold_large(unsigned number)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	(void)key_of(1000 + number, key);
+	const struct hash id = hash_of(key, strlen(key));
+	pthread_mutex_lock(&cache->lock);
+	struct flight *flight = cache_flight_find(cache, &id);
+	ck_assert_ptr_nonnull(flight);
+	flight->refs++;
+	pthread_mutex_unlock(&cache->lock);
+	return flight;
+}
+
+static void let_go(struct flight *flight)
+{
+	pthread_mutex_lock(&cache->lock);
+	cache_flight_unref(cache, flight);
+	pthread_mutex_unlock(&cache->lock);
+}
+
 START_TEST(large_blocks)
 {
 	char path[512];
@@ -926,9 +951,11 @@ START_TEST(large_blocks)
 	}
 	/* From memory, whatever happens to the file; and the memory is given back by itself. */
 	check_large(30);
+	struct flight *flight = hold_large(30); /* The disk may take longer than CACHE_PARKED_MS. */
 	wait_for(the_last_is_kept);
 	ck_assert_int_eq(unlink(path_of(1030, path)), 0);
 	check_large(30);
+	let_go(flight);
 	wait_for(no_buffer_is_used);
 	ck_assert_uint_eq(status_now().damaged, 0);
 	check_large(30);
@@ -1039,6 +1066,11 @@ static bool nobody_writes(void)
 	return quiet;
 }
 
+static bool somebody_writes(void)
+{
+	return !nobody_writes();
+}
+
 /* Every write to the disk hangs: in the place of the files that the cache will make there are pipes. */
 START_TEST(a_reader_does_not_wait_for_the_disk)
 {
@@ -1049,6 +1081,7 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 		ck_assert_int_eq(mkfifo(hanging_file(i, path), 0600), 0);
 	for (unsigned i = 0; i < 30; i++)
 		check_large(i);
+	wait_for(somebody_writes);
 	ck_assert_uint_eq(gets(), 30);
 	ck_assert_uint_eq(status_now().blocks, 0);
 	ck_assert(!nobody_writes());

@@ -36,10 +36,11 @@ struct step {
 };
 
 enum { CONNECTIONS_MAX = 32, REQUEST_MAX = 4096 };
+enum { PATIENCE_MS = 120000 }; /* It ends only a hang. */
 
 static const struct step *steps; /* of the requests in turn; the last one goes on */
 static size_t step_count;
-static atomic_size_t requests, connections;
+static atomic_size_t requests, connections, closed;
 static int listener = -1;
 static unsigned port;
 static pthread_t acceptor, servants[CONNECTIONS_MAX];
@@ -124,6 +125,7 @@ static void *serve(void *arg)
 	}
 	(void)shutdown(fd, step_count && steps[0].after == RESET ? SHUT_RD : SHUT_RDWR);
 	(void)close(fd);
+	(void)atomic_fetch_add(&closed, 1);
 	return NULL;
 }
 
@@ -153,15 +155,17 @@ static void *accept_all(void *arg)
 		size_t i = atomic_load(&connections);
 		ck_assert_uint_lt(i, CONNECTIONS_MAX);
 		sockets[i] = fd;
+		atomic_store(&connections, i + 1); /* It is counted before it is answered. */
 		ck_assert_int_eq(pthread_create(&servants[i], NULL, serve, &sockets[i]), 0);
-		atomic_store(&connections, i + 1);
 	}
 }
 
 static struct http_transport *transport;
 static struct reterr err;
 static char url[64];
-static uint64_t stall_ms = 1000;
+/* A test that is to run into one of these limits makes it short. */
+static uint64_t stall_ms = PATIENCE_MS, connect_ms = PATIENCE_MS;
+static long continue_ms = PATIENCE_MS; /* So long libcurl waits for "100 Continue". */
 
 static void start(const struct step *script, size_t count, unsigned connections_max)
 {
@@ -169,7 +173,7 @@ static void start(const struct step *script, size_t count, unsigned connections_
 	socklen_t size = sizeof(address);
 	const struct http_curl_options options = {
 		.no_proxy = true,
-		.connect_timeout_ms = 2000,
+		.connect_timeout_ms = connect_ms,
 		.stall_timeout_ms = stall_ms,
 		.connections_max = connections_max,
 	};
@@ -321,7 +325,8 @@ START_TEST(uploads)
 		ck_assert(was_asked("Content-Length: 5242880\r\n"));
 		ck_assert(was_asked("\r\nExpect: 100-continue\r\n"));
 		reply_done(&reply);
-		(void)usleep(100000);
+		while (atomic_load(&closed) == 0)
+			(void)usleep(1000);
 	}
 	ck_assert_uint_eq(atomic_load(&connections), 2);
 	ck_assert_int_eq(ask_with("PUT", NULL, 0, &reply), 0);
@@ -374,7 +379,8 @@ END_TEST
 
 START_TEST(a_server_that_is_not_to_be_asked)
 {
-	stall_ms = 30000; /* libcurl waits a second for the answer that does not come */
+	continue_ms =
+		1000; /* By itself, libcurl waits a second for the answer that does not come. */
 	START({OK("1\r\n\r\n1"), KEEP_SILENT}, {OK("1\r\n\r\n2"), KEEP_SILENT});
 	ck_assert_int_eq(put(1 << 20), 1);
 	ck_assert(was_asked("Expect:"));
@@ -425,6 +431,7 @@ END_TEST
 
 /* In the place of libcurl's: what the transport sets is seen here, and passed on. */
 static const char *authorities[2] = {"unset", "unset"}; /* file, directory */
+static bool sleeps; /* A transfer does not look up by itself before PATIENCE_MS. */
 
 #undef curl_easy_setopt
 CURLcode curl_easy_setopt(CURL *easy, CURLoption option, ...)
@@ -440,7 +447,20 @@ CURLcode curl_easy_setopt(CURL *easy, CURLoption option, ...)
 		authorities[0] = value;
 	if (option == CURLOPT_CAPATH)
 		authorities[1] = value;
+	if (option == CURLOPT_URL)
+		(void)real(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, continue_ms);
+	if (option == CURLOPT_LOW_SPEED_LIMIT && sleeps)
+		return CURLE_OK; /* libcurl would measure the speed once a second. */
 	return real(easy, option, value);
+}
+
+CURLMcode curl_multi_poll(CURLM *multi_handle, struct curl_waitfd extra_fds[],
+			  unsigned int extra_nfds, int timeout_ms, int *ret)
+{
+	CURLMcode (*real)(CURLM *, struct curl_waitfd *, unsigned int, int, int *);
+	void *found = dlsym(RTLD_NEXT, "curl_multi_poll");
+	memcpy(&real, &found, sizeof(real));
+	return real(multi_handle, extra_fds, extra_nfds, sleeps ? PATIENCE_MS : timeout_ms, ret);
 }
 
 START_TEST(a_bundle_takes_the_place_of_the_systems_authorities)
@@ -496,6 +516,7 @@ END_TEST
 
 START_TEST(nobody_there)
 {
+	connect_ms = 2000;
 	START({"", CLOSE});
 	unsigned real = port;
 	/* A port that was ours a moment ago. */
@@ -553,6 +574,7 @@ static uint64_t now_ms(void)
 
 START_TEST(a_stall)
 {
+	stall_ms = 1000;
 	START({"", HANG});
 	uint64_t begin_ms = now_ms();
 	ck_assert_int_eq(ask("GET"), -EAGAIN);
@@ -574,11 +596,13 @@ START_TEST(stop_ends_all_calls)
 	static const struct step script[] = {{"", HANG}};
 	pthread_t threads[3];
 	int results[3];
+	sleeps = true;
 	start(script, 1, 1);
 	for (unsigned i = 0; i < 3; i++)
 		ck_assert_int_eq(pthread_create(&threads[i], NULL, ask_in_thread, &results[i]), 0);
 	while (atomic_load(&requests) == 0)
 		(void)usleep(1000);
+	(void)usleep(300000); /* The timers that libcurl has set for connecting run out. */
 	uint64_t begin_ms = now_ms();
 	transport->ops->stop(transport);
 	for (unsigned i = 0; i < 3; i++) {
@@ -586,7 +610,7 @@ START_TEST(stop_ends_all_calls)
 		ck_assert_int_eq(results[i], -ECANCELED);
 	}
 	/* Long before curl would have looked by itself. */
-	ck_assert_uint_lt(now_ms() - begin_ms, 700);
+	ck_assert_uint_lt(now_ms() - begin_ms, PATIENCE_MS / 4);
 	ck_assert_int_eq(ask("GET"), -ECANCELED);
 	finish();
 }

@@ -105,6 +105,13 @@ static struct uploader_status wait_state(enum uploader_state state)
 	return status;
 }
 
+/* Waits until the uploader has found the log. A status that is taken at that very moment misses its bytes. */
+static void wait_known(void)
+{
+	while (!uploader_knows(uploader, &source.segments[0].info.uuid))
+		(void)usleep(1000);
+}
+
 START_TEST(test_flush)
 {
 	struct uploader_status status;
@@ -175,6 +182,7 @@ START_TEST(test_behind)
 	flush();
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 12345);
+	wait_known();
 	(void)usleep(30000);
 	/* What is not looked at yet counts, too. */
 	source_model_append(&source, log_number, 5);
@@ -421,6 +429,7 @@ START_TEST(test_stalled)
 	faulty_store_set(net, &stalled);
 	for (unsigned i = 0; i < 200; i++)
 		source_model_append(&source, log_number, BLOCK);
+	wait_known();
 	(void)usleep(100000);
 	uploader_status(uploader, &status);
 	ck_assert_uint_le(status.in_flight, 4);

@@ -10,7 +10,13 @@
 #include "tests/unit/cluster/memory_net.h"
 
 /* Of whatever has to happen: enough for a machine that is a hundred times slower. */
-enum { PATIENCE_MS = 120000, NODES = 4 };
+enum { PATIENCE_MS = 120000, NODES = 4, ANYBODY = 0 };
+
+/*
+ * Only this member can call the others, so only it can be elected. A thread that is stalled for CORE_ELECTION_MS causes an
+ * election, which a test must rule out if it gives each member a part to play.
+ */
+static atomic_uint candidate;
 
 /* A member, and what cmd/ does for it: a thread opens the store anew when the role changes. */
 struct node {
@@ -88,6 +94,17 @@ static void *serve(void *arg)
 	return NULL;
 }
 
+static int dial_if_candidate(void *arg, const struct member *to, struct link **ret,
+			     struct reterr *err)
+{
+	const struct memory_port *from = arg;
+	const unsigned only = atomic_load(&candidate);
+
+	if (only != ANYBODY && only != from->node)
+		return reterr_set(err, -ECONNREFUSED, "another member is to be the writer");
+	return memory_dial(arg, to, ret, err);
+}
+
 static void start(struct node *node)
 {
 	const struct cluster_options options = {
@@ -95,6 +112,7 @@ static void start(struct node *node)
 	struct net net = memory_net(&node->world->hub, node->identity.node);
 	struct reterr err = {0};
 
+	net.dial = dial_if_candidate;
 	node->ends = node->due = false;
 	int r = cluster_run(&options, &node->identity, &net, &err, &node->cluster);
 	ck_assert_msg(r == 0, "%s", err.text);
@@ -108,10 +126,10 @@ static void stop(struct node *node)
 		return;
 	(void)pthread_mutex_lock(&node->world->lock);
 	node->ends = true;
-	node->role = CLUSTER_FOLLOWS;
 	(void)pthread_cond_broadcast(&node->world->moved);
 	(void)pthread_mutex_unlock(&node->world->lock);
 	(void)pthread_join(node->thread, NULL);
+	node->role = CLUSTER_FOLLOWS; /* Until it has ended, its thread may set another role. */
 	cluster_detach(node->cluster);
 	cluster_close(node->cluster);
 	node->cluster = NULL;
@@ -137,13 +155,14 @@ static struct member member_of(const struct node *node)
 	return member;
 }
 
-/* The first COUNT are members. */
-static struct world *begin(unsigned count)
+/* The first COUNT are members. WRITER is the one that can be elected, or ANYBODY. */
+static struct world *begin(unsigned count, unsigned writer)
 {
 	struct world *world = calloc(1, sizeof(*world));
 	struct member_list list = {.number = 1, .node_last = count, .count = count};
 
 	ck_assert_ptr_nonnull(world);
+	atomic_store(&candidate, writer);
 	temp_dir_make(world->directory);
 	memory_hub_init(&world->hub);
 	(void)pthread_mutex_init(&world->lock, NULL);
@@ -294,7 +313,7 @@ static void wait_for_copy(struct node *from, struct node *to)
 
 START_TEST(one_member_writes_at_once)
 {
-	struct world *world = begin(1);
+	struct world *world = begin(1, ANYBODY);
 
 	ck_assert_int_eq(world->nodes[1].role, CLUSTER_WRITES);
 	struct node *writer = &world->nodes[1];
@@ -307,7 +326,7 @@ END_TEST
 /* Nobody gets its bytes any more, and nobody misses them: the wait ends, and so does that for the segment behind it. */
 START_TEST(a_removed_segment_is_not_waited_for)
 {
-	struct world *world = begin(1);
+	struct world *world = begin(1, ANYBODY);
 	struct remote_keeper *keeper = cluster_keeper(world->nodes[1].cluster);
 	const struct remote_length lengths[] = {
 		{.segment = {.bytes = {1}}, .length = 5},
@@ -322,7 +341,7 @@ END_TEST
 
 START_TEST(three_members_have_the_same)
 {
-	struct world *world = begin(3);
+	struct world *world = begin(3, ANYBODY);
 	struct node *writer = writer_besides(world, NULL);
 
 	for (unsigned i = 0; i < 20; i++)
@@ -337,7 +356,7 @@ END_TEST
 
 START_TEST(another_member_takes_over)
 {
-	struct world *world = begin(3);
+	struct world *world = begin(3, ANYBODY);
 	struct node *first = writer_besides(world, NULL);
 
 	write_and_keep(&first, 5000);
@@ -385,9 +404,35 @@ static void wait_for_vote(struct node *writer, uint32_t node)
 	}
 }
 
+static bool is_level_with(struct node *node, const struct member_list *list)
+{
+	(void)pthread_mutex_lock(&node->cluster->lock);
+	bool level = member_list_compare(&node->cluster->core.state.list, list) == 0;
+	(void)pthread_mutex_unlock(&node->cluster->lock);
+	return level;
+}
+
+/* Waits until all members have the list of WRITER. Then it has a link to each of them, and each can be elected after it. */
+static void wait_until_level(struct node *writer)
+{
+	uint64_t until_ms = now_ms() + PATIENCE_MS;
+
+	(void)pthread_mutex_lock(&writer->cluster->lock);
+	const struct member_list list = writer->cluster->core.state.list;
+	(void)pthread_mutex_unlock(&writer->cluster->lock);
+	for (unsigned i = 0; i < list.count; i++) {
+		struct node *node = &writer->world->nodes[list.members[i].node];
+		while (!is_level_with(node, &list)) {
+			ck_assert_msg(now_ms() < until_ms, "member %u stays behind",
+				      node->identity.node);
+			(void)usleep(1000);
+		}
+	}
+}
+
 START_TEST(a_cluster_grows_and_shrinks)
 {
-	struct world *world = begin(1);
+	struct world *world = begin(1, 1);
 	struct node *first = &world->nodes[1];
 	struct reterr err = {0};
 
@@ -401,7 +446,9 @@ START_TEST(a_cluster_grows_and_shrinks)
 	ck_assert_int_eq(cluster_remove(first->cluster, 1, &err), -EBUSY);
 	ck_assert_int_eq(cluster_remove(first->cluster, 9, &err), -ENOENT);
 	ck_assert_int_eq(cluster_remove(world->nodes[2].cluster, 3, &err), -EREMCHG);
+	wait_until_level(first);
 	stop(first);
+	atomic_store(&candidate, 2);
 	struct node *second = writer_besides(world, first);
 	int r;
 	while ((r = cluster_remove(second->cluster, 1, &err)) == -EAGAIN)
@@ -409,6 +456,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 	ck_assert_msg(r == 0, "%s", err.text);
 	write_and_keep(&second, 100);
 
+	atomic_store(&candidate, ANYBODY);
 	start(first);
 	uint64_t until_ms = now_ms() + PATIENCE_MS;
 	while (!atomic_load(&first->removed)) {
@@ -422,7 +470,7 @@ END_TEST
 /* A follower that takes nothing, and one whose disk is full: the others go on, and later it has all the same. */
 START_TEST(a_member_that_hangs_keeps_nobody_waiting)
 {
-	struct world *world = begin(3);
+	struct world *world = begin(3, 1);
 	struct node *writer = writer_besides(world, NULL);
 	struct node *slow = &world->nodes[writer->identity.node % 3 + 1];
 
@@ -506,13 +554,15 @@ static void cut(struct node *node, bool is_cut)
 
 START_TEST(waits_end_when_nothing_can_come)
 {
-	struct world *world = begin(3);
+	struct world *world = begin(3, 1);
 	struct node *writer = writer_besides(world, NULL);
 	struct remote_keeper *keeper = cluster_keeper(writer->cluster);
 	struct wait left, deposed;
 
 	write_and_keep(&writer, 10);
+	wait_until_level(writer); /* A link that is just being made would escape the cut. */
 	cut(writer, true);
+	atomic_store(&candidate, 2);
 	begin_wait(writer, &left);
 	begin_wait(writer, &deposed);
 	atomic_store(&left.gone, true);
@@ -522,6 +572,7 @@ START_TEST(waits_end_when_nothing_can_come)
 
 	struct node *second = writer_besides(world, writer);
 	write_and_keep(&second, 20);
+	atomic_store(&candidate, ANYBODY);
 	cut(writer, false);
 	(void)pthread_join(deposed.thread, NULL);
 	/* Its store may be closed before the wait sees why. */
@@ -534,7 +585,7 @@ END_TEST
 
 START_TEST(a_wait_ends_when_the_store_is_closed)
 {
-	struct world *world = begin(3);
+	struct world *world = begin(3, 1);
 	struct node *writer = writer_besides(world, NULL);
 	struct wait wait;
 

@@ -1,9 +1,13 @@
 /* Requests of people to running members, over TLS on loopback. What stands behind the members is a list in this file. */
 #include <errno.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 
+#include "base/fd.h"
+#include "cluster/address.h"
 #include "cluster/control_ask.h"
 #include "cluster/membership.h"
 #include "tests/lib/temp_dir.h"
@@ -204,6 +208,21 @@ START_TEST(a_word_makes_one_member)
 }
 END_TEST
 
+/* Returns a socket that does not listen, and its address in RET. No other process can get that port meanwhile. */
+static int hold_port(char *ret, size_t size)
+{
+	const struct sockaddr_in name = {.sin_family = AF_INET,
+					 .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	uint16_t port;
+
+	ck_assert_int_ge(fd, 0);
+	ck_assert_int_eq(bind(fd, (const struct sockaddr *)&name, sizeof(name)), 0);
+	ck_assert_int_eq(address_port(fd, &port), 0);
+	(void)snprintf(ret, size, "127.0.0.1:%u", port);
+	return fd;
+}
+
 /* Its own member is not running. */
 START_TEST(another_member_answers)
 {
@@ -217,6 +236,8 @@ START_TEST(another_member_answers)
 	invite(3600, &word);
 	ck_assert_int_eq(join(&word, &joined, &err), 0);
 	ck_assert_int_eq(membership_place(NULL, NULL, &joined.identity, &err), 0);
+	CLEANUP(fd_close)
+	int deaf = hold_port(joined.identity.listen, sizeof(joined.identity.listen));
 	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
 	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
 	int r = control_ask_any(&identity, &(struct control_request){.type = CONTROL_STATUS}, &node,

@@ -1,5 +1,6 @@
 /* Links over TLS, on loopback: who is let in, and what goes over them. */
 #include <errno.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
@@ -260,6 +261,21 @@ static void *say_garbage(void *arg)
 	return NULL;
 }
 
+/* Returns a socket that does not listen, and its address in RET. No other process can get that port meanwhile. */
+static int hold_port(char *ret, size_t size)
+{
+	const struct sockaddr_in name = {.sin_family = AF_INET,
+					 .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	uint16_t port;
+
+	ck_assert_int_ge(fd, 0);
+	ck_assert_int_eq(bind(fd, (const struct sockaddr *)&name, sizeof(name)), 0);
+	ck_assert_int_eq(address_port(fd, &port), 0);
+	(void)snprintf(ret, size, "127.0.0.1:%u", port);
+	return fd;
+}
+
 START_TEST(another_service_on_the_port_is_named)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
@@ -280,6 +296,7 @@ START_TEST(another_service_on_the_port_is_named)
 	/* And if it says nothing at all. */
 	ck_assert_int_eq(link_dial(&two, other, 1, 50, &link, &err), -ETIMEDOUT);
 	fd_close(&sockets[0]);
+	CLEANUP(fd_close) int deaf = hold_port(other, sizeof(other));
 	ck_assert_int_eq(link_dial(&two, other, 1, PATIENCE_MS, &link, &err), -ECONNREFUSED);
 }
 END_TEST
