@@ -363,7 +363,8 @@ START_TEST(a_dangling_root_is_held_until_its_bytes_come)
 	ck_assert_int_eq(engine_root_dangling(e, &root), 0);
 	struct iovec iov = {.iov_base = frame, .iov_len = sizeof(frame)};
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
-	while (engine_root_current(e, &root) < 0)
+	/* The flusher shows the root first, and then stops holding it. */
+	while (engine_root_dangling(e, &root) == 0)
 		(void)usleep(10000);
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
 	ck_assert_int_eq(engine_root_dangling(e, &root), -ENOENT);
@@ -433,6 +434,10 @@ static void *race(void *arg)
 
 START_TEST(a_frame_that_is_not_whole_survives_seal_and_crash)
 {
+	/* The flusher must not commit the second part, however slow this thread is. */
+	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
+	close_engine();
+	open_engine_with(&options);
 	struct engine_segment *segment = new_foreign();
 	struct uuid uuid = *engine_segment_uuid(segment);
 	uint8_t header[] = {100, 0, 0, 0, 0, 0, 0, 0, 0};

@@ -215,7 +215,7 @@ START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 	for (unsigned i = 0; i < SEGMENTS; i++)
 		(void)new_segment();
 	allow_only(uuid_format(engine_segment_uuid(oldest), text));
-	for (unsigned i = 0; i < 200 && info.state == ENGINE_SEGMENT_OPEN; i++) {
+	while (info.state == ENGINE_SEGMENT_OPEN) {
 		fake_clock_advance_ms(&fake, 61 * 1000);
 		sleep_ms(50);
 		engine_segment_info(e, oldest, &info);
@@ -225,16 +225,35 @@ START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 }
 END_TEST
 
+/*
+ * Only parts that were open at one moment count. engine_stats() goes from segment to segment, so a thread that is held up there
+ * adds parts that are sealed by now to those that have taken their place.
+ */
+static unsigned count_open_parts(void)
+{
+	struct engine_segment **list;
+	size_t count = segment_open_list(e, &list);
+	unsigned open = 0;
+
+	ck_assert_ptr_nonnull(list);
+	for (size_t i = 0; i < count; i++) {
+		segment_lock(list[i]);
+		open += list[i]->wal != NULL;
+		segment_unlock(list[i]);
+	}
+	free(list);
+	return open;
+}
+
 static void *create_many(void *arg)
 {
 	unsigned *most_open = arg;
 
 	for (unsigned i = 0; i < SEGMENTS / CREATORS * 2; i++) {
-		struct engine_stats stats;
 		(void)new_segment();
-		engine_stats(e, &stats);
-		if (stats.open_parts > *most_open)
-			*most_open = (unsigned)stats.open_parts;
+		unsigned open = count_open_parts();
+		if (open > *most_open)
+			*most_open = open;
 	}
 	return NULL;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 
@@ -297,6 +298,7 @@ START_TEST(removal_gives_the_space_of_files_that_were_read_back)
 
 	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
 	check_bytes('o', NEW_SIZE);
+	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
 	engine_stats(e, &before);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	engine_stats(e, &after);

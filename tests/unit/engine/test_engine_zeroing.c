@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 
@@ -153,10 +154,26 @@ static void commit_bytes(unsigned commits)
 	}
 }
 
+static bool are_zeros_due(void)
+{
+	segment_lock(segment);
+	bool due = segment->wal && (wal_zero_wanted(segment->wal) || wal_ahead_busy(segment->wal));
+	segment_unlock(segment);
+	return due;
+}
+
+/*
+ * No commit comes while the writer has work. If it were late, the commits would fill the part, or run into the window that it has
+ * claimed and wait for a gate that nobody opens.
+ */
 static void commit_until_gate_is_reached(void)
 {
-	while (!is_gate_reached())
-		commit_bytes(1);
+	while (!is_gate_reached()) {
+		if (are_zeros_due())
+			sleep_ms(1);
+		else
+			commit_bytes(1);
+	}
 }
 
 static uint64_t length_of(void)

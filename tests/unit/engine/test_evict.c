@@ -6,7 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "tests/lib/fake_clock.h"
@@ -104,7 +106,8 @@ static struct engine_segment *make_final(void)
 {
 	struct engine_segment *segment = append_atoms(ATOMS, ATOM);
 	engine_roll(e, ENGINE_CLASS_LOG);
-	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
+	/* Without its name this would not wait for a sealer that is nearly done with it. */
+	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	ck_assert(info.final);
@@ -195,6 +198,7 @@ static struct engine_segment *again(const struct uuid *uuid)
 START_TEST(an_evicted_part_is_gone_and_reads_as_before)
 {
 	struct engine_segment *segment = make_final();
+	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
 	uint64_t used = engine_disk_used(e);
 	struct engine_stats stats;
 
@@ -486,6 +490,7 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		ck_assert_int_eq(append_foreign(segment, 2 * BIG), 0);
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
 		remote_model_copy(&model, e, segment);
+		background_stop(e); /* A writer that is late would take room for roots meanwhile. */
 		uint64_t used = engine_disk_used(e);
 		int r = engine_evict(e, segment, 0, UINT64_MAX, NULL);
 		ck_assert_int_eq(r, 0);
@@ -716,6 +721,7 @@ static int add_usage(void *arg, const char *name, bool is_dir)
 START_TEST(what_is_used_is_about_what_the_disk_says)
 {
 	struct engine_segment *segment = make_final();
+	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
 	for (unsigned round = 0; round < 3; round++) {
 		struct usage usage = {0};
 		uint64_t used = engine_disk_used(e);
@@ -944,6 +950,7 @@ START_TEST(no_memory_gives_nothing_up_by_half)
 	struct engine_segment *segment = make_final();
 	bool failed = true;
 	unsigned n = 0;
+	background_stop(e); /* Allocations of the engine's threads would count, too. */
 	while (failed) {
 		struct engine_part part;
 		fault_alloc_fail(++n);
@@ -964,10 +971,15 @@ START_TEST(no_memory_gives_nothing_up_by_half)
 }
 END_TEST
 
+static atomic_uint evicted;
+
 static void *grow_main(void *arg)
 {
 	struct engine_segment *segment = arg;
 	for (unsigned i = 0; i < 40; i++) {
+		/* The growth must not be over before the other thread has had its turn. */
+		while (i == 20 && atomic_load(&evicted) == 0)
+			(void)usleep(1000);
 		ck_assert_int_eq(append_foreign(segment, 1 << 20), 0);
 		if (i % 4 == 3)
 			ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
@@ -981,19 +993,19 @@ START_TEST(parts_go_while_their_segment_grows)
 	struct engine_segment *segment = make_foreign(PART);
 	pthread_t thread;
 	atomic_store(&stop_reading, false);
+	atomic_store(&evicted, 0);
 	ck_assert_int_eq(pthread_create(&thread, NULL, grow_main, segment), 0);
-	unsigned evicted = 0;
 	while (!atomic_load(&stop_reading)) {
 		struct engine_part parts[4];
 		size_t n = engine_parts(e, parts, 4);
 		for (size_t i = 0; i < n; i++) {
 			int r = engine_evict(e, segment, parts[i].start, UINT64_MAX, NULL);
 			ck_assert(r == 0 || r == -EBUSY);
-			evicted += r == 0;
+			atomic_fetch_add(&evicted, r == 0);
 		}
 	}
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
-	ck_assert_uint_gt(evicted, 0);
+	ck_assert_uint_gt(atomic_load(&evicted), 0);
 	close_engine();
 	open_engine(false);
 	struct engine_segment_info info;

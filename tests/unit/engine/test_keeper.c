@@ -318,7 +318,11 @@ static void count_change(void *arg)
 
 START_TEST(a_listener_is_told_of_bytes_roots_and_segments_until_it_leaves)
 {
-	engine_set_keeper(e, NULL);
+	/* A flusher that commits first may tell the listener only after our sync has returned. */
+	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
+
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, &options, NULL, &e), 0);
 	engine_listen(e, count_change, &changes);
 	struct engine_pointer pointer = append("x");
 	ck_assert_int_eq(engine_sync(e, NULL), 0);

@@ -21,8 +21,9 @@ static struct engine_segment *segment;
 
 static void open_engine(void)
 {
-	const struct engine_options options = {.clock = &fake.clock,
-					       .flush_interval_ms = 60 * 1000};
+	/* No part is ever idle, however far await_witness() moves the clock while the sealer is late. */
+	const struct engine_options options = {
+		.clock = &fake.clock, .idle_seal_ms = UINT64_MAX, .flush_interval_ms = 60 * 1000};
 	struct reterr err = {0};
 	int r = engine_open(disk, &options, &err, &e);
 	ck_assert_msg(r == 0, "%s", err.text);

@@ -4,11 +4,12 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/root_log_state.h"
 #include "tests/lib/sim_disk.h"
 
 enum {
@@ -26,20 +27,14 @@ static atomic_bool flusher_is_slow;
 static atomic_int failing_roots;
 static struct engine *e;
 
-static struct disk_file *_Atomic root_file; /* the root log's current one, or its next */
-
-static int test_open(struct disk *d, const char *path, unsigned flags, struct disk_file **ret)
-{
-	int r = sim_ops->open(d, path, flags, ret);
-	if (r == 0 && strncmp(path, "rootlog/0", 9) == 0)
-		atomic_store(&root_file, *ret);
-	return r;
-}
+/* Records are written from here. Their file does not tell them apart, since the writer opens it too, at any time. */
+static const struct iovec *_Atomic root_iov;
 
 /* A root's record goes last. */
 static bool has_root(const struct disk_job *jobs, size_t count)
 {
-	return jobs[count - 1].file == atomic_load(&root_file) && !jobs[count - 1].no_flush;
+	const struct disk_job *last = &jobs[count - 1];
+	return last->write_count == 1 && last->writes[0].iov == atomic_load(&root_iov);
 }
 
 /* Somebody removes this segment as soon as a root's record is on its way. */
@@ -77,6 +72,7 @@ static void open_engine(void)
 	struct reterr err = {0};
 	int r = engine_open(disk, &options, &err, &e);
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
+	atomic_store(&root_iov, &e->root_log->iov);
 }
 
 static void setup(void)
@@ -88,7 +84,6 @@ static void setup(void)
 	disk = sim_disk_new(1);
 	sim_ops = disk->ops;
 	test_ops = *sim_ops;
-	test_ops.open = test_open;
 	test_ops.commit = test_commit;
 	disk->ops = &test_ops;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
