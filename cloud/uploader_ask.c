@@ -285,6 +285,30 @@ static void count_behind(struct uploader_status *status, uint64_t bytes, uint64_
 		status->ms_behind = age_ms;
 }
 
+static bool is_among(const struct behinds *behinds, const struct uuid *segment)
+{
+	for (size_t i = 0; i < behinds->count; i++)
+		if (uuid_equal(&behinds->segments[i].uuid, segment))
+			return true;
+	return false;
+}
+
+/* What the place lacks of SEGMENT, unless BEHINDS have it. The planner may have found it since they were copied. */
+static uint64_t behind_besides(struct uploader *u, const struct behinds *behinds,
+			       const struct source_segment *segment)
+{
+	pthread_mutex_lock(&u->lock);
+	const struct upload_segment *s = upload_table_find(&u->plan.table, &segment->uuid);
+	const uint64_t listed = s ? upload_safe(s) : 0;
+	const bool seen = s && s->here, only_remembered = s && !s->here;
+	pthread_mutex_unlock(&u->lock);
+
+	if (only_remembered || segment->durable <= listed ||
+	    (seen && is_among(behinds, &segment->uuid)))
+		return 0;
+	return segment->durable - listed;
+}
+
 static void measure(struct uploader *u, const struct behinds *behinds, uint64_t changed_ms,
 		    uint64_t now_ms, struct uploader_status *ret)
 {
@@ -301,8 +325,7 @@ static void measure(struct uploader *u, const struct behinds *behinds, uint64_t 
 	}
 	for (uint32_t after = behinds->after; source->ops->next(source, after, &segment);
 	     after = segment.number)
-		if (!uploader_knows(u, &segment.uuid))
-			count_behind(ret, segment.durable, changed_ms, now_ms);
+		count_behind(ret, behind_besides(u, behinds, &segment), changed_ms, now_ms);
 }
 
 static enum uploader_state state_of(const struct upload_plan *plan)

@@ -105,13 +105,6 @@ static struct uploader_status wait_state(enum uploader_state state)
 	return status;
 }
 
-/* Waits until the uploader has found the log. A status that is taken at that very moment misses its bytes. */
-static void wait_known(void)
-{
-	while (!uploader_knows(uploader, &source.segments[0].info.uuid))
-		(void)usleep(1000);
-}
-
 START_TEST(test_flush)
 {
 	struct uploader_status status;
@@ -182,7 +175,6 @@ START_TEST(test_behind)
 	flush();
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 12345);
-	wait_known();
 	(void)usleep(30000);
 	/* What is not looked at yet counts, too. */
 	source_model_append(&source, log_number, 5);
@@ -205,6 +197,42 @@ START_TEST(test_behind)
 	/* Told when it began, and when it was over. */
 	ck_assert_uint_ge(atomic_load(&reports), 2);
 	ck_assert_int_eq(last_report.code, 0);
+}
+END_TEST
+
+static const struct segment_source_ops *model_ops;
+static _Thread_local bool adds_a_segment;
+
+/* Before this thread gets its answer, the log gets bytes, and the planner finds them. */
+static bool next_after_the_planner(struct segment_source *from, uint32_t after,
+				   struct source_segment *ret)
+{
+	if (adds_a_segment) {
+		const struct uuid uuid = source_model_uuid(1);
+		adds_a_segment = false;
+		source_model_append(&source, log_number, 12345);
+		while (!uploader_knows(uploader, &uuid))
+			(void)usleep(1000);
+	}
+	return model_ops->next(from, after, ret);
+}
+
+START_TEST(test_behind_while_a_segment_is_found)
+{
+	static struct segment_source_ops ops;
+	struct uploader_status status;
+	model_ops = source.source.ops;
+	ops = *model_ops;
+	ops.next = next_after_the_planner;
+	source.source.ops = &ops;
+	start();
+	flush();
+	faulty_store_set_down(net, -EAGAIN);
+	adds_a_segment = true;
+	uploader_status(uploader, &status);
+	ck_assert(!adds_a_segment);
+	ck_assert_uint_eq(status.bytes_behind, 12345);
+	ck_assert_int_ne(status.state, UPLOADER_IDLE);
 }
 END_TEST
 
@@ -429,7 +457,6 @@ START_TEST(test_stalled)
 	faulty_store_set(net, &stalled);
 	for (unsigned i = 0; i < 200; i++)
 		source_model_append(&source, log_number, BLOCK);
-	wait_known();
 	(void)usleep(100000);
 	uploader_status(uploader, &status);
 	ck_assert_uint_le(status.in_flight, 4);
@@ -995,6 +1022,7 @@ int main(void)
 	tcase_add_test(tcase, test_flush_empty);
 	tcase_add_test(tcase, test_no_wake_up_is_lost);
 	tcase_add_test(tcase, test_behind);
+	tcase_add_test(tcase, test_behind_while_a_segment_is_found);
 	tcase_add_test(tcase, test_keeper);
 	tcase_add_test(tcase, test_keeper_stop);
 	tcase_add_test(tcase, test_keeper_caller_left);
