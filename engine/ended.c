@@ -147,11 +147,14 @@ static int all_sealed(struct engine_segment *segment, struct reterr *err)
 	segment_take(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	int r = segment_record(segment, CATALOGUE_SEALED, err);
-	if (r == 0)
-		segment_unlist_open(segment);
 	segment_lock(segment);
-	if (r == 0)
+	if (r == 0) {
+		/* In this order: engine_seal() waits only for the segments that are in the list. */
 		segment_enter(segment, SEGMENT_SEALED);
+		segment_unlock(segment);
+		segment_unlist_open(segment);
+		segment_lock(segment);
+	}
 	segment_give(segment, SEGMENT_APPENDING);
 	return r;
 }
@@ -204,6 +207,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 	int r = 0;
 
 	segment_lock(segment);
+	const bool was_damaged = segment->state == SEGMENT_DAMAGED;
 	while (segment_claimed(segment, SEGMENT_APPENDING) &&
 	       segment->open_part != OPEN_PART_FAILED)
 		segment_wait(segment);
@@ -216,7 +220,16 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 	segment_unlock(segment);
 	if (failed && r == 0)
 		r = reterr_set(err, -EIO, "the disk failed; what was not acknowledged is lost");
-	return r < 0 ? r : segment_seal_ended(segment, true, err);
+	if (r == 0)
+		r = segment_seal_ended(segment, true, err);
+	if (r < 0 || was_damaged)
+		return r;
+	/* The sealer may have been faster, and has reported where the damage is. */
+	segment_lock(segment);
+	if (segment->state == SEGMENT_DAMAGED)
+		r = reterr_set(err, -EBADMSG, "a segment is damaged, and cannot be sealed");
+	segment_unlock(segment);
+	return r;
 }
 
 int engine_seal(struct engine *e, struct engine_segment *segment, struct reterr *err)

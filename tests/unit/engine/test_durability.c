@@ -727,8 +727,6 @@ START_TEST(damage_is_not_sealed)
 	part_path(PART_DATA, &uuid, 0, path);
 	sim_disk_flip(disk, path, 100, 1);
 	uint64_t size = size_of(PART_DATA);
-	background_stop(
-		e); /* Only who finds the damage first is told, and that may be the sealer. */
 	ck_assert_int_eq(engine_seal(e, segment, NULL), -EBADMSG);
 	ck_assert_uint_eq(size_of(PART_DATA), size);
 	ck_assert_uint_eq(size_of(PART_TABLE), 0);

@@ -106,8 +106,7 @@ static struct engine_segment *make_final(void)
 {
 	struct engine_segment *segment = append_atoms(ATOMS, ATOM);
 	engine_roll(e, ENGINE_CLASS_LOG);
-	/* Without its name this would not wait for a sealer that is nearly done with it. */
-	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
+	ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
 	ck_assert(info.final);
