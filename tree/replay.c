@@ -106,6 +106,11 @@ static bool may_be_log(const struct engine_segment_info *info, bool restored)
 	return info->class == ENGINE_CLASS_TREE_LOG;
 }
 
+static bool is_damage(int r)
+{
+	return r == -EBADMSG || r == -EIO;
+}
+
 /* The newest Head in a segment before BELOW, among those of this store's log or those that were copied in; 1. 0: none. */
 MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct uuid *below,
 				 struct head *ret, struct reterr *err)
@@ -126,6 +131,9 @@ MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct 
 		int r = head_read(tree, segment, &head, err);
 		if (r == -EBADMSG && restored)
 			continue; /* data, or something else */
+		/* Of a segment in the cloud the same error may mean a long wait for each other one. */
+		if (is_damage(r) && tree->damaged && info.remote == 0)
+			continue;
 		if (r < 0)
 			return r;
 		if (r == 1) {
@@ -541,13 +549,15 @@ MUST_CHECK static int check_end(struct tree *tree, const struct head *newest, st
 	return cut ? reterr_set(err, -EBADMSG, "the end of the log of files is damaged") : 0;
 }
 
-int log_replay(struct tree *tree, struct reterr *err)
+/* RET_BEGUN: a Head counts, and the tree has what could be read from there on. */
+MUST_CHECK static int replay_newest(struct tree *tree, struct reterr *err, bool *ret_begun)
 {
 	struct chain chain = {0};
 	struct head newest;
 	struct view *view;
 
 	int r = head_find(tree, &newest, &chain, &view, err);
+	*ret_begun = r == 1;
 	if (r == 1)
 		r = tree_begin_at(tree, &newest, &chain, view);
 	if (r == 0 && chain.count)
@@ -555,6 +565,20 @@ int log_replay(struct tree *tree, struct reterr *err)
 	if (r == 0 && chain.count)
 		r = check_end(tree, &newest, err);
 	free(chain.heads);
+	return r;
+}
+
+int log_replay(struct tree *tree, struct reterr *err)
+{
+	bool begun;
+
+	int r = replay_newest(tree, err, &begun);
+	/* One damaged Head must not hide all files: the newest one that is whole shows them as they were. */
+	if (is_damage(r) && !begun) {
+		tree->damaged = tree->read_only = true;
+		if (replay_newest(tree, NULL, &begun) == -ENOMEM)
+			r = -ENOMEM;
+	}
 	note_newest(tree);
 	return r;
 }

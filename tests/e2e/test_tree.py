@@ -511,6 +511,21 @@ def fsck_tells_of_a_log_that_lacks_a_piece():
 
 
 @test
+def a_damaged_head_does_not_hide_all_files():
+    with Store() as store:
+        for name in "abc":  # each mount begins a segment of the log
+            with store.mount() as mnt:
+                write(mnt / name, name.encode(), sync=True)
+        with open(store.parts(store.segments()[-1])[0], "r+b") as file:
+            file.write(b"damage")
+        with store.mount() as mnt:
+            check_eq({name: read(mnt / name) for name in os.listdir(mnt)}, {"a": b"a", "b": b"b"}, "the files")
+            check_in("may be older than they were", errors_text(mnt), "what it says")
+            check_errno(errno.EROFS, "a change", write, mnt / "d", b"d")
+        store.fsck("--deep", ok=1)
+
+
+@test
 def the_cloud_and_a_backup_have_them():
     with Store() as store, temporary_dir() as name:
         there = Path(name)
