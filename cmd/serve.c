@@ -20,6 +20,7 @@
 #include "cmd/log.h"
 #include "cmd/mountinfo.h"
 #include "cmd/options.h"
+#include "cmd/room.h"
 #include "cmd/store.h"
 #include "cmd/store_cloud.h"
 #include "cmd/text.h"
@@ -200,21 +201,29 @@ struct engine_options serve_engine_options(const struct serve *serve)
 	};
 }
 
-static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)
+static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct options *options = serve->options;
 	const struct engine_options engine_options = serve_engine_options(serve);
 
-	int r = store_disk(serve->store,
-			   options->memory_size ? options->memory_size : STORE_MEMORY_SIZE_DEFAULT,
-			   err, ret);
+	int r = store_open_with_cloud(store, serve->store, &options->settings,
+				      options->take_back ? STORE_CLOUD_TAKE_BACK
+							 : STORE_CLOUD_UPLOAD,
+				      &engine_options, err);
+	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
+		r = settings_remember(serve->store, &options->settings, err);
+	return r;
+}
+
+static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)
+{
+	const uint64_t memory_size = serve->options->memory_size;
+
+	int r = store_disk(serve->store, memory_size ? memory_size : STORE_MEMORY_SIZE_DEFAULT, err,
+			   ret);
 	if (r < 0)
 		return r;
-	r = store_open_with_cloud(ret, serve->store, &options->settings,
-				  options->take_back ? STORE_CLOUD_TAKE_BACK : STORE_CLOUD_UPLOAD,
-				  &engine_options, err);
-	if (r == 0 && ret->cloud && !options->read_only && !store_is_memory(serve->store))
-		r = settings_remember(serve->store, &options->settings, err);
+	r = open_engine(serve, ret, err);
 	if (r < 0)
 		store_abandon(ret);
 	return r;
@@ -268,6 +277,9 @@ static void tell_state(const struct serve *serve, struct engine *engine)
 			"'%s' was copied or moved and is read-only: `protofs mount -o take_over` "
 			"makes it the one that goes on, if no other copy does",
 			serve->store);
+	else if (serve->needs_room)
+		log_warning("'%s' is mounted read-only until its disk has room: %s", serve->store,
+			    stats.read_only_reason);
 	else if (stats.read_only && !serve->options->read_only && !serve->follows)
 		log_warning("'%s' is mounted read-only: %s%s", serve->store, stats.read_only_reason,
 			    stats.damaged ? "; unmount it and see `protofs fsck`" : "");
@@ -378,6 +390,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
 		.cluster = serve->cluster,
 		.follows = serve->follows,
+		.provisional = serve->needs_room,
 		.log = log_event, /* what it has entered in .ctl/errors */
 	};
 	struct engine *engine = store->engine;
@@ -460,6 +473,56 @@ int serve_begin(const struct serve *serve)
 	return EXIT_CODE_DONE;
 }
 
+/* As serve_engine(), but it ends with the mount KEPT when the disk has gained room. */
+static int serve_until_room(struct serve *serve, struct store *store, struct reterr *err)
+{
+	struct room_watch *watch = NULL;
+
+	int r = room_watch_start(serve->store, serve_change, &watch);
+	if (r < 0)
+		log_warning("nobody watches the disk of '%s' (%s): make room, and mount it again",
+			    serve->store, strerror(-r));
+	serve->needs_room = true;
+	int code = serve_engine(serve, store, err);
+	serve->needs_room = false;
+	room_watch_stop(watch);
+	serve_unchanged();
+	return code;
+}
+
+/* The store stays locked. If this fails, it has no engine. */
+static int open_anew(const struct serve *serve, struct store *store, struct reterr *err)
+{
+	const uint32_t number_last = engine_number_last(store->engine);
+	struct reterr cause = {0};
+
+	int r = store_shut(store, &cause);
+	if (r == 0)
+		r = open_engine(serve, store, &cause);
+	if (r < 0) {
+		(void)!store_shut(store, NULL);
+		return reterr_set(err, r, "it cannot be opened anew: %.400s", store_why(&cause, r));
+	}
+	engine_skip_numbers(store->engine, number_last);
+	if (engine_check_writable(store->engine, NULL) == 0)
+		log_warning("'%s' has room now, and can be written again", serve->store);
+	return 0;
+}
+
+/* As serve_engine(), through all the engines that it takes. */
+static int serve_store(struct serve *serve, struct store *store, struct reterr *err)
+{
+	while (engine_needs_room(store->engine)) {
+		int code = serve_until_room(serve, store, err);
+		if (code != EXIT_CODE_DONE || !serve->kept)
+			return code;
+		int r = open_anew(serve, store, err);
+		if (r < 0)
+			return r;
+	}
+	return serve_engine(serve, store, err);
+}
+
 int serve_run(struct serve *serve)
 {
 	char behind[TEXT_SIZE_LENGTH];
@@ -474,7 +537,8 @@ int serve_run(struct serve *serve)
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	int code = serve_engine(serve, &store, &err);
+	int code = serve_store(serve, &store, &err);
+	serve_end(serve);
 	tell_behind(serve, &store, behind);
 	r = store_finish(&store, code < 0 ? NULL : &err);
 	if (code < 0)

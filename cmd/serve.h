@@ -23,15 +23,16 @@ struct serve {
 	const struct options *options;
 	struct daemon *daemon; /* whose command waits; NULL in the foreground */
 	struct http *http;     /* while it is mounted, if options->http */
+	struct fs *kept;       /* the mount of an earlier engine; NULL: there is none */
+	bool needs_room;       /* a full disk keeps the present engine read-only */
 	/* Of a member of a cluster: */
 	const struct fs_cluster *cluster; /* NULL: it is none */
 	bool follows;                     /* its present role */
-	struct fs *kept;                  /* the mount of an earlier role; NULL: there is none */
 };
 
 /*
  * Opens the store, mounts it, serves until it is unmounted or SIGTERM, SIGINT or SIGHUP comes, and
- * closes it. Has logged what went wrong; returns the exit code.
+ * closes it. If a full disk keeps it read-only, opens it anew under the same mount when there is room. Has logged what went wrong; returns the exit code.
  */
 MUST_CHECK int serve_run(struct serve *serve);
 

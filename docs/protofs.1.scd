@@ -641,9 +641,6 @@ cannot be read this way.
 :  524,288 segments. Beyond that nothing is uploaded, and _.ctl/upload_ says so
 |  *ulimit -f*
 :  a hard limit below 325 MB stops the daemon's writes, unless it has CAP_SYS_RESOURCE
-|  *a full disk*
-:  the store goes on by itself when there is space again. But if a mount finds that a crash has taken bytes which only the cloud
-   has, and the disk has no room for them, the store is read-only until it is mounted again
 |  *many small segments*
 :  each one costs about a dozen flushes of the disk, from its first byte until it is sealed
 |  *copies of a disk*

@@ -200,6 +200,7 @@ struct engine {
 	bool damaged, recovered;
 	bool catalogue_damaged; /* from the open on */
 	char read_only_reason[RETERR_TEXT_SIZE];
+	bool needs_room; /* that reason is a full disk */
 	atomic_bool read_only;
 	struct disk_file *reserve; /* see reserve.c; opened once */
 	bool reserve_whole;

@@ -739,6 +739,8 @@ struct engine_stats {
 PROTOFS_API void engine_stats(struct engine *e, struct engine_stats *ret);
 /* Returns 0 if programs can write to the store, or -EROFS with the reason in ERR. Does no I/O. */
 PROTOFS_API MUST_CHECK int engine_check_writable(struct engine *e, struct reterr *err);
+/* Whether the store is read-only because a full disk has kept its recovery from ending. The next open goes on with it. */
+bool engine_needs_room(struct engine *e);
 
 /* ---- Check and repair ----------------------------------------------------------------------- */
 

@@ -145,6 +145,12 @@ static void set_short(struct engine_segment *segment)
 	segment_unlock(segment);
 }
 
+/* What people can do about the error R, which is no damage. */
+static const char *remedy(int r)
+{
+	return r == -ENOSPC ? "make room on the disk" : "mount it again when that is mended";
+}
+
 /* The engine is read-only from now on, unless it is there to go on without them. */
 static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, int r,
 		  const struct reterr *why, struct reterr *err)
@@ -159,8 +165,7 @@ static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, in
 		" are missing on this disk, but were in the cloud or on their way there, and "
 		"cannot be brought back: %.250s; %s",
 		uuid_format(&segment->uuid, text), from, to, why->text,
-		r == -EBADMSG ? "`protofs fsck --repair` goes on without them"
-			      : "mount it again when that is mended");
+		r == -EBADMSG ? "`protofs fsck --repair` goes on without them" : remedy(r));
 	if (err)
 		*err = reason;
 	if (r == -EBADMSG && e->options.repair) {
@@ -235,8 +240,8 @@ int engine_restore_root(struct engine *e, const struct engine_root *root, struct
 	(void)reterr_set(&event, r,
 			 "root %" PRIu64
 			 " is missing on this disk, but is in the cloud, and cannot be "
-			 "written again: %.300s; mount it again when that is mended",
-			 root->seq, why.code ? why.text : strerror(-r));
+			 "written again: %.300s; %s",
+			 root->seq, why.code ? why.text : strerror(-r), remedy(r));
 	engine_turn_read_only(e, &event);
 	return reterr_set(err, r, "%s", event.text);
 }

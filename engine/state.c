@@ -14,8 +14,10 @@ void engine_turn_read_only(struct engine *e, const struct reterr *reason)
 {
 	(void)pthread_mutex_lock(&e->state_lock);
 	bool first = !atomic_load(&e->read_only);
-	if (first)
+	if (first) {
 		memcpy(e->read_only_reason, reason->text, sizeof(e->read_only_reason));
+		e->needs_room = reason->code == -ENOSPC;
+	}
 	atomic_store(&e->read_only, true);
 	(void)pthread_mutex_unlock(&e->state_lock);
 	if (first)
@@ -55,6 +57,14 @@ void engine_note_damage(struct engine *e, const struct reterr *found)
 void engine_fence(struct engine *e, const struct reterr *reason)
 {
 	engine_turn_read_only(e, reason);
+}
+
+bool engine_needs_room(struct engine *e)
+{
+	(void)pthread_mutex_lock(&e->state_lock);
+	const bool needs_room = e->needs_room && !e->damaged;
+	(void)pthread_mutex_unlock(&e->state_lock);
+	return needs_room;
 }
 
 int engine_check_writable(struct engine *e, struct reterr *err)

@@ -23,7 +23,7 @@ struct open_table;
 struct park_watch;
 
 struct fs {
-	/* ---- Of one role. A mount outside of clusters has only one. */
+	/* ---- Of one role. A mount outside of clusters has only one, unless that is provisional. */
 	struct fs_options options; /* defaults filled in; immutable */
 	struct engine *engine;     /* NULL between two roles */
 	bool was_writer;           /* of a cluster, in an earlier role */
@@ -56,9 +56,8 @@ struct fs {
 	struct crew *crew;
 	struct park_watch *watch;
 	struct atime_mode *atime_mode;
-	/* Both NULL if the store belongs to no cluster: the kernel keeps the locks, and the views' own handles. */
-	struct flock_table *flocks;
-	struct open_table *opens;
+	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
+	struct open_table *opens;   /* NULL if no other engine can follow the first one */
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct wire wire;
@@ -68,6 +67,9 @@ struct fs {
 };
 
 extern const struct module *const fs_modules[FS_MODULES];
+
+/* In this role the engine takes no changes of programs, and in a later one it may. */
+bool fs_only_reads(const struct fs *fs);
 
 /* The operations that libfuse calls; dispatch*.c. */
 extern const struct fuse_lowlevel_ops dispatch_ops;

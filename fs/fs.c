@@ -145,6 +145,11 @@ static void role_end(struct fs *fs, bool suspend)
 	fs->engine = NULL;
 }
 
+bool fs_only_reads(const struct fs *fs)
+{
+	return fs->options.follows || fs->options.provisional;
+}
+
 void fs_suspend(struct fs *fs)
 {
 	role_end(fs, true);
@@ -157,12 +162,13 @@ void fs_suspend(struct fs *fs)
 
 int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options, struct reterr *err)
 {
-	const bool wrote = !fs->options.follows;
+	const bool wrote = !fs_only_reads(fs);
 
-	invariant(fs->opens && options->cluster && !fs->engine);
+	invariant(fs->opens && !fs->engine);
 	fs->was_writer |= wrote;
 	options_fill(fs, options);
-	flock_table_stop(fs->flocks, false);
+	if (fs->flocks)
+		flock_table_stop(fs->flocks, false);
 	int r = role_begin(fs, e, err);
 	if (r < 0) {
 		fs_suspend(fs);
@@ -201,7 +207,7 @@ static int parts_new(struct fs *fs)
 		r = atime_mode_new(&fs->atime_mode);
 	if (r == 0 && fs->options.cluster)
 		r = flock_table_new(&fs->flocks);
-	if (r == 0 && fs->options.cluster)
+	if (r == 0 && (fs->options.cluster || fs->options.provisional))
 		r = open_table_new(&fs->opens);
 	return r;
 }

@@ -81,8 +81,8 @@ int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
 	const struct open_file *file = file_of(*handle);
 	if (file->state == OPEN_STALE)
 		return reterr_set(err, -ESTALE,
-				  "a program uses a file that it has opened before this member of "
-				  "the cluster changed its role: it has to open the file again");
+				  "a program uses a file that it has opened before the store was "
+				  "opened anew: it has to open the file again");
 	*handle = file->handle;
 	return 0;
 }

@@ -1,11 +1,11 @@
 /*
- * The open files and directories of a member of a cluster. Its mount outlives the engine, which is opened anew for each role,
- * so the kernel gets a handle of this table in the place of the view's own.
+ * The open files and directories of a mount that outlives its engine: a member of a cluster opens the engine anew for each role,
+ * and a provisional mount when its disk has room. So the kernel gets a handle of this table in the place of the view's own.
  *
  * When a role ends, an open file goes on if its view can resume it. Otherwise it is stale: it can be locked and closed, and all
  * else is ESTALE. A file that was open under a writer can only be read afterwards, as what it has changed may be lost.
  *
- * Thread-safe. The table's mutex is a leaf. On a mount without a cluster there is no table, and handles pass as they are.
+ * Thread-safe. The table's mutex is a leaf. On other mounts there is no table, and handles pass as they are.
  */
 #ifndef PROTOFS_FS_OPENS_H
 #define PROTOFS_FS_OPENS_H

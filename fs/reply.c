@@ -77,7 +77,7 @@ static void postpone(struct call *call)
 
 void reply_error(struct call *call, int result)
 {
-	if (result == -ECANCELED && call->fs->options.cluster && crew_can_postpone()) {
+	if (result == -ECANCELED && call->fs->opens && crew_can_postpone()) {
 		postpone(call);
 		return;
 	}
@@ -111,9 +111,9 @@ static uint64_t generation_of(const struct fs *fs, uint64_t id)
 /* What another member changes, the kernel learns of by asking. Nothing makes it forget all that a writer has told it. */
 static double timeout_of(const struct fs *fs, double timeout)
 {
-	const double most = fs->options.follows ? FS_BRIEFLY : FS_MEMBER_MAX;
+	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_MAX;
 
-	return fs->options.cluster && timeout > most ? most : timeout;
+	return (fs->options.cluster || fs->options.provisional) && timeout > most ? most : timeout;
 }
 
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
@@ -172,7 +172,7 @@ static bool open_finish(struct call *call, uint64_t id, const struct opened *ope
 			struct fuse_file_info *ret)
 {
 	/* The kernel may still have bytes of an earlier writer's that are lost. */
-	const bool keeps = !call->fs->options.follows && !call->fs->was_writer;
+	const bool keeps = !fs_only_reads(call->fs) && !call->fs->was_writer;
 
 	*ret = (struct fuse_file_info){
 		.flags = flags,

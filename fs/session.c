@@ -24,9 +24,9 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 		FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_READ |
 		FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV |
 		FUSE_CAP_EXPORT_SUPPORT | FUSE_CAP_POSIX_ACL | FUSE_CAP_DONT_MASK;
-	/* Each member may follow, and then everything changes beside the kernel: it compares times and sizes before it reads. */
-	const unsigned member =
-		fs->options.cluster ? FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_FLOCK_LOCKS : 0;
+	/* Under a mount that outlives its engine, files change beside the kernel: it compares times and sizes before it reads. */
+	const unsigned changing = fs->opens ? FUSE_CAP_AUTO_INVAL_DATA : 0;
+	const unsigned member = fs->options.cluster ? FUSE_CAP_FLOCK_LOCKS : 0;
 	/*
 	 * Bytes are verified in memory, so splice gains nothing. Neither way of invalidating data:
 	 * what can change beside the kernel is opened direct_io, and with EXPLICIT_INVAL_DATA a
@@ -41,7 +41,7 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 					 FUSE_CAP_FLOCK_LOCKS | FUSE_CAP_ASYNC_DIO;
 	conn->want |= conn->capable & wanted;
 	conn->want &= ~unwanted;
-	conn->want |= conn->capable & member;
+	conn->want |= conn->capable & (changing | member);
 	conn->max_write = FS_SCRATCH_SIZE;
 	conn->max_read =
 		fs->options.read_size_max; /* as the mount option, or libfuse ends the session */

@@ -512,6 +512,67 @@ def put_or_enospc(mnt):
     return Pointer.parse(result.out)
 
 
+def make_sparse(path):
+    data = read(path)
+    with open(path, "wb") as file:
+        for at in range(0, len(data), 4096):
+            if any(data[at:at + 4096]):
+                os.pwrite(file.fileno(), data[at:at + 4096], at)
+        file.truncate(len(data))
+
+
+def lose_uploaded_bytes(store, mnt, files):
+    """Writes FILES in one commit, which the cloud gets and the disk loses in a crash."""
+    for name, content in files.items():
+        write(mnt / name, content, os.O_WRONLY | os.O_CREAT)
+    write(mnt / ".ctl/flush", b"1")
+    wait_for(lambda: stats(mnt)["cloud"]["state"] == "idle", "the end of the upload")
+    mnt.kill9()
+    first = files["lost0"][:64]
+    part, = [part for segment in store.segments() for part in store.parts(segment) if first in read(part)]
+    at = read(part).index(first)
+    with open(part, "r+b") as file:
+        file.seek(at)
+        file.write(bytes(400_000))
+    # Otherwise recovery gains room, as it gives up what was taken ahead.
+    for where, _, names in os.walk(store.dir):
+        for name in names:
+            make_sparse(os.path.join(where, name))
+
+
+@test
+def a_mount_that_needs_room_goes_on_when_there_is_some():
+    """What a crash has taken must come back from the cloud before anything is written."""
+    for count in (200, 1):  # small files lie in the log of the tree, and a large one in a segment of data
+        files = {f"lost{n}": random_bytes(400_000 // count) for n in range(count)} | {"changed": b"new"}
+        with small_disk("tmpfs", 64) as disk, temporary_dir() as cloud, \
+                Store(*GEOMETRY, "--cloud", f"file://{cloud}", at=f"{disk}/store") as store, store.mount() as mnt:
+            write(mnt / "changed", b"old")
+            pointer = put(mnt, b"an atom")
+            mnt.remount("flush_interval=1h")
+            lose_uploaded_bytes(store, mnt, files)
+            leave_room(disk, 0)
+            mnt.start()
+            check_in("make room on the disk", stats(mnt)["read_only_reason"], "why it is read-only")
+            check_errno((errno.EROFS, errno.ENOSPC), "a new file", write, mnt / "new", b"new")
+            with open(mnt / f"atoms/{pointer}", "rb", buffering=0) as atom, open(mnt / "changed", "rb", buffering=0) as changed:
+                check_in(changed.read(), (b"old", b"new"), "what the kernel keeps of a file")
+                check_in("changed", os.listdir(mnt), "what it keeps of the names")
+                os.unlink(f"{disk}/ballast")
+                wait_for(lambda: not is_read_only(mnt), "the store can be written")
+                check_eq(atom.read(), b"an atom", "an atom that was open")
+                wait_for(lambda: os.pread(changed.fileno(), 9, 0) == b"new", "a file that was open shows what has come back")
+            wait_for(lambda: os.path.exists(mnt / "lost0"), "a file that was lost")
+            write(mnt / "new", b"new", sync=True)
+            write(mnt / ".ctl/flush", b"1")
+            check_in("can be written again", mnt.output(), "what the daemon says")
+            for _ in range(2):
+                check_eq({name: read(mnt / name) for name in os.listdir(mnt)}, {"new": b"new", **files}, "the files")
+                mnt.remount()
+            mnt.umount()
+            store.fsck("--deep")
+
+
 @test
 def init_on_a_full_disk():
     for kind, free_kib in (("tmpfs", 16), ("tmpfs", 600), ("ext4", 0), ("ext4", 40), ("ext4", 2000)):

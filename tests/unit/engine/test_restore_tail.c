@@ -823,9 +823,11 @@ START_TEST(a_full_disk_leaves_the_store_read_only)
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, &err), -ENOSPC);
 	ck_assert(stats_of().read_only);
 	ck_assert(!stats_of().damaged);
+	ck_assert(engine_needs_room(e));
 	engine_abandon(e);
 	sim_disk_set_space(disk, UINT64_MAX);
 	open_engine();
+	ck_assert(!engine_needs_room(e));
 	check_restored(&foreign_uuid, WHOLE);
 }
 END_TEST
