@@ -5,11 +5,16 @@ import socket
 
 from lib import *
 
+_reserved = []
+
 
 def free_port():
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return found.getsockname()[1]
+    """A port for a daemon. It stays bound here, without listening, so that the system gives it to nobody else meanwhile."""
+    found = socket.socket()
+    found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    found.bind(("127.0.0.1", 0))
+    _reserved.append(found)
+    return found.getsockname()[1]
 
 
 class Network:
@@ -40,8 +45,12 @@ class Network:
             ways = {caller: (calling, member), callee: (member, calling)}
             while True:
                 ready = select.select([end for end in other if self._passes(*ways[end])], [], [], 0.05)[0]
-                for end in (end for end in ready if self._passes(*ways[end])):
-                    data = end.recv(MIB)
+                for end in ready:
+                    # Only bytes that were there before the question may pass: later ones may have been sent after a cut.
+                    size = len(end.recv(MIB, socket.MSG_PEEK))
+                    if not self._passes(*ways[end]):
+                        continue
+                    data = end.recv(size)
                     if not data:
                         return
                     time.sleep(max(self.slow.get(one, 0) for one in ways[end]))
@@ -77,6 +86,10 @@ class Member:
 
     def __truediv__(self, name):
         return self.mount / name
+
+    def in_mount(self, name):
+        """A path for threads that write while the member may be killed: it leads nowhere in the bare directory below the mount."""
+        return self.mount / f".ctl/../{name}"
 
     def begin(self, word=None):
         """Makes the store, alone or as WORD invites it, and mounts it."""
@@ -173,7 +186,12 @@ class Cluster:
         member.kill9()
         self.members.remove(member)
         remove_tree(member.store.dir)
-        wait_for(lambda: protofs("cluster", "remove", self.writer(), node, ok=None).code == 0, "the member is removed")
+
+        def removed():
+            # An attempt that an election has interrupted may have removed it all the same.
+            done = protofs("cluster", "remove", self.writer(), node, ok=None)
+            return done.code == 0 or f"has no member {node}" in done.err
+        wait_for(removed, "the member is removed")
         self.wait_level(votes_only=True)
         return self.add()
 
@@ -200,13 +218,20 @@ class Cluster:
         return [member for member in self.alive() if member is not writer]
 
     def wait_level(self, votes_only=False):
-        """Until the writer knows that all members have everything; with VOTES_ONLY, that all of them count."""
+        """Until the writer knows that all members have everything; with VOTES_ONLY, that all of them count.
+
+        The others learn later than the writer who votes, and cannot elect without that. So each one is asked, too.
+        """
+        def agrees(member, state):
+            own = member.state()
+            return own and (own["term"], own["list"]) == (state["term"], state["list"])
+
         def level():
             state = self.writer().state()
             return state and len(state["members"]) == len(self.members) and all(
                 member["node"] == state["node"] or
                 (member["votes"] and member["level"] and (votes_only or member["bytes_behind"] == 0))
-                for member in state["members"])
+                for member in state["members"]) and all(agrees(member, state) for member in self.members)
         wait_for(level, "all members are level")
 
 
@@ -255,7 +280,7 @@ class Work:
         with contextlib.suppress(OSError, Failure):
             for member in self.cluster.alive():
                 if member.role() == "writer":
-                    write(member / name, content, sync=True)
+                    write(member.in_mount(name), content, sync=True)
                     self.done[name] = content
                     return True
         return False

@@ -493,13 +493,56 @@ def ordinary_files_come_back_by_copy():
             check_eq(read(there / "notes/today"), b"hi\n", "the file")
 
 
+IN_ACCESS, IN_MODIFY = 1, 2
+
+
+def stopped_when(reached, directory, command, **popen):
+    """Starts COMMAND, and returns its process, which stands still at the first read or write in DIRECTORY after which REACHED(pid).
+
+    The kernel stops it at each of them, so it cannot get further however late this process looks.
+    """
+    libc = ctypes.CDLL(None)
+    with open(libc.inotify_init1(os.O_CLOEXEC), "rb", buffering=0) as events:
+        check(libc.inotify_add_watch(events.fileno(), os.fsencode(directory), IN_ACCESS | IN_MODIFY) >= 0, f"no watch on {directory}")
+        fcntl.fcntl(events, fcntl.F_SETSIG, signal.SIGSTOP)
+        fcntl.fcntl(events, fcntl.F_SETFL, os.O_ASYNC | os.O_NONBLOCK)
+
+        def take_signals():
+            die_with_parent()
+            fcntl.fcntl(events, fcntl.F_SETOWN, os.getpid())
+        process = subprocess.Popen(command, preexec_fn=take_signals, **popen)
+
+        def is_there():
+            state = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            if state is None:
+                return False
+            check(state.si_code == os.CLD_STOPPED, f"{command[1]} has ended before it was stopped")
+            if reached(process.pid):
+                return True
+            events.read()  # An event that is like the last unread one would send no signal.
+            process.send_signal(signal.SIGCONT)
+            return False
+        try:
+            wait_for(is_there, f"{command[1]} to begin", interval=0.001)
+        except BaseException:
+            process.kill()
+            process.wait()
+            raise
+    return process
+
+
+def backup_inside(where, target, large):
+    """The process of a backup that stands still when it has copied a part of the segment LARGE."""
+    os.makedirs(f"{target}/wal", exist_ok=True)
+    return stopped_when(lambda _: large in segments_in(f"{target}/wal"), f"{target}/wal", [PROTOFS, "backup", where.path, target],
+                        stdout=subprocess.DEVNULL)
+
+
 @contextlib.contextmanager
 def stopped_backup(where, target, large):
     """A backup that stands still inside the segment LARGE, and goes on when the block ends."""
-    backup = subprocess.Popen([PROTOFS, "backup", where.path, target], stdout=subprocess.DEVNULL)
+    backup = backup_inside(where, target, large)
     try:
-        wait_for(lambda: os.path.exists(f"{target}/wal/{large}"), "the backup to begin", interval=0.001)
-        pause(backup.pid)
         check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not stopped in time")
         yield backup
     finally:
@@ -538,8 +581,7 @@ def an_interrupted_backup_still_is_the_older_one():
         protofs("backup", mnt, target)
         append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
         publish(mnt, Pointer(large, 0))
-        backup = subprocess.Popen([PROTOFS, "backup", mnt.path, target])
-        wait_for(lambda: large in segments_in(f"{target}/wal"), "a part of the segment", interval=0.001)
+        backup = backup_inside(mnt, target, large)
         backup.kill()
         backup.wait()
         check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not killed in time")
@@ -560,8 +602,7 @@ def a_first_backup_that_was_never_finished():
         target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
         append(mnt / f"space/{name}", frame(b"kept"))
         append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
-        backup = subprocess.Popen([PROTOFS, "backup", mnt.path, target])
-        wait_for(lambda: os.path.exists(f"{target}/wal/{large}"), "the large segment", interval=0.001)
+        backup = backup_inside(mnt, target, large)
         backup.kill()
         backup.wait()
         check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not killed in time")
@@ -581,8 +622,7 @@ def what_an_interrupted_backup_leaves_does_no_harm():
         append(mnt / f"space/{gone}", frame(random_bytes(8 * MIB)) * 12)
         append(mnt / f"space/{name}", frame(b"kept"))
         publish(mnt, Pointer(name, 0))
-        backup = subprocess.Popen([PROTOFS, "backup", mnt.path, target])
-        wait_for(lambda: os.path.exists(f"{target}/wal/{gone}"), "the backup to begin", interval=0.001)
+        backup = backup_inside(mnt, target, gone)
         backup.kill()
         backup.wait()
         check_eq(read(f"{target}/wal/{gone}.sum"), b"", "the backup was not killed in time")
@@ -605,10 +645,9 @@ def a_segment_that_is_removed_while_it_is_read():
         check_eq(restored_segment(target, name), b"kept", "the segment that is left")
 
         append(mnt / f"space/{second}", content)
-        scrub = subprocess.Popen([PROTOFS, "scrub", mnt.path, "--json"], stdout=subprocess.PIPE)
+        scrub = stopped_when(lambda pid: mnt / f"wal/{second}" in open_files(pid), mnt / "wal",
+                             [PROTOFS, "scrub", mnt.path, "--json"], stdout=subprocess.PIPE)
         try:
-            wait_for(lambda: str(mnt / f"wal/{second}") in open_files(scrub.pid), "scrub to begin", interval=0.001)
-            pause(scrub.pid)
             os.unlink(mnt / f"space/{second}")
         finally:
             scrub.send_signal(signal.SIGCONT)

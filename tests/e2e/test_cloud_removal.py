@@ -85,7 +85,9 @@ def a_bucket_that_refuses_to_delete_is_told_of_once():
         wait_for(lambda: "refuses to delete" in read_text(mnt.logs[-1]), "a word about it")
         put(mnt, b"uploading goes on")
         flush(mnt)
-        check_eq(cloud_of(mnt)["state"], "idle", "the state")
+        # A flush returns when the bytes are there, and the uploader may still have something to look at.
+        state = wait_for(lambda: (now := cloud_of(mnt)["state"]) != "busy" and now, "the end of the upload")
+        check_eq(state, "idle", "the state")
         check(any(name in key for key in store.objects()), "what cannot be deleted has gone")
 
 

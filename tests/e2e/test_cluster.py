@@ -32,7 +32,7 @@ def followers_show_what_the_writer_writes():
             wait_for(lambda: os.path.exists(current) and json.loads(read(current))["offset"] == pointer.offset,
                      f"{follower.name} shows the root")
             wait_for(lambda: "settings" in os.listdir(follower / "space"), f"{follower.name} shows the small file")
-            check_eq(read(follower / "space/settings"), b"a small file", "a small file")
+            wait_for(lambda: read(follower / "space/settings") == b"a small file", f"{follower.name} shows its bytes")
             check_eq(Pointer.of_json(read(follower / "space/space_root")), pointer, "space_root")
         wait_same([writer, *followers])
 

@@ -184,6 +184,7 @@ def protobase_commits_on_all_members_while_they_are_killed():
         clients.wait_for_commits(5)
         clients.kill9()
         for member in cluster.members:
+            lock_once(member)  # Only then is a follower sure to have the newest root: check() reads it without the lock.
             clients.mnt = str(member)
             check(clients.check() >= 60, "commits were acknowledged")
 

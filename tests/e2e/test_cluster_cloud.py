@@ -55,6 +55,7 @@ def the_bucket_outlives_all_members_and_founds_the_next_cluster():
         terms = [manifest.get("term", 0) for manifest in manifests(store)]
         check(terms == sorted(terms) and len(set(terms)) >= 5, f"the terms of the manifests are {terms}")
         with store.clone("--take-over") as other, cluster_of(other, count=2) as cluster:
+            wait_same(cluster.members)  # A new member can show a file before all of its bytes.
             for member in cluster.members:
                 wait_for(lambda: os.path.exists(member / "only on a majority 2"), "the new member shows the files")
                 check_files(member, files)

@@ -2,6 +2,7 @@
 """`protofs cluster`: what people type, what they are told, and what becomes of the words that invite. All members are here."""
 import socket
 
+from cluster_lib import free_port
 from lib import *
 
 
@@ -72,11 +73,9 @@ def what_is_no_member_says_so():
 
 @test
 def the_address_of_a_member_that_is_alone_can_change():
-    with founded() as store, contextlib.closing(socket.socket()) as taken:
+    port = free_port()
+    with founded() as store, socket.create_server(("127.0.0.1", port)) as taken:
         before = read_text(store / "cluster/member.conf")
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        port = taken.getsockname()[1]
         cluster("create", store, "--listen", f"127.0.0.1:{port}", ok=1, says=["another program", port])
         check_eq(read_text(store / "cluster/member.conf"), before, "the file after a refusal")
         taken.close()

@@ -1,15 +1,14 @@
 #!/usr/bin/python3
 """-o http=ADDRESS: what monitoring and people of this machine are told of a mount."""
 import http.client
-import socket
 
+from cluster_lib import free_port
 from lib import *
 
 
-def free_port():
-    with contextlib.closing(socket.socket()) as taken:
-        taken.bind(("127.0.0.1", 0))
-        return taken.getsockname()[1]
+def listening():
+    """The arguments that give a member a port which nobody else can get, not even asked()."""
+    return "--listen", f"127.0.0.1:{free_port()}"
 
 
 @contextlib.contextmanager
@@ -75,10 +74,10 @@ def what_is_wrong_is_503():
 @test
 def a_member_is_ill_without_a_writer():
     with Store(init=False) as one, Store(init=False) as two:
-        protofs("cluster", "create", one)
+        protofs("cluster", "create", one, *listening())
         with asked(one) as (first, ask_first):
             word = protofs("cluster", "invite", first, "--quiet").out
-            protofs("cluster", "join", two, "-", input=word)
+            protofs("cluster", "join", two, "-", *listening(), input=word)
             with asked(two) as (second, ask_second):
 
                 def both_vote():
@@ -104,7 +103,7 @@ def a_member_is_ill_without_a_writer():
 @test
 def a_browser_shows_the_members_the_cloud_and_the_errors():
     with Store() as store, temporary_dir() as profile:
-        protofs("cluster", "create", store)
+        protofs("cluster", "create", store, *listening())
         with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):
             write(mnt / "atoms/in/<img src=x>.json", b"{")
             # The browser finds no other host, so it tells nobody of itself.
@@ -122,7 +121,7 @@ def the_board_for_grafana_shows_metrics_that_exist():
     board = json.loads(read(os.path.join(os.path.dirname(__file__), "../../docker/grafana.json")))
     shown = set(re.findall(r"protofs_\w+", " ".join(target["expr"] for panel in board["panels"] for target in panel["targets"])))
     with Store() as store:
-        protofs("cluster", "create", store)
+        protofs("cluster", "create", store, *listening())
         with asked(store, f"cloud=file://{store.base}/bucket") as (_, ask):
             check(len(shown) >= 10, "the board shows something")
             check_eq(shown - set(re.findall(r"^\w+", ask("/metrics")[2], re.MULTILINE)), set(), "metrics that there are not")

@@ -52,12 +52,17 @@ def change_small_file(space, r):
         flags = r.choice([0, os.O_TRUNC, os.O_APPEND])
         fd = os.open(a, os.O_RDWR | os.O_CREAT | flags, 0o644)
         try:
+            fcntl.flock(fd, fcntl.LOCK_SH)
             for _ in range(r.randrange(4)):
                 os.write(fd, bytes([r.randrange(256)]) * r.randrange(20_000))
             if r.random() < 0.2:
                 os.unlink(a)  # it stays usable
                 os.write(fd, b"still")
             if r.random() < 0.3:
+                if flags & os.O_TRUNC:
+                    # No other process may write to this file until its size is checked.
+                    fcntl.flock(fd, fcntl.LOCK_UN)
+                    fcntl.flock(fd, fcntl.LOCK_EX)
                 os.ftruncate(fd, r.randrange(5000))
                 check(os.fstat(fd).st_size < 5000 or not flags & os.O_TRUNC, "the size after ftruncate")
             if r.random() < 0.3:
@@ -84,7 +89,8 @@ def small_files(space, r, until):
 def locks(space, r, until):
     """Takes the root lock, impatiently. Nobody holds it beside an exclusive holder."""
     taken = 0
-    while time.monotonic() < until:
+    # On a busy machine every attempt can be too impatient for some seconds.
+    while time.monotonic() < until + (0 if taken else PROMPT):
         fd = os.open(f"{space}/space_root.lock", os.O_RDWR | os.O_CREAT)
         if impatiently(r.uniform(0.0001, 0.004), fcntl.flock, fd, fcntl.LOCK_EX):
             taken += 1
@@ -199,6 +205,7 @@ def a_crash_loses_nothing_that_was_synced():
             threads = [threading.Thread(target=churn, args=(who,)) for who in range(len(done))]
             for thread in threads:
                 thread.start()
+            wait_for(lambda: all(done), "each thread has a file that is durable")
             time.sleep(rng.uniform(0.9, 2.2))
             mnt.kill9()
             for thread in threads:

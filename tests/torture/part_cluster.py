@@ -52,10 +52,12 @@ class Client(threading.Thread):
             time.sleep(0.01)
 
     def write_to(self, member):
-        fd = os.open(member / self.name, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
+        fd = os.open(member.in_mount(self.name), os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644)
         try:
-            number = self.check(os.pread(fd, 1 << 30, 0), member)
+            data = os.pread(fd, 1 << 30, 0)
             os.fsync(fd)  # what is there, too, was perhaps never acknowledged
+            # A read is short if the writer ends in the middle of it. Then the fsync has failed, and the next writer is checked.
+            number = self.check(data, member)
             while not self.ends:
                 self.begun = max(self.begun, number + 1)
                 os.write(fd, self.line(number))
@@ -137,7 +139,7 @@ class Garbage(threading.Thread):
             for member in self.cluster.alive():
                 with contextlib.suppress(OSError, AttributeError, ValueError):
                     if member.role() == "writer":
-                        cluster_lib.write(member / f"garbage{random.randrange(3)}", bytes(2 << 20), sync=True)
+                        cluster_lib.write(member.in_mount(f"garbage{random.randrange(3)}"), bytes(2 << 20), sync=True)
             time.sleep(0.3)
 
 
