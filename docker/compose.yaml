@@ -9,7 +9,7 @@
 #
 # Each member answers a Prometheus at port 9100; grafana.json is a board for it.
 #
-# member.sh was tried without containers. This file was not tried with a container engine yet.
+# e2e.containers runs the scripts in network namespaces. This file was not tried with a container engine yet.
 
 x-member: &member
   build:
@@ -20,23 +20,27 @@ x-member: &member
   cap_add: [SYS_ADMIN]
   security_opt: ["apparmor=unconfined"]
   stop_grace_period: 5m
+  healthcheck:
+    test: [CMD, /scripts/healthy.sh]
+    interval: 5s
+    start_period: 1m
 
 services:
   a:
     <<: *member
-    entrypoint: [/usr/local/bin/member.sh, "a:7420", first, b, c]
-    volumes: ["a:/var/lib/protofs", "words:/run/words", "./member.sh:/usr/local/bin/member.sh:ro"]
+    entrypoint: [/scripts/member.sh, "a:7420", first, b, c]
+    volumes: ["store-a:/var/lib/protofs", "words:/run/words", ".:/scripts:ro"]
   b:
     <<: *member
-    entrypoint: [/usr/local/bin/member.sh, "b:7420", b]
-    volumes: ["b:/var/lib/protofs", "words:/run/words", "./member.sh:/usr/local/bin/member.sh:ro"]
+    entrypoint: [/scripts/member.sh, "b:7420", b]
+    volumes: ["store-b:/var/lib/protofs", "words:/run/words", ".:/scripts:ro"]
   c:
     <<: *member
-    entrypoint: [/usr/local/bin/member.sh, "c:7420", c]
-    volumes: ["c:/var/lib/protofs", "words:/run/words", "./member.sh:/usr/local/bin/member.sh:ro"]
+    entrypoint: [/scripts/member.sh, "c:7420", c]
+    volumes: ["store-c:/var/lib/protofs", "words:/run/words", ".:/scripts:ro"]
 
 volumes:
-  a:
-  b:
-  c:
+  store-a:
+  store-b:
+  store-c:
   words:

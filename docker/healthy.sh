@@ -1,0 +1,10 @@
+#!/bin/bash
+# The health check of compose.yaml: prints what /healthz says, and ends with 0 if programs can work with the mount.
+# The image has no HTTP client, so bash asks.
+set -euo pipefail
+
+exec 3<>/dev/tcp/127.0.0.1/9100
+printf 'GET /healthz HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n' >&3
+read -r _ code _ <&3
+sed '1,/^\r$/d' <&3
+[[ $code == 200 ]]
