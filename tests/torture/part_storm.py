@@ -182,14 +182,24 @@ class Storm:
         flush_and_stop(mount)
         protofs("fsck", self.store, "--cloud", "--deep", env=self.store.env)
 
-    def check_idle(self):
-        """Nothing to do: no request."""
+    def requests_at_rest(self):
+        """How many the mount counts in IDLE_S, and how many its server sees."""
         before = sum(cloud_of(self.mount)["requests"].values())
         mark = self.server.mark() if isinstance(self.server, FaultServer) else 0
         time.sleep(IDLE_S)
-        check_eq(sum(cloud_of(self.mount)["requests"].values()) - before, 0, "requests of an idle mount")
-        if isinstance(self.server, FaultServer):
-            check_eq(self.server.count(since=mark), 0, "requests that an idle mount's server sees")
+        return (sum(cloud_of(self.mount)["requests"].values()) - before,
+                self.server.count(since=mark) if isinstance(self.server, FaultServer) else 0)
+
+    def check_idle(self):
+        """Nothing to do: no request. With disk_max a part may still leave the disk, and the cloud is asked before that."""
+        def evicted():
+            return lib.stats(self.mount)["parts_evicted"]
+        while True:
+            before, requests = evicted(), self.requests_at_rest()
+            if requests == (0, 0):
+                return
+            check(self.world.may_fill, f"requests of an idle mount, and those that its server sees: {requests}")
+            wait_for(lambda: evicted() > before, f"a part to leave, as an idle mount has made requests: {requests}")
 
     def check_bucket(self):
         """What the bucket holds, by those who know nothing of protofs, against what the mount shows."""
