@@ -117,7 +117,7 @@ struct segment {
 	struct source_segment info;
 	uint64_t here; /* bytes that this member has; 0: it was removed, or only others have it */
 	uint64_t durable;                  /* of these, as the writer */
-	uint64_t wanted;                   /* somebody waits for these */
+	uint64_t wanted;                   /* somebody waits for these; at most HERE */
 	uint64_t safe;                     /* a majority has these */
 	uint32_t next;                     /* with the same hash; SEGMENT_NONE: the last one */
 	uint32_t look;                     /* the newest look at the store that has found it */

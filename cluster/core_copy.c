@@ -114,7 +114,7 @@ static int want(struct core *core, const struct remote_length *length, bool dura
 {
 	struct segment *segment = core_segment(core, &length->segment);
 
-	if (!segment) {
+	if (!segment || segment->here == 0) {
 		struct source_segment info;
 		if (!core->source ||
 		    !core->source->ops->find(core->source, &length->segment, &info))
@@ -213,6 +213,7 @@ static bool next_urgent(struct core *core, struct peer *peer, struct core_step *
 		uint32_t number = peer->urgent.items[peer->urgent.first].segment;
 		struct segment *segment = &core->segments[number];
 		struct segment_at *at = &segment->at[peer - core->peers];
+		invariant(segment->wanted <= segment->here);
 		if (at->sent < segment->wanted) {
 			send_bytes(core, peer, number, segment->wanted, CORE_PIECE_MAX,
 				   peer->urgent.count == 1, ret);

@@ -282,9 +282,10 @@ static uint32_t find_gone(struct core *core)
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < core->segment_count; i++) {
-		if (core->segments[i].look != core->look)
-			core->segments[i].here = core->segments[i].durable = 0;
-		count += core->segments[i].here == 0;
+		struct segment *segment = &core->segments[i];
+		if (segment->look != core->look)
+			segment->here = segment->durable = segment->wanted = 0;
+		count += segment->here == 0;
 	}
 	return count;
 }

@@ -175,6 +175,27 @@ def a_slow_link_holds_up_no_fsync():
 
 
 @test
+def a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
+    """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
+    with Cluster(network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        writer, (away, late) = cluster.writer(), cluster.followers()
+        away.kill9()
+        cluster.network.blocked = {(late, writer)}
+        name = new_uuid()
+        append(writer / f"space/{name}", frame(random_bytes(3 * MIB)), sync=False)
+        pool.submit(write, writer / ".ctl/sync", b"1", os.O_WRONLY)
+        wait_for(lambda: (writer.state() or {"majority": True})["majority"] is False, "the writer misses its majority")
+        wait_for(lambda: os.path.exists(late.store / f"segments/{name}"), "the late member has begun the segment")
+        pool.submit(os.unlink, writer / f"space/{name}")
+        wait_for(lambda: not os.path.exists(late.store / f"segments/{name}"), "it has been told of the removal")
+        cluster.network.blocked = set()
+        write(writer / "later", b"later", sync=True)
+        away.start()
+        cluster.wait_level()
+        wait_same(cluster.members)
+
+
+@test
 def a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
     with FailingDisk() as disk, Cluster(2) as cluster:
         hanging = cluster.add(f"{disk.path}/store")
