@@ -26,11 +26,14 @@ class Network:
         self.blocked = set()  # pairs of members: nothing of the first arrives at the second
         self.slow = {}  # member -> seconds for which each piece from it or to it is held up
 
-    def lead_to(self, member):
-        """An address that leads to MEMBER's own."""
+    def attach(self, member):
+        """Where MEMBER listens, and an address for the others that leads there."""
         listener = socket.create_server(("127.0.0.1", 0))
         threading.Thread(target=self._accept, args=(listener, member), daemon=True).start()
-        return "127.0.0.1:%d" % listener.getsockname()[1]
+        return f"127.0.0.1:{free_port()}", "127.0.0.1:%d" % listener.getsockname()[1]
+
+    def inside(self, member):
+        return contextlib.nullcontext()
 
     def _accept(self, listener, member):
         while True:
@@ -73,8 +76,7 @@ class Member:
     def __init__(self, cluster, number, at=None):
         self.cluster = cluster
         self.name = f"member {number}"
-        self.address = f"127.0.0.1:{free_port()}"
-        self.shown = cluster.network.lead_to(self) if cluster.network else self.address
+        self.address, self.shown = cluster.network.attach(self) if cluster.network else [f"127.0.0.1:{free_port()}"] * 2
         self.store = Store(base=cluster.base, at=at)
         self.mount = None
 
@@ -91,8 +93,17 @@ class Member:
         """A path for threads that write while the member may be killed: it leads nowhere in the bare directory below the mount."""
         return self.mount / f".ctl/../{name}"
 
+    def on_its_machine(self):
+        return self.cluster.network.inside(self) if self.cluster.network else contextlib.nullcontext()
+
     def begin(self, word=None):
         """Makes the store, alone or as WORD invites it, and mounts it."""
+        with self.on_its_machine():
+            self._make(word)
+        self.mount = self.store.mount(*self.cluster.options, **self.cluster.daemon)
+        self.start()
+
+    def _make(self, word):
         if word is None:
             self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
             self.store.__enter__()
@@ -101,7 +112,6 @@ class Member:
             self.store.init = False
             self.store.__enter__()
             protofs("cluster", "join", self.store, word, "--listen", self.address, "--address", self.shown)
-        self.mount = self.store.mount(*self.cluster.options, **self.cluster.daemon).start()
 
     def state(self):
         """What it says of the cluster. None while it is not mounted, or between two roles."""
@@ -120,11 +130,12 @@ class Member:
         self.mount.kill9()
 
     def start(self):
-        self.mount.start()
+        with self.on_its_machine():
+            self.mount.start()
 
 
 class Cluster:
-    """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off.
+    """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
 
     The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env.
     """
@@ -133,7 +144,7 @@ class Cluster:
         self.daemon = daemon
         self.count = count
         self.first_at = first_at
-        self.network = Network(self) if network else None
+        self.network = Network(self) if network is True else network or None
         self.options = options
         self.members = []
         self.numbers = itertools.count(1)

@@ -27,11 +27,12 @@ class Lan:
     """For Cluster(network=Lan()). Packets between members that are cut off are dropped, or with REJECTS answered by a reset."""
 
     def __init__(self, rejects=False):
-        if os.geteuid() != 0:
-            skip("network namespaces need root")
         need("ip", "nft")
-        _call(_libc.unshare, CLONE_NEWNET)
-        _ip("link set lo up", "link add name lan type bridge", "address add 10.77.0.254/24 dev lan", "link set lan up")
+        if _libc.unshare(CLONE_NEWNET) != 0:
+            skip(f"this user or this machine cannot make network namespaces: {os.strerror(ctypes.get_errno())}")
+        if run([have("nft"), "list", "ruleset"], ok=None).code != 0:
+            skip("this kernel has no nftables")
+        _ip("link set lo up", "link add name lan type bridge", "address add 10.77.255.254/16 dev lan", "link set lan up")
         self.verdict = "meta l4proto tcp reject with tcp reset" if rejects else "drop"
         self.hub = _namespace()
         self.hosts = {}  # member -> its namespace and its IP address
@@ -40,12 +41,12 @@ class Lan:
     def attach(self, member):
         """Where MEMBER listens, and where the others call it."""
         number = len(self.hosts) + 1
-        address = f"10.77.0.{number}"
+        address = f"10.77.{number >> 8}.{number & 255}"
         _call(_libc.unshare, CLONE_NEWNET)
         self.hosts[member] = _namespace(), address
         with self.inside(member):
             _ip("link set lo up", f"link add name eth0 type veth peer name port{number} netns /proc/{os.getpid()}/fd/{self.hub}",
-                f"address add {address}/24 dev eth0", "link set eth0 up")
+                f"address add {address}/16 dev eth0", "link set eth0 up")
         _ip(f"link set port{number} master lan up")
         return f"{address}:{PORT}", f"{address}:{PORT}"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """
-A cluster on loopback whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together, while clients
+A cluster in network namespaces whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together, while clients
 write, and whoever is the writer uploads.
 
 Each client appends numbered lines to a file of its own, and each line is acknowledged by an fsync. After every change of the
@@ -22,6 +22,7 @@ import part
 os.environ.setdefault("PROTOFS", str(part.protofs()))
 
 import cluster_lib  # noqa: E402: it reads the environment
+from lan import Lan  # noqa: E402
 
 SHORT_ROUNDS = 8
 CLIENTS = 4
@@ -243,8 +244,12 @@ def work(report, cluster):
 
 def main(report):
     cluster_lib.rng.seed(report.seed)
+    try:
+        lan = Lan(rejects=report.random.random() < 0.25)
+    except cluster_lib.Skip as reason:
+        raise part.Skip(reason) from None
     with cluster_lib.temporary_dir() as top, cluster_lib.Store("--cloud", f"file://{top}/bucket") as first:
-        with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=True,
+        with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=lan,
                                  first_at=first.dir) as cluster:
             work(report, cluster)
             check_cloud(cluster, f"file://{top}/bucket")
