@@ -179,12 +179,15 @@ def beside_stream(side, seconds):
 def beside(b):
     rounds, seconds = b.pick(2, 5, 9), 4
     b.need(int(rounds * seconds * STREAM_RATE))
-    with b.store() as (mnt, _, _):
-        found = [beside_stream(mnt, seconds) for _ in range(rounds)]
+    with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain, memfs(b, mnt) as empty:
+        rounds_found = [[beside_stream(side, seconds) for side in (mnt, plain, empty)] for _ in range(rounds)]
+    found, *others = zip(*rounds_found)
     alone, busy, rate = (report.percentile(column, 0.5) for column in zip(*found))
+    ext4, bare = (report.percentile([one[1] / one[0] for one in side], 0.5) for side in others)
     return [report.figure("tree-beside", "99th percentile of fsync beside a stream, against without", "ratio",
                           [one[1] / one[0] for one in found], 3,
-                          note=f"{alone * 1e3:.1f} and {busy * 1e3:.1f} ms; the stream had {rate / 1e6:.0f} MB/s")]
+                          note=f"{alone * 1e3:.1f} and {busy * 1e3:.1f} ms; the stream had {rate / 1e6:.0f} MB/s; "
+                               f"ext4 reaches {ext4:.1f}, and memfs {bare:.1f}")]
 
 
 # ---- Ten million files ------------------------------------------------------------------------------
