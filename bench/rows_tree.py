@@ -146,8 +146,9 @@ def tree(b):
 # ---- An fsync beside a stream -----------------------------------------------------------------------
 
 STREAM = """
-import os, sys, time
-fd, piece, begin, done = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), bytes(1 << 20), time.monotonic(), 0
+import mmap, os, sys, time
+fd, piece = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | int(sys.argv[3])), mmap.mmap(-1, 1 << 20)
+begin, done = time.monotonic(), 0
 while True:
     done += os.write(fd, piece)
     time.sleep(max(0, begin + done / float(sys.argv[2]) - time.monotonic()))
@@ -164,10 +165,10 @@ def fsync_p99(side, seconds):
     return report.percentile(times, 0.99)
 
 
-def beside_stream(side, seconds):
+def beside_stream(side, seconds, flags):
     """The 99th percentile of fsync alone and beside a stream, and the bytes a second that the stream has reached."""
     alone = fsync_p99(side, seconds / 2)
-    with subprocess.Popen([sys.executable, "-c", STREAM, side / "stream", str(STREAM_RATE)]) as stream:
+    with subprocess.Popen([sys.executable, "-c", STREAM, side / "stream", str(STREAM_RATE), str(flags)]) as stream:
         beside = fsync_p99(side, seconds)
         rate = (side / "stream").stat().st_size / seconds
         stream.kill()
@@ -180,7 +181,9 @@ def beside(b):
     rounds, seconds = b.pick(2, 5, 9), 4
     b.need(int(rounds * seconds * STREAM_RATE))
     with b.store() as (mnt, _, _), mounts.scratch(b.dir) as plain, memfs(b, mnt) as empty:
-        rounds_found = [[beside_stream(side, seconds) for side in (mnt, plain, empty)] for _ in range(rounds)]
+        # Without O_DIRECT, ext4 would keep the stream in memory for longer than a round lasts.
+        sides = ((mnt, 0), (plain, os.O_DIRECT), (empty, 0))
+        rounds_found = [[beside_stream(side, seconds, flags) for side, flags in sides] for _ in range(rounds)]
     found, *others = zip(*rounds_found)
     alone, busy, rate = (report.percentile(column, 0.5) for column in zip(*found))
     ext4, bare = (report.percentile([one[1] / one[0] for one in side], 0.5) for side in others)
