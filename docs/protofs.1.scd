@@ -642,7 +642,7 @@ cannot be read this way.
 |  *ulimit -f*
 :  a hard limit below 325 MB stops the daemon's writes, unless it has CAP_SYS_RESOURCE
 |  *many small segments*
-:  each one costs about a dozen flushes of the disk, from its first byte until it is sealed
+:  each one costs six flushes of the disk until its first bytes are durable, and seven when it is sealed
 |  *copies of a disk*
 :  the copy of a store with a cloud is recognized by its directory, volume, machine or hardware. A copy that keeps all four
    passes for the original
@@ -650,6 +650,8 @@ cannot be read this way.
 :  only the small files of _space/_ are taken over, and not if the daemon is killed at that moment. Restore into a new store
 |  *O_PATH*
 :  a descriptor with O_PATH does not keep an ordinary file or a symbolic link that is removed: *fstat* fails with ESTALE
+|  *removed pipes and directories*
+:  1,024 at once stay while programs use them. Further ones are gone for those programs, too
 |  *links in atoms/in*
 :  the newest 100,000. The atoms of older ones stay
 |  *security*
