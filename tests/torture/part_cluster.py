@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """
-A cluster in network namespaces whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together, while clients
-write, and whoever is the writer uploads.
+A cluster in network namespaces whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together,
+while clients write, and whoever is the writer uploads.
 
 Each client appends numbered lines to a file of its own, and each line is acknowledged by an fsync. After every change of the
 writer it reads the file there: all lines up to the last acknowledged one must be in it, in order and once. On all members, others
