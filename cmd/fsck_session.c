@@ -216,8 +216,9 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 		member_advise(session->options->store);
 	} else if (damage.code != 0) {
 		log_error(
-			"'%s': %s. No repair brings that back: restore a backup or clone the cloud, or mount "
-			"the store and copy its files to a new one",
+			"'%s': %s. If you have a backup, `protofs fsck --deep --repair --from DIR` may mend that. "
+			"Otherwise restore the backup or clone the cloud, or mount "
+			"the store and copy its files to a new one, as far as it shows them",
 			session->options->store, damage.text);
 	}
 	return damage.code == 0;

@@ -505,7 +505,8 @@ static int open_anew(const struct serve *serve, struct store *store, struct rete
 	}
 	engine_skip_numbers(store->engine, number_last);
 	if (engine_check_writable(store->engine, NULL) == 0)
-		log_warning("'%s' has room now, and can be written again", serve->store);
+		log_warning("'%s' has finished its recovery, and is not read-only any more",
+			    serve->store);
 	return 0;
 }
 

@@ -5,6 +5,7 @@
 #include "fs/fs.h"
 #include "fs/members_status.h"
 #include "fs/view.h"
+#include "fs/view_tree.h"
 
 /* Of a store on this disk alone, or of the writer. */
 static int check_store(const struct fs *fs, struct reterr *err)
@@ -12,7 +13,7 @@ static int check_store(const struct fs *fs, struct reterr *err)
 	struct engine_stats stats;
 
 	engine_stats(fs_engine(fs), &stats);
-	if (stats.damaged)
+	if (stats.damaged || view_tree_is_damaged(fs))
 		return reterr_set(err, -EBADMSG, "the store is damaged: run `protofs fsck`");
 	if (stats.read_only && !fs_options(fs)->read_only && !fs_options(fs)->follows)
 		return reterr_set(err, -EROFS, "nothing can be written: %.400s",

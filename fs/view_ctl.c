@@ -53,7 +53,7 @@ static void stats_now(struct call *call, struct engine_stats *ret)
 {
 	engine_stats(call->engine, ret);
 	ret->errors = fs_errors_total(call->fs);
-	ret->damaged |= engine_has_asked_others(call->engine);
+	ret->damaged |= engine_has_asked_others(call->engine) || view_tree_is_damaged(call->fs);
 	if (fs_options(call->fs)->follows && !ret->read_only) {
 		ret->read_only = true;
 		(void)snprintf(

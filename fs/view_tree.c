@@ -723,6 +723,13 @@ int view_tree_flush(struct fs *fs)
 	return tree_flush(fs_state(fs, FS_MODULE_TREE));
 }
 
+bool view_tree_is_damaged(const struct fs *fs)
+{
+	/* Where the engine takes no change either, its own reason is the better one. */
+	return engine_check_writable(fs->engine, NULL) == 0 &&
+	       tree_is_damaged(fs->states[FS_MODULE_TREE]);
+}
+
 int view_tree_follow(struct fs *fs, struct reterr *err)
 {
 	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);

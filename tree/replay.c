@@ -497,10 +497,12 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 			r = chain_find(tree, ret, &ret->replay.segment, chain, below ? NULL : err);
 			if (r != 1)
 				view_put(*ret_view);
+			if (is_damage(r) && tree->damaged)
+				r = 0;
 		}
 		if (r != 0)
 			return r;
-		if (!is_copied(tree, ret))
+		if (!is_copied(tree, ret) && !tree->damaged)
 			return -EBADMSG;
 		last = ret->uuid;
 		below = &last;
@@ -573,7 +575,7 @@ int log_replay(struct tree *tree, struct reterr *err)
 	bool begun;
 
 	int r = replay_newest(tree, err, &begun);
-	/* One damaged Head must not hide all files: the newest one that is whole shows them as they were. */
+	/* One damaged Head must not hide all files: the newest one whose log is whole shows them as they were. */
 	if (is_damage(r) && !begun) {
 		tree->damaged = tree->read_only = true;
 		if (replay_newest(tree, NULL, &begun) == -ENOMEM)

@@ -137,9 +137,10 @@ static void turn_read_only(struct tree *tree, const struct reterr *why)
 {
 	struct reterr event = {0};
 	tree->damaged = tree->read_only = true;
-	reterr_set(&event, why->code,
-		   "the files of this store are read-only, and may be older than they were: %s",
-		   why->text);
+	reterr_set(
+		&event, why->code,
+		"the files of this store are read-only, and may be older than they were, or missing: %s",
+		why->text);
 	tree_report(tree, &event);
 }
 

@@ -512,17 +512,24 @@ def fsck_tells_of_a_log_that_lacks_a_piece():
 
 @test
 def a_damaged_head_does_not_hide_all_files():
-    with Store() as store:
-        for name in "abc":  # each mount begins a segment of the log
+    for damaged, shown in enumerate(("", "a", "ab")):
+        with Store() as store:
+            for name in "abc":  # each mount begins a segment of the log
+                with store.mount() as mnt:
+                    write(mnt / name, name.encode(), sync=True)
+            protofs("backup", store, backup := f"{store.base}/backup")
+            with open(store.parts(store.segments()[damaged])[0], "r+b") as file:
+                file.write(b"damage")
             with store.mount() as mnt:
-                write(mnt / name, name.encode(), sync=True)
-        with open(store.parts(store.segments()[-1])[0], "r+b") as file:
-            file.write(b"damage")
-        with store.mount() as mnt:
-            check_eq({name: read(mnt / name) for name in os.listdir(mnt)}, {"a": b"a", "b": b"b"}, "the files")
-            check_in("may be older than they were", errors_text(mnt), "what it says")
-            check_errno(errno.EROFS, "a change", write, mnt / "d", b"d")
-        store.fsck("--deep", ok=1)
+                check_eq("".join(read_text(mnt / name) for name in sorted(os.listdir(mnt))), shown, "the files")
+                check_in("may be older than they were, or missing", errors_text(mnt), "what it says")
+                check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
+                check_errno(errno.EROFS, "a change", write, mnt / "d", b"d")
+            check_in("--from", store.fsck(ok=1).err, "what fsck advises")
+            store.fsck("--deep", "--repair", "--from", backup)
+            with store.mount() as mnt:
+                check_eq(sorted(os.listdir(mnt)), list("abc"), "the files after the repair")
+                check(not stats(mnt)["damaged"], "it is still called damaged")
 
 
 @test
