@@ -77,6 +77,14 @@ static int zero_entries(struct fsck *f, struct disk_file *file, uint32_t from_sl
 	return r == 0 ? disk_flush(file) : r;
 }
 
+/* For the end of a message that tells of bytes of SEGMENT which are given up. */
+static const char *consequence(const struct fsck_segment *segment)
+{
+	return engine_class_is_tree((enum engine_class)segment->record.class)
+		       ? " and ordinary files may lack changes that were synced"
+		       : "";
+}
+
 /* The part ends where its bytes no longer verify. What lies behind is kept, as far as anybody knows of it. */
 int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment)
 {
@@ -110,8 +118,9 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment)
 		if (r == 0)
 			fsck_fixed(f,
 				   "segment %s ends at byte %" PRIu64
-				   " now; what was behind is in %s",
-				   uuid_format(&segment->record.uuid, text), at, lost);
+				   " now; what was behind is in %s%s",
+				   uuid_format(&segment->record.uuid, text), at, lost,
+				   consequence(segment));
 	}
 	disk_close(scan.file);
 	return r;
@@ -158,10 +167,11 @@ int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from)
 			continue;
 		r = move_part_away(f, &segment->record.uuid, list.items[i].start);
 		if (r == 0)
-			fsck_fixed(f, "segment %s: the part at byte %" PRIu64 " %s",
+			fsck_fixed(f, "segment %s: the part at byte %" PRIu64 " %s%s",
 				   uuid_format(&segment->record.uuid, text), list.items[i].start,
 				   list.items[i].data ? "is in " LOST_FOUND " now"
-						      : "is given up: its file is not here");
+						      : "is given up: its file is not here",
+				   consequence(segment));
 	}
 	part_list_done(&list);
 	return r;

@@ -511,6 +511,18 @@ def fsck_tells_of_a_log_that_lacks_a_piece():
 
 
 @test
+def a_repair_says_when_files_go_back():
+    with Store() as store:
+        for content in (b"old", b"new"):
+            with store.mount() as mnt:
+                write(mnt / "file", content, sync=True)
+        os.truncate(store.parts(store.segments()[-1])[0], 0)
+        check_in("ordinary files may lack changes that were synced", store.fsck("--repair").err, "what the repair says")
+        with store.mount() as mnt:
+            check_eq(read(mnt / "file"), b"old", "the file")
+
+
+@test
 def a_damaged_head_does_not_hide_all_files():
     for damaged, shown in enumerate(("", "a", "ab")):
         with Store() as store:
