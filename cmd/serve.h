@@ -32,7 +32,8 @@ struct serve {
 
 /*
  * Opens the store, mounts it, serves until it is unmounted or SIGTERM, SIGINT or SIGHUP comes, and
- * closes it. If a full disk keeps it read-only, opens it anew under the same mount when there is room. Has logged what went wrong; returns the exit code.
+ * closes it. If a full disk keeps it read-only, opens it anew under the same mount when there is room. Has logged what went wrong;
+ * returns the exit code.
  */
 MUST_CHECK int serve_run(struct serve *serve);
 

@@ -166,7 +166,10 @@ int fs_finish(struct fs *fs, struct reterr *err);
 /* Detaches the mount if it is still there; open files get ENOTCONN. Then as fs_finish. */
 int fs_unmount(struct fs *fs, struct reterr *err);
 
-/* Of a member of a cluster or a provisional mount, after fs_finish: lets go of the engine, the cloud and the cluster. Then fs_resume or fs_free. */
+/*
+ * Of a member of a cluster or a provisional mount, after fs_finish: lets go of the engine, the cloud and the cluster. Then
+ * fs_resume or fs_free.
+ */
 void fs_suspend(struct fs *fs);
 /*
  * Goes on with E, in the role that OPTIONS say; what they say of the mount is as before. Files stay open as fs/opens.h says. The
