@@ -238,6 +238,7 @@ START_TEST(another_member_answers)
 	ck_assert_int_eq(membership_place(NULL, NULL, &joined.identity, &err), 0);
 	CLEANUP(fd_close)
 	int deaf = hold_port(joined.identity.listen, sizeof(joined.identity.listen));
+	ck_assert_int_ge(deaf, 0);
 	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
 	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
 	int r = control_ask_any(&identity, &(struct control_request){.type = CONTROL_STATUS}, &node,

@@ -297,6 +297,7 @@ START_TEST(another_service_on_the_port_is_named)
 	ck_assert_int_eq(link_dial(&two, other, 1, 50, &link, &err), -ETIMEDOUT);
 	fd_close(&sockets[0]);
 	CLEANUP(fd_close) int deaf = hold_port(other, sizeof(other));
+	ck_assert_int_ge(deaf, 0);
 	ck_assert_int_eq(link_dial(&two, other, 1, PATIENCE_MS, &link, &err), -ECONNREFUSED);
 }
 END_TEST
