@@ -23,6 +23,17 @@ def _ip(*commands):
     run([have("ip"), "-batch", "-"], input="\n".join(commands))
 
 
+def _nft(commands):
+    """In this process: a child would close its copies of the files of mounts, and wait for the partition that it is to end."""
+    library = ctypes.CDLL("libnftables.so.1")
+    library.nft_ctx_new.restype = ctypes.c_void_p
+    context = ctypes.c_void_p(library.nft_ctx_new(0))
+    try:
+        return library.nft_run_cmd_from_buffer(context, commands.encode()) == 0
+    finally:
+        library.nft_ctx_free(context)
+
+
 class Lan:
     """For Cluster(network=Lan()). Packets between members that are cut off are dropped, or with REJECTS answered by a reset."""
 
@@ -86,5 +97,5 @@ class Lan:
             if self.verdict != "drop":  # or the resets themselves would be refused
                 rules = f"tcp flags & rst == rst accept\n{rules}"
             with self.inside(receiver):
-                run([have("nft"), "-f", "-"],
-                    input=f"flush ruleset\ntable ip faults {{\nchain in {{\ntype filter hook input priority 0\n{rules}}}\n}}\n")
+                check(_nft(f"flush ruleset\ntable ip faults {{\nchain in {{\ntype filter hook input priority 0\n{rules}}}\n}}\n"),
+                      f"nftables refuses the rules {rules!r}")
