@@ -201,23 +201,21 @@ MUST_CHECK static int publish(struct tree *tree, struct run *run, unsigned count
 	struct memtable *frozen = NULL;
 	struct view *view;
 
-	int r = view_new(run, tree->view, count, &view);
+	int r = log_commit(tree); /* with the bytes that RUN points to */
+	if (r == 0)
+		r = view_new(run, tree->view, count, &view);
 	if (r < 0)
 		return r;
 	(void)pthread_mutex_lock(&tree->change_lock);
-	r = log_commit(tree);
+	r = log_commit_here(tree);
 	if (r == 0) {
 		show(tree, &view, &frozen);
 		r = log_turn(tree);
 	}
-	const struct engine_position head = {.segment = tree->log ? tree->log->engine : NULL,
-					     .length = tree->log_end};
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	memtable_free(frozen);
 	view_put(view);
-	return r < 0 || mutated(MUTATE_TREE_HEAD_NOT_FLUSHED)
-		       ? r
-		       : engine_commit(tree->engine, &head, 1, NULL);
+	return r < 0 || mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) ? r : log_commit(tree);
 }
 
 /* ---- Removing ------------------------------------------------------------------------------- */

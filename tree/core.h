@@ -69,6 +69,8 @@ struct tree {
 	struct uuid
 		log_before; /* the segment of the log before that one, and where it counts up to */
 	uint64_t log_before_end;
+	/* That segment, while a checkpoint has made its end durable on this disk only; otherwise it has no segment. */
+	struct engine_position log_turned;
 	struct replay_point replay;    /* zero: the next segment, which is the first one */
 	struct replay_point frozen_at; /* behind the last change in FROZEN */
 	uint64_t *frozen_views; /* the present, and the snapshots that there were then: see struct filter */
@@ -215,9 +217,18 @@ MUST_CHECK int log_adopted(struct tree *tree);
 MUST_CHECK int snapshot_note(struct tree *tree, const struct item *item);
 /* A change of SIZE bytes with HEADER is in the log. */
 void log_count(struct tree *tree, uint64_t size, const uint8_t *header);
-/* change_lock: everything that was logged is durable, with the data to which it points. */
+enum { LOG_POSITIONS_MAX = 3 };
+/* change_lock: what must be durable so that all changes count, with DATA_LENGTH bytes of tree->data. Returns how many there are. */
+size_t log_positions(const struct tree *tree, uint64_t data_length,
+		     struct engine_position ret[static LOG_POSITIONS_MAX]);
+/* change_lock: everything that was logged is on this disk, with all data. */
+MUST_CHECK int log_commit_here(struct tree *tree);
+/* sweep_lock: the same, and wherever else an fsync wants it. That can take for ever, so it does not hold change_lock meanwhile. */
 MUST_CHECK int log_commit(struct tree *tree);
-/* change_lock, after log_commit(): the log goes on in a new segment, whose Head has tree->replay and the runs of tree->view. */
+/*
+ * change_lock, after log_commit() and log_commit_here(): the log goes on in a new segment, whose Head has tree->replay and the runs of
+ * tree->view.
+ */
 MUST_CHECK int log_turn(struct tree *tree);
 
 /* ---- Checkpoints (checkpoint.c) ------------------------------------------------------------- */

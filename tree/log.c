@@ -126,21 +126,47 @@ int log_append(struct tree *tree, const struct change *change, uint64_t *ret)
 	return r < 0 ? r : append(tree, change, ret);
 }
 
-int log_commit(struct tree *tree)
+size_t log_positions(const struct tree *tree, uint64_t data_length,
+		     struct engine_position ret[static LOG_POSITIONS_MAX])
 {
-	struct engine_position positions[2];
 	size_t count = 0;
+
+	if (tree->log)
+		ret[count++] = (struct engine_position){.segment = tree->log->engine,
+							.length = tree->log_end};
+	if (tree->data && data_length)
+		ret[count++] = (struct engine_position){.segment = tree->data->engine,
+							.length = data_length};
+	if (tree->log_turned.segment)
+		ret[count++] = tree->log_turned;
+	return count;
+}
+
+int log_commit_here(struct tree *tree)
+{
+	struct engine_position positions[LOG_POSITIONS_MAX];
 
 	int r = log_adopted(tree);
 	if (r < 0)
 		return r;
-	if (tree->log)
-		positions[count++] = (struct engine_position){.segment = tree->log->engine,
-							      .length = UINT64_MAX};
-	if (tree->data)
-		positions[count++] = (struct engine_position){.segment = tree->data->engine,
-							      .length = UINT64_MAX};
-	return count ? engine_commit(tree->engine, positions, count, NULL) : 0;
+	const size_t count = log_positions(tree, UINT64_MAX, positions);
+	return count ? engine_commit_here(tree->engine, positions, count, NULL) : 0;
+}
+
+int log_commit(struct tree *tree)
+{
+	struct engine_position positions[LOG_POSITIONS_MAX];
+
+	(void)pthread_mutex_lock(&tree->change_lock);
+	const size_t count = log_positions(tree, UINT64_MAX, positions);
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	int r = count ? engine_commit(tree->engine, positions, count, NULL) : 0;
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&tree->change_lock);
+	tree->log_turned.segment = NULL;
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	return 0;
 }
 
 int log_turn(struct tree *tree)
@@ -148,6 +174,8 @@ int log_turn(struct tree *tree)
 	if (tree->log) {
 		tree->log_before = tree->log->uuid;
 		tree->log_before_end = tree->log_end;
+		tree->log_turned = (struct engine_position){.segment = tree->log->engine,
+							    .length = tree->log_end};
 		engine_segment_end(tree->engine, tree->log->engine);
 		tree->log = NULL;
 	}

@@ -273,16 +273,10 @@ MUST_CHECK static int commit_earlier(struct tree *tree, const struct remote_call
 MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
 			     struct reterr *err)
 {
-	struct engine_position positions[2];
-	size_t count = 0;
+	struct engine_position positions[LOG_POSITIONS_MAX];
 
 	(void)pthread_mutex_lock(&tree->change_lock);
-	if (tree->log)
-		positions[count++] = (struct engine_position){.segment = tree->log->engine,
-							      .length = tree->log_end};
-	if (tree->data && tree->data_needed)
-		positions[count++] = (struct engine_position){.segment = tree->data->engine,
-							      .length = tree->data_needed};
+	const size_t count = log_positions(tree, tree->data_needed, positions);
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	if (mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED))
 		return 0;

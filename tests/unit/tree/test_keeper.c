@@ -1,0 +1,101 @@
+/* A checkpoint that waits for a majority or the cloud holds up nobody, and an fsync waits for what it has left behind. */
+#include <check.h>
+#include <errno.h>
+#include <protofs/remote.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "engine/disk.h"
+#include "tree/core.h"
+
+static struct engine *engine;
+static struct tree *tree;
+static uint64_t inode, kept[64]; /* how many bytes the keeper has of the segment with each number */
+static unsigned waits, fails_at; /* of the checkpoint; 0: none is running */
+
+static void write_byte(void)
+{
+	ck_assert_int_eq(tree_write(tree, inode, "x", 1, waits, 0), 0);
+	ck_assert_int_eq(tree_flush(tree), 0);
+}
+
+/* A program changes a file during each wait of the checkpoint. */
+static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *lengths,
+		      size_t count, const struct remote_caller *caller, struct reterr *err)
+{
+	(void)keeper;
+	(void)caller;
+	ck_assert_int_eq(pthread_mutex_trylock(&tree->change_lock), 0);
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	if (fails_at > 0) {
+		write_byte();
+		if (++waits == fails_at)
+			return reterr_set(err, -ECANCELED, "the keeper is away");
+	}
+	for (size_t i = 0; i < count; i++) {
+		uint32_t number =
+			engine_segment_number(engine_segment_find(engine, &lengths[i].segment));
+		ck_assert_uint_lt(number, ARRAY_SIZE(kept));
+		if (lengths[i].length > kept[number])
+			kept[number] = lengths[i].length;
+	}
+	return 0;
+}
+
+static void check_logs_are_kept(void)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info = {.number = 0};
+
+	while ((segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, segment, &info);
+		if (info.class == ENGINE_CLASS_TREE_LOG)
+			ck_assert_uint_eq(kept[info.number], info.length);
+	}
+}
+
+/* A checkpoint waits for its run, for the log, and for its Head. */
+enum { WAITS = 3 };
+
+START_TEST(the_keeper_goes_away_during_a_checkpoint)
+{
+	static const struct remote_keeper_ops ops = {.level = "test", .wait_bytes = wait_bytes};
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "file", .mode = S_IFREG | 0600};
+	struct remote_keeper keeper = {.ops = &ops};
+	struct tree_attr attr;
+	struct disk *disk;
+
+	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
+			 0);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	inode = attr.inode;
+	engine_set_keeper(engine, &keeper);
+
+	fails_at = (unsigned)_i;
+	ck_assert_int_eq(tree_checkpoint(tree, true), _i <= WAITS ? -ECANCELED : 0);
+	fails_at = 0;
+	write_byte();
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	check_logs_are_kept();
+
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("tree");
+	TCase *tcase = tcase_create("keeper");
+	tcase_add_loop_test(tcase, the_keeper_goes_away_during_a_checkpoint, 1, WAITS + 2);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
