@@ -8,7 +8,7 @@ from lib import *
 def fill(mnt):
     """Something of every kind; the newest of it is not durable yet. The segments."""
     write(mnt / f"atoms/in/{new_uuid()}.json", b'{"a": 1}')
-    write(mnt / "space/small", b"small")
+    write(mnt / "space/small", b"small", sync=True)
     publish(mnt, put(mnt, b"root"))
     append(mnt / f"space/{new_uuid()}", frame(random_bytes(3 * MIB)), sync=False)
     append(mnt / f"space/{new_uuid()}", frame(b"new"), sync=False)
@@ -30,7 +30,8 @@ BACKUPS = {
 @test
 def backup_tools_take_and_return_all():
     need("rsync", "zip", "unzip")
-    with Store() as store, store.mount("flush_interval=10m") as mnt, temporary_dir() as d:
+    # Access times, like a small file that is not synced, would let the log of files grow while a tool reads it.
+    with Store() as store, store.mount("flush_interval=10m", "noatime") as mnt, temporary_dir() as d:
         for tool, (take, give) in BACKUPS.items():
             segments = fill(mnt)
             check_eq(shell(take.format(m=mnt, d=d)).err, "", f"what {tool} complains about")

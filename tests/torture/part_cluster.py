@@ -11,6 +11,7 @@ members, and a clone of the cloud, must show the same.
 
 import contextlib
 import fcntl
+import mmap
 import os
 import random
 import signal
@@ -58,10 +59,11 @@ class Client(threading.Thread):
             data = os.pread(fd, 1 << 30, 0)
             os.fsync(fd)  # what is there, too, was perhaps never acknowledged
             # A read is short if the writer ends in the middle of it. Then the fsync has failed, and the next writer is checked.
-            number = self.check(data, member)
+            number, written = self.check(data, member)
             while not self.ends:
                 self.begun = max(self.begun, number + 1)
-                os.write(fd, self.line(number))
+                cluster_lib.write_all(fd, self.line(number)[written:])
+                written = 0
                 os.fsync(fd)
                 number += 1
                 self.acknowledged = number
@@ -70,16 +72,18 @@ class Client(threading.Thread):
                 os.close(fd)
 
     def check(self, data, member):
-        """How many lines DATA has."""
+        """How many lines DATA has, and how many bytes of the next one."""
         at = count = 0
         while data.startswith(self.line(count), at):
             at += len(self.line(count))
             count += 1
-        if at != len(data) or count < self.acknowledged or count > self.begun:
+        # The kernel splits a write at the end of a page, so the first piece of one that has failed can be there alone.
+        is_split = count < self.begun and len(data) % mmap.PAGESIZE == 0 and self.line(count).startswith(data[at:])
+        if (at != len(data) and not is_split) or count < self.acknowledged or count > self.begun:
             self.lost.append(f"{self.name} on {member.name}: {count} lines and {len(data) - at} bytes more, of "
                              f"{self.acknowledged} acknowledged and {self.begun} written")
             self.ends = True
-        return count
+        return count, len(data) - at
 
 
 class Counter(threading.Thread):
