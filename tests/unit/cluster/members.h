@@ -4,10 +4,13 @@
 
 #include <check.h>
 #include <inttypes.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 
+#include "cluster/address.h"
 #include "cluster/authority.h"
 #include "cluster/identity.h"
 
@@ -82,6 +85,21 @@ static inline const char *members_address(const struct listener *listener, char 
 {
 	(void)snprintf(text, 32, "127.0.0.1:%" PRIu16, listener_port(listener));
 	return text;
+}
+
+/* Returns a socket that does not listen, and its address in RET. No other process can get that port meanwhile. */
+static inline int hold_port(char *ret, size_t size)
+{
+	const struct sockaddr_in name = {.sin_family = AF_INET,
+					 .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	uint16_t port;
+
+	ck_assert_int_ge(fd, 0);
+	ck_assert_int_eq(bind(fd, (const struct sockaddr *)&name, sizeof(name)), 0);
+	ck_assert_int_eq(address_port(fd, &port), 0);
+	(void)snprintf(ret, size, "127.0.0.1:%u", port);
+	return fd;
 }
 
 #endif

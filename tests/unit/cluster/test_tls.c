@@ -261,21 +261,6 @@ static void *say_garbage(void *arg)
 	return NULL;
 }
 
-/* Returns a socket that does not listen, and its address in RET. No other process can get that port meanwhile. */
-static int hold_port(char *ret, size_t size)
-{
-	const struct sockaddr_in name = {.sin_family = AF_INET,
-					 .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-	uint16_t port;
-
-	ck_assert_int_ge(fd, 0);
-	ck_assert_int_eq(bind(fd, (const struct sockaddr *)&name, sizeof(name)), 0);
-	ck_assert_int_eq(address_port(fd, &port), 0);
-	(void)snprintf(ret, size, "127.0.0.1:%u", port);
-	return fd;
-}
-
 START_TEST(another_service_on_the_port_is_named)
 {
 	int sockets[ADDRESS_SOCKETS_MAX];
