@@ -10,6 +10,8 @@
  * 3. When all other writes are over, the remaining files are flushed in the same way. One file: by the caller itself,
  *    since io_uring would only pass it on to a worker thread.
  *
+ * While short commits are made (disk_share.c), the caller makes long writes before step 1, slice by slice.
+ *
  * A job whose write failed gets no flush. Nothing is allocated on the way: a commit never fails for want of memory.
  */
 #include <errno.h>
@@ -36,6 +38,7 @@ struct part {
 struct round {
 	struct posix_disk *disk;
 	struct disk_ring *ring; /* NULL: helper threads */
+	size_t slice;           /* a longer write is made at once, and becomes no part */
 	size_t count;
 	struct part parts[PARTS_MAX];
 };
@@ -172,16 +175,29 @@ static int job_check(const struct disk_job *job)
 	return 0;
 }
 
+static int write_slices(const struct disk_job *job, const struct disk_write *write, size_t slice)
+{
+	struct posix_write progress;
+
+	posix_write_begin(&progress, posix_file_of(job->file), write, false);
+	progress.slice = slice;
+	int r = posix_write_run(&progress);
+	return r < 0 ? r : 0;
+}
+
 static void add_writes(struct round *round, struct disk_job *job)
 {
 	job->result = job_check(job);
 	if (job->result < 0)
 		return;
-	bool durable = job_is_single(job);
+	bool durable = job_is_single(job) && disk_write_size(&job->writes[0]) <= round->slice;
 	if (durable)
 		job->result = JOB_DURABLE;
-	for (unsigned i = 0; i < job->write_count; i++) {
-		if (disk_write_size(&job->writes[i]) == 0)
+	for (unsigned i = 0; i < job->write_count && job->result >= 0; i++) {
+		const size_t size = disk_write_size(&job->writes[i]);
+		if (size > round->slice)
+			job->result = write_slices(job, &job->writes[i], round->slice);
+		if (size == 0 || size > round->slice)
 			continue;
 		struct part *part = &round->parts[round->count++];
 		*part = (struct part){.job = job, .write = &job->writes[i], .durable = durable};
@@ -211,7 +227,7 @@ static void settle(struct round *round)
 
 static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t count)
 {
-	struct round round = {.disk = disk};
+	struct round round = {.disk = disk, .slice = posix_share_slice(disk)};
 
 	for (size_t i = 0; i < count; i++)
 		add_writes(&round, &jobs[i]);
@@ -238,6 +254,7 @@ static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t cou
 			jobs[i].result = posix_file_flush(posix_file_of(jobs[i].file));
 		else if (jobs[i].result == JOB_DURABLE)
 			jobs[i].result = 0;
+		posix_share_note(disk, &jobs[i]);
 	}
 }
 

@@ -124,6 +124,26 @@ static bool is_long_and_aligned(const void *data, size_t size, uint64_t offset)
 	       ((uintptr_t)data | size | (uintptr_t)offset) % DISK_BLOCK_SIZE == 0;
 }
 
+/* Past the page cache, and in slices while short commits are made. */
+static int read_direct(const struct posix_file *file, uint8_t *data, size_t size, uint64_t offset,
+		       size_t *ret)
+{
+	const size_t slice = posix_share_slice(posix_disk_of(file->base.disk));
+
+	*ret = 0;
+	while (*ret < size) {
+		const size_t wanted = size - *ret < slice ? size - *ret : slice;
+		size_t got;
+		int r = fd_read_at(file->once_fd, data + *ret, wanted, offset + *ret, &got);
+		if (r < 0)
+			return r;
+		*ret += got;
+		if (got < wanted)
+			break;
+	}
+	return 0;
+}
+
 static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t offset, size_t *ret)
 {
 	const struct posix_file *file = posix_file_of(base);
@@ -133,7 +153,7 @@ static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t 
 		 * It refuses to go on behind a short read, at the end of the file; and a bad sector has many names here
 		 * (ENODATA, EILSEQ, ...), all of which are EIO in the page cache.
 		 */
-		if (fd_read_at(file->once_fd, data, size, offset, ret) == 0)
+		if (read_direct(file, data, size, offset, ret) == 0)
 			return 0;
 	}
 	return fd_read_at(file->fd, data, size, offset, ret);
@@ -458,6 +478,7 @@ int disk_posix_open(const char *dir, enum disk_path path, struct reterr *err, st
 		return reterr_set(err, -ENOMEM, "out of memory");
 	disk->dir_fd = -1;
 	disk->lock_fd = -1;
+	disk->clock = clock_system();
 	int r = posix_setup(disk, dir, path, err);
 	if (r < 0) {
 		posix_free(&disk->base);

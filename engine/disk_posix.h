@@ -6,6 +6,7 @@
  *   disk_volume.c   what tells a disk from its snapshots and clones
  *   disk_commit.c   the recipe of a commit: all writes in parallel, then one flush a file
  *   disk_write.c    one write, one flush: short, interrupted, refused, failed
+ *   disk_share.c    when long reads and writes leave room for short commits
  *   disk_uring.c    submits through io_uring
  *   disk_threads.c  submits through helper threads
  *
@@ -18,6 +19,8 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+
+#include <protofs/clock.h>
 
 #include "base/hash.h"
 #include "engine/disk.h"
@@ -36,6 +39,8 @@ struct posix_disk {
 	bool copies_on_write; /* btrfs: unless a file is told not to, a write to reserved space needs new space */
 	struct disk_rings *rings; /* NULL: helpers only */
 	struct disk_helpers *helpers;
+	const struct clock *clock;
+	atomic_uint_least64_t shared_until_ms; /* disk_share.c */
 };
 
 struct posix_file {
@@ -79,6 +84,7 @@ struct posix_write {
 	const struct disk_write *write;
 	size_t size;
 	size_t done;
+	size_t slice;    /* the most bytes of one attempt */
 	unsigned stalls; /* attempts in a row without progress */
 	bool direct;
 	bool durable; /* RWF_DSYNC */
@@ -101,6 +107,15 @@ MUST_CHECK int posix_write_run(struct posix_write *w);
 void posix_flush_begin(struct posix_file *file);
 MUST_CHECK int posix_flush_account(struct posix_file *file, int result);
 MUST_CHECK int posix_file_flush(struct posix_file *file);
+
+/* ---- disk_share.c ---- */
+
+enum { POSIX_SHARE_SLICE = 256 << 10 };
+
+/* JOB was committed just now. */
+void posix_share_note(struct posix_disk *disk, const struct disk_job *job);
+/* The most bytes that one request to the disk should have now: POSIX_SHARE_SLICE or SIZE_MAX. */
+size_t posix_share_slice(const struct posix_disk *disk);
 
 /* ---- disk_lock.c ---- */
 

@@ -31,6 +31,7 @@ void posix_write_begin(struct posix_write *w, struct posix_file *file,
 		.file = file,
 		.write = write,
 		.size = disk_write_size(write),
+		.slice = SIZE_MAX,
 		.direct = posix_file_is_direct(file),
 		.durable = durable,
 	};
@@ -100,24 +101,28 @@ int posix_write_account(struct posix_write *w, ssize_t result)
 	return POSIX_WRITE_GO_ON;
 }
 
-/* The iovecs of WRITE from byte SKIP on, as many as fit. */
-static int iov_window(const struct disk_write *write, size_t skip, struct iovec out[WINDOW_MAX])
+/* The iovecs of the next slice of W, as many as fit. */
+static int iov_window(const struct posix_write *w, struct iovec out[WINDOW_MAX])
 {
+	size_t skip = w->done, left = w->slice;
 	int count = 0;
-	for (int i = 0; i < write->iov_count && count < WINDOW_MAX; i++) {
-		const struct iovec *iov = &write->iov[i];
+
+	for (int i = 0; i < w->write->iov_count && count < WINDOW_MAX && left > 0; i++) {
+		const struct iovec *iov = &w->write->iov[i];
 		if (skip >= iov->iov_len) {
 			skip -= iov->iov_len;
 			continue;
 		}
-		out[count++] = (struct iovec){.iov_base = (char *)iov->iov_base + skip,
-					      .iov_len = iov->iov_len - skip};
+		size_t size = iov->iov_len - skip < left ? iov->iov_len - skip : left;
+		out[count++] =
+			(struct iovec){.iov_base = (char *)iov->iov_base + skip, .iov_len = size};
+		left -= size;
 		skip = 0;
 	}
 	return count;
 }
 
-/* The first attempt passes the caller's own iovecs. */
+/* An attempt at the whole write passes the caller's own iovecs. */
 static ssize_t write_attempt(const struct posix_write *w)
 {
 	const struct disk_write *write = w->write;
@@ -125,9 +130,9 @@ static ssize_t write_attempt(const struct posix_write *w)
 	const struct iovec *iov = write->iov;
 	int count = posix_write_iov_count(w);
 
-	if (w->done) {
+	if (w->done || w->size > w->slice) {
 		iov = window;
-		count = iov_window(write, w->done, window);
+		count = iov_window(w, window);
 	}
 	off_t offset = (off_t)(write->offset + w->done);
 	ssize_t n = w->durable ? pwritev2(posix_write_fd(w), iov, count, offset, RWF_DSYNC)

@@ -24,6 +24,7 @@
 
 #include "engine/disk.h"
 #include "engine/disk_posix.h"
+#include "tests/lib/fake_clock.h"
 
 enum { BLOCK = DISK_BLOCK_SIZE };
 
@@ -599,6 +600,88 @@ START_TEST(test_no_fallocate)
 }
 END_TEST
 
+/* ---- Long writes beside short commits ---- */
+
+enum { LONG_SIZE = 4 * POSIX_SHARE_SLICE };
+
+static struct fake_clock fake;
+
+static void stop_the_clock(void)
+{
+	fake_clock_init(&fake);
+	posix_disk_of(disk)->clock = &fake.clock;
+}
+
+/* In how many system calls a long write goes out. */
+static int calls_of_long_write(struct disk_file *file, char *data, uint64_t offset)
+{
+	fault(CALL_PWRITEV, 0, 0, 0);
+	ck_assert_int_eq(commit(file, data, LONG_SIZE, offset), 0);
+	check_file(file, data, LONG_SIZE, offset);
+	return atomic_load(&calls[CALL_PWRITEV]);
+}
+
+START_TEST(test_long_writes_leave_room_for_short_commits)
+{
+	char *data = pattern(LONG_SIZE);
+
+	reopen_disk(paths[_i]);
+	stop_the_clock();
+	struct disk_file *stream = create("stream", DISK_DIRECT), *log = create("log", DISK_DIRECT);
+	ck_assert_int_eq(calls_of_long_write(stream, data, 0), 1);
+	ck_assert_int_eq(calls_of_long_write(stream, data, LONG_SIZE), 1);
+
+	for (int i = 0; i < 100; i++)
+		ck_assert_int_eq(commit(log, data, BLOCK, 0), 0);
+	fake_clock_advance_ms(&fake, 400);
+	fault(CALL_FDATASYNC, 0, 0, 0);
+	ck_assert_int_eq(calls_of_long_write(stream, data, (uint64_t)2 * LONG_SIZE), 4);
+	ck_assert_int_eq(atomic_load(&calls[CALL_FDATASYNC]), 1);
+
+	fake_clock_advance_ms(&fake, 200);
+	ck_assert_int_eq(calls_of_long_write(stream, data, (uint64_t)3 * LONG_SIZE), 1);
+	disk_close(stream);
+	disk_close(log);
+	free(data);
+}
+END_TEST
+
+START_TEST(test_a_failed_slice_fails_its_job)
+{
+	char *data = pattern(LONG_SIZE);
+	struct disk_file *file = create("f", DISK_DIRECT);
+
+	stop_the_clock();
+	ck_assert_int_eq(commit(file, data, BLOCK, 0), 0);
+	fault(CALL_PWRITEV, 1, EIO, 0);
+	fault(CALL_FDATASYNC, 0, 0, 0);
+	ck_assert_int_eq(commit(file, data, LONG_SIZE, 0), -EIO);
+	ck_assert_int_eq(atomic_load(&calls[CALL_PWRITEV]), 1);
+	ck_assert_int_eq(atomic_load(&calls[CALL_FDATASYNC]), 0);
+	disk_close(file);
+	free(data);
+}
+END_TEST
+
+START_TEST(test_a_read_in_slices_ends_with_the_file)
+{
+	const size_t size = LONG_SIZE - POSIX_SHARE_SLICE * (size_t)_i / 2;
+	char *data = pattern(LONG_SIZE), *found = aligned(LONG_SIZE, 0);
+	struct disk_file *file = create("f", DISK_READ_ONCE);
+	size_t got = 0;
+
+	stop_the_clock();
+	ck_assert_int_eq(commit(file, data, size, 0), 0);
+	ck_assert_int_eq(commit(file, data, BLOCK, 0), 0);
+	ck_assert_int_eq(disk_read(file, found, LONG_SIZE, 0, &got), 0);
+	ck_assert_uint_eq(got, size);
+	ck_assert_int_eq(memcmp(found, data, size), 0);
+	disk_close(file);
+	free(found);
+	free(data);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("disk_posix");
@@ -619,6 +702,10 @@ int main(void)
 	tcase_add_test(tests, test_read_fresh);
 	tcase_add_test(tests, test_no_fallocate);
 	tcase_add_test(tests, test_no_fallocate_in_a_hole);
+	tcase_add_loop_test(tests, test_long_writes_leave_room_for_short_commits, 0,
+			    ARRAY_SIZE(paths));
+	tcase_add_test(tests, test_a_failed_slice_fails_its_job);
+	tcase_add_loop_test(tests, test_a_read_in_slices_ends_with_the_file, 0, 3);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
