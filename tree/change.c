@@ -161,7 +161,10 @@ static void relocate(struct tree *tree, uint8_t *map, size_t size, uint64_t seq,
 /* More than any store has. */
 #define SNAPSHOT_BYTES ((uint64_t)1 << 43)
 
-/* Bytes that the inodes of CHANGE have now, and will not have any more. Their items were read a moment ago. */
+/*
+ * Bytes that the inodes of CHANGE have now, and will not have any more. Their items were read a moment ago. A change that brings
+ * pages has one inode: those by which it does not grow take the place of others.
+ */
 static uint64_t let_go(const struct change *change)
 {
 	struct slice rest = {.data = change->items.data, .size = change->items.size};
@@ -176,7 +179,7 @@ static uint64_t let_go(const struct change *change)
 		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE ||
 		    items_get(change->tree, item.key, &before) < 0)
 			continue;
-		uint64_t had = inode_stored(before.value);
+		uint64_t had = inode_stored(before.value) + change->brought;
 		uint64_t has = item.gone ? 0 : inode_stored(item.value);
 		bytes += had > has ? had - has : 0;
 	}

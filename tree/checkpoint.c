@@ -201,7 +201,7 @@ MUST_CHECK static int publish(struct tree *tree, struct run *run, unsigned count
 	struct memtable *frozen = NULL;
 	struct view *view;
 
-	int r = log_commit(tree); /* with the bytes that RUN points to */
+	int r = log_commit(tree, true, NULL, NULL); /* with the bytes that RUN points to */
 	if (r == 0)
 		r = view_new(run, tree->view, count, &view);
 	if (r < 0)
@@ -215,7 +215,8 @@ MUST_CHECK static int publish(struct tree *tree, struct run *run, unsigned count
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	memtable_free(frozen);
 	view_put(view);
-	return r < 0 || mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) ? r : log_commit(tree);
+	return r < 0 || mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) ? r
+							      : log_commit(tree, true, NULL, NULL);
 }
 
 /* ---- Removing ------------------------------------------------------------------------------- */

@@ -92,12 +92,14 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 		return r;
 	inode->stored -= map_stored(&map);
 	map_clear(&map, at, pages);
+	const uint64_t left = map_stored(&map);
 	r = share_extents(copy,
 			  copy->from_offset / PAGE_SIZE_ + first - copy->to_offset / PAGE_SIZE_,
 			  pages, at, &map);
 	if (r < 0)
 		return r;
 	inode->stored += map_stored(&map);
+	change->brought += map_stored(&map) - left;
 	if (chunk == 0) {
 		inode->map = map;
 		return 0;

@@ -54,8 +54,6 @@ struct tree {
 	bool damaged;  /* immutable after open: the log cannot be read to the end */
 	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
 
-	/* Segments of earlier mounts may not be in the cloud yet, for which a commit can wait. */
-	atomic_bool earlier;
 	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */
 	atomic_bool own_log;
 
@@ -69,8 +67,12 @@ struct tree {
 	struct uuid
 		log_before; /* the segment of the log before that one, and where it counts up to */
 	uint64_t log_before_end;
-	/* That segment, while a checkpoint has made its end durable on this disk only; otherwise it has no segment. */
-	struct engine_position log_turned;
+	/*
+	 * Segments that have ended, in this mount or an earlier one, are durable on this disk. A majority or the cloud may still lack
+	 * those from this number on; 0: none.
+	 */
+	uint32_t unkept_first;
+	uint64_t ended_count;          /* how often log_note_ended() was called */
 	struct replay_point replay;    /* zero: the next segment, which is the first one */
 	struct replay_point frozen_at; /* behind the last change in FROZEN */
 	uint64_t *frozen_views; /* the present, and the snapshots that there were then: see struct filter */
@@ -104,7 +106,7 @@ struct tree {
 	pthread_mutex_t sweep_lock; /* one checkpoint or sweep at a time; comes before all others */
 	atomic_ullong needed;       /* bytes, as the runs say, and their own */
 	atomic_ullong runs_size;
-	atomic_ullong changed; /* bytes that were written or deleted since the last sweep */
+	atomic_ullong changed; /* bytes that may have become garbage since the last sweep */
 
 	/* Held from when a file leaves the list of those with pages until the log has it. So nobody misses it in both. */
 	pthread_mutex_t flush_lock;
@@ -173,6 +175,7 @@ struct change {
 	size_t count, names; /* items, and how many of them name segments */
 	struct buf data;     /* pages of files that go into the change itself */
 	uint64_t needed;     /* bytes of DATA to which its items point */
+	uint64_t brought;    /* bytes in other segments that it gives to a file */
 	uint64_t let_go;     /* bytes that files had, and do not have any more */
 	uint64_t seq;
 	bool adopts; /* it waits in tree.adopted, and goes to the log before the next other one */
@@ -217,14 +220,16 @@ MUST_CHECK int log_adopted(struct tree *tree);
 MUST_CHECK int snapshot_note(struct tree *tree, const struct item *item);
 /* A change of SIZE bytes with HEADER is in the log. */
 void log_count(struct tree *tree, uint64_t size, const uint8_t *header);
-enum { LOG_POSITIONS_MAX = 3 };
-/* change_lock: what must be durable so that all changes count, with DATA_LENGTH bytes of tree->data. Returns how many there are. */
-size_t log_positions(const struct tree *tree, uint64_t data_length,
-		     struct engine_position ret[static LOG_POSITIONS_MAX]);
+/* change_lock: the segment NUMBER takes no more bytes, and is durable on this disk. The next log_commit() waits for the keeper. */
+void log_note_ended(struct tree *tree, uint32_t number);
 /* change_lock: everything that was logged is on this disk, with all data. */
 MUST_CHECK int log_commit_here(struct tree *tree);
-/* sweep_lock: the same, and wherever else an fsync wants it. That can take for ever, so it does not hold change_lock meanwhile. */
-MUST_CHECK int log_commit(struct tree *tree);
+/*
+ * Everything that was logged is wherever an fsync wants it, with the data to which it points; with ALL_DATA, with the other data,
+ * too. That can take for ever, so it holds no lock meanwhile.
+ */
+MUST_CHECK int log_commit(struct tree *tree, bool all_data, const struct remote_caller *caller,
+			  struct reterr *err);
 /*
  * change_lock, after log_commit() and log_commit_here(): the log goes on in a new segment, whose Head has tree->replay and the runs of
  * tree->view.
@@ -252,7 +257,7 @@ MUST_CHECK int move_item(struct moves *moves, struct item *item, uint8_t *value)
 /* sweep_lock: the same for the items in memory, each by a change. */
 MUST_CHECK int move_changed(struct moves *moves);
 
-/* sweep.c. Whether so much was written or deleted that a sweep is worth a look. */
+/* sweep.c. Whether so much was overwritten or deleted that a sweep is worth a look. */
 bool sweep_is_due(struct tree *tree);
 
 /* ---- Names ---------------------------------------------------------------------------------- */

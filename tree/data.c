@@ -109,11 +109,12 @@ MUST_CHECK static int end_segment(struct tree *tree)
 	if (!tree->data)
 		return 0;
 	const struct engine_position all = {.segment = tree->data->engine, .length = UINT64_MAX};
-	int r = engine_commit(tree->engine, &all, 1, NULL);
+	int r = engine_commit_here(tree->engine, &all, 1, NULL);
 	if (r < 0)
 		return r;
 	engine_segment_end(tree->engine, tree->data->engine);
 	(void)pthread_mutex_lock(&tree->change_lock);
+	log_note_ended(tree, tree->data->number);
 	tree->data = NULL;
 	tree->data_needed = 0;
 	(void)pthread_mutex_unlock(&tree->change_lock);
@@ -173,7 +174,6 @@ int data_place(struct tree *tree, const struct iovec *iov, int count, size_t pag
 	(void)pthread_mutex_unlock(&tree->data_lock);
 	if (r < 0)
 		return r;
-	atomic_fetch_add(&tree->changed, (uint64_t)pages * PAGE_SIZE_);
 	*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
 	return 0;
 }
@@ -347,6 +347,8 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 	}
 	if (mapping->result < 0)
 		return false;
+	if (page->pointer != 0)
+		mapping->change->brought += extent_stored(&one);
 	mapping->end = number + 1;
 	if (extent->pages && extent->missing == 0 && extent->first + extent->pages == one.first &&
 	    extent->pointer + (uint64_t)extent->pages * PAGE_SIZE_ == one.pointer) {
@@ -357,13 +359,6 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 	extent_end(mapping);
 	*extent = one;
 	return true;
-}
-
-static bool is_mapped(void *arg, uint64_t number, struct page *page)
-{
-	const struct mapping *mapping = arg;
-	(void)page;
-	return number < mapping->end;
 }
 
 /* L: one change for as many pages as it takes. When it had all of them, FILE is not WRITTEN any more. */
@@ -393,7 +388,7 @@ MUST_CHECK static int map_some(struct tree *tree, struct file *file)
 	r = change_end(&change, r);
 	if (r < 0)
 		return r;
-	file_drop_pages(tree, file, 0, is_mapped, &mapping);
+	file_drop_mapped(tree, file, mapping.end);
 	file->written = mapping.full;
 	return 0;
 }

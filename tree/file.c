@@ -260,6 +260,15 @@ static void page_clear(struct tree *tree, struct file *file, struct chunk *chunk
 	*page = (struct page){0};
 }
 
+/* L: the same for a page that no map will have. If it was placed, these bytes are garbage. */
+static void page_discard(struct tree *tree, struct file *file, struct chunk *chunk,
+			 struct page *page)
+{
+	if (page->pointer)
+		atomic_fetch_add(&tree->changed, PAGE_SIZE_);
+	page_clear(tree, file, chunk, page);
+}
+
 int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct page **ret)
 {
 	if (chunk_make(tree, file, page / CHUNK_PAGES) < 0)
@@ -270,7 +279,7 @@ int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct p
 		uint8_t *bytes = malloc(PAGE_SIZE_);
 		if (!bytes)
 			return -ENOMEM;
-		page_clear(tree, file, chunk, found);
+		page_discard(tree, file, chunk, found);
 		found->bytes = bytes;
 		chunk->count++;
 		atomic_fetch_add(&tree->files->size, PAGE_SIZE_);
@@ -295,7 +304,7 @@ void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64
 	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
 	struct page *found = &chunk->pages[page % CHUNK_PAGES];
 
-	page_clear(tree, file, chunk, found);
+	page_discard(tree, file, chunk, found);
 	*found = (struct page){.pointer = pointer, .missing = missing};
 	chunk->count++;
 	file->placed_pages++;
@@ -314,8 +323,11 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 	}
 }
 
-void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
-		     void *arg)
+typedef void page_end_fn(struct tree *tree, struct file *file, struct chunk *chunk,
+			 struct page *page);
+
+static void drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
+		       void *arg, page_end_fn *end)
 {
 	size_t kept = chunk_at(file, first / CHUNK_PAGES);
 
@@ -325,7 +337,7 @@ void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_
 			struct page *page = &chunk->pages[j];
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
 			if (is_there(page) && number >= first && fn(arg, number, page))
-				page_clear(tree, file, chunk, page);
+				end(tree, file, chunk, page);
 		}
 		if (chunk->count) {
 			file->chunks[kept++] = chunk;
@@ -335,6 +347,24 @@ void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_
 		atomic_fetch_sub(&tree->files->size, sizeof(*chunk));
 	}
 	file->chunk_count = kept;
+}
+
+void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
+		     void *arg)
+{
+	drop_pages(tree, file, first, fn, arg, page_discard);
+}
+
+static bool is_before(void *arg, uint64_t number, struct page *page)
+{
+	const uint64_t *end = arg;
+	(void)page;
+	return number < *end;
+}
+
+void file_drop_mapped(struct tree *tree, struct file *file, uint64_t end)
+{
+	drop_pages(tree, file, 0, is_before, &end, page_clear);
 }
 
 /* ---- Who holds a file ----------------------------------------------------------------------- */

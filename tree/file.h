@@ -63,7 +63,9 @@ void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64
 /* L: calls FN for each page in memory from FIRST on, in order, until it returns false. */
 typedef bool file_page_fn(void *arg, uint64_t number, struct page *page);
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg);
-/* L: pages that FN says yes to leave memory. */
+/* L: the pages before END leave memory, since a map has them. */
+void file_drop_mapped(struct tree *tree, struct file *file, uint64_t end);
+/* L: pages that FN says yes to leave memory, and nobody needs them. */
 void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg);
 

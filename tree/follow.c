@@ -187,7 +187,7 @@ static void take_restored(struct tree *tree, struct tree *restored)
 	atomic_store(&tree->items_size, atomic_load(&restored->items_size));
 	atomic_store(&tree->logged, atomic_load(&restored->logged));
 	atomic_store(&tree->changed, atomic_load(&restored->changed));
-	atomic_store(&tree->earlier, true);
+	log_note_ended(tree, 1);
 	(void)count_needed(tree);
 }
 

@@ -126,8 +126,13 @@ int log_append(struct tree *tree, const struct change *change, uint64_t *ret)
 	return r < 0 ? r : append(tree, change, ret);
 }
 
-size_t log_positions(const struct tree *tree, uint64_t data_length,
-		     struct engine_position ret[static LOG_POSITIONS_MAX])
+/* ---- Making it durable ---------------------------------------------------------------------- */
+
+enum { OPEN_SEGMENTS_MAX = 2 };
+
+/* change_lock: the log, and DATA_LENGTH bytes of tree->data. Returns how many positions that are. */
+static size_t open_positions(const struct tree *tree, uint64_t data_length,
+			     struct engine_position ret[static OPEN_SEGMENTS_MAX])
 {
 	size_t count = 0;
 
@@ -137,36 +142,68 @@ size_t log_positions(const struct tree *tree, uint64_t data_length,
 	if (tree->data && data_length)
 		ret[count++] = (struct engine_position){.segment = tree->data->engine,
 							.length = data_length};
-	if (tree->log_turned.segment)
-		ret[count++] = tree->log_turned;
 	return count;
 }
 
 int log_commit_here(struct tree *tree)
 {
-	struct engine_position positions[LOG_POSITIONS_MAX];
+	struct engine_position positions[OPEN_SEGMENTS_MAX];
 
 	int r = log_adopted(tree);
 	if (r < 0)
 		return r;
-	const size_t count = log_positions(tree, UINT64_MAX, positions);
+	const size_t count = open_positions(tree, UINT64_MAX, positions);
 	return count ? engine_commit_here(tree->engine, positions, count, NULL) : 0;
 }
 
-int log_commit(struct tree *tree)
+void log_note_ended(struct tree *tree, uint32_t number)
 {
-	struct engine_position positions[LOG_POSITIONS_MAX];
+	if (tree->unkept_first == 0 || number < tree->unkept_first)
+		tree->unkept_first = number;
+	tree->ended_count++;
+}
+
+/* change_lock: every ended segment that the keeper may lack. Returns how many there are. */
+static size_t ended_positions(struct tree *tree, uint32_t end, struct engine_position *ret)
+{
+	size_t count = 0;
+
+	for (uint32_t i = tree->unkept_first; i < end; i++) {
+		const struct tree_segment *segment = segment_by_number(tree, i);
+		if (segment && segment->engine && segment != tree->log && segment != tree->data)
+			ret[count++] = (struct engine_position){.segment = segment->engine,
+								.length = UINT64_MAX};
+	}
+	return count;
+}
+
+int log_commit(struct tree *tree, bool all_data, const struct remote_caller *caller,
+	       struct reterr *err)
+{
+	struct engine_position few[OPEN_SEGMENTS_MAX];
 
 	(void)pthread_mutex_lock(&tree->change_lock);
-	const size_t count = log_positions(tree, UINT64_MAX, positions);
+	const uint64_t ended_count = tree->ended_count;
+	const uint32_t end = tree->unkept_first ? segments_count(tree) : 0;
+	struct engine_position *positions =
+		end ? calloc(end + OPEN_SEGMENTS_MAX, sizeof(*positions)) : few;
+	size_t count = 0;
+	if (positions) {
+		count = open_positions(tree, all_data ? UINT64_MAX : tree->data_needed, positions);
+		count += ended_positions(tree, end, positions + count);
+	}
 	(void)pthread_mutex_unlock(&tree->change_lock);
-	int r = count ? engine_commit(tree->engine, positions, count, NULL) : 0;
-	if (r < 0)
+	if (!positions)
+		return -ENOMEM;
+	int r = count ? engine_commit_for(tree->engine, positions, count, caller, err) : 0;
+	if (positions == few)
 		return r;
+	free(positions);
 	(void)pthread_mutex_lock(&tree->change_lock);
-	tree->log_turned.segment = NULL;
+	if (r == 0 && tree->ended_count == ended_count)
+		tree->unkept_first = 0;
 	(void)pthread_mutex_unlock(&tree->change_lock);
-	return 0;
+	return r;
 }
 
 int log_turn(struct tree *tree)
@@ -174,8 +211,7 @@ int log_turn(struct tree *tree)
 	if (tree->log) {
 		tree->log_before = tree->log->uuid;
 		tree->log_before_end = tree->log_end;
-		tree->log_turned = (struct engine_position){.segment = tree->log->engine,
-							    .length = tree->log_end};
+		log_note_ended(tree, tree->log->number);
 		engine_segment_end(tree->engine, tree->log->engine);
 		tree->log = NULL;
 	}

@@ -169,7 +169,8 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		tree->read_only = true;
 	if (tree->read_only)
 		return 0;
-	atomic_store(&tree->earlier, segments_count(tree) > 1);
+	if (segments_count(tree) > 1)
+		log_note_ended(tree, 1);
 	(void)count_needed(tree);
 	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
 	if (r < 0 || tree->options.no_flusher)
@@ -246,45 +247,11 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 
 /* ---- Making it durable ---------------------------------------------------------------------- */
 
-/* What earlier mounts have written is durable here, but perhaps not everywhere. */
-MUST_CHECK static int commit_earlier(struct tree *tree, const struct remote_caller *caller,
-				     struct reterr *err)
-{
-	uint32_t count = segments_count(tree);
-	struct engine_position *positions = calloc(count, sizeof(*positions));
-	size_t n = 0;
-
-	if (!positions)
-		return -ENOMEM;
-	for (uint32_t i = 1; i < count; i++) {
-		const struct tree_segment *segment = segment_by_number(tree, i);
-		if (segment && segment->engine)
-			positions[n++] = (struct engine_position){.segment = segment->engine,
-								  .length = UINT64_MAX};
-	}
-	int r = engine_commit_for(tree->engine, positions, n, caller, err);
-	free(positions);
-	if (r == 0)
-		atomic_store(&tree->earlier, false);
-	return r;
-}
-
 /* Everything that is in the log by now, with the data to which it points. */
 MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
 			     struct reterr *err)
 {
-	struct engine_position positions[LOG_POSITIONS_MAX];
-
-	(void)pthread_mutex_lock(&tree->change_lock);
-	const size_t count = log_positions(tree, tree->data_needed, positions);
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	if (mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED))
-		return 0;
-	if (atomic_load(&tree->earlier))
-		return commit_earlier(tree, caller, err);
-	if (count == 0)
-		return 0;
-	return engine_commit_for(tree->engine, positions, count, caller, err);
+	return mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED) ? 0 : log_commit(tree, false, caller, err);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,

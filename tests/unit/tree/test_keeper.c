@@ -1,4 +1,7 @@
-/* A checkpoint that waits for a majority or the cloud holds up nobody, and an fsync waits for what it has left behind. */
+/*
+ * Neither a checkpoint nor the end of a segment makes programs wait for a majority or the cloud, and an fsync waits for what they
+ * have left behind.
+ */
 #include <check.h>
 #include <errno.h>
 #include <protofs/remote.h>
@@ -12,6 +15,7 @@ static struct engine *engine;
 static struct tree *tree;
 static uint64_t inode, kept[64]; /* how many bytes the keeper has of the segment with each number */
 static unsigned waits, fails_at; /* of the checkpoint; 0: none is running */
+static bool away;
 
 static void write_byte(void)
 {
@@ -27,6 +31,8 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	(void)caller;
 	ck_assert_int_eq(pthread_mutex_trylock(&tree->change_lock), 0);
 	(void)pthread_mutex_unlock(&tree->change_lock);
+	if (away)
+		return reterr_set(err, -ECANCELED, "the keeper is away");
 	if (fails_at > 0) {
 		write_byte();
 		if (++waits == fails_at)
@@ -42,14 +48,14 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	return 0;
 }
 
-static void check_logs_are_kept(void)
+static void check_all_are_kept(enum engine_class class)
 {
 	struct engine_segment *segment;
 	struct engine_segment_info info = {.number = 0};
 
 	while ((segment = engine_segment_next(engine, info.number))) {
 		engine_segment_info(engine, segment, &info);
-		if (info.class == ENGINE_CLASS_TREE_LOG)
+		if (info.class == class)
 			ck_assert_uint_eq(kept[info.number], info.length);
 	}
 }
@@ -57,33 +63,55 @@ static void check_logs_are_kept(void)
 /* A checkpoint waits for its run, for the log, and for its Head. */
 enum { WAITS = 3 };
 
-START_TEST(the_keeper_goes_away_during_a_checkpoint)
+static struct disk *disk;
+
+static void setup(void)
 {
 	static const struct remote_keeper_ops ops = {.level = "test", .wait_bytes = wait_bytes};
+	static struct remote_keeper keeper = {.ops = &ops};
+	const struct tree_options options = {.no_flusher = true, .data_size = 1 << 20};
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "file", .mode = S_IFREG | 0600};
-	struct remote_keeper keeper = {.ops = &ops};
 	struct tree_attr attr;
-	struct disk *disk;
 
 	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
-	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
-			 0);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	inode = attr.inode;
 	engine_set_keeper(engine, &keeper);
+}
 
+static void teardown(void)
+{
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+
+START_TEST(the_keeper_goes_away_during_a_checkpoint)
+{
 	fails_at = (unsigned)_i;
 	ck_assert_int_eq(tree_checkpoint(tree, true), _i <= WAITS ? -ECANCELED : 0);
 	fails_at = 0;
 	write_byte();
 	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
-	check_logs_are_kept();
+	check_all_are_kept(ENGINE_CLASS_TREE_LOG);
+}
+END_TEST
 
-	ck_assert_int_eq(tree_close(tree, NULL), 0);
-	ck_assert_int_eq(engine_close(engine, NULL), 0);
-	disk_free(disk);
+START_TEST(writes_go_on_in_new_segments_while_the_keeper_is_away)
+{
+	static const uint8_t data[256 << 10];
+
+	away = true;
+	for (uint64_t i = 0; i < 20; i++)
+		ck_assert_int_eq(tree_write(tree, inode, data, sizeof(data), i * sizeof(data), 0),
+				 0);
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), -ECANCELED);
+	away = false;
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	check_all_are_kept(ENGINE_CLASS_TREE_DATA);
 }
 END_TEST
 
@@ -91,6 +119,8 @@ int main(void)
 {
 	Suite *suite = suite_create("tree");
 	TCase *tcase = tcase_create("keeper");
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_test(tcase, writes_go_on_in_new_segments_while_the_keeper_is_away);
 	tcase_add_loop_test(tcase, the_keeper_goes_away_during_a_checkpoint, 1, WAITS + 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -1,0 +1,122 @@
+/* What starts a sweep: bytes that were overwritten or deleted, and not those by which files grow. */
+#include <check.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "engine/disk.h"
+#include "tree/core.h"
+
+/* What the log itself adds to the count stays far below SLACK. */
+enum { PIECE = 1 << 20, SIZE = 8 * PIECE, SLACK = 64 << 10 };
+
+static struct disk *disk;
+static struct engine *engine;
+static struct tree *tree;
+
+static void open_tree(void)
+{
+	ck_assert_int_eq(tree_open(engine, &(struct tree_options){.no_flusher = true}, NULL, &tree),
+			 0);
+}
+
+static void setup(void)
+{
+	ck_assert_int_eq(disk_memory_new((uint64_t)1 << 30, &disk), 0);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	open_tree();
+}
+
+static void teardown(void)
+{
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+
+static void fill(uint64_t inode)
+{
+	static const uint8_t data[PIECE];
+
+	for (uint64_t offset = 0; offset < SIZE; offset += PIECE)
+		ck_assert_int_eq(tree_write(tree, inode, data, PIECE, offset, 0), 0);
+}
+
+/* Its bytes are placed, and no map has them yet. */
+static uint64_t new_file(const char *name)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
+	struct tree_attr attr;
+
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	fill(attr.inode);
+	return attr.inode;
+}
+
+static void check_garbage(uint64_t size)
+{
+	ck_assert_int_eq(tree_flush(tree), 0);
+	ck_assert_uint_ge(atomic_load(&tree->changed), size);
+	ck_assert_uint_lt(atomic_load(&tree->changed), size + SLACK);
+}
+
+START_TEST(only_what_is_overwritten_or_deleted_counts)
+{
+	const uint64_t inode = new_file("file");
+
+	check_garbage(0);
+	fill(inode);
+	check_garbage(SIZE);
+	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "file"), 0);
+	check_garbage((uint64_t)2 * SIZE);
+}
+END_TEST
+
+START_TEST(bytes_count_that_never_had_a_map)
+{
+	fill(new_file("file"));
+	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, "file"), 0);
+	check_garbage((uint64_t)2 * SIZE);
+}
+END_TEST
+
+START_TEST(bytes_count_that_a_copy_replaces)
+{
+	const uint64_t from = new_file("from"), to = new_file("to");
+	uint64_t copied;
+
+	ck_assert_int_eq(tree_copy(tree, from, 0, to, 0, SIZE, 0, &copied), 0);
+	ck_assert_uint_eq(copied, SIZE);
+	check_garbage(SIZE);
+}
+END_TEST
+
+START_TEST(the_next_mount_knows_what_was_overwritten)
+{
+	const uint64_t inode = new_file("file");
+
+	ck_assert_int_eq(tree_sweep(tree, true), 0);
+	check_garbage(0);
+	fill(inode);
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	open_tree();
+	check_garbage(SIZE);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("tree");
+	TCase *tcase = tcase_create("garbage");
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_test(tcase, only_what_is_overwritten_or_deleted_counts);
+	tcase_add_test(tcase, bytes_count_that_never_had_a_map);
+	tcase_add_test(tcase, bytes_count_that_a_copy_replaces);
+	tcase_add_test(tcase, the_next_mount_knows_what_was_overwritten);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
