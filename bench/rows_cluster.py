@@ -67,6 +67,34 @@ def cluster(b, count):
         yield members
 
 
+def commits_until(path, is_over):
+    """Appends of 4 KiB with an fsync, a second."""
+    count, begin = 0, time.monotonic()
+    with open(path, "ab", buffering=0) as file:
+        while count % 16 or not count or not is_over():
+            file.write(bytes(4096))
+            os.fsync(file.fileno())
+            count += 1
+    return count / (time.monotonic() - begin)
+
+
+def commits_for(path, seconds):
+    end = time.monotonic() + seconds
+    return commits_until(path, lambda: time.monotonic() > end)
+
+
+def shared_disk(b):
+    """What it costs that three stores commit on one disk, without any cluster."""
+    sides: dict[str, dict[int, float]] = {"three": {}, "one": {}}
+    with multiprocessing.Pool(3) as pool, contextlib.ExitStack() as stores:
+        work = [(stores.enter_context(b.store())[0] / "log", b.batch_ms / 1000) for _ in range(3)]
+        for n in range(b.rounds):
+            sides["three"][n] = report.percentile(pool.starmap(commits_for, work, 1), 0.5)
+            sides["one"][n] = commits_for(*work[n % 3])
+    return report.ratio("quorum-disk", "append 4 KiB + fsync in each of three stores at once, without a cluster", sides,
+                        "three", ["one"], None)
+
+
 def fsync(b):
     """All members share one disk here: on machines of their own they would flush at the same time."""
     results = []
@@ -77,7 +105,7 @@ def fsync(b):
         who = "1 committer" if threads == 1 else f"{threads} committers"
         results.append(report.ratio(f"quorum-{threads}", f"append 4 KiB + fsync in a cluster of three, {who}",
                                     rates["committers"], "quorum", ["local"], limit))
-    return results
+    return [*results, shared_disk(b)]
 
 
 # ---- Roots ------------------------------------------------------------------------------------------
@@ -207,17 +235,6 @@ def rsync_server(top, directory):
             server.terminate()
 
 
-def commits_until(path, is_over):
-    """Appends of 4 KiB with an fsync, a second."""
-    count, begin = 0, time.monotonic()
-    with open(path, "ab", buffering=0) as file:
-        while count % 16 or not count or not is_over():
-            file.write(bytes(4096))
-            os.fsync(file.fileno())
-            count += 1
-    return count / (time.monotonic() - begin)
-
-
 def fill_once(b, top, members, number, commits):
     """A member joins, fills and is removed. Fills a second, or with COMMITS, those of the writer meanwhile."""
     writer = members[0].point
@@ -250,8 +267,7 @@ def fill(b):
             sides["rsync"][n] = 1 / (time.monotonic() - begin)
             mounts.run("rm", "-r", top / "copy")
             sides["meanwhile"][n] = fill_once(b, elsewhere, members, 2 * n + 1, True)
-            end = time.monotonic() + 1
-            sides["without"][n] = commits_until(members[0].point / f"space/{uuid.uuid4()}", lambda: time.monotonic() > end)
+            sides["without"][n] = commits_for(members[0].point / f"space/{uuid.uuid4()}", 1)
     return [report.ratio("fill", f"a new member copies {size // MIB} MiB", {k: sides[k] for k in ("member", "rsync")},
                          "member", ["rsync"], 0.8),
             report.ratio("fill-fsync", "append 4 KiB + fsync meanwhile", {k: sides[k] for k in ("meanwhile", "without")},
