@@ -39,21 +39,11 @@
  * Reader: read slots from 0. The first one that is not valid is the end, unless there is a witness
  * that it was acknowledged once: a valid record in a later slot whose group lies behind it
  * (invariant 1), or a base count that includes it (invariant 2). With a witness it is damage.
- * Without one everything from it on is torn: cut off before the next append, lest a record of a
- * torn write comes back to life behind a later one. A block that the disk refuses to give is damage wherever it lies.
+ * Without one everything from it on is torn. A block that the disk refuses to give is damage wherever it lies.
  *
- * Invariants:
- *  1. A write of one or more records is flushed before the next write begins. So the records below
- *     a record's group were durable before that record was written, while those of its own group
- *     may be lost one by one.
- *  2. A compacted catalogue is written whole under a temporary name, flushed and renamed: its base
- *     count of records was durable before anybody saw the file.
- *  3. After a failed write or flush nothing more is written to that file.
- *  4. Before the first append of a process the last group is written once more and flushed, and
- *     the directory is flushed: if the process before this one died of a failed flush, what we read
- *     of it may be in memory only (Linux drops the error with the process), and a record behind it
- *     would be its witness. A mark at the end is overwritten instead: what lies before it is known
- *     to have been flushed.
+ * Invariants: 1 to 4 are those of log_file.h. One append is a group of records. The records below a record's group were durable
+ * before that record was written, while those of its own group may be lost one by one. A mark at the end is not settled, but
+ * overwritten: what lies before it is known to have been flushed.
  *  5. A number belongs to one UUID while a record of it is live, and a UUID to one number.
  */
 #include "engine/catalogue_format.h"

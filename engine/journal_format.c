@@ -31,13 +31,7 @@
  * The seed makes a header unmistakable: neither a payload, nor what the disk held before, nor an
  * older journal can look like one.
  *
- * Invariants:
- *  1. A record is flushed before the next one is written.
- *  2. A new file is written whole under a temporary name, flushed and renamed.
- *  3. After a failed write or flush nothing more is written to that file.
- *  4. Before the first append of a process the last record is written once more and flushed, and
- *     the directory is flushed: what we read of a process that died of a failed flush may be in memory
- *     only.
+ * Invariants: those of log_file.h. One append is one record.
  */
 #include "engine/journal_format.h"
 
