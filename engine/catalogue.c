@@ -406,7 +406,7 @@ static int load(struct catalogue *c, struct reterr *err)
 		scan.end--;
 	c->log.end = catalogue_slot_offset(scan.end);
 	c->log.room = catalogue_slot_offset(scan.slots);
-	c->last_is_mark = scan.last_is_mark;
+	c->last_is_mark = scan.last_is_mark && !scan.torn; /* it is cut with a torn end */
 	c->was_torn = scan.torn;
 
 	const struct catalogue_record *twice;

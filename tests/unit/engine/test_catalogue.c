@@ -469,6 +469,22 @@ START_TEST(marks_are_not_piled_up)
 }
 END_TEST
 
+/* The next record would have taken the mark's place, so the cut of a torn end takes the mark, too. */
+START_TEST(a_mark_that_was_cut_is_written_again)
+{
+	struct catalogue *c = open_ok();
+	put(c, 1, CATALOGUE_SEALED, 1);
+	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	catalogue_close(c);
+	flip(catalogue_slot_offset(2), 0);
+	c = open_ok();
+	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
+	catalogue_close(c);
+	flip(catalogue_slot_offset(0), 0);
+	ck_assert_int_eq(look(NULL), -EBADMSG);
+}
+END_TEST
+
 START_TEST(rebuild_replaces_all)
 {
 	struct catalogue *c = open_ok();
@@ -657,6 +673,7 @@ static TCase *use_case(void)
 	tcase_add_test(tcase, read_only_writes_nothing);
 	tcase_add_test(tcase, it_is_compacted);
 	tcase_add_test(tcase, marks_are_not_piled_up);
+	tcase_add_test(tcase, a_mark_that_was_cut_is_written_again);
 	tcase_add_test(tcase, rebuild_replaces_all);
 	tcase_add_test(tcase, a_full_disk_still_seals);
 	tcase_add_test(tcase, concurrent_puts_all_last);
