@@ -1,4 +1,7 @@
-/* What a check finds, and repair needs: between the files fsck*.c and repair.c only. */
+/*
+ * What a check finds, and repair needs: between the files fsck*.c only. fsck.c has the order of the whole. The sections below
+ * are in the order of the calls: a file calls only those that come after it.
+ */
 #ifndef PROTOFS_ENGINE_FSCK_H
 #define PROTOFS_ENGINE_FSCK_H
 
@@ -56,14 +59,13 @@ struct fsck {
 	uint64_t done, total; /* bytes, for progress */
 };
 
-/* Fills F from a zeroed one with DISK and OPTIONS set. Problems are no error. */
-MUST_CHECK int fsck_check(struct fsck *f, struct reterr *err);
-void fsck_done(struct fsck *f);
-
-/* ---- One segment: fsck_segment.c, and its parts, fsck_part.c -------------------------------- */
+/* ---- One segment: fsck_segment.c ------------------------------------------------------------- */
 
 /* Problems are no error, nor are bytes that the disk refuses; but -EAGAIN, from a copy. */
 MUST_CHECK int fsck_check_segment(struct fsck *f, struct fsck_segment *segment);
+
+/* ---- One part: fsck_part.c ------------------------------------------------------------------- */
+
 /*
  * The part at START, up to RET_END. 1: it is sealed, and valid; 0: it has no table, so it is an open one; -EBADMSG it is not right, as
  * FINDING says.
@@ -73,14 +75,29 @@ MUST_CHECK int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, u
 /* An open one, which ends at LIMIT at the latest. */
 MUST_CHECK int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 			       uint64_t limit, uint64_t *ret_end);
-/* 1 if the part of SEGMENT at START, which has no table, has had one; 0 if it is an open one; or the disk's error. */
-MUST_CHECK int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start);
-/* Bytes of the parts that are here, as they are; fewer at a gap, or where a part is elsewhere. */
-MUST_CHECK int fsck_read_parts(struct fsck *f, const struct uuid *segment, uint64_t offset,
-			       void *data, size_t size, size_t *ret);
-/* The size of the part's file, 0 if there is none. */
-MUST_CHECK int fsck_part_size(struct fsck *f, const struct uuid *segment, uint64_t start,
-			      uint64_t *ret);
+
+/* ---- Roots: fsck_roots.c --------------------------------------------------------------------- */
+
+/* The root log, when the segments are known. */
+MUST_CHECK int fsck_check_roots(struct fsck *f);
+/* The log alone, before anything is cut: from then on it says of the newest root that it was acknowledged. */
+MUST_CHECK int fsck_repair_root_log(struct fsck *f, struct reterr *err);
+/* What the roots need, when the segments are mended. */
+MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
+
+/* ---- The catalogue: fsck_catalogue.c --------------------------------------------------------- */
+
+/* The catalogue, which fills the list of segments. */
+MUST_CHECK int fsck_check_catalogue(struct fsck *f);
+struct fsck_segment *fsck_find_segment(struct fsck *f,
+				       const struct uuid *uuid); /* NULL: none, or it was removed */
+/* 0: it is still as the check has found it. -EAGAIN the disk gives it now: what the check took for lost may be there. */
+MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
+MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
+/* Reopens the record of SEGMENT, which has the parts in LIST (NULL: nobody knows), if it may be an old one. */
+void fsck_doubt_record(struct fsck *f, struct fsck_segment *segment, const struct part_list *list);
+/* The next open goes through all parts of the segment; RECORD's length is the least that must be there. */
+void fsck_reopen(struct catalogue_record *record);
 
 /* ---- What a copy has: fsck_copy.c ----------------------------------------------------------- */
 
@@ -111,14 +128,22 @@ MUST_CHECK int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, ui
 /* SEGMENT, which ends at its length, goes on with new parts: up to TO, or as far as somebody has the bytes. */
 MUST_CHECK int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to);
 
-/* ---- Telling -------------------------------------------------------------------------------- */
+/* ---- A sealed part without a good table: fsck_reseal.c --------------------------------------- */
 
-void fsck_progress(struct fsck *f, uint64_t bytes);
-void fsck_found(struct fsck *f, const struct reterr *finding);
-/* Says that something is mended. */
-void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+/*
+ * R, what a table or an index of a sealed part was opened with, as a repair sees it: where their files can be opened, but not read, -EIO
+ * is -EBADMSG. A file that cannot be opened may be whole.
+ */
+int fsck_judge_sealed(struct disk *disk, const struct uuid *segment, uint64_t start, int r);
+/* 1 if the part of SEGMENT at START, which has no table, has had one; 0 if it is an open one; or the disk's error. */
+MUST_CHECK int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start);
+/* LENGTH bytes of FILE, as they are, get the commit table of the open part of SEGMENT at START. */
+MUST_CHECK int fsck_write_entries(struct fsck *f, struct disk_file *file,
+				  const struct uuid *segment, uint64_t start, uint64_t length);
+/* Parts whose table or index is not right become open ones. RET_ANY is set if there was one. */
+MUST_CHECK int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_any);
 
-/* ---- Parts of the repair -------------------------------------------------------------------- */
+/* ---- Giving bytes up: fsck_cut.c ------------------------------------------------------------- */
 
 /* Where something of SEGMENT from OFFSET on is kept. */
 MUST_CHECK int fsck_lost_path(struct fsck *f, const struct uuid *segment, uint64_t offset,
@@ -127,37 +152,14 @@ MUST_CHECK int fsck_lost_path(struct fsck *f, const struct uuid *segment, uint64
 MUST_CHECK int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment);
 /* The parts from FROM on are given up; their files, where they are here, are kept. */
 MUST_CHECK int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from);
-/* LENGTH bytes of FILE, as they are, get the commit table of the open part of SEGMENT at START. */
-MUST_CHECK int fsck_write_entries(struct fsck *f, struct disk_file *file,
-				  const struct uuid *segment, uint64_t start, uint64_t length);
-/* Parts whose table or index is not right become open ones. RET_ANY is set if there was one. */
-MUST_CHECK int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_any);
 
-/* The catalogue, which fills the list of segments; in fsck_catalogue.c, as is its repair. */
-MUST_CHECK int fsck_check_catalogue(struct fsck *f);
-struct fsck_segment *fsck_find_segment(struct fsck *f,
-				       const struct uuid *uuid); /* NULL: none, or it was removed */
-/*
- * R, what a table or an index of a sealed part was opened with, as a repair sees it: where their files can be opened, but not read, -EIO
- * is -EBADMSG. A file that cannot be opened may be whole.
- */
-int fsck_judge_sealed(struct disk *disk, const struct uuid *segment, uint64_t start, int r);
-/* 0: it is still as the check has found it. -EAGAIN the disk gives it now: what the check took for lost may be there. */
-MUST_CHECK int fsck_confirm_catalogue(struct fsck *f);
-MUST_CHECK int fsck_repair_catalogue(struct fsck *f, struct reterr *err);
-/* Reopens the record of SEGMENT, which has the parts in LIST (NULL: nobody knows), if it may be an old one. */
-void fsck_doubt_record(struct fsck *f, struct fsck_segment *segment, const struct part_list *list);
-/* The next open goes through all parts of the segment; RECORD's length is the least that must be there. */
-void fsck_reopen(struct catalogue_record *record);
+/* ---- Telling: fsck_tell.c -------------------------------------------------------------------- */
 
-/* The root log, when the segments are known; in fsck_roots.c, as is its repair. */
-MUST_CHECK int fsck_check_roots(struct fsck *f);
-/* The log alone, before anything is cut: from then on it says of the newest root that it was acknowledged. */
-MUST_CHECK int fsck_repair_root_log(struct fsck *f, struct reterr *err);
-/* What the roots need, when the segments are mended. */
-MUST_CHECK int fsck_repair_roots(struct fsck *f, struct reterr *err);
-
-/* Mends what can be mended; what it cuts goes to lost+found/ first. */
-MUST_CHECK int fsck_repair(struct fsck *f, struct reterr *err);
+void fsck_progress(struct fsck *f, uint64_t bytes);
+void fsck_found(struct fsck *f, const struct reterr *finding);
+/* The same, with -EBADMSG and this text. */
+void fsck_damage(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
+/* Says that something is mended. */
+void fsck_fixed(struct fsck *f, const char *format, ...) PRINTF_LIKE(2, 3);
 
 #endif

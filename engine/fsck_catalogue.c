@@ -80,7 +80,6 @@ static int check_known(void *arg, const struct uuid *uuid)
 {
 	struct fsck *f = arg;
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
 
 	if (fsck_find_segment(f, uuid) || is_removed(f, uuid))
 		return 0;
@@ -88,10 +87,8 @@ static int check_known(void *arg, const struct uuid *uuid)
 	if (r <= 0)
 		return r;
 	f->catalogue_damaged = true;
-	(void)reterr_set(&finding, -EBADMSG,
-			 "catalogue: there is no record of segment %s, which has files",
-			 uuid_format(uuid, text));
-	fsck_found(f, &finding);
+	fsck_damage(f, "catalogue: there is no record of segment %s, which has files",
+		    uuid_format(uuid, text));
 	return 0;
 }
 
@@ -313,16 +310,11 @@ static bool inherits(const struct fsck *f)
 /* No file is here of an inherited segment: one whose record is lost cannot be found, nor missed later. */
 static void tell_inherited(struct fsck *f)
 {
-	struct reterr finding;
-
 	if (!inherits(f))
 		return;
 	f->result.unmended++;
-	(void)reterr_set(
-		&finding, -EBADMSG,
-		"catalogue: segments that this store has from the one it is a clone of may "
-		"be missing now, and only the cloud knows them: clone it anew");
-	fsck_found(f, &finding);
+	fsck_damage(f, "catalogue: segments that this store has from the one it is a clone of may "
+		       "be missing now, and only the cloud knows them: clone it anew");
 }
 
 static int by_number(const void *a, const void *b)

@@ -115,11 +115,9 @@ uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)
 static int write_anew(struct fsck *f, const struct uuid *segment, uint64_t start,
 		      const uint8_t *data, size_t size, uint64_t at)
 {
-	char path[DISK_PATH_MAX];
 	struct disk_file *file;
 
-	part_path(PART_DATA, segment, start, path);
-	int r = disk_open(f->disk, path, DISK_WRITE, &file);
+	int r = part_file_open(f->disk, PART_DATA, segment, start, DISK_WRITE, &file);
 	if (r < 0)
 		return r;
 	r = disk_write_flush(file, data, size, at);
@@ -245,21 +243,6 @@ static int bring_pages(struct fsck *f, const struct sealed_header *h, const uint
 	return r;
 }
 
-int fsck_part_size(struct fsck *f, const struct uuid *segment, uint64_t start, uint64_t *ret)
-{
-	char path[DISK_PATH_MAX];
-	struct disk_file *file;
-
-	*ret = 0;
-	part_path(PART_DATA, segment, start, path);
-	int r = disk_open(f->disk, path, DISK_READ, &file);
-	if (r < 0)
-		return r == -ENOENT ? 0 : r;
-	r = disk_size(file, ret);
-	disk_close(file);
-	return r;
-}
-
 /* A part that is not to stay with gaps is elsewhere again. */
 static int drop_part(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
@@ -273,12 +256,14 @@ int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start,
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct sealed_header h;
-	uint64_t have, came = 0, lacking = 0;
+	uint64_t have = 0, came = 0, lacking = 0;
 	void *table;
 
 	if (!has_copies(f) || sealed_load_table(f->disk, segment, start, NULL, &h, &table) < 0)
 		return 0;
-	int r = fsck_part_size(f, segment, start, &have);
+	int r = part_file_size(f->disk, segment, start, &have);
+	if (r == -ENOENT)
+		r = 0;
 	if (r == 0 && have < h.length)
 		r = bring_pages(f, &h, (const uint8_t *)table + SEALED_HEADER_SIZE, have, &came,
 				&lacking);
@@ -308,7 +293,8 @@ static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
 	size_t here = 0, there = 0;
 	uint8_t *bytes = malloc(2 * COMPARE_SIZE + 1);
 
-	int r = bytes ? fsck_read_parts(f, &segment->record.uuid, from, bytes, (size_t)size, &here)
+	int r = bytes ? part_list_read(f->disk, &segment->record.uuid, from, bytes, (size_t)size,
+				       &here)
 		      : -ENOMEM;
 	/* One more: it has to go on there. */
 	if (r == 0)

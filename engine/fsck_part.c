@@ -36,17 +36,14 @@ static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t a
 	const struct sealed_header *h = &sealed->header;
 	const uint64_t from = h->start + at;
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
 
 	int mended = sealed->data ? fsck_mend_page(f, h, at, page, size, wanted) : 0;
-	(void)reterr_set(&finding, -EBADMSG,
-			 "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
-			 uuid_format(&h->segment, text), from, from + size,
-			 read ? "do not match their checksum" : "cannot be read",
-			 sealed->data ? "" : " from elsewhere",
-			 mended < 0 ? "; a copy has them, but they cannot be written here: " : "",
-			 mended < 0 ? strerror(-mended) : "");
-	fsck_found(f, &finding);
+	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
+		    uuid_format(&h->segment, text), from, from + size,
+		    read ? "do not match their checksum" : "cannot be read",
+		    sealed->data ? "" : " from elsewhere",
+		    mended < 0 ? "; a copy has them, but they cannot be written here: " : "",
+		    mended < 0 ? strerror(-mended) : "");
 	f->result.pages_damaged += sealed->data != NULL;
 	if (mended <= 0 && sealed->data && f->options.damaged)
 		f->options.damaged(f->options.arg, &h->segment, from, from + size);
@@ -84,32 +81,6 @@ static int check_pages(struct fsck *f, const struct sealed *sealed)
 	}
 	free(page);
 	return r;
-}
-
-static bool is_refused(struct disk *disk, enum part_file which, const struct uuid *segment,
-		       uint64_t start)
-{
-	char path[DISK_PATH_MAX];
-	struct disk_file *file;
-	uint8_t block[DISK_BLOCK_SIZE];
-	bool refused = false;
-	size_t got = sizeof(block);
-
-	part_path(which, segment, start, path);
-	if (disk_open(disk, path, DISK_READ, &file) < 0)
-		return false;
-	for (uint64_t at = 0; got == sizeof(block) && !refused; at += sizeof(block))
-		if (disk_read_around(file, block, sizeof(block), at, &got, &refused) < 0)
-			break;
-	disk_close(file);
-	return refused;
-}
-
-int fsck_judge_sealed(struct disk *disk, const struct uuid *segment, uint64_t start, int r)
-{
-	bool damaged = r == -EIO && (is_refused(disk, PART_TABLE, segment, start) ||
-				     is_refused(disk, PART_INDEX, segment, start));
-	return damaged ? -EBADMSG : r;
 }
 
 int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
@@ -166,16 +137,15 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t limit,
 		    uint64_t *ret_end)
 {
-	char path[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
+	char text[UUID_TEXT_LENGTH + 1];
 	struct part_scan scan = {.geometry = f->geometry,
 				 .segment = segment->record.uuid,
 				 .start = start,
 				 .limit = limit};
 	uint64_t torn = 0;
 
-	part_path(PART_DATA, &segment->record.uuid, start, path);
-	int r = disk_open(f->disk, path, DISK_READ | DISK_READ_ONCE, &scan.file);
+	int r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start,
+			       DISK_READ | DISK_READ_ONCE, &scan.file);
 	if (r == 0)
 		r = part_scan(&scan);
 	if (r == 0)
@@ -192,23 +162,19 @@ int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start
 	segment->open = true;
 	segment->open_start = start;
 	segment->torn = torn;
-	if (scan.copy_damaged) {
-		(void)reterr_set(
-			&finding, -EBADMSG,
-			"segment %s: a copy of the commit table of the part at byte %" PRIu64
-			" is damaged; the other one serves",
-			uuid_format(&segment->record.uuid, text), start);
-		fsck_found(f, &finding);
-	}
+	if (scan.copy_damaged)
+		fsck_damage(f,
+			    "segment %s: a copy of the commit table of the part at byte %" PRIu64
+			    " is damaged; the other one serves",
+			    uuid_format(&segment->record.uuid, text), start);
 	if (!scan.damaged)
 		return 0;
 	segment->damaged = true;
 	segment->refused = scan.refused;
 	segment->damaged_start = start;
-	(void)reterr_set(&finding, -EBADMSG, "segment %s: damage at byte %" PRIu64 ": %s",
-			 uuid_format(&segment->record.uuid, text), *ret_end,
-			 scan.refused ? "the disk cannot read what follows"
-				      : "acknowledged bytes do not match their checksum");
-	fsck_found(f, &finding);
+	fsck_damage(f, "segment %s: damage at byte %" PRIu64 ": %s",
+		    uuid_format(&segment->record.uuid, text), *ret_end,
+		    scan.refused ? "the disk cannot read what follows"
+				 : "acknowledged bytes do not match their checksum");
 	return 0;
 }

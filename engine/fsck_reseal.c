@@ -1,5 +1,6 @@
 /*
- * A sealed part whose table or index is damaged gets the commit table of an open one, over its bytes: recovery seals it anew.
+ * A sealed part whose table or index is damaged or gone: how it is recognised, and its repair. It gets the commit table of an
+ * open one, over its bytes, and recovery seals it anew.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -12,6 +13,41 @@
 #include "engine/sealed.h"
 
 enum { RESEAL_ENTRY = 1 << 20 };
+
+static bool is_refused(struct disk *disk, enum part_file which, const struct uuid *segment,
+		       uint64_t start)
+{
+	struct disk_file *file;
+	uint8_t block[DISK_BLOCK_SIZE];
+	bool refused = false;
+	size_t got = sizeof(block);
+
+	if (part_file_open(disk, which, segment, start, DISK_READ, &file) < 0)
+		return false;
+	for (uint64_t at = 0; got == sizeof(block) && !refused; at += sizeof(block))
+		if (disk_read_around(file, block, sizeof(block), at, &got, &refused) < 0)
+			break;
+	disk_close(file);
+	return refused;
+}
+
+int fsck_judge_sealed(struct disk *disk, const struct uuid *segment, uint64_t start, int r)
+{
+	bool damaged = r == -EIO && (is_refused(disk, PART_TABLE, segment, start) ||
+				     is_refused(disk, PART_INDEX, segment, start));
+	return damaged ? -EBADMSG : r;
+}
+
+/* The catalogue may not know yet, but the file is cut to its bytes when the table is there; that of an open part has room for all. */
+int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start)
+{
+	uint64_t size;
+
+	if (segment->record.state == CATALOGUE_SEALED)
+		return 1;
+	int r = part_file_size(f->disk, &segment->record.uuid, start, &size);
+	return r < 0 ? r : size > 0 && size <= f->geometry.data_size;
+}
 
 struct reseal {
 	struct fsck *f;
@@ -132,13 +168,13 @@ static int drop_table(struct reseal *reseal)
 static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 		       uint64_t length, bool table_is_gone, bool *ret)
 {
-	char path[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
+	char text[UUID_TEXT_LENGTH + 1];
 	struct reseal reseal = {
 		.f = f, .segment = segment->record.uuid, .start = start, .length = length};
 	bool has_table = false, is_open = false;
 
-	part_path(PART_DATA, &reseal.segment, start, path);
-	int r = disk_open(f->disk, path, DISK_WRITE, &reseal.file);
+	int r = part_file_open(f->disk, PART_DATA, &reseal.segment, start, DISK_WRITE,
+			       &reseal.file);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* the part itself is missing: nothing to seal */
 	reseal.piece = malloc(RESEAL_ENTRY);

@@ -30,48 +30,6 @@ static struct fsck_segment *find_segment(struct fsck *f, const struct root_recor
 
 /* ---- The bytes that a root needs ------------------------------------------------------------ */
 
-/* As many bytes at OFFSET as one part has, without verifying them. */
-static int read_part(struct fsck *f, const struct uuid *segment, const struct part_list *list,
-		     uint64_t offset, void *data, size_t size, size_t *ret)
-{
-	char path[DISK_PATH_MAX];
-	struct disk_file *file = NULL;
-	size_t i = list->count;
-
-	*ret = 0;
-	while (i > 0 && list->items[i - 1].start > offset)
-		i--;
-	if (i == 0)
-		return 0;
-	if (i < list->count && list->items[i].start - offset < size)
-		size = (size_t)(list->items[i].start - offset);
-	part_path(PART_DATA, segment, list->items[i - 1].start, path);
-	int r = disk_open(f->disk, path, DISK_READ, &file);
-	if (r == 0)
-		r = disk_read(file, data, size, offset - list->items[i - 1].start, ret);
-	disk_close(file);
-	return r;
-}
-
-int fsck_read_parts(struct fsck *f, const struct uuid *segment, uint64_t offset, void *data,
-		    size_t size, size_t *ret)
-{
-	struct part_list list;
-	size_t got = 1;
-
-	*ret = 0;
-	int r = part_list_load(f->disk, segment, &list);
-	if (r < 0)
-		return r;
-	while (r == 0 && got > 0 && *ret < size) {
-		r = read_part(f, segment, &list, offset + *ret, (uint8_t *)data + *ret, size - *ret,
-			      &got);
-		*ret += got;
-	}
-	part_list_done(&list);
-	return r == -ENOENT ? 0 : r;
-}
-
 /* Where the frame at POINTER ends: behind its header, if that cannot be read. */
 static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 {
@@ -79,8 +37,8 @@ static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 	uint64_t end = pointer->offset + sizeof(header);
 	size_t have;
 
-	int r = fsck_read_parts(f, &pointer->segment, pointer->offset, header, sizeof(header),
-				&have);
+	int r = part_list_read(f->disk, &pointer->segment, pointer->offset, header, sizeof(header),
+			       &have);
 	uint64_t size = r == 0 && have == sizeof(header) ? load_le64(header) : 0;
 	return size <= ENGINE_FRAME_PAYLOAD_MAX ? end + size : end;
 }
@@ -131,17 +89,15 @@ static bool check_bytes(struct fsck *f, const struct root_record *record,
 			struct fsck_segment *segment, uint64_t needed)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
 
 	if (!segment || bring_bytes(f, segment, needed))
 		return true;
 	f->root_broken = true;
-	(void)reterr_set(&finding, -EBADMSG,
-			 "root %" PRIu64 " needs segment %s up to byte %" PRIu64
-			 ", which ends at %" PRIu64,
-			 record->root.seq, uuid_format(&segment->record.uuid, text), needed,
-			 segment->length);
-	fsck_found(f, &finding);
+	fsck_damage(f,
+		    "root %" PRIu64 " needs segment %s up to byte %" PRIu64
+		    ", which ends at %" PRIu64,
+		    record->root.seq, uuid_format(&segment->record.uuid, text), needed,
+		    segment->length);
 	if (needed > segment->needed)
 		segment->needed = needed;
 	if (!segment->damaged && segment->open) {

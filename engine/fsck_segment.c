@@ -15,14 +15,11 @@
 static void length_finding(struct fsck *f, struct fsck_segment *segment, uint64_t length)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct reterr finding;
 
 	segment->damaged = true;
 	segment->damaged_start = length;
-	(void)reterr_set(&finding, -EBADMSG,
-			 "segment %s: bytes from %" PRIu64 " on are missing: no part holds them",
-			 uuid_format(&segment->record.uuid, text), length);
-	fsck_found(f, &finding);
+	fsck_damage(f, "segment %s: bytes from %" PRIu64 " on are missing: no part holds them",
+		    uuid_format(&segment->record.uuid, text), length);
 }
 
 /*
@@ -61,7 +58,6 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 				 .segment = segment->record.uuid,
 				 .start = start,
 				 .limit = UINT64_MAX};
-	char path[DISK_PATH_MAX];
 	struct sealed_header header;
 	void *table;
 	uint64_t size = 0;
@@ -79,8 +75,7 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 	r = fsck_judge_sealed(f->disk, &segment->record.uuid, start, r);
 	if (r != -ENOENT && r != -EBADMSG)
 		return r;
-	part_path(PART_DATA, &segment->record.uuid, start, path);
-	r = disk_open(f->disk, path, DISK_READ, &scan.file);
+	r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start, DISK_READ, &scan.file);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	r = disk_size(scan.file, &size);
@@ -89,24 +84,6 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 	disk_close(scan.file);
 	*ret = start + size;
 	return r;
-}
-
-/* The catalogue may not know yet, but the file is cut to its bytes when the table is there; that of an open part has room for all. */
-int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start)
-{
-	char path[DISK_PATH_MAX];
-	struct disk_file *file;
-	uint64_t size;
-
-	if (segment->record.state == CATALOGUE_SEALED)
-		return 1;
-	part_path(PART_DATA, &segment->record.uuid, start, path);
-	int r = disk_open(f->disk, path, DISK_READ, &file);
-	if (r < 0)
-		return r;
-	r = disk_size(file, &size);
-	disk_close(file);
-	return r < 0 ? r : size > 0 && size <= f->geometry.data_size;
 }
 
 /* Returns 1: sealed, up to *RET_END; 0: open; -EBADMSG: sealed once, and its table is gone or wrong, as FINDING says. */
@@ -138,7 +115,7 @@ static int check_table(struct fsck *f, struct fsck_segment *segment, uint64_t st
 static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 			 const struct part_found *found, uint64_t limit)
 {
-	uint64_t size;
+	uint64_t size = 0;
 
 	segment->damaged_start = found->start;
 	segment->damaged = part_is_lost(f->disk, &segment->record.uuid, found);
@@ -146,7 +123,9 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 		return 0;
 	/* Without its bytes nobody can make a table for them. */
 	segment->bad_tables += found->data;
-	int r = fsck_part_size(f, &segment->record.uuid, found->start, &size);
+	int r = part_file_size(f->disk, &segment->record.uuid, found->start, &size);
+	if (r == -ENOENT)
+		r = 0;
 	if (r < 0)
 		return r;
 	/* It was not cut yet, or a repair has made an open one of it: its commits tell. */

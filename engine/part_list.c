@@ -92,20 +92,75 @@ void part_list_done(struct part_list *list)
 	*list = (struct part_list){0};
 }
 
-bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct part_found *found)
+int part_file_open(struct disk *disk, enum part_file which, const struct uuid *segment,
+		   uint64_t start, unsigned flags, struct disk_file **ret)
 {
 	char path[DISK_PATH_MAX];
+
+	part_path(which, segment, start, path);
+	return disk_open(disk, path, flags, ret);
+}
+
+int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start, uint64_t *ret)
+{
 	struct disk_file *file;
-	uint64_t size = 0;
+
+	int r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &file);
+	if (r < 0)
+		return r;
+	r = disk_size(file, ret);
+	disk_close(file);
+	return r;
+}
+
+bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct part_found *found)
+{
+	uint64_t size;
 
 	if (!found->table || !found->data)
 		return found->table && !found->noted;
-	part_path(PART_DATA, segment, found->start, path);
-	if (disk_open(disk, path, DISK_READ, &file) < 0)
-		return false;
-	int r = disk_size(file, &size);
+	return part_file_size(disk, segment, found->start, &size) == 0 && size == 0;
+}
+
+/* As many bytes at OFFSET as one part has, without verifying them. */
+static int read_part(struct disk *disk, const struct uuid *segment, const struct part_list *list,
+		     uint64_t offset, void *data, size_t size, size_t *ret)
+{
+	struct disk_file *file = NULL;
+	size_t i = list->count;
+
+	*ret = 0;
+	while (i > 0 && list->items[i - 1].start > offset)
+		i--;
+	if (i == 0)
+		return 0;
+	if (i < list->count && list->items[i].start - offset < size)
+		size = (size_t)(list->items[i].start - offset);
+	int r = part_file_open(disk, PART_DATA, segment, list->items[i - 1].start, DISK_READ,
+			       &file);
+	if (r == 0)
+		r = disk_read(file, data, size, offset - list->items[i - 1].start, ret);
 	disk_close(file);
-	return r == 0 && size == 0;
+	return r;
+}
+
+int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset, void *data,
+		   size_t size, size_t *ret)
+{
+	struct part_list list;
+	size_t got = 1;
+
+	*ret = 0;
+	int r = part_list_load(disk, segment, &list);
+	if (r < 0)
+		return r;
+	while (r == 0 && got > 0 && *ret < size) {
+		r = read_part(disk, segment, &list, offset + *ret, (uint8_t *)data + *ret,
+			      size - *ret, &got);
+		*ret += got;
+	}
+	part_list_done(&list);
+	return r == -ENOENT ? 0 : r;
 }
 
 struct segment_dirs {
@@ -145,11 +200,9 @@ int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 	if (tables || !parts)
 		return tables;
 
-	char path[DISK_PATH_MAX];
 	struct part_scan scan = {
 		.geometry = *geometry, .segment = *segment, .start = start, .limit = UINT64_MAX};
-	part_path(PART_DATA, segment, start, path);
-	r = disk_open(disk, path, DISK_READ, &scan.file);
+	r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &scan.file);
 	if (r == 0)
 		r = part_scan(&scan);
 	disk_close(scan.file);
@@ -158,12 +211,10 @@ int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 
 enum engine_class part_list_class(struct disk *disk, const struct uuid *segment)
 {
-	char path[DISK_PATH_MAX];
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 	struct disk_file *file;
 
-	part_path(PART_DATA, segment, 0, path);
-	if (disk_open(disk, path, DISK_READ, &file) < 0)
+	if (part_file_open(disk, PART_DATA, segment, 0, DISK_READ, &file) < 0)
 		return ENGINE_CLASS_FOREIGN;
 	int r = disk_read_full(file, header, sizeof(header), 0);
 	disk_close(file);

@@ -10,8 +10,7 @@
 #include "base/uuid.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-
-struct part_geometry;
+#include "engine/part_format.h"
 
 /* A start with a part or a table. */
 struct part_found {
@@ -35,6 +34,17 @@ static inline bool part_is_remote(const struct part_found *found)
 /* 0, also without directories; -E2BIG above PART_LIST_MAX names; -ENOMEM; the disk's errors. */
 MUST_CHECK int part_list_load(struct disk *disk, const struct uuid *segment, struct part_list *ret);
 void part_list_done(struct part_list *list);
+
+/* disk_open of one file of the part at START. */
+MUST_CHECK int part_file_open(struct disk *disk, enum part_file which, const struct uuid *segment,
+			      uint64_t start, unsigned flags, struct disk_file **ret);
+/* The size of the file with the part's bytes. -ENOENT there is none; the disk's errors. */
+MUST_CHECK int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start,
+			      uint64_t *ret);
+
+/* Bytes of the parts that are here, not verified; fewer at a gap, or where a part is elsewhere. */
+MUST_CHECK int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset,
+			      void *data, size_t size, size_t *ret);
 
 /* Whether the file of a sealed part is missing or empty, and nobody gave it up. What cannot be opened may be whole. */
 bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct part_found *found);
