@@ -54,15 +54,14 @@
 
 #include "base/hash.h"
 #include "base/le.h"
+#include "engine/summed.h"
 
 enum {
-	MAGIC_SIZE = 8,
-	HEADER_SUM_OFFSET = CATALOGUE_HEADER_SIZE - HASH_SIZE,
 	RECORD_SUM_OFFSET = CATALOGUE_RECORD_SIZE - HASH_SIZE,
 	CHUNK_SIZE = 512 * CATALOGUE_RECORD_SIZE,
 };
 
-static const char magic[MAGIC_SIZE] = {'p', 'r', 'o', 't', 'o', 'c', 'a', 't'};
+static const char magic[] = "protocat";
 
 /* ---- Codec ---- */
 
@@ -70,32 +69,24 @@ void catalogue_encode_header(const struct catalogue_header *header,
 			     uint8_t bytes[static CATALOGUE_HEADER_SIZE])
 {
 	memset(bytes, 0, CATALOGUE_HEADER_SIZE);
-	memcpy(bytes, magic, MAGIC_SIZE);
 	store_le32(bytes + 8, CATALOGUE_VERSION);
 	store_le32(bytes + 12, CATALOGUE_RECORD_SIZE);
 	memcpy(bytes + 16, header->store.bytes, sizeof(header->store.bytes));
 	store_le32(bytes + 32, header->base_count);
-
-	struct hash sum = hash_of(bytes, HEADER_SUM_OFFSET);
-	memcpy(bytes + HEADER_SUM_OFFSET, sum.bytes, HASH_SIZE);
+	summed_finish(bytes, CATALOGUE_HEADER_SIZE, magic);
 }
 
 int catalogue_decode_header(struct slice in, struct catalogue_header *ret)
 {
-	struct slice header;
-	int r = slice_take(&in, CATALOGUE_HEADER_SIZE, &header);
+	int r = summed_check(in, CATALOGUE_HEADER_SIZE, magic);
 	if (r < 0)
 		return r;
-	struct hash sum = hash_of(header.data, HEADER_SUM_OFFSET);
-	if (memcmp(header.data, magic, MAGIC_SIZE) != 0 ||
-	    memcmp(header.data + HEADER_SUM_OFFSET, sum.bytes, HASH_SIZE) != 0)
-		return -EBADMSG;
-	if (load_le32(header.data + 8) != CATALOGUE_VERSION ||
-	    load_le32(header.data + 12) != CATALOGUE_RECORD_SIZE)
+	if (load_le32(in.data + 8) != CATALOGUE_VERSION ||
+	    load_le32(in.data + 12) != CATALOGUE_RECORD_SIZE)
 		return -ENOTSUP;
 
-	memcpy(ret->store.bytes, header.data + 16, sizeof(ret->store.bytes));
-	ret->base_count = load_le32(header.data + 32);
+	memcpy(ret->store.bytes, in.data + 16, sizeof(ret->store.bytes));
+	ret->base_count = load_le32(in.data + 32);
 	return 0;
 }
 

@@ -41,15 +41,14 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "engine/summed.h"
 
 enum {
-	MAGIC_SIZE = 8,
-	HEADER_SUM_OFFSET = JOURNAL_HEADER_SIZE - HASH_SIZE,
 	RECORD_SUM_OFFSET = JOURNAL_RECORD_HEADER_SIZE - 8,
 	CHUNK_SIZE = 64 << 10,
 };
 
-static const char magic[MAGIC_SIZE] = {'p', 'r', 'o', 't', 'o', 'j', 'n', 'l'};
+static const char magic[] = "protojnl";
 
 /* ---- Codec ---- */
 
@@ -57,30 +56,23 @@ void journal_encode_header(const struct journal_header *header,
 			   uint8_t bytes[static JOURNAL_HEADER_SIZE])
 {
 	memset(bytes, 0, JOURNAL_HEADER_SIZE);
-	memcpy(bytes, magic, MAGIC_SIZE);
 	store_le32(bytes + 8, JOURNAL_VERSION);
 	memcpy(bytes + 16, header->store.bytes, sizeof(header->store.bytes));
 	store_le64(bytes + 32, header->seed);
 	store_le64(bytes + 40, header->base_size);
-	struct hash sum = hash_of(bytes, HEADER_SUM_OFFSET);
-	memcpy(bytes + HEADER_SUM_OFFSET, sum.bytes, HASH_SIZE);
+	summed_finish(bytes, JOURNAL_HEADER_SIZE, magic);
 }
 
 int journal_decode_header(struct slice in, struct journal_header *ret)
 {
-	struct slice header;
-	int r = slice_take(&in, JOURNAL_HEADER_SIZE, &header);
+	int r = summed_check(in, JOURNAL_HEADER_SIZE, magic);
 	if (r < 0)
 		return r;
-	struct hash sum = hash_of(header.data, HEADER_SUM_OFFSET);
-	if (memcmp(header.data, magic, MAGIC_SIZE) != 0 ||
-	    memcmp(header.data + HEADER_SUM_OFFSET, sum.bytes, HASH_SIZE) != 0)
-		return -EBADMSG;
-	if (load_le32(header.data + 8) != JOURNAL_VERSION)
+	if (load_le32(in.data + 8) != JOURNAL_VERSION)
 		return -ENOTSUP;
-	memcpy(ret->store.bytes, header.data + 16, sizeof(ret->store.bytes));
-	ret->seed = load_le64(header.data + 32);
-	ret->base_size = load_le64(header.data + 40);
+	memcpy(ret->store.bytes, in.data + 16, sizeof(ret->store.bytes));
+	ret->seed = load_le64(in.data + 32);
+	ret->base_size = load_le64(in.data + 40);
 	return 0;
 }
 

@@ -84,6 +84,7 @@
 #include "base/invariant.h"
 #include "base/le.h"
 #include "base/mutation.h"
+#include "engine/summed.h"
 
 enum {
 	MAGIC = 0x74526650, /* "PfRt" */
@@ -95,12 +96,10 @@ enum {
 	BARRIER_OFFSET = 128,
 	BARRIER_SIZE = 24,
 	PAYLOAD_OFFSET = 512,
-	KEPT_MAGIC_SIZE = 8,
 	KEPT_VERSION_CUT = 2, /* older programs must not take the records above for roots */
-	KEPT_SUM_OFFSET = ROOT_LOG_KEPT_SIZE - HASH_SIZE,
 };
 
-static const char kept_magic[KEPT_MAGIC_SIZE] = {'r', 'o', 'o', 't', 'k', 'e', 'p', 't'};
+static const char kept_magic[] = "rootkept";
 
 static struct hash record_sum(const uint8_t *bytes)
 {
@@ -199,26 +198,20 @@ void root_log_encode_kept(const struct root_log_kept *kept,
 			  uint8_t bytes[static ROOT_LOG_KEPT_SIZE])
 {
 	memset(bytes, 0, ROOT_LOG_KEPT_SIZE);
-	memcpy(bytes, kept_magic, KEPT_MAGIC_SIZE);
 	store_le32(bytes + 8, kept->cut ? KEPT_VERSION_CUT : ROOT_LOG_VERSION);
 	store_le64(bytes + 16, kept->first);
 	store_le64(bytes + 24, kept->acknowledged);
-	struct hash sum = hash_of(bytes, KEPT_SUM_OFFSET);
-	memcpy(bytes + KEPT_SUM_OFFSET, sum.bytes, HASH_SIZE);
+	summed_finish(bytes, ROOT_LOG_KEPT_SIZE, kept_magic);
 }
 
 int root_log_decode_kept(struct slice in, struct root_log_kept *ret)
 {
-	struct slice bytes;
-	int r = slice_take(&in, ROOT_LOG_KEPT_SIZE, &bytes);
+	int r = summed_check(in, ROOT_LOG_KEPT_SIZE, kept_magic);
 	if (r < 0)
 		return r;
-	const uint8_t *p = bytes.data;
-	struct hash sum = hash_of(p, KEPT_SUM_OFFSET);
+	const uint8_t *p = in.data;
 	uint32_t version = load_le32(p + 8);
-	if (memcmp(p, kept_magic, KEPT_MAGIC_SIZE) != 0 ||
-	    memcmp(p + KEPT_SUM_OFFSET, sum.bytes, HASH_SIZE) != 0 ||
-	    (version != ROOT_LOG_VERSION && version != KEPT_VERSION_CUT))
+	if (version != ROOT_LOG_VERSION && version != KEPT_VERSION_CUT)
 		return -EBADMSG;
 
 	struct root_log_kept kept = {
