@@ -26,22 +26,6 @@ static uint8_t *slot_of(struct root_log *log, uint64_t index)
 	return log->block + index % ROOT_LOG_BLOCK_RECORDS * ROOT_LOG_RECORD_SIZE;
 }
 
-static uint64_t block_offset_of(uint64_t index)
-{
-	return index / ROOT_LOG_BLOCK_RECORDS * DISK_BLOCK_SIZE;
-}
-
-/* JOB becomes the write of the block that holds slot INDEX of the current file. */
-static void fill_job(struct root_log *log, uint64_t index, struct disk_job *job)
-{
-	log->iov = (struct iovec){.iov_base = log->block, .iov_len = DISK_BLOCK_SIZE};
-	*job = (struct disk_job){
-		.file = log->file,
-		.writes = {{.iov = &log->iov, .iov_count = 1, .offset = block_offset_of(index)}},
-		.write_count = 1,
-	};
-}
-
 /* The slot for SEQ is in the current file, has space, and its block is in memory. */
 static int prepare_slot(struct root_log *log, uint64_t seq)
 {
@@ -54,7 +38,7 @@ static int prepare_slot(struct root_log *log, uint64_t seq)
 		return r;
 
 	uint64_t index = seq - log->first;
-	r = root_log_make_room(log, block_offset_of(index) + DISK_BLOCK_SIZE);
+	r = root_log_make_room(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
 	if (r < 0 || index % ROOT_LOG_BLOCK_RECORDS != 0)
 		return r;
 
@@ -80,7 +64,7 @@ int root_log_prepare(struct root_log *log, const struct root_record *record, str
 	log->pending = (struct root_log_entry){.record = *record, .previous = log->last.self};
 	log->pending.self = root_log_encode(record, &log->last.self, slot_of(log, index));
 	log->prepared = true;
-	fill_job(log, index, job);
+	root_log_block_job(log, seq, job);
 	return 0;
 }
 
@@ -112,11 +96,10 @@ int root_log_leave_failed(struct root_log *log)
 
 /* ---- A record behind lost ones ---- */
 
-/* The block in memory goes to the disk. */
-static int write_block(struct root_log *log, uint64_t seq)
+static int write_block_unflushed(struct root_log *log, uint64_t seq)
 {
 	struct disk_job job;
-	fill_job(log, seq - log->first, &job);
+	root_log_block_job(log, seq, &job);
 	job.no_flush = true;
 	return disk_commit(log->disk, &job, 1);
 }
@@ -141,7 +124,7 @@ static int write_lost(struct root_log *log, uint64_t to)
 		previous = stands_for;
 		bool full = (seq - log->first + 1) % ROOT_LOG_BLOCK_RECORDS == 0;
 		if (full || seq + 1 == to)
-			r = write_block(log, seq);
+			r = write_block_unflushed(log, seq);
 	}
 	return r < 0 ? r : disk_flush(log->file);
 }
@@ -191,6 +174,59 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 	return r;
 }
 
+/* ---- A first record with a late seq ---- */
+
+/*
+ * Owns "kept". The root's file is written while "kept" says that all roots are cut (root_log_cut.c). Then "kept" says that this
+ * root is the first one.
+ */
+static int begin(struct root_log *log, const struct root_record *record)
+{
+	const uint64_t seq = record->root.seq;
+	const struct root_log_kept none = {.first = 1, .cut = true};
+	const struct root_log_kept next = {.first = seq, .acknowledged = seq};
+	struct root_log_entry first = {.record = *record};
+
+	log->unsettled = true;
+	int r = root_log_keep(log, &none);
+	if (r == 0)
+		r = root_log_roll(log, seq);
+	if (r == 0) {
+		first.self = root_log_encode(record, &first.previous, log->block);
+		r = root_log_write_block(log, seq);
+	}
+	if (r == 0)
+		r = root_log_keep(log, &next);
+	if (r < 0)
+		return r;
+	log->unsettled = false;
+	pthread_mutex_lock(&log->lock);
+	log->last = first;
+	pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+int root_log_begin(struct root_log *log, const struct root_record *record)
+{
+	const uint64_t seq = record->root.seq;
+
+	if (log->read_only)
+		return -EROFS;
+	invariant(!log->prepared);
+	if (log->last.record.root.seq || log->kept.first > 1 || seq == 0 || seq > ROOT_LOG_SEQ_MAX)
+		return -EINVAL;
+	int r = root_log_settle_cut(log);
+	if (r < 0)
+		return r;
+	root_log_keeping_begin(log);
+	r = begin(log, record);
+	root_log_keeping_end(log);
+	/* The empty file in front of it. What cannot be removed now is in nobody's way. */
+	if (r == 0)
+		(void)!root_log_prune(log, seq, NULL);
+	return r;
+}
+
 /* ---- Cutting the last record ---- */
 
 /* The record before the last one, or none. */
@@ -208,17 +244,6 @@ static int read_previous(struct root_log *log, struct root_log_entry *ret)
 	return !ret->lost && hash_equal(&ret->self, &log->last.previous) ? 0 : -EBADMSG;
 }
 
-int root_log_keep(struct root_log *log, const struct root_log_kept *next)
-{
-	int r = mutated(MUTATE_PRUNE_WITHOUT_NOTE) ? 0 : root_log_write_kept(log->disk, next);
-	if (r < 0)
-		return r;
-	pthread_mutex_lock(&log->lock);
-	log->kept = *next;
-	pthread_mutex_unlock(&log->lock);
-	return 0;
-}
-
 /*
  * A record goes out only when the one before it was acknowledged. Once it is cut, nothing else tells: bytes that the one before
  * lacks would make that a torn one in its turn.
@@ -234,13 +259,11 @@ static int note_previous(struct root_log *log)
 static int cut_slot(struct root_log *log)
 {
 	uint64_t seq = log->last.record.root.seq;
-	struct disk_job job;
 
 	pthread_mutex_lock(&log->lock);
 	memset(slot_of(log, seq - log->first), 0, ROOT_LOG_RECORD_SIZE);
 	pthread_mutex_unlock(&log->lock);
-	fill_job(log, seq - log->first, &job);
-	int r = disk_commit(log->disk, &job, 1);
+	int r = root_log_write_block(log, seq);
 	return r < 0 ? root_log_roll(log, seq) : 0;
 }
 
@@ -296,23 +319,6 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 }
 
 /* ---- Giving up old records ---- */
-
-void root_log_keeping_begin(struct root_log *log)
-{
-	pthread_mutex_lock(&log->lock);
-	while (log->keeping)
-		pthread_cond_wait(&log->changed, &log->lock);
-	log->keeping = true;
-	pthread_mutex_unlock(&log->lock);
-}
-
-void root_log_keeping_end(struct root_log *log)
-{
-	pthread_mutex_lock(&log->lock);
-	log->keeping = false;
-	pthread_cond_broadcast(&log->changed);
-	pthread_mutex_unlock(&log->lock);
-}
 
 /* What `kept` would say now with FIRST; whether that is more than it says. */
 static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept *ret)

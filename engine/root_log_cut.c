@@ -1,6 +1,6 @@
 /*
- * Roots that are taken away again, since another member of a cluster has others in their places; and a log whose first root
- * has a late seq. Bytes and invariants: root_log_format.c.
+ * Roots that are taken away again, since another member of a cluster has others in their places. Bytes and invariants:
+ * root_log_format.c.
  *
  * The file "kept" is replaced by one that says "nothing above `acknowledged` means anything". That takes effect at once, and is
  * the only step that counts. What follows can be repeated, by this process or by the next open:
@@ -8,9 +8,6 @@
  *  1. An empty file that begins behind the last record gets its name, in the place of whatever had it.
  *  2. Files that begin later are removed.
  *  3. "kept" is replaced by an ordinary one.
- *
- * A log begins with a late root under the same protection: while all roots are cut, the root's file is written. Then "kept" says
- * that this root is the first one.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -157,69 +154,5 @@ int root_log_cut_above(struct root_log *log, uint64_t seq)
 	root_log_keeping_begin(log);
 	r = cut(log, &last);
 	root_log_keeping_end(log);
-	return r;
-}
-
-/* ---- Beginning ------------------------------------------------------------------------------ */
-
-/* The current file, which is empty, gets RECORD in its first slot. */
-static int write_first(struct root_log *log, const struct root_record *record,
-		       struct root_log_entry *ret)
-{
-	struct iovec iov = {.iov_base = log->block, .iov_len = DISK_BLOCK_SIZE};
-	struct disk_job job = {
-		.file = log->file,
-		.writes = {{.iov = &iov, .iov_count = 1}},
-		.write_count = 1,
-	};
-
-	*ret = (struct root_log_entry){.record = *record};
-	ret->self = root_log_encode(record, &ret->previous, log->block);
-	return disk_commit(log->disk, &job, 1);
-}
-
-/* Owns "kept". */
-static int begin(struct root_log *log, const struct root_record *record)
-{
-	const uint64_t seq = record->root.seq;
-	const struct root_log_kept none = {.first = 1, .cut = true};
-	const struct root_log_kept next = {.first = seq, .acknowledged = seq};
-	struct root_log_entry first;
-
-	log->unsettled = true;
-	int r = root_log_keep(log, &none);
-	if (r == 0)
-		r = root_log_roll(log, seq);
-	if (r == 0)
-		r = write_first(log, record, &first);
-	if (r == 0)
-		r = root_log_keep(log, &next);
-	if (r < 0)
-		return r;
-	log->unsettled = false;
-	pthread_mutex_lock(&log->lock);
-	log->last = first;
-	pthread_mutex_unlock(&log->lock);
-	return 0;
-}
-
-int root_log_begin(struct root_log *log, const struct root_record *record)
-{
-	const uint64_t seq = record->root.seq;
-
-	if (log->read_only)
-		return -EROFS;
-	invariant(!log->prepared);
-	if (log->last.record.root.seq || log->kept.first > 1 || seq == 0 || seq > ROOT_LOG_SEQ_MAX)
-		return -EINVAL;
-	int r = root_log_settle_cut(log);
-	if (r < 0)
-		return r;
-	root_log_keeping_begin(log);
-	r = begin(log, record);
-	root_log_keeping_end(log);
-	/* The empty file in front of it. What cannot be removed now is in nobody's way. */
-	if (r == 0)
-		(void)!root_log_prune(log, seq, NULL);
 	return r;
 }

@@ -434,19 +434,13 @@ static int clear_torn(struct root_log *log)
 	uint64_t at = slot / ROOT_LOG_BLOCK_RECORDS * DISK_BLOCK_SIZE;
 	size_t keep = (size_t)(slot % ROOT_LOG_BLOCK_RECORDS) * ROOT_LOG_RECORD_SIZE;
 	struct slice torn = {.data = log->block + keep, .size = DISK_BLOCK_SIZE - keep};
-	struct iovec iov = {.iov_base = log->block, .iov_len = DISK_BLOCK_SIZE};
-	struct disk_job job = {
-		.file = log->file,
-		.writes = {{.iov = &iov, .iov_count = 1, .offset = at}},
-		.write_count = 1,
-	};
 
 	if (at >= log->ready)
 		return 0;
 	int r = disk_read_full(log->file, log->block, DISK_BLOCK_SIZE, at);
 	if (r == 0 && !slice_is_zero(torn)) {
 		memset(log->block + keep, 0, torn.size);
-		r = disk_commit(log->disk, &job, 1);
+		r = root_log_write_block(log, log->gap_end + 1);
 	}
 	memset(log->block, 0, DISK_BLOCK_SIZE); /* lent by load_block */
 	return r;
@@ -487,15 +481,7 @@ static int settle(struct root_log *log)
 			return r;
 		if (r < 0 || sure)
 			return r;
-		struct iovec iov = {.iov_base = log->block, .iov_len = DISK_BLOCK_SIZE};
-		struct disk_job job = {
-			.file = log->file,
-			.writes = {{.iov = &iov,
-				    .iov_count = 1,
-				    .offset = (log->block_seq - log->first) * ROOT_LOG_RECORD_SIZE}},
-			.write_count = 1,
-		};
-		r = disk_commit(log->disk, &job, 1);
+		r = root_log_write_block(log, log->block_seq);
 	}
 	return r < 0 ? r : disk_sync_dir(log->disk, ROOT_LOG_DIR);
 }

@@ -41,11 +41,58 @@ int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to)
 	return disk_flush(file);
 }
 
+void root_log_block_job(struct root_log *log, uint64_t seq, struct disk_job *job)
+{
+	uint64_t offset = (seq - log->first) / ROOT_LOG_BLOCK_RECORDS * DISK_BLOCK_SIZE;
+
+	log->iov = (struct iovec){.iov_base = log->block, .iov_len = DISK_BLOCK_SIZE};
+	*job = (struct disk_job){
+		.file = log->file,
+		.writes = {{.iov = &log->iov, .iov_count = 1, .offset = offset}},
+		.write_count = 1,
+	};
+}
+
+int root_log_write_block(struct root_log *log, uint64_t seq)
+{
+	struct disk_job job;
+	root_log_block_job(log, seq, &job);
+	return disk_commit(log->disk, &job, 1);
+}
+
 int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept)
 {
 	uint8_t bytes[ROOT_LOG_KEPT_SIZE];
 	root_log_encode_kept(kept, bytes);
 	return disk_replace_file(disk, ROOT_LOG_DIR, ROOT_LOG_KEPT_PATH, bytes, sizeof(bytes));
+}
+
+int root_log_keep(struct root_log *log, const struct root_log_kept *next)
+{
+	int r = mutated(MUTATE_PRUNE_WITHOUT_NOTE) ? 0 : root_log_write_kept(log->disk, next);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&log->lock);
+	log->kept = *next;
+	pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+void root_log_keeping_begin(struct root_log *log)
+{
+	pthread_mutex_lock(&log->lock);
+	while (log->keeping)
+		pthread_cond_wait(&log->changed, &log->lock);
+	log->keeping = true;
+	pthread_mutex_unlock(&log->lock);
+}
+
+void root_log_keeping_end(struct root_log *log)
+{
+	pthread_mutex_lock(&log->lock);
+	log->keeping = false;
+	pthread_cond_broadcast(&log->changed);
+	pthread_mutex_unlock(&log->lock);
 }
 
 int root_log_add_file(struct root_log *log, uint64_t first)

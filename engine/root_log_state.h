@@ -91,6 +91,11 @@ MUST_CHECK int root_log_roll(struct root_log *log, uint64_t seq);
 /* Space for SIZE bytes of the current file. Publisher. */
 MUST_CHECK int root_log_make_room(struct root_log *log, uint64_t size);
 
+/* JOB becomes the write of `block` to where SEQ lies in the current file. Publisher. */
+void root_log_block_job(struct root_log *log, uint64_t seq, struct disk_job *job);
+/* Does that write, durably. */
+MUST_CHECK int root_log_write_block(struct root_log *log, uint64_t seq);
+
 /* Writes zeros to [FROM, TO) of FILE (opened DISK_DIRECT) in slices, then flushes it. */
 MUST_CHECK int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to);
 
