@@ -268,13 +268,13 @@ MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t n
 /* The same for one that comes with a clone: nobody ever sees it without that. */
 MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
 				     struct engine_segment **ret);
+/* L, or nobody else knows SEGMENT yet: makes it an inherited one of LENGTH bytes. -ENOMEM. */
+MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 void segment_free_all(struct engine *e);
 /* As engine_segment_at, removed ones included. */
 struct engine_segment *segment_at_number(struct engine *e, uint32_t number);
 /* Whether there is one of UUID, or was one whose files may be left. */
 bool segment_is_known(struct engine *e, const struct uuid *uuid);
-/* L: it was removed, and its files or its record are not gone. APPENDING removes them. */
-bool segment_has_leftovers(const struct engine_segment *segment);
 /* In and out of the list that the background threads go through. Takes engine.lock. */
 void segment_list_open(struct engine_segment *segment);
 void segment_unlist_open(struct engine_segment *segment);
@@ -364,11 +364,6 @@ MUST_CHECK int witness_judge(struct engine *e);
  * damaged for this opening.
  */
 void witness_restore(struct engine *e);
-
-/* ---- inherit.c ------------------------------------------------------------------------------- */
-
-/* L, or nobody else knows SEGMENT yet: makes it an inherited one of LENGTH bytes. -ENOMEM. */
-MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 
 /* ---- append.c ------------------------------------------------------------------------------- */
 

@@ -14,28 +14,6 @@
 /* The longest stream that a store can have made: one atom of the largest size is one segment. */
 #define INHERITED_LENGTH_MAX (2 * ENGINE_FRAME_PAYLOAD_MAX)
 
-int segment_set_inherited(struct engine_segment *segment, uint64_t length)
-{
-	struct part *part;
-	int r = part_new(0, length, NULL, &part);
-	if (r < 0)
-		return r;
-	part->bare = true;
-	atomic_store(&part->remote, true);
-	r = segment_push_part(segment, part);
-	if (r < 0) {
-		part_unref(part);
-		return r;
-	}
-	segment->inherited = true;
-	segment->length = segment->durable = segment->sealed = segment->remote = length;
-	segment->frames_end = length; /* as far as anybody knows without reading it */
-	segment->frames_known = false;
-	segment->parts_loaded = true;
-	segment_enter(segment, SEGMENT_SEALED);
-	return 0;
-}
-
 static int check(const struct engine_inherited *inherited, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];

@@ -149,6 +149,28 @@ int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number, enum
 	return r;
 }
 
+int segment_set_inherited(struct engine_segment *segment, uint64_t length)
+{
+	struct part *part;
+	int r = part_new(0, length, NULL, &part);
+	if (r < 0)
+		return r;
+	part->bare = true;
+	atomic_store(&part->remote, true);
+	r = segment_push_part(segment, part);
+	if (r < 0) {
+		part_unref(part);
+		return r;
+	}
+	segment->inherited = true;
+	segment->length = segment->durable = segment->sealed = segment->remote = length;
+	segment->frames_end = length; /* as far as anybody knows without reading it */
+	segment->frames_known = false;
+	segment->parts_loaded = true;
+	segment_enter(segment, SEGMENT_SEALED);
+	return 0;
+}
+
 int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
 			  struct engine_segment **ret)
 {
@@ -503,7 +525,8 @@ int segment_remove_files(struct engine_segment *segment)
 	return r;
 }
 
-bool segment_has_leftovers(const struct engine_segment *segment)
+/* L: it was removed, and its files or its record are not gone. APPENDING removes them. */
+static bool has_leftovers(const struct engine_segment *segment)
 {
 	return segment->state == SEGMENT_REMOVED && segment->registered;
 }
@@ -518,7 +541,7 @@ static struct engine_segment *lock_leftover(struct engine *e, const struct uuid 
 		if (!uuid_equal(&s->uuid, uuid))
 			continue;
 		segment_lock(s);
-		if (segment_has_leftovers(s))
+		if (has_leftovers(s))
 			break;
 		segment_unlock(s);
 	}
@@ -548,7 +571,7 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 	while (r == 0 && !mutated(MUTATE_LEFTOVERS_STAY) &&
 	       (old = lock_leftover(segment->engine, &segment->uuid))) {
 		segment_take(old, SEGMENT_APPENDING);
-		bool left = segment_has_leftovers(old);
+		bool left = has_leftovers(old);
 		segment_unlock(old);
 		if (left)
 			r = segment_remove_files(old);
