@@ -96,7 +96,7 @@ static int repair_segment(struct fsck *f, struct fsck_segment *segment)
 	if (segment->bad_tables)
 		r = fsck_unseal_parts(f, segment, &changed);
 	if (r == 0 && segment->damaged) {
-		r = fsck_cut_open_part(f, segment);
+		r = fsck_cut_open_part(f, segment, false);
 		if (r == 0)
 			r = fsck_move_parts(f, segment, segment->length);
 	}

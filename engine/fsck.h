@@ -148,8 +148,11 @@ MUST_CHECK int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, b
 /* Where something of SEGMENT from OFFSET on is kept. */
 MUST_CHECK int fsck_lost_path(struct fsck *f, const struct uuid *segment, uint64_t offset,
 			      char path[static DISK_PATH_MAX]);
-/* The part ends where its bytes no longer verify. What lies behind is kept, as far as anybody knows of it. */
-MUST_CHECK int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment);
+/*
+ * The part ends where its bytes no longer verify. What lies behind is kept, as far as anybody knows of it. COPY_GOES_ON: bytes of
+ * a copy are about to take its place.
+ */
+MUST_CHECK int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_goes_on);
 /* The parts from FROM on are given up; their files, where they are here, are kept. */
 MUST_CHECK int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from);
 

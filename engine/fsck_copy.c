@@ -364,7 +364,7 @@ int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 	int r = goes_on_there(f, segment);
 	if (r <= 0)
 		return r;
-	r = fsck_cut_open_part(f, segment);
+	r = fsck_cut_open_part(f, segment, true);
 	segment->damaged = r < 0;
 	segment->filled = true;
 	return r;

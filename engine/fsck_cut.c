@@ -40,17 +40,27 @@ static int zero_entries(struct fsck *f, struct disk_file *file, uint32_t from_sl
 	return r == 0 ? disk_flush(file) : r;
 }
 
-/* For the end of a message that tells of bytes of SEGMENT which are given up. */
+/*
+ * For the end of a message that tells of bytes of SEGMENT which are given up: what that may do to ordinary files. Only the tree
+ * knows whether it still needs those bytes.
+ */
 static const char *consequence(const struct fsck_segment *segment)
 {
-	return engine_class_is_tree((enum engine_class)segment->record.class)
-		       ? " and ordinary files may lack changes that were synced"
-		       : "";
+	switch (segment->record.class) {
+	case ENGINE_CLASS_TREE_LOG:
+		return " and ordinary files may lack changes that were synced";
+	case ENGINE_CLASS_TREE_DATA:
+		return " and ordinary files may lack changes that were synced, or have bytes that cannot be read";
+	case ENGINE_CLASS_TREE_RUN:
+		return " and, if the list of ordinary files still needs that segment, they may be older than they were, or missing";
+	default:
+		return "";
+	}
 }
 
-/* The part ends where its bytes no longer verify. What lies behind is kept, as far as anybody knows of it. */
-int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment)
+int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_goes_on)
 {
+	const char *harm = consequence(segment);
 	char lost[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
 	struct part_scan scan = {.geometry = f->geometry,
 				 .segment = segment->record.uuid,
@@ -81,9 +91,11 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment)
 		if (r == 0)
 			fsck_fixed(f,
 				   "segment %s ends at byte %" PRIu64
-				   " now; what was behind is in %s%s",
-				   uuid_format(&segment->record.uuid, text), at, lost,
-				   consequence(segment));
+				   " now; what was behind is in %s%s%s",
+				   uuid_format(&segment->record.uuid, text), at, lost, harm,
+				   *harm && copy_goes_on
+					   ? ", unless a copy brings all those bytes back"
+					   : "");
 	}
 	disk_close(scan.file);
 	return r;

@@ -359,6 +359,77 @@ START_TEST(a_copy_that_does_not_go_on_where_the_segment_ends_is_none)
 }
 END_TEST
 
+/* ---- What a cut says of ordinary files ------------------------------------------------------ */
+
+static const struct warning {
+	enum engine_class class;
+	bool copy;
+	const char *end; /* of the message, behind the name of the file in lost+found/ */
+} warnings[] = {
+	{ENGINE_CLASS_TREE_LOG, false, " and ordinary files may lack changes that were synced"},
+	{ENGINE_CLASS_TREE_LOG, true,
+	 " and ordinary files may lack changes that were synced, unless a copy brings all those bytes back"},
+	{ENGINE_CLASS_TREE_DATA, false,
+	 " and ordinary files may lack changes that were synced, or have bytes that cannot be read"},
+	{ENGINE_CLASS_TREE_RUN, false,
+	 " and, if the list of ordinary files still needs that segment, they may be older than they were, or missing"},
+};
+
+static void note_cut(void *arg, const struct reterr *finding, bool fixed)
+{
+	if (fixed && strstr(finding->text, "what was behind is in"))
+		*(struct reterr *)arg = *finding;
+}
+
+START_TEST(a_cut_warns_of_no_more_than_it_may_do)
+{
+	const struct engine_format_options format = {.block_size = BLOCK};
+	const struct warning *warning = &warnings[_i];
+	static uint8_t bytes[PIECE];
+	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
+	struct engine_segment *segment;
+	uint64_t offset;
+	char path[DISK_PATH_MAX];
+
+	disk = sim_disk_new(7);
+	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	struct engine *e = open_engine();
+	ck_assert_int_eq(engine_segment_begin(e, warning->class, &uuid, &segment), 0);
+	memset(bytes, 'x', sizeof(bytes));
+	for (unsigned i = 0; i < 3; i++) {
+		ck_assert_int_eq(
+			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
+			0);
+		known = offset + ENGINE_FRAME_HEADER_SIZE + PIECE;
+		ck_assert_int_eq(engine_commit(e,
+					       &(struct engine_position){.segment = segment,
+									 .length = known},
+					       1, NULL),
+				 0);
+	}
+	remote_model_copy(&model, e, segment);
+	engine_abandon(e);
+	/* The second commit loses its entry, so that no checksum is left by which a copy could mend it in place. */
+	const struct part_geometry geometry = part_geometry_of(BLOCK);
+	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
+		sim_disk_flip(disk, file_of(PART_DATA, 0, path),
+			      part_table_offset(&geometry, copy) + PART_ENTRY_SIZE, 1);
+
+	struct reterr told = {0};
+	struct remote_reader *copies[] = {&model.reader};
+	const struct engine_fsck_options options = {.repair = true,
+						    .found = note_cut,
+						    .arg = &told,
+						    .known = known_length,
+						    .copies = copies,
+						    .copy_count = warning->copy,
+						    .copies_verified = warning->copy};
+	struct engine_fsck_result result;
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_pstr_eq(strstr(told.text, " and"), warning->end);
+}
+END_TEST
+
 int main(void)
 {
 	const int cases = 2 * (int)ARRAY_SIZE(harms);
@@ -371,6 +442,8 @@ int main(void)
 	tcase_add_loop_test(tcase, nothing_is_given_up_while_the_copy_cannot_be_asked, 0, cases);
 	tcase_add_test(tcase, what_no_copy_has_is_given_up);
 	tcase_add_test(tcase, a_copy_that_does_not_go_on_where_the_segment_ends_is_none);
+	tcase_add_loop_test(tcase, a_cut_warns_of_no_more_than_it_may_do, 0,
+			    (int)ARRAY_SIZE(warnings));
 	tcase_set_timeout(tcase, 60);
 	suite_add_tcase(suite, tcase);
 
