@@ -31,7 +31,7 @@ static const struct member *writer_of(const struct cluster *cluster)
 	const struct core *core = &cluster->core;
 
 	if (core->phase != CORE_FOLLOWS || core->state.list.term != core->state.term ||
-	    now_ms() >= core->heard_ms + CORE_ELECTION_MS)
+	    now_ms() >= core->heard_ms + core->election_ms)
 		return NULL;
 	return member_list_find(&core->state.list, core->writer);
 }

@@ -378,8 +378,9 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	if (!cluster)
 		r = reterr_set(err, -ENOMEM, "out of memory");
 	else if (r == 0)
-		r = core_init(&cluster->core, identity->node, &state, load_le64(random.bytes + 8),
-			      now_ms());
+		r = core_init(&cluster->core, identity->node, &state,
+			      options->election_ms ? options->election_ms : CORE_ELECTION_MS,
+			      load_le64(random.bytes + 8), now_ms());
 	if (!cluster || r < 0) {
 		net->free(net->arg);
 		free(cluster);

@@ -34,6 +34,7 @@ enum cluster_role {
 struct cluster_options {
 	const char *cloud; /* its URL, which the members compare; borrowed. NULL: none */
 	const char *store; /* its directory; borrowed */
+	uint64_t election_ms; /* for how long it hears no writer before it wants another one; 0: 1.5 s */
 	struct slice
 		settings; /* what a store that joins is to remember; borrowed, and never looked into */
 	/* The role is another one than that with which the store is attached. Any thread, no lock held; returns at once. */
@@ -112,6 +113,8 @@ struct cluster_status {
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
+/* The newest list that this member has. */
+void cluster_list(struct cluster *cluster, struct member_list *ret);
 
 /*
  * Adds MEMBER, whose node and votes are set here: it copies first, and votes as soon as it is level. Returns when a majority

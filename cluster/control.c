@@ -102,6 +102,20 @@ static uint32_t node_of(const struct member_list *list, const struct uuid *store
 	return 0;
 }
 
+/* The list, if it has the member that wants a new certificate. That needs no writer: those with the new authority may be few. */
+static int find_renewing(struct service *service, struct member_list *ret, struct reterr *err)
+{
+	const struct control_request *request = service->request;
+
+	cluster_list(service->cluster, ret);
+	if (request->node != 0 && node_of(ret, &request->store) == request->node)
+		return 0;
+	return reterr_set(
+		err, -ENOENT,
+		"the member that has made the word does not know this store: it belongs to another "
+		"cluster, or this member was removed");
+}
+
 /* Everything but the number of the new member is known before it is added, so that little can fail afterwards. */
 static int admit(struct service *service, struct reterr *err)
 {
@@ -120,7 +134,9 @@ static int admit(struct service *service, struct reterr *err)
 		r = authority_sign(slice_of(&authority), slice_of(&key),
 				   service->request->certificate, UINT32_MAX, 0, &certificate, err);
 	if (r == 0)
-		r = add_somewhere(service, &joined.list, err);
+		r = service->request->type == CONTROL_RENEW
+			    ? find_renewing(service, &joined.list, err)
+			    : add_somewhere(service, &joined.list, err);
 	if (r < 0)
 		return r;
 	joined.node = node_of(&joined.list, &service->request->store);
@@ -135,7 +151,7 @@ static int admit(struct service *service, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
-static int serve_join(struct service *service, struct reterr *err)
+static int serve_word(struct service *service, struct reterr *err)
 {
 	uint64_t until_s;
 
@@ -153,9 +169,10 @@ static int serve_join(struct service *service, struct reterr *err)
 static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_STATUS - CONTROL_TYPE_FIRST] = serve_status,
 	[CONTROL_INVITE - CONTROL_TYPE_FIRST] = serve_invite,
-	[CONTROL_JOIN - CONTROL_TYPE_FIRST] = serve_join,
+	[CONTROL_JOIN - CONTROL_TYPE_FIRST] = serve_word,
 	[CONTROL_ADD - CONTROL_TYPE_FIRST] = serve_add,
 	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
+	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_word,
 };
 
 /* Certificates outlive the membership, so the list decides. */
@@ -163,7 +180,7 @@ static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, stru
 {
 	struct cluster_status status;
 
-	if (type == CONTROL_JOIN)
+	if (type == CONTROL_JOIN || type == CONTROL_RENEW)
 		return 0;
 	if (peer == 0)
 		return reterr_set(err, -EACCES, "only members can ask for that");
@@ -219,7 +236,8 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 	struct service service = {cluster, identity, &request, &done};
 	struct reterr err = {0};
 
-	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services))
+	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services) ||
+	    !services[type - CONTROL_TYPE_FIRST])
 		return false;
 	int r = check_peer(cluster, link->peer, type, &err);
 	if (r == 0 && control_read_request(type, payload, &request) < 0)

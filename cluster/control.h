@@ -1,7 +1,7 @@
 /*
- * What people ask of a running member, over the port on which members meet: `protofs cluster status`, `invite`, `join` and
- * `remove`. One request and its answer are one link. cmd/ asks with the key of a member (control_ask.h); a machine that joins has
- * none, and can only show its word.
+ * What people ask of a running member, over the port on which members meet: `protofs cluster status`, `invite`, `join`,
+ * `renew` and `remove`. One request and its answer are one link. cmd/ asks with the key of a member (control_ask.h); a machine that
+ * joins or renews has none, and can only show its word.
  */
 #ifndef PROTOFS_CLUSTER_CONTROL_H
 #define PROTOFS_CLUSTER_CONTROL_H

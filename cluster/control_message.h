@@ -27,16 +27,18 @@ enum control_type {
 	/* Answers. */
 	CONTROL_DONE,   /* what is said above */
 	CONTROL_FAILED, /* control_failure */
+	/* A request again. */
+	CONTROL_RENEW, /* control_joined. Who asks is in the list, and may have no certificate that counts here */
 };
 
 struct control_request {
 	enum control_type type;               /* not in the payload */
-	uint32_t node;                        /* REMOVE */
+	uint32_t node;                        /* REMOVE, RENEW */
 	uint32_t valid_s;                     /* INVITE */
-	uint8_t secret[INVITE_SECRET_SIZE];   /* JOIN */
-	struct uuid store;                    /* JOIN, ADD */
+	uint8_t secret[INVITE_SECRET_SIZE];   /* JOIN, RENEW */
+	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD */
-	struct slice certificate;             /* JOIN: the request for one */
+	struct slice certificate;             /* JOIN, RENEW: the request for one */
 };
 
 MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);

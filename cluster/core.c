@@ -9,11 +9,12 @@
 
 enum { QUEUE_CAPACITY_MIN = 64 };
 
-int core_init(struct core *core, uint32_t node, const struct member_state *state, uint64_t random,
-	      uint64_t now_ms)
+int core_init(struct core *core, uint32_t node, const struct member_state *state,
+	      uint64_t election_ms, uint64_t random, uint64_t now_ms)
 {
 	*core = (struct core){.node = node,
 			      .state = *state,
+			      .election_ms = election_ms,
 			      .random = random | 1,
 			      .now_ms = now_ms,
 			      .term_seen = state->term};

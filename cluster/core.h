@@ -37,8 +37,7 @@
 #include "cluster/state.h"
 
 enum {
-	CORE_ELECTION_MS =
-		1500, /* without a writer, before the others are asked; up to twice that, at random */
+	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
 	CORE_PING_MS = 250,
 	CORE_LOOK_MS = 20,       /* between two looks at the store for what nobody waits for */
 	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
@@ -131,6 +130,7 @@ struct core {
 	int (*save)(void *arg, const struct member_state *state);
 	void *save_arg;
 	uint64_t random;
+	uint64_t election_ms; /* without a writer, before the others are asked; up to twice that, at random */
 
 	enum core_phase phase;
 	uint64_t now_ms;
@@ -168,7 +168,7 @@ struct core {
 
 /* STATE is what the disk has. -ENOMEM */
 MUST_CHECK int core_init(struct core *core, uint32_t node, const struct member_state *state,
-			 uint64_t random, uint64_t now_ms);
+			 uint64_t election_ms, uint64_t random, uint64_t now_ms);
 void core_done(struct core *core);
 
 /* ---- Time ------------------------------------------------------------------------------------ */

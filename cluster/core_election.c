@@ -17,7 +17,7 @@ static uint64_t random_below(struct core *core, uint64_t limit)
 
 static void set_alarm(struct core *core)
 {
-	core->alarm_ms = core->now_ms + CORE_ELECTION_MS + random_below(core, CORE_ELECTION_MS);
+	core->alarm_ms = core->now_ms + core->election_ms + random_below(core, core->election_ms);
 }
 
 /* To every member the question of the new phase is still to be put. */
@@ -50,7 +50,7 @@ static unsigned voters_heard(const struct core *core)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
 		count += peer->phase != PEER_AWAY && peer->heard_ms != UINT64_MAX &&
-			 core->now_ms < peer->heard_ms + CORE_ELECTION_MS &&
+			 core->now_ms < peer->heard_ms + core->election_ms &&
 			 core_is_voter(core, peer->node);
 	}
 	return count;
@@ -328,7 +328,7 @@ static bool hears_writer(const struct core *core)
 {
 	if (core->phase >= CORE_GATHERS)
 		return core_has_majority(core);
-	return core->writer != 0 && core->now_ms < core->heard_ms + CORE_ELECTION_MS;
+	return core->writer != 0 && core->now_ms < core->heard_ms + core->election_ms;
 }
 
 /* Rule 2: whatever a majority has acknowledged, one that gets a majority's votes has been level with its writer. */

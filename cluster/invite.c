@@ -179,6 +179,11 @@ void invite_give_back(const struct identity *identity,
 	(void)r; /* then somebody has to be invited again */
 }
 
+int invite_forget_all(const struct identity *identity, struct reterr *err)
+{
+	return write_words(identity, &(struct words){.count = 0}, err);
+}
+
 int invite_parse(const char *word, struct invite *ret, struct reterr *err)
 {
 	enum { DIGITS = 2 * (AUTHORITY_FINGERPRINT_SIZE + INVITE_SECRET_SIZE) };

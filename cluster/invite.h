@@ -41,6 +41,8 @@ MUST_CHECK int invite_take(const struct identity *identity,
 /* What it was taken for has failed: it is good again. */
 void invite_give_back(const struct identity *identity,
 		      const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t until_s);
+/* No word of this member, which does not run, is good any more. */
+MUST_CHECK int invite_forget_all(const struct identity *identity, struct reterr *err);
 
 /* -EINVAL */
 MUST_CHECK int invite_parse(const char *word, struct invite *ret, struct reterr *err);

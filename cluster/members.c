@@ -30,7 +30,7 @@ static void tell_member(struct cluster *cluster, uint64_t time_ms,
 	}
 	if (core->phase != CORE_LEADS) {
 		ret->connected = peer->node == core->writer &&
-				 time_ms < core->heard_ms + CORE_ELECTION_MS;
+				 time_ms < core->heard_ms + core->election_ms;
 		ret->level = ret->connected;
 		if (peer->node == core->writer)
 			ret->heard_ms = since(core->heard_ms, time_ms);
@@ -52,7 +52,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	(void)pthread_mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADS ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
 	ret->term = core->state.term;
-	if (core->phase == CORE_LEADS || time_ms < core->heard_ms + CORE_ELECTION_MS)
+	if (core->phase == CORE_LEADS || time_ms < core->heard_ms + core->election_ms)
 		ret->writer = core->writer;
 	cluster->core.now_ms = time_ms;
 	ret->majority = core->phase == CORE_LEADS ? core_has_majority(core) : ret->writer != 0;
@@ -62,6 +62,13 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 		ret->members[i].member = list->members[i];
 		tell_member(cluster, time_ms, &ret->members[i]);
 	}
+	(void)pthread_mutex_unlock(&cluster->lock);
+}
+
+void cluster_list(struct cluster *cluster, struct member_list *ret)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	*ret = cluster->core.state.list;
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 

@@ -157,12 +157,12 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
-int membership_join(const struct invite *invite, const struct uuid *store, struct membership *ret,
-		    struct reterr *err)
+/* Shows the word of INVITE for REQUEST, and takes what comes back. */
+static int ask_with_word(const struct invite *invite, struct control_request request,
+			 struct membership *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf certificate = {0};
 	CLEANUP(buf_done) struct buf answer = {0};
-	struct control_request request = {.type = CONTROL_JOIN, .store = *store};
 
 	int r = authority_request(&ret->key, &certificate, err);
 	if (r == 0) {
@@ -179,11 +179,18 @@ int membership_join(const struct invite *invite, const struct uuid *store, struc
 	return r;
 }
 
+int membership_join(const struct invite *invite, const struct uuid *store, struct membership *ret,
+		    struct reterr *err)
+{
+	return ask_with_word(
+		invite, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
+}
+
 /* ---- The store -------------------------------------------------------------------------------- */
 
-int membership_write(const struct membership *membership, const char *store, struct reterr *err)
+static int write_certificates(const struct membership *membership, const struct identity *identity,
+			      struct reterr *err)
 {
-	struct identity identity = membership->identity;
 	const struct {
 		const char *name;
 		const struct buf *data;
@@ -194,12 +201,55 @@ int membership_write(const struct membership *membership, const char *store, str
 		{"node.key", &membership->key},
 	};
 
-	int r = identity_prepare(store, &identity, err);
+	int r = 0;
+
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(files); i++)
-		r = identity_write_file(&identity, files[i].name, slice_of(files[i].data), err);
+		r = identity_write_file(identity, files[i].name, slice_of(files[i].data), err);
+	return r;
+}
+
+int membership_write(const struct membership *membership, const char *store, struct reterr *err)
+{
+	struct identity identity = membership->identity;
+
+	int r = identity_prepare(store, &identity, err);
+	if (r == 0)
+		r = write_certificates(membership, &identity, err);
 	if (r == 0)
 		r = state_write(identity.directory, &membership->state, err);
 	return r < 0 ? r : identity_write(&identity, err);
+}
+
+/* A certificate for the member that RET's identity names, from the authority of whoever has made INVITE. */
+static int ask_renewal(const struct invite *invite, struct membership *ret, struct reterr *err)
+{
+	struct member_state state;
+
+	int r = state_read(ret->identity.directory, &state, err);
+	if (r < 0)
+		return r;
+	const struct member *self = member_list_find(&state.list, ret->identity.node);
+	if (!self)
+		return reterr_set(
+			err, -ENOENT,
+			"it was removed from its cluster: delete it, and let an empty store join");
+	return ask_with_word(invite,
+			     (struct control_request){.type = CONTROL_RENEW,
+						      .node = self->node,
+						      .store = self->store},
+			     ret, err);
+}
+
+int membership_renew(const struct identity *identity, const struct invite *invite,
+		     struct reterr *err)
+{
+	CLEANUP(membership_done) struct membership membership = {.identity = *identity};
+
+	int r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
+	/* An old word would hand out the key of the new authority. */
+	if (r == 0)
+		r = invite_forget_all(identity, err);
+	return r < 0 ? r : write_certificates(&membership, identity, err);
 }
 
 int membership_move(const char *store, const struct identity *place, struct reterr *err)

@@ -38,6 +38,12 @@ MUST_CHECK int membership_join(const struct invite *invite, const struct uuid *s
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,
 				struct reterr *err);
 /*
+ * Gives the member IDENTITY, which does not run, a new key and certificate: from the authority of whoever has made INVITE, or, if that
+ * is NULL, from a new one. Its data and its votes stay. After a crash or an error, it has to be done again.
+ */
+MUST_CHECK int membership_renew(const struct identity *identity, const struct invite *invite,
+				struct reterr *err);
+/*
  * Gives a member of STORE that is alone in its cluster the addresses of PLACE. -EBUSY there are others, who know the old one.
  */
 MUST_CHECK int membership_move(const char *store, const struct identity *place, struct reterr *err);

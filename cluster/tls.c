@@ -86,7 +86,7 @@ static int why_not(struct tls_link *link, int result, struct reterr *err)
 	unsigned long code = ERR_peek_error();
 	const char *reason = ERR_reason_error_string(code);
 	/* Above this number are alerts that the other end has sent. */
-	if (ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET)
+	if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET)
 		return reterr_set(err, -EPIPE, "the other end refuses this connection: %s",
 				  reason ? reason : "it does not say why");
 	return reterr_set(err, -EPROTO, "what came is not TLS 1.3: %s",
@@ -392,8 +392,10 @@ static int why_not_trusted(const struct tls_link *link, int r, struct reterr *er
 	long verified = SSL_get_verify_result(link->ssl);
 	if (r != -EPROTO || verified == X509_V_OK)
 		return r;
-	return reterr_set(err, -EACCES, "the other end has no certificate of this cluster: %s",
-			  X509_verify_cert_error_string(verified));
+	return reterr_set(
+		err, -EACCES,
+		"the other end has no certificate of this cluster: %s. If only one of the two has new certificates, the other needs `protofs cluster renew`",
+		X509_verify_cert_error_string(verified));
 }
 
 int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err)

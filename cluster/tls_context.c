@@ -50,8 +50,7 @@ static int damaged(const struct identity *identity, const char *what, struct ret
 {
 	return reterr_set(
 		err, -EBADMSG,
-		"%s in '%.250s' is damaged: remove this member from the cluster, and join "
-		"with a new store",
+		"%s in '%.250s' is damaged: `protofs cluster renew` gets a new one from another member",
 		what, identity->directory);
 }
 

@@ -165,8 +165,12 @@ static const struct {
 	const char *name;
 	verb_fn *run;
 } actions[] = {
-	{"create", cluster_create},      {"invite", cluster_invite},        {"join", cluster_join},
-	{"status", cluster_show_status}, {"remove", cluster_remove_member},
+	{"create", cluster_create},
+	{"invite", cluster_invite},
+	{"join", cluster_join},
+	{"status", cluster_show_status},
+	{"remove", cluster_remove_member},
+	{"renew", cluster_renew},
 };
 
 /* Only --help and wrong use come here. */
@@ -174,10 +178,10 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 {
 	switch (key) {
 	case ARGP_KEY_ARG:
-		argp_error(state, "create, invite, join, status or remove, not '%s'", arg);
+		argp_error(state, "create, invite, join, status, remove or renew, not '%s'", arg);
 		return 0;
 	case ARGP_KEY_END:
-		argp_error(state, "create, invite, join, status or remove is missing");
+		argp_error(state, "create, invite, join, status, remove or renew is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -189,12 +193,12 @@ int verb_cluster(int argc, char **argv)
 	static const struct argp argp = {
 		.parser = parse_cluster,
 		.args_doc =
-			"create STORE\ninvite WHERE\njoin STORE WORD\nstatus WHERE\nremove WHERE MEMBER",
+			"create STORE\ninvite WHERE\njoin STORE WORD\nstatus WHERE\nremove WHERE MEMBER\nrenew STORE WORD",
 		.doc = "Keep one store on several machines. `protofs cluster ACTION --help` says more of "
 		       "each action.\v"
 		       "create makes STORE the first member of a new cluster; invite prints a word with "
 		       "which another machine can join; status shows the members; remove takes one of "
-		       "them away.",
+		       "them away; renew gives one a new certificate.",
 	};
 	char name[64];
 

@@ -11,6 +11,7 @@
 
 verb_fn cluster_create;
 verb_fn cluster_join;
+verb_fn cluster_renew;
 verb_fn cluster_invite;
 verb_fn cluster_show_status;
 verb_fn cluster_remove_member;

@@ -449,6 +449,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 	const struct cluster_options options = {
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
+		.election_ms = serve->options->election_ms,
 		.settings = {.data = settings->data, .size = settings->size},
 		.role_changed = role_changed,
 		.copied = copied,

@@ -36,6 +36,7 @@ struct options {
 	uint64_t memory_size; /* of a mem: store */
 	uint64_t receivers;
 	uint64_t spin_us;
+	uint64_t election_ms;
 	char *log_path; /* owned; NULL: syslog */
 	char *http;     /* owned; NULL: nobody can ask by HTTP */
 	bool http_public;

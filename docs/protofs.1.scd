@@ -27,7 +27,8 @@ protofs - a filesystem that keeps everything in a log, with a copy in the cloud
 *protofs* *cluster* *invite* _WHERE_ [*--for* _TIME_]++
 *protofs* *cluster* *join* _STORE_ _WORD_|- [*--listen* _HOST:PORT_] [*--address* _HOST:PORT_]++
 *protofs* *cluster* *status* _WHERE_ [*--json*]++
-*protofs* *cluster* *remove* _WHERE_ _MEMBER_
+*protofs* *cluster* *remove* _WHERE_ _MEMBER_++
+*protofs* *cluster* *renew* _STORE_ *--new-authority*|_WORD_|-
 
 *protofs* *bench* [_DIR_] [*--time* _TIME_]++
 *protofs* *version*
@@ -185,6 +186,10 @@ _Options_
 
 *receivers*=_N_, *spin*=_MICROSECONDS_
 	How many threads wait for requests (one for two processors), and how long they poll for the next request before they sleep (50; 0 is never). On a busy machine they do not poll.
+
+*election_timeout*=_TIME_
+	A member of a cluster that has not heard the writer for this time, or up to twice as long, asks the others to elect
+	another one. The default is 1500ms, and it can be 1s to 1m. Give all members the same.
 
 *debug*
 	Print every request. Implies *-f*.
@@ -436,6 +441,15 @@ Shows the members: who writes, how much the others lack, and what to do if somet
 ## protofs cluster remove WHERE MEMBER
 
 Removes the member with the number _MEMBER_, for good. Its store can be deleted.
+
+## protofs cluster renew STORE WORD
+
+Gives the member _STORE_, which must not be mounted, a new key and certificate. It keeps its data. The certificate comes from the
+authority of the member on which *invite* has printed _WORD_; *-* reads the word from standard input.
+
+*--new-authority*
+	Make a new authority, in the place of a _WORD_. Mount this member, and renew each of the others with one of its words:
+	the writer as the second of three, or the third of five. Afterwards all old certificates, keys and words are worthless.
 
 # THE CLOUD
 

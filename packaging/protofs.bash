@@ -10,7 +10,7 @@ _protofs_options() {
 	clone) echo "$common ${cloud#* } --full --take-over --accept --node= --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --auto-unmount --blob-max= --cache-size=" \
-			"--debug --take-over --take-back --fence-root --flush-interval= --gid= --http= --http-public --log=" \
+			"--debug --election-timeout= --take-over --take-back --fence-root --flush-interval= --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
 			"--strict-root --uid="
 		;;
@@ -56,7 +56,7 @@ _protofs_words() {
 	case $verb:$count in
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
-	cluster:1) echo 'create invite join status remove' ;;
+	cluster:1) echo 'create invite join status remove renew' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }

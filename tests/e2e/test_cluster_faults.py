@@ -262,4 +262,19 @@ def a_writer_that_wakes_from_a_pause_acknowledges_nothing():
         check_eq(read(old / "file"), b"newest", "what the old writer shows")
 
 
+@test
+def a_longer_election_timeout_lets_a_writer_outlast_a_pause():
+    with Cluster(3, "election_timeout=1m") as cluster:
+        writer, term = cluster.writer(), cluster.writer().state()["term"]
+        with open(writer / "file", "wb", buffering=0) as file:
+            pause(writer.mount.pid)
+            try:
+                time.sleep(5)  # by default, the others would have begun an election after 3 s at the latest
+            finally:
+                os.kill(writer.mount.pid, signal.SIGCONT)
+            file.write(b"still the writer")
+            os.fsync(file.fileno())
+        check_eq([member.state()["term"] for member in cluster.members], [term] * 3, "the terms")
+
+
 main()

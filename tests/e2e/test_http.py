@@ -2,7 +2,7 @@
 """-o http=ADDRESS: what monitoring and people of this machine are told of a mount."""
 import http.client
 
-from cluster_lib import free_port
+from cluster_lib import Cluster, free_port
 from lib import *
 
 
@@ -98,6 +98,28 @@ def a_member_is_ill_without_a_writer():
                 first.start()
                 for ask in (ask_first, ask_second):
                     wait_for(lambda ask=ask: health(ask) == (200, "ok\n"), "both are well again")
+
+
+@test
+def a_new_member_is_ill_until_it_has_everything():
+    with Cluster(1, network=True) as cluster:
+        write(cluster.writer() / "file", os.urandom(32 * MIB), sync=True)
+        port = free_port()
+
+        def health():
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)) as connection:
+                connection.request("GET", "/healthz")
+                reply = connection.getresponse()
+                return reply.status, reply.read().decode()
+
+        cluster.options = (f"http=127.0.0.1:{port}",)
+        cluster.network.slow[cluster.writer()] = 0.5
+        new = cluster.add()
+        code, _ = wait_for(lambda: "this member is new" in (answer := health())[1] and answer, "the reason")
+        check_eq(code, 503, "the status while it copies")
+        cluster.network.slow.clear()
+        wait_for(lambda: health() == (200, "ok\n"), "it is well")
+        wait_for(lambda: os.path.exists(new / "file") and os.path.getsize(new / "file") == 32 * MIB, "it has the file")
 
 
 @test

@@ -243,7 +243,7 @@ static void sim_changed(void *arg)
 
 static void sim_start(struct sim_member *m)
 {
-	invariant(core_init(&m->core, m->node, &m->disk, m->sim->random + m->node,
+	invariant(core_init(&m->core, m->node, &m->disk, CORE_ELECTION_MS, m->sim->random + m->node,
 			    m->sim->now_ms) == 0);
 	m->core.save = sim_save;
 	m->core.save_arg = m;

@@ -45,6 +45,14 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	(void)pthread_mutex_unlock(&lock);
 }
 
+void cluster_list(struct cluster *cluster, struct member_list *ret)
+{
+	(void)cluster;
+	(void)pthread_mutex_lock(&lock);
+	*ret = list;
+	(void)pthread_mutex_unlock(&lock);
+}
+
 struct slice cluster_settings(const struct cluster *cluster)
 {
 	(void)cluster;
@@ -301,20 +309,25 @@ START_TEST(the_writer_removes)
 }
 END_TEST
 
-START_TEST(strangers_can_only_join)
+START_TEST(strangers_can_only_show_a_word)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct reterr err = {0};
 	struct invite word;
 
 	invite(3600, &word);
-	for (int type = CONTROL_TYPE_FIRST; type < CONTROL_DONE; type++) {
+	for (int type = CONTROL_TYPE_FIRST; type <= CONTROL_RENEW; type++) {
+		const bool takes_word = type == CONTROL_JOIN || type == CONTROL_RENEW;
 		struct control_request request = {.type = (enum control_type)type,
 						  .address = "c:1"};
 		int r = control_join(&word, &request, &answer, &err);
+		if (type == CONTROL_DONE || type == CONTROL_FAILED) {
+			ck_assert_int_eq(r, -EPIPE);
+			continue;
+		}
 		ck_assert_int_eq(r, -EACCES);
-		ck_assert_msg(strstr(err.text, type == CONTROL_JOIN ? "was used" : "only members"),
-			      "%s", err.text);
+		ck_assert_msg(strstr(err.text, takes_word ? "was used" : "only members"), "%s",
+			      err.text);
 	}
 }
 END_TEST
@@ -351,7 +364,7 @@ int main(void)
 	tcase_add_test(tcase, a_word_that_could_not_be_used_stays_good);
 	tcase_add_test(tcase, the_oldest_of_many_words_goes);
 	tcase_add_test(tcase, the_writer_removes);
-	tcase_add_test(tcase, strangers_can_only_join);
+	tcase_add_test(tcase, strangers_can_only_show_a_word);
 	TCase *text = tcase_create("words");
 	tcase_add_loop_test(text, half_a_word_is_none, 0, (int)ARRAY_SIZE(bad_words));
 	Suite *suite = suite_create("cluster/control");

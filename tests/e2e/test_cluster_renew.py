@@ -1,0 +1,94 @@
+#!/usr/bin/python3
+"""protofs cluster renew: members get new certificates, and keep their data."""
+import shutil
+
+from cluster_lib import *
+
+
+def word_of(member):
+    return protofs("cluster", "invite", "-q", member).out
+
+
+def renew(member, *words, **more):
+    member.mount.umount()
+    done = protofs("cluster", "renew", member.store, *words, **more)
+    member.start()
+    return done
+
+
+def keys_of(member):
+    return {name: read(f"{member.store}/cluster/{name}") for name in ("ca.pem", "ca.key", "node.pem", "node.key")}
+
+
+@test
+def all_members_get_a_new_authority_and_keep_their_data():
+    with Cluster() as cluster:
+        (first, last), writer = cluster.followers(), cluster.writer()
+        before = [keys_of(member) for member in cluster.members]
+        with Work(cluster) as work:
+            work.wait(20)
+            renew(first, "--new-authority")
+            work.wait(20)
+        wait_for(lambda: b"protofs cluster renew" in read(writer / ".ctl/errors"), "the writer says what to do")
+        check_eq(renew(writer, "-", input=word_of(first)).err, "", "warnings")
+        work.check(cluster.writer())
+        write(cluster.writer() / "meanwhile", b"two of three", sync=True)
+        check(not os.path.exists(last / "meanwhile"), "a member with the old authority has got a file")
+        renew(last, "-", input=word_of(first))
+        cluster.wait_level()
+        wait_same(cluster.members)
+        check_eq(read(last / "meanwhile"), b"two of three", "what it has missed")
+        for member, old in zip(cluster.members, before):
+            check_eq([name for name, text in keys_of(member).items() if text == old[name]], [], "what is as before")
+            check_eq(stat.S_IMODE(os.stat(f"{member.store}/cluster/ca.key").st_mode), 0o600, "the mode of the key")
+        check_eq([member.state()["node"] for member in cluster.members], [1, 2, 3], "the numbers")
+
+
+@test
+def old_keys_and_words_are_worthless():
+    with Cluster(1) as cluster, temporary_dir() as base:
+        member, word = cluster.writer(), word_of(cluster.writer())
+        member.mount.umount()
+        shutil.copytree(f"{member.store}", f"{base}/stolen")
+        member.start()
+        protofs("cluster", "status", f"{base}/stolen")
+        renew(member, "--new-authority")
+        refused("cluster", "status", f"{base}/stolen", says=["no certificate of this cluster"])
+        refused("cluster", "join", f"{base}/new", "-", input=word)
+        # Anybody who connects sees the new authority, and can put its fingerprint into the old word.
+        fresh = word_of(member).strip()
+        refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + word.strip()[-32:], says=["was used"])
+
+
+@test
+def a_damaged_certificate_is_replaced():
+    with Cluster(2) as cluster:
+        (member,), writer = cluster.followers(), cluster.writer()
+        member.mount.umount()
+        write(f"{member.store}/cluster/node.key", b"")
+        refused("mount", member.store, member.mount.path, says=["is damaged", "protofs cluster renew"])
+        done = protofs("cluster", "renew", member.store, word_of(writer).strip())
+        check_in("had this authority before", done.err, "the warning")
+        member.start()
+        cluster.wait_level()
+
+
+@test
+def what_is_refused_changes_nothing():
+    with Cluster(3) as cluster, Cluster(1) as other, Store() as plain:
+        member, writer = cluster.followers()[0], cluster.writer()
+        before, node = keys_of(member), member.state()["node"]
+        refused("cluster", "renew", member, "--new-authority", says=["unmount it first"])
+        refused("cluster", "renew", plain, "--new-authority", says=["no member"])
+        member.mount.umount()
+        refused("cluster", "renew", member.store, code=2, says=["--new-authority"])
+        refused("cluster", "renew", member.store, "-", "--new-authority", code=2, says=["--new-authority"])
+        word = word_of(other.writer())
+        refused("cluster", "renew", member.store, "-", input=word, says=["another cluster"])
+        check_eq(len(other.writer().state()["members"]), 1, "the members of the other cluster")
+        protofs("cluster", "remove", cluster.writer(), node)
+        refused("cluster", "renew", member.store, "-", input=word_of(writer), says=["was removed"])
+        check_eq(keys_of(member), before, "the keys")
+
+
+main()
