@@ -4,6 +4,7 @@
  * Most of the time the changes behind the last one are applied. The state is read anew if that leads nowhere:
  *
  *  - The newest Head voids a change that is shown here: its writer was lost before a majority had it.
+ *  - A change that never came to count has named a segment, and the next writer has given its number to another one.
  *  - What comes next needs a segment that a sweep has removed meanwhile. Replay then begins later.
  *
  * The new state takes the place of the old one when it is whole, that is, as soon as it has all items.
@@ -117,6 +118,19 @@ MUST_CHECK static int read_anew(struct tree *tree, const struct head *newest, bo
 	return r;
 }
 
+/* sweep_lock: the whole log is gone, since the first writer was lost before a majority had any of it; 1. */
+MUST_CHECK static int show_nothing(struct tree *tree)
+{
+	struct tree *blank;
+
+	int r = tree_blank(tree->engine, &tree->options, &blank);
+	if (r < 0)
+		return r;
+	exchange(tree, blank);
+	tree_free(blank);
+	return 1;
+}
+
 /* sweep_lock. A merge changes the runs even if it finds no change to add. */
 static bool shows_runs_of(const struct tree *tree, const struct head *newest)
 {
@@ -134,11 +148,15 @@ MUST_CHECK static int follow(struct tree *tree, struct reterr *err)
 	struct head newest;
 
 	int r = head_newest(tree, NULL, &newest, err);
+	if (r == 0 && tree->seq > 0 && !engine_segment_find(tree->engine, &tree->log_before))
+		return show_nothing(tree);
 	if (r <= 0)
 		return r;
 	r = go_on(tree, &newest, err);
 	if (r == -ESTALE)
 		return read_anew(tree, &newest, true, err);
+	if (r == -EBADMSG) /* real damage is met again */
+		return read_anew(tree, &newest, false, err);
 	/* Newer runs take the place of what is in memory, and of older runs, which the writer removes. */
 	if (r == 0 && (newest.replay.seq > tree->replay.seq || !shows_runs_of(tree, &newest)))
 		return read_anew(tree, &newest, false, err);

@@ -202,6 +202,19 @@ static void skip_inodes(struct tree *tree)
 		tree->inode_last = tree->options.term * gap;
 }
 
+/*
+ * A member that comes back may have changes that never reached this writer, and shows them until a Head says where the log ends.
+ * If that fails here, the first change says it.
+ */
+static void begin_as_writer(struct tree *tree)
+{
+	(void)pthread_mutex_lock(&tree->change_lock);
+	skip_inodes(tree);
+	if (!tree->read_only && !tree->log && tree_has_own_log(tree))
+		(void)!log_turn(tree);
+	(void)pthread_mutex_unlock(&tree->change_lock);
+}
+
 int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
 	      struct tree **ret)
 {
@@ -209,11 +222,8 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	int r = tree_blank(e, options, &tree);
 	if (r == 0)
 		r = tree_fill(tree);
-	if (r == 0 && options->member && !options->follows) {
-		(void)pthread_mutex_lock(&tree->change_lock);
-		skip_inodes(tree);
-		(void)pthread_mutex_unlock(&tree->change_lock);
-	}
+	if (r == 0 && options->member && !options->follows)
+		begin_as_writer(tree);
 	if (r < 0) {
 		tree_free(tree);
 		return reterr_set(err, r, "the tree of files cannot be opened: %s", strerror(-r));

@@ -51,7 +51,7 @@ static const char *name_of(uint64_t name)
 static void tree_start(struct member *member, bool follows)
 {
 	const struct tree_options options = {
-		.no_flusher = true, .data_size = 500000, .follows = follows};
+		.no_flusher = true, .data_size = 500000, .follows = follows, .member = true};
 	ck_assert_int_eq(tree_open(member->engine, &options, NULL, &member->tree), 0);
 }
 
@@ -149,7 +149,7 @@ static void lose_power(struct history *history)
 	disk_free(writer->disk);
 	writer->disk = crashed;
 	member_open(writer, false);
-	change_something(history);
+	note_state(history);
 	history->lost = true;
 }
 
@@ -269,8 +269,9 @@ static void step(struct history *history)
 		else
 			copy(history, false);
 	}
-	int r = tree_follow(history->follower.tree, NULL);
-	ck_assert(r == 0 || r == -EAGAIN);
+	struct reterr err = {0};
+	int r = tree_follow(history->follower.tree, &err);
+	ck_assert_msg(r == 0 || r == -EAGAIN, "%d: %s", r, err.text);
 	check_follower(history);
 }
 
@@ -293,6 +294,49 @@ START_TEST(a_follower_shows_what_the_writer_had)
 	member_close(&history->writer);
 	member_close(&history->follower);
 	disk_free(history->writer.disk);
+	disk_free(history->follower.disk);
+	free(history);
+}
+END_TEST
+
+enum lost { LOST_CHANGE, LOST_NAME_OF_SEGMENT, LOST_WHOLE_LOG, LOST_KINDS };
+
+/* The follower has got what no majority had, and must come to show what the next writer has. */
+START_TEST(what_a_lost_writer_had_alone_goes)
+{
+	static const uint8_t bytes[SIZE_MAX_];
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
+	struct history *history = calloc(1, sizeof(*history));
+	struct tree_attr attr;
+
+	ck_assert_ptr_nonnull(history);
+	struct member *writer = &history->writer;
+	member_new(writer, 1, false);
+	member_new(&history->follower, 2, true);
+	struct disk *next = _i == LOST_WHOLE_LOG ? sim_disk_crash(writer->disk, 1) : NULL;
+	ck_assert_int_eq(tree_make(writer->tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_sync(writer->tree, attr.inode, NULL, NULL), 0);
+	if (!next)
+		next = sim_disk_crash(writer->disk, 1);
+	const size_t size = _i == LOST_NAME_OF_SEGMENT ? sizeof(bytes) : 1;
+	ck_assert_int_eq(tree_write(writer->tree, attr.inode, bytes, size, 0, 0), 0);
+	ck_assert_int_eq(tree_flush(writer->tree), 0);
+	/* The log comes, and no segment of data. */
+	while (copy_atoms(history, engine_segment_next(writer->engine, 0), 8))
+		;
+	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
+
+	member_close(writer);
+	disk_free(writer->disk);
+	writer->disk = next;
+	member_open(writer, false);
+	if (_i == LOST_NAME_OF_SEGMENT)
+		ck_assert_int_eq(tree_unlink(writer->tree, TREE_TOP, "a"), 0);
+	note_state(history);
+	catch_up(history);
+	member_close(writer);
+	member_close(&history->follower);
+	disk_free(writer->disk);
 	disk_free(history->follower.disk);
 	free(history);
 }
@@ -396,7 +440,8 @@ int main(void)
 	Suite *suite = suite_create("follow");
 	TCase *tests = tcase_create("follow");
 	tcase_set_timeout(tests, 120);
-	tcase_add_loop_test(tests, a_follower_shows_what_the_writer_had, 1, THOROUGH ? 12 : 4);
+	tcase_add_loop_test(tests, a_follower_shows_what_the_writer_had, 1, THOROUGH ? 40 : 4);
+	tcase_add_loop_test(tests, what_a_lost_writer_had_alone_goes, 0, LOST_KINDS);
 	tcase_add_test(tests, a_merge_reaches_followers_without_a_change);
 	tcase_add_test(tests, a_read_has_the_bytes_of_one_change);
 	suite_add_tcase(suite, tests);
