@@ -5,7 +5,7 @@
  *  2. It is merged with the newest runs, as long as these are not larger than what came before, into a new run. So there are
  *     few runs, and each item is written a few times only.
  *  3. When the new run is durable, and all to which its items point, the log goes on in a new segment, whose Head names the
- *     runs that count now.
+ *     runs that count now. At once it goes on in another one, so that two Heads name them, of which one may be damaged.
  *  4. When that Head is durable, every segment goes that it does not need. It needs its runs, the log behind its replay point,
  *     and every segment into which one of these points.
  *
@@ -212,6 +212,9 @@ MUST_CHECK static int publish(struct tree *tree, struct run *run, unsigned count
 		show(tree, &view, &frozen);
 		r = log_turn(tree);
 	}
+	/* A disk that has no room for the second Head must get its space back all the same. */
+	if (r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) && log_commit_here(tree) == 0)
+		(void)!log_turn(tree);
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	memtable_free(frozen);
 	view_put(view);
@@ -233,7 +236,7 @@ uint64_t count_needed(struct tree *tree)
 	}
 	for (unsigned i = 0; i < view->count; i++) {
 		const struct run *run = view->runs[i];
-		size += run->name.length;
+		size += 2 * run->name.length; /* with its second copy */
 		for (size_t j = 0; j < run->need_count; j++) {
 			segment_by_number(tree, run->needs[j].number)->needed +=
 				run->needs[j].bytes;
@@ -268,14 +271,11 @@ static struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid
 static bool is_needed(const struct tree *tree, const struct engine_segment_info *info,
 		      const struct tree_segment *known)
 {
-	const struct uuid *replay = &tree->replay.segment;
-
 	if (info->inherited)
 		return true;
 	if (info->class == ENGINE_CLASS_TREE_RUN)
 		return is_run_of(tree->view, &info->uuid);
-	if (info->class == ENGINE_CLASS_TREE_LOG &&
-	    memcmp(&info->uuid, replay, sizeof(*replay)) >= 0)
+	if (log_is_replayed(tree, info->class, &info->uuid))
 		return true;
 	if (!known)
 		return false;

@@ -220,6 +220,8 @@ MUST_CHECK int log_adopted(struct tree *tree);
 MUST_CHECK int snapshot_note(struct tree *tree, const struct item *item);
 /* A change of SIZE bytes with HEADER is in the log. */
 void log_count(struct tree *tree, uint64_t size, const uint8_t *header);
+/* change_lock: whether the segment UUID, which has CLASS, is a piece of the log that a mount would read. */
+bool log_is_replayed(const struct tree *tree, enum engine_class class, const struct uuid *uuid);
 /* change_lock: the segment NUMBER takes no more bytes, and is durable on this disk. The next log_commit() waits for the keeper. */
 void log_note_ended(struct tree *tree, uint32_t number);
 /* change_lock: everything that was logged is on this disk, with all data. */

@@ -15,6 +15,7 @@ enum {
 	FORMAT_INDEX = 0x84,
 	FORMAT_HEAD = 0x85,
 	FORMAT_NEEDS = 0x86,
+	FORMAT_GAP = 0x88,
 };
 
 enum {

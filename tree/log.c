@@ -206,6 +206,12 @@ int log_commit(struct tree *tree, bool all_data, const struct remote_caller *cal
 	return r;
 }
 
+bool log_is_replayed(const struct tree *tree, enum engine_class class, const struct uuid *uuid)
+{
+	return class == ENGINE_CLASS_TREE_LOG &&
+	       memcmp(uuid, &tree->replay.segment, sizeof(*uuid)) >= 0;
+}
+
 int log_turn(struct tree *tree)
 {
 	if (tree->log) {

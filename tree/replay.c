@@ -185,7 +185,7 @@ int head_view(struct tree *tree, const struct head *head, struct view **ret, str
 	if (r < 0)
 		return r;
 	for (; r == 0 && there && view->count < head->run_count; view->count++) {
-		r = run_open(tree->engine, &head->runs[view->count], &view->runs[view->count], err);
+		r = run_open(tree, &head->runs[view->count], &view->runs[view->count], err);
 		if (r < 0)
 			break;
 		/* What damage took from our own segments reads as an error, and the rest is good. */
@@ -570,6 +570,20 @@ MUST_CHECK static int replay_newest(struct tree *tree, struct reterr *err, bool 
 	return r;
 }
 
+/* The files as they were at the last checkpoint, which needs one whole Head, and nothing else of the log. */
+MUST_CHECK static int begin_with_runs(struct tree *tree)
+{
+	struct head newest;
+	struct view *view;
+
+	int r = head_newest(tree, NULL, &newest, NULL);
+	if (r == 1)
+		r = newest.run_count ? head_view(tree, &newest, &view, NULL) : 0;
+	if (r != 1)
+		return r;
+	return tree_begin_at(tree, &newest, &(struct chain){.heads = &newest, .count = 1}, view);
+}
+
 int log_replay(struct tree *tree, struct reterr *err)
 {
 	bool begun;
@@ -578,7 +592,10 @@ int log_replay(struct tree *tree, struct reterr *err)
 	/* One damaged Head must not hide all files: the newest one whose log is whole shows them as they were. */
 	if (is_damage(r) && !begun) {
 		tree->damaged = tree->read_only = true;
-		if (replay_newest(tree, NULL, &begun) == -ENOMEM)
+		int again = replay_newest(tree, NULL, &begun);
+		if (!begun && again != -ENOMEM)
+			again = begin_with_runs(tree);
+		if (again == -ENOMEM)
 			r = -ENOMEM;
 	}
 	note_newest(tree);

@@ -1,11 +1,43 @@
 #include "tree/run.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/invariant.h"
 #include "tree/core.h"
 #include "tree/run_format.h"
+
+_Static_assert((int)GAP_SIZE >= (int)ENGINE_PAGE_SIZE, "one damaged page leaves one copy");
+
+/* SIZE bytes of RUN: from its first copy, or else from the second one, which runs of earlier versions do not have. */
+MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
+			       uint64_t offset)
+{
+	const uint64_t second = run->name.length + ENGINE_FRAME_HEADER_SIZE + GAP_SIZE;
+	struct engine_segment_info info;
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	int r = segment_read(e, run->segment, data, size, offset);
+	if (r != -EBADMSG && r != -EIO)
+		return r;
+	engine_segment_info(e, run->segment, &info);
+	/* A cloud that is away must not be waited for twice. */
+	if ((r == -EIO && info.remote > 0) ||
+	    segment_read(e, run->segment, data, size, second + offset) < 0)
+		return r;
+	if (run->report && !atomic_exchange(&run->damage_told, true)) {
+		(void)reterr_set(
+			&event, -EBADMSG,
+			"segment %s, which has names of files, is damaged at byte %" PRIu64
+			". They were read from their second copy, "
+			"and nothing is lost. Look at the disk: `protofs scrub` finds all damage",
+			uuid_format(&run->name.uuid, uuid), offset);
+		run->report(run->report_arg, &event);
+	}
+	return 0;
+}
 
 /* ---- Opening -------------------------------------------------------------------------------- */
 
@@ -70,13 +102,13 @@ MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
 	return r;
 }
 
-int run_open(struct engine *e, const struct head_run *name, struct run **ret, struct reterr *err)
+int run_open(struct tree *tree, const struct head_run *name, struct run **ret, struct reterr *err)
 {
+	struct engine *e = tree->engine;
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_SIZE_MAX};
 	struct engine_segment *segment = engine_segment_find(e, &name->uuid);
 	struct engine_segment_info info;
 	char uuid[UUID_TEXT_LENGTH + 1];
-	size_t got = 0;
 
 	if (segment)
 		engine_segment_info(e, segment, &info);
@@ -92,12 +124,14 @@ int run_open(struct engine *e, const struct head_run *name, struct run **ret, st
 	atomic_store(&run->users, 1);
 	run->segment = segment;
 	run->name = *name;
+	run->report = tree->options.report;
+	run->report_arg = tree->options.arg;
 	size_t size = (size_t)(name->length - name->tail);
 	int r = buf_reserve(&tail, size);
 	if (r == 0)
-		r = engine_read(e, segment, tail.data, size, name->tail, 0, &got, err);
+		r = run_read(e, run, tail.data, size, name->tail);
 	if (r == 0)
-		r = parse_tail(run, (struct slice){.data = tail.data, .size = got});
+		r = parse_tail(run, (struct slice){.data = tail.data, .size = size});
 	if (r == 0)
 		r = run->block_count > 1 ? 0 : -EBADMSG;
 	if (r == 0) /* the last entry is that of the end */
@@ -177,8 +211,7 @@ MUST_CHECK static int block_read(const struct run_source *source, size_t number,
 	block->run = run;
 	block->number = (uint32_t)number;
 	block->size = (size_t)place->size;
-	int r = segment_read(source->engine, source->run->segment, block->bytes, block->size,
-			     place->offset);
+	int r = run_read(source->engine, source->run, block->bytes, block->size, place->offset);
 	if (r < 0) {
 		free(block);
 		return r == -ENOENT ? -EREMCHG : r;

@@ -42,6 +42,10 @@ struct run {
 	struct key last; /* of its items */
 	struct run_need *needs;
 	size_t need_count;
+	/* Of the tree's options. A run can outlive the tree that has opened it. */
+	void (*report)(void *arg, const struct reterr *event);
+	void *report_arg;
+	atomic_bool damage_told;
 };
 
 /* Whether RUN may have an item from FROM to TO. */
@@ -51,7 +55,7 @@ static inline bool run_reaches(const struct run *run, struct key from, struct ke
 }
 
 /* Reads what describes the run. -ENOENT it is not there, or not whole. -EBADMSG. */
-MUST_CHECK int run_open(struct engine *e, const struct head_run *name, struct run **ret,
+MUST_CHECK int run_open(struct tree *tree, const struct head_run *name, struct run **ret,
 			struct reterr *err);
 struct run *run_get(struct run *run);
 void run_put(struct run *run); /* accepts NULL */

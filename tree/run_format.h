@@ -1,6 +1,6 @@
 /*
  * The bytes of a run: blocks of versions, each in a frame; then frames that say where the blocks are, and which segments the
- * items need.
+ * items need. Behind a gap, all these frames follow once more: any block may have the only name that leads to many files.
  */
 #ifndef PROTOFS_TREE_RUN_FORMAT_H
 #define PROTOFS_TREE_RUN_FORMAT_H
@@ -15,6 +15,7 @@ enum {
 	NEED_SIZE = 40,        /* 16 UUID, u32 number, class; u64 bytes, end */
 	TAIL_FRAME_MAX = 512 << 10,
 	TAIL_SIZE_MAX = 1 << 30,
+	GAP_SIZE = 64 << 10, /* no page that the engine verifies has a byte in both copies */
 };
 
 #endif

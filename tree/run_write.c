@@ -1,7 +1,8 @@
-/* Writing a run: one block after the other, then what describes them. */
+/* Writing a run: one block after the other, then what describes them, then all of it again. */
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/invariant.h"
 #include "base/mutation.h"
 #include "tree/core.h"
 #include "tree/run.h"
@@ -139,6 +140,41 @@ MUST_CHECK static int append_needs(struct run_writer *writer)
 	return r < 0 ? r : append_all(writer, FORMAT_NEEDS, NEED_SIZE, &bytes);
 }
 
+/* The frame at *OFFSET is appended once more, and OFFSET goes behind it. PAYLOAD has room for the largest one. */
+MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *payload,
+				   uint64_t *offset)
+{
+	struct engine *e = writer->tree->engine;
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	uint64_t unused;
+
+	int r = segment_read(e, writer->segment, header, sizeof(header), *offset);
+	if (r < 0)
+		return r;
+	const struct iovec iov = {.iov_base = payload, .iov_len = (size_t)load_le64(header)};
+	invariant(iov.iov_len <= TAIL_FRAME_MAX);
+	r = segment_read(e, writer->segment, payload, iov.iov_len, *offset + sizeof(header));
+	*offset += sizeof(header) + iov.iov_len;
+	return r < 0 ? r : engine_segment_atom(e, writer->segment, header[8], &iov, 1, &unused);
+}
+
+/* It lies behind the length that the run's name says. */
+MUST_CHECK static int append_second_copy(const struct run_writer *writer)
+{
+	uint8_t *payload = calloc(1, TAIL_FRAME_MAX);
+	const struct iovec gap = {.iov_base = payload, .iov_len = GAP_SIZE};
+	uint64_t unused;
+
+	if (!payload)
+		return -ENOMEM;
+	int r = engine_segment_atom(writer->tree->engine, writer->segment, FORMAT_GAP, &gap, 1,
+				    &unused);
+	for (uint64_t offset = 0; r == 0 && offset < writer->name.length;)
+		r = repeat_frame(writer, payload, &offset);
+	free(payload);
+	return r;
+}
+
 int run_write_end(struct run_writer *writer, struct run **ret)
 {
 	struct engine *e = writer->tree->engine;
@@ -154,10 +190,12 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 		r = append_all(writer, FORMAT_INDEX, INDEX_ENTRY_SIZE, &writer->index);
 	if (r == 0)
 		r = append_needs(writer);
+	if (r == 0)
+		r = append_second_copy(writer);
 	if (r == 0 && !mutated(MUTATE_TREE_RUN_NOT_FLUSHED))
 		r = engine_commit(e, &all, 1, NULL);
 	if (r == 0)
-		r = run_open(e, &writer->name, ret, NULL);
+		r = run_open(writer->tree, &writer->name, ret, NULL);
 	if (r == 0) {
 		engine_segment_end(e, writer->segment);
 		writer->segment = NULL;

@@ -48,8 +48,8 @@ static bool is_victim(struct tree *tree, struct tree_segment *segment)
 {
 	struct engine_segment_info info;
 
-	if (!segment->engine || segment == tree->data || segment == tree->log ||
-	    uuid_equal(&segment->uuid, &tree->replay.segment))
+	if (!segment->engine || segment == tree->data ||
+	    log_is_replayed(tree, segment->class, &segment->uuid))
 		return false;
 	engine_segment_info(tree->engine, segment->engine, &info);
 	return !info.inherited && (segment->needed * 100 < info.length * VICTIM_PERCENT ||
