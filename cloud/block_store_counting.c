@@ -8,15 +8,14 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdlib.h>
 
 #include <protofs/clock.h>
 
+#include "cloud/block_wrapper.h"
 #include "cloud/cloud.h"
 
 struct counting {
-	struct block_store base;
-	struct block_store *below;
+	struct block_wrapper wrapper;
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
 	_Atomic uint64_t failures;
@@ -28,9 +27,9 @@ struct counting {
 	atomic_bool failed;        /* whether there is one */
 };
 
-static struct counting *counting_of(struct block_store *base)
+static struct counting *counting_of(struct block_wrapper *wrapper)
 {
-	return (struct counting *)base;
+	return (struct counting *)wrapper;
 }
 
 /* An answer is no failure, nor is what never left the machine. */
@@ -46,22 +45,30 @@ static uint64_t now_ms(void)
 	return clock->now_ms(clock);
 }
 
-/* Before a call; note() comes behind it. */
-static void begin(struct counting *counting)
+static void count_request(struct counting *counting, const struct block_call *call, int r)
 {
-	if (atomic_fetch_add(&counting->running, 1) == 0)
-		atomic_store(&counting->moved_ms, now_ms());
+	static const enum block_request requests[] = {
+		[BLOCK_PUT] = BLOCK_REQUEST_PUT,       [BLOCK_REPLACE] = BLOCK_REQUEST_PUT,
+		[BLOCK_GET] = BLOCK_REQUEST_GET,       [BLOCK_GET_RANGE] = BLOCK_REQUEST_GET,
+		[BLOCK_HEAD] = BLOCK_REQUEST_HEAD,     [BLOCK_LIST] = BLOCK_REQUEST_LIST,
+		[BLOCK_DELETE] = BLOCK_REQUEST_DELETE, [BLOCK_DELETE_ALL] = BLOCK_REQUEST_DELETE,
+	};
+	const enum block_request request = requests[call->method];
+
+	if (r != -EINVAL && r != -ECANCELED)
+		(void)atomic_fetch_add(&counting->requests[request], 1);
+	if (r == 0 && request == BLOCK_REQUEST_PUT)
+		(void)atomic_fetch_add(&counting->bytes_sent, call->size);
+	if (r == 0 && request == BLOCK_REQUEST_GET)
+		(void)atomic_fetch_add(&counting->bytes_received, call->method == BLOCK_GET
+									  ? call->ret_head->size
+									  : *call->ret_size);
 }
 
-/* After a call that returned R, with DETAILS of its own. Returns R, and the details in ERR. */
-static int note(struct counting *counting, enum block_request kind, int r,
-		const struct reterr *details, struct reterr *err)
+/* A call has returned R, with DETAILS. The place had been silent since SINCE_MS, so a failure counts from then on. */
+static void note_outcome(struct counting *counting, int r, const struct reterr *details,
+			 uint64_t since_ms)
 {
-	/* What failed after a silence has failed for as long. */
-	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, now_ms());
-	(void)atomic_fetch_sub(&counting->running, 1);
-	if (r != -EINVAL && r != -ECANCELED)
-		(void)atomic_fetch_add(&counting->requests[kind], 1);
 	if (is_failure(r)) {
 		(void)atomic_fetch_add(&counting->failures, 1);
 		pthread_mutex_lock(&counting->lock);
@@ -78,113 +85,26 @@ static int note(struct counting *counting, enum block_request kind, int r,
 		atomic_store(&counting->failed, false);
 		pthread_mutex_unlock(&counting->lock);
 	}
-	if (r < 0 && err)
-		*err = *details;
+}
+
+static int counting_around(struct block_wrapper *wrapper, struct block_call *call,
+			   struct reterr *err)
+{
+	struct counting *counting = counting_of(wrapper);
+	struct reterr details = {0};
+
+	if (atomic_fetch_add(&counting->running, 1) == 0)
+		atomic_store(&counting->moved_ms, now_ms());
+	const int r = block_wrapper_pass(wrapper, call, &details);
+	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, now_ms());
+	(void)atomic_fetch_sub(&counting->running, 1);
+
+	const int outcome = call->ended ? 0 : r;
+	count_request(counting, call, outcome);
+	note_outcome(counting, outcome, &details, since_ms);
+	if (outcome < 0 && err)
+		*err = details;
 	return r;
-}
-
-static int counting_put(struct block_store *base, const char *key, const void *data, size_t size,
-			uint64_t first_frame, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_put(counting->below, key, data, size, first_frame, &details);
-	if (r == 0)
-		(void)atomic_fetch_add(&counting->bytes_sent, size);
-	return note(counting, BLOCK_REQUEST_PUT, r, &details, err);
-}
-
-static int counting_replace(struct block_store *base, const char *key, const void *data,
-			    size_t size, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_replace(counting->below, key, data, size, &details);
-	if (r == 0)
-		(void)atomic_fetch_add(&counting->bytes_sent, size);
-	return note(counting, BLOCK_REQUEST_PUT, r, &details, err);
-}
-
-static int counting_get(struct block_store *base, const char *key, void *data, size_t size_max,
-			struct block_head *ret, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_get(counting->below, key, data, size_max, ret, &details);
-	if (r == 0)
-		(void)atomic_fetch_add(&counting->bytes_received, ret->size);
-	return note(counting, BLOCK_REQUEST_GET, r, &details, err);
-}
-
-static int counting_get_range(struct block_store *base, const char *key, void *data, size_t size,
-			      uint64_t offset, size_t *ret, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_get_range(counting->below, key, data, size, offset, ret, &details);
-	if (r == 0)
-		(void)atomic_fetch_add(&counting->bytes_received, *ret);
-	return note(counting, BLOCK_REQUEST_GET, r, &details, err);
-}
-
-static int counting_head(struct block_store *base, const char *key, struct block_head *ret,
-			 struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_head(counting->below, key, ret, &details);
-	return note(counting, BLOCK_REQUEST_HEAD, r, &details, err);
-}
-
-struct listing {
-	block_store_list_fn *fn;
-	void *arg;
-	int ended; /* FN's negative return: its caller's will, no failure */
-};
-
-static int tell(void *arg, const char *key, uint64_t size)
-{
-	struct listing *listing = arg;
-	int r = listing->fn(listing->arg, key, size);
-	listing->ended = r < 0 ? r : 0;
-	return r;
-}
-
-static int counting_list(struct block_store *base, const char *prefix, const char *after,
-			 block_store_list_fn *fn, void *arg, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct listing listing = {.fn = fn, .arg = arg};
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_list(counting->below, prefix, after, tell, &listing, &details);
-	int noted = listing.ended ? 0 : r;
-	(void)note(counting, BLOCK_REQUEST_LIST, noted, &details, err);
-	return r;
-}
-
-static int counting_delete(struct block_store *base, const char *key, struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_delete(counting->below, key, &details);
-	return note(counting, BLOCK_REQUEST_DELETE, r, &details, err);
-}
-
-static int counting_delete_all(struct block_store *base, const char *const *keys, size_t count,
-			       struct reterr *err)
-{
-	struct counting *counting = counting_of(base);
-	struct reterr details = {0};
-	begin(counting);
-	int r = block_store_delete_all(counting->below, keys, count, &details);
-	return note(counting, BLOCK_REQUEST_DELETE, r, &details, err);
 }
 
 static uint64_t greater(uint64_t a, uint64_t b)
@@ -192,65 +112,37 @@ static uint64_t greater(uint64_t a, uint64_t b)
 	return a > b ? a : b;
 }
 
-static void counting_status(struct block_store *base, struct block_store_status *ret)
+static void counting_status(struct block_wrapper *wrapper, struct block_store_status *status)
 {
-	struct counting *counting = counting_of(base);
-	struct block_store_status status = {0};
-	block_store_status(counting->below, &status);
+	struct counting *counting = counting_of(wrapper);
 	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
-		status.requests[i] =
-			greater(status.requests[i], atomic_load(&counting->requests[i]));
-	status.bytes_sent = atomic_load(&counting->bytes_sent);
-	status.bytes_received = atomic_load(&counting->bytes_received);
-	status.failures = atomic_load(&counting->failures);
-	status.moved_ms = atomic_load(&counting->running) == 0
-				  ? 0
-				  : greater(status.moved_ms, atomic_load(&counting->moved_ms));
+		status->requests[i] =
+			greater(status->requests[i], atomic_load(&counting->requests[i]));
+	status->bytes_sent = atomic_load(&counting->bytes_sent);
+	status->bytes_received = atomic_load(&counting->bytes_received);
+	status->failures = atomic_load(&counting->failures);
+	status->moved_ms = atomic_load(&counting->running) == 0
+				   ? 0
+				   : greater(status->moved_ms, atomic_load(&counting->moved_ms));
 	pthread_mutex_lock(&counting->lock);
-	status.last_error = counting->last_error;
-	status.failing_since_ms = counting->failing_since_ms;
+	status->last_error = counting->last_error;
+	status->failing_since_ms = counting->failing_since_ms;
 	pthread_mutex_unlock(&counting->lock);
-	*ret = status;
 }
 
-static void counting_stop(struct block_store *base)
+static void counting_done(struct block_wrapper *wrapper)
 {
-	block_store_stop(counting_of(base)->below);
+	(void)pthread_mutex_destroy(&counting_of(wrapper)->lock);
 }
-
-static void counting_free(struct block_store *base)
-{
-	struct counting *counting = counting_of(base);
-	block_store_free(counting->below);
-	(void)pthread_mutex_destroy(&counting->lock);
-	free(counting);
-}
-
-static const struct block_store_ops counting_ops = {
-	.name = "counting",
-	.put = counting_put,
-	.replace = counting_replace,
-	.get = counting_get,
-	.get_range = counting_get_range,
-	.head = counting_head,
-	.list = counting_list,
-	.delete = counting_delete,
-	.delete_all = counting_delete_all,
-	.status = counting_status,
-	.stop = counting_stop,
-	.free = counting_free,
-};
 
 int block_store_counting_new(struct block_store *below, struct block_store **ret)
 {
-	struct counting *counting = calloc(1, sizeof(*counting));
-	if (!counting) {
-		block_store_free(below);
+	static const struct block_wrapper_ops ops = {
+		.around = counting_around, .status = counting_status, .done = counting_done};
+	struct counting *counting = block_wrapper_new(sizeof(*counting), &ops, below);
+	if (!counting)
 		return -ENOMEM;
-	}
-	counting->base.ops = &counting_ops;
-	counting->below = below;
 	(void)pthread_mutex_init(&counting->lock, NULL);
-	*ret = &counting->base;
+	*ret = &counting->wrapper.base;
 	return 0;
 }

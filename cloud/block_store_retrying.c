@@ -18,12 +18,11 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <sys/random.h>
 #include <time.h>
 
 #include "base/hash.h"
+#include "cloud/block_wrapper.h"
 #include "cloud/cloud.h"
 
 enum {
@@ -41,8 +40,7 @@ struct sleeper {
 };
 
 struct retrying {
-	struct block_store base;
-	struct block_store *below;
+	struct block_wrapper wrapper;
 	struct retry_options options;
 	atomic_bool stopped;
 	_Atomic uint64_t retries;
@@ -53,9 +51,9 @@ struct retrying {
 	struct sleeper *sleepers;
 };
 
-static struct retrying *retrying_of(struct block_store *base)
+static struct retrying *retrying_of(struct block_wrapper *wrapper)
 {
-	return (struct retrying *)base;
+	return (struct retrying *)wrapper;
 }
 
 /* ---- Waiting ---- */
@@ -153,38 +151,38 @@ static int give_up(struct reterr *err, const struct reterr *cause, unsigned atte
 	return r;
 }
 
-/* What one attempt of a call is. AMBIGUOUS: an earlier one may have taken effect. */
-struct call {
-	struct block_store *below;
-	int (*attempt)(struct call *call, bool ambiguous, struct reterr *err);
-	const char *key;
-	const void *source;
-	void *target;
-	size_t size;
-	uint64_t offset; /* or the first frame */
-	size_t *ret_size;
-	struct block_head *ret_head;
-	/* Of a listing: what to go on behind, and whether FN ended it. */
-	block_store_list_fn *fn;
-	void *arg;
-	char after[BLOCK_KEY_MAX + 1];
-	bool ended;
-};
-
-static int run(struct block_store *base, struct call *call, struct reterr *err)
+/* A put has found its key taken, perhaps by an earlier attempt of its own. ERR keeps that answer if the bytes are others. */
+static int compare(struct block_store *below, const struct block_call *put, struct reterr *err)
 {
-	struct retrying *retrying = retrying_of(base);
+	struct block_head head;
+	struct reterr why = {0};
+	int r = block_store_head(below, put->key, &head, &why);
+	if (r == -ENOENT)
+		r = reterr_set(&why, -EAGAIN, "%s was there and is gone", put->key);
+	if (r < 0) {
+		*err = why;
+		return r;
+	}
+	struct hash hash = hash_of(put->source, put->size);
+	return head.size == put->size && hash_equal(&head.hash, &hash) ? 0 : -EEXIST;
+}
+
+static int retrying_around(struct block_wrapper *wrapper, struct block_call *call,
+			   struct reterr *err)
+{
+	struct retrying *retrying = retrying_of(wrapper);
 	const struct clock *clock = retrying->options.clock;
 	uint64_t start_ms = clock->now_ms(clock);
 	unsigned taken = 0;
 	struct reterr details;
 
-	call->below = retrying->below;
 	for (unsigned attempts = 1;; attempts++) {
 		if (atomic_load(&retrying->stopped))
 			return stopped(err);
 		details = (struct reterr){0};
-		int r = call->attempt(call, attempts > 1, &details);
+		int r = block_wrapper_pass(wrapper, call, &details);
+		if (r == -EEXIST && call->method == BLOCK_PUT && attempts > 1)
+			r = compare(wrapper->below, call, &details);
 		if (r != -EAGAIN || call->ended) {
 			if (r == 0)
 				give_back(retrying, taken);
@@ -203,213 +201,36 @@ static int run(struct block_store *base, struct call *call, struct reterr *err)
 	}
 }
 
-/* ---- The calls ---- */
-
-/* The key is taken, perhaps by ourselves. -ENOENT: not any more. */
-static int compare(struct call *call, const struct reterr *taken, struct reterr *err)
-{
-	struct block_head head;
-	int r = block_store_head(call->below, call->key, &head, err);
-	if (r == -ENOENT)
-		return reterr_set(err, -EAGAIN, "%s was there and is gone", call->key);
-	if (r < 0)
-		return r;
-	struct hash hash = hash_of(call->source, call->size);
-	if (head.size == call->size && hash_equal(&head.hash, &hash))
-		return 0;
-	if (err)
-		*err = *taken;
-	return -EEXIST;
-}
-
-static int attempt_put(struct call *call, bool ambiguous, struct reterr *err)
-{
-	struct reterr details = {0};
-	int r = block_store_put(call->below, call->key, call->source, call->size, call->offset,
-				&details);
-	if (r == -EEXIST && ambiguous)
-		return compare(call, &details, err);
-	if (r < 0 && err)
-		*err = details;
-	return r;
-}
-
-static int retrying_put(struct block_store *base, const char *key, const void *data, size_t size,
-			uint64_t first_frame, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_put,
-			    .key = key,
-			    .source = data,
-			    .size = size,
-			    .offset = first_frame};
-	return run(base, &call, err);
-}
-
-static int attempt_replace(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_replace(call->below, call->key, call->source, call->size, err);
-}
-
-static int retrying_replace(struct block_store *base, const char *key, const void *data,
-			    size_t size, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_replace, .key = key, .source = data, .size = size};
-	return run(base, &call, err);
-}
-
-static int attempt_get(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_get(call->below, call->key, call->target, call->size, call->ret_head,
-			       err);
-}
-
-static int retrying_get(struct block_store *base, const char *key, void *data, size_t size_max,
-			struct block_head *ret, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_get,
-			    .key = key,
-			    .target = data,
-			    .size = size_max,
-			    .ret_head = ret};
-	return run(base, &call, err);
-}
-
-static int attempt_get_range(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_get_range(call->below, call->key, call->target, call->size, call->offset,
-				     call->ret_size, err);
-}
-
-static int retrying_get_range(struct block_store *base, const char *key, void *data, size_t size,
-			      uint64_t offset, size_t *ret, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_get_range,
-			    .key = key,
-			    .target = data,
-			    .size = size,
-			    .offset = offset,
-			    .ret_size = ret};
-	return run(base, &call, err);
-}
-
-static int attempt_head(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_head(call->below, call->key, call->ret_head, err);
-}
-
-static int retrying_head(struct block_store *base, const char *key, struct block_head *ret,
-			 struct reterr *err)
-{
-	struct call call = {.attempt = attempt_head, .key = key, .ret_head = ret};
-	return run(base, &call, err);
-}
-
-static int tell(void *arg, const char *key, uint64_t size)
-{
-	struct call *call = arg;
-	int r = call->fn(call->arg, key, size);
-	(void)snprintf(call->after, sizeof(call->after), "%s", key);
-	call->ended = r < 0;
-	return r;
-}
-
-static int attempt_list(struct call *call, bool ambiguous, struct reterr *err)
-{
-	char after[BLOCK_KEY_MAX + 1];
-	(void)ambiguous;
-	(void)snprintf(after, sizeof(after), "%s", call->after);
-	return block_store_list(call->below, call->key, after, tell, call, err);
-}
-
-static int retrying_list(struct block_store *base, const char *prefix, const char *after,
-			 block_store_list_fn *fn, void *arg, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_list, .key = prefix, .fn = fn, .arg = arg};
-	/* Cut: no key is longer, so what is greater than AFTER stays so. */
-	(void)snprintf(call.after, sizeof(call.after), "%s", after);
-	return run(base, &call, err);
-}
-
-static int attempt_delete(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_delete(call->below, call->key, err);
-}
-
-static int retrying_delete(struct block_store *base, const char *key, struct reterr *err)
-{
-	struct call call = {.attempt = attempt_delete, .key = key};
-	return run(base, &call, err);
-}
-
-static int attempt_delete_all(struct call *call, bool ambiguous, struct reterr *err)
-{
-	(void)ambiguous;
-	return block_store_delete_all(call->below, call->source, call->size, err);
-}
-
-static int retrying_delete_all(struct block_store *base, const char *const *keys, size_t count,
-			       struct reterr *err)
-{
-	struct call call = {.attempt = attempt_delete_all, .source = keys, .size = count};
-	return run(base, &call, err);
-}
-
 /* ---- The rest ---- */
 
-static void retrying_status(struct block_store *base, struct block_store_status *ret)
+static void retrying_status(struct block_wrapper *wrapper, struct block_store_status *status)
 {
-	struct retrying *retrying = retrying_of(base);
-	struct block_store_status status = {0};
-	block_store_status(retrying->below, &status);
-	status.retries += atomic_load(&retrying->retries);
+	struct retrying *retrying = retrying_of(wrapper);
+	status->retries += atomic_load(&retrying->retries);
 	pthread_mutex_lock(&retrying->lock);
 	for (const struct sleeper *s = retrying->sleepers; s; s = s->next) {
-		status.retrying++;
-		if (!status.next_retry_ms || s->until_ms < status.next_retry_ms)
-			status.next_retry_ms = s->until_ms;
+		status->retrying++;
+		if (!status->next_retry_ms || s->until_ms < status->next_retry_ms)
+			status->next_retry_ms = s->until_ms;
 	}
 	pthread_mutex_unlock(&retrying->lock);
-	*ret = status;
 }
 
-static void retrying_stop(struct block_store *base)
+static void retrying_stop(struct block_wrapper *wrapper)
 {
-	struct retrying *retrying = retrying_of(base);
+	struct retrying *retrying = retrying_of(wrapper);
 	pthread_mutex_lock(&retrying->lock);
 	atomic_store(&retrying->stopped, true);
 	(void)pthread_cond_broadcast(&retrying->wake);
 	pthread_mutex_unlock(&retrying->lock);
-	block_store_stop(retrying->below);
 }
 
-static void retrying_free(struct block_store *base)
+static void retrying_done(struct block_wrapper *wrapper)
 {
-	struct retrying *retrying = retrying_of(base);
-	block_store_free(retrying->below);
+	struct retrying *retrying = retrying_of(wrapper);
 	(void)pthread_cond_destroy(&retrying->wake);
 	(void)pthread_mutex_destroy(&retrying->lock);
-	free(retrying);
 }
-
-static const struct block_store_ops retrying_ops = {
-	.name = "retrying",
-	.put = retrying_put,
-	.replace = retrying_replace,
-	.get = retrying_get,
-	.get_range = retrying_get_range,
-	.head = retrying_head,
-	.list = retrying_list,
-	.delete = retrying_delete,
-	.delete_all = retrying_delete_all,
-	.status = retrying_status,
-	.stop = retrying_stop,
-	.free = retrying_free,
-};
 
 static uint64_t seed_of(const struct retry_options *options)
 {
@@ -422,13 +243,13 @@ static uint64_t seed_of(const struct retry_options *options)
 int block_store_retrying_new(struct block_store *below, const struct retry_options *options,
 			     struct block_store **ret)
 {
-	struct retrying *retrying = calloc(1, sizeof(*retrying));
-	if (!retrying) {
-		block_store_free(below);
+	static const struct block_wrapper_ops ops = {.around = retrying_around,
+						     .status = retrying_status,
+						     .stop = retrying_stop,
+						     .done = retrying_done};
+	struct retrying *retrying = block_wrapper_new(sizeof(*retrying), &ops, below);
+	if (!retrying)
 		return -ENOMEM;
-	}
-	retrying->base.ops = &retrying_ops;
-	retrying->below = below;
 	retrying->options = *options;
 	if (!options->deadline_ms)
 		retrying->options.deadline_ms = DEADLINE_MS;
@@ -444,6 +265,6 @@ int block_store_retrying_new(struct block_store *below, const struct retry_optio
 	(void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
 	(void)pthread_cond_init(&retrying->wake, &attributes);
 	(void)pthread_condattr_destroy(&attributes);
-	*ret = &retrying->base;
+	*ret = &retrying->wrapper.base;
 	return 0;
 }

@@ -5,35 +5,13 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "base/hash.h"
 #include "base/mutation.h"
+#include "cloud/block_wrapper.h"
 #include "cloud/cloud.h"
 
 enum { ATTEMPTS = 2 };
-
-struct verifying {
-	struct block_store base;
-	struct block_store *below;
-};
-
-static struct block_store *below_of(struct block_store *base)
-{
-	return ((struct verifying *)base)->below;
-}
-
-static int verifying_put(struct block_store *base, const char *key, const void *data, size_t size,
-			 uint64_t first_frame, struct reterr *err)
-{
-	return block_store_put(below_of(base), key, data, size, first_frame, err);
-}
-
-static int verifying_replace(struct block_store *base, const char *key, const void *data,
-			     size_t size, struct reterr *err)
-{
-	return block_store_replace(below_of(base), key, data, size, err);
-}
 
 static int verify(const char *key, const void *data, size_t size_max, struct block_head *head,
 		  struct reterr *err)
@@ -56,92 +34,31 @@ static int verify(const char *key, const void *data, size_t size_max, struct blo
 			  hash_format(&head->hash, want));
 }
 
-static int verifying_get(struct block_store *base, const char *key, void *data, size_t size_max,
-			 struct block_head *ret, struct reterr *err)
+static int verifying_around(struct block_wrapper *wrapper, struct block_call *call,
+			    struct reterr *err)
 {
+	if (call->method != BLOCK_GET)
+		return block_wrapper_pass(wrapper, call, err);
+
 	struct block_head head;
-	int r = 0;
-	for (unsigned i = 0; i < ATTEMPTS; i++) {
-		r = block_store_get(below_of(base), key, data, size_max, &head, err);
+	int r = -EBADMSG;
+	for (unsigned i = 0; i < ATTEMPTS && r == -EBADMSG; i++) {
+		r = block_store_get(wrapper->below, call->key, call->target, call->size, &head,
+				    err);
 		if (r == 0)
-			r = verify(key, data, size_max, &head, err);
-		if (r != -EBADMSG)
-			break;
+			r = verify(call->key, call->target, call->size, &head, err);
 	}
 	if (r == 0)
-		*ret = head;
+		*call->ret_head = head;
 	return r;
 }
 
-static int verifying_get_range(struct block_store *base, const char *key, void *data, size_t size,
-			       uint64_t offset, size_t *ret, struct reterr *err)
-{
-	return block_store_get_range(below_of(base), key, data, size, offset, ret, err);
-}
-
-static int verifying_head(struct block_store *base, const char *key, struct block_head *ret,
-			  struct reterr *err)
-{
-	return block_store_head(below_of(base), key, ret, err);
-}
-
-static int verifying_list(struct block_store *base, const char *prefix, const char *after,
-			  block_store_list_fn *fn, void *arg, struct reterr *err)
-{
-	return block_store_list(below_of(base), prefix, after, fn, arg, err);
-}
-
-static int verifying_delete(struct block_store *base, const char *key, struct reterr *err)
-{
-	return block_store_delete(below_of(base), key, err);
-}
-
-static int verifying_delete_all(struct block_store *base, const char *const *keys, size_t count,
-				struct reterr *err)
-{
-	return block_store_delete_all(below_of(base), keys, count, err);
-}
-
-static void verifying_status(struct block_store *base, struct block_store_status *ret)
-{
-	block_store_status(below_of(base), ret);
-}
-
-static void verifying_stop(struct block_store *base)
-{
-	block_store_stop(below_of(base));
-}
-
-static void verifying_free(struct block_store *base)
-{
-	block_store_free(below_of(base));
-	free(base);
-}
-
-static const struct block_store_ops verifying_ops = {
-	.name = "verifying",
-	.put = verifying_put,
-	.replace = verifying_replace,
-	.get = verifying_get,
-	.get_range = verifying_get_range,
-	.head = verifying_head,
-	.list = verifying_list,
-	.delete = verifying_delete,
-	.delete_all = verifying_delete_all,
-	.status = verifying_status,
-	.stop = verifying_stop,
-	.free = verifying_free,
-};
-
 int block_store_verifying_new(struct block_store *below, struct block_store **ret)
 {
-	struct verifying *verifying = calloc(1, sizeof(*verifying));
-	if (!verifying) {
-		block_store_free(below);
+	static const struct block_wrapper_ops ops = {.around = verifying_around};
+	struct block_wrapper *wrapper = block_wrapper_new(sizeof(*wrapper), &ops, below);
+	if (!wrapper)
 		return -ENOMEM;
-	}
-	verifying->base.ops = &verifying_ops;
-	verifying->below = below;
-	*ret = &verifying->base;
+	*ret = &wrapper->base;
 	return 0;
 }
