@@ -7,9 +7,6 @@
 
 #include "base/invariant.h"
 
-#define WAL_PREFIX "wal/"
-#define ROOTS_PREFIX "roots/"
-
 /* Moves TEXT behind EXPECTED, or leaves it. */
 static bool skip(const char **text, const char *expected)
 {
@@ -61,7 +58,7 @@ static bool take_range(const char **text, struct block_key *key)
 static bool take_key(const char **text, struct block_key *key)
 {
 	const unsigned digits = BLOCK_KEY_POSITION_DIGITS;
-	if (skip(text, WAL_PREFIX)) {
+	if (skip(text, BLOCK_KEY_SEGMENTS)) {
 		if (!take_uuid(text, &key->segment) || !skip(text, "/") ||
 		    !take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position))
 			return false;
@@ -71,7 +68,7 @@ static bool take_key(const char **text, struct block_key *key)
 		key->kind = BLOCK_KEY_DELTA;
 		return take_range(text, key);
 	}
-	if (skip(text, ROOTS_PREFIX)) {
+	if (skip(text, BLOCK_KEY_MANIFESTS)) {
 		key->kind = BLOCK_KEY_ROOT;
 		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
 	}
@@ -97,16 +94,16 @@ char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_M
 	(void)uuid_format(&key->segment, uuid);
 	switch (key->kind) {
 	case BLOCK_KEY_BLOCK:
-		length = snprintf(text, BLOCK_KEY_MAX + 1, WAL_PREFIX "%s/%020" PRIu64, uuid,
-				  key->position);
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_SEGMENTS "%s/%020" PRIu64,
+				  uuid, key->position);
 		break;
 	case BLOCK_KEY_DELTA:
 		length = snprintf(text, BLOCK_KEY_MAX + 1,
-				  WAL_PREFIX "%s/%020" PRIu64 "+%010" PRIu64 "-%010" PRIu64, uuid,
-				  key->position, key->from, key->to);
+				  BLOCK_KEY_SEGMENTS "%s/%020" PRIu64 "+%010" PRIu64 "-%010" PRIu64,
+				  uuid, key->position, key->from, key->to);
 		break;
 	case BLOCK_KEY_ROOT:
-		length = snprintf(text, BLOCK_KEY_MAX + 1, ROOTS_PREFIX "%020" PRIu64,
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_MANIFESTS "%020" PRIu64,
 				  key->position);
 		break;
 	case BLOCK_KEY_OWNER:
@@ -115,4 +112,17 @@ char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_M
 	}
 	invariant(length > 0 && length <= BLOCK_KEY_MAX);
 	return text;
+}
+
+char *block_key_of_block(const struct uuid *segment, uint64_t position,
+			 char text[static BLOCK_KEY_MAX + 1])
+{
+	const struct block_key key = {
+		.kind = BLOCK_KEY_BLOCK, .segment = *segment, .position = position};
+	return block_key_format(&key, text);
+}
+
+char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
+{
+	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
 }

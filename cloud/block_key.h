@@ -12,6 +12,10 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
+/* What the keys of blocks and deltas begin with, and those of manifests. */
+#define BLOCK_KEY_SEGMENTS "wal/"
+#define BLOCK_KEY_MANIFESTS "roots/"
+
 enum block_key_kind {
 	BLOCK_KEY_BLOCK, /* wal/<uuid>/<position> */
 	BLOCK_KEY_DELTA, /* wal/<uuid>/<position>+<from>-<to> */
@@ -32,7 +36,8 @@ struct block_key {
 	enum block_key_kind kind;
 	struct uuid segment;
 	uint64_t position; /* of a block or delta; of a root its number */
-	uint64_t from, to; /* of a delta, relative to position; from < to <= BLOCK_STORE_SIZE_MAX */
+	/* Of a delta, relative to position: from < to <= BLOCK_STORE_SIZE_MAX. block_key_parse makes them 0 for other kinds. */
+	uint64_t from, to;
 };
 
 /* -EINVAL unless TEXT is a key in its only spelling. RET may be NULL. */
@@ -42,5 +47,8 @@ MUST_CHECK int block_key_parse(const char *text, struct block_key *ret);
  * Writes the key and a NUL; returns TEXT. KEY must be one that block_key_parse could have returned.
  */
 char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_MAX + 1]);
+char *block_key_of_block(const struct uuid *segment, uint64_t position,
+			 char text[static BLOCK_KEY_MAX + 1]);
+char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 
 #endif

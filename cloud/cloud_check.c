@@ -20,7 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest_chain.h"
 #include "cloud/upload_exec.h"
@@ -182,15 +182,13 @@ static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 	for (unsigned told = 0; from < to;) {
 		char text[BLOCK_KEY_MAX + 1];
 		struct reterr why = {0};
-		const struct block_key key = {.kind = BLOCK_KEY_BLOCK,
-					      .segment = c->uuid,
-					      .position = from - from % c->block_size};
-		uint64_t block_end = key.position + c->block_size;
+		const uint64_t position = from - from % c->block_size;
+		const uint64_t block_end = position + c->block_size;
 		bool can_be_put = c->options->repair && c->here && from < c->segment.durable;
 		bool rest = told == MISSING_TOLD_MAX && !can_be_put;
 		uint64_t end = to < block_end || rest ? to : block_end;
-		(void)block_key_format(&key, text);
-		if (!rest && came(c, text, key.position, end)) {
+		(void)block_key_of_block(&c->uuid, position, text);
+		if (!rest && came(c, text, position, end)) {
 			from = end;
 			continue;
 		}
@@ -210,7 +208,7 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 			uint64_t *ret_to)
 {
 	uint64_t durable = c->segment.durable;
-	*ret_from = key->position + (key->kind == BLOCK_KEY_DELTA ? key->from : 0);
+	*ret_from = key->position + key->from;
 	*ret_to = key->kind == BLOCK_KEY_DELTA ? key->position + key->to
 					       : key->position + c->block_size;
 	if (key->kind == BLOCK_KEY_BLOCK && *ret_to > durable && c->segment.final)
@@ -318,14 +316,6 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	return 0;
 }
 
-static bool impossible(const struct check *c, const struct block_key *key, uint64_t size)
-{
-	if (key->position % c->block_size != 0 || size == 0 || size > c->block_size)
-		return true;
-	return key->kind == BLOCK_KEY_DELTA &&
-	       (key->to > c->block_size || size != key->to - key->from);
-}
-
 /* Nothing covers the bytes up to TO. */
 static void pass_gap(struct check *c, uint64_t to)
 {
@@ -342,13 +332,14 @@ static void pass_gap(struct check *c, uint64_t to)
 	c->covered = to;
 }
 
-static int check_object(struct check *c, const char *text, const struct block_key *key,
-			uint64_t size)
+static int check_object(struct check *c, const struct block_object *object)
 {
+	const char *text = object->text;
+	const struct block_key *key = &object->key;
 	bool delta = key->kind == BLOCK_KEY_DELTA;
-	uint64_t from = key->position + (delta ? key->from : 0);
+	uint64_t from = object->from, size = object->size;
 	uint64_t known = c->here && c->segment.durable > c->listed ? c->segment.durable : c->listed;
-	if (impossible(c, key, size)) {
+	if (!block_object_is_possible(object, c->block_size)) {
 		uint64_t to;
 		if (!damaged(c, text, "has a size or a position that none can have") ||
 		    !should_have(c, key, &from, &to))
@@ -444,19 +435,15 @@ static void enter(struct check *c, const struct uuid *uuid)
 		c->seen[c->segment.number] = true;
 }
 
-static int take_object(void *arg, const char *text, uint64_t size)
+static int take_object(void *arg, const struct block_object *object)
 {
 	struct check *c = arg;
-	struct block_key key;
-	if (block_key_parse(text, &key) < 0 ||
-	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA))
-		return 0;
-	if (!c->any || !uuid_equal(&c->uuid, &key.segment)) {
+	if (!c->any || !uuid_equal(&c->uuid, &object->key.segment)) {
 		leave(c);
-		enter(c, &key.segment);
+		enter(c, &object->key.segment);
 	}
 	c->result.objects++;
-	c->result.bytes += size;
+	c->result.bytes += object->size;
 	if (c->outdated || (!c->here && c->removed)) {
 		c->result.removed++;
 		return 0;
@@ -465,7 +452,7 @@ static int take_object(void *arg, const char *text, uint64_t size)
 		orphan(c);
 		return 0;
 	}
-	return check_object(c, text, &key, size);
+	return check_object(c, object);
 }
 
 /* What the store has, and neither the listing nor a manifest came by. */
@@ -483,7 +470,7 @@ static void check_unseen(struct check *c)
 
 static int check_all(struct check *c)
 {
-	int r = block_store_list(c->store, "wal/", "", take_object, c, c->err);
+	int r = block_list_segment(c->store, NULL, "", take_object, c, c->err);
 	if (r < 0)
 		return r;
 	leave(c);
@@ -610,16 +597,13 @@ static void fill_gap(struct check *c, uint64_t from, uint64_t to)
 	found(c, &finding, r == 0);
 }
 
-static int take_manifest(void *arg, const char *text, uint64_t size)
+static int take_manifest(void *arg, const struct block_object *manifest)
 {
 	struct manifests *m = arg;
-	struct block_key key;
-	(void)size;
-	if (block_key_parse(text, &key) < 0 || key.kind != BLOCK_KEY_ROOT)
-		return 0;
-	if (m->last > 0 && key.position > m->last + 1)
-		fill_gap(m->check, m->last + 1, key.position - 1);
-	m->last = key.position;
+	const uint64_t n = manifest->key.position;
+	if (m->last > 0 && n > m->last + 1)
+		fill_gap(m->check, m->last + 1, n - 1);
+	m->last = n;
 	return 0;
 }
 
@@ -632,7 +616,7 @@ static int check_gaps(struct check *c)
 	struct manifests m = {.check = c};
 	if (c->chain.newest.n == 0 || (c->newest > MANIFESTS_LISTED_MAX && !c->options->deep))
 		return 0;
-	int r = block_store_list(c->store, "roots/", "", take_manifest, &m, c->err);
+	int r = block_list_manifests(c->store, "", take_manifest, &m, c->err);
 	return r == -E2BIG ? 0 : r;
 }
 

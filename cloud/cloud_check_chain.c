@@ -82,11 +82,6 @@ static int not_ours(uint64_t n, struct reterr *err)
 	return reterr_set(err, -EROFS, "manifest %" PRIu64 " there is not this store's", n);
 }
 
-static char *key_of(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
-{
-	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
-}
-
 /*
  * The object of the newest manifest that the journal knows has other bytes than were put. Nothing is overwritten there, so it is
  * another store's, if it is a manifest at all; else it is damage, which every later session would take for another store.
@@ -101,7 +96,7 @@ static int remove_damaged(struct block_store *place, uint64_t n, struct reterr *
 		manifest_done(&manifest);
 		return not_ours(n, err);
 	}
-	return r == -EBADMSG ? block_store_delete(place, key_of(n, key), err) : r;
+	return r == -EBADMSG ? block_store_delete(place, block_key_of_manifest(n, key), err) : r;
 }
 
 /* The last ones are gone: the next one takes the number behind N, as that of any other store would. */
@@ -157,7 +152,7 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	int r = find_newest(place, err, &n);
 	if (r < 0 || n == 0)
 		return r < 0 ? r : check_only_copies(source, err);
-	r = block_store_head(place, key_of(n, key), &head, err);
+	r = block_store_head(place, block_key_of_manifest(n, key), &head, err);
 	if (r < 0)
 		return r;
 	/* It was put, and the journal did not hear of it. */

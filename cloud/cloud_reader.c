@@ -45,13 +45,6 @@ bool reader_is_lost(const struct block_head *head)
 	return !head->recorded && head->first_frame == BLOCK_NO_FRAME;
 }
 
-char *reader_block_key(const struct place *place, char key[static BLOCK_KEY_MAX + 1])
-{
-	const struct block_key parsed = {
-		.kind = BLOCK_KEY_BLOCK, .segment = *place->segment, .position = place->position};
-	return block_key_format(&parsed, key);
-}
-
 /* ---- One block ---- */
 
 /* -ENOENT: there is no block, or it ends before OFFSET; ERR says which. */
@@ -61,7 +54,7 @@ static int read_block(struct cloud_reader *reader, const struct place *place, vo
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	size_t got;
-	(void)reader_block_key(place, key);
+	(void)block_key_of_block(place->segment, place->position, key);
 	int r = block_cache_read(reader->cache, key, data, size, place->offset, &got, &head, err);
 	*ret_there = r == 0;
 	if (r < 0)
@@ -80,7 +73,7 @@ static int nowhere(const struct place *place, struct reterr *err)
 	return reterr_set(err, -ENOENT,
 			  "damage: there is neither a block %s nor a delta of it that holds byte "
 			  "%" PRIu64,
-			  reader_block_key(place, key), place->offset);
+			  block_key_of_block(place->segment, place->position, key), place->offset);
 }
 
 /* Bytes from PLACE on within its block; fewer only where nothing further is known. */
@@ -162,7 +155,7 @@ static int block_head(struct cloud_reader *reader, const struct place *place,
 		      struct block_head *ret, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	(void)reader_block_key(place, key);
+	(void)block_key_of_block(place->segment, place->position, key);
 	if (block_cache_head(reader->cache, key, ret))
 		return 0;
 	int r = block_store_head(reader->store, key, ret, err);

@@ -76,7 +76,6 @@ MUST_CHECK int reader_stopped(const struct cloud_reader *reader, struct reterr *
  * heads is to have it read them for their hashes.
  */
 bool reader_is_lost(const struct block_head *head);
-char *reader_block_key(const struct place *place, char key[static BLOCK_KEY_MAX + 1]);
 
 /* ---- cloud_reader_tail.c ---- */
 

@@ -147,6 +147,7 @@ void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 		const struct place place = {.segment = segment,
 					    .position = block * reader->block_size};
 		if (!is_cached_tail(reader, &place, length))
-			block_cache_want(reader->cache, reader_block_key(&place, key));
+			block_cache_want(reader->cache,
+					 block_key_of_block(place.segment, place.position, key));
 	}
 }

@@ -153,19 +153,26 @@ static int add(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
+/* A tail at PLACE without deltas, with one reference, or NULL. PREFIX is what the keys of its deltas begin with. */
+static struct tail *tail_new(const struct place *place, char prefix[static BLOCK_KEY_MAX + 1])
+{
+	size_t length = strlen(block_key_of_block(place->segment, place->position, prefix));
+	(void)snprintf(prefix + length, BLOCK_KEY_MAX + 1 - length, "+");
+
+	struct tail *tail = calloc(1, sizeof(*tail));
+	if (tail)
+		*tail = (struct tail){
+			.refs = 1, .segment = *place->segment, .position = place->position};
+	return tail;
+}
+
 int tail_list(struct cloud_reader *reader, const struct place *place, struct tail **ret,
 	      struct reterr *err)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
-	size_t length = strlen(reader_block_key(place, prefix));
-	(void)snprintf(prefix + length, sizeof(prefix) - length, "+");
-
-	struct tail *tail = calloc(1, sizeof(*tail));
+	struct tail *tail = tail_new(place, prefix);
 	if (!tail)
 		return reterr_set(err, -ENOMEM, "no memory to list deltas");
-	tail->refs = 1;
-	tail->segment = *place->segment;
-	tail->position = place->position;
 
 	struct listing listing = {.tail = tail, .block_size = reader->block_size, .err = err};
 	int r = block_store_list(reader->store, prefix, "", add, &listing, err);
@@ -203,20 +210,17 @@ static bool may_be_deltas(struct cloud_reader *reader, const struct place *place
 	uint64_t length = reader->length ? reader->length(reader->length_arg, place->segment)
 					 : UINT64_MAX;
 	bool last = length == UINT64_MAX || place->position + reader->block_size > length;
-	return last && !block_cache_head(reader->cache, reader_block_key(place, key), &head);
+	return last &&
+	       !block_cache_head(reader->cache,
+				 block_key_of_block(place->segment, place->position, key), &head);
 }
 
 struct tail *tail_cached(struct cloud_reader *reader, const struct place *place, uint64_t size)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
-	struct tail *tail = may_be_deltas(reader, place) ? calloc(1, sizeof(*tail)) : NULL;
+	struct tail *tail = may_be_deltas(reader, place) ? tail_new(place, prefix) : NULL;
 	if (!tail)
 		return NULL;
-	size_t length = strlen(reader_block_key(place, prefix));
-	(void)snprintf(prefix + length, sizeof(prefix) - length, "+");
-	tail->refs = 1;
-	tail->segment = *place->segment;
-	tail->position = place->position;
 	struct listing listing = {.tail = tail, .block_size = reader->block_size};
 	int r = block_cache_keys(reader->cache, prefix, add, &listing);
 	if (r == 0 && tail->count)

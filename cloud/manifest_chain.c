@@ -6,14 +6,9 @@
 #include <string.h>
 
 #include "base/mutation.h"
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 
 enum { FIRST_READ_SIZE = 65536, FIND_ROUNDS_MAX = 1000 };
-
-static char *key_of(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
-{
-	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
-}
 
 /* ---- The newest ----------------------------------------------------------------------------- */
 
@@ -21,24 +16,16 @@ static int exists(struct block_store *store, uint64_t n, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	int r = block_store_head(store, key_of(n, key), &head, err);
+	int r = block_store_head(store, block_key_of_manifest(n, key), &head, err);
 	if (r == -ENOENT)
 		return 0;
 	return r < 0 ? r : 1;
 }
 
-struct first {
-	uint64_t n; /* 0: there is none */
-};
-
-static int note_first(void *arg, const char *text, uint64_t size)
+static int note_first(void *arg, const struct block_object *manifest)
 {
-	struct first *first = arg;
-	struct block_key key;
-	(void)size;
-	if (block_key_parse(text, &key) < 0 || key.kind != BLOCK_KEY_ROOT)
-		return 0;
-	first->n = key.position;
+	uint64_t *first = arg;
+	*first = manifest->key.position;
 	return -EEXIST; /* one is enough */
 }
 
@@ -46,12 +33,12 @@ static int note_first(void *arg, const char *text, uint64_t size)
 static int first_behind(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	struct first first = {.n = 0};
-	int r = block_store_list(store, "roots/", n > 0 ? key_of(n, key) : "", note_first, &first,
-				 err);
-	if (r < 0 && first.n == 0)
+	uint64_t first = 0;
+	int r = block_list_manifests(store, n > 0 ? block_key_of_manifest(n, key) : "", note_first,
+				     &first, err);
+	if (r < 0 && first == 0)
 		return r;
-	*ret = first.n;
+	*ret = first;
 	return 0;
 }
 
@@ -171,7 +158,7 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	struct block_head head = {.size = 0};
 	struct reterr why = {0};
 
-	int r = fetch(store, key_of(n, key), &buffer, &head, err);
+	int r = fetch(store, block_key_of_manifest(n, key), &buffer, &head, err);
 	if (r < 0)
 		return r;
 	struct slice text = {.data = buffer.data, .size = (size_t)head.size};
@@ -209,7 +196,8 @@ int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
 	r = manifest_print(&manifest, &text);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for a manifest");
-	return block_store_put(store, key_of(n, key), text.data, text.size, BLOCK_NO_FRAME, err);
+	return block_store_put(store, block_key_of_manifest(n, key), text.data, text.size,
+			       BLOCK_NO_FRAME, err);
 }
 
 /* ---- All of them ---------------------------------------------------------------------------- */

@@ -2,12 +2,11 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/mutation.h"
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 #include "cloud/cloud.h"
 
 enum {
@@ -24,13 +23,7 @@ struct cover {
 	bool check_tails;
 	struct restore_coverage coverage;
 	struct block_key delta; /* the last one that reached further; to 0: none */
-	bool any;
 };
-
-static const char *key_text(const struct block_key *key, char text[static BLOCK_KEY_MAX + 1])
-{
-	return block_key_format(key, text);
-}
 
 /* ---- What overlaps must be equal --------------------------------------------------- */
 
@@ -40,8 +33,8 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 	char one[BLOCK_KEY_MAX + 1], two[BLOCK_KEY_MAX + 1];
 	uint8_t *bytes = malloc(2 * (size_t)COMPARE_SIZE);
 	int r = bytes ? 0 : reterr_set(c->err, -ENOMEM, "no memory to compare deltas");
-	(void)key_text(a, one);
-	(void)key_text(b, two);
+	(void)block_key_format(a, one);
+	(void)block_key_format(b, two);
 	while (r == 0 && from < to) {
 		size_t size = to - from < COMPARE_SIZE ? (size_t)(to - from) : COMPARE_SIZE;
 		size_t got[2] = {0};
@@ -101,59 +94,51 @@ static int check_head(struct cover *c, const char *text, uint64_t size)
 	return r;
 }
 
-static int bad_size(struct cover *c, const char *text, uint64_t size)
+static void take_block(struct cover *c, const struct block_object *block)
 {
-	return reterr_set(c->err, -EBADMSG, "%s has %" PRIu64 " bytes, which no object of it has",
-			  text, size);
+	if (block->from == c->coverage.blocks)
+		c->coverage.blocks = block->to;
+	if (block->from <= c->coverage.length && block->to > c->coverage.length)
+		c->coverage.length = block->to;
 }
 
-static int take_block(struct cover *c, const char *text, const struct block_key *key, uint64_t size)
+static int take_delta(struct cover *c, const struct block_object *delta)
 {
-	if (size == 0 || size > c->block_size || key->position % c->block_size != 0)
-		return bad_size(c, text, size);
-	uint64_t end = key->position + size;
-	if (key->position == c->coverage.blocks)
-		c->coverage.blocks = end;
-	if (key->position <= c->coverage.length && end > c->coverage.length)
-		c->coverage.length = end;
-	return 0;
-}
-
-static int take_delta(struct cover *c, const char *text, const struct block_key *key, uint64_t size)
-{
-	if (size != key->to - key->from || key->to > c->block_size ||
-	    key->position % c->block_size != 0)
-		return bad_size(c, text, size);
+	const struct block_key *key = &delta->key;
 	if (key->position < c->coverage.deltas)
 		c->coverage.deltas = key->position;
 	int r = key->position < c->coverage.blocks ? check_under_block(c, key) : 0;
 	/* A block that covers all of it has the last word. */
-	if (r < 0 || key->position + key->to <= c->coverage.blocks)
+	if (r < 0 || delta->to <= c->coverage.blocks)
 		return r;
 	r = check_overlap(c, key);
 	if (r < 0)
 		return r;
-	uint64_t from = key->position + key->from, end = key->position + key->to;
-	if (from > c->coverage.length || end <= c->coverage.length)
+	if (delta->from > c->coverage.length || delta->to <= c->coverage.length)
 		return 0;
-	c->coverage.length = end;
+	c->coverage.length = delta->to;
 	c->delta = *key;
 	return 0;
 }
 
-static int take_object(void *arg, const char *text, uint64_t size)
+static int take_object(void *arg, const struct block_object *object)
 {
 	struct cover *c = arg;
-	struct block_key key;
-	if (block_key_parse(text, &key) < 0 || !uuid_equal(&key.segment, &c->said->uuid))
-		return 0;
-	uint64_t before = c->coverage.length;
-	int r = key.kind == BLOCK_KEY_BLOCK ? take_block(c, text, &key, size)
-					    : take_delta(c, text, &key, size);
+	const uint64_t before = c->coverage.length;
+	int r = 0;
+
+	if (!block_object_is_possible(object, c->block_size))
+		return reterr_set(c->err, -EBADMSG,
+				  "%s has %" PRIu64 " bytes, which no object of it has",
+				  object->text, object->size);
+	if (object->key.kind == BLOCK_KEY_BLOCK)
+		take_block(c, object);
+	else
+		r = take_delta(c, object);
 	/* What no manifest counts is believed only as far as the place says the same twice. */
 	if (r == 0 && c->check_tails && c->coverage.length > before &&
 	    c->coverage.length > c->said->length)
-		r = check_head(c, text, size);
+		r = check_head(c, object->text, object->size);
 	return r;
 }
 
@@ -161,28 +146,23 @@ static int take_object(void *arg, const char *text, uint64_t size)
 static int missing(const struct cover *c)
 {
 	char text[BLOCK_KEY_MAX + 1];
-	const struct block_key key = {
-		.kind = BLOCK_KEY_BLOCK,
-		.segment = c->said->uuid,
-		.position = c->coverage.length - c->coverage.length % c->block_size,
-	};
+	const uint64_t position = c->coverage.length - c->coverage.length % c->block_size;
 	(void)reterr_set(c->err, -EBADMSG,
 			 "%s is missing, or its deltas: the manifests count %" PRIu64
 			 " bytes of the segment, the objects reach to %" PRIu64,
-			 key_text(&key, text), c->said->length, c->coverage.length);
+			 block_key_of_block(&c->said->uuid, position, text), c->said->length,
+			 c->coverage.length);
 	return 1;
 }
 
 /* In COVERAGE what there is; 1: less than what was said. */
 static int cover_segment(struct cover *c)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1];
-	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(&c->said->uuid, uuid));
 	/* While it is listed, a block may come in the place of deltas that go. */
 	for (unsigned look = 0; look < LOOKS_MAX; look++) {
 		c->coverage = (struct restore_coverage){.deltas = UINT64_MAX};
 		c->delta = (struct block_key){.to = 0};
-		int r = block_store_list(c->store, prefix, "", take_object, c, c->err);
+		int r = block_list_segment(c->store, &c->said->uuid, "", take_object, c, c->err);
 		if (r < 0)
 			return r;
 		if (c->coverage.length >= c->said->length || mutated(MUTATE_RESTORE_SHORT))
@@ -218,17 +198,13 @@ static void enter(struct walk *w, const struct chain_segment *found)
 	w->cover.delta = (struct block_key){.to = 0};
 }
 
-static int walk_object(void *arg, const char *text, uint64_t size)
+static int walk_object(void *arg, const struct block_object *object)
 {
 	struct walk *w = arg;
-	struct block_key key;
-	if (block_key_parse(text, &key) < 0 ||
-	    (key.kind != BLOCK_KEY_BLOCK && key.kind != BLOCK_KEY_DELTA))
-		return 0;
-	bool same = w->current < w->chain->count && uuid_equal(&w->cover.said->uuid, &key.segment);
-	if (!same)
-		enter(w, manifest_chain_find(w->chain, &key.segment));
-	return w->current < w->chain->count ? take_object(&w->cover, text, size) : 0;
+	const struct uuid *segment = &object->key.segment;
+	if (w->current == w->chain->count || !uuid_equal(&w->cover.said->uuid, segment))
+		enter(w, manifest_chain_find(w->chain, segment));
+	return w->current < w->chain->count ? take_object(&w->cover, object) : 0;
 }
 
 /*
@@ -253,7 +229,7 @@ static int cover_all(struct block_store *store, const struct manifest_chain *cha
 		return reterr_set(err, -ENOMEM, "no memory for a list of segments");
 	for (size_t i = 0; i < chain->count; i++)
 		w.coverage[i].deltas = UINT64_MAX;
-	int r = chain->count > 0 ? block_store_list(store, "wal/", "", walk_object, &w, err) : 0;
+	int r = chain->count > 0 ? block_list_segment(store, NULL, "", walk_object, &w, err) : 0;
 	if (r == 0)
 		leave(&w);
 	for (size_t i = 0; i < chain->count && r == 0; i++) {

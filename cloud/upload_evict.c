@@ -5,12 +5,11 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/mutation.h"
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 #include "cloud/upload_exec.h"
 
 enum { LOOK_BLOCKS = 1000 }; /* S3 tells of so many in one answer */
@@ -42,17 +41,17 @@ void upload_list_parts(struct upload_io *io, struct upload_plan *plan)
 
 /* ---- Asking the place ----------------------------------------------------------------------- */
 
-static int take_block(void *arg, const char *text, uint64_t size)
+static int take_block(void *arg, const struct block_object *object)
 {
 	struct look *look = arg;
-	struct block_key key;
-	if (block_key_parse(text, &key) < 0 || key.position < look->begin)
+	const uint64_t position = object->key.position;
+	if (position < look->begin)
 		return 0;
-	uint64_t i = (key.position - look->begin) / look->block_size;
+	uint64_t i = (position - look->begin) / look->block_size;
 	if (i >= LOOK_BLOCKS)
 		return -ERANGE;
-	if (key.kind == BLOCK_KEY_BLOCK && key.position % look->block_size == 0)
-		look->sizes[i] = size;
+	if (object->key.kind == BLOCK_KEY_BLOCK && position % look->block_size == 0)
+		look->sizes[i] = object->size;
 	return 0;
 }
 
@@ -60,18 +59,15 @@ static int take_block(void *arg, const char *text, uint64_t size)
 static int size_there(struct upload_io *io, const struct uuid *segment, uint64_t position,
 		      struct look *look, uint64_t *ret, struct reterr *err)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1], after[BLOCK_KEY_MAX + 1] = "";
-	const struct block_key before = {
-		.kind = BLOCK_KEY_BLOCK, .segment = *segment, .position = position - 1};
+	char after[BLOCK_KEY_MAX + 1] = "";
 	int r = 0;
 	if (!look->done || !uuid_equal(&look->segment, segment) || position < look->begin ||
 	    position - look->begin >= LOOK_BLOCKS * look->block_size) {
 		*look = (struct look){
 			.segment = *segment, .begin = position, .block_size = io->block_size};
-		(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(segment, uuid));
 		if (position > 0)
-			(void)block_key_format(&before, after);
-		r = block_store_list(io->store, prefix, after, take_block, look, err);
+			(void)block_key_of_block(segment, position - 1, after);
+		r = block_list_segment(io->store, segment, after, take_block, look, err);
 		look->done = r == 0 || r == -ERANGE;
 	}
 	*ret = look->done ? look->sizes[(position - look->begin) / look->block_size] : 0;
@@ -83,12 +79,10 @@ static int put_again(struct upload_io *io, const struct source_part *part, uint6
 		     struct reterr *err)
 {
 	char text[BLOCK_KEY_MAX + 1];
-	const struct block_key key = {
-		.kind = BLOCK_KEY_BLOCK, .segment = part->segment, .position = from};
 	struct segment_source *source = io->source;
 	struct source_segment segment;
 	uint64_t frame, to = from + io->block_size;
-	(void)block_key_format(&key, text);
+	(void)block_key_of_block(&part->segment, from, text);
 	if (!source->ops->find(source, &part->segment, &segment) || segment.number != part->number)
 		return reterr_set(err, -ENOENT, "the segment was removed");
 	if (to > segment.durable)

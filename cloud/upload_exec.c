@@ -10,7 +10,7 @@
 
 #include "base/invariant.h"
 #include "base/mutation.h"
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 
 enum {
 	COMPARE_SIZE = 65536,
@@ -251,28 +251,27 @@ struct victims {
 	char keys[UPLOAD_REMOVE_MAX][BLOCK_KEY_MAX + 1];
 };
 
-static int note_victim(void *arg, const char *text, uint64_t size)
+static int note_victim(void *arg, const struct block_object *object)
 {
 	struct victims *victims = arg;
-	struct block_key key;
-	(void)size;
-	if (block_key_parse(text, &key) < 0)
-		return 0;
-	if (key.position >= victims->to || victims->count == UPLOAD_REMOVE_MAX)
+	const struct block_key *key = &object->key;
+	if (key->position >= victims->to || victims->count == UPLOAD_REMOVE_MAX)
 		return -ERANGE;
-	if (!victims->all && (key.kind != BLOCK_KEY_DELTA || key.position + key.to > victims->to))
+	if (!victims->all &&
+	    (key->kind != BLOCK_KEY_DELTA || key->position + key->to > victims->to))
 		return 0;
 	victims->names[victims->count] = victims->keys[victims->count];
-	memcpy(victims->keys[victims->count++], text, strlen(text) + 1);
+	memcpy(victims->keys[victims->count++], object->text, strlen(object->text) + 1);
 	return 0;
 }
 
-/* As many as one request can delete. */
-static int delete_some(struct upload_io *io, const char *prefix, const char *after,
+/* Deletes as many objects of SEGMENT as one request can; manifests if it is NULL. */
+static int delete_some(struct upload_io *io, const struct uuid *segment, const char *after,
 		       struct victims *victims, struct reterr *err)
 {
 	victims->count = 0;
-	int r = block_store_list(io->store, prefix, after, note_victim, victims, err);
+	int r = segment ? block_list_segment(io->store, segment, after, note_victim, victims, err)
+			: block_list_manifests(io->store, after, note_victim, victims, err);
 	if (r < 0 && r != -ERANGE)
 		return r;
 	return victims->count > 0
@@ -293,17 +292,14 @@ static struct victims *new_victims(const struct upload_step *step, struct upload
 static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 			  struct upload_result *ret)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1], after[BLOCK_KEY_MAX + 1];
-	const struct block_key first = {
-		.kind = BLOCK_KEY_BLOCK, .segment = step->segment, .position = step->from};
+	char after[BLOCK_KEY_MAX + 1];
 	struct victims *victims = new_victims(step, ret);
 	if (!victims)
 		return;
 	victims->all = false;
-	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(&step->segment, uuid));
-	(void)block_key_format(&first, after);
+	(void)block_key_of_block(&step->segment, step->from, after);
 	do {
-		ret->r = delete_some(io, prefix, after, victims, &ret->err);
+		ret->r = delete_some(io, &step->segment, after, victims, &ret->err);
 	} while (ret->r == 0 && victims->count == UPLOAD_REMOVE_MAX);
 	free(victims);
 }
@@ -315,10 +311,10 @@ static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 static void remove_objects(struct upload_io *io, const struct upload_step *step,
 			   struct upload_result *ret)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], text[BLOCK_KEY_MAX + 1];
+	char text[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	const struct block_key next = {.kind = BLOCK_KEY_ROOT, .position = step->n + 1};
-	int r = block_store_head(io->store, block_key_format(&next, text), &head, &ret->err);
+	int r = block_store_head(io->store, block_key_of_manifest(step->n + 1, text), &head,
+				 &ret->err);
 	if (r != -ENOENT) {
 		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s is there", text);
 		return;
@@ -327,9 +323,8 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	if (!victims)
 		return;
 	victims->all = true;
-	(void)snprintf(text, sizeof(text), "wal/%s/", uuid_format(&step->segment, uuid));
-	ret->r = delete_some(io, step->index == UPLOAD_MANIFESTS ? "roots/" : text, "", victims,
-			     &ret->err);
+	ret->r = delete_some(io, step->index == UPLOAD_MANIFESTS ? NULL : &step->segment, "",
+			     victims, &ret->err);
 	ret->more = victims->count == UPLOAD_REMOVE_MAX;
 	ret->deleted = victims->count;
 	free(victims);
@@ -386,26 +381,20 @@ static int fill_gap(struct mending *m, uint64_t to)
 	return m->result->fenced ? -EROFS : m->result->r;
 }
 
-static int mend_before(void *arg, const char *text, uint64_t size)
+static int mend_before(void *arg, const struct block_object *object)
 {
 	struct mending *m = arg;
-	struct block_key key;
-	if (block_key_parse(text, &key) < 0)
-		return 0;
-	const uint64_t from = key.position + (key.kind == BLOCK_KEY_DELTA ? key.from : 0);
-	int r = fill_gap(m, from < m->step->to ? from : m->step->to);
-	if (r == 0 && from + size > m->covered)
-		m->covered = from + size;
+	int r = fill_gap(m, object->from < m->step->to ? object->from : m->step->to);
+	if (r == 0 && object->to > m->covered)
+		m->covered = object->to;
 	return r;
 }
 
 static void mend(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	struct mending m = {.io = io, .step = step, .result = ret};
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1];
 	struct reterr err = {0};
-	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(&step->segment, uuid));
-	int r = block_store_list(io->store, prefix, "", mend_before, &m, &err);
+	int r = block_list_segment(io->store, &step->segment, "", mend_before, &m, &err);
 	if (r == 0)
 		r = fill_gap(&m, step->to);
 	if (ret->r == 0 && !ret->fenced && r < 0) {
@@ -423,31 +412,28 @@ struct comparison {
 };
 
 /* An object of the segment must be what would be put there. */
-static int compare_object(void *arg, const char *text, uint64_t size)
+static int compare_object(void *arg, const struct block_object *object)
 {
 	struct comparison *c = arg;
 	struct reterr *err = &c->result->err;
 	const uint64_t durable = c->step->to, block_size = c->io->block_size;
 	char uuid[UUID_TEXT_LENGTH + 1];
-	struct block_key key;
 	struct block_head head;
-	if (block_key_parse(text, &key) < 0)
-		return 0;
-	const bool whole = key.kind == BLOCK_KEY_BLOCK;
-	const uint64_t from = key.position + (whole ? 0 : key.from);
+	const bool whole = object->key.kind == BLOCK_KEY_BLOCK;
+	const uint64_t from = object->from, size = object->size;
 	const uint64_t left = from < durable ? durable - from : 0;
 	bool same = size <= left && size <= block_size &&
 		    (!whole || size == (left < block_size ? left : block_size));
 	if (same) {
-		int r = block_store_head(c->io->store, text, &head, err);
+		int r = block_store_head(c->io->store, object->text, &head, err);
 		if (r == -ENOENT)
 			return err->code = 0; /* a delta that was superfluous */
 		if (r < 0)
 			return r;
-		r = upload_read(c->io->source, &c->step->segment, from, from + size, c->io->buffer,
+		r = upload_read(c->io->source, &c->step->segment, from, object->to, c->io->buffer,
 				err);
 		if (r < 0) {
-			blame(c->io, &c->step->segment, from, from + size, r, c->result);
+			blame(c->io, &c->step->segment, from, object->to, r, c->result);
 			return r;
 		}
 		const struct hash hash = hash_of(c->io->buffer, (size_t)size);
@@ -461,13 +447,12 @@ static int compare_object(void *arg, const char *text, uint64_t size)
 		"segment %s: it has other bytes here than the cloud has "
 		"of it (%s), where nothing is overwritten: nothing of it is uploaded; remove "
 		"it, or upload to another, empty place",
-		uuid_format(&c->step->segment, uuid), text);
+		uuid_format(&c->step->segment, uuid), object->text);
 }
 
 static void compare(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
 {
 	struct comparison comparison = {.io = io, .step = step, .result = ret};
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1];
 	struct reterr err = {0};
 	if (!io->buffer)
 		io->buffer = make_buffer((size_t)io->block_size);
@@ -476,8 +461,8 @@ static void compare(struct upload_io *io, const struct upload_step *step, struct
 		ret->local = true;
 		return;
 	}
-	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(&step->segment, uuid));
-	ret->r = block_store_list(io->store, prefix, "", compare_object, &comparison, &err);
+	ret->r = block_list_segment(io->store, &step->segment, "", compare_object, &comparison,
+				    &err);
 	if (ret->err.code == 0)
 		ret->err = err;
 }

@@ -14,11 +14,6 @@
 
 enum { SUMS_AT_ONCE = 256 };
 
-static char *key_of(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
-{
-	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
-}
-
 /* ---- Who is there --------------------------------------------------------------------------- */
 
 static void format_time(uint64_t ns, char *text, size_t size)
@@ -74,7 +69,7 @@ static int look_at(struct block_store *store, uint64_t n, const struct hash *has
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	int r = block_store_head(store, key_of(n, key), &head, err);
+	int r = block_store_head(store, block_key_of_manifest(n, key), &head, err);
 	if (r == -ENOENT)
 		return 0;
 	if (r < 0)
@@ -154,8 +149,9 @@ static void put_manifest(struct upload_io *io, struct upload_plan *plan,
 	char key[BLOCK_KEY_MAX + 1];
 	if (!continues(io, plan, step->n - 1, ret))
 		return;
-	int r = block_store_put(io->store, key_of(step->n, key), plan->draft.text.data,
-				plan->draft.text.size, BLOCK_NO_FRAME, &ret->err);
+	int r = block_store_put(io->store, block_key_of_manifest(step->n, key),
+				plan->draft.text.data, plan->draft.text.size, BLOCK_NO_FRAME,
+				&ret->err);
 	if (r == 0)
 		ret->bytes = plan->draft.text.size;
 	if (r == -EEXIST) {
@@ -191,7 +187,7 @@ static int is_old(struct age *age, uint64_t n)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	int r = block_store_head(age->io->store, key_of(n, key), &head, age->err);
+	int r = block_store_head(age->io->store, block_key_of_manifest(n, key), &head, age->err);
 	if (r == -ENOENT)
 		return 1;
 	if (r < 0)
@@ -208,7 +204,8 @@ static void find_old(struct upload_io *io, const struct upload_step *step,
 	struct block_head newest;
 	struct age age = {.io = io, .err = &ret->err, .keep_ns = step->keep_ms * 1000000};
 	uint64_t low = step->from - 1, high = step->n + 1;
-	int r = block_store_head(io->store, key_of(step->n, key), &newest, &ret->err);
+	int r = block_store_head(io->store, block_key_of_manifest(step->n, key), &newest,
+				 &ret->err);
 	if (r == 0) {
 		age.now_ns = newest.modified_ns + step->age_ms * 1000000;
 		r = is_old(&age, step->from);

@@ -4,11 +4,10 @@
  * were on it.
  */
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/mutation.h"
-#include "cloud/block_key.h"
+#include "cloud/block_list.h"
 #include "cloud/upload_exec.h"
 #include "cloud/upload_plan.h"
 
@@ -117,21 +116,19 @@ struct last {
 	struct reterr *err;
 };
 
-static int compare_last(void *arg, const char *text, uint64_t size)
+static int compare_last(void *arg, const struct block_object *object)
 {
 	struct last *last = arg;
 	uint8_t here[LAST_SIZE], there[LAST_SIZE];
-	struct block_key key;
+	const uint64_t from = object->from;
 	size_t got = 0;
 
-	if (block_key_parse(text, &key) < 0)
-		return 0;
-	uint64_t from = key.position + (key.kind == BLOCK_KEY_DELTA ? key.from : 0);
-	if (last->durable <= from || last->durable > from + size)
+	if (last->durable <= from || last->durable > object->to)
 		return 0;
 	uint64_t at = last->durable - from > LAST_SIZE ? last->durable - LAST_SIZE : from;
 	size_t count = (size_t)(last->durable - at);
-	int r = block_store_get_range(last->place, text, there, count, at - from, &got, last->err);
+	int r = block_store_get_range(last->place, object->text, there, count, at - from, &got,
+				      last->err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* a delta whose block came */
 	/* What cannot be read here is told by whoever brings the rest back. */
@@ -143,12 +140,9 @@ static int compare_last(void *arg, const char *text, uint64_t size)
 /* Whether others came here in the place of what was lost: nothing can be brought back then. 1, 0 */
 static int went_on(struct last *last)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX + 1];
-
 	if (last->durable == 0)
 		return 0;
-	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(&last->segment, uuid));
-	int r = block_store_list(last->place, prefix, "", compare_last, last, last->err);
+	int r = block_list_segment(last->place, &last->segment, "", compare_last, last, last->err);
 	return r < 0 ? r : last->differs;
 }
 
