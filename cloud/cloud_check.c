@@ -23,7 +23,7 @@
 #include "cloud/block_list.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest_chain.h"
-#include "cloud/upload_exec.h"
+#include "cloud/upload_source.h"
 
 enum {
 	MISSING_TOLD_MAX = 100,        /* blocks of one gap that are told one by one */
@@ -121,10 +121,8 @@ static uint64_t put_missing(struct check *c, uint64_t from, uint64_t to, struct 
 		return 0;
 	if (upload_read(c->source, &c->uuid, start, end, c->mine, why) < 0)
 		return 0;
-	uint64_t frame;
-	int r = c->source->ops->first_frame(c->source, &c->uuid, start, end, &frame);
-	r = block_store_put(c->store, block_key_format(&key, text), c->mine, (size_t)(end - start),
-			    r == 0 ? frame - start : BLOCK_NO_FRAME, why);
+	int r = upload_put(c->source, &c->uuid, start, end, c->mine, c->store,
+			   block_key_format(&key, text), why);
 	if (r == -EEXIST) { /* what is in the way may be damaged itself */
 		struct block_head head;
 		r = block_store_head(c->store, text, &head, why);
@@ -222,7 +220,7 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 static int replace(struct check *c, const char *text, struct reterr *why)
 {
 	struct block_key key;
-	uint64_t from, to, frame;
+	uint64_t from, to;
 	if (c->lost)
 		return leave_lost(why);
 	if (!c->options->repair)
@@ -244,9 +242,7 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 	r = block_store_delete(c->store, text, why);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	r = c->source->ops->first_frame(c->source, &c->uuid, from, to, &frame);
-	return block_store_put(c->store, text, c->mine, (size_t)(to - from),
-			       r == 0 ? frame - from : BLOCK_NO_FRAME, why);
+	return upload_put(c->source, &c->uuid, from, to, c->mine, c->store, text, why);
 }
 
 /* Whether it is mended. */
@@ -551,11 +547,7 @@ static int read_journal(struct check *c)
 		check_newest(c);
 		return 0;
 	}
-	const struct upload_plan_options options = {
-		.store = *owner, .block_size = c->block_size, .conditional = true};
-	int r = upload_plan_init(plan, &options);
-	if (r == 0)
-		r = upload_load_journal(c->source, plan, NULL);
+	int r = upload_open_journal(c->source, owner, c->block_size, plan, NULL, NULL);
 	c->owns = r == 0 && !c->options->copied && plan->trouble.state != UPLOADER_FENCED &&
 		  plan->chain.n > 0 && uuid_equal(&plan->chain.owner, owner) &&
 		  plan->chain.n == c->chain.newest.n &&

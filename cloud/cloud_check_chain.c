@@ -10,20 +10,7 @@
 #include "cloud/block_key.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest_chain.h"
-#include "cloud/upload_exec.h"
-#include "cloud/upload_plan.h"
-
-static int load(struct segment_source *source, const struct uuid *store, uint64_t block_size,
-		struct upload_plan *plan, struct reterr *err)
-{
-	const struct upload_plan_options options = {
-		.store = *store, .block_size = block_size, .conditional = true};
-
-	int r = upload_plan_init(plan, &options);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for the uploader's journal");
-	return upload_load_journal(source, plan, err);
-}
+#include "cloud/upload_source.h"
 
 static int find_newest(struct block_store *place, struct reterr *err, uint64_t *ret)
 {
@@ -41,7 +28,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	struct upload_plan plan = {0};
 
 	*finding = (struct reterr){0};
-	int r = load(source, store, block_size, &plan, err);
+	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
 	/* Of a place that is another store's, or that nothing is known of, nothing can be said anew. */
 	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
@@ -186,17 +173,9 @@ static int check_room(const struct upload_plan *plan, struct reterr *err)
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
 			   struct reterr *err)
 {
-	const void *records[UPLOAD_SEGMENTS_MAX / 32768 + 1];
-	size_t sizes[UPLOAD_SEGMENTS_MAX / 32768 + 1];
 	int r = upload_compact_prepare(plan);
-	if (r < 0 || plan->journal.record_count > ARRAY_SIZE(sizes))
-		return reterr_set(err, -ENOMEM, "no memory for the uploader's journal");
-	for (size_t i = 0; i < plan->journal.record_count; i++) {
-		records[i] = plan->journal.records[i].data;
-		sizes[i] = plan->journal.records[i].size;
-	}
-	return source->ops->journal_replace(source, records, sizes, plan->journal.record_count,
-					    err);
+	return r < 0 ? reterr_set(err, -ENOMEM, "no memory for the uploader's journal")
+		     : upload_replace_journal(source, plan, err);
 }
 
 int cloud_chain_renew(struct segment_source *source, struct block_store *place,
@@ -204,7 +183,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 {
 	struct upload_plan plan = {0};
 
-	int r = load(source, store, block_size, &plan, err);
+	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
 	if (r == 0 && (plan.trouble.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the place");
 	if (r == 0)

@@ -81,7 +81,7 @@ static int put_again(struct upload_io *io, const struct source_part *part, uint6
 	char text[BLOCK_KEY_MAX + 1];
 	struct segment_source *source = io->source;
 	struct source_segment segment;
-	uint64_t frame, to = from + io->block_size;
+	uint64_t to = from + io->block_size;
 	(void)block_key_of_block(&part->segment, from, text);
 	if (!source->ops->find(source, &part->segment, &segment) || segment.number != part->number)
 		return reterr_set(err, -ENOENT, "the segment was removed");
@@ -96,9 +96,7 @@ static int put_again(struct upload_io *io, const struct source_part *part, uint6
 	int r = upload_read(source, &part->segment, from, to, io->buffer, err);
 	if (r < 0)
 		return r;
-	r = source->ops->first_frame(source, &part->segment, from, to, &frame);
-	r = block_store_put(io->store, text, io->buffer, (size_t)(to - from),
-			    r == 0 ? frame - from : BLOCK_NO_FRAME, err);
+	r = upload_put(source, &part->segment, from, to, io->buffer, io->store, text, err);
 	return r == -EEXIST ? reterr_set(err, r, "%s is there, but too short", text) : r;
 }
 

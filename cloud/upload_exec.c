@@ -24,51 +24,6 @@ void upload_io_done(struct upload_io *io)
 	io->buffer = NULL;
 }
 
-struct load {
-	struct upload_plan *plan;
-	struct reterr *err;
-};
-
-static int load_record(void *arg, const void *record, size_t size)
-{
-	struct load *load = arg;
-	return upload_plan_load(load->plan, (struct slice){.data = record, .size = size},
-				load->err);
-}
-
-int upload_read_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
-{
-	struct load load = {.plan = plan, .err = err};
-	return source->ops->journal_load(source, load_record, &load, err);
-}
-
-int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
-{
-	int r = upload_read_journal(source, plan, err);
-	return r < 0 ? r : upload_plan_loaded(plan, err);
-}
-
-int upload_read(struct segment_source *source, const struct uuid *segment, uint64_t from,
-		uint64_t to, uint8_t *buffer, struct reterr *err)
-{
-	char uuid[UUID_TEXT_LENGTH + 1];
-	uint64_t at = from;
-	while (at < to) {
-		size_t got = 0;
-		int r = source->ops->read(source, segment, buffer + (at - from), (size_t)(to - at),
-					  at, &got, err);
-		if (r < 0)
-			return r;
-		if (got == 0)
-			return reterr_set(err, -EIO,
-					  "%s: the bytes from %" PRIu64
-					  " on are not here, though they are durable",
-					  uuid_format(segment, uuid), at);
-		at += got;
-	}
-	return 0;
-}
-
 static void enter(struct upload_gate *gate)
 {
 	if (!gate)
@@ -115,16 +70,6 @@ static int read_object(struct upload_io *io, const struct upload_step *step, str
 		at = end;
 	}
 	return r;
-}
-
-/* Where the first frame header begins behind the object's first byte. */
-static uint64_t first_frame(struct upload_io *io, const struct upload_step *step)
-{
-	uint64_t offset;
-	int r = io->source->ops->first_frame(io->source, &step->segment, step->from, step->to,
-					     &offset);
-	return r == 0 && offset >= step->from && offset < step->to ? offset - step->from
-								   : BLOCK_NO_FRAME;
 }
 
 /* Whether the object KEY begins with the SIZE bytes at DATA. Negative: nobody knows. */
@@ -185,8 +130,8 @@ static void put(struct upload_io *io, const struct upload_step *step, const char
 			goto out;
 	}
 	if (!step->look_first || r == -ENOENT) {
-		r = block_store_put(io->store, key, io->buffer, size, first_frame(io, step),
-				    &ret->err);
+		r = upload_put(io->source, &step->segment, step->from, step->to, io->buffer,
+			       io->store, key, &ret->err);
 		ret->bytes = r == 0 ? size : 0;
 		if (r == -EEXIST)
 			r = block_store_head(io->store, key, &head, &ret->err) < 0 ? -EAGAIN
@@ -203,13 +148,20 @@ out:
 	ret->r = r < 0 ? r : 0;
 }
 
-static uint8_t *make_buffer(size_t size)
+/* Makes the buffer of IO, if it has none yet. False: there is no memory, and RET says so. */
+static bool has_buffer(struct upload_io *io, struct upload_result *ret)
 {
-	size_t pages = (size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
-	uint8_t *buffer = aligned_alloc(HUGE_PAGE_SIZE, pages * HUGE_PAGE_SIZE);
-	if (buffer)
-		(void)madvise(buffer, pages * HUGE_PAGE_SIZE, MADV_HUGEPAGE);
-	return buffer;
+	const size_t pages = ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
+	if (io->buffer)
+		return true;
+	io->buffer = aligned_alloc(HUGE_PAGE_SIZE, pages * HUGE_PAGE_SIZE);
+	if (!io->buffer) {
+		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory for a block");
+		ret->local = true;
+		return false;
+	}
+	(void)madvise(io->buffer, pages * HUGE_PAGE_SIZE, MADV_HUGEPAGE);
+	return true;
 }
 
 static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
@@ -223,13 +175,8 @@ static void upload(struct upload_io *io, const struct upload_step *step, struct 
 		.to = step->to - step->position,
 	};
 	invariant(step->to - step->from <= io->block_size);
-	if (!io->buffer)
-		io->buffer = make_buffer((size_t)io->block_size);
-	if (!io->buffer) {
-		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory for a block");
-		ret->local = true;
+	if (!has_buffer(io, ret))
 		return;
-	}
 	int r = read_object(io, step, &ret->err);
 	if (r < 0) {
 		ret->r = r;
@@ -454,13 +401,8 @@ static void compare(struct upload_io *io, const struct upload_step *step, struct
 {
 	struct comparison comparison = {.io = io, .step = step, .result = ret};
 	struct reterr err = {0};
-	if (!io->buffer)
-		io->buffer = make_buffer((size_t)io->block_size);
-	if (!io->buffer) {
-		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory for a block");
-		ret->local = true;
+	if (!has_buffer(io, ret))
 		return;
-	}
 	ret->r = block_list_segment(io->store, &step->segment, "", compare_object, &comparison,
 				    &err);
 	if (ret->err.code == 0)

@@ -15,6 +15,7 @@
 
 #include "base/attr.h"
 #include "cloud/upload_plan.h"
+#include "cloud/upload_source.h"
 
 /* Lets so many threads through at once. */
 struct upload_gate {
@@ -59,22 +60,9 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
  * Returns -EROFS.
  */
 int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err);
-/* XXH3-128 of the XXH3-128s of each MiB of [0, LENGTH) of SEGMENT. */
-MUST_CHECK int upload_sum(struct segment_source *source, const struct uuid *segment,
-			  uint64_t length, uint8_t *buffer, size_t size, struct hash *ret,
-			  struct reterr *err);
-/* Reads exactly [FROM, TO). -EIO fewer are there. */
-MUST_CHECK int upload_read(struct segment_source *source, const struct uuid *segment, uint64_t from,
-			   uint64_t to, uint8_t *buffer, struct reterr *err);
 
 /* upload_evict.c: the parts that may go, if any has to; and giving them up. */
 void upload_list_parts(struct upload_io *io, struct upload_plan *plan);
 void upload_evict(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret);
-
-/* Gives PLAN all records of SOURCE's journal; LOAD then says that these were all. -EBADMSG, -ENOMEM; SOURCE's. */
-MUST_CHECK int upload_read_journal(struct segment_source *source, struct upload_plan *plan,
-				   struct reterr *err);
-MUST_CHECK int upload_load_journal(struct segment_source *source, struct upload_plan *plan,
-				   struct reterr *err);
 
 #endif

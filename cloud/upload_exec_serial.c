@@ -12,8 +12,6 @@
 #include "cloud/upload_exec.h"
 #include "cloud/upload_owner.h"
 
-enum { SUMS_AT_ONCE = 256 };
-
 /* ---- Who is there --------------------------------------------------------------------------- */
 
 static void format_time(uint64_t ns, char *text, size_t size)
@@ -503,71 +501,6 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 		hold_back(plan->member.majority, scan);
 }
 
-/* XXH3-128 of [FROM, TO) of SEGMENT. */
-static int sum_range(struct segment_source *source, const struct uuid *segment, uint64_t from,
-		     uint64_t to, uint8_t *buffer, size_t size, struct hash *ret,
-		     struct reterr *err)
-{
-	struct hash_stream *stream;
-	int r = hash_stream_new(&stream);
-	if (r < 0)
-		return r;
-	hash_stream_reset(stream);
-	for (uint64_t at = from; r == 0 && at < to;) {
-		uint64_t end = to - at < size ? to : at + size;
-		r = upload_read(source, segment, at, end, buffer, err);
-		if (r == 0)
-			hash_stream_update(stream, buffer, (size_t)(end - at));
-		at = end;
-	}
-	if (r == 0)
-		*ret = hash_stream_sum(stream);
-	hash_stream_free(stream);
-	return r;
-}
-
-/* Feeds STREAM with the sums of the whole MiB below WHOLE. */
-static int feed_sums(struct segment_source *source, const struct uuid *segment, uint64_t whole,
-		     struct hash_stream *stream)
-{
-	struct hash sums[SUMS_AT_ONCE];
-	int r = 0;
-	for (uint64_t at = 0; r == 0 && at < whole;) {
-		size_t got = 0;
-		r = source->ops->sums(source, segment, at, whole, sums, SUMS_AT_ONCE, &got);
-		if (r == 0 && got == 0)
-			r = -EIO;
-		if (r == 0)
-			hash_stream_update(stream, sums, got * HASH_SIZE);
-		at += got * SOURCE_SUM_SIZE;
-	}
-	return r;
-}
-
-int upload_sum(struct segment_source *source, const struct uuid *segment, uint64_t length,
-	       uint8_t *buffer, size_t size, struct hash *ret, struct reterr *err)
-{
-	struct hash_stream *stream;
-	uint64_t whole = length - length % SOURCE_SUM_SIZE;
-	int r = hash_stream_new(&stream);
-	if (r < 0)
-		return r;
-	hash_stream_reset(stream);
-	r = feed_sums(source, segment, whole, stream);
-	if (r == 0 && whole < length) { /* the last one is short */
-		struct hash last;
-		r = sum_range(source, segment, whole, length, buffer, size, &last, err);
-		if (r == 0)
-			hash_stream_update(stream, &last, sizeof(last));
-	}
-	if (r == 0)
-		*ret = hash_stream_sum(stream);
-	hash_stream_free(stream);
-	return r < 0 && err && err->code == 0
-		       ? reterr_set(err, r, "the sums of a segment cannot be had: %s", strerror(-r))
-		       : r;
-}
-
 /* Where one cannot be had, the manifest goes without it: bytes that cannot be read are told of later. */
 static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
 {
@@ -595,27 +528,7 @@ static void save(struct upload_io *io, struct upload_plan *plan, struct upload_r
 		return;
 	if (mutated(MUTATE_DELTA_NOT_SAVED) && plan->journal.saving == SAVING_INTENTS)
 		return;
-	ret->r = io->source->ops->journal_append(io->source, plan->journal.record.data,
-						 plan->journal.record.size, &ret->err);
-	ret->local = ret->r < 0;
-}
-
-static void compact(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
-{
-	const size_t count = plan->journal.record_count;
-	const void **records = calloc(count, sizeof(*records));
-	size_t *sizes = calloc(count, sizeof(*sizes));
-	ret->r = records && sizes ? 0 : -ENOMEM;
-	if (ret->r == 0) {
-		for (size_t i = 0; i < count; i++) {
-			records[i] = plan->journal.records[i].data;
-			sizes[i] = plan->journal.records[i].size;
-		}
-		ret->r = io->source->ops->journal_replace(io->source, records, sizes, count,
-							  &ret->err);
-	}
-	free((void *)records);
-	free(sizes);
+	ret->r = upload_append_journal(io->source, plan, &ret->err);
 	ret->local = ret->r < 0;
 }
 
@@ -630,7 +543,8 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		save(io, plan, ret);
 		break;
 	case UPLOAD_COMPACT:
-		compact(io, plan, ret);
+		ret->r = upload_replace_journal(io->source, plan, &ret->err);
+		ret->local = ret->r < 0;
 		break;
 	case UPLOAD_RECOVER:
 		recover(io, plan, step, ret);

@@ -8,8 +8,7 @@
 
 #include "base/mutation.h"
 #include "cloud/block_list.h"
-#include "cloud/upload_exec.h"
-#include "cloud/upload_plan.h"
+#include "cloud/upload_source.h"
 
 enum { LAST_SIZE = 4096, LOST_RECORD_MAX = 32768 };
 
@@ -45,23 +44,6 @@ static int tell_all(const struct upload_plan *plan, upload_witness_fn *fn, void 
 	return r < 0 ? r : 0;
 }
 
-/* RET_CUT: whether a repair has taken records from the journal's end, and nobody has asked the place since. */
-static int load(struct segment_source *source, const struct uuid *store, uint64_t block_size,
-		struct upload_plan *plan, bool *ret_cut, struct reterr *err)
-{
-	const struct upload_plan_options options = {
-		.store = *store, .block_size = block_size, .conditional = true};
-
-	int r = upload_plan_init(plan, &options);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for the uploader's journal");
-	r = upload_read_journal(source, plan, err);
-	*ret_cut = plan->journal.gap;
-	/* What a repaired journal says is old, but what was durable here then still has to be. */
-	plan->journal.gap = false;
-	return r < 0 ? r : upload_plan_loaded(plan, err);
-}
-
 /*
  * The newest root that was published here, as far as the journal knows. That of a manifest on its way, too: it may be in the place
  * though no record says so yet, and only what was published is ever listed.
@@ -82,7 +64,7 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 	struct upload_plan plan = {0};
 	bool cut;
 
-	int r = load(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
 	/* What it says before its damage was durable as well. */
 	int told = r == 0 || r == -EBADMSG ? tell_all(&plan, fn, arg) : 0;
 	if (r == 0 && ret_root)
@@ -101,9 +83,7 @@ static int note(struct segment_source *source, struct upload_plan *plan, struct 
 		r = upload_record_note(&plan->journal.record, s);
 	if (r == 0)
 		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r
-		     : source->ops->journal_append(source, plan->journal.record.data,
-						   plan->journal.record.size, err);
+	return r < 0 ? r : upload_append_journal(source, plan, err);
 }
 
 /* The last bytes of a segment that are here. */
@@ -195,7 +175,7 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 	struct block_store *place;
 	bool cut;
 
-	int r = load(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
 	if (r == 0 && cut && plan.trouble.state != UPLOADER_FENCED) {
 		r = place_of(arg, err, &place);
 		if (r == 0)
@@ -235,9 +215,7 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 		r = upload_record_chain(&plan->journal.record, &plan->chain);
 	if (r == 0)
 		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r
-		     : source->ops->journal_append(source, plan->journal.record.data,
-						   plan->journal.record.size, err);
+	return r < 0 ? r : upload_append_journal(source, plan, err);
 }
 
 int upload_give_up(struct segment_source *source, const struct uuid *store, uint64_t block_size,
@@ -246,7 +224,7 @@ int upload_give_up(struct segment_source *source, const struct uuid *store, uint
 	struct upload_plan plan = {0};
 	bool cut;
 
-	int r = load(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
 	for (size_t at = 0; at < count && r == 0;)
 		r = note_lost(source, &plan, lost, count, &at, err);
 	upload_plan_done(&plan);
