@@ -215,20 +215,6 @@ void block_cache_want(struct block_cache *cache, const char *key)
 
 /* ---- What is there ---- */
 
-bool block_cache_has(struct block_cache *cache, const char *key, char *ret_path, size_t size)
-{
-	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
-	bool there = cache_table_find(&cache->table, &id) != NULL;
-	pthread_mutex_unlock(&cache->lock);
-	if (there) {
-		char name[CACHE_FILE_NAME_SIZE];
-		(void)snprintf(ret_path, size, "cloud_page_cache/server_%u/%s", cache->server,
-			       cache_file_name(key, name));
-	}
-	return there;
-}
-
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {
 	struct hash id = hash_of(key, strlen(key));

@@ -154,7 +154,6 @@ void cache_flights_done(struct block_cache *cache);
 
 /* Without the lock, by one caller at a time. Writes the mappings. */
 void cache_export(struct block_cache *cache);
-uint64_t cache_now_ms(void); /* CLOCK_MONOTONIC */
 
 /* ---- For the reader ---- */
 

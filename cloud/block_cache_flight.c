@@ -26,6 +26,11 @@ enum { IDLE_BUFFERS = 2 }; /* kept while nothing is on its way */
 static bool unpark(struct block_cache *cache);
 static bool keep_parked(struct block_cache *cache, bool all);
 
+static uint64_t now_ms(void)
+{
+	return clock_system()->now_ms(clock_system());
+}
+
 /* ---- Buffers ---- */
 
 static void buffer_unmap(struct block_cache *cache, void *buffer)
@@ -138,7 +143,7 @@ static void park(struct block_cache *cache, struct flight *flight)
 {
 	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
 	cache->parked[cache->parked_count++] = flight;
-	cache->parked_ms = cache_now_ms();
+	cache->parked_ms = now_ms();
 	cache_wake(cache); /* who else lets go of it? */
 }
 
@@ -187,7 +192,7 @@ void cache_flight_touch(struct block_cache *cache, struct flight *flight, uint64
 	if (entry)
 		cache_table_touch(&cache->table, entry, size, cache->clock->now_ms(cache->clock));
 	if (cache->parked_count)
-		cache->parked_ms = cache_now_ms();
+		cache->parked_ms = now_ms();
 }
 
 void cache_flight_take(struct block_cache *cache, struct flight *flight)
@@ -239,13 +244,6 @@ void cache_flight_run(struct block_cache *cache, struct flight *flight)
 
 /* ---- Threads ---- */
 
-uint64_t cache_now_ms(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_MONOTONIC, &now);
-	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 /* With the lock. 0: now. UINT64_MAX: there is nothing to export. */
 static uint64_t export_due_ms(const struct block_cache *cache)
 {
@@ -263,7 +261,7 @@ static void export_now(struct block_cache *cache)
 	cache_export(cache);
 	pthread_mutex_lock(&cache->lock);
 	cache->exporting = false;
-	cache->exported_ms = cache_now_ms();
+	cache->exported_ms = now_ms();
 }
 
 /* With the lock, which it gives up. */
@@ -293,11 +291,11 @@ static void work_once(struct block_cache *cache)
 		cache_flight_take(cache, flight);
 		flight->ahead = true;
 		cache_flight_run(cache, flight);
-	} else if (export_ms <= cache_now_ms()) {
+	} else if (export_ms <= now_ms()) {
 		export_now(cache);
-	} else if (unpark_ms <= cache_now_ms()) {
+	} else if (unpark_ms <= now_ms()) {
 		if (!unpark(cache) && !keep_parked(cache, true))
-			cache->parked_ms = cache_now_ms(); /* somebody uses all of them */
+			cache->parked_ms = now_ms(); /* somebody uses all of them */
 	} else {
 		wait_for_work(cache, export_ms < unpark_ms ? export_ms : unpark_ms);
 	}

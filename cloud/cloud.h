@@ -145,8 +145,6 @@ MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void
 				struct reterr *err);
 /* Fetches KEY in the background, if it is not there and there is room for one more fetch. */
 void block_cache_want(struct block_cache *cache, const char *key);
-/* Whether KEY is there, and in which file (below the store's directory; at least 128 bytes). */
-bool block_cache_has(struct block_cache *cache, const char *key, char *ret_path, size_t size);
 void block_cache_stop(struct block_cache *cache);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
 

@@ -22,27 +22,11 @@ static struct cloud_reader *reader_of(struct remote_reader *base)
 	return (struct cloud_reader *)base;
 }
 
-int reader_fail(struct reterr *err, int r)
-{
-	if (r == -EAGAIN)
-		r = -ETIMEDOUT;
-	else if (r == -EFBIG || r == -E2BIG || r == -EINVAL)
-		r = -EBADMSG;
-	if (err)
-		err->code = r;
-	return r;
-}
-
-int reader_stopped(const struct cloud_reader *reader, struct reterr *err)
+static int reader_stopped(const struct cloud_reader *reader, struct reterr *err)
 {
 	return atomic_load(&reader->stopped)
 		       ? reterr_set(err, -ECANCELED, "reading from the cloud was stopped")
 		       : 0;
-}
-
-bool reader_is_lost(const struct block_head *head)
-{
-	return !head->recorded && head->first_frame == BLOCK_NO_FRAME;
 }
 
 /* ---- One block ---- */

@@ -2,6 +2,7 @@
 #ifndef PROTOFS_CLOUD_CLOUD_READER_H
 #define PROTOFS_CLOUD_CLOUD_READER_H
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -66,16 +67,26 @@ struct place {
 	uint64_t offset;   /* in it */
 };
 
-/* ---- cloud_reader.c ---- */
-
 /* The error R of a store as a remote_reader says it; ERR has the details. */
-MUST_CHECK int reader_fail(struct reterr *err, int r);
-MUST_CHECK int reader_stopped(const struct cloud_reader *reader, struct reterr *err);
+MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
+{
+	if (r == -EAGAIN)
+		r = -ETIMEDOUT;
+	else if (r == -EFBIG || r == -E2BIG || r == -EINVAL)
+		r = -EBADMSG;
+	if (err)
+		err->code = r;
+	return r;
+}
+
 /*
  * The place has lost what it knew of an object besides its bytes, and mostly of all others, too. To ask for their
  * heads is to have it read them for their hashes.
  */
-bool reader_is_lost(const struct block_head *head);
+static inline bool reader_is_lost(const struct block_head *head)
+{
+	return !head->recorded && head->first_frame == BLOCK_NO_FRAME;
+}
 
 /* ---- cloud_reader_tail.c ---- */
 

@@ -65,7 +65,7 @@ MUST_CHECK int s3_client_init(struct s3_client *client, struct s3_settings *sett
 void s3_client_done(struct s3_client *client);
 
 /*
- * 0: status 200 to 299, and the whole body was taken. Otherwise what s3_error_code says, what the
+ * 0: status 200 to 299, and the whole body was taken. Otherwise what s3_error_render says, what the
  * transport says, or TAKE's error. HEADERS are those of the last reply; ERROR is what the server said,
  * with status 0 if it said nothing that it could be made of.
  */

@@ -123,11 +123,6 @@ static const struct meaning *meaning_of(const struct s3_error *error)
 	return error->status >= 400 && error->status <= 499 ? &refused : &unknown;
 }
 
-int s3_error_code(const struct s3_error *error)
-{
-	return meaning_of(error)->error;
-}
-
 bool s3_error_is(const struct s3_error *error, const char *code)
 {
 	return strcmp(error->code, code) == 0;

@@ -29,18 +29,15 @@ struct s3_error {
 MUST_CHECK int s3_error_from(const struct s3_headers *headers, const void *body, size_t size,
 			     uint64_t now_s, struct s3_error *ret);
 
-/*
- * What it means: -ENOENT no such object, -EEXIST there is one already, -EACCES, -EAGAIN, -ENOSPC,
- * -EFBIG, else -EIO. A bucket that is not there is -EACCES: it never looks like a missing object.
- */
-int s3_error_code(const struct s3_error *error);
-
 /* Whether S3 said CODE. */
 bool s3_error_is(const struct s3_error *error, const char *code);
 
 /*
  * Sets ERR to "PUT wal/...: 403 AccessDenied: message (request id ...); what to do", without anything
- * that is not printable, and returns the code. WHAT names the object, or the place.
+ * that is not printable, and returns the code. WHAT names the object, or the place. ERR may be NULL.
+ *
+ * The code is -ENOENT no such object, -EEXIST there is one already, -EACCES, -EAGAIN, -ENOSPC, -EFBIG, else -EIO. A bucket that is
+ * not there is -EACCES: it never looks like a missing object.
  */
 int s3_error_render(const struct s3_error *error, const char *method, const char *what,
 		    struct reterr *err);

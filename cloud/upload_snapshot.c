@@ -81,7 +81,8 @@ void upload_note_away(struct upload_plan *plan, struct upload_segment *s)
 	upload_set_gaps(&plan->damage, s, GAPS_UNKNOWN);
 }
 
-void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
+/* It was removed. */
+static void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
 {
 	/* Of one that this disk has lost, the place has the only copy. */
 	if (!s->here && s->lost)

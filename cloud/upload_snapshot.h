@@ -78,8 +78,6 @@ void upload_snapshot_without(struct upload_plan *plan, struct upload_segment *se
 void upload_snapshot_close(struct upload_plan *plan);
 /* SEGMENT cannot be read here any more. If it was removed, the next scan tells. */
 void upload_note_away(struct upload_plan *plan, struct upload_segment *segment);
-/* It was removed. */
-void upload_note_left(struct upload_plan *plan, struct upload_segment *segment);
 /*
  * What came since a long snapshot began goes up once an interval, too, and is listed: only the root waits for the
  * end of it.

@@ -228,7 +228,8 @@ uint64_t upload_covered(const struct upload_segment *s)
 	return s->tail_at <= s->full && s->tail_to > s->full ? s->tail_to : s->full;
 }
 
-bool upload_ends_short(const struct upload_segment *s)
+/* Its last block goes up short: it ended, and is not foreign. */
+static bool upload_ends_short(const struct upload_segment *s)
 {
 	return s->here && s->final && !s->foreign;
 }

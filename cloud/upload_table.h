@@ -152,8 +152,6 @@ void upload_segment_see(struct upload_segment *segment, const struct source_segm
 
 /* Bytes from 0 that objects cover. */
 uint64_t upload_covered(const struct upload_segment *segment);
-/* Its last block goes up short: it ended, and is not foreign. */
-bool upload_ends_short(const struct upload_segment *segment);
 /*
  * It ended, and all of it is there: as blocks, but for one that another store ended or clients wrote.
  */

@@ -445,18 +445,13 @@ static int flush(struct store_cloud *cloud, uint64_t timeout_ms, const struct re
 	return uploader_flush(cloud->uploader, timeout_ms, caller, err);
 }
 
-int store_cloud_flush(struct store_cloud *cloud, uint64_t timeout_ms, struct reterr *err)
-{
-	return flush(cloud, timeout_ms, NULL, err);
-}
-
 int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err)
 {
 	struct cloud_status status;
 	int r;
 
 	do {
-		r = store_cloud_flush(cloud, FLUSH_SLICE_MS, err);
+		r = flush(cloud, FLUSH_SLICE_MS, NULL, err);
 		fs_status(cloud, &status);
 	} while (r == -ETIMEDOUT && status.state != CLOUD_PAUSED && status.state != CLOUD_FAILED);
 	if (r != -ETIMEDOUT)

@@ -93,12 +93,9 @@ MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine
 void store_cloud_end_upload(struct store_cloud *cloud);
 
 /*
- * Returns when all that was durable at the call is in the cloud. -ETIMEDOUT after TIMEOUT_MS
- * (UINT64_MAX: never); -EROFS it never will be, or nothing is uploaded; -ECANCELED stopped.
+ * Returns when all that was durable at the call is in the cloud. Waits for as long as the place is away, which is reported, but
+ * not for one that refuses what is put. -EROFS it never will be there, or nothing is uploaded; -ECANCELED stopped.
  */
-MUST_CHECK int store_cloud_flush(struct store_cloud *cloud, uint64_t timeout_ms,
-				 struct reterr *err);
-/* For as long as the place is away, which is reported; but not for one that refuses what is put. */
 MUST_CHECK int store_cloud_flush_all(struct store_cloud *cloud, struct reterr *err);
 
 /* For the mount. Lives as long as CLOUD. */

@@ -53,7 +53,9 @@ static int open_mounted(const char *path, struct reterr *err, struct where **ret
 	return r;
 }
 
-int where_open(const char *path, enum where_access access, struct reterr *err, struct where **ret)
+/* -EBUSY a daemon holds the store that is not mounted here. */
+static int where_open(const char *path, enum where_access access, struct reterr *err,
+		      struct where **ret)
 {
 	char *real;
 

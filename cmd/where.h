@@ -130,13 +130,7 @@ enum where_access { WHERE_READ, WHERE_WRITE };
 
 /*
  * Opens PATH (borrowed until where_close). Under WHERE_READ nothing is written to a store, not
- * even what recovery would. -EBUSY a daemon holds it that is not mounted here.
- */
-MUST_CHECK int where_open(const char *path, enum where_access access, struct reterr *err,
-			  struct where **ret);
-/*
- * The same for a verb: on failure it has logged why WHAT cannot be done, and returns the exit
- * code.
+ * even what recovery would. Returns the exit code. On failure it has logged why WHAT cannot be done.
  */
 MUST_CHECK int where_open_for(const char *what, const char *path, enum where_access access,
 			      struct where **ret);

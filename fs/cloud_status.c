@@ -42,7 +42,7 @@ static const char *state_text(const struct cloud_status *status)
 	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";
 }
 
-const char *cloud_state_name(enum cloud_state state)
+static const char *cloud_state_name(enum cloud_state state)
 {
 	return state < CLOUD_STATES ? state_names[state] : "?";
 }

@@ -58,8 +58,6 @@ struct cloud_status {
  */
 void cloud_status_judge(struct cloud_status *status, uint64_t now_ms);
 
-const char *cloud_state_name(enum cloud_state state);
-
 /* All append to OUT, or to W's: 0; -ENOMEM; -EFBIG. */
 MUST_CHECK int cloud_status_as_text(const struct cloud_status *status, struct buf *out);
 /* Its lines of the store's own status. */

@@ -115,12 +115,23 @@ static void check_read(unsigned number, uint64_t offset, size_t size)
 	free(have);
 }
 
+/* Whether the cache's table has a file of KEY. A block that is only in memory does not count. */
+static bool is_kept(const char *key)
+{
+	struct hash id = hash_of(key, strlen(key));
+	pthread_mutex_lock(&cache->lock);
+	bool kept = cache_table_find(&cache->table, &id) != NULL;
+	pthread_mutex_unlock(&cache->lock);
+	return kept;
+}
+
 static char *path_of(unsigned number, char path[static 512])
 {
-	char key[BLOCK_KEY_MAX + 1], below[256];
-	if (!block_cache_has(cache, key_of(number, key), below, sizeof(below)))
+	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
+	if (!is_kept(key_of(number, key)))
 		return NULL;
-	(void)snprintf(path, 512, "%s/%s", dir, below);
+	(void)snprintf(path, 512, "%s/cloud_page_cache/server_%u/%s", dir, cache->server,
+		       cache_file_name(key, name));
 	return path;
 }
 
@@ -211,7 +222,7 @@ END_TEST
 
 START_TEST(what_is_not_there)
 {
-	char data[4], path[512];
+	char data[4];
 	size_t got = 7;
 	struct reterr err = {0};
 	open_cache(10);
@@ -221,7 +232,7 @@ START_TEST(what_is_not_there)
 	ck_assert_ptr_nonnull(strstr(err.text, key));
 	ck_assert_int_eq(block_cache_read(cache, "../x", data, 4, 0, &got, NULL, &err), -EINVAL);
 	block_cache_want(cache, "../x");
-	ck_assert(!block_cache_has(cache, key, path, sizeof(path)));
+	ck_assert(!is_kept(key));
 	ck_assert_uint_eq(status_now().blocks, 0);
 	/* Nothing remembers that: once it is there, it is read. */
 	ck_assert_int_eq(block_store_put(memory, key, "abc", 3, BLOCK_NO_FRAME, NULL), 0);

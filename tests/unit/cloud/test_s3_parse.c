@@ -398,12 +398,11 @@ START_TEST(what_errors_mean)
 	struct s3_error error = {.status = meanings[_i].status};
 	struct reterr err = {0};
 	strcpy(error.code, meanings[_i].code);
-	ck_assert_msg(s3_error_code(&error) == meanings[_i].error, "%u %s", error.status,
-		      error.code);
+	ck_assert_msg(s3_error_render(&error, "GET", "x", NULL) == meanings[_i].error, "%u %s",
+		      error.status, error.code);
 	ck_assert_int_eq(s3_error_render(&error, "GET", "x", &err), meanings[_i].error);
 	ck_assert(err.answered);
 	ck_assert_int_eq(err.code, meanings[_i].error);
-	ck_assert_int_eq(s3_error_render(&error, "GET", "x", NULL), meanings[_i].error);
 }
 END_TEST
 
@@ -426,9 +425,9 @@ START_TEST(a_page_that_is_not_s3s)
 	ck_assert_int_eq(s3_error_from(&h, "<html/>", 7, 0, &error), 0);
 	ck_assert(error.foreign);
 	ck_assert_str_eq(error.request_id, "tx1");
-	ck_assert_int_eq(s3_error_code(&error), -EIO);
+	ck_assert_int_eq(s3_error_render(&error, "GET", "x", NULL), -EIO);
 	ck_assert_int_eq(s3_error_from(&h, NULL, 0, 0, &error), 0);
-	ck_assert_int_eq(s3_error_code(&error), -ENOENT);
+	ck_assert_int_eq(s3_error_render(&error, "GET", "x", NULL), -ENOENT);
 }
 END_TEST
 
