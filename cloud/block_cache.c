@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/cond.h"
 #include "base/fd.h"
 #include "cloud/block_key.h"
 
@@ -265,13 +266,9 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 
 static void conds_init(struct block_cache *cache)
 {
-	pthread_condattr_t attributes;
 	(void)pthread_mutex_init(&cache->lock, NULL);
 	(void)pthread_cond_init(&cache->changed, NULL);
-	(void)pthread_condattr_init(&attributes);
-	(void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&cache->work, &attributes);
-	(void)pthread_condattr_destroy(&attributes);
+	cond_init_monotonic(&cache->work);
 }
 
 static void cache_free(struct block_cache *cache)

@@ -19,8 +19,8 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/random.h>
-#include <time.h>
 
+#include "base/cond.h"
 #include "base/hash.h"
 #include "cloud/block_wrapper.h"
 #include "cloud/cloud.h"
@@ -101,14 +101,7 @@ static void give_back(struct retrying *retrying, unsigned taken)
 /* Until TIME, or until it is stopped. The lock is held, and given up meanwhile. */
 static void wait_ms(struct retrying *retrying, uint64_t ms)
 {
-	struct timespec until;
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += (time_t)(ms / 1000);
-	until.tv_nsec += (long)(ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
-		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
-	}
+	const struct timespec until = cond_deadline(ms);
 	int r = 0;
 	while (!atomic_load(&retrying->stopped) && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&retrying->wake, &retrying->lock, &until);
@@ -260,11 +253,7 @@ int block_store_retrying_new(struct block_store *below, const struct retry_optio
 	retrying->random = seed_of(&retrying->options);
 	retrying->tokens = TOKENS_MAX;
 	(void)pthread_mutex_init(&retrying->lock, NULL);
-	pthread_condattr_t attributes;
-	(void)pthread_condattr_init(&attributes);
-	(void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&retrying->wake, &attributes);
-	(void)pthread_condattr_destroy(&attributes);
+	cond_init_monotonic(&retrying->wake);
 	*ret = &retrying->wrapper.base;
 	return 0;
 }

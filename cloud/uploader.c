@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "base/cond.h"
 #include "base/invariant.h"
 
 enum {
@@ -47,14 +47,7 @@ void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 	/* Nobody wakes us when a test moves its clock. */
 	if (u->clock != clock_system() && wait_ms > STRANGE_CLOCK_MS)
 		wait_ms = STRANGE_CLOCK_MS;
-	struct timespec until;
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += (time_t)(wait_ms / 1000);
-	until.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
-		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
-	}
+	const struct timespec until = cond_deadline(wait_ms);
 	(void)pthread_cond_timedwait(cond, &u->lock, &until);
 }
 
@@ -308,15 +301,11 @@ static void destroy_gate(struct upload_gate *gate)
 
 static void init_sync(struct uploader *u, unsigned transfers)
 {
-	pthread_condattr_t attr;
 	(void)pthread_mutex_init(&u->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&u->work, &attr);
-	(void)pthread_cond_init(&u->planner_work, &attr);
-	(void)pthread_cond_init(&u->done, &attr);
-	(void)pthread_cond_init(&u->left, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	cond_init_monotonic(&u->work);
+	cond_init_monotonic(&u->planner_work);
+	cond_init_monotonic(&u->done);
+	cond_init_monotonic(&u->left);
 	init_gate(&u->reading, 1);
 	init_gate(&u->sending, transfers);
 }

@@ -4,10 +4,10 @@
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include <protofs/clock.h>
 
+#include "base/cond.h"
 #include "fs/core.h"
 #include "fs/view_tree.h"
 
@@ -36,15 +36,8 @@ static bool update(struct fs *fs)
 /* With the lock held: sleeps for WAIT_MS or until the end. */
 static void pause_ms(struct follower *follower, uint64_t wait_ms)
 {
-	struct timespec until;
+	const struct timespec until = cond_deadline(wait_ms);
 
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += (time_t)(wait_ms / 1000);
-	until.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
-		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
-	}
 	while (!follower->ends &&
 	       pthread_cond_timedwait(&follower->wake, &follower->lock, &until) != ETIMEDOUT)
 		;
@@ -79,17 +72,13 @@ static void *follower_run(void *arg)
 
 int follower_new(struct fs *fs, struct follower **ret)
 {
-	pthread_condattr_t attr;
 	struct follower *follower = calloc(1, sizeof(*follower));
 	if (!follower)
 		return -ENOMEM;
 	follower->fs = fs;
 	follower->needed = true; /* what came while the views were made */
 	(void)pthread_mutex_init(&follower->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&follower->wake, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	cond_init_monotonic(&follower->wake);
 	int r = -pthread_create(&follower->thread, NULL, follower_run, follower);
 	if (r == 0) {
 		*ret = follower;

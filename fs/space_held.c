@@ -14,9 +14,9 @@
 #include <errno.h>
 #include <poll.h>
 #include <sys/pidfd.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "base/cond.h"
 #include "fs/space.h"
 
 static bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
@@ -165,13 +165,11 @@ static void look(struct space *space)
 static bool sleep_until_needed(struct space *space)
 {
 	struct space_held *held = &space->held;
-	struct timespec until;
 	int r = 0;
 
 	while (!held->watcher_needed && !held->watcher_ends)
 		pthread_cond_wait(&held->watcher_wake, &space->lock);
-	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec++;
+	const struct timespec until = cond_deadline(1000);
 	while (!held->watcher_ends && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&held->watcher_wake, &space->lock, &until);
 	held->watcher_needed = false;

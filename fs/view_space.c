@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/cond.h"
 #include "fs/segment_file.h"
 #include "fs/space.h"
 
@@ -376,11 +377,7 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	space->engine = fs_engine(fs);
 	pthread_mutex_init(&space->importing, NULL);
 	pthread_mutex_init(&space->lock, NULL);
-	pthread_condattr_t attr;
-	pthread_condattr_init(&attr);
-	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	pthread_cond_init(&space->held.watcher_wake, &attr);
-	pthread_condattr_destroy(&attr);
+	cond_init_monotonic(&space->held.watcher_wake);
 	/* From here on space_stop() cleans up. */
 	*ret_state = space;
 

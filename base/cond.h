@@ -1,0 +1,14 @@
+/* Waits with a limit, by CLOCK_MONOTONIC: they do not change when somebody sets the time. */
+#ifndef PROTOFS_BASE_COND_H
+#define PROTOFS_BASE_COND_H
+
+#include <pthread.h>
+#include <stdint.h>
+#include <time.h>
+
+/* Initializes COND for deadlines of cond_deadline(). */
+void cond_init_monotonic(pthread_cond_t *cond);
+/* The time WAIT_MS from now, for pthread_cond_timedwait(). */
+struct timespec cond_deadline(uint64_t wait_ms);
+
+#endif
