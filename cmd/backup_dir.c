@@ -14,9 +14,9 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
+#include "cloud/block_key.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
-#include "cmd/restore_from.h"
 #include "cmd/root_parse.h"
 #include "cmd/text.h"
 #include "engine/engine.h"
@@ -129,16 +129,12 @@ static bool is_expected(const char *name)
 /* Nothing else may be there: whoever mistypes DIR must not find files in his home. */
 static int check_names(int top, struct reterr *err)
 {
-	int fd = open_below(top, ".");
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(top, ".");
 	const struct dirent *entry;
 	int r = 0;
 
-	if (!directory) {
-		r = fd < 0 ? fd : -errno;
-		fd_close(&fd);
-		return reterr_set(err, r, "%s", strerror(-r));
-	}
+	if (!directory)
+		return reterr_set(err, -errno, "%s", strerror(errno));
 	while (r == 0 && (entry = readdir(directory))) {
 		const char *name = entry->d_name;
 		if (!is_expected(name))
@@ -148,14 +144,13 @@ static int check_names(int top, struct reterr *err)
 				"directory",
 				name);
 	}
-	(void)closedir(directory);
 	return r;
 }
 
 /* Both have wal/ and roots/, and nobody could tell which store `restore` is to make of them. */
 static int check_kind(const char *path, struct reterr *err)
 {
-	return restore_is_bucket(path)
+	return backup_dir_is_bucket(path)
 		       ? reterr_set(err, -EEXIST,
 				    "it is the cloud of a store, whose manifests are in roots/: "
 				    "name another directory")
@@ -242,6 +237,21 @@ bool backup_dir_is_one(const char *path)
 				  faccessat(top, "roots/current", F_OK, 0) == 0);
 	fd_close(&top);
 	return found;
+}
+
+bool backup_dir_is_bucket(const char *path)
+{
+	CLEANUP(fd_close) int top = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(io_close_dir) DIR *roots = top < 0 ? NULL : io_open_dir(top, "roots");
+	const struct dirent *entry;
+
+	while (roots && (entry = readdir(roots))) {
+		char key[BLOCK_KEY_MAX + 1];
+		int n = snprintf(key, sizeof(key), BLOCK_KEY_MANIFESTS "%s", entry->d_name);
+		if (n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, NULL) == 0)
+			return true;
+	}
+	return false;
 }
 
 /* ---- The root ------------------------------------------------------------------------------- */
@@ -457,16 +467,12 @@ static int check_name(const char *name, const char *suffix, struct reterr *err)
 static int list_files(const struct backup_dir *dir, const char *suffix, bool listed,
 		      backup_dir_fn *fn, void *arg, struct reterr *err)
 {
-	int fd = open_below(dir->segments, ".");
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
 	const struct dirent *entry;
 	int r = 0;
 
-	if (!directory) {
-		r = fd < 0 ? fd : -errno;
-		fd_close(&fd);
-		return reterr_set(err, r, "cannot list its segments: %s", strerror(-r));
-	}
+	if (!directory)
+		return reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
 	for (errno = 0; r == 0 && (entry = readdir(directory)); errno = 0) {
 		struct uuid uuid;
 		struct stat st;
@@ -483,7 +489,6 @@ static int list_files(const struct backup_dir *dir, const char *suffix, bool lis
 	}
 	if (r == 0 && errno)
 		r = reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
-	(void)closedir(directory);
 	return r;
 }
 
@@ -570,13 +575,9 @@ int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct rete
 	*ret = 0;
 	if (!is_space(dir))
 		return 0;
-	int fd = open_below(dir->segments, ".");
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
-	if (!directory) {
-		int r = fd < 0 ? fd : -errno;
-		fd_close(&fd);
-		return reterr_set(err, r, "cannot list its files: %s", strerror(-r));
-	}
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
+	if (!directory)
+		return reterr_set(err, -errno, "cannot list its files: %s", strerror(errno));
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		if (!is_small_file(dirfd(directory), entry->d_name))
 			continue;
@@ -584,7 +585,5 @@ int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct rete
 			    entry->d_name);
 		++*ret;
 	}
-	int r = errno ? reterr_set(err, -errno, "cannot list its files: %s", strerror(errno)) : 0;
-	(void)closedir(directory);
-	return r;
+	return errno ? reterr_set(err, -errno, "cannot list its files: %s", strerror(errno)) : 0;
 }

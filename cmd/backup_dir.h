@@ -54,6 +54,8 @@ MUST_CHECK int backup_dir_make(const char *path, const struct uuid *store, struc
 			       struct reterr *err);
 /* Whether PATH holds what `protofs backup` writes, whatever else is there. */
 bool backup_dir_is_one(const char *path);
+/* Whether PATH looks like what an uploader has left: roots/ holds manifests. */
+bool backup_dir_is_bucket(const char *path);
 void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to open */
 
 /*

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,16 +23,25 @@ int io_sync_parent(const char *path)
 	char *copy = strdup(path);
 	if (!copy)
 		return -ENOMEM;
-	size_t length = strlen(copy);
-	while (length > 1 && copy[length - 1] == '/')
-		copy[--length] = '\0';
-	char *slash = strrchr(copy, '/');
-	if (slash)
-		slash[slash == copy ? 1 : 0] = '\0';
-	CLEANUP(fd_close) int fd = open(slash ? copy : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(fd_close) int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	int r = fd < 0 ? -errno : io_sync_dir(fd);
 	free(copy);
 	return r;
+}
+
+DIR *io_open_dir(int at, const char *name)
+{
+	int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
+	if (!directory && fd >= 0)
+		(void)close(fd);
+	return directory;
+}
+
+void io_close_dir(DIR **directory)
+{
+	if (*directory)
+		(void)closedir(*directory);
 }
 
 int io_dir_is_empty(const char *path)

@@ -12,14 +12,13 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cmd/progress.h"
-
 enum { LOG_LINE_SIZE = 2048 };
 
 static struct {
 	enum log_level level;
 	enum { TO_STDERR, TO_SYSLOG, TO_FILE } to;
-	char *path; /* of log_open_file */
+	char *path;      /* of log_open_file */
+	bool has_status; /* stderr ends with a line of log_status() */
 
 	pthread_mutex_t lock; /* a leaf */
 	int fd;               /* what PATH was when it was last looked at; -1 none. lock */
@@ -125,6 +124,21 @@ static void write_file(const char *message)
 	(void)pthread_mutex_unlock(&output.lock);
 }
 
+void log_status(const char *line, int width)
+{
+	(void)fprintf(stderr, "\r\033[K%.*s", width, line);
+	(void)fflush(stderr);
+	output.has_status = true;
+}
+
+void log_status_clear(void)
+{
+	if (!output.has_status)
+		return;
+	log_status("", 0);
+	output.has_status = false;
+}
+
 static void write_message(enum log_level level, const char *message)
 {
 	switch (output.to) {
@@ -135,7 +149,7 @@ static void write_message(enum log_level level, const char *message)
 		syslog(priority_of(level), "%s", message);
 		break;
 	case TO_STDERR:
-		progress_hide();
+		log_status_clear();
 		write_line(STDERR_FILENO, "protofs: ", message);
 		break;
 	}

@@ -31,6 +31,13 @@ void log_error(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_info(const char *format, ...) PRINTF_LIKE(1, 2);
 
+/*
+ * Shows up to WIDTH characters of LINE on stderr, which is a terminal, in the place of the last such line. The next message
+ * clears it. One thread.
+ */
+void log_status(const char *line, int width);
+void log_status_clear(void);
+
 /* A report callback of the layers beneath: a warning. ARG means nothing. */
 void log_event(void *arg, const struct reterr *event);
 

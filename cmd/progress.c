@@ -1,6 +1,5 @@
 #include "cmd/progress.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -16,7 +15,6 @@ static struct {
 	const char *what; /* NULL: no bar */
 	uint64_t done, total;
 	uint64_t begun_ms, drawn_ms;
-	bool visible;
 } bar;
 
 static uint64_t now_ms(void)
@@ -34,7 +32,6 @@ void progress_begin(const char *what, uint64_t total)
 	bar.done = 0;
 	bar.begun_ms = now_ms();
 	bar.drawn_ms = bar.begun_ms + FIRST_DRAW_MS - REDRAW_MS; /* short work shows nothing */
-	bar.visible = false;
 }
 
 static int line_width(void)
@@ -67,9 +64,7 @@ static void draw(uint64_t at_ms)
 		(void)snprintf(line, sizeof(line), "%s %3.0f %% %s %s of %s, %s/s", bar.what,
 			       part * 100, hashes, done, total, speed);
 	}
-	(void)fprintf(stderr, "\r\033[K%.*s", line_width() - 1, line);
-	(void)fflush(stderr);
-	bar.visible = true;
+	log_status(line, line_width() - 1);
 	bar.drawn_ms = at_ms;
 }
 
@@ -93,17 +88,8 @@ void progress_add(uint64_t more)
 	progress_at(bar.done + more);
 }
 
-void progress_hide(void)
-{
-	if (!bar.visible)
-		return;
-	(void)fputs("\r\033[K", stderr);
-	(void)fflush(stderr);
-	bar.visible = false;
-}
-
 void progress_end(void)
 {
-	progress_hide();
+	log_status_clear();
 	bar.what = NULL;
 }

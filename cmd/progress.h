@@ -15,7 +15,4 @@ void progress_add(uint64_t more);
 /* Removes the bar. Harmless without one. */
 void progress_end(void);
 
-/* Clears the line for a message; the next progress_at() draws the bar again. */
-void progress_hide(void);
-
 #endif

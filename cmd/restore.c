@@ -190,7 +190,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = restore->slots[0];
 
-	if (!restore_is_bucket(dir))
+	if (!backup_dir_is_bucket(dir))
 		return restore_from_backup(dir, restore->accept, err, &restore->from);
 	if (backup_dir_is_one(dir))
 		return reterr_set(

@@ -47,8 +47,6 @@ struct restore_point;
 /* Warns of what its bucket has lost, if it was taken all the same. */
 void restore_tell_lost(const struct restore_point *point);
 
-/* Whether DIR looks like what an uploader has left: roots/ holds manifests. */
-bool restore_is_bucket(const char *dir);
 /* ACCEPT: also if objects are missing; of their segments what lies before them. */
 MUST_CHECK int restore_from_bucket(const char *dir, bool accept, struct reterr *err,
 				   struct restore_from **ret);

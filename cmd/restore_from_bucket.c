@@ -5,7 +5,6 @@
  * What an object had when it was put lies in an extended attribute, which few tools download. So the segments are
  * judged by the sums of the manifests, whatever the reader has found of their objects.
  */
-#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -18,7 +17,6 @@
 #include <protofs/segment_source.h>
 
 #include "base/hash.h"
-#include "cloud/block_key.h"
 #include "cloud/cloud.h"
 #include "cmd/log.h"
 #include "cmd/progress.h"
@@ -39,27 +37,6 @@ struct bucket {
 static struct bucket *bucket_of(struct restore_from *from)
 {
 	return (struct bucket *)from;
-}
-
-/* ---- Is it one ------------------------------------------------------------------------------ */
-
-bool restore_is_bucket(const char *dir)
-{
-	char path[PATH_MAX];
-	const struct dirent *entry;
-	bool found = false;
-
-	int n = snprintf(path, sizeof(path), "%s/roots", dir);
-	DIR *roots = n > 0 && (size_t)n < sizeof(path) ? opendir(path) : NULL;
-	if (!roots)
-		return false;
-	while (!found && (entry = readdir(roots))) {
-		char key[BLOCK_KEY_MAX + 1];
-		n = snprintf(key, sizeof(key), "roots/%s", entry->d_name);
-		found = n > 0 && (size_t)n < sizeof(key) && block_key_parse(key, NULL) == 0;
-	}
-	(void)closedir(roots);
-	return found;
 }
 
 /* ---- What it holds -------------------------------------------------------------------------- */

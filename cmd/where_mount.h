@@ -5,8 +5,6 @@
 #ifndef PROTOFS_CMD_WHERE_MOUNT_H
 #define PROTOFS_CMD_WHERE_MOUNT_H
 
-#include <dirent.h>
-
 #include "base/buf.h"
 #include "cmd/where.h"
 
@@ -39,13 +37,10 @@ static inline struct mounted *where_mount_of(struct where *where)
 	return (struct mounted *)where;
 }
 
+/* ---- where_mount_shared.c ------------------------------------------------------------------- */
+
 /* A name that nobody else has. */
 char *where_mount_name(struct mounted *mounted, char name[static WHERE_MOUNT_NAME_SIZE]);
-
-/* A directory of the mount; NULL and errno. */
-DIR *where_mount_directory(struct mounted *mounted, const char *path);
-/* For CLEANUP. */
-void where_mount_directory_close(DIR **directory);
 
 /* An extended attribute of an absolute path, as text; empty where there is none. */
 void where_mount_attribute(const char *path, const char *name, char *text, size_t size);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "cmd/io.h"
 #include "cmd/log.h"
 #include "cmd/progress.h"
 #include "cmd/source.h"
@@ -149,7 +150,7 @@ int where_mount_atoms(struct where *where, const struct uuid *segment, where_ato
 	const struct dirent *entry;
 
 	(void)snprintf(path, sizeof(path), "atoms/%s", uuid_format(segment, uuid));
-	CLEANUP(where_mount_directory_close) DIR *directory = where_mount_directory(mounted, path);
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, path);
 	if (!directory && errno == ENOENT)
 		return where_mount_no_segment(segment, err);
 	if (!directory)

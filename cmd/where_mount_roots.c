@@ -32,8 +32,8 @@ int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_la
 	const struct dirent *entry;
 	uint64_t first = 0, last = 0;
 
-	CLEANUP(where_mount_directory_close)
-	DIR *directory = where_mount_directory(mounted, "roots");
+	CLEANUP(io_close_dir)
+	DIR *directory = io_open_dir(mounted->top, "roots");
 	if (!directory)
 		return where_mount_failed(mounted, -errno, "roots", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
