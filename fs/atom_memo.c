@@ -8,7 +8,7 @@ enum { SLOT_BITS = 10 };
 
 struct slot {
 	uint64_t id; /* 0: empty; no node has it */
-	uint64_t size;
+	uint64_t value;
 };
 
 struct atom_memo {
@@ -40,20 +40,20 @@ static struct slot *slot_of(struct atom_memo *memo, uint64_t id)
 	return &memo->slots[id * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SLOT_BITS)];
 }
 
-void atom_memo_put(struct atom_memo *memo, uint64_t id, uint64_t size)
+void atom_memo_put(struct atom_memo *memo, uint64_t id, uint64_t value)
 {
 	(void)pthread_mutex_lock(&memo->lock);
-	*slot_of(memo, id) = (struct slot){.id = id, .size = size};
+	*slot_of(memo, id) = (struct slot){.id = id, .value = value};
 	(void)pthread_mutex_unlock(&memo->lock);
 }
 
-bool atom_memo_get(struct atom_memo *memo, uint64_t id, uint64_t *ret_size)
+bool atom_memo_get(struct atom_memo *memo, uint64_t id, uint64_t *ret_value)
 {
 	(void)pthread_mutex_lock(&memo->lock);
 	struct slot found = *slot_of(memo, id);
 	(void)pthread_mutex_unlock(&memo->lock);
 	if (found.id != id)
 		return false;
-	*ret_size = found.size;
+	*ret_value = found.value;
 	return true;
 }

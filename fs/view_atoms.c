@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -84,30 +85,27 @@ MUST_CHECK static int atom_find(struct call *call, struct engine_segment *segmen
 	ret->kind = kind;
 	ret->segment = segment;
 	atom_complete(call, ret);
-	atom_memo_put(memo_of(call), atom_id(ret), ret->frame.size);
+	atom_memo_put(memo_of(call), atom_id(ret), ret->frame.size << CHAR_BIT | ret->frame.format);
 	return 0;
 }
 
-/* The atom that CALL is about. */
+/* The atom that CALL is about. Does not wait if atom_find() has lately noted its size and format in the memo. */
 MUST_CHECK static int atom_of(struct call *call, struct atom *ret)
 {
 	struct engine_segment *segment = call_segment(call);
+	uint64_t noted;
+
 	if (!segment)
 		return -ENOENT;
-	call_block(call);
-	return atom_find(call, segment, node_kind(call->id), node_offset(call->id), ret);
-}
-
-/* The same but for its format, which size and attributes do not need; at once if it was asked for lately. */
-MUST_CHECK static int atom_size_of(struct call *call, struct atom *ret)
-{
-	uint64_t size;
-
-	ret->segment = call_segment(call);
-	if (!ret->segment || !atom_memo_get(memo_of(call), call->id, &size))
-		return atom_of(call, ret);
+	if (!atom_memo_get(memo_of(call), call->id, &noted)) {
+		call_block(call);
+		return atom_find(call, segment, node_kind(call->id), node_offset(call->id), ret);
+	}
 	ret->kind = node_kind(call->id);
-	ret->frame = (struct engine_frame){.offset = node_offset(call->id), .size = size};
+	ret->segment = segment;
+	ret->frame = (struct engine_frame){.offset = node_offset(call->id),
+					   .size = noted >> CHAR_BIT,
+					   .format = (uint8_t)noted};
 	atom_complete(call, ret);
 	return 0;
 }
@@ -136,7 +134,7 @@ static int atom_getattr(struct call *call, const uint64_t *handle, struct entry 
 {
 	struct atom atom;
 	(void)handle;
-	int r = atom_size_of(call, &atom);
+	int r = atom_of(call, &atom);
 	if (r == 0)
 		atom_entry(call, &atom, ret);
 	return r;
@@ -173,7 +171,7 @@ static int atom_open(struct call *call, int flags, struct opened *ret)
 		return reterr_set(&call->err, -EROFS,
 				  "an atom never changes: to write to a name in atoms/in again, "
 				  "remove the name first");
-	int r = atom_size_of(call, &atom);
+	int r = atom_of(call, &atom);
 	if (r < 0)
 		return r;
 	ret->handle = atom_size(&atom);
@@ -209,6 +207,7 @@ static int json_file_open(struct call *call, int flags, struct opened *ret)
 	if (r < 0)
 		return r;
 	CLEANUP(buf_done) struct buf text = {.max = RENDER_TEXT_MAX};
+	call_block(call);
 	r = atom_json(call, atom.segment, &atom.frame, &text);
 	return r < 0 ? r : text_open(call, &text, ret);
 }
