@@ -102,7 +102,7 @@ struct node_table *fs_nodes(const struct fs *fs)
 	return fs->nodes;
 }
 
-struct text_table *fs_texts(const struct fs *fs)
+struct handle_list *fs_texts(const struct fs *fs)
 {
 	return fs->texts;
 }

@@ -19,7 +19,6 @@ struct crew;
 struct error_ring;
 struct flock_table;
 struct follower;
-struct open_table;
 struct park_watch;
 
 struct fs {
@@ -51,13 +50,13 @@ struct fs {
 	gid_t gid;
 
 	struct node_table *nodes;
-	struct text_table *texts;
+	struct handle_list *texts;
 	struct error_ring *errors;
 	struct crew *crew;
 	struct park_watch *watch;
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
-	struct open_table *opens;   /* NULL if no other engine can follow the first one */
+	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct wire wire;

@@ -198,7 +198,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = node_table_new(&fs->nodes);
 	if (r == 0)
-		r = text_table_new(&fs->texts);
+		r = handle_list_new(text_free, &fs->texts);
 	if (r == 0)
 		r = crew_new(&crew, &fs->crew);
 	if (r == 0)
@@ -208,7 +208,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0 && fs->options.cluster)
 		r = flock_table_new(&fs->flocks);
 	if (r == 0 && (fs->options.cluster || fs->options.provisional))
-		r = open_table_new(&fs->opens);
+		r = handle_list_new(opens_free_file, &fs->opens);
 	return r;
 }
 
@@ -246,13 +246,13 @@ void fs_free(struct fs *fs)
 	session_end(fs);
 	role_end(fs, false);
 	node_table_free(fs->nodes);
-	text_table_free(fs->texts);
+	handle_list_free(fs->texts);
 	crew_free(fs->crew);
 	park_watch_free(fs->watch);
 	atime_mode_free(fs->atime_mode);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
-	open_table_free(fs->opens);
+	handle_list_free(fs->opens);
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
 	free(fs);

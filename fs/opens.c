@@ -15,37 +15,15 @@ enum open_state {
 };
 
 struct open_file {
+	struct handle_link link; /* first */
 	uint64_t id, handle;
 	int flags;
 	enum open_state state;
-	struct open_file *next, **link; /* the table's mutex */
 };
 
-struct open_table {
-	pthread_mutex_t lock; /* of all below */
-	struct open_file *first;
-	size_t count;
-};
-
-int open_table_new(struct open_table **ret)
+void opens_free_file(struct handle_link *link)
 {
-	*ret = calloc(1, sizeof(**ret));
-	if (!*ret)
-		return -ENOMEM;
-	pthread_mutex_init(&(*ret)->lock, NULL);
-	return 0;
-}
-
-void open_table_free(struct open_table *table)
-{
-	if (!table)
-		return;
-	for (struct open_file *file = table->first, *next; file; file = next) {
-		next = file->next;
-		free(file);
-	}
-	pthread_mutex_destroy(&table->lock);
-	free(table);
+	free(link);
 }
 
 static struct open_file *file_of(uint64_t handle)
@@ -55,21 +33,13 @@ static struct open_file *file_of(uint64_t handle)
 
 int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
 {
-	struct open_table *table = fs->opens;
-	if (!table)
+	if (!fs->opens)
 		return 0;
 	struct open_file *file = malloc(sizeof(*file));
 	if (!file)
 		return -ENOMEM;
 	*file = (struct open_file){.id = id, .handle = *handle, .flags = flags};
-	pthread_mutex_lock(&table->lock);
-	file->next = table->first;
-	file->link = &table->first;
-	if (file->next)
-		file->next->link = &file->next;
-	table->first = file;
-	table->count++;
-	pthread_mutex_unlock(&table->lock);
+	handle_list_add(fs->opens, &file->link);
 	*handle = (uintptr_t)file;
 	return 0;
 }
@@ -100,20 +70,13 @@ int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 
 bool opens_remove(struct fs *fs, uint64_t *handle)
 {
-	struct open_table *table = fs->opens;
-	if (!table)
+	if (!fs->opens)
 		return true;
 	struct open_file *file = file_of(*handle);
 	const bool is_known = file->state != OPEN_STALE;
 
-	pthread_mutex_lock(&table->lock);
-	*file->link = file->next;
-	if (file->next)
-		file->next->link = file->link;
-	table->count--;
-	pthread_mutex_unlock(&table->lock);
 	*handle = file->handle;
-	free(file);
+	handle_list_drop(fs->opens, &file->link);
 	return is_known;
 }
 
@@ -136,7 +99,8 @@ static bool resumes(struct fs *fs, const struct open_file *file)
 /* Nobody opens or closes meanwhile, so this takes no lock. */
 void opens_resume(struct fs *fs, bool wrote)
 {
-	for (struct open_file *file = fs->opens->first; file; file = file->next) {
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
 		if (file->state == OPEN_STALE || !resumes(fs, file))
 			file->state = OPEN_STALE;
 		else if (wrote)
@@ -146,7 +110,7 @@ void opens_resume(struct fs *fs, bool wrote)
 
 void opens_forget_data(struct fs *fs)
 {
-	struct open_table *table = fs->opens;
+	struct handle_list *table = fs->opens;
 	size_t count = 0;
 
 	pthread_mutex_lock(&table->lock);
@@ -155,9 +119,11 @@ void opens_forget_data(struct fs *fs)
 		pthread_mutex_unlock(&table->lock);
 		return;
 	}
-	for (const struct open_file *file = table->first; file; file = file->next)
+	for (const struct handle_link *link = table->first; link; link = link->next) {
+		const struct open_file *file = (const struct open_file *)link;
 		if (file->state != OPEN_WHOLE)
 			ids[count++] = file->id;
+	}
 	pthread_mutex_unlock(&table->lock);
 	for (size_t i = 0; i < count; i++)
 		fs_forget_data(fs, ids[i]);

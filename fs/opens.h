@@ -10,12 +10,11 @@
 #ifndef PROTOFS_FS_OPENS_H
 #define PROTOFS_FS_OPENS_H
 
+#include "fs/handle_list.h"
 #include "fs/view.h"
 
-struct open_table;
-
-MUST_CHECK int open_table_new(struct open_table **ret);
-void open_table_free(struct open_table *table); /* accepts NULL */
+/* For the table, which is a handle_list. */
+void opens_free_file(struct handle_link *link);
 
 /* The node ID was opened with FLAGS. HANDLE is the view's, and then the kernel's. -ENOMEM. */
 MUST_CHECK int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);

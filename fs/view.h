@@ -31,7 +31,7 @@
 
 struct engine;
 struct engine_segment;
-struct text_table;
+struct handle_list;
 
 /* ---- A call --------------------------------------------------------------------------------- */
 
@@ -246,7 +246,7 @@ const struct fs_options *fs_options(const struct fs *fs);
 bool fs_commits_elsewhere(const struct fs *fs);
 struct engine *fs_engine(const struct fs *fs);
 struct node_table *fs_nodes(const struct fs *fs);
-struct text_table *fs_texts(const struct fs *fs);
+struct handle_list *fs_texts(const struct fs *fs);
 
 /*
  * These set all of ATTR: id, type, mode, owner, times, sizes and link count. A directory's link count is 2 + SUBDIRECTORIES.
