@@ -376,48 +376,6 @@ bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer)
 	return inbox_any(inbox_of(fs), has_pointer, pointer);
 }
 
-static int in_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
-{
-	(void)handle;
-	return inbox_getattr(call, inbox_of(call->fs), ret);
-}
-
-static int in_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		      struct entry *ret)
-{
-	(void)handle;
-	return inbox_setattr(call, inbox_of(call->fs), setting, ret);
-}
-
-static int in_lookup(struct call *call, const char *name, struct entry *ret)
-{
-	return inbox_lookup(call, inbox_of(call->fs), name, ret);
-}
-
-static int in_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
-{
-	(void)handle;
-	return inbox_readdir(call, inbox_of(call->fs), offset, listing);
-}
-
-static int in_create(struct call *call, const char *name, mode_t mode, int flags, struct entry *ret,
-		     struct opened *ret_opened)
-{
-	return inbox_create(call, inbox_of(call->fs), name, mode, flags, ret, ret_opened);
-}
-
-static int in_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
-		    struct entry *ret)
-{
-	(void)device;
-	return inbox_create(call, inbox_of(call->fs), name, mode, 0, ret, NULL);
-}
-
-static int in_unlink(struct call *call, const char *name)
-{
-	return inbox_unlink(call, inbox_of(call->fs), name);
-}
-
 /* The link that a temporary name did not become. */
 MUST_CHECK static int renamed(struct call *call, struct inbox_file *file)
 {
@@ -442,7 +400,7 @@ MUST_CHECK static int renamed(struct call *call, struct inbox_file *file)
 static int in_rename(struct call *call, const char *from, const char *to, unsigned flags)
 {
 	struct inbox *box = inbox_of(call->fs);
-	int r = inbox_rename(call, box, from, to, flags);
+	int r = inbox_rename(call, from, to, flags);
 	struct node *node = r == 0 ? inbox_find(box, to) : NULL;
 	if (!node)
 		return r;
@@ -454,13 +412,13 @@ static int in_rename(struct call *call, const char *from, const char *to, unsign
 
 static const struct view view_in = {
 	.name = "atoms/in",
-	.getattr = in_getattr,
-	.setattr = in_setattr,
-	.lookup = in_lookup,
-	.readdir = in_readdir,
-	.create = in_create,
-	.mknod = in_mknod,
-	.unlink = in_unlink,
+	.getattr = inbox_getattr,
+	.setattr = inbox_setattr,
+	.lookup = inbox_lookup,
+	.readdir = inbox_readdir,
+	.create = inbox_create,
+	.mknod = inbox_mknod,
+	.unlink = inbox_unlink,
 	.rename = in_rename,
 	.any_member = true,
 };
@@ -468,6 +426,8 @@ static const struct view view_in = {
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct inbox_options options = {
+		.id = NODE_ATOMS_IN,
+		.directory = &view_in,
 		.file = &view_file,
 		.names_max = NAMES_MAX,
 		.done_max = LINKS_MAX,
@@ -478,7 +438,6 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 	int r = inbox_new(fs, &options, &box);
 	if (r < 0)
 		return reterr_set(err, r, "cannot make atoms/in");
-	fs_add_fixed(fs, NODE_ATOMS_IN, &view_in);
 	*ret_state = box;
 	return 0;
 }

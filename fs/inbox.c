@@ -22,15 +22,6 @@ static struct inbox_name *find(struct inbox *box, const char *text)
 	return name;
 }
 
-void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file)
-{
-	if (name->file)
-		name->file->name = NULL;
-	name->file = file;
-	if (file)
-		file->name = name;
-}
-
 /* Whether NAME shows what its file became. With the lock held. */
 static bool is_done(const struct inbox_name *name)
 {
@@ -99,16 +90,9 @@ int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox *
 	box->mode = options->mode;
 	box->mtime_ns = fs_started_ns(fs);
 	pthread_mutex_init(&box->lock, NULL);
+	node_add_fixed(fs_nodes(fs), options->id, &box->node, options->directory);
 	*ret = box;
 	return 0;
-}
-
-void inbox_unref(struct inbox *box)
-{
-	if (atomic_fetch_sub(&box->refs, 1) > 1)
-		return;
-	pthread_mutex_destroy(&box->lock);
-	free(box);
 }
 
 void inbox_free(struct inbox *box)
@@ -138,16 +122,6 @@ struct node *inbox_find(struct inbox *box, const char *text)
 		node_ref(node, 1);
 	pthread_mutex_unlock(&box->lock);
 	return node;
-}
-
-int inbox_file_name(struct inbox_file *file, char text[static INBOX_NAME_SIZE])
-{
-	pthread_mutex_lock(&file->box->lock);
-	bool named = file->name != NULL;
-	if (named)
-		memcpy(text, file->name->text, INBOX_NAME_SIZE);
-	pthread_mutex_unlock(&file->box->lock);
-	return named ? 0 : -ENOENT;
 }
 
 bool inbox_replace(struct inbox_file *file, struct node *node)
@@ -234,25 +208,34 @@ struct inbox_file *inbox_any_file(struct inbox *box, bool (*match)(const struct 
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-int inbox_getattr(struct call *call, struct inbox *box, struct entry *ret)
+/* The inbox whose directory CALL is about. */
+static struct inbox *box_of(const struct call *call)
 {
+	return (struct inbox *)call->node;
+}
+
+int inbox_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct inbox *box = box_of(call);
 	uint64_t mtime_ns = atomic_load(&box->mtime_ns);
+	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	attr_directory(call->fs, &ret->attr, call->id, atomic_load(&box->mode), 0);
 	attr_set_time(&ret->attr, mtime_ns);
 	return 0;
 }
 
-int inbox_setattr(struct call *call, struct inbox *box, const struct setting *setting,
+int inbox_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
 		  struct entry *ret)
 {
+	struct inbox *box = box_of(call);
 	if (setting->valid & SET_SIZE)
 		return -EPERM;
 	if (setting->valid & SET_MODE)
 		atomic_store(&box->mode, setting->attr.st_mode & 01777);
 	if (setting->valid & SET_MTIME)
 		atomic_store(&box->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
-	return inbox_getattr(call, box, ret);
+	return inbox_getattr(call, handle, ret);
 }
 
 /* What a name shows may change at any close, so the kernel asks each time. */
@@ -263,8 +246,9 @@ MUST_CHECK static int entry_of(struct call *call, struct node *node, struct entr
 	return r;
 }
 
-int inbox_lookup(struct call *call, struct inbox *box, const char *text, struct entry *ret)
+int inbox_lookup(struct call *call, const char *text, struct entry *ret)
 {
+	struct inbox *box = box_of(call);
 	struct node *node = inbox_find(box, text);
 	if (!node)
 		return -ENOENT;
@@ -302,13 +286,15 @@ static size_t names_after(struct inbox *box, uint64_t after, struct listed *list
 	return n;
 }
 
-int inbox_readdir(struct call *call, struct inbox *box, uint64_t offset, struct listing *listing)
+int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
 {
+	struct inbox *box = box_of(call);
 	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
 	struct listed listed[BATCH];
 	bool fits = true;
 	size_t n = BATCH;
 
+	(void)handle;
 	while (fits && n == BATCH) {
 		n = names_after(box, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
@@ -366,9 +352,10 @@ MUST_CHECK static int open_existing(struct call *call, struct node *node, int fl
 	return entry_of(call, node, ret);
 }
 
-int inbox_create(struct call *call, struct inbox *box, const char *text, mode_t mode, int flags,
-		 struct entry *ret, struct opened *ret_opened)
+int inbox_create(struct call *call, const char *text, mode_t mode, int flags, struct entry *ret,
+		 struct opened *ret_opened)
 {
+	struct inbox *box = box_of(call);
 	struct inbox_file *file;
 	struct node *there = NULL;
 
@@ -399,8 +386,15 @@ int inbox_create(struct call *call, struct inbox *box, const char *text, mode_t 
 	return r;
 }
 
-int inbox_unlink(struct call *call, struct inbox *box, const char *text)
+int inbox_mknod(struct call *call, const char *text, mode_t mode, dev_t device, struct entry *ret)
 {
+	(void)device;
+	return inbox_create(call, text, mode, 0, ret, NULL);
+}
+
+int inbox_unlink(struct call *call, const char *text)
+{
+	struct inbox *box = box_of(call);
 	struct node *node = NULL;
 
 	pthread_mutex_lock(&box->lock);
@@ -435,9 +429,9 @@ static void rename_to(struct inbox *box, struct inbox_name *name, const char *te
 	enlist(box, name); /* at the end: a listing under way may show it twice, never not at all */
 }
 
-int inbox_rename(struct call *call, struct inbox *box, const char *from, const char *to,
-		 unsigned flags)
+int inbox_rename(struct call *call, const char *from, const char *to, unsigned flags)
 {
+	struct inbox *box = box_of(call);
 	struct node *dropped = NULL;
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))

@@ -60,7 +60,8 @@ static inline struct inbox_file *inbox_file_of(struct node *node)
 }
 
 struct inbox_options {
-	const struct view *file; /* of its files; borrowed */
+	enum node_fixed id;                  /* of the directory */
+	const struct view *directory, *file; /* borrowed */
 	size_t names_max;
 	size_t done_max; /* how many of the names may show what their files became: see inbox_drop_oldest() */
 	uint64_t size_max; /* of a file */
@@ -69,24 +70,25 @@ struct inbox_options {
 	int (*allow)(struct call *call, const char *name);
 };
 
+/* Makes the inbox and adds its directory to the mount. -ENOMEM. */
 MUST_CHECK int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox **ret);
 /* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
 void inbox_free(struct inbox *box);
 
-/* ---- What views of the directory need ------------------------------------------------------- */
+/* ---- Operations for the view of the directory ----------------------------------------------- */
 
-int inbox_getattr(struct call *call, struct inbox *box, struct entry *ret);
+int inbox_getattr(struct call *call, const uint64_t *handle, struct entry *ret);
 /* Sets mode and time of the directory, until the unmount. `rsync -a` does that. The owner does not change. */
-int inbox_setattr(struct call *call, struct inbox *box, const struct setting *setting,
+int inbox_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
 		  struct entry *ret);
-int inbox_lookup(struct call *call, struct inbox *box, const char *name, struct entry *ret);
-int inbox_readdir(struct call *call, struct inbox *box, uint64_t offset, struct listing *listing);
-/* RET_OPENED is NULL for mknod(2), which tar uses for files with extended attributes. */
-int inbox_create(struct call *call, struct inbox *box, const char *name, mode_t mode, int flags,
-		 struct entry *ret, struct opened *ret_opened);
-int inbox_unlink(struct call *call, struct inbox *box, const char *name);
-int inbox_rename(struct call *call, struct inbox *box, const char *from, const char *to,
-		 unsigned flags);
+int inbox_lookup(struct call *call, const char *name, struct entry *ret);
+int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing);
+int inbox_create(struct call *call, const char *name, mode_t mode, int flags, struct entry *ret,
+		 struct opened *ret_opened);
+/* tar uses mknod(2) for files with extended attributes. */
+int inbox_mknod(struct call *call, const char *name, mode_t mode, dev_t device, struct entry *ret);
+int inbox_unlink(struct call *call, const char *name);
+int inbox_rename(struct call *call, const char *from, const char *to, unsigned flags);
 
 /* ---- What views of files need; all but getattr may block ------------------------------------ */
 

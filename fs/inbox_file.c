@@ -1,4 +1,7 @@
-/* Files of an inbox: their content and attributes while they are written. */
+/*
+ * Files of an inbox: their content and attributes while they are written. A file can outlive its name and the directory, so
+ * its tie to the name and its reference to the inbox are here, too.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -16,6 +19,23 @@ static bool writes(int flags)
 static uint64_t now_ns(void)
 {
 	return clock_system()->wall_ns(clock_system());
+}
+
+void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file)
+{
+	if (name->file)
+		name->file->name = NULL;
+	name->file = file;
+	if (file)
+		file->name = name;
+}
+
+void inbox_unref(struct inbox *box)
+{
+	if (atomic_fetch_sub(&box->refs, 1) > 1)
+		return;
+	pthread_mutex_destroy(&box->lock);
+	free(box);
 }
 
 /* After the last reference. */
@@ -94,6 +114,16 @@ void inbox_file_attr(struct inbox_file *file, struct stat *ret)
 	ret->st_gid = file->gid;
 	pthread_mutex_unlock(&file->box->lock);
 	ret->st_blksize = 1 << 20; /* Python and cp write in pieces of it */
+}
+
+int inbox_file_name(struct inbox_file *file, char text[static INBOX_NAME_SIZE])
+{
+	pthread_mutex_lock(&file->box->lock);
+	bool named = file->name != NULL;
+	if (named)
+		memcpy(text, file->name->text, INBOX_NAME_SIZE);
+	pthread_mutex_unlock(&file->box->lock);
+	return named ? 0 : -ENOENT;
 }
 
 bool inbox_file_shown(struct inbox_file *file)

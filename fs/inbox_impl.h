@@ -1,4 +1,4 @@
-/* Between inbox.c, which has the names, and inbox_file.c, which has the files. */
+/* What inbox.c, which has the directory and its names, needs of inbox_file.c, which has the files. */
 #ifndef PROTOFS_FS_INBOX_IMPL_H
 #define PROTOFS_FS_INBOX_IMPL_H
 
@@ -18,6 +18,7 @@ struct inbox_name {
 };
 
 struct inbox {
+	struct node node; /* first; of the directory */
 	struct fs *fs;
 	atomic_size_t refs; /* its owner's, and one for each file */
 	struct inbox_options options;

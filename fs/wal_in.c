@@ -522,53 +522,16 @@ static const struct view view_file = {
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-static int in_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
-{
-	(void)handle;
-	return inbox_getattr(call, wal_in_of(call->fs)->box, ret);
-}
-
-static int in_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		      struct entry *ret)
-{
-	(void)handle;
-	return inbox_setattr(call, wal_in_of(call->fs)->box, setting, ret);
-}
-
 static int in_lookup(struct call *call, const char *name, struct entry *ret)
 {
-	int r = inbox_lookup(call, wal_in_of(call->fs)->box, name, ret);
+	int r = inbox_lookup(call, name, ret);
 	return r == -ENOENT ? wal_entered_lookup(call, name, ret) : r;
-}
-
-static int in_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
-{
-	(void)handle;
-	return inbox_readdir(call, wal_in_of(call->fs)->box, offset, listing);
-}
-
-static int in_create(struct call *call, const char *name, mode_t mode, int flags, struct entry *ret,
-		     struct opened *ret_opened)
-{
-	return inbox_create(call, wal_in_of(call->fs)->box, name, mode, flags, ret, ret_opened);
-}
-
-static int in_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
-		    struct entry *ret)
-{
-	(void)device;
-	return inbox_create(call, wal_in_of(call->fs)->box, name, mode, 0, ret, NULL);
-}
-
-static int in_unlink(struct call *call, const char *name)
-{
-	return inbox_unlink(call, wal_in_of(call->fs)->box, name);
 }
 
 /* The renaming stands even if what it completes is refused: the copy stays here under its name. */
 static int in_rename(struct call *call, const char *from, const char *to, unsigned flags)
 {
-	int r = inbox_rename(call, wal_in_of(call->fs)->box, from, to, flags);
+	int r = inbox_rename(call, from, to, flags);
 	struct inbox_file *file = r == 0 ? find(call, to) : NULL;
 	if (!file)
 		return r;
@@ -584,19 +547,21 @@ static int in_rename(struct call *call, const char *from, const char *to, unsign
 
 static const struct view view_in = {
 	.name = "wal/in",
-	.getattr = in_getattr,
-	.setattr = in_setattr,
+	.getattr = inbox_getattr,
+	.setattr = inbox_setattr,
 	.lookup = in_lookup,
-	.readdir = in_readdir,
-	.create = in_create,
-	.mknod = in_mknod,
-	.unlink = in_unlink,
+	.readdir = inbox_readdir,
+	.create = inbox_create,
+	.mknod = inbox_mknod,
+	.unlink = inbox_unlink,
 	.rename = in_rename,
 };
 
 static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	const struct inbox_options options = {
+		.id = NODE_WAL_IN,
+		.directory = &view_in,
 		.file = &view_file,
 		.names_max = NAMES_MAX,
 		.size_max = ENGINE_FOREIGN_LENGTH_MAX + ENGINE_FRAME_HEADER_SIZE,
@@ -610,7 +575,6 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 		return reterr_set(err, r, "cannot make wal/in");
 	}
 	pthread_mutex_init(&in->entering, NULL);
-	fs_add_fixed(fs, NODE_WAL_IN, &view_in);
 	wal_entered_start(fs);
 	*ret_state = in;
 	return 0;
