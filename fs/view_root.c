@@ -11,6 +11,7 @@
 #include "engine/engine.h"
 #include "fs/decimal.h"
 #include "fs/root_text.h"
+#include "fs/roots_pending.h"
 #include "fs/view_roots.h"
 #include "fs/xattr.h"
 
@@ -185,6 +186,16 @@ int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
 }
 
 /* ---- roots/by-time/ ------------------------------------------------------------------------- */
+
+void roots_set_time(struct call *call, struct stat *attr)
+{
+	struct engine_root newest = {0};
+	uint64_t changed_ns = pendings_changed_ns(fs_state(call->fs, FS_MODULE_ROOTS));
+
+	if (engine_root_current(call->engine, &newest) == 0 && newest.time_ns > changed_ns)
+		changed_ns = newest.time_ns;
+	attr_set_time(attr, changed_ns);
+}
 
 static int by_time_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {

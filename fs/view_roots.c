@@ -115,16 +115,6 @@ static struct pendings *pendings_of(const struct fs *fs)
 	return fs_state(fs, FS_MODULE_ROOTS);
 }
 
-void roots_set_time(struct call *call, struct stat *attr)
-{
-	struct engine_root newest = {0};
-	uint64_t changed_ns = pendings_changed_ns(pendings_of(call->fs));
-
-	if (engine_root_current(call->engine, &newest) == 0 && newest.time_ns > changed_ns)
-		changed_ns = newest.time_ns;
-	attr_set_time(attr, changed_ns);
-}
-
 static int roots_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
