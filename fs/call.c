@@ -2,10 +2,14 @@
 #include <errno.h>
 #include <string.h>
 
+#include <protofs/clock.h>
+
 #include "base/invariant.h"
 #include "engine/engine.h"
 #include "fs/core.h"
 #include "fs/crew.h"
+#include "fs/errors.h"
+#include "fs/members_status.h"
 #include "fs/process.h"
 
 static void leave(struct call *call, enum park_mode mode)
@@ -82,6 +86,24 @@ bool call_is_remote(const struct call *call, struct engine_segment *segment)
 	return info.remote > 0 || info.asks;
 }
 
+int call_check_writer(struct call *call)
+{
+	const struct fs_cluster *cluster = call->fs->options.cluster;
+	struct members_status status = {0};
+
+	if (!call->fs->options.follows)
+		return 0;
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	const struct member_status *writer = members_writer(&status);
+	if (!writer || writer->node == status.node)
+		return reterr_set(&call->err, -EROFS, "this member of the cluster follows, and %s",
+				  writer ? "will write in a moment" : "none writes now");
+	return reterr_set(&call->err, -EROFS,
+			  "this member of the cluster follows: node %u at %s writes", writer->node,
+			  writer->address);
+}
+
 const struct fs_options *fs_options(const struct fs *fs)
 {
 	return &fs->options;
@@ -100,6 +122,11 @@ struct engine *fs_engine(const struct fs *fs)
 struct node_table *fs_nodes(const struct fs *fs)
 {
 	return fs->nodes;
+}
+
+bool fs_only_reads(const struct fs *fs)
+{
+	return fs->options.follows || fs->options.provisional;
 }
 
 struct handle_list *fs_texts(const struct fs *fs)
@@ -133,6 +160,17 @@ void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view)
 {
 	invariant(id < NODE_FIXED_MAX && view->getattr);
 	node_add_fixed(fs->nodes, id, &fs->fixed[id], view);
+}
+
+const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct node *node)
+{
+	enum node_kind kind = node_kind(id);
+	if (kind == NODE_ALLOCATED)
+		return node ? node->view : NULL;
+	if (kind == NODE_SEGMENT)
+		return fs->faces[node_offset(id) < NODE_FACE_VALUES ? node_offset(id)
+								    : NODE_FACE_VALUES];
+	return fs->kinds[kind];
 }
 
 int fs_entry_of(struct call *call, uint64_t id, struct entry *ret)
@@ -178,4 +216,22 @@ void fs_forget_data(struct fs *fs, uint64_t id)
 		return;
 	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, 0, 0);
 	crew_told(fs->crew);
+}
+
+void fs_report(struct fs *fs, const struct reterr *event)
+{
+	const struct clock *clock = clock_system();
+	bool is_news = error_ring_add(fs->errors, event, clock->wall_ns(clock));
+	if (is_news && fs->options.log)
+		fs->options.log(fs->options.log_arg, event);
+}
+
+int fs_errors_text(struct fs *fs, struct buf *out)
+{
+	return error_ring_text(fs->errors, out);
+}
+
+uint64_t fs_errors_total(struct fs *fs)
+{
+	return fs->errors_before + error_ring_total(fs->errors);
 }

@@ -9,24 +9,12 @@
 #include "engine/engine.h"
 #include "fs/change.h"
 #include "fs/crew.h"
-#include "fs/members_status.h"
 #include "fs/opens.h"
 #include "fs/reply.h"
 #include "fs/view_tree.h"
 #include "fs/xattr.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
-
-const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct node *node)
-{
-	enum node_kind kind = node_kind(id);
-	if (kind == NODE_ALLOCATED)
-		return node ? node->view : NULL;
-	if (kind == NODE_SEGMENT)
-		return fs->faces[node_offset(id) < NODE_FACE_VALUES ? node_offset(id)
-								    : NODE_FACE_VALUES];
-	return fs->kinds[kind];
-}
 
 bool dispatch_begin(struct call *call, fuse_req_t req, fuse_ino_t id, const struct view **ret)
 {
@@ -73,24 +61,6 @@ bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
 {
 	return dispatch_begin(call, req, id, ret) &&
 	       goes_on(call, info ? opens_change(call->fs, &info->fh, &call->err) : 0);
-}
-
-int call_check_writer(struct call *call)
-{
-	const struct fs_cluster *cluster = call->fs->options.cluster;
-	struct members_status status = {0};
-
-	if (!call->fs->options.follows)
-		return 0;
-	if (cluster)
-		cluster->status(cluster->arg, &status);
-	const struct member_status *writer = members_writer(&status);
-	if (!writer || writer->node == status.node)
-		return reterr_set(&call->err, -EROFS, "this member of the cluster follows, and %s",
-				  writer ? "will write in a moment" : "none writes now");
-	return reterr_set(&call->err, -EROFS,
-			  "this member of the cluster follows: node %u at %s writes", writer->node,
-			  writer->address);
 }
 
 int dispatch_may_change(struct call *call, const struct view *view)

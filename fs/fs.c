@@ -145,11 +145,6 @@ static void role_end(struct fs *fs, bool suspend)
 	fs->engine = NULL;
 }
 
-bool fs_only_reads(const struct fs *fs)
-{
-	return fs->options.follows || fs->options.provisional;
-}
-
 void fs_suspend(struct fs *fs)
 {
 	role_end(fs, true);
@@ -267,22 +262,4 @@ void fs_copied(struct fs *fs)
 {
 	if (fs->follower)
 		follower_wake(fs->follower);
-}
-
-void fs_report(struct fs *fs, const struct reterr *event)
-{
-	const struct clock *clock = clock_system();
-	bool is_news = error_ring_add(fs->errors, event, clock->wall_ns(clock));
-	if (is_news && fs->options.log)
-		fs->options.log(fs->options.log_arg, event);
-}
-
-int fs_errors_text(struct fs *fs, struct buf *out)
-{
-	return error_ring_text(fs->errors, out);
-}
-
-uint64_t fs_errors_total(struct fs *fs)
-{
-	return fs->errors_before + error_ring_total(fs->errors);
 }
