@@ -133,7 +133,6 @@ MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
 		return syntax_error(in, yajl_get_bytes_consumed(in->yajl), err);
 
 	const size_t end = in->token_end;
-	const struct slice rest = {.data = in->text.data + end, .size = in->text.size - end};
 	/* A number at the very end is only known to be whole now. */
 	status = yajl_complete_parse(in->yajl);
 	if (status == yajl_status_client_canceled)
@@ -141,7 +140,7 @@ MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
 	if (status != yajl_status_ok)
 		return syntax_error(in, in->text.size, err);
 	/* yajl overlooks a string that begins behind the value and does not end. */
-	return rest.size > 0 && memchr(rest.data, '"', rest.size)
+	return end < in->text.size && memchr(in->text.data + end, '"', in->text.size - end)
 		       ? reterr_set(err, -EBADMSG, "byte %zu: trailing garbage", end)
 		       : 0;
 }
