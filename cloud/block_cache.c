@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/cond.h"
 #include "base/fd.h"
 #include "cloud/block_key.h"
 
@@ -215,20 +216,6 @@ void block_cache_want(struct block_cache *cache, const char *key)
 
 /* ---- What is there ---- */
 
-bool block_cache_has(struct block_cache *cache, const char *key, char *ret_path, size_t size)
-{
-	struct hash id = hash_of(key, strlen(key));
-	pthread_mutex_lock(&cache->lock);
-	bool there = cache_table_find(&cache->table, &id) != NULL;
-	pthread_mutex_unlock(&cache->lock);
-	if (there) {
-		char name[CACHE_FILE_NAME_SIZE];
-		(void)snprintf(ret_path, size, "cloud_page_cache/server_%u/%s", cache->server,
-			       cache_file_name(key, name));
-	}
-	return there;
-}
-
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {
 	struct hash id = hash_of(key, strlen(key));
@@ -279,13 +266,9 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 
 static void conds_init(struct block_cache *cache)
 {
-	pthread_condattr_t attributes;
 	(void)pthread_mutex_init(&cache->lock, NULL);
 	(void)pthread_cond_init(&cache->changed, NULL);
-	(void)pthread_condattr_init(&attributes);
-	(void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&cache->work, &attributes);
-	(void)pthread_condattr_destroy(&attributes);
+	cond_init_monotonic(&cache->work);
 }
 
 static void cache_free(struct block_cache *cache)

@@ -10,20 +10,7 @@
 #include "cloud/block_key.h"
 #include "cloud/cloud.h"
 #include "cloud/manifest_chain.h"
-#include "cloud/upload_exec.h"
-#include "cloud/upload_plan.h"
-
-static int load(struct segment_source *source, const struct uuid *store, uint64_t block_size,
-		struct upload_plan *plan, struct reterr *err)
-{
-	const struct upload_plan_options options = {
-		.store = *store, .block_size = block_size, .conditional = true};
-
-	int r = upload_plan_init(plan, &options);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for the uploader's journal");
-	return upload_load_journal(source, plan, err);
-}
+#include "cloud/upload_source.h"
 
 static int find_newest(struct block_store *place, struct reterr *err, uint64_t *ret)
 {
@@ -41,7 +28,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	struct upload_plan plan = {0};
 
 	*finding = (struct reterr){0};
-	int r = load(source, store, block_size, &plan, err);
+	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
 	/* Of a place that is another store's, or that nothing is known of, nothing can be said anew. */
 	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
@@ -82,11 +69,6 @@ static int not_ours(uint64_t n, struct reterr *err)
 	return reterr_set(err, -EROFS, "manifest %" PRIu64 " there is not this store's", n);
 }
 
-static char *key_of(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
-{
-	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
-}
-
 /*
  * The object of the newest manifest that the journal knows has other bytes than were put. Nothing is overwritten there, so it is
  * another store's, if it is a manifest at all; else it is damage, which every later session would take for another store.
@@ -101,7 +83,7 @@ static int remove_damaged(struct block_store *place, uint64_t n, struct reterr *
 		manifest_done(&manifest);
 		return not_ours(n, err);
 	}
-	return r == -EBADMSG ? block_store_delete(place, key_of(n, key), err) : r;
+	return r == -EBADMSG ? block_store_delete(place, block_key_of_manifest(n, key), err) : r;
 }
 
 /* The last ones are gone: the next one takes the number behind N, as that of any other store would. */
@@ -157,7 +139,7 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	int r = find_newest(place, err, &n);
 	if (r < 0 || n == 0)
 		return r < 0 ? r : check_only_copies(source, err);
-	r = block_store_head(place, key_of(n, key), &head, err);
+	r = block_store_head(place, block_key_of_manifest(n, key), &head, err);
 	if (r < 0)
 		return r;
 	/* It was put, and the journal did not hear of it. */
@@ -191,17 +173,9 @@ static int check_room(const struct upload_plan *plan, struct reterr *err)
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
 			   struct reterr *err)
 {
-	const void *records[UPLOAD_SEGMENTS_MAX / 32768 + 1];
-	size_t sizes[UPLOAD_SEGMENTS_MAX / 32768 + 1];
 	int r = upload_compact_prepare(plan);
-	if (r < 0 || plan->journal.record_count > ARRAY_SIZE(sizes))
-		return reterr_set(err, -ENOMEM, "no memory for the uploader's journal");
-	for (size_t i = 0; i < plan->journal.record_count; i++) {
-		records[i] = plan->journal.records[i].data;
-		sizes[i] = plan->journal.records[i].size;
-	}
-	return source->ops->journal_replace(source, records, sizes, plan->journal.record_count,
-					    err);
+	return r < 0 ? reterr_set(err, -ENOMEM, "no memory for the uploader's journal")
+		     : upload_replace_journal(source, plan, err);
 }
 
 int cloud_chain_renew(struct segment_source *source, struct block_store *place,
@@ -209,7 +183,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 {
 	struct upload_plan plan = {0};
 
-	int r = load(source, store, block_size, &plan, err);
+	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
 	if (r == 0 && (plan.trouble.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the place");
 	if (r == 0)
