@@ -4,6 +4,7 @@
  *   member.conf     cluster, node, listen, address, block_size: text that people may read; `protofs cluster` writes it
  *   ca.pem ca.key   the cluster's own authority. Every member has both, so that each can invite
  *   node.pem node.key   this member's certificate and key; the certificate says its node
+ *   retired         the fingerprints of the authorities that it has given up, one a line
  *   words           the invitations that are still good (invite.h)
  *   state           what the election must remember (state.h)
  */

@@ -6,12 +6,18 @@
 #include <string.h>
 
 #include "base/fd.h"
+#include "base/hash.h"
 #include "cluster/address.h"
 #include "cluster/authority.h"
 #include "cluster/control_ask.h"
 
 #define DEFAULT_LISTEN "127.0.0.1:0"
 #define DEFAULT_PORT "7420"
+#define RETIRED_FILE "retired"
+
+enum { RETIRED_SIZE_MAX = 8 << 10 };
+
+_Static_assert((int)AUTHORITY_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
 
 static struct slice slice_of(const struct buf *buf)
 {
@@ -240,12 +246,60 @@ static int ask_renewal(const struct invite *invite, struct membership *ret, stru
 			     ret, err);
 }
 
+bool membership_authority(const struct identity *identity,
+			  char ret[static MEMBERSHIP_AUTHORITY_SIZE])
+{
+	CLEANUP(buf_done) struct buf pem = {0};
+	struct hash fingerprint;
+
+	if (identity_read_file(identity, "ca.pem", &pem, NULL) < 0 ||
+	    authority_fingerprint(slice_of(&pem), fingerprint.bytes, NULL) < 0)
+		return false;
+	(void)hash_format(&fingerprint, ret);
+	return true;
+}
+
+/* RET gets the text of the file `retired`, and the member's present authority as one more line, unless INVITE comes from that. */
+static int retire(const struct identity *identity, const struct invite *invite, struct buf *ret,
+		  struct reterr *err)
+{
+	char own[MEMBERSHIP_AUTHORITY_SIZE], next[MEMBERSHIP_AUTHORITY_SIZE] = "";
+	struct hash fingerprint;
+
+	int r = identity_read_file(identity, RETIRED_FILE, ret, err);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (invite) {
+		memcpy(fingerprint.bytes, invite->fingerprint, sizeof(fingerprint.bytes));
+		(void)hash_format(&fingerprint, next);
+	}
+	if (invite && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
+		return reterr_set(
+			err, -EKEYREVOKED,
+			"the word comes from the authority %s, which this member has given up. Take a word of a member "
+			"that has the new one",
+			next);
+	if (!membership_authority(identity, own) || strcmp(own, next) == 0)
+		return 0;
+	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* the oldest line goes */
+		ret->size -= sizeof(own);
+		memmove(ret->data, ret->data + sizeof(own), ret->size);
+	}
+	r = buf_printf(ret, "%s\n", own);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
 int membership_renew(const struct identity *identity, const struct invite *invite,
 		     struct reterr *err)
 {
 	CLEANUP(membership_done) struct membership membership = {.identity = *identity};
+	CLEANUP(buf_done) struct buf retired = {0};
 
-	int r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
+	int r = retire(identity, invite, &retired, err);
+	if (r == 0)
+		r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
+	if (r == 0)
+		r = identity_write_file(identity, RETIRED_FILE, slice_of(&retired), err);
 	/* An old word would hand out the key of the new authority. */
 	if (r == 0)
 		r = invite_forget_all(identity, err);

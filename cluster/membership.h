@@ -37,9 +37,14 @@ MUST_CHECK int membership_join(const struct invite *invite, const struct uuid *s
 /* Durable on return. Before the last step the store is no member. */
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,
 				struct reterr *err);
+enum { MEMBERSHIP_AUTHORITY_SIZE = 2 * AUTHORITY_FINGERPRINT_SIZE + 1 };
+/* The fingerprint of the member's authority, as text. False: it cannot be read. */
+bool membership_authority(const struct identity *identity,
+			  char ret[static MEMBERSHIP_AUTHORITY_SIZE]);
 /*
  * Gives the member IDENTITY, which does not run, a new key and certificate: from the authority of whoever has made INVITE, or, if that
- * is NULL, from a new one. Its data and its votes stay. After a crash or an error, it has to be done again.
+ * is NULL, from a new one. Its data and its votes stay. After a crash or an error, it has to be done again. -EKEYREVOKED
+ * INVITE comes from an authority that it has given up before.
  */
 MUST_CHECK int membership_renew(const struct identity *identity, const struct invite *invite,
 				struct reterr *err);

@@ -10,36 +10,8 @@
 #include "cluster/address.h"
 #include "cluster/control_ask.h"
 #include "cmd/args.h"
+#include "cmd/cluster_action.h"
 #include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/where.h"
-
-int cluster_member_of(const char *where, struct identity *ret, struct reterr *err)
-{
-	char *store;
-
-	int r = where_store(where, &store, err);
-	if (r == -EINVAL)
-		return reterr_set(err, r, "a mem: store can be no member of a cluster");
-	if (r < 0)
-		return r;
-	r = identity_read(store, ret, err);
-	if (r == -ENOENT)
-		(void)reterr_set(
-			err, r,
-			"it is no member of a cluster: `protofs cluster create` founds one, "
-			"`protofs cluster join` joins one");
-	free(store);
-	return r;
-}
-
-int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err)
-{
-	if (r >= 0)
-		return EXIT_CODE_DONE;
-	log_error("cannot %s '%s': %s", what, where, store_why(err, r));
-	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
-}
 
 /* ---- invite ----------------------------------------------------------------------------------- */
 
@@ -60,6 +32,9 @@ static error_t parse_invite(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, &verb->where, 1);
 }
 
+#define RENEW_HINT                                                                                 \
+	"\nA member can take the word for a new certificate instead: protofs cluster renew STORE -"
+
 static void print_word(const char *word)
 {
 	struct invite invite;
@@ -72,7 +47,7 @@ static void print_word(const char *word)
 			"\nOne more store on this machine can join with this word. Type this, and "
 			"then the word:\n\n"
 			"  protofs cluster join STORE -\n\n"
-			"STORE is a new directory. Then mount it.");
+			"STORE is a new directory. Then mount it." RENEW_HINT);
 		log_warning("only this machine can reach %s, so no other one can join; `protofs "
 			    "cluster create --help` says how to change that",
 			    invite.address);
@@ -81,10 +56,10 @@ static void print_word(const char *word)
 	(void)puts(
 		"\nOne machine can join with this word. Type there, and then the word:\n\n"
 		"  protofs cluster join STORE - --listen HOST:7420\n\n"
-		"STORE is a new directory, HOST the name of that machine. Then mount the store.");
+		"STORE is a new directory, HOST the name of that machine. Then mount the store." RENEW_HINT);
 }
 
-int cluster_invite(int argc, char **argv)
+static int cluster_invite(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
 		{"for", 'f', "TIME", 0, "How long the word is good (default 1h)", 0},
@@ -134,7 +109,7 @@ static error_t parse_remove(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, verb->slots, 2);
 }
 
-int cluster_remove_member(int argc, char **argv)
+static int cluster_remove_member(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.parser = parse_remove,

@@ -1,4 +1,4 @@
-/* protofs cluster create, join and renew: a store becomes a member, and gets its certificates. */
+/* protofs cluster create and join: a store becomes a member. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,10 +7,10 @@
 
 #include "base/buf.h"
 #include "cluster/address.h"
-#include "cluster/authority.h"
 #include "cluster/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
+#include "cmd/cluster_action.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
 #include "cmd/new_place.h"
@@ -19,14 +19,13 @@
 #include "cmd/where.h"
 #include "engine/engine.h"
 
-enum { OPTION_LEAVE = 256, OPTION_NEW_AUTHORITY };
+enum { OPTION_LEAVE = 256 };
 
 struct joining {
 	const char *slots[2]; /* STORE, WORD */
-	char word[INVITE_WORD_SIZE];
+	char word[CLUSTER_WORD_SIZE];
 	const char *listen, *address;
 	bool leave; /* another cluster */
-	bool new_authority;
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -68,20 +67,12 @@ static error_t parse_create(int key, char *arg, struct argp_state *state)
 		       : args_positional(state, key, arg, joining->slots, 1);
 }
 
-/* Other users can read the arguments of a process. */
-static void hide_word(char *arg, struct joining *joining)
-{
-	(void)snprintf(joining->word, sizeof(joining->word), "%s", arg);
-	if (strcmp(arg, "-") != 0)
-		memset(arg, 'x', strlen(arg));
-}
-
 static error_t parse_join(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		hide_word(arg, joining);
+		cluster_hide_word(arg, joining->word);
 	return parse_option(key, arg, joining) == 0
 		       ? 0
 		       : args_positional(state, key, arg, joining->slots, 2);
@@ -257,19 +248,6 @@ int cluster_create(int argc, char **argv)
 
 /* ---- join ------------------------------------------------------------------------------------- */
 
-/* "-" stands for the first line of standard input. */
-static int take_word(struct joining *joining, struct invite *ret, struct reterr *err)
-{
-	char *word = joining->word;
-
-	if (strcmp(word, "-") == 0) {
-		if (!fgets(word, sizeof(joining->word), stdin))
-			return reterr_set(err, -EINVAL, "standard input has no word");
-		word[strcspn(word, "\r\n")] = '\0';
-	}
-	return invite_parse(word, ret, err);
-}
-
 /* The cluster has the new member in its list already. */
 static int build(struct joining *joining, const struct uuid *uuid, const struct new_place *place,
 		 struct reterr *err)
@@ -306,9 +284,9 @@ static int join(struct joining *joining, struct reterr *err)
 		(void)reterr_set(
 			err, r,
 			"there is something already, and a new member begins empty: name a "
-			"new directory");
+			"new directory. A member that needs a new certificate takes `protofs cluster renew`");
 	if (r == 0)
-		r = take_word(joining, &invite, err);
+		r = cluster_take_word(joining->word, &invite, err);
 	if (r == 0)
 		r = membership_place(joining->listen, joining->address,
 				     &joining->membership.identity, err);
@@ -344,115 +322,4 @@ int cluster_join(int argc, char **argv)
 	}
 	membership_done(&joining.membership);
 	return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
-}
-
-/* ---- renew ------------------------------------------------------------------------------------ */
-
-static error_t parse_renew(int key, char *arg, struct argp_state *state)
-{
-	struct joining *joining = state->input;
-
-	if (key == OPTION_NEW_AUTHORITY) {
-		joining->new_authority = true;
-		return 0;
-	}
-	if (key == ARGP_KEY_END && joining->slots[0] &&
-	    joining->new_authority == (joining->slots[1] != NULL))
-		argp_error(state,
-			   "the first member takes --new-authority, and each of the others a WORD");
-	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		hide_word(arg, joining);
-	return args_positional(state, key, arg, joining->slots, key == ARGP_KEY_END ? 1 : 2);
-}
-
-/* Whether INVITE comes from the authority that the member has already. */
-static bool has_authority(const struct identity *identity, const struct invite *invite)
-{
-	CLEANUP(buf_done) struct buf pem = {0};
-	uint8_t own[AUTHORITY_FINGERPRINT_SIZE];
-
-	return identity_read_file(identity, "ca.pem", &pem, NULL) == 0 &&
-	       authority_fingerprint((struct slice){.data = pem.data, .size = pem.size}, own,
-				     NULL) == 0 &&
-	       memcmp(own, invite->fingerprint, sizeof(own)) == 0;
-}
-
-/* Under the lock of the store. */
-static int renew(struct joining *joining, const struct identity *identity, struct reterr *err)
-{
-	const char *name = joining->slots[0];
-	struct invite invite;
-
-	if (joining->new_authority) {
-		int r = membership_renew(identity, NULL, err);
-		if (r == 0)
-			(void)printf(
-				"'%s' has a new authority, which the other members do not know yet. Mount it. Then, for each of "
-				"them:\n\n"
-				"  here:   protofs cluster invite MOUNTPOINT\n"
-				"  there:  unmount, type `protofs cluster renew STORE -` and the word, and mount again\n",
-				name);
-		return r;
-	}
-	int r = take_word(joining, &invite, err);
-	if (r < 0)
-		return r;
-	const bool same = has_authority(identity, &invite);
-	r = membership_renew(identity, &invite, err);
-	if (r == 0)
-		(void)printf("'%s' has a new certificate, from the authority of %s. Mount it\n",
-			     name, invite.address);
-	if (r == 0 && same)
-		log_warning(
-			"it had this authority before. To change the authority, take a word of the member that was given --new-authority");
-	return r;
-}
-
-static int lock_and_renew(struct joining *joining, struct reterr *err)
-{
-	struct identity identity;
-	struct store store;
-	char *path;
-
-	int r = cluster_member_of(joining->slots[0], &identity, err);
-	if (r == 0)
-		r = where_store(joining->slots[0], &path, err);
-	if (r < 0)
-		return r;
-	r = store_disk(path, 0, err, &store);
-	free(path);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == -EBUSY)
-		(void)reterr_set(err, r, "it is in use: unmount it first");
-	if (r == 0)
-		r = renew(joining, &identity, err);
-	store_abandon(&store);
-	return r;
-}
-
-int cluster_renew(int argc, char **argv)
-{
-	static const struct argp_option options[] = {
-		{"new-authority", OPTION_NEW_AUTHORITY, NULL, 0,
-		 "Make a new authority, instead of asking another member. Give this to one member only",
-		 0},
-		{0},
-	};
-	static const struct argp argp = {
-		.options = options,
-		.parser = parse_renew,
-		.args_doc = "STORE --new-authority\nSTORE WORD",
-		.doc = "Give the member STORE, which must not be mounted, a new key and certificate. It keeps its data.\v"
-		       "To make all old certificates and keys worthless, renew one member with --new-authority, and mount it. "
-		       "Then renew each of the others with a WORD that `protofs cluster invite` has printed there; '-' reads it "
-		       "from standard input. Of three members, renew the writer second, and of five third: the cluster then lacks a majority only for that moment.",
-	};
-	struct joining joining = {0};
-	struct reterr err = {0};
-
-	args_parse(&argp, argc, argv, &joining);
-	int r = lock_and_renew(&joining, &err);
-	return cluster_exit_code("renew the certificate of", joining.slots[0], r, &err);
 }

@@ -1,17 +1,15 @@
-/*
- * protofs cluster status: the members, who writes, who lags, and what to do.
- *
- * Only the writer knows how much the others lack. So whoever answers first is asked who writes, and then the writer is asked.
- */
+/* protofs cluster status: the members, who writes, who lags, and what to do. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"
-#include "cluster/control_ask.h"
+#include "cluster/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
+#include "cmd/cluster_action.h"
+#include "cmd/cluster_survey.h"
 #include "cmd/log.h"
 #include "cmd/text.h"
 #include "fs/json_writer.h"
@@ -22,9 +20,7 @@ struct status_verb {
 	const char *where;
 	bool json;
 	struct identity identity;
-	struct cluster_status status;
-	bool mounted;  /* this member has answered itself */
-	bool complete; /* STATUS is the writer's */
+	struct survey survey;
 };
 
 static const struct argp_option options[] = {
@@ -43,68 +39,13 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, &verb->where, 1);
 }
 
-/* ---- Asking ----------------------------------------------------------------------------------- */
-
-static int take_status(struct status_verb *verb, const struct buf *answer, struct reterr *err)
-{
-	const struct slice payload = {.data = answer->data, .size = answer->size};
-
-	int r = control_read_status(payload, &verb->status);
-	if (r < 0)
-		return reterr_set(err, r, "the answer cannot be understood");
-	verb->complete = verb->status.role == CLUSTER_WRITES;
-	return 0;
-}
-
-/*
- * Asks the writer or, if nobody knows one, each of the others: this member may be cut off from them, or was removed, which is an
- * error (-EACCES).
- */
-static int ask_others(struct status_verb *verb, struct reterr *err)
-{
-	const struct control_request request = {.type = CONTROL_STATUS};
-	const struct cluster_status first = verb->status;
-	CLEANUP(buf_done) struct buf answer = {0};
-
-	for (unsigned i = 0; i < first.count && !verb->complete; i++) {
-		const struct member *member = &first.members[i].member;
-		if (member->node == verb->identity.node ||
-		    (first.writer != 0 && first.writer != member->node))
-			continue;
-		int r = control_ask(&verb->identity, member->address, member->node, &request,
-				    &answer, err);
-		if (r == 0)
-			r = take_status(verb, &answer, err);
-		if (r == -EACCES)
-			return r;
-	}
-	return 0;
-}
-
-static int ask(struct status_verb *verb, struct reterr *err)
-{
-	const struct control_request request = {.type = CONTROL_STATUS};
-	CLEANUP(buf_done) struct buf answer = {0};
-	uint32_t node;
-
-	int r = cluster_member_of(verb->where, &verb->identity, err);
-	if (r == 0)
-		r = control_ask_any(&verb->identity, &request, &node, &answer, err);
-	if (r == 0)
-		r = take_status(verb, &answer, err);
-	if (r < 0)
-		return r;
-	verb->mounted = node == verb->identity.node;
-	return verb->complete ? 0 : ask_others(verb, err);
-}
-
 /* ---- JSON ------------------------------------------------------------------------------------- */
 
 static int write_member(struct json_writer *w, const struct status_verb *verb,
 			const struct cluster_member_status *member)
 {
 	char store[UUID_TEXT_LENGTH + 1];
-	bool knows = verb->complete;
+	bool knows = verb->survey.complete;
 
 	int r = json_open(w, JSON_MAP);
 	if (r == 0)
@@ -128,16 +69,18 @@ static int write_member(struct json_writer *w, const struct status_verb *verb,
 
 static int write_json(struct json_writer *w, const struct status_verb *verb)
 {
-	const struct cluster_status *status = &verb->status;
-	char cluster[UUID_TEXT_LENGTH + 1];
+	const struct cluster_status *status = &verb->survey.status;
+	char cluster[UUID_TEXT_LENGTH + 1], authority[MEMBERSHIP_AUTHORITY_SIZE];
 
 	int r = json_open(w, JSON_MAP);
 	if (r == 0)
 		r = json_name_string(w, "cluster", uuid_format(&verb->identity.cluster, cluster));
+	if (r == 0 && membership_authority(&verb->identity, authority))
+		r = json_name_string(w, "authority", authority);
 	if (r == 0)
 		r = json_name_uint(w, "node", verb->identity.node);
 	if (r == 0)
-		r = json_name_bool(w, "mounted", verb->mounted);
+		r = json_name_bool(w, "mounted", verb->survey.mounted);
 	if (r == 0)
 		r = json_name_uint(w, "writer", status->writer);
 	if (r == 0)
@@ -170,16 +113,18 @@ static int print_json(const struct status_verb *verb, struct reterr *err)
 
 /* ---- Text ------------------------------------------------------------------------------------- */
 
-static void describe(const struct status_verb *verb, const struct cluster_member_status *member,
-		     char state[static STATE_SIZE])
+static void describe(const struct status_verb *verb, unsigned at, char state[static STATE_SIZE])
 {
+	const struct cluster_member_status *member = &verb->survey.status.members[at];
 	char behind[TEXT_SIZE_LENGTH];
 
-	if (member->member.node == verb->status.writer)
+	if (verb->survey.reach[at] == REACH_FOREIGN)
+		(void)snprintf(state, STATE_SIZE, "has another authority");
+	else if (member->member.node == verb->survey.status.writer)
 		(void)snprintf(state, STATE_SIZE, "writes");
-	else if (!verb->complete && verb->status.writer != 0)
+	else if (!verb->survey.complete && verb->survey.status.writer != 0)
 		(void)snprintf(state, STATE_SIZE, "not known: the writer does not answer");
-	else if (!verb->complete)
+	else if (!verb->survey.complete)
 		(void)snprintf(state, STATE_SIZE, "not known while nobody writes");
 	else if (!member->connected && member->heard_ms == UINT64_MAX)
 		(void)snprintf(state, STATE_SIZE, "away");
@@ -195,7 +140,7 @@ static void describe(const struct status_verb *verb, const struct cluster_member
 
 static void print_members(const struct status_verb *verb)
 {
-	const struct cluster_status *status = &verb->status;
+	const struct cluster_status *status = &verb->survey.status;
 	char state[STATE_SIZE];
 	int width = 0;
 
@@ -205,7 +150,7 @@ static void print_members(const struct status_verb *verb)
 	}
 	for (unsigned i = 0; i < status->count; i++) {
 		const struct cluster_member_status *member = &status->members[i];
-		describe(verb, member, state);
+		describe(verb, i, state);
 		(void)printf("%-3" PRIu32 " %-*s  %s%s%s\n", member->member.node, width,
 			     member->member.address, state,
 			     member->member.votes ? "" : ", does not vote yet",
@@ -224,25 +169,48 @@ static void advise_absent(const struct status_verb *verb, uint32_t node)
 			     node, verb->where, node);
 }
 
-/* What is wrong, and what to do about it. */
-static void advise(const struct status_verb *verb)
+static bool has_foreign(const struct survey *survey)
 {
-	const struct cluster_status *status = &verb->status;
-	unsigned voters = 0;
+	for (unsigned i = 0; i < survey->status.count; i++)
+		if (survey->reach[i] == REACH_FOREIGN)
+			return true;
+	return false;
+}
 
-	for (unsigned i = 0; i < status->count; i++)
-		voters += status->members[i].member.votes;
-	if (!verb->mounted)
-		(void)printf("\nThis member's store is not mounted, so it copies nothing: mount "
-			     "it.\n");
-	if (!status->majority)
+static void advise_no_writer(const struct survey *survey, unsigned voters)
+{
+	if (survey_voters(survey, REACH_ANSWERS) > voters / 2)
+		(void)printf(
+			"\nNobody can write now, but a majority is mounted, and will elect a writer within twice its "
+			"election_timeout. If it does not, see .ctl/errors of each member.\n");
+	else
 		(void)printf(
 			"\nNobody can write now. %u of the %u members that vote have to be "
 			"connected: mount the stores of those that are away. If they are lost for "
 			"good, unmount this one, and `protofs cluster create STORE --leave`.\n",
 			voters / 2 + 1, voters);
-	for (unsigned i = 0; verb->complete && i < status->count; i++)
-		if (!status->members[i].connected)
+}
+
+/* What is wrong, and what to do about it. */
+static void advise(const struct status_verb *verb)
+{
+	const struct cluster_status *status = &verb->survey.status;
+	unsigned voters = 0;
+
+	for (unsigned i = 0; i < status->count; i++)
+		voters += status->members[i].member.votes;
+	if (!verb->survey.mounted)
+		(void)printf("\nThis member's store is not mounted, so it copies nothing: mount "
+			     "it.\n");
+	if (has_foreign(&verb->survey))
+		(void)printf(
+			"\nMembers with different authorities refuse each other, and only a majority with the same one can write. "
+			"Give each member that has the old one a word of the member that got --new-authority: `protofs cluster renew "
+			"--help`.\n");
+	else if (!status->majority)
+		advise_no_writer(&verb->survey, voters);
+	for (unsigned i = 0; verb->survey.complete && i < status->count; i++)
+		if (!status->members[i].connected && verb->survey.reach[i] != REACH_FOREIGN)
 			advise_absent(verb, status->members[i].member.node);
 	if (status->majority && status->count < VOTERS_TO_LOSE_ONE)
 		(void)printf("\nIf a member fails, nobody can write, as long as fewer than three "
@@ -266,7 +234,9 @@ int cluster_show_status(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &verb);
-	int r = ask(&verb, &err);
+	int r = cluster_member_of(verb.where, &verb.identity, &err);
+	if (r == 0)
+		r = survey_make(&verb.identity, &verb.survey, &err);
 	if (r == 0 && verb.json) {
 		r = print_json(&verb, &err);
 	} else if (r == 0) {

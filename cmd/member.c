@@ -174,9 +174,10 @@ static bool wait_for_role(const struct self *self)
 	} while (serve_pause(POLL_MS) && now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!serve_pause(0))
 		return false;
-	log_warning("'%s' can only be read, as its cluster has no writer: mount the stores of "
-		    "the other members. `protofs cluster status` says more",
-		    self->serve->store);
+	log_warning(
+		"'%s' can only be read, as its cluster has no writer: mount the stores of "
+		"the other members, or wait for their election. `protofs cluster status` says more",
+		self->serve->store);
 	return true;
 }
 

@@ -62,7 +62,7 @@ const struct option_row option_table[] = {
 	{"spin", OPTION_NUMBER, VALUE_COUNT, MOUNT(spin_us), 0, 1000, "MICROSECONDS",
 	 "How long a receiver polls for the next request before it sleeps (default 50)"},
 	{"election_timeout", OPTION_NUMBER, VALUE_TIME, MOUNT(election_ms), 1000, 60000, "TIME",
-	 "In a cluster, a writer that is silent for so long is replaced (default 1500ms)"},
+	 "In a cluster, a writer that is silent for so long is replaced: 1s to 1m (default 1500ms)"},
 	FLAG("take_over", take_over,
 	     "A clone or a copied store becomes writable: the other one must not go on"),
 	FLAG("take_back", take_back,

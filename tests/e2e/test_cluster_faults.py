@@ -277,4 +277,17 @@ def a_longer_election_timeout_lets_a_writer_outlast_a_pause():
         check_eq([member.state()["term"] for member in cluster.members], [term] * 3, "the terms")
 
 
+@test
+def status_says_that_an_election_is_to_come():
+    with Cluster(2) as cluster:
+        for member in cluster.members:
+            member.mount.umount()
+        for member in cluster.members:
+            member.mount = member.store.mount("election_timeout=1m")
+            member.start()
+        text = protofs("cluster", "status", cluster.members[0]).out
+        check("--leave" not in text, f"it advises to give the cluster up: {text}")
+        check("will elect a writer" in text or "writes" in text, f"it says nothing of the election: {text}")
+
+
 main()

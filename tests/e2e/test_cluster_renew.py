@@ -30,10 +30,16 @@ def all_members_get_a_new_authority_and_keep_their_data():
             renew(first, "--new-authority")
             work.wait(20)
         wait_for(lambda: b"protofs cluster renew" in read(writer / ".ctl/errors"), "the writer says what to do")
-        check_eq(renew(writer, "-", input=word_of(first)).err, "", "warnings")
+        for member, foreign in ((writer, 1), (first, 2)):
+            text = protofs("cluster", "status", member).out
+            check_eq((text.count("has another authority"), "renew" in text, "--leave" in text), (foreign, True, False), text)
+        check_in("new to it", renew(writer, "-", input=f"\r\n  {word_of(first).strip()} \r\n").out, "what it says")
         work.check(cluster.writer())
         write(cluster.writer() / "meanwhile", b"two of three", sync=True)
         check(not os.path.exists(last / "meanwhile"), "a member with the old authority has got a file")
+        first.mount.umount()
+        refused("cluster", "renew", first.store, "-", input=word_of(last), says=["has given up"])
+        first.start()
         renew(last, "-", input=word_of(first))
         cluster.wait_level()
         wait_same(cluster.members)
@@ -68,7 +74,7 @@ def a_damaged_certificate_is_replaced():
         write(f"{member.store}/cluster/node.key", b"")
         refused("mount", member.store, member.mount.path, says=["is damaged", "protofs cluster renew"])
         done = protofs("cluster", "renew", member.store, word_of(writer).strip())
-        check_in("had this authority before", done.err, "the warning")
+        check_in("had before", done.out, "what it says")
         member.start()
         cluster.wait_level()
 
@@ -86,6 +92,11 @@ def what_is_refused_changes_nothing():
         word = word_of(other.writer())
         refused("cluster", "renew", member.store, "-", input=word, says=["another cluster"])
         check_eq(len(other.writer().state()["members"]), 1, "the members of the other cluster")
+        (third,) = set(cluster.members) - {member, writer}
+        third.mount.umount()
+        wait_for(lambda: sum(one["connected"] for one in writer.state()["members"]) == 1, "the writer is alone")
+        refused("cluster", "renew", member.store, "--new-authority", says=["is away"])
+        third.start()
         protofs("cluster", "remove", cluster.writer(), node)
         refused("cluster", "renew", member.store, "-", input=word_of(writer), says=["was removed"])
         check_eq(keys_of(member), before, "the keys")

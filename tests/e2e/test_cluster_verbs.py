@@ -35,7 +35,7 @@ def founded():
 
 @test
 def every_action_has_help():
-    for action in ("create", "invite", "join", "status", "remove"):
+    for action in ("create", "invite", "join", "status", "remove", "renew"):
         check_in(f"Usage: protofs cluster {action}", protofs("cluster", action, "--help").out, "help")
         cluster(action, ok=2, says=["missing"])
         cluster(action, "--no-such-option", ok=2)

@@ -1,0 +1,60 @@
+#include "cmd/cluster_action.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/log.h"
+#include "cmd/store.h"
+#include "cmd/verb.h"
+#include "cmd/where.h"
+
+#define BLANKS " \t\r\n"
+
+void cluster_hide_word(char *arg, char ret[static CLUSTER_WORD_SIZE])
+{
+	(void)snprintf(ret, CLUSTER_WORD_SIZE, "%s", arg);
+	if (strcmp(arg, "-") != 0)
+		memset(arg, 'x', strlen(arg));
+}
+
+int cluster_take_word(char word[static CLUSTER_WORD_SIZE], struct invite *ret, struct reterr *err)
+{
+	if (strcmp(word, "-") == 0) {
+		do {
+			if (!fgets(word, CLUSTER_WORD_SIZE, stdin))
+				return reterr_set(err, -EINVAL, "standard input has no word");
+		} while (word[strspn(word, BLANKS)] == '\0');
+	}
+	word += strspn(word, BLANKS);
+	word[strcspn(word, BLANKS)] = '\0';
+	return invite_parse(word, ret, err);
+}
+
+int cluster_member_of(const char *where, struct identity *ret, struct reterr *err)
+{
+	char *store;
+
+	int r = where_store(where, &store, err);
+	if (r == -EINVAL)
+		return reterr_set(err, r, "a mem: store can be no member of a cluster");
+	if (r < 0)
+		return r;
+	r = identity_read(store, ret, err);
+	if (r == -ENOENT)
+		(void)reterr_set(
+			err, r,
+			"it is no member of a cluster: `protofs cluster create` founds one, "
+			"`protofs cluster join` joins one");
+	free(store);
+	return r;
+}
+
+int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err)
+{
+	if (r >= 0)
+		return EXIT_CODE_DONE;
+	log_error("cannot %s '%s': %s", what, where, store_why(err, r));
+	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+}

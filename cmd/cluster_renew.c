@@ -1,0 +1,156 @@
+/* protofs cluster renew: a member gets a new certificate, and keeps its data. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/membership.h"
+#include "cmd/args.h"
+#include "cmd/cluster.h"
+#include "cmd/cluster_action.h"
+#include "cmd/cluster_survey.h"
+#include "cmd/store.h"
+#include "cmd/where.h"
+
+enum { OPTION_NEW_AUTHORITY = 256 };
+
+struct renewal {
+	const char *slots[2]; /* STORE, WORD */
+	char word[CLUSTER_WORD_SIZE];
+	bool new_authority;
+	struct identity identity;
+};
+
+static error_t parse_renew(int key, char *arg, struct argp_state *state)
+{
+	struct renewal *renewal = state->input;
+
+	if (key == OPTION_NEW_AUTHORITY) {
+		renewal->new_authority = true;
+		return 0;
+	}
+	if (key == ARGP_KEY_END && renewal->slots[0] &&
+	    renewal->new_authority == (renewal->slots[1] != NULL))
+		argp_error(state,
+			   "the first member takes --new-authority, and each of the others a WORD");
+	if (key == ARGP_KEY_ARG && state->arg_num == 1)
+		cluster_hide_word(arg, renewal->word);
+	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
+}
+
+/* A running cluster must not lose its majority on the way, and this member has to know all whom it is to give a certificate. */
+static int check_others(const struct identity *identity, struct reterr *err)
+{
+	struct member_state state;
+	struct survey survey;
+
+	if (survey_make(identity, &survey, NULL) < 0)
+		return 0; /* none runs that this member can speak with */
+	for (unsigned i = 0; i < survey.status.count; i++) {
+		const uint32_t node = survey.status.members[i].member.node;
+		if (node != identity->node && survey.reach[i] != REACH_ANSWERS)
+			return reterr_set(
+				err, -EAGAIN,
+				survey.reach[i] == REACH_FOREIGN
+					? "member %" PRIu32
+					  " has a new authority already: renew this one with a word from there"
+					: "member %" PRIu32
+					  " is away, so the others might lose their majority. Mount this one again, and mount or "
+					  "remove that one first. Or unmount all members",
+				node);
+	}
+	int r = state_read(identity->directory, &state, err);
+	if (r == 0 && state.list.number < survey.status.list_number)
+		return reterr_set(
+			err, -EAGAIN,
+			"the list of members has changed since it was mounted: mount it until it has everything");
+	return r;
+}
+
+static int renew_first(const struct renewal *renewal, struct reterr *err)
+{
+	char authority[MEMBERSHIP_AUTHORITY_SIZE] = "";
+
+	int r = check_others(&renewal->identity, err);
+	if (r == 0)
+		r = membership_renew(&renewal->identity, NULL, err);
+	if (r < 0)
+		return r;
+	(void)membership_authority(&renewal->identity, authority);
+	(void)printf(
+		"'%s' has the new authority %s. Mount it. Then, for each of the other members:\n\n"
+		"  here:   protofs cluster invite MOUNTPOINT\n"
+		"  there:  unmount, type `protofs cluster renew STORE -` and the word, and mount again\n",
+		renewal->slots[0], authority);
+	return 0;
+}
+
+static int renew_with_word(struct renewal *renewal, struct reterr *err)
+{
+	char before[MEMBERSHIP_AUTHORITY_SIZE] = "", now[MEMBERSHIP_AUTHORITY_SIZE] = "";
+	struct invite invite;
+
+	(void)membership_authority(&renewal->identity, before);
+	int r = cluster_take_word(renewal->word, &invite, err);
+	if (r == 0)
+		r = membership_renew(&renewal->identity, &invite, err);
+	if (r < 0)
+		return r;
+	(void)membership_authority(&renewal->identity, now);
+	(void)printf("'%s' has a new certificate, from the authority %s, %s. Mount it\n",
+		     renewal->slots[0], now,
+		     strcmp(before, now) == 0 ? "which is the one that it had before"
+					      : "which is new to it");
+	return 0;
+}
+
+static int lock_and_renew(struct renewal *renewal, struct reterr *err)
+{
+	struct store store;
+	char *path;
+
+	int r = cluster_member_of(renewal->slots[0], &renewal->identity, err);
+	if (r == 0)
+		r = where_store(renewal->slots[0], &path, err);
+	if (r < 0)
+		return r;
+	r = store_disk(path, 0, err, &store);
+	free(path);
+	if (r < 0)
+		return r;
+	r = store_lock(&store, true, err);
+	if (r == -EBUSY)
+		(void)reterr_set(err, r, "it is in use: unmount it first");
+	if (r == 0)
+		r = renewal->new_authority ? renew_first(renewal, err)
+					   : renew_with_word(renewal, err);
+	store_abandon(&store);
+	return r;
+}
+
+int cluster_renew(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"new-authority", OPTION_NEW_AUTHORITY, NULL, 0,
+		 "Make a new authority, instead of asking another member. Give this to one member only",
+		 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_renew,
+		.args_doc = "STORE --new-authority\nSTORE WORD",
+		.doc = "Give the member STORE, which must not be mounted, a new key and certificate. It keeps its data.\v"
+		       "To make all old certificates and keys worthless, renew one member with --new-authority, and mount it. "
+		       "Then renew each of the others with a WORD that `protofs cluster invite` has printed there; '-' reads it "
+		       "from standard input. Of three members, renew the writer second, and of five third: the cluster then lacks a "
+		       "majority only for that moment.",
+	};
+	struct renewal renewal = {0};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &renewal);
+	int r = lock_and_renew(&renewal, &err);
+	return cluster_exit_code("renew the certificate of", renewal.slots[0], r, &err);
+}

@@ -1,0 +1,90 @@
+/* Only the writer knows how much the others lack. So whoever answers first is asked who writes, and then the writer is asked. */
+#include "cmd/cluster_survey.h"
+
+#include <errno.h>
+
+#include "base/buf.h"
+#include "cluster/control_ask.h"
+
+enum { KNOCK_MS = 2000 };
+
+static const struct control_request request = {.type = CONTROL_STATUS};
+
+static int take_status(struct survey *survey, const struct buf *answer, struct reterr *err)
+{
+	const struct slice payload = {.data = answer->data, .size = answer->size};
+
+	int r = control_read_status(payload, &survey->status);
+	if (r < 0)
+		return reterr_set(err, r, "the answer cannot be understood");
+	survey->complete = survey->status.role == CLUSTER_WRITES;
+	return 0;
+}
+
+static enum reach knock(const struct identity *identity, const struct member *member)
+{
+	struct link *link;
+
+	int r = link_dial(identity, member->address, member->node, KNOCK_MS, &link, NULL);
+	if (r < 0)
+		return r == -EACCES ? REACH_FOREIGN : REACH_NONE;
+	link->ops->free(link);
+	return REACH_ANSWERS;
+}
+
+/*
+ * Asks the writer or, if nobody knows one, each of the others: this member may be cut off from them, or was removed, which is an
+ * error (-EACCES).
+ */
+static int ask_others(const struct identity *identity, struct survey *survey, struct reterr *err)
+{
+	const struct cluster_status first = survey->status;
+	CLEANUP(buf_done) struct buf answer = {0};
+
+	for (unsigned i = 0; i < first.count && !survey->complete; i++) {
+		const struct member *member = &first.members[i].member;
+		if (member->node == identity->node ||
+		    (first.writer != 0 && first.writer != member->node))
+			continue;
+		int r = control_ask(identity, member->address, member->node, &request, &answer,
+				    err);
+		if (r == 0)
+			r = take_status(survey, &answer, err);
+		if (r == -EACCES && knock(identity, member) != REACH_FOREIGN)
+			return r;
+	}
+	return 0;
+}
+
+int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	uint32_t node;
+
+	int r = control_ask_any(identity, &request, &node, &answer, err);
+	if (r == 0)
+		r = take_status(ret, &answer, err);
+	if (r == 0 && !ret->complete)
+		r = ask_others(identity, ret, err);
+	if (r < 0)
+		return r;
+	ret->mounted = node == identity->node;
+	for (unsigned i = 0; i < ret->status.count; i++) {
+		const struct cluster_member_status *member = &ret->status.members[i];
+		if (member->member.node == identity->node)
+			ret->reach[i] = ret->mounted ? REACH_ANSWERS : REACH_NONE;
+		else
+			ret->reach[i] = member->connected ? REACH_ANSWERS
+							  : knock(identity, &member->member);
+	}
+	return 0;
+}
+
+unsigned survey_voters(const struct survey *survey, enum reach reach)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < survey->status.count; i++)
+		count += survey->status.members[i].member.votes && survey->reach[i] == reach;
+	return count;
+}
