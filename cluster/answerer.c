@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/cond.h"
 #include "cluster/request_message.h"
 #include "cluster/running.h"
 
@@ -229,7 +230,7 @@ static int add_answerer(struct cluster *cluster, struct link *link)
 	a->cluster = cluster;
 	a->link = link;
 	(void)pthread_mutex_init(&a->sending, NULL);
-	cond_init(&a->wake);
+	cond_init_monotonic(&a->wake);
 	(void)pthread_mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
 	int r = cluster->answerer_count < ANSWERERS_MAX && !cluster->closing

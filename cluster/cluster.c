@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/cond.h"
 #include "cluster/running.h"
 #include "cluster/state.h"
 
@@ -14,16 +15,6 @@ uint64_t now_ms(void)
 	const struct clock *clock = clock_system();
 
 	return clock->now_ms(clock);
-}
-
-void cond_init(pthread_cond_t *cond)
-{
-	pthread_condattr_t attr;
-
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(cond, &attr);
-	(void)pthread_condattr_destroy(&attr);
 }
 
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
@@ -329,18 +320,18 @@ static void init_threads(struct cluster *cluster)
 	(void)pthread_mutex_init(&cluster->lock, NULL);
 	(void)pthread_mutex_init(&cluster->taking, NULL);
 	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
-	cond_init(&cluster->idle);
-	cond_init(&cluster->agreed);
-	cond_init(&cluster->unlocked);
-	cond_init(&cluster->line_free);
-	cond_init(&cluster->copied);
-	cond_init(&cluster->clock_wake);
-	cond_init(&cluster->pulse.wake);
+	cond_init_monotonic(&cluster->idle);
+	cond_init_monotonic(&cluster->agreed);
+	cond_init_monotonic(&cluster->unlocked);
+	cond_init_monotonic(&cluster->line_free);
+	cond_init_monotonic(&cluster->copied);
+	cond_init_monotonic(&cluster->clock_wake);
+	cond_init_monotonic(&cluster->pulse.wake);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		cluster->callers[i].cluster = cluster;
 		cluster->callers[i].slot = i;
-		cond_init(&cluster->callers[i].wake);
-		cond_init(&cluster->callers[i].pause);
+		cond_init_monotonic(&cluster->callers[i].wake);
+		cond_init_monotonic(&cluster->callers[i].pause);
 	}
 }
 

@@ -1,6 +1,7 @@
 /* What an fsync of the writer waits for. Waiters hold the cluster's lock but while they sleep. */
 #include <errno.h>
 
+#include "base/cond.h"
 #include "cluster/running.h"
 
 enum { ASK_CALLER_MS = 1000 };
@@ -109,7 +110,7 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	waiter->term = cluster->core.state.term;
 	if (is_over(cluster, waiter))
 		return outcome(cluster, waiter, err);
-	cond_init(&waiter->wake);
+	cond_init_monotonic(&waiter->wake);
 	waiter->next = cluster->waiters;
 	cluster->waiters = waiter;
 	while (!is_over(cluster, waiter) && !(caller && caller->gone(caller->arg))) {

@@ -173,7 +173,7 @@ struct cluster {
 };
 
 uint64_t now_ms(void);
-void cond_init(pthread_cond_t *cond); /* for wait_until */
+/* COND is of cond_init_monotonic(). */
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms);
 
 /* cluster.c */

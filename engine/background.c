@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "engine/core.h"
 
 enum { SEALER_TICK_MS = 1000 };
@@ -59,14 +60,7 @@ static void sleep_locked(struct engine *e, pthread_cond_t *thread, uint64_t time
 		(void)pthread_cond_wait(thread, &e->background_lock);
 		return;
 	}
-	struct timespec until;
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += (time_t)(timeout_ms / 1000);
-	until.tv_nsec += (long)(timeout_ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
-		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
-	}
+	const struct timespec until = cond_deadline(timeout_ms);
 	(void)pthread_cond_timedwait(thread, &e->background_lock, &until);
 }
 

@@ -308,7 +308,11 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 						  : r;
 }
 
-int segment_repair(struct engine_segment *segment, struct reterr *err)
+/*
+ * L, owns APPENDING, nobody is COMMITTING, the part is poisoned and no slice of it on its way:
+ * continues in a new one. Drops the lock. -ENOSPC: it stays poisoned, to be tried again.
+ */
+MUST_CHECK static int segment_repair(struct engine_segment *segment, struct reterr *err)
 {
 	struct reterr cause = {0};
 	struct part *old = segment->parts[segment->part_count - 1];

@@ -390,11 +390,6 @@ MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, b
 /* Writes one slice of data ahead of its commit. Whether there was one. No lock held. */
 bool segment_write_ahead(struct engine_segment *segment);
 /*
- * L, owns APPENDING, nobody is COMMITTING, the part is poisoned and no slice of it on its way:
- * continues in a new one. Drops the lock. -ENOSPC: it stays poisoned, to be tried again.
- */
-MUST_CHECK int segment_repair(struct engine_segment *segment, struct reterr *err);
-/*
  * The stream's bytes from the last MiB boundary to END (for part_sums_new), malloc'ed; NULL if
  * there are none.
  */

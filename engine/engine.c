@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/cond.h"
 #include "engine/core.h"
 #include "engine/part_list.h"
 
@@ -120,8 +121,6 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 
 static void init_locks(struct engine *e)
 {
-	pthread_condattr_t monotonic;
-
 	(void)pthread_mutex_init(&e->lock, NULL);
 	(void)pthread_mutex_init(&e->roll_lock, NULL);
 	(void)pthread_mutex_init(&e->files_lock, NULL);
@@ -132,12 +131,9 @@ static void init_locks(struct engine *e)
 	(void)pthread_cond_init(&e->listen_idle, NULL);
 	(void)pthread_cond_init(&e->state_changed, NULL);
 	(void)pthread_cond_init(&e->root_changed, NULL);
-	(void)pthread_condattr_init(&monotonic);
-	(void)pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&e->flusher_wake, &monotonic);
-	(void)pthread_cond_init(&e->sealer_wake, &monotonic);
-	(void)pthread_cond_init(&e->writer_wake, &monotonic);
-	(void)pthread_condattr_destroy(&monotonic);
+	cond_init_monotonic(&e->flusher_wake);
+	cond_init_monotonic(&e->sealer_wake);
+	cond_init_monotonic(&e->writer_wake);
 }
 
 static void destroy(struct engine *e)

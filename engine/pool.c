@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "base/invariant.h"
 #include "engine/disk.h"
 
@@ -22,11 +23,7 @@ int pool_new(struct pool **ret)
 	if (!pool)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&pool->lock, NULL);
-	pthread_condattr_t monotonic; /* the time of day may be set back */
-	(void)pthread_condattr_init(&monotonic);
-	(void)pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&pool->returned, &monotonic);
-	(void)pthread_condattr_destroy(&monotonic);
+	cond_init_monotonic(&pool->returned);
 	*ret = pool;
 	return 0;
 }
@@ -99,14 +96,8 @@ void pool_give(struct pool *pool, uint8_t *chunk)
 
 void pool_wait(struct pool *pool, unsigned timeout_ms)
 {
-	struct timespec until;
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += timeout_ms / 1000;
-	until.tv_nsec += (long)(timeout_ms % 1000) * 1000000;
-	if (until.tv_nsec >= 1000000000) {
-		until.tv_sec++;
-		until.tv_nsec -= 1000000000;
-	}
+	const struct timespec until = cond_deadline(timeout_ms);
+
 	(void)pthread_mutex_lock(&pool->lock);
 	if (pool->in_use >= POOL_CHUNKS_MAX)
 		(void)pthread_cond_timedwait(&pool->returned, &pool->lock, &until);

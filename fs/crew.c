@@ -10,6 +10,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "base/invariant.h"
 #include "fs/version.h"
 #include "fs/wire.h"
@@ -172,9 +173,7 @@ static void hand_free_buffers(struct hand *hand)
  */
 static void hand_idle(struct hand *hand, bool keeps)
 {
-	struct timespec until;
-	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += keeps ? CREW_IDLE_KEEP_S : 0;
+	const struct timespec until = cond_deadline(keeps ? CREW_IDLE_KEEP_S * 1000 : 0);
 	int r;
 	while ((r = sem_clockwait(&hand->called, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
@@ -490,32 +489,15 @@ void crew_told(struct crew *crew)
 /* While the receivers still serve what the kernel may wait for. False: it takes too long. */
 static bool crew_await_told(struct crew *crew, unsigned seconds)
 {
-	struct timespec until;
+	const struct timespec until = cond_deadline((uint64_t)seconds * 1000);
 	int r = 0;
 
-	clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec += seconds;
 	pthread_mutex_lock(&crew->lock);
 	while (crew->telling > 0 && r == 0)
 		r = pthread_cond_clockwait(&crew->told, &crew->lock, CLOCK_MONOTONIC, &until);
 	bool done = crew->telling == 0;
 	pthread_mutex_unlock(&crew->lock);
 	return done;
-}
-
-static struct timespec time_in(unsigned ms)
-{
-	enum { NS_PER_S = 1000000000, NS_PER_MS = 1000000, MS_PER_S = 1000 };
-	struct timespec time;
-
-	clock_gettime(CLOCK_MONOTONIC, &time);
-	time.tv_sec += ms / MS_PER_S;
-	time.tv_nsec += (long)(ms % MS_PER_S) * NS_PER_MS;
-	if (time.tv_nsec >= NS_PER_S) {
-		time.tv_sec++;
-		time.tv_nsec -= NS_PER_S;
-	}
-	return time;
 }
 
 bool crew_can_postpone(void)
@@ -554,7 +536,7 @@ static void crew_watch(struct crew *crew)
 	bool looking = false;
 
 	while (!atomic_load(&crew->ended)) {
-		struct timespec until = time_in(crew->options.look_ms);
+		struct timespec until = cond_deadline(crew->options.look_ms);
 		int r = looking ? sem_clockwait(&crew->called, CLOCK_MONOTONIC, &until)
 				: sem_wait(&crew->called);
 		if (r == 0)

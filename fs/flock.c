@@ -6,9 +6,10 @@
 #include <sys/file.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "fs/core.h"
 
-enum { LOOK_NS = 50000000, NS_PER_S = 1000000000 }; /* whether who waits has got a signal */
+enum { LOOK_MS = 50 }; /* whether who waits has got a signal */
 
 enum flock_state {
 	FLOCK_WAITS, /* for others of this mount */
@@ -130,14 +131,10 @@ static void drop(struct flock_table *table, struct flock_entry *entry)
 static int wait_for_turn(struct call *call, struct flock_table *table,
 			 const struct flock_entry *entry)
 {
-	struct timespec until;
-
 	while (must_wait(table, entry)) {
 		if (table->stopped || call_interrupted(call))
 			return table->stopped ? -ECANCELED : -EINTR;
-		(void)clock_gettime(CLOCK_MONOTONIC, &until);
-		until.tv_sec += (until.tv_nsec + LOOK_NS) / NS_PER_S;
-		until.tv_nsec = (until.tv_nsec + LOOK_NS) % NS_PER_S;
+		const struct timespec until = cond_deadline(LOOK_MS);
 		table->waiters++;
 		(void)pthread_cond_clockwait(&table->changed, &table->lock, CLOCK_MONOTONIC,
 					     &until);

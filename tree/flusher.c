@@ -7,6 +7,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "tree/file.h"
 
 enum { PAUSE_S = 60 };
@@ -29,9 +30,7 @@ struct flusher {
 /* L: false: the flusher is to end. */
 static bool wait_a_second(struct flusher *flusher)
 {
-	struct timespec until;
-	(void)clock_gettime(CLOCK_MONOTONIC, &until);
-	until.tv_sec++;
+	const struct timespec until = cond_deadline(1000);
 	int r = 0;
 	while (!flusher->stop && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
@@ -111,17 +110,13 @@ static void *run_sweeps(void *arg)
 int flusher_start(struct tree *tree, struct flusher **ret)
 {
 	void *(*const mains[])(void *) = {run_flushes, run_sweeps};
-	pthread_condattr_t attr;
 	struct flusher *flusher = calloc(1, sizeof(*flusher));
 	if (!flusher)
 		return -ENOMEM;
 	flusher->tree = tree;
 	flusher->seq = tree->seq;
 	(void)pthread_mutex_init(&flusher->lock, NULL);
-	(void)pthread_condattr_init(&attr);
-	(void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-	(void)pthread_cond_init(&flusher->wake, &attr);
-	(void)pthread_condattr_destroy(&attr);
+	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {
 		unsigned i = flusher->thread_count;
 		int r = -pthread_create(&flusher->threads[i], NULL, mains[i], flusher);
