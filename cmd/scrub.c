@@ -214,9 +214,11 @@ static void say_what_to_do(const struct scrub *scrub, const struct where *where)
 	if (where_store(scrub->path, &store, NULL) == 0 && identity_exists(store))
 		member_advise(store);
 	else
-		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
-			  "`protofs fsck`",
-			  where->path);
+		log_error(
+			"'%s' is damaged. If it is mounted, first copy what you cannot do without, and write 1 to its .ctl/sweep: "
+			"the daemon may know more than the disk. Then restore the named files from a backup, or unmount it and see "
+			"`protofs fsck`",
+			where->path);
 	free(store);
 }
 

@@ -553,6 +553,8 @@ each root). To write to:
 :  "1" returns when everything is in the cloud
 |  _seal_
 :  "1" seals all open segments
+|  _sweep_
+:  "1" writes the names of ordinary files anew, and gives back the space of deleted ones
 |  _prune_
 :  see *protofs prune*
 |  _accept_

@@ -69,6 +69,17 @@ static int rewrite_recovered(const struct part *part, struct reterr *err)
 		     : 0;
 }
 
+static void tell_damage(struct engine *e, const struct reterr *damage)
+{
+	struct reterr event;
+
+	(void)reterr_set(
+		&event, -EBADMSG,
+		"%.300s, there or behind it. Look at the disk: `protofs scrub` names the files, and all others can be read",
+		damage->text);
+	engine_report(e, &event);
+}
+
 static int seal_one(struct engine_segment *segment, struct part *part, struct part *before,
 		    struct reterr *err)
 {
@@ -76,6 +87,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 	uint8_t carry[ENGINE_FRAME_HEADER_SIZE];
 	uint8_t *head;
 	struct sealed_header header;
+	struct reterr damage = {0};
 	struct seal_request request = {.disk = e->disk,
 				       .geometry = e->geometry,
 				       .segment = segment->uuid,
@@ -84,6 +96,12 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 				       .length_min = part->end - part->start,
 				       .cached = part->wal->recovered};
 
+	/* Their readers know where each byte is, and need none of the others. In a log, all behind the damage would be lost. */
+	if (segment->class == ENGINE_CLASS_TREE_DATA || segment->class == ENGINE_CLASS_TREE_RUN) {
+		request.written = part->wal->sums;
+		request.epoch = part->wal->epoch;
+		request.ret_damage = &damage;
+	}
 	int r = rewrite_recovered(part, err);
 	if (r == 0)
 		r = frames_before(segment, before, part->start, &request, carry, err);
@@ -96,6 +114,8 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 	if (r == -ENOSPC && reserve_release(e))
 		r = seal_part(&request, &header, err);
 	free(head);
+	if (r == 0 && damage.code)
+		tell_damage(e, &damage);
 	if (r == 0 && header.length != part->end - part->start)
 		r = reterr_set(err, -EBADMSG,
 			       "a sealed part has another length than was acknowledged");

@@ -10,7 +10,8 @@
  * Each flush may cost a small part more than all its bytes. Those of names come last in step 1, when most filesystems have written
  * the names together with the files.
  *
- * All that goes into the table was verified against the part's own entries as they lie on the disk.
+ * All that goes into the table was verified against the part's own entries as they lie on the disk, or comes from the memory from
+ * which the part was written.
  */
 #include "engine/sealed.h"
 
@@ -100,8 +101,6 @@ static int on_bytes(void *arg, const void *data, size_t size)
 
 	part_sums_feed(s->sums, data, size);
 	frame_scan_feed(&s->scan, data, size, on_frame, s);
-	if (s->request->pause)
-		s->request->pause(s->request->pause_arg);
 	return s->error;
 }
 
@@ -308,18 +307,38 @@ int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start, uint
 	return r;
 }
 
+/* The disk has damaged the part, as WHY says. Its table tells which pages. */
+static void take_written_sums(struct sealing *s, const struct reterr *why)
+{
+	const struct part_sums *written = s->request->written;
+
+	memcpy(s->sums->pages, written->pages,
+	       (size_t)(written->length / PART_PAGE_SIZE) * sizeof(struct hash));
+	memcpy(s->sums->mibs, written->mibs,
+	       (size_t)part_sums_mib_count(written, written->length) * sizeof(struct hash));
+	s->sums->length = written->length;
+	s->scan.bad = true;
+	*s->request->ret_damage = *why;
+}
+
 static int seal_fresh(const struct seal_request *request, struct disk_file *data,
 		      struct sealed_header *ret, struct reterr *err)
 {
 	CLEANUP(sealing_done) struct sealing s = {.request = request};
 	char text[UUID_TEXT_LENGTH + 1];
-	uint32_t epoch = 0;
+	struct reterr why = {0};
+	uint32_t epoch = request->epoch;
 
 	int r = sealing_init(&s, err);
-	if (r == 0)
-		r = scan_data(&s, data, &epoch, err);
 	if (r < 0)
 		return r;
+	r = scan_data(&s, data, &epoch, &why);
+	const bool damaged = r == -EBADMSG && request->written &&
+			     request->written->length == request->length_min;
+	if (damaged)
+		take_written_sums(&s, &why);
+	else if (r < 0)
+		return reterr_set(err, r, "%s", why.text);
 
 	struct part_sums *sums = s.sums;
 	struct sealed_header h = {
@@ -336,7 +355,8 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 		.frames_bad = s.scan.bad,
 	};
 	if (sums->length % PART_PAGE_SIZE)
-		sums->pages[sums->length / PART_PAGE_SIZE] = part_sums_tail(sums);
+		sums->pages[sums->length / PART_PAGE_SIZE] =
+			part_sums_tail(damaged ? request->written : sums);
 	r = write_index(&s, &h);
 	if (r == 0 && mutated(MUTATE_CUT_BEFORE_TABLE))
 		r = cut_data(data, &request->segment, request->start, sums->length, err);

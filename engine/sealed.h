@@ -126,6 +126,8 @@ MUST_CHECK int sealed_last_frame(const struct sealed *sealed, uint64_t *ret_offs
 
 /* ---- Writing: what seal.c does with an ended part ------------------------------------------- */
 
+struct part_sums;
+
 struct seal_request {
 	struct disk *disk;
 	struct part_geometry geometry;
@@ -138,9 +140,13 @@ struct seal_request {
 	bool frames_bad;       /* nothing parses any more since an earlier part */
 	bool cached; /* recovery has just read and verified its bytes: once more, from the page cache */
 	const void *head; /* the segment's bytes from the last MiB boundary to START */
-	void (*pause)(
-		void *arg); /* called now and then, so that sealing never stands before a commit; may be NULL */
-	void *pause_arg;
+	/*
+	 * The sums of the bytes as they were written, if the part may be sealed with them when the disk gives other bytes. Only its
+	 * damaged pages cannot be read then. Its index ends before them. May be NULL.
+	 */
+	const struct part_sums *written;
+	uint32_t epoch;            /* with WRITTEN: that of its entries */
+	struct reterr *ret_damage; /* with WRITTEN: is set if that has happened */
 };
 
 /*

@@ -7,6 +7,7 @@
  *   sync    write 1: all that was written is durable when write(2) returns; write disk: on this disk,
  *           whatever fsync waits for
  *   seal    write 1: every open part is sealed when write(2) returns
+ *   sweep   write 1: the names of ordinary files are written anew, and garbage is removed, when write(2) returns
  *   flush   write 1: all that was durable is in the cloud when write(2) returns; write a segment's UUID: the cloud
  *           has lost objects of it, which go there again
  *   prune   write the number of the oldest root to keep, or "keep N"
@@ -172,6 +173,11 @@ static int do_seal(struct call *call, const char *text)
 	return strcmp(text, "1") == 0 ? engine_seal(call->engine, NULL, &call->err) : -EINVAL;
 }
 
+static int do_sweep(struct call *call, const char *text)
+{
+	return strcmp(text, "1") == 0 ? view_tree_sweep(call->fs) : -EINVAL;
+}
+
 static int do_flush(struct call *call, const char *text)
 {
 	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
@@ -236,6 +242,7 @@ static const struct ctl_file ctl_files[] = {
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
 	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},
+	{.name = "sweep", .command = do_sweep, .takes = "1"},
 };
 
 static bool is_there(const struct fs *fs, const struct ctl_file *file)

@@ -723,6 +723,15 @@ int view_tree_flush(struct fs *fs)
 	return tree_flush(fs_state(fs, FS_MODULE_TREE));
 }
 
+int view_tree_sweep(struct fs *fs)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+
+	int r = tree_flush(tree);
+	/* A restored tree may still be on its way in, and a store of version 0.1.0 stays one. */
+	return r < 0 || !tree_has_own_log(tree) ? r : tree_sweep(tree, true);
+}
+
 bool view_tree_is_damaged(const struct fs *fs)
 {
 	/* Where the engine takes no change either, its own reason is the better one. */

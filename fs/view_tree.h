@@ -20,6 +20,9 @@ void view_tree_forget(struct fs *fs, uint64_t id);
 /* What programs have written to files goes to the engine's log; nothing is durable yet. */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 
+/* The same, and then tree_sweep(). */
+MUST_CHECK int view_tree_sweep(struct fs *fs);
+
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
 bool view_tree_is_damaged(const struct fs *fs);
 

@@ -29,6 +29,7 @@ struct tree_segment {
 	bool named;           /* an item or a Head in the log says its number; change_lock */
 	uint64_t pointed;     /* the last change that points into it; change_lock */
 	atomic_size_t placed; /* pages of files that are here, and in no map yet */
+	uint64_t runs_end;    /* of the bytes to which runs pointed when the log was read */
 	/* sweep_lock: */
 	uint64_t needed; /* bytes, as the runs say */
 	bool victim;     /* what is needed of it is moved */
@@ -258,6 +259,9 @@ void moves_free(struct moves *moves); /* accepts NULL */
 MUST_CHECK int move_item(struct moves *moves, struct item *item, uint8_t *value);
 /* sweep_lock: the same for the items in memory, each by a change. */
 MUST_CHECK int move_changed(struct moves *moves);
+
+/* owners.c. Reports the files that have bytes which a repair has cut off: up to 64 for each segment. */
+void owners_tell_missing(struct tree *tree);
 
 /* sweep.c. Whether so much was overwritten or deleted that a sweep is worth a look. */
 bool sweep_is_due(struct tree *tree);

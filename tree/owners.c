@@ -122,6 +122,30 @@ static bool match_owner(void *arg, const struct item *item)
 	return search->count < OWNERS_MAX;
 }
 
+void owners_tell_missing(struct tree *tree)
+{
+	for (uint32_t i = 1; i < segments_count(tree); i++) {
+		const struct tree_segment *segment = segment_by_number(tree, i);
+		struct engine_segment_info info = {.length = 0};
+		CLEANUP(buf_done) struct buf owners = {.max = 1 << 20};
+		struct reterr event;
+
+		if (segment && segment->engine)
+			engine_segment_info(tree->engine, segment->engine, &info);
+		if (!segment || info.length >= segment->runs_end ||
+		    tree_owners(tree, &segment->uuid, info.length, UINT64_MAX, &owners) < 0)
+			continue;
+		for (size_t at = 0; at < owners.size;
+		     at += strlen((const char *)owners.data + at) + 1) {
+			(void)reterr_set(
+				&event, -EBADMSG,
+				"bytes of a file are lost: %.350s. Remove it, or copy it from a backup",
+				(const char *)owners.data + at);
+			tree_report(tree, &event);
+		}
+	}
+}
+
 int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, uint64_t to,
 		struct buf *ret)
 {

@@ -111,37 +111,46 @@ static bool is_damage(int r)
 	return r == -EBADMSG || r == -EIO;
 }
 
-/* The newest Head in a segment before BELOW, among those of this store's log or those that were copied in; 1. 0: none. */
+/* The newest segment before BELOW that may be of this store's log, or of one that was copied in. */
+static struct engine_segment *log_before(struct tree *tree, bool restored, const struct uuid *below,
+					 struct engine_segment_info *ret)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment, *newest = NULL;
+
+	while ((segment = engine_segment_next(tree->engine, info.number))) {
+		engine_segment_info(tree->engine, segment, &info);
+		if (may_be_log(&info, restored) &&
+		    (!below || memcmp(&info.uuid, below, sizeof(*below)) < 0) &&
+		    (!newest || memcmp(&info.uuid, &ret->uuid, sizeof(info.uuid)) > 0)) {
+			newest = segment;
+			*ret = info;
+		}
+	}
+	return newest;
+}
+
+/* The newest Head in such a segment; 1. 0: none. Older ones are not read: they may be damaged, and nobody needs them. */
 MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct uuid *below,
 				 struct head *ret, struct reterr *err)
 {
+	struct engine_segment_info info;
 	struct engine_segment *segment;
-	uint32_t number = 0;
-	bool any = false;
+	struct uuid last;
 
-	while ((segment = engine_segment_next(tree->engine, number))) {
-		struct engine_segment_info info;
-		struct head head;
-		number = engine_segment_number(segment);
-		engine_segment_info(tree->engine, segment, &info);
-		if (!may_be_log(&info, restored) ||
-		    (below && memcmp(&info.uuid, below, sizeof(*below)) >= 0) ||
-		    (any && memcmp(&info.uuid, &ret->uuid, sizeof(info.uuid)) < 0))
-			continue;
-		int r = head_read(tree, segment, &head, err);
+	while ((segment = log_before(tree, restored, below, &info))) {
+		int r = head_read(tree, segment, ret, err);
 		if (r == -EBADMSG && restored)
-			continue; /* data, or something else */
+			r = 0; /* data, or something else */
 		/* Of a segment in the cloud the same error may mean a long wait for each other one. */
 		if (is_damage(r) && tree->damaged && info.remote == 0)
-			continue;
-		if (r < 0)
+			r = 0;
+		if (r != 0)
 			return r;
-		if (r == 1) {
-			*ret = head;
-			any = true;
-		}
+		last = info.uuid;
+		below = &last;
 	}
-	return any;
+	return 0;
 }
 
 int head_newest(struct tree *tree, const struct uuid *below, struct head *ret, struct reterr *err)
@@ -176,9 +185,11 @@ static bool needs_are_there(struct tree *tree, const struct run *run)
 	return true;
 }
 
-int head_view(struct tree *tree, const struct head *head, struct view **ret, struct reterr *err)
+/* WHOLE: they count only with all bytes to which they point. */
+MUST_CHECK static int open_runs(struct tree *tree, const struct head *head, bool whole,
+				struct view **ret, struct reterr *err)
 {
-	bool copied = is_copied(tree, head), there = true;
+	bool there = true;
 	struct view *view;
 
 	int r = view_new(NULL, NULL, 0, &view);
@@ -188,8 +199,7 @@ int head_view(struct tree *tree, const struct head *head, struct view **ret, str
 		r = run_open(tree, &head->runs[view->count], &view->runs[view->count], err);
 		if (r < 0)
 			break;
-		/* What damage took from our own segments reads as an error, and the rest is good. */
-		there = !copied || needs_are_there(tree, view->runs[view->count]);
+		there = !whole || needs_are_there(tree, view->runs[view->count]);
 	}
 	if (r == 0 && there) {
 		*ret = view;
@@ -197,6 +207,12 @@ int head_view(struct tree *tree, const struct head *head, struct view **ret, str
 	}
 	view_put(view);
 	return r == -ENOENT ? 0 : r;
+}
+
+/* What damage took from our own segments reads as an error, and the rest is good. */
+int head_view(struct tree *tree, const struct head *head, struct view **ret, struct reterr *err)
+{
+	return open_runs(tree, head, is_copied(tree, head), ret, err);
 }
 
 /* ---- Replay --------------------------------------------------------------------------------- */
@@ -229,9 +245,12 @@ static bool map_counts(struct tree *tree, struct slice bytes)
 		if (number == 0)
 			continue;
 		struct tree_segment *segment = segment_by_number(tree, number);
-		if (!segment ||
-		    !segment_has(tree, segment,
-				 pointer_offset(extent->pointer) + extent_stored(extent)))
+		const uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
+		if (!segment)
+			return false;
+		/* What a run points to was durable. If it is missing, that file is damaged, and the change counts all the same. */
+		if ((tree->options.follows || end > segment->runs_end) &&
+		    !segment_has(tree, segment, end))
 			return false;
 	}
 	return true;
@@ -372,8 +391,13 @@ int chain_find(struct tree *tree, const struct head *newest, const struct uuid *
 	while (r == 0 && !uuid_equal(&head.uuid, first)) {
 		const struct uuid before = head.before;
 		struct engine_segment *segment = engine_segment_find(tree->engine, &before);
+		/* No change that a mount needs lies before such a Head. */
+		const bool enough = head.run_count > 0 && head.seq == newest->replay.seq &&
+				    !tree->options.follows;
 		if (segment)
-			r = head_read(tree, segment, &head, err);
+			r = head_read(tree, segment, &head, enough ? NULL : err);
+		if (enough && (r == 0 || is_damage(r)))
+			return 1;
 		if (r == 0) {
 			reterr_set(err, -EBADMSG, "segment %s of the log of files is %s",
 				   uuid_format(&before, uuid), segment ? "too short" : "missing");
@@ -447,8 +471,12 @@ MUST_CHECK static int learn_segments(struct tree *tree)
 		for (size_t j = 0; r == 0 && j < run->need_count; j++) {
 			const struct run_need *need = &run->needs[j];
 			r = segment_learn(tree, need->number, &need->uuid, need->class);
-			if (r == 0)
-				segment_by_number(tree, need->number)->named = false;
+			if (r < 0)
+				break;
+			struct tree_segment *segment = segment_by_number(tree, need->number);
+			segment->named = false;
+			if (need->end > segment->runs_end)
+				segment->runs_end = need->end;
 		}
 	}
 	return r;
@@ -484,11 +512,12 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 				struct view **ret_view, struct reterr *err)
 {
 	const struct uuid *below = NULL;
+	uint64_t checkpoint = 0; /* the last change that the runs of a newer Head have */
 	struct uuid last;
 
 	for (;;) {
 		int r = head_newest(tree, below, ret, err);
-		if (r == 0 && below)
+		if ((r == 0 && below) || (r == 1 && ret->replay.seq < checkpoint))
 			return -EBADMSG; /* ERR says what the newest one lacks */
 		if (r <= 0)
 			return r;
@@ -497,6 +526,8 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 			r = chain_find(tree, ret, &ret->replay.segment, chain, below ? NULL : err);
 			if (r != 1)
 				view_put(*ret_view);
+			if (tree->damaged)
+				checkpoint = ret->replay.seq;
 			if (is_damage(r) && tree->damaged)
 				r = 0;
 		}
@@ -563,7 +594,12 @@ MUST_CHECK static int replay_newest(struct tree *tree, struct reterr *err, bool 
 	if (r == 1)
 		r = tree_begin_at(tree, &newest, &chain, view);
 	if (r == 0 && chain.count)
-		r = chain_replay(tree, &chain, newest.replay.offset, err);
+		r = chain_replay(
+			tree, &chain,
+			uuid_equal(&chain.heads[chain.count - 1].uuid, &newest.replay.segment)
+				? newest.replay.offset
+				: 0,
+			err);
 	if (r == 0 && chain.count)
 		r = check_end(tree, &newest, err);
 	free(chain.heads);
@@ -578,7 +614,7 @@ MUST_CHECK static int begin_with_runs(struct tree *tree)
 
 	int r = head_newest(tree, NULL, &newest, NULL);
 	if (r == 1)
-		r = newest.run_count ? head_view(tree, &newest, &view, NULL) : 0;
+		r = newest.run_count ? open_runs(tree, &newest, false, &view, NULL) : 0;
 	if (r != 1)
 		return r;
 	return tree_begin_at(tree, &newest, &(struct chain){.heads = &newest, .count = 1}, view);

@@ -171,6 +171,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return 0;
 	if (segments_count(tree) > 1)
 		log_note_ended(tree, 1);
+	owners_tell_missing(tree);
 	(void)count_needed(tree);
 	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
 	if (r < 0 || tree->options.no_flusher)

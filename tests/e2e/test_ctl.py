@@ -3,7 +3,7 @@
 from lib import *
 
 TEXTS = ["status", "stats.json", "metrics", "errors", "roots"]
-COMMANDS = ["sync", "prune", "seal", "accept"]
+COMMANDS = ["sync", "prune", "seal", "accept", "sweep"]
 
 
 def command(mnt, name, data):

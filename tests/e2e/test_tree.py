@@ -544,6 +544,42 @@ def a_damaged_head_does_not_hide_all_files():
                 check(not stats(mnt)["damaged"], "it is still called damaged")
 
 
+def segments_of(store, first_format):
+    """The first parts of the segments whose first frame has FIRST_FORMAT."""
+    return [part for name in store.segments() for part in store.parts(name)[:1] if read(part)[8:9] == bytes([first_format])]
+
+
+def rot(path, offset):
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        file.write(b"rot rot")
+
+
+@test
+def rot_under_a_mount_costs_one_file_and_a_sweep_mends_the_names():
+    with Store() as store:
+        files = {f"f{n}": random_bytes(MIB) for n in range(8)}
+        with store.mount() as mnt:
+            for name, content in files.items():
+                write(mnt / name, content, sync=True)
+            write(mnt / ".ctl/sweep", b"1")
+            rot(*segments_of(store, 0x82), MIB // 2)
+        rot(*segments_of(store, 0x83), 20)
+        with store.mount() as mnt:
+            check_errno(errno.EIO, "the damaged file", read, mnt / "f0")
+            del files["f0"]
+            check_eq([name for name, content in files.items() if read(mnt / name) != content], [], "other files that differ")
+            check_in("second copy", errors_text(mnt), "what it says of the names")
+            said = protofs("scrub", mnt, ok=1)
+            check_in("'f0'", said.out + said.err, "what scrub names")
+            for name in ("f0", "f1", "f2", "f3"):  # then less than 60 % of the segment is needed
+                os.unlink(mnt / name)
+            write(mnt / ".ctl/sweep", b"1")
+            protofs("scrub", mnt)
+            check_eq(read(mnt / "f7"), files["f7"], "a file that was moved")
+        store.fsck("--deep")
+
+
 @test
 def the_cloud_and_a_backup_have_them():
     with Store() as store, temporary_dir() as name:

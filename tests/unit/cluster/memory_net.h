@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/cond.h"
 #include "base/invariant.h"
 #include "cluster/running.h"
 
@@ -166,7 +167,7 @@ static void memory_hub_init(struct memory_hub *hub)
 {
 	*hub = (struct memory_hub){0};
 	(void)pthread_mutex_init(&hub->lock, NULL);
-	cond_init(&hub->moved);
+	cond_init_monotonic(&hub->moved);
 	for (uint32_t i = 0; i < MEMORY_NODES_MAX; i++)
 		hub->ports[i] = (struct memory_port){.hub = hub, .node = i};
 }
@@ -184,7 +185,7 @@ static int memory_dial(void *arg, const struct member *to, struct link **ret, st
 		invariant(wire);
 		wire->ends = 2;
 		(void)pthread_mutex_init(&wire->lock, NULL);
-		cond_init(&wire->moved);
+		cond_init_monotonic(&wire->moved);
 		for (unsigned i = 0; i < 2; i++)
 			wire->pipes[i].last = &wire->pipes[i].first;
 		*ret = memory_end(wire, 0, to->node);

@@ -166,7 +166,7 @@ static struct world *begin(unsigned count, unsigned writer)
 	temp_dir_make(world->directory);
 	memory_hub_init(&world->hub);
 	(void)pthread_mutex_init(&world->lock, NULL);
-	cond_init(&world->moved);
+	cond_init_monotonic(&world->moved);
 	for (uint32_t i = 1; i <= NODES; i++) {
 		struct node *node = &world->nodes[i];
 		node->world = world;

@@ -1,6 +1,7 @@
 /* No single damaged page takes the files that a checkpoint has seen, but for those whose bytes it holds. */
 #include <check.h>
 #include <errno.h>
+#include <protofs/remote.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +13,7 @@
 
 enum { FILES = 1500, PIECES_MAX = 16 };
 
-/* A segment of the log, or a run. */
+/* A segment, and the file of its first part. */
 struct piece {
 	struct engine_segment_info info;
 	char path[DISK_PATH_MAX];
@@ -24,18 +25,20 @@ static struct tree *tree;
 static struct piece pieces[PIECES_MAX];
 static size_t piece_count;
 static unsigned second_copies; /* reports that one was read */
+static unsigned lost_files;    /* reports that name the file "long" */
 
 static void report(void *arg, const struct reterr *event)
 {
 	(void)arg;
 	second_copies += strstr(event->text, "second copy") != NULL;
+	lost_files += strstr(event->text, "bytes of a file are lost: 'long'") != NULL;
 }
 
 static void open_store(void)
 {
 	const struct tree_options options = {.no_flusher = true, .report = report};
 
-	second_copies = 0;
+	second_copies = lost_files = 0;
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 }
@@ -46,12 +49,13 @@ static void close_store(void)
 	ck_assert_int_eq(engine_close(engine, NULL), 0);
 }
 
-static void make(const char *name)
+static uint64_t make(const char *name)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
 	struct tree_attr attr;
 
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	return attr.inode;
 }
 
 static bool is_there(const char *name)
@@ -73,6 +77,7 @@ static void note_pieces(void)
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct engine_segment *segment;
 
+	piece_count = 0;
 	while ((segment = engine_segment_next(engine, info.number))) {
 		engine_segment_info(engine, segment, &info);
 		ck_assert_uint_lt(piece_count, PIECES_MAX);
@@ -87,15 +92,14 @@ static void note_pieces(void)
 static void setup(void)
 {
 	disk = sim_disk_new(1);
-	piece_count = 0;
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	open_store();
 	for (unsigned i = 0; i < FILES; i++) {
-		make(name_of(i));
+		(void)make(name_of(i));
 		if (i == FILES / 2 || i == FILES - 1)
 			ck_assert_int_eq(tree_sweep(tree, true), 0);
 	}
-	make("later");
+	(void)make("later");
 	note_pieces();
 	close_store();
 }
@@ -130,8 +134,59 @@ START_TEST(any_page_of_the_log_may_be_damaged)
 			sim_disk_flip(disk, piece->path, at, 1);
 		}
 	}
-	ck_assert_uint_ge(damaged,
-			  3); /* the Heads: where a mount begins, and two that name the run */
+	ck_assert_uint_eq(damaged, 1); /* only the newest segment has a change that a mount needs */
+}
+END_TEST
+
+static int change_meanwhile(struct remote_keeper *keeper, const struct remote_length *lengths,
+			    size_t count, const struct remote_caller *caller, struct reterr *err)
+{
+	(void)keeper;
+	(void)lengths;
+	(void)count;
+	(void)caller;
+	(void)err;
+	if (!is_there("meanwhile"))
+		(void)make("meanwhile");
+	return 0;
+}
+
+/* Small files keep the first segment of the log, whose Head has no runs, and still leads to a whole state: a very old one. */
+START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
+{
+	static const struct remote_keeper_ops ops = {.level = "test",
+						     .wait_bytes = change_meanwhile};
+	static const uint8_t bytes[64 << 10];
+	struct remote_keeper busy = {.ops = &ops};
+
+	disk_free(disk);
+	disk = sim_disk_new(1);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	open_store();
+	for (unsigned i = 0; i < FILES; i++) {
+		ck_assert_int_eq(
+			tree_write(tree, make(name_of(i)), bytes, i < 2 ? sizeof(bytes) : 0, 0, 0),
+			0);
+		ck_assert_int_eq(tree_flush(tree), 0);
+		if (i == 2)
+			ck_assert_int_eq(tree_checkpoint(tree, true), 0);
+	}
+	/* A change lies between the moment that the checkpoint has kept and its Heads, as in a busy store. */
+	engine_set_keeper(engine, &busy);
+	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
+	engine_set_keeper(engine, NULL);
+	note_pieces();
+	close_store();
+
+	for (const struct piece *piece = pieces; piece < pieces + piece_count; piece++) {
+		sim_disk_flip(disk, piece->path, 0, 1);
+		open_store();
+		check_checkpoint_is_there(piece, 0);
+		ck_assert(tree_is_damaged(tree) || is_there("meanwhile"));
+		ck_assert(piece > pieces || !tree_is_damaged(tree));
+		close_store();
+		sim_disk_flip(disk, piece->path, 0, 1);
+	}
 }
 END_TEST
 
@@ -174,6 +229,93 @@ START_TEST(a_sweep_replaces_a_damaged_run)
 }
 END_TEST
 
+/* ---- Data in a part that is still open ---- */
+
+enum { LONG_SIZE = 3 * (1 << 20) + 1000, PIECE = 512 << 10, ROT = 1 << 20 };
+
+static uint8_t long_bytes[LONG_SIZE];
+
+/* The file "long", in several commits. Returns the path of the part that has its bytes. */
+static const char *write_long(uint64_t inode)
+{
+	for (size_t i = 0; i < LONG_SIZE; i++)
+		long_bytes[i] = (uint8_t)(i * 7 + i / 251);
+	for (size_t at = 0; at < LONG_SIZE; at += PIECE) {
+		const size_t size = LONG_SIZE - at < PIECE ? LONG_SIZE - at : PIECE;
+		ck_assert_int_eq(tree_write(tree, inode, long_bytes + at, size, at, 0), 0);
+		ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	}
+	note_pieces();
+	const struct piece *piece = pieces;
+	while (piece < pieces + piece_count - 1 && piece->info.class != ENGINE_CLASS_TREE_DATA)
+		piece++;
+	ck_assert_int_eq(piece->info.class, ENGINE_CLASS_TREE_DATA);
+	return piece->path;
+}
+
+/* How many pages of 4 KiB cannot be read. The others are right. */
+static unsigned count_unreadable(uint64_t inode)
+{
+	uint8_t page[4096];
+	unsigned count = 0;
+	size_t got;
+
+	for (size_t at = 0; at < LONG_SIZE; at += sizeof(page)) {
+		if (tree_read(tree, inode, page, sizeof(page), at, &got) < 0)
+			count++;
+		else
+			ck_assert(got > 0 && memcmp(page, long_bytes + at, got) == 0);
+	}
+	return count;
+}
+
+START_TEST(data_that_rots_before_its_seal_costs_one_page)
+{
+	open_store();
+	const uint64_t inode = make("long");
+	sim_disk_flip(disk, write_long(inode), _i ? ROT : 0, 1);
+	close_store();
+
+	open_store();
+	ck_assert(!tree_is_damaged(tree));
+	const unsigned unreadable = count_unreadable(inode);
+	ck_assert(unreadable > 0 && unreadable <= ENGINE_PAGE_SIZE / 4096 + 1);
+	(void)make("more");
+	close_store();
+}
+END_TEST
+
+/* A repair has cut bytes off to which a run points, and a later change repeats these pointers. */
+START_TEST(changes_count_though_their_file_has_lost_bytes)
+{
+	struct engine_fsck_result result;
+	struct tree_attr attr;
+
+	open_store();
+	const uint64_t inode = make("long");
+	const char *path = write_long(inode);
+	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	close_store();
+	disk_free(disk);
+	disk = crashed;
+	sim_disk_flip(disk, path, 0, 1);
+	ck_assert_int_eq(
+		engine_fsck(disk, &(struct engine_fsck_options){.repair = true}, &result, NULL), 0);
+
+	open_store();
+	ck_assert_uint_eq(lost_files, 1);
+	ck_assert_int_eq(
+		tree_set(tree, inode, TREE_SET_MODE, &(struct tree_attr){.mode = 0644}, &attr), 0);
+	ck_assert_int_eq(tree_sync(tree, make("synced"), NULL, NULL), 0);
+	close_store();
+	open_store();
+	ck_assert(is_there("synced"));
+	ck_assert_uint_gt(count_unreadable(inode), 0);
+	close_store();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -182,6 +324,9 @@ int main(void)
 	tcase_add_test(tcase, any_page_of_the_log_may_be_damaged);
 	tcase_add_test(tcase, any_page_of_a_run_may_be_damaged);
 	tcase_add_test(tcase, a_sweep_replaces_a_damaged_run);
+	tcase_add_test(tcase, no_state_is_shown_that_is_older_than_the_checkpoint);
+	tcase_add_loop_test(tcase, data_that_rots_before_its_seal_costs_one_page, 0, 2);
+	tcase_add_test(tcase, changes_count_though_their_file_has_lost_bytes);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
