@@ -32,6 +32,7 @@ struct scrub {
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
 	uint64_t bytes;
 	uint64_t problems;
+	bool away;       /* its cloud has not answered */
 	uint64_t unread; /* of them: it was not to be had, which a cloud that is away explains, too */
 };
 
@@ -148,6 +149,16 @@ static bool scrub_range(struct scrub *scrub, struct where *where, const struct u
 	return true;
 }
 
+/* Once it is known to be away, nobody waits for it again. */
+static bool cloud_is_missing(struct scrub *scrub)
+{
+	struct reterr why = {0};
+
+	if (!scrub->away)
+		scrub->away = cloud_is_away(scrub->path, &why);
+	return scrub->away;
+}
+
 static void scrub_segment(struct scrub *scrub, struct where *where,
 			  const struct where_segment *found)
 {
@@ -161,6 +172,10 @@ static void scrub_segment(struct scrub *scrub, struct where *where,
 		return; /* removed since it was listed */
 	if (r < 0) {
 		cannot_read(scrub, segment, 0, r, &err);
+		/* The last sum is made from the bytes. Each page has its own checksum all the same. */
+		if (r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub)))
+			name_damaged(scrub, where, segment,
+				     &(struct engine_sum){.length = found->length});
 		return;
 	}
 	for (size_t i = 0; there && i < sums.count; i++) {
@@ -211,14 +226,17 @@ static void say_what_to_do(const struct scrub *scrub, const struct where *where)
 	if (away && scrub->unread >= scrub->problems)
 		return;
 	char *store = NULL;
-	if (where_store(scrub->path, &store, NULL) == 0 && identity_exists(store))
+	const bool member = where_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
+	if (member)
 		member_advise(store);
 	else
-		log_error(
-			"'%s' is damaged. If it is mounted, first copy what you cannot do without, and write 1 to its .ctl/sweep: "
-			"the daemon may know more than the disk. Then restore the named files from a backup, or unmount it and see "
-			"`protofs fsck`",
-			where->path);
+		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
+			  "`protofs fsck`",
+			  where->path);
+	if (!member && where->ops->mounted)
+		log_warning(
+			"before you unmount it, copy what you cannot do without, and write 1 to its .ctl/sweep: "
+			"the daemon may know more than the disk");
 	free(store);
 }
 

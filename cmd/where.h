@@ -43,6 +43,7 @@ typedef int where_segment_fn(void *arg, const struct where_segment *segment);
 typedef int where_atom_fn(void *arg, uint64_t offset, uint64_t size);
 
 struct where_ops {
+	bool mounted; /* a daemon has the store */
 	/* Frees WHERE, also when it fails. Nothing that sync has made durable is at stake. */
 	int (*close)(struct where *where, struct reterr *err);
 

@@ -257,6 +257,7 @@ static int mounted_uuid(struct where *where, struct uuid *ret, struct reterr *er
 }
 
 static const struct where_ops mounted_ops = {
+	.mounted = true,
 	.close = mounted_close,
 	.put = where_mount_put,
 	.sync = mounted_sync,

@@ -581,6 +581,18 @@ def rot_under_a_mount_costs_one_file_and_a_sweep_mends_the_names():
 
 
 @test
+def scrub_names_a_file_at_the_end_of_a_segment():
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "short", random_bytes(MIB // 2), sync=True)
+        rot(*segments_of(store, 0x82), MIB // 4)
+        check_in("'short'", protofs("scrub", store, ok=1).err, "what scrub of the store names")
+        with store.mount() as mnt:
+            said = protofs("scrub", mnt, ok=1).err
+            check("'short'" in said and ".ctl/sweep" in said, f"scrub of the mount names no file, or no next step: {said}")
+
+
+@test
 def the_cloud_and_a_backup_have_them():
     with Store() as store, temporary_dir() as name:
         there = Path(name)
