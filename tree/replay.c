@@ -507,12 +507,32 @@ int tree_begin_at(struct tree *tree, const struct head *newest, const struct cha
 	return r < 0 ? r : items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), note_snapshot, tree);
 }
 
+/*
+ * The runs of HEAD, and the segments to replay; 1. 0: some are not there. If only the log of a damaged tree is to blame, CHECKPOINT
+ * gets the last change that these runs have.
+ */
+MUST_CHECK static int head_open(struct tree *tree, const struct head *head, struct chain *chain,
+				struct view **ret_view, uint64_t *checkpoint, struct reterr *err)
+{
+	int r = head_view(tree, head, ret_view, err);
+	if (r != 1)
+		return r;
+	r = chain_find(tree, head, &head->replay.segment, chain, err);
+	if (r == 1)
+		return r;
+	view_put(*ret_view);
+	if (!tree->damaged)
+		return r;
+	*checkpoint = head->replay.seq;
+	return is_damage(r) ? 0 : r;
+}
+
 /* The newest Head that counts, with its runs and the segments to replay; 1. 0: there is none. */
 MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chain *chain,
 				struct view **ret_view, struct reterr *err)
 {
 	const struct uuid *below = NULL;
-	uint64_t checkpoint = 0; /* the last change that the runs of a newer Head have */
+	uint64_t checkpoint = 0; /* an older state than this is of no use */
 	struct uuid last;
 
 	for (;;) {
@@ -521,16 +541,7 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 			return -EBADMSG; /* ERR says what the newest one lacks */
 		if (r <= 0)
 			return r;
-		r = head_view(tree, ret, ret_view, below ? NULL : err);
-		if (r == 1) {
-			r = chain_find(tree, ret, &ret->replay.segment, chain, below ? NULL : err);
-			if (r != 1)
-				view_put(*ret_view);
-			if (tree->damaged)
-				checkpoint = ret->replay.seq;
-			if (is_damage(r) && tree->damaged)
-				r = 0;
-		}
+		r = head_open(tree, ret, chain, ret_view, &checkpoint, below ? NULL : err);
 		if (r != 0)
 			return r;
 		if (!is_copied(tree, ret) && !tree->damaged)
