@@ -34,15 +34,18 @@ struct flush {
 
 /*
  * The daemon answers when all is there that was at the call. Once more: what came during the first upload,
- * which may take hours, is soon there. A thread of its own, so that progress can be shown.
+ * which may take hours, is soon there, and so is what a sweep writes. A thread of its own, so that progress can be shown.
  */
 static void *run_flush(void *arg)
 {
 	struct flush *flush = arg;
 	ssize_t n = write(flush->fd, "1", 1);
-	if (n == 1)
-		n = write(flush->fd, "1", 1);
-	flush->result = n == 1 ? 0 : -errno;
+	if (n > 0) {
+		n = write(flush->fd, "last", strlen("last"));
+		if (n < 0 && errno == EINVAL) /* the daemon is an older one */
+			n = write(flush->fd, "1", 1);
+	}
+	flush->result = n > 0 ? 0 : -errno;
 	atomic_store(&flush->done, true);
 	return NULL;
 }

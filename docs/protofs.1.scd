@@ -550,7 +550,7 @@ each root). To write to:
 |[ _sync_
 :< "1" makes everything durable; "disk" does not wait for the cloud
 |  _flush_
-:  "1" returns when everything is in the cloud
+:  "1" returns when everything is in the cloud; "last" first waits for a sweep that runs or is due
 |  _seal_
 :  "1" seals all open segments
 |  _sweep_

@@ -9,7 +9,7 @@
  *   seal    write 1: every open part is sealed when write(2) returns
  *   sweep   write 1: the names of ordinary files are written anew, and garbage is removed, when write(2) returns
  *   flush   write 1: all that was durable is in the cloud when write(2) returns; write a segment's UUID: the cloud
- *           has lost objects of it, which go there again
+ *           has lost objects of it, which go there again; write "last": as 1, after the sweep that runs or is due
  *   prune   write the number of the oldest root to keep, or "keep N"
  *   accept  write the UUID of a segment in wal/in that has no .sum; or "space": files of space/ whose
  *           changes cannot be read are given up; or "cloud": an empty bucket is to be filled
@@ -186,8 +186,10 @@ static int do_flush(struct call *call, const char *text)
 
 	if (cloud && uuid_parse_typed(text, &uuid) == 0)
 		return cloud->note_gaps(cloud->arg, &uuid, &call->err);
-	if (!cloud || strcmp(text, "1") != 0)
+	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
+	if (strcmp(text, "last") == 0)
+		view_tree_await_sweep(call);
 	int r = sync_all(call);
 	if (r == -EROFS && !call_interrupted(call))
 		r = 0; /* what was accepted before is durable: flush says why the rest is not */

@@ -732,6 +732,13 @@ int view_tree_sweep(struct fs *fs)
 	return r < 0 || !tree_has_own_log(tree) ? r : tree_sweep(tree, true);
 }
 
+void view_tree_await_sweep(struct call *call)
+{
+	const struct remote_caller caller = call_caller(call);
+
+	tree_await_sweep(fs_state(call->fs, FS_MODULE_TREE), &caller);
+}
+
 bool view_tree_is_damaged(const struct fs *fs)
 {
 	/* Where the engine takes no change either, its own reason is the better one. */

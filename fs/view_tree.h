@@ -22,6 +22,8 @@ MUST_CHECK int view_tree_flush(struct fs *fs);
 
 /* The same, and then tree_sweep(). */
 MUST_CHECK int view_tree_sweep(struct fs *fs);
+/* As tree_await_sweep(). */
+void view_tree_await_sweep(struct call *call);
 
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
 bool view_tree_is_damaged(const struct fs *fs);

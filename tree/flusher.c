@@ -3,6 +3,7 @@
  * checkpoints and sweeps, which can take minutes.
  */
 #include <errno.h>
+#include <protofs/remote.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -24,7 +25,9 @@ struct flusher {
 	uint64_t seq; /* of the last change when the last round ended */
 	/* Of the thread that sweeps: */
 	bool checkpoint_failed;
-	int pause; /* rounds without a checkpoint */
+	int pause;          /* rounds without a checkpoint */
+	atomic_bool sweeps; /* it is in a round */
+	atomic_uint rounds; /* that it has ended */
 };
 
 /* L: false: the flusher is to end. */
@@ -73,7 +76,7 @@ static void flush_round(struct flusher *flusher)
 	write_atimes(flusher);
 }
 
-static void sweep_round(struct flusher *flusher)
+static void sweep_if_due(struct flusher *flusher)
 {
 	if (!tree_has_own_log(flusher->tree) || flusher->pause-- > 0)
 		return;
@@ -83,6 +86,37 @@ static void sweep_round(struct flusher *flusher)
 	flusher->pause = r < 0 ? PAUSE_S : 0;
 	if (r == 0 && sweep_is_due(flusher->tree))
 		(void)!tree_sweep(flusher->tree, false); /* tried again when more has changed */
+}
+
+static void sweep_round(struct flusher *flusher)
+{
+	atomic_store(&flusher->sweeps, true);
+	sweep_if_due(flusher);
+	atomic_store(&flusher->sweeps, false);
+	atomic_fetch_add(&flusher->rounds, 1);
+}
+
+/* In this order: what is due stops being so only within a round. */
+static bool has_work(struct flusher *flusher)
+{
+	struct tree *tree = flusher->tree;
+
+	return (tree_has_own_log(tree) && (checkpoint_is_due(tree) || sweep_is_due(tree))) ||
+	       atomic_load(&flusher->sweeps);
+}
+
+void tree_await_sweep(struct tree *tree, const struct remote_caller *caller)
+{
+	const struct timespec pause = {.tv_nsec = 10000000};
+	struct flusher *flusher = tree->flusher;
+
+	if (!flusher)
+		return;
+	/* The round that runs now, and a whole one. After these, it fails or others keep it busy. */
+	const unsigned first = atomic_load(&flusher->rounds);
+	while (has_work(flusher) && atomic_load(&flusher->rounds) - first < 2 &&
+	       !caller->gone(caller->arg))
+		(void)nanosleep(&pause, NULL);
 }
 
 static void *run(struct flusher *flusher, void (*round)(struct flusher *flusher))

@@ -593,6 +593,18 @@ def scrub_names_a_file_at_the_end_of_a_segment():
 
 
 @test
+def umount_with_flush_waits_for_a_sweep():
+    with Store() as store, temporary_dir() as there:
+        with store.mount(f"cloud=file://{there}/bucket") as mnt:
+            write(mnt / "stays", b"x")
+            write(mnt / "goes", random_bytes(100 * MIB), sync=True)
+            write(mnt / ".ctl/flush", b"1")
+            os.unlink(mnt / "goes")
+            protofs("umount", "--flush", mnt)
+        check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 60, "the sweep that was due has not run")
+
+
+@test
 def the_cloud_and_a_backup_have_them():
     with Store() as store, temporary_dir() as name:
         there = Path(name)
