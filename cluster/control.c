@@ -112,7 +112,8 @@ static int find_renewing(struct service *service, struct member_list *ret, struc
 		return 0;
 	return reterr_set(
 		err, -ENOENT,
-		"the member that has made the word does not know this store. Either it belongs to another cluster, or it was removed, or it has joined while that member was away. In the last case, begin again with --new-authority here");
+		"the member that has made the word does not know this store. Either it belongs to another cluster, or it was removed, "
+		"or it has joined while that member was away. In the last case, begin again with --new-authority here");
 }
 
 /* Everything but the number of the new member is known before it is added, so that little can fail afterwards. */
