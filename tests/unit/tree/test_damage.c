@@ -229,6 +229,23 @@ START_TEST(a_sweep_replaces_a_damaged_run)
 }
 END_TEST
 
+START_TEST(a_sweep_saves_what_only_the_memory_has_of_a_damaged_log)
+{
+	const struct piece *newest = &pieces[piece_count - 1];
+
+	ck_assert_int_eq(newest->info.class, ENGINE_CLASS_TREE_LOG);
+	open_store();
+	sim_disk_flip(disk, newest->path, 0, 1);
+	if (_i)
+		ck_assert_int_eq(tree_sweep(tree, true), 0);
+	close_store();
+	open_store();
+	ck_assert_int_eq(tree_is_damaged(tree), !_i);
+	ck_assert_int_eq(is_there("later"), _i);
+	close_store();
+}
+END_TEST
+
 /* ---- Data in a part that is still open ---- */
 
 enum { LONG_SIZE = 3 * (1 << 20) + 1000, PIECE = 512 << 10, ROT = 1 << 20 };
@@ -327,6 +344,7 @@ int main(void)
 	tcase_add_test(tcase, no_state_is_shown_that_is_older_than_the_checkpoint);
 	tcase_add_loop_test(tcase, data_that_rots_before_its_seal_costs_one_page, 0, 2);
 	tcase_add_test(tcase, changes_count_though_their_file_has_lost_bytes);
+	tcase_add_loop_test(tcase, a_sweep_saves_what_only_the_memory_has_of_a_damaged_log, 0, 2);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
