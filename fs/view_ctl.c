@@ -175,7 +175,14 @@ static int do_seal(struct call *call, const char *text)
 
 static int do_sweep(struct call *call, const char *text)
 {
-	return strcmp(text, "1") == 0 ? view_tree_sweep(call->fs) : -EINVAL;
+	if (strcmp(text, "1") != 0)
+		return -EINVAL;
+	int r = view_tree_sweep(call->fs);
+	return r < 0 ? reterr_set(
+			       &call->err, r,
+			       "the sweep has not ended: %s. No file has changed; `protofs status` says what is wrong",
+			       strerror(-r))
+		     : 0;
 }
 
 static int do_flush(struct call *call, const char *text)
