@@ -38,7 +38,7 @@ struct part {
 struct round {
 	struct posix_disk *disk;
 	struct disk_ring *ring; /* NULL: helper threads */
-	size_t slice;           /* a longer write is made at once, and becomes no part */
+	size_t slice;           /* a longer write goes out in slices, before the parts */
 	size_t count;
 	struct part parts[PARTS_MAX];
 };

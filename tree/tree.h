@@ -252,7 +252,7 @@ MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
  * meanwhile.
  */
 MUST_CHECK int tree_sweep(struct tree *tree, bool always);
-/* Waits for the checkpoint or sweep that runs or is due, or until CALLER is gone. Then the tree writes nothing by itself. */
+/* Waits for the checkpoint or sweep that runs or is due, or until CALLER is gone. One that fails is not waited for again. */
 void tree_await_sweep(struct tree *tree, const struct remote_caller *caller);
 
 /* ---- Damage --------------------------------------------------------------------------------- */
