@@ -283,7 +283,7 @@ static int read_source(const struct source *source, uint64_t offset, uint8_t *da
  * says how much; or SOURCE is filled, its part referenced. L.
  */
 static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data, size_t size,
-		  struct source *source, size_t *ret_copied)
+		  unsigned flags, struct source *source, size_t *ret_copied)
 {
 	*ret_copied = 0;
 	struct part *part = segment_part_at(segment, offset);
@@ -292,10 +292,11 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 	uint64_t end = part->wal && part->wal == segment->wal ? segment->length : part->end;
 	uint64_t at = offset - part->start;
 
-	*source = (struct source){.segment = segment, .part = part, .readable = end - part->start};
+	*source = (struct source){
+		.segment = segment, .part = part, .readable = end - part->start, .flags = flags};
 	if (!part->wal)
 		return 0;
-	if (at < part->wal->buffered) {
+	if (at < (flags & ENGINE_READ_DISK ? part->wal->buffered : wal_memory_start(part->wal))) {
 		/* Whole pages only: the last one is still in memory. */
 		source->readable = part->wal->buffered;
 		return 0;
@@ -368,7 +369,7 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 	}
 	if (size > length - offset)
 		size = (size_t)(length - offset);
-	r = locate(segment, offset, data, size, &source, &piece);
+	r = locate(segment, offset, data, size, flags, &source, &piece);
 	segment_unlock(segment);
 	if (r < 0) {
 		char text[UUID_TEXT_LENGTH + 1];
@@ -380,7 +381,6 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 	if (piece)
 		return 0;
 
-	source.flags = flags;
 	piece = size;
 	if (piece > source.part->start + source.readable - offset)
 		piece = (size_t)(source.part->start + source.readable - offset);

@@ -387,11 +387,16 @@ void wal_note_frame(struct wal *wal, uint64_t offset)
 		wal->first[page] = (uint32_t)(offset + INDEX_BIAS - wal->start);
 }
 
+uint64_t wal_memory_start(const struct wal *wal)
+{
+	return wal->chunk_count > 0 ? wal->chunk_base : wal->buffered;
+}
+
 void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset)
 {
 	uint8_t *to = data;
 
-	invariant(offset >= wal->buffered && offset + size <= wal->accepted);
+	invariant(offset >= wal_memory_start(wal) && offset + size <= wal->accepted);
 	if (wal->chunk_count == 0) {
 		if (size)
 			memcpy(to, wal->tail + (offset - wal->buffered), size);

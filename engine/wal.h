@@ -36,7 +36,7 @@
 
 enum {
 	WAL_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
-	WAL_CHUNKS_MAX = WAL_PENDING_MAX / POOL_CHUNK_SIZE + 2,
+	WAL_CHUNKS_MAX = WAL_PENDING_MAX / POOL_CHUNK_SIZE + 3,
 	/* Room that is taken ahead of the bytes: as much as there are bytes, within these bounds. */
 	WAL_WINDOW_MIN = 64 << 10,
 	WAL_WINDOW = 16 << 20,
@@ -162,7 +162,9 @@ void wal_reserved(struct wal *wal, const struct wal_reservation *got);
 void wal_accept(struct wal *wal, const void *data, size_t size);
 /* L: a frame begins at stream OFFSET. */
 void wal_note_frame(struct wal *wal, uint64_t offset);
-/* L: copies bytes [offset, offset + size) from memory; they must lie in [buffered, accepted). */
+/* L: where the bytes in memory begin: at BUFFERED, or whole pages before it. */
+uint64_t wal_memory_start(const struct wal *wal);
+/* L: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
 void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset);
 /*
  * L: nothing has happened for a while, the part has ended, or memory is short: keeps only the last

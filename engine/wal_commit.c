@@ -148,6 +148,20 @@ void wal_commit_sum(struct wal *wal)
 	each_piece(wal, sum_piece, wal->sums);
 }
 
+/*
+ * What was just committed is what a cluster sends, and what its followers replay. A direct write has left none of it in the
+ * kernel's cache, so the last durable chunk stays while the pool has plenty.
+ */
+static bool first_chunk_can_go(const struct wal *wal)
+{
+	const uint64_t end = wal->chunk_base + POOL_CHUNK_SIZE;
+
+	if (end > wal->buffered)
+		return false;
+	return end + POOL_CHUNK_SIZE <= wal->buffered ||
+	       pool_bytes(wal->pool) > (uint64_t)POOL_CHUNKS_MAX / 4 * POOL_CHUNK_SIZE;
+}
+
 void wal_commit_done(struct wal *wal)
 {
 	uint64_t size = wal->commit_to - wal->commit_from;
@@ -160,7 +174,7 @@ void wal_commit_done(struct wal *wal)
 		wal->zeroed = wal_block_ceil(wal->durable);
 
 	wal->buffered = wal->durable - wal->durable % PART_PAGE_SIZE;
-	while (unneeded < wal->chunk_count && wal->chunk_base + POOL_CHUNK_SIZE <= wal->buffered) {
+	while (unneeded < wal->chunk_count && first_chunk_can_go(wal)) {
 		pool_give(wal->pool, wal->chunks[unneeded++]);
 		wal->chunk_base += POOL_CHUNK_SIZE;
 	}
