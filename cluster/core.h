@@ -42,6 +42,7 @@ enum {
 	CORE_LOOK_MS = 20,       /* between two looks at the store for what nobody waits for */
 	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
 	CORE_LATER_MS = 50,      /* before a member is asked again whose store is being opened */
+	CORE_HOLD_MS = 3,        /* for which urgent bytes gather behind others, at most */
 	CORE_PIECE_MAX = 1 << 20,
 	CORE_PIECE_BACKGROUND = 256 << 10, /* so that what somebody waits for is soon next */
 	CORE_FLIGHT_MAX =
@@ -88,6 +89,10 @@ struct peer {
 	unsigned root_count;
 
 	struct work_queue work, urgent;
+	struct {
+		uint64_t mark; /* behind the last urgent bytes. 0: the next ones go at once */
+		uint64_t until_ms;
+	} hold;
 	bool waits;             /* GATHERS: it was asked for something */
 	bool press;             /* somebody waits for what was sent without a mark */
 	uint64_t mark;          /* the newest one */

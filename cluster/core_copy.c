@@ -2,7 +2,8 @@
  * What the writer sends to each of the others, and what their answers say: rules 5 and 7 of docs/PROTOCOL.md.
  *
  * What somebody waits for goes out first. Every piece that is sent is a flight, until the answer to a mark behind it says that it is
- * durable there.
+ * durable there. Until that answer, or for CORE_HOLD_MS, what others begin to wait for gathers: the member could not flush it yet, and
+ * one message costs less than many.
  */
 #include <errno.h>
 
@@ -209,18 +210,25 @@ static void pop(struct work_queue *queue)
 
 static bool next_urgent(struct core *core, struct peer *peer, struct core_step *ret)
 {
-	while (peer->urgent.count > 0) {
+	while (peer->hold.mark == 0 && peer->urgent.count > 0) {
 		uint32_t number = peer->urgent.items[peer->urgent.first].segment;
 		struct segment *segment = &core->segments[number];
 		struct segment_at *at = &segment->at[peer - core->peers];
 		invariant(segment->wanted <= segment->here);
-		if (at->sent < segment->wanted) {
+		if (at->sent < segment->wanted)
 			send_bytes(core, peer, number, segment->wanted, CORE_PIECE_MAX,
 				   peer->urgent.count == 1, ret);
-			return true;
+		if (at->sent >= segment->wanted) {
+			at->queued_urgent = false;
+			pop(&peer->urgent);
 		}
-		at->queued_urgent = false;
-		pop(&peer->urgent);
+		if (ret->action == CORE_WAIT)
+			continue;
+		if (peer->urgent.count == 0) {
+			peer->hold.mark = ret->message.number;
+			peer->hold.until_ms = core->now_ms + CORE_HOLD_MS;
+		}
+		return true;
 	}
 	return false;
 }
@@ -307,6 +315,10 @@ void core_next_copy(struct core *core, struct peer *peer, struct core_step *ret)
 	if (core->partial && core->now_ms >= core->looked_all_ms + CORE_LOOK_ALL_MS)
 		core->changed = true;
 
+	if (core->now_ms >= peer->hold.until_ms)
+		peer->hold.mark = 0;
+	if (peer->hold.mark != 0)
+		ret->until_ms = peer->hold.until_ms;
 	if (!core->source || !core->writable || peer->phase < PEER_MET)
 		return;
 	if (peer->phase == PEER_MET || (core->changed && core->now_ms >= look_ms))
@@ -331,7 +343,8 @@ bool core_has_work(struct core *core, uint32_t node)
 {
 	const struct peer *peer = core_peer(core, node);
 
-	return peer && (peer->work.count > 0 || peer->urgent.count > 0 || peer->press);
+	return peer && (peer->work.count > 0 || peer->press ||
+			(peer->urgent.count > 0 && peer->hold.mark == 0));
 }
 
 /* ---- Answers --------------------------------------------------------------------------------- */
@@ -358,6 +371,8 @@ void core_done_mark(struct core *core, struct peer *peer, uint64_t mark)
 		peer->flight_first = (peer->flight_first + 1) % CORE_FLIGHTS_MAX;
 		peer->flight_count--;
 	}
+	if (mark >= peer->hold.mark)
+		peer->hold.mark = 0;
 	if (peer->level_mark != 0 && mark >= peer->level_mark) {
 		peer->level_mark = 0;
 		peer->list_has = peer->level_list;

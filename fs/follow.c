@@ -11,7 +11,7 @@
 #include "fs/core.h"
 #include "fs/view_tree.h"
 
-enum { RETRY_MS = 1000 };
+enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
 
 struct follower {
 	struct fs *fs;
@@ -63,8 +63,7 @@ static void *follower_run(void *arg)
 		(void)pthread_mutex_lock(&follower->lock);
 		if (!done)
 			follower->needed = true;
-		if (wait_ms > 0)
-			pause_ms(follower, wait_ms);
+		pause_ms(follower, wait_ms > PAUSE_MIN_MS ? wait_ms : PAUSE_MIN_MS);
 	}
 	(void)pthread_mutex_unlock(&follower->lock);
 	return NULL;
@@ -114,7 +113,8 @@ void follower_free(struct follower *follower)
 void follower_wake(struct follower *follower)
 {
 	(void)pthread_mutex_lock(&follower->lock);
+	if (!follower->needed)
+		(void)pthread_cond_signal(&follower->wake);
 	follower->needed = true;
-	(void)pthread_cond_signal(&follower->wake);
 	(void)pthread_mutex_unlock(&follower->lock);
 }
