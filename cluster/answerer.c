@@ -89,7 +89,7 @@ static int set_mark(struct answerer *a, uint64_t mark)
 /* Whatever does not touch the store is answered even while somebody else does. */
 static bool needs_store(uint8_t type)
 {
-	return type != MESSAGE_VOTE && type != MESSAGE_PING;
+	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_SUCCEED;
 }
 
 static bool is_copy(uint8_t type)
@@ -124,7 +124,8 @@ static int answer(struct answerer *a, const struct message *message, struct rete
 		if (cluster->options.copied)
 			cluster->options.copied(cluster->options.arg);
 	}
-	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD) {
+	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD ||
+	    message->type == MESSAGE_SUCCEED) {
 		(void)pthread_mutex_lock(&cluster->lock);
 		cluster_moved(cluster);
 		(void)pthread_mutex_unlock(&cluster->lock);

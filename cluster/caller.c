@@ -103,7 +103,7 @@ static void send_all(struct caller *caller, struct link *link, uint32_t node)
 	struct reterr err = {0};
 	int r = 0;
 
-	core_connected(&cluster->core, node, now_ms());
+	core_connected(&cluster->core, node, link->version, now_ms());
 	while (r == 0 && !cluster->closing && cluster->core.peers[caller->slot].node == node) {
 		struct core_step step;
 		core_next(&cluster->core, node, now_ms(), &step);

@@ -100,7 +100,8 @@ static enum cluster_role role_of(const struct cluster *cluster)
 
 static bool must_tell(const struct cluster *cluster)
 {
-	return cluster->attached && !cluster->told && cluster->attached_role != role_of(cluster);
+	return cluster->attached && !cluster->told &&
+	       (cluster->attached_role != role_of(cluster) || cluster->promoted != 0);
 }
 
 void cluster_moved(struct cluster *cluster)

@@ -37,7 +37,7 @@ struct cluster_options {
 	uint64_t election_ms; /* for how long it hears no writer before it wants another one; 0: 1.5 s */
 	struct slice
 		settings; /* what a store that joins is to remember; borrowed, and never looked into */
-	/* The role is another one than that with which the store is attached. Any thread, no lock held; returns at once. */
+	/* The store is to be detached, and opened for cluster_role. Any thread, no lock held; returns at once. */
 	void (*role_changed)(void *arg);
 	/* Bytes, roots or removals of the writer have reached this store, as a follower. The same. */
 	void (*copied)(void *arg);
@@ -62,6 +62,12 @@ struct slice cluster_settings(const struct cluster *cluster);
  */
 void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segment_source *source,
 		    struct segment_sink *sink);
+/*
+ * The writer, when nothing writes to its store any more and all of it is durable here: waits until a majority has everything. Then it
+ * hands over to the member that was promoted; or if it LEAVES, to any that can be elected without it. False: no majority has
+ * everything.
+ */
+bool cluster_settle(struct cluster *cluster, bool leaves);
 /* On return nobody uses the store any more. Waits of the keeper end with -ECANCELED. */
 void cluster_detach(struct cluster *cluster);
 
@@ -125,5 +131,10 @@ MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
 			   struct member_list *ret, struct reterr *err);
 /* Removes the member NODE for good. As cluster_add. -ENOENT; -EBUSY it is the writer itself. */
 MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
+/*
+ * Makes NODE the writer. 0: this member is NODE, and writes. -EREMCHG the writer, which may be NODE by now, is to be asked next.
+ * -ENOENT; -EAGAIN NODE cannot be the writer now, and ERR says why.
+ */
+MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 
 #endif

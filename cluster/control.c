@@ -48,6 +48,11 @@ static int serve_remove(struct service *service, struct reterr *err)
 	return cluster_remove(service->cluster, service->request->node, err);
 }
 
+static int serve_promote(struct service *service, struct reterr *err)
+{
+	return cluster_promote(service->cluster, service->request->node, err);
+}
+
 static int serve_add(struct service *service, struct reterr *err)
 {
 	struct member member = {.store = service->request->store};
@@ -173,6 +178,7 @@ static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_ADD - CONTROL_TYPE_FIRST] = serve_add,
 	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
 	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_word,
+	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
 };
 
 /* Certificates outlive the membership, so the list decides. */

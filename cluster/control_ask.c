@@ -9,7 +9,7 @@
 enum {
 	DIAL_MS = 5000,
 	ANSWER_MS = 60000, /* a majority has to agree, perhaps */
-	HOPS_MAX = 3,      /* writers may change while one asks */
+	HOPS_MAX = 4,      /* writers may change while one asks */
 };
 
 /* What FAILED says, as an error. */

@@ -27,13 +27,14 @@ enum control_type {
 	/* Answers. */
 	CONTROL_DONE,   /* what is said above */
 	CONTROL_FAILED, /* control_failure */
-	/* A request again. */
+	/* Requests again. */
 	CONTROL_RENEW, /* control_joined. Who asks is in the list, and may have no certificate that counts here */
+	CONTROL_PROMOTE, /* nothing */
 };
 
 struct control_request {
 	enum control_type type;               /* not in the payload */
-	uint32_t node;                        /* REMOVE, RENEW */
+	uint32_t node;                        /* REMOVE, RENEW, PROMOTE */
 	uint32_t valid_s;                     /* INVITE */
 	uint8_t secret[INVITE_SECRET_SIZE];   /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */

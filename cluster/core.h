@@ -10,7 +10,8 @@
  *   GATHERS   it is elected, and copies what others have and it lacks
  *   LEADS     it is the writer
  *
- *   FOLLOWS -> ASKS -> RUNS -> GATHERS -> LEADS; each goes back to FOLLOWS when somebody knows a newer term.
+ *   FOLLOWS -> ASKS -> RUNS -> GATHERS -> LEADS; each goes back to FOLLOWS when somebody knows a newer term, and
+ *   LEADS when it hands over.
  *
  * From ASKS on it has a connection to each of the others, which is in one of these phases:
  *
@@ -78,6 +79,7 @@ struct flight {
 struct peer {
 	uint32_t node; /* 0: this slot is free */
 	enum peer_phase phase;
+	uint64_t version;  /* of the protocol on its connection */
 	bool voted;        /* for this member, in this phase */
 	bool level;        /* it counts for an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
@@ -143,6 +145,7 @@ struct core {
 	uint64_t term_seen; /* the newest of which anybody has told */
 	uint64_t term_asked;
 	bool removed; /* somebody has said that this is no member any more */
+	uint32_t heir; /* who is to be the next writer. LEADS: another member; ASKS, RUNS: this one. 0: nobody */
 
 	/* As a follower. */
 	uint32_t writer; /* 0: there is none */
@@ -195,7 +198,7 @@ void core_gathered(struct core *core);
 
 /* Whether this member wants to talk to NODE. */
 bool core_wants(const struct core *core, uint32_t node);
-void core_connected(struct core *core, uint32_t node, uint64_t now_ms);
+void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t now_ms);
 void core_disconnected(struct core *core, uint32_t node);
 
 enum core_action {
@@ -230,6 +233,8 @@ MUST_CHECK int core_led(struct core *core, uint32_t from, uint64_t term, uint64_
 			uint64_t now_ms);
 /* Whether the writer still is the one on CONNECTION: what it sends counts, and it may be answered. */
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms);
+/* The writer has stopped, and wants this member to succeed it. */
+void core_succeed(struct core *core);
 /* Everything that the writer had is durable here. -ESTALE, or the error of SAVE. */
 MUST_CHECK int core_is_level(struct core *core, uint64_t connection,
 			     const struct member_list *list);
@@ -250,6 +255,12 @@ uint64_t core_look_safe(struct core *core, const struct uuid *segment);
 uint64_t core_safe_root(const struct core *core);
 /* Bytes that PEER lacks, as far as this member knows. */
 uint64_t core_behind(const struct core *core, const struct peer *peer);
+/* Whether PEER has all bytes and roots that the last look has found, and the newest list. */
+bool core_has_all(const struct core *core, const struct peer *peer);
+/* Whether PEER was heard lately. */
+bool core_hears(const struct core *core, const struct peer *peer);
+/* The next message to NODE asks it to succeed this member, which follows from then on. */
+void core_hand_over(struct core *core, uint32_t node);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
 /* Whether those that can be reached are a majority without this member. */

@@ -89,6 +89,12 @@ uint64_t core_behind(const struct core *core, const struct peer *peer)
 	return behind;
 }
 
+bool core_has_all(const struct core *core, const struct peer *peer)
+{
+	return peer->level && peer->list_has == core->state.list.number &&
+	       peer->root_has >= core->root.seq && core_behind(core, peer) == 0;
+}
+
 /* ---- What somebody waits for ----------------------------------------------------------------- */
 
 static void hurry(struct core *core, struct peer *peer, uint32_t number)
@@ -343,7 +349,7 @@ bool core_has_work(struct core *core, uint32_t node)
 {
 	const struct peer *peer = core_peer(core, node);
 
-	return peer && (peer->work.count > 0 || peer->press ||
+	return peer && (peer->work.count > 0 || peer->press || core->heir == node ||
 			(peer->urgent.count > 0 && peer->hold.mark == 0));
 }
 

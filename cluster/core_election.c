@@ -40,19 +40,23 @@ void core_step_down(struct core *core)
 {
 	if (core->writer == core->node)
 		core->writer = 0;
+	core->heir = 0;
 	enter(core, CORE_FOLLOWS);
+}
+
+bool core_hears(const struct core *core, const struct peer *peer)
+{
+	return peer->phase != PEER_AWAY && peer->heard_ms != UINT64_MAX &&
+	       core->now_ms < peer->heard_ms + core->election_ms;
 }
 
 static unsigned voters_heard(const struct core *core)
 {
 	unsigned count = 0;
 
-	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		const struct peer *peer = &core->peers[i];
-		count += peer->phase != PEER_AWAY && peer->heard_ms != UINT64_MAX &&
-			 core->now_ms < peer->heard_ms + core->election_ms &&
-			 core_is_voter(core, peer->node);
-	}
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		count += core_hears(core, &core->peers[i]) &&
+			 core_is_voter(core, core->peers[i].node);
 	return count;
 }
 
@@ -99,6 +103,7 @@ static void next_phase(struct core *core)
 		begin_term(core);
 	if (core->phase == CORE_RUNS && is_elected(core)) {
 		core->writer = core->node;
+		core->heir = 0;
 		enter(core, CORE_GATHERS);
 	}
 }
@@ -121,6 +126,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 {
 	core->now_ms = now_ms;
 	if (core->phase < CORE_GATHERS && now_ms >= core->alarm_ms) {
+		core->heir = 0;
 		if (may_run(core))
 			ask(core);
 		else
@@ -131,6 +137,31 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 	*ret = core->phase < CORE_GATHERS ? core->alarm_ms : now_ms + CORE_PING_MS;
 }
 
+/* ---- Handing over ---------------------------------------------------------------------------- */
+
+void core_hand_over(struct core *core, uint32_t node)
+{
+	core->heir = node;
+}
+
+/* Whatever this member sent afterwards would tell the heir that there is a writer. */
+static void tell_heir(struct core *core, struct core_step *ret)
+{
+	ret->action = CORE_SEND;
+	ret->message = (struct message){.type = MESSAGE_SUCCEED};
+	core_step_down(core);
+}
+
+void core_succeed(struct core *core)
+{
+	core->writer = 0;
+	core->connection = 0;
+	if (!may_run(core))
+		return;
+	core->heir = core->node;
+	ask(core);
+}
+
 /* ---- Connections ----------------------------------------------------------------------------- */
 
 bool core_wants(const struct core *core, uint32_t node)
@@ -139,7 +170,7 @@ bool core_wants(const struct core *core, uint32_t node)
 	       member_list_find(&core->state.list, node);
 }
 
-void core_connected(struct core *core, uint32_t node, uint64_t now_ms)
+void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t now_ms)
 {
 	struct peer *peer = core_peer(core, node);
 
@@ -148,6 +179,7 @@ void core_connected(struct core *core, uint32_t node, uint64_t now_ms)
 		return;
 	core_forget(core, peer);
 	peer->mark = 0;
+	peer->version = version;
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;
 	peer->ask_ms = 0;
@@ -170,7 +202,8 @@ static void vote_message(const struct core *core, struct message *ret)
 {
 	*ret = (struct message){
 		.type = MESSAGE_VOTE,
-		.flags = core->phase == CORE_ASKS ? MESSAGE_ASKS : 0,
+		.flags = (core->phase == CORE_ASKS ? MESSAGE_ASKS : 0) |
+			 (core->heir == core->node ? MESSAGE_HEIR : 0),
 		.term = core->phase == CORE_ASKS ? core->term_asked : core->state.term,
 		.list_term = core->state.list.term,
 		.list_number = core->state.list.number,
@@ -220,6 +253,8 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 	if (!next_question(core, peer, ret)) {
 		if (core->phase == CORE_GATHERS)
 			core_next_gather(core, peer, ret);
+		else if (core->phase == CORE_LEADS && core->heir == node)
+			tell_heir(core, ret);
 		else if (core->phase == CORE_LEADS)
 			core_next_copy(core, peer, ret);
 	}
@@ -335,9 +370,10 @@ static bool hears_writer(const struct core *core)
 static bool may_elect(const struct core *core, uint32_t from, const struct message *message)
 {
 	struct member_list list = {.term = message->list_term, .number = message->list_number};
+	bool succeeds = (message->flags & MESSAGE_HEIR) && message->term == core->state.term + 1;
 
 	/* Whether the two have votes is for the newer list to say, which is the candidate's. */
-	if (hears_writer(core))
+	if (hears_writer(core) && !succeeds)
 		return false;
 	if (member_list_compare(&list, &core->state.list) < 0 &&
 	    !mutated(MUTATE_CLUSTER_ELECTS_BEHIND))

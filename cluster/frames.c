@@ -70,8 +70,8 @@ static int say_hello(const struct cluster *cluster, struct link *link, struct re
 	return frame_send(link, &hello, cloud_of(cluster, &room), err);
 }
 
-static int check_hello(struct cluster *cluster, const struct link *link,
-		       const struct message *hello, struct reterr *err)
+static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,
+		       struct reterr *err)
 {
 	if (hello->type != MESSAGE_HELLO || !uuid_equal(&hello->uuid, &cluster->identity.cluster))
 		return reterr_set(err, -EPROTO, "member %u belongs to another cluster", link->peer);
@@ -81,6 +81,7 @@ static int check_hello(struct cluster *cluster, const struct link *link,
 			"member %u runs a version of protofs that does not understand this one. "
 			"Install the same version on all members",
 			link->peer);
+	link->version = hello->to > MESSAGE_VERSION ? MESSAGE_VERSION : hello->to - 1;
 	compare_clouds(cluster, link, hello->tail);
 	return 0;
 }

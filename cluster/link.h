@@ -44,6 +44,7 @@ struct link_ops {
 struct link {
 	const struct link_ops *ops;
 	uint32_t peer; /* the number of the member at the other end, as its certificate says; 0: it has none */
+	uint64_t version; /* of the protocol: the newest that both ends speak, once they have greeted */
 };
 
 #endif

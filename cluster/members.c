@@ -74,8 +74,7 @@ void cluster_list(struct cluster *cluster, struct member_list *ret)
 
 /* ---- Changes --------------------------------------------------------------------------------- */
 
-/* Under LOCK. */
-static int check_writer(const struct cluster *cluster, struct reterr *err)
+int cluster_check_writer(const struct cluster *cluster, struct reterr *err)
 {
 	const struct core *core = &cluster->core;
 	const struct member *writer = member_list_find(&core->state.list, core->writer);
@@ -83,12 +82,10 @@ static int check_writer(const struct cluster *cluster, struct reterr *err)
 	if (core->phase == CORE_LEADS)
 		return 0;
 	if (!writer)
-		return reterr_set(
-			err, -EAGAIN,
-			"the cluster has no writer now, and only the writer can change "
-			"the list of members. Try again when `protofs cluster status` shows one");
-	return reterr_set(err, -EREMCHG,
-			  "only the writer can change the list of members. It is member %u, %s",
+		return reterr_set(err, -EAGAIN,
+				  "the cluster has no writer now, and only the writer can do that. "
+				  "Try again when `protofs cluster status` shows one");
+	return reterr_set(err, -EREMCHG, "only the writer can do that. It is member %u, %s",
 			  writer->node, writer->address);
 }
 
@@ -101,7 +98,7 @@ static int wait_agreed(struct cluster *cluster, struct reterr *err)
 	struct core *core = &cluster->core;
 	uint64_t until_ms = now_ms() + AGREE_MS;
 
-	int r = check_writer(cluster, err);
+	int r = cluster_check_writer(cluster, err);
 	while (r == 0 && !core_list_agreed(core)) {
 		if (now_ms() >= until_ms || cluster->closing)
 			return reterr_set(
@@ -109,7 +106,7 @@ static int wait_agreed(struct cluster *cluster, struct reterr *err)
 				"the newest list of members has not reached a majority of them yet. "
 				"`protofs cluster status` shows who is missing");
 		wait_until(&cluster->agreed, &cluster->lock, until_ms);
-		r = check_writer(cluster, err);
+		r = cluster_check_writer(cluster, err);
 	}
 	return r;
 }
@@ -193,8 +190,8 @@ static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *
 	if (node == cluster->core.node)
 		return reterr_set(
 			err, -EBUSY,
-			"member %u is the writer. Unmount it, and remove it when another one "
-			"has become the writer",
+			"member %u is the writer. First make another member the writer, with "
+			"`protofs cluster promote`",
 			node);
 	for (list.count--; at < list.count; at++)
 		list.members[at] = list.members[at + 1];

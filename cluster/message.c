@@ -47,6 +47,7 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_LEVEL] = TERM | NUMBER | TAIL,
 	[MESSAGE_DONE] = NUMBER,
 	[MESSAGE_PING] = 0,
+	[MESSAGE_SUCCEED] = 0,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -16,8 +16,8 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 
-/* Versions of the protocol that this program speaks. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 1 };
+/* Versions of the protocol that this program speaks, and the first one that has SUCCEED. */
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 2, MESSAGE_VERSION_SUCCEED = 2 };
 
 /* The types from 64 on are those of machines that want to join. */
 enum message_type {
@@ -37,6 +37,7 @@ enum message_type {
 	MESSAGE_LEVEL,
 	MESSAGE_DONE,
 	MESSAGE_PING,
+	MESSAGE_SUCCEED,
 	MESSAGE_TYPES
 };
 
@@ -46,6 +47,7 @@ enum message_flags {
 	MESSAGE_MORE = 4,     /* HAVE: another one follows */
 	MESSAGE_LATER = 8,    /* HAVE: the store is being opened; ask again soon */
 	MESSAGE_REMOVED = 16, /* VOTED: the newer list of who answers does not have the candidate */
+	MESSAGE_HEIR = 32,    /* VOTE: the writer has sent SUCCEED to the candidate */
 };
 
 struct message {

@@ -139,6 +139,7 @@ struct cluster {
 	struct segment_sink *sink;
 	bool attached, told; /* TOLD: cmd/ knows that the role is another one */
 	enum cluster_role attached_role;
+	uint32_t promoted;     /* to whom somebody wants this writer to hand over; 0: nobody */
 	unsigned users;        /* of the store */
 	pthread_cond_t idle;   /* there are none any more */
 	pthread_cond_t agreed; /* somebody has got the newest list, or the writer has changed */
@@ -194,6 +195,10 @@ struct store_use {
 };
 void cluster_use_store(struct cluster *cluster, struct store_use *ret);
 void cluster_leave_store(struct cluster *cluster, struct store_use *use);
+
+/* members.c */
+/* Under LOCK. 0 on the writer; -EREMCHG, and ERR names the writer; -EAGAIN there is none. */
+MUST_CHECK int cluster_check_writer(const struct cluster *cluster, struct reterr *err);
 
 /* caller.c */
 MUST_CHECK int callers_start(struct cluster *cluster);

@@ -195,9 +195,13 @@ int talk_answer(struct talk *talk, struct segment_source *source, struct segment
 		return answer_lead(talk, source, sink, message, now_ms, err);
 	lock(talk);
 	bool follows = core_follows(talk->core, talk->connection, now_ms);
+	if (follows && message->type == MESSAGE_SUCCEED)
+		core_succeed(talk->core);
 	unlock(talk);
 	if (!follows)
 		return refuse(talk, err);
+	if (message->type == MESSAGE_SUCCEED)
+		return 0;
 	if (message->type == MESSAGE_PING)
 		return say(talk, &answer, err);
 	if (!sink)

@@ -93,45 +93,82 @@ static int cluster_invite(int argc, char **argv)
 	return cluster_exit_code("invite a machine to the cluster of", verb.where, r, &err);
 }
 
-/* ---- remove ----------------------------------------------------------------------------------- */
+/* ---- remove and promote ----------------------------------------------------------------------- */
 
-struct remove_verb {
+struct member_verb {
 	const char *slots[2]; /* WHERE, MEMBER */
-	uint32_t node;
+	unsigned required;    /* of these */
+	uint32_t node;        /* 0: that of WHERE */
 };
 
-static error_t parse_remove(int key, char *arg, struct argp_state *state)
+static error_t parse_member(int key, char *arg, struct argp_state *state)
 {
-	struct remove_verb *verb = state->input;
+	struct member_verb *verb = state->input;
 
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		verb->node = (uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX);
-	return args_positional(state, key, arg, verb->slots, 2);
+	return args_positional(state, key, arg, verb->slots,
+			       key == ARGP_KEY_END ? verb->required : 2);
+}
+
+static int ask_about(struct member_verb *verb, enum control_type type, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct identity identity;
+	uint32_t asked;
+
+	int r = cluster_member_of(verb->slots[0], &identity, err);
+	if (r < 0)
+		return r;
+	if (verb->node == 0)
+		verb->node = identity.node;
+	const struct control_request request = {.type = type, .node = verb->node};
+	return control_ask_any(&identity, &request, &asked, &answer, err);
 }
 
 static int cluster_remove_member(int argc, char **argv)
 {
 	static const struct argp argp = {
-		.parser = parse_remove,
+		.parser = parse_member,
 		.args_doc = "WHERE MEMBER",
 		.doc = "Remove the member with the number MEMBER from the cluster of WHERE, for good. "
 		       "`protofs cluster status` shows the numbers.\v"
 		       "Its store stays as it is, and can join no cluster again: delete it.",
 	};
-	CLEANUP(buf_done) struct buf answer = {0};
-	struct remove_verb verb = {0};
+	struct member_verb verb = {.required = 2};
 	struct reterr err = {0};
-	struct identity identity;
-	uint32_t node;
 
 	args_parse(&argp, argc, argv, &verb);
-	const struct control_request request = {.type = CONTROL_REMOVE, .node = verb.node};
-	int r = cluster_member_of(verb.slots[0], &identity, &err);
-	if (r == 0)
-		r = control_ask_any(&identity, &request, &node, &answer, &err);
+	int r = ask_about(&verb, CONTROL_REMOVE, &err);
 	if (r == 0)
 		log_info("member %" PRIu32 " is removed", verb.node);
 	return cluster_exit_code("remove a member from the cluster of", verb.slots[0], r, &err);
+}
+
+static int cluster_promote_member(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.parser = parse_member,
+		.args_doc = "WHERE [MEMBER]",
+		.doc = "Make the member WHERE the writer of its cluster, or the one with the number MEMBER.\v"
+		       "The present writer stops, gives it everything, also what nobody has synced, and "
+		       "stays mounted as a follower. Files that are open there cannot be written any more, so "
+		       "first stop the programs that write. The command returns when the new writer takes "
+		       "changes.",
+	};
+	struct member_verb verb = {.required = 1};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &verb);
+	int r = ask_about(&verb, CONTROL_PROMOTE, &err);
+	if (r == -EPIPE)
+		(void)reterr_set(
+			&err, r,
+			"a member has hung up: it has ended, or its version of protofs is too old "
+			"for this. `protofs cluster status` shows who writes");
+	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
+		(void)printf("member %" PRIu32 " is the writer\n", verb.node);
+	return cluster_exit_code("choose the writer in the cluster of", verb.slots[0], r, &err);
 }
 
 /* ---- All -------------------------------------------------------------------------------------- */
@@ -144,6 +181,7 @@ static const struct {
 	{"invite", cluster_invite},
 	{"join", cluster_join},
 	{"status", cluster_show_status},
+	{"promote", cluster_promote_member},
 	{"remove", cluster_remove_member},
 	{"renew", cluster_renew},
 };
@@ -153,10 +191,12 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 {
 	switch (key) {
 	case ARGP_KEY_ARG:
-		argp_error(state, "create, invite, join, status, remove or renew, not '%s'", arg);
+		argp_error(state,
+			   "create, invite, join, status, promote, remove or renew, not '%s'", arg);
 		return 0;
 	case ARGP_KEY_END:
-		argp_error(state, "create, invite, join, status, remove or renew is missing");
+		argp_error(state,
+			   "create, invite, join, status, promote, remove or renew is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -168,12 +208,12 @@ int verb_cluster(int argc, char **argv)
 	static const struct argp argp = {
 		.parser = parse_cluster,
 		.args_doc =
-			"create STORE\ninvite WHERE\njoin STORE WORD\nstatus WHERE\nremove WHERE MEMBER\nrenew STORE WORD",
+			"create STORE\ninvite WHERE\njoin STORE WORD\nstatus WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE WORD",
 		.doc = "Keep one store on several machines. `protofs cluster ACTION --help` says more of "
 		       "each action.\v"
 		       "create makes STORE the first member of a new cluster; invite prints a word with "
-		       "which another machine can join; status shows the members; remove takes one of "
-		       "them away; renew gives one a new certificate.",
+		       "which another machine can join; status shows the members; promote makes one of them the writer; remove takes one "
+		       "away; renew gives one a new certificate.",
 	};
 	char name[64];
 

@@ -5,7 +5,7 @@
  *   wait a little for a writer
  *   again and again:
  *     open the engine for the role, attach, mount or resume, serve
- *     the role changes: suspend the mount, detach, close the engine
+ *     the role changes: suspend the mount, settle and hand over as a writer, detach, close the engine
  *   unmounted, or a signal: close the cluster, then the store
  *
  * A writer whose disk fails is opened anew. If that does not help, it ends, so that another member can be elected.
@@ -37,8 +37,7 @@
 #include "fs/members_status.h"
 
 enum {
-	ROLE_WAIT_MS = 5000,    /* for a writer, before a member is mounted that has none */
-	SETTLE_WAIT_MS = 10000, /* for a majority to get what was written before the unmount */
+	ROLE_WAIT_MS = 5000, /* for a writer, before a member is mounted that has none */
 	POLL_MS = 10,
 	SETTINGS_SIZE_MAX = 16 << 10,
 	DISK_FAILURES_MAX = 3, /* then a writer ends */
@@ -181,51 +180,18 @@ static bool wait_for_role(const struct self *self)
 	return true;
 }
 
-/* How many of those that vote have everything, the writer included. */
-static unsigned count_level(const struct cluster_status *status)
-{
-	unsigned count = 0;
-
-	for (unsigned i = 0; i < status->count; i++) {
-		const struct cluster_member_status *member = &status->members[i];
-		bool has_all = member->connected && member->level && member->behind == 0;
-		count += member->member.votes && (has_all || member->member.node == status->writer);
-	}
-	return count;
-}
-
-static bool is_settled(const struct cluster_status *status)
-{
-	unsigned votes = 0;
-
-	for (unsigned i = 0; i < status->count; i++)
-		votes += status->members[i].member.votes;
-	return count_level(status) > votes / 2;
-}
-
 /*
  * Before a writer leaves, a majority gets what nobody has synced: as an unmounted store has everything that was written
  * to it.
  */
 static void settle(const struct self *self)
 {
-	uint64_t start_ms = now_ms();
-	struct cluster_status status;
-	struct reterr err = {0};
-
-	int r = engine_sync_here(self->store.engine, &err);
-	cluster_status(self->cluster, &status);
-	while (r == 0 && status.role == CLUSTER_WRITES && !is_settled(&status)) {
-		if (!status.majority || now_ms() - start_ms >= SETTLE_WAIT_MS) {
-			log_warning("'%s' ends, and a majority of its cluster does not have all "
-				    "of it: if another member writes before this one is mounted "
-				    "again, what nobody has synced is lost",
-				    self->serve->store);
-			return;
-		}
-		(void)!serve_pause(POLL_MS);
-		cluster_status(self->cluster, &status);
-	}
+	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store tells */
+	if (!cluster_settle(self->cluster, !self->serve->kept))
+		log_warning("'%s' ends, and a majority of its cluster does not have all "
+			    "of it: if another member writes before this one is mounted "
+			    "again, what nobody has synced is lost",
+			    self->serve->store);
 }
 
 /* The writer's fsync waits for a majority, and it uploads. */
@@ -399,13 +365,12 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 
 static int run_roles(struct self *self)
 {
-	int code;
+	int code = EXIT_CODE_DONE;
 
-	if (!wait_for_role(self))
-		return EXIT_CODE_DONE;
-	do
+	for (bool goes_on = wait_for_role(self); goes_on;) {
 		code = run_role(self);
-	while (code == EXIT_CODE_DONE && self->serve->kept && serve_pause(0));
+		goes_on = code == EXIT_CODE_DONE && self->serve->kept && serve_pause(0);
+	}
 	serve_end(self->serve);
 	return code;
 }
@@ -478,11 +443,13 @@ int member_run(struct serve *serve)
 		return code;
 	int r = serve_open(serve, take_store, &self.store, &err);
 	if (r == 0) {
+		serve_keep_events();
 		r = open_cluster(&self, &settings, &err);
 		if (r < 0)
 			store_abandon(&self.store);
 	}
 	if (r < 0) {
+		serve_end(serve);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}

@@ -121,8 +121,7 @@ void serve_report(void *arg, const struct reterr *event)
 		log_event(arg, event);
 }
 
-/* Until set_serving(). */
-static void keep_events(void)
+void serve_keep_events(void)
 {
 	(void)pthread_mutex_lock(&reporting);
 	early.wanted = true;
@@ -397,7 +396,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	struct reterr cause = {0};
 	struct fs *fs = serve->kept;
 
-	keep_events();
+	serve_keep_events();
 	int r = fs ? fs_resume(fs, engine, &fs_options, &cause)
 		   : fs_new(engine, &fs_options, &cause, &fs);
 	set_serving(r == 0 ? fs : NULL);
@@ -414,15 +413,18 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 	serve->kept = code == EXIT_CODE_DONE && role_changes() ? fs : NULL;
 	r = serve->kept ? fs_finish(fs, err) : fs_unmount(fs, err);
 	set_serving(NULL); /* from here on the engine reports to the log */
-	if (serve->kept)
+	if (serve->kept) {
+		serve_keep_events();
 		fs_suspend(fs);
-	else
+	} else {
 		fs_free(fs);
+	}
 	return r < 0 ? r : code;
 }
 
 void serve_end(struct serve *serve)
 {
+	set_serving(NULL);
 	fs_free(serve->kept);
 	serve->kept = NULL;
 }

@@ -54,11 +54,13 @@ MUST_CHECK int serve_open(const struct serve *serve, serve_open_fn *open, struct
  * exit code; -errno: not all that the filesystem has accepted could be kept.
  */
 MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
-/* Ends the mount that was kept, if there is one. */
+/* Ends the mount that was kept, if there is one, and logs the events that were kept. */
 void serve_end(struct serve *serve);
 
 /* For the engine's callback, and others like it: .ctl/errors, or the log. */
 void serve_report(void *arg, const struct reterr *event);
+/* The next few events wait for .ctl/errors, until serve_engine() or serve_end(). */
+void serve_keep_events(void);
 
 /*
  * Ends the role. The mount is kept for the next one, unless a signal asks for the end of all. Any thread; returns at once.

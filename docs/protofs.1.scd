@@ -27,6 +27,7 @@ protofs - a filesystem that keeps everything in a log, with a copy in the cloud
 *protofs* *cluster* *invite* _WHERE_ [*--for* _TIME_]++
 *protofs* *cluster* *join* _STORE_ _WORD_|- [*--listen* _HOST:PORT_] [*--address* _HOST:PORT_]++
 *protofs* *cluster* *status* _WHERE_ [*--json*]++
+*protofs* *cluster* *promote* _WHERE_ [_MEMBER_]++
 *protofs* *cluster* *remove* _WHERE_ _MEMBER_++
 *protofs* *cluster* *renew* _STORE_ *--new-authority*|_WORD_|-
 
@@ -437,6 +438,12 @@ everything. Then it votes.
 ## protofs cluster status WHERE
 
 Shows the members: who writes, how much the others lack, and what to do if something is wrong.
+
+## protofs cluster promote WHERE [MEMBER]
+
+Makes the member _WHERE_ the writer, or the one with the number _MEMBER_. The present writer gives it everything, also what nobody
+has synced, and stays mounted as a follower. Files that are open there cannot be written any more, so first stop the programs that
+write. The command returns when the new writer takes changes. It refuses a member that is away or still copies.
 
 ## protofs cluster remove WHERE MEMBER
 

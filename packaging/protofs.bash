@@ -56,7 +56,7 @@ _protofs_words() {
 	case $verb:$count in
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
-	cluster:1) echo 'create invite join status remove renew' ;;
+	cluster:1) echo 'create invite join status promote remove renew' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }

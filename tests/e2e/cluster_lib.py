@@ -216,12 +216,11 @@ class Cluster:
         return wait_for(find, "a member that writes")
 
     def elect(self, member):
-        """Restarts each other writer, until MEMBER is the one."""
-        while (writer := self.writer()) is not member:
-            writer.mount.umount()
-            self.writer()
-            writer.start()
-            self.wait_level()
+        """Makes MEMBER the writer."""
+        def writes():
+            return protofs("cluster", "promote", member, ok=None).code == 0 and member.role() == "writer"
+        wait_for(writes, f"{member.name} writes")
+        self.wait_level()
         return member
 
     def followers(self):

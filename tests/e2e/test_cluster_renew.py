@@ -29,6 +29,8 @@ def all_members_get_a_new_authority_and_keep_their_data():
             work.wait(20)
             renew(first, "--new-authority")
             work.wait(20)
+        # It has met that while its mount waited for a writer, and would say it again only after a minute.
+        wait_for(lambda: "no certificate of this cluster" in errors_text(first), "the first one says why it is alone", 50)
         wait_for(lambda: b"protofs cluster renew" in read(writer / ".ctl/errors"), "the writer says what to do")
         for member, foreign in ((writer, 1), (first, 2)):
             text = protofs("cluster", "status", member).out

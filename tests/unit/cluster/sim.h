@@ -195,7 +195,8 @@ static void sim_dial(struct sim *sim, unsigned from, unsigned to)
 		*c = (struct sim_connection){
 			.number = ++sim->connections_made, .from = from, .to = to};
 		sim->members[from].calls[to] = c;
-		core_connected(&sim->members[from].core, sim->members[to].node, sim->now_ms);
+		core_connected(&sim->members[from].core, sim->members[to].node, MESSAGE_VERSION,
+			       sim->now_ms);
 		return;
 	}
 }
@@ -422,6 +423,9 @@ static void sim_member_round(struct sim_member *m)
 	}
 	if (sim_happens(sim, 200))
 		m->paused_until_ms = sim->now_ms + sim_random(sim, 6000);
+	/* At any moment and to anybody: no promise depends on the care with which the program chooses. */
+	if (m->core.phase == CORE_LEADS && sim_happens(sim, 200))
+		core_hand_over(&m->core, sim->members[sim_random(sim, sim->count)].node);
 	core_tick(&m->core, sim->now_ms, &due);
 	if (core_has_gathered(&m->core) &&
 	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, NULL) == 0))

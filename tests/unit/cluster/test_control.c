@@ -87,6 +87,12 @@ int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 	return last ? 0 : reterr_set(err, -ENOENT, "there is no member %u", node);
 }
 
+int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	(void)cluster;
+	return reterr_set(err, -EAGAIN, "member %u cannot be the writer of this model", node);
+}
+
 static void *serve(void *arg)
 {
 	CLEANUP(buf_done) struct buf payload = {.max = LINK_FRAME_MAX};

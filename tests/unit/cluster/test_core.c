@@ -401,10 +401,102 @@ START_TEST(nothing_acknowledged_is_lost)
 }
 END_TEST
 
+static struct sim_member *run_until_settled(struct program *p)
+{
+	struct sim_member *writer = NULL;
+
+	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !writer; i++) {
+		round_of(p);
+		writer = settled(p);
+	}
+	ck_assert_ptr_nonnull(writer);
+	return writer;
+}
+
+/* The others have heard the writer a moment ago, and elect its heir all the same. */
+START_TEST(an_heir_writes_before_any_timeout)
+{
+	static struct program p;
+
+	for (uint64_t seed = 0; seed < 100; seed++) {
+		const unsigned members = 2 + (unsigned)(seed % 4);
+		p = (struct program){0};
+		sim_init(&p.sim, seed, members, members);
+		p.sim.calm = true;
+		struct sim_member *writer = run_until_settled(&p);
+		struct sim_member *heir = &p.sim.members[writer->node % members];
+		const uint64_t began_ms = p.sim.now_ms, term = writer->disk.term;
+		core_hand_over(&writer->core, heir->node);
+		while (heir->core.phase != CORE_LEADS && p.sim.now_ms < began_ms + CORE_ELECTION_MS)
+			round_of(&p);
+		ck_assert_int_eq(heir->core.phase, CORE_LEADS);
+		ck_assert_uint_eq(heir->disk.term, term + 1);
+		ck_assert_ptr_eq(run_until_settled(&p), heir);
+		sim_done(&p.sim);
+	}
+}
+END_TEST
+
+/* The messages with bytes that the writer sends to NODE now, and the size of the last one. */
+static unsigned count_sent(struct core *core, uint32_t node, uint64_t now_ms, size_t *ret_size)
+{
+	struct core_step step;
+	unsigned count = 0;
+
+	do {
+		core_next(core, node, now_ms, &step);
+		count += step.action == CORE_BYTES;
+		if (step.action == CORE_BYTES)
+			*ret_size = step.size;
+	} while (step.action != CORE_WAIT);
+	return count;
+}
+
+static void want_byte(struct program *p, struct sim_member *m, struct source_segment *segment)
+{
+	put(p, m, segment, 1);
+	const struct remote_length length = {.segment = segment->uuid, .length = segment->length};
+	ck_assert_int_eq(core_want(&m->core, &length, 1, false), 0);
+	m->core.changed = false; /* no look at the store finds it */
+}
+
+START_TEST(urgent_bytes_gather_until_an_answer_or_for_a_moment)
+{
+	static struct program p;
+	size_t size = 0;
+
+	sim_init(&p.sim, 1, 2, 2);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	const uint32_t node = 3 - m->node;
+	for (unsigned i = 0; i < 10; i++)
+		round_of(&p);
+	struct source_segment segment = begin_segment(&p, m);
+	const uint64_t now_ms = p.sim.now_ms;
+	want_byte(&p, m, &segment);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+
+	want_byte(&p, m, &segment);
+	want_byte(&p, m, &segment);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 0);
+	core_done_mark(&m->core, core_peer(&m->core, node), core_peer(&m->core, node)->mark);
+	ck_assert(core_has_work(&m->core, node));
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+	ck_assert_uint_eq(size, 2);
+
+	want_byte(&p, m, &segment);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS - 1, &size), 0);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS, &size), 1);
+	sim_done(&p.sim);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("core");
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
+	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
+	tcase_add_test(tcase, urgent_bytes_gather_until_an_answer_or_for_a_moment);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

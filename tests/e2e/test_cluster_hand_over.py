@@ -1,0 +1,93 @@
+#!/usr/bin/python3
+"""A writer that is unmounted, or that `protofs cluster promote` replaces, hands over everything, and no timeout is waited for."""
+from cluster_lib import *
+
+
+def patient_cluster():
+    """No election begins by itself for a minute. The first member is alone at first, so it needs none."""
+    return Cluster(3, "election_timeout=1m")
+
+
+def promote(*args, **wanted):
+    return protofs("cluster", "promote", *args, **wanted)
+
+
+@test
+def a_writer_that_is_unmounted_has_a_successor_when_it_ends():
+    with patient_cluster() as cluster:
+        old, others, content = cluster.writer(), cluster.followers(), random_bytes(20 * MIB)
+        term = old.state()["term"]
+        write(old / "unsynced", content)
+        begin = time.monotonic()
+        old.mount.umount()
+        new = cluster.writer()
+        check(time.monotonic() - begin < 60, "the others have waited for their timeout")
+        check_eq(new.state()["term"], term + 1, "the term")
+        check_eq(read(new / "unsynced"), content, "what nobody has synced")
+        write(new / "after", b"after", sync=True)
+        wait_same(others)
+
+
+@test
+def a_promoted_member_has_everything_and_takes_changes_at_once():
+    with patient_cluster() as cluster:
+        contents = {}
+        for turn in range(4):
+            old, new = cluster.writer(), cluster.followers()[turn % 2]
+            contents[f"unsynced{turn}"] = random_bytes(3 * MIB)
+            write(old / f"unsynced{turn}", contents[f"unsynced{turn}"])
+            node = new.state()["node"]
+            done = promote(new) if turn < 2 else promote(old, node)
+            check_eq(done.out, f"member {node} is the writer\n", "what it says")
+            write(new / f"after{turn}", b"after", sync=True)
+            check_eq({name: read(new / name) for name in contents}, contents, "what nobody has synced")
+            check_errno(errno.EROFS, "a change on the old writer", write, old / "late", b"late")
+            cluster.wait_level()
+        term = new.state()["term"]
+        promote(new)
+        check_eq(new.state()["term"], term, "the term, after the writer was promoted")
+        wait_same(cluster.members)
+
+
+@test
+def nothing_acknowledged_is_lost_while_the_writer_goes_round():
+    with Cluster() as cluster:
+        with Work(cluster) as work:
+            for member in cluster.members * 2:
+                work.wait(20)
+                wait_for(lambda member=member: promote(member, ok=None).code == 0, f"{member.name} is promoted")
+            work.wait(20)
+        work.check(cluster.writer())
+        wait_same(cluster.members)
+
+
+@test
+def the_second_of_two_members_can_be_promoted_and_the_first_removed():
+    with Cluster(2) as cluster:
+        first, second = cluster.members
+        write(first / "file", b"content")
+        cluster.elect(second)
+        protofs("cluster", "remove", second, 1)
+        first.mount.umount()
+        write(second / "alone", b"alone", sync=True)
+        check_eq(read(second / "file"), b"content", "the file")
+
+
+@test
+def who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
+    with patient_cluster() as cluster:
+        writer, away = cluster.writer(), cluster.followers()[0]
+        node = away.state()["node"]
+        away.mount.umount()
+        wait_for(lambda: not all(member["connected"] for member in writer.state()["members"]), "the writer misses it")
+        with open(writer / "open", "wb", buffering=0) as file:
+            check_in("the writer does not reach it. Mount its store", promote(writer, node, ok=1).err, "a member that is away")
+            check_in("the writer does not reach it", promote(away.store, ok=1).err, "its store")
+            check_in("has no member 9", promote(writer, 9, ok=1).err, "a number of nobody")
+            promote(writer, "two", ok=2)
+            promote(ok=2)
+            file.write(b"still open")
+            os.fsync(file.fileno())
+
+
+main()
