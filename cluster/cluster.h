@@ -103,7 +103,7 @@ void cluster_unlock(struct cluster *cluster);
 struct cluster_member_status {
 	struct member member;
 	bool connected;
-	bool level;        /* it has all that the writer had when they met: it counts */
+	bool level;        /* it has all that the writer had when they met */
 	uint64_t behind;   /* bytes that it still lacks, as the writer sees it */
 	uint64_t heard_ms; /* since it was last heard of; UINT64_MAX: never */
 };

@@ -44,6 +44,8 @@ enum {
 	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
 	CORE_LATER_MS = 50,      /* before a member is asked again whose store is being opened */
 	CORE_HOLD_MS = 3,        /* for which urgent bytes gather behind others, at most */
+	CORE_REST_MS =
+		2, /* between two pieces for a member that fills, while programs sync: 128 MiB/s */
 	CORE_PIECE_MAX = 1 << 20,
 	CORE_PIECE_BACKGROUND = 256 << 10, /* so that what somebody waits for is soon next */
 	CORE_FLIGHT_MAX =
@@ -95,12 +97,14 @@ struct peer {
 		uint64_t mark; /* behind the last urgent bytes. 0: the next ones go at once */
 		uint64_t until_ms;
 	} hold;
-	bool waits;             /* GATHERS: it was asked for something */
-	bool press;             /* somebody waits for what was sent without a mark */
-	uint64_t mark;          /* the newest one */
-	uint64_t unmarked;      /* bytes after it */
-	bool marks_due;         /* something was sent after it */
-	struct flight *flights; /* a ring of CORE_FLIGHTS_MAX */
+	bool yields;             /* it fills, and a program has synced since its last piece */
+	uint64_t rests_until_ms; /* so it gets nothing until then. 0: it does not rest */
+	bool waits;              /* GATHERS: it was asked for something */
+	bool press;              /* somebody waits for what was sent without a mark */
+	uint64_t mark;           /* the newest one */
+	uint64_t unmarked;       /* bytes after it */
+	bool marks_due;          /* something was sent after it */
+	struct flight *flights;  /* a ring of CORE_FLIGHTS_MAX */
 	size_t flight_first, flight_count;
 	uint64_t flight_bytes;
 	uint64_t root_sent, root_has;

@@ -103,6 +103,7 @@ static void hurry(struct core *core, struct peer *peer, uint32_t number)
 	struct segment_at *at = &segment->at[peer - core->peers];
 	const struct work work = {.kind = WORK_BYTES, .segment = number};
 
+	peer->yields = !peer->level;
 	if (peer->phase != PEER_COPIES || at->has >= segment->wanted ||
 	    (!peer->level && !mutated(MUTATE_CLUSTER_COUNTS_BEHIND)))
 		return;
@@ -269,6 +270,9 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 		if (at->sent < segment->here) {
 			send_bytes(core, peer, work->segment, segment->here, CORE_PIECE_BACKGROUND,
 				   peer->work.count == 1, ret);
+			if (peer->yields && ret->size == CORE_PIECE_BACKGROUND)
+				peer->rests_until_ms = core->now_ms + CORE_REST_MS;
+			peer->yields = false;
 			return true;
 		}
 		at->queued = false;
@@ -314,6 +318,19 @@ static bool next_work(struct core *core, struct peer *peer, struct core_step *re
 	return false;
 }
 
+/* Ends those that are over, and has RET wait no longer than the others last. */
+static void end_pauses(const struct core *core, struct peer *peer, struct core_step *ret)
+{
+	if (core->now_ms >= peer->hold.until_ms)
+		peer->hold.mark = 0;
+	if (core->now_ms >= peer->rests_until_ms)
+		peer->rests_until_ms = 0;
+	if (peer->hold.mark != 0)
+		ret->until_ms = peer->hold.until_ms;
+	if (peer->rests_until_ms != 0)
+		ret->until_ms = peer->rests_until_ms;
+}
+
 void core_next_copy(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	uint64_t look_ms = core->looked_ms + CORE_LOOK_MS;
@@ -321,11 +338,8 @@ void core_next_copy(struct core *core, struct peer *peer, struct core_step *ret)
 	if (core->partial && core->now_ms >= core->looked_all_ms + CORE_LOOK_ALL_MS)
 		core->changed = true;
 
-	if (core->now_ms >= peer->hold.until_ms)
-		peer->hold.mark = 0;
-	if (peer->hold.mark != 0)
-		ret->until_ms = peer->hold.until_ms;
-	if (!core->source || !core->writable || peer->phase < PEER_MET)
+	end_pauses(core, peer, ret);
+	if (!core->source || !core->writable || peer->phase < PEER_MET || peer->rests_until_ms != 0)
 		return;
 	if (peer->phase == PEER_MET || (core->changed && core->now_ms >= look_ms))
 		core_look(core);
@@ -349,8 +363,10 @@ bool core_has_work(struct core *core, uint32_t node)
 {
 	const struct peer *peer = core_peer(core, node);
 
-	return peer && (peer->work.count > 0 || peer->press || core->heir == node ||
-			(peer->urgent.count > 0 && peer->hold.mark == 0));
+	if (!peer || peer->rests_until_ms != 0)
+		return false;
+	return (peer->work.count > 0 || peer->press || core->heir == node ||
+		(peer->urgent.count > 0 && peer->hold.mark == 0));
 }
 
 /* ---- Answers --------------------------------------------------------------------------------- */

@@ -37,7 +37,7 @@ static void tell_member(struct cluster *cluster, uint64_t time_ms,
 		return;
 	}
 	ret->connected = peer->phase != PEER_AWAY;
-	ret->level = peer->level;
+	ret->level = peer->list_has != 0; /* one that comes back counts before that */
 	ret->behind = core_behind(core, peer);
 	ret->heard_ms = since(peer->heard_ms, time_ms);
 }

@@ -180,6 +180,7 @@ static const struct {
 	{"create", cluster_create},
 	{"invite", cluster_invite},
 	{"join", cluster_join},
+	{"wait", cluster_wait},
 	{"status", cluster_show_status},
 	{"promote", cluster_promote_member},
 	{"remove", cluster_remove_member},
@@ -192,11 +193,13 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case ARGP_KEY_ARG:
 		argp_error(state,
-			   "create, invite, join, status, promote, remove or renew, not '%s'", arg);
+			   "create, invite, join, wait, status, promote, remove or renew, not '%s'",
+			   arg);
 		return 0;
 	case ARGP_KEY_END:
-		argp_error(state,
-			   "create, invite, join, status, promote, remove or renew is missing");
+		argp_error(
+			state,
+			"create, invite, join, wait, status, promote, remove or renew is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -208,11 +211,11 @@ int verb_cluster(int argc, char **argv)
 	static const struct argp argp = {
 		.parser = parse_cluster,
 		.args_doc =
-			"create STORE\ninvite WHERE\njoin STORE WORD\nstatus WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE WORD",
+			"create STORE\ninvite WHERE\njoin STORE WORD\nwait WHERE\nstatus WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE WORD",
 		.doc = "Keep one store on several machines. `protofs cluster ACTION --help` says more of "
 		       "each action.\v"
 		       "create makes STORE the first member of a new cluster; invite prints a word with "
-		       "which another machine can join; status shows the members; promote makes one of them the writer; remove takes one "
+		       "which another machine can join; wait returns when that one has copied everything; status shows the members; promote makes one of them the writer; remove takes one "
 		       "away; renew gives one a new certificate.",
 	};
 	char name[64];

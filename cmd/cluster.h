@@ -2,11 +2,19 @@
 #ifndef PROTOFS_CMD_CLUSTER_H
 #define PROTOFS_CMD_CLUSTER_H
 
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
 #include "cmd/verb.h"
 
 verb_fn cluster_create;
 verb_fn cluster_join;
 verb_fn cluster_renew;
 verb_fn cluster_show_status;
+verb_fn cluster_wait;
+
+/* Until the member WHERE has everything and votes; with a progress bar. -ETIMEDOUT; -ENOTCONN it is not mounted. */
+MUST_CHECK int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/buf.h"
 #include "cluster/address.h"
@@ -15,6 +16,7 @@
 #include "cmd/log.h"
 #include "cmd/new_place.h"
 #include "cmd/settings.h"
+#include "cmd/spawn.h"
 #include "cmd/store.h"
 #include "cmd/where.h"
 #include "engine/engine.h"
@@ -25,7 +27,8 @@ struct joining {
 	const char *slots[2]; /* STORE, WORD */
 	char word[CLUSTER_WORD_SIZE];
 	const char *listen, *address;
-	bool leave; /* another cluster */
+	const char *mountpoint; /* NULL: the new member is not mounted */
+	bool leave;             /* another cluster */
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -71,6 +74,10 @@ static error_t parse_join(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
+	if (key == 'm') {
+		joining->mountpoint = arg;
+		return 0;
+	}
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		cluster_hide_word(arg, joining->word);
 	return parse_option(key, arg, joining) == 0
@@ -273,6 +280,37 @@ static int build(struct joining *joining, const struct uuid *uuid, const struct 
 			  store_why(&cause, r), identity->node);
 }
 
+/* Before the word is used up. `mount` judges the rest. */
+static int make_mountpoint(const char *path, struct reterr *err)
+{
+	struct stat st;
+
+	if ((mkdir(path, 0700) < 0 && errno != EEXIST) || stat(path, &st) < 0)
+		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", path,
+				  strerror(errno));
+	return S_ISDIR(st.st_mode) ? 0
+				   : reterr_set(err, -ENOTDIR,
+						"the mountpoint '%.300s' is not a directory", path);
+}
+
+/* As a command of its own, so that the daemon is seen as a mount in the list of processes. */
+static int mount_member(const struct joining *joining, struct reterr *err)
+{
+	char *program = realpath("/proc/self/exe", NULL);
+	const char *const argv[] = {program, "mount", "--", joining->slots[0], joining->mountpoint,
+				    NULL};
+
+	(void)fflush(stdout);
+	int r = program ? spawn_and_wait(argv) : -errno;
+	free(program);
+	if (r == 0)
+		return 0;
+	return reterr_set(
+		err, r,
+		"it has joined, but is not mounted: %s. Mount it with `protofs mount`; `protofs cluster wait` then shows how it copies",
+		r == -EIO ? "see above" : strerror(-r));
+}
+
 static int join(struct joining *joining, struct reterr *err)
 {
 	struct new_place place;
@@ -290,6 +328,8 @@ static int join(struct joining *joining, struct reterr *err)
 	if (r == 0)
 		r = membership_place(joining->listen, joining->address,
 				     &joining->membership.identity, err);
+	if (r == 0 && joining->mountpoint)
+		r = make_mountpoint(joining->mountpoint, err);
 	if (r == 0)
 		r = uuid_random(&uuid);
 	if (r == 0)
@@ -299,7 +339,12 @@ static int join(struct joining *joining, struct reterr *err)
 
 int cluster_join(int argc, char **argv)
 {
-	static const struct argp_option options[] = {PLACE_OPTIONS, {0}};
+	static const struct argp_option options[] = {
+		PLACE_OPTIONS,
+		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has everything",
+		 0},
+		{0},
+	};
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse_join,
@@ -307,7 +352,7 @@ int cluster_join(int argc, char **argv)
 		.doc = "Make an empty store STORE that is a member of the cluster that has invited. WORD "
 		       "is what `protofs cluster invite` has printed; '-' reads it from standard input, "
 		       "so that the shell does not remember it.\v"
-		       "When it is mounted, it copies everything. Then it votes.",
+		       "When it is mounted, it copies everything. Then it votes. With --mount, a terminal shows a progress bar, and the member goes on copying if you end the command.",
 	};
 	struct joining joining = {0};
 	struct reterr err = {0};
@@ -321,5 +366,10 @@ int cluster_join(int argc, char **argv)
 		warn_of_loopback(&joining);
 	}
 	membership_done(&joining.membership);
-	return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
+	if (r < 0 || !joining.mountpoint)
+		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
+	r = mount_member(&joining, &err);
+	if (r == 0)
+		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
+	return cluster_exit_code("fill", joining.slots[0], r, &err);
 }

@@ -64,6 +64,7 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 	int r = control_ask_any(identity, &request, &node, &answer, err);
 	if (r == 0)
 		r = take_status(ret, &answer, err);
+	ret->own_list = ret->status.list_number;
 	if (r == 0 && !ret->complete)
 		r = ask_others(identity, ret, err);
 	if (r < 0)

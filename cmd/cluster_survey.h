@@ -17,6 +17,7 @@ enum reach {
 struct survey {
 	struct cluster_status status;
 	bool mounted;                  /* the member that asks has answered itself */
+	uint64_t own_list;             /* the number of the list that it has then */
 	bool complete;                 /* STATUS is the writer's */
 	enum reach reach[MEMBERS_MAX]; /* of each member of STATUS */
 };

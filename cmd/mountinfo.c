@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,9 +11,9 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/spawn.h"
 #include "cmd/text.h"
 
 extern char **environ;
@@ -249,23 +248,9 @@ int mountinfo_resolve(const char *path, char **ret)
 /* An ordinary user may unmount only through the set-id helper. */
 static int run_fusermount(const char *path, bool lazy)
 {
-	char program[] = "fusermount3", unmount[] = "-u", quiet[] = "-q", detach[] = "-z",
-	     end[] = "--";
-	char *target = strdup(path);
-	if (!target)
-		return -ENOMEM;
-	char *argv[] = {program, unmount, quiet, lazy ? detach : end, target, NULL};
-	pid_t pid;
-	int status = 0;
+	const char *const argv[] = {"fusermount3", "-u", "-q", lazy ? "-z" : "--", path, NULL};
 
-	int r = -posix_spawnp(&pid, program, NULL, NULL, argv, environ);
-	free(target);
-	if (r < 0)
-		return r;
-	while (waitpid(pid, &status, 0) < 0)
-		if (errno != EINTR)
-			return -errno;
-	return WIFEXITED(status) && WEXITSTATUS(status) == 0 ? 0 : -EIO;
+	return spawn_and_wait(argv);
 }
 
 int mountinfo_unmount(const char *path, bool lazy)

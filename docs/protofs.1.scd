@@ -25,7 +25,8 @@ protofs - a filesystem that keeps everything in a log, with a copy in the cloud
 
 *protofs* *cluster* *create* _STORE_ [*--listen* _HOST:PORT_] [*--address* _HOST:PORT_] [*--leave*]++
 *protofs* *cluster* *invite* _WHERE_ [*--for* _TIME_]++
-*protofs* *cluster* *join* _STORE_ _WORD_|- [*--listen* _HOST:PORT_] [*--address* _HOST:PORT_]++
+*protofs* *cluster* *join* _STORE_ _WORD_|- [*--listen* _HOST:PORT_] [*--address* _HOST:PORT_] [*--mount* _MNT_]++
+*protofs* *cluster* *wait* _WHERE_ [*--timeout* _TIME_]++
 *protofs* *cluster* *status* _WHERE_ [*--json*]++
 *protofs* *cluster* *promote* _WHERE_ [_MEMBER_]++
 *protofs* *cluster* *remove* _WHERE_ _MEMBER_++
@@ -434,6 +435,18 @@ Prints a word with which one machine can join, once, and what to type there. Wit
 Makes an empty store that is a member of the cluster. With '-' as _WORD_, the word is read from standard input, so that the
 shell does not remember it. *--listen* and *--address* are those of *create*. When the store is mounted, it copies
 everything. Then it votes.
+
+*-m*, *--mount* _MNT_
+	Also mount the store at _MNT_, which is made if it is missing, and wait as *cluster wait* does. For mount options, use
+	*protofs mount* instead.
+
+## protofs cluster wait WHERE
+
+Waits until the member _WHERE_, which is mounted, has everything and votes. A terminal shows a progress bar. The member goes on
+copying if you end the command.
+
+*-t*, *--timeout* _TIME_
+	Give up after this time, with exit code 1.
 
 ## protofs cluster status WHERE
 

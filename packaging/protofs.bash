@@ -24,7 +24,7 @@ _protofs_options() {
 	fsck) echo "$common --cloud --deep --repair --from= --give-up --json" ;;
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common --accept --json" ;;
-	cluster) echo "$common --listen= --address= --leave --for= --json" ;;
+	cluster) echo "$common --listen= --address= --leave --mount= --timeout= --for= --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
 	bench) echo "$common --time= --json" ;;
 	*) echo "$common" ;;
@@ -56,7 +56,7 @@ _protofs_words() {
 	case $verb:$count in
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
-	cluster:1) echo 'create invite join status promote remove renew' ;;
+	cluster:1) echo 'create invite join wait status promote remove renew' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }

@@ -181,9 +181,11 @@ class Cluster:
             return
         remove_tree(self.base)
 
-    def add(self, at=None):
-        """Another member, which the writer invites; its store is made at AT, if that is given."""
+    def add(self, at=None, slow=0):
+        """Another member, which the writer invites; its store is made at AT, if that is given. SLOW is as in Network."""
         member = Member(self, next(self.numbers), at)
+        if slow:
+            self.network.slow[member] = slow
         word = None
         if self.members:
             word = protofs("cluster", "invite", "-q", self.writer()).out.strip()

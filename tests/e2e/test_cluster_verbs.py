@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 """`protofs cluster`: what people type, what they are told, and what becomes of the words that invite. All members are here."""
+import pty
+import select
 import socket
 
-from cluster_lib import free_port
+from cluster_lib import Cluster, free_port
 from lib import *
 
 
@@ -35,7 +37,7 @@ def founded():
 
 @test
 def every_action_has_help():
-    for action in ("create", "invite", "join", "status", "remove", "renew"):
+    for action in ("create", "invite", "join", "wait", "status", "promote", "remove", "renew"):
         check_in(f"Usage: protofs cluster {action}", protofs("cluster", action, "--help").out, "help")
         cluster(action, ok=2, says=["missing"])
         cluster(action, "--no-such-option", ok=2)
@@ -59,7 +61,7 @@ def a_store_with_data_becomes_the_first_member():
 @test
 def what_is_no_member_says_so():
     with Store() as store, temporary_dir() as base:
-        for args in (["status", store], ["invite", store], ["remove", store, "2"]):
+        for args in (["status", store], ["invite", store], ["wait", store], ["promote", store], ["remove", store, "2"]):
             cluster(*args, ok=1, says=["no member", "cluster create"])
         cluster("status", f"{base}/none", ok=1, says=["No such file"])
         os.mkdir(f"{base}/full")
@@ -123,6 +125,57 @@ def a_word_makes_one_member():
             cluster("remove", second, "2")
             check_eq([m["node"] for m in status(mnt)["members"]], [1], "the members")
             cluster("status", second, ok=1, says=["was removed"])
+
+
+@test
+def one_command_joins_mounts_and_fills():
+    content = random_bytes(30 * MIB)
+    with founded() as store, store.mount() as mnt, temporary_dir() as base:
+        write(mnt / "file", content, sync=True)
+        word = invite(mnt)
+        write(f"{base}/file", b"")
+        cluster("join", f"{base}/store", word, "--mount", f"{base}/file", ok=1, says=["is not a directory"])
+        try:
+            done = cluster("join", f"{base}/store", word, "--mount", f"{base}/mnt")
+            check_in("has everything, and votes", done.out, "what it says")
+            check(all_vote(mnt, 2), "the new member does not vote")
+            wait_for(lambda: os.path.exists(f"{base}/mnt/file") and read(f"{base}/mnt/file") == content, "the copy")
+        finally:
+            protofs("umount", f"{base}/mnt", ok=None)
+        cluster("wait", f"{base}/store", ok=1, says=["is not mounted"])
+        cluster("wait", mnt)
+
+
+def read_until(terminal, pattern):
+    seen = b""
+
+    def shows():
+        nonlocal seen
+        if select.select([terminal], [], [], 0)[0]:
+            seen += os.read(terminal, 65536)
+        return re.search(pattern, seen)
+    wait_for(shows, f"the terminal shows {pattern}")
+
+
+@test
+def a_terminal_shows_how_a_member_fills_while_the_writer_works():
+    with Cluster(1, network=True) as members, contextlib.ExitStack() as stack:
+        writer = members.writer()
+        write(writer / "file", random_bytes(64 * MIB), sync=True)
+        new = members.add(slow=1)
+        cluster("wait", new, "--timeout", "0", ok=1, says=["the time is over"])
+        ours, theirs = pty.openpty()
+        stack.callback(os.close, ours)
+        stack.callback(os.close, theirs)
+        with subprocess.Popen([PROTOFS, "cluster", "wait", new], stdout=theirs, stderr=theirs) as waiting:
+            try:
+                read_until(ours, rb"copying +\d+ % #*\.+ .* of 6\d")
+                write(writer / "meanwhile", b"meanwhile", sync=True)
+            finally:
+                members.network.slow = {}
+            read_until(ours, rb"has everything")
+        check_eq(waiting.returncode, 0, "the exit code")
+        check(all_vote(writer, 2), "the new member does not vote")
 
 
 @test

@@ -491,12 +491,61 @@ START_TEST(urgent_bytes_gather_until_an_answer_or_for_a_moment)
 }
 END_TEST
 
+/* How many pieces the writer sends to NODE at this moment, if a program syncs behind each one, or none does. */
+static unsigned count_filled(struct program *p, struct sim_member *m, uint32_t node,
+			     uint64_t now_ms, bool syncs)
+{
+	struct source_segment segment = begin_segment(p, m);
+	struct core_step step;
+	unsigned count = 0;
+
+	do {
+		if (syncs)
+			want_byte(p, m, &segment);
+		core_next(&m->core, node, now_ms, &step);
+		count += step.action == CORE_BYTES;
+	} while (step.action != CORE_WAIT && count < 3);
+	return count;
+}
+
+START_TEST(a_member_that_fills_yields_to_programs_that_sync)
+{
+	static const uint8_t piece[CORE_PIECE_BACKGROUND];
+	static struct program p;
+	struct core_step step;
+
+	sim_init(&p.sim, 1, 1, 1);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	struct source_segment old = begin_segment(&p, m);
+	for (unsigned i = 0; i < 8; i++)
+		ck_assert_int_eq(m->store.sink.ops->append(&m->store.sink, &old, piece,
+							   sizeof(piece), i * sizeof(piece), NULL),
+				 0);
+	struct member_list list = m->core.state.list;
+	list.members[list.count++] = (struct member){.node = ++list.node_last, .address = "x"};
+	ck_assert_int_eq(core_set_list(&m->core, &list), 0);
+	const uint64_t now_ms = p.sim.now_ms;
+	core_connected(&m->core, 2, MESSAGE_VERSION, now_ms);
+	core_next(&m->core, 2, now_ms, &step);
+	const struct message have = {.type = MESSAGE_HAVE, .term = m->core.state.term};
+	ck_assert_int_eq(core_answered(&m->core, 2, &have, now_ms), 0);
+
+	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms, false), 3);
+	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms, true), 1);
+	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms + CORE_REST_MS - 1, true), 0);
+	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms + CORE_REST_MS, true), 1);
+	sim_done(&p.sim);
+}
+END_TEST
+
 int main(void)
 {
 	TCase *tcase = tcase_create("core");
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
 	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
 	tcase_add_test(tcase, urgent_bytes_gather_until_an_answer_or_for_a_moment);
+	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

@@ -1,0 +1,154 @@
+/* protofs cluster wait: until a member has everything and votes. `join --mount` waits so, too. */
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+
+#include <protofs/clock.h>
+
+#include "cmd/args.h"
+#include "cmd/cluster.h"
+#include "cmd/cluster_action.h"
+#include "cmd/cluster_survey.h"
+#include "cmd/log.h"
+#include "cmd/progress.h"
+
+enum { POLL_MS = 200, SILENT_MS = 5000 };
+
+enum stage { STAGE_NO_WRITER, STAGE_UNREACHED, STAGE_COPIES, STAGE_DONE };
+
+static const char *const stage_texts[] = {
+	[STAGE_NO_WRITER] = "its cluster has no writer that answers",
+	[STAGE_UNREACHED] = "the writer does not reach it: check its address, and the firewall",
+	[STAGE_COPIES] = "it still copies",
+};
+
+struct filling {
+	enum stage stage;
+	uint64_t behind, copied; /* bytes */
+	uint64_t since_ms;       /* when the stage began */
+	bool told;               /* of this stage */
+};
+
+static uint64_t now_ms(void)
+{
+	return clock_system()->now_ms(clock_system());
+}
+
+/* A member can elect only when it has the list in which it votes. */
+static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t *ret_behind)
+{
+	const struct cluster_status *status = &survey->status;
+
+	for (unsigned i = 0; survey->complete && i < status->count; i++) {
+		const struct cluster_member_status *member = &status->members[i];
+		if (member->member.node != node)
+			continue;
+		if (!member->connected)
+			return STAGE_UNREACHED;
+		*ret_behind = member->behind;
+		return member->level && member->member.votes &&
+				       survey->own_list == status->list_number
+			       ? STAGE_DONE
+			       : STAGE_COPIES;
+	}
+	return STAGE_NO_WRITER;
+}
+
+/* The writer says only what is left, and that grows when its programs write. */
+static void show(struct filling *filling, enum stage stage, uint64_t behind)
+{
+	if (stage != filling->stage) {
+		filling->since_ms = now_ms();
+		filling->told = false;
+	}
+	filling->copied += filling->behind > behind ? filling->behind - behind : 0;
+	filling->behind = behind;
+	filling->stage = stage;
+	if (stage == STAGE_COPIES) {
+		progress_total(filling->copied + behind);
+		progress_at(filling->copied);
+	} else if (stage != STAGE_DONE && !filling->told &&
+		   now_ms() - filling->since_ms >= SILENT_MS) {
+		filling->told = true;
+		log_warning("the member copies nothing, as %s. `protofs cluster status` says more",
+			    stage_texts[stage]);
+	}
+}
+
+static int look(const struct identity *identity, struct filling *filling, struct reterr *err)
+{
+	struct survey survey = {0};
+	uint64_t behind = filling->behind;
+
+	int r = survey_make(identity, &survey, err);
+	if (r == -ECONNREFUSED || (r == 0 && !survey.mounted))
+		return reterr_set(err, -ENOTCONN,
+				  "its store is not mounted, so it copies nothing: mount it");
+	if (r < 0)
+		return r;
+	const enum stage stage = stage_of(&survey, identity->node, &behind);
+	show(filling, stage, behind);
+	return 0;
+}
+
+int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
+{
+	const uint64_t began_ms = now_ms();
+	struct filling filling = {.since_ms = began_ms};
+	struct identity identity;
+
+	int r = cluster_member_of(where, &identity, err);
+	if (r < 0)
+		return r;
+	progress_begin("copying", 0);
+	while ((r = look(&identity, &filling, err)) == 0 && filling.stage != STAGE_DONE) {
+		if (now_ms() - began_ms >= timeout_ms) {
+			r = reterr_set(err, -ETIMEDOUT, "the time is over, and %s",
+				       stage_texts[filling.stage]);
+			break;
+		}
+		(void)poll(NULL, 0, POLL_MS);
+	}
+	progress_end();
+	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
+		(void)printf("'%s' has everything, and votes\n", where);
+	return r;
+}
+
+struct wait_verb {
+	const char *where;
+	uint64_t timeout_ms;
+};
+
+static error_t parse_wait(int key, char *arg, struct argp_state *state)
+{
+	struct wait_verb *verb = state->input;
+
+	if (key == 't') {
+		verb->timeout_ms =
+			args_value(state, "--timeout", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
+		return 0;
+	}
+	return args_positional(state, key, arg, &verb->where, 1);
+}
+
+int cluster_wait(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"timeout", 't', "TIME", 0, "Give up after this time, with exit code 1", 0},
+		{0},
+	};
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse_wait,
+		.args_doc = "WHERE",
+		.doc = "Wait until the member WHERE, which is mounted, has everything and votes.\v"
+		       "A terminal shows a progress bar. The member goes on copying if you end this command.",
+	};
+	struct wait_verb verb = {.timeout_ms = UINT64_MAX};
+	struct reterr err = {0};
+
+	args_parse(&argp, argc, argv, &verb);
+	int r = cluster_await(verb.where, verb.timeout_ms, &err);
+	return cluster_exit_code("wait for", verb.where, r, &err);
+}
