@@ -50,6 +50,17 @@ MUST_CHECK static inline int slice_take_le64(struct slice *in, uint64_t *ret)
 	return 0;
 }
 
+/* Takes a line from IN. RET lacks the newline. False: no whole line is left. */
+static inline bool slice_line(struct slice *in, struct slice *ret)
+{
+	const uint8_t *end = in->size ? memchr(in->data, '\n', in->size) : NULL;
+	if (!end)
+		return false;
+	*ret = (struct slice){.data = in->data, .size = (size_t)(end - in->data)};
+	*in = (struct slice){.data = end + 1, .size = in->size - ret->size - 1};
+	return true;
+}
+
 /* Equal to itself shifted by one, and the first byte is zero. */
 static inline bool slice_is_zero(struct slice in)
 {

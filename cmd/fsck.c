@@ -25,6 +25,7 @@ struct fsck {
 	struct fsck_session_options options;
 	bool cloud;
 	bool give_up;
+	bool accept;
 	bool json;
 };
 
@@ -43,6 +44,10 @@ static const struct argp_option fsck_options[] = {
 	{"give-up", 'g', NULL, 0,
 	 "With --cloud --repair: go on without bytes that only the cloud had, if it has lost them for "
 	 "good; roots are uploaded again then",
+	 0},
+	{"accept", 'a', NULL, 0,
+	 "With --repair: if the log of the ordinary files is damaged and no copy mends it, go on with the files "
+	 "that a mount shows. All later changes are lost for good",
 	 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
@@ -68,12 +73,17 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 	case 'g':
 		fsck->give_up = true;
 		return 0;
+	case 'a':
+		fsck->accept = fsck->options.deep = true;
+		return 0;
 	case 'j':
 		fsck->json = true;
 		return 0;
 	case ARGP_KEY_END:
 		if (fsck->options.from && !fsck->options.repair)
 			argp_error(state, "--from is for --repair");
+		if (fsck->accept && !fsck->options.repair)
+			argp_error(state, "--accept is for --repair");
 		if (fsck->give_up && !(fsck->cloud && fsck->options.repair))
 			argp_error(state, "--give-up is for --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
@@ -268,7 +278,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 		log_error(
 			"'%s': damaged bytes of a sealed part are mended from a copy: `protofs fsck "
 			"--deep --repair` asks its cloud, if it has one, and with `--from DIR` a "
-			"backup",
+			"backup. Without a copy, `echo 1 > MNT/.ctl/sweep` may drop them if no file needs them. If the files are read-only, see `--repair --accept`",
 			fsck->options.store);
 }
 
@@ -279,6 +289,10 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	struct reterr err = {0};
 
 	int r = fsck_session_check(session, &result, &err);
+	if (r == 0 && fsck->accept)
+		r = fsck_session_accept(session, &err);
+	if (r == 0 && fsck->accept)
+		r = fsck_session_check(session, &result, &err);
 	if (r < 0) {
 		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
 		return EXIT_CODE_FAILED;

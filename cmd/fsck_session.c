@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/slice.h"
 #include "cloud/cloud.h"
 #include "cluster/identity.h"
 #include "cmd/cloud_fsck.h"
@@ -204,13 +205,20 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 							  identity_exists(session->options->store),
 						  .report = on_tree_event,
 						  .arg = &damage};
-	struct tree *tree;
+	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
+	struct slice line;
+	struct tree *tree = NULL;
 
 	if (store_open(&session->store, &options, NULL) < 0)
 		return true; /* the check says why */
-	if (tree_open(session->store.engine, &tree_options, NULL, &tree) == 0)
-		(void)!tree_close(tree, NULL); /* nothing was changed in it */
+	if (tree_open(session->store.engine, &tree_options, NULL, &tree) == 0 &&
+	    !tree_is_damaged(tree))
+		(void)!tree_lost(tree, &lost);
+	(void)!tree_close(tree, NULL); /* nothing was changed in it */
 	(void)!store_shut(&session->store, NULL);
+	for (struct slice rest = {.data = lost.data, .size = lost.size}; slice_line(&rest, &line);)
+		log_error("'%s': %.*s", session->options->store, (int)line.size,
+			  (const char *)line.data);
 	if (damage.code != 0 && tree_options.member) {
 		log_error("'%s': %s", session->options->store, damage.text);
 		member_advise(session->options->store);
@@ -218,10 +226,32 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 		log_error(
 			"'%s': %s. If you have a backup, `protofs fsck --deep --repair --from DIR` may mend that. "
 			"Otherwise restore the backup or clone the cloud, or mount "
-			"the store and copy its files to a new one, as far as it shows them",
+			"the store and copy its files to a new one, as far as it shows them. `protofs fsck --repair --accept` goes on with these files, and gives up the rest for good",
 			session->options->store, damage.text);
 	}
-	return damage.code == 0;
+	return damage.code == 0 && lost.size == 0;
+}
+
+int fsck_session_accept(struct fsck_session *session, struct reterr *err)
+{
+	static const struct engine_options options = {.report = log_event};
+	static const struct tree_options tree_options = {.no_flusher = true, .report = log_event};
+	struct tree *tree = NULL;
+
+	int r = store_open(&session->store, &options, err);
+	if (r == 0)
+		r = tree_open(session->store.engine, &tree_options, err, &tree);
+	if (r == 0)
+		r = tree_accept_loss(tree, err);
+	if (r == 1)
+		log_error(
+			"'%s': the changes of files behind the damage are GIVEN UP, also those that were synced. "
+			"The files can be changed again. Look through them: some may be old, short or missing",
+			session->options->store);
+	(void)!tree_close(tree, NULL); /* no file was written to */
+	int closed = store_shut(&session->store, r < 0 ? NULL : err);
+	buf_clear(&session->damaged);
+	return r < 0 ? r : closed;
 }
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)

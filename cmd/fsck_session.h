@@ -5,6 +5,7 @@
  *   pass      needs                              does
  *   check     the lock                           engine_fsck: brings back what a copy has, then cuts what nobody has, then judges the
  *                                                roots; notes in the journal what is lost
+ *   accept    a deep check that has repaired     gives up the rest of a damaged log of files; another check follows
  *   give_up   a clean check, and a cloud that    finds what is neither here nor there, and checks again without it
  *             can be asked
  *   cloud_fsck  a clean check                    compares the place with the store, and uploads what it lacks
@@ -46,8 +47,10 @@ void fsck_session_end(struct fsck_session *session);
 /* Logs what it finds. Problems are no error; -EAGAIN nothing was repaired, since who may have lost bytes cannot be asked now. */
 MUST_CHECK int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
 				  struct reterr *err);
-/* After a check that has left no problem: whether the log of the ordinary files can be read to its end. If not, that is logged. */
+/* After a check that has left no problem: whether the log of the ordinary files can be read to its end, and no file has lost bytes. If not, that is logged. */
 bool fsck_session_tree_is_whole(struct fsck_session *session);
+/* After a deep repair: tree_accept_loss(). Another check must follow. */
+MUST_CHECK int fsck_session_accept(struct fsck_session *session, struct reterr *err);
 /* Logs which files the check has found damaged. */
 void fsck_session_name_files(struct fsck_session *session);
 /* For a store that is to be repaired. RESULT is zeroed if nothing is gone. */

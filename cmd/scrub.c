@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/slice.h"
 #include "cluster/identity.h"
 #include "cmd/args.h"
 #include "cmd/cloud_away.h"
@@ -190,6 +191,18 @@ static void scrub_segment(struct scrub *scrub, struct where *where,
 		problem(scrub, segment, found->length, "it is damaged there, and cut off");
 }
 
+/* All bytes that are there may be right, while files need others. */
+static void scrub_files(struct scrub *scrub, struct where *where)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
+	struct slice line;
+
+	(void)!where->ops->lost(where, &lost); /* an older daemon cannot tell */
+	for (struct slice rest = {.data = lost.data, .size = lost.size}; slice_line(&rest, &line);
+	     scrub->problems++)
+		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
+}
+
 static int scrub_all(struct scrub *scrub, struct where *where, struct reterr *err)
 {
 	struct segments segments;
@@ -202,6 +215,8 @@ static int scrub_all(struct scrub *scrub, struct where *where, struct reterr *er
 	for (size_t i = 0; i < segments.count; i++)
 		scrub_segment(scrub, where, &segments.items[i]);
 	progress_end();
+	if (scrub->problems == 0)
+		scrub_files(scrub, where);
 	if (scrub->json)
 		(void)printf("{\"segments\": %zu, \"bytes\": %" PRIu64 ", \"problems\": %" PRIu64
 			     "}\n",

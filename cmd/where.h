@@ -76,6 +76,8 @@ struct where_ops {
 	/* Says which ordinary files have bytes of SEGMENT between FROM and TO: texts, each with a NUL. */
 	int (*files)(struct where *where, const struct uuid *segment, uint64_t from, uint64_t to,
 		     struct buf *ret);
+	/* As tree_lost(). */
+	int (*lost)(struct where *where, struct buf *ret);
 	/*
 	 * The sum of the per-MiB sums of SEGMENT, which has LENGTH bytes, if nothing has to be fetched for it that a clone has only in
 	 * the cloud. False: nobody knows it.

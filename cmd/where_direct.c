@@ -450,14 +450,25 @@ static int direct_prune(struct where *where, uint64_t keep_from, bool dry_run,
 	return engine_root_prune(direct_of(where)->engine, keep_from, dry_run, ret_dropped, err);
 }
 
+static int open_tree(struct direct *direct)
+{
+	const struct tree_options options = {.no_flusher = true,
+					     .member = identity_exists(direct->where.path)};
+
+	return direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
+}
+
 static int direct_files(struct where *where, const struct uuid *segment, uint64_t from, uint64_t to,
 			struct buf *ret)
 {
-	static const struct tree_options options = {.no_flusher = true};
-	struct direct *direct = direct_of(where);
+	int r = open_tree(direct_of(where));
+	return r < 0 ? r : tree_owners(direct_of(where)->tree, segment, from, to, ret);
+}
 
-	int r = direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
-	return r < 0 ? r : tree_owners(direct->tree, segment, from, to, ret);
+static int direct_lost(struct where *where, struct buf *ret)
+{
+	int r = open_tree(direct_of(where));
+	return r < 0 ? r : tree_lost(direct_of(where)->tree, ret);
 }
 
 /* ---- The rest ------------------------------------------------------------------------------- */
@@ -505,6 +516,7 @@ static const struct where_ops direct_ops = {
 	.atoms = direct_atoms,
 	.read = direct_read,
 	.files = direct_files,
+	.lost = direct_lost,
 	.sum_known = direct_sum_known,
 	.sums = direct_sums,
 	.roots = direct_roots,

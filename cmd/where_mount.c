@@ -168,6 +168,11 @@ static int mounted_files(struct where *where, const struct uuid *segment, uint64
 	return 0;
 }
 
+static int mounted_lost(struct where *where, struct buf *ret)
+{
+	return io_read_file(where_mount_of(where)->top, ".ctl/lost", ret);
+}
+
 /* The mount has it from its cloud, where it would have to fetch the bytes. */
 static bool mounted_sum_known(struct where *where, const struct uuid *segment, uint64_t length,
 			      struct hash *ret)
@@ -267,6 +272,7 @@ static const struct where_ops mounted_ops = {
 	.atoms = where_mount_atoms,
 	.read = mounted_read,
 	.files = mounted_files,
+	.lost = mounted_lost,
 	.sum_known = mounted_sum_known,
 	.sums = mounted_sums,
 	.roots = where_mount_roots,

@@ -16,7 +16,7 @@ protofs - a filesystem that keeps everything in a log, with a copy in the cloud
 *protofs* *root* _WHERE_ show [_SEQ_] | log | set _POINTER_ | rollback _SEQ_++
 *protofs* *status* _WHERE_ [*--json*] [*--watch*]
 
-*protofs* *fsck* _STORE_ [*--deep*] [*--repair* [*--from* _DIR_]] [*--cloud* [*--give-up*]]++
+*protofs* *fsck* _STORE_ [*--deep*] [*--repair* [*--from* _DIR_] [*--accept*]] [*--cloud* [*--give-up*]]++
 *protofs* *scrub* _WHERE_ [*--cloud* [*--quick*]]++
 *protofs* *backup* _WHERE_ _DIR_ [*--verify*]++
 *protofs* *restore* _DIR_ _STORE_ [*--accept*]++
@@ -288,7 +288,8 @@ full.
 ## protofs fsck STORE
 
 Checks a store that is not mounted. Each problem is a line that names the segment, the byte and the cause. Without
-*--repair* nothing is changed. Data that a crash has cut off before it was acknowledged is no problem.
+*--repair* nothing is changed. Data that a crash has cut off before it was acknowledged is no problem. A file
+whose bytes a repair has cut off is one, until you remove or replace the file and write to _.ctl/sweep_.
 
 *-d*, *--deep*
 	Also read and verify every byte on this disk. With *--cloud*, read those that are only in the cloud, too.
@@ -304,6 +305,11 @@ Checks a store that is not mounted. Each problem is a line that names the segmen
 	With *--repair*: read every byte, and take damaged and missing data from the copy in _DIR_, which is a backup or
 	another mount. Only data that matches its checksums is taken.
 
+*-a*, *--accept*
+	With *--repair*: read every byte, and mend what a copy has. If the ordinary files are still read-only because their
+	log is damaged, go on with the files that a mount shows. *All later changes are lost for good*, also those that were
+	synced, and _lost+found/_ does not keep them. It is refused if some bytes of the store are only in its cloud.
+
 *-c*, *--cloud*
 	Also compare the cloud with the store: every uploaded block must be there, with the right size and checksum. With
 	*--deep*, every object is read and compared. With *--repair*, missing objects are uploaded again from this disk,
@@ -318,6 +324,7 @@ Checks a store that is not mounted. Each problem is a line that names the segmen
 ## protofs scrub WHERE
 
 Reads every durable byte from the disk, past all caches, and compares it with its checksum. The store can be in use.
+If all match, it names the files whose bytes a repair has cut off, and tells of a log of files that lacks a piece.
 
 *-c*, *--cloud*
 	Then read every object of the cloud, too. If the store is mounted, the mount uploads missing objects again.
@@ -544,8 +551,8 @@ not listed, except in stores that version 0.1.0 has made.
 |  _.ctl/_
 :  the state of the store, and commands
 
-Files in _.ctl/_ to read: _status_, _stats.json_, _metrics_ (Prometheus), _errors_, _upload_ and _roots_ (a line of JSON for
-each root). To write to:
+Files in _.ctl/_ to read: _status_, _stats.json_, _metrics_ (Prometheus), _errors_, _lost_ (files whose bytes a repair has cut off),
+_upload_ and _roots_ (a line of JSON for each root). To write to:
 
 |[ _sync_
 :< "1" makes everything durable; "disk" does not wait for the cloud

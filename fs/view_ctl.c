@@ -1,7 +1,7 @@
 /*
  * .ctl/: what the store says about itself, and what it can be told.
  *
- *   status, stats.json, metrics, errors   texts, made when they are opened
+ *   status, stats.json, metrics, errors, lost   texts, made when they are opened
  *   upload  the same, of a store that has a cloud
  *   roots   all roots (ctl_roots.h)
  *   sync    write 1: all that was written is durable when write(2) returns; write disk: on this disk,
@@ -240,6 +240,7 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "stats.json", .make = make_stats},
 	{.name = "metrics", .make = make_metrics},
 	{.name = "errors", .make = make_errors},
+	{.name = "lost", .make = view_tree_lost},
 	{.name = "roots", .view = &view_ctl_roots},
 	{.name = "sync", .command = do_sync, .takes = "1, or disk"},
 	{.name = "seal", .command = do_seal, .takes = "1"},

@@ -705,6 +705,8 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 					     .gid = fs->gid,
 					     .follows = fs->options.follows,
 					     .member = fs->options.cluster != NULL,
+					     .only_copy = !fs->options.cluster &&
+							  !fs->options.cloud,
 					     .term = term_of(fs->options.cluster),
 					     .report = report,
 					     .arg = fs};
@@ -756,6 +758,12 @@ int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from, u
 		     struct buf *ret)
 {
 	return tree_owners(fs_state(fs, FS_MODULE_TREE), segment, from, to, ret);
+}
+
+int view_tree_lost(struct call *call, struct buf *ret)
+{
+	call_block(call);
+	return tree_lost(fs_state(call->fs, FS_MODULE_TREE), ret);
 }
 
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)

@@ -34,5 +34,7 @@ MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 /* As tree_owners(). */
 MUST_CHECK int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from,
 				uint64_t to, struct buf *ret);
+/* As tree_lost(): the text of .ctl/lost. */
+MUST_CHECK int view_tree_lost(struct call *call, struct buf *ret);
 
 #endif

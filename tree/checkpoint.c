@@ -90,7 +90,8 @@ MUST_CHECK static int begin(struct tree *tree)
 		return r;
 	(void)pthread_mutex_lock(&tree->change_lock);
 	r = log_adopted(tree);
-	bool has_log = tree->log || !uuid_is_zero(&tree->log_before);
+	/* A damaged tree comes here only from tree_accept_loss(). */
+	bool has_log = tree->log || !uuid_is_zero(&tree->log_before) || tree->damaged;
 	if (r == 0 && has_log)
 		r = freeze(tree, fresh);
 	(void)pthread_mutex_unlock(&tree->change_lock);
@@ -102,14 +103,16 @@ MUST_CHECK static int begin(struct tree *tree)
 /* ---- Merging -------------------------------------------------------------------------------- */
 
 /* sweep_lock: how many of the newest runs are merged with the frozen table. */
-static unsigned runs_to_merge(const struct tree *tree)
+static unsigned runs_to_merge(const struct tree *tree, enum merging merging)
 {
 	const struct view *view = tree->view;
 	uint64_t size = memtable_size(tree->frozen) / 2; /* what it takes as a run, about */
+	const uint64_t size_max = merging == MERGE_SMALL ? ITEMS_SIZE : UINT64_MAX;
 	unsigned count = 0;
 
 	while (count < view->count &&
-	       (view->runs[count]->name.length <= size || view->count - count >= HEAD_RUNS_MAX))
+	       ((view->runs[count]->name.length <= size && size <= size_max) ||
+		view->count - count >= HEAD_RUNS_MAX))
 		size += view->runs[count++]->name.length;
 	return count;
 }
@@ -213,13 +216,20 @@ MUST_CHECK static int publish(struct tree *tree, struct run *run, unsigned count
 		r = log_turn(tree);
 	}
 	/* A disk that has no room for the second Head must get its space back all the same. */
-	if (r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) && log_commit_here(tree) == 0)
-		(void)!log_turn(tree);
+	const bool flushes = r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED);
+	int second = flushes ? log_commit_here(tree) : 0;
+	if (flushes && second == 0)
+		second = log_turn(tree);
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	memtable_free(frozen);
 	view_put(view);
-	return r < 0 || mutated(MUTATE_TREE_HEAD_NOT_FLUSHED) ? r
-							      : log_commit(tree, true, NULL, NULL);
+	if (flushes)
+		r = log_commit(tree, true, NULL, NULL);
+	if (r == 0)
+		tree_tell(
+			tree, second, "the second record of a checkpoint cannot be written",
+			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` writes both anew");
+	return r;
 }
 
 /* ---- Removing ------------------------------------------------------------------------------- */
@@ -231,16 +241,21 @@ uint64_t count_needed(struct tree *tree)
 
 	for (uint32_t i = 1; i < segments_count(tree); i++) {
 		struct tree_segment *segment = segment_by_number(tree, i);
-		if (segment)
+		if (segment) {
 			segment->needed = 0;
+			segment->runs_end = 0;
+		}
 	}
 	for (unsigned i = 0; i < view->count; i++) {
 		const struct run *run = view->runs[i];
 		size += 2 * run->name.length; /* with its second copy */
 		for (size_t j = 0; j < run->need_count; j++) {
-			segment_by_number(tree, run->needs[j].number)->needed +=
-				run->needs[j].bytes;
-			sum += run->needs[j].bytes;
+			const struct run_need *need = &run->needs[j];
+			struct tree_segment *segment = segment_by_number(tree, need->number);
+			segment->needed += need->bytes;
+			if (need->end > segment->runs_end)
+				segment->runs_end = need->end;
+			sum += need->bytes;
 		}
 	}
 	atomic_store(&tree->runs_size, size);
@@ -257,10 +272,14 @@ static bool is_run_of(const struct view *view, const struct uuid *uuid)
 	return false;
 }
 
-static struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid *uuid)
+/* The search begins at the number *AT, where the last one has ended: the engine mostly lists segments in the same order. */
+static struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid *uuid,
+					    uint32_t *at)
 {
-	for (uint32_t i = 1; i < segments_count(tree); i++) {
-		struct tree_segment *segment = segment_by_number(tree, i);
+	const uint32_t count = segments_count(tree);
+
+	for (uint32_t i = 0; i < count; i++, *at = (*at + 1) % count) {
+		struct tree_segment *segment = segment_by_number(tree, *at);
 		if (segment && uuid_equal(&segment->uuid, uuid))
 			return segment;
 	}
@@ -313,7 +332,7 @@ static void remove_unneeded(struct tree *tree)
 {
 	struct engine_segment_info info;
 	struct engine_segment *segment;
-	uint32_t number = 0;
+	uint32_t number = 0, at = 0;
 
 	(void)count_needed(tree);
 	while ((segment = engine_segment_next(tree->engine, number))) {
@@ -323,21 +342,21 @@ static void remove_unneeded(struct tree *tree)
 		bool ours = engine_class_is_tree(info.class) ||
 			    (info.class == ENGINE_CLASS_META && tree_has_space(tree));
 		/* If it stays, the next checkpoint removes it. */
-		if (ours && let_go(tree, &info, segment_by_uuid(tree, &info.uuid)))
+		if (ours && let_go(tree, &info, segment_by_uuid(tree, &info.uuid, &at)))
 			(void)!engine_segment_remove(tree->engine, segment);
 	}
 }
 
 /* ---- All of it ------------------------------------------------------------------------------ */
 
-int checkpoint(struct tree *tree, bool all, struct moves *moves)
+int checkpoint(struct tree *tree, enum merging merging, struct moves *moves)
 {
 	struct run *run = NULL;
 
 	int r = begin(tree);
 	if (r <= 0)
 		return r;
-	unsigned count = all ? tree->view->count : runs_to_merge(tree);
+	unsigned count = merging == MERGE_ALL ? tree->view->count : runs_to_merge(tree, merging);
 	r = engine_require_runs(tree->engine, NULL);
 	if (r == 0)
 		r = merge_runs(tree, count, moves, &run);
@@ -357,7 +376,7 @@ int tree_checkpoint(struct tree *tree, bool always)
 	if (tree->read_only)
 		return -EROFS;
 	(void)pthread_mutex_lock(&tree->sweep_lock);
-	int r = always || checkpoint_is_due(tree) ? checkpoint(tree, false, NULL) : 0;
+	int r = always || checkpoint_is_due(tree) ? checkpoint(tree, MERGE_NEWEST, NULL) : 0;
 	(void)pthread_mutex_unlock(&tree->sweep_lock);
 	return r;
 }

@@ -26,10 +26,10 @@ struct tree_segment {
 	uint32_t number;
 	enum engine_class class;
 	_Atomic(struct engine_segment *) engine; /* NULL: it is not there any more */
-	bool named;           /* an item or a Head in the log says its number; change_lock */
-	uint64_t pointed;     /* the last change that points into it; change_lock */
-	atomic_size_t placed; /* pages of files that are here, and in no map yet */
-	uint64_t runs_end;    /* of the bytes to which runs pointed when the log was read */
+	bool named;             /* an item or a Head in the log says its number; change_lock */
+	uint64_t pointed;       /* the last change that points into it; change_lock */
+	atomic_size_t placed;   /* pages of files that are here, and in no map yet */
+	atomic_ullong runs_end; /* of the bytes to which runs point */
 	/* sweep_lock: */
 	uint64_t needed; /* bytes, as the runs say */
 	bool victim;     /* what is needed of it is moved */
@@ -51,8 +51,9 @@ struct tree {
 	struct uuid uuid;
 	atomic_uint_least64_t seed; /* of the hashes of names; a follower may learn it later */
 	int64_t opened_ns; /* the times of a directory that is always there, until something is changed in it */
-	bool restored; /* of tree_open_restored() */
-	bool damaged;  /* immutable after open: the log cannot be read to the end */
+	bool restored;        /* of tree_open_restored() */
+	bool damaged;         /* immutable after open: the log cannot be read to the end */
+	struct reterr damage; /* the same: what was reported of that */
 	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
 
 	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */
@@ -241,15 +242,18 @@ MUST_CHECK int log_turn(struct tree *tree);
 
 /* ---- Checkpoints (checkpoint.c) ------------------------------------------------------------- */
 
+/* Which runs a checkpoint writes anew: the newest ones while they are small, the newest ones of any size, or all. */
+enum merging { MERGE_SMALL, MERGE_NEWEST, MERGE_ALL };
+
 /*
- * sweep_lock: writes the items in memory to a run, together with the newest runs, or with ALL. The log before them is not
+ * sweep_lock: writes the items in memory to a run, together with the runs that MERGING says. The log before them is not
  * replayed any more, and segments that nothing needs go. With MOVES, what is needed of victims is moved, too.
  */
 struct moves;
-MUST_CHECK int checkpoint(struct tree *tree, bool all, struct moves *moves);
+MUST_CHECK int checkpoint(struct tree *tree, enum merging merging, struct moves *moves);
 /* Whether so much is in memory or in the log that one is worth it. */
 bool checkpoint_is_due(const struct tree *tree);
-/* sweep_lock: tree_segment.needed of all. Their sum. */
+/* sweep_lock: tree_segment.needed and runs_end of all. Their sum. */
 uint64_t count_needed(struct tree *tree);
 
 /* move.c. What a sweep has copied out of its victims. */
@@ -260,7 +264,7 @@ MUST_CHECK int move_item(struct moves *moves, struct item *item, uint8_t *value)
 /* sweep_lock: the same for the items in memory, each by a change. */
 MUST_CHECK int move_changed(struct moves *moves);
 
-/* owners.c. Reports the files that have bytes which a repair has cut off: up to 64 for each segment. */
+/* owners.c. Reports each line of tree_lost(). */
 void owners_tell_missing(struct tree *tree);
 
 /* sweep.c. Whether so much was overwritten or deleted that a sweep is worth a look. */
@@ -291,6 +295,8 @@ MUST_CHECK int directory_is_empty(struct tree *tree, uint64_t directory);
  * that gives room, never asks. No lock held.
  */
 MUST_CHECK int room_take(struct tree *tree, uint64_t size);
+/* The same, but it always asks the disk, and starts no sweep. */
+MUST_CHECK int room_look(struct tree *tree, uint64_t size);
 
 /* ---- Files in memory (file.h) --------------------------------------------------------------- */
 
@@ -388,6 +394,8 @@ MUST_CHECK int xattr_put(struct change *change, uint64_t number, struct inode *i
 
 int64_t tree_now_ns(void);
 void tree_report(struct tree *tree, const struct reterr *event);
+/* If R is an error, reports that WHAT has failed for this reason, and THEN what follows from it. */
+void tree_tell(struct tree *tree, int r, const char *what, const char *then);
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
 
 #endif

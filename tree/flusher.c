@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <protofs/remote.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/cond.h"
@@ -59,12 +58,8 @@ static void write_atimes(struct flusher *flusher)
 /* Tells once that WHAT fails, which is tried again. */
 static void tell(struct flusher *flusher, int r, bool *told, const char *what, const char *then)
 {
-	struct reterr event = {0};
-
-	if (r < 0 && !*told) {
-		reterr_set(&event, r, "%s: %s. %s", what, strerror(-r), then);
-		tree_report(flusher->tree, &event);
-	}
+	if (!*told)
+		tree_tell(flusher->tree, r, what, then);
 	*told = r < 0;
 }
 

@@ -122,30 +122,6 @@ static bool match_owner(void *arg, const struct item *item)
 	return search->count < OWNERS_MAX;
 }
 
-void owners_tell_missing(struct tree *tree)
-{
-	for (uint32_t i = 1; i < segments_count(tree); i++) {
-		const struct tree_segment *segment = segment_by_number(tree, i);
-		struct engine_segment_info info = {.length = 0};
-		CLEANUP(buf_done) struct buf owners = {.max = 1 << 20};
-		struct reterr event;
-
-		if (segment && segment->engine)
-			engine_segment_info(tree->engine, segment->engine, &info);
-		if (!segment || info.length >= segment->runs_end ||
-		    tree_owners(tree, &segment->uuid, info.length, UINT64_MAX, &owners) < 0)
-			continue;
-		for (size_t at = 0; at < owners.size;
-		     at += strlen((const char *)owners.data + at) + 1) {
-			(void)reterr_set(
-				&event, -EBADMSG,
-				"bytes of a file are lost: %.350s. Remove it, or copy it from a backup",
-				(const char *)owners.data + at);
-			tree_report(tree, &event);
-		}
-	}
-}
-
 int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, uint64_t to,
 		struct buf *ret)
 {
@@ -173,4 +149,62 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 			r = buf_append(ret, "", 1);
 	}
 	return r;
+}
+
+/* ---- Bytes that a repair has cut off -------------------------------------------------------- */
+
+/* SEGMENT ends at LENGTH, and runs point behind that. */
+MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *segment,
+				uint64_t length, struct buf *ret)
+{
+	CLEANUP(buf_done) struct buf owners = {.max = 1 << 20};
+
+	int r = tree_owners(tree, &segment->uuid, length, UINT64_MAX, &owners);
+	if (r == 0 && owners.size == 0)
+		return buf_append_text(
+			ret,
+			"bytes of a removed file or of a snapshot are lost. Clones and restores lack newer files "
+			"until such snapshots are removed, and `echo 1 > MNT/.ctl/sweep` has run\n");
+	for (size_t at = 0; r == 0 && at < owners.size;
+	     at += strlen((const char *)owners.data + at) + 1)
+		r = buf_printf(
+			ret,
+			"bytes of a file are lost: %.300s. Remove it, or copy it from a backup. Then "
+			"`echo 1 > MNT/.ctl/sweep`; until then, clones and restores lack newer files\n",
+			(const char *)owners.data + at);
+	return r;
+}
+
+int tree_lost(struct tree *tree, struct buf *ret)
+{
+	int r = 0;
+
+	if (tree->damage.code == -EBADMSG)
+		return buf_printf(ret, "%s\n", tree->damage.text);
+	/* A follower takes no run before it has all bytes to which the run points. */
+	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree); i++) {
+		const struct tree_segment *segment = segment_by_number(tree, i);
+		struct engine_segment *there = segment ? segment->engine : NULL;
+		struct engine_segment_info info = {.length = 0};
+
+		if (there)
+			engine_segment_info(tree->engine, there, &info);
+		if (segment && info.length < segment->runs_end)
+			r = name_lost(tree, segment, info.length, ret);
+	}
+	return ret->size > 0 ? 0 : r;
+}
+
+void owners_tell_missing(struct tree *tree)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
+	struct reterr event;
+	struct slice line;
+
+	(void)!tree_lost(tree, &lost);
+	for (struct slice rest = {.data = lost.data, .size = lost.size};
+	     slice_line(&rest, &line);) {
+		(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size, (const char *)line.data);
+		tree_report(tree, &event);
+	}
 }

@@ -21,7 +21,13 @@ struct reader {
 	uint64_t at;        /* of the next frame */
 	uint64_t buffer_at; /* where BUFFER begins in the segment */
 	struct buf buffer;
+	bool near_damage; /* it does not read ahead, so that it gets all frames before the damage */
 };
+
+static bool is_damage(int r)
+{
+	return r == -EBADMSG || r == -EIO;
+}
 
 /* SIZE bytes at the reader's place. -ENODATA there are not as many. */
 MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct slice *ret,
@@ -32,14 +38,18 @@ MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct sli
 
 	if (size > reader->end - reader->at)
 		return -ENODATA;
-	if (skip + size > reader->buffer.size) {
-		uint64_t left = reader->end - reader->at;
+	while (skip + size > reader->buffer.size) {
+		uint64_t left = reader->near_damage ? size : reader->end - reader->at;
 		size_t wanted = left < READ_SIZE ? (size_t)left : READ_SIZE;
 		buf_clear(&reader->buffer);
 		int r = buf_reserve(&reader->buffer, wanted);
 		if (r == 0)
 			r = engine_read(reader->tree->engine, reader->segment, reader->buffer.data,
 					wanted, reader->at, 0, &got, err);
+		if (is_damage(r) && wanted > size) {
+			reader->near_damage = true;
+			continue;
+		}
 		if (r < 0)
 			return r;
 		reader->buffer.size = got;
@@ -104,11 +114,6 @@ static bool may_be_log(const struct engine_segment_info *info, bool restored)
 	if (restored)
 		return info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid);
 	return info->class == ENGINE_CLASS_TREE_LOG;
-}
-
-static bool is_damage(int r)
-{
-	return r == -EBADMSG || r == -EIO;
 }
 
 /* The newest segment before BELOW that may be of this store's log, or of one that was copied in. */
@@ -546,6 +551,13 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 			return r;
 		if (!is_copied(tree, ret) && !tree->damaged)
 			return -EBADMSG;
+		if (!below && !tree->damaged && !tree->options.member)
+			tree_report(
+				tree,
+				&(struct reterr){
+					.code = -ENODATA,
+					.text = "this copy lacks bytes that its newest checkpoint needs, so its files may be much older "
+						"than those of the original. Let `protofs scrub` check the original, and copy it again"});
 		last = ret->uuid;
 		below = &last;
 		free(chain->heads);

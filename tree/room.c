@@ -18,8 +18,7 @@ static uint64_t left_of(struct tree *tree, uint64_t total)
 	return 2 * data_segment_max(total) + atomic_load(&tree->runs_size);
 }
 
-/* Gives out some more room, with SIZE bytes for the caller. -ENOSPC. */
-MUST_CHECK static int look(struct tree *tree, uint64_t size)
+int room_look(struct tree *tree, uint64_t size)
 {
 	struct engine_stats stats;
 
@@ -44,7 +43,7 @@ int room_take(struct tree *tree, uint64_t size)
 	}
 	if (atomic_fetch_sub(&tree->room, (int64_t)size) >= (int64_t)size)
 		return 0;
-	int r = look(tree, size);
+	int r = room_look(tree, size);
 	if (r != -ENOSPC)
 		return r;
 	/* What was removed may give room, but looking for it takes time: once a second. */
@@ -52,5 +51,5 @@ int room_take(struct tree *tree, uint64_t size)
 	if (now - last < 1000000000 ||
 	    !atomic_compare_exchange_strong(&tree->swept_for_room_ns, &last, now))
 		return r;
-	return tree_sweep(tree, true) < 0 ? r : look(tree, size);
+	return tree_sweep(tree, true) < 0 ? r : room_look(tree, size);
 }

@@ -101,18 +101,18 @@ MUST_CHECK static int empty_victims(struct tree *tree)
 
 	int r = moves_new(tree, &moves);
 	if (r == 0)
-		r = checkpoint(tree, true, moves);
+		r = checkpoint(tree, MERGE_ALL, moves);
 	bool changed = atomic_load(&tree->logged) > 0;
 	if (r == 0 && changed && !mutated(MUTATE_TREE_KEEPS_OLD_ADDRESSES))
 		r = move_changed(moves);
 	moves_free(moves);
-	return r == 0 && changed ? checkpoint(tree, false, NULL) : r;
+	return r == 0 && changed ? checkpoint(tree, MERGE_NEWEST, NULL) : r;
 }
 
 /* sweep_lock */
 MUST_CHECK static int sweep(struct tree *tree, bool always)
 {
-	int r = checkpoint(tree, true, NULL);
+	int r = checkpoint(tree, MERGE_ALL, NULL);
 	if (r < 0)
 		return r;
 	uint64_t needed = count_needed(tree);

@@ -15,6 +15,16 @@ void tree_report(struct tree *tree, const struct reterr *event)
 		tree->options.report(tree->options.arg, event);
 }
 
+void tree_tell(struct tree *tree, int r, const char *what, const char *then)
+{
+	struct reterr event;
+
+	if (r >= 0)
+		return;
+	reterr_set(&event, r, "%s: %s. %s", what, strerror(-r), then);
+	tree_report(tree, &event);
+}
+
 /* ---- Opening -------------------------------------------------------------------------------- */
 
 static void init_locks(struct tree *tree)
@@ -133,15 +143,14 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 }
 
 /* A tree that cannot be read is shown as far as it goes, and takes no change. */
-static void turn_read_only(struct tree *tree, const struct reterr *why)
+static void turn_read_only(struct tree *tree, int r, const char *why)
 {
-	struct reterr event = {0};
 	tree->damaged = tree->read_only = true;
 	reterr_set(
-		&event, why->code,
+		&tree->damage, r,
 		"the files of this store are read-only, and may be older than they were, or missing: %s",
-		why->text);
-	tree_report(tree, &event);
+		why);
+	tree_report(tree, &tree->damage);
 }
 
 /* What the log says. A follower shows nothing until enough of it has come. */
@@ -162,9 +171,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 	if (r == -ENOMEM)
 		return r;
 	if (r < 0)
-		turn_read_only(tree, why.code ? &why
-					      : &(struct reterr){.code = r,
-								 .text = "its log cannot be read"});
+		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
 	if (tree->restored || engine_check_writable(tree->engine, NULL) < 0)
 		tree->read_only = true;
 	if (tree->read_only)
@@ -211,9 +218,10 @@ static void begin_as_writer(struct tree *tree)
 {
 	(void)pthread_mutex_lock(&tree->change_lock);
 	skip_inodes(tree);
-	if (!tree->read_only && !tree->log && tree_has_own_log(tree))
-		(void)!log_turn(tree);
+	int r = !tree->read_only && !tree->log && tree_has_own_log(tree) ? log_turn(tree) : 0;
 	(void)pthread_mutex_unlock(&tree->change_lock);
+	tree_tell(tree, r, "this writer cannot begin its log of files",
+		  "Until a file is changed, other members may show changes that do not count");
 }
 
 int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
@@ -231,6 +239,32 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	}
 	*ret = tree;
 	return 0;
+}
+
+int tree_accept_loss(struct tree *tree, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	if (!tree->damaged)
+		return 0;
+	if (tree->damage.code != -EBADMSG && tree->damage.code != -EIO)
+		return reterr_set(err, tree->damage.code, "%s", tree->damage.text);
+	engine_stats(tree->engine, &stats);
+	if (stats.bytes_remote > 0)
+		return reterr_set(err, -EREMOTE,
+				  "what cannot be read here may be in its cloud: clone the cloud");
+	int r = engine_check_writable(tree->engine, err);
+	if (r < 0)
+		return r;
+	/* A new log begins, whose first Head names one run with all that is shown. Until that Head is durable, the old log counts. */
+	tree->read_only = false;
+	tree->log_before = (struct uuid){0};
+	tree->log_before_end = 0;
+	skip_inodes(tree);
+	r = tree_sweep(tree, true);
+	return r < 0 ? reterr_set(err, r, "the names of its files cannot be written anew: %s",
+				  strerror(-r))
+		     : 1;
 }
 
 int tree_open_restored(struct tree *tree, struct tree **ret)
@@ -312,6 +346,21 @@ int tree_flush(struct tree *tree)
 	return r;
 }
 
+/* After it, no name depends on a page of the log. If this mount has logged nothing, or the disk is nearly full, there is none. */
+MUST_CHECK static int last_checkpoint(struct tree *tree)
+{
+	if (!tree->options.only_copy || !tree->log || atomic_load(&tree->logged) == 0 ||
+	    engine_check_writable(tree->engine, NULL) < 0 ||
+	    room_look(tree, 2 * atomic_load(&tree->items_size)) < 0)
+		return 0;
+	(void)pthread_mutex_lock(&tree->sweep_lock);
+	int r = log_commit(tree, true, NULL, NULL); /* the daemon may be killed during the rest */
+	if (r == 0)
+		r = checkpoint(tree, MERGE_SMALL, NULL);
+	(void)pthread_mutex_unlock(&tree->sweep_lock);
+	return r;
+}
+
 int tree_close(struct tree *tree, struct reterr *err)
 {
 	if (!tree)
@@ -320,6 +369,9 @@ int tree_close(struct tree *tree, struct reterr *err)
 	int r = tree->read_only ? 0 : tree_flush(tree);
 	if (r < 0)
 		reterr_set(err, r, "files that were written could not be kept: %s", strerror(-r));
+	else
+		tree_tell(tree, last_checkpoint(tree), "names of files cannot be written in order",
+			  "The next mount reads them from the log");
 	tree_free(tree);
 	return r;
 }

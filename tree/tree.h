@@ -60,6 +60,8 @@ struct tree_options {
 	bool follows;
 	/* Other members may have written its segments, and the newest bytes may be lost with one of them. */
 	bool member;
+	/* Neither a cloud nor another member could mend a damaged log. So tree_close() makes a checkpoint, which waits for nobody. */
+	bool only_copy;
 	uint64_t term; /* of the member that writes: a later writer has a greater one */
 	/* Told of each failure that no caller waits for, from any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
@@ -265,6 +267,17 @@ MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
  */
 MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from,
 			   uint64_t to, struct buf *ret);
+/*
+ * Appends lines for people about what no checksum shows: a log that cannot be read to its end, or files with bytes that a repair
+ * has cut off. It names up to 64 files for each segment, and as many as RET has room for.
+ */
+MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
+/*
+ * What a damaged tree shows is all that it has from now on; 1. 0: it is not damaged. The rest of its log is removed, with the data
+ * that only this rest needs. Nobody else may use TREE, and it must be closed next.
+ */
+MUST_CHECK int tree_accept_loss(struct tree *tree, struct reterr *err);
+
 /* ---- Snapshots ------------------------------------------------------------------------------ */
 
 struct tree_snapshot {

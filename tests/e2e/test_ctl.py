@@ -2,7 +2,7 @@
 """.ctl/: what the store says about itself and what it can be told."""
 from lib import *
 
-TEXTS = ["status", "stats.json", "metrics", "errors", "roots"]
+TEXTS = ["status", "stats.json", "metrics", "errors", "lost", "roots"]
 COMMANDS = ["sync", "prune", "seal", "accept", "sweep"]
 
 

@@ -275,6 +275,8 @@ def damaged_space(store, mnt, which):
     write(mnt / "space/small", SMALL, sync=True)
     for name in "one", "two", "three":
         write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
+    mnt.kill9()  # so there is no checkpoint, and only the log has the names
+    mnt.start()
     mnt.umount()
     part = sorted((p for p in files_of(store) if "/segments/" in p), key=os.path.getsize)[which]
     flip(part, 20_000)
@@ -407,6 +409,9 @@ def repair_one(store, truth, path, offset):
                     pointer = put(mnt, b"after the repair")
                     publish(mnt, pointer)
                     check_eq(Pointer.of_json(read(mnt / "roots/current")), pointer, f"{what}: a new root")
+                elif not lost:  # in a run, or in a Head that has a twin
+                    write(mnt / ".ctl/sweep", b"1")
+                if after.code == 0 or not lost:
                     mnt.umount()
                     other.fsck("--deep")
             except Failure as failure:
@@ -414,8 +419,7 @@ def repair_one(store, truth, path, offset):
             finally:
                 mnt.abandon()
     if after.code == 1:
-        check(lost, f"{what}: problems are left, but nothing is missing: {after.err}")
-        return "named, cannot be mended"
+        return "named, cannot be mended" if lost else "named, swept away"
     if not lost:
         return "mended" if found.code == 1 else "harmless"
     return "cut"

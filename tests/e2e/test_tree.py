@@ -497,25 +497,32 @@ def damage_has_the_name_of_a_file():
             check(read(mnt / name) == files[name], f"{name} can be read")
 
 
+def write_and_crash(store, name, content):
+    """Each mount begins a segment of the log. One that is killed makes no checkpoint, and the next one seals what it has left."""
+    with store.mount() as mnt:
+        write(mnt / name, content, sync=True)
+        mnt.kill9()
+        mnt.start()
+
+
 @test
 def fsck_tells_of_a_log_that_lacks_a_piece():
     with Store() as store:
-        for name in "abc":  # each mount begins a segment of the log
-            with store.mount() as mnt:
-                write(mnt / name, b"x", sync=True)
+        for name in "abc":
+            write_and_crash(store, name, b"x")
         middle = store.segments()[1]
         for where in ("segments", "sealed"):
             shutil.rmtree(store / f"{where}/{middle}")
         check_in("the log of files", store.fsck("--repair", ok=1).err, "what the repair says")
         check_in("copy its files to a new one", store.fsck(ok=1).err, "what a later check says")
+        check_in("the log of files", protofs("scrub", store, ok=1).err, "what scrub says")
 
 
 @test
 def a_repair_says_when_files_go_back():
     with Store() as store:
         for content in (b"old", b"new"):
-            with store.mount() as mnt:
-                write(mnt / "file", content, sync=True)
+            write_and_crash(store, "file", content)
         os.truncate(store.parts(store.segments()[-1])[0], 0)
         check_in("ordinary files may lack changes that were synced", store.fsck("--repair").err, "what the repair says")
         with store.mount() as mnt:
@@ -526,9 +533,8 @@ def a_repair_says_when_files_go_back():
 def a_damaged_head_does_not_hide_all_files():
     for damaged, shown in enumerate(("", "a", "ab")):
         with Store() as store:
-            for name in "abc":  # each mount begins a segment of the log
-                with store.mount() as mnt:
-                    write(mnt / name, name.encode(), sync=True)
+            for name in "abc":
+                write_and_crash(store, name, name.encode())
             protofs("backup", store, backup := f"{store.base}/backup")
             with open(store.parts(store.segments()[damaged])[0], "r+b") as file:
                 file.write(b"damage")
@@ -592,6 +598,137 @@ def scrub_names_a_file_at_the_end_of_a_segment():
         with store.mount() as mnt:
             said = protofs("scrub", mnt, ok=1).err
             check("'short'" in said and ".ctl/sweep" in said, f"scrub of the mount names no file, or no next step: {said}")
+
+
+def files_in(mnt):
+    """Their contents; None for a file that cannot be read."""
+    def content(name):
+        try:
+            return read(mnt / name)
+        except OSError as error:
+            check_eq(error.errno, errno.EIO, f"the error of {name}")
+            return None
+    return {name: content(name) for name in os.listdir(mnt)}
+
+
+@test
+def rot_in_the_log_of_an_unmounted_store_takes_no_name():
+    with Store() as store:
+        with store.mount() as mnt:
+            write(mnt / "small", b"its bytes are in the log")
+            write(mnt / "large", large := random_bytes(MIB))
+        rot(segments_of(store, 0x85)[0], 20)
+        with store.mount() as mnt:
+            check_eq(files_in(mnt), {"small": None, "large": large}, "the files")
+            write(mnt / "more", b"more", sync=True)
+
+
+@test
+def an_unmount_makes_a_checkpoint_only_of_the_only_copy_that_has_changed():
+    with Store() as store, temporary_dir() as there:
+        with store.mount(f"cloud=file://{there}/bucket") as mnt:
+            write(mnt / "file", b"x")
+        check_eq(segments_of(store, 0x83), [], "runs of a store with a cloud")
+    with Store() as store:
+        write_and_crash(store, "file", b"x")
+        check_eq(len(store.segments()), 1, "segments after a mount that has changed nothing")
+
+
+@test
+def a_repair_that_accepts_the_loss_makes_the_files_writable_again():
+    for damaged, shown in enumerate(("", "a", "ab")):
+        with Store() as store, temporary_dir() as there:
+            for name in "abc":
+                write_and_crash(store, name, name.encode())
+            protofs("backup", store, f"{there}/backup")
+            rot(store.parts(store.segments()[damaged])[0], 0)
+            check_in("--accept", store.fsck("--repair", ok=1).err, "what a repair advises")
+            store.fsck("--accept", ok=2)
+            shutil.copytree(store.dir, f"{there}/mended")
+            said = protofs("fsck", f"{there}/mended", "--repair", "--accept", "--from", f"{there}/backup").err
+            check("GIVEN UP" not in said, f"it gives up what the backup has: {said}")
+
+            check_in("GIVEN UP", store.fsck("--repair", "--accept").err, "what the repair says")
+            store.fsck("--deep")
+            write_and_crash(store, "d", b"d")
+            protofs("backup", store, f"{there}/backup")
+            protofs("restore", f"{there}/backup", f"{there}/restored")
+            for path in store.dir, f"{there}/restored":
+                with Store(init=False, at=path) as each, each.mount() as mnt:
+                    check_eq(files_in(mnt), {name: name.encode() for name in shown + "d"}, "the files")
+                    check_eq(errors_text(mnt), "", "its errors")
+
+
+@test
+def an_accepted_loss_reaches_the_cloud():
+    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
+        with store.mount() as mnt:
+            write(mnt / "a", b"a")
+            write(mnt / ".ctl/flush", b"1")
+        os.rename(store / "cloud.conf", f"{there}/cloud.conf")
+        write(store / "cloud.conf", b"# none\n")
+        for name in "bc":
+            write_and_crash(store, name, name.encode())
+        os.rename(f"{there}/cloud.conf", store / "cloud.conf")
+        rot(store.parts(store.segments()[1])[0], 0)
+        check_in("GIVEN UP", store.fsck("--repair", "--accept").err, "what the repair says")
+        with store.mount() as mnt:
+            write(mnt / "d", b"d")
+            write(mnt / ".ctl/flush", b"1")
+        protofs("clone", f"file://{there}/bucket", f"{there}/clone")
+        with Store(init=False, at=f"{there}/clone") as clone, clone.mount() as mnt:
+            check_eq(files_in(mnt), {"a": b"a", "d": b"d"}, "the files of a clone")
+
+
+def copies_of(store):
+    """What a restored backup and a clone of STORE show, and what they report."""
+    with temporary_dir() as there:
+        shutil.copytree(store.dir, f"{there}/uploader")
+        protofs("backup", store, f"{there}/backup")
+        protofs("restore", f"{there}/backup", f"{there}/restored")
+        with Store(init=False, at=f"{there}/uploader") as uploader, uploader.mount(f"cloud=file://{there}/bucket") as mnt:
+            write(mnt / ".ctl/flush", b"1")
+        protofs("clone", f"file://{there}/bucket", f"{there}/clone")
+        shown = []
+        for name in "restored", "clone":
+            with Store(init=False, at=f"{there}/{name}") as copy, copy.mount() as mnt:
+                shown.append((files_in(mnt), errors_text(mnt)))
+        return shown
+
+
+@test
+def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
+    named = "bytes of a file are lost: 'cut'"
+    for small in b"", b"its bytes keep the first segment of the log":
+        with Store() as store:
+            files = {"small": small, "whole": random_bytes(MIB), "cut": random_bytes(MIB)}
+            with store.mount() as mnt:
+                for name, content in files.items():
+                    write(mnt / name, content, sync=True)
+                write(mnt / ".ctl/sweep", b"1")
+                mnt.kill9()
+            flip(store, files["cut"][:64])
+            check_in(named, store.fsck("--repair", ok=1).err, "what the repair says")
+            with store.mount() as mnt:
+                write(mnt / "later", b"later")
+                files |= {"later": b"later", "cut": None}
+                check_eq(files_in(mnt), files, "the files")
+                check_in(named, errors_text(mnt), "what the mount says")
+                check_in(named, protofs("scrub", mnt, ok=1).err, "what scrub says of the mount")
+            for verb in ["fsck"], ["fsck", "--deep", "--repair"], ["scrub"]:
+                said = protofs(*verb, store, ok=1).err
+                check(named in said and "'whole'" not in said, f"{verb} names other files than the one that was cut: {said}")
+            for shown, errors in copies_of(store):
+                check_eq(shown["whole"], files["whole"], "an older file in a copy")
+                check_in("its files may be much older", errors, "what a copy says")
+            with store.mount() as mnt:
+                os.unlink(mnt / "cut")
+                del files["cut"]
+                check_in("a removed file", protofs("scrub", mnt, ok=1).err, "what scrub says before the sweep")
+                write(mnt / ".ctl/sweep", b"1")
+                protofs("scrub", mnt)
+            store.fsck("--deep")
+            check_eq(copies_of(store), [(files, "")] * 2, "the copies after the sweep")
 
 
 @test

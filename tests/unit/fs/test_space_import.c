@@ -522,7 +522,8 @@ START_TEST(a_sweep_removes_the_old_segments)
 	check_large(size, large);
 	remount();
 	check_large(size, large);
-	ck_assert_uint_eq(count_segments(ENGINE_CLASS_META), 2);
+	/* The checkpoint of the unmount has removed the one that had only "gone". */
+	ck_assert_uint_eq(count_segments(ENGINE_CLASS_META), 1);
 	ck_assert_int_eq(tree_sweep(tree(), true), 0);
 	ck_assert_uint_le(count_segments(ENGINE_CLASS_META),
 			  1); /* the one that is mostly needed stays */

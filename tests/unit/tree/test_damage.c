@@ -26,19 +26,25 @@ static struct piece pieces[PIECES_MAX];
 static size_t piece_count;
 static unsigned second_copies; /* reports that one was read */
 static unsigned lost_files;    /* reports that name the file "long" */
+static unsigned reports;
+static struct reterr last_report;
+static bool only_copy; /* of the next open_store() */
 
 static void report(void *arg, const struct reterr *event)
 {
 	(void)arg;
+	reports++;
+	last_report = *event;
 	second_copies += strstr(event->text, "second copy") != NULL;
 	lost_files += strstr(event->text, "bytes of a file are lost: 'long'") != NULL;
 }
 
 static void open_store(void)
 {
-	const struct tree_options options = {.no_flusher = true, .report = report};
+	const struct tree_options options = {
+		.no_flusher = true, .only_copy = only_copy, .report = report};
 
-	second_copies = lost_files = 0;
+	second_copies = lost_files = reports = 0;
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 }
@@ -91,6 +97,7 @@ static void note_pieces(void)
 /* The second checkpoint removes the run of the first, which older Heads name. */
 static void setup(void)
 {
+	only_copy = false;
 	disk = sim_disk_new(1);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	open_store();
@@ -102,6 +109,13 @@ static void setup(void)
 	(void)make("later");
 	note_pieces();
 	close_store();
+}
+
+static void begin_anew(void)
+{
+	disk_free(disk);
+	disk = sim_disk_new(1);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 }
 
 static void teardown(void)
@@ -159,9 +173,7 @@ START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
 	static const uint8_t bytes[64 << 10];
 	struct remote_keeper busy = {.ops = &ops};
 
-	disk_free(disk);
-	disk = sim_disk_new(1);
-	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	begin_anew();
 	open_store();
 	for (unsigned i = 0; i < FILES; i++) {
 		ck_assert_int_eq(
@@ -242,6 +254,152 @@ START_TEST(a_sweep_saves_what_only_the_memory_has_of_a_damaged_log)
 	open_store();
 	ck_assert_int_eq(tree_is_damaged(tree), !_i);
 	ck_assert_int_eq(is_there("later"), _i);
+	close_store();
+}
+END_TEST
+
+/* ---- The checkpoint of an unmount ---- */
+
+START_TEST(many_unmounts_leave_few_segments)
+{
+	enum { MOUNTS = 100 };
+
+	begin_anew();
+	only_copy = true;
+	for (unsigned i = 0; i < MOUNTS; i++) {
+		open_store();
+		(void)make(name_of(i));
+		close_store();
+		ck_assert_uint_eq(reports, 0);
+	}
+	open_store();
+	note_pieces(); /* at most PIECES_MAX */
+	for (unsigned i = 0; i < MOUNTS; i++)
+		ck_assert(is_there(name_of(i)));
+	close_store();
+}
+END_TEST
+
+/* The power fails after COUNT more operations, while the tree accepts its loss or is closed. False: that was done before. */
+static bool cut_short(uint64_t count, bool accepts)
+{
+	sim_disk_cut_after(disk, count);
+	if (accepts)
+		(void)!tree_accept_loss(tree, NULL);
+	(void)!tree_close(tree, NULL);
+	(void)!engine_close(engine, NULL);
+	const bool was_cut = sim_disk_is_off(disk);
+	struct disk *crashed = sim_disk_crash(disk, count);
+	disk_free(disk);
+	disk = crashed;
+	return was_cut;
+}
+
+START_TEST(the_power_fails_during_an_unmount)
+{
+	bool was_cut = true;
+
+	only_copy = true;
+	for (unsigned count = 0; was_cut; count++) {
+		begin_anew();
+		open_store();
+		(void)make("first");
+		close_store();
+		open_store();
+		ck_assert_int_eq(tree_sync(tree, make("synced"), NULL, NULL), 0);
+		was_cut = cut_short(count, false);
+		open_store();
+		ck_assert(!tree_is_damaged(tree) && is_there("first") && is_there("synced"));
+		close_store();
+	}
+}
+END_TEST
+
+/* ---- Going on without the rest of a damaged log ---- */
+
+/* The log has "before" in its first page, is damaged in its second one, and has "behind" in its third one. */
+static void damage_the_middle(void)
+{
+	static const uint8_t bytes[ENGINE_PAGE_SIZE];
+
+	begin_anew();
+	open_store();
+	const uint64_t inode = make("before");
+	for (unsigned i = 0; i < 2; i++) {
+		ck_assert_int_eq(tree_write(tree, inode, bytes, sizeof(bytes), 0, 0), 0);
+		ck_assert_int_eq(tree_flush(tree), 0);
+	}
+	(void)make("behind");
+	note_pieces();
+	close_store();
+	sim_disk_flip(disk, pieces[0].path, ENGINE_PAGE_SIZE, 1);
+}
+
+START_TEST(changes_before_a_damaged_page_count)
+{
+	damage_the_middle();
+	open_store();
+	ck_assert(tree_is_damaged(tree) && is_there("before") && !is_there("behind"));
+	close_store();
+}
+END_TEST
+
+START_TEST(the_power_fails_while_a_loss_is_accepted)
+{
+	bool was_cut = true;
+
+	for (unsigned count = 0; was_cut; count++) {
+		damage_the_middle();
+		open_store();
+		was_cut = cut_short(count, true);
+		open_store();
+		ck_assert(was_cut || !tree_is_damaged(tree));
+		ck_assert_int_eq(tree_accept_loss(tree, NULL), tree_is_damaged(tree));
+		close_store();
+		open_store();
+		ck_assert(is_there("before") && !is_there("behind"));
+		(void)make("writable");
+		close_store();
+	}
+}
+END_TEST
+
+/* ---- Heads that cannot be written ---- */
+
+START_TEST(a_checkpoint_tells_of_each_file_that_it_cannot_make)
+{
+	unsigned told = 0;
+
+	for (uint64_t nth = 1;; nth++) {
+		begin_anew();
+		open_store();
+		ck_assert_int_eq(tree_sync(tree, make("file"), NULL, NULL), 0);
+		sim_disk_fail_own(disk, SIM_CREATE, nth, -EMFILE);
+		const int r = tree_checkpoint(tree, true);
+		const bool failed = sim_disk_failures(disk) > 0;
+		sim_disk_fail_own(disk, SIM_CREATE, 0, 0);
+		ck_assert_uint_le(reports, r == 0);
+		told += reports && last_report.code == -EMFILE &&
+			strstr(last_report.text, "second record");
+		(void)make("more");
+		close_store();
+		if (!failed)
+			break;
+	}
+	ck_assert_uint_gt(told, 0);
+}
+END_TEST
+
+START_TEST(a_new_writer_tells_that_it_cannot_begin_its_log)
+{
+	const struct tree_options options = {.no_flusher = true, .member = true, .report = report};
+
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	sim_disk_fail_own(disk, SIM_CREATE, 1, -EMFILE);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	ck_assert_uint_eq(reports, 1);
+	ck_assert_ptr_nonnull(strstr(last_report.text, strerror(EMFILE)));
+	(void)make("more");
 	close_store();
 }
 END_TEST
@@ -345,6 +503,12 @@ int main(void)
 	tcase_add_loop_test(tcase, data_that_rots_before_its_seal_costs_one_page, 0, 2);
 	tcase_add_test(tcase, changes_count_though_their_file_has_lost_bytes);
 	tcase_add_loop_test(tcase, a_sweep_saves_what_only_the_memory_has_of_a_damaged_log, 0, 2);
+	tcase_add_test(tcase, many_unmounts_leave_few_segments);
+	tcase_add_test(tcase, the_power_fails_during_an_unmount);
+	tcase_add_test(tcase, changes_before_a_damaged_page_count);
+	tcase_add_test(tcase, the_power_fails_while_a_loss_is_accepted);
+	tcase_add_test(tcase, a_checkpoint_tells_of_each_file_that_it_cannot_make);
+	tcase_add_test(tcase, a_new_writer_tells_that_it_cannot_begin_its_log);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
