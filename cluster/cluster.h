@@ -64,10 +64,11 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 		    struct segment_sink *sink);
 /*
  * The writer, when nothing writes to its store any more and all of it is durable here: waits until a majority has everything. Then it
- * hands over to the member that was promoted; or if it LEAVES, to any that can be elected without it. False: no majority has
- * everything.
+ * hands over to the member that was promoted; or if it LEAVES, to any that can be elected without it. One that stays hands
+ * over only after CACHED_MS, for which its kernel still shows what it was told: no name may change elsewhere meanwhile. False: no
+ * majority has everything.
  */
-bool cluster_settle(struct cluster *cluster, bool leaves);
+bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms);
 /* On return nobody uses the store any more. Waits of the keeper end with -ECANCELED. */
 void cluster_detach(struct cluster *cluster);
 

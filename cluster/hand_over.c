@@ -13,6 +13,7 @@ enum {
 	SETTLE_MS = 10000,  /* for the others to get everything */
 	ELECT_MS = 2000,    /* for the heir to ask for this member's vote */
 	PROMOTE_MS = 45000, /* for each of the two members to open its store anew */
+	MEET_MS = 3000,     /* for a member that was the writer a moment ago to be level again */
 	POLL_MS = 10,
 };
 
@@ -78,10 +79,10 @@ static void hand_over(struct cluster *cluster, uint32_t heir)
 		core_hand_over(core, 0); /* it has gone away meanwhile */
 }
 
-bool cluster_settle(struct cluster *cluster, bool leaves)
+bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 {
 	struct core *core = &cluster->core;
-	const uint64_t until_ms = now_ms() + SETTLE_MS;
+	const uint64_t began_ms = now_ms(), until_ms = began_ms + SETTLE_MS;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	const uint32_t wanted = cluster->promoted;
@@ -91,6 +92,8 @@ bool cluster_settle(struct cluster *cluster, bool leaves)
 	callers_wake(cluster);
 	while (core->phase == CORE_LEADS && !is_settled(core, wanted) && core_has_majority(core) &&
 	       now_ms() < until_ms)
+		pause_briefly(cluster);
+	while (wanted != 0 && !leaves && now_ms() <= began_ms + cached_ms)
 		pause_briefly(cluster);
 	const bool leads = core->phase == CORE_LEADS, safe = majority_has_all(core);
 	const uint32_t heir = leads && safe ? find_heir(core, wanted) : 0;
@@ -125,11 +128,23 @@ static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reter
 	return cluster_check_writer(cluster, err);
 }
 
+static void await_ready(struct cluster *cluster, uint32_t node)
+{
+	struct core *core = &cluster->core;
+	const uint64_t until_ms = now_ms() + MEET_MS;
+	const struct peer *peer;
+
+	while (core->phase == CORE_LEADS && (peer = core_peer(core, node)) &&
+	       obstacle(core, peer) && now_ms() < until_ms)
+		pause_briefly(cluster);
+}
+
 static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = now_ms() + PROMOTE_MS;
 
+	await_ready(cluster, node);
 	int r = core->phase >= CORE_GATHERS ? await_writer(cluster, until_ms, err)
 					    : cluster_check_writer(cluster, err);
 	if (r < 0 || node == core->node)

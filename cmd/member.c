@@ -39,6 +39,7 @@
 enum {
 	ROLE_WAIT_MS = 5000, /* for a writer, before a member is mounted that has none */
 	POLL_MS = 10,
+	TICK_MS = 20, /* by which the kernel's timeouts can be late */
 	SETTINGS_SIZE_MAX = 16 << 10,
 	DISK_FAILURES_MAX = 3, /* then a writer ends */
 };
@@ -187,7 +188,7 @@ static bool wait_for_role(const struct self *self)
 static void settle(const struct self *self)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store tells */
-	if (!cluster_settle(self->cluster, !self->serve->kept))
+	if (!cluster_settle(self->cluster, !self->serve->kept, FS_MEMBER_CACHE_MS + TICK_MS))
 		log_warning("'%s' ends, and a majority of its cluster does not have all "
 			    "of it: if another member writes before this one is mounted "
 			    "again, what nobody has synced is lost",

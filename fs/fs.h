@@ -36,6 +36,8 @@ struct request;
 struct uuid;
 
 #define FS_BLOB_SIZE_MAX_DEFAULT ((uint64_t)2 << 30)
+/* For how long the kernel keeps names and attributes on the writer of a cluster, which may be a follower at any time. */
+#define FS_MEMBER_CACHE_MS 1000
 
 /*
  * What the mount shows of a store's cloud and asks it for. Any thread; only FLUSH waits. All are

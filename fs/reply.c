@@ -111,7 +111,7 @@ static uint64_t generation_of(const struct fs *fs, uint64_t id)
 /* What another member changes, the kernel learns of by asking. Nothing makes it forget all that a writer has told it. */
 static double timeout_of(const struct fs *fs, double timeout)
 {
-	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_MAX;
+	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
 
 	return (fs->options.cluster || fs->options.provisional) && timeout > most ? most : timeout;
 }

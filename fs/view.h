@@ -98,7 +98,6 @@ MUST_CHECK int call_process(const struct call *call, pid_t *ret);
 /* For how many seconds the kernel may answer by itself. */
 #define FS_FOREVER 86400.0 /* for what changes only by requests of the kernel */
 #define FS_NEVER 0.0
-#define FS_MEMBER_MAX 1.0 /* on the writer of a cluster, which may be a follower at any time */
 /* For directories whose times the daemon changes. Each path leads through them, so 0 would cost a request for each. */
 #define FS_BRIEFLY 0.02
 

@@ -50,6 +50,19 @@ def a_promoted_member_has_everything_and_takes_changes_at_once():
 
 
 @test
+def a_member_that_writes_again_at_once_shows_nothing_that_its_kernel_has_kept():
+    with patient_cluster() as cluster:
+        first, second = cluster.writer(), cluster.followers()[0]
+        write(first / "log", b"first\n")
+        check_eq((os.path.exists(first / "new"), os.stat(first / "log").st_size), (False, 6), "what the kernel is told")
+        cluster.elect(second)
+        write(second / "new", b"new")
+        write(second / "log", b"first\nsecond\n")
+        cluster.elect(first)
+        check_eq((os.path.exists(first / "new"), os.stat(first / "log").st_size), (True, 13), "what it shows now")
+
+
+@test
 def nothing_acknowledged_is_lost_while_the_writer_goes_round():
     with Cluster() as cluster:
         with Work(cluster) as work:

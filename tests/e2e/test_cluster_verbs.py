@@ -161,15 +161,15 @@ def read_until(terminal, pattern):
 def a_terminal_shows_how_a_member_fills_while_the_writer_works():
     with Cluster(1, network=True) as members, contextlib.ExitStack() as stack:
         writer = members.writer()
-        write(writer / "file", random_bytes(64 * MIB), sync=True)
-        new = members.add(slow=1)
+        write(writer / "file", random_bytes(MIB) * 128, sync=True)
+        new = members.add(slow=0.2)
         cluster("wait", new, "--timeout", "0", ok=1, says=["the time is over"])
         ours, theirs = pty.openpty()
         stack.callback(os.close, ours)
         stack.callback(os.close, theirs)
         with subprocess.Popen([PROTOFS, "cluster", "wait", new], stdout=theirs, stderr=theirs) as waiting:
             try:
-                read_until(ours, rb"copying +\d+ % #*\.+ .* of 6\d")
+                read_until(ours, rb"copying +\d+ % #*\.+ .* of 1\d\d")
                 write(writer / "meanwhile", b"meanwhile", sync=True)
             finally:
                 members.network.slow = {}
