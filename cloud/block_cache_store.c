@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/fd.h"
 #include "base/invariant.h"
 #include "cloud/block_cache.h"
@@ -171,14 +172,10 @@ static void findings_done(struct findings *findings)
 
 static int add_finding(struct findings *findings, const struct cache_file *file, uint64_t used_ns)
 {
-	if (findings->count == findings->capacity) {
-		size_t capacity = findings->capacity ? findings->capacity * 2 : 64;
-		struct found *found = realloc(findings->found, capacity * sizeof(*found));
-		if (!found)
-			return -ENOMEM;
-		findings->found = found;
-		findings->capacity = capacity;
-	}
+	int r = array_reserve(&findings->found, &findings->capacity, findings->count + 1,
+			      sizeof(*findings->found));
+	if (r < 0)
+		return r;
 	struct cache_entry *entry = entry_new(file);
 	if (!entry)
 		return -ENOMEM;

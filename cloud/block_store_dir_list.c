@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/uuid.h"
 #include "cloud/block_key.h"
 #include "cloud/block_store_dir.h"
@@ -37,16 +38,12 @@ static void names_done(struct names *names)
 
 static int names_add(struct names *names, const char *name)
 {
-	if (names->count == names->capacity) {
-		size_t capacity = names->capacity ? names->capacity * 2 : 64;
-		if (capacity > NAMES_MAX)
-			return -E2BIG;
-		void *grown = realloc((void *)names->names, capacity * sizeof(*names->names));
-		if (!grown)
-			return -ENOMEM;
-		names->names = grown;
-		names->capacity = capacity;
-	}
+	if (names->count == NAMES_MAX)
+		return -E2BIG;
+	int r = array_reserve(&names->names, &names->capacity, names->count + 1,
+			      sizeof(*names->names));
+	if (r < 0)
+		return r;
 	char *copy = strdup(name);
 	if (!copy)
 		return -ENOMEM;

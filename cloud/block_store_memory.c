@@ -11,6 +11,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "cloud/block_key.h"
 #include "cloud/cloud.h"
@@ -85,14 +86,10 @@ static int insert(struct memory_store *store, const struct entry *entry)
 {
 	if (entry->head.size > store->size_max - store->size)
 		return -ENOSPC;
-	if (store->count == store->capacity) {
-		size_t capacity = store->capacity ? store->capacity * 2 : 16;
-		struct entry *entries = realloc(store->entries, capacity * sizeof(*entries));
-		if (!entries)
-			return -ENOMEM;
-		store->entries = entries;
-		store->capacity = capacity;
-	}
+	int r = array_reserve(&store->entries, &store->capacity, store->count + 1,
+			      sizeof(*store->entries));
+	if (r < 0)
+		return r;
 	size_t i = lower_bound(store, entry->key);
 	memmove(store->entries + i + 1, store->entries + i,
 		(store->count++ - i) * sizeof(*store->entries));

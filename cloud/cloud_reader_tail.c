@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "cloud/block_cache.h"
 #include "cloud/cloud_reader.h"
 
@@ -140,14 +141,9 @@ static int add(void *arg, const char *text, uint64_t size)
 	if (tail->count == READER_DELTAS_MAX)
 		return reterr_set(listing->err, -EBADMSG, "%s: more than %d deltas of one block",
 				  text, READER_DELTAS_MAX);
-	if (tail->count == listing->capacity) {
-		size_t capacity = listing->capacity ? listing->capacity * 2 : 16;
-		struct delta *deltas = realloc(tail->deltas, capacity * sizeof(*deltas));
-		if (!deltas)
-			return reterr_set(listing->err, -ENOMEM, "no memory to list deltas");
-		tail->deltas = deltas;
-		listing->capacity = capacity;
-	}
+	if (array_reserve(&tail->deltas, &listing->capacity, tail->count + 1,
+			  sizeof(*tail->deltas)) < 0)
+		return reterr_set(listing->err, -ENOMEM, "no memory to list deltas");
 	tail->deltas[tail->count++] =
 		(struct delta){.from = (uint32_t)key.from, .to = (uint32_t)key.to};
 	return 0;

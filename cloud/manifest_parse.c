@@ -5,6 +5,7 @@
 
 #include <yajl/yajl_parse.h>
 
+#include "base/array.h"
 #include "base/hex.h"
 #include "cloud/block_key.h"
 #include "cloud/manifest.h"
@@ -298,15 +299,10 @@ static int add_segment(struct parse *p)
 	struct manifest *m = p->m;
 	if (m->segment_count == MANIFEST_SEGMENTS_MAX)
 		return bad(p, "it lists too many segments");
-	if (m->segment_count == p->capacity) {
-		size_t capacity = p->capacity > 0 ? 2 * p->capacity : 4;
-		void *segments = realloc(m->segments, capacity * sizeof(*m->segments));
-		if (!segments) {
-			p->error = reterr_set(p->err, -ENOMEM, "no memory for a manifest");
-			return 0;
-		}
-		m->segments = segments;
-		p->capacity = capacity;
+	if (array_reserve(&m->segments, &p->capacity, m->segment_count + 1, sizeof(*m->segments)) <
+	    0) {
+		p->error = reterr_set(p->err, -ENOMEM, "no memory for a manifest");
+		return 0;
 	}
 	m->segments[m->segment_count++] = (struct manifest_segment){.length = 0};
 	return 1;

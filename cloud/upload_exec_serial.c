@@ -6,6 +6,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "base/mutation.h"
 #include "cloud/block_key.h"
@@ -432,12 +433,8 @@ static int grow_scan(struct upload_scan *scan)
 		return 0;
 	if (scan->count >= UPLOAD_SEGMENTS_MAX)
 		return -E2BIG;
-	void *segments = realloc(scan->segments, 2 * scan->capacity * sizeof(*scan->segments));
-	if (!segments)
-		return -ENOMEM;
-	scan->segments = segments;
-	scan->capacity *= 2;
-	return 0;
+	return array_reserve(&scan->segments, &scan->capacity, scan->count + 1,
+			     sizeof(*scan->segments));
 }
 
 /*

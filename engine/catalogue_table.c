@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "engine/catalogue_format.h"
 
@@ -15,16 +16,8 @@ void catalogue_table_done(struct catalogue_table *table)
 
 int catalogue_table_reserve(struct catalogue_table *table, size_t more)
 {
-	if (more <= table->capacity - table->count)
-		return 0;
-	size_t capacity = table->capacity * 2 > table->count + more ? table->capacity * 2
-								    : table->count + more;
-	void *records = realloc(table->records, capacity * sizeof(*table->records));
-	if (!records)
-		return -ENOMEM;
-	table->records = records;
-	table->capacity = capacity;
-	return 0;
+	return array_reserve(&table->records, &table->capacity, table->count + more,
+			     sizeof(*table->records));
 }
 
 /* Where NUMBER is or would be. They come in order nearly always, so the end is tried first. */

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "base/slice.h"
 #include "engine/disk.h"
@@ -164,15 +165,8 @@ static size_t child_index(const struct node *dir, const char *name, bool *ret_fo
 
 static int child_reserve(struct node *dir)
 {
-	if (dir->child_count < dir->child_capacity)
-		return 0;
-	size_t capacity = dir->child_capacity ? dir->child_capacity * 2 : 8;
-	struct node **children = realloc((void *)dir->children, capacity * sizeof(struct node *));
-	if (!children)
-		return -ENOMEM;
-	dir->children = children;
-	dir->child_capacity = capacity;
-	return 0;
+	return array_reserve(&dir->children, &dir->child_capacity, dir->child_count + 1,
+			     sizeof(*dir->children));
 }
 
 /* There is room: child_reserve() was called. */

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/mutation.h"
 #include "engine/core.h"
 
@@ -23,14 +24,10 @@ static void lengths_done(struct lengths *lengths)
 
 static int lengths_add(struct lengths *lengths, const struct remote_length *length)
 {
-	if (lengths->count == lengths->capacity) {
-		size_t capacity = lengths->capacity ? lengths->capacity * 2 : 16;
-		struct remote_length *items = realloc(lengths->items, capacity * sizeof(*items));
-		if (!items)
-			return -ENOMEM;
-		lengths->items = items;
-		lengths->capacity = capacity;
-	}
+	int r = array_reserve(&lengths->items, &lengths->capacity, lengths->count + 1,
+			      sizeof(*lengths->items));
+	if (r < 0)
+		return r;
 	lengths->items[lengths->count++] = *length;
 	return 0;
 }

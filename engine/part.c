@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "engine/core.h"
 #include "engine/part_list.h"
 
@@ -35,14 +36,10 @@ void part_unref(struct part *part)
 
 int segment_push_part(struct engine_segment *segment, struct part *part)
 {
-	if (segment->part_count == segment->part_capacity) {
-		size_t capacity = segment->part_capacity ? segment->part_capacity * 2 : 4;
-		struct part **parts = realloc(segment->parts, capacity * sizeof(struct part *));
-		if (!parts)
-			return -ENOMEM;
-		segment->parts = parts;
-		segment->part_capacity = capacity;
-	}
+	int r = array_reserve(&segment->parts, &segment->part_capacity, segment->part_count + 1,
+			      sizeof(*segment->parts));
+	if (r < 0)
+		return r;
 	segment->parts[segment->part_count++] = part;
 	return 0;
 }

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "engine/part_format.h"
 #include "engine/part_scan.h"
 
@@ -24,16 +25,11 @@ static int collect(void *arg, const char *name, bool is_dir)
 
 	if (is_dir || !parse(name, &found))
 		return 0;
-	if (list->count == list->capacity) {
-		size_t capacity = list->capacity ? list->capacity * 2 : 16;
-		if (capacity > PART_LIST_MAX)
-			return -E2BIG;
-		struct part_found *items = realloc(list->items, capacity * sizeof(*items));
-		if (!items)
-			return -ENOMEM;
-		list->items = items;
-		list->capacity = capacity;
-	}
+	if (list->count == PART_LIST_MAX)
+		return -E2BIG;
+	int r = array_reserve(&list->items, &list->capacity, list->count + 1, sizeof(*list->items));
+	if (r < 0)
+		return r;
 	list->items[list->count++] = found;
 	return 0;
 }

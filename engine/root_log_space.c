@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/invariant.h"
 #include "base/mutation.h"
 #include "engine/root_log.h"
@@ -97,16 +98,12 @@ void root_log_keeping_end(struct root_log *log)
 
 int root_log_add_file(struct root_log *log, uint64_t first)
 {
-	if (log->file_count == log->file_capacity) {
-		size_t capacity = log->file_capacity ? log->file_capacity * 2 : 16;
-		if (capacity > ROOT_LOG_FILES_MAX)
-			return -ENFILE;
-		uint64_t *firsts = realloc(log->firsts, capacity * sizeof(*firsts));
-		if (!firsts)
-			return -ENOMEM;
-		log->firsts = firsts;
-		log->file_capacity = capacity;
-	}
+	if (log->file_count == ROOT_LOG_FILES_MAX)
+		return -ENFILE;
+	int r = array_reserve(&log->firsts, &log->file_capacity, log->file_count + 1,
+			      sizeof(*log->firsts));
+	if (r < 0)
+		return r;
 	log->firsts[log->file_count++] = first;
 	return 0;
 }

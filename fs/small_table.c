@@ -4,10 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/invariant.h"
-
-enum { TABLE_CAPACITY_FIRST = 16 };
 
 static uint32_t name_hash(const char *name)
 {
@@ -35,14 +34,10 @@ static void list_remove(struct small_list *list, struct small_entry *entry)
 
 static int list_add(struct small_list *list, const struct small_entry *entry)
 {
-	if (list->count == list->capacity) {
-		size_t capacity = list->capacity ? 2 * list->capacity : TABLE_CAPACITY_FIRST;
-		struct small_entry *grown = reallocarray(list->entries, capacity, sizeof(*grown));
-		if (!grown)
-			return -ENOMEM;
-		list->entries = grown;
-		list->capacity = capacity;
-	}
+	int r = array_reserve(&list->entries, &list->capacity, list->count + 1,
+			      sizeof(*list->entries));
+	if (r < 0)
+		return r;
 	list->entries[list->count++] = *entry;
 	return 0;
 }

@@ -1,0 +1,29 @@
+#include "base/array.h"
+
+#include <errno.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { CAPACITY_MIN = 4 };
+
+int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
+{
+	if (count <= *capacity)
+		return 0;
+	size_t larger = *capacity ? 2 * *capacity : CAPACITY_MIN;
+	if (larger < count)
+		larger = count;
+	if (larger > SIZE_MAX / item_size)
+		return -ENOMEM;
+
+	/* The pointer has its own type, so it is copied and not cast. */
+	void *items;
+	memcpy(&items, array, sizeof(items));
+	items = realloc(items, larger * item_size);
+	if (!items)
+		return -ENOMEM;
+	memcpy(array, &items, sizeof(items));
+	*capacity = larger;
+	return 0;
+}
