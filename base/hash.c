@@ -64,14 +64,7 @@ struct hash hash_stream_sum(const struct hash_stream *stream)
 
 char *hash_format(const struct hash *hash, char text[static HASH_TEXT_LENGTH + 1])
 {
-	static const char hex[] = "0123456789abcdef";
-
-	for (unsigned i = 0; i < HASH_SIZE; i++) {
-		text[2 * i] = hex[hash->bytes[i] >> 4];
-		text[2 * i + 1] = hex[hash->bytes[i] & 15];
-	}
-	text[HASH_TEXT_LENGTH] = '\0';
-	return text;
+	return hex_format(hash->bytes, HASH_SIZE, text);
 }
 
 int hash_parse(const char *text, struct hash *ret)

@@ -16,6 +16,12 @@ static inline int hex_digit(char c)
 	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
+/* The same, also of a capital. */
+static inline int hex_digit_any(char c)
+{
+	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : hex_digit(c);
+}
+
 /* The SIZE digits of TEXT, which need not end there. -EINVAL they are no bytes, or more than DATA_SIZE. */
 MUST_CHECK static inline int hex_parse(const char *text, size_t size, uint8_t *data,
 				       size_t data_size)
@@ -29,6 +35,19 @@ MUST_CHECK static inline int hex_parse(const char *text, size_t size, uint8_t *d
 		data[i] = (uint8_t)(high << 4 | low);
 	}
 	return 0;
+}
+
+/* Writes 2 * SIZE digits and a NUL; returns TEXT. */
+static inline char *hex_format(const uint8_t *data, size_t size, char *text)
+{
+	static const char digits[] = "0123456789abcdef";
+
+	for (size_t i = 0; i < size; i++) {
+		text[2 * i] = digits[data[i] >> 4];
+		text[2 * i + 1] = digits[data[i] & 15];
+	}
+	text[2 * size] = '\0';
+	return text;
 }
 
 #endif

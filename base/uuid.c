@@ -5,6 +5,8 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "base/hex.h"
+
 int uuid_random(struct uuid *ret)
 {
 	struct uuid uuid;
@@ -40,34 +42,34 @@ static bool is_dash(unsigned position)
 	return position == 8 || position == 13 || position == 18 || position == 23;
 }
 
-static int nibble(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	return -1;
-}
-
-int uuid_parse(const char *text, struct uuid *ret)
+int uuid_take(const char **text, struct uuid *ret)
 {
 	struct uuid uuid = {{0}};
 	unsigned digits = 0;
 
 	for (unsigned i = 0; i < UUID_TEXT_LENGTH; i++) {
 		if (is_dash(i)) {
-			if (text[i] != '-')
+			if ((*text)[i] != '-')
 				return -EINVAL;
 			continue;
 		}
-		int value = nibble(text[i]); /* stops at a NUL: it is no digit */
+		int value = hex_digit((*text)[i]); /* stops at a NUL: it is no digit */
 		if (value < 0)
 			return -EINVAL;
 		uint8_t *byte = &uuid.bytes[digits / 2];
 		*byte = (uint8_t)(*byte << 4 | value);
 		digits++;
 	}
-	if (text[UUID_TEXT_LENGTH] != '\0')
+	*text += UUID_TEXT_LENGTH;
+	*ret = uuid;
+	return 0;
+}
+
+int uuid_parse(const char *text, struct uuid *ret)
+{
+	struct uuid uuid;
+
+	if (uuid_take(&text, &uuid) < 0 || *text != '\0')
 		return -EINVAL;
 	*ret = uuid;
 	return 0;

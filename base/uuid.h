@@ -32,6 +32,9 @@ static inline bool uuid_is_ordered(const struct uuid *uuid)
 /* TEXT must be exactly the canonical form, lower-case: anything else is -EINVAL. */
 PROTOFS_API MUST_CHECK int uuid_parse(const char *text, struct uuid *ret);
 
+/* The same at the beginning of *TEXT, which then points behind the UUID. Looks at 36 characters at most. */
+MUST_CHECK int uuid_take(const char **text, struct uuid *ret);
+
 /* What people and other programs type: capitals are taken, too, and a UUID without its dashes. */
 MUST_CHECK int uuid_parse_typed(const char *text, struct uuid *ret);
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/digits.h"
 #include "base/invariant.h"
 
 /* Moves TEXT behind EXPECTED, or leaves it. */
@@ -20,32 +21,8 @@ static bool skip(const char **text, const char *expected)
 /* Exactly DIGITS digits, of a number up to MAX. */
 static bool take_number(const char **text, unsigned digits, uint64_t max, uint64_t *ret)
 {
-	uint64_t value = 0;
-	for (unsigned i = 0; i < digits; i++) {
-		char c = (*text)[i];
-		if (c < '0' || c > '9')
-			return false;
-		uint64_t digit = (uint64_t)(c - '0');
-		if (value > (max - digit) / 10)
-			return false;
-		value = value * 10 + digit;
-	}
-	*text += digits;
-	*ret = value;
-	return true;
-}
-
-static bool take_uuid(const char **text, struct uuid *ret)
-{
-	char copy[UUID_TEXT_LENGTH + 1];
-	if (strnlen(*text, UUID_TEXT_LENGTH) != UUID_TEXT_LENGTH)
-		return false;
-	memcpy(copy, *text, UUID_TEXT_LENGTH);
-	copy[UUID_TEXT_LENGTH] = '\0';
-	if (uuid_parse(copy, ret) < 0)
-		return false;
-	*text += UUID_TEXT_LENGTH;
-	return true;
+	const char *begin = *text;
+	return digits_take(text, ret) == 0 && *text == begin + digits && *ret <= max;
 }
 
 static bool take_range(const char **text, struct block_key *key)
@@ -59,7 +36,7 @@ static bool take_key(const char **text, struct block_key *key)
 {
 	const unsigned digits = BLOCK_KEY_POSITION_DIGITS;
 	if (skip(text, BLOCK_KEY_SEGMENTS)) {
-		if (!take_uuid(text, &key->segment) || !skip(text, "/") ||
+		if (uuid_take(text, &key->segment) < 0 || !skip(text, "/") ||
 		    !take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position))
 			return false;
 		key->kind = BLOCK_KEY_BLOCK;

@@ -25,6 +25,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/invariant.h"
@@ -341,9 +342,8 @@ static struct block_head head_of(int fd, const struct stat *st)
 
 	n = fgetxattr(fd, XATTR_FIRST_FRAME, text, HASH_TEXT_LENGTH);
 	text[n > 0 ? n : 0] = '\0';
-	char *end;
-	uint64_t first = strtoull(text, &end, 10);
-	if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && first < head.size)
+	uint64_t first;
+	if (digits_parse(text, &first) == 0 && first < head.size)
 		head.first_frame = first;
 	return head;
 }

@@ -11,6 +11,7 @@
 #include <openssl/evp.h>
 
 #include "base/hash.h"
+#include "base/hex.h"
 #include "cloud/block_key.h"
 #include "cloud/block_store_s3.h"
 
@@ -78,9 +79,7 @@ static bool md5_differs(const char *etag, const void *data, size_t size)
 	EVP_MD_free(md5);
 	if (!done)
 		return false;
-	for (unsigned i = 0; i < 16; i++)
-		(void)snprintf(text + 2 * i, sizeof(text) - 2 * i, "%02x", sum[i]);
-	return strcasecmp(text, etag) != 0;
+	return strcasecmp(hex_format(sum, 16, text), etag) != 0;
 }
 
 int s3_store_get(struct block_store *base, const char *key, void *data, size_t size_max,

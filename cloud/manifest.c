@@ -8,6 +8,8 @@
 
 #include <yajl/yajl_gen.h>
 
+#include "base/hex.h"
+
 /* One text under way. yajl remembers its first failure, so that only the end is judged. */
 struct print {
 	yajl_gen gen;
@@ -60,14 +62,8 @@ static void put_hash(struct print *p, const char *name, const struct hash *hash)
 
 static void put_hex(struct print *p, const char *name, const uint8_t *data, size_t size)
 {
-	static const char digits[] = "0123456789abcdef";
 	char text[2 * SOURCE_ROOT_PAYLOAD_MAX + 1];
-	for (size_t i = 0; i < size; i++) {
-		text[2 * i] = digits[data[i] >> 4];
-		text[2 * i + 1] = digits[data[i] & 15];
-	}
-	text[2 * size] = '\0';
-	put_string(p, name, text);
+	put_string(p, name, hex_format(data, size, text));
 }
 
 /* The members of roots/<seq> in a mount, and the payload. */

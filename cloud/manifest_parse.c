@@ -223,12 +223,8 @@ static bool take_hex(const unsigned char *text, size_t size, uint8_t *data, size
 
 static bool take_uuid(const unsigned char *text, size_t size, struct uuid *ret)
 {
-	char copy[UUID_TEXT_LENGTH + 1];
-	if (size != UUID_TEXT_LENGTH)
-		return false;
-	memcpy(copy, text, size);
-	copy[size] = '\0';
-	return uuid_parse(copy, ret) == 0;
+	const char *at = (const char *)text;
+	return size == UUID_TEXT_LENGTH && uuid_take(&at, ret) == 0;
 }
 
 static bool take_hash(const unsigned char *text, size_t size, struct hash *ret)

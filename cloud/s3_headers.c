@@ -6,6 +6,8 @@
 
 #include <curl/curl.h>
 
+#include "base/digits.h"
+
 enum { VALUE_MAX = 256 };
 
 void s3_headers_init(struct s3_headers *headers)
@@ -17,33 +19,6 @@ bool s3_region_valid(const char *region)
 {
 	size_t length = strspn(region, "abcdefghijklmnopqrstuvwxyz0123456789-");
 	return length > 0 && length < S3_REGION_SIZE && region[length] == '\0';
-}
-
-/* Digits and nothing else. */
-static bool take_number(const char **text, uint64_t *ret)
-{
-	uint64_t value = 0;
-	const char *at = *text;
-	for (; *at >= '0' && *at <= '9'; at++) {
-		uint64_t digit = (uint64_t)(*at - '0');
-		if (value > (UINT64_MAX - digit) / 10)
-			return false;
-		value = value * 10 + digit;
-	}
-	if (at == *text)
-		return false;
-	*text = at;
-	*ret = value;
-	return true;
-}
-
-static bool whole_number(const char *text, uint64_t *ret)
-{
-	uint64_t value;
-	if (!take_number(&text, &value) || *text != '\0')
-		return false;
-	*ret = value;
-	return true;
 }
 
 /* A date of HTTP, in seconds since 1970; 0 if it is none. */
@@ -65,10 +40,10 @@ static void take_range(struct s3_headers *headers, const char *value)
 	if (strncasecmp(value, "bytes ", 6) != 0)
 		return;
 	value += 6;
-	if (!take_number(&value, &first) || *value++ != '-' || !take_number(&value, &last) ||
+	if (digits_take(&value, &first) < 0 || *value++ != '-' || digits_take(&value, &last) < 0 ||
 	    *value++ != '/' || first > last)
 		return;
-	if (strcmp(value, "*") != 0 && (!whole_number(value, &total) || total <= last))
+	if (strcmp(value, "*") != 0 && (digits_parse(value, &total) < 0 || total <= last))
 		return;
 	headers->has_range = true;
 	headers->range_first = first;
@@ -94,7 +69,7 @@ static void take_etag(struct s3_headers *headers, const char *value)
 
 static void take_retry_after(struct s3_headers *headers, const char *value)
 {
-	if (!whole_number(value, &headers->retry_after_s))
+	if (digits_parse(value, &headers->retry_after_s) < 0)
 		headers->retry_at_s = date_of(value);
 }
 
@@ -104,7 +79,7 @@ static void take_metadata(struct s3_headers *headers, const char *name, const ch
 		headers->has_hash = strlen(value) == HASH_TEXT_LENGTH &&
 				    hash_parse(value, &headers->hash) == 0;
 	else if (strcasecmp(name, "first-frame") == 0 &&
-		 !whole_number(value, &headers->first_frame))
+		 digits_parse(value, &headers->first_frame) < 0)
 		headers->first_frame = BLOCK_NO_FRAME;
 }
 
@@ -129,7 +104,7 @@ static void take_field(struct s3_headers *headers, const char *name, const char 
 	if (strncasecmp(name, "x-amz-", 6) == 0)
 		take_amazon(headers, name + 6, value);
 	else if (strcasecmp(name, "content-length") == 0)
-		headers->has_length = whole_number(value, &headers->length);
+		headers->has_length = digits_parse(value, &headers->length) == 0;
 	else if (strcasecmp(name, "transfer-encoding") == 0)
 		headers->chunked = strcasecmp(value, "chunked") == 0;
 	else if (strcasecmp(name, "content-range") == 0)
@@ -155,7 +130,7 @@ static void take_status(struct s3_headers *headers, const char *line)
 	if (!at)
 		return;
 	at++;
-	if (take_number(&at, &status) && status >= 100 && status <= 999)
+	if (digits_take(&at, &status) == 0 && status >= 100 && status <= 999)
 		headers->status = (unsigned)status;
 }
 

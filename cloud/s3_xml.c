@@ -6,6 +6,8 @@
 
 #include <expat.h>
 
+#include "base/digits.h"
+#include "base/hex.h"
 #include "base/invariant.h"
 
 enum {
@@ -281,15 +283,6 @@ struct s3_xml_list {
 	uint64_t size;
 };
 
-static int hex_digit(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 /* In place. False: a percent sign without its two digits, or an encoded NUL. */
 static bool decode(char *text)
 {
@@ -299,28 +292,14 @@ static bool decode(char *text)
 			*to++ = *text++;
 			continue;
 		}
-		int high = hex_digit(text[1]);
-		int low = high < 0 ? -1 : hex_digit(text[2]);
+		int high = hex_digit_any(text[1]);
+		int low = high < 0 ? -1 : hex_digit_any(text[2]);
 		if (low < 0 || (high == 0 && low == 0))
 			return false;
 		*to++ = (char)(high * 16 + low);
 		text += 3;
 	}
 	*to = '\0';
-	return true;
-}
-
-static bool parse_size(const char *text, uint64_t *ret)
-{
-	uint64_t value = 0;
-	if (*text == '\0')
-		return false;
-	for (; *text; text++) {
-		if (*text < '0' || *text > '9' || value > (UINT64_MAX - 9) / 10)
-			return false;
-		value = value * 10 + (uint64_t)(*text - '0');
-	}
-	*ret = value;
 	return true;
 }
 
@@ -346,7 +325,7 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 		copy_text(list->key, sizeof(list->key), text);
 		list->has_key = true;
 	} else if (is_name(&list->reader, 3, "Size")) {
-		list->has_size = parse_size(text, &list->size);
+		list->has_size = digits_parse(text, &list->size) == 0;
 	}
 	return 0;
 }

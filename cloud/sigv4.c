@@ -9,6 +9,7 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
+#include "base/hex.h"
 #include "base/invariant.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
@@ -22,23 +23,13 @@ enum {
 	SCRATCH_MAX = 64 << 10, /* a canonical request */
 };
 
-static void hex_of(const uint8_t *bytes, size_t size, char *ret)
-{
-	static const char digits[] = "0123456789abcdef";
-	for (size_t i = 0; i < size; i++) {
-		ret[2 * i] = digits[bytes[i] >> 4];
-		ret[2 * i + 1] = digits[bytes[i] & 15];
-	}
-	ret[2 * size] = '\0';
-}
-
 int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE])
 {
 	uint8_t sum[SHA256_SIZE];
 	/* SHA-256 of memory fails for want of memory only. */
 	if (EVP_Digest(data, size, sum, NULL, EVP_sha256(), NULL) != 1)
 		return -ENOMEM;
-	hex_of(sum, sizeof(sum), ret);
+	hex_format(sum, sizeof(sum), ret);
 	return 0;
 }
 
@@ -345,7 +336,7 @@ int sigv4_authorization(const struct sigv4_request *request, const struct sigv4_
 		OPENSSL_cleanse(key, sizeof(key));
 		return r;
 	}
-	hex_of(key, sizeof(key), signature);
+	hex_format(key, sizeof(key), signature);
 
 	r = headers_init(&headers, request);
 	if (r == 0)

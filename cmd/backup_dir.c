@@ -14,6 +14,7 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
+#include "base/hex.h"
 #include "cloud/block_key.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
@@ -324,14 +325,14 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 /* As the mount shows it, with what only a backup needs behind it. */
 static int print_root(const struct engine_root *root, struct buf *ret)
 {
+	char payload[2 * sizeof(root->payload) + 1];
+
 	int r = root_text_print(root, ret);
 	if (r < 0 || root->payload_size == 0)
 		return r;
 	ret->size -= strlen("}\n");
-	r = buf_append_text(ret, ", \"payload\": \"");
-	for (size_t i = 0; r == 0 && i < root->payload_size; i++)
-		r = buf_printf(ret, "%02x", root->payload[i]);
-	return r < 0 ? r : buf_append_text(ret, "\"}\n");
+	return buf_printf(ret, ", \"payload\": \"%s\"}\n",
+			  hex_format(root->payload, root->payload_size, payload));
 }
 
 /* In place of the end of TEXT, or as all of it. */
@@ -376,12 +377,7 @@ static char *file_name(const struct uuid *segment, const char *suffix, char name
 
 static bool parse_name(const char *name, const char *suffix, struct uuid *ret)
 {
-	char uuid[UUID_TEXT_LENGTH + 1] = "";
-
-	if (strlen(name) < UUID_TEXT_LENGTH || strcmp(name + UUID_TEXT_LENGTH, suffix) != 0)
-		return false;
-	memcpy(uuid, name, UUID_TEXT_LENGTH);
-	return uuid_parse(uuid, ret) == 0;
+	return uuid_take(&name, ret) == 0 && strcmp(name, suffix) == 0;
 }
 
 int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segment,

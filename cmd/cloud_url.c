@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/hex.h"
 
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file:";
@@ -24,11 +25,6 @@ bool cloud_url_has_password(const char *url)
 	const char *at = authority ? strchr(authority, '@') : NULL;
 	const char *path = authority ? strchr(authority + 3, '/') : NULL;
 	return at && (!path || at < path);
-}
-
-static int digit(char c)
-{
-	return isdigit((unsigned char)c) ? c - '0' : tolower((unsigned char)c) - 'a' + 10;
 }
 
 /* %20 and the like; %00 would end the text. */
@@ -55,7 +51,7 @@ static void decode(char *path)
 
 	for (const char *at = path; *at; at++) {
 		bool escape = is_escape(at);
-		*to++ = escape ? (char)(digit(at[1]) << 4 | digit(at[2])) : *at;
+		*to++ = escape ? (char)(hex_digit_any(at[1]) * 16 + hex_digit_any(at[2])) : *at;
 		at += escape ? 2 : 0;
 	}
 	*to = '\0';

@@ -15,6 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "cmd/text.h"
 
 extern char **environ;
@@ -57,7 +58,7 @@ static uid_t user_of(char *options)
 
 	for (; option; option = strtok_r(NULL, ",", &rest))
 		if (strncmp(option, name, strlen(name)) == 0 &&
-		    text_parse_u64(option + strlen(name), &user) == 0 && user < MOUNTINFO_NOBODY)
+		    digits_parse(option + strlen(name), &user) == 0 && user < MOUNTINFO_NOBODY)
 			return (uid_t)user;
 	return MOUNTINFO_NOBODY;
 }

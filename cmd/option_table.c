@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/digits.h"
 #include "cloud/cloud.h"
 #include "cmd/cloud_url.h"
 #include "cmd/options.h"
@@ -277,10 +278,10 @@ static int set_owner(const struct option_row *option, struct option_owner *owner
 {
 	uint64_t id = UINT64_MAX;
 
-	if (text_parse_u64(value, &id) < 0 && option->kind == OPTION_USER) {
+	if (digits_parse(value, &id) < 0 && option->kind == OPTION_USER) {
 		const struct passwd *user = getpwnam(value);
 		id = user ? user->pw_uid : id;
-	} else if (text_parse_u64(value, &id) < 0) {
+	} else if (digits_parse(value, &id) < 0) {
 		const struct group *group = getgrnam(value);
 		id = group ? group->gr_gid : id;
 	}

@@ -6,6 +6,7 @@
 
 #include <protofs/clock.h>
 
+#include "base/digits.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/store.h"
@@ -47,7 +48,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'k':
 		prune->keep = arg;
-		if (text_parse_u64(arg, &prune->keep_count) == 0) {
+		if (digits_parse(arg, &prune->keep_count) == 0) {
 			if (prune->keep_count == 0)
 				argp_error(state,
 					   "the newest root is always kept: N is 1 at least");

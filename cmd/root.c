@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/digits.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/print.h"
@@ -56,7 +57,7 @@ static void take_argument(struct argp_state *state, char *arg)
 		return;
 	case ACTION_SHOW:
 	case ACTION_ROLLBACK:
-		if (text_parse_u64(arg, &root->seq) < 0 || root->seq == 0)
+		if (digits_parse(arg, &root->seq) < 0 || root->seq == 0)
 			argp_error(state, "'%s' is no number of a root: they begin with 1", arg);
 		return;
 	case ACTION_NONE:
@@ -77,7 +78,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 		root->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
 		return 0;
 	case 'e':
-		if (text_parse_u64(arg, &root->expected) < 0 ||
+		if (digits_parse(arg, &root->expected) < 0 ||
 		    root->expected == ENGINE_ROOT_EXPECT_ANY)
 			argp_error(state, "'%s' is no number of a root", arg);
 		return 0;

@@ -6,6 +6,7 @@
 
 #include <yajl/yajl_tree.h>
 
+#include "base/digits.h"
 #include "base/hex.h"
 #include "cmd/text.h"
 #include "engine/engine.h"
@@ -28,7 +29,7 @@ static int number_of(yajl_val tree, const char *name, uint64_t *ret)
 {
 	const char *path[] = {name, NULL};
 	yajl_val value = yajl_tree_get(tree, path, yajl_t_number);
-	return value ? text_parse_u64(YAJL_GET_NUMBER(value), ret) : -ENOENT;
+	return value ? digits_parse(YAJL_GET_NUMBER(value), ret) : -ENOENT;
 }
 
 static int fill(yajl_val tree, struct engine_root *root)

@@ -7,37 +7,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/digits.h"
 #include "engine/engine.h"
-
-int text_take_digits(const char **text, uint64_t *ret)
-{
-	const char *at = *text;
-	uint64_t value = 0;
-
-	if (*at < '0' || *at > '9')
-		return -EINVAL;
-	for (; *at >= '0' && *at <= '9'; at++) {
-		uint64_t digit = (uint64_t)(*at - '0');
-		if (value > (UINT64_MAX - digit) / 10)
-			return -ERANGE;
-		value = value * 10 + digit;
-	}
-	*text = at;
-	*ret = value;
-	return 0;
-}
-
-int text_parse_u64(const char *text, uint64_t *ret)
-{
-	uint64_t value;
-	int r = text_take_digits(&text, &value);
-	if (r < 0)
-		return r;
-	if (*text)
-		return -EINVAL;
-	*ret = value;
-	return 0;
-}
 
 int text_parse_time(const char *text, uint64_t *ret_ns)
 {
@@ -89,7 +60,7 @@ int text_parse_pointer(const char *text, struct engine_pointer *ret)
 	if (r < 0)
 		return r;
 	text += length + 1;
-	r = text_take_digits(&text, &pointer.offset);
+	r = digits_take(&text, &pointer.offset);
 	if (r < 0)
 		return r;
 	if (*text && strcmp(text, ".json") != 0 && strcmp(text, ".frame") != 0)

@@ -1,5 +1,5 @@
 /*
- * What users and other programs type and read: counts, pointers, times; value.h reads numbers with units.
+ * What users and other programs type and read: pointers and times. value.h reads numbers with units.
  * Parsers take the whole text or nothing: -EINVAL what it is not, -ERANGE what does not fit.
  */
 #ifndef PROTOFS_CMD_TEXT_H
@@ -11,12 +11,6 @@
 #include "base/uuid.h"
 
 struct engine_pointer;
-
-/* Takes the digits at *TEXT, one at least, and moves it behind them. */
-MUST_CHECK int text_take_digits(const char **text, uint64_t *ret);
-
-/* Decimal digits only: no sign, no space, no prefix. */
-MUST_CHECK int text_parse_u64(const char *text, uint64_t *ret);
 
 /* What utc_format() of fs/utc.h writes, with 0 to 9 digits behind the second. */
 MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/digits.h"
 #include "cmd/text.h"
 
 enum { PRINTED_SIZE = 32 };
@@ -111,7 +112,7 @@ static uint64_t factor_of(enum value_unit unit, const char *name)
  */
 static int take_number(const char **text, uint64_t *ret_whole, unsigned *ret_hundredths)
 {
-	int r = text_take_digits(text, ret_whole);
+	int r = digits_take(text, ret_whole);
 	const char *at = *text;
 
 	*ret_hundredths = 0;

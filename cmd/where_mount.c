@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/digits.h"
 #include "base/fd.h"
 #include "cmd/io.h"
 #include "cmd/store.h"
@@ -44,13 +45,9 @@ static int mounted_close(struct where *where, struct reterr *err)
 static uint64_t durable_bytes(const char *text, uint64_t otherwise)
 {
 	const char *digits = strpbrk(text, "0123456789");
-	uint64_t value = 0;
+	uint64_t value;
 
-	if (!digits)
-		return otherwise;
-	for (; *digits >= '0' && *digits <= '9' && value < UINT64_MAX / 16; digits++)
-		value = value * 10 + (uint64_t)(*digits - '0');
-	return value;
+	return digits && digits_take(&digits, &value) == 0 ? value : otherwise;
 }
 
 /* Fills FOUND, whose UUID is given. */

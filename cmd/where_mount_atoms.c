@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "base/fd.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
@@ -158,7 +159,7 @@ int where_mount_atoms(struct where *where, const struct uuid *segment, where_ato
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t offset;
 		struct stat st;
-		if (text_parse_u64(entry->d_name, &offset) < 0)
+		if (digits_parse(entry->d_name, &offset) < 0)
 			continue;
 		if (fstatat(dirfd(directory), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 			return where_mount_failed(mounted, -errno, entry->d_name, err);

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/digits.h"
 #include "base/fd.h"
 #include "cmd/io.h"
 #include "cmd/root_parse.h"
@@ -38,7 +39,7 @@ int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_la
 		return where_mount_failed(mounted, -errno, "roots", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t seq;
-		if (text_parse_u64(entry->d_name, &seq) < 0 || seq == 0)
+		if (digits_parse(entry->d_name, &seq) < 0 || seq == 0)
 			continue;
 		if (first == 0 || seq < first)
 			first = seq;

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/hex.h"
 #include "base/mutation.h"
 #include "engine/disk_posix.h"
 
@@ -169,15 +170,6 @@ int posix_lock(struct disk *base, bool exclusive, struct reterr *err)
 	return 0;
 }
 
-static int nibble(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	return -1;
-}
-
 /* 16 bytes in hexadecimal, as the file PATH has them. OUT stays as it is if there are none, or if we may not read them. */
 static void read_id(const char *path, uint8_t out[static 16])
 {
@@ -187,7 +179,7 @@ static void read_id(const char *path, uint8_t out[static 16])
 
 	(void)read_text(AT_FDCWD, path, text, sizeof(text));
 	for (const char *c = text; *c && digits < 2 * sizeof(id); c++) {
-		int value = nibble((char)tolower((unsigned char)*c));
+		int value = hex_digit_any(*c);
 		if (*c == '-')
 			continue;
 		if (value < 0)

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/digits.h"
 #include "base/invariant.h"
 #include "base/slice.h"
 
@@ -87,17 +88,10 @@ void part_path(enum part_file file, const struct uuid *segment, uint64_t start,
 
 int part_name_parse(const char *name, const char *suffix, uint64_t *ret_start)
 {
-	uint64_t start = 0;
+	const char *rest = name;
+	uint64_t start;
 
-	for (unsigned i = 0; i < 20; i++) {
-		if (name[i] < '0' || name[i] > '9')
-			return -EINVAL;
-		unsigned digit = (unsigned)(name[i] - '0');
-		if (start > (UINT64_MAX - digit) / 10)
-			return -EINVAL;
-		start = start * 10 + digit;
-	}
-	if (strcmp(name + 20, suffix) != 0)
+	if (digits_take(&rest, &start) < 0 || rest != name + 20 || strcmp(rest, suffix) != 0)
 		return -EINVAL;
 	*ret_start = start;
 	return 0;

@@ -81,6 +81,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/digits.h"
 #include "base/invariant.h"
 #include "base/le.h"
 #include "base/mutation.h"
@@ -235,17 +236,10 @@ char *root_log_path(uint64_t first, char path[static ROOT_LOG_PATH_SIZE])
 
 int root_log_parse_name(const char *name, uint64_t *ret)
 {
-	if (strlen(name) != ROOT_LOG_NAME_LENGTH)
+	uint64_t value;
+
+	if (strlen(name) != ROOT_LOG_NAME_LENGTH || digits_parse(name, &value) < 0)
 		return -EINVAL;
-	uint64_t value = 0;
-	for (; *name; name++) {
-		if (*name < '0' || *name > '9')
-			return -EINVAL;
-		uint64_t digit = (uint64_t)(*name - '0');
-		if (value > (UINT64_MAX - digit) / 10)
-			return -EINVAL;
-		value = value * 10 + digit;
-	}
 	if (value == 0 || value > ROOT_LOG_SEQ_MAX)
 		return -EINVAL;
 	*ret = value;

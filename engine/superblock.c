@@ -47,6 +47,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/hex.h"
 #include "base/invariant.h"
 #include "base/le.h"
 #include "engine/engine.h"
@@ -191,21 +192,15 @@ static int format_time(uint64_t time_ns, struct buf *conf)
 
 enum { ID_TEXT_SIZE = 33 };
 
-static void format_id(const uint8_t id[static 16], char text[static ID_TEXT_SIZE])
-{
-	for (size_t i = 0; i < 16; i++)
-		(void)snprintf(text + 2 * i, 3, "%02x", id[i]);
-}
-
 static int write_conf(struct disk *disk, const struct superblock *sb)
 {
 	CLEANUP(buf_done) struct buf conf = {.max = CONF_SIZE_MAX};
 	char store[UUID_TEXT_LENGTH + 1];
 	char machine[ID_TEXT_SIZE], volume[ID_TEXT_SIZE], hardware[ID_TEXT_SIZE];
 
-	format_id(sb->identity.machine, machine);
-	format_id(sb->identity.volume, volume);
-	format_id(sb->identity.hardware, hardware);
+	hex_format(sb->identity.machine, sizeof(sb->identity.machine), machine);
+	hex_format(sb->identity.volume, sizeof(sb->identity.volume), volume);
+	hex_format(sb->identity.hardware, sizeof(sb->identity.hardware), hardware);
 
 	int r = buf_printf(
 		&conf,

@@ -1,24 +1,16 @@
 #include "fs/decimal.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
+#include "base/digits.h"
+
 int decimal_take(const char **text, uint64_t *ret)
 {
-	const char *at = *text;
-	uint64_t value = 0;
-
-	if (*at < '0' || *at > '9' || (at[0] == '0' && at[1] >= '0' && at[1] <= '9'))
+	if ((*text)[0] == '0' && isdigit((unsigned char)(*text)[1]))
 		return -EINVAL;
-	for (; *at >= '0' && *at <= '9'; at++) {
-		unsigned digit = (unsigned)(*at - '0');
-		if (value > (UINT64_MAX - digit) / 10)
-			return -EINVAL;
-		value = value * 10 + digit;
-	}
-	*text = at;
-	*ret = value;
-	return 0;
+	return digits_take(text, ret) < 0 ? -EINVAL : 0;
 }
 
 int decimal_parse(const char *text, uint64_t *ret)

@@ -42,13 +42,8 @@ int wish_parse(const char *target, struct wish *ret)
 		return -EINVAL;
 	target += sizeof(atoms) - 1;
 
-	char uuid[UUID_TEXT_LENGTH + 1] = {0};
-	if (strnlen(target, UUID_TEXT_LENGTH + 1) <= UUID_TEXT_LENGTH ||
-	    target[UUID_TEXT_LENGTH] != '/')
-		return -EINVAL;
-	memcpy(uuid, target, UUID_TEXT_LENGTH);
-	if (uuid_parse(uuid, &wish.pointer.segment) < 0 ||
-	    decimal_parse(target + UUID_TEXT_LENGTH + 1, &wish.pointer.offset) < 0 ||
+	if (uuid_take(&target, &wish.pointer.segment) < 0 || *target != '/' ||
+	    decimal_parse(target + 1, &wish.pointer.offset) < 0 ||
 	    wish.pointer.offset > NODE_OFFSET_MAX)
 		return -EINVAL;
 	*ret = wish;

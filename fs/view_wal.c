@@ -61,18 +61,10 @@ static void wal_entry(struct call *call, const struct engine_segment_info *info,
 
 int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_face)
 {
-	char text[UUID_TEXT_LENGTH + 1];
-	size_t length = strlen(name);
-
-	*ret_face = NODE_FACE_WAL;
-	if (length == UUID_TEXT_LENGTH + strlen(wal_sum_suffix) &&
-	    strcmp(name + UUID_TEXT_LENGTH, wal_sum_suffix) == 0)
-		*ret_face = NODE_FACE_SUM;
-	else if (length != UUID_TEXT_LENGTH)
+	if (uuid_take(&name, ret_uuid) < 0 || (*name && strcmp(name, wal_sum_suffix) != 0))
 		return -ENOENT;
-	memcpy(text, name, UUID_TEXT_LENGTH);
-	text[UUID_TEXT_LENGTH] = '\0';
-	return uuid_parse(text, ret_uuid) < 0 ? -ENOENT : 0;
+	*ret_face = *name ? NODE_FACE_SUM : NODE_FACE_WAL;
+	return 0;
 }
 
 static bool wal_has_in(const struct call *call)

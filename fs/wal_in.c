@@ -32,6 +32,7 @@
 #include "fs/space.h"
 #include "fs/sum_file.h"
 #include "fs/view.h"
+#include "fs/view_wal.h"
 #include "fs/wal_entered.h"
 
 enum { NAMES_MAX = 8192 };
@@ -51,19 +52,6 @@ static struct wal_in *wal_in_of(const struct fs *fs)
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-/* NAME is `<uuid>` or `<uuid>.sum`; -EINVAL any other: a tool renames it, or it is dropped. */
-MUST_CHECK static int name_parse(const char *name, struct uuid *ret)
-{
-	char text[UUID_TEXT_LENGTH + 1] = {0};
-	if (strnlen(name, UUID_TEXT_LENGTH) < UUID_TEXT_LENGTH)
-		return -EINVAL;
-	memcpy(text, name, UUID_TEXT_LENGTH);
-	name += UUID_TEXT_LENGTH;
-	if (*name != '\0' && strcmp(name, sum_suffix) != 0)
-		return -EINVAL;
-	return uuid_parse(text, ret);
-}
-
 enum { SUM_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(sum_suffix) };
 
 static char *sum_name(const struct uuid *uuid, char name[static SUM_NAME_SIZE])
@@ -76,12 +64,10 @@ static char *sum_name(const struct uuid *uuid, char name[static SUM_NAME_SIZE])
 /* Copying tools write under names of their own and rename; these hold the final one. */
 static bool holds_uuid(const char *name)
 {
-	char text[UUID_TEXT_LENGTH + 1] = {0};
 	struct uuid uuid;
 
-	for (; strnlen(name, UUID_TEXT_LENGTH) == UUID_TEXT_LENGTH; name++) {
-		memcpy(text, name, UUID_TEXT_LENGTH);
-		if (uuid_parse(text, &uuid) == 0)
+	for (; *name; name++) {
+		if (uuid_take(&name, &uuid) == 0)
 			return true;
 	}
 	return false;
@@ -90,14 +76,16 @@ static bool holds_uuid(const char *name)
 /* What can never become a segment would be lost. And a segment is never replaced. */
 static int allow(struct call *call, const char *name)
 {
+	enum node_face face;
 	struct uuid uuid;
+
 	if (!holds_uuid(name))
 		return reterr_set(
 			&call->err, -EINVAL,
 			"wal/in/%s: only copies of segments come in, UUID and UUID.sum in small letters; "
 			"atoms/in takes any file",
 			name);
-	if (name_parse(name, &uuid) == 0 && engine_segment_find(call->engine, &uuid))
+	if (wal_name_parse(name, &uuid, &face) == 0 && engine_segment_find(call->engine, &uuid))
 		return reterr_set(&call->err, -EEXIST, "wal/in/%s: the segment is there already",
 				  name);
 	return 0;
@@ -394,10 +382,12 @@ static bool caller_was_killed(const struct call *call)
 MUST_CHECK static int named(struct call *call, struct inbox_file *file)
 {
 	char name[INBOX_NAME_SIZE];
+	enum node_face face;
 	struct uuid uuid;
-	if (inbox_file_name(file, name) < 0 || name_parse(name, &uuid) < 0)
+
+	if (inbox_file_name(file, name) < 0 || wal_name_parse(name, &uuid, &face) < 0)
 		return 0;
-	if (name[UUID_TEXT_LENGTH] == '\0')
+	if (face == NODE_FACE_WAL)
 		return enter(call, &uuid, false);
 
 	/* A bad .sum is refused at its own close, not at the segment's. */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/digits.h"
 #include "base/invariant.h"
 #include "cmd/mountinfo.h"
 #include "cmd/options.h"
@@ -34,7 +35,7 @@ static void try_numbers(const char *text)
 {
 	uint64_t value, plain;
 
-	if (text_parse_u64(text, &plain) == 0) {
+	if (digits_parse(text, &plain) == 0) {
 		invariant(value_read(VALUE_SIZE, text, 0, UINT64_MAX, &value, NULL) == 0 &&
 			  value == plain);
 		invariant(value_read(VALUE_TIME, text, 0, UINT64_MAX, &value, NULL) == 1 &&

@@ -87,6 +87,21 @@ START_TEST(test_random)
 }
 END_TEST
 
+START_TEST(test_take)
+{
+	const char *text = "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a/aedb4086-8a8e";
+	char printed[UUID_TEXT_LENGTH + 1];
+	struct uuid uuid;
+
+	ck_assert_int_eq(uuid_take(&text, &uuid), 0);
+	ck_assert_str_eq(text, "/aedb4086-8a8e");
+	text++;
+	ck_assert_int_eq(uuid_take(&text, &uuid), -EINVAL);
+	ck_assert_str_eq(text, "aedb4086-8a8e");
+	ck_assert_str_eq(uuid_format(&uuid, printed), "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a");
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("uuid");
@@ -96,6 +111,7 @@ int main(void)
 	tcase_add_test(tests, test_every_character);
 	tcase_add_test(tests, test_other_forms);
 	tcase_add_test(tests, test_random);
+	tcase_add_test(tests, test_take);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
