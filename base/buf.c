@@ -76,6 +76,16 @@ int buf_printf(struct buf *buf, const char *format, ...)
 	return 0;
 }
 
+size_t buf_read(const struct buf *buf, void *data, size_t size, uint64_t offset)
+{
+	if (offset >= buf->size)
+		return 0;
+	if (size > buf->size - offset)
+		size = buf->size - (size_t)offset;
+	memcpy(data, buf->data + offset, size);
+	return size;
+}
+
 void buf_clear(struct buf *buf)
 {
 	buf->size = 0;

@@ -25,6 +25,9 @@ MUST_CHECK int buf_append_zeros(struct buf *buf, size_t size);
 MUST_CHECK int buf_append_text(struct buf *buf, const char *text);
 MUST_CHECK int buf_printf(struct buf *buf, const char *format, ...) PRINTF_LIKE(2, 3);
 
+/* Copies up to SIZE bytes from OFFSET on, as read(2) does of a file. Returns how many. */
+size_t buf_read(const struct buf *buf, void *data, size_t size, uint64_t offset);
+
 void buf_clear(struct buf *buf);
 void buf_done(struct buf *buf);
 

@@ -1,21 +1,40 @@
-#include <protofs/clock.h>
+#include "base/clock.h"
 
 #include <time.h>
 
-static uint64_t system_now_ms(const struct clock *clock)
+#include <protofs/clock.h>
+
+uint64_t clock_now_ms(void)
 {
-	(void)clock;
 	struct timespec ts;
 	(void)clock_gettime(CLOCK_MONOTONIC, &ts);
 	return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
 }
 
-static uint64_t system_wall_ns(const struct clock *clock)
+uint64_t clock_wall_ns(void)
 {
-	(void)clock;
 	struct timespec ts;
 	(void)clock_gettime(CLOCK_REALTIME, &ts);
 	return (uint64_t)ts.tv_sec * 1000000000 + (uint64_t)ts.tv_nsec;
+}
+
+void clock_sleep_ms(uint64_t ms)
+{
+	const struct timespec pause = {.tv_sec = (time_t)(ms / 1000),
+				       .tv_nsec = (long)(ms % 1000) * 1000000};
+	(void)nanosleep(&pause, NULL);
+}
+
+static uint64_t system_now_ms(const struct clock *clock)
+{
+	(void)clock;
+	return clock_now_ms();
+}
+
+static uint64_t system_wall_ns(const struct clock *clock)
+{
+	(void)clock;
+	return clock_wall_ns();
 }
 
 const struct clock *clock_system(void)

@@ -69,3 +69,18 @@ int io_sync_dir(int at)
 	/* Some filesystems have nothing to flush there, and say so. */
 	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
 }
+
+DIR *io_open_dir(int at, const char *name)
+{
+	int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
+	if (!directory && fd >= 0)
+		(void)close(fd);
+	return directory;
+}
+
+void io_close_dir(DIR **directory)
+{
+	if (*directory)
+		(void)closedir(*directory);
+}

@@ -50,6 +50,16 @@ MUST_CHECK static inline int slice_take_le64(struct slice *in, uint64_t *ret)
 	return 0;
 }
 
+static inline struct slice slice_of_text(const char *text)
+{
+	return (struct slice){.data = (const uint8_t *)text, .size = strlen(text)};
+}
+
+static inline bool slice_is_text(struct slice in, const char *text)
+{
+	return in.size == strlen(text) && memcmp(in.data, text, in.size) == 0;
+}
+
 /* Equal to itself shifted by one, and the first byte is zero. */
 static inline bool slice_is_zero(struct slice in)
 {

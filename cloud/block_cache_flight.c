@@ -18,6 +18,7 @@
 #include <sys/mman.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "cloud/block_cache.h"
 
@@ -25,11 +26,6 @@ enum { IDLE_BUFFERS = 2 }; /* kept while nothing is on its way */
 
 static bool unpark(struct block_cache *cache);
 static bool keep_parked(struct block_cache *cache, bool all);
-
-static uint64_t now_ms(void)
-{
-	return clock_system()->now_ms(clock_system());
-}
 
 /* ---- Buffers ---- */
 
@@ -143,7 +139,7 @@ static void park(struct block_cache *cache, struct flight *flight)
 {
 	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
 	cache->parked[cache->parked_count++] = flight;
-	cache->parked_ms = now_ms();
+	cache->parked_ms = clock_now_ms();
 	cache_wake(cache); /* who else lets go of it? */
 }
 
@@ -192,7 +188,7 @@ void cache_flight_touch(struct block_cache *cache, struct flight *flight, uint64
 	if (entry)
 		cache_table_touch(&cache->table, entry, size, cache->clock->now_ms(cache->clock));
 	if (cache->parked_count)
-		cache->parked_ms = now_ms();
+		cache->parked_ms = clock_now_ms();
 }
 
 void cache_flight_take(struct block_cache *cache, struct flight *flight)
@@ -261,7 +257,7 @@ static void export_now(struct block_cache *cache)
 	cache_export(cache);
 	pthread_mutex_lock(&cache->lock);
 	cache->exporting = false;
-	cache->exported_ms = now_ms();
+	cache->exported_ms = clock_now_ms();
 }
 
 /* With the lock, which it gives up. */
@@ -291,11 +287,11 @@ static void work_once(struct block_cache *cache)
 		cache_flight_take(cache, flight);
 		flight->ahead = true;
 		cache_flight_run(cache, flight);
-	} else if (export_ms <= now_ms()) {
+	} else if (export_ms <= clock_now_ms()) {
 		export_now(cache);
-	} else if (unpark_ms <= now_ms()) {
+	} else if (unpark_ms <= clock_now_ms()) {
 		if (!unpark(cache) && !keep_parked(cache, true))
-			cache->parked_ms = now_ms(); /* somebody uses all of them */
+			cache->parked_ms = clock_now_ms(); /* somebody uses all of them */
 	} else {
 		wait_for_work(cache, export_ms < unpark_ms ? export_ms : unpark_ms);
 	}

@@ -18,6 +18,7 @@
 #include "base/array.h"
 #include "base/fd.h"
 #include "base/invariant.h"
+#include "base/io.h"
 #include "cloud/block_cache.h"
 
 /* ---- Going and coming ---- */
@@ -210,19 +211,13 @@ static int look_at(struct block_cache *cache, struct findings *findings, const c
 
 static int look_around(struct block_cache *cache, struct findings *findings)
 {
-	int fd = openat(findings->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-	if (!dir) {
-		int r = -errno;
-		if (fd >= 0)
-			(void)close(fd);
-		return r;
-	}
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(findings->fd, ".");
+	if (!dir)
+		return -errno;
 	int r = 0;
 	const struct dirent *entry;
 	while (r == 0 && (entry = readdir(dir)) != NULL)
 		r = look_at(cache, findings, entry->d_name);
-	(void)closedir(dir);
 	return r;
 }
 

@@ -9,8 +9,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cloud/block_wrapper.h"
 #include "cloud/cloud.h"
 
@@ -37,12 +36,6 @@ static bool is_failure(int r)
 {
 	return r < 0 && r != -ENOENT && r != -EEXIST && r != -ECANCELED && r != -EINVAL &&
 	       r != -ENOMEM;
-}
-
-static uint64_t now_ms(void)
-{
-	const struct clock *clock = clock_system();
-	return clock->now_ms(clock);
 }
 
 static void count_request(struct counting *counting, const struct block_call *call, int r)
@@ -94,9 +87,9 @@ static int counting_around(struct block_wrapper *wrapper, struct block_call *cal
 	struct reterr details = {0};
 
 	if (atomic_fetch_add(&counting->running, 1) == 0)
-		atomic_store(&counting->moved_ms, now_ms());
+		atomic_store(&counting->moved_ms, clock_now_ms());
 	const int r = block_wrapper_pass(wrapper, call, &details);
-	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, now_ms());
+	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, clock_now_ms());
 	(void)atomic_fetch_sub(&counting->running, 1);
 
 	const int outcome = call->ended ? 0 : r;

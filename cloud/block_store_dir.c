@@ -29,6 +29,7 @@
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/invariant.h"
+#include "base/io.h"
 #include "cloud/block_key.h"
 #include "cloud/block_store_dir.h"
 #include "cloud/cloud.h"
@@ -466,18 +467,14 @@ static void remove_leftover(int dir_fd, const char *name)
 /* Only tidies up: nothing depends on it. */
 static void remove_leftovers(int dir_fd)
 {
-	int fd = block_dir_enter(dir_fd, ".");
-	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-	if (!dir) {
-		fd_close(&fd);
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(dir_fd, ".");
+	if (!dir)
 		return;
-	}
 	const struct dirent *entry;
 	while ((entry = readdir(dir)) != NULL) {
 		if (strncmp(entry->d_name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) == 0)
 			remove_leftover(dir_fd, entry->d_name);
 	}
-	(void)closedir(dir);
 }
 
 /*

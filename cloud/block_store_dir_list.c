@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/io.h"
 #include "base/uuid.h"
 #include "cloud/block_key.h"
 #include "cloud/block_store_dir.h"
@@ -60,14 +61,9 @@ static int compare_names(const void *a, const void *b)
 /* Of those that sort behind AFTER. FD is borrowed. */
 static int names_read(int fd, const char *after, struct names *ret)
 {
-	int own_fd = block_dir_enter(fd, ".");
-	DIR *dir = own_fd >= 0 ? fdopendir(own_fd) : NULL;
-	if (!dir) {
-		int r = own_fd < 0 ? own_fd : -errno;
-		if (own_fd >= 0)
-			(void)close(own_fd);
-		return r;
-	}
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(fd, ".");
+	if (!dir)
+		return -errno;
 	int r = 0;
 	for (;;) {
 		errno = 0;
@@ -81,7 +77,6 @@ static int names_read(int fd, const char *after, struct names *ret)
 		if (r < 0)
 			break;
 	}
-	(void)closedir(dir);
 	if (r == 0 && ret->count)
 		qsort((void *)ret->names, ret->count, sizeof(*ret->names), compare_names);
 	return r;

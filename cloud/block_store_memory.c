@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "base/array.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "cloud/block_key.h"
 #include "cloud/cloud.h"
@@ -111,13 +112,6 @@ static int swap(struct memory_store *store, struct entry *old, struct entry *ent
 	return 0;
 }
 
-static uint64_t wall_ns(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * 1000000000U + (uint64_t)now.tv_nsec;
-}
-
 static int entry_init(struct entry *entry, const char *key, const void *data, size_t size,
 		      uint64_t first_frame)
 {
@@ -126,7 +120,7 @@ static int entry_init(struct entry *entry, const char *key, const void *data, si
 		.data = malloc(size ? size : 1),
 		.head = {.size = size,
 			 .first_frame = first_frame,
-			 .modified_ns = wall_ns(),
+			 .modified_ns = clock_wall_ns(),
 			 .hash = hash_of(data, size),
 			 .recorded = true},
 	};

@@ -8,8 +8,7 @@
 
 #include <curl/curl.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "cloud/http_lanes.h"
 #include "cloud/http_transport.h"
@@ -67,8 +66,7 @@ static struct http_curl *curl_of(struct http_transport *base)
 
 static void moved(const struct exchange *exchange)
 {
-	const struct clock *clock = clock_system();
-	atomic_store(&exchange->curl->moved_ms, clock->now_ms(clock));
+	atomic_store(&exchange->curl->moved_ms, clock_now_ms());
 }
 
 /* HTTP/1.1 100 Continue */

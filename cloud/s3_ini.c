@@ -73,20 +73,15 @@ bool s3_ini_is(struct slice text, const char *name)
 	       strncasecmp((const char *)text.data, name, text.size) == 0;
 }
 
-static bool equals(struct slice text, const char *name)
-{
-	return text.size == strlen(name) && memcmp(text.data, name, text.size) == 0;
-}
-
 bool s3_ini_in(const struct s3_ini *ini, const char *kind, const char *name)
 {
 	const size_t length = strlen(kind);
 	const struct slice section = ini->section;
 	if (length == 0)
-		return section.size > 0 && equals(unquote(section), name);
+		return section.size > 0 && slice_is_text(unquote(section), name);
 	return section.size > length && memcmp(section.data, kind, length) == 0 &&
 	       is_blank(section.data[length]) &&
-	       equals(unquote(trim(part(section, length, section.size))), name);
+	       slice_is_text(unquote(trim(part(section, length, section.size))), name);
 }
 
 static struct slice next_line(struct s3_ini *ini)

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "cmd/args.h"
@@ -220,7 +221,6 @@ static bool damaged_is_wanted(struct backup *backup, const struct where_segment 
 static int sums_of(struct backup *backup, const struct where_segment *found, struct sum_file *ret,
 		   struct reterr *err)
 {
-	const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	for (;;) {
@@ -232,7 +232,7 @@ static int sums_of(struct backup *backup, const struct where_segment *found, str
 			break;
 		sum_file_done(ret);
 		backup->pauses++;
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(PAUSE_MS);
 	}
 	(void)uuid_format(&found->uuid, uuid);
 	/*

@@ -2,8 +2,7 @@
 
 #include <stdlib.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cloud/manifest_chain.h"
 
 enum { RETRY_MS = 60000 };
@@ -39,9 +38,7 @@ static bool is_due(struct cloud_sums *sums, uint64_t now_ms)
 /* Two who ask at once both read: the second one's is of no use. */
 static void load(struct cloud_sums *sums, struct block_store *place)
 {
-	const struct clock *clock = clock_system();
-
-	if (!is_due(sums, clock->now_ms(clock)))
+	if (!is_due(sums, clock_now_ms()))
 		return;
 	struct manifest_chain *chain = calloc(1, sizeof(*chain));
 	bool read = chain && manifest_chain_read(place, NULL, chain) == 0;
@@ -50,7 +47,7 @@ static void load(struct cloud_sums *sums, struct block_store *place)
 		sums->chain = chain;
 		chain = NULL;
 	}
-	sums->retry_ms = clock->now_ms(clock) + RETRY_MS;
+	sums->retry_ms = clock_now_ms() + RETRY_MS;
 	(void)pthread_mutex_unlock(&sums->lock);
 	free_chain(chain);
 }

@@ -13,6 +13,7 @@
 #include <yajl/yajl_tree.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
@@ -114,7 +115,6 @@ static void log_failure(const struct flush *flush)
 
 static int flush_opened(struct flush *flush)
 {
-	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
 	pthread_t thread;
 
 	int r = -pthread_create(&thread, NULL, run_flush, flush);
@@ -124,7 +124,7 @@ static int flush_opened(struct flush *flush)
 	}
 	while (!atomic_load(&flush->done)) {
 		show(flush);
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(POLL_MS);
 	}
 	(void)pthread_join(thread, NULL);
 	progress_end();

@@ -87,7 +87,7 @@ static int make_page(struct fs *fs, struct buf *out)
 		"<style>body { font-family: sans-serif; margin: 2em } pre { white-space: pre-wrap }"
 		"</style>\n<h1>protofs</h1>\n<p><strong>");
 	if (r == 0)
-		r = add_escaped(out, (struct slice){(const uint8_t *)state, strlen(state)});
+		r = add_escaped(out, slice_of_text(state));
 	if (r == 0)
 		r = buf_append_text(out, "</strong>\n");
 	if (r == 0)

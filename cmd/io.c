@@ -29,21 +29,6 @@ int io_sync_parent(const char *path)
 	return r;
 }
 
-DIR *io_open_dir(int at, const char *name)
-{
-	int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
-	if (!directory && fd >= 0)
-		(void)close(fd);
-	return directory;
-}
-
-void io_close_dir(DIR **directory)
-{
-	if (*directory)
-		(void)closedir(*directory);
-}
-
 int io_dir_is_empty(const char *path)
 {
 	DIR *directory = opendir(path);

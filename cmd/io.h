@@ -2,7 +2,6 @@
 #ifndef PROTOFS_CMD_IO_H
 #define PROTOFS_CMD_IO_H
 
-#include <dirent.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -12,11 +11,6 @@
 
 /* Makes the directory durable that holds PATH. */
 MUST_CHECK int io_sync_parent(const char *path);
-
-/* Opens the directory NAME below AT for readdir(3). On failure returns NULL and sets errno. */
-DIR *io_open_dir(int at, const char *name);
-/* For CLEANUP. */
-void io_close_dir(DIR **directory);
 
 /* 1 if the directory PATH has no entries, 0 if it has. -ENOENT, -ENOTDIR. */
 MUST_CHECK int io_dir_is_empty(const char *path);

@@ -4,8 +4,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cmd/log.h"
 #include "cmd/text.h"
 
@@ -17,12 +16,6 @@ static struct {
 	uint64_t begun_ms, drawn_ms;
 } bar;
 
-static uint64_t now_ms(void)
-{
-	const struct clock *clock = clock_system();
-	return clock->now_ms(clock);
-}
-
 void progress_begin(const char *what, uint64_t total)
 {
 	if (!isatty(STDERR_FILENO) || !log_shows(LOG_LEVEL_WARNING))
@@ -30,7 +23,7 @@ void progress_begin(const char *what, uint64_t total)
 	bar.what = what;
 	bar.total = total;
 	bar.done = 0;
-	bar.begun_ms = now_ms();
+	bar.begun_ms = clock_now_ms();
 	bar.drawn_ms = bar.begun_ms + FIRST_DRAW_MS - REDRAW_MS; /* short work shows nothing */
 }
 
@@ -73,7 +66,7 @@ void progress_at(uint64_t done)
 	if (!bar.what)
 		return;
 	bar.done = done;
-	uint64_t at_ms = now_ms();
+	uint64_t at_ms = clock_now_ms();
 	if (at_ms >= bar.drawn_ms + REDRAW_MS)
 		draw(at_ms);
 }

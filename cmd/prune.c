@@ -4,8 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/digits.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
@@ -133,8 +132,7 @@ static int keep_newest(struct where *where, uint64_t count, uint64_t first, uint
 static int keep_since(struct where *where, uint64_t age_ms, uint64_t first, uint64_t last,
 		      struct kept *ret, struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-	uint64_t now_ns = clock->wall_ns(clock);
+	uint64_t now_ns = clock_wall_ns();
 	uint64_t age_ns = age_ms < now_ns / 1000000 ? age_ms * 1000000 : now_ns;
 
 	int r = first_since(where, now_ns - age_ns, first, last, &ret->from, err);

@@ -11,8 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cmd/daemon.h"
 #include "cmd/guard.h"
 #include "cmd/holder.h"
@@ -233,9 +232,7 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 	       struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-	const struct timespec pause = {.tv_nsec = BUSY_POLL_MS * 1000000L};
-	uint64_t start_ms = clock->now_ms(clock);
+	uint64_t start_ms = clock_now_ms();
 
 	for (;;) {
 		struct mountinfo mount;
@@ -249,7 +246,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 			mountinfo_done(&mount);
 			return r;
 		}
-		if (clock->now_ms(clock) - start_ms >= BUSY_WAIT_MS) {
+		if (clock_now_ms() - start_ms >= BUSY_WAIT_MS) {
 			const struct reterr cause = *err;
 			return reterr_set(
 				err, r,
@@ -257,7 +254,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 				"one, `kill` ends that process cleanly",
 				cause.text);
 		}
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(BUSY_POLL_MS);
 	}
 }
 

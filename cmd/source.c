@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/fd.h"
 #include "engine/engine.h"
 #include "fs/format_check.h"
 
@@ -101,18 +102,7 @@ int source_check(struct source *source, struct reterr *err)
 
 int source_read_at(struct source *source, void *data, size_t size, uint64_t offset)
 {
-	uint8_t *to = data;
-	while (size > 0) {
-		ssize_t n = pread(source->fd, to, size, (off_t)offset);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return -errno;
-		if (n == 0)
-			return -ENODATA;
-		to += n;
-		offset += (uint64_t)n;
-		size -= (size_t)n;
-	}
-	return 0;
+	size_t got;
+	int r = fd_read_at(source->fd, data, size, offset, &got);
+	return r == 0 && got < size ? -ENODATA : r;
 }

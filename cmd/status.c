@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/store.h"
@@ -83,13 +84,12 @@ int verb_status(int argc, char **argv)
 		.doc = "Print the state of a store: sizes, roots, commits, what is not durable yet, and "
 		       "what is wrong.",
 	};
-	const struct timespec pause = {.tv_sec = INTERVAL_MS / 1000};
 	struct status status = {.count = UINT64_MAX};
 
 	args_parse(&argp, argc, argv, &status);
 	int code = print_snapshot(&status);
 	for (uint64_t i = 1; status.watch && code == EXIT_CODE_DONE && i < status.count; i++) {
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(INTERVAL_MS);
 		code = print_snapshot(&status);
 		if (ferror(stdout))
 			break;

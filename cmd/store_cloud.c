@@ -11,9 +11,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
 #include <protofs/remote.h>
 
+#include "base/clock.h"
 #include "cloud/cloud.h"
 #include "cmd/backup_dir.h"
 #include "cmd/both_keepers.h"
@@ -359,7 +359,6 @@ static void fs_status(void *arg, struct cloud_status *ret)
 {
 	struct store_cloud *cloud = arg;
 	const struct settings *settings = cloud->options.settings;
-	const struct clock *clock = clock_system();
 	struct block_cache_status cache = {0};
 
 	*ret = (struct cloud_status){
@@ -375,7 +374,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 		add_upload(cloud, ret);
 	if (ret->state == CLOUD_FENCED && cloud->options.member) /* its store stays writable */
 		ret->state = CLOUD_FAILED;
-	cloud_status_judge(ret, clock->now_ms(clock));
+	cloud_status_judge(ret, clock_now_ms());
 	block_cache_status(cloud->cache, &cache);
 	ret->cache_hits = cache.hits;
 	ret->cache_misses = cache.misses;
@@ -558,7 +557,6 @@ static uint64_t parts_max(const struct store_cloud *cloud)
  */
 static int wait_for_room(void *arg)
 {
-	const struct timespec pause = {.tv_nsec = ROOM_POLL_MS * 1000000L};
 	struct store_cloud *cloud = arg;
 	struct engine *engine = atomic_load(&cloud->engine);
 
@@ -570,7 +568,7 @@ static int wait_for_room(void *arg)
 		uploader_status(uploader, &status);
 		if (status.held_up)
 			return -ENOSPC;
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(ROOM_POLL_MS);
 		if (engine_disk_used(engine) <= parts_max(cloud))
 			return 0;
 	}

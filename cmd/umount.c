@@ -7,8 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cmd/args.h"
 #include "cmd/flush.h"
 #include "cmd/holder.h"
@@ -56,12 +55,6 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 	default:
 		return args_positional(state, key, arg, &umount->mountpoint, 1);
 	}
-}
-
-static void sleep_ms(unsigned ms)
-{
-	const struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-	(void)nanosleep(&pause, NULL);
 }
 
 /* Zero if nobody can tell which process serves the store, or it has ended. */
@@ -117,15 +110,14 @@ static void tell_waiting(const struct mountinfo *mount, pid_t pid)
 static int wait_closed(const struct umount *umount, const struct mountinfo *mount, pid_t daemon)
 {
 	const char *store = mount->source;
-	const struct clock *clock = clock_system();
-	uint64_t start_ms = clock->now_ms(clock);
+	uint64_t start_ms = clock_now_ms();
 	unsigned pause_ms = POLL_MIN_MS;
 	struct holder holder;
 	struct reterr why;
 	bool told = false;
 
 	for (;;) {
-		uint64_t waited_ms = clock->now_ms(clock) - start_ms;
+		uint64_t waited_ms = clock_now_ms() - start_ms;
 		if (holder_look(store, &holder) < 0)
 			return EXIT_CODE_DONE;
 		if (!holder.held || (daemon && holder.pid != daemon))
@@ -141,7 +133,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 			tell_waiting(mount, holder.pid);
 			told = true;
 		}
-		sleep_ms(pause_ms);
+		clock_sleep_ms(pause_ms);
 		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;
 	}
 	/* 0: nobody can tell. */

@@ -5,9 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/identity.h"
 #include "cmd/inherited.h"
@@ -466,7 +465,7 @@ static int direct_files(struct where *where, const struct uuid *segment, uint64_
 static int direct_status(struct where *where, bool json, struct buf *ret, struct reterr *err)
 {
 	const struct status_growth growth = {0};
-	uint64_t now_ns = clock_system()->wall_ns(clock_system());
+	uint64_t now_ns = clock_wall_ns();
 	struct engine_stats stats;
 
 	const struct settings *settings = &direct_of(where)->settings;

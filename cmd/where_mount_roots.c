@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/digits.h"
 #include "base/fd.h"
 #include "cmd/io.h"
@@ -180,13 +181,12 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 
 int where_mount_root_whole(struct where *where, struct engine_root *ret, struct reterr *err)
 {
-	const struct timespec pause = {.tv_nsec = PAYLOAD_POLL_MS * 1000000L};
 	struct mounted *mounted = where_mount_of(where);
 	int r = -EAGAIN;
 
 	for (int i = 0; r == -EAGAIN && i < PAYLOAD_TRIES_MAX; i++) {
 		if (i > 0)
-			(void)nanosleep(&pause, NULL);
+			clock_sleep_ms(PAYLOAD_POLL_MS);
 		r = read_root(mounted, "roots/current", ret, err);
 		if (r == -ENOENT) {
 			*ret = (struct engine_root){0};

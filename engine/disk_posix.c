@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/slice.h"
 #include "engine/disk_path.h"
 
 enum {
@@ -89,8 +90,7 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 			r = -errno;
 	}
 	if (r < 0) {
-		if (file->fd >= 0)
-			(void)close(file->fd);
+		fd_close(&file->fd);
 		free(file);
 		return r;
 	}
@@ -110,11 +110,9 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 static void posix_close(struct disk_file *base)
 {
 	struct posix_file *file = posix_file_of(base);
-	if (file->direct_fd >= 0)
-		(void)close(file->direct_fd);
-	if (file->once_fd >= 0)
-		(void)close(file->once_fd);
-	(void)close(file->fd);
+	fd_close(&file->direct_fd);
+	fd_close(&file->once_fd);
+	fd_close(&file->fd);
 	free(file);
 }
 
@@ -188,11 +186,6 @@ static int posix_truncate(struct disk_file *base, uint64_t size)
 	return 0;
 }
 
-static bool is_zero(const char *bytes, size_t size)
-{
-	return size == 0 || (bytes[0] == 0 && memcmp(bytes, bytes + 1, size - 1) == 0);
-}
-
 static int write_piece(int fd, const char *data, size_t size, uint64_t offset)
 {
 	while (size) {
@@ -212,16 +205,16 @@ static int write_piece(int fd, const char *data, size_t size, uint64_t offset)
 static int write_zeros(int fd, uint64_t from, uint64_t to)
 {
 	static const char zeros[RESERVE_PIECE];
-	char there[RESERVE_PIECE];
+	uint8_t there[RESERVE_PIECE];
 	size_t piece;
 
 	for (uint64_t at = from; at < to; at += piece) {
 		size_t got;
 		piece = to - at < sizeof(there) ? (size_t)(to - at) : sizeof(there);
 		int r = fd_read_at(fd, there, piece, at, &got);
-		if (r == 0 && !is_zero(there, got) && piece > DISK_BLOCK_SIZE)
+		if (r == 0 && !slice_is_zero((struct slice){there, got}) && piece > DISK_BLOCK_SIZE)
 			piece = DISK_BLOCK_SIZE - (size_t)(at % DISK_BLOCK_SIZE);
-		if (r == 0 && is_zero(there, got < piece ? got : piece))
+		if (r == 0 && slice_is_zero((struct slice){there, got < piece ? got : piece}))
 			r = write_piece(fd, zeros, piece, at);
 		if (r < 0)
 			return r;
@@ -387,10 +380,8 @@ static void posix_free(struct disk *base)
 	struct posix_disk *disk = posix_disk_of(base);
 	disk_rings_free(disk->rings);
 	disk_helpers_free(disk->helpers);
-	if (disk->lock_fd >= 0)
-		(void)close(disk->lock_fd);
-	if (disk->dir_fd >= 0)
-		(void)close(disk->dir_fd);
+	fd_close(&disk->lock_fd);
+	fd_close(&disk->dir_fd);
 	free(disk);
 }
 

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/disk_posix.h"
 
@@ -149,7 +150,7 @@ size_t disk_ring_wait(struct disk_ring *ring, int *ret)
 		if (r == -EINTR)
 			continue;
 		ring->broken = true;
-		(void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+		clock_sleep_ms(1);
 	}
 	size_t index = (size_t)io_uring_cqe_get_data64(cqe);
 	*ret = cqe->res;

@@ -22,6 +22,7 @@
 
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/io.h"
 #include "engine/disk_posix.h"
 
 #define ZFS_SUPER_MAGIC 0x2fc12fc1
@@ -44,15 +45,12 @@ static bool add_line(int device, const char *name, char text[static PATH_MAX])
 /* The only device that DEVICE lies on. */
 static int open_slave(int device)
 {
-	int fd = openat(device, "slaves", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(device, "slaves");
 	const struct dirent *entry;
 	int slave = -ENOENT;
 
-	if (!dir) {
-		fd_close(&fd);
+	if (!dir)
 		return -ENOENT;
-	}
 	while ((entry = readdir(dir))) {
 		if (entry->d_name[0] == '.')
 			continue;
@@ -63,7 +61,6 @@ static int open_slave(int device)
 		}
 		slave = openat(dirfd(dir), entry->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	}
-	(void)closedir(dir);
 	return slave;
 }
 

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
 #include "engine/core.h"
 #include "engine/part_list.h"
@@ -53,8 +54,7 @@ static int fill_superblock(struct disk *disk, const struct engine_format_options
 {
 	uint64_t block_size = options->block_size ? options->block_size : ENGINE_BLOCK_SIZE_DEFAULT;
 	uint32_t node = options->node ? options->node : 1;
-	int r = superblock_init(disk, block_size, node, clock_system()->wall_ns(clock_system()),
-				sb);
+	int r = superblock_init(disk, block_size, node, clock_wall_ns(), sb);
 	if (r == 0 && !uuid_is_zero(&options->store))
 		sb->store = options->store;
 	return r;

@@ -163,20 +163,15 @@ static int on_string(void *arg, const unsigned char *text, size_t size)
 	return done(b, add_file(b, string));
 }
 
-static bool slice_is(struct slice slice, const char *text)
-{
-	return slice.size == strlen(text) && memcmp(slice.data, text, slice.size) == 0;
-}
-
 static int on_key(void *arg, const unsigned char *text, size_t size)
 {
 	struct builder *b = arg;
 	struct slice key = {.data = text, .size = size};
 
-	b->key = slice_is(key, "transaction_id") ? KEY_SEGMENT
-		 : slice_is(key, "offset")       ? KEY_OFFSET
-		 : slice_is(key, "className")    ? KEY_CLASS
-						 : KEY_OTHER;
+	b->key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
+		 : slice_is_text(key, "offset")       ? KEY_OFFSET
+		 : slice_is_text(key, "className")    ? KEY_CLASS
+						      : KEY_OTHER;
 	if (b->key == KEY_OTHER)
 		b->levels[b->depth].reference.has_more = true;
 	b->name = (uint32_t)b->tree->texts.size;

@@ -2,8 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/engine.h"
 #include "fs/core.h"
@@ -220,8 +219,7 @@ void fs_forget_data(struct fs *fs, uint64_t id)
 
 void fs_report(struct fs *fs, const struct reterr *event)
 {
-	const struct clock *clock = clock_system();
-	bool is_news = error_ring_add(fs->errors, event, clock->wall_ns(clock));
+	bool is_news = error_ring_add(fs->errors, event, clock_wall_ns());
 	if (is_news && fs->options.log)
 		fs->options.log(fs->options.log_arg, event);
 }

@@ -5,8 +5,7 @@
 #include <stdbool.h>
 #include <stdlib.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/cond.h"
 #include "fs/core.h"
 #include "fs/view_tree.h"
@@ -46,7 +45,6 @@ static void pause_ms(struct follower *follower, uint64_t wait_ms)
 static void *follower_run(void *arg)
 {
 	struct follower *follower = arg;
-	const struct clock *clock = clock_system();
 
 	(void)pthread_mutex_lock(&follower->lock);
 	while (!follower->ends) {
@@ -56,10 +54,10 @@ static void *follower_run(void *arg)
 		}
 		follower->needed = false;
 		(void)pthread_mutex_unlock(&follower->lock);
-		uint64_t start_ms = clock->now_ms(clock);
+		uint64_t start_ms = clock_now_ms();
 		bool done = update(follower->fs);
 		/* However much comes, half of the time of a processor is left to others. */
-		uint64_t wait_ms = done ? clock->now_ms(clock) - start_ms : RETRY_MS;
+		uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
 		(void)pthread_mutex_lock(&follower->lock);
 		if (!done)
 			follower->needed = true;

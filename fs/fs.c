@@ -6,8 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/engine.h"
 #include "fs/atime.h"
@@ -214,7 +213,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 		return -ENOMEM;
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
-	fs->started_ns = clock_system()->wall_ns(clock_system());
+	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 
 	int r = parts_new(fs);

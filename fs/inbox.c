@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "fs/change.h"
 #include "fs/inbox_impl.h"
@@ -30,7 +31,7 @@ static bool is_done(const struct inbox_name *name)
 
 static void box_changed(struct inbox *box)
 {
-	atomic_store(&box->mtime_ns, clock_system()->wall_ns(clock_system()));
+	atomic_store(&box->mtime_ns, clock_wall_ns());
 }
 
 /* Takes NAME off its chain and the list. With the lock held. */

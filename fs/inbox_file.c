@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "fs/change.h"
 #include "fs/inbox_impl.h"
@@ -14,11 +15,6 @@
 static bool writes(int flags)
 {
 	return (flags & O_ACCMODE) != O_RDONLY;
-}
-
-static uint64_t now_ns(void)
-{
-	return clock_system()->wall_ns(clock_system());
 }
 
 void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file)
@@ -62,7 +58,7 @@ int inbox_file_new(struct call *call, struct inbox *box, mode_t mode, struct inb
 	file->mode = mode & 0777;
 	file->uid = call->uid;
 	file->gid = call->gid;
-	file->mtime_ns = now_ns();
+	file->mtime_ns = clock_wall_ns();
 	pthread_mutex_init(&file->turn, NULL);
 	int r = node_add(fs_nodes(call->fs), &file->node, box->options.file, file_free);
 	if (r < 0) {
@@ -211,7 +207,7 @@ int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct s
 	if (setting->valid & SET_MTIME)
 		file->mtime_ns = attr_ns_of(&setting->attr.st_mtim);
 	else if (setting->valid & SET_SIZE)
-		file->mtime_ns = now_ns();
+		file->mtime_ns = clock_wall_ns();
 	pthread_mutex_unlock(&file->box->lock);
 	return inbox_file_getattr(call, handle, ret);
 }
@@ -261,7 +257,7 @@ int inbox_file_write(struct call *call, uint64_t handle, int flags, const void *
 	pthread_mutex_unlock(&file->turn);
 
 	pthread_mutex_lock(&file->box->lock);
-	file->mtime_ns = now_ns();
+	file->mtime_ns = clock_wall_ns();
 	pthread_mutex_unlock(&file->box->lock);
 	if (r == -EFBIG)
 		reterr_set(&call->err, r, "a file of more than %llu bytes",

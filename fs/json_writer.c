@@ -178,25 +178,20 @@ int json_base64(struct json_writer *w, struct slice bytes, bool key)
 	return r < 0 ? r : end(w, key);
 }
 
-static struct slice slice_of(const char *text)
-{
-	return (struct slice){.data = (const uint8_t *)text, .size = strlen(text)};
-}
-
 int json_text(struct json_writer *w, const char *json)
 {
-	return json_verbatim(w, slice_of(json), false);
+	return json_verbatim(w, slice_of_text(json), false);
 }
 
 int json_key(struct json_writer *w, const char *name)
 {
-	return json_string(w, slice_of(name), true);
+	return json_string(w, slice_of_text(name), true);
 }
 
 int json_name_string(struct json_writer *w, const char *name, const char *value)
 {
 	int r = json_key(w, name);
-	return r < 0 ? r : json_string(w, slice_of(value), false);
+	return r < 0 ? r : json_string(w, slice_of_text(value), false);
 }
 
 int json_name_uint(struct json_writer *w, const char *name, uint64_t value)

@@ -5,8 +5,7 @@
 #include <stddef.h>
 #include <stdlib.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "fs/process.h"
 #include "fs/version.h"
 
@@ -43,11 +42,6 @@ static bool park_move(struct park_wait *wait, enum park_state from, enum park_st
 	return atomic_compare_exchange_strong(&wait->state, &from, to);
 }
 
-static uint64_t now_ms(void)
-{
-	return clock_system()->now_ms(clock_system());
-}
-
 /* Whether the caller of WAIT, who got a signal WAITED_MS ago, is to be answered. */
 static bool is_to_go(const struct park_wait *wait, uint64_t waited_ms)
 {
@@ -66,7 +60,7 @@ static bool is_to_go(const struct park_wait *wait, uint64_t waited_ms)
 
 static void watch_add(struct park_watch *watch, struct park_wait *wait)
 {
-	wait->signalled_ms = now_ms();
+	wait->signalled_ms = clock_now_ms();
 	pthread_mutex_lock(&watch->lock);
 	bool is_first = watch->first == NULL;
 	wait->next = watch->first;
@@ -90,7 +84,7 @@ static void watch_remove(struct park_wait *wait)
 
 bool park_look(struct park_watch *watch)
 {
-	uint64_t now = now_ms();
+	uint64_t now = clock_now_ms();
 	struct park_wait *next;
 	bool any = false;
 

@@ -61,15 +61,10 @@ static void format_float(const struct msgpack_item *item, char text[static NUMBE
 		memcpy(text + strlen(text), ".0", sizeof(".0"));
 }
 
-static struct slice slice_of(const char *text)
-{
-	return (struct slice){.data = (const uint8_t *)text, .size = strlen(text)};
-}
-
 /* Numbers, booleans and nil: bare as values, in quotes as keys. */
 MUST_CHECK static int put_word(struct json_writer *w, const char *word, bool key)
 {
-	return key ? json_string(w, slice_of(word), true) : json_text(w, word);
+	return key ? json_string(w, slice_of_text(word), true) : json_text(w, word);
 }
 
 MUST_CHECK static int put_float(struct json_writer *w, const struct msgpack_item *item, bool key)
@@ -77,7 +72,7 @@ MUST_CHECK static int put_float(struct json_writer *w, const struct msgpack_item
 	char text[NUMBER_SIZE];
 	format_float(item, text);
 	bool number = strpbrk(text, "0123456789") != NULL;
-	return number ? put_word(w, text, key) : json_string(w, slice_of(text), key);
+	return number ? put_word(w, text, key) : json_string(w, slice_of_text(text), key);
 }
 
 MUST_CHECK static int put_scalar(struct json_writer *w, const struct msgpack_item *item, bool key)

@@ -87,21 +87,17 @@ static int root_string(void *arg, const unsigned char *text, size_t size)
 	return 1;
 }
 
-static bool key_is(const unsigned char *text, size_t size, const char *key)
-{
-	return size == strlen(key) && memcmp(text, key, size) == 0;
-}
-
 static int root_key(void *arg, const unsigned char *text, size_t size)
 {
 	struct root_parse *parse = arg;
+	const struct slice key = {.data = text, .size = size};
 
 	if (parse->depth != 1)
 		return 1;
 	parse->member = MEMBER_OTHER;
-	if (key_is(text, size, "transaction_id"))
+	if (slice_is_text(key, "transaction_id"))
 		parse->member = MEMBER_SEGMENT;
-	else if (key_is(text, size, "offset"))
+	else if (slice_is_text(key, "offset"))
 		parse->member = MEMBER_OFFSET;
 	if ((parse->member == MEMBER_SEGMENT && parse->has_segment) ||
 	    (parse->member == MEMBER_OFFSET && parse->has_offset))

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/decimal.h"
 
 enum { TARGET_SIZE = 64 /* "../atoms/", a UUID, "/", 11 digits */ };
@@ -129,7 +130,7 @@ uint64_t pendings_changed_ns(struct pendings *pendings)
 
 void pendings_changed(struct pendings *pendings)
 {
-	atomic_store(&pendings->changed_ns, clock_system()->wall_ns(clock_system()));
+	atomic_store(&pendings->changed_ns, clock_wall_ns());
 }
 
 /* With the lock held. */
@@ -179,7 +180,7 @@ int pending_make(struct call *call, struct pendings *pendings, const char *name,
 	(void)snprintf(pending->target, sizeof(pending->target), "%s", target);
 	pending->wish = *wish;
 	pending->base = base;
-	pending->made_ns = clock_system()->wall_ns(clock_system());
+	pending->made_ns = clock_wall_ns();
 	int r = node_add(fs_nodes(call->fs), &pending->node, &view_pending, pending_free);
 	if (r < 0) {
 		free(pending);

@@ -28,8 +28,7 @@ bool small_file_name_ok(const char *name, size_t length)
 
 static bool item_is_text(const struct msgpack_item *item, const char *text)
 {
-	return item->kind == MSGPACK_KIND_STRING && item->data.size == strlen(text) &&
-	       memcmp(item->data.data, text, strlen(text)) == 0;
+	return item->kind == MSGPACK_KIND_STRING && slice_is_text(item->data, text);
 }
 
 static int take_op(const struct msgpack_item *value, struct small_file_change *change)

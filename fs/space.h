@@ -20,8 +20,6 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include <protofs/clock.h>
-
 #include "engine/engine.h"
 #include "fs/view.h"
 #include "tree/tree.h"
@@ -115,11 +113,6 @@ enum space_name {
 enum space_name space_name_of(struct space *space, const char *name, struct uuid *ret_uuid);
 /* A name has come or gone. Without the lock. */
 void space_touch(struct space *space);
-
-static inline uint64_t space_now_ns(void)
-{
-	return clock_system()->wall_ns(clock_system());
-}
 
 static inline struct space *space_of(const struct call *call)
 {

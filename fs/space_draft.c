@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/root_json.h"
 #include "fs/space.h"
 
@@ -70,7 +71,7 @@ static int draft_getattr(struct call *call, const uint64_t *handle, struct entry
 		size = draft->text.size;
 		pthread_mutex_unlock(&draft->lock);
 	}
-	attr_file(call->fs, &ret->attr, call->id, 0644, size, space_now_ns());
+	attr_file(call->fs, &ret->attr, call->id, 0644, size, clock_wall_ns());
 	return 0;
 }
 
@@ -119,11 +120,7 @@ static int draft_read(struct call *call, uint64_t handle, int flags, void *data,
 	(void)call;
 	(void)flags;
 	pthread_mutex_lock(&draft->lock);
-	size_t left = offset < draft->text.size ? draft->text.size - (size_t)offset : 0;
-	if (size > left)
-		size = left;
-	if (size > 0)
-		memcpy(data, draft->text.data + offset, size);
+	size = buf_read(&draft->text, data, size, offset);
 	pthread_mutex_unlock(&draft->lock);
 	*ret = (struct slice){.data = data, .size = size};
 	return 0;

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "fs/change.h"
 #include "fs/space.h"
@@ -39,7 +40,7 @@ int space_text_new(struct space *space, uint32_t mode, struct space_text **ret)
 		return -ENOMEM;
 	text->space = space;
 	text->mode = mode & 0777;
-	text->mtime_ns = (int64_t)space_now_ns();
+	text->mtime_ns = (int64_t)clock_wall_ns();
 	text->bytes.max = SPACE_TEXT_SIZE_MAX;
 	int r = node_add(fs_nodes(space->fs), &text->node, &view_space_text, text_free);
 	if (r < 0) {
@@ -302,11 +303,7 @@ void space_text_entry(const struct call *call, struct space_text *text, struct e
 size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_t offset)
 {
 	pthread_mutex_lock(&text->space->lock);
-	size_t left = offset < text->bytes.size ? text->bytes.size - (size_t)offset : 0;
-	if (size > left)
-		size = left;
-	if (size > 0)
-		memcpy(data, text->bytes.data + offset, size);
+	size = buf_read(&text->bytes, data, size, offset);
 	pthread_mutex_unlock(&text->space->lock);
 	return size;
 }
@@ -333,7 +330,7 @@ static int text_setattr(struct call *call, const uint64_t *handle, const struct 
 	if (r == 0 && (setting->valid & SET_SIZE)) {
 		r = resize(call, text, (uint64_t)setting->attr.st_size);
 		if (r == 0)
-			text->mtime_ns = (int64_t)space_now_ns();
+			text->mtime_ns = (int64_t)clock_wall_ns();
 	}
 	if (r == 0 && (setting->valid & SET_MODE))
 		text->mode = setting->attr.st_mode & 0777;
@@ -391,7 +388,7 @@ static int text_write(struct call *call, uint64_t handle, int flags, const void 
 	int r = resize(call, text, end > text->bytes.size ? end : text->bytes.size);
 	if (r == 0 && size > 0) {
 		memcpy(text->bytes.data + offset, data, size);
-		text->mtime_ns = (int64_t)space_now_ns();
+		text->mtime_ns = (int64_t)clock_wall_ns();
 	}
 	pthread_mutex_unlock(&text->space->lock);
 	return r;

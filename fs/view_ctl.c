@@ -25,6 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "engine/engine.h"
 #include "fs/cloud_status.h"
 #include "fs/ctl_roots.h"
@@ -67,7 +68,7 @@ static void stats_now(struct call *call, struct engine_stats *ret)
 static struct status_growth growth_now(struct call *call, const struct engine_stats *stats)
 {
 	struct ctl *ctl = ctl_of(call->fs);
-	uint64_t now_ms = clock_system()->now_ms(clock_system());
+	uint64_t now_ms = clock_now_ms();
 	pthread_mutex_lock(&ctl->lock);
 	status_sample(&ctl->history, now_ms, stats->bytes_stored);
 	struct status_growth growth = status_growth(&ctl->history, now_ms, stats->bytes_stored);
@@ -104,7 +105,7 @@ static int make_status(struct call *call, struct buf *out)
 	struct cloud_status cloud;
 	struct members_status members;
 	return status_as_text(&stats, &growth, cloud_now(call, &cloud), members_now(call, &members),
-			      clock_system()->wall_ns(clock_system()), out);
+			      clock_wall_ns(), out);
 }
 
 static int make_stats(struct call *call, struct buf *out)
@@ -115,7 +116,7 @@ static int make_stats(struct call *call, struct buf *out)
 	struct cloud_status cloud;
 	struct members_status members;
 	return status_as_json(&stats, &growth, cloud_now(call, &cloud), members_now(call, &members),
-			      clock_system()->wall_ns(clock_system()), out);
+			      clock_wall_ns(), out);
 }
 
 static int make_metrics(struct call *call, struct buf *out)
@@ -427,7 +428,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 		return reterr_set(err, -ENOMEM, "no memory for .ctl/");
 	pthread_mutex_init(&ctl->lock, NULL);
 	engine_stats(fs_engine(fs), &stats);
-	status_sample(&ctl->history, clock_system()->now_ms(clock_system()), stats.bytes_stored);
+	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
 		fs_add_fixed(fs, id_of(i), ctl_files[i].view ? ctl_files[i].view : &view_ctl_file);

@@ -100,13 +100,9 @@ static int root_read(struct call *call, uint64_t handle, int flags, void *data, 
 	int r = root_of(call, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
-	if (r < 0 || offset >= text.size)
-		return r;
-	if (size > text.size - offset)
-		size = text.size - (size_t)offset;
-	memcpy(data, text.data + offset, size);
-	*ret = (struct slice){.data = data, .size = size};
-	return 0;
+	if (r == 0)
+		*ret = (struct slice){.data = data, .size = buf_read(&text, data, size, offset)};
+	return r;
 }
 
 static int root_readlink(struct call *call, struct buf *ret)

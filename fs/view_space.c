@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
 #include "fs/segment_file.h"
 #include "fs/space.h"
@@ -142,7 +143,7 @@ static int space_lookup(struct call *call, const char *name, struct entry *ret)
 
 void space_touch(struct space *space)
 {
-	uint64_t now_ns = space_now_ns();
+	uint64_t now_ns = clock_wall_ns();
 	pthread_mutex_lock(&space->lock);
 	space->changed_ns = now_ns;
 	pthread_mutex_unlock(&space->lock);

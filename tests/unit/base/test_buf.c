@@ -87,6 +87,21 @@ START_TEST(test_no_memory)
 }
 END_TEST
 
+START_TEST(test_read)
+{
+	CLEANUP(buf_done) struct buf buf = {.max = 10};
+	char data[8] = "";
+
+	ck_assert_uint_eq(buf_read(&buf, data, 4, 0), 0);
+	ck_assert_int_eq(buf_append_text(&buf, "abcde"), 0);
+	ck_assert_uint_eq(buf_read(&buf, data, 4, 0), 4);
+	ck_assert_uint_eq(buf_read(&buf, data, 4, 3), 2);
+	ck_assert_uint_eq(buf_read(&buf, data, 4, 5), 0);
+	ck_assert_uint_eq(buf_read(&buf, data, 4, UINT64_MAX), 0);
+	ck_assert_str_eq(data, "decd");
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("buf");
@@ -96,6 +111,7 @@ int main(void)
 	tcase_add_test(tests, test_growth);
 	tcase_add_test(tests, test_printf_ceiling);
 	tcase_add_test(tests, test_no_memory);
+	tcase_add_test(tests, test_read);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);

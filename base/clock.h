@@ -1,0 +1,14 @@
+/* The system's clocks, for code whose tests need no other one. Code that takes time as an input has a struct clock. */
+#ifndef PROTOFS_BASE_CLOCK_H
+#define PROTOFS_BASE_CLOCK_H
+
+#include <stdint.h>
+
+/* As the methods of clock_system() in <protofs/clock.h>. */
+uint64_t clock_now_ms(void);
+uint64_t clock_wall_ns(void);
+
+/* A signal that has a handler ends the sleep early. */
+void clock_sleep_ms(uint64_t ms);
+
+#endif
