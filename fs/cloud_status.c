@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "fs/json_writer.h"
+#include "fs/metric.h"
 #include "fs/size_text.h"
 
 static const char *const state_names[CLOUD_STATES] = {
@@ -267,126 +268,103 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 /* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
 
-struct number {
-	const char *name;
-	bool counter;
-	const char *help;
-	uint64_t value;
-};
+static const char metric_prefix[] = "protofs_cloud_";
 
 enum { NUMBERS = 22 };
 
-static void numbers_of(const struct cloud_status *s, struct number ret[static NUMBERS])
+static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
-	const struct number numbers[NUMBERS] = {
-		{"bytes_behind", false, "Bytes durable here and not yet there.", s->bytes_behind},
-		{"bytes_uploaded", true, "Bytes of blocks and deltas uploaded.", s->bytes_uploaded},
-		{"blocks_uploaded", true, "Blocks uploaded.", s->blocks_uploaded},
-		{"deltas_uploaded", true, "Deltas uploaded.", s->deltas_uploaded},
-		{"manifests", true, "Manifests uploaded.", s->manifests},
-		{"manifest", false, "Number of the newest manifest.", s->manifest},
-		{"root_seq", false, "The newest root that is there.", s->root_seq},
-		{"in_flight", false, "Transfers now.", s->in_flight},
-		{"segments_removed", false, "Removed segments that wait for their deletion there.",
+	const struct metric numbers[NUMBERS] = {
+		{"bytes_behind", GAUGE, "Bytes durable here and not yet there.", s->bytes_behind},
+		{"bytes_uploaded", COUNTER, "Bytes of blocks and deltas uploaded.",
+		 s->bytes_uploaded},
+		{"blocks_uploaded", COUNTER, "Blocks uploaded.", s->blocks_uploaded},
+		{"deltas_uploaded", COUNTER, "Deltas uploaded.", s->deltas_uploaded},
+		{"manifests", COUNTER, "Manifests uploaded.", s->manifests},
+		{"manifest", GAUGE, "Number of the newest manifest.", s->manifest},
+		{"root_seq", GAUGE, "The newest root that is there.", s->root_seq},
+		{"in_flight", GAUGE, "Transfers now.", s->in_flight},
+		{"segments_removed", GAUGE, "Removed segments that wait for their deletion there.",
 		 s->segments_removed},
-		{"bytes_removed", false, "Bytes of these segments.", s->bytes_removed},
-		{"bytes_sent", true, "Bytes of bodies sent.", s->place.bytes_sent},
-		{"bytes_received", true, "Bytes of bodies received.", s->place.bytes_received},
-		{"retries", true, "Attempts after the first.", s->place.retries},
-		{"failures", true, "Attempts that failed.", s->place.failures},
-		{"cache_hits", true, "Reads that the cache of blocks answered.", s->cache_hits},
-		{"cache_misses", true, "Reads that went to the place.", s->cache_misses},
-		{"cache_evictions", true, "Blocks that left the cache.", s->cache_evictions},
-		{"cache_damaged", true, "Blocks of the cache that were damaged.", s->cache_damaged},
-		{"cache_blocks", false, "Blocks in the cache.", s->cache_blocks},
-		{"cache_bytes", false, "Bytes of the cache.", s->cache_bytes},
-		{"cache_size_max", false, "What the cache may take.", s->cache_size_max},
-		{"cache_read_ahead", true, "Blocks fetched before they were asked for.",
+		{"bytes_removed", GAUGE, "Bytes of these segments.", s->bytes_removed},
+		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->place.bytes_sent},
+		{"bytes_received", COUNTER, "Bytes of bodies received.", s->place.bytes_received},
+		{"retries", COUNTER, "Attempts after the first.", s->place.retries},
+		{"failures", COUNTER, "Attempts that failed.", s->place.failures},
+		{"cache_hits", COUNTER, "Reads that the cache of blocks answered.", s->cache_hits},
+		{"cache_misses", COUNTER, "Reads that went to the place.", s->cache_misses},
+		{"cache_evictions", COUNTER, "Blocks that left the cache.", s->cache_evictions},
+		{"cache_damaged", COUNTER, "Blocks of the cache that were damaged.",
+		 s->cache_damaged},
+		{"cache_blocks", GAUGE, "Blocks in the cache.", s->cache_blocks},
+		{"cache_bytes", GAUGE, "Bytes of the cache.", s->cache_bytes},
+		{"cache_size_max", GAUGE, "What the cache may take.", s->cache_size_max},
+		{"cache_read_ahead", COUNTER, "Blocks fetched before they were asked for.",
 		 s->cache_read_ahead},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
 /* JSON numbers with a fraction, which the writer takes as text. */
-MUST_CHECK static int json_name_seconds(struct json_writer *w, const char *name, uint64_t ms)
+static int json_name_seconds(struct json_writer *w, const char *name, uint64_t ms)
 {
 	char text[32];
 	(void)snprintf(text, sizeof(text), "%" PRIu64 ".%03u", ms / 1000, (unsigned)(ms % 1000));
-	int r = json_key(w, name);
-	return r < 0 ? r : json_text(w, text);
+	json_key(w, name);
+	return json_text(w, text);
 }
 
-MUST_CHECK static int json_requests(const struct cloud_status *status, struct json_writer *w)
+static int json_requests(const struct cloud_status *status, struct json_writer *w)
 {
-	int r = json_key(w, "requests");
-	if (r == 0)
-		r = json_open(w, JSON_MAP);
-	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
-		r = json_name_uint(w, request_names[i], status->place.requests[i]);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_key(w, "requests");
+	json_open(w, JSON_MAP);
+	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
+		json_name_uint(w, request_names[i], status->place.requests[i]);
+	return json_close(w, JSON_MAP);
 }
 
-MUST_CHECK static int json_error(const struct cloud_status *status, struct json_writer *w)
+static int json_error(const struct cloud_status *status, struct json_writer *w)
 {
 	const struct reterr *error = trouble(status);
 	const char *name = error ? strerrorname_np(-error->code) : NULL;
 
-	int r = json_key(w, "error");
-	if (r < 0 || !error)
-		return r < 0 ? r : json_text(w, "null");
-	r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_string(w, "code", name ? name : "");
-	if (r == 0)
-		r = json_name_string(w, "text", error->text);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_key(w, "error");
+	if (!error)
+		return json_text(w, "null");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "code", name ? name : "");
+	json_name_string(w, "text", error->text);
+	return json_close(w, JSON_MAP);
 }
 
 int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w)
 {
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 
-	int r = json_key(w, "cloud");
-	if (r < 0 || !status)
-		return r < 0 ? r : json_text(w, "null");
+	json_key(w, "cloud");
+	if (!status)
+		return json_text(w, "null");
 	numbers_of(status, numbers);
-	r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_string(w, "url", status->url);
-	if (r == 0)
-		r = json_name_string(w, "place", status->place.place ? status->place.place : "");
-	if (r == 0)
-		r = json_name_string(w, "state", cloud_state_name(status->state));
-	if (r == 0)
-		r = json_name_string(w, "durability", status->durability);
-	if (r == 0)
-		r = json_name_bool(w, "conditional", status->conditional);
-	if (r == 0)
-		r = json_name_seconds(w, "seconds_behind", status->ms_behind);
-	if (r == 0)
-		r = json_name_seconds(w, "retry_seconds", status->retry_ms);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++)
-		r = json_name_uint(w, numbers[i].name, numbers[i].value);
-	if (r == 0)
-		r = json_requests(status, w);
-	if (r == 0)
-		r = json_error(status, w);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_open(w, JSON_MAP);
+	json_name_string(w, "url", status->url);
+	json_name_string(w, "place", status->place.place ? status->place.place : "");
+	json_name_string(w, "state", cloud_state_name(status->state));
+	json_name_string(w, "durability", status->durability);
+	json_name_bool(w, "conditional", status->conditional);
+	json_name_seconds(w, "seconds_behind", status->ms_behind);
+	json_name_seconds(w, "retry_seconds", status->retry_ms);
+	metrics_as_json(numbers, NUMBERS, w);
+	json_requests(status, w);
+	json_error(status, w);
+	return json_close(w, JSON_MAP);
 }
 
 /* ---- Prometheus ----------------------------------------------------------------------------- */
 
-MUST_CHECK static int metric_head(const char *name, bool counter, const char *help, struct buf *out)
-{
-	const char *suffix = counter ? "_total" : "";
-	return buf_printf(out, "# HELP protofs_cloud_%s%s %s\n# TYPE protofs_cloud_%s%s %s\n", name,
-			  suffix, help, name, suffix, counter ? "counter" : "gauge");
-}
-
 MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct buf *out)
 {
-	int r = metric_head("seconds_behind", false, "Age of the oldest byte that is not there.",
-			    out);
+	int r = metric_head(metric_prefix, "seconds_behind", GAUGE,
+			    "Age of the oldest byte that is not there.", out);
 	return r < 0 ? r
 		     : buf_printf(out, "protofs_cloud_seconds_behind %.3f\n",
 				  (double)status->ms_behind / 1000);
@@ -394,24 +372,21 @@ MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct b
 
 int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out)
 {
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 
 	numbers_of(status, numbers);
 	int r = metric_seconds(status, out);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++) {
-		const struct number *n = &numbers[i];
-		r = metric_head(n->name, n->counter, n->help, out);
-		if (r == 0)
-			r = buf_printf(out, "protofs_cloud_%s%s %" PRIu64 "\n", n->name,
-				       n->counter ? "_total" : "", n->value);
-	}
 	if (r == 0)
-		r = metric_head("requests", true, "Requests by kind: they cost money.", out);
+		r = metrics_as_text(metric_prefix, numbers, NUMBERS, out);
+	if (r == 0)
+		r = metric_head(metric_prefix, "requests", COUNTER,
+				"Requests by kind: they cost money.", out);
 	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
 		r = buf_printf(out, "protofs_cloud_requests_total{kind=\"%s\"} %" PRIu64 "\n",
 			       request_names[i], status->place.requests[i]);
 	if (r == 0)
-		r = metric_head("state", false, "1 for the state that the upload is in.", out);
+		r = metric_head(metric_prefix, "state", GAUGE,
+				"1 for the state that the upload is in.", out);
 	for (size_t i = 0; r == 0 && i < CLOUD_STATES; i++)
 		r = buf_printf(out, "protofs_cloud_state{state=\"%s\"} %d\n", state_names[i],
 			       status->state == i);

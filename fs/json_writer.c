@@ -9,76 +9,81 @@
 
 enum { INDENT = 2 };
 
-MUST_CHECK static int put(struct json_writer *w, const void *data, size_t size)
+static void put(struct json_writer *w, const void *data, size_t size)
 {
-	return w->out ? buf_append(w->out, data, size) : 0;
+	if (w->error == 0 && w->out)
+		w->error = buf_append(w->out, data, size);
 }
 
-MUST_CHECK static int put_line(struct json_writer *w)
+static void put_line(struct json_writer *w)
 {
 	char line[1 + INDENT * JSON_DEPTH_MAX];
 	if (!w->pretty)
-		return 0;
+		return;
 	size_t size = 1 + (size_t)INDENT * w->depth;
 	memset(line, ' ', size);
 	line[0] = '\n';
-	return put(w, line, size);
+	put(w, line, size);
 }
 
 /* What stands between the last thing written and a value or key. */
-MUST_CHECK static int begin(struct json_writer *w)
+static void begin(struct json_writer *w)
 {
 	if (w->after_key) {
 		w->after_key = false;
-		return 0;
+		return;
 	}
 	if (w->depth == 0)
-		return 0;
-	int r = w->filled ? put(w, ",", 1) : 0;
+		return;
+	if (w->filled)
+		put(w, ",", 1);
 	w->filled = true;
-	return r < 0 ? r : put_line(w);
+	put_line(w);
 }
 
-MUST_CHECK static int end(struct json_writer *w, bool key)
+static int end(struct json_writer *w, bool key)
 {
-	if (!key)
-		return 0;
-	w->after_key = true;
-	return put(w, ": ", w->pretty ? 2 : 1);
+	if (key) {
+		w->after_key = true;
+		put(w, ": ", w->pretty ? 2 : 1);
+	}
+	return w->error;
 }
 
 int json_open(struct json_writer *w, enum json_container kind)
 {
-	int r = begin(w);
-	if (r < 0)
-		return r;
+	begin(w);
+	if (w->error < 0)
+		return w->error;
 	if (w->depth == JSON_DEPTH_MAX) {
 		w->too_deep = true;
-		return -EFBIG;
+		w->error = -EFBIG;
+		return w->error;
 	}
 	w->depth++;
 	w->filled = false;
-	return put(w, kind == JSON_MAP ? "{" : "[", 1);
+	put(w, kind == JSON_MAP ? "{" : "[", 1);
+	return w->error;
 }
 
 int json_close(struct json_writer *w, enum json_container kind)
 {
+	if (w->error < 0)
+		return w->error;
 	invariant(w->depth > 0 && !w->after_key);
 	w->depth--;
-	int r = w->filled ? put_line(w) : 0;
-	if (r < 0)
-		return r;
+	if (w->filled)
+		put_line(w);
 	w->filled = true; /* the one around it now holds this one */
-	return put(w, kind == JSON_MAP ? "}" : "]", 1);
+	put(w, kind == JSON_MAP ? "}" : "]", 1);
+	return w->error;
 }
 
 int json_verbatim(struct json_writer *w, struct slice text, bool key)
 {
-	int r = begin(w);
-	if (r < 0)
-		return r;
-	r = put(w, text.data, text.size);
-	return r < 0 ? r : end(w, key);
+	begin(w);
+	put(w, text.data, text.size);
+	return end(w, key);
 }
 
 /* The escape of C, NULL if it needs none. SPARE holds it where it is no constant. */
@@ -107,36 +112,31 @@ static const char *escape_of(uint8_t c, char spare[static 8])
 	}
 }
 
-MUST_CHECK static int put_escaped(struct json_writer *w, struct slice text)
+static void put_escaped(struct json_writer *w, struct slice text)
 {
 	char spare[8];
 	size_t done = 0;
-	int r = 0;
 
 	if (text.size == 0)
-		return 0;
-	for (size_t i = 0; r == 0 && i < text.size; i++) {
+		return;
+	for (size_t i = 0; w->error == 0 && i < text.size; i++) {
 		const char *escape = escape_of(text.data[i], spare);
 		if (!escape)
 			continue;
-		r = put(w, text.data + done, i - done);
-		if (r == 0)
-			r = put(w, escape, strlen(escape));
+		put(w, text.data + done, i - done);
+		put(w, escape, strlen(escape));
 		done = i + 1;
 	}
-	return r < 0 ? r : put(w, text.data + done, text.size - done);
+	put(w, text.data + done, text.size - done);
 }
 
 int json_string(struct json_writer *w, struct slice utf8, bool key)
 {
-	int r = begin(w);
-	if (r == 0)
-		r = put(w, "\"", 1);
-	if (r == 0)
-		r = put_escaped(w, utf8);
-	if (r == 0)
-		r = put(w, "\"", 1);
-	return r < 0 ? r : end(w, key);
+	begin(w);
+	put(w, "\"", 1);
+	put_escaped(w, utf8);
+	put(w, "\"", 1);
+	return end(w, key);
 }
 
 static void base64_group(const uint8_t *bytes, size_t count, char out[static 4])
@@ -158,11 +158,10 @@ int json_base64(struct json_writer *w, struct slice bytes, bool key)
 {
 	enum { GROUPS = 256 };
 	char text[4 * GROUPS];
-	int r = begin(w);
-	if (r == 0)
-		r = put(w, "\"", 1);
+	begin(w);
+	put(w, "\"", 1);
 
-	while (r == 0 && bytes.size > 0) {
+	while (w->error == 0 && bytes.size > 0) {
 		size_t size = 0;
 		while (bytes.size > 0 && size < sizeof(text)) {
 			size_t count = bytes.size < 3 ? bytes.size : 3;
@@ -171,11 +170,10 @@ int json_base64(struct json_writer *w, struct slice bytes, bool key)
 			bytes.size -= count;
 			size += 4;
 		}
-		r = put(w, text, size);
+		put(w, text, size);
 	}
-	if (r == 0)
-		r = put(w, "\"", 1);
-	return r < 0 ? r : end(w, key);
+	put(w, "\"", 1);
+	return end(w, key);
 }
 
 int json_text(struct json_writer *w, const char *json)
@@ -190,20 +188,20 @@ int json_key(struct json_writer *w, const char *name)
 
 int json_name_string(struct json_writer *w, const char *name, const char *value)
 {
-	int r = json_key(w, name);
-	return r < 0 ? r : json_string(w, slice_of_text(value), false);
+	json_key(w, name);
+	return json_string(w, slice_of_text(value), false);
 }
 
 int json_name_uint(struct json_writer *w, const char *name, uint64_t value)
 {
 	char text[24];
 	(void)snprintf(text, sizeof(text), "%" PRIu64, value);
-	int r = json_key(w, name);
-	return r < 0 ? r : json_text(w, text);
+	json_key(w, name);
+	return json_text(w, text);
 }
 
 int json_name_bool(struct json_writer *w, const char *name, bool value)
 {
-	int r = json_key(w, name);
-	return r < 0 ? r : json_text(w, value ? "true" : "false");
+	json_key(w, name);
+	return json_text(w, value ? "true" : "false");
 }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "fs/json_writer.h"
+#include "fs/metric.h"
 #include "fs/size_text.h"
 
 const struct member_status *members_writer(const struct members_status *status)
@@ -87,60 +88,41 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 
 /* ---- For programs --------------------------------------------------------------------------- */
 
-MUST_CHECK static int json_member(const struct member_status *member, struct json_writer *w)
+static int json_member(const struct member_status *member, struct json_writer *w)
 {
-	int r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_uint(w, "node", member->node);
-	if (r == 0)
-		r = json_name_string(w, "address", member->address);
-	if (r == 0)
-		r = json_name_bool(w, "votes", member->votes);
-	if (r == 0)
-		r = json_name_bool(w, "connected", member->connected);
-	if (r == 0)
-		r = json_name_bool(w, "level", member->level);
-	if (r == 0)
-		r = json_name_uint(w, "bytes_behind", member->behind);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_open(w, JSON_MAP);
+	json_name_uint(w, "node", member->node);
+	json_name_string(w, "address", member->address);
+	json_name_bool(w, "votes", member->votes);
+	json_name_bool(w, "connected", member->connected);
+	json_name_bool(w, "level", member->level);
+	json_name_uint(w, "bytes_behind", member->behind);
+	return json_close(w, JSON_MAP);
 }
 
 int members_status_as_json(const struct members_status *status, struct json_writer *w)
 {
-	int r = json_key(w, "cluster");
-	if (r < 0 || !status)
-		return r < 0 ? r : json_text(w, "null");
-	r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_string(w, "role", status->writes ? "writer" : "follower");
-	if (r == 0)
-		r = json_name_uint(w, "node", status->node);
-	if (r == 0)
-		r = json_name_uint(w, "term", status->term);
-	if (r == 0)
-		r = json_name_uint(w, "writer", status->writer);
-	if (r == 0)
-		r = json_name_bool(w, "majority", status->majority);
-	if (r == 0)
-		r = json_name_uint(w, "list", status->list);
-	if (r == 0)
-		r = json_key(w, "members");
-	if (r == 0)
-		r = json_open(w, JSON_ARRAY);
-	for (unsigned i = 0; r == 0 && i < status->count; i++)
-		r = json_member(&status->members[i], w);
-	if (r == 0)
-		r = json_close(w, JSON_ARRAY);
+	json_key(w, "cluster");
+	if (!status)
+		return json_text(w, "null");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "role", status->writes ? "writer" : "follower");
+	json_name_uint(w, "node", status->node);
+	json_name_uint(w, "term", status->term);
+	json_name_uint(w, "writer", status->writer);
+	json_name_bool(w, "majority", status->majority);
+	json_name_uint(w, "list", status->list);
+	json_key(w, "members");
+	json_open(w, JSON_ARRAY);
+	for (unsigned i = 0; i < status->count; i++)
+		json_member(&status->members[i], w);
+	int r = json_close(w, JSON_ARRAY);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 
 /* ---- Prometheus ----------------------------------------------------------------------------- */
 
-MUST_CHECK static int metric_head(const char *name, const char *help, struct buf *out)
-{
-	return buf_printf(out, "# HELP protofs_cluster_%s %s\n# TYPE protofs_cluster_%s gauge\n",
-			  name, help, name);
-}
+static const char metric_prefix[] = "protofs_cluster_";
 
 static uint64_t value_behind(const struct member_status *member)
 {
@@ -171,7 +153,7 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 	int r = 0;
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(metrics); i++) {
-		r = metric_head(metrics[i].name, metrics[i].help, out);
+		r = metric_head(metric_prefix, metrics[i].name, GAUGE, metrics[i].help, out);
 		for (unsigned j = 0; r == 0 && j < status->count; j++)
 			r = buf_printf(out,
 				       "protofs_cluster_%s{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
@@ -183,23 +165,14 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 
 int members_status_as_metrics(const struct members_status *status, struct buf *out)
 {
-	const struct {
-		const char *name, *help;
-		uint64_t value;
-	} metrics[] = {
-		{"writes", "1 if this member is the writer.", status->writes},
-		{"term", "The number of the last election.", status->term},
-		{"writer", "The node that writes; 0: none.", status->writer},
-		{"majority", "1 if the writer is connected to a majority.", status->majority},
-		{"members", "How many members there are.", status->count},
+	const struct metric metrics[] = {
+		{"writes", GAUGE, "1 if this member is the writer.", status->writes},
+		{"term", GAUGE, "The number of the last election.", status->term},
+		{"writer", GAUGE, "The node that writes; 0: none.", status->writer},
+		{"majority", GAUGE, "1 if the writer is connected to a majority.",
+		 status->majority},
+		{"members", GAUGE, "How many members there are.", status->count},
 	};
-	int r = 0;
-
-	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(metrics); i++) {
-		r = metric_head(metrics[i].name, metrics[i].help, out);
-		if (r == 0)
-			r = buf_printf(out, "protofs_cluster_%s %" PRIu64 "\n", metrics[i].name,
-				       metrics[i].value);
-	}
+	int r = metrics_as_text(metric_prefix, metrics, ARRAY_SIZE(metrics), out);
 	return r < 0 || !status->writes ? r : metrics_members(status, out);
 }

@@ -25,14 +25,12 @@ const char *render_format_name(uint8_t format)
 
 MUST_CHECK static int render_bytes(uint8_t format, struct slice payload, struct json_writer *w)
 {
-	int r = json_open(w, JSON_MAP);
-	if (r == 0 && format != ENGINE_FORMAT_RAW)
-		r = json_name_uint(w, "format", format);
-	if (r == 0)
-		r = json_key(w, format == ENGINE_FORMAT_RAW ? "raw" : "data");
-	if (r == 0)
-		r = json_base64(w, payload, false);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_open(w, JSON_MAP);
+	if (format != ENGINE_FORMAT_RAW)
+		json_name_uint(w, "format", format);
+	json_key(w, format == ENGINE_FORMAT_RAW ? "raw" : "data");
+	json_base64(w, payload, false);
+	return json_close(w, JSON_MAP);
 }
 
 MUST_CHECK static int render_value(uint8_t format, struct slice payload, struct json_writer *w,

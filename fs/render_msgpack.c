@@ -117,16 +117,12 @@ MUST_CHECK static int put_ext(struct json_writer *w, const struct msgpack_item *
 {
 	char type[8];
 	(void)snprintf(type, sizeof(type), "%d", item->ext_type);
-	int r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_key(w, "ext");
-	if (r == 0)
-		r = json_text(w, type);
-	if (r == 0)
-		r = json_key(w, "data");
-	if (r == 0)
-		r = json_base64(w, item->data, false);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_open(w, JSON_MAP);
+	json_key(w, "ext");
+	json_text(w, type);
+	json_key(w, "data");
+	json_base64(w, item->data, false);
+	return json_close(w, JSON_MAP);
 }
 
 MUST_CHECK static int decode_container(struct decoder *d, struct json_writer *w,

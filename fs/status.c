@@ -8,6 +8,7 @@
 #include "fs/cloud_status.h"
 #include "fs/json_writer.h"
 #include "fs/members_status.h"
+#include "fs/metric.h"
 #include "fs/size_text.h"
 #include "fs/utc.h"
 
@@ -149,20 +150,11 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 
 /* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
 
-enum number_kind { GAUGE, COUNTER };
-
-struct number {
-	const char *name;
-	enum number_kind kind;
-	const char *help;
-	uint64_t value;
-};
-
 enum { NUMBERS = 31 };
 
-static void numbers_of(const struct engine_stats *s, struct number ret[static NUMBERS])
+static void numbers_of(const struct engine_stats *s, struct metric ret[static NUMBERS])
 {
-	const struct number numbers[NUMBERS] = {
+	const struct metric numbers[NUMBERS] = {
 		{"block_size", GAUGE, "Bytes of a block.", s->block_size},
 		{"segments", GAUGE, "Segments in the store.", s->segments},
 		{"open_parts", GAUGE, "Parts that are not sealed.", s->open_parts},
@@ -187,46 +179,31 @@ static void numbers_of(const struct engine_stats *s, struct number ret[static NU
 		{"errors", COUNTER, "Errors.", s->errors},
 		{"disk_total_bytes", GAUGE, "Size of the disk.", s->disk_total},
 		{"disk_available_bytes", GAUGE, "What is free of it.", s->disk_available},
-		{"read_only", GAUGE, "1 if nothing can be written.", s->read_only},
-		{"damaged", GAUGE, "1 if fsck has work to do.", s->damaged},
-		{"clone", GAUGE, "1 if it is another store's and was not taken over.", s->clone},
-		{"copied", GAUGE, "1 if its directory is not the one it was made in.", s->copied},
+		{"read_only", FLAG, "1 if nothing can be written.", s->read_only},
+		{"damaged", FLAG, "1 if fsck has work to do.", s->damaged},
+		{"clone", FLAG, "1 if it is another store's and was not taken over.", s->clone},
+		{"copied", FLAG, "1 if its directory is not the one it was made in.", s->copied},
 		{"bytes_remote", GAUGE, "Bytes that are in the cloud only.", s->bytes_remote},
 		{"parts_evicted", COUNTER, "Parts given up, as the cloud has them.",
 		 s->parts_evicted},
 		{"disk_used_bytes", GAUGE, "What disk_max counts; 0 without it.", s->disk_used},
 		{"disk_max_bytes", GAUGE, "What disk_max leaves for segments.", s->disk_max},
-		{"disk_max_stops", GAUGE, "1 while writes end with ENOSPC for disk_max.",
+		{"disk_max_stops", FLAG, "1 while writes end with ENOSPC for disk_max.",
 		 s->disk_max_stops},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-static bool is_flag(const struct number *number)
-{
-	static const char *const flags[] = {"read_only", "damaged", "clone", "copied",
-					    "disk_max_stops"};
-	for (size_t i = 0; i < ARRAY_SIZE(flags); i++)
-		if (strcmp(number->name, flags[i]) == 0)
-			return true;
-	return false;
-}
-
-MUST_CHECK static int json_identity(struct json_writer *w, const struct engine_stats *stats,
-				    uint64_t now_ns)
+static int json_identity(struct json_writer *w, const struct engine_stats *stats, uint64_t now_ns)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
 
-	int r = json_name_string(w, "store", uuid_format(&stats->store, uuid));
-	if (r == 0)
-		r = json_name_uint(w, "node", stats->node);
-	if (r == 0)
-		r = json_name_string(w, "disk_path", stats->disk_path);
-	if (r == 0)
-		r = json_name_string(w, "opened", utc_format(stats->opened_ns, time));
-	if (r == 0)
-		r = json_name_uint(w, "open_seconds", seconds_since(stats->opened_ns, now_ns));
-	return r < 0 ? r : json_name_bool(w, "recovered", stats->recovered);
+	json_name_string(w, "store", uuid_format(&stats->store, uuid));
+	json_name_uint(w, "node", stats->node);
+	json_name_string(w, "disk_path", stats->disk_path);
+	json_name_string(w, "opened", utc_format(stats->opened_ns, time));
+	json_name_uint(w, "open_seconds", seconds_since(stats->opened_ns, now_ns));
+	return json_name_bool(w, "recovered", stats->recovered);
 }
 
 int status_as_json(const struct engine_stats *stats, const struct status_growth *growth,
@@ -234,28 +211,20 @@ int status_as_json(const struct engine_stats *stats, const struct status_growth 
 		   uint64_t now_ns, struct buf *out)
 {
 	struct json_writer w = {.out = out, .pretty = true};
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 	char text[32] = "null";
 	double days;
 
 	numbers_of(stats, numbers);
-	int r = json_open(&w, JSON_MAP);
-	if (r == 0)
-		r = json_identity(&w, stats, now_ns);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++)
-		r = is_flag(&numbers[i])
-			    ? json_name_bool(&w, numbers[i].name, numbers[i].value != 0)
-			    : json_name_uint(&w, numbers[i].name, numbers[i].value);
-	if (r == 0)
-		r = json_name_string(&w, "read_only_reason", stats->read_only_reason);
+	json_open(&w, JSON_MAP);
+	json_identity(&w, stats, now_ns);
+	metrics_as_json(numbers, NUMBERS, &w);
+	json_name_string(&w, "read_only_reason", stats->read_only_reason);
 	if (status_days_left(stats, growth, &days))
 		(void)snprintf(text, sizeof(text), "%.1f", days);
-	if (r == 0)
-		r = json_key(&w, "disk_full_days");
-	if (r == 0)
-		r = json_text(&w, text);
-	if (r == 0)
-		r = cloud_status_as_json(cloud, &w);
+	json_key(&w, "disk_full_days");
+	json_text(&w, text);
+	int r = cloud_status_as_json(cloud, &w);
 	if (r == 0)
 		r = members_status_as_json(members, &w);
 	if (r == 0)
@@ -267,21 +236,11 @@ int status_as_metrics(const struct engine_stats *stats, const struct status_grow
 		      const struct cloud_status *cloud, const struct members_status *members,
 		      struct buf *out)
 {
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 	double days;
-	int r = 0;
 
 	numbers_of(stats, numbers);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++) {
-		const struct number *n = &numbers[i];
-		const char *suffix = n->kind == COUNTER ? "_total" : "";
-		r = buf_printf(
-			out,
-			"# HELP protofs_%s%s %s\n# TYPE protofs_%s%s %s\nprotofs_%s%s %" PRIu64
-			"\n",
-			n->name, suffix, n->help, n->name, suffix,
-			n->kind == COUNTER ? "counter" : "gauge", n->name, suffix, n->value);
-	}
+	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
 	if (r == 0 && status_days_left(stats, growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "
