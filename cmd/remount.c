@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <mntent.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <unistd.h>
@@ -14,20 +15,6 @@
 
 enum { STATUS_SIZE_MAX = 64 << 10 };
 
-/* Whether LIST, comma-separated, has NAME. */
-static bool has(const char *list, const char *name)
-{
-	size_t length = strlen(name);
-
-	while (list && *list) {
-		if (strncmp(list, name, length) == 0 && strchr(",", list[length]))
-			return true;
-		list = strchr(list, ',');
-		list += list ? 1 : 0;
-	}
-	return false;
-}
-
 static unsigned long flags_of(const struct options *options)
 {
 	static const struct {
@@ -38,11 +25,11 @@ static unsigned long flags_of(const struct options *options)
 		{"atime", MS_RELATIME}, /* without either, it stays as it is */
 		{"sync", MS_SYNCHRONOUS}, {"dirsync", MS_DIRSYNC},
 	};
-	const char *list = options->fuse.size ? (const char *)options->fuse.data : NULL;
+	const struct mntent given = {.mnt_opts = (char *)options->fuse.data};
 	unsigned long flags = MS_REMOUNT | MS_NOSUID | MS_NODEV;
 
-	for (size_t i = 0; i < ARRAY_SIZE(known); i++)
-		flags |= has(list, known[i].name) ? known[i].flag : 0;
+	for (size_t i = 0; options->fuse.size > 0 && i < ARRAY_SIZE(known); i++)
+		flags |= hasmntopt(&given, known[i].name) ? known[i].flag : 0;
 	return options->read_only ? flags | MS_RDONLY : flags;
 }
 

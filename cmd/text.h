@@ -9,6 +9,7 @@
 
 #include "base/attr.h"
 #include "base/uuid.h"
+#include "fs/text_size.h"
 
 struct engine_pointer;
 
@@ -21,13 +22,9 @@ MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
  */
 MUST_CHECK int text_parse_pointer(const char *text, struct engine_pointer *ret);
 
-enum {
-	TEXT_SIZE_LENGTH = 16,
-	TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22,
-};
+enum { TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22 };
 
-/* Both write a NUL too, and return TEXT. Sizes as "1.5 MiB". */
-char *text_size(uint64_t bytes, char text[static TEXT_SIZE_LENGTH]);
+/* Writes a NUL too, and returns TEXT. */
 char *text_pointer(const struct engine_pointer *pointer, char text[static TEXT_POINTER_LENGTH]);
 
 #endif

@@ -250,23 +250,6 @@ static int direct_cat(struct where *where, const struct engine_pointer *pointer,
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static const char *state_name(enum engine_segment_state state)
-{
-	switch (state) {
-	case ENGINE_SEGMENT_VOLATILE:
-		return "volatile";
-	case ENGINE_SEGMENT_OPEN:
-		return "open";
-	case ENGINE_SEGMENT_SEALED:
-		return "sealed";
-	case ENGINE_SEGMENT_DAMAGED:
-		return WHERE_DAMAGED;
-	case ENGINE_SEGMENT_REMOVED:
-		return WHERE_REMOVED;
-	}
-	return "?";
-}
-
 static int direct_segments(struct where *where, where_segment_fn *fn, void *arg, struct reterr *err)
 {
 	struct engine *e = direct_of(where)->engine;
@@ -282,7 +265,8 @@ static int direct_segments(struct where *where, where_segment_fn *fn, void *arg,
 			.durable = info.durable,
 			.modified_ns = info.modified_ns,
 		};
-		(void)snprintf(found.state, sizeof(found.state), "%s", state_name(info.state));
+		(void)snprintf(found.state, sizeof(found.state), "%s",
+			       render_state_name(info.state));
 		int r = fn(arg, &found);
 		if (r < 0)
 			return r;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <mntent.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -37,19 +38,6 @@ void atime_mode_free(struct atime_mode *mode)
 	free(mode);
 }
 
-/* Whether LIST, comma-separated, has NAME. */
-static bool has(const char *list, const char *name)
-{
-	size_t length = strlen(name);
-
-	for (; list; list = strchr(list, ',')) {
-		list += *list == ',' ? 1 : 0;
-		if (strncmp(list, name, length) == 0 && (list[length] == ',' || !list[length]))
-			return true;
-	}
-	return false;
-}
-
 /* LINE: "ID PARENT MAJOR:MINOR ROOT MOUNTPOINT OPTIONS ...". False: it is of another mount. */
 static bool take_line(struct atime_mode *mode, const char *line, dev_t device)
 {
@@ -59,7 +47,8 @@ static bool take_line(struct atime_mode *mode, const char *line, dev_t device)
 	if (sscanf(line, "%*u %*u %u:%u %*s %*s %511s", &major_, &minor_, options) != 3 ||
 	    makedev(major_, minor_) != device)
 		return false;
-	mode->kept = !has(options, "noatime") && !has(options, "ro");
+	const struct mntent entry = {.mnt_opts = options};
+	mode->kept = !hasmntopt(&entry, "noatime") && !hasmntopt(&entry, "ro");
 	return true;
 }
 

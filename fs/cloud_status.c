@@ -7,7 +7,7 @@
 
 #include "fs/json_writer.h"
 #include "fs/metric.h"
-#include "fs/size_text.h"
+#include "fs/text_size.h"
 
 static const char *const state_names[CLOUD_STATES] = {
 	[CLOUD_IDLE] = "idle",       [CLOUD_BUSY] = "busy",           [CLOUD_WAITING] = "waiting",
@@ -119,32 +119,32 @@ static double hit_ratio(const struct cloud_status *status)
 
 MUST_CHECK static int text_behind(const struct cloud_status *status, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH];
 	if (!is_measured(status))
 		return 0;
-	return buf_printf(out, "behind     %s, %.1f s\n", size_text(status->bytes_behind, size),
+	return buf_printf(out, "behind     %s, %.1f s\n", text_size(status->bytes_behind, size),
 			  (double)status->ms_behind / 1000);
 }
 
 MUST_CHECK static int text_removed(const struct cloud_status *status, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH];
 	if (status->segments_removed == 0)
 		return 0;
 	return buf_printf(out, "removed    %s in %" PRIu64 " segments, to be deleted there\n",
-			  size_text(status->bytes_removed, size), status->segments_removed);
+			  text_size(status->bytes_removed, size), status->segments_removed);
 }
 
 MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH];
 
 	if (!is_measured(status))
 		return 0;
 	int r = buf_printf(out,
 			   "uploaded   %s in %" PRIu64 " blocks and %" PRIu64 " deltas, %" PRIu64
 			   " manifests, since the mount\n",
-			   size_text(status->bytes_uploaded, size), status->blocks_uploaded,
+			   text_size(status->bytes_uploaded, size), status->blocks_uploaded,
 			   status->deltas_uploaded, status->manifests);
 	if (r == 0)
 		r = buf_printf(out, "transfers  %" PRIu64 " now\n", status->in_flight);
@@ -162,7 +162,7 @@ MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct bu
 MUST_CHECK static int text_requests(const struct cloud_status *status, struct buf *out)
 {
 	const struct block_store_status *place = &status->place;
-	char sent[SIZE_TEXT_SIZE], received[SIZE_TEXT_SIZE];
+	char sent[TEXT_SIZE_LENGTH], received[TEXT_SIZE_LENGTH];
 
 	int r = buf_append_text(out, "requests  ");
 	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
@@ -172,20 +172,20 @@ MUST_CHECK static int text_requests(const struct cloud_status *status, struct bu
 		return r;
 	return buf_printf(out,
 			  "; %" PRIu64 " retries, %" PRIu64 " failures; %s sent, %s received\n",
-			  place->retries, place->failures, size_text(place->bytes_sent, sent),
-			  size_text(place->bytes_received, received));
+			  place->retries, place->failures, text_size(place->bytes_sent, sent),
+			  text_size(place->bytes_received, received));
 }
 
 MUST_CHECK static int text_cache(const struct cloud_status *status, struct buf *out)
 {
-	char bytes[SIZE_TEXT_SIZE], size_max[SIZE_TEXT_SIZE];
+	char bytes[TEXT_SIZE_LENGTH], size_max[TEXT_SIZE_LENGTH];
 	return buf_printf(out,
 			  "cache      %.1f %% of %" PRIu64 " reads; %s of %s in %" PRIu64
 			  " blocks; %" PRIu64 " read ahead, %" PRIu64 " evicted, %" PRIu64
 			  " damaged\n",
 			  100 * hit_ratio(status), status->cache_hits + status->cache_misses,
-			  size_text(status->cache_bytes, bytes),
-			  size_text(status->cache_size_max, size_max), status->cache_blocks,
+			  text_size(status->cache_bytes, bytes),
+			  text_size(status->cache_size_max, size_max), status->cache_blocks,
 			  status->cache_read_ahead, status->cache_evictions, status->cache_damaged);
 }
 
@@ -242,16 +242,16 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 
 int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH];
 
 	int r = buf_printf(out, "cloud      %s, %s", status->url, cloud_state_name(status->state));
 	if (r == 0 && is_measured(status))
 		r = buf_printf(out, ", behind by %s and %.1f s",
-			       size_text(status->bytes_behind, size),
+			       text_size(status->bytes_behind, size),
 			       (double)status->ms_behind / 1000);
 	if (r == 0 && status->segments_removed)
 		r = buf_printf(out, ", %s to be deleted there",
-			       size_text(status->bytes_removed, size));
+			       text_size(status->bytes_removed, size));
 	if (r < 0 || !trouble(status))
 		return r < 0 ? r : buf_append_text(out, "\n");
 	r = buf_append_text(out, " (see .ctl/upload)\ntrouble    ");

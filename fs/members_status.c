@@ -4,7 +4,7 @@
 
 #include "fs/json_writer.h"
 #include "fs/metric.h"
-#include "fs/size_text.h"
+#include "fs/text_size.h"
 
 const struct member_status *members_writer(const struct members_status *status)
 {
@@ -51,7 +51,7 @@ MUST_CHECK static int text_role(const struct members_status *status, struct buf 
 MUST_CHECK static int text_state(const struct members_status *status,
 				 const struct member_status *member, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH];
 
 	if (member->node == status->writer)
 		return buf_append_text(out, "writes");
@@ -63,7 +63,7 @@ MUST_CHECK static int text_state(const struct members_status *status,
 			       : buf_printf(out, "AWAY for %" PRIu64 " s", member->heard_ms / 1000);
 	if (member->level && member->behind == 0)
 		return buf_append_text(out, "level");
-	return buf_printf(out, "%s behind", size_text(member->behind, size));
+	return buf_printf(out, "%s behind", text_size(member->behind, size));
 }
 
 int members_status_as_text(const struct members_status *status, struct buf *out)

@@ -23,6 +23,23 @@ const char *render_format_name(uint8_t format)
 	}
 }
 
+const char *render_state_name(enum engine_segment_state state)
+{
+	switch (state) {
+	case ENGINE_SEGMENT_VOLATILE:
+		return "volatile";
+	case ENGINE_SEGMENT_OPEN:
+		return "open";
+	case ENGINE_SEGMENT_SEALED:
+		return "sealed";
+	case ENGINE_SEGMENT_DAMAGED:
+		return "damaged";
+	case ENGINE_SEGMENT_REMOVED:
+		break;
+	}
+	return "removed";
+}
+
 MUST_CHECK static int render_bytes(uint8_t format, struct slice payload, struct json_writer *w)
 {
 	json_open(w, JSON_MAP);

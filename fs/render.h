@@ -25,6 +25,7 @@
 #include "base/buf.h"
 #include "base/reterr.h"
 #include "base/slice.h"
+#include "engine/engine.h"
 
 #define RENDER_PAYLOAD_MAX ((size_t)16 << 20)
 #define RENDER_TEXT_MAX ((size_t)64 << 20)
@@ -41,5 +42,7 @@ MUST_CHECK int render_atom(uint8_t format, struct slice payload, struct buf *out
 
 /* "raw", "json", "msgpack", "small-file", "unknown": the value of user.protofs.format. */
 const char *render_format_name(uint8_t format);
+/* As the attribute user.protofs.state and `protofs ls` say it. */
+const char *render_state_name(enum engine_segment_state state);
 
 #endif

@@ -9,7 +9,7 @@
 #include "fs/json_writer.h"
 #include "fs/members_status.h"
 #include "fs/metric.h"
-#include "fs/size_text.h"
+#include "fs/text_size.h"
 #include "fs/utc.h"
 
 /* ---- For people ----------------------------------------------------------------------------- */
@@ -40,13 +40,13 @@ static uint64_t seconds_since(uint64_t then_ns, uint64_t now_ns)
 MUST_CHECK static int text_disk(const struct engine_stats *stats,
 				const struct status_growth *growth, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE], total[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH], total[TEXT_SIZE_LENGTH];
 	double days;
 
 	if (stats->disk_total == 0)
 		return 0;
-	int r = buf_printf(out, "disk       %s free of %s", size_text(stats->disk_available, size),
-			   size_text(stats->disk_total, total));
+	int r = buf_printf(out, "disk       %s free of %s", text_size(stats->disk_available, size),
+			   text_size(stats->disk_total, total));
 	if (r < 0)
 		return r;
 	if (!status_days_left(stats, growth, &days))
@@ -57,13 +57,13 @@ MUST_CHECK static int text_disk(const struct engine_stats *stats,
 	return buf_printf(out,
 			  days < 2 ? ": FULL IN %.1f DAYS at today's rate (%s in %.0f h)\n"
 				   : ": full in %.0f days at today's rate (%s in %.0f h)\n",
-			  days, size_text(growth->bytes, size),
+			  days, text_size(growth->bytes, size),
 			  (double)growth->interval_ms / 3600000);
 }
 
 MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf *out)
 {
-	char used[SIZE_TEXT_SIZE], max[SIZE_TEXT_SIZE];
+	char used[TEXT_SIZE_LENGTH], max[TEXT_SIZE_LENGTH];
 	if (stats->disk_max == 0)
 		return 0;
 	return buf_printf(out, "disk_max   %s%s taken of %s\n",
@@ -71,7 +71,7 @@ MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf
 				  ? "REACHED: writes end with ENOSPC until parts can leave "
 				    "for the cloud; "
 				  : "",
-			  size_text(stats->disk_used, used), size_text(stats->disk_max, max));
+			  text_size(stats->disk_used, used), text_size(stats->disk_max, max));
 }
 
 MUST_CHECK static int text_state(const struct engine_stats *stats, uint64_t now_ns, struct buf *out)
@@ -98,16 +98,16 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 		   const struct cloud_status *cloud, const struct members_status *members,
 		   uint64_t now_ns, struct buf *out)
 {
-	char a[SIZE_TEXT_SIZE], b[SIZE_TEXT_SIZE], uuid[UUID_TEXT_LENGTH + 1];
+	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH], uuid[UUID_TEXT_LENGTH + 1];
 
 	int r = text_state(stats, now_ns, out);
 	if (r == 0)
 		r = buf_printf(out, "segments   %" PRIu64 ", %s, %" PRIu64 " open parts\n",
-			       stats->segments, size_text(stats->bytes_stored, a),
+			       stats->segments, text_size(stats->bytes_stored, a),
 			       stats->open_parts);
 	if (r == 0 && stats->bytes_remote)
 		r = buf_printf(out, "elsewhere  %s are in the cloud only\n",
-			       size_text(stats->bytes_remote, a));
+			       text_size(stats->bytes_remote, a));
 	if (r == 0 && stats->roots_last == 0)
 		r = buf_append_text(out, "roots      none\n");
 	else if (r == 0)
@@ -121,19 +121,19 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 			       stats->root_dropped.offset, stats->roots_dropped);
 	if (r == 0)
 		r = buf_printf(out, "pending    %s not durable yet\n",
-			       size_text(stats->bytes_pending, a));
+			       text_size(stats->bytes_pending, a));
 	if (r == 0)
 		r = buf_printf(out,
 			       "since then %" PRIu64 " appends of %s, %" PRIu64
 			       " commits for %" PRIu64 " waiters, %" PRIu64 " roots\n",
-			       stats->appends, size_text(stats->bytes_appended, a), stats->commits,
+			       stats->appends, text_size(stats->bytes_appended, a), stats->commits,
 			       stats->commit_waiters, stats->roots_published);
 	if (r == 0)
 		r = buf_printf(out, "memory     %s of cache, %s of buffers\n",
-			       size_text(stats->cache_bytes, a), size_text(stats->buffer_bytes, b));
+			       text_size(stats->cache_bytes, a), text_size(stats->buffer_bytes, b));
 	if (r == 0)
 		r = buf_printf(out, "commits by %s, blocks of %s\n", stats->disk_path,
-			       size_text(stats->block_size, a));
+			       text_size(stats->block_size, a));
 	if (r == 0)
 		r = text_disk(stats, growth, out);
 	if (r == 0)

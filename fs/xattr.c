@@ -115,23 +115,6 @@ int xattr_top_list(struct call *call, struct buf *ret)
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static const char *segment_state(enum engine_segment_state state)
-{
-	switch (state) {
-	case ENGINE_SEGMENT_VOLATILE:
-		return "volatile";
-	case ENGINE_SEGMENT_OPEN:
-		return "open";
-	case ENGINE_SEGMENT_SEALED:
-		return "sealed";
-	case ENGINE_SEGMENT_DAMAGED:
-		return "damaged";
-	case ENGINE_SEGMENT_REMOVED:
-		break;
-	}
-	return "removed";
-}
-
 MUST_CHECK static int hash_sums(struct call *call, struct engine_segment *segment,
 				struct hash_stream *stream)
 {
@@ -217,7 +200,7 @@ int xattr_segment(struct call *call, struct engine_segment *segment, const char 
 		return put_durable(info.durable, on_majority(call, &info.uuid),
 				   in_cloud(call, &info.uuid), ret);
 	case XATTR_STATE:
-		return buf_append_text(ret, segment_state(info.state));
+		return buf_append_text(ret, render_state_name(info.state));
 	case XATTR_FORMAT:
 	case XATTR_OTHER:
 		break;
