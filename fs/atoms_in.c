@@ -159,20 +159,6 @@ static bool ends_with(const char *text, const char *end)
 	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
 }
 
-/* The source of engine_append_from() and format_check(): the staged bytes. */
-static int content_source(void *arg, void *data, size_t size, uint64_t offset)
-{
-	struct blob *content = arg;
-	for (size_t done = 0, n; done < size; done += n) {
-		int r = blob_read(content, (uint8_t *)data + done, size - done, offset + done, &n);
-		if (r < 0)
-			return r;
-		if (n == 0)
-			return -EIO; /* shorter than it was */
-	}
-	return 0;
-}
-
 /*
  * The format that NAME promises, if CONTENT keeps it; else it is raw, and WHY says so: somebody expects to read it as
  * JSON. With the turn held.
@@ -186,7 +172,7 @@ static uint8_t format_for(const char *name, struct blob *content, struct reterr 
 
 	if (format == ENGINE_FORMAT_RAW)
 		return format;
-	int r = format_check(format, content->size, content_source, content, &cause);
+	int r = format_check(format, content->size, blob_source, content, &cause);
 	if (r == 0)
 		return format;
 	(void)reterr_set(why, r, "atoms/in/%s is a raw atom: %s", name,
@@ -238,7 +224,7 @@ MUST_CHECK static int make_atom(struct call *call, struct inbox_file *file, cons
 	if (r < 0)
 		return r;
 	uint8_t format = format_for(final, &file->content, &why);
-	r = change_append_atom(call, format, size, content_source, &file->content, &file->pointer);
+	r = change_append_atom(call, format, size, blob_source, &file->content, &file->pointer);
 	if (r < 0) {
 		why = call->err;
 		if (link)

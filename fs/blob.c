@@ -97,6 +97,13 @@ int blob_read(struct blob *blob, void *data, size_t size, uint64_t offset, size_
 	return 0;
 }
 
+int blob_source(void *arg, void *data, size_t size, uint64_t offset)
+{
+	size_t got;
+	int r = blob_read(arg, data, size, offset, &got);
+	return r == 0 && got < size ? -EIO : r;
+}
+
 int blob_truncate(struct blob *blob, uint64_t size)
 {
 	if (size > blob->size_max)

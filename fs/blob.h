@@ -34,6 +34,8 @@ struct blob {
 MUST_CHECK int blob_write(struct blob *blob, const void *data, size_t size, uint64_t offset);
 /* Fewer than SIZE bytes only at the end. */
 MUST_CHECK int blob_read(struct blob *blob, void *data, size_t size, uint64_t offset, size_t *ret);
+/* Exactly SIZE bytes of the struct blob ARG, or -EIO. An engine_source_fn. */
+MUST_CHECK int blob_source(void *arg, void *data, size_t size, uint64_t offset);
 MUST_CHECK int blob_truncate(struct blob *blob, uint64_t size);
 
 /* All of it in a stage, which stays the blob's. */

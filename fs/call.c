@@ -76,6 +76,15 @@ struct engine_segment *call_segment(const struct call *call)
 	return engine_segment_at(call->engine, node_number(call->id));
 }
 
+int call_segment_info(const struct call *call, struct engine_segment_info *ret)
+{
+	struct engine_segment *segment = call_segment(call);
+	if (!segment)
+		return -ESTALE;
+	engine_segment_info(call->engine, segment, ret);
+	return 0;
+}
+
 bool call_is_remote(const struct call *call, struct engine_segment *segment)
 {
 	struct engine_segment_info info;

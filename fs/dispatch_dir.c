@@ -198,6 +198,17 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	dispatch_refresh_name(&call, parent, name);
 }
 
+/* Ends a call that was to make NAME in PARENT, with the result R. */
+static void reply_made(struct call *call, int r, uint64_t parent, const char *name,
+		       const struct entry *entry)
+{
+	if (r < 0)
+		reply_error(call, r);
+	else
+		(void)reply_entry(call, entry);
+	dispatch_refresh_name(call, parent, name);
+}
+
 void dispatch_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev)
 {
 	struct call call;
@@ -210,11 +221,7 @@ void dispatch_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 			     "pipes, sockets or devices");
 	if (r == 0)
 		r = view->mknod(&call, name, masked(&call, view, mode), rdev, &entry);
-	if (r < 0)
-		reply_error(&call, r);
-	else
-		(void)reply_entry(&call, &entry);
-	dispatch_refresh_name(&call, parent, name);
+	reply_made(&call, r, parent, name, &entry);
 }
 
 void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -232,11 +239,7 @@ void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t 
 			   "atoms/ or wal/");
 	if (r == 0)
 		r = view->mkdir(&call, name, masked(&call, view, mode), &entry);
-	if (r < 0)
-		reply_error(&call, r);
-	else
-		(void)reply_entry(&call, &entry);
-	dispatch_refresh_name(&call, parent, name);
+	reply_made(&call, r, parent, name, &entry);
 }
 
 void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -274,11 +277,7 @@ void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, con
 	int r = change_begin(&call, view, view->symlink != NULL, "symbolic links");
 	if (r == 0)
 		r = view->symlink(&call, name, target, &entry);
-	if (r < 0)
-		reply_error(&call, r);
-	else
-		(void)reply_entry(&call, &entry);
-	dispatch_refresh_name(&call, parent, name);
+	reply_made(&call, r, parent, name, &entry);
 }
 
 void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, fuse_ino_t to_parent,
@@ -310,9 +309,5 @@ void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char 
 	int r = change_begin(&call, view, view->link != NULL, "second names");
 	if (r == 0)
 		r = view->link(&call, id, name, &entry);
-	if (r < 0)
-		reply_error(&call, r);
-	else
-		(void)reply_entry(&call, &entry);
-	dispatch_refresh_name(&call, parent, name);
+	reply_made(&call, r, parent, name, &entry);
 }

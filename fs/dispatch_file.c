@@ -18,7 +18,7 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 
 	struct opened opened = {0};
 	int r = 0;
-	if ((info->flags & O_ACCMODE) != O_RDONLY || (info->flags & O_TRUNC))
+	if (open_changes(info->flags))
 		r = dispatch_may_change(&call, view);
 	if (r == 0 && view->open)
 		r = view->open(&call, info->flags, &opened);

@@ -14,12 +14,12 @@
 enum { STATUS_SIZE = 2048 };
 
 /* /proc/<tid>/status as text; -ESRCH. */
-static int status_read(pid_t tid, char text[static STATUS_SIZE])
+static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 {
 	char path[32];
 	if (tid <= 0)
 		return -ESRCH;
-	snprintf(path, sizeof(path), "/proc/%d/status", (int)tid);
+	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return -ESRCH;
@@ -41,7 +41,7 @@ static uint64_t status_number(const char *text, const char *key, int base)
 int process_of_thread(pid_t tid, pid_t *ret)
 {
 	char text[STATUS_SIZE];
-	int r = status_read(tid, text);
+	int r = proc_read(tid, "status", text);
 	if (r < 0)
 		return r;
 	pid_t process = (pid_t)status_number(text, "\nTgid:", 10);
@@ -64,7 +64,7 @@ enum process_fate process_fate(pid_t tid)
 				  signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
 	char text[STATUS_SIZE];
 
-	if (status_read(tid, text) < 0)
+	if (proc_read(tid, "status", text) < 0)
 		return PROCESS_UNSEEN;
 	uint64_t pending = status_number(text, "\nSigPnd:", 16) | /* the thread's */
 			   status_number(text, "\nShdPnd:", 16);  /* and the process's */
@@ -73,6 +73,20 @@ enum process_fate process_fate(pid_t tid)
 			    status_number(text, "\nSigCgt:", 16) | harmless;
 	/* The kernel gives SIGKILL to each thread of a process that dies, whatever it dies of. */
 	return pending & ~(survived & ~signal_bit(SIGKILL)) ? PROCESS_DIES : PROCESS_LIVES;
+}
+
+bool process_was_killed(pid_t tid)
+{
+	enum { FIELDS_BEFORE_FLAGS = 6, SIGNALED = 0x400 /* PF_SIGNALED */ };
+	char text[STATUS_SIZE];
+
+	if (proc_read(tid, "stat", text) < 0)
+		return false;
+	/* The name before may hold anything, so fields are counted from its end. */
+	const char *at = strrchr(text, ')');
+	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
+		at = strchr(at + 1, ' ');
+	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
 }
 
 bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)

@@ -20,6 +20,9 @@ enum process_fate {
 /* What becomes of the process of the thread TID, as soon as that leaves the kernel. 0: nobody knows which it is. */
 enum process_fate process_fate(pid_t tid);
 
+/* Whether the thread TID is on its way out after a deadly signal. */
+bool process_was_killed(pid_t tid);
+
 /*
  * Whether PROCESS holds a lock by flock(2), for itself alone, on the file INODE of the filesystem that is mounted at
  * MOUNTPOINT. The kernel keeps these locks, and no request tells of them.

@@ -11,11 +11,6 @@
 /* Reads that are worth another receiver: below, the copy is shorter than waking one. */
 enum { SEGMENT_FILE_LONG_READ = 64 << 10, SEGMENT_FILE_STAT_UNIT = 512 };
 
-bool segment_file_is_final(const struct engine_segment_info *info)
-{
-	return info->final;
-}
-
 bool segment_file_may_go(const struct engine_segment_info *info)
 {
 	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
@@ -23,7 +18,7 @@ bool segment_file_may_go(const struct engine_segment_info *info)
 
 double segment_file_entry_timeout(const struct engine_segment_info *info)
 {
-	return segment_file_is_final(info) && !segment_file_may_go(info) ? FS_FOREVER : FS_NEVER;
+	return info->final && !segment_file_may_go(info) ? FS_FOREVER : FS_NEVER;
 }
 
 /* Whether SEGMENT, in which none counts, begins with small files nevertheless. Never changes. */
@@ -64,7 +59,7 @@ mode_t segment_file_mode(struct call *call, const struct engine_segment_info *in
 void segment_file_attr(struct call *call, const struct engine_segment_info *info, mode_t mode,
 		       struct entry *entry)
 {
-	bool final = segment_file_is_final(info);
+	bool final = info->final;
 	attr_file(call->fs, &entry->attr, entry->id, segment_file_mode(call, info, mode),
 		  info->length, info->modified_ns);
 	/* Space that is only set aside is not shown. */
@@ -77,7 +72,7 @@ void segment_file_attr(struct call *call, const struct engine_segment_info *info
 
 void segment_file_open(const struct engine_segment_info *info, struct opened *ret)
 {
-	bool final = segment_file_is_final(info);
+	bool final = info->final;
 	ret->keep_cache = final;
 	ret->direct_io = !final;
 	ret->flushless = true;
@@ -130,10 +125,4 @@ int segment_file_getxattr(struct call *call, const char *name, struct buf *ret)
 {
 	struct engine_segment *segment = call_segment(call);
 	return segment ? xattr_segment(call, segment, name, ret) : -ESTALE;
-}
-
-int segment_file_listxattr(struct call *call, struct buf *ret)
-{
-	(void)call;
-	return xattr_segment_list(ret);
 }

@@ -1,16 +1,14 @@
-/* A whole segment as a file: what space/<uuid> and wal/<uuid> have in common. */
+/*
+ * A whole segment as a file: what space/<uuid> and wal/<uuid> have in common.
+ *
+ * The kernel may keep all of a segment that is `final`. A foreign one never is: a client may go on with a sealed one, and
+ * what grows beside an inode must not be in the page cache.
+ */
 #ifndef PROTOFS_FS_SEGMENT_FILE_H
 #define PROTOFS_FS_SEGMENT_FILE_H
 
 #include "engine/engine.h"
 #include "fs/view.h"
-
-/*
- * Whether the segment will never change again, so that the kernel may keep all of it. Foreign ones
- * are never: a client may go on with a sealed one, and what grows beside an inode must not be in
- * the page cache.
- */
-bool segment_file_is_final(const struct engine_segment_info *info);
 
 /*
  * Whether files of the tree are in it (tree/tree.h): a segment of theirs, or a copy that came back, which has lost its
@@ -51,8 +49,7 @@ int segment_file_view_read(struct call *call, uint64_t handle, int flags, void *
 /* struct view's fsync of whatever shows bytes of the segment that the call's id names: sync(1) takes any name. */
 int segment_file_fsync(struct call *call, uint64_t handle);
 
-/* struct view's getxattr and listxattr of it. */
+/* struct view's getxattr of it. */
 int segment_file_getxattr(struct call *call, const char *name, struct buf *ret);
-int segment_file_listxattr(struct call *call, struct buf *ret);
 
 #endif

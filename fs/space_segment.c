@@ -15,6 +15,7 @@
 #include "fs/change.h"
 #include "fs/segment_file.h"
 #include "fs/space.h"
+#include "fs/xattr.h"
 
 /* Python's buffers, and so its writes, have this size. */
 enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
@@ -180,7 +181,7 @@ static int segment_open(struct call *call, int flags, struct opened *ret)
 	int r = segment_info(call, &segment, &info);
 	if (r < 0)
 		return r;
-	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC)) {
+	if (!open_changes(flags)) {
 		segment_file_open(&info, ret);
 		return 0;
 	}
@@ -334,7 +335,7 @@ static int segment_flush(struct call *call, uint64_t handle)
 static bool segment_resume(struct call *call, int flags)
 {
 	(void)call;
-	return (flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC);
+	return !open_changes(flags);
 }
 
 static void segment_release(struct call *call, uint64_t handle, int flags)
@@ -419,6 +420,6 @@ const struct view view_space_segment = {
 	.release = segment_release,
 	.resume = segment_resume,
 	.getxattr = segment_file_getxattr,
-	.listxattr = segment_file_listxattr,
+	.listxattr = xattr_segment_list,
 	.any_member = true,
 };

@@ -345,7 +345,7 @@ static int text_setattr(struct call *call, const uint64_t *handle, const struct 
 static int text_open(struct call *call, int flags, struct opened *ret)
 {
 	struct space_text *text = text_of(call);
-	bool writes = (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC);
+	bool writes = open_changes(flags);
 	int r = 0;
 
 	if (writes)

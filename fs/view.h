@@ -13,6 +13,7 @@
 #ifndef PROTOFS_FS_VIEW_H
 #define PROTOFS_FS_VIEW_H
 
+#include <fcntl.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -31,6 +32,7 @@
 
 struct engine;
 struct engine_segment;
+struct engine_segment_info;
 struct handle_list;
 
 /* ---- A call --------------------------------------------------------------------------------- */
@@ -117,6 +119,12 @@ struct opened {
 	bool cache_readdir; /* directories: the kernel may keep the listing */
 	bool flushless;     /* the kernel need not send FLUSH when the file is closed */
 };
+
+/* Whether open(2) with FLAGS may change the file. O_TRUNC does, also with O_RDONLY. */
+static inline bool open_changes(int flags)
+{
+	return (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC);
+}
 
 /* What SETATTR changes, in `valid`. */
 enum set_flags {
@@ -266,6 +274,8 @@ uint64_t fs_started_ns(const struct fs *fs);
 
 /* The segment to which a computed node id belongs. NULL: it was removed, and the answer is ENOENT. */
 struct engine_segment *call_segment(const struct call *call);
+/* What the engine says of that segment. -ESTALE it was removed. */
+MUST_CHECK int call_segment_info(const struct call *call, struct engine_segment_info *ret);
 /* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be NULL. */
 bool call_is_remote(const struct call *call, struct engine_segment *segment);
 

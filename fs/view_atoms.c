@@ -158,16 +158,11 @@ static int atom_setattr(struct call *call, const uint64_t *handle, const struct 
 	return atom_getattr(call, handle, ret);
 }
 
-static bool opened_to_write(int flags)
-{
-	return (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC);
-}
-
 /* The handle is the number of bytes, so that a read need not parse the header again. */
 static int atom_open(struct call *call, int flags, struct opened *ret)
 {
 	struct atom atom;
-	if (opened_to_write(flags))
+	if (open_changes(flags))
 		return reterr_set(&call->err, -EROFS,
 				  "an atom never changes: to write to a name in atoms/in again, "
 				  "remove the name first");
@@ -201,7 +196,7 @@ static int atom_read(struct call *call, uint64_t handle, int flags, void *data, 
 static int json_file_open(struct call *call, int flags, struct opened *ret)
 {
 	struct atom atom;
-	if (opened_to_write(flags))
+	if (open_changes(flags))
 		return -EROFS;
 	int r = atom_of(call, &atom);
 	if (r < 0)
@@ -218,12 +213,6 @@ static int atom_getxattr(struct call *call, const char *name, struct buf *ret)
 	return segment ? xattr_atom(call, segment, node_offset(call->id), name, ret) : -ENOENT;
 }
 
-static int atom_listxattr(struct call *call, struct buf *ret)
-{
-	(void)call;
-	return xattr_atom_list(ret);
-}
-
 static const struct view view_atom = {
 	.name = "atom",
 	.getattr = atom_getattr,
@@ -232,7 +221,7 @@ static const struct view view_atom = {
 	.read = atom_read,
 	.fsync = segment_file_fsync,
 	.getxattr = atom_getxattr,
-	.listxattr = atom_listxattr,
+	.listxattr = xattr_atom_list,
 };
 
 static const struct view view_atom_frame = {
@@ -242,7 +231,7 @@ static const struct view view_atom_frame = {
 	.read = atom_read,
 	.fsync = segment_file_fsync,
 	.getxattr = atom_getxattr,
-	.listxattr = atom_listxattr,
+	.listxattr = xattr_atom_list,
 	.read_only = true,
 };
 
@@ -255,7 +244,7 @@ static const struct view view_atom_json = {
 	.release = text_release,
 	.resume = text_resume,
 	.getxattr = atom_getxattr,
-	.listxattr = atom_listxattr,
+	.listxattr = xattr_atom_list,
 	.read_only = true,
 };
 
@@ -347,7 +336,7 @@ static int segment_opendir(struct call *call, struct opened *ret)
 	if (!segment)
 		return -ENOENT;
 	engine_segment_info(call->engine, segment, &info);
-	bool final = segment_file_is_final(&info);
+	bool final = info.final;
 	ret->cache_readdir = final && info.length <= LISTING_KEPT_MAX;
 	ret->keep_cache = ret->cache_readdir;
 	return 0;
@@ -414,12 +403,6 @@ static int segment_getxattr(struct call *call, const char *name, struct buf *ret
 	return segment ? xattr_segment(call, segment, name, ret) : -ENOENT;
 }
 
-static int segment_listxattr(struct call *call, struct buf *ret)
-{
-	(void)call;
-	return xattr_segment_list(ret);
-}
-
 static const struct view view_atoms_segment = {
 	.name = "atoms of a segment",
 	.getattr = segment_getattr,
@@ -427,7 +410,7 @@ static const struct view view_atoms_segment = {
 	.opendir = segment_opendir,
 	.readdir = segment_readdir,
 	.getxattr = segment_getxattr,
-	.listxattr = segment_listxattr,
+	.listxattr = xattr_segment_list,
 	.read_only = true,
 };
 

@@ -217,11 +217,6 @@ static int do_accept(struct call *call, const char *text)
 	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(call, &uuid) : -EINVAL;
 }
 
-static int do_prune(struct call *call, const char *text)
-{
-	return root_prune(call, text);
-}
-
 /* ---- Files ---------------------------------------------------------------------------------- */
 
 /* One of both functions is there, or a view of its own. */
@@ -248,7 +243,7 @@ static const struct ctl_file ctl_files[] = {
 	 .command = do_accept,
 	 .takes = "the UUID of a segment in wal/in/, or space"},
 	{.name = "prune",
-	 .command = do_prune,
+	 .command = root_prune,
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
 	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},

@@ -82,7 +82,7 @@ static int root_getattr(struct call *call, const uint64_t *handle, struct entry 
 static int root_open(struct call *call, int flags, struct opened *ret)
 {
 	struct engine_root root;
-	if ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC))
+	if (open_changes(flags))
 		return -EROFS;
 	ret->keep_cache = true;
 	ret->flushless = true;

@@ -612,7 +612,7 @@ static int tree_node_getxattr(struct call *call, const char *name, struct buf *r
 
 static int tree_node_listxattr(struct call *call, struct buf *ret)
 {
-	int r = call->id == NODE_TOP ? xattr_top_list(call, ret) : 0;
+	int r = call->id == NODE_TOP ? xattr_top_list(ret) : 0;
 	return r < 0 ? r : tree_listxattr(tree_of(call), inode_of(call->id), ret);
 }
 

@@ -264,7 +264,7 @@ static int values_open(struct call *call, int flags, struct opened *ret)
 {
 	struct found found;
 
-	if ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC))
+	if (open_changes(flags))
 		return reterr_set(&call->err, -EROFS, "an atom never changes, nor do its values");
 	int r = value_get(call, &found);
 	if (r < 0)

@@ -5,6 +5,7 @@
 
 #include "fs/segment_file.h"
 #include "fs/view_wal.h"
+#include "fs/xattr.h"
 
 static const char wal_sum_suffix[] = ".sum";
 
@@ -15,25 +16,23 @@ enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
 static int wal_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	struct engine_segment *segment = call_segment(call);
 	struct engine_segment_info info;
-	if (!segment)
-		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	segment_file_attr(call, &info, 0444, ret);
-	return 0;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_attr(call, &info, 0444, ret);
+	return r;
 }
 
 static int wal_file_open(struct call *call, int flags, struct opened *ret)
 {
 	(void)flags;
-	struct engine_segment *segment = call_segment(call);
 	struct engine_segment_info info;
-	if (!segment)
-		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	segment_file_open(&info, ret);
-	return 0;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_open(&info, ret);
+	return r;
 }
 
 const struct view view_wal_file = {
@@ -43,7 +42,7 @@ const struct view view_wal_file = {
 	.read = segment_file_view_read,
 	.fsync = segment_file_fsync,
 	.getxattr = segment_file_getxattr,
-	.listxattr = segment_file_listxattr,
+	.listxattr = xattr_segment_list,
 	.read_only = true,
 };
 

@@ -40,8 +40,7 @@ static int file_setattr(struct call *call, const uint64_t *handle, const struct 
 
 static int file_open(struct call *call, int flags, struct opened *ret)
 {
-	bool writes = (flags & O_ACCMODE) != O_RDONLY || flags & O_TRUNC;
-	return writes ? refuse(call) : shown_as(call)->open(call, flags, ret);
+	return open_changes(flags) ? refuse(call) : shown_as(call)->open(call, flags, ret);
 }
 
 static int file_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,

@@ -29,6 +29,7 @@
 
 #include "base/mutation.h"
 #include "fs/inbox.h"
+#include "fs/process.h"
 #include "fs/space.h"
 #include "fs/sum_file.h"
 #include "fs/view.h"
@@ -102,13 +103,9 @@ struct verdict {
 MUST_CHECK static int check_line(struct blob *copy, const struct engine_sum *sum, uint8_t *data)
 {
 	size_t size = (size_t)sum->length;
-	for (size_t done = 0, n; done < size; done += n) {
-		int r = blob_read(copy, data + done, size - done, sum->offset + done, &n);
-		if (r < 0)
-			return r;
-		if (n == 0)
-			return -EIO;
-	}
+	int r = blob_source(copy, data, size, sum->offset);
+	if (r < 0)
+		return r;
 	struct hash hash = hash_of(data, size);
 	return hash_equal(&hash, &sum->hash) ? 0 : -EBADMSG;
 }
@@ -355,29 +352,6 @@ int wal_in_accept(struct call *call, const struct uuid *uuid)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/*
- * Whether the caller is on its way out after a deadly signal: what it closes is not what it wanted
- * to write.
- */
-static bool caller_was_killed(const struct call *call)
-{
-	enum { FIELDS_BEFORE_FLAGS = 6, SIGNALED = 0x400 /* PF_SIGNALED */ };
-	char path[32], text[512];
-
-	(void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)call->pid);
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	ssize_t size = read(fd, text, sizeof(text) - 1);
-	(void)close(fd);
-	text[size > 0 ? size : 0] = '\0';
-	/* The name before may hold anything, so fields are counted from its end. */
-	const char *at = strrchr(text, ')');
-	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
-		at = strchr(at + 1, ' ');
-	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
-}
-
 /* What to do when FILE, complete as it is, bears its final name: 0 if that is none. */
 MUST_CHECK static int named(struct call *call, struct inbox_file *file)
 {
@@ -407,7 +381,8 @@ MUST_CHECK static int named(struct call *call, struct inbox_file *file)
 static int file_flush(struct call *call, uint64_t handle)
 {
 	struct inbox_file *file = inbox_file_of(call->node);
-	bool killed = caller_was_killed(call);
+	/* What a killed process closes is not what it wanted to write. */
+	bool killed = process_was_killed(call->pid);
 	bool inherited = inbox_file_is_inherited(call, handle);
 
 	call_leave(call);

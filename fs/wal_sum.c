@@ -93,7 +93,7 @@ static uint64_t covered(struct call *call, const struct engine_segment_info *inf
 void wal_sum_attr(struct call *call, const struct engine_segment_info *info, struct entry *entry)
 {
 	struct wal_sums *sums = sums_of(call);
-	bool final = segment_file_is_final(info);
+	bool final = info->final;
 	uint64_t size = sum_file_size(covered(call, info));
 
 	if (!final) {
@@ -113,13 +113,12 @@ void wal_sum_attr(struct call *call, const struct engine_segment_info *info, str
 static int sum_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	struct engine_segment *segment = call_segment(call);
 	struct engine_segment_info info;
-	if (!segment)
-		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	wal_sum_attr(call, &info, ret);
-	return 0;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		wal_sum_attr(call, &info, ret);
+	return r;
 }
 
 /* The lines of the first LENGTH bytes of SEGMENT. */

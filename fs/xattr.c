@@ -45,13 +45,15 @@ MUST_CHECK static int list_from(enum xattr first, struct buf *ret)
 	return r;
 }
 
-int xattr_segment_list(struct buf *ret)
+int xattr_segment_list(struct call *call, struct buf *ret)
 {
+	(void)call;
 	return list_from(XATTR_POINTER, ret); /* its frames may have many formats */
 }
 
-int xattr_atom_list(struct buf *ret)
+int xattr_atom_list(struct call *call, struct buf *ret)
 {
+	(void)call;
 	return list_from(XATTR_FORMAT, ret);
 }
 
@@ -107,9 +109,8 @@ int xattr_top(struct call *call, const char *name, struct buf *ret)
 	return buf_append_text(ret, uuid_format(&stats.store, text));
 }
 
-int xattr_top_list(struct call *call, struct buf *ret)
+int xattr_top_list(struct buf *ret)
 {
-	(void)call;
 	return buf_append(ret, store_name, sizeof(store_name));
 }
 
