@@ -294,11 +294,9 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		  struct reterr *err)
 {
-	struct block_head head;
-	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, &head);
+	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, NULL);
 	if (r < 0)
 		return r;
-	chain->modified_ns = head.modified_ns;
 	r = absorb(chain, &chain->newest, &chain->hash, err);
 	manifest_done(&chain->newest);
 

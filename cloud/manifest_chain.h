@@ -39,7 +39,6 @@ struct chain_segment {
 struct manifest_chain {
 	struct manifest newest;         /* without its list */
 	struct hash hash;               /* of its bytes */
-	uint64_t modified_ns;           /* when it was stored; 0 unknown */
 	struct chain_segment *segments; /* by UUID, each once: COUNT that are there ... */
 	size_t count, capacity;
 	size_t gone; /* ... and behind them, also by UUID, so many that were removed */

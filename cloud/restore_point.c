@@ -272,7 +272,6 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		segments[i] = (struct restore_segment){
 			.uuid = said->uuid,
 			.class = said->class,
-			.ended = said->ended,
 			/* What another owner put behind the end is no part of it. */
 			.length = said->ended && !lost ? said->length : there,
 			.length_manifest = said->length - lost,
@@ -283,7 +282,6 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 	}
 	*ret = (struct restore_point){
 		.manifest = chain->newest.n,
-		.manifest_hash = chain->hash,
 		.owner = chain->newest.owner,
 		.epoch = chain->newest.epoch,
 		.block_size = chain->newest.block_size,

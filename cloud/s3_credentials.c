@@ -45,7 +45,6 @@ bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_creden
 /* ---- Parsing ---- */
 
 struct parse {
-	enum s3_ini_kind kind;
 	struct s3_credentials *credentials;
 	struct s3_profile *profile;
 };
@@ -168,7 +167,7 @@ static int take_services(struct slice text, struct s3_profile *profile, unsigned
 int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 		 struct s3_credentials *credentials, struct s3_profile *ret, unsigned *ret_line)
 {
-	struct parse parse = {.kind = kind, .credentials = credentials, .profile = ret};
+	struct parse parse = {.credentials = credentials, .profile = ret};
 	struct s3_ini ini = {.rest = text};
 	struct s3_ini_property property;
 	unsigned bad_line = 0;

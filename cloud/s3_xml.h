@@ -18,7 +18,6 @@ enum {
 	S3_CODE_SIZE = 64,
 	S3_MESSAGE_SIZE = 256,
 	S3_TOKEN_SIZE = 2048,
-	S3_KEY_SIZE = 1024 + 1,       /* the longest that S3 allows */
 	S3_PAGE_MAX = 1000,           /* entries */
 	S3_PAGE_SIZE_MAX = 8 << 20,   /* bytes of XML */
 	S3_ERROR_SIZE_MAX = 64 << 10, /* the same */

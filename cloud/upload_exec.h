@@ -33,7 +33,6 @@ struct upload_gate {
 struct upload_io {
 	struct segment_source *source;
 	struct block_store *store;
-	const struct clock *clock;
 	uint64_t block_size;
 	struct uuid owner; /* the source's store */
 

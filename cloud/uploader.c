@@ -343,7 +343,6 @@ int uploader_start(struct segment_source *source, struct block_store *store,
 	u->clock = options->clock ? options->clock : clock_system();
 	u->io = (struct upload_io){.source = source,
 				   .store = store,
-				   .clock = u->clock,
 				   .block_size = options->block_size,
 				   .owner = options->store};
 	u->io.reading = &u->reading;

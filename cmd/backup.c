@@ -573,7 +573,7 @@ int verb_backup(int argc, char **argv)
 	struct uuid store;
 
 	args_parse(&argp, argc, argv, &backup);
-	int code = where_open_for("open", backup.slots[0], WHERE_READ, &backup.where);
+	int code = where_open_for(backup.slots[0], WHERE_READ, &backup.where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = backup.where->ops->uuid(backup.where, &store, &err);

@@ -61,7 +61,7 @@ int verb_cat(int argc, char **argv)
 		log_error("'%s' is no pointer: <uuid>/<offset>", cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
-	int code = where_open_for("open", cat.slots[0], WHERE_READ, &where);
+	int code = where_open_for(cat.slots[0], WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = where->ops->cat(where, &pointer, cat.form, STDOUT_FILENO, &err);

@@ -134,7 +134,7 @@ int verb_ls(int argc, char **argv)
 	args_parse(&argp, argc, argv, &ls);
 	if (ls.what == LIST_CLOUD)
 		return ls_cloud(ls.where, &ls.print);
-	int code = where_open_for("open", ls.where, WHERE_READ, &where);
+	int code = where_open_for(ls.where, WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	print_begin(&ls.print);

@@ -181,8 +181,7 @@ int verb_prune(int argc, char **argv)
 	struct where *where;
 
 	args_parse(&argp, argc, argv, &prune);
-	int code =
-		where_open_for("open", prune.where, prune.yes ? WHERE_WRITE : WHERE_READ, &where);
+	int code = where_open_for(prune.where, prune.yes ? WHERE_WRITE : WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = drop(where, &prune, &err);

@@ -146,7 +146,7 @@ int verb_put(int argc, char **argv)
 		return EXIT_CODE_FAILED;
 	}
 	args_parse(&argp, argc, argv, &put);
-	int code = where_open_for("open", put.where, WHERE_WRITE, &where);
+	int code = where_open_for(put.where, WHERE_WRITE, &where);
 	if (code == EXIT_CODE_DONE) {
 		code = put_all(where, &put);
 		where_close(where);

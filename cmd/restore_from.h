@@ -19,8 +19,6 @@ struct restore_from;
 typedef int restore_segment_fn(void *arg, const struct uuid *segment, uint64_t size);
 
 struct restore_from_ops {
-	const char *what; /* "backup": for messages */
-
 	/* -ENOENT it holds none. */
 	int (*root)(struct restore_from *from, struct engine_root *ret, struct reterr *err);
 	/* Calls FN for each segment; its negative return ends the listing with that value. */

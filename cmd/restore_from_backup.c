@@ -301,7 +301,6 @@ static int judge_files(const struct backup *backup, struct reterr *err)
 }
 
 static const struct restore_from_ops backup_ops = {
-	.what = "backup",
 	.root = backup_root,
 	.list = backup_list,
 	.import = backup_import,

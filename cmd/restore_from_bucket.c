@@ -174,7 +174,6 @@ static void bucket_close(struct restore_from *from)
 }
 
 static const struct restore_from_ops bucket_ops = {
-	.what = "bucket",
 	.root = bucket_root,
 	.list = bucket_list,
 	.import = bucket_import,

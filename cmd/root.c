@@ -168,7 +168,7 @@ int verb_root(int argc, char **argv)
 
 	args_parse(&argp, argc, argv, &verb);
 	bool reads = verb.action == ACTION_SHOW || verb.action == ACTION_LOG;
-	int code = where_open_for("open", verb.where, reads ? WHERE_READ : WHERE_WRITE, &where);
+	int code = where_open_for(verb.where, reads ? WHERE_READ : WHERE_WRITE, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r;

@@ -283,7 +283,7 @@ int verb_scrub(int argc, char **argv)
 	struct where *where;
 
 	args_parse(&argp, argc, argv, &scrub);
-	int code = where_open_for("open", scrub.path, WHERE_READ, &where);
+	int code = where_open_for(scrub.path, WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	scrub.chunk = io_alloc(ENGINE_SUM_SIZE);

@@ -370,7 +370,6 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		.fuse_options = options->fuse.size ? (const char *)options->fuse.data : NULL,
 		.read_only = options->read_only,
 		.noprotect = options->noprotect,
-		.strict_root = options->strict_root,
 		.fence_root = options->fence_root,
 		.allow_other = options->allow_other,
 		.debug = options->debug,

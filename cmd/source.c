@@ -16,7 +16,7 @@ enum { CHECK_CHUNK_SIZE = 1 << 18 };
 
 int source_open(const char *name, uint8_t format, struct source *ret, struct reterr *err)
 {
-	struct source source = {.name = name, .format = format, .fd = STDIN_FILENO};
+	struct source source = {.format = format, .fd = STDIN_FILENO};
 	struct stat st;
 
 	if (strcmp(name, "-") != 0)

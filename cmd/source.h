@@ -15,7 +15,6 @@
 struct format_check;
 
 struct source {
-	const char *name; /* borrowed */
 	int fd;
 	uint8_t format; /* enum ENGINE_FORMAT_* */
 	bool checked;   /* by source_check */

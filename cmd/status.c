@@ -57,7 +57,7 @@ static int print_snapshot(const struct status *status)
 	struct reterr err = {0};
 	struct where *where;
 
-	int code = where_open_for("open", status->where, WHERE_READ, &where);
+	int code = where_open_for(status->where, WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = where->ops->status(where, status->json, &text, &err);

@@ -76,14 +76,14 @@ static int where_open(const char *path, enum where_access access, struct reterr 
 	return r;
 }
 
-int where_open_for(const char *what, const char *path, enum where_access access, struct where **ret)
+int where_open_for(const char *path, enum where_access access, struct where **ret)
 {
 	struct reterr err = {0};
 	int r = where_open(path, access, &err, ret);
 
 	if (r == 0)
 		return EXIT_CODE_DONE;
-	log_error("cannot %s '%s': %s", what, path, store_why(&err, r));
+	log_error("cannot open '%s': %s", path, store_why(&err, r));
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
 

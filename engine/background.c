@@ -351,7 +351,7 @@ static void *sealer_main(void *arg)
 
 /* ---- Start and stop ------------------------------------------------------------------------- */
 
-static void stop_threads(struct engine *e)
+void background_stop(struct engine *e)
 {
 	(void)pthread_mutex_lock(&e->background_lock);
 	e->stop = true;
@@ -370,15 +370,10 @@ int background_start(struct engine *e)
 
 	for (unsigned i = 0; i < ARRAY_SIZE(mains); i++) {
 		if (pthread_create(&e->threads[i], NULL, mains[i], e) != 0) {
-			stop_threads(e);
+			background_stop(e);
 			return -ENOMEM;
 		}
 		e->thread_count++;
 	}
 	return 0;
-}
-
-void background_stop(struct engine *e)
-{
-	stop_threads(e);
 }

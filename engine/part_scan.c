@@ -290,14 +290,6 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 	return 0;
 }
 
-/* Whether anything was ever written to SLOT. */
-static bool touched(const struct tables *tables, uint32_t slot)
-{
-	struct part_entry entry;
-	return load_slot(tables, 0, slot, &entry) != -ENODATA ||
-	       load_slot(tables, 1, slot, &entry) != -ENODATA;
-}
-
 /* The first slot from SLOT on that was ever written in either copy of the table; most of a small part's tables are holes. */
 static uint32_t next_written(const struct part_scan *scan, uint32_t slot)
 {
@@ -351,7 +343,6 @@ static int scan_slots(struct part_scan *scan, struct tables *tables, struct hash
 		if (r < 0)
 			return r;
 		if (r == 0) {
-			scan->torn = touched(tables, slot);
 			scan->copy_damaged = acknowledged_copy_damaged;
 			if (is_refused(tables, slot) && !has_ended(scan)) {
 				scan->damaged = scan->refused = true;
@@ -400,7 +391,7 @@ int part_scan(struct part_scan *scan)
 	scan->epoch = 0;
 	scan->later_end = 0;
 	scan->last_from = 0;
-	scan->torn = scan->damaged = scan->refused = scan->copy_damaged = false;
+	scan->damaged = scan->refused = scan->copy_damaged = false;
 
 	tables.copy[0] = malloc(table_bytes);
 	tables.copy[1] = malloc(table_bytes);

@@ -19,7 +19,6 @@ struct atom_tree {
 	struct buf values; /* struct value, by number */
 	struct buf texts;  /* names, files' bytes, links' targets */
 	uint32_t *entries; /* numbers of values: each directory's in one piece */
-	uint32_t entry_count;
 };
 
 static struct value *values_of(const struct atom_tree *tree)

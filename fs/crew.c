@@ -66,7 +66,6 @@ struct crew {
 	pthread_mutex_t lock;  /* a leaf */
 	struct hand *hands;    /* all that were started; lock */
 	struct hand *idle;     /* first who has buffers, and of those who worked last. lock */
-	unsigned idle_count;   /* lock */
 	unsigned idle_keeping; /* of them, who has buffers; lock */
 	unsigned threads;      /* lock */
 	unsigned large_away;   /* lock */
@@ -144,7 +143,6 @@ static void crew_dismiss(struct crew *crew)
 	for (struct hand *hand = crew->idle; hand; hand = hand->next_idle)
 		(void)sem_post(&hand->called);
 	crew->idle = NULL;
-	crew->idle_count = 0;
 }
 
 static void crew_end(struct crew *crew, int result)
@@ -215,7 +213,6 @@ static bool hand_join(struct hand *hand)
 			at = &(*at)->next_idle;
 		hand->next_idle = *at;
 		*at = hand;
-		crew->idle_count++;
 		crew->idle_keeping += keeps;
 	}
 	pthread_mutex_unlock(&crew->lock);
@@ -358,8 +355,8 @@ CANCELLED_FRAME static void *hand_run(void *arg)
 	return NULL;
 }
 
-/* With the lock held. A crew that cannot grow goes on with what it has. */
-static int crew_add(struct crew *crew, bool receiving)
+/* Adds a receiver, with the lock held. A crew that cannot grow goes on with what it has. */
+static int crew_add(struct crew *crew)
 {
 	if (crew->threads >= CREW_THREADS_MAX)
 		return -EAGAIN;
@@ -367,7 +364,7 @@ static int crew_add(struct crew *crew, bool receiving)
 	if (!hand)
 		return -ENOMEM;
 	hand->crew = crew;
-	hand->receiving = receiving;
+	hand->receiving = true;
 	sem_init(&hand->called, 0, 0);
 
 	pthread_attr_t attr;
@@ -383,8 +380,7 @@ static int crew_add(struct crew *crew, bool receiving)
 	hand->next = crew->hands;
 	crew->hands = hand;
 	crew->threads++;
-	if (receiving)
-		crew->receiving++;
+	crew->receiving++;
 	return 0;
 }
 
@@ -410,10 +406,9 @@ void crew_leave(void)
 		called = crew->idle;
 		if (called) {
 			crew->idle = called->next_idle;
-			crew->idle_count--;
 			crew->receiving++;
 		} else {
-			(void)crew_add(crew, true);
+			(void)crew_add(crew);
 		}
 	}
 	pthread_mutex_unlock(&crew->lock);
@@ -587,7 +582,7 @@ int crew_run(struct crew *crew, struct fuse_session *session)
 	int r = 0;
 	pthread_mutex_lock(&crew->lock);
 	for (unsigned i = 0; i < crew->options.receivers && r == 0; i++)
-		r = crew_add(crew, true);
+		r = crew_add(crew);
 	bool started = crew->receiving > 0;
 	pthread_mutex_unlock(&crew->lock);
 

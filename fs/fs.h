@@ -95,10 +95,9 @@ struct fs_options {
 	 */
 	const char *fuse_options;
 
-	bool read_only;   /* every path answers EROFS to changes */
-	bool noprotect;   /* segments that a kept root may need can be unlinked */
-	bool strict_root; /* a root whose bytes are not there is refused: also an engine option */
-	bool fence_root;  /* only the holder of space_root.lock may publish through space/ */
+	bool read_only;  /* every path answers EROFS to changes */
+	bool noprotect;  /* segments that a kept root may need can be unlinked */
+	bool fence_root; /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
 	bool debug; /* every request on stderr */
 

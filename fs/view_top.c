@@ -14,24 +14,19 @@ static const struct top_name {
 	{"roots", NODE_ROOTS}, {".ctl", NODE_CTL}, {"snap", NODE_SNAPS},
 };
 
-static bool is_there(const struct fs *fs, const struct top_name *entry)
-{
-	return node_get(fs->nodes, entry->id) != NULL;
-}
-
-uint64_t top_find(const struct fs *fs, const char *name)
+uint64_t top_find(const char *name)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(top_names); i++) {
-		if (strcmp(top_names[i].name, name) == 0 && is_there(fs, &top_names[i]))
+		if (strcmp(top_names[i].name, name) == 0)
 			return top_names[i].id;
 	}
 	return 0;
 }
 
 /* Programs that know the names of older stores do not expect this one. */
-static bool is_listed(const struct fs *fs, const struct top_name *entry)
+static bool is_listed(const struct top_name *entry)
 {
-	return entry->id != NODE_SNAPS && is_there(fs, entry);
+	return entry->id != NODE_SNAPS;
 }
 
 static bool are_listed(const struct fs *fs)
@@ -45,7 +40,7 @@ unsigned top_count(const struct fs *fs)
 {
 	unsigned count = 0;
 	for (size_t i = 0; i < ARRAY_SIZE(top_names); i++)
-		count += is_listed(fs, &top_names[i]) ? 1 : 0;
+		count += is_listed(&top_names[i]) ? 1 : 0;
 	return are_listed(fs) ? count : 0;
 }
 
@@ -56,7 +51,7 @@ int top_list(struct call *call, uint64_t offset, struct listing *listing, bool *
 		return 0;
 	for (uint64_t i = offset; i < ARRAY_SIZE(top_names); i++) {
 		struct entry entry;
-		if (!is_listed(call->fs, &top_names[i]))
+		if (!is_listed(&top_names[i]))
 			continue;
 		int r = fs_entry_of(call, top_names[i].id, &entry);
 		if (r < 0)

@@ -52,9 +52,9 @@ static uint64_t inode_of(uint64_t id)
 }
 
 /* Names in the top directory that are ours: nobody makes, removes or replaces them. */
-static bool is_ours(const struct call *call, uint64_t directory, const char *name)
+static bool is_ours(uint64_t directory, const char *name)
 {
-	return directory == NODE_TOP && name && top_find(call->fs, name) != 0;
+	return directory == NODE_TOP && name && top_find(name) != 0;
 }
 
 /* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
@@ -201,8 +201,8 @@ static int tree_node_lookup(struct call *call, const char *name, struct entry *r
 {
 	struct tree_attr attr;
 
-	if (is_ours(call, call->id, name))
-		return fs_entry_of(call, top_find(call->fs, name), ret);
+	if (is_ours(call->id, name))
+		return fs_entry_of(call, top_find(name), ret);
 	int r = tree_lookup(tree_to_look_into(call), inode_of(call->id), name, &attr);
 	if (r == -ENOENT) {
 		*ret = (struct entry){.entry_timeout = may_be_replaced(call) ? FS_NEVER
@@ -332,7 +332,7 @@ MUST_CHECK static int make(struct call *call, const char *name, mode_t mode, dev
 		.target = target,
 	};
 
-	if (is_ours(call, call->id, name))
+	if (is_ours(call->id, name))
 		return -EEXIST;
 	int r = noted(call, tree_make(tree_of(call), &wanted, &attr));
 	if (r == 0)
@@ -373,7 +373,7 @@ static int tree_node_link(struct call *call, uint64_t id, const char *name, stru
 {
 	struct tree_attr attr;
 
-	if (is_ours(call, call->id, name))
+	if (is_ours(call->id, name))
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_small(id))
 		return -EXDEV;
@@ -404,7 +404,7 @@ void view_tree_forget(struct fs *fs, uint64_t id)
 
 static int tree_node_unlink(struct call *call, const char *name)
 {
-	if (is_ours(call, call->id, name))
+	if (is_ours(call->id, name))
 		return -EISDIR;
 	const uint64_t kept = keep(call, call->id, name);
 	return removed(call, kept, tree_unlink(tree_of(call), inode_of(call->id), name));
@@ -412,7 +412,7 @@ static int tree_node_unlink(struct call *call, const char *name)
 
 static int tree_node_rmdir(struct call *call, const char *name)
 {
-	if (is_ours(call, call->id, name))
+	if (is_ours(call->id, name))
 		return -EBUSY;
 	const uint64_t kept = keep(call, call->id, name);
 	return removed(call, kept, tree_rmdir(tree_of(call), inode_of(call->id), name));
@@ -421,7 +421,7 @@ static int tree_node_rmdir(struct call *call, const char *name)
 static int tree_node_move(struct call *call, const char *from, uint64_t directory, const char *to,
 			  unsigned flags)
 {
-	if (is_ours(call, call->id, from) || is_ours(call, directory, to))
+	if (is_ours(call->id, from) || is_ours(directory, to))
 		return reterr_set(&call->err, -EBUSY, "this name is protofs's own");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;

@@ -66,18 +66,13 @@ int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_
 	return 0;
 }
 
-static bool wal_has_in(const struct call *call)
-{
-	return node_get(fs_nodes(call->fs), NODE_WAL_IN) != NULL;
-}
-
 static int wal_lookup(struct call *call, const char *name, struct entry *ret)
 {
 	struct engine_segment_info info;
 	enum node_face face;
 	struct uuid uuid;
 
-	if (strcmp(name, "in") == 0 && wal_has_in(call))
+	if (strcmp(name, "in") == 0)
 		return fs_entry_of(call, NODE_WAL_IN, ret);
 	if (wal_name_parse(name, &uuid, &face) < 0)
 		return -ENOENT;
@@ -94,7 +89,7 @@ static int wal_lookup(struct call *call, const char *name, struct entry *ret)
 static int wal_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(call->fs, &ret->attr, call->id, 0755, wal_has_in(call) ? 1 : 0);
+	attr_directory(call->fs, &ret->attr, call->id, 0755, 1);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(call->engine));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
@@ -135,7 +130,7 @@ static bool wal_list_segment(struct call *call, const struct engine_segment_info
 static int wal_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
 {
 	(void)handle;
-	if (offset == 0 && wal_has_in(call)) {
+	if (offset == 0) {
 		struct entry entry;
 		int r = fs_entry_of(call, NODE_WAL_IN, &entry);
 		if (r < 0)
