@@ -175,8 +175,8 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
 		     uint64_t offset, size_t *ret, struct block_head *ret_head, struct reterr *err)
 {
-	if (block_key_parse(key, NULL) < 0)
-		return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+	if (block_check_key(key, err) < 0)
+		return -EINVAL;
 	const struct request request = {
 		.id = hash_of(key, strlen(key)),
 		.key = key,

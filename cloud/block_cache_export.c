@@ -15,8 +15,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <yajl/yajl_gen.h>
-
 #include "cloud/block_cache.h"
 #include "cloud/block_key.h"
 
@@ -51,55 +49,33 @@ static int snapshot(struct block_cache *cache, struct mappings *ret)
 	return 0;
 }
 
-static void print(void *arg, const char *text, size_t size)
-{
-	(void)fwrite(text, 1, size, arg); /* ferror tells */
-}
-
-static void put_text(yajl_gen gen, const char *text)
-{
-	(void)yajl_gen_string(gen, (const unsigned char *)text, strlen(text));
-}
-
-static void put_number(yajl_gen gen, uint64_t value)
-{
-	char text[24];
-	int length = snprintf(text, sizeof(text), "%" PRIu64, value);
-	(void)yajl_gen_number(gen, text, (size_t)length);
-}
-
-static void put_mapping(yajl_gen gen, const struct mapping *mapping)
+/* Keys, UUIDs and the names of files have no character that JSON escapes. */
+static void put_mapping(FILE *file, const struct mapping *mapping)
 {
 	char key[BLOCK_KEY_MAX + 1], uuid[UUID_TEXT_LENGTH + 1], name[CACHE_FILE_NAME_SIZE];
-	uint64_t offset = mapping->key.position;
-	if (mapping->key.kind == BLOCK_KEY_DELTA)
-		offset += mapping->key.from;
-	put_text(gen, block_key_format(&mapping->key, key));
-	(void)yajl_gen_map_open(gen);
-	put_text(gen, "transaction_id");
-	put_text(gen, uuid_format(&mapping->key.segment, uuid));
-	put_text(gen, "offset");
-	put_number(gen, offset);
-	put_text(gen, "size");
-	put_number(gen, mapping->size);
-	put_text(gen, "file");
-	put_text(gen, cache_file_name(key, name));
-	(void)yajl_gen_map_close(gen);
+
+	(void)block_key_format(&mapping->key, key);
+	(void)fprintf(file,
+		      "    \"%s\": {\n"
+		      "        \"transaction_id\": \"%s\",\n"
+		      "        \"offset\": %" PRIu64 ",\n"
+		      "        \"size\": %" PRIu64 ",\n"
+		      "        \"file\": \"%s\"\n"
+		      "    }",
+		      key, uuid_format(&mapping->key.segment, uuid),
+		      mapping->key.position + mapping->key.from, mapping->size,
+		      cache_file_name(key, name));
 }
 
 /* 0 or an error of the stream. */
 static int write_json(FILE *file, const struct mappings *mappings)
 {
-	yajl_gen gen = yajl_gen_alloc(NULL);
-	if (!gen)
-		return -ENOMEM;
-	(void)yajl_gen_config(gen, yajl_gen_print_callback, print, file);
-	(void)yajl_gen_config(gen, yajl_gen_beautify, 1);
-	(void)yajl_gen_map_open(gen);
-	for (size_t i = 0; i < mappings->count; i++)
-		put_mapping(gen, &mappings->mappings[i]);
-	(void)yajl_gen_map_close(gen);
-	yajl_gen_free(gen);
+	(void)fputs("{\n", file);
+	for (size_t i = 0; i < mappings->count; i++) {
+		(void)fputs(i > 0 ? ",\n" : "", file);
+		put_mapping(file, &mappings->mappings[i]);
+	}
+	(void)fputs("\n}\n", file);
 	return ferror(file) ? -EIO : 0;
 }
 

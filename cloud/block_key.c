@@ -103,3 +103,17 @@ char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
 {
 	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
 }
+
+int block_check_key(const char *key, struct reterr *err)
+{
+	if (block_key_parse(key, NULL) == 0)
+		return 0;
+	return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+}
+
+int block_check_size(const char *key, size_t size, struct reterr *err)
+{
+	if (size <= BLOCK_STORE_SIZE_MAX)
+		return 0;
+	return reterr_set(err, -EFBIG, "%.100s: %zu bytes are too many for a block", key, size);
+}

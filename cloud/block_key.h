@@ -51,4 +51,9 @@ char *block_key_of_block(const struct uuid *segment, uint64_t position,
 			 char text[static BLOCK_KEY_MAX + 1]);
 char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 
+/* What every place refuses, in the same words. -EINVAL KEY is no key. */
+MUST_CHECK int block_check_key(const char *key, struct reterr *err);
+/* -EFBIG no block has SIZE bytes. */
+MUST_CHECK int block_check_size(const char *key, size_t size, struct reterr *err);
+
 #endif

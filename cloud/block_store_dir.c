@@ -218,10 +218,10 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 {
 	struct dir_store *store = block_dir_of(base);
 	int r = block_dir_admit(store, key, err);
+	if (r == 0)
+		r = block_check_size(key, size, err);
 	if (r < 0)
 		return r;
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
 
 	CLEANUP(way_done) struct way way;
 	r = way_open(store, key, true, &way);
@@ -251,8 +251,9 @@ static int dir_replace(struct block_store *base, const char *key, const void *da
 		return r;
 	if (strcmp(key, "owner") != 0)
 		return reterr_set(err, -EINVAL, "%s: only \"owner\" is ever replaced", key);
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
+	r = block_check_size(key, size, err);
+	if (r < 0)
+		return r;
 
 	struct temporary temporary = {.fd = -1};
 	r = temporary_named(store, &temporary);
@@ -512,8 +513,8 @@ int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err
 {
 	if (atomic_load(&store->stopped))
 		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
-	if (key && block_key_parse(key, NULL) < 0)
-		return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+	if (key && block_check_key(key, err) < 0)
+		return -EINVAL;
 	if (!store->awaited || (atomic_load(&store->dir_fd) >= 0 && !atomic_load(&store->failed)))
 		return 0;
 	atomic_store(&store->failed, false);

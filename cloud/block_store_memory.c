@@ -72,9 +72,7 @@ static int admit(const struct memory_store *store, const char *key, struct reter
 {
 	if (atomic_load(&store->stopped))
 		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
-	if (key && block_key_parse(key, NULL) < 0)
-		return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
-	return 0;
+	return key ? block_check_key(key, err) : 0;
 }
 
 static int no_block(struct reterr *err, const char *key)
@@ -135,11 +133,12 @@ static int entry_init(struct entry *entry, const char *key, const void *data, si
 static int store_entry(struct memory_store *store, const char *key, const void *data, size_t size,
 		       uint64_t first_frame, bool replace, struct reterr *err)
 {
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
+	int r = block_check_size(key, size, err);
+	if (r < 0)
+		return r;
 
 	struct entry entry;
-	int r = entry_init(&entry, key, data, size, first_frame);
+	r = entry_init(&entry, key, data, size, first_frame);
 	bool ours = true;
 	if (r == 0) {
 		pthread_mutex_lock(&store->lock);

@@ -28,16 +28,11 @@ enum {
 #define META_HASH "x-amz-meta-xxh3"
 #define META_FIRST_FRAME "x-amz-meta-first-frame"
 
-static int bad_key(struct reterr *err, const char *key)
-{
-	return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
-}
-
 int s3_request_init(struct s3_request *request, struct s3_store *store, enum block_request kind,
 		    const char *method, const char *key, struct reterr *err)
 {
-	if (block_key_parse(key, NULL) < 0)
-		return bad_key(err, key);
+	if (block_check_key(key, err) < 0)
+		return -EINVAL;
 	request->call = (struct s3_call){
 		.kind = kind, .method = method, .object = request->object, .what = key};
 	(void)snprintf(request->object, sizeof(request->object), "%s%s",
@@ -124,13 +119,6 @@ static int put_after_look(struct s3_store *store, const char *key, const void *d
 	return put_object(store, key, data, size, first_frame, false, &error, err);
 }
 
-static int check_size(const char *key, size_t size, struct reterr *err)
-{
-	if (size <= BLOCK_STORE_SIZE_MAX)
-		return 0;
-	return reterr_set(err, -EFBIG, "%.100s: %zu bytes are too many for a block", key, size);
-}
-
 /*
  * A server that does not know the condition may not say so but ignore it, and then everybody wins. The
  * first manifest of each process is put again, byte for byte: who takes it cannot refuse. A server that is too busy
@@ -165,7 +153,7 @@ static int s3_put(struct block_store *base, const char *key, const void *data, s
 {
 	struct s3_store *store = s3_store_of(base);
 	struct s3_error error;
-	int r = check_size(key, size, err);
+	int r = block_check_size(key, size, err);
 	if (r < 0)
 		return r;
 	if (!atomic_load(&store->conditional))
@@ -186,11 +174,11 @@ static int s3_put(struct block_store *base, const char *key, const void *data, s
 static int s3_replace(struct block_store *base, const char *key, const void *data, size_t size,
 		      struct reterr *err)
 {
-	struct block_key parsed;
 	struct s3_error error;
-	if (block_key_parse(key, &parsed) < 0 || parsed.kind != BLOCK_KEY_OWNER)
-		return bad_key(err, key);
-	int r = check_size(key, size, err);
+
+	if (strcmp(key, "owner") != 0)
+		return reterr_set(err, -EINVAL, "%.100s: only \"owner\" is ever replaced", key);
+	int r = block_check_size(key, size, err);
 	return r < 0 ? r
 		     : put_object(s3_store_of(base), key, data, size, BLOCK_NO_FRAME, false, &error,
 				  err);

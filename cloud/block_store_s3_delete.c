@@ -53,8 +53,8 @@ static int make_body(const struct s3_store *store, const char *const *keys, size
 {
 	int r = buf_append_text(body, "<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
 	for (size_t i = 0; i < count && r == 0; i++) {
-		if (block_key_parse(keys[i], NULL) < 0)
-			return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", keys[i]);
+		if (block_check_key(keys[i], err) < 0)
+			return -EINVAL;
 		r = buf_append_text(body, "<Object><Key>");
 		if (r == 0)
 			r = append_escaped(body, store->client.settings.prefix);

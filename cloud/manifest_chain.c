@@ -370,21 +370,16 @@ int manifest_chain_read(struct block_store *store, struct reterr *err, struct ma
 	return r < 0 ? r : manifest_chain_read_at(store, n, err, ret);
 }
 
+static int compare_uuid(const void *uuid, const void *item)
+{
+	const struct chain_segment *segment = item;
+	return memcmp(uuid, &segment->segment.uuid, sizeof(struct uuid));
+}
+
 static const struct chain_segment *find(const struct chain_segment *segments, size_t count,
 					const struct uuid *uuid)
 {
-	size_t low = 0, high = count;
-	while (low < high) {
-		size_t middle = low + (high - low) / 2;
-		int order = memcmp(segments[middle].segment.uuid.bytes, uuid->bytes, 16);
-		if (order == 0)
-			return &segments[middle];
-		if (order < 0)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return NULL;
+	return count > 0 ? bsearch(uuid, segments, count, sizeof(*segments), compare_uuid) : NULL;
 }
 
 const struct chain_segment *manifest_chain_find(const struct manifest_chain *chain,

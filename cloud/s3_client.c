@@ -7,6 +7,7 @@
 
 #include "base/invariant.h"
 #include "base/mutation.h"
+#include "cloud/s3_secret.h"
 
 enum {
 	URL_MAX = 16 << 10,
@@ -105,20 +106,13 @@ struct message {
 	struct http_request http;
 };
 
-static void wipe(struct buf *buf)
-{
-	if (buf->data)
-		explicit_bzero(buf->data, buf->size);
-	buf_done(buf);
-}
-
 static void message_done(struct message *message)
 {
 	buf_done(&message->url);
 	buf_done(&message->path);
 	buf_done(&message->query);
 	buf_done(&message->host);
-	wipe(&message->headers); /* the session token */
+	s3_secret_buf_done(&message->headers); /* the session token */
 	buf_done(&message->authorization);
 }
 

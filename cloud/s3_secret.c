@@ -20,3 +20,10 @@ void s3_secret_free(void *data, size_t size)
 	explicit_bzero(data, size);
 	(void)munmap(data, size);
 }
+
+void s3_secret_buf_done(struct buf *buf)
+{
+	if (buf->data)
+		explicit_bzero(buf->data, buf->size);
+	buf_done(buf);
+}

@@ -7,9 +7,14 @@
 
 #include <stddef.h>
 
+#include "base/buf.h"
+
 /* Zeroed; NULL without memory. */
 void *s3_secret_alloc(size_t size);
 /* SIZE as it was allocated; accepts NULL. */
 void s3_secret_free(void *data, size_t size);
+
+/* buf_done() of a buffer that has held a secret. Also for CLEANUP. */
+void s3_secret_buf_done(struct buf *buf);
 
 #endif

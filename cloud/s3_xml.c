@@ -39,10 +39,13 @@ static const XML_Memory_Handling_Suite memory = {xml_malloc, xml_realloc, xml_fr
 
 /* ---- The part that both documents share: where we are, and the text of the innermost element ---- */
 
+struct reader;
+typedef int element_fn(struct reader *reader, const char *text);
+
 struct reader {
 	XML_Parser parser;
 	/* Called with the text of each element at its end; 0 or -errno. */
-	int (*element)(struct reader *reader, const char *text);
+	element_fn *element;
 	int error;                          /* the first one; then nothing more is parsed */
 	unsigned depth;                     /* open elements */
 	char names[DEPTH_NAMED][NAME_SIZE]; /* of the outermost ones; "" one too long for us */
@@ -112,9 +115,9 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_i
 	fail(arg, -EBADMSG);
 }
 
-static int reader_init(struct reader *reader, size_t size_max)
+static int reader_init(struct reader *reader, size_t size_max, element_fn *element)
 {
-	*reader = (struct reader){.size_max = size_max};
+	*reader = (struct reader){.size_max = size_max, .element = element};
 	reader->parser = XML_ParserCreate_MM(NULL, &memory, NULL);
 	if (!reader->parser)
 		return -ENOMEM;
@@ -153,6 +156,19 @@ static int reader_feed(struct reader *reader, const void *data, size_t size)
 	}
 	if (r == 0)
 		reader->size += size;
+	return r;
+}
+
+/* Reads a whole document. */
+static int read_all(struct reader *reader, size_t size_max, element_fn *element, const void *data,
+		    size_t size)
+{
+	int r = reader_init(reader, size_max, element);
+	if (r == 0)
+		r = reader_feed(reader, data, size);
+	if (r == 0)
+		r = parse_piece(reader, NULL, 0, true);
+	reader_done(reader);
 	return r;
 }
 
@@ -199,14 +215,7 @@ int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret)
 {
 	struct s3_xml_error error = {0};
 	struct error_reader reader = {.ret = &error};
-	int r = reader_init(&reader.reader, S3_ERROR_SIZE_MAX);
-	if (r < 0)
-		return r;
-	reader.reader.element = error_element;
-	r = reader_feed(&reader.reader, data, size);
-	if (r == 0)
-		r = parse_piece(&reader.reader, NULL, 0, true);
-	reader_done(&reader.reader);
+	int r = read_all(&reader.reader, S3_ERROR_SIZE_MAX, error_element, data, size);
 	if (r == 0 && error.code[0] == '\0')
 		r = -EBADMSG;
 	if (r == 0)
@@ -256,14 +265,7 @@ int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *r
 {
 	struct s3_xml_deleted deleted = {.failed = 0};
 	struct deleted_reader reader = {.ret = &deleted};
-	int r = reader_init(&reader.reader, S3_PAGE_SIZE_MAX);
-	if (r < 0)
-		return r;
-	reader.reader.element = deleted_element;
-	r = reader_feed(&reader.reader, data, size);
-	if (r == 0)
-		r = parse_piece(&reader.reader, NULL, 0, true);
-	reader_done(&reader.reader);
+	int r = read_all(&reader.reader, S3_PAGE_SIZE_MAX, deleted_element, data, size);
 	if (r == 0)
 		*ret = deleted;
 	return r;
@@ -359,12 +361,11 @@ int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret)
 	struct s3_xml_list *list = calloc(1, sizeof(*list));
 	if (!list)
 		return -ENOMEM;
-	int r = reader_init(&list->reader, S3_PAGE_SIZE_MAX);
+	int r = reader_init(&list->reader, S3_PAGE_SIZE_MAX, list_element);
 	if (r < 0) {
 		free(list);
 		return r;
 	}
-	list->reader.element = list_element;
 	list->fn = fn;
 	list->arg = arg;
 	*ret = list;

@@ -11,6 +11,7 @@
 
 #include "base/hex.h"
 #include "base/invariant.h"
+#include "cloud/s3_secret.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define TERMINATOR "aws4_request"
@@ -182,9 +183,7 @@ struct headers {
 static void headers_done(struct headers *headers)
 {
 	/* A session token is among them. */
-	if (headers->text.data)
-		OPENSSL_cleanse(headers->text.data, headers->text.size);
-	buf_done(&headers->text);
+	s3_secret_buf_done(&headers->text);
 }
 
 static int headers_init(struct headers *headers, const struct sigv4_request *request)
@@ -264,17 +263,10 @@ static int append_scope(const struct sigv4_identity *identity, const char *date,
 			  identity->service);
 }
 
-static void buf_wipe(struct buf *buf)
-{
-	if (buf->data)
-		OPENSSL_cleanse(buf->data, buf->size);
-	buf_done(buf);
-}
-
 int sigv4_string_to_sign(const struct sigv4_request *request, const struct sigv4_identity *identity,
 			 const char *date, struct buf *ret)
 {
-	CLEANUP(buf_wipe) struct buf canonical = {.max = SCRATCH_MAX};
+	CLEANUP(s3_secret_buf_done) struct buf canonical = {.max = SCRATCH_MAX};
 	char sum[SIGV4_SHA256_TEXT_SIZE];
 
 	int r = sigv4_canonical_request(request, &canonical);
