@@ -131,7 +131,7 @@ enum where_access { WHERE_READ, WHERE_WRITE };
 
 /*
  * Opens PATH (borrowed until where_close). Under WHERE_READ nothing is written to a store, not
- * even what recovery would. Returns the exit code. On failure it has logged why WHAT cannot be done.
+ * even what recovery would. Returns the exit code. On failure it has logged why.
  */
 MUST_CHECK int where_open_for(const char *path, enum where_access access, struct where **ret);
 /*

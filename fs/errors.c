@@ -5,9 +5,9 @@
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/hash.h"
+#include "fs/utc.h"
 
 struct error_event {
 	struct reterr what;
@@ -137,17 +137,11 @@ uint64_t error_ring_total(struct error_ring *ring)
 
 static int event_print(const struct error_event *event, struct buf *out)
 {
-	time_t seconds = (time_t)(event->time_ns / 1000000000);
-	struct tm utc;
-	char when[32];
-	if (!gmtime_r(&seconds, &utc) ||
-	    strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%S", &utc) == 0)
-		when[0] = '\0';
+	char when[UTC_TEXT_SIZE];
 
 	const char *name = strerrorname_np(-event->what.code);
-	int r = buf_printf(out, "%s.%03uZ %s: %s", when,
-			   (unsigned)(event->time_ns / 1000000 % 1000), name ? name : "OK",
-			   event->what.text);
+	int r = buf_printf(out, "%.*sZ %s: %s", (int)strlen("1970-01-01T00:00:00.000"),
+			   utc_format(event->time_ns, when), name ? name : "OK", event->what.text);
 	if (r < 0)
 		return r;
 	if (event->count > 1) {
