@@ -313,7 +313,7 @@ static void wake_after(struct engine *e, uint64_t size, unsigned wanted)
 	atomic_fetch_add_explicit(&e->bytes_appended, size, memory_order_relaxed);
 	if (wanted & WANT_WRITER)
 		background_write(e);
-	if (wanted & WANT_FLUSHER || atomic_load_explicit(&e->dangling_wakes, memory_order_relaxed))
+	if (wanted & WANT_FLUSHER || atomic_load_explicit(&e->has_dangling, memory_order_relaxed))
 		background_flush(e);
 	else if (!atomic_load(&e->dirty))
 		background_dirty(e);

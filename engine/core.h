@@ -165,10 +165,9 @@ struct engine {
 	pthread_mutex_t root_lock;
 	pthread_cond_t root_changed;
 	bool publishing;
-	bool has_dangling;
+	atomic_bool has_dangling; /* also read without the lock: every write asks */
 	struct engine_root dangling;
 	uint64_t dangling_base;             /* seq that was current when it was held */
-	atomic_bool dangling_wakes;         /* has_dangling, for appenders */
 	uint64_t roots_dropped;             /* dangling ones, since open */
 	struct engine_pointer root_dropped; /* the last of them */
 	atomic_bool root_refused;           /* see roots_leave_refused */

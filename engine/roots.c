@@ -81,16 +81,14 @@ static void hold(struct engine *e, const struct engine_root *root, uint64_t base
 	(void)pthread_mutex_lock(&e->root_lock);
 	e->dangling = *root;
 	e->dangling_base = base;
-	e->has_dangling = true;
-	atomic_store(&e->dangling_wakes, true);
+	atomic_store(&e->has_dangling, true);
 	(void)pthread_mutex_unlock(&e->root_lock);
 }
 
 static void drop_dangling(struct engine *e)
 {
 	(void)pthread_mutex_lock(&e->root_lock);
-	e->has_dangling = false;
-	atomic_store(&e->dangling_wakes, false);
+	atomic_store(&e->has_dangling, false);
 	(void)pthread_mutex_unlock(&e->root_lock);
 }
 
@@ -250,7 +248,7 @@ static int publish_judged(struct engine *e, struct engine_root *root, struct ret
 static int try_held(struct engine *e, struct reterr *err)
 {
 	(void)pthread_mutex_lock(&e->root_lock);
-	bool held = e->has_dangling;
+	bool held = atomic_load(&e->has_dangling);
 	struct engine_root root = e->dangling;
 	uint64_t base = e->dangling_base;
 	(void)pthread_mutex_unlock(&e->root_lock);
@@ -446,7 +444,7 @@ int roots_put_back(struct engine *e, const struct engine_root *root, struct rete
 
 void roots_try_dangling(struct engine *e)
 {
-	if (!atomic_load(&e->dangling_wakes) || atomic_load(&e->read_only))
+	if (!atomic_load(&e->has_dangling) || atomic_load(&e->read_only))
 		return;
 	take_publishing(e);
 	int r = publish_held(e);
@@ -514,8 +512,10 @@ int engine_root_current(struct engine *e, struct engine_root *ret)
 
 int engine_root_dangling(struct engine *e, struct engine_root *ret)
 {
+	if (!atomic_load(&e->has_dangling))
+		return -ENOENT;
 	(void)pthread_mutex_lock(&e->root_lock);
-	int r = e->has_dangling ? 0 : -ENOENT;
+	int r = atomic_load(&e->has_dangling) ? 0 : -ENOENT;
 	if (r == 0)
 		*ret = e->dangling;
 	(void)pthread_mutex_unlock(&e->root_lock);
