@@ -153,6 +153,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 struct restore_segment {
 	struct uuid uuid;
 	uint8_t class;            /* enum engine_class of its store */
+	bool ended;               /* nothing follows LENGTH, ever */
 	uint64_t length;          /* that can be had: the objects cover it without a gap */
 	uint64_t length_manifest; /* that the newest manifest says: never more than LENGTH */
 	uint64_t lost;            /* that it says, too, behind LENGTH: an object there is missing */

@@ -272,6 +272,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		segments[i] = (struct restore_segment){
 			.uuid = said->uuid,
 			.class = said->class,
+			.ended = said->ended,
 			/* What another owner put behind the end is no part of it. */
 			.length = said->ended && !lost ? said->length : there,
 			.length_manifest = said->length - lost,

@@ -89,16 +89,16 @@ END_TEST
 
 START_TEST(test_take)
 {
-	const char *text = "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a/aedb4086-8a8e";
+	const char *at = "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a/aedb4086-8a8e";
 	char printed[UUID_TEXT_LENGTH + 1];
-	struct uuid uuid;
+	struct uuid taken;
 
-	ck_assert_int_eq(uuid_take(&text, &uuid), 0);
-	ck_assert_str_eq(text, "/aedb4086-8a8e");
-	text++;
-	ck_assert_int_eq(uuid_take(&text, &uuid), -EINVAL);
-	ck_assert_str_eq(text, "aedb4086-8a8e");
-	ck_assert_str_eq(uuid_format(&uuid, printed), "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a");
+	ck_assert_int_eq(uuid_take(&at, &taken), 0);
+	ck_assert_str_eq(at, "/aedb4086-8a8e");
+	at++;
+	ck_assert_int_eq(uuid_take(&at, &taken), -EINVAL);
+	ck_assert_str_eq(at, "aedb4086-8a8e");
+	ck_assert_str_eq(uuid_format(&taken, printed), "aedb4086-8a8e-4bc9-9ce6-a323d8ac683a");
 }
 END_TEST
 
