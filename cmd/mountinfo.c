@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 #include "base/digits.h"
-#include "cmd/text.h"
 
 extern char **environ;
 

@@ -16,7 +16,6 @@
 #include "cloud/cloud.h"
 #include "cmd/cloud_url.h"
 #include "cmd/options.h"
-#include "cmd/text.h"
 
 #define KIB UINT64_C(1024)
 #define MIB (KIB * KIB)

@@ -9,7 +9,6 @@
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/store.h"
-#include "cmd/text.h"
 #include "cmd/verb.h"
 #include "cmd/where.h"
 

@@ -9,7 +9,6 @@
 #include <liburing.h>
 #include <semaphore.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "base/clock.h"
 #include "base/invariant.h"

@@ -5,7 +5,6 @@
  * at the keeper, which may take as long as the place is away. No lock and no claim is held
  * meanwhile, so that everybody else goes on; the background's own commits never come here.
  */
-#include <errno.h>
 #include <stdlib.h>
 
 #include "base/array.h"

@@ -9,7 +9,6 @@
  *   (prepare_ahead)
  */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"

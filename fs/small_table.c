@@ -1,6 +1,5 @@
 #include "fs/small_table.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
