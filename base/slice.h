@@ -16,6 +16,16 @@ struct slice {
 	size_t size;
 };
 
+static inline struct slice slice_of_text(const char *text)
+{
+	return (struct slice){.data = (const uint8_t *)text, .size = strlen(text)};
+}
+
+static inline bool slice_is_text(struct slice in, const char *text)
+{
+	return in.size == strlen(text) && memcmp(in.data, text, in.size) == 0;
+}
+
 /*
  * Moves SIZE bytes from the front of IN to RET. -ENODATA, with nothing moved, if IN is shorter:
  * the comparison comes before any arithmetic, so that no size can overflow.
@@ -48,16 +58,6 @@ MUST_CHECK static inline int slice_take_le64(struct slice *in, uint64_t *ret)
 		return r;
 	*ret = load_le64(bytes.data);
 	return 0;
-}
-
-static inline struct slice slice_of_text(const char *text)
-{
-	return (struct slice){.data = (const uint8_t *)text, .size = strlen(text)};
-}
-
-static inline bool slice_is_text(struct slice in, const char *text)
-{
-	return in.size == strlen(text) && memcmp(in.data, text, in.size) == 0;
 }
 
 /* Equal to itself shifted by one, and the first byte is zero. */
