@@ -15,8 +15,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/fd.h"
 #include "base/invariant.h"
+#include "base/io.h"
 #include "cloud/block_cache.h"
 
 /* ---- Going and coming ---- */
@@ -171,14 +173,10 @@ static void findings_done(struct findings *findings)
 
 static int add_finding(struct findings *findings, const struct cache_file *file, uint64_t used_ns)
 {
-	if (findings->count == findings->capacity) {
-		size_t capacity = findings->capacity ? findings->capacity * 2 : 64;
-		struct found *found = realloc(findings->found, capacity * sizeof(*found));
-		if (!found)
-			return -ENOMEM;
-		findings->found = found;
-		findings->capacity = capacity;
-	}
+	int r = array_reserve(&findings->found, &findings->capacity, findings->count + 1,
+			      sizeof(*findings->found));
+	if (r < 0)
+		return r;
 	struct cache_entry *entry = entry_new(file);
 	if (!entry)
 		return -ENOMEM;
@@ -213,19 +211,13 @@ static int look_at(struct block_cache *cache, struct findings *findings, const c
 
 static int look_around(struct block_cache *cache, struct findings *findings)
 {
-	int fd = openat(findings->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-	if (!dir) {
-		int r = -errno;
-		if (fd >= 0)
-			(void)close(fd);
-		return r;
-	}
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(findings->fd, ".");
+	if (!dir)
+		return -errno;
 	int r = 0;
 	const struct dirent *entry;
 	while (r == 0 && (entry = readdir(dir)) != NULL)
 		r = look_at(cache, findings, entry->d_name);
-	(void)closedir(dir);
 	return r;
 }
 

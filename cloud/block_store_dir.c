@@ -25,9 +25,11 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/invariant.h"
+#include "base/io.h"
 #include "cloud/block_key.h"
 #include "cloud/block_store_dir.h"
 #include "cloud/cloud.h"
@@ -216,10 +218,10 @@ static int dir_put(struct block_store *base, const char *key, const void *data, 
 {
 	struct dir_store *store = block_dir_of(base);
 	int r = block_dir_admit(store, key, err);
+	if (r == 0)
+		r = block_check_size(key, size, err);
 	if (r < 0)
 		return r;
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
 
 	CLEANUP(way_done) struct way way;
 	r = way_open(store, key, true, &way);
@@ -249,8 +251,9 @@ static int dir_replace(struct block_store *base, const char *key, const void *da
 		return r;
 	if (strcmp(key, "owner") != 0)
 		return reterr_set(err, -EINVAL, "%s: only \"owner\" is ever replaced", key);
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
+	r = block_check_size(key, size, err);
+	if (r < 0)
+		return r;
 
 	struct temporary temporary = {.fd = -1};
 	r = temporary_named(store, &temporary);
@@ -341,9 +344,8 @@ static struct block_head head_of(int fd, const struct stat *st)
 
 	n = fgetxattr(fd, XATTR_FIRST_FRAME, text, HASH_TEXT_LENGTH);
 	text[n > 0 ? n : 0] = '\0';
-	char *end;
-	uint64_t first = strtoull(text, &end, 10);
-	if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && first < head.size)
+	uint64_t first;
+	if (digits_parse(text, &first) == 0 && first < head.size)
 		head.first_frame = first;
 	return head;
 }
@@ -466,18 +468,14 @@ static void remove_leftover(int dir_fd, const char *name)
 /* Only tidies up: nothing depends on it. */
 static void remove_leftovers(int dir_fd)
 {
-	int fd = block_dir_enter(dir_fd, ".");
-	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-	if (!dir) {
-		fd_close(&fd);
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(dir_fd, ".");
+	if (!dir)
 		return;
-	}
 	const struct dirent *entry;
 	while ((entry = readdir(dir)) != NULL) {
 		if (strncmp(entry->d_name, TEMPORARY_PREFIX, strlen(TEMPORARY_PREFIX)) == 0)
 			remove_leftover(dir_fd, entry->d_name);
 	}
-	(void)closedir(dir);
 }
 
 /*
@@ -515,8 +513,8 @@ int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err
 {
 	if (atomic_load(&store->stopped))
 		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
-	if (key && block_key_parse(key, NULL) < 0)
-		return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+	if (key && block_check_key(key, err) < 0)
+		return -EINVAL;
 	if (!store->awaited || (atomic_load(&store->dir_fd) >= 0 && !atomic_load(&store->failed)))
 		return 0;
 	atomic_store(&store->failed, false);

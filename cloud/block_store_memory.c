@@ -9,8 +9,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
+#include "base/array.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "cloud/block_key.h"
 #include "cloud/cloud.h"
@@ -70,9 +71,7 @@ static int admit(const struct memory_store *store, const char *key, struct reter
 {
 	if (atomic_load(&store->stopped))
 		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
-	if (key && block_key_parse(key, NULL) < 0)
-		return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
-	return 0;
+	return key ? block_check_key(key, err) : 0;
 }
 
 static int no_block(struct reterr *err, const char *key)
@@ -85,14 +84,10 @@ static int insert(struct memory_store *store, const struct entry *entry)
 {
 	if (entry->head.size > store->size_max - store->size)
 		return -ENOSPC;
-	if (store->count == store->capacity) {
-		size_t capacity = store->capacity ? store->capacity * 2 : 16;
-		struct entry *entries = realloc(store->entries, capacity * sizeof(*entries));
-		if (!entries)
-			return -ENOMEM;
-		store->entries = entries;
-		store->capacity = capacity;
-	}
+	int r = array_reserve(&store->entries, &store->capacity, store->count + 1,
+			      sizeof(*store->entries));
+	if (r < 0)
+		return r;
 	size_t i = lower_bound(store, entry->key);
 	memmove(store->entries + i + 1, store->entries + i,
 		(store->count++ - i) * sizeof(*store->entries));
@@ -114,13 +109,6 @@ static int swap(struct memory_store *store, struct entry *old, struct entry *ent
 	return 0;
 }
 
-static uint64_t wall_ns(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * 1000000000U + (uint64_t)now.tv_nsec;
-}
-
 static int entry_init(struct entry *entry, const char *key, const void *data, size_t size,
 		      uint64_t first_frame)
 {
@@ -129,7 +117,7 @@ static int entry_init(struct entry *entry, const char *key, const void *data, si
 		.data = malloc(size ? size : 1),
 		.head = {.size = size,
 			 .first_frame = first_frame,
-			 .modified_ns = wall_ns(),
+			 .modified_ns = clock_wall_ns(),
 			 .hash = hash_of(data, size),
 			 .recorded = true},
 	};
@@ -144,11 +132,12 @@ static int entry_init(struct entry *entry, const char *key, const void *data, si
 static int store_entry(struct memory_store *store, const char *key, const void *data, size_t size,
 		       uint64_t first_frame, bool replace, struct reterr *err)
 {
-	if (size > BLOCK_STORE_SIZE_MAX)
-		return reterr_set(err, -EFBIG, "%s: %zu bytes are too many for a block", key, size);
+	int r = block_check_size(key, size, err);
+	if (r < 0)
+		return r;
 
 	struct entry entry;
-	int r = entry_init(&entry, key, data, size, first_frame);
+	r = entry_init(&entry, key, data, size, first_frame);
 	bool ours = true;
 	if (r == 0) {
 		pthread_mutex_lock(&store->lock);

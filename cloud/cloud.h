@@ -164,8 +164,7 @@ struct restore_segment {
 
 /* What the bucket holds, as of its newest manifest. */
 struct restore_point {
-	uint64_t manifest; /* its number */
-	struct hash manifest_hash;
+	uint64_t manifest;   /* its number */
 	struct uuid owner;   /* the store that wrote it */
 	char owner_name[65]; /* its host */
 	uint64_t epoch;

@@ -283,7 +283,6 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 	}
 	*ret = (struct restore_point){
 		.manifest = chain->newest.n,
-		.manifest_hash = chain->hash,
 		.owner = chain->newest.owner,
 		.epoch = chain->newest.epoch,
 		.block_size = chain->newest.block_size,

@@ -6,6 +6,8 @@
 
 #include <expat.h>
 
+#include "base/digits.h"
+#include "base/hex.h"
 #include "base/invariant.h"
 
 enum {
@@ -37,10 +39,13 @@ static const XML_Memory_Handling_Suite memory = {xml_malloc, xml_realloc, xml_fr
 
 /* ---- The part that both documents share: where we are, and the text of the innermost element ---- */
 
+struct reader;
+typedef int element_fn(struct reader *reader, const char *text);
+
 struct reader {
 	XML_Parser parser;
 	/* Called with the text of each element at its end; 0 or -errno. */
-	int (*element)(struct reader *reader, const char *text);
+	element_fn *element;
 	int error;                          /* the first one; then nothing more is parsed */
 	unsigned depth;                     /* open elements */
 	char names[DEPTH_NAMED][NAME_SIZE]; /* of the outermost ones; "" one too long for us */
@@ -110,9 +115,9 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_i
 	fail(arg, -EBADMSG);
 }
 
-static int reader_init(struct reader *reader, size_t size_max)
+static int reader_init(struct reader *reader, size_t size_max, element_fn *element)
 {
-	*reader = (struct reader){.size_max = size_max};
+	*reader = (struct reader){.size_max = size_max, .element = element};
 	reader->parser = XML_ParserCreate_MM(NULL, &memory, NULL);
 	if (!reader->parser)
 		return -ENOMEM;
@@ -151,6 +156,19 @@ static int reader_feed(struct reader *reader, const void *data, size_t size)
 	}
 	if (r == 0)
 		reader->size += size;
+	return r;
+}
+
+/* Reads a whole document. */
+static int read_all(struct reader *reader, size_t size_max, element_fn *element, const void *data,
+		    size_t size)
+{
+	int r = reader_init(reader, size_max, element);
+	if (r == 0)
+		r = reader_feed(reader, data, size);
+	if (r == 0)
+		r = parse_piece(reader, NULL, 0, true);
+	reader_done(reader);
 	return r;
 }
 
@@ -197,14 +215,7 @@ int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_error *ret)
 {
 	struct s3_xml_error error = {0};
 	struct error_reader reader = {.ret = &error};
-	int r = reader_init(&reader.reader, S3_ERROR_SIZE_MAX);
-	if (r < 0)
-		return r;
-	reader.reader.element = error_element;
-	r = reader_feed(&reader.reader, data, size);
-	if (r == 0)
-		r = parse_piece(&reader.reader, NULL, 0, true);
-	reader_done(&reader.reader);
+	int r = read_all(&reader.reader, S3_ERROR_SIZE_MAX, error_element, data, size);
 	if (r == 0 && error.code[0] == '\0')
 		r = -EBADMSG;
 	if (r == 0)
@@ -254,14 +265,7 @@ int s3_xml_deleted_parse(const void *data, size_t size, struct s3_xml_deleted *r
 {
 	struct s3_xml_deleted deleted = {.failed = 0};
 	struct deleted_reader reader = {.ret = &deleted};
-	int r = reader_init(&reader.reader, S3_PAGE_SIZE_MAX);
-	if (r < 0)
-		return r;
-	reader.reader.element = deleted_element;
-	r = reader_feed(&reader.reader, data, size);
-	if (r == 0)
-		r = parse_piece(&reader.reader, NULL, 0, true);
-	reader_done(&reader.reader);
+	int r = read_all(&reader.reader, S3_PAGE_SIZE_MAX, deleted_element, data, size);
 	if (r == 0)
 		*ret = deleted;
 	return r;
@@ -281,15 +285,6 @@ struct s3_xml_list {
 	uint64_t size;
 };
 
-static int hex_digit(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 /* In place. False: a percent sign without its two digits, or an encoded NUL. */
 static bool decode(char *text)
 {
@@ -299,28 +294,14 @@ static bool decode(char *text)
 			*to++ = *text++;
 			continue;
 		}
-		int high = hex_digit(text[1]);
-		int low = high < 0 ? -1 : hex_digit(text[2]);
+		int high = hex_digit_any(text[1]);
+		int low = high < 0 ? -1 : hex_digit_any(text[2]);
 		if (low < 0 || (high == 0 && low == 0))
 			return false;
 		*to++ = (char)(high * 16 + low);
 		text += 3;
 	}
 	*to = '\0';
-	return true;
-}
-
-static bool parse_size(const char *text, uint64_t *ret)
-{
-	uint64_t value = 0;
-	if (*text == '\0')
-		return false;
-	for (; *text; text++) {
-		if (*text < '0' || *text > '9' || value > (UINT64_MAX - 9) / 10)
-			return false;
-		value = value * 10 + (uint64_t)(*text - '0');
-	}
-	*ret = value;
 	return true;
 }
 
@@ -346,7 +327,7 @@ static int entry_element(struct s3_xml_list *list, const char *text)
 		copy_text(list->key, sizeof(list->key), text);
 		list->has_key = true;
 	} else if (is_name(&list->reader, 3, "Size")) {
-		list->has_size = parse_size(text, &list->size);
+		list->has_size = digits_parse(text, &list->size) == 0;
 	}
 	return 0;
 }
@@ -380,12 +361,11 @@ int s3_xml_list_new(s3_xml_entry_fn *fn, void *arg, struct s3_xml_list **ret)
 	struct s3_xml_list *list = calloc(1, sizeof(*list));
 	if (!list)
 		return -ENOMEM;
-	int r = reader_init(&list->reader, S3_PAGE_SIZE_MAX);
+	int r = reader_init(&list->reader, S3_PAGE_SIZE_MAX, list_element);
 	if (r < 0) {
 		free(list);
 		return r;
 	}
-	list->reader.element = list_element;
 	list->fn = fn;
 	list->arg = arg;
 	*ret = list;

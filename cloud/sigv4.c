@@ -9,7 +9,9 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
+#include "base/hex.h"
 #include "base/invariant.h"
+#include "cloud/s3_secret.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define TERMINATOR "aws4_request"
@@ -22,23 +24,13 @@ enum {
 	SCRATCH_MAX = 64 << 10, /* a canonical request */
 };
 
-static void hex_of(const uint8_t *bytes, size_t size, char *ret)
-{
-	static const char digits[] = "0123456789abcdef";
-	for (size_t i = 0; i < size; i++) {
-		ret[2 * i] = digits[bytes[i] >> 4];
-		ret[2 * i + 1] = digits[bytes[i] & 15];
-	}
-	ret[2 * size] = '\0';
-}
-
 int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEXT_SIZE])
 {
 	uint8_t sum[SHA256_SIZE];
 	/* SHA-256 of memory fails for want of memory only. */
 	if (EVP_Digest(data, size, sum, NULL, EVP_sha256(), NULL) != 1)
 		return -ENOMEM;
-	hex_of(sum, sizeof(sum), ret);
+	hex_format(sum, sizeof(sum), ret);
 	return 0;
 }
 
@@ -191,9 +183,7 @@ struct headers {
 static void headers_done(struct headers *headers)
 {
 	/* A session token is among them. */
-	if (headers->text.data)
-		OPENSSL_cleanse(headers->text.data, headers->text.size);
-	buf_done(&headers->text);
+	s3_secret_buf_done(&headers->text);
 }
 
 static int headers_init(struct headers *headers, const struct sigv4_request *request)
@@ -273,17 +263,10 @@ static int append_scope(const struct sigv4_identity *identity, const char *date,
 			  identity->service);
 }
 
-static void buf_wipe(struct buf *buf)
-{
-	if (buf->data)
-		OPENSSL_cleanse(buf->data, buf->size);
-	buf_done(buf);
-}
-
 int sigv4_string_to_sign(const struct sigv4_request *request, const struct sigv4_identity *identity,
 			 const char *date, struct buf *ret)
 {
-	CLEANUP(buf_wipe) struct buf canonical = {.max = SCRATCH_MAX};
+	CLEANUP(s3_secret_buf_done) struct buf canonical = {.max = SCRATCH_MAX};
 	char sum[SIGV4_SHA256_TEXT_SIZE];
 
 	int r = sigv4_canonical_request(request, &canonical);
@@ -345,7 +328,7 @@ int sigv4_authorization(const struct sigv4_request *request, const struct sigv4_
 		OPENSSL_cleanse(key, sizeof(key));
 		return r;
 	}
-	hex_of(key, sizeof(key), signature);
+	hex_format(key, sizeof(key), signature);
 
 	r = headers_init(&headers, request);
 	if (r == 0)

@@ -11,8 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/reached.h"
 
@@ -135,12 +134,11 @@ void address_tune(int socket)
 /* Waits for the end of a connect(2) that has begun. */
 static int finish_connect(int fd, uint64_t until_ms)
 {
-	const struct clock *clock = clock_system();
 	struct pollfd wait = {.fd = fd, .events = POLLOUT};
 	int error = 0, n;
 
 	do {
-		uint64_t now_ms = clock->now_ms(clock);
+		uint64_t now_ms = clock_now_ms();
 		n = poll(&wait, 1, until_ms > now_ms ? (int)(until_ms - now_ms) : 0);
 	} while (n < 0 && errno == EINTR);
 	if (n <= 0)
@@ -181,7 +179,6 @@ static int connect_again(const char *text, uint64_t until_ms, int *ret)
 static int connect_any(const char *text, const struct addrinfo *addresses, uint64_t end_ms,
 		       int *ret)
 {
-	const struct clock *clock = clock_system();
 	unsigned left = 0;
 	int r = -ENOENT;
 
@@ -189,7 +186,7 @@ static int connect_any(const char *text, const struct addrinfo *addresses, uint6
 		left++;
 	/* One that never answers leaves time for those behind it. */
 	for (const struct addrinfo *one = addresses; one && r < 0; one = one->ai_next, left--) {
-		uint64_t now_ms = clock->now_ms(clock);
+		uint64_t now_ms = clock_now_ms();
 		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
 		r = connect_one(one->ai_addr, one->ai_addrlen, now_ms + time_ms / left, ret);
 		if (r == 0)
@@ -200,9 +197,8 @@ static int connect_any(const char *text, const struct addrinfo *addresses, uint6
 
 int address_connect(const char *text, unsigned timeout_ms, int *ret, struct reterr *err)
 {
-	const struct clock *clock = clock_system();
 	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
-	uint64_t start_ms = clock->now_ms(clock);
+	uint64_t start_ms = clock_now_ms();
 
 	if (connect_again(text, start_ms + timeout_ms / 2, ret) == 0)
 		return 0;

@@ -38,7 +38,7 @@ static int flush(struct answerer *a, uint64_t mark)
 	struct reterr err = {0};
 
 	cluster_use_store(a->cluster, &store);
-	int r = store.sink ? talk_mark(&talk, store.sink, mark, now_ms(), &err) : -ESTALE;
+	int r = store.sink ? talk_mark(&talk, store.sink, mark, clock_now_ms(), &err) : -ESTALE;
 	cluster_leave_store(a->cluster, &store);
 	cluster_lost(a->cluster, a->link, r, &err);
 	return r;
@@ -110,7 +110,7 @@ static int answer(struct answerer *a, const struct message *message, struct rete
 		(void)pthread_mutex_lock(&cluster->taking);
 		cluster_use_store(cluster, &store);
 	}
-	int r = talk_answer(&talk, store.source, store.sink, message, now_ms(), &mark, err);
+	int r = talk_answer(&talk, store.source, store.sink, message, clock_now_ms(), &mark, err);
 	if (stores) {
 		cluster_leave_store(cluster, &store);
 		(void)pthread_mutex_unlock(&cluster->taking);

@@ -31,7 +31,7 @@ static const struct member *writer_of(const struct cluster *cluster)
 	const struct core *core = &cluster->core;
 
 	if (core->phase != CORE_FOLLOWS || core->state.list.term != core->state.term ||
-	    now_ms() >= core->heard_ms + core->election_ms)
+	    clock_now_ms() >= core->heard_ms + core->election_ms)
 		return NULL;
 	return member_list_find(&core->state.list, core->writer);
 }
@@ -71,12 +71,12 @@ static int find_writer(struct asking *a, uint64_t until_ms)
 		int r = check_wanted(a);
 		if (r < 0)
 			return r;
-		if (now_ms() >= until_ms)
+		if (clock_now_ms() >= until_ms)
 			return reterr_set(
 				a->err, -EROFS,
 				"this member hears from no writer of its cluster, or still copies "
 				"what it lacks: `protofs cluster status` says more");
-		wait_until(&cluster->agreed, &cluster->lock, now_ms() + LOOK_MS);
+		wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + LOOK_MS);
 	}
 	a->writer = *writer;
 	a->term = cluster->core.state.term;
@@ -100,19 +100,19 @@ static bool has_copy(struct cluster *cluster, const struct request *request,
 static int wait_for_copy(const struct asking *a, const struct request *request,
 			 const struct answer *answer)
 {
-	const uint64_t until_ms = now_ms() + COPY_WAIT_MS;
+	const uint64_t until_ms = clock_now_ms() + COPY_WAIT_MS;
 	int r;
 
 	while ((r = check_wanted(a)) == 0 && !has_copy(a->cluster, request, answer)) {
 		r = check_still(a);
-		if (r == 0 && now_ms() >= until_ms)
+		if (r == 0 && clock_now_ms() >= until_ms)
 			r = reterr_set(
 				a->err, -EIO,
 				"the writer has done what it was asked, but this member gets no "
 				"copy of it: is its disk full?");
 		if (r < 0)
 			break;
-		wait_until(&a->cluster->copied, &a->cluster->lock, now_ms() + LOOK_MS);
+		wait_until(&a->cluster->copied, &a->cluster->lock, clock_now_ms() + LOOK_MS);
 	}
 	return r;
 }
@@ -128,7 +128,7 @@ static int take_line(const struct asking *a, struct line **ret)
 				(*ret)->taken = true;
 				return 0;
 			}
-		wait_until(&cluster->line_free, &cluster->lock, now_ms() + LOOK_MS);
+		wait_until(&cluster->line_free, &cluster->lock, clock_now_ms() + LOOK_MS);
 	}
 	return r;
 }
@@ -151,7 +151,7 @@ static int connect_line(const struct asking *a, struct line *line)
 
 	/* Nothing comes unasked but the end of the link. */
 	if (line->link &&
-	    (line->term != a->term || now_ms() > line->used_ms + LINE_IDLE_MAX_MS ||
+	    (line->term != a->term || clock_now_ms() > line->used_ms + LINE_IDLE_MAX_MS ||
 	     line->link->ops->receive(line->link, 0, &type, &bytes, NULL) != -ETIMEDOUT))
 		hang_up(line);
 	line->term = a->term;
@@ -193,7 +193,7 @@ static int exchange(const struct asking *a, struct line *line, const struct requ
 			    : receive_answer(a, line->link, ret);
 	if (r < 0)
 		hang_up(line);
-	line->used_ms = now_ms();
+	line->used_ms = clock_now_ms();
 	(void)pthread_mutex_lock(&a->cluster->lock);
 	if (r == 0 && ret->result.code == -EREMCHG)
 		return -EREMCHG;
@@ -222,14 +222,15 @@ int cluster_ask(struct cluster *cluster, const struct request *request,
 		const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err)
 {
 	struct asking a = {.cluster = cluster, .caller = caller, .err = err};
-	const uint64_t until_ms = now_ms() + WRITER_WAIT_MS;
+	const uint64_t until_ms = clock_now_ms() + WRITER_WAIT_MS;
 	struct answer answer = {.newest = 0};
 	int r;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	/* A writer that has just died is still believed in, and one that was just elected has not opened its store yet. */
-	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG && now_ms() < until_ms)
-		wait_until(&cluster->agreed, &cluster->lock, now_ms() + LOOK_MS);
+	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG &&
+	       clock_now_ms() < until_ms)
+		wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + LOOK_MS);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (r == -EREMCHG)
 		return reterr_set(

@@ -40,7 +40,7 @@ static int hear(struct hearer *hearer, const struct message *message, struct ret
 		(void)pthread_mutex_lock(&cluster->taking);
 		cluster_use_store(cluster, &store);
 	}
-	int r = talk_answered(&talk, store.source, store.sink, message, now_ms(), err);
+	int r = talk_answered(&talk, store.source, store.sink, message, clock_now_ms(), err);
 	if (copies) {
 		cluster_leave_store(cluster, &store);
 		(void)pthread_mutex_unlock(&cluster->taking);
@@ -103,10 +103,10 @@ static void send_all(struct caller *caller, struct link *link, uint32_t node)
 	struct reterr err = {0};
 	int r = 0;
 
-	core_connected(&cluster->core, node, link->version, now_ms());
+	core_connected(&cluster->core, node, link->version, clock_now_ms());
 	while (r == 0 && !cluster->closing && cluster->core.peers[caller->slot].node == node) {
 		struct core_step step;
-		core_next(&cluster->core, node, now_ms(), &step);
+		core_next(&cluster->core, node, clock_now_ms(), &step);
 		if (step.action == CORE_CLOSE)
 			break;
 		if (step.action == CORE_WAIT)
@@ -180,15 +180,15 @@ static int talk_with(struct caller *caller, const struct member *member)
 static void call(struct caller *caller, const struct member *member, uint64_t *pause_ms)
 {
 	struct cluster *cluster = caller->cluster;
-	uint64_t began_ms = now_ms();
+	uint64_t began_ms = clock_now_ms();
 
 	int r = talk_with(caller, member);
 	if (r == 0 && !caller->lost)
 		return;
-	if (r == 0 && now_ms() - began_ms > DIAL_PAUSE_MAX_MS)
+	if (r == 0 && clock_now_ms() - began_ms > DIAL_PAUSE_MAX_MS)
 		*pause_ms = DIAL_PAUSE_MS;
 	if (!cluster->closing)
-		wait_until(&caller->pause, &cluster->lock, now_ms() + *pause_ms);
+		wait_until(&caller->pause, &cluster->lock, clock_now_ms() + *pause_ms);
 	*pause_ms = 2 * *pause_ms < DIAL_PAUSE_MAX_MS ? 2 * *pause_ms : DIAL_PAUSE_MAX_MS;
 }
 

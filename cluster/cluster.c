@@ -2,20 +2,12 @@
 #include "cluster/cluster.h"
 
 #include <errno.h>
-#include <protofs/clock.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/cond.h"
 #include "cluster/running.h"
 #include "cluster/state.h"
-
-uint64_t now_ms(void)
-{
-	const struct clock *clock = clock_system();
-
-	return clock->now_ms(clock);
-}
 
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
 {
@@ -33,7 +25,7 @@ void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
 void cluster_report(struct cluster *cluster, const struct reterr *what)
 {
 	struct event *event = &cluster->events[0];
-	uint64_t time_ms = now_ms();
+	uint64_t time_ms = clock_now_ms();
 	bool known = false;
 
 	(void)pthread_mutex_lock(&cluster->clock_lock);
@@ -144,7 +136,7 @@ static void end_gathering(struct cluster *cluster)
 /* Under LOCK. When to look again. */
 static uint64_t take_changes(struct cluster *cluster, uint64_t due_ms)
 {
-	uint64_t next_ms = cluster->looked_ms + CORE_LOOK_MS, time_ms = now_ms();
+	uint64_t next_ms = cluster->looked_ms + CORE_LOOK_MS, time_ms = clock_now_ms();
 
 	if (!atomic_load(&cluster->changed))
 		return due_ms;
@@ -180,7 +172,7 @@ static void *run_clock(void *arg)
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		uint64_t due_ms;
-		core_tick(&cluster->core, now_ms(), &due_ms);
+		core_tick(&cluster->core, clock_now_ms(), &due_ms);
 		end_gathering(cluster);
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
@@ -268,7 +260,7 @@ static void cut_users(struct cluster *cluster)
 void cluster_detach(struct cluster *cluster)
 {
 	enum { PATIENCE_MS = 500 };
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	struct segment_source *source = cluster->source;
@@ -279,7 +271,7 @@ void cluster_detach(struct cluster *cluster)
 	asking_end(cluster);
 	core_attach(&cluster->core, NULL, false);
 	keeper_check(cluster);
-	while (cluster->users > 0 && now_ms() < until_ms)
+	while (cluster->users > 0 && clock_now_ms() < until_ms)
 		wait_until(&cluster->idle, &cluster->lock, until_ms);
 	if (cluster->users > 0)
 		cut_users(cluster);
@@ -342,7 +334,7 @@ static int start(struct cluster *cluster, struct reterr *err)
 
 	/* Who is alone is elected before this returns. */
 	(void)pthread_mutex_lock(&cluster->lock);
-	core_tick(&cluster->core, now_ms(), &due_ms);
+	core_tick(&cluster->core, clock_now_ms(), &due_ms);
 	end_gathering(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 
@@ -372,7 +364,7 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	else if (r == 0)
 		r = core_init(&cluster->core, identity->node, &state,
 			      options->election_ms ? options->election_ms : CORE_ELECTION_MS,
-			      load_le64(random.bytes + 8), now_ms());
+			      load_le64(random.bytes + 8), clock_now_ms());
 	if (!cluster || r < 0) {
 		net->free(net->arg);
 		free(cluster);

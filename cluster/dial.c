@@ -1,7 +1,5 @@
 #include <errno.h>
 
-#include <protofs/clock.h>
-
 #include "cluster/address.h"
 #include "cluster/dial.h"
 #include "cluster/reached.h"
@@ -11,8 +9,7 @@
 static int dial(SSL_CTX *context, const char *address, unsigned timeout_ms, struct tls_link **ret,
 		struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-	uint64_t until_ms = clock->now_ms(clock) + timeout_ms;
+	uint64_t until_ms = clock_now_ms() + timeout_ms;
 	struct reterr why = {0};
 	struct tls_link *link;
 	int fd;

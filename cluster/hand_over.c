@@ -20,8 +20,8 @@ enum {
 /* Under LOCK, as all static functions. An answer of another member ends it earlier. */
 static void pause_briefly(struct cluster *cluster)
 {
-	wait_until(&cluster->agreed, &cluster->lock, now_ms() + POLL_MS);
-	cluster->core.now_ms = now_ms();
+	wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + POLL_MS);
+	cluster->core.now_ms = clock_now_ms();
 }
 
 /* NULL: nothing is, and PEER only has to get the newest bytes. */
@@ -69,11 +69,11 @@ static bool is_settled(const struct core *core, uint32_t wanted)
 static void hand_over(struct cluster *cluster, uint32_t heir)
 {
 	struct core *core = &cluster->core;
-	const uint64_t term = core->state.term, until_ms = now_ms() + ELECT_MS;
+	const uint64_t term = core->state.term, until_ms = clock_now_ms() + ELECT_MS;
 
 	core_hand_over(core, heir);
 	callers_wake(cluster);
-	while (core->state.term == term && now_ms() < until_ms)
+	while (core->state.term == term && clock_now_ms() < until_ms)
 		pause_briefly(cluster);
 	if (core->phase == CORE_LEADS)
 		core_hand_over(core, 0); /* it has gone away meanwhile */
@@ -82,18 +82,18 @@ static void hand_over(struct cluster *cluster, uint32_t heir)
 bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 {
 	struct core *core = &cluster->core;
-	const uint64_t began_ms = now_ms(), until_ms = began_ms + SETTLE_MS;
+	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + SETTLE_MS;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	const uint32_t wanted = cluster->promoted;
-	core->now_ms = now_ms();
+	core->now_ms = clock_now_ms();
 	if (core->phase == CORE_LEADS)
 		core_look(core);
 	callers_wake(cluster);
 	while (core->phase == CORE_LEADS && !is_settled(core, wanted) && core_has_majority(core) &&
-	       now_ms() < until_ms)
+	       clock_now_ms() < until_ms)
 		pause_briefly(cluster);
-	while (wanted != 0 && !leaves && now_ms() <= began_ms + cached_ms)
+	while (wanted != 0 && !leaves && clock_now_ms() <= began_ms + cached_ms)
 		pause_briefly(cluster);
 	const bool leads = core->phase == CORE_LEADS, safe = majority_has_all(core);
 	const uint32_t heir = leads && safe ? find_heir(core, wanted) : 0;
@@ -119,7 +119,7 @@ static bool has_writer(const struct cluster *cluster)
 static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reterr *err)
 {
 	while (!has_writer(cluster)) {
-		if (cluster->closing || now_ms() >= until_ms)
+		if (cluster->closing || clock_now_ms() >= until_ms)
 			return reterr_set(
 				err, -EAGAIN,
 				"the change of the writer has not ended yet. `protofs cluster status` shows how it goes on");
@@ -131,18 +131,18 @@ static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reter
 static void await_ready(struct cluster *cluster, uint32_t node)
 {
 	struct core *core = &cluster->core;
-	const uint64_t until_ms = now_ms() + MEET_MS;
+	const uint64_t until_ms = clock_now_ms() + MEET_MS;
 	const struct peer *peer;
 
 	while (core->phase == CORE_LEADS && (peer = core_peer(core, node)) &&
-	       obstacle(core, peer) && now_ms() < until_ms)
+	       obstacle(core, peer) && clock_now_ms() < until_ms)
 		pause_briefly(cluster);
 }
 
 static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
-	const uint64_t until_ms = now_ms() + PROMOTE_MS;
+	const uint64_t until_ms = clock_now_ms() + PROMOTE_MS;
 
 	await_ready(cluster, node);
 	int r = core->phase >= CORE_GATHERS ? await_writer(cluster, until_ms, err)
@@ -152,7 +152,7 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	const struct peer *peer = core_peer(core, node);
 	if (!peer)
 		return reterr_set(err, -ENOENT, "the cluster has no member %u", node);
-	core->now_ms = now_ms();
+	core->now_ms = clock_now_ms();
 	const char *why = obstacle(core, peer);
 	if (why)
 		return reterr_set(err, -EAGAIN, "member %u cannot be the writer now: %s", node,

@@ -117,7 +117,7 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 		if (skip_removed(cluster, waiter))
 			continue;
 		waiter->woken = false;
-		wait_until(&waiter->wake, &cluster->lock, now_ms() + ASK_CALLER_MS);
+		wait_until(&waiter->wake, &cluster->lock, clock_now_ms() + ASK_CALLER_MS);
 	}
 	leave(cluster, waiter);
 	(void)pthread_cond_destroy(&waiter->wake);

@@ -11,8 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/address.h"
 #include "cluster/tls.h"
@@ -183,12 +182,11 @@ static int patience_ms(const struct listener *listener, uint64_t now_ms)
 
 int listener_accept(struct listener *listener, struct link **ret, struct reterr *err)
 {
-	const struct clock *clock = clock_system();
 	struct pollfd waits[1 + GUESTS_MAX + ADDRESS_SOCKETS_MAX];
 
 	for (;;) {
 		nfds_t count = list_sockets(listener, waits);
-		int r = poll(waits, count, patience_ms(listener, clock->now_ms(clock)));
+		int r = poll(waits, count, patience_ms(listener, clock_now_ms()));
 		if (r < 0 && errno != EINTR)
 			return reterr_set(err, -errno, "cannot wait for connections: %s",
 					  strerror(errno));
@@ -196,7 +194,7 @@ int listener_accept(struct listener *listener, struct link **ret, struct reterr 
 			continue;
 		if (waits[0].revents)
 			return reterr_set(err, -ECANCELED, "the listener was shut");
-		uint64_t now_ms = clock->now_ms(clock);
+		uint64_t now_ms = clock_now_ms();
 		int guests = listener->guest_count;
 		listener->paused = false;
 		/* From behind, since whoever leaves moves those behind him. */

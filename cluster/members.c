@@ -46,7 +46,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 {
 	const struct core *core = &cluster->core;
 	const struct member_list *list = &core->state.list;
-	uint64_t time_ms = now_ms();
+	uint64_t time_ms = clock_now_ms();
 
 	*ret = (struct cluster_status){0};
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -96,11 +96,11 @@ int cluster_check_writer(const struct cluster *cluster, struct reterr *err)
 static int wait_agreed(struct cluster *cluster, struct reterr *err)
 {
 	struct core *core = &cluster->core;
-	uint64_t until_ms = now_ms() + AGREE_MS;
+	uint64_t until_ms = clock_now_ms() + AGREE_MS;
 
 	int r = cluster_check_writer(cluster, err);
 	while (r == 0 && !core_list_agreed(core)) {
-		if (now_ms() >= until_ms || cluster->closing)
+		if (clock_now_ms() >= until_ms || cluster->closing)
 			return reterr_set(
 				err, -EAGAIN,
 				"the newest list of members has not reached a majority of them yet. "

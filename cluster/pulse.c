@@ -37,10 +37,10 @@ static void *run_pulse(void *arg)
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
-		wait_until(&pulse->wake, &cluster->lock, now_ms() + PULSE_MS);
+		wait_until(&pulse->wake, &cluster->lock, clock_now_ms() + PULSE_MS);
 		if (cluster->closing || !could_give_way(cluster))
 			continue;
-		pulse->began_ms = now_ms();
+		pulse->began_ms = clock_now_ms();
 		(void)pthread_mutex_unlock(&cluster->lock);
 		flush_directory(cluster->identity.directory);
 		(void)pthread_mutex_lock(&cluster->lock);
@@ -72,7 +72,7 @@ void pulse_check(struct cluster *cluster)
 	const uint64_t began_ms = cluster->pulse.began_ms;
 	struct reterr err;
 
-	if (began_ms == 0 || now_ms() - began_ms < HANGS_MS || !could_give_way(cluster))
+	if (began_ms == 0 || clock_now_ms() - began_ms < HANGS_MS || !could_give_way(cluster))
 		return;
 	core_step_down(&cluster->core);
 	(void)reterr_set(&err, -ETIMEDOUT,

@@ -18,6 +18,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/clock.h"
 #include "cluster/cluster.h"
 #include "cluster/core.h"
 #include "cluster/link.h"
@@ -173,7 +174,6 @@ struct cluster {
 	uint64_t looked_ms;  /* when that was; under LOCK */
 };
 
-uint64_t now_ms(void);
 /* COND is of cond_init_monotonic(). */
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms);
 

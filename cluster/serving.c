@@ -29,7 +29,8 @@ static bool is_heard(struct cluster *cluster, uint32_t node)
 	const struct peer *peer = core_peer(&cluster->core, node);
 
 	return node == cluster->identity.node ||
-	       (peer && peer->phase != PEER_AWAY && now_ms() < peer->heard_ms + HOLDER_SILENCE_MS);
+	       (peer && peer->phase != PEER_AWAY &&
+		clock_now_ms() < peer->heard_ms + HOLDER_SILENCE_MS);
 }
 
 static bool has_lock(struct cluster *cluster, const struct locker *locker)
@@ -42,7 +43,7 @@ static bool has_lock(struct cluster *cluster, const struct locker *locker)
 
 int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms)
 {
-	const uint64_t until_ms = now_ms() + wait_ms;
+	const uint64_t until_ms = clock_now_ms() + wait_ms;
 	struct locker **end = &cluster->lockers;
 
 	leave_queue(cluster, locker);
@@ -50,7 +51,7 @@ int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait
 		end = &(*end)->next;
 	locker->next = NULL;
 	*end = locker;
-	while (!has_lock(cluster, locker) && now_ms() < until_ms)
+	while (!has_lock(cluster, locker) && clock_now_ms() < until_ms)
 		wait_until(&cluster->unlocked, &cluster->lock, until_ms);
 	if (cluster->lockers == locker)
 		return 0;

@@ -16,8 +16,7 @@
 
 #include <openssl/err.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/invariant.h"
 #include "base/le.h"
@@ -96,11 +95,10 @@ static int why_not(struct tls_link *link, int result, struct reterr *err)
 /* Waits for EVENTS until UNTIL_MS. -ETIMEDOUT */
 static int wait_for(const struct tls_link *link, int events, uint64_t until_ms)
 {
-	const struct clock *clock = clock_system();
 	struct pollfd wait = {.fd = link->socket.fd, .events = (short)events};
 
 	for (;;) {
-		uint64_t now_ms = clock->now_ms(clock);
+		uint64_t now_ms = clock_now_ms();
 		if (until_ms > link->end_ms)
 			until_ms = link->end_ms;
 		uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
@@ -148,8 +146,6 @@ static int write_some(struct tls_link *link, const uint8_t *data, size_t size, b
 static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bool more,
 		     struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-
 	link->key_bytes += size;
 	while (size > 0) {
 		size_t written = 0;
@@ -157,7 +153,7 @@ static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bo
 			return gone(err);
 		int r = write_some(link, data, size, more, &written, err);
 		if (r > 0) {
-			r = wait_for(link, r, clock->now_ms(clock) + LINK_SILENCE_MS);
+			r = wait_for(link, r, clock_now_ms() + LINK_SILENCE_MS);
 			if (r == -ETIMEDOUT)
 				(void)reterr_set(err, r, "the other end takes nothing any more");
 		}
@@ -230,8 +226,7 @@ static int link_send(struct link *public, uint8_t type, const struct iovec *iov,
 static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned timeout_ms,
 		     size_t *ret, struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-	uint64_t until_ms = clock->now_ms(clock) + timeout_ms;
+	uint64_t until_ms = clock_now_ms() + timeout_ms;
 
 	for (;;) {
 		if (atomic_load(&link->shut))
@@ -368,8 +363,7 @@ int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr 
 
 void tls_link_limit(struct tls_link *link, atomic_uint *count)
 {
-	const struct clock *clock = clock_system();
-	link->end_ms = clock->now_ms(clock) + TLS_STRANGER_MS;
+	link->end_ms = clock_now_ms() + TLS_STRANGER_MS;
 	link->frame_max = TLS_FRAME_STRANGER_MAX;
 	link->counts = count;
 }

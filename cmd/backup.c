@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "cmd/args.h"
@@ -220,7 +220,6 @@ static bool damaged_is_wanted(struct backup *backup, const struct where_segment 
 static int sums_of(struct backup *backup, const struct where_segment *found, struct sum_file *ret,
 		   struct reterr *err)
 {
-	const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	for (;;) {
@@ -232,7 +231,7 @@ static int sums_of(struct backup *backup, const struct where_segment *found, str
 			break;
 		sum_file_done(ret);
 		backup->pauses++;
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(PAUSE_MS);
 	}
 	(void)uuid_format(&found->uuid, uuid);
 	/*
@@ -573,7 +572,7 @@ int verb_backup(int argc, char **argv)
 	struct uuid store;
 
 	args_parse(&argp, argc, argv, &backup);
-	int code = where_open_for("open", backup.slots[0], WHERE_READ, &backup.where);
+	int code = where_open_for(backup.slots[0], WHERE_READ, &backup.where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = backup.where->ops->uuid(backup.where, &store, &err);

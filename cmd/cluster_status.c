@@ -45,26 +45,20 @@ static int write_member(struct json_writer *w, const struct status_verb *verb,
 			const struct cluster_member_status *member)
 {
 	char store[UUID_TEXT_LENGTH + 1];
-	bool knows = verb->survey.complete;
 
-	int r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_uint(w, "node", member->member.node);
-	if (r == 0)
-		r = json_name_string(w, "address", member->member.address);
-	if (r == 0)
-		r = json_name_string(w, "store", uuid_format(&member->member.store, store));
-	if (r == 0)
-		r = json_name_bool(w, "votes", member->member.votes);
-	if (r == 0 && knows)
-		r = json_name_bool(w, "connected", member->connected);
-	if (r == 0 && knows)
-		r = json_name_bool(w, "level", member->level);
-	if (r == 0 && knows)
-		r = json_name_uint(w, "behind", member->behind);
-	if (r == 0 && knows && member->heard_ms != UINT64_MAX)
-		r = json_name_uint(w, "heard_ms", member->heard_ms);
-	return r < 0 ? r : json_close(w, JSON_MAP);
+	json_open(w, JSON_MAP);
+	json_name_uint(w, "node", member->member.node);
+	json_name_string(w, "address", member->member.address);
+	json_name_string(w, "store", uuid_format(&member->member.store, store));
+	json_name_bool(w, "votes", member->member.votes);
+	if (verb->survey.complete) {
+		json_name_bool(w, "connected", member->connected);
+		json_name_bool(w, "level", member->level);
+		json_name_uint(w, "behind", member->behind);
+		if (member->heard_ms != UINT64_MAX)
+			json_name_uint(w, "heard_ms", member->heard_ms);
+	}
+	return json_close(w, JSON_MAP);
 }
 
 static int write_json(struct json_writer *w, const struct status_verb *verb)
@@ -72,29 +66,20 @@ static int write_json(struct json_writer *w, const struct status_verb *verb)
 	const struct cluster_status *status = &verb->survey.status;
 	char cluster[UUID_TEXT_LENGTH + 1], authority[MEMBERSHIP_AUTHORITY_SIZE];
 
-	int r = json_open(w, JSON_MAP);
-	if (r == 0)
-		r = json_name_string(w, "cluster", uuid_format(&verb->identity.cluster, cluster));
-	if (r == 0 && membership_authority(&verb->identity, authority))
-		r = json_name_string(w, "authority", authority);
-	if (r == 0)
-		r = json_name_uint(w, "node", verb->identity.node);
-	if (r == 0)
-		r = json_name_bool(w, "mounted", verb->survey.mounted);
-	if (r == 0)
-		r = json_name_uint(w, "writer", status->writer);
-	if (r == 0)
-		r = json_name_uint(w, "term", status->term);
-	if (r == 0)
-		r = json_name_bool(w, "majority", status->majority);
-	if (r == 0)
-		r = json_key(w, "members");
-	if (r == 0)
-		r = json_open(w, JSON_ARRAY);
+	json_open(w, JSON_MAP);
+	json_name_string(w, "cluster", uuid_format(&verb->identity.cluster, cluster));
+	if (membership_authority(&verb->identity, authority))
+		json_name_string(w, "authority", authority);
+	json_name_uint(w, "node", verb->identity.node);
+	json_name_bool(w, "mounted", verb->survey.mounted);
+	json_name_uint(w, "writer", status->writer);
+	json_name_uint(w, "term", status->term);
+	json_name_bool(w, "majority", status->majority);
+	json_key(w, "members");
+	int r = json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; r == 0 && i < status->count; i++)
 		r = write_member(w, verb, &status->members[i]);
-	if (r == 0)
-		r = json_close(w, JSON_ARRAY);
+	r = json_close(w, JSON_ARRAY);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 

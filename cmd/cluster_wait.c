@@ -1,10 +1,8 @@
 /* protofs cluster wait: until a member has everything and votes. `join --mount` waits so, too. */
 #include <errno.h>
-#include <poll.h>
 #include <stdio.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
@@ -28,11 +26,6 @@ struct filling {
 	uint64_t since_ms;       /* when the stage began */
 	bool told;               /* of this stage */
 };
-
-static uint64_t now_ms(void)
-{
-	return clock_system()->now_ms(clock_system());
-}
 
 /* A member can elect only when it has the list in which it votes. */
 static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t *ret_behind)
@@ -58,7 +51,7 @@ static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t 
 static void show(struct filling *filling, enum stage stage, uint64_t behind)
 {
 	if (stage != filling->stage) {
-		filling->since_ms = now_ms();
+		filling->since_ms = clock_now_ms();
 		filling->told = false;
 	}
 	filling->copied += filling->behind > behind ? filling->behind - behind : 0;
@@ -68,7 +61,7 @@ static void show(struct filling *filling, enum stage stage, uint64_t behind)
 		progress_total(filling->copied + behind);
 		progress_at(filling->copied);
 	} else if (stage != STAGE_DONE && !filling->told &&
-		   now_ms() - filling->since_ms >= SILENT_MS) {
+		   clock_now_ms() - filling->since_ms >= SILENT_MS) {
 		filling->told = true;
 		log_warning("the member copies nothing, as %s. `protofs cluster status` says more",
 			    stage_texts[stage]);
@@ -93,7 +86,7 @@ static int look(const struct identity *identity, struct filling *filling, struct
 
 int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 {
-	const uint64_t began_ms = now_ms();
+	const uint64_t began_ms = clock_now_ms();
 	struct filling filling = {.since_ms = began_ms};
 	struct identity identity;
 
@@ -102,12 +95,12 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 		return r;
 	progress_begin("copying", 0);
 	while ((r = look(&identity, &filling, err)) == 0 && filling.stage != STAGE_DONE) {
-		if (now_ms() - began_ms >= timeout_ms) {
+		if (clock_now_ms() - began_ms >= timeout_ms) {
 			r = reterr_set(err, -ETIMEDOUT, "the time is over, and %s",
 				       stage_texts[filling.stage]);
 			break;
 		}
-		(void)poll(NULL, 0, POLL_MS);
+		clock_sleep_ms(POLL_MS);
 	}
 	progress_end();
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))

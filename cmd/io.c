@@ -11,7 +11,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/types.h>
-#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/fd.h"
@@ -27,21 +26,6 @@ int io_sync_parent(const char *path)
 	int r = fd < 0 ? -errno : io_sync_dir(fd);
 	free(copy);
 	return r;
-}
-
-DIR *io_open_dir(int at, const char *name)
-{
-	int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
-	if (!directory && fd >= 0)
-		(void)close(fd);
-	return directory;
-}
-
-void io_close_dir(DIR **directory)
-{
-	if (*directory)
-		(void)closedir(*directory);
 }
 
 int io_dir_is_empty(const char *path)

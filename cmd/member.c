@@ -19,9 +19,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
 #include "base/buf.h"
+#include "base/clock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
 #include "cmd/holder.h"
@@ -54,11 +53,6 @@ struct self {
 	unsigned disk_failures;
 	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
 };
-
-static uint64_t now_ms(void)
-{
-	return clock_system()->now_ms(clock_system());
-}
 
 /* ---- What the cluster tells ------------------------------------------------------------------- */
 
@@ -164,14 +158,14 @@ static void stop_waiting(void *arg)
  */
 static bool wait_for_role(const struct self *self)
 {
-	uint64_t start_ms = now_ms();
+	uint64_t start_ms = clock_now_ms();
 	struct cluster_status status;
 
 	do {
 		cluster_status(self->cluster, &status);
 		if (status.writer != 0)
 			return true;
-	} while (serve_pause(POLL_MS) && now_ms() - start_ms < ROLE_WAIT_MS);
+	} while (serve_pause(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!serve_pause(0))
 		return false;
 	log_warning(

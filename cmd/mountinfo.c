@@ -13,10 +13,8 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "cmd/spawn.h"
-#include "cmd/text.h"
-
-extern char **environ;
 
 void mountinfo_done(struct mountinfo *mount)
 {
@@ -56,7 +54,7 @@ static uid_t user_of(char *options)
 
 	for (; option; option = strtok_r(NULL, ",", &rest))
 		if (strncmp(option, name, strlen(name)) == 0 &&
-		    text_parse_u64(option + strlen(name), &user) == 0 && user < MOUNTINFO_NOBODY)
+		    digits_parse(option + strlen(name), &user) == 0 && user < MOUNTINFO_NOBODY)
 			return (uid_t)user;
 	return MOUNTINFO_NOBODY;
 }

@@ -4,12 +4,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
+#include "base/digits.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/store.h"
-#include "cmd/text.h"
 #include "cmd/verb.h"
 #include "cmd/where.h"
 
@@ -47,7 +46,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'k':
 		prune->keep = arg;
-		if (text_parse_u64(arg, &prune->keep_count) == 0) {
+		if (digits_parse(arg, &prune->keep_count) == 0) {
 			if (prune->keep_count == 0)
 				argp_error(state,
 					   "the newest root is always kept: N is 1 at least");
@@ -132,8 +131,7 @@ static int keep_newest(struct where *where, uint64_t count, uint64_t first, uint
 static int keep_since(struct where *where, uint64_t age_ms, uint64_t first, uint64_t last,
 		      struct kept *ret, struct reterr *err)
 {
-	const struct clock *clock = clock_system();
-	uint64_t now_ns = clock->wall_ns(clock);
+	uint64_t now_ns = clock_wall_ns();
 	uint64_t age_ns = age_ms < now_ns / 1000000 ? age_ms * 1000000 : now_ns;
 
 	int r = first_since(where, now_ns - age_ns, first, last, &ret->from, err);
@@ -182,8 +180,7 @@ int verb_prune(int argc, char **argv)
 	struct where *where;
 
 	args_parse(&argp, argc, argv, &prune);
-	int code =
-		where_open_for("open", prune.where, prune.yes ? WHERE_WRITE : WHERE_READ, &where);
+	int code = where_open_for(prune.where, prune.yes ? WHERE_WRITE : WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = drop(where, &prune, &err);

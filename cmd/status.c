@@ -2,10 +2,10 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
 #include "cmd/args.h"
 #include "cmd/log.h"
 #include "cmd/store.h"
@@ -56,7 +56,7 @@ static int print_snapshot(const struct status *status)
 	struct reterr err = {0};
 	struct where *where;
 
-	int code = where_open_for("open", status->where, WHERE_READ, &where);
+	int code = where_open_for(status->where, WHERE_READ, &where);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r = where->ops->status(where, status->json, &text, &err);
@@ -83,13 +83,12 @@ int verb_status(int argc, char **argv)
 		.doc = "Print the state of a store: sizes, roots, commits, what is not durable yet, and "
 		       "what is wrong.",
 	};
-	const struct timespec pause = {.tv_sec = INTERVAL_MS / 1000};
 	struct status status = {.count = UINT64_MAX};
 
 	args_parse(&argp, argc, argv, &status);
 	int code = print_snapshot(&status);
 	for (uint64_t i = 1; status.watch && code == EXIT_CODE_DONE && i < status.count; i++) {
-		(void)nanosleep(&pause, NULL);
+		clock_sleep_ms(INTERVAL_MS);
 		code = print_snapshot(&status);
 		if (ferror(stdout))
 			break;

@@ -7,37 +7,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/digits.h"
 #include "engine/engine.h"
-
-int text_take_digits(const char **text, uint64_t *ret)
-{
-	const char *at = *text;
-	uint64_t value = 0;
-
-	if (*at < '0' || *at > '9')
-		return -EINVAL;
-	for (; *at >= '0' && *at <= '9'; at++) {
-		uint64_t digit = (uint64_t)(*at - '0');
-		if (value > (UINT64_MAX - digit) / 10)
-			return -ERANGE;
-		value = value * 10 + digit;
-	}
-	*text = at;
-	*ret = value;
-	return 0;
-}
-
-int text_parse_u64(const char *text, uint64_t *ret)
-{
-	uint64_t value;
-	int r = text_take_digits(&text, &value);
-	if (r < 0)
-		return r;
-	if (*text)
-		return -EINVAL;
-	*ret = value;
-	return 0;
-}
 
 int text_parse_time(const char *text, uint64_t *ret_ns)
 {
@@ -89,30 +60,13 @@ int text_parse_pointer(const char *text, struct engine_pointer *ret)
 	if (r < 0)
 		return r;
 	text += length + 1;
-	r = text_take_digits(&text, &pointer.offset);
+	r = digits_take(&text, &pointer.offset);
 	if (r < 0)
 		return r;
 	if (*text && strcmp(text, ".json") != 0 && strcmp(text, ".frame") != 0)
 		return -EINVAL;
 	*ret = pointer;
 	return 0;
-}
-
-char *text_size(uint64_t bytes, char text[static TEXT_SIZE_LENGTH])
-{
-	static const char *const units[] = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
-	if (bytes < 1024) {
-		(void)snprintf(text, TEXT_SIZE_LENGTH, "%u B", (unsigned)bytes);
-		return text;
-	}
-	double value = (double)bytes / 1024;
-	size_t unit = 0;
-	while (value >= 1023.95 && unit + 1 < ARRAY_SIZE(units)) {
-		value /= 1024;
-		unit++;
-	}
-	(void)snprintf(text, TEXT_SIZE_LENGTH, "%.1f %s", value, units[unit]);
-	return text;
 }
 
 char *text_pointer(const struct engine_pointer *pointer, char text[static TEXT_POINTER_LENGTH])

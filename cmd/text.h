@@ -1,5 +1,5 @@
 /*
- * What users and other programs type and read: counts, pointers, times; value.h reads numbers with units.
+ * What users and other programs type and read: pointers and times. value.h reads numbers with units.
  * Parsers take the whole text or nothing: -EINVAL what it is not, -ERANGE what does not fit.
  */
 #ifndef PROTOFS_CMD_TEXT_H
@@ -9,14 +9,9 @@
 
 #include "base/attr.h"
 #include "base/uuid.h"
+#include "fs/text_size.h"
 
 struct engine_pointer;
-
-/* Takes the digits at *TEXT, one at least, and moves it behind them. */
-MUST_CHECK int text_take_digits(const char **text, uint64_t *ret);
-
-/* Decimal digits only: no sign, no space, no prefix. */
-MUST_CHECK int text_parse_u64(const char *text, uint64_t *ret);
 
 /* What utc_format() of fs/utc.h writes, with 0 to 9 digits behind the second. */
 MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
@@ -27,13 +22,9 @@ MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
  */
 MUST_CHECK int text_parse_pointer(const char *text, struct engine_pointer *ret);
 
-enum {
-	TEXT_SIZE_LENGTH = 16,
-	TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22,
-};
+enum { TEXT_POINTER_LENGTH = UUID_TEXT_LENGTH + 22 };
 
-/* Both write a NUL too, and return TEXT. Sizes as "1.5 MiB". */
-char *text_size(uint64_t bytes, char text[static TEXT_SIZE_LENGTH]);
+/* Writes a NUL too, and returns TEXT. */
 char *text_pointer(const struct engine_pointer *pointer, char text[static TEXT_POINTER_LENGTH]);
 
 #endif

@@ -5,9 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
 #include "base/buf.h"
+#include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/identity.h"
 #include "cmd/inherited.h"
@@ -251,23 +250,6 @@ static int direct_cat(struct where *where, const struct engine_pointer *pointer,
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static const char *state_name(enum engine_segment_state state)
-{
-	switch (state) {
-	case ENGINE_SEGMENT_VOLATILE:
-		return "volatile";
-	case ENGINE_SEGMENT_OPEN:
-		return "open";
-	case ENGINE_SEGMENT_SEALED:
-		return "sealed";
-	case ENGINE_SEGMENT_DAMAGED:
-		return WHERE_DAMAGED;
-	case ENGINE_SEGMENT_REMOVED:
-		return WHERE_REMOVED;
-	}
-	return "?";
-}
-
 static int direct_segments(struct where *where, where_segment_fn *fn, void *arg, struct reterr *err)
 {
 	struct engine *e = direct_of(where)->engine;
@@ -283,7 +265,8 @@ static int direct_segments(struct where *where, where_segment_fn *fn, void *arg,
 			.durable = info.durable,
 			.modified_ns = info.modified_ns,
 		};
-		(void)snprintf(found.state, sizeof(found.state), "%s", state_name(info.state));
+		(void)snprintf(found.state, sizeof(found.state), "%s",
+			       render_state_name(info.state));
 		int r = fn(arg, &found);
 		if (r < 0)
 			return r;
@@ -477,7 +460,7 @@ static int direct_lost(struct where *where, struct buf *ret)
 static int direct_status(struct where *where, bool json, struct buf *ret, struct reterr *err)
 {
 	const struct status_growth growth = {0};
-	uint64_t now_ns = clock_system()->wall_ns(clock_system());
+	uint64_t now_ns = clock_wall_ns();
 	struct engine_stats stats;
 
 	const struct settings *settings = &direct_of(where)->settings;

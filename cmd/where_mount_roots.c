@@ -5,10 +5,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/clock.h"
+#include "base/digits.h"
 #include "base/fd.h"
 #include "cmd/io.h"
 #include "cmd/root_parse.h"
@@ -38,7 +39,7 @@ int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_la
 		return where_mount_failed(mounted, -errno, "roots", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t seq;
-		if (text_parse_u64(entry->d_name, &seq) < 0 || seq == 0)
+		if (digits_parse(entry->d_name, &seq) < 0 || seq == 0)
 			continue;
 		if (first == 0 || seq < first)
 			first = seq;
@@ -179,13 +180,12 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 
 int where_mount_root_whole(struct where *where, struct engine_root *ret, struct reterr *err)
 {
-	const struct timespec pause = {.tv_nsec = PAYLOAD_POLL_MS * 1000000L};
 	struct mounted *mounted = where_mount_of(where);
 	int r = -EAGAIN;
 
 	for (int i = 0; r == -EAGAIN && i < PAYLOAD_TRIES_MAX; i++) {
 		if (i > 0)
-			(void)nanosleep(&pause, NULL);
+			clock_sleep_ms(PAYLOAD_POLL_MS);
 		r = read_root(mounted, "roots/current", ret, err);
 		if (r == -ENOENT) {
 			*ret = (struct engine_root){0};

@@ -5,9 +5,9 @@
  * at the keeper, which may take as long as the place is away. No lock and no claim is held
  * meanwhile, so that everybody else goes on; the background's own commits never come here.
  */
-#include <errno.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/mutation.h"
 #include "engine/core.h"
 
@@ -23,14 +23,10 @@ static void lengths_done(struct lengths *lengths)
 
 static int lengths_add(struct lengths *lengths, const struct remote_length *length)
 {
-	if (lengths->count == lengths->capacity) {
-		size_t capacity = lengths->capacity ? lengths->capacity * 2 : 16;
-		struct remote_length *items = realloc(lengths->items, capacity * sizeof(*items));
-		if (!items)
-			return -ENOMEM;
-		lengths->items = items;
-		lengths->capacity = capacity;
-	}
+	int r = array_reserve(&lengths->items, &lengths->capacity, lengths->count + 1,
+			      sizeof(*lengths->items));
+	if (r < 0)
+		return r;
 	lengths->items[lengths->count++] = *length;
 	return 0;
 }

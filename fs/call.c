@@ -2,8 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include <protofs/clock.h>
-
+#include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/engine.h"
 #include "fs/core.h"
@@ -75,6 +74,15 @@ int call_process(const struct call *call, pid_t *ret)
 struct engine_segment *call_segment(const struct call *call)
 {
 	return engine_segment_at(call->engine, node_number(call->id));
+}
+
+int call_segment_info(const struct call *call, struct engine_segment_info *ret)
+{
+	struct engine_segment *segment = call_segment(call);
+	if (!segment)
+		return -ESTALE;
+	engine_segment_info(call->engine, segment, ret);
+	return 0;
 }
 
 bool call_is_remote(const struct call *call, struct engine_segment *segment)
@@ -220,8 +228,7 @@ void fs_forget_data(struct fs *fs, uint64_t id)
 
 void fs_report(struct fs *fs, const struct reterr *event)
 {
-	const struct clock *clock = clock_system();
-	bool is_news = error_ring_add(fs->errors, event, clock->wall_ns(clock));
+	bool is_news = error_ring_add(fs->errors, event, clock_wall_ns());
 	if (is_news && fs->options.log)
 		fs->options.log(fs->options.log_arg, event);
 }

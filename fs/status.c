@@ -8,7 +8,8 @@
 #include "fs/cloud_status.h"
 #include "fs/json_writer.h"
 #include "fs/members_status.h"
-#include "fs/size_text.h"
+#include "fs/metric.h"
+#include "fs/text_size.h"
 #include "fs/utc.h"
 
 /* ---- For people ----------------------------------------------------------------------------- */
@@ -39,13 +40,13 @@ static uint64_t seconds_since(uint64_t then_ns, uint64_t now_ns)
 MUST_CHECK static int text_disk(const struct engine_stats *stats,
 				const struct status_growth *growth, struct buf *out)
 {
-	char size[SIZE_TEXT_SIZE], total[SIZE_TEXT_SIZE];
+	char size[TEXT_SIZE_LENGTH], total[TEXT_SIZE_LENGTH];
 	double days;
 
 	if (stats->disk_total == 0)
 		return 0;
-	int r = buf_printf(out, "disk       %s free of %s", size_text(stats->disk_available, size),
-			   size_text(stats->disk_total, total));
+	int r = buf_printf(out, "disk       %s free of %s", text_size(stats->disk_available, size),
+			   text_size(stats->disk_total, total));
 	if (r < 0)
 		return r;
 	if (!status_days_left(stats, growth, &days))
@@ -56,13 +57,13 @@ MUST_CHECK static int text_disk(const struct engine_stats *stats,
 	return buf_printf(out,
 			  days < 2 ? ": FULL IN %.1f DAYS at today's rate (%s in %.0f h)\n"
 				   : ": full in %.0f days at today's rate (%s in %.0f h)\n",
-			  days, size_text(growth->bytes, size),
+			  days, text_size(growth->bytes, size),
 			  (double)growth->interval_ms / 3600000);
 }
 
 MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf *out)
 {
-	char used[SIZE_TEXT_SIZE], max[SIZE_TEXT_SIZE];
+	char used[TEXT_SIZE_LENGTH], max[TEXT_SIZE_LENGTH];
 	if (stats->disk_max == 0)
 		return 0;
 	return buf_printf(out, "disk_max   %s%s taken of %s\n",
@@ -70,7 +71,7 @@ MUST_CHECK static int text_disk_max(const struct engine_stats *stats, struct buf
 				  ? "REACHED: writes end with ENOSPC until parts can leave "
 				    "for the cloud; "
 				  : "",
-			  size_text(stats->disk_used, used), size_text(stats->disk_max, max));
+			  text_size(stats->disk_used, used), text_size(stats->disk_max, max));
 }
 
 MUST_CHECK static int text_state(const struct engine_stats *stats, uint64_t now_ns, struct buf *out)
@@ -97,16 +98,16 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 		   const struct cloud_status *cloud, const struct members_status *members,
 		   uint64_t now_ns, struct buf *out)
 {
-	char a[SIZE_TEXT_SIZE], b[SIZE_TEXT_SIZE], uuid[UUID_TEXT_LENGTH + 1];
+	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH], uuid[UUID_TEXT_LENGTH + 1];
 
 	int r = text_state(stats, now_ns, out);
 	if (r == 0)
 		r = buf_printf(out, "segments   %" PRIu64 ", %s, %" PRIu64 " open parts\n",
-			       stats->segments, size_text(stats->bytes_stored, a),
+			       stats->segments, text_size(stats->bytes_stored, a),
 			       stats->open_parts);
 	if (r == 0 && stats->bytes_remote)
 		r = buf_printf(out, "elsewhere  %s are in the cloud only\n",
-			       size_text(stats->bytes_remote, a));
+			       text_size(stats->bytes_remote, a));
 	if (r == 0 && stats->roots_last == 0)
 		r = buf_append_text(out, "roots      none\n");
 	else if (r == 0)
@@ -120,19 +121,19 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 			       stats->root_dropped.offset, stats->roots_dropped);
 	if (r == 0)
 		r = buf_printf(out, "pending    %s not durable yet\n",
-			       size_text(stats->bytes_pending, a));
+			       text_size(stats->bytes_pending, a));
 	if (r == 0)
 		r = buf_printf(out,
 			       "since then %" PRIu64 " appends of %s, %" PRIu64
 			       " commits for %" PRIu64 " waiters, %" PRIu64 " roots\n",
-			       stats->appends, size_text(stats->bytes_appended, a), stats->commits,
+			       stats->appends, text_size(stats->bytes_appended, a), stats->commits,
 			       stats->commit_waiters, stats->roots_published);
 	if (r == 0)
 		r = buf_printf(out, "memory     %s of cache, %s of buffers\n",
-			       size_text(stats->cache_bytes, a), size_text(stats->buffer_bytes, b));
+			       text_size(stats->cache_bytes, a), text_size(stats->buffer_bytes, b));
 	if (r == 0)
 		r = buf_printf(out, "commits by %s, blocks of %s\n", stats->disk_path,
-			       size_text(stats->block_size, a));
+			       text_size(stats->block_size, a));
 	if (r == 0)
 		r = text_disk(stats, growth, out);
 	if (r == 0)
@@ -149,20 +150,11 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 
 /* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
 
-enum number_kind { GAUGE, COUNTER };
-
-struct number {
-	const char *name;
-	enum number_kind kind;
-	const char *help;
-	uint64_t value;
-};
-
 enum { NUMBERS = 31 };
 
-static void numbers_of(const struct engine_stats *s, struct number ret[static NUMBERS])
+static void numbers_of(const struct engine_stats *s, struct metric ret[static NUMBERS])
 {
-	const struct number numbers[NUMBERS] = {
+	const struct metric numbers[NUMBERS] = {
 		{"block_size", GAUGE, "Bytes of a block.", s->block_size},
 		{"segments", GAUGE, "Segments in the store.", s->segments},
 		{"open_parts", GAUGE, "Parts that are not sealed.", s->open_parts},
@@ -187,46 +179,31 @@ static void numbers_of(const struct engine_stats *s, struct number ret[static NU
 		{"errors", COUNTER, "Errors.", s->errors},
 		{"disk_total_bytes", GAUGE, "Size of the disk.", s->disk_total},
 		{"disk_available_bytes", GAUGE, "What is free of it.", s->disk_available},
-		{"read_only", GAUGE, "1 if nothing can be written.", s->read_only},
-		{"damaged", GAUGE, "1 if fsck has work to do.", s->damaged},
-		{"clone", GAUGE, "1 if it is another store's and was not taken over.", s->clone},
-		{"copied", GAUGE, "1 if its directory is not the one it was made in.", s->copied},
+		{"read_only", FLAG, "1 if nothing can be written.", s->read_only},
+		{"damaged", FLAG, "1 if fsck has work to do.", s->damaged},
+		{"clone", FLAG, "1 if it is another store's and was not taken over.", s->clone},
+		{"copied", FLAG, "1 if its directory is not the one it was made in.", s->copied},
 		{"bytes_remote", GAUGE, "Bytes that are in the cloud only.", s->bytes_remote},
 		{"parts_evicted", COUNTER, "Parts given up, as the cloud has them.",
 		 s->parts_evicted},
 		{"disk_used_bytes", GAUGE, "What disk_max counts; 0 without it.", s->disk_used},
 		{"disk_max_bytes", GAUGE, "What disk_max leaves for segments.", s->disk_max},
-		{"disk_max_stops", GAUGE, "1 while writes end with ENOSPC for disk_max.",
+		{"disk_max_stops", FLAG, "1 while writes end with ENOSPC for disk_max.",
 		 s->disk_max_stops},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-static bool is_flag(const struct number *number)
-{
-	static const char *const flags[] = {"read_only", "damaged", "clone", "copied",
-					    "disk_max_stops"};
-	for (size_t i = 0; i < ARRAY_SIZE(flags); i++)
-		if (strcmp(number->name, flags[i]) == 0)
-			return true;
-	return false;
-}
-
-MUST_CHECK static int json_identity(struct json_writer *w, const struct engine_stats *stats,
-				    uint64_t now_ns)
+static int json_identity(struct json_writer *w, const struct engine_stats *stats, uint64_t now_ns)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
 
-	int r = json_name_string(w, "store", uuid_format(&stats->store, uuid));
-	if (r == 0)
-		r = json_name_uint(w, "node", stats->node);
-	if (r == 0)
-		r = json_name_string(w, "disk_path", stats->disk_path);
-	if (r == 0)
-		r = json_name_string(w, "opened", utc_format(stats->opened_ns, time));
-	if (r == 0)
-		r = json_name_uint(w, "open_seconds", seconds_since(stats->opened_ns, now_ns));
-	return r < 0 ? r : json_name_bool(w, "recovered", stats->recovered);
+	json_name_string(w, "store", uuid_format(&stats->store, uuid));
+	json_name_uint(w, "node", stats->node);
+	json_name_string(w, "disk_path", stats->disk_path);
+	json_name_string(w, "opened", utc_format(stats->opened_ns, time));
+	json_name_uint(w, "open_seconds", seconds_since(stats->opened_ns, now_ns));
+	return json_name_bool(w, "recovered", stats->recovered);
 }
 
 int status_as_json(const struct engine_stats *stats, const struct status_growth *growth,
@@ -234,28 +211,20 @@ int status_as_json(const struct engine_stats *stats, const struct status_growth 
 		   uint64_t now_ns, struct buf *out)
 {
 	struct json_writer w = {.out = out, .pretty = true};
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 	char text[32] = "null";
 	double days;
 
 	numbers_of(stats, numbers);
-	int r = json_open(&w, JSON_MAP);
-	if (r == 0)
-		r = json_identity(&w, stats, now_ns);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++)
-		r = is_flag(&numbers[i])
-			    ? json_name_bool(&w, numbers[i].name, numbers[i].value != 0)
-			    : json_name_uint(&w, numbers[i].name, numbers[i].value);
-	if (r == 0)
-		r = json_name_string(&w, "read_only_reason", stats->read_only_reason);
+	json_open(&w, JSON_MAP);
+	json_identity(&w, stats, now_ns);
+	metrics_as_json(numbers, NUMBERS, &w);
+	json_name_string(&w, "read_only_reason", stats->read_only_reason);
 	if (status_days_left(stats, growth, &days))
 		(void)snprintf(text, sizeof(text), "%.1f", days);
-	if (r == 0)
-		r = json_key(&w, "disk_full_days");
-	if (r == 0)
-		r = json_text(&w, text);
-	if (r == 0)
-		r = cloud_status_as_json(cloud, &w);
+	json_key(&w, "disk_full_days");
+	json_text(&w, text);
+	int r = cloud_status_as_json(cloud, &w);
 	if (r == 0)
 		r = members_status_as_json(members, &w);
 	if (r == 0)
@@ -267,21 +236,11 @@ int status_as_metrics(const struct engine_stats *stats, const struct status_grow
 		      const struct cloud_status *cloud, const struct members_status *members,
 		      struct buf *out)
 {
-	struct number numbers[NUMBERS];
+	struct metric numbers[NUMBERS];
 	double days;
-	int r = 0;
 
 	numbers_of(stats, numbers);
-	for (size_t i = 0; r == 0 && i < NUMBERS; i++) {
-		const struct number *n = &numbers[i];
-		const char *suffix = n->kind == COUNTER ? "_total" : "";
-		r = buf_printf(
-			out,
-			"# HELP protofs_%s%s %s\n# TYPE protofs_%s%s %s\nprotofs_%s%s %" PRIu64
-			"\n",
-			n->name, suffix, n->help, n->name, suffix,
-			n->kind == COUNTER ? "counter" : "gauge", n->name, suffix, n->value);
-	}
+	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
 	if (r == 0 && status_days_left(stats, growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "

@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "engine/engine.h"
 #include "fs/decimal.h"
@@ -82,7 +81,7 @@ static int root_getattr(struct call *call, const uint64_t *handle, struct entry 
 static int root_open(struct call *call, int flags, struct opened *ret)
 {
 	struct engine_root root;
-	if ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC))
+	if (open_changes(flags))
 		return -EROFS;
 	ret->keep_cache = true;
 	ret->flushless = true;
@@ -100,13 +99,9 @@ static int root_read(struct call *call, uint64_t handle, int flags, void *data, 
 	int r = root_of(call, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
-	if (r < 0 || offset >= text.size)
-		return r;
-	if (size > text.size - offset)
-		size = text.size - (size_t)offset;
-	memcpy(data, text.data + offset, size);
-	*ret = (struct slice){.data = data, .size = size};
-	return 0;
+	if (r == 0)
+		*ret = (struct slice){.data = data, .size = buf_read(&text, data, size, offset)};
+	return r;
 }
 
 static int root_readlink(struct call *call, struct buf *ret)

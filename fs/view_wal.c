@@ -5,6 +5,7 @@
 
 #include "fs/segment_file.h"
 #include "fs/view_wal.h"
+#include "fs/xattr.h"
 
 static const char wal_sum_suffix[] = ".sum";
 
@@ -15,25 +16,23 @@ enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
 static int wal_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	struct engine_segment *segment = call_segment(call);
 	struct engine_segment_info info;
-	if (!segment)
-		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	segment_file_attr(call, &info, 0444, ret);
-	return 0;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_attr(call, &info, 0444, ret);
+	return r;
 }
 
 static int wal_file_open(struct call *call, int flags, struct opened *ret)
 {
 	(void)flags;
-	struct engine_segment *segment = call_segment(call);
 	struct engine_segment_info info;
-	if (!segment)
-		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	segment_file_open(&info, ret);
-	return 0;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_open(&info, ret);
+	return r;
 }
 
 const struct view view_wal_file = {
@@ -43,7 +42,7 @@ const struct view view_wal_file = {
 	.read = segment_file_view_read,
 	.fsync = segment_file_fsync,
 	.getxattr = segment_file_getxattr,
-	.listxattr = segment_file_listxattr,
+	.listxattr = xattr_segment_list,
 	.read_only = true,
 };
 
@@ -61,23 +60,10 @@ static void wal_entry(struct call *call, const struct engine_segment_info *info,
 
 int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_face)
 {
-	char text[UUID_TEXT_LENGTH + 1];
-	size_t length = strlen(name);
-
-	*ret_face = NODE_FACE_WAL;
-	if (length == UUID_TEXT_LENGTH + strlen(wal_sum_suffix) &&
-	    strcmp(name + UUID_TEXT_LENGTH, wal_sum_suffix) == 0)
-		*ret_face = NODE_FACE_SUM;
-	else if (length != UUID_TEXT_LENGTH)
+	if (uuid_take(&name, ret_uuid) < 0 || (*name && strcmp(name, wal_sum_suffix) != 0))
 		return -ENOENT;
-	memcpy(text, name, UUID_TEXT_LENGTH);
-	text[UUID_TEXT_LENGTH] = '\0';
-	return uuid_parse(text, ret_uuid) < 0 ? -ENOENT : 0;
-}
-
-static bool wal_has_in(const struct call *call)
-{
-	return node_get(fs_nodes(call->fs), NODE_WAL_IN) != NULL;
+	*ret_face = *name ? NODE_FACE_SUM : NODE_FACE_WAL;
+	return 0;
 }
 
 static int wal_lookup(struct call *call, const char *name, struct entry *ret)
@@ -86,7 +72,7 @@ static int wal_lookup(struct call *call, const char *name, struct entry *ret)
 	enum node_face face;
 	struct uuid uuid;
 
-	if (strcmp(name, "in") == 0 && wal_has_in(call))
+	if (strcmp(name, "in") == 0)
 		return fs_entry_of(call, NODE_WAL_IN, ret);
 	if (wal_name_parse(name, &uuid, &face) < 0)
 		return -ENOENT;
@@ -103,7 +89,7 @@ static int wal_lookup(struct call *call, const char *name, struct entry *ret)
 static int wal_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(call->fs, &ret->attr, call->id, 0755, wal_has_in(call) ? 1 : 0);
+	attr_directory(call->fs, &ret->attr, call->id, 0755, 1);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(call->engine));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
@@ -144,7 +130,7 @@ static bool wal_list_segment(struct call *call, const struct engine_segment_info
 static int wal_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
 {
 	(void)handle;
-	if (offset == 0 && wal_has_in(call)) {
+	if (offset == 0) {
 		struct entry entry;
 		int r = fs_entry_of(call, NODE_WAL_IN, &entry);
 		if (r < 0)

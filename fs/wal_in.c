@@ -29,9 +29,11 @@
 
 #include "base/mutation.h"
 #include "fs/inbox.h"
+#include "fs/process.h"
 #include "fs/space.h"
 #include "fs/sum_file.h"
 #include "fs/view.h"
+#include "fs/view_wal.h"
 #include "fs/wal_entered.h"
 
 enum { NAMES_MAX = 8192 };
@@ -51,19 +53,6 @@ static struct wal_in *wal_in_of(const struct fs *fs)
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-/* NAME is `<uuid>` or `<uuid>.sum`; -EINVAL any other: a tool renames it, or it is dropped. */
-MUST_CHECK static int name_parse(const char *name, struct uuid *ret)
-{
-	char text[UUID_TEXT_LENGTH + 1] = {0};
-	if (strnlen(name, UUID_TEXT_LENGTH) < UUID_TEXT_LENGTH)
-		return -EINVAL;
-	memcpy(text, name, UUID_TEXT_LENGTH);
-	name += UUID_TEXT_LENGTH;
-	if (*name != '\0' && strcmp(name, sum_suffix) != 0)
-		return -EINVAL;
-	return uuid_parse(text, ret);
-}
-
 enum { SUM_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(sum_suffix) };
 
 static char *sum_name(const struct uuid *uuid, char name[static SUM_NAME_SIZE])
@@ -76,12 +65,10 @@ static char *sum_name(const struct uuid *uuid, char name[static SUM_NAME_SIZE])
 /* Copying tools write under names of their own and rename; these hold the final one. */
 static bool holds_uuid(const char *name)
 {
-	char text[UUID_TEXT_LENGTH + 1] = {0};
 	struct uuid uuid;
 
-	for (; strnlen(name, UUID_TEXT_LENGTH) == UUID_TEXT_LENGTH; name++) {
-		memcpy(text, name, UUID_TEXT_LENGTH);
-		if (uuid_parse(text, &uuid) == 0)
+	for (; *name; name++) {
+		if (uuid_take(&name, &uuid) == 0)
 			return true;
 	}
 	return false;
@@ -90,14 +77,16 @@ static bool holds_uuid(const char *name)
 /* What can never become a segment would be lost. And a segment is never replaced. */
 static int allow(struct call *call, const char *name)
 {
+	enum node_face face;
 	struct uuid uuid;
+
 	if (!holds_uuid(name))
 		return reterr_set(
 			&call->err, -EINVAL,
 			"wal/in/%s: only copies of segments come in, UUID and UUID.sum in small letters; "
 			"atoms/in takes any file",
 			name);
-	if (name_parse(name, &uuid) == 0 && engine_segment_find(call->engine, &uuid))
+	if (wal_name_parse(name, &uuid, &face) == 0 && engine_segment_find(call->engine, &uuid))
 		return reterr_set(&call->err, -EEXIST, "wal/in/%s: the segment is there already",
 				  name);
 	return 0;
@@ -114,13 +103,9 @@ struct verdict {
 MUST_CHECK static int check_line(struct blob *copy, const struct engine_sum *sum, uint8_t *data)
 {
 	size_t size = (size_t)sum->length;
-	for (size_t done = 0, n; done < size; done += n) {
-		int r = blob_read(copy, data + done, size - done, sum->offset + done, &n);
-		if (r < 0)
-			return r;
-		if (n == 0)
-			return -EIO;
-	}
+	int r = blob_source(copy, data, size, sum->offset);
+	if (r < 0)
+		return r;
 	struct hash hash = hash_of(data, size);
 	return hash_equal(&hash, &sum->hash) ? 0 : -EBADMSG;
 }
@@ -367,37 +352,16 @@ int wal_in_accept(struct call *call, const struct uuid *uuid)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/*
- * Whether the caller is on its way out after a deadly signal: what it closes is not what it wanted
- * to write.
- */
-static bool caller_was_killed(const struct call *call)
-{
-	enum { FIELDS_BEFORE_FLAGS = 6, SIGNALED = 0x400 /* PF_SIGNALED */ };
-	char path[32], text[512];
-
-	(void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)call->pid);
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	ssize_t size = read(fd, text, sizeof(text) - 1);
-	(void)close(fd);
-	text[size > 0 ? size : 0] = '\0';
-	/* The name before may hold anything, so fields are counted from its end. */
-	const char *at = strrchr(text, ')');
-	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
-		at = strchr(at + 1, ' ');
-	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
-}
-
 /* What to do when FILE, complete as it is, bears its final name: 0 if that is none. */
 MUST_CHECK static int named(struct call *call, struct inbox_file *file)
 {
 	char name[INBOX_NAME_SIZE];
+	enum node_face face;
 	struct uuid uuid;
-	if (inbox_file_name(file, name) < 0 || name_parse(name, &uuid) < 0)
+
+	if (inbox_file_name(file, name) < 0 || wal_name_parse(name, &uuid, &face) < 0)
 		return 0;
-	if (name[UUID_TEXT_LENGTH] == '\0')
+	if (face == NODE_FACE_WAL)
 		return enter(call, &uuid, false);
 
 	/* A bad .sum is refused at its own close, not at the segment's. */
@@ -417,7 +381,8 @@ MUST_CHECK static int named(struct call *call, struct inbox_file *file)
 static int file_flush(struct call *call, uint64_t handle)
 {
 	struct inbox_file *file = inbox_file_of(call->node);
-	bool killed = caller_was_killed(call);
+	/* What a killed process closes is not what it wanted to write. */
+	bool killed = process_was_killed(call->pid);
 	bool inherited = inbox_file_is_inherited(call, handle);
 
 	call_leave(call);

@@ -45,13 +45,15 @@ MUST_CHECK static int list_from(enum xattr first, struct buf *ret)
 	return r;
 }
 
-int xattr_segment_list(struct buf *ret)
+int xattr_segment_list(struct call *call, struct buf *ret)
 {
+	(void)call;
 	return list_from(XATTR_POINTER, ret); /* its frames may have many formats */
 }
 
-int xattr_atom_list(struct buf *ret)
+int xattr_atom_list(struct call *call, struct buf *ret)
 {
+	(void)call;
 	return list_from(XATTR_FORMAT, ret);
 }
 
@@ -107,30 +109,12 @@ int xattr_top(struct call *call, const char *name, struct buf *ret)
 	return buf_append_text(ret, uuid_format(&stats.store, text));
 }
 
-int xattr_top_list(struct call *call, struct buf *ret)
+int xattr_top_list(struct buf *ret)
 {
-	(void)call;
 	return buf_append(ret, store_name, sizeof(store_name));
 }
 
 /* ---- Segments ------------------------------------------------------------------------------- */
-
-static const char *segment_state(enum engine_segment_state state)
-{
-	switch (state) {
-	case ENGINE_SEGMENT_VOLATILE:
-		return "volatile";
-	case ENGINE_SEGMENT_OPEN:
-		return "open";
-	case ENGINE_SEGMENT_SEALED:
-		return "sealed";
-	case ENGINE_SEGMENT_DAMAGED:
-		return "damaged";
-	case ENGINE_SEGMENT_REMOVED:
-		break;
-	}
-	return "removed";
-}
 
 MUST_CHECK static int hash_sums(struct call *call, struct engine_segment *segment,
 				struct hash_stream *stream)
@@ -217,7 +201,7 @@ int xattr_segment(struct call *call, struct engine_segment *segment, const char 
 		return put_durable(info.durable, on_majority(call, &info.uuid),
 				   in_cloud(call, &info.uuid), ret);
 	case XATTR_STATE:
-		return buf_append_text(ret, segment_state(info.state));
+		return buf_append_text(ret, render_state_name(info.state));
 	case XATTR_FORMAT:
 	case XATTR_OTHER:
 		break;

@@ -197,11 +197,11 @@ static void end(struct world *world)
 /* The member that writes, when there is one besides OTHER. */
 static struct node *writer_besides(struct world *world, const struct node *other)
 {
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	struct node *writer = NULL;
 
 	(void)pthread_mutex_lock(&world->lock);
-	while (!writer && now_ms() < until_ms) {
+	while (!writer && clock_now_ms() < until_ms) {
 		for (unsigned i = 1; i <= NODES && !writer; i++)
 			if (&world->nodes[i] != other && world->nodes[i].role == CLUSTER_WRITES)
 				writer = &world->nodes[i];
@@ -296,16 +296,16 @@ static bool has_all(struct node *to, struct node *from, struct reterr *err)
 
 static void wait_for_copy(struct node *from, struct node *to)
 {
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	struct reterr err = {0};
 
 	for (;;) {
-		uint64_t began_ms = now_ms();
+		uint64_t began_ms = clock_now_ms();
 		if (has_all(to, from, &err))
 			return;
-		ck_assert_msg(now_ms() < until_ms, "%s", err.text);
+		ck_assert_msg(clock_now_ms() < until_ms, "%s", err.text);
 		/* Nothing arrives while the stores are compared. */
-		(void)usleep((useconds_t)(1 + 4 * (now_ms() - began_ms)) * 1000);
+		(void)usleep((useconds_t)(1 + 4 * (clock_now_ms() - began_ms)) * 1000);
 	}
 }
 
@@ -390,7 +390,7 @@ static struct member_list join(struct world *world, struct node *writer, uint32_
 
 static void wait_for_vote(struct node *writer, uint32_t node)
 {
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	bool votes = false;
 
 	while (!votes) {
@@ -399,7 +399,7 @@ static void wait_for_vote(struct node *writer, uint32_t node)
 		for (unsigned i = 0; i < status.count; i++)
 			votes |= status.members[i].member.node == node &&
 				 status.members[i].member.votes;
-		ck_assert_msg(now_ms() < until_ms, "member %u gets no vote", node);
+		ck_assert_msg(clock_now_ms() < until_ms, "member %u gets no vote", node);
 		(void)usleep(1000);
 	}
 }
@@ -415,7 +415,7 @@ static bool is_level_with(struct node *node, const struct member_list *list)
 /* Waits until all members have the list of WRITER. Then it has a link to each of them, and each can be elected after it. */
 static void wait_until_level(struct node *writer)
 {
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
 	(void)pthread_mutex_lock(&writer->cluster->lock);
 	const struct member_list list = writer->cluster->core.state.list;
@@ -423,7 +423,7 @@ static void wait_until_level(struct node *writer)
 	for (unsigned i = 0; i < list.count; i++) {
 		struct node *node = &writer->world->nodes[list.members[i].node];
 		while (!is_level_with(node, &list)) {
-			ck_assert_msg(now_ms() < until_ms, "member %u stays behind",
+			ck_assert_msg(clock_now_ms() < until_ms, "member %u stays behind",
 				      node->identity.node);
 			(void)usleep(1000);
 		}
@@ -458,9 +458,9 @@ START_TEST(a_cluster_grows_and_shrinks)
 
 	atomic_store(&candidate, ANYBODY);
 	start(first);
-	uint64_t until_ms = now_ms() + PATIENCE_MS;
+	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	while (!atomic_load(&first->removed)) {
-		ck_assert_msg(now_ms() < until_ms, "the removed member is not told");
+		ck_assert_msg(clock_now_ms() < until_ms, "the removed member is not told");
 		(void)usleep(1000);
 	}
 	end(world);
