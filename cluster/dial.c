@@ -1,5 +1,6 @@
 #include <errno.h>
 
+#include "base/clock.h"
 #include "cluster/address.h"
 #include "cluster/dial.h"
 #include "cluster/reached.h"

@@ -25,7 +25,8 @@ struct fs {
 	/* ---- Of one role. A mount outside of clusters has only one, unless that is provisional. */
 	struct fs_options options; /* defaults filled in; immutable */
 	struct engine *engine;     /* NULL between two roles */
-	bool was_writer;           /* of a cluster, in an earlier role */
+	bool was_follower;         /* of a cluster, in an earlier role */
+	bool was_writer;           /* the same */
 
 	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
 	const struct view *kinds[NODE_KINDS];

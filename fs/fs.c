@@ -160,6 +160,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 
 	invariant(fs->opens && !fs->engine);
 	fs->was_writer |= wrote;
+	fs->was_follower |= fs->options.follows;
 	options_fill(fs, options);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);

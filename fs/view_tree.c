@@ -537,12 +537,28 @@ MUST_CHECK static int drop_setid(struct call *call, uint64_t id)
 	return r;
 }
 
+/*
+ * The kernel appends at the size that it knows. If an open(2) was under way when this member became the writer, that is the size
+ * that it showed as a follower, and the last writer's newest bytes would be overwritten.
+ */
+static int end_of(struct call *call, uint64_t *ret)
+{
+	struct tree_attr attr;
+
+	int r = tree_attr(tree_of(call), inode_of(call->id), &attr);
+	if (r == 0)
+		*ret = attr.size;
+	return r;
+}
+
 static int tree_node_write(struct call *call, uint64_t handle, int flags, const void *data,
 			   size_t size, uint64_t offset)
 {
 	struct tree *tree = tree_of(call);
 	(void)handle;
 	int r = flags & O_DIRECT ? drop_setid(call, call->id) : 0;
+	if (r == 0 && (flags & O_APPEND) && call->fs->was_follower)
+		r = end_of(call, &offset);
 	if (r < 0)
 		return r;
 	if (tree_write_waits(tree, size))

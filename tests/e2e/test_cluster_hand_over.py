@@ -62,36 +62,6 @@ def a_member_that_writes_again_at_once_shows_nothing_that_its_kernel_has_kept():
         check_eq((os.path.exists(first / "new"), os.stat(first / "log").st_size), (True, 13), "what it shows now")
 
 
-def append_when_possible(path, line):
-    """As fast as it can, so that an open(2) is under way when the member's role changes."""
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError), open(path, "ab", buffering=0) as file:
-            file.write(line)
-            return
-
-
-@test
-def a_program_that_waits_for_its_turn_appends_behind_the_last_writer():
-    with patient_cluster() as cluster:
-        for turn in range(8):
-            old, others, name = cluster.writer(), cluster.followers(), f"log{turn}"
-            write(old / name, b"begin\n", sync=True)
-            wait_same(cluster.members)
-            waiting = [threading.Thread(target=append_when_possible, args=(member / name, b"new\n")) for member in others]
-            with open(old / name, "ab", buffering=0) as file:
-                for thread in waiting:
-                    thread.start()
-                file.write(b"the old writer's last line\n")
-            old.mount.umount()
-            new = cluster.writer()
-            waiting.pop(others.index(new)).join()
-            check_eq(read(new / name), b"begin\nthe old writer's last line\nnew\n", "the log")
-            old.start()
-            cluster.elect(next(member for member in others if member is not new))
-            waiting[0].join()
-
-
 @test
 def nothing_acknowledged_is_lost_while_the_writer_goes_round():
     with Cluster() as cluster:

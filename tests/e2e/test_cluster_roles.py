@@ -162,6 +162,24 @@ def a_new_file_is_not_taken_for_a_lost_one():
 
 
 @test
+def a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
+    """An open(2) can overtake the change of the role, if the follower lags. RWF_NOAPPEND sends the same request without a race."""
+    rwf_noappend = 0x20
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        write(cluster.writer() / "log", b"begin\nacknowledged\n", sync=True)
+        new = cluster.elect(cluster.followers()[0])
+        fd = opened(stack, new / "log", os.O_WRONLY | os.O_APPEND)
+        try:
+            os.pwritev(fd, [b"new\n"], len(b"begin\n"), rwf_noappend)
+        except OSError as error:
+            if error.errno != errno.EOPNOTSUPP:
+                raise
+            skip("RWF_NOAPPEND needs Linux 6.9")
+        os.write(fd, b"next\n")
+        check_eq(read(new / "log"), b"begin\nacknowledged\nnew\nnext\n", "the log")
+
+
+@test
 def a_writer_whose_disk_hangs_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
         old, others = cluster.elect(cluster.members[0]), cluster.followers()
