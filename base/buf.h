@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/slice.h"
 
 struct buf {
 	uint8_t *data;
@@ -17,6 +18,12 @@ struct buf {
 	size_t capacity;
 	size_t max; /* bytes that SIZE may reach */
 };
+
+/* Borrowed until BUF changes. */
+static inline struct slice buf_slice(const struct buf *buf)
+{
+	return (struct slice){.data = buf->data, .size = buf->size};
+}
 
 /* All: 0; -ENOMEM without memory; -EFBIG beyond MAX. The buffer is unchanged on error. */
 MUST_CHECK int buf_reserve(struct buf *buf, size_t more);

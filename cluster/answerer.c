@@ -142,7 +142,7 @@ static int greet(struct answerer *a, struct buf *bytes, struct reterr *err)
 	int r = a->link->ops->receive(a->link, FIRST_FRAME_MS, &type, bytes, err);
 	if (r < 0)
 		return r;
-	struct slice payload = {bytes->data, bytes->size};
+	struct slice payload = buf_slice(bytes);
 	const struct net *net = &a->cluster->net;
 	if (type == FRAME_REQUEST && a->link->peer != 0) {
 		serve_requests(a->cluster, a->link, bytes);

@@ -175,7 +175,7 @@ static int receive_answer(const struct asking *a, struct link *link, struct answ
 			return r;
 	}
 	if (r == 0)
-		r = answer_read(type, (struct slice){bytes.data, bytes.size}, ret);
+		r = answer_read(type, buf_slice(&bytes), ret);
 	return r < 0 ? writer_lost(a) : 0;
 }
 

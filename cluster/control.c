@@ -19,11 +19,6 @@ struct service {
 	struct buf *answer; /* what DONE carries */
 };
 
-static struct slice slice_of(const struct buf *buf)
-{
-	return (struct slice){.data = buf->data, .size = buf->size};
-}
-
 /* ---- Members ---------------------------------------------------------------------------------- */
 
 static int serve_status(struct service *service, struct reterr *err)
@@ -93,7 +88,7 @@ static int add_somewhere(struct service *service, struct member_list *ret, struc
 	}
 	if (r < 0)
 		return r;
-	struct slice list = slice_of(&answer);
+	struct slice list = buf_slice(&answer);
 	r = member_list_take(&list, ret);
 	return r < 0 ? reterr_set(err, r, "the answer of the writer is damaged") : 0;
 }
@@ -136,7 +131,7 @@ static int admit(struct service *service, struct reterr *err)
 	if (r == 0)
 		r = identity_read_file(identity, "ca.key", &key, err);
 	if (r == 0)
-		r = authority_sign(slice_of(&authority), slice_of(&key),
+		r = authority_sign(buf_slice(&authority), buf_slice(&key),
 				   service->request->certificate, UINT32_MAX, 0, &certificate, err);
 	if (r == 0)
 		r = service->request->type == CONTROL_RENEW
@@ -145,13 +140,13 @@ static int admit(struct service *service, struct reterr *err)
 	if (r < 0)
 		return r;
 	joined.node = node_of(&joined.list, &service->request->store);
-	r = authority_sign(slice_of(&authority), slice_of(&key), service->request->certificate,
+	r = authority_sign(buf_slice(&authority), buf_slice(&key), service->request->certificate,
 			   joined.node, AUTHORITY_FOREVER, &certificate, err);
 	if (r < 0)
 		return r;
-	joined.authority = slice_of(&authority);
-	joined.authority_key = slice_of(&key);
-	joined.certificate = slice_of(&certificate);
+	joined.authority = buf_slice(&authority);
+	joined.authority_key = buf_slice(&key);
+	joined.certificate = buf_slice(&certificate);
 	r = control_write_joined(&joined, service->answer);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }

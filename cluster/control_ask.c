@@ -45,7 +45,7 @@ static int exchange(struct link *link, const struct control_request *request, st
 		return reterr_set(err, -EBADMSG,
 				  "it answers something else: are the versions too "
 				  "different?");
-	return take_failure((struct slice){.data = ret->data, .size = ret->size}, failure, err);
+	return take_failure(buf_slice(ret), failure, err);
 }
 
 int control_ask(const struct identity *identity, const char *address, uint32_t node,

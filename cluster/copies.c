@@ -43,7 +43,7 @@ int copies_tell(struct segment_source *source, struct segment_sink *sink,
 	for (unsigned count = 0; r == 0 && source->ops->next(source, info.number, &info); count++) {
 		if (count == MESSAGE_SEGMENTS_MAX) {
 			message.flags |= MESSAGE_MORE;
-			r = send(arg, &message, (struct slice){tail.data, tail.size}, err);
+			r = send(arg, &message, buf_slice(&tail), err);
 			message.flags = head->flags;
 			message.to = 0;
 			buf_clear(&tail);
@@ -53,7 +53,7 @@ int copies_tell(struct segment_source *source, struct segment_sink *sink,
 		if (r == 0 && info.length > 0)
 			r = message_add_segment(&tail, &info);
 	}
-	return r < 0 ? r : send(arg, &message, (struct slice){tail.data, tail.size}, err);
+	return r < 0 ? r : send(arg, &message, buf_slice(&tail), err);
 }
 
 /* ---- Reading --------------------------------------------------------------------------------- */

@@ -25,7 +25,7 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 	int r = link->ops->receive(link, timeout_ms, &type, bytes, err);
 	if (r < 0)
 		return r;
-	r = message_read(type, (struct slice){bytes->data, bytes->size}, ret);
+	r = message_read(type, buf_slice(bytes), ret);
 	return r < 0 ? reterr_set(err, r, "member %u has sent something that is no message",
 				  link->peer)
 		     : 0;

@@ -175,7 +175,7 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 	if (r < 0)
 		return reterr_set(err, r, "cannot read '%.300s/" MEMBER_CONF "': %s",
 				  identity.directory, strerror(-r));
-	r = parse((struct slice){.data = text.data, .size = text.size}, &identity, &why);
+	r = parse(buf_slice(&text), &identity, &why);
 	if (r < 0)
 		return reterr_set(err, r, "'%.250s/" MEMBER_CONF "' is damaged: %.150s",
 				  identity.directory, why.text);
@@ -242,6 +242,5 @@ int identity_write(const struct identity *identity, struct reterr *err)
 			   identity->listen, identity->address, identity->block_size);
 	if (r < 0)
 		return reterr_set(err, r, "out of memory");
-	return identity_write_file(identity, MEMBER_CONF,
-				   (struct slice){.data = text.data, .size = text.size}, err);
+	return identity_write_file(identity, MEMBER_CONF, buf_slice(&text), err);
 }

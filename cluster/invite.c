@@ -85,8 +85,7 @@ static int write_words(const struct identity *identity, const struct words *word
 		if (r < 0)
 			return reterr_set(err, r, "out of memory");
 	}
-	return identity_write_file(identity, WORDS_FILE,
-				   (struct slice){.data = text.data, .size = text.size}, err);
+	return identity_write_file(identity, WORDS_FILE, buf_slice(&text), err);
 }
 
 static void add_word(struct words *words, const struct kept *kept)
@@ -130,9 +129,7 @@ int invite_make(const struct identity *identity, uint32_t valid_s,
 
 	int r = identity_read_file(identity, "ca.pem", &certificate, err);
 	if (r == 0)
-		r = authority_fingerprint(
-			(struct slice){.data = certificate.data, .size = certificate.size},
-			invite.fingerprint, err);
+		r = authority_fingerprint(buf_slice(&certificate), invite.fingerprint, err);
 	if (r < 0)
 		return r;
 	if (getrandom(kept.secret, sizeof(kept.secret), 0) != (ssize_t)sizeof(kept.secret))

@@ -19,11 +19,6 @@ enum { RETIRED_SIZE_MAX = 8 << 10 };
 
 _Static_assert((int)AUTHORITY_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
 
-static struct slice slice_of(const struct buf *buf)
-{
-	return (struct slice){.data = buf->data, .size = buf->size};
-}
-
 void membership_done(struct membership *membership)
 {
 	buf_done(&membership->authority);
@@ -108,8 +103,8 @@ static int found(struct membership *membership, struct reterr *err)
 	if (r == 0)
 		r = authority_request(&membership->key, &request, err);
 	if (r == 0)
-		r = authority_sign(slice_of(&membership->authority),
-				   slice_of(&membership->authority_key), slice_of(&request),
+		r = authority_sign(buf_slice(&membership->authority),
+				   buf_slice(&membership->authority_key), buf_slice(&request),
 				   membership->identity.node, AUTHORITY_FOREVER,
 				   &membership->certificate, err);
 	return r;
@@ -141,7 +136,7 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 {
 	struct control_joined joined;
 
-	int r = control_read_joined(slice_of(answer), &joined);
+	int r = control_read_joined(buf_slice(answer), &joined);
 	if (r < 0)
 		return reterr_set(err, r, "the answer of the cluster cannot be understood");
 	membership->identity.cluster = joined.cluster;
@@ -172,7 +167,7 @@ static int ask_with_word(const struct invite *invite, struct control_request req
 
 	int r = authority_request(&ret->key, &certificate, err);
 	if (r == 0) {
-		request.certificate = slice_of(&certificate);
+		request.certificate = buf_slice(&certificate);
 		memcpy(request.secret, invite->secret, sizeof(request.secret));
 		(void)snprintf(request.address, sizeof(request.address), "%s",
 			       ret->identity.address);
@@ -210,7 +205,7 @@ static int write_certificates(const struct membership *membership, const struct 
 	int r = 0;
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(files); i++)
-		r = identity_write_file(identity, files[i].name, slice_of(files[i].data), err);
+		r = identity_write_file(identity, files[i].name, buf_slice(files[i].data), err);
 	return r;
 }
 
@@ -253,7 +248,7 @@ bool membership_authority(const struct identity *identity,
 	struct hash fingerprint;
 
 	if (identity_read_file(identity, "ca.pem", &pem, NULL) < 0 ||
-	    authority_fingerprint(slice_of(&pem), fingerprint.bytes, NULL) < 0)
+	    authority_fingerprint(buf_slice(&pem), fingerprint.bytes, NULL) < 0)
 		return false;
 	(void)hash_format(&fingerprint, ret);
 	return true;
@@ -299,7 +294,7 @@ int membership_renew(const struct identity *identity, const struct invite *invit
 	if (r == 0)
 		r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
 	if (r == 0)
-		r = identity_write_file(identity, RETIRED_FILE, slice_of(&retired), err);
+		r = identity_write_file(identity, RETIRED_FILE, buf_slice(&retired), err);
 	/* An old word would hand out the key of the new authority. */
 	if (r == 0)
 		r = invite_forget_all(identity, err);

@@ -154,8 +154,7 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 	struct request request;
 
 	int r = atomic_fetch_add(&cluster->askers_served, 1) < ASKERS_SERVED_MAX ? 0 : -EBUSY;
-	while (r == 0 &&
-	       request_read(type, (struct slice){bytes->data, bytes->size}, &request) == 0) {
+	while (r == 0 && request_read(type, buf_slice(bytes), &request) == 0) {
 		r = serve_one(cluster, link, &locker, &request);
 		if (r < 0)
 			break;

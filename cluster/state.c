@@ -56,7 +56,7 @@ int state_read(const char *directory, struct member_state *ret, struct reterr *e
 	if (r < 0 && r != -EFBIG)
 		return reterr_set(err, r, "%s/" STATE_FILE ": %s", directory, strerror(-r));
 	if (r == 0)
-		r = decode((struct slice){.data = bytes.data, .size = bytes.size}, ret);
+		r = decode(buf_slice(&bytes), ret);
 	if (r < 0)
 		return reterr_set(
 			err, -EBADMSG,

@@ -14,7 +14,7 @@ static int say(struct talk *talk, const struct message *message, struct reterr *
 static int say_with(struct talk *talk, const struct message *message, const struct buf *tail,
 		    struct reterr *err)
 {
-	return talk->send(talk->send_arg, message, (struct slice){tail->data, tail->size}, err);
+	return talk->send(talk->send_arg, message, buf_slice(tail), err);
 }
 
 static void lock(const struct talk *talk)

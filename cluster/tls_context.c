@@ -42,7 +42,7 @@ static int read_file(const struct identity *identity, const char *name, struct b
 		     struct slice *ret, struct reterr *err)
 {
 	int r = identity_read_file(identity, name, text, err);
-	*ret = (struct slice){.data = text->data, .size = text->size};
+	*ret = buf_slice(text);
 	return r;
 }
 

@@ -60,8 +60,7 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 	int r = io_read_file(dir->top, "roots/current", &text);
 	dir->unfinished = dir->made && r == -ENOENT;
 	if (r == 0 && text.size > 0)
-		r = root_parse_segments((struct slice){.data = text.data, .size = text.size},
-					&dir->list);
+		r = root_parse_segments(buf_slice(&text), &dir->list);
 	else if (r == 0)
 		r = -ENOENT;
 	dir->has_list = r == 0;
@@ -309,7 +308,7 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 	const char *name = files[i - 1].name;
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", name, strerror(-r));
-	const struct slice text = {.data = buf.data, .size = buf.size};
+	const struct slice text = buf_slice(&buf);
 	r = root_parse(text, ret);
 	if (r == -ENOENT)
 		return reterr_set(err, r, "the store had no root");
@@ -392,7 +391,7 @@ int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segmen
 		return reterr_set(err, r, "there is no %s", name);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", name, strerror(-r));
-	r = sum_file_parse((struct slice){.data = text.data, .size = text.size}, ret, &cause);
+	r = sum_file_parse(buf_slice(&text), ret, &cause);
 	return r < 0 ? reterr_set(err, r, "%s: %.300s", name,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;

@@ -108,8 +108,7 @@ static int write_settings(const struct joining *joining, struct reterr *err)
 
 	if (text->size == 0)
 		return 0;
-	int r = settings_parse((struct slice){.data = text->data, .size = text->size}, &settings,
-			       err);
+	int r = settings_parse(buf_slice(text), &settings, err);
 	if (r == 0)
 		r = settings_save(joining->directory, &settings, err);
 	settings_done(&settings);

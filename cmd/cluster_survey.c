@@ -12,7 +12,7 @@ static const struct control_request request = {.type = CONTROL_STATUS};
 
 static int take_status(struct survey *survey, const struct buf *answer, struct reterr *err)
 {
-	const struct slice payload = {.data = answer->data, .size = answer->size};
+	const struct slice payload = buf_slice(answer);
 
 	int r = control_read_status(payload, &survey->status);
 	if (r < 0)

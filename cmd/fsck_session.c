@@ -216,7 +216,7 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 		(void)!tree_lost(tree, &lost);
 	(void)!tree_close(tree, NULL); /* nothing was changed in it */
 	(void)!store_shut(&session->store, NULL);
-	for (struct slice rest = {.data = lost.data, .size = lost.size}; slice_line(&rest, &line);)
+	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);)
 		log_error("'%s': %.*s", session->options->store, (int)line.size,
 			  (const char *)line.data);
 	if (damage.code != 0 && tree_options.member) {

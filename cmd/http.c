@@ -68,8 +68,7 @@ static int add_section(struct fs *fs, const char *heading, const char *name, str
 	if (r == 0)
 		r = buf_printf(out, "<h2>%s</h2>\n<pre>", heading);
 	if (r == 0)
-		r = text.size ? add_escaped(out, (struct slice){text.data, text.size})
-			      : buf_append_text(out, "none");
+		r = text.size ? add_escaped(out, buf_slice(&text)) : buf_append_text(out, "none");
 	return r < 0 ? r : buf_append_text(out, "</pre>\n");
 }
 

@@ -411,7 +411,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
 		.election_ms = serve->options->election_ms,
-		.settings = {.data = settings->data, .size = settings->size},
+		.settings = buf_slice(settings),
 		.role_changed = role_changed,
 		.copied = copied,
 		.report = serve_report,

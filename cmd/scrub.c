@@ -198,8 +198,7 @@ static void scrub_files(struct scrub *scrub, struct where *where)
 	struct slice line;
 
 	(void)!where->ops->lost(where, &lost); /* an older daemon cannot tell */
-	for (struct slice rest = {.data = lost.data, .size = lost.size}; slice_line(&rest, &line);
-	     scrub->problems++)
+	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line); scrub->problems++)
 		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
 }
 

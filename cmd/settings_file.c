@@ -172,7 +172,7 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	int r = io_read_file(fd, SETTINGS_FILE, &text);
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
-	return settings_parse((struct slice){.data = text.data, .size = text.size}, ret, err);
+	return settings_parse(buf_slice(&text), ret, err);
 }
 
 bool settings_are_there(const char *store)

@@ -200,7 +200,7 @@ static int mounted_sums(struct where *where, const struct uuid *segment, struct 
 		return where_mount_no_segment(segment, err);
 	if (r < 0)
 		return where_mount_failed(mounted, r, path, err);
-	r = sum_file_parse((struct slice){.data = text.data, .size = text.size}, ret, &cause);
+	r = sum_file_parse(buf_slice(&text), ret, &cause);
 	return r < 0 ? reterr_set(err, r, "%s: %.400s", path, store_why(&cause, r)) : 0;
 }
 

@@ -65,7 +65,7 @@ static int read_root(struct mounted *mounted, const char *path, struct engine_ro
 				  path);
 	if (r < 0)
 		return where_mount_failed(mounted, r, path, err);
-	r = root_parse((struct slice){.data = text.data, .size = text.size}, ret);
+	r = root_parse(buf_slice(&text), ret);
 	return r < 0 ? reterr_set(err, r, "%s holds no root", path) : 0;
 }
 
@@ -169,7 +169,7 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 	r = read_root(mounted, "roots/current", &newest, err);
 	if (r < 0)
 		return r;
-	r = root_parse((struct slice){.data = text.data, .size = text.size}, &shown);
+	r = root_parse(buf_slice(&text), &shown);
 	if (r < 0 || newest.seq != root->seq || shown.pointer.offset != root->pointer.offset ||
 	    !uuid_equal(&shown.pointer.segment, &root->pointer.segment))
 		return -EAGAIN;

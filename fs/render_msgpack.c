@@ -171,7 +171,7 @@ static int decode_key(struct decoder *d, struct json_writer *w)
 	w->too_deep = inner.too_deep;
 	if (r < 0)
 		return r;
-	return json_string(w, (struct slice){.data = text.data, .size = text.size}, true);
+	return json_string(w, buf_slice(&text), true);
 }
 
 int render_msgpack(struct slice payload, struct json_writer *w, struct reterr *err)

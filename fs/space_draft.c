@@ -165,7 +165,7 @@ static int draft_publish(struct call *call, struct space_draft *draft)
 	if (r != 0)
 		return r == 1 ? 0 : r;
 	call_leave(call);
-	r = space_root_publish(call, (struct slice){.data = text.data, .size = text.size}, NULL);
+	r = space_root_publish(call, buf_slice(&text), NULL);
 	space_root_changed(call);
 	return r;
 }

@@ -124,8 +124,7 @@ static int root_getxattr(struct call *call, const char *name, struct buf *ret)
 		r = root_text_print(&root, &text);
 	if (r < 0)
 		return r;
-	return xattr_root(call, &root, (struct slice){.data = text.data, .size = text.size}, name,
-			  ret);
+	return xattr_root(call, &root, buf_slice(&text), name, ret);
 }
 
 /* The kernel lets nobody read a link's: whoever was told of them would fail there. */

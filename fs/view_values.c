@@ -82,7 +82,7 @@ MUST_CHECK static int tree_make(struct call *call, struct engine_segment *segmen
 	int r = atom_json(call, segment, frame, &json);
 	if (r < 0)
 		return r;
-	r = atom_tree_new((struct slice){.data = json.data, .size = json.size}, ret, &why);
+	r = atom_tree_new(buf_slice(&json), ret, &why);
 	if (r < 0)
 		reterr_set(&call->err, r, "atoms/%s/%" PRIu64 ".d cannot be shown: %s", uuid,
 			   frame->offset, why.text);

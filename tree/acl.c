@@ -87,8 +87,7 @@ int acl_follow_mode(struct change *change, uint64_t number, struct inode *inode)
 	if (r < 0)
 		return r;
 	set_permissions(&classes, inode->mode);
-	return xattr_put(change, number, inode, ACL_ACCESS,
-			 (struct slice){.data = acl.data, .size = acl.size});
+	return xattr_put(change, number, inode, ACL_ACCESS, buf_slice(&acl));
 }
 
 int acl_inherit(struct change *change, uint64_t parent, uint32_t umask, uint64_t number,
@@ -104,7 +103,7 @@ int acl_inherit(struct change *change, uint64_t parent, uint32_t umask, uint64_t
 		inode->mode &= ~(umask & PERMISSIONS);
 	if (r < 0)
 		return r == -ENODATA ? 0 : r;
-	const struct slice value = {.data = acl.data, .size = acl.size};
+	const struct slice value = buf_slice(&acl);
 	if (S_ISDIR(inode->mode))
 		r = xattr_put(change, number, inode, ACL_DEFAULT, value);
 	if (r == 0)

@@ -225,7 +225,7 @@ MUST_CHECK static int put_item(struct tree *tree, const struct item *item, uint6
 
 int change_apply(struct tree *tree, struct buf *items, uint64_t seq, uint32_t log, uint64_t offset)
 {
-	struct slice rest = {.data = items->data, .size = items->size};
+	struct slice rest = buf_slice(items);
 	struct item item;
 	size_t count = 0;
 
@@ -245,7 +245,7 @@ int change_apply(struct tree *tree, struct buf *items, uint64_t seq, uint32_t lo
 	}
 	(void)pthread_rwlock_wrlock(&tree->items_lock);
 	int r = memtable_reserve(tree->items, count, items->size);
-	rest = (struct slice){.data = items->data, .size = items->size};
+	rest = buf_slice(items);
 	while (r == 0 && rest.size > 0) {
 		r = item_take(&rest, &item);
 		if (r == 0)

@@ -202,8 +202,7 @@ void owners_tell_missing(struct tree *tree)
 	struct slice line;
 
 	(void)!tree_lost(tree, &lost);
-	for (struct slice rest = {.data = lost.data, .size = lost.size};
-	     slice_line(&rest, &line);) {
+	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);) {
 		(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size, (const char *)line.data);
 		tree_report(tree, &event);
 	}

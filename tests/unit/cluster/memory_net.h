@@ -57,8 +57,8 @@ static int memory_send(struct link *link, uint8_t type, const struct iovec *iov,
 		frame->size += iov[i].iov_len;
 	}
 	(void)pthread_mutex_lock(&l->wire->lock);
-	uint64_t until_ms = now_ms() + LINK_SILENCE_MS;
-	while (!l->wire->shut && pipe->bytes > MEMORY_PIPE_MAX && now_ms() < until_ms)
+	uint64_t until_ms = clock_now_ms() + LINK_SILENCE_MS;
+	while (!l->wire->shut && pipe->bytes > MEMORY_PIPE_MAX && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
 	int r = l->wire->shut ? -EPIPE : pipe->bytes > MEMORY_PIPE_MAX ? -ETIMEDOUT : 0;
 	if (r == 0) {
@@ -78,10 +78,10 @@ static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_t
 {
 	struct memory_link *l = (struct memory_link *)link;
 	struct memory_pipe *pipe = &l->wire->pipes[!l->side];
-	uint64_t until_ms = now_ms() + timeout_ms;
+	uint64_t until_ms = clock_now_ms() + timeout_ms;
 
 	(void)pthread_mutex_lock(&l->wire->lock);
-	while (!pipe->first && !l->wire->shut && now_ms() < until_ms)
+	while (!pipe->first && !l->wire->shut && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
 	struct memory_frame *frame = l->wire->shut ? NULL : pipe->first;
 	int r = l->wire->shut ? -EPIPE : frame ? 0 : -ETIMEDOUT;
