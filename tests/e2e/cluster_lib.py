@@ -193,7 +193,7 @@ class Cluster:
         member.begin(word)
         return member
 
-    def replace(self, member):
+    def replace(self, member, slow=0):
         """MEMBER has lost its disk, and another one joins."""
         node = wait_for(member.state, "the member's state")["node"]
         member.kill9()
@@ -206,7 +206,7 @@ class Cluster:
             return done.code == 0 or f"has no member {node}" in done.err
         wait_for(removed, "the member is removed")
         self.wait_level(votes_only=True)
-        return self.add()
+        return self.add(slow=slow)
 
     def alive(self):
         return [member for member in self.members if member.alive()]

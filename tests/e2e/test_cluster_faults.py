@@ -212,6 +212,24 @@ def a_disk_that_hangs_below_a_follower_holds_up_no_fsync():
 
 
 @test
+def a_burnt_member_is_replaced_while_the_others_restart():
+    with Cluster(network=True) as cluster, Work(cluster) as work:
+        write(cluster.writer() / "large", random_bytes(MIB) * 32, sync=True)
+        work.wait(20)
+        new = cluster.replace(cluster.followers()[0], slow=0.2)
+        for old in [member for member in cluster.members if member is not new]:
+            old.kill9()
+            old.start()
+            work.wait(20)
+        cluster.network.slow = {}
+        work.stop()
+        cluster.wait_level()
+        cluster.elect(new)
+        work.check(new)
+        wait_same(cluster.members)
+
+
+@test
 def clocks_that_jump_lose_nothing():
     """Each member has a clock of its own, and each writer's is years from that of the one before."""
     with temporary_dir() as top, Cluster() as cluster:

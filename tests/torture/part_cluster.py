@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """
-A cluster in network namespaces whose members are killed, stopped, cut off, unmounted and replaced at random, alone and together,
+A cluster in network namespaces whose members are killed, stopped, cut off, unmounted, promoted and replaced at random, alone and together,
 while clients write, and whoever is the writer uploads.
 
 Each client appends numbered lines to a file of its own, and each line is acknowledged by an fsync. After every change of the
@@ -153,7 +153,7 @@ def disturb(report, cluster):
     chance = report.random
     kind = chance.choice(["kill the writer", "kill the writer", "kill one", "kill all", "stop the writer", "stop one",
                           "stop two", "cut off the writer", "cut off the writer", "cut off one", "unmount the writer",
-                          "silence the writer", "deafen the writer", "split two", "burn one"])
+                          "silence the writer", "deafen the writer", "split two", "burn one", "promote one"])
     members = list(cluster.members)
     chance.shuffle(members)
     if "the writer" in kind:
@@ -174,6 +174,8 @@ def disturb(report, cluster):
             cluster.network.blocked = {(other, member) for other in cluster.members}
         elif kind.startswith("split"):
             cluster.network.blocked = {tuple(victims), tuple(victims[::-1])}
+        elif kind.startswith("promote"):
+            cluster.elect(member)
         elif kind.startswith("burn"):
             cluster.wait_level(votes_only=True)  # a majority must be left
             cluster.replace(member)

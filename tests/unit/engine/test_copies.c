@@ -9,6 +9,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
+#include "engine/part_format.h"
 #include "tests/lib/fake_clock.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
@@ -784,6 +785,30 @@ START_TEST(a_power_cut_at_every_step)
 }
 END_TEST
 
+/* A cluster reads each byte a moment after its commit. Whoever checks the disk must still get the disk's bytes. */
+START_TEST(what_was_just_committed_is_read_from_memory)
+{
+	enum { SIZE = 1 << 20, RECENT = SIZE - (200 << 10) };
+	struct engine_segment *segment = client_segment(0x77, SIZE);
+	char path[DISK_PATH_MAX];
+	uint8_t byte;
+	size_t got;
+
+	ck_assert_int_eq(engine_sync(original, NULL), 0);
+	part_path(PART_DATA, engine_segment_uuid(segment), 0, path);
+	sim_disk_flip(original_disk, path, 0, 1);
+	sim_disk_flip(original_disk, path, RECENT, 1);
+	ck_assert_int_eq(engine_read(original, segment, &byte, 1, RECENT, 0, &got, NULL), 0);
+	ck_assert_uint_eq(byte, bytes[RECENT]);
+	ck_assert_int_eq(
+		engine_read(original, segment, &byte, 1, RECENT, ENGINE_READ_DISK, &got, NULL),
+		-EBADMSG);
+	ck_assert_int_eq(engine_read(original, segment, &byte, 1, 0, 0, &got, NULL), -EBADMSG);
+	sim_disk_flip(original_disk, path, 0, 1);
+	sim_disk_flip(original_disk, path, RECENT, 1);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("copies");
@@ -808,6 +833,7 @@ int main(void)
 	tcase_add_checked_fixture(writer, setup, teardown);
 	tcase_add_test(writer, a_writer_appends_to_no_old_segment);
 	tcase_add_test(writer, without_that_rule_a_segment_grows_in_two_stores);
+	tcase_add_test(writer, what_was_just_committed_is_read_from_memory);
 	suite_add_tcase(suite, writer);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
