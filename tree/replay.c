@@ -235,28 +235,38 @@ static bool segment_has(struct tree *tree, struct tree_segment *segment, uint64_
 	return length <= info.length && info.state != ENGINE_SEGMENT_REMOVED;
 }
 
+/* Whether the segment NUMBER has its first END bytes, as far as a change can ask for that. */
+static bool end_counts(struct tree *tree, uint32_t number, uint64_t end)
+{
+	struct tree_segment *segment = segment_by_number(tree, number);
+
+	/* What a run points to was durable. If it is missing, that file is damaged, and the change counts all the same. */
+	return segment && ((!tree->options.follows && end <= segment->runs_end) ||
+			   segment_has(tree, segment, end));
+}
+
 /* Whether all bytes of the map are there; those of the change itself are. */
 static bool map_counts(struct tree *tree, struct slice bytes)
 {
+	uint32_t seen = 0; /* a segment whose first SEEN_END bytes count */
+	uint64_t seen_end = 0;
 	struct map map;
 
 	if (map_parse(bytes, &map) < 0)
 		return false;
 	if (mutated(MUTATE_TREE_WITHOUT_DATA))
 		return true;
-	for (unsigned i = 0; i < map.count; i++) {
+	/* Backwards: of a file that grows, the last extent in a segment answers for those before it. */
+	for (unsigned i = map.count; i-- > 0;) {
 		const struct extent *extent = &map.extents[i];
-		uint32_t number = pointer_segment(extent->pointer);
-		if (number == 0)
-			continue;
-		struct tree_segment *segment = segment_by_number(tree, number);
+		const uint32_t number = pointer_segment(extent->pointer);
 		const uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
-		if (!segment)
+		if (number == 0 || (number == seen && end <= seen_end))
+			continue;
+		if (!end_counts(tree, number, end))
 			return false;
-		/* What a run points to was durable. If it is missing, that file is damaged, and the change counts all the same. */
-		if ((tree->options.follows || end > segment->runs_end) &&
-		    !segment_has(tree, segment, end))
-			return false;
+		seen = number;
+		seen_end = end;
 	}
 	return true;
 }
