@@ -69,12 +69,15 @@ struct engine_segment {
 	uint32_t number;
 	uint32_t node;
 	enum engine_class class;
-	bool inherited; /* another store's, of which no byte is here (inherit.c) */
-	bool copied;    /* begun by copies.c since the engine was opened */
+	/* It is another store's, and no byte of it is here. segment_set_inherited() sets this as the segment is added. */
+	bool inherited;
+	/* It has files that nobody has looked at yet. Only the thread that opens the engine uses this (missing.c). */
+	bool listed;
 
 	/* Who have found that no root needs it. It grows under PUBLISHING: no root that points into it is judged whole. */
 	atomic_uint removers;
-	atomic_bool asks; /* bytes of it were found damaged here: the reader is asked for them */
+	/* Bytes of it were found damaged here, so the reader is asked for them. read.c sets this for good, without a lock. */
+	atomic_bool asks;
 
 	pthread_mutex_t lock;   /* of all below */
 	pthread_cond_t changed; /* durable grew, a claim was given back, a part ended */
@@ -84,36 +87,38 @@ struct engine_segment {
 	struct wal *wal; /* the last part's, while it is open; owned by that part */
 	unsigned claims; /* enum segment_claim */
 
-	bool full;                  /* own segments: the next atom goes to a new one */
+	/* These facts are independent of the state and of each other. Only REGISTERED ever becomes false again. */
+	bool full; /* the next atom goes to a new segment; set by append.c, and at open for the tree's */
+	bool copied;       /* copies.c has begun it since the engine was opened */
+	bool epoch_raised; /* the owner of APPENDING has begun a part since the engine was opened */
+	/* The catalogue has a record of it. Set at open and by segment_record(); it is stable for the owner of APPENDING. */
+	bool registered;
+
+	enum segment_loaded loaded; /* see segment_state.h */
 	unsigned commits_waiting;   /* for a slice that is written ahead: no further one is begun */
 	unsigned poisoned_in_a_row; /* open parts, since a commit succeeded */
 	uint64_t seal_retry_ms;     /* not before this, after a failure */
-	bool registered;            /* the catalogue has a record of it; APPENDING changes it */
 	uint8_t flags; /* CATALOGUE_REMOTE and _FILELESS; while it is FOUND, _BEGUN, too */
-	bool parts_loaded;
 	unsigned writers;
 	uint32_t epoch;
-	bool epoch_raised; /* since this engine opened */
 	uint64_t length;
 	uint64_t durable;
 	uint64_t sealed;
 	uint64_t created_ns, modified_ns;
 	uint64_t born_root;
 	uint64_t needed, needed_by; /* witness.c: up to here, by which root; 0: the catalogue */
-	bool listed;                /* at open: it has files, which nobody has looked at yet */
 	uint64_t writers_gone_ms;   /* when the last writer left, or the last append came */
-	struct frame_scan frames;   /* of all accepted bytes; valid if frames_known */
-	bool frames_known;
-	uint64_t frames_end;  /* as the catalogue has it, while !frames_known */
-	uint64_t remote;      /* bytes of parts that are elsewhere, once they are loaded */
-	uint64_t frame_known; /* inherited: where some frame begins, see frames.c */
-	struct part **parts;  /* by start; referenced */
+	struct frame_scan frames;   /* of all accepted bytes; valid in LOADED_FRAMES */
+	uint64_t frames_end;        /* as the catalogue has it, before LOADED_FRAMES */
+	uint64_t remote;            /* bytes of parts that are elsewhere, once they are loaded */
+	uint64_t frame_known;       /* inherited: where some frame begins, see frames.c */
+	struct part **parts;        /* by start; referenced */
 	size_t part_count, part_capacity;
 
 	/* Under engine.lock: */
 	struct engine_segment *hash_next;
 	struct engine_segment *open_prev, *open_next; /* list of segments with unsealed parts */
-	bool in_open_list;
+	bool in_open_list; /* segment_list_open() and segment_unlist_open() alone change it */
 };
 
 struct listener {

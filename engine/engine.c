@@ -212,8 +212,7 @@ static int apply_record(struct engine_segment *segment, const struct catalogue_r
 	case CATALOGUE_SEALED:
 		segment->length = segment->durable = segment->sealed = record->length;
 		segment->frames_end = record->frames_next;
-		segment->frames_known = false;
-		segment->parts_loaded = false;
+		segment->loaded = LOADED_NOTHING;
 		segment_enter(segment, SEGMENT_SEALED);
 		break;
 	case CATALOGUE_REMOVED:

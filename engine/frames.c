@@ -331,7 +331,7 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 	if (r < 0)
 		return r;
 	segment_lock(segment);
-	bool known = segment->frames_known;
+	bool known = segment->loaded == LOADED_FRAMES;
 	uint64_t last = segment->frames_end;
 	struct part *part = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
 	if (part)
@@ -354,9 +354,9 @@ int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 	}
 	part_unref(part);
 	segment_lock(segment);
-	if (r == 0 && !segment->frames_known) {
+	if (r == 0 && segment->loaded != LOADED_FRAMES) {
 		segment->frames = scan;
-		segment->frames_known = true;
+		segment->loaded = LOADED_FRAMES;
 	}
 	segment_unlock(segment);
 	return r;

@@ -88,7 +88,7 @@ int segment_load_parts(struct engine_segment *segment, struct reterr *err)
 	struct part_list list = {0};
 
 	segment_lock(segment);
-	bool loaded = segment->parts_loaded;
+	bool loaded = segment->loaded != LOADED_NOTHING;
 	uint64_t below = segment->sealed;
 	segment_unlock(segment);
 	if (loaded)
@@ -111,9 +111,9 @@ int segment_load_parts(struct engine_segment *segment, struct reterr *err)
 				  path);
 	}
 	segment_lock(segment);
-	if (!segment->parts_loaded) {
+	if (segment->loaded == LOADED_NOTHING) {
 		r = push_listed(segment, &list);
-		segment->parts_loaded = r == 0;
+		segment->loaded = r == 0 ? LOADED_PARTS : LOADED_NOTHING;
 	}
 	segment_unlock(segment);
 	part_list_done(&list);

@@ -65,9 +65,9 @@ static int adopt_sealed(struct engine_segment *segment, const struct sealed *sea
 
 	uint64_t last = frame_scan_end(&segment->frames);
 	int r = adopt(segment, header->start, end, NULL, remote);
-	segment->frames_known = !(remote && header->frames_next < end);
+	segment->loaded = remote && header->frames_next < end ? LOADED_PARTS : LOADED_FRAMES;
 	segment->frames_end = header->frames_next;
-	if (r < 0 || !segment->frames_known)
+	if (r < 0 || segment->loaded != LOADED_FRAMES)
 		return r;
 	r = segment_frames_behind(segment, sealed, last, &segment->frames, NULL);
 	if (header->frames_next > end)
@@ -78,7 +78,7 @@ static int adopt_sealed(struct engine_segment *segment, const struct sealed *sea
 	 */
 	if (r != -EBADMSG && r != -EIO)
 		return r;
-	segment->frames_known = false;
+	segment->loaded = LOADED_PARTS;
 	return 0;
 }
 
@@ -171,8 +171,7 @@ static int recover_segment(struct engine_segment *segment)
 	uint64_t recorded = segment->length; /* there were so many when the last part began */
 
 	segment->length = segment->durable = segment->sealed = 0;
-	segment->parts_loaded = true;
-	segment->frames_known = true;
+	segment->loaded = LOADED_FRAMES;
 	frame_scan_init(&segment->frames, 0, 0, NULL);
 	int r = part_list_load(segment->engine->disk, &segment->uuid, &list);
 	if (r < 0)

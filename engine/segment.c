@@ -89,8 +89,7 @@ static struct engine_segment *segment_new(struct engine *e, const struct uuid *u
 	segment->number = number;
 	segment->node = e->superblock.node;
 	segment->class = class;
-	segment->parts_loaded = true;
-	segment->frames_known = true;
+	segment->loaded = LOADED_FRAMES;
 	(void)pthread_mutex_init(&segment->lock, NULL);
 	(void)pthread_cond_init(&segment->changed, NULL);
 	return segment;
@@ -165,8 +164,7 @@ int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 	segment->inherited = true;
 	segment->length = segment->durable = segment->sealed = segment->remote = length;
 	segment->frames_end = length; /* as far as anybody knows without reading it */
-	segment->frames_known = false;
-	segment->parts_loaded = true;
+	segment->loaded = LOADED_PARTS;
 	segment_enter(segment, SEGMENT_SEALED);
 	return 0;
 }
@@ -280,8 +278,8 @@ int segment_record(struct engine_segment *segment, enum catalogue_state state, s
 		.created_ns = segment->created_ns,
 		.modified_ns = segment->modified_ns,
 		.born_root = segment->born_root,
-		.frames_next = segment->frames_known ? frame_scan_end(&segment->frames)
-						     : segment->frames_end,
+		.frames_next = segment->loaded == LOADED_FRAMES ? frame_scan_end(&segment->frames)
+								: segment->frames_end,
 	};
 	record.length = state == CATALOGUE_OPEN ? record.part_start : segment->durable;
 	segment_unlock(segment);
@@ -416,13 +414,13 @@ void engine_segment_info(struct engine *e, struct engine_segment *segment,
 		.length = segment->length,
 		.durable = segment->durable,
 		.sealed = segment->sealed,
-		.frames_end = segment->frames_known ? frame_scan_end(&segment->frames)
-						    : segment->frames_end,
+		.frames_end = segment->loaded == LOADED_FRAMES ? frame_scan_end(&segment->frames)
+							       : segment->frames_end,
 		.physical = physical_size(segment),
 		.created_ns = segment->created_ns,
 		.modified_ns = segment->modified_ns,
 		.born_root = segment->born_root,
-		.frames_bad = segment->frames_known && segment->frames.bad,
+		.frames_bad = segment->loaded == LOADED_FRAMES && segment->frames.bad,
 		.final = is_final(e, segment),
 		.inherited = segment->inherited,
 		.remote = segment->remote,

@@ -40,6 +40,14 @@
  * | FAILED   | the disk failed again, or nobody knows whether the segment was removed: for good,   |
  * |          | nothing is accepted and nothing becomes durable                                     |
  *
+ * What the catalogue knows as SEALED is read from the disk when somebody needs it, and in this order:
+ *
+ * | loaded  | what holds                                                                           |
+ * |---------|--------------------------------------------------------------------------------------|
+ * | NOTHING | PARTS is empty, and FRAMES_END says where whole frames end                           |
+ * | PARTS   | PARTS is complete (segment_load_parts). An inherited segment begins here             |
+ * | FRAMES  | FRAMES is valid, too (segment_load_frames), as an append needs it. NEW begins here   |
+ *
  * No lock is held while a thread waits for the disk. Whoever needs a part of the segment to itself
  * meanwhile takes a claim under the segment's lock, and gives it back when it is done. One thread at
  * a time has a claim:
@@ -84,6 +92,12 @@ enum open_part_state {
 	OPEN_PART_OPEN,
 	OPEN_PART_POISONED,
 	OPEN_PART_FAILED,
+};
+
+enum segment_loaded {
+	LOADED_NOTHING,
+	LOADED_PARTS,
+	LOADED_FRAMES,
 };
 
 enum segment_claim {
