@@ -100,12 +100,7 @@ static int step_back(struct upload_plan *plan, struct block_store *place, uint64
 		manifest_done(&manifest);
 	if (!ours)
 		return not_ours(n, err);
-	plan->chain.n = n;
-	plan->chain.hash = *hash;
-	for (size_t i = 0; i < plan->table.count; i++) {
-		struct upload_segment *s = &plan->table.segments[i];
-		s->listed_n = s->listed_n < n ? s->listed_n : n;
-	}
+	upload_chain_step_back(plan, n, hash);
 	return 0;
 }
 
@@ -144,8 +139,10 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 		return r;
 	/* It was put, and the journal did not hear of it. */
 	if (plan->draft.state >= DRAFT_PRINTED && n == plan->draft.manifest.n &&
-	    hash_equal(&head.hash, &plan->draft.hash))
-		return upload_draft_confirmed(plan, 0);
+	    hash_equal(&head.hash, &plan->draft.hash)) {
+		upload_draft_confirmed(plan, 0);
+		return 0;
+	}
 	if (n > plan->chain.n)
 		return not_ours(n, err);
 	if (n < plan->chain.n)
@@ -191,7 +188,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 	if (r == 0)
 		r = check_room(&plan, err);
 	if (r == 0) {
-		plan.chain.run_count = 0;
+		upload_chain_want_full(&plan.chain);
 		r = replace_journal(source, &plan, err);
 	}
 	upload_plan_done(&plan);

@@ -49,9 +49,8 @@ static unsigned runs_before(const struct upload_chain *chain, uint64_t n)
 	return low;
 }
 
-uint64_t upload_newest_run(const struct upload_plan *plan)
+static uint64_t newest_run(const struct upload_chain *chain)
 {
-	const struct upload_chain *chain = &plan->chain;
 	return chain->run_count > 0 ? chain->runs[chain->run_count - 1].n : 0;
 }
 
@@ -207,7 +206,7 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	if (going > UPLOAD_CHANGES_MAX - changes)
 		going = UPLOAD_CHANGES_MAX - changes;
 
-	upload_draft_done(plan);
+	upload_draft_done(&plan->draft);
 	plan->draft.manifest = (struct manifest){
 		.n = chain->n + 1,
 		.previous = chain->hash,
@@ -230,7 +229,7 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	if (run_due(plan)) {
 		int kept = choose_runs(plan, changes + going, all);
 		if (kept < 0) {
-			upload_draft_done(plan);
+			upload_draft_done(&plan->draft);
 			return kept;
 		}
 		since = kept > 0 ? chain->runs[kept - 1].n : 0;
@@ -240,48 +239,58 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	plan->draft.manifest.since = since;
 	int r = fill(plan, since, changes, going);
 	if (r < 0)
-		upload_draft_done(plan);
+		upload_draft_done(&plan->draft);
 	else
 		plan->draft.state = DRAFT_LISTED;
 	return r;
 }
 
-/* It has something to say that no manifest said. */
-static int print(struct upload_plan *plan)
+void upload_draft_summed(struct upload_draft *draft)
 {
-	plan->draft.text.max = MANIFEST_SIZE_MAX;
-	buf_clear(&plan->draft.text);
-	int r = manifest_print(&plan->draft.manifest, &plan->draft.text);
-	if (r == 0)
-		r = upload_record_begin(&plan->journal.record);
-	if (r == 0)
-		r = upload_record_manifest(
-			&plan->journal.record, plan->draft.manifest.n,
-			(struct slice){plan->draft.text.data, plan->draft.text.size});
-	if (r == 0)
-		r = upload_record_end(&plan->journal.record);
-	return r;
+	draft->state = DRAFT_SUMMED;
 }
 
-int upload_draft_print(struct upload_plan *plan)
+int upload_draft_print(struct upload_draft *draft, struct buf *record)
 {
-	int r = print(plan);
+	struct buf *text = &draft->text;
+	buf_clear(text);
+	int r = manifest_print(&draft->manifest, text);
+	if (r == 0)
+		r = upload_record_begin(record);
+	if (r == 0)
+		r = upload_record_manifest(record, draft->manifest.n,
+					   (struct slice){text->data, text->size});
+	if (r == 0)
+		r = upload_record_end(record);
 	if (r < 0) {
-		buf_clear(&plan->draft.text);
+		buf_clear(text);
 		return r;
 	}
-	plan->draft.hash = hash_of(plan->draft.text.data, plan->draft.text.size);
-	plan->draft.state = DRAFT_PRINTED;
+	draft->hash = hash_of(text->data, text->size);
+	draft->state = DRAFT_PRINTED;
 	return 0;
 }
 
-int upload_draft_parse(struct upload_plan *plan, struct reterr *err)
+void upload_draft_saved(struct upload_draft *draft)
 {
-	upload_draft_done(plan);
-	plan->draft.hash = hash_of(plan->draft.text.data, plan->draft.text.size);
-	plan->draft.state = DRAFT_SAVED;
-	return manifest_parse((struct slice){plan->draft.text.data, plan->draft.text.size},
-			      &plan->draft.manifest, err);
+	draft->state = DRAFT_SAVED;
+}
+
+int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text)
+{
+	buf_clear(&draft->text);
+	draft->manifest.n = n;
+	draft->state = DRAFT_SAVED;
+	return buf_append(&draft->text, text.data, text.size);
+}
+
+int upload_draft_parse(struct upload_draft *draft, struct reterr *err)
+{
+	upload_draft_done(draft);
+	draft->hash = hash_of(draft->text.data, draft->text.size);
+	draft->state = DRAFT_SAVED;
+	return manifest_parse((struct slice){draft->text.data, draft->text.size}, &draft->manifest,
+			      err);
 }
 
 static void push_run(struct upload_plan *plan)
@@ -301,7 +310,7 @@ static void push_run(struct upload_plan *plan)
 /* Its objects stay for a while, and are then deleted: until then nothing is done with them. */
 static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 {
-	const bool first = s->listed_n <= upload_newest_run(plan);
+	const bool first = s->listed_n <= newest_run(&plan->chain);
 	if (s->gone != GONE_NOT)
 		return false; /* it was said before */
 	s->listed = 0;
@@ -334,7 +343,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 		s->behind_ms = plan->round.aimed_ms;
 	if (entry->length >= s->durable)
 		s->behind_ms = 0;
-	bool first = s->listed_n <= upload_newest_run(plan);
+	bool first = s->listed_n <= newest_run(&plan->chain);
 	s->listed = entry->length;
 	s->listed_ended = entry->ended;
 	s->listed_n = plan->draft.manifest.n;
@@ -345,61 +354,84 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	return first;
 }
 
-static int confirm(struct upload_plan *plan)
-{
-	struct upload_chain *chain = &plan->chain;
-	int r = upload_record_begin(&plan->journal.record);
-	if (r == 0 && plan->removals.waiting > 0)
-		r = upload_record_newer(&plan->journal.record);
-	if (r == 0)
-		r = upload_record_chain(&plan->journal.record, chain);
-	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
-		struct upload_segment *s =
-			upload_table_find(&plan->table, &plan->draft.manifest.segments[i].uuid);
-		if (s && s->listed_n == chain->n)
-			r = upload_record_note(&plan->journal.record, s);
-	}
-	return r < 0 ? r : upload_record_end(&plan->journal.record);
-}
-
-int upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
+void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_chain *chain = &plan->chain;
 	const struct manifest *draft = &plan->draft.manifest;
-	if (chain->n < draft->n) {
-		const bool waited = upload_removals_wait(plan);
-		for (size_t i = 0; i < draft->segment_count; i++)
-			plan->since_run += note_listed(plan, &draft->segments[i]);
-		if (draft->since == 0 || draft->since != draft->n - 1)
-			push_run(plan);
-		chain->n = draft->n;
-		chain->hash = plan->draft.hash;
-		chain->epoch = draft->epoch;
-		chain->root = draft->root;
-		chain->owner = draft->owner;
-		if (plan->source.root.seq <= chain->root.seq)
-			plan->source.root_behind_ms = 0;
-		else if (plan->draft.closes)
-			plan->source.root_behind_ms = plan->round.began_ms;
-		plan->manifests++;
-		plan->draft.confirmed_ms = plan->verified_ms = now_ms;
-		plan->owner_fresh = false;
-		if (plan->disk_max > 0)
-			upload_room_wanted(&plan->room);
-		if (plan->draft.closes)
-			upload_snapshot_close(plan);
-		upload_removals_listed(plan, now_ms, waited);
-		if (draft->since == 0)
-			upload_forget_gone(plan);
-	}
-	return confirm(plan); /* without memory it is made again */
+	if (chain->n >= draft->n)
+		return; /* only its record was missing, for want of memory */
+	const bool waited = upload_removals_wait(plan);
+	for (size_t i = 0; i < draft->segment_count; i++)
+		plan->since_run += note_listed(plan, &draft->segments[i]);
+	if (draft->since == 0 || draft->since != draft->n - 1)
+		push_run(plan);
+	chain->n = draft->n;
+	chain->hash = plan->draft.hash;
+	chain->epoch = draft->epoch;
+	chain->root = draft->root;
+	chain->owner = draft->owner;
+	plan->draft.confirmed_ms = now_ms;
+	upload_room_wanted(&plan->room);
+	upload_snapshot_listed(plan, plan->draft.closes);
+	upload_removals_listed(plan, now_ms, waited);
+	if (draft->since == 0)
+		upload_forget_gone(plan);
 }
 
-void upload_draft_done(struct upload_plan *plan)
+void upload_draft_done(struct upload_draft *draft)
 {
-	manifest_done(&plan->draft.manifest);
-	free(plan->draft.sum);
-	plan->draft.sum = NULL;
-	plan->draft.state = DRAFT_NONE;
-	plan->draft.closes = false;
+	manifest_done(&draft->manifest);
+	free(draft->sum);
+	draft->sum = NULL;
+	draft->state = DRAFT_NONE;
+	draft->closes = false;
+}
+
+/* ---- The chain, when it does not grow by a manifest ----------------------------------------- */
+
+void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain)
+{
+	plan->chain = *chain;
+	if (chain->n >= plan->draft.manifest.n)
+		plan->draft.state = DRAFT_NONE;
+}
+
+void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read)
+{
+	struct upload_chain *chain = &plan->chain;
+	if (read && read->newest.n > 0) {
+		chain->owner = read->newest.owner;
+		chain->n = read->newest.n;
+		chain->hash = read->hash;
+		chain->epoch = read->newest.epoch;
+		chain->root = read->newest.root;
+		chain->run_count = read->run_count;
+		memcpy(chain->runs, read->runs, sizeof(chain->runs));
+	}
+	plan->since_run = 0;
+	for (size_t i = 0; i < plan->table.count; i++)
+		plan->since_run += plan->table.segments[i].listed_n > newest_run(chain);
+}
+
+void upload_chain_forget(struct upload_plan *plan)
+{
+	plan->chain =
+		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
+	plan->since_run = 0;
+	upload_draft_done(&plan->draft);
+	plan->draft.manifest.n = 0;
+}
+
+void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash)
+{
+	plan->chain.n = n;
+	plan->chain.hash = *hash;
+	for (size_t i = 0; i < plan->table.count; i++)
+		if (plan->table.segments[i].listed_n > n)
+			plan->table.segments[i].listed_n = n;
+}
+
+void upload_chain_want_full(struct upload_chain *chain)
+{
+	chain->run_count = 0;
 }

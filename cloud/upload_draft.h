@@ -1,5 +1,5 @@
 /*
- * The next manifest, from what it lists to its confirmation.
+ * The next manifest, from what it lists to its confirmation, and the chain that it continues.
  *
  *   NONE     none is under way
  *   LISTED   MANIFEST has its list; the sums in it are being made
@@ -19,7 +19,7 @@
 #include "base/hash.h"
 #include "base/reterr.h"
 #include "cloud/manifest.h"
-#include "cloud/upload_table.h"
+#include "cloud/upload_journal.h"
 
 struct upload_plan;
 
@@ -47,15 +47,26 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 bool upload_has_news(const struct upload_plan *plan, const struct upload_segment *segment);
 /* -ENOMEM; -E2BIG the segments that change are too many for the lists that a restore reads. */
 MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
-/* Makes text and record of the draft. */
-MUST_CHECK int upload_draft_print(struct upload_plan *plan);
-/* Takes the draft from a text of the journal. */
-MUST_CHECK int upload_draft_parse(struct upload_plan *plan, struct reterr *err);
-/* The manifest is there: notes what it says, and makes the record. */
-MUST_CHECK int upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms);
-void upload_draft_done(struct upload_plan *plan);
+void upload_draft_summed(struct upload_draft *draft);
+/* Makes the text, and RECORD for the journal. */
+MUST_CHECK int upload_draft_print(struct upload_draft *draft, struct buf *record);
+void upload_draft_saved(struct upload_draft *draft);
+/* The journal has TEXT as manifest N. If it still counts when all records are loaded, it is parsed. */
+MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
+MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);
+/* The manifest is there: the chain ends with it, and the table notes what it says. */
+void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms);
+void upload_draft_done(struct upload_draft *draft);
 
-/* Its number; 0: there is none. */
-uint64_t upload_newest_run(const struct upload_plan *plan);
+/* The journal has CHAIN. A draft that it includes is over. */
+void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain);
+/* The table is complete. The chain goes on behind READ, which is from the place; NULL: as it was loaded. */
+void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read);
+/* Nothing is known of the place any more: there is no manifest, and no draft. */
+void upload_chain_forget(struct upload_plan *plan);
+/* A repair has found that the place ends with manifest N. */
+void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash);
+/* A repair has found that readers cannot rely on the lists so far: the next manifest has a full one. */
+void upload_chain_want_full(struct upload_chain *chain);
 
 #endif

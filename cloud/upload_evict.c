@@ -23,20 +23,20 @@ struct look {
 };
 
 /* Room is made before it is needed: who writes waits at DISK_MAX. */
-static uint64_t room_begins(const struct upload_plan *plan)
+static uint64_t room_begins(const struct upload_room *room)
 {
-	return plan->disk_max - plan->disk_max / 8;
+	return room->disk_max - room->disk_max / 8;
 }
 
 /* What is used is asked for once a round: that walks through all segments. */
-void upload_list_parts(struct upload_io *io, struct upload_plan *plan)
+void upload_list_parts(struct upload_io *io, struct upload_room *room)
 {
 	uint64_t used = io->source->ops->disk_used(io->source);
-	plan->room.part_count = 0;
-	if (used > room_begins(plan))
-		plan->room.part_count = io->source->ops->parts(io->source, plan->room.parts,
-							       ARRAY_SIZE(plan->room.parts));
-	plan->room.over = used > plan->disk_max;
+	room->part_count = 0;
+	if (used > room_begins(room))
+		room->part_count =
+			io->source->ops->parts(io->source, room->parts, ARRAY_SIZE(room->parts));
+	room->over = used > room->disk_max;
 }
 
 /* ---- Asking the place ----------------------------------------------------------------------- */
@@ -168,16 +168,16 @@ static void tell_part(const struct source_part *part, int r, const struct reterr
  * it comes again. One that fails is too, and RET_WHY tells of the first. The round ends with a place that does not
  * answer, and with a part that was put again: manifests wait meanwhile.
  */
-static void evict_parts(struct upload_io *io, struct upload_plan *plan, uint64_t used,
+static void evict_parts(struct upload_io *io, struct upload_room *room, uint64_t used,
 			struct reterr *ret_why)
 {
 	struct look look = {.done = false};
 	enum answer answer = ALL_THERE;
-	plan->room.slowly = false;
-	for (size_t i = 0; i < plan->room.part_count && used > room_begins(plan) &&
+	room->slowly = false;
+	for (size_t i = 0; i < room->part_count && used > room_begins(room) &&
 			   answer != DOES_NOT_SAY && answer != PUT_AGAIN;
 	     i++) {
-		const struct source_part *part = &plan->room.parts[i];
+		const struct source_part *part = &room->parts[i];
 		struct reterr why = {0};
 		answer = mutated(MUTATE_EVICT_UNASKED) ? ALL_THERE : ask_for(io, part, &look, &why);
 		int r = answer == ALL_THERE ? io->source->ops->evict(io->source, part, &why)
@@ -187,24 +187,24 @@ static void evict_parts(struct upload_io *io, struct upload_plan *plan, uint64_t
 		else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED)
 			tell_part(part, r, &why, ret_why);
 		if (answer == NOT_THERE || answer == DOES_NOT_SAY)
-			plan->room.slowly = true;
+			room->slowly = true;
 	}
 }
 
-void upload_evict(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret)
 {
 	struct reterr why = {0};
-	evict_parts(io, plan, io->source->ops->disk_used(io->source), &why);
+	evict_parts(io, room, io->source->ops->disk_used(io->source), &why);
 	uint64_t used = io->source->ops->disk_used(io->source);
-	plan->room.over = used > plan->disk_max;
-	plan->room.stuck = why.code != 0;
-	if (plan->room.over)
+	room->over = used > room->disk_max;
+	room->stuck = why.code != 0;
+	if (room->over)
 		(void)reterr_set(
 			&ret->err, -ENOSPC,
 			"the store takes %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
 			"): what could go is gone, the rest is still open or not known to be in "
 			"the cloud%s%.300s",
-			used, plan->disk_max, why.code ? "; " : "", why.text);
-	else if (plan->room.stuck)
+			used, room->disk_max, why.code ? "; " : "", why.text);
+	else if (room->stuck)
 		ret->err = why;
 }

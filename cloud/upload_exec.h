@@ -61,7 +61,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err);
 
 /* upload_evict.c: the parts that may go, if any has to; and giving them up. */
-void upload_list_parts(struct upload_io *io, struct upload_plan *plan);
-void upload_evict(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret);
+void upload_list_parts(struct upload_io *io, struct upload_room *room);
+void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret);
 
 #endif

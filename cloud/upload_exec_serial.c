@@ -142,7 +142,7 @@ static bool continues(struct upload_io *io, const struct upload_plan *plan, uint
 	return r > 0;
 }
 
-static void put_manifest(struct upload_io *io, struct upload_plan *plan,
+static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -346,10 +346,10 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 }
 
 /* Whether this store may go on with the chain that lies there. */
-static int compare_chain(struct upload_io *io, struct upload_plan *plan, bool take_over,
+static int compare_chain(struct upload_io *io, const struct upload_plan *plan, bool take_over,
 			 struct upload_result *ret)
 {
-	struct manifest_chain *chain = &plan->chain_read;
+	const struct manifest_chain *chain = &plan->chain_read;
 	const struct manifest *newest = &chain->newest;
 	/* Members have copies of the owner's bytes, and no clone of them. */
 	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
@@ -499,7 +499,7 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 }
 
 /* Where one cannot be had, the manifest goes without it: bytes that cannot be read are told of later. */
-static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
 {
 	if (!io->buffer)
 		io->buffer = malloc((size_t)io->block_size);
@@ -508,9 +508,9 @@ static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upl
 		ret->local = true;
 		return;
 	}
-	for (size_t i = 0; i < plan->draft.manifest.segment_count; i++) {
-		struct manifest_segment *entry = &plan->draft.manifest.segments[i];
-		if (plan->draft.sum[i])
+	for (size_t i = 0; i < draft->manifest.segment_count; i++) {
+		struct manifest_segment *entry = &draft->manifest.segments[i];
+		if (draft->sum[i])
 			entry->summed = upload_sum(io->source, &entry->uuid, entry->length,
 						   io->buffer, (size_t)io->block_size, &entry->sum,
 						   NULL) == 0;
@@ -519,13 +519,14 @@ static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upl
 
 /* ---- The disk ------------------------------------------------------------------------------- */
 
-static void save(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+static void save(struct upload_io *io, const struct upload_plan *plan, struct upload_result *ret)
 {
 	if (mutated(MUTATE_MANIFEST_NOT_SAVED) && plan->journal.saving == SAVING_DRAFT)
 		return;
 	if (mutated(MUTATE_DELTA_NOT_SAVED) && plan->journal.saving == SAVING_INTENTS)
 		return;
-	ret->r = upload_append_journal(io->source, plan, &ret->err);
+	ret->r = io->source->ops->journal_append(io->source, plan->journal.record.data,
+						 plan->journal.record.size, &ret->err);
 	ret->local = ret->r < 0;
 }
 
@@ -553,7 +554,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		upload_check_owner(io, plan, step->claiming, ret);
 		break;
 	case UPLOAD_SUM:
-		make_sums(io, plan, ret);
+		make_sums(io, &plan->draft, ret);
 		break;
 	case UPLOAD_MANIFEST:
 		put_manifest(io, plan, step, ret);
@@ -562,10 +563,10 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		find_old(io, step, ret);
 		break;
 	case UPLOAD_PARTS:
-		upload_list_parts(io, plan);
+		upload_list_parts(io, &plan->room);
 		break;
 	case UPLOAD_EVICT:
-		upload_evict(io, plan, ret);
+		upload_evict(io, &plan->room, ret);
 		break;
 	default:
 		invariant(false);

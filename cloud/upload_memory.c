@@ -30,11 +30,9 @@ static int load_chain(void *arg, const struct upload_chain *chain)
 				  "the uploader's journal is of blocks of %" PRIu64
 				  " bytes, not %" PRIu64,
 				  chain->block_size, plan->table.block_size);
-	plan->chain = *chain;
-	plan->phase = PHASE_VERIFY;
+	upload_chain_loaded(plan, chain);
+	plan->journal.has_chain = true;
 	plan->journal.gap = false;
-	if (chain->n >= plan->draft.manifest.n)
-		plan->draft.state = DRAFT_NONE;
 	return 0;
 }
 
@@ -51,12 +49,7 @@ static int load_segment(void *arg, const struct upload_segment *segment)
 static int load_manifest(void *arg, uint64_t n, struct slice text)
 {
 	struct load *load = arg;
-	struct buf *buf = &load->plan->draft.text;
-	buf->max = MANIFEST_SIZE_MAX;
-	buf_clear(buf);
-	load->plan->draft.manifest.n = n;
-	load->plan->draft.state = DRAFT_SAVED;
-	return buf_append(buf, text.data, text.size);
+	return upload_draft_loaded(&load->plan->draft, n, text);
 }
 
 /* At a place that this store does not upload to any more, or never should have: who is here now is to be seen. */
@@ -75,9 +68,8 @@ static int load_fenced(void *arg, struct slice why, const struct hash *place)
 		plan->journal.compact = true; /* without it */
 		return 0;
 	}
-	plan->journal.fenced = true;
 	int length = why.size < RETERR_TEXT_SIZE ? (int)why.size : RETERR_TEXT_SIZE - 1;
-	(void)reterr_set(&plan->trouble.error, -EROFS, "%.*s", length, (const char *)why.data);
+	(void)reterr_set(&plan->journal.fence, -EROFS, "%.*s", length, (const char *)why.data);
 	return 0;
 }
 
@@ -107,45 +99,6 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 	return r;
 }
 
-/* Whether the manifests that the journal knows of are this store's own: it has had its turn. */
-static bool has_owned(const struct upload_plan *plan)
-{
-	return plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store);
-}
-
-/* What the journal says of another owner holds, until this store takes over from him. */
-static void judge_fence(struct upload_plan *plan)
-{
-	if (has_owned(plan) && !plan->take_back && !upload_is_member(plan))
-		plan->take_over = false;
-	if (!plan->journal.fenced || plan->take_over || upload_is_member(plan)) {
-		plan->trouble.error = (struct reterr){.code = 0};
-		return;
-	}
-	plan->trouble.state = UPLOADER_FENCED;
-	plan->trouble.news = true;
-}
-
-static void count_since_run(struct upload_plan *plan)
-{
-	const uint64_t run = upload_newest_run(plan);
-	plan->since_run = 0;
-	for (size_t i = 0; i < plan->table.count; i++)
-		plan->since_run += plan->table.segments[i].listed_n > run;
-}
-
-/* Of those that were removed: how many are still in the place. */
-static void count_gone(struct upload_plan *plan)
-{
-	for (size_t i = 0; i < plan->table.count; i++) {
-		struct upload_segment *s = &plan->table.segments[i];
-		const enum upload_gone gone = s->gone;
-		s->gone = GONE_NOT;
-		upload_set_gone(plan, s, gone);
-	}
-	upload_forget_gone(plan);
-}
-
 /* What was lost here is lost, whatever the place says. The caller gets the table as it was. */
 static int forget_but_lost(struct upload_plan *plan, struct upload_table *ret_old)
 {
@@ -168,18 +121,24 @@ static int forget_but_lost(struct upload_plan *plan, struct upload_table *ret_ol
 	return r;
 }
 
-int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
+int upload_memory_loaded(struct upload_plan *plan, struct reterr *err)
 {
 	struct upload_table *table = &plan->table;
-	judge_fence(plan);
-	plan->journal.newcomer = plan->journal.bytes == 0 && !plan->journal.gap;
+	struct upload_memory *journal = &plan->journal;
+	const bool fenced = journal->fence.code != 0;
+	/* What the journal says of another owner holds, until this store takes over from him. */
+	journal->fence_noted = fenced && !plan->take_over && !upload_is_member(plan);
+	if (journal->fence_noted)
+		upload_stop_for_good(&plan->trouble,
+				     &(struct upload_result){.err = journal->fence});
+	journal->gap = journal->gap && !plan->believe_cut;
+	journal->newcomer = journal->bytes == 0 && !journal->gap;
 	/*
 	 * Nothing is known yet, it is old, or it was another store's chain that was being taken over. (Who takes a place back may
 	 * not know yet that he has lost it. Other members of a cluster may have gone on there.)
 	 */
-	if (plan->phase == PHASE_RECOVER || (plan->journal.fenced && plan->take_over) ||
-	    plan->take_back || upload_is_member(plan) ||
-	    !uuid_equal(&plan->chain.owner, &plan->store) || plan->journal.gap)
+	if (!journal->has_chain || (fenced && plan->take_over) || plan->take_back ||
+	    upload_is_member(plan) || !uuid_equal(&plan->chain.owner, &plan->store) || journal->gap)
 		return forget_but_lost(plan, &plan->remembered);
 	for (size_t i = 0; i < table->count; i++) {
 		struct upload_segment *s = &table->segments[i];
@@ -188,9 +147,10 @@ int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 		s->doubt = s->full + UPLOAD_AHEAD * table->block_size;
 		s->intent_saved = s->intent_tried = s->intent_to > 0;
 	}
-	count_since_run(plan);
-	count_gone(plan);
-	return plan->draft.state >= DRAFT_PRINTED ? upload_draft_parse(plan, err) : 0;
+	upload_chain_resume(plan, NULL);
+	upload_removals_loaded(plan);
+	int r = plan->draft.state >= DRAFT_PRINTED ? upload_draft_parse(&plan->draft, err) : 0;
+	return r < 0 ? r : 1;
 }
 
 /* ---- Saving --------------------------------------------------------------------------------- */
@@ -210,10 +170,11 @@ bool upload_some_due(const struct upload_plan *plan)
 	return false;
 }
 
-int upload_some_prepare(struct upload_plan *plan)
+static int record_some(struct upload_plan *plan)
 {
 	struct upload_table *table = &plan->table;
 	size_t count = 0;
+	plan->journal.losses = plan->source.losses;
 	int r = upload_record_begin(&plan->journal.record);
 	for (size_t i = 0; i < table->active_count && r == 0 && count < SOME_MAX; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
@@ -223,6 +184,52 @@ int upload_some_prepare(struct upload_plan *plan)
 		count++;
 	}
 	return r < 0 ? r : upload_record_end(&plan->journal.record);
+}
+
+static int record_confirmed(struct upload_plan *plan, struct buf *record)
+{
+	const struct upload_chain *chain = &plan->chain;
+	int r = upload_record_begin(record);
+	if (r == 0 && plan->removals.waiting > 0)
+		r = upload_record_newer(record);
+	if (r == 0)
+		r = upload_record_chain(record, chain);
+	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
+		struct upload_segment *s =
+			upload_table_find(&plan->table, &plan->draft.manifest.segments[i].uuid);
+		if (s && s->listed_n == chain->n)
+			r = upload_record_note(record, s);
+	}
+	return r < 0 ? r : upload_record_end(record);
+}
+
+int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving)
+{
+	struct buf *record = &plan->journal.record;
+	int r = saving == SAVING_INTENTS   ? upload_intents_prepare(plan, record)
+		: saving == SAVING_DRAFT   ? upload_draft_print(&plan->draft, record)
+		: saving == SAVING_CONFIRM ? record_confirmed(plan, record)
+					   : record_some(plan);
+	if (r < 0 || (r == 0 && saving == SAVING_INTENTS))
+		return r;
+	plan->journal.saving = saving;
+	return 1;
+}
+
+/*
+ * So that the next start knows it without asking anybody. If that fails, it asks; and so does who has never put anything
+ * anywhere, and was given the place of another store by mistake: he may be given the right one.
+ */
+bool upload_fence_prepare(struct upload_plan *plan)
+{
+	struct upload_memory *journal = &plan->journal;
+	journal->fence_noted = true;
+	if (journal->newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
+		return false;
+	return upload_record_begin(&journal->record) >= 0 &&
+	       upload_record_fenced(&journal->record, plan->trouble.error.text, &plan->place) >=
+		       0 &&
+	       upload_record_end(&journal->record) >= 0;
 }
 
 /* The record, or all of them, is in the journal. */
@@ -238,11 +245,10 @@ void upload_saved(struct upload_plan *plan)
 			s->intent_saved = true;
 	}
 	if (plan->journal.saving == SAVING_DRAFT)
-		plan->draft.state = DRAFT_SAVED;
+		upload_draft_saved(&plan->draft);
 	plan->journal.bytes += plan->journal.record.size;
 	plan->journal.newcomer = false;
 	plan->journal.saving = SAVING_NOTHING;
-	plan->no_transfer = false;
 	buf_clear(&plan->journal.record);
 }
 
@@ -272,20 +278,28 @@ static bool has_gone(const struct upload_table *table)
 	return false;
 }
 
-void upload_records_done(struct upload_plan *plan)
+void upload_records_done(struct upload_memory *journal)
 {
-	for (size_t i = 0; i < plan->journal.record_count; i++)
-		buf_done(&plan->journal.records[i]);
-	free(plan->journal.records);
-	plan->journal.records = NULL;
-	plan->journal.record_count = 0;
+	for (size_t i = 0; i < journal->record_count; i++)
+		buf_done(&journal->records[i]);
+	free(journal->records);
+	journal->records = NULL;
+	journal->record_count = 0;
+}
+
+void upload_compacted(struct upload_plan *plan)
+{
+	plan->journal.compact = false;
+	plan->journal.bytes = 0;
+	upload_records_done(&plan->journal);
+	upload_saved(plan);
 }
 
 int upload_compact_prepare(struct upload_plan *plan)
 {
 	size_t count = plan->table.count / COMPACT_SEGMENTS_MAX + 1, next = 0;
 	int r = 0;
-	upload_records_done(plan); /* of an attempt that found no memory */
+	upload_records_done(&plan->journal); /* of an attempt that found no memory */
 	plan->journal.records = calloc(count, sizeof(*plan->journal.records));
 	if (!plan->journal.records)
 		return -ENOMEM;
@@ -310,20 +324,12 @@ int upload_compact_prepare(struct upload_plan *plan)
 
 void upload_forget_place(struct upload_plan *plan)
 {
-	upload_table_clear(&plan->table);
-	plan->trouble.news = plan->trouble.news || plan->damage.broken > 0;
-	plan->damage.broken = plan->damage.gaps = plan->damage.gaps_left = 0;
-	plan->chain =
-		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
-	plan->since_run = 0;
-	plan->removals = (struct upload_removals){.keep_ms = plan->removals.keep_ms};
-	plan->source.scan.after = 0;
-	plan->source.looked = false;
-	plan->source.changed = true;
-	plan->round.open = false;
-	plan->phase = PHASE_RECOVER;
-	upload_draft_done(plan);
-	plan->draft.manifest.n = 0;
+	upload_table_done(&plan->table);
+	upload_damage_forget(&plan->damage, &plan->trouble);
+	upload_chain_forget(plan);
+	upload_removals_forget(&plan->removals);
+	upload_snapshot_forget(&plan->round, &plan->source);
+	plan->journal.compact = true; /* as soon as the place is known again */
 }
 
 static int learn(struct upload_plan *plan, const struct chain_segment *listed,
@@ -398,21 +404,7 @@ int upload_recovered(struct upload_plan *plan)
 		r = learn_gone(plan, &read->segments[read->count + i]);
 	if (r < 0)
 		return r;
-	struct upload_chain *chain = &plan->chain;
-	if (read->newest.n > 0) {
-		chain->owner = read->newest.owner;
-		chain->n = read->newest.n;
-		chain->hash = read->hash;
-		chain->epoch = read->newest.epoch;
-		chain->root = read->newest.root;
-		chain->run_count = read->run_count;
-		memcpy(chain->runs, read->runs, sizeof(chain->runs));
-	}
-	count_since_run(plan);
-	upload_table_clear(&plan->remembered);
-	plan->place_empty = read->newest.n == 0;
-	plan->recovered = true;
-	plan->journal.compact = true;
-	plan->phase = PHASE_CLAIM;
+	upload_chain_resume(plan, read);
+	upload_table_done(&plan->remembered);
 	return 0;
 }

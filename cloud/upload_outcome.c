@@ -1,6 +1,5 @@
 /* What follows from the result of a step, and from what others have found out. */
 #include <errno.h>
-#include <string.h>
 
 #include "base/invariant.h"
 #include "base/mutation.h"
@@ -16,13 +15,11 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 	if (plan->verify_alone)
 		return;
 	if (result->empty && plan->chain.n > 0) {
-		(void)reterr_set(&plan->trouble.notice, -ENOENT, "%s: all is uploaded anew",
-				 plan->emptiness == EMPTY_IS_MEANT
-					 ? "the empty place was accepted"
-					 : "the place has lost everything");
+		upload_notify(&plan->trouble, -ENOENT, "%s: all is uploaded anew",
+			      plan->emptiness == EMPTY_IS_MEANT ? "the empty place was accepted"
+								: "the place has lost everything");
 		upload_forget_place(plan);
 		plan->place_empty = true;
-		plan->journal.compact = true;
 		plan->phase = PHASE_CLAIM;
 	}
 	plan->verified_ms = now_ms;
@@ -34,11 +31,16 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 {
 	bool claim = plan->draft.manifest.session == plan->session && plan->phase == PHASE_CLAIM;
-	int r = upload_draft_confirmed(plan, now_ms);
+	if (plan->chain.n < plan->draft.manifest.n) {
+		plan->manifests++;
+		plan->verified_ms = now_ms;
+		plan->owner_fresh = false;
+	}
+	upload_draft_confirmed(plan, now_ms);
+	int r = upload_save_prepare(plan, SAVING_CONFIRM); /* without memory it is made again */
 	if (r < 0)
 		return r;
-	upload_draft_done(plan);
-	plan->journal.saving = SAVING_CONFIRM;
+	upload_draft_done(&plan->draft);
 	plan->no_transfer = false;
 	if (claim)
 		plan->phase = PHASE_RUN;
@@ -61,24 +63,27 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 	switch ((int)step->kind) {
 	case UPLOAD_SCAN:
 		r = upload_scan_take(plan, now_ms);
-		/* What was not taken over is not known: nobody may be told that all is in the place. */
 		if (r < 0)
-			plan->source.changed = true;
+			upload_scan_failed(&plan->source);
 		plan->no_transfer = false;
 		break;
 	case UPLOAD_SAVE:
 		upload_saved(plan);
+		plan->no_transfer = false;
 		break;
 	case UPLOAD_COMPACT:
-		plan->journal.compact = false;
-		plan->journal.bytes = 0;
-		upload_records_done(plan);
-		upload_saved(plan);
+		upload_compacted(plan);
+		plan->no_transfer = false;
 		break;
 	case UPLOAD_RECOVER:
 		r = upload_recovered(plan);
 		plan->verified_ms = now_ms;
 		plan->look = false;
+		if (r < 0)
+			break;
+		plan->place_empty = plan->chain.n == 0;
+		plan->recovered = true;
+		plan->phase = PHASE_CLAIM;
 		break;
 	case UPLOAD_VERIFY:
 		verified_now(plan, now_ms, result);
@@ -87,20 +92,21 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		plan->owner_fresh = plan->owner_mine = true;
 		break;
 	case UPLOAD_SUM:
-		plan->draft.state = DRAFT_SUMMED;
+		upload_draft_summed(&plan->draft);
 		break;
 	case UPLOAD_MANIFEST:
 		r = manifest_there(plan, now_ms);
 		break;
 	case UPLOAD_AGE:
 		upload_age_told(plan, now_ms, result);
+		plan->no_transfer = false;
 		break;
 	case UPLOAD_PARTS:
 		upload_room_listed(&plan->room, &plan->table, place_is_away(plan), now_ms);
 		break;
 	case UPLOAD_EVICT:
 		if (upload_room_given(&plan->room, now_ms))
-			plan->trouble.notice = result->err;
+			upload_notify(&plan->trouble, result->err.code, "%s", result->err.text);
 		break;
 	default:
 		invariant(false);
@@ -112,9 +118,9 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 static void serial_failed(struct upload_plan *plan, const struct upload_step *step)
 {
 	if (step->kind == UPLOAD_SCAN)
-		plan->source.changed = true;
+		upload_scan_failed(&plan->source);
 	if (step->kind == UPLOAD_COMPACT)
-		upload_records_done(plan);
+		upload_records_done(&plan->journal);
 	if (step->kind == UPLOAD_PARTS || step->kind == UPLOAD_EVICT)
 		upload_room_failed(&plan->room);
 }
@@ -160,7 +166,8 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 		s->trash_sent = UPLOAD_NONE;
 		s->unsaved = true;
 	}
-	upload_note_progress(plan, s);
+	upload_note_progress(&plan->round, s);
+	plan->no_transfer = false;
 }
 
 /* What is here cannot be read: the others go on without it. */
@@ -173,27 +180,8 @@ static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct up
 	}
 	if (s->lost && s->lost_at > 0)
 		return;
-	plan->damage.broken += !s->broken;
-	s->broken = true;
-	s->broken_until_ms = now_ms + UPLOAD_PROBE_MS;
-	upload_snapshot_without(plan, s);
-	if (plan->damage.broken_why.code != result->err.code ||
-	    strcmp(plan->damage.broken_why.text, result->err.text) != 0)
-		plan->trouble.notice = result->err;
-	plan->damage.broken_why = result->err;
-}
-
-/* Superfluous deltas cost space, and nothing else: uploading goes on. */
-static void deletion_refused(struct upload_plan *plan, uint64_t now_ms,
-			     const struct upload_result *result)
-{
-	if (plan->removals.deltas_after_ms == 0)
-		(void)reterr_set(
-			&plan->trouble.notice, result->r,
-			"superfluous deltas stay in the place, which refuses to delete: %.300s",
-			result->err.text);
-	plan->removals.deltas_stay = true;
-	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
+	upload_note_broken(&plan->damage, &plan->trouble, s, now_ms, &result->err);
+	upload_snapshot_without(&plan->round, s);
 }
 
 /* Counts that the place did not give bytes of S that it alone has. Whether to go on without S. */
@@ -229,12 +217,11 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 	} else if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
 		upload_stop_for_good(&plan->trouble, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
-		deletion_refused(plan, now_ms, result);
-	else if (step->kind == UPLOAD_MEND && result->local && result->r != -ENOMEM) {
-		upload_set_gaps(&plan->damage, s, GAPS_LEFT);
-		plan->damage.gaps_why = plan->trouble.notice = result->err;
-	} else if (s && result->r != -ENOMEM &&
-		   (result->local || (result->afar && gives_up(plan, now_ms, s))))
+		upload_deltas_refused(plan, now_ms, result);
+	else if (step->kind == UPLOAD_MEND && result->local && result->r != -ENOMEM)
+		upload_note_gaps_left(&plan->damage, &plan->trouble, s, &result->err);
+	else if (s && result->r != -ENOMEM &&
+		 (result->local || (result->afar && gives_up(plan, now_ms, s))))
 		transfer_broken(plan, now_ms, s, result);
 	else if (plan->trouble.state != UPLOADER_FENCED)
 		try_later(plan, now_ms, result);
@@ -265,6 +252,8 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 {
 	if (step->kind == UPLOAD_REMOVE) {
 		plan->transfers_out--;
+		plan->no_transfer = false;
+		plan->look = plan->look || told->r == -ESTALE; /* a newer manifest is there */
 		upload_removal_done(plan, now_ms, step, told);
 		return;
 	}
@@ -308,11 +297,15 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 
 int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
 {
-	if (!upload_in_trouble(&plan->trouble) || plan->trouble.error.code != -ENOMEDIUM)
-		return -ENOENT;
-	plan->emptiness = EMPTY_IS_MEANT;
-	plan->trouble.retry_ms = now_ms > 0 ? now_ms : 1;
-	return 0;
+	int r = upload_retry_empty(&plan->trouble, now_ms);
+	if (r == 0)
+		plan->emptiness = EMPTY_IS_MEANT;
+	return r;
+}
+
+void upload_plan_doubt(struct upload_plan *plan)
+{
+	plan->look = true;
 }
 
 int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment)

@@ -53,7 +53,7 @@ static void refuse(const struct manifest *owner, struct upload_result *ret)
 		uuid_format(&owner->owner, uuid), owner->host);
 }
 
-void upload_check_owner(struct upload_io *io, struct upload_plan *plan, bool claiming,
+void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
 			struct upload_result *ret)
 {
 	struct manifest owner;

@@ -10,7 +10,7 @@
 #include "cloud/upload_exec.h"
 
 /* CLAIMING: an older session of this store, or with take_over any owner, gives way to this one. */
-void upload_check_owner(struct upload_io *io, struct upload_plan *plan, bool claiming,
+void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
 			struct upload_result *ret);
 
 #endif

@@ -14,30 +14,29 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.place = options->place,
 		.interval_ms = options->interval_ms,
 		.session = options->session,
-		.disk_max = options->disk_max,
+		.room.disk_max = options->disk_max,
 		.removals.keep_ms = options->keep_ms,
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,
 		.member = options->member,
-		.conditional = true,
+		.conditional = options->conditional,
+		.believe_cut = options->believe_cut,
 		.emptiness = options->anonymous ||
 					     (options->member.majority && !options->member.alone)
 				     ? EMPTY_IS_ASKED
 				     : EMPTY_IS_LOST,
 		.look = true,
 		.source.changed = true,
+		.draft.text.max = MANIFEST_SIZE_MAX,
+		.chain = {.owner = options->store, .block_size = options->block_size},
 	};
-	if (!options->conditional) {
-		plan->conditional = false;
+	if (!plan->conditional)
 		upload_note_weak(&plan->trouble);
-	}
 	const char *host = options->host ? options->host : "?";
 	for (size_t i = 0; i < MANIFEST_HOST_MAX && host[i] != '\0'; i++)
 		plan->host[i] = host[i] > 32 && host[i] < 127 ? host[i] : '?';
 	upload_table_init(&plan->table, options->block_size);
 	upload_table_init(&plan->remembered, options->block_size);
-	plan->chain.owner = options->store;
-	plan->chain.block_size = options->block_size;
 	plan->source.scan.capacity = 16;
 	plan->source.scan.segments =
 		calloc(plan->source.scan.capacity, sizeof(*plan->source.scan.segments));
@@ -50,11 +49,22 @@ void upload_plan_done(struct upload_plan *plan)
 	upload_table_done(&plan->remembered);
 	free(plan->source.scan.segments);
 	free(plan->source.scan.seen);
-	upload_draft_done(plan);
+	upload_draft_done(&plan->draft);
 	buf_done(&plan->draft.text);
 	buf_done(&plan->journal.record);
-	upload_records_done(plan);
+	upload_records_done(&plan->journal);
 	upload_read_done(plan);
+}
+
+int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
+{
+	/* If the manifests that the journal knows of are this store's own, it has had its turn. */
+	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back &&
+	    !upload_is_member(plan))
+		plan->take_over = false;
+	int r = upload_memory_loaded(plan, err);
+	plan->phase = r > 0 ? PHASE_VERIFY : PHASE_RECOVER;
+	return r < 0 ? r : 0;
 }
 
 /* While there is trouble, one step at a time speaks to the place. */
@@ -87,12 +97,10 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 	return true;
 }
 
-static bool save(struct upload_plan *plan, uint64_t now_ms, int prepared, enum upload_saving saving,
+static bool save(struct upload_plan *plan, uint64_t now_ms, enum upload_saving saving,
 		 struct upload_step *ret)
 {
-	if (prepared >= 0)
-		plan->journal.saving = saving;
-	return out(plan, now_ms, prepared, UPLOAD_SAVE, ret);
+	return out(plan, now_ms, upload_save_prepare(plan, saving), UPLOAD_SAVE, ret);
 }
 
 static bool verified(const struct upload_plan *plan, uint64_t now_ms)
@@ -117,7 +125,7 @@ static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step
 static bool put_manifest(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (plan->draft.state != DRAFT_SAVED)
-		return save(plan, now_ms, 0, SAVING_DRAFT, ret);
+		return save(plan, now_ms, SAVING_DRAFT, ret);
 	if (!out(plan, now_ms, 0, UPLOAD_MANIFEST, ret))
 		return false;
 	ret->n = plan->draft.manifest.n;
@@ -143,24 +151,22 @@ static bool nothing_to_say(const struct upload_plan *plan)
 
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (upload_tick_due(plan, now_ms)) {
-		plan->source.after_ms = now_ms;
+	if (upload_tick_due(plan, now_ms))
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
-	}
 	if (upload_aim_due(plan, now_ms))
 		upload_aim(plan);
 	if (plan->round.open && plan->round.intents) {
-		int r = upload_intents_prepare(plan);
+		int r = upload_save_prepare(plan, SAVING_INTENTS);
 		if (r != 0)
-			return save(plan, now_ms, r, SAVING_INTENTS, ret);
+			return out(plan, now_ms, r, UPLOAD_SAVE, ret);
 	}
 	if (upload_manifest_due(plan, now_ms)) {
 		if (!nothing_to_say(plan))
 			return draft(plan, now_ms, false, ret);
-		upload_snapshot_close(plan);
+		upload_snapshot_close(&plan->round);
 	}
 	if (upload_some_due(plan))
-		return save(plan, now_ms, upload_some_prepare(plan), SAVING_SOME, ret);
+		return save(plan, now_ms, SAVING_SOME, ret);
 	if (!upload_age_due(plan, now_ms) || !out(plan, now_ms, 0, UPLOAD_AGE, ret))
 		return false;
 	upload_age_ask(plan, now_ms, ret);
@@ -175,8 +181,8 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 		ret->claiming = plan->take_over;
 		return done;
 	}
-	bool work = plan->draft.state >= DRAFT_PRINTED || plan->draft.state == DRAFT_SUMMED ||
-		    upload_dirty(plan) || plan->look || upload_removals_due(plan, now_ms);
+	bool work = plan->draft.state >= DRAFT_SUMMED || upload_dirty(plan) || plan->look ||
+		    upload_removals_due(plan, now_ms);
 	bool begins = plan->phase == PHASE_VERIFY || !verified(plan, now_ms) || plan->look;
 	if (begins && work)
 		return (!plan->verify_alone || plan->transfers_out == 0) &&
@@ -184,9 +190,7 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	if (begins && plan->phase == PHASE_RUN)
 		return next_run(plan, now_ms, ret);
 	if (!work && plan->phase != PHASE_RUN) {
-		/* All that was there when this was last looked at is in the place. */
-		if (!plan->source.changed)
-			plan->round.closed = plan->round.ended = plan->source.scans;
+		upload_snapshot_needless(&plan->round, &plan->source);
 		return false;
 	}
 	if (!plan->conditional && !plan->owner_fresh && work) {
@@ -194,30 +198,11 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 		ret->claiming = !plan->owner_mine;
 		return done;
 	}
-	if (plan->draft.state >= DRAFT_PRINTED)
+	if (plan->draft.state >= DRAFT_SUMMED)
 		return put_manifest(plan, now_ms, ret);
-	if (plan->draft.state == DRAFT_SUMMED)
-		return save(plan, now_ms, upload_draft_print(plan), SAVING_DRAFT, ret);
 	if (plan->phase == PHASE_CLAIM)
 		return draft(plan, now_ms, true, ret);
 	return next_run(plan, now_ms, ret);
-}
-
-/*
- * So that the next start knows it without asking anybody. If that fails, it asks; and so does who has never put anything
- * anywhere, and was given the place of another store by mistake: he may be given the right one.
- */
-static bool save_fence(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
-{
-	plan->trouble.unsaved = false;
-	if (plan->journal.newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
-		return false;
-	if (upload_record_begin(&plan->journal.record) < 0 ||
-	    upload_record_fenced(&plan->journal.record, plan->trouble.error.text, &plan->place) <
-		    0 ||
-	    upload_record_end(&plan->journal.record) < 0)
-		return false;
-	return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
 }
 
 /* False: not yet. Transfers that are out name their segments by the table that is forgotten. */
@@ -226,6 +211,7 @@ static bool begin_anew(struct upload_plan *plan)
 	if (plan->transfers_out > 0 || plan->journal.saving != SAVING_NOTHING)
 		return false;
 	upload_forget_place(plan);
+	plan->phase = PHASE_RECOVER;
 	plan->overtaken = plan->owner_fresh = plan->owner_mine = false;
 	return true;
 }
@@ -235,7 +221,8 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 	if (plan->serial_out)
 		return false;
 	if (plan->trouble.state == UPLOADER_FENCED)
-		return plan->trouble.unsaved && save_fence(plan, now_ms, ret);
+		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
+		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
 	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->trouble.retry_ms)
 		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
 	if (plan->overtaken && !begin_anew(plan))
@@ -244,19 +231,17 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 		return out(plan, now_ms, 0, UPLOAD_EVICT, ret);
 	if (plan->source.changed && now_ms >= plan->source.after_ms)
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
-	if (plan->journal.lost_unsaved && plan->phase != PHASE_RECOVER &&
-	    now_ms >= plan->trouble.retry_ms) {
-		plan->journal.lost_unsaved = false;
-		return save(plan, now_ms, upload_some_prepare(plan), SAVING_SOME, ret);
-	}
+	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
+	    now_ms >= plan->trouble.retry_ms)
+		return save(plan, now_ms, SAVING_SOME, ret);
 	/* Only what this session knows to be in the place may go. */
 	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN &&
 	    now_ms >= plan->room.after_ms)
 		return out(plan, now_ms, 0, UPLOAD_PARTS, ret);
 	if (!may_speak(plan, now_ms))
 		return false;
-	if (plan->draft.state < DRAFT_PRINTED && plan->draft.state != DRAFT_SUMMED &&
-	    plan->phase != PHASE_RECOVER && upload_compact_due(plan))
+	if (plan->draft.state < DRAFT_SUMMED && plan->phase != PHASE_RECOVER &&
+	    upload_compact_due(plan))
 		return out(plan, now_ms, upload_compact_prepare(plan), UPLOAD_COMPACT, ret);
 	/* Nothing is known of the source yet. */
 	if (plan->source.scans == 0 && plan->phase != PHASE_RECOVER)

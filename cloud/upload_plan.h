@@ -69,8 +69,8 @@ struct upload_plan {
 	struct uuid store;
 	struct hash place;
 	char host[MANIFEST_HOST_MAX + 1];
-	uint64_t interval_ms, session, disk_max;
-	bool take_over, take_back, conditional;
+	uint64_t interval_ms, session;
+	bool take_over, take_back, conditional, believe_cut;
 	struct uploader_member member;
 
 	/* The session. */
@@ -125,7 +125,8 @@ struct upload_plan_options {
 	 * mounts. TAKE_BACK does that as well.
 	 */
 	bool take_over, take_back, conditional;
-	bool anonymous; /* the place: see struct block_store_status */
+	bool believe_cut; /* a journal that a repair has cut counts as far as it goes */
+	bool anonymous;   /* the place: see struct block_store_status */
 	struct uploader_member member;
 };
 
@@ -150,6 +151,9 @@ MUST_CHECK int upload_plan_loaded(struct upload_plan *plan, struct reterr *err);
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
 /* The number of a snapshot that has all that is durable now; done when plan->round.closed reaches it. */
 uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
+
+/* What was put may be gone: the place is looked at, even if there is nothing to put. */
+void upload_plan_doubt(struct upload_plan *plan);
 
 /* An empty place is to be filled. -ENOENT: nobody has asked whether it is. */
 MUST_CHECK int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);

@@ -59,6 +59,22 @@ void upload_forget_gone(struct upload_plan *plan)
 			upload_table_forget(&plan->table, &plan->table.segments[i]);
 }
 
+void upload_removals_loaded(struct upload_plan *plan)
+{
+	for (size_t i = 0; i < plan->table.count; i++) {
+		struct upload_segment *s = &plan->table.segments[i];
+		const enum upload_gone gone = s->gone;
+		s->gone = GONE_NOT;
+		upload_set_gone(plan, s, gone);
+	}
+	upload_forget_gone(plan);
+}
+
+void upload_removals_forget(struct upload_removals *removals)
+{
+	*removals = (struct upload_removals){.keep_ms = removals->keep_ms};
+}
+
 /* ---- When ----------------------------------------------------------------------------------- */
 
 /* Manifests before the last full list are left, or may be. */
@@ -145,7 +161,6 @@ void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upl
 		if (s->gone == GONE_LISTED && s->listed_n <= removals->old_n)
 			upload_set_gone(plan, s, GONE_DUE);
 	}
-	plan->no_transfer = false;
 }
 
 /* ---- Removing ------------------------------------------------------------------------------- */
@@ -180,13 +195,11 @@ static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 	struct upload_removals *removals = &plan->removals;
 	const bool refused = result->r == -EACCES;
 	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
-	if (result->r == -ESTALE)
-		plan->look = true;
 	if (refused && !removals->told)
-		(void)reterr_set(&plan->trouble.notice, result->r,
-				 "what was removed here stays in the place, which refuses to "
-				 "delete: %.300s",
-				 result->err.text);
+		upload_notify(&plan->trouble, result->r,
+			      "what was removed here stays in the place, which refuses to "
+			      "delete: %.300s",
+			      result->err.text);
 	removals->told |= refused;
 }
 
@@ -195,10 +208,9 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 	if (!result->versions || plan->removals.told)
 		return;
 	plan->removals.told = true;
-	(void)reterr_set(
-		&plan->trouble.notice, -EOPNOTSUPP,
-		"the bucket keeps old versions of what is deleted there: it shrinks only if "
-		"a lifecycle rule of the bucket removes noncurrent versions");
+	upload_notify(&plan->trouble, -EOPNOTSUPP,
+		      "the bucket keeps old versions of what is deleted there: it shrinks only if "
+		      "a lifecycle rule of the bucket removes noncurrent versions");
 }
 
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
@@ -211,7 +223,6 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 	removals->out = false;
 	if (s)
 		s->removal_sent = false;
-	plan->no_transfer = false;
 	if (result->r < 0) {
 		removal_failed(plan, now_ms, result);
 		return;
@@ -226,4 +237,22 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 		s->unsaved = true;
 		upload_table_wake(&plan->table, s);
 	}
+}
+
+void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_result *result)
+{
+	if (plan->removals.deltas_after_ms == 0)
+		upload_notify(
+			&plan->trouble, result->r,
+			"superfluous deltas stay in the place, which refuses to delete: %.300s",
+			result->err.text);
+	plan->removals.deltas_stay = true;
+	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
+}
+
+void upload_removals_scanned(struct upload_removals *removals, uint64_t now_ms)
+{
+	if (now_ms >= removals->deltas_after_ms)
+		removals->deltas_stay = false;
 }

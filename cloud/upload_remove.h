@@ -57,6 +57,10 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 bool upload_goes(const struct upload_plan *plan, const struct upload_segment *segment);
 /* Takes those out of the table that no reader hears of any more. */
 void upload_forget_gone(struct upload_plan *plan);
+/* The table was loaded from the journal: counts the removed segments that are still in the place. */
+void upload_removals_loaded(struct upload_plan *plan);
+/* The table was cleared. */
+void upload_removals_forget(struct upload_removals *removals);
 /* A manifest was confirmed. WAITED: something had waited for its removal before. */
 void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool waited);
 
@@ -76,5 +80,11 @@ void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upl
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
 			 const struct upload_result *result);
+
+/* The place refuses to delete superfluous deltas. They cost space, and nothing else: uploading goes on. */
+void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_result *result);
+/* A scan was taken over: if that refusal was long ago, the place is asked again. */
+void upload_removals_scanned(struct upload_removals *removals, uint64_t now_ms);
 
 #endif

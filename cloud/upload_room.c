@@ -6,7 +6,7 @@ void upload_room_wanted(struct upload_room *room)
 {
 	if (room->state == ROOM_GIVE)
 		room->again = true;
-	else
+	else if (room->disk_max > 0)
 		room->state = ROOM_LOOK;
 }
 

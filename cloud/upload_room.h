@@ -26,6 +26,7 @@ enum {
 enum upload_room_state { ROOM_ENOUGH, ROOM_LOOK, ROOM_GIVE };
 
 struct upload_room {
+	uint64_t disk_max; /* 0: there is no limit, and the state stays ENOUGH */
 	enum upload_room_state state;
 	bool again; /* of GIVE: LOOK follows */
 	uint64_t after_ms;

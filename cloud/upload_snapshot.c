@@ -22,11 +22,22 @@ uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms)
 	return plan->round.wanted;
 }
 
+void upload_scan_failed(struct upload_source *source)
+{
+	source->changed = true;
+}
+
+void upload_scan_pause(struct upload_source *source, uint64_t until_ms)
+{
+	source->after_ms = until_ms;
+}
+
 /* The segments that are asked for one by one; the source appends those that are new. */
 int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_scan *scan = &plan->source.scan;
 	const struct upload_table *table = &plan->table;
+	plan->source.after_ms = now_ms;
 	/* What the journal knows may have been removed before this session. */
 	scan->all = plan->source.ask_all || !plan->source.looked;
 	const size_t asked = scan->all ? table->count : table->active_count;
@@ -76,7 +87,7 @@ void upload_note_away(struct upload_plan *plan, struct upload_segment *s)
 	s->here = false;
 	s->intent_to = s->intent_sent ? s->intent_to : 0;
 	s->target = s->goal = 0;
-	upload_note_progress(plan, s);
+	upload_note_progress(&plan->round, s);
 	upload_note_mended(&plan->damage, &plan->trouble, s);
 	upload_set_gaps(&plan->damage, s, GAPS_UNKNOWN);
 }
@@ -138,10 +149,10 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (r < 0)
 		return r;
 	upload_segment_see(s, seen, now_ms);
-	plan->journal.lost_unsaved = plan->journal.lost_unsaved || (s->lost && s->unsaved);
+	plan->source.losses += s->lost && s->unsaved;
 	if (s->lost && s->lost_at > 0) {
 		upload_note_lost(&plan->damage, &plan->trouble, s);
-		upload_snapshot_without(plan, s);
+		upload_snapshot_without(&plan->round, s);
 	}
 	upload_table_wake(&plan->table, s);
 	return 0;
@@ -194,7 +205,7 @@ static void open_snapshot(struct upload_plan *plan, uint64_t now_ms)
 		s->pending = s->here && upload_progress(s) < s->goal;
 		plan->round.left += s->pending;
 		if (s->broken)
-			upload_snapshot_without(plan, s);
+			upload_snapshot_without(&plan->round, s);
 	}
 }
 
@@ -221,10 +232,8 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 		upload_plan_changed(plan, now_ms);
 	plan->source.looked = true;
 	upload_table_settle(&plan->table);
-	if (plan->disk_max > 0)
-		upload_room_wanted(&plan->room);
-	if (now_ms >= plan->removals.deltas_after_ms)
-		plan->removals.deltas_stay = false;
+	upload_room_wanted(&plan->room);
+	upload_removals_scanned(&plan->removals, now_ms);
 	if (upload_tick_due(plan, now_ms))
 		open_snapshot(plan, now_ms);
 	return 0;
@@ -265,52 +274,75 @@ bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms)
 	       upload_dirty(plan);
 }
 
-void upload_note_progress(struct upload_plan *plan, struct upload_segment *s)
+void upload_note_progress(struct upload_round *round, struct upload_segment *s)
 {
 	if (s->pending && upload_progress(s) >= s->goal) {
 		s->pending = false;
-		invariant(plan->round.left > 0);
-		plan->round.left--;
+		invariant(round->left > 0);
+		round->left--;
 	}
-	plan->round.intents = plan->round.open;
-	plan->no_transfer = false;
+	round->intents = round->open;
 }
 
-void upload_snapshot_without(struct upload_plan *plan, struct upload_segment *s)
+void upload_snapshot_without(struct upload_round *round, struct upload_segment *s)
 {
 	if (!s->pending)
 		return;
 	s->pending = false;
-	plan->round.left--;
-	plan->round.lacks = true;
+	round->left--;
+	round->lacks = true;
 }
 
-void upload_snapshot_close(struct upload_plan *plan)
+void upload_snapshot_close(struct upload_round *round)
 {
-	plan->round.open = false;
-	plan->round.ended = plan->round.scan;
-	if (!plan->round.lacks)
-		plan->round.closed = plan->round.scan;
+	round->open = false;
+	round->ended = round->scan;
+	if (!round->lacks)
+		round->closed = round->scan;
 }
 
-int upload_intents_prepare(struct upload_plan *plan)
+void upload_snapshot_listed(struct upload_plan *plan, bool closes)
+{
+	if (plan->source.root.seq <= plan->chain.root.seq)
+		plan->source.root_behind_ms = 0;
+	else if (closes)
+		plan->source.root_behind_ms = plan->round.began_ms;
+	if (closes)
+		upload_snapshot_close(&plan->round);
+}
+
+void upload_snapshot_needless(struct upload_round *round, const struct upload_source *source)
+{
+	if (!source->changed)
+		round->closed = round->ended = source->scans;
+}
+
+void upload_snapshot_forget(struct upload_round *round, struct upload_source *source)
+{
+	source->scan.after = 0;
+	source->looked = false;
+	source->changed = true;
+	round->open = false;
+}
+
+int upload_intents_prepare(struct upload_plan *plan, struct buf *record)
 {
 	struct upload_table *table = &plan->table;
 	size_t count = 0;
-	int r = upload_record_begin(&plan->journal.record);
+	int r = upload_record_begin(record);
 	plan->round.intents = false;
 	for (size_t i = 0; i < table->active_count && r == 0; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
 		if (!upload_intend(table, s) && (s->intent_to == 0 || s->intent_saved))
 			continue;
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(record, s);
 		if (++count == UPLOAD_INTENTS_MAX) {
 			plan->round.intents = true;
 			break;
 		}
 	}
 	if (r == 0 && count > 0)
-		r = upload_record_end(&plan->journal.record);
+		r = upload_record_end(record);
 	if (r < 0)
 		plan->round.intents = true;
 	return r < 0 ? r : count > 0;

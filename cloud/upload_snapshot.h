@@ -16,6 +16,7 @@
 #include "base/attr.h"
 #include "cloud/upload_table.h"
 
+struct buf;
 struct upload_plan;
 
 enum { UPLOAD_INTENTS_MAX = 4096 /* deltas in one record */ };
@@ -48,6 +49,7 @@ struct upload_source {
 	struct upload_scan scan;
 	uint64_t removals_seen;  /* after so many, all that are known were asked for */
 	bool ask_all;            /* that has to be done again */
+	uint64_t losses;         /* how often a scan has met a loss that the journal did not know */
 	struct source_root root; /* the newest known */
 	uint64_t root_behind_ms; /* since when it is newer than the chain's; 0: it is not */
 };
@@ -72,10 +74,22 @@ bool upload_dirty(const struct upload_plan *plan);
 bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_take(struct upload_plan *plan, uint64_t now_ms);
-void upload_note_progress(struct upload_plan *plan, struct upload_segment *segment);
+/* What a scan did not bring is not known: nobody may be told that all is in the place before the next one. */
+void upload_scan_failed(struct upload_source *source);
+/* No scan begins before UNTIL_MS, unless a round is due. */
+void upload_scan_pause(struct upload_source *source, uint64_t until_ms);
+
+/* A transfer of SEGMENT has succeeded, or its goal has changed. */
+void upload_note_progress(struct upload_round *round, struct upload_segment *segment);
 /* SEGMENT cannot get there: others do not wait for it, but the root, which may rely on it, stays here. */
-void upload_snapshot_without(struct upload_plan *plan, struct upload_segment *segment);
-void upload_snapshot_close(struct upload_plan *plan);
+void upload_snapshot_without(struct upload_round *round, struct upload_segment *segment);
+void upload_snapshot_close(struct upload_round *round);
+/* The chain has a new manifest. CLOSES: that completes the round. */
+void upload_snapshot_listed(struct upload_plan *plan, bool closes);
+/* All that the last scan saw is in the place, so it needs no round. */
+void upload_snapshot_needless(struct upload_round *round, const struct upload_source *source);
+/* The table was cleared: the round ends, and the next scan begins with the first segment. */
+void upload_snapshot_forget(struct upload_round *round, struct upload_source *source);
 /* SEGMENT cannot be read here any more. If it was removed, the next scan tells. */
 void upload_note_away(struct upload_plan *plan, struct upload_segment *segment);
 /*
@@ -84,7 +98,7 @@ void upload_note_away(struct upload_plan *plan, struct upload_segment *segment);
  */
 bool upload_aim_due(const struct upload_plan *plan, uint64_t now_ms);
 void upload_aim(struct upload_plan *plan);
-/* Marks intents and puts them into the record. 0: there are none; 1. */
-MUST_CHECK int upload_intents_prepare(struct upload_plan *plan);
+/* Marks intents and makes RECORD of them. 0: there are none; 1. */
+MUST_CHECK int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
 
 #endif

@@ -136,25 +136,18 @@ int upload_open_journal(struct segment_source *source, const struct uuid *store,
 			uint64_t block_size, struct upload_plan *plan, bool *ret_cut,
 			struct reterr *err)
 {
-	const struct upload_plan_options options = {
-		.store = *store, .block_size = block_size, .conditional = true};
+	const struct upload_plan_options options = {.store = *store,
+						    .block_size = block_size,
+						    .conditional = true,
+						    .believe_cut = ret_cut != NULL};
 
 	int r = upload_plan_init(plan, &options);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for the uploader's journal");
 	r = read_journal(source, plan, err);
-	if (ret_cut) {
+	if (ret_cut)
 		*ret_cut = plan->journal.gap;
-		plan->journal.gap = false;
-	}
 	return r < 0 ? r : upload_plan_loaded(plan, err);
-}
-
-int upload_append_journal(struct segment_source *source, const struct upload_plan *plan,
-			  struct reterr *err)
-{
-	const struct buf *record = &plan->journal.record;
-	return source->ops->journal_append(source, record->data, record->size, err);
 }
 
 int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,

@@ -31,9 +31,6 @@ MUST_CHECK int upload_load_journal(struct segment_source *source, struct upload_
 MUST_CHECK int upload_open_journal(struct segment_source *source, const struct uuid *store,
 				   uint64_t block_size, struct upload_plan *plan, bool *ret_cut,
 				   struct reterr *err);
-/* Appends the record that PLAN has built. */
-MUST_CHECK int upload_append_journal(struct segment_source *source, const struct upload_plan *plan,
-				     struct reterr *err);
 /* Replaces the journal by the records of upload_compact_prepare(). */
 MUST_CHECK int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,
 				      struct reterr *err);

@@ -20,11 +20,6 @@ void upload_table_done(struct upload_table *table)
 	upload_table_init(table, table->block_size);
 }
 
-void upload_table_clear(struct upload_table *table)
-{
-	upload_table_done(table);
-}
-
 /* The slot of UUID, or the free one where it belongs. There is always a free one. */
 static uint32_t *slot_of(const struct upload_table *table, const struct uuid *uuid)
 {

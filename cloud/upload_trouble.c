@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cloud/manifest_chain.h"
@@ -80,7 +82,41 @@ void upload_trouble_over(struct upload_trouble *trouble, enum upload_kind kind)
 void upload_stop_for_good(struct upload_trouble *trouble, const struct upload_result *result)
 {
 	set_trouble(trouble, UPLOADER_FENCED, result);
-	trouble->unsaved = true;
+}
+
+int upload_retry_empty(struct upload_trouble *trouble, uint64_t now_ms)
+{
+	if (!upload_in_trouble(trouble) || trouble->error.code != -ENOMEDIUM)
+		return -ENOENT;
+	trouble->retry_ms = now_ms > 0 ? now_ms : 1;
+	return 0;
+}
+
+void upload_notify(struct upload_trouble *trouble, int code, const char *format, ...)
+{
+	va_list args;
+	trouble->notice = (struct reterr){.code = code};
+	va_start(args, format);
+	(void)vsnprintf(trouble->notice.text, sizeof(trouble->notice.text), format, args);
+	va_end(args);
+}
+
+bool upload_take_notice(struct upload_trouble *trouble, struct reterr *ret)
+{
+	*ret = trouble->notice;
+	trouble->notice.code = 0;
+	return ret->code != 0;
+}
+
+bool upload_take_news(struct upload_trouble *trouble, struct reterr *ret)
+{
+	if (!trouble->news)
+		return false;
+	trouble->news = false;
+	*ret = trouble->error;
+	if (ret->code == 0)
+		(void)reterr_set(ret, 0, "uploading again");
+	return true;
 }
 
 /*
@@ -127,6 +163,30 @@ void upload_set_gaps(struct upload_damage *damage, struct upload_segment *s, enu
 	s->gaps = state;
 }
 
+void upload_note_gaps_left(struct upload_damage *damage, struct upload_trouble *trouble,
+			   struct upload_segment *s, const struct reterr *why)
+{
+	upload_set_gaps(damage, s, GAPS_LEFT);
+	damage->gaps_why = trouble->notice = *why;
+}
+
+void upload_damage_forget(struct upload_damage *damage, struct upload_trouble *trouble)
+{
+	trouble->news = trouble->news || damage->broken > 0;
+	damage->broken = damage->gaps = damage->gaps_left = 0;
+}
+
+void upload_note_broken(struct upload_damage *damage, struct upload_trouble *trouble,
+			struct upload_segment *s, uint64_t now_ms, const struct reterr *why)
+{
+	damage->broken += !s->broken;
+	s->broken = true;
+	s->broken_until_ms = now_ms + UPLOAD_PROBE_MS;
+	if (damage->broken_why.code != why->code || strcmp(damage->broken_why.text, why->text) != 0)
+		trouble->notice = *why;
+	damage->broken_why = *why;
+}
+
 void upload_note_mended(struct upload_damage *damage, struct upload_trouble *trouble,
 			struct upload_segment *s)
 {
@@ -159,8 +219,8 @@ void upload_note_lost(struct upload_damage *damage, struct upload_trouble *troub
 
 void upload_note_weak(struct upload_trouble *trouble)
 {
-	(void)reterr_set(
-		&trouble->notice, -EOPNOTSUPP,
+	upload_notify(
+		trouble, -EOPNOTSUPP,
 		"the place does not refuse a second writer by itself: an object \"owner\" "
 		"is looked at before each round, but two stores that write at the same moment "
 		"can still overwrite each other's bytes there. Never let two write to it");

@@ -75,15 +75,15 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 
 /* ---- Learning, and giving up ---------------------------------------------------------------- */
 
-static int note(struct segment_source *source, struct upload_plan *plan, struct upload_segment *s,
-		struct reterr *err)
+static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
 {
-	int r = upload_record_begin(&plan->journal.record);
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
 	if (r == 0)
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(&record, s);
 	if (r == 0)
-		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r : upload_append_journal(source, plan, err);
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
 }
 
 /* The last bytes of a segment that are here. */
@@ -150,7 +150,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 	if (s->created_ns == 0)
 		s->created_ns = here.created_ns;
 	s->listed = there->length;
-	return note(source, plan, s, err);
+	return note(source, s, err);
 }
 
 /* What the manifests count: to list all objects can take longer than a mount may. */
@@ -192,7 +192,8 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 	const size_t end = count - *at < LOST_RECORD_MAX ? count : *at + LOST_RECORD_MAX;
 	bool anew = false;
 
-	int r = upload_record_begin(&plan->journal.record);
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
 	for (; *at < end && r == 0; ++*at) {
 		struct upload_segment *s;
 		r = upload_table_add(&plan->table, &lost[*at].segment, &s);
@@ -207,15 +208,15 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 			s->summed = false;
 			anew = true;
 		}
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(&record, s);
 	}
 	if (anew)
-		plan->chain.run_count = 0;
+		upload_chain_want_full(&plan->chain);
 	if (r == 0 && anew && plan->chain.n > 0)
-		r = upload_record_chain(&plan->journal.record, &plan->chain);
+		r = upload_record_chain(&record, &plan->chain);
 	if (r == 0)
-		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r : upload_append_journal(source, plan, err);
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
 }
 
 int upload_give_up(struct segment_source *source, const struct uuid *store, uint64_t block_size,

@@ -65,27 +65,20 @@ static void report(struct uploader *u, const struct reterr *event)
 static void tell(struct uploader *u)
 {
 	struct upload_plan *plan = &u->plan;
+	struct reterr event;
 	/* The journal learns it first: a source that is fenced takes no record. */
-	if (plan->trouble.state == UPLOADER_FENCED && !plan->trouble.unsaved && !u->fence_told) {
-		struct reterr why = plan->trouble.error;
+	if (plan->trouble.state == UPLOADER_FENCED && plan->journal.fence_noted && !u->fence_told) {
+		event = plan->trouble.error;
 		pthread_mutex_unlock(&u->lock);
 		if (!upload_is_member(plan)) /* its cluster decides who writes */
-			u->io.source->ops->fence(u->io.source, &why);
+			u->io.source->ops->fence(u->io.source, &event);
 		pthread_mutex_lock(&u->lock);
 		u->fence_told = true;
 	}
-	if (plan->trouble.notice.code != 0) {
-		struct reterr notice = plan->trouble.notice;
-		plan->trouble.notice.code = 0;
-		report(u, &notice);
-	}
-	if (plan->trouble.news) {
-		struct reterr event = plan->trouble.error;
-		plan->trouble.news = false;
-		if (event.code == 0)
-			(void)reterr_set(&event, 0, "uploading again");
+	if (upload_take_notice(&plan->trouble, &event))
 		report(u, &event);
-	}
+	if (upload_take_news(&plan->trouble, &event))
+		report(u, &event);
 }
 
 static void planner_step(struct uploader *u, struct upload_io *io, const struct upload_step *step)
@@ -101,8 +94,8 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	upload_plan_done_step(&u->plan, now_ms, step, &result);
 	if (step->kind == UPLOAD_SCAN) {
 		uint64_t pause_ms = SCAN_SHARE * (now_ms - began_ms);
-		u->plan.source.after_ms =
-			now_ms + (pause_ms > SCAN_PAUSE_MS ? pause_ms : SCAN_PAUSE_MS);
+		upload_scan_pause(&u->plan.source,
+				  now_ms + (pause_ms > SCAN_PAUSE_MS ? pause_ms : SCAN_PAUSE_MS));
 	}
 	(void)pthread_cond_broadcast(&u->work);
 	(void)pthread_cond_broadcast(&u->done);

@@ -99,7 +99,7 @@ int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_
 	uint64_t now_ms = uploader_now_ms(u);
 	uint64_t until_ms = timeout_ms > UINT64_MAX - now_ms ? UINT64_MAX : now_ms + timeout_ms;
 	pthread_mutex_lock(&u->lock);
-	u->plan.look = true; /* what was put there may be gone */
+	upload_plan_doubt(&u->plan);
 	pthread_mutex_unlock(&u->lock);
 	const struct waiter waiter = {.safe = never_safe,
 				      .until_ms = until_ms,

@@ -679,8 +679,9 @@ static bool next_manifest(struct upload_plan *plan)
 		return false;
 	ck_assert_int_eq(r, 0);
 	ck_assert_uint_le(plan->draft.manifest.segment_count, MANIFEST_SEGMENTS_MAX);
-	ck_assert_int_eq(upload_draft_confirmed(plan, now_ms), 0);
-	upload_draft_done(plan);
+	upload_draft_confirmed(plan, now_ms);
+	ck_assert_int_eq(upload_save_prepare(plan, SAVING_CONFIRM), 1);
+	upload_draft_done(&plan->draft);
 	return true;
 }
 
@@ -726,7 +727,8 @@ START_TEST(test_runs_have_a_limit)
 	plan->draft.manifest =
 		(struct manifest){.n = plan->chain.n + 1, .since = plan->chain.n - 1};
 	plan->chain.runs[MANIFEST_RUNS_MAX - 1].n = plan->chain.n - 1;
-	ck_assert_int_eq(upload_draft_confirmed(plan, now_ms), 0);
+	upload_draft_confirmed(plan, now_ms);
+	ck_assert_int_eq(upload_save_prepare(plan, SAVING_CONFIRM), 1);
 	ck_assert_uint_eq(plan->chain.run_count, MANIFEST_RUNS_MAX);
 	for (size_t i = 0; i < 10; i++)
 		plan->table.segments[i].listed_n = 0;
