@@ -245,9 +245,9 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	return r;
 }
 
-void upload_draft_summed(struct upload_draft *draft)
+void upload_draft_advance(struct upload_draft *draft)
 {
-	draft->state = DRAFT_SUMMED;
+	draft->state = draft->state == DRAFT_LISTED ? DRAFT_SUMMED : DRAFT_SAVED;
 }
 
 int upload_draft_print(struct upload_draft *draft, struct buf *record)
@@ -269,11 +269,6 @@ int upload_draft_print(struct upload_draft *draft, struct buf *record)
 	draft->hash = hash_of(text->data, text->size);
 	draft->state = DRAFT_PRINTED;
 	return 0;
-}
-
-void upload_draft_saved(struct upload_draft *draft)
-{
-	draft->state = DRAFT_SAVED;
 }
 
 int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text)

@@ -47,10 +47,10 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 bool upload_has_news(const struct upload_plan *plan, const struct upload_segment *segment);
 /* -ENOMEM; -E2BIG the segments that change are too many for the lists that a restore reads. */
 MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
-void upload_draft_summed(struct upload_draft *draft);
+/* The step that it waited for is done: the sums of a LISTED one, or the record of a PRINTED one. */
+void upload_draft_advance(struct upload_draft *draft);
 /* Makes the text, and RECORD for the journal. */
 MUST_CHECK int upload_draft_print(struct upload_draft *draft, struct buf *record);
-void upload_draft_saved(struct upload_draft *draft);
 /* The journal has TEXT as manifest N. If it still counts when all records are loaded, it is parsed. */
 MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
 MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);

@@ -111,8 +111,7 @@ static void collision(struct upload_io *io, const struct upload_step *step, cons
 {
 	char what[200];
 	(void)snprintf(what, sizeof(what), "%s holds %" PRIu64 " other bytes", key, head->size);
-	ret->fenced = true;
-	ret->r = upload_tell_owner(io, step->n + 1, what, &ret->err);
+	ret->r = upload_tell_owner(io, step->n + 1, what, ret);
 }
 
 /* Puts the buffer; what is there already is as good if it is the same. */

@@ -55,10 +55,11 @@ void upload_io_done(struct upload_io *io);
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret);
 /*
- * Sets ERR to who has the place: the owner of manifest N, if it can be read, and WHAT collided.
+ * RET is fenced, and says who has the place: the owner of manifest N, if it can be read, and WHAT collided.
  * Returns -EROFS.
  */
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err);
+int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what,
+		      struct upload_result *ret);
 
 /* upload_evict.c: the parts that may go, if any has to; and giving them up. */
 void upload_list_parts(struct upload_io *io, struct upload_room *room);

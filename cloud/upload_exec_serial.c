@@ -24,36 +24,38 @@ static void format_time(uint64_t ns, char *text, size_t size)
 		(void)snprintf(text, size, "at an unknown time");
 }
 
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err)
+int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct upload_result *ret)
 {
 	struct manifest manifest;
 	struct block_head head;
 	struct hash hash;
 	char uuid[UUID_TEXT_LENGTH + 1], when[64];
+	ret->fenced = true;
 	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
 	if (r < 0)
-		return reterr_set(err, -EROFS,
+		return reterr_set(&ret->err, -EROFS,
 				  "another owner writes to this place: %s. " UPLOAD_FENCED_ADVICE,
 				  what);
 	format_time(head.modified_ns, when, sizeof(when));
 	manifest_done(&manifest);
 	if (uuid_equal(&manifest.owner, &io->owner))
-		return reterr_set(err, -EROFS,
+		return reterr_set(&ret->err, -EROFS,
 				  "this place or this store's directory was rolled back to an "
 				  "older copy, or a copy of it writes there: the store itself put "
 				  "manifest %" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
 				  n, manifest.host, when, what);
-	return reterr_set(err, -EROFS,
+	return reterr_set(&ret->err, -EROFS,
 			  "another owner writes to this place: store %s on host %s put manifest "
 			  "%" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
 			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
 }
 
-static int tell_taken(const struct manifest *newest, struct reterr *err)
+static int tell_taken(const struct manifest *newest, struct upload_result *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
+	ret->fenced = true;
 	return reterr_set(
-		err, -EROFS,
+		&ret->err, -EROFS,
 		"this place belongs to another store, %s on host %s, which has put %" PRIu64
 		" manifests there. Nothing of this one is there or anywhere else: unmount "
 		"it, and mount it with an empty place of its own (-o cloud=URL)",
@@ -88,10 +90,8 @@ static int tell_missing(struct upload_io *io, uint64_t n, uint64_t next, struct 
 		return reterr_set(&ret->err, r, "the place has lost everything");
 	if (r < 0)
 		return r;
-	if (newest > next) {
-		ret->fenced = true;
-		return upload_tell_owner(io, newest, "it came after ours", &ret->err);
-	}
+	if (newest > next)
+		return upload_tell_owner(io, newest, "it came after ours", ret);
 	return reterr_set(
 		&ret->err, -EBADMSG,
 		"the place was rolled back to an older copy: manifest %" PRIu64
@@ -104,8 +104,7 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 {
 	int r = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
 	if (r == -EEXIST) {
-		ret->fenced = true;
-		ret->r = upload_tell_owner(io, step->n, "it is not ours", &ret->err);
+		ret->r = upload_tell_owner(io, step->n, "it is not ours", ret);
 		return;
 	}
 	if (r == 0) {
@@ -117,10 +116,8 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 	if (r > 0)
 		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
 			    &ret->err);
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, step->n + 1, "it was not there before", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n + 1, "it was not there before", ret);
 	ret->r = r < 0 ? r : 0;
 }
 
@@ -134,10 +131,8 @@ static bool continues(struct upload_io *io, const struct upload_plan *plan, uint
 	int r = n > 0 ? look_at(io->store, n, &plan->draft.manifest.previous, &ret->err) : 1;
 	if (r == 0)
 		r = tell_missing(io, n, n + 1, ret);
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, n, "it is not ours", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, n, "it is not ours", ret);
 	ret->r = r == -ENOENT ? -EAGAIN : r;
 	return r > 0;
 }
@@ -160,10 +155,8 @@ static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 		if (r == 0)
 			r = -EAGAIN; /* it went away again: whoever did that may be done now */
 	}
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, step->n, "ours came later", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n, "ours came later", ret);
 	ret->r = r < 0 ? r : 0;
 	/* Some places answer it only when they are asked to. */
 	struct block_store_status status;
@@ -363,13 +356,10 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 				  "after it, and goes on",
 				  newest->host);
 	}
-	if (!mine && !take_over) {
-		ret->fenced = true;
+	if (!mine && !take_over)
 		return plan->journal.newcomer
-			       ? tell_taken(newest, &ret->err)
-			       : upload_tell_owner(io, newest->n, "it belongs to that store",
-						   &ret->err);
-	}
+			       ? tell_taken(newest, ret)
+			       : upload_tell_owner(io, newest->n, "it belongs to that store", ret);
 	if (newest->block_size != io->block_size)
 		return reterr_set(&ret->err, -EBADMSG,
 				  "the place has blocks of %" PRIu64

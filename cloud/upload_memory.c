@@ -148,7 +148,7 @@ int upload_memory_loaded(struct upload_plan *plan, struct reterr *err)
 		s->intent_saved = s->intent_tried = s->intent_to > 0;
 	}
 	upload_chain_resume(plan, NULL);
-	upload_removals_loaded(plan);
+	upload_removals_restart(plan);
 	int r = plan->draft.state >= DRAFT_PRINTED ? upload_draft_parse(&plan->draft, err) : 0;
 	return r < 0 ? r : 1;
 }
@@ -245,7 +245,7 @@ void upload_saved(struct upload_plan *plan)
 			s->intent_saved = true;
 	}
 	if (plan->journal.saving == SAVING_DRAFT)
-		upload_draft_saved(&plan->draft);
+		upload_draft_advance(&plan->draft);
 	plan->journal.bytes += plan->journal.record.size;
 	plan->journal.newcomer = false;
 	plan->journal.saving = SAVING_NOTHING;
@@ -327,7 +327,7 @@ void upload_forget_place(struct upload_plan *plan)
 	upload_table_done(&plan->table);
 	upload_damage_forget(&plan->damage, &plan->trouble);
 	upload_chain_forget(plan);
-	upload_removals_forget(&plan->removals);
+	upload_removals_restart(plan);
 	upload_snapshot_forget(&plan->round, &plan->source);
 	plan->journal.compact = true; /* as soon as the place is known again */
 }

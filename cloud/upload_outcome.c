@@ -92,7 +92,7 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		plan->owner_fresh = plan->owner_mine = true;
 		break;
 	case UPLOAD_SUM:
-		upload_draft_summed(&plan->draft);
+		upload_draft_advance(&plan->draft);
 		break;
 	case UPLOAD_MANIFEST:
 		r = manifest_there(plan, now_ms);

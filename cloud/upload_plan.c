@@ -292,7 +292,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		upload_block_sent(table, s, position);
 		return true;
 	}
-	if (plan->removals.deltas_stay || !upload_may_delete(s))
+	if (upload_deltas_stay(plan) || !upload_may_delete(s))
 		return false;
 	ret->kind = UPLOAD_DELETE;
 	ret->from = s->trash;

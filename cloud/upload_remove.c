@@ -59,8 +59,9 @@ void upload_forget_gone(struct upload_plan *plan)
 			upload_table_forget(&plan->table, &plan->table.segments[i]);
 }
 
-void upload_removals_loaded(struct upload_plan *plan)
+void upload_removals_restart(struct upload_plan *plan)
 {
+	plan->removals = (struct upload_removals){.keep_ms = plan->removals.keep_ms};
 	for (size_t i = 0; i < plan->table.count; i++) {
 		struct upload_segment *s = &plan->table.segments[i];
 		const enum upload_gone gone = s->gone;
@@ -68,11 +69,6 @@ void upload_removals_loaded(struct upload_plan *plan)
 		upload_set_gone(plan, s, gone);
 	}
 	upload_forget_gone(plan);
-}
-
-void upload_removals_forget(struct upload_removals *removals)
-{
-	*removals = (struct upload_removals){.keep_ms = removals->keep_ms};
 }
 
 /* ---- When ----------------------------------------------------------------------------------- */
@@ -247,12 +243,10 @@ void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 			&plan->trouble, result->r,
 			"superfluous deltas stay in the place, which refuses to delete: %.300s",
 			result->err.text);
-	plan->removals.deltas_stay = true;
 	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
 }
 
-void upload_removals_scanned(struct upload_removals *removals, uint64_t now_ms)
+bool upload_deltas_stay(const struct upload_plan *plan)
 {
-	if (now_ms >= removals->deltas_after_ms)
-		removals->deltas_stay = false;
+	return plan->source.taken_ms < plan->removals.deltas_after_ms;
 }

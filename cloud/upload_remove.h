@@ -45,9 +45,9 @@ struct upload_removals {
 	uint64_t after_ms; /* nothing is removed before that */
 	size_t cursor;     /* in the table: no segment before it is DUE */
 	bool out;          /* a step is */
-	bool deltas_stay; /* superfluous deltas: the place refused to delete some, and is asked again ... */
-	uint64_t deltas_after_ms; /* ... at the next change after this */
-	bool told;                /* that the place refuses, or keeps old versions */
+	/* The place refused to delete superfluous deltas. It is asked again at the first scan after this time. */
+	uint64_t deltas_after_ms;
+	bool told; /* that the place refuses, or keeps old versions */
 };
 
 /* Moves SEGMENT to STATE: nobody else does. */
@@ -57,10 +57,8 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 bool upload_goes(const struct upload_plan *plan, const struct upload_segment *segment);
 /* Takes those out of the table that no reader hears of any more. */
 void upload_forget_gone(struct upload_plan *plan);
-/* The table was loaded from the journal: counts the removed segments that are still in the place. */
-void upload_removals_loaded(struct upload_plan *plan);
-/* The table was cleared. */
-void upload_removals_forget(struct upload_removals *removals);
+/* The table was loaded or cleared: begins anew, and counts the removed segments that are still in the place. */
+void upload_removals_restart(struct upload_plan *plan);
 /* A manifest was confirmed. WAITED: something had waited for its removal before. */
 void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool waited);
 
@@ -84,7 +82,7 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 /* The place refuses to delete superfluous deltas. They cost space, and nothing else: uploading goes on. */
 void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 			   const struct upload_result *result);
-/* A scan was taken over: if that refusal was long ago, the place is asked again. */
-void upload_removals_scanned(struct upload_removals *removals, uint64_t now_ms);
+/* That refusal still holds. */
+bool upload_deltas_stay(const struct upload_plan *plan);
 
 #endif

@@ -233,7 +233,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	plan->source.looked = true;
 	upload_table_settle(&plan->table);
 	upload_room_wanted(&plan->room);
-	upload_removals_scanned(&plan->removals, now_ms);
+	plan->source.taken_ms = now_ms;
 	if (upload_tick_due(plan, now_ms))
 		open_snapshot(plan, now_ms);
 	return 0;
@@ -258,7 +258,7 @@ bool upload_dirty(const struct upload_plan *plan)
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
 		if ((s->here && s->durable > upload_safe(s)) || upload_unlisted(s) ||
 		    upload_leaves(s) || (s->here && s->final && upload_progress(s) < s->durable) ||
-		    (s->trash < upload_superfluous(s) && !plan->removals.deltas_stay))
+		    (s->trash < upload_superfluous(s) && !upload_deltas_stay(plan)))
 			return true;
 	}
 	return false;

@@ -46,6 +46,7 @@ struct upload_source {
 	uint64_t after_ms;   /* the next scan begins */
 	uint64_t scans;      /* begun so far */
 	bool looked;         /* one was taken over: what is not here now, and comes, is copied in */
+	uint64_t taken_ms;   /* when the last one was */
 	struct upload_scan scan;
 	uint64_t removals_seen;  /* after so many, all that are known were asked for */
 	bool ask_all;            /* that has to be done again */
