@@ -325,7 +325,7 @@ int upload_compact_prepare(struct upload_plan *plan)
 void upload_forget_place(struct upload_plan *plan)
 {
 	upload_table_done(&plan->table);
-	upload_damage_forget(&plan->damage, &plan->trouble);
+	upload_damage_forget(&plan->trouble);
 	upload_chain_forget(plan);
 	upload_removals_restart(plan);
 	upload_snapshot_forget(&plan->round, &plan->source);

@@ -137,7 +137,7 @@ static void transfer_back(struct upload_plan *plan, const struct upload_step *st
 	else if (step->kind == UPLOAD_COMPARE)
 		s->compare_sent = false;
 	else if (step->kind == UPLOAD_MEND)
-		upload_set_gaps(&plan->damage, s, GAPS_TOLD);
+		upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
 	else {
 		s->trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 		s->trash_sent = UPLOAD_NONE;
@@ -161,7 +161,7 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 	} else if (step->kind == UPLOAD_MEND) {
 		/* What was told meanwhile is looked for again. */
 		if (s->gaps == GAPS_SOUGHT)
-			upload_set_gaps(&plan->damage, s, GAPS_UNKNOWN);
+			upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
 	} else {
 		s->trash_sent = UPLOAD_NONE;
 		s->unsaved = true;
@@ -180,7 +180,7 @@ static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct up
 	}
 	if (s->lost && s->lost_at > 0)
 		return;
-	upload_note_broken(&plan->damage, &plan->trouble, s, now_ms, &result->err);
+	upload_note_broken(&plan->trouble, s, now_ms, &result->err);
 	upload_snapshot_without(&plan->round, s);
 }
 
@@ -219,7 +219,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
 	else if (step->kind == UPLOAD_MEND && result->local && result->r != -ENOMEM)
-		upload_note_gaps_left(&plan->damage, &plan->trouble, s, &result->err);
+		upload_note_gaps_left(&plan->trouble, s, &result->err);
 	else if (s && result->r != -ENOMEM &&
 		 (result->local || (result->afar && gives_up(plan, now_ms, s))))
 		transfer_broken(plan, now_ms, s, result);
@@ -279,7 +279,7 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		transfer_done(plan, step, s);
 		s->afar_failures = 0;
 		if (!s->lost)
-			upload_note_mended(&plan->damage, &plan->trouble, s);
+			upload_note_mended(&plan->trouble, s);
 	} else if (result.r == 0)
 		serial_done(plan, now_ms, step, &result);
 	else if (transfer)
@@ -313,7 +313,7 @@ int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment)
 	struct upload_segment *s = upload_table_find(&plan->table, segment);
 	if (!s || !s->here || upload_covered(s) == 0)
 		return -ENOENT;
-	upload_set_gaps(&plan->damage, s, GAPS_TOLD);
+	upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
 	upload_table_wake(&plan->table, s);
 	plan->no_transfer = false;
 	return 0;

@@ -271,7 +271,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		ret->kind = UPLOAD_MEND;
 		ret->to = upload_covered(s);
 		ret->full = s->full;
-		upload_set_gaps(&plan->damage, s, GAPS_SOUGHT);
+		upload_set_gaps(&plan->trouble, s, GAPS_SOUGHT);
 		return true;
 	}
 	if (upload_next_delta(table, s)) {
@@ -373,7 +373,7 @@ uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
 				plan->interval_ms);
 	} else if (upload_dirty(plan))
 		earlier(&wake_ms, now_ms, plan->round.tick_ms + plan->interval_ms);
-	for (size_t i = 0; plan->damage.broken > 0 && i < plan->table.active_count; i++)
+	for (size_t i = 0; plan->trouble.damage.broken > 0 && i < plan->table.active_count; i++)
 		earlier(&wake_ms, now_ms,
 			plan->table.segments[plan->table.active[i]].broken_until_ms);
 	return wake_ms;

@@ -100,7 +100,6 @@ struct upload_plan {
 	struct upload_room room;
 	struct upload_removals removals;
 	struct upload_trouble trouble;
-	struct upload_damage damage;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct restore_coverage *coverage;
 

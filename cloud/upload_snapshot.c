@@ -88,8 +88,8 @@ void upload_note_away(struct upload_plan *plan, struct upload_segment *s)
 	s->intent_to = s->intent_sent ? s->intent_to : 0;
 	s->target = s->goal = 0;
 	upload_note_progress(&plan->round, s);
-	upload_note_mended(&plan->damage, &plan->trouble, s);
-	upload_set_gaps(&plan->damage, s, GAPS_UNKNOWN);
+	upload_note_mended(&plan->trouble, s);
+	upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
 }
 
 /* It was removed. */
@@ -140,7 +140,7 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	if (seen->durable == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
 	if (s && !seen->inherited && came_back(plan, s, seen)) {
-		upload_note_mended(&plan->damage, &plan->trouble, s);
+		upload_note_mended(&plan->trouble, s);
 		if (s->gone != GONE_NOT)
 			upload_set_gone(plan, s, GONE_BACK);
 		upload_segment_returned(s);
@@ -151,7 +151,7 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	upload_segment_see(s, seen, now_ms);
 	plan->source.losses += s->lost && s->unsaved;
 	if (s->lost && s->lost_at > 0) {
-		upload_note_lost(&plan->damage, &plan->trouble, s);
+		upload_note_lost(&plan->trouble, s);
 		upload_snapshot_without(&plan->round, s);
 	}
 	upload_table_wake(&plan->table, s);
@@ -244,7 +244,7 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 bool upload_dirty(const struct upload_plan *plan)
 {
 	if (plan->source.root.seq > plan->chain.root.seq ||
-	    plan->damage.gaps > plan->damage.gaps_left)
+	    plan->trouble.damage.gaps > plan->trouble.damage.gaps_left)
 		return true;
 	/* That another store is the owner from now on has to be said, though nothing else has. */
 	if (plan->phase == PHASE_CLAIM &&

@@ -156,29 +156,31 @@ int cloud_check_place(struct block_store *place, struct reterr *err)
 	return r == -ENOENT ? upload_refuse_empty(err) : r;
 }
 
-void upload_set_gaps(struct upload_damage *damage, struct upload_segment *s, enum upload_gaps state)
+void upload_set_gaps(struct upload_trouble *trouble, struct upload_segment *s,
+		     enum upload_gaps state)
 {
-	damage->gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
-	damage->gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
+	trouble->damage.gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
+	trouble->damage.gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
 	s->gaps = state;
 }
 
-void upload_note_gaps_left(struct upload_damage *damage, struct upload_trouble *trouble,
-			   struct upload_segment *s, const struct reterr *why)
+void upload_note_gaps_left(struct upload_trouble *trouble, struct upload_segment *s,
+			   const struct reterr *why)
 {
-	upload_set_gaps(damage, s, GAPS_LEFT);
-	damage->gaps_why = trouble->notice = *why;
+	upload_set_gaps(trouble, s, GAPS_LEFT);
+	trouble->damage.gaps_why = trouble->notice = *why;
 }
 
-void upload_damage_forget(struct upload_damage *damage, struct upload_trouble *trouble)
+void upload_damage_forget(struct upload_trouble *trouble)
 {
-	trouble->news = trouble->news || damage->broken > 0;
-	damage->broken = damage->gaps = damage->gaps_left = 0;
+	trouble->news = trouble->news || trouble->damage.broken > 0;
+	trouble->damage.broken = trouble->damage.gaps = trouble->damage.gaps_left = 0;
 }
 
-void upload_note_broken(struct upload_damage *damage, struct upload_trouble *trouble,
-			struct upload_segment *s, uint64_t now_ms, const struct reterr *why)
+void upload_note_broken(struct upload_trouble *trouble, struct upload_segment *s, uint64_t now_ms,
+			const struct reterr *why)
 {
+	struct upload_damage *damage = &trouble->damage;
 	damage->broken += !s->broken;
 	s->broken = true;
 	s->broken_until_ms = now_ms + UPLOAD_PROBE_MS;
@@ -187,34 +189,32 @@ void upload_note_broken(struct upload_damage *damage, struct upload_trouble *tro
 	damage->broken_why = *why;
 }
 
-void upload_note_mended(struct upload_damage *damage, struct upload_trouble *trouble,
-			struct upload_segment *s)
+void upload_note_mended(struct upload_trouble *trouble, struct upload_segment *s)
 {
 	if (!s->broken)
 		return;
 	s->broken = false;
-	if (--damage->broken == 0)
+	if (--trouble->damage.broken == 0)
 		trouble->news = true;
 }
 
-void upload_note_lost(struct upload_damage *damage, struct upload_trouble *trouble,
-		      struct upload_segment *s)
+void upload_note_lost(struct upload_trouble *trouble, struct upload_segment *s)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (s->broken && s->broken_until_ms == UINT64_MAX)
 		return;
-	damage->broken += !s->broken;
+	trouble->damage.broken += !s->broken;
 	s->broken = true;
 	s->broken_until_ms = UINT64_MAX;
 	uint64_t there = upload_covered(s) > s->listed ? upload_covered(s) : s->listed;
-	(void)reterr_set(&damage->broken_why, -EBADMSG,
+	(void)reterr_set(&trouble->damage.broken_why, -EBADMSG,
 			 "segment %s: this disk has lost bytes of it from byte %" PRIu64
 			 " on, the cloud has %" PRIu64
 			 ": nothing of it is uploaded any more; remove it, or upload to another, "
 			 "empty place",
 			 uuid_format(&s->uuid, uuid), s->lost_at, there);
-	trouble->notice = damage->broken_why;
+	trouble->notice = trouble->damage.broken_why;
 }
 
 void upload_note_weak(struct upload_trouble *trouble)

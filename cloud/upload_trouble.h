@@ -21,6 +21,15 @@ enum {
 	UPLOAD_BACKOFF_MS = 1000,
 };
 
+/* Segments that stay behind, while all others go on. */
+struct upload_damage {
+	size_t broken; /* they cannot be read here; BROKEN_WHY is of the last one */
+	struct reterr broken_why;
+	size_t gaps;      /* the place has lost objects of so many ... */
+	size_t gaps_left; /* ... which are not on this disk either; GAPS_WHY is of the last one */
+	struct reterr gaps_why;
+};
+
 struct upload_trouble {
 	enum uploader_state state;
 	unsigned failures;
@@ -29,15 +38,7 @@ struct upload_trouble {
 	bool local;           /* it is the journal or the memory of this machine */
 	bool news;            /* state or error changed: to be reported */
 	struct reterr notice; /* to be reported once; code 0: none */
-};
-
-/* Segments that stay behind, while all others go on. */
-struct upload_damage {
-	size_t broken; /* they cannot be read here; BROKEN_WHY is of the last one */
-	struct reterr broken_why;
-	size_t gaps;      /* the place has lost objects of so many ... */
-	size_t gaps_left; /* ... which are not on this disk either; GAPS_WHY is of the last one */
-	struct reterr gaps_why;
+	struct upload_damage damage;
 };
 
 bool upload_in_trouble(const struct upload_trouble *trouble);
@@ -64,21 +65,19 @@ bool upload_take_notice(struct upload_trouble *trouble, struct reterr *ret);
 bool upload_take_news(struct upload_trouble *trouble, struct reterr *ret);
 
 /* Of SEGMENT, in STATE from now on. */
-void upload_set_gaps(struct upload_damage *damage, struct upload_segment *segment,
+void upload_set_gaps(struct upload_trouble *trouble, struct upload_segment *segment,
 		     enum upload_gaps state);
 /* What the place has lost of SEGMENT is not on this disk either. */
-void upload_note_gaps_left(struct upload_damage *damage, struct upload_trouble *trouble,
-			   struct upload_segment *segment, const struct reterr *why);
+void upload_note_gaps_left(struct upload_trouble *trouble, struct upload_segment *segment,
+			   const struct reterr *why);
 /* SEGMENT cannot be read here, and is left alone for a while. */
-void upload_note_broken(struct upload_damage *damage, struct upload_trouble *trouble,
-			struct upload_segment *segment, uint64_t now_ms, const struct reterr *why);
+void upload_note_broken(struct upload_trouble *trouble, struct upload_segment *segment,
+			uint64_t now_ms, const struct reterr *why);
 /* Nothing of SEGMENT is put any more, while it is here. Told once. */
-void upload_note_lost(struct upload_damage *damage, struct upload_trouble *trouble,
-		      struct upload_segment *segment);
+void upload_note_lost(struct upload_trouble *trouble, struct upload_segment *segment);
 /* It can be read here again, or is gone. */
-void upload_note_mended(struct upload_damage *damage, struct upload_trouble *trouble,
-			struct upload_segment *segment);
+void upload_note_mended(struct upload_trouble *trouble, struct upload_segment *segment);
 /* The table was cleared. */
-void upload_damage_forget(struct upload_damage *damage, struct upload_trouble *trouble);
+void upload_damage_forget(struct upload_trouble *trouble);
 
 #endif

@@ -41,7 +41,7 @@ static bool is_there(const struct uploader *u, const struct waiter *w)
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
-	if (w->safe(u, w->what) || (is_there(u, w) && plan->damage.gaps == 0))
+	if (w->safe(u, w->what) || (is_there(u, w) && plan->trouble.damage.gaps == 0))
 		return 0;
 	if (plan->trouble.state == UPLOADER_FENCED)
 		return fenced(u, err);
@@ -49,10 +49,10 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
 		return reterr_set(err, -EINTR, "whoever waited for the cloud is gone");
-	if (is_over(u, w) && plan->damage.broken > 0)
-		return reterr_set(err, -EROFS, "%s", plan->damage.broken_why.text);
-	if (is_there(u, w) && plan->damage.gaps_left > 0)
-		return reterr_set(err, -EROFS, "%s", plan->damage.gaps_why.text);
+	if (is_over(u, w) && plan->trouble.damage.broken > 0)
+		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.broken_why.text);
+	if (is_there(u, w) && plan->trouble.damage.gaps_left > 0)
+		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.gaps_why.text);
 	if (uploader_now_ms(u) >= w->until_ms)
 		return reterr_set(err, -ETIMEDOUT, "not all is uploaded yet");
 	return -EAGAIN;
@@ -332,7 +332,7 @@ static enum uploader_state state_of(const struct upload_plan *plan)
 {
 	if (plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0)
 		return plan->trouble.state;
-	if (plan->damage.broken > 0 || plan->damage.gaps_left > 0)
+	if (plan->trouble.damage.broken > 0 || plan->trouble.damage.gaps_left > 0)
 		return UPLOADER_FAILED;
 	bool busy = plan->transfers_out > 0 || plan->draft.state >= DRAFT_PRINTED || plan->look ||
 		    upload_dirty(plan);
@@ -342,6 +342,7 @@ static enum uploader_state state_of(const struct upload_plan *plan)
 void uploader_status(struct uploader *u, struct uploader_status *ret)
 {
 	const struct upload_plan *plan = &u->plan;
+	const struct upload_damage *damage = &plan->trouble.damage;
 	struct behinds behinds;
 	pthread_mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
@@ -360,12 +361,11 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		.retry_ms = plan->trouble.retry_ms > now_ms ? plan->trouble.retry_ms - now_ms : 0,
 		.conditional = plan->conditional,
 		.held_up = plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0,
-		.error = plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0
-				 ? plan->trouble.error
-			 : plan->damage.broken > 0    ? plan->damage.broken_why
-			 : plan->damage.gaps_left > 0 ? plan->damage.gaps_why
-						      : (struct reterr){.code = 0},
 	};
+	if (ret->held_up)
+		ret->error = plan->trouble.error;
+	else if (damage->broken > 0 || damage->gaps_left > 0)
+		ret->error = damage->broken > 0 ? damage->broken_why : damage->gaps_why;
 	if (plan->source.root_behind_ms > 0 && now_ms > plan->source.root_behind_ms)
 		ret->ms_behind = now_ms - plan->source.root_behind_ms;
 	copy_behind(u, &behinds);

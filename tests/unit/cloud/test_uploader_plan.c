@@ -317,7 +317,7 @@ START_TEST(test_unreadable)
 	const struct upload_table *table = &rig.writer.plan->table;
 	ck_assert_uint_eq(upload_table_find(table, &uuid)->listed, 2 * BLOCK);
 	ck_assert_uint_eq(table->segments[0].listed, 0);
-	ck_assert_uint_eq(rig.writer.plan->damage.broken, 1);
+	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 1);
 	/* Nor what others get later, however little; but no root, which may need what is not there. */
 	source_model_append(&rig.source, other, 10);
 	source_model_publish(&rig.source, other);
@@ -327,7 +327,7 @@ START_TEST(test_unreadable)
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_PROBE_MS;
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_uint_eq(rig.writer.plan->damage.broken, 0);
+	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 0);
 	ck_assert_uint_eq(table->segments[0].listed, 2 * BLOCK);
 	ck_assert_uint_eq(rig.writer.plan->chain.root.seq, 1);
 
@@ -335,10 +335,10 @@ START_TEST(test_unreadable)
 	source_model_append(&rig.source, rig.log, BLOCK);
 	rig.source.segments[0].unreadable = true;
 	run(&rig);
-	ck_assert_uint_eq(rig.writer.plan->damage.broken, 1);
+	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 1);
 	rig.source.segments[0].removed = true;
 	run(&rig);
-	ck_assert_uint_eq(rig.writer.plan->damage.broken, 0);
+	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 0);
 	rig_down(&rig);
 }
 END_TEST
@@ -355,7 +355,7 @@ START_TEST(test_unreadable_afar)
 	rig.source.segments[0].evicted = 2 * BLOCK;
 	run(&rig);
 	const struct upload_plan *plan = rig.writer.plan;
-	ck_assert_uint_eq(plan->damage.broken, 0);
+	ck_assert_uint_eq(plan->trouble.damage.broken, 0);
 	ck_assert_int_eq(plan->trouble.state, UPLOADER_WAITING);
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_BACKOFF_MS;
@@ -373,11 +373,11 @@ START_TEST(test_unreadable_afar)
 	}
 	run(&rig);
 	ck_assert_uint_eq(upload_table_find(&plan->table, &uuid)->listed, 2 * BLOCK);
-	ck_assert_uint_eq(plan->damage.broken, 1);
+	ck_assert_uint_eq(plan->trouble.damage.broken, 1);
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_PROBE_MS;
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_uint_eq(plan->damage.broken, 0);
+	ck_assert_uint_eq(plan->trouble.damage.broken, 0);
 	ck_assert_uint_eq(plan->table.segments[0].listed, 3 * BLOCK);
 	rig_down(&rig);
 }
