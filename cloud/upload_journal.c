@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/invariant.h"
 #include "base/le.h"
 #include "cloud/block_key.h"
 #include "cloud/manifest.h"
@@ -30,87 +31,79 @@ static const char newer_text[] = "a newer protofs has uploaded this store: use a
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
-static int put_le32(struct buf *buf, uint32_t value)
+/* The put functions write into memory that was reserved, and so cannot fail. */
+static void put_bytes(struct buf *buf, const void *data, size_t size)
 {
-	uint8_t bytes[4];
-	store_le32(bytes, value);
-	return buf_append(buf, bytes, sizeof(bytes));
+	int r = buf_append(buf, data, size);
+	invariant(r == 0);
 }
 
-static int put_le64(struct buf *buf, uint64_t value)
+/* The lowest SIZE bytes of VALUE, little-endian. */
+static void put_number(struct buf *buf, uint64_t value, size_t size)
 {
 	uint8_t bytes[8];
 	store_le64(bytes, value);
-	return buf_append(buf, bytes, sizeof(bytes));
+	put_bytes(buf, bytes, size);
 }
 
-static int put_le64s(struct buf *buf, const uint64_t *values, size_t count)
+/* Appends VALUE, and reserves MORE bytes behind it. */
+static int append_number(struct buf *buf, uint64_t value, size_t size, size_t more)
 {
-	int r = 0;
-	for (size_t i = 0; i < count && r == 0; i++)
-		r = put_le64(buf, values[i]);
+	int r = buf_reserve(buf, size + more);
+	if (r == 0)
+		put_number(buf, value, size);
 	return r;
 }
 
-/* Memory for the whole item is taken here: what follows cannot fail half-way. */
-static int put_header(struct buf *buf, enum item item, size_t size)
+/* The header is the kind and the size, 4 bytes each. Memory for the whole item is taken here. */
+static int begin_item(struct buf *buf, enum item item, size_t size)
 {
-	int r = buf_reserve(buf, ITEM_HEADER_SIZE + size);
-	if (r == 0)
-		r = put_le32(buf, (uint32_t)item);
-	return r < 0 ? r : put_le32(buf, (uint32_t)size);
+	return append_number(buf, (uint64_t)size << 32 | item, ITEM_HEADER_SIZE, size);
 }
 
 int upload_record_begin(struct buf *record)
 {
 	record->max = SOURCE_RECORD_MAX;
 	buf_clear(record);
-	return put_le32(record, RECORD_MAGIC);
+	return append_number(record, RECORD_MAGIC, 4, 0);
 }
 
 int upload_record_end(struct buf *record)
 {
-	return put_le64(record, hash64_of(record->data, record->size));
+	return append_number(record, hash64_of(record->data, record->size), SUM_SIZE, 0);
 }
 
-static int put_root(struct buf *buf, const struct source_root *root)
+static void put_root(struct buf *buf, const struct source_root *root)
 {
-	int r = put_le64(buf, root->seq);
-	if (r == 0)
-		r = buf_append(buf, root->segment.bytes, sizeof(root->segment.bytes));
-	if (r == 0)
-		r = put_le64s(buf, (const uint64_t[]){root->offset, root->time_ns}, 2);
-	if (r == 0)
-		r = put_le32(buf, root->node);
-	if (r == 0)
-		r = put_le32(buf, root->payload_size);
-	return r < 0 ? r : buf_append(buf, root->payload, root->payload_size);
+	put_number(buf, root->seq, 8);
+	put_bytes(buf, root->segment.bytes, sizeof(root->segment.bytes));
+	put_number(buf, root->offset, 8);
+	put_number(buf, root->time_ns, 8);
+	put_number(buf, root->node, 4);
+	put_number(buf, root->payload_size, 4);
+	put_bytes(buf, root->payload, root->payload_size);
 }
 
 int upload_record_chain(struct buf *record, const struct upload_chain *chain)
 {
 	size_t size = 16 + 8 + 8 + 16 + 8 + 48 + chain->root.payload_size + 4 +
 		      (size_t)chain->run_count * 32;
-	int r = put_header(record, ITEM_CHAIN, size);
-	if (r == 0)
-		r = buf_append(record, chain->owner.bytes, sizeof(chain->owner.bytes));
-	if (r == 0)
-		r = put_le64s(record, (const uint64_t[]){chain->block_size, chain->n}, 2);
-	if (r == 0)
-		r = buf_append(record, chain->hash.bytes, HASH_SIZE);
-	if (r == 0)
-		r = put_le64(record, chain->epoch);
-	if (r == 0)
-		r = put_root(record, &chain->root);
-	if (r == 0)
-		r = put_le32(record, chain->run_count);
-	for (unsigned i = 0; i < chain->run_count && r == 0; i++) {
-		const struct manifest_run *run = &chain->runs[i];
-		r = put_le64s(record, (const uint64_t[]){run->n, run->entries}, 2);
-		if (r == 0)
-			r = buf_append(record, run->hash.bytes, HASH_SIZE);
+	int r = begin_item(record, ITEM_CHAIN, size);
+	if (r < 0)
+		return r;
+	put_bytes(record, chain->owner.bytes, sizeof(chain->owner.bytes));
+	put_number(record, chain->block_size, 8);
+	put_number(record, chain->n, 8);
+	put_bytes(record, chain->hash.bytes, HASH_SIZE);
+	put_number(record, chain->epoch, 8);
+	put_root(record, &chain->root);
+	put_number(record, chain->run_count, 4);
+	for (unsigned i = 0; i < chain->run_count; i++) {
+		put_number(record, chain->runs[i].n, 8);
+		put_number(record, chain->runs[i].entries, 8);
+		put_bytes(record, chain->runs[i].hash.bytes, HASH_SIZE);
 	}
-	return r;
+	return 0;
 }
 
 static uint8_t flags_of(const struct upload_segment *s)
@@ -126,20 +119,18 @@ int upload_record_segment(struct buf *record, const struct upload_segment *s)
 	uint64_t trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 	const uint64_t values[] = {s->full,      s->tail_at, s->tail_to, s->intent_from,
 				   s->intent_to, trash,      s->listed,  s->listed_n};
-	uint8_t last[8] = {s->class, flags_of(s)};
-	const uint64_t number = s->lost ? s->lost_at : s->tail_count;
-	for (unsigned i = 0; i < NUMBER_SIZE; i++)
-		last[2 + i] = (uint8_t)(number >> 8 * i);
-	int r = put_header(record, ITEM_SEGMENT, SEGMENT_SIZE);
-	if (r == 0)
-		r = buf_append(record, s->uuid.bytes, sizeof(s->uuid.bytes));
-	if (r == 0)
-		r = put_le64s(record, values, ARRAY_SIZE(values));
-	if (r == 0)
-		r = buf_append(record, s->sum.bytes, HASH_SIZE);
-	if (r == 0)
-		r = buf_append(record, last, sizeof(last));
-	return r < 0 ? r : put_le64(record, s->created_ns);
+	int r = begin_item(record, ITEM_SEGMENT, SEGMENT_SIZE);
+	if (r < 0)
+		return r;
+	put_bytes(record, s->uuid.bytes, sizeof(s->uuid.bytes));
+	for (size_t i = 0; i < ARRAY_SIZE(values); i++)
+		put_number(record, values[i], 8);
+	put_bytes(record, s->sum.bytes, HASH_SIZE);
+	put_number(record, s->class, 1);
+	put_number(record, flags_of(s), 1);
+	put_number(record, s->lost ? s->lost_at : s->tail_count, NUMBER_SIZE);
+	put_number(record, s->created_ns, 8);
+	return 0;
 }
 
 int upload_record_note(struct buf *record, struct upload_segment *s)
@@ -155,18 +146,18 @@ int upload_record_note(struct buf *record, struct upload_segment *s)
 
 int upload_record_manifest(struct buf *record, uint64_t n, struct slice text)
 {
-	int r = put_header(record, ITEM_MANIFEST, 8 + text.size);
+	int r = begin_item(record, ITEM_MANIFEST, 8 + text.size);
 	if (r == 0)
-		r = put_le64(record, n);
+		put_number(record, n, 8);
 	return r < 0 ? r : buf_append(record, text.data, text.size);
 }
 
 int upload_record_fenced(struct buf *record, const char *why, const struct hash *place)
 {
 	size_t size = strlen(why) + 1;
-	int r = put_header(record, ITEM_FENCED, size + HASH_SIZE);
+	int r = begin_item(record, ITEM_FENCED, size + HASH_SIZE);
 	if (r == 0)
-		r = buf_append(record, why, size);
+		put_bytes(record, why, size);
 	return r < 0 ? r : buf_append(record, place->bytes, HASH_SIZE);
 }
 
