@@ -61,6 +61,10 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what,
 		      struct upload_result *ret);
 
+/* upload_owner.c. CLAIMING: an older session of this store, or with take_over any owner, gives way to this one. */
+void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
+			struct upload_result *ret);
+
 /* upload_evict.c: the parts that may go, if any has to; and giving them up. */
 void upload_list_parts(struct upload_io *io, struct upload_room *room);
 void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret);

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/array.h"
@@ -11,7 +10,6 @@
 #include "base/mutation.h"
 #include "cloud/block_key.h"
 #include "cloud/upload_exec.h"
-#include "cloud/upload_owner.h"
 
 /* ---- Who is there --------------------------------------------------------------------------- */
 
@@ -223,12 +221,10 @@ static int refuse(struct upload_result *ret, const char *format, const struct uu
 		  uint64_t there, uint64_t here)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
-	char text[RETERR_TEXT_SIZE];
-	(void)snprintf(text, sizeof(text),
-		       "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
-		       uuid_format(segment, uuid), there, here, format);
 	ret->fenced = true;
-	return reterr_set(&ret->err, -EROFS, "%s", text);
+	return reterr_set(&ret->err, -EROFS,
+			  "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
+			  uuid_format(segment, uuid), there, here, format);
 }
 
 /* The bytes that a manifest counts are those that are here. */

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/mutation.h"
 #include "cloud/upload_plan.h"
@@ -125,20 +124,19 @@ int upload_memory_loaded(struct upload_plan *plan, struct reterr *err)
 {
 	struct upload_table *table = &plan->table;
 	struct upload_memory *journal = &plan->journal;
-	const bool fenced = journal->fence.code != 0;
+	const bool fenced = journal->fence.code != 0, gap = journal->gap && !plan->believe_cut;
 	/* What the journal says of another owner holds, until this store takes over from him. */
 	journal->fence_noted = fenced && !plan->take_over && !upload_is_member(plan);
 	if (journal->fence_noted)
 		upload_stop_for_good(&plan->trouble,
 				     &(struct upload_result){.err = journal->fence});
-	journal->gap = journal->gap && !plan->believe_cut;
-	journal->newcomer = journal->bytes == 0 && !journal->gap;
+	journal->newcomer = journal->bytes == 0 && !gap;
 	/*
 	 * Nothing is known yet, it is old, or it was another store's chain that was being taken over. (Who takes a place back may
 	 * not know yet that he has lost it. Other members of a cluster may have gone on there.)
 	 */
 	if (!journal->has_chain || (fenced && plan->take_over) || plan->take_back ||
-	    upload_is_member(plan) || !uuid_equal(&plan->chain.owner, &plan->store) || journal->gap)
+	    upload_is_member(plan) || !uuid_equal(&plan->chain.owner, &plan->store) || gap)
 		return forget_but_lost(plan, &plan->remembered);
 	for (size_t i = 0; i < table->count; i++) {
 		struct upload_segment *s = &table->segments[i];
@@ -222,14 +220,13 @@ int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving)
  */
 bool upload_fence_prepare(struct upload_plan *plan)
 {
-	struct upload_memory *journal = &plan->journal;
-	journal->fence_noted = true;
-	if (journal->newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
+	struct buf *record = &plan->journal.record;
+	plan->journal.fence_noted = true;
+	if (plan->journal.newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
 		return false;
-	return upload_record_begin(&journal->record) >= 0 &&
-	       upload_record_fenced(&journal->record, plan->trouble.error.text, &plan->place) >=
-		       0 &&
-	       upload_record_end(&journal->record) >= 0;
+	return upload_record_begin(record) == 0 &&
+	       upload_record_fenced(record, plan->trouble.error.text, &plan->place) == 0 &&
+	       upload_record_end(record) == 0;
 }
 
 /* The record, or all of them, is in the journal. */

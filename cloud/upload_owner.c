@@ -1,9 +1,12 @@
-#include "cloud/upload_owner.h"
-
+/*
+ * The object "owner": who writes to a place that does not refuse second puts by itself. It is
+ * looked at before each round; two writers can still pass each other between a look and a put.
+ */
 #include <errno.h>
 #include <string.h>
 
 #include "base/mutation.h"
+#include "cloud/upload_exec.h"
 
 enum { OWNER_SIZE_MAX = 4096 };
 

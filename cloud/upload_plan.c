@@ -2,9 +2,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "base/invariant.h"
 #include "base/mutation.h"
 
 int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options *options)
@@ -113,28 +111,12 @@ static bool verified(const struct upload_plan *plan, uint64_t now_ms)
 
 static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (!out(plan, now_ms, 0, UPLOAD_VERIFY, ret))
-		return false;
+	bool done = out(plan, now_ms, 0, UPLOAD_VERIFY, ret);
 	ret->n = plan->chain.n;
 	ret->hash = plan->chain.hash;
 	ret->has_pending = plan->draft.state >= DRAFT_PRINTED;
 	ret->pending = plan->draft.hash;
-	return true;
-}
-
-static bool put_manifest(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
-{
-	if (plan->draft.state != DRAFT_SAVED)
-		return save(plan, now_ms, SAVING_DRAFT, ret);
-	if (!out(plan, now_ms, 0, UPLOAD_MANIFEST, ret))
-		return false;
-	ret->n = plan->draft.manifest.n;
-	return true;
-}
-
-static bool draft(struct upload_plan *plan, uint64_t now_ms, bool claim, struct upload_step *ret)
-{
-	return out(plan, now_ms, upload_draft_prepare(plan, claim), UPLOAD_SUM, ret);
+	return done;
 }
 
 /* A snapshot that brought nothing new needs no manifest. */
@@ -162,7 +144,8 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 	}
 	if (upload_manifest_due(plan, now_ms)) {
 		if (!nothing_to_say(plan))
-			return draft(plan, now_ms, false, ret);
+			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
+				   ret);
 		upload_snapshot_close(&plan->round);
 	}
 	if (upload_some_due(plan))
@@ -198,10 +181,15 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 		ret->claiming = !plan->owner_mine;
 		return done;
 	}
+	if (plan->draft.state == DRAFT_SAVED) {
+		bool done = out(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
+		ret->n = plan->draft.manifest.n;
+		return done;
+	}
 	if (plan->draft.state >= DRAFT_SUMMED)
-		return put_manifest(plan, now_ms, ret);
+		return save(plan, now_ms, SAVING_DRAFT, ret);
 	if (plan->phase == PHASE_CLAIM)
-		return draft(plan, now_ms, true, ret);
+		return out(plan, now_ms, upload_draft_prepare(plan, true), UPLOAD_SUM, ret);
 	return next_run(plan, now_ms, ret);
 }
 

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 
-#include "base/invariant.h"
 #include "base/mutation.h"
 #include "cloud/upload_plan.h"
 

@@ -14,7 +14,6 @@
 
 #include <protofs/segment_source.h>
 
-#include "base/reterr.h"
 #include "cloud/upload_table.h"
 
 enum {

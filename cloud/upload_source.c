@@ -120,15 +120,10 @@ static int load_record(void *arg, const void *record, size_t size)
 				load->err);
 }
 
-static int read_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
-{
-	struct load load = {.plan = plan, .err = err};
-	return source->ops->journal_load(source, load_record, &load, err);
-}
-
 int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
 {
-	int r = read_journal(source, plan, err);
+	struct load load = {.plan = plan, .err = err};
+	int r = source->ops->journal_load(source, load_record, &load, err);
 	return r < 0 ? r : upload_plan_loaded(plan, err);
 }
 
@@ -144,10 +139,10 @@ int upload_open_journal(struct segment_source *source, const struct uuid *store,
 	int r = upload_plan_init(plan, &options);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for the uploader's journal");
-	r = read_journal(source, plan, err);
+	r = upload_load_journal(source, plan, err);
 	if (ret_cut)
 		*ret_cut = plan->journal.gap;
-	return r < 0 ? r : upload_plan_loaded(plan, err);
+	return r;
 }
 
 int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,

@@ -14,7 +14,6 @@
 #include <unistd.h>
 
 #include "base/cond.h"
-#include "base/invariant.h"
 
 enum {
 	TRANSFERS_DEFAULT = 8,

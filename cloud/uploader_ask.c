@@ -1,7 +1,6 @@
 /* What others ask of the uploader: status, flush, and whether bytes are safe. */
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "cloud/uploader.h"
 
