@@ -71,6 +71,7 @@ struct engine_segment {
 	enum engine_class class;
 	/* It is another store's, and no byte of it is here. segment_set_inherited() sets this as the segment is added. */
 	bool inherited;
+
 	/* It has files that nobody has looked at yet. Only the thread that opens the engine uses this (missing.c). */
 	bool listed;
 
@@ -117,8 +118,8 @@ struct engine_segment {
 
 	/* Under engine.lock: */
 	struct engine_segment *hash_next;
-	struct engine_segment *open_prev, *open_next; /* list of segments with unsealed parts */
-	bool in_open_list; /* segment_list_open() and segment_unlist_open() alone change it */
+	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
+	struct engine_segment *open_prev, *open_next;
 };
 
 struct listener {

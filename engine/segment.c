@@ -211,9 +211,7 @@ void segment_list_open(struct engine_segment *segment)
 	struct engine *e = segment->engine;
 
 	(void)pthread_mutex_lock(&e->lock);
-	if (!segment->in_open_list) {
-		segment->in_open_list = true;
-		segment->open_prev = NULL;
+	if (!segment->open_prev && e->open_list != segment) {
 		segment->open_next = e->open_list;
 		if (e->open_list)
 			e->open_list->open_prev = segment;
@@ -228,14 +226,14 @@ void segment_unlist_open(struct engine_segment *segment)
 	struct engine *e = segment->engine;
 
 	(void)pthread_mutex_lock(&e->lock);
-	if (segment->in_open_list) {
-		segment->in_open_list = false;
+	if (segment->open_prev || e->open_list == segment) {
 		if (segment->open_prev)
 			segment->open_prev->open_next = segment->open_next;
 		else
 			e->open_list = segment->open_next;
 		if (segment->open_next)
 			segment->open_next->open_prev = segment->open_prev;
+		segment->open_prev = NULL;
 		e->open_count--;
 	}
 	(void)pthread_mutex_unlock(&e->lock);
