@@ -547,7 +547,7 @@ static int read_journal(struct check *c)
 		check_newest(c);
 		return 0;
 	}
-	int r = upload_open_journal(c->source, owner, c->block_size, plan, NULL, NULL);
+	int r = upload_open_journal(c->source, owner, c->block_size, plan, false, NULL);
 	c->owns = r == 0 && !c->options->copied && plan->trouble.state != UPLOADER_FENCED &&
 		  plan->chain.n > 0 && uuid_equal(&plan->chain.owner, owner) &&
 		  plan->chain.n == c->chain.newest.n &&

@@ -28,7 +28,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	struct upload_plan plan = {0};
 
 	*finding = (struct reterr){0};
-	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
+	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	/* Of a place that is another store's, or that nothing is known of, nothing can be said anew. */
 	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
@@ -170,6 +170,7 @@ static int check_room(const struct upload_plan *plan, struct reterr *err)
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
 			   struct reterr *err)
 {
+	upload_chain_want_full(&plan->chain);
 	int r = upload_compact_prepare(plan);
 	return r < 0 ? reterr_set(err, -ENOMEM, "no memory for the uploader's journal")
 		     : upload_replace_journal(source, plan, err);
@@ -180,17 +181,15 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 {
 	struct upload_plan plan = {0};
 
-	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
+	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	if (r == 0 && (plan.trouble.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the place");
 	if (r == 0)
 		r = find_end(&plan, source, place, err);
 	if (r == 0)
 		r = check_room(&plan, err);
-	if (r == 0) {
-		upload_chain_want_full(&plan.chain);
+	if (r == 0)
 		r = replace_journal(source, &plan, err);
-	}
 	upload_plan_done(&plan);
 	return r;
 }

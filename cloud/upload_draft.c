@@ -30,9 +30,15 @@ static bool is_change(const struct upload_segment *s)
 	return s->active && upload_unlisted(s);
 }
 
-bool upload_has_news(const struct upload_plan *plan, const struct upload_segment *s)
+bool upload_has_news(const struct upload_plan *plan)
 {
-	return is_change(s) || upload_goes(plan, s);
+	bool news = plan->round.left > 0 ||
+		    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq);
+	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		news = is_change(s) || upload_goes(plan, s);
+	}
+	return news;
 }
 
 /* How many runs are older than manifest N. */
@@ -131,34 +137,12 @@ static struct manifest_segment entry_of(const struct upload_segment *s, bool cha
 	return entry;
 }
 
-static size_t count_changes(const struct upload_plan *plan)
-{
-	size_t count = 0;
-	for (size_t i = 0; i < plan->table.active_count; i++)
-		count += is_change(&plan->table.segments[plan->table.active[i]]);
-	return count;
-}
-
-static size_t count_going(const struct upload_plan *plan)
-{
-	size_t count = 0;
-	for (size_t i = 0; i < plan->table.active_count; i++)
-		count += upload_goes(plan, &plan->table.segments[plan->table.active[i]]);
-	return count;
-}
-
 /* Whether a list of what changed after SINCE repeats what was said of S. A full one need not tell of what is not there. */
 static bool is_repeated(const struct upload_segment *s, uint64_t since)
 {
 	if (s->listed_n <= since)
 		return false;
 	return since > 0 || s->gone == GONE_NOT || s->gone == GONE_LISTED || s->gone == GONE_DUE;
-}
-
-static bool is_lost(const struct upload_plan *plan, const struct uuid *uuid)
-{
-	const struct upload_segment *s = upload_table_find(&plan->table, uuid);
-	return s && s->lost;
 }
 
 /* Lists what changed, what goes, and what changed since SINCE. */
@@ -188,9 +172,11 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 	plan->draft.sum = calloc(draft->segment_count + 1, sizeof(*plan->draft.sum));
 	if (!plan->draft.sum)
 		return -ENOMEM;
-	for (size_t i = 0; i < draft->segment_count; i++)
-		plan->draft.sum[i] = !draft->segments[i].summed && !draft->segments[i].gone &&
-				     !is_lost(plan, &draft->segments[i].uuid);
+	for (size_t i = 0; i < draft->segment_count; i++) {
+		const struct manifest_segment *entry = &draft->segments[i];
+		const struct upload_segment *s = upload_table_find(table, &entry->uuid);
+		plan->draft.sum[i] = !entry->summed && !entry->gone && !(s && s->lost);
+	}
 	return 0;
 }
 
@@ -198,11 +184,15 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 int upload_draft_prepare(struct upload_plan *plan, bool claim)
 {
 	const struct upload_chain *chain = &plan->chain;
-	size_t changes = count_changes(plan);
+	size_t changes = 0, going = 0;
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		changes += is_change(s);
+		going += upload_goes(plan, s);
+	}
 	bool all = changes <= UPLOAD_CHANGES_MAX;
 	if (!all)
 		changes = UPLOAD_CHANGES_MAX;
-	size_t going = all ? count_going(plan) : 0;
 	if (going > UPLOAD_CHANGES_MAX - changes)
 		going = UPLOAD_CHANGES_MAX - changes;
 

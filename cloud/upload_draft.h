@@ -11,7 +11,6 @@
 #define PROTOFS_CLOUD_UPLOAD_DRAFT_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include "base/attr.h"
@@ -43,8 +42,8 @@ struct upload_draft {
 };
 
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
-/* The next manifest has to say something new of SEGMENT. */
-bool upload_has_news(const struct upload_plan *plan, const struct upload_segment *segment);
+/* False: the round has brought nothing new, and needs no manifest. */
+bool upload_has_news(const struct upload_plan *plan);
 /* -ENOMEM; -E2BIG the segments that change are too many for the lists that a restore reads. */
 MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
 /* The step that it waited for is done: the sums of a LISTED one, or the record of a PRINTED one. */

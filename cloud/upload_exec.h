@@ -6,15 +6,11 @@
 
 #include <pthread.h>
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include <protofs/block_store.h>
-#include <protofs/clock.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
-#include "cloud/upload_plan.h"
 #include "cloud/upload_source.h"
 
 /* Lets so many threads through at once. */

@@ -168,20 +168,20 @@ bool upload_some_due(const struct upload_plan *plan)
 	return false;
 }
 
-static int record_some(struct upload_plan *plan)
+static int record_some(struct upload_plan *plan, struct buf *record)
 {
 	struct upload_table *table = &plan->table;
 	size_t count = 0;
 	plan->journal.losses = plan->source.losses;
-	int r = upload_record_begin(&plan->journal.record);
+	int r = upload_record_begin(record);
 	for (size_t i = 0; i < table->active_count && r == 0 && count < SOME_MAX; i++) {
 		struct upload_segment *s = &table->segments[table->active[i]];
 		if (!some(plan, s))
 			continue;
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(record, s);
 		count++;
 	}
-	return r < 0 ? r : upload_record_end(&plan->journal.record);
+	return r < 0 ? r : upload_record_end(record);
 }
 
 static int record_confirmed(struct upload_plan *plan, struct buf *record)
@@ -207,7 +207,7 @@ int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving)
 	int r = saving == SAVING_INTENTS   ? upload_intents_prepare(plan, record)
 		: saving == SAVING_DRAFT   ? upload_draft_print(&plan->draft, record)
 		: saving == SAVING_CONFIRM ? record_confirmed(plan, record)
-					   : record_some(plan);
+					   : record_some(plan, record);
 	if (r < 0 || (r == 0 && saving == SAVING_INTENTS))
 		return r;
 	plan->journal.saving = saving;

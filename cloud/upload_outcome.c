@@ -41,7 +41,6 @@ static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 	if (r < 0)
 		return r;
 	upload_draft_done(&plan->draft);
-	plan->no_transfer = false;
 	if (claim)
 		plan->phase = PHASE_RUN;
 	if (plan->emptiness == EMPTY_IS_MEANT)
@@ -63,17 +62,12 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 	switch ((int)step->kind) {
 	case UPLOAD_SCAN:
 		r = upload_scan_take(plan, now_ms);
-		if (r < 0)
-			upload_scan_failed(&plan->source);
-		plan->no_transfer = false;
 		break;
 	case UPLOAD_SAVE:
 		upload_saved(plan);
-		plan->no_transfer = false;
 		break;
 	case UPLOAD_COMPACT:
 		upload_compacted(plan);
-		plan->no_transfer = false;
 		break;
 	case UPLOAD_RECOVER:
 		r = upload_recovered(plan);
@@ -99,7 +93,6 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		break;
 	case UPLOAD_AGE:
 		upload_age_told(plan, now_ms, result);
-		plan->no_transfer = false;
 		break;
 	case UPLOAD_PARTS:
 		upload_room_listed(&plan->room, &plan->table, place_is_away(plan), now_ms);
@@ -142,7 +135,6 @@ static void transfer_back(struct upload_plan *plan, const struct upload_step *st
 		s->trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 		s->trash_sent = UPLOAD_NONE;
 	}
-	plan->no_transfer = false;
 }
 
 static void transfer_done(struct upload_plan *plan, const struct upload_step *step,
@@ -167,7 +159,6 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 		s->unsaved = true;
 	}
 	upload_note_progress(&plan->round, s);
-	plan->no_transfer = false;
 }
 
 /* What is here cannot be read: the others go on without it. */
@@ -201,12 +192,11 @@ static void try_later(struct upload_plan *plan, uint64_t now_ms, const struct up
 	upload_retry_later(&plan->trouble, now_ms, result);
 }
 
-/* What follows from it; the step itself is out of the way. */
+/* What follows from it; the step itself is out of the way. S is the segment of a transfer, else NULL. */
 static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
-			     const struct upload_step *step, const struct upload_result *result)
+			     const struct upload_step *step, struct upload_segment *s,
+			     const struct upload_result *result)
 {
-	struct upload_segment *s = step->kind >= UPLOAD_BLOCK ? &plan->table.segments[step->index]
-							      : NULL;
 	/* The writer before may not know yet that it is deposed. The terms in the manifests decide who goes on. */
 	if (result->fenced && upload_is_member(plan) && !s && step->kind != UPLOAD_RECOVER) {
 		struct upload_result again = {.r = -EAGAIN};
@@ -271,10 +261,10 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		plan->serial_out = false;
 	if (plan->trouble.state == UPLOADER_FENCED)
 		return;
-	if (result.r == 0 && ends_trouble(plan, step->kind)) {
-		plan->no_transfer = plan->no_transfer && !upload_in_trouble(&plan->trouble);
+	if (result.r == 0 || transfer)
+		plan->no_transfer = false;
+	if (result.r == 0 && ends_trouble(plan, step->kind))
 		upload_trouble_over(&plan->trouble, step->kind);
-	}
 	if (result.r == 0 && transfer) {
 		transfer_done(plan, step, s);
 		s->afar_failures = 0;
@@ -284,13 +274,13 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		serial_done(plan, now_ms, step, &result);
 	else if (transfer)
 		transfer_back(plan, step, s);
-	else
+	if (result.r != 0 && !transfer)
 		serial_failed(plan, step);
 	if (step->kind == UPLOAD_RECOVER)
 		upload_read_done(plan);
 
 	if (result.r < 0 && result.r != -ECANCELED)
-		consider_failure(plan, now_ms, step, &result);
+		consider_failure(plan, now_ms, step, s, &result);
 }
 
 /* ---- What others have found out ------------------------------------------------------------- */

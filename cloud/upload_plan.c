@@ -119,31 +119,18 @@ static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step
 	return done;
 }
 
-/* A snapshot that brought nothing new needs no manifest. */
-static bool nothing_to_say(const struct upload_plan *plan)
-{
-	if (plan->round.left > 0 ||
-	    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq))
-		return false;
-	for (size_t i = 0; i < plan->table.active_count; i++)
-		if (upload_has_news(plan, &plan->table.segments[plan->table.active[i]]))
-			return false;
-	return true;
-}
-
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (upload_tick_due(plan, now_ms))
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
-	if (upload_aim_due(plan, now_ms))
-		upload_aim(plan);
+	upload_aim_again(plan, now_ms);
 	if (plan->round.open && plan->round.intents) {
 		int r = upload_save_prepare(plan, SAVING_INTENTS);
 		if (r != 0)
 			return out(plan, now_ms, r, UPLOAD_SAVE, ret);
 	}
 	if (upload_manifest_due(plan, now_ms)) {
-		if (!nothing_to_say(plan))
+		if (upload_has_news(plan))
 			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
 				   ret);
 		upload_snapshot_close(&plan->round);
@@ -348,9 +335,7 @@ uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
 	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN)
 		earlier(&wake_ms, now_ms, plan->room.after_ms);
 	earlier(&wake_ms, now_ms, plan->trouble.retry_ms);
-	if (plan->trouble.retry_ms > now_ms)
-		return wake_ms;
-	if (plan->phase != PHASE_RUN)
+	if (plan->trouble.retry_ms > now_ms || plan->phase != PHASE_RUN)
 		return wake_ms;
 	earlier(&wake_ms, now_ms, upload_removals_wake_ms(plan));
 	if (plan->round.open) {

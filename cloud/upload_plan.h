@@ -7,7 +7,8 @@
  * Serial steps come one at a time: the owner of the one under way alone touches source.scan, draft, journal.record,
  * journal.records, chain_read, coverage and room. Transfers come as many at a time as there are threads.
  *
- * Each part of the plan has its own file, which calls only those above it in this list:
+ * Each part of the plan has an owner, which alone writes its fields; README.md has the table. Others read the fields,
+ * and tell the owner what has happened. Each file calls only those above it in this list:
  *   upload_step      what is asked for, and told
  *   upload_table     what is known of each segment
  *   upload_trouble   failures, and when to try again
@@ -73,7 +74,7 @@ struct upload_plan {
 	bool take_over, take_back, conditional, believe_cut;
 	struct uploader_member member;
 
-	/* The session. */
+	/* The session. upload_plan.c and upload_outcome.c own this, and the steps and counters at the end. */
 	enum upload_phase phase;
 	enum upload_emptiness emptiness;
 	uint64_t verified_ms; /* when the chain was last seen to end with ours */

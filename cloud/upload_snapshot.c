@@ -173,13 +173,7 @@ static uint32_t known_up_to(const struct upload_scan *scan)
 	return after;
 }
 
-bool upload_aim_due(const struct upload_plan *plan, uint64_t now_ms)
-{
-	return plan->round.open && now_ms >= plan->round.aimed_ms + plan->interval_ms &&
-	       plan->source.scan.began_ms > plan->round.aimed_ms;
-}
-
-void upload_aim(struct upload_plan *plan)
+static void aim(struct upload_plan *plan)
 {
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
@@ -189,9 +183,16 @@ void upload_aim(struct upload_plan *plan)
 	plan->round.intents = true;
 }
 
+void upload_aim_again(struct upload_plan *plan, uint64_t now_ms)
+{
+	if (plan->round.open && now_ms >= plan->round.aimed_ms + plan->interval_ms &&
+	    plan->source.scan.began_ms > plan->round.aimed_ms)
+		aim(plan);
+}
+
 static void open_snapshot(struct upload_plan *plan, uint64_t now_ms)
 {
-	upload_aim(plan);
+	aim(plan);
 	plan->round.open = true;
 	plan->round.scan = plan->source.scans;
 	plan->round.began_ms = plan->source.scan.began_ms;

@@ -97,8 +97,7 @@ void upload_note_away(struct upload_plan *plan, struct upload_segment *segment);
  * What came since a long snapshot began goes up once an interval, too, and is listed: only the root waits for the
  * end of it.
  */
-bool upload_aim_due(const struct upload_plan *plan, uint64_t now_ms);
-void upload_aim(struct upload_plan *plan);
+void upload_aim_again(struct upload_plan *plan, uint64_t now_ms);
 /* Marks intents and makes RECORD of them. 0: there are none; 1. */
 MUST_CHECK int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
 

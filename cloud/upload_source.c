@@ -128,21 +128,18 @@ int upload_load_journal(struct segment_source *source, struct upload_plan *plan,
 }
 
 int upload_open_journal(struct segment_source *source, const struct uuid *store,
-			uint64_t block_size, struct upload_plan *plan, bool *ret_cut,
+			uint64_t block_size, struct upload_plan *plan, bool believe_cut,
 			struct reterr *err)
 {
 	const struct upload_plan_options options = {.store = *store,
 						    .block_size = block_size,
 						    .conditional = true,
-						    .believe_cut = ret_cut != NULL};
+						    .believe_cut = believe_cut};
 
 	int r = upload_plan_init(plan, &options);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for the uploader's journal");
-	r = upload_load_journal(source, plan, err);
-	if (ret_cut)
-		*ret_cut = plan->journal.gap;
-	return r;
+	return upload_load_journal(source, plan, err);
 }
 
 int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,

@@ -25,11 +25,11 @@ MUST_CHECK int upload_load_journal(struct segment_source *source, struct upload_
 /*
  * The same without an uploader: makes PLAN first, for the store STORE. Call upload_plan_done() also after a failure.
  *
- * A repair may have cut records from the journal's end. If RET_CUT is not NULL, it tells whether that has happened since the
- * place was last asked, and PLAN believes the remaining records: they are old, but what they call durable still has to be.
+ * A repair may have cut records from the journal's end. PLAN's journal.gap tells whether that has happened since the place
+ * was last asked. With BELIEVE_CUT, PLAN believes the remaining records: they are old, but what they call durable still has to be.
  */
 MUST_CHECK int upload_open_journal(struct segment_source *source, const struct uuid *store,
-				   uint64_t block_size, struct upload_plan *plan, bool *ret_cut,
+				   uint64_t block_size, struct upload_plan *plan, bool believe_cut,
 				   struct reterr *err);
 /* Replaces the journal by the records of upload_compact_prepare(). */
 MUST_CHECK int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,

@@ -62,9 +62,8 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 		   struct reterr *err)
 {
 	struct upload_plan plan = {0};
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	/* What it says before its damage was durable as well. */
 	int told = r == 0 || r == -EBADMSG ? tell_all(&plan, fn, arg) : 0;
 	if (r == 0 && ret_root)
@@ -173,10 +172,9 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 {
 	struct upload_plan plan = {0};
 	struct block_store *place;
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
-	if (r == 0 && cut && plan.trouble.state != UPLOADER_FENCED) {
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
+	if (r == 0 && plan.journal.gap && plan.trouble.state != UPLOADER_FENCED) {
 		r = place_of(arg, err, &place);
 		if (r == 0)
 			r = learn_all(source, &plan, place, err);
@@ -223,9 +221,8 @@ int upload_give_up(struct segment_source *source, const struct uuid *store, uint
 		   const struct upload_lost *lost, size_t count, struct reterr *err)
 {
 	struct upload_plan plan = {0};
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	for (size_t at = 0; at < count && r == 0;)
 		r = note_lost(source, &plan, lost, count, &at, err);
 	upload_plan_done(&plan);

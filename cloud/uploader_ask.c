@@ -10,13 +10,6 @@ enum { CALLER_LOOK_MS = 1000 };
 
 typedef bool safe_fn(struct uploader *u, const void *what);
 
-static int fenced(struct uploader *u, struct reterr *err)
-{
-	if (err)
-		*err = u->plan.trouble.error;
-	return -EROFS;
-}
-
 struct waiter {
 	safe_fn *safe;
 	const void *what;
@@ -42,8 +35,11 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	const struct upload_plan *plan = &u->plan;
 	if (w->safe(u, w->what) || (is_there(u, w) && plan->trouble.damage.gaps == 0))
 		return 0;
-	if (plan->trouble.state == UPLOADER_FENCED)
-		return fenced(u, err);
+	if (plan->trouble.state == UPLOADER_FENCED) {
+		if (err)
+			*err = plan->trouble.error;
+		return -EROFS;
+	}
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
