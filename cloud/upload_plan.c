@@ -297,12 +297,6 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 	return false;
 }
 
-/* While a full place takes nothing, room is made there. */
-static bool may_remove(const struct upload_plan *plan)
-{
-	return !upload_in_trouble(&plan->trouble) || plan->trouble.error.code == -ENOSPC;
-}
-
 bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (plan->trouble.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
@@ -310,7 +304,8 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 		return false;
 	bool found = !plan->no_transfer && may_speak(plan, now_ms) &&
 		     next_upload(plan, now_ms, ret);
-	if (!found && may_remove(plan))
+	/* While a full place takes nothing, room is made there. */
+	if (!found && (!upload_in_trouble(&plan->trouble) || plan->trouble.error.code == -ENOSPC))
 		found = upload_next_removal(plan, now_ms, ret);
 	plan->transfers_out += found;
 	return found;

@@ -137,9 +137,8 @@ int upload_open_journal(struct segment_source *source, const struct uuid *store,
 						    .believe_cut = believe_cut};
 
 	int r = upload_plan_init(plan, &options);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for the uploader's journal");
-	return upload_load_journal(source, plan, err);
+	return r < 0 ? reterr_set(err, r, "no memory for the uploader's journal")
+		     : upload_load_journal(source, plan, err);
 }
 
 int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,
