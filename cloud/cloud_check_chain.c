@@ -28,7 +28,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	struct upload_plan plan = {0};
 
 	*finding = (struct reterr){0};
-	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
+	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	/* Of a place that is another store's, or that nothing is known of, nothing can be said anew. */
 	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
@@ -100,12 +100,7 @@ static int step_back(struct upload_plan *plan, struct block_store *place, uint64
 		manifest_done(&manifest);
 	if (!ours)
 		return not_ours(n, err);
-	plan->chain.n = n;
-	plan->chain.hash = *hash;
-	for (size_t i = 0; i < plan->table.count; i++) {
-		struct upload_segment *s = &plan->table.segments[i];
-		s->listed_n = s->listed_n < n ? s->listed_n : n;
-	}
+	upload_chain_step_back(plan, n, hash);
 	return 0;
 }
 
@@ -144,8 +139,10 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 		return r;
 	/* It was put, and the journal did not hear of it. */
 	if (plan->draft.state >= DRAFT_PRINTED && n == plan->draft.manifest.n &&
-	    hash_equal(&head.hash, &plan->draft.hash))
-		return upload_draft_confirmed(plan, 0);
+	    hash_equal(&head.hash, &plan->draft.hash)) {
+		upload_draft_confirmed(plan, 0);
+		return 0;
+	}
 	if (n > plan->chain.n)
 		return not_ours(n, err);
 	if (n < plan->chain.n)
@@ -173,6 +170,7 @@ static int check_room(const struct upload_plan *plan, struct reterr *err)
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
 			   struct reterr *err)
 {
+	upload_chain_want_full(&plan->chain);
 	int r = upload_compact_prepare(plan);
 	return r < 0 ? reterr_set(err, -ENOMEM, "no memory for the uploader's journal")
 		     : upload_replace_journal(source, plan, err);
@@ -183,17 +181,15 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 {
 	struct upload_plan plan = {0};
 
-	int r = upload_open_journal(source, store, block_size, &plan, NULL, err);
+	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	if (r == 0 && (plan.trouble.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the place");
 	if (r == 0)
 		r = find_end(&plan, source, place, err);
 	if (r == 0)
 		r = check_room(&plan, err);
-	if (r == 0) {
-		plan.chain.run_count = 0;
+	if (r == 0)
 		r = replace_journal(source, &plan, err);
-	}
 	upload_plan_done(&plan);
 	return r;
 }

@@ -6,15 +6,11 @@
 
 #include <pthread.h>
 #include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 #include <protofs/block_store.h>
-#include <protofs/clock.h>
 #include <protofs/segment_source.h>
 
-#include "base/attr.h"
-#include "cloud/upload_plan.h"
 #include "cloud/upload_source.h"
 
 /* Lets so many threads through at once. */
@@ -55,13 +51,18 @@ void upload_io_done(struct upload_io *io);
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret);
 /*
- * Sets ERR to who has the place: the owner of manifest N, if it can be read, and WHAT collided.
+ * RET is fenced, and says who has the place: the owner of manifest N, if it can be read, and WHAT collided.
  * Returns -EROFS.
  */
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err);
+int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what,
+		      struct upload_result *ret);
+
+/* upload_owner.c. CLAIMING: an older session of this store, or with take_over any owner, gives way to this one. */
+void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
+			struct upload_result *ret);
 
 /* upload_evict.c: the parts that may go, if any has to; and giving them up. */
-void upload_list_parts(struct upload_io *io, struct upload_plan *plan);
-void upload_evict(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret);
+void upload_list_parts(struct upload_io *io, struct upload_room *room);
+void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret);
 
 #endif

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/array.h"
@@ -11,7 +10,6 @@
 #include "base/mutation.h"
 #include "cloud/block_key.h"
 #include "cloud/upload_exec.h"
-#include "cloud/upload_owner.h"
 
 /* ---- Who is there --------------------------------------------------------------------------- */
 
@@ -24,36 +22,38 @@ static void format_time(uint64_t ns, char *text, size_t size)
 		(void)snprintf(text, size, "at an unknown time");
 }
 
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct reterr *err)
+int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct upload_result *ret)
 {
 	struct manifest manifest;
 	struct block_head head;
 	struct hash hash;
 	char uuid[UUID_TEXT_LENGTH + 1], when[64];
+	ret->fenced = true;
 	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
 	if (r < 0)
-		return reterr_set(err, -EROFS,
+		return reterr_set(&ret->err, -EROFS,
 				  "another owner writes to this place: %s. " UPLOAD_FENCED_ADVICE,
 				  what);
 	format_time(head.modified_ns, when, sizeof(when));
 	manifest_done(&manifest);
 	if (uuid_equal(&manifest.owner, &io->owner))
-		return reterr_set(err, -EROFS,
+		return reterr_set(&ret->err, -EROFS,
 				  "this place or this store's directory was rolled back to an "
 				  "older copy, or a copy of it writes there: the store itself put "
 				  "manifest %" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
 				  n, manifest.host, when, what);
-	return reterr_set(err, -EROFS,
+	return reterr_set(&ret->err, -EROFS,
 			  "another owner writes to this place: store %s on host %s put manifest "
 			  "%" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
 			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
 }
 
-static int tell_taken(const struct manifest *newest, struct reterr *err)
+static int tell_taken(const struct manifest *newest, struct upload_result *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
+	ret->fenced = true;
 	return reterr_set(
-		err, -EROFS,
+		&ret->err, -EROFS,
 		"this place belongs to another store, %s on host %s, which has put %" PRIu64
 		" manifests there. Nothing of this one is there or anywhere else: unmount "
 		"it, and mount it with an empty place of its own (-o cloud=URL)",
@@ -88,10 +88,8 @@ static int tell_missing(struct upload_io *io, uint64_t n, uint64_t next, struct 
 		return reterr_set(&ret->err, r, "the place has lost everything");
 	if (r < 0)
 		return r;
-	if (newest > next) {
-		ret->fenced = true;
-		return upload_tell_owner(io, newest, "it came after ours", &ret->err);
-	}
+	if (newest > next)
+		return upload_tell_owner(io, newest, "it came after ours", ret);
 	return reterr_set(
 		&ret->err, -EBADMSG,
 		"the place was rolled back to an older copy: manifest %" PRIu64
@@ -104,8 +102,7 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 {
 	int r = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
 	if (r == -EEXIST) {
-		ret->fenced = true;
-		ret->r = upload_tell_owner(io, step->n, "it is not ours", &ret->err);
+		ret->r = upload_tell_owner(io, step->n, "it is not ours", ret);
 		return;
 	}
 	if (r == 0) {
@@ -117,10 +114,8 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 	if (r > 0)
 		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
 			    &ret->err);
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, step->n + 1, "it was not there before", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n + 1, "it was not there before", ret);
 	ret->r = r < 0 ? r : 0;
 }
 
@@ -134,15 +129,13 @@ static bool continues(struct upload_io *io, const struct upload_plan *plan, uint
 	int r = n > 0 ? look_at(io->store, n, &plan->draft.manifest.previous, &ret->err) : 1;
 	if (r == 0)
 		r = tell_missing(io, n, n + 1, ret);
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, n, "it is not ours", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, n, "it is not ours", ret);
 	ret->r = r == -ENOENT ? -EAGAIN : r;
 	return r > 0;
 }
 
-static void put_manifest(struct upload_io *io, struct upload_plan *plan,
+static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			 const struct upload_step *step, struct upload_result *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -160,10 +153,8 @@ static void put_manifest(struct upload_io *io, struct upload_plan *plan,
 		if (r == 0)
 			r = -EAGAIN; /* it went away again: whoever did that may be done now */
 	}
-	if (r == -EEXIST) {
-		ret->fenced = true;
-		r = upload_tell_owner(io, step->n, "ours came later", &ret->err);
-	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n, "ours came later", ret);
 	ret->r = r < 0 ? r : 0;
 	/* Some places answer it only when they are asked to. */
 	struct block_store_status status;
@@ -230,12 +221,10 @@ static int refuse(struct upload_result *ret, const char *format, const struct uu
 		  uint64_t there, uint64_t here)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
-	char text[RETERR_TEXT_SIZE];
-	(void)snprintf(text, sizeof(text),
-		       "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
-		       uuid_format(segment, uuid), there, here, format);
 	ret->fenced = true;
-	return reterr_set(&ret->err, -EROFS, "%s", text);
+	return reterr_set(&ret->err, -EROFS,
+			  "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
+			  uuid_format(segment, uuid), there, here, format);
 }
 
 /* The bytes that a manifest counts are those that are here. */
@@ -346,10 +335,10 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 }
 
 /* Whether this store may go on with the chain that lies there. */
-static int compare_chain(struct upload_io *io, struct upload_plan *plan, bool take_over,
+static int compare_chain(struct upload_io *io, const struct upload_plan *plan, bool take_over,
 			 struct upload_result *ret)
 {
-	struct manifest_chain *chain = &plan->chain_read;
+	const struct manifest_chain *chain = &plan->chain_read;
 	const struct manifest *newest = &chain->newest;
 	/* Members have copies of the owner's bytes, and no clone of them. */
 	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
@@ -363,13 +352,10 @@ static int compare_chain(struct upload_io *io, struct upload_plan *plan, bool ta
 				  "after it, and goes on",
 				  newest->host);
 	}
-	if (!mine && !take_over) {
-		ret->fenced = true;
+	if (!mine && !take_over)
 		return plan->journal.newcomer
-			       ? tell_taken(newest, &ret->err)
-			       : upload_tell_owner(io, newest->n, "it belongs to that store",
-						   &ret->err);
-	}
+			       ? tell_taken(newest, ret)
+			       : upload_tell_owner(io, newest->n, "it belongs to that store", ret);
 	if (newest->block_size != io->block_size)
 		return reterr_set(&ret->err, -EBADMSG,
 				  "the place has blocks of %" PRIu64
@@ -499,7 +485,7 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 }
 
 /* Where one cannot be had, the manifest goes without it: bytes that cannot be read are told of later. */
-static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
 {
 	if (!io->buffer)
 		io->buffer = malloc((size_t)io->block_size);
@@ -508,9 +494,9 @@ static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upl
 		ret->local = true;
 		return;
 	}
-	for (size_t i = 0; i < plan->draft.manifest.segment_count; i++) {
-		struct manifest_segment *entry = &plan->draft.manifest.segments[i];
-		if (plan->draft.sum[i])
+	for (size_t i = 0; i < draft->manifest.segment_count; i++) {
+		struct manifest_segment *entry = &draft->manifest.segments[i];
+		if (draft->sum[i])
 			entry->summed = upload_sum(io->source, &entry->uuid, entry->length,
 						   io->buffer, (size_t)io->block_size, &entry->sum,
 						   NULL) == 0;
@@ -519,13 +505,14 @@ static void make_sums(struct upload_io *io, struct upload_plan *plan, struct upl
 
 /* ---- The disk ------------------------------------------------------------------------------- */
 
-static void save(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+static void save(struct upload_io *io, const struct upload_plan *plan, struct upload_result *ret)
 {
 	if (mutated(MUTATE_MANIFEST_NOT_SAVED) && plan->journal.saving == SAVING_DRAFT)
 		return;
 	if (mutated(MUTATE_DELTA_NOT_SAVED) && plan->journal.saving == SAVING_INTENTS)
 		return;
-	ret->r = upload_append_journal(io->source, plan, &ret->err);
+	ret->r = io->source->ops->journal_append(io->source, plan->journal.record.data,
+						 plan->journal.record.size, &ret->err);
 	ret->local = ret->r < 0;
 }
 
@@ -553,7 +540,7 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		upload_check_owner(io, plan, step->claiming, ret);
 		break;
 	case UPLOAD_SUM:
-		make_sums(io, plan, ret);
+		make_sums(io, &plan->draft, ret);
 		break;
 	case UPLOAD_MANIFEST:
 		put_manifest(io, plan, step, ret);
@@ -562,10 +549,10 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		find_old(io, step, ret);
 		break;
 	case UPLOAD_PARTS:
-		upload_list_parts(io, plan);
+		upload_list_parts(io, &plan->room);
 		break;
 	case UPLOAD_EVICT:
-		upload_evict(io, plan, ret);
+		upload_evict(io, &plan->room, ret);
 		break;
 	default:
 		invariant(false);

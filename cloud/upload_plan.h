@@ -7,7 +7,8 @@
  * Serial steps come one at a time: the owner of the one under way alone touches source.scan, draft, journal.record,
  * journal.records, chain_read, coverage and room. Transfers come as many at a time as there are threads.
  *
- * Each part of the plan has its own file, which calls only those above it in this list:
+ * Each part of the plan has an owner, which alone writes its fields; README.md has the table. Others read the fields,
+ * and tell the owner what has happened. Each file calls only those above it in this list:
  *   upload_step      what is asked for, and told
  *   upload_table     what is known of each segment
  *   upload_trouble   failures, and when to try again
@@ -69,11 +70,11 @@ struct upload_plan {
 	struct uuid store;
 	struct hash place;
 	char host[MANIFEST_HOST_MAX + 1];
-	uint64_t interval_ms, session, disk_max;
-	bool take_over, take_back, conditional;
+	uint64_t interval_ms, session;
+	bool take_over, take_back, conditional, believe_cut;
 	struct uploader_member member;
 
-	/* The session. */
+	/* The session. upload_plan.c and upload_outcome.c own this, and the steps and counters at the end. */
 	enum upload_phase phase;
 	enum upload_emptiness emptiness;
 	uint64_t verified_ms; /* when the chain was last seen to end with ours */
@@ -100,7 +101,6 @@ struct upload_plan {
 	struct upload_room room;
 	struct upload_removals removals;
 	struct upload_trouble trouble;
-	struct upload_damage damage;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct restore_coverage *coverage;
 
@@ -125,7 +125,8 @@ struct upload_plan_options {
 	 * mounts. TAKE_BACK does that as well.
 	 */
 	bool take_over, take_back, conditional;
-	bool anonymous; /* the place: see struct block_store_status */
+	bool believe_cut; /* a journal that a repair has cut counts as far as it goes */
+	bool anonymous;   /* the place: see struct block_store_status */
 	struct uploader_member member;
 };
 
@@ -150,6 +151,9 @@ MUST_CHECK int upload_plan_loaded(struct upload_plan *plan, struct reterr *err);
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
 /* The number of a snapshot that has all that is durable now; done when plan->round.closed reaches it. */
 uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
+
+/* What was put may be gone: the place is looked at, even if there is nothing to put. */
+void upload_plan_doubt(struct upload_plan *plan);
 
 /* An empty place is to be filled. -ENOENT: nobody has asked whether it is. */
 MUST_CHECK int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);

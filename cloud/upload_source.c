@@ -120,41 +120,25 @@ static int load_record(void *arg, const void *record, size_t size)
 				load->err);
 }
 
-static int read_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
-{
-	struct load load = {.plan = plan, .err = err};
-	return source->ops->journal_load(source, load_record, &load, err);
-}
-
 int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
 {
-	int r = read_journal(source, plan, err);
+	struct load load = {.plan = plan, .err = err};
+	int r = source->ops->journal_load(source, load_record, &load, err);
 	return r < 0 ? r : upload_plan_loaded(plan, err);
 }
 
 int upload_open_journal(struct segment_source *source, const struct uuid *store,
-			uint64_t block_size, struct upload_plan *plan, bool *ret_cut,
+			uint64_t block_size, struct upload_plan *plan, bool believe_cut,
 			struct reterr *err)
 {
-	const struct upload_plan_options options = {
-		.store = *store, .block_size = block_size, .conditional = true};
+	const struct upload_plan_options options = {.store = *store,
+						    .block_size = block_size,
+						    .conditional = true,
+						    .believe_cut = believe_cut};
 
 	int r = upload_plan_init(plan, &options);
-	if (r < 0)
-		return reterr_set(err, r, "no memory for the uploader's journal");
-	r = read_journal(source, plan, err);
-	if (ret_cut) {
-		*ret_cut = plan->journal.gap;
-		plan->journal.gap = false;
-	}
-	return r < 0 ? r : upload_plan_loaded(plan, err);
-}
-
-int upload_append_journal(struct segment_source *source, const struct upload_plan *plan,
-			  struct reterr *err)
-{
-	const struct buf *record = &plan->journal.record;
-	return source->ops->journal_append(source, record->data, record->size, err);
+	return r < 0 ? reterr_set(err, r, "no memory for the uploader's journal")
+		     : upload_load_journal(source, plan, err);
 }
 
 int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,

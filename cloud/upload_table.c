@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/invariant.h"
 #include "base/mutation.h"
@@ -18,11 +17,6 @@ void upload_table_done(struct upload_table *table)
 	free(table->slots);
 	free(table->active);
 	upload_table_init(table, table->block_size);
-}
-
-void upload_table_clear(struct upload_table *table)
-{
-	upload_table_done(table);
 }
 
 /* The slot of UUID, or the free one where it belongs. There is always a free one. */

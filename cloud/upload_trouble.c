@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cloud/manifest_chain.h"
@@ -80,7 +82,41 @@ void upload_trouble_over(struct upload_trouble *trouble, enum upload_kind kind)
 void upload_stop_for_good(struct upload_trouble *trouble, const struct upload_result *result)
 {
 	set_trouble(trouble, UPLOADER_FENCED, result);
-	trouble->unsaved = true;
+}
+
+int upload_retry_empty(struct upload_trouble *trouble, uint64_t now_ms)
+{
+	if (!upload_in_trouble(trouble) || trouble->error.code != -ENOMEDIUM)
+		return -ENOENT;
+	trouble->retry_ms = now_ms > 0 ? now_ms : 1;
+	return 0;
+}
+
+void upload_notify(struct upload_trouble *trouble, int code, const char *format, ...)
+{
+	va_list args;
+	trouble->notice = (struct reterr){.code = code};
+	va_start(args, format);
+	(void)vsnprintf(trouble->notice.text, sizeof(trouble->notice.text), format, args);
+	va_end(args);
+}
+
+bool upload_take_notice(struct upload_trouble *trouble, struct reterr *ret)
+{
+	*ret = trouble->notice;
+	trouble->notice.code = 0;
+	return ret->code != 0;
+}
+
+bool upload_take_news(struct upload_trouble *trouble, struct reterr *ret)
+{
+	if (!trouble->news)
+		return false;
+	trouble->news = false;
+	*ret = trouble->error;
+	if (ret->code == 0)
+		(void)reterr_set(ret, 0, "uploading again");
+	return true;
 }
 
 /*
@@ -120,47 +156,71 @@ int cloud_check_place(struct block_store *place, struct reterr *err)
 	return r == -ENOENT ? upload_refuse_empty(err) : r;
 }
 
-void upload_set_gaps(struct upload_damage *damage, struct upload_segment *s, enum upload_gaps state)
+void upload_set_gaps(struct upload_trouble *trouble, struct upload_segment *s,
+		     enum upload_gaps state)
 {
-	damage->gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
-	damage->gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
+	trouble->damage.gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
+	trouble->damage.gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
 	s->gaps = state;
 }
 
-void upload_note_mended(struct upload_damage *damage, struct upload_trouble *trouble,
-			struct upload_segment *s)
+void upload_note_gaps_left(struct upload_trouble *trouble, struct upload_segment *s,
+			   const struct reterr *why)
+{
+	upload_set_gaps(trouble, s, GAPS_LEFT);
+	trouble->damage.gaps_why = trouble->notice = *why;
+}
+
+void upload_damage_forget(struct upload_trouble *trouble)
+{
+	trouble->news = trouble->news || trouble->damage.broken > 0;
+	trouble->damage.broken = trouble->damage.gaps = trouble->damage.gaps_left = 0;
+}
+
+void upload_note_broken(struct upload_trouble *trouble, struct upload_segment *s, uint64_t now_ms,
+			const struct reterr *why)
+{
+	struct upload_damage *damage = &trouble->damage;
+	damage->broken += !s->broken;
+	s->broken = true;
+	s->broken_until_ms = now_ms + UPLOAD_PROBE_MS;
+	if (damage->broken_why.code != why->code || strcmp(damage->broken_why.text, why->text) != 0)
+		trouble->notice = *why;
+	damage->broken_why = *why;
+}
+
+void upload_note_mended(struct upload_trouble *trouble, struct upload_segment *s)
 {
 	if (!s->broken)
 		return;
 	s->broken = false;
-	if (--damage->broken == 0)
+	if (--trouble->damage.broken == 0)
 		trouble->news = true;
 }
 
-void upload_note_lost(struct upload_damage *damage, struct upload_trouble *trouble,
-		      struct upload_segment *s)
+void upload_note_lost(struct upload_trouble *trouble, struct upload_segment *s)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (s->broken && s->broken_until_ms == UINT64_MAX)
 		return;
-	damage->broken += !s->broken;
+	trouble->damage.broken += !s->broken;
 	s->broken = true;
 	s->broken_until_ms = UINT64_MAX;
 	uint64_t there = upload_covered(s) > s->listed ? upload_covered(s) : s->listed;
-	(void)reterr_set(&damage->broken_why, -EBADMSG,
+	(void)reterr_set(&trouble->damage.broken_why, -EBADMSG,
 			 "segment %s: this disk has lost bytes of it from byte %" PRIu64
 			 " on, the cloud has %" PRIu64
 			 ": nothing of it is uploaded any more; remove it, or upload to another, "
 			 "empty place",
 			 uuid_format(&s->uuid, uuid), s->lost_at, there);
-	trouble->notice = damage->broken_why;
+	trouble->notice = trouble->damage.broken_why;
 }
 
 void upload_note_weak(struct upload_trouble *trouble)
 {
-	(void)reterr_set(
-		&trouble->notice, -EOPNOTSUPP,
+	upload_notify(
+		trouble, -EOPNOTSUPP,
 		"the place does not refuse a second writer by itself: an object \"owner\" "
 		"is looked at before each round, but two stores that write at the same moment "
 		"can still overwrite each other's bytes there. Never let two write to it");

@@ -62,9 +62,8 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 		   struct reterr *err)
 {
 	struct upload_plan plan = {0};
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	/* What it says before its damage was durable as well. */
 	int told = r == 0 || r == -EBADMSG ? tell_all(&plan, fn, arg) : 0;
 	if (r == 0 && ret_root)
@@ -75,15 +74,15 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 
 /* ---- Learning, and giving up ---------------------------------------------------------------- */
 
-static int note(struct segment_source *source, struct upload_plan *plan, struct upload_segment *s,
-		struct reterr *err)
+static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
 {
-	int r = upload_record_begin(&plan->journal.record);
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
 	if (r == 0)
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(&record, s);
 	if (r == 0)
-		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r : upload_append_journal(source, plan, err);
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
 }
 
 /* The last bytes of a segment that are here. */
@@ -150,7 +149,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 	if (s->created_ns == 0)
 		s->created_ns = here.created_ns;
 	s->listed = there->length;
-	return note(source, plan, s, err);
+	return note(source, s, err);
 }
 
 /* What the manifests count: to list all objects can take longer than a mount may. */
@@ -173,10 +172,9 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 {
 	struct upload_plan plan = {0};
 	struct block_store *place;
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
-	if (r == 0 && cut && plan.trouble.state != UPLOADER_FENCED) {
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
+	if (r == 0 && plan.journal.gap && plan.trouble.state != UPLOADER_FENCED) {
 		r = place_of(arg, err, &place);
 		if (r == 0)
 			r = learn_all(source, &plan, place, err);
@@ -192,7 +190,8 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 	const size_t end = count - *at < LOST_RECORD_MAX ? count : *at + LOST_RECORD_MAX;
 	bool anew = false;
 
-	int r = upload_record_begin(&plan->journal.record);
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
 	for (; *at < end && r == 0; ++*at) {
 		struct upload_segment *s;
 		r = upload_table_add(&plan->table, &lost[*at].segment, &s);
@@ -207,24 +206,23 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 			s->summed = false;
 			anew = true;
 		}
-		r = upload_record_note(&plan->journal.record, s);
+		r = upload_record_note(&record, s);
 	}
 	if (anew)
-		plan->chain.run_count = 0;
+		upload_chain_want_full(&plan->chain);
 	if (r == 0 && anew && plan->chain.n > 0)
-		r = upload_record_chain(&plan->journal.record, &plan->chain);
+		r = upload_record_chain(&record, &plan->chain);
 	if (r == 0)
-		r = upload_record_end(&plan->journal.record);
-	return r < 0 ? r : upload_append_journal(source, plan, err);
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
 }
 
 int upload_give_up(struct segment_source *source, const struct uuid *store, uint64_t block_size,
 		   const struct upload_lost *lost, size_t count, struct reterr *err)
 {
 	struct upload_plan plan = {0};
-	bool cut;
 
-	int r = upload_open_journal(source, store, block_size, &plan, &cut, err);
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	for (size_t at = 0; at < count && r == 0;)
 		r = note_lost(source, &plan, lost, count, &at, err);
 	upload_plan_done(&plan);
