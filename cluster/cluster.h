@@ -114,6 +114,7 @@ struct cluster_status {
 	uint64_t term;
 	uint32_t writer; /* its node; 0: there is none now */
 	bool majority;   /* the writer is connected to a majority, so an fsync can end */
+	bool gathers; /* it is elected, and writes when it has copied what it lacks. It does not tell others that */
 	uint64_t list_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];

@@ -13,7 +13,8 @@ enum {
 	SETTLE_MS = 10000,  /* for the others to get everything */
 	ELECT_MS = 2000,    /* for the heir to ask for this member's vote */
 	PROMOTE_MS = 45000, /* for each of the two members to open its store anew */
-	MEET_MS = 3000,     /* for a member that was the writer a moment ago to be level again */
+	ANSWER_MS =
+		5000, /* for a promoted member to answer, also if it was the writer a moment ago */
 	POLL_MS = 10,
 };
 
@@ -24,14 +25,14 @@ static void pause_briefly(struct cluster *cluster)
 	cluster->core.now_ms = clock_now_ms();
 }
 
-/* NULL: nothing is, and PEER only has to get the newest bytes. */
-static const char *obstacle(const struct core *core, const struct peer *peer)
+/* Why PEER cannot be the writer, if it must have been heard from SINCE_MS on. NULL: it only has to get the newest bytes. */
+static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
-	if (!core_hears(core, peer))
+	if (!core_hears(core, peer) || peer->heard_ms < since_ms)
 		return "the writer does not reach it. Mount its store";
 	if (peer->version < MESSAGE_VERSION_SUCCEED)
 		return "its version of protofs is too old for that. Upgrade it";
-	if (!peer->level || !core_is_voter(core, peer->node))
+	if (peer->list_has == 0 || !core_is_voter(core, peer->node))
 		return "it still copies. Wait until `protofs cluster status` says that it has everything";
 	return core_has_majority(core) ? NULL : "a majority of the members is away";
 }
@@ -53,7 +54,7 @@ static uint32_t find_heir(const struct core *core, uint32_t wanted)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
-		if ((wanted == 0 || peer->node == wanted) && !obstacle(core, peer) &&
+		if ((wanted == 0 || peer->node == wanted) && !obstacle(core, peer, 0) &&
 		    core_has_all(core, peer))
 			return peer->node;
 	}
@@ -128,15 +129,28 @@ static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reter
 	return cluster_check_writer(cluster, err);
 }
 
-static void await_ready(struct cluster *cluster, uint32_t node)
+/* The writer's programs are disturbed only for a member that has just answered. It is asked something every CORE_PING_MS. */
+static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;
-	const uint64_t until_ms = clock_now_ms() + MEET_MS;
-	const struct peer *peer;
+	const uint64_t began_ms = clock_now_ms();
 
-	while (core->phase == CORE_LEADS && (peer = core_peer(core, node)) &&
-	       obstacle(core, peer) && clock_now_ms() < until_ms)
+	for (;;) {
+		int r = cluster_check_writer(cluster, err);
+		if (r < 0)
+			return r;
+		const struct peer *peer = core_peer(core, node);
+		if (!peer)
+			return reterr_set(err, -ENOENT, "the cluster has no member %u", node);
+		const char *why = obstacle(core, peer, began_ms);
+		if (!why && has_writer(cluster))
+			return 0;
+		if (clock_now_ms() >= began_ms + ANSWER_MS || cluster->closing)
+			return reterr_set(err, -EAGAIN, "member %u cannot be the writer now: %s",
+					  node,
+					  why ? why : "another change of the writer is under way");
 		pause_briefly(cluster);
+	}
 }
 
 static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
@@ -144,19 +158,13 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = clock_now_ms() + PROMOTE_MS;
 
-	await_ready(cluster, node);
 	int r = core->phase >= CORE_GATHERS ? await_writer(cluster, until_ms, err)
 					    : cluster_check_writer(cluster, err);
 	if (r < 0 || node == core->node)
 		return r;
-	const struct peer *peer = core_peer(core, node);
-	if (!peer)
-		return reterr_set(err, -ENOENT, "the cluster has no member %u", node);
-	core->now_ms = clock_now_ms();
-	const char *why = obstacle(core, peer);
-	if (why)
-		return reterr_set(err, -EAGAIN, "member %u cannot be the writer now: %s", node,
-				  why);
+	r = await_ready(cluster, node, err);
+	if (r < 0)
+		return r;
 	cluster->promoted = node;
 	cluster_wake_clock(cluster);
 	r = await_writer(cluster, until_ms, err);

@@ -51,6 +51,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	*ret = (struct cluster_status){0};
 	(void)pthread_mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADS ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
+	ret->gathers = core->phase == CORE_GATHERS;
 	ret->term = core->state.term;
 	if (core->phase == CORE_LEADS || time_ms < core->heard_ms + core->election_ms)
 		ret->writer = core->writer;

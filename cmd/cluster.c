@@ -164,7 +164,7 @@ static int cluster_promote_member(int argc, char **argv)
 	if (r == -EPIPE)
 		(void)reterr_set(
 			&err, r,
-			"a member has hung up: it has ended, or its version of protofs is too old "
+			"this member or the writer has hung up: it has ended, or its version of protofs is too old "
 			"for this. `protofs cluster status` shows who writes");
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
 		(void)printf("member %" PRIu32 " is the writer\n", verb.node);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "cluster/address.h"
@@ -14,6 +15,7 @@
 #include "cmd/cluster_action.h"
 #include "cmd/io.h"
 #include "cmd/log.h"
+#include "cmd/mountinfo.h"
 #include "cmd/new_place.h"
 #include "cmd/settings.h"
 #include "cmd/spawn.h"
@@ -279,6 +281,18 @@ static int build(struct joining *joining, const struct uuid *uuid, const struct 
 			  store_why(&cause, r), identity->node);
 }
 
+static bool is_mounted(const char *path)
+{
+	struct mountinfo there;
+	char *real = realpath(path, NULL);
+	const bool found = real && mountinfo_at(real, &there) == 0;
+
+	if (found)
+		mountinfo_done(&there);
+	free(real);
+	return found;
+}
+
 /* Before the word is used up. `mount` judges the rest. */
 static int make_mountpoint(const char *path, struct reterr *err)
 {
@@ -287,6 +301,8 @@ static int make_mountpoint(const char *path, struct reterr *err)
 	if ((mkdir(path, 0700) < 0 && errno != EEXIST) || stat(path, &st) < 0)
 		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", path,
 				  strerror(errno));
+	if (is_mounted(path))
+		return reterr_set(err, -EBUSY, "a store is mounted at '%.300s' already", path);
 	return S_ISDIR(st.st_mode) ? 0
 				   : reterr_set(err, -ENOTDIR,
 						"the mountpoint '%.300s' is not a directory", path);
@@ -368,7 +384,11 @@ int cluster_join(int argc, char **argv)
 	if (r < 0 || !joining.mountpoint)
 		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
 	r = mount_member(&joining, &err);
+	if (r == 0 && isatty(STDERR_FILENO))
+		log_warning(
+			"it copies now, and goes on after ^C. `protofs cluster wait %s` shows the bar again",
+			joining.mountpoint);
 	if (r == 0)
 		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
-	return cluster_exit_code("fill", joining.slots[0], r, &err);
+	return cluster_exit_code("finish the join of", joining.slots[0], r, &err);
 }

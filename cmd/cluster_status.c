@@ -117,7 +117,8 @@ static void describe(const struct status_verb *verb, unsigned at, char state[sta
 		(void)snprintf(state, STATE_SIZE, "away for %" PRIu64 " s",
 			       member->heard_ms / 1000);
 	else if (!member->level || member->behind > 0)
-		(void)snprintf(state, STATE_SIZE, "copies, %s behind",
+		(void)snprintf(state, STATE_SIZE, "%s, %s behind",
+			       member->level ? "keeps up" : "copies",
 			       text_size(member->behind, behind));
 	else
 		(void)snprintf(state, STATE_SIZE, "has everything");

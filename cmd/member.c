@@ -51,6 +51,7 @@ struct self {
 	_Atomic(struct engine *) writer; /* that engine, while this member writes */
 	atomic_bool disk_failed;         /* of this writer */
 	unsigned disk_failures;
+	bool skipped;         /* the last role has ended before anything was mounted */
 	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
 };
 
@@ -163,7 +164,7 @@ static bool wait_for_role(const struct self *self)
 
 	do {
 		cluster_status(self->cluster, &status);
-		if (status.writer != 0)
+		if (status.writer != 0 || status.gathers)
 			return true;
 	} while (serve_pause(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!serve_pause(0))
@@ -210,6 +211,18 @@ static int begin_writing(struct self *self, struct reterr *err)
 					err);
 }
 
+/* An elected member gathers as a follower. If it is not mounted yet, that waits for its next role, so that `mount` leaves it writable. */
+static bool writes_soon(const struct self *self)
+{
+	const uint64_t start_ms = clock_now_ms();
+	struct cluster_status status;
+
+	do
+		cluster_status(self->cluster, &status);
+	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && serve_pause(POLL_MS));
+	return status.role == CLUSTER_WRITES;
+}
+
 /* Mounts the engine, which is open, until that ends. As serve_engine(). */
 static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
 {
@@ -234,7 +247,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		cluster_serve(self->cluster, &requests.server);
 	serve->cluster = &shown;
 	serve->follows = role == CLUSTER_FOLLOWS;
-	if (code == 0)
+	self->skipped = role == CLUSTER_FOLLOWS && !serve->kept && writes_soon(self);
+	if (code == 0 && !self->skipped)
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
 	cluster_serve(self->cluster, NULL);
@@ -364,7 +378,8 @@ static int run_roles(struct self *self)
 
 	for (bool goes_on = wait_for_role(self); goes_on;) {
 		code = run_role(self);
-		goes_on = code == EXIT_CODE_DONE && self->serve->kept && serve_pause(0);
+		goes_on = code == EXIT_CODE_DONE && (self->serve->kept || self->skipped) &&
+			  serve_pause(0);
 	}
 	serve_end(self->serve);
 	return code;

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """A member stays mounted when it becomes the writer or stops being it, and tells programs what they must not count on."""
+import concurrent.futures
 import fcntl
 
 from cluster_lib import *
@@ -177,6 +178,21 @@ def a_new_writer_appends_at_the_end_whatever_size_its_kernel_knows():
             skip("RWF_NOAPPEND needs Linux 6.9")
         os.write(fd, b"next\n")
         check_eq(read(new / "log"), b"begin\nacknowledged\nnew\nnext\n", "the log")
+
+
+@test
+def a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
+    # A daemon ends with the thread that has started it.
+    with concurrent.futures.ThreadPoolExecutor(2) as threads, Cluster(2) as cluster:
+        for _ in range(5):  # a busy machine can take longer for an election than `mount` waits
+            for member in cluster.members:
+                member.mount.umount()
+                member.mount = member.store.mount()
+            list(threads.map(Member.start, cluster.members))
+            said = cluster.writer().mount.output()
+            if "has no writer" not in said and "opened anew" not in said:
+                return
+        fail(f"the writer was first mounted as a follower: {said}")
 
 
 @test

@@ -135,6 +135,7 @@ def one_command_joins_mounts_and_fills():
         word = invite(mnt)
         write(f"{base}/file", b"")
         cluster("join", f"{base}/store", word, "--mount", f"{base}/file", ok=1, says=["is not a directory"])
+        cluster("join", f"{base}/store", word, "--mount", mnt, ok=1, says=["is mounted at"])
         try:
             done = cluster("join", f"{base}/store", word, "--mount", f"{base}/mnt")
             check_in("has everything, and votes", done.out, "what it says")
