@@ -68,10 +68,10 @@ def cluster(b, count):
 
 
 def commits_until(path, is_over):
-    """Appends of 4 KiB with an fsync, a second."""
+    """Appends of 4 KiB with an fsync, a second. IS_OVER is asked seldom: it may cost as much as several of them."""
     count, begin = 0, time.monotonic()
     with open(path, "ab", buffering=0) as file:
-        while count % 16 or not count or not is_over():
+        while count % 256 or not count or not is_over():
             file.write(bytes(4096))
             os.fsync(file.fileno())
             count += 1

@@ -44,8 +44,8 @@ enum {
 	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
 	CORE_LATER_MS = 50,      /* before a member is asked again whose store is being opened */
 	CORE_HOLD_MS = 3,        /* for which urgent bytes gather behind others, at most */
-	CORE_REST_MS =
-		2, /* between two pieces for a member that fills, while programs sync: 128 MiB/s */
+	CORE_REST_MAX_MS =
+		5, /* between two pieces for a member that fills: it gets 50 MiB/s at least */
 	CORE_PIECE_MAX = 1 << 20,
 	CORE_PIECE_BACKGROUND = 256 << 10, /* so that what somebody waits for is soon next */
 	CORE_FLIGHT_MAX =
@@ -97,8 +97,8 @@ struct peer {
 		uint64_t mark; /* behind the last urgent bytes. 0: the next ones go at once */
 		uint64_t until_ms;
 	} hold;
-	bool yields;             /* it fills, and a program has synced since its last piece */
-	uint64_t rests_until_ms; /* so it gets nothing until then. 0: it does not rest */
+	unsigned syncs;          /* of programs, since the last piece for it, while it fills */
+	uint64_t rests_until_ms; /* for each of them it gets nothing for 1 ms. 0: it does not rest */
 	bool waits;              /* GATHERS: it was asked for something */
 	bool press;              /* somebody waits for what was sent without a mark */
 	uint64_t mark;           /* the newest one */

@@ -103,7 +103,6 @@ static void hurry(struct core *core, struct peer *peer, uint32_t number)
 	struct segment_at *at = &segment->at[peer - core->peers];
 	const struct work work = {.kind = WORK_BYTES, .segment = number};
 
-	peer->yields = !peer->level;
 	if (peer->phase != PEER_COPIES || at->has >= segment->wanted ||
 	    (!peer->level && !mutated(MUTATE_CLUSTER_COUNTS_BEHIND)))
 		return;
@@ -149,6 +148,9 @@ int core_want(struct core *core, const struct remote_length *lengths, size_t cou
 
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = want(core, &lengths[i], durable);
+	for (unsigned i = 0; durable && i < MEMBERS_MAX; i++)
+		core->peers[i].syncs += !core->peers[i].level &&
+					core->peers[i].syncs < CORE_REST_MAX_MS;
 	return r;
 }
 
@@ -270,9 +272,9 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 		if (at->sent < segment->here) {
 			send_bytes(core, peer, work->segment, segment->here, CORE_PIECE_BACKGROUND,
 				   peer->work.count == 1, ret);
-			if (peer->yields && ret->size == CORE_PIECE_BACKGROUND)
-				peer->rests_until_ms = core->now_ms + CORE_REST_MS;
-			peer->yields = false;
+			if (peer->syncs > 0 && ret->size == CORE_PIECE_BACKGROUND)
+				peer->rests_until_ms = core->now_ms + peer->syncs;
+			peer->syncs = 0;
 			return true;
 		}
 		at->queued = false;

@@ -491,18 +491,16 @@ START_TEST(urgent_bytes_gather_until_an_answer_or_for_a_moment)
 }
 END_TEST
 
-/* How many pieces the writer sends to NODE at this moment, if a program syncs behind each one, or none does. */
-static unsigned count_filled(struct program *p, struct sim_member *m, uint32_t node,
-			     uint64_t now_ms, bool syncs)
+/* How many pieces, up to three, the writer sends to member 2 at this moment, after so many SYNCS of programs. */
+static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syncs)
 {
-	struct source_segment segment = begin_segment(p, m);
 	struct core_step step;
 	unsigned count = 0;
 
+	for (unsigned i = 0; i < syncs; i++)
+		ck_assert_int_eq(core_want(&m->core, NULL, 0, true), 0);
 	do {
-		if (syncs)
-			want_byte(p, m, &segment);
-		core_next(&m->core, node, now_ms, &step);
+		core_next(&m->core, 2, now_ms, &step);
 		count += step.action == CORE_BYTES;
 	} while (step.action != CORE_WAIT && count < 3);
 	return count;
@@ -531,10 +529,12 @@ START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 	const struct message have = {.type = MESSAGE_HAVE, .term = m->core.state.term};
 	ck_assert_int_eq(core_answered(&m->core, 2, &have, now_ms), 0);
 
-	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms, false), 3);
-	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms, true), 1);
-	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms + CORE_REST_MS - 1, true), 0);
-	ck_assert_uint_eq(count_filled(&p, m, 2, now_ms + CORE_REST_MS, true), 1);
+	ck_assert_uint_eq(count_filled(m, now_ms, 0), 3);
+	ck_assert_uint_eq(count_filled(m, now_ms, 2), 1);
+	ck_assert_uint_eq(count_filled(m, now_ms + 1, 0), 0);
+	ck_assert_uint_eq(count_filled(m, now_ms + 2, 1000), 1);
+	ck_assert_uint_eq(count_filled(m, now_ms + 1 + CORE_REST_MAX_MS, 0), 0);
+	ck_assert_uint_eq(count_filled(m, now_ms + 2 + CORE_REST_MAX_MS, 0), 3);
 	sim_done(&p.sim);
 }
 END_TEST
