@@ -20,10 +20,10 @@ int array_reserve(void *array, size_t *capacity, size_t count, size_t item_size)
 	/* The pointer has its own type, so it is copied and not cast. */
 	void *items;
 	memcpy(&items, array, sizeof(items));
-	items = realloc(items, larger * item_size);
-	if (!items)
+	void *moved = realloc(items, larger * item_size);
+	if (!moved)
 		return -ENOMEM;
-	memcpy(array, &items, sizeof(items));
+	memcpy(array, &moved, sizeof(moved));
 	*capacity = larger;
 	return 0;
 }

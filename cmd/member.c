@@ -211,8 +211,11 @@ static int begin_writing(struct self *self, struct reterr *err)
 					err);
 }
 
-/* An elected member gathers as a follower. If it is not mounted yet, that waits for its next role, so that `mount` leaves it writable. */
-static bool writes_soon(const struct self *self)
+/*
+ * An elected member gathers as a follower. It is not mounted for that moment, so that `mount` leaves it writable. True also if a
+ * signal asks for the end.
+ */
+static bool skips_role(const struct self *self)
 {
 	const uint64_t start_ms = clock_now_ms();
 	struct cluster_status status;
@@ -220,7 +223,7 @@ static bool writes_soon(const struct self *self)
 	do
 		cluster_status(self->cluster, &status);
 	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && serve_pause(POLL_MS));
-	return status.role == CLUSTER_WRITES;
+	return status.role == CLUSTER_WRITES || !serve_pause(0);
 }
 
 /* Mounts the engine, which is open, until that ends. As serve_engine(). */
@@ -247,7 +250,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 		cluster_serve(self->cluster, &requests.server);
 	serve->cluster = &shown;
 	serve->follows = role == CLUSTER_FOLLOWS;
-	self->skipped = role == CLUSTER_FOLLOWS && !serve->kept && writes_soon(self);
+	self->skipped = role == CLUSTER_FOLLOWS && !serve->kept && skips_role(self);
 	if (code == 0 && !self->skipped)
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;

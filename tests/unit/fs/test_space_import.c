@@ -642,8 +642,10 @@ START_TEST(half_a_log_is_finished_by_the_next_mount)
 		sim_disk_fail(disk, SIM_RESERVE, nth, -ENOSPC, true);
 		failed = tree_log_adopted(tree()) < 0;
 		halves += failed && tree_has_own_log(tree());
+		fs_free(fs); /* on the full disk: its checkpoint would hold all files */
 		sim_disk_fail(disk, SIM_RESERVE, 0, 0, false);
-		remount();
+		store_reopen();
+		ck_assert_int_eq(import(), SPACE_COMPLETE);
 		ck_assert_uint_eq(count_files(), FILES);
 		fs_free(fs);
 		store_close();
