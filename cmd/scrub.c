@@ -197,7 +197,12 @@ static void scrub_files(struct scrub *scrub, struct where *where)
 	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
 	struct slice line;
 
-	(void)!where->ops->lost(where, &lost); /* an older daemon cannot tell */
+	int r = where->ops->lost(where, &lost);
+	if (r < 0 && r != -ENOENT) { /* an older daemon has no such file */
+		log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
+			  strerror(-r));
+		scrub->problems++;
+	}
 	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line); scrub->problems++)
 		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
 }
