@@ -26,15 +26,22 @@ class Cloud:
         wal = os.path.join(self.dir, "wal")
         return sorted(os.listdir(wal)) if os.path.isdir(wal) else []
 
+    def objects(self, segment):
+        """Pairs of name and bytes, in order. The uploader may delete a superfluous delta meanwhile: then it begins again."""
+        folder = os.path.join(self.dir, "wal", segment)
+        for _ in range(100):
+            names = sorted(os.listdir(folder))
+            with contextlib.suppress(FileNotFoundError):
+                return [(name, read(os.path.join(folder, name))) for name in names]
+        fail(f"the objects of {segment} go on vanishing")
+
     def assemble(self, segment):
         """The bytes of a segment as a bare script would: blocks, then deltas, put at their offsets."""
-        folder = os.path.join(self.dir, "wal", segment)
         out = bytearray()
-        for name in sorted(os.listdir(folder)):
+        for name, data in self.objects(segment):
             match = re.fullmatch(r"(\d{20})(?:\+(\d{10})-(\d{10}))?", name)
             check(match, f"{name} is no block and no delta")
             position, start = int(match[1]), int(match[2] or 0)
-            data = read(os.path.join(folder, name))
             if match[3]:
                 check_eq(len(data), int(match[3]) - start, f"the size of {name}")
             at = position + start
