@@ -1,7 +1,7 @@
 /*
  * Group commit. Whoever needs bytes durable first leads: it takes the segment's claim COMMITTING,
- * writes all that has been accepted so far, and wakes the others, whose bytes it has flushed along;
- * the next of them leads on.
+ * writes all that has been accepted so far, and wakes those whose bytes it has flushed along.
+ * Of those that came too late for that it wakes one, which leads on.
  *
  * When a write or flush fails, the part is poisoned at its last acknowledged byte, and never written
  * to again. The bytes that are not acknowledged are still in memory: they move to a new part that
@@ -39,8 +39,9 @@ static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 	segment->durable = wal->start + wal->durable;
 	segment->poisoned_in_a_row = 0;
 	bool wants_writer = wal_zero_wanted(wal) || wal_data_ahead_wanted(wal, false);
-	segment_give(segment, SEGMENT_COMMITTING);
+	struct sleeper *woken = segment_end_commit(segment);
 	segment_unlock(segment);
+	sleepers_wake(woken);
 	struct engine *e = segment->engine;
 	atomic_fetch_add_explicit(&e->commits, 1, memory_order_relaxed);
 	if (atomic_load(&e->disk_full) && atomic_exchange(&e->disk_full, false))
@@ -359,8 +360,11 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 		if (segment->open_part == OPEN_PART_FAILED)
 			return failed_error(segment, err);
 		invariant(segment->wal);
-		bool committing = segment_claimed(segment, SEGMENT_COMMITTING);
-		if (!committing && wal_ahead_in_the_way(segment->wal)) {
+		if (segment_claimed(segment, SEGMENT_COMMITTING)) {
+			segment_await_commit(segment, length);
+			continue;
+		}
+		if (wal_ahead_in_the_way(segment->wal)) {
 			segment->commits_waiting++;
 			segment_wait(segment);
 			segment->commits_waiting--;
@@ -372,7 +376,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 		 */
 		bool appending = segment_claimed(segment, SEGMENT_APPENDING) && !owns_appending;
 		bool poisoned = segment->open_part == OPEN_PART_POISONED;
-		if (committing || (poisoned && (wal_ahead_busy(segment->wal) || appending))) {
+		if (poisoned && (wal_ahead_busy(segment->wal) || appending)) {
 			segment_wait(segment);
 			continue;
 		}

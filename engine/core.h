@@ -82,11 +82,12 @@ struct engine_segment {
 
 	pthread_mutex_t lock;   /* of all below */
 	pthread_cond_t changed; /* durable grew, a claim was given back, a part ended */
-	/* See segment_state.h, whose functions alone change these four. */
+	/* See segment_state.h, whose functions alone change these five. */
 	enum segment_state state;
 	enum open_part_state open_part;
 	struct wal *wal; /* the last part's, while it is open; owned by that part */
 	unsigned claims; /* enum segment_claim */
+	struct commit_waiter *commit_queue; /* who waits for the end of a commit */
 
 	/* These facts are independent of the state and of each other. Only REGISTERED ever becomes false again. */
 	bool full; /* the next atom goes to a new segment; set by append.c, and at open for the tree's */

@@ -114,6 +114,23 @@ void segment_fail(struct engine_segment *segment)
 
 /* ---- Claims --------------------------------------------------------------------------------- */
 
+struct commit_waiter {
+	struct sleeper sleeper;
+	uint64_t length;
+	bool leads; /* it was woken to make the next commit, for which the others go on sleeping */
+	struct commit_waiter *next;
+};
+
+static void wake_commit_queue(struct engine_segment *segment)
+{
+	struct sleeper *woken = NULL;
+
+	for (struct commit_waiter *waiter = segment->commit_queue; waiter; waiter = waiter->next)
+		sleepers_add(&woken, &waiter->sleeper);
+	segment->commit_queue = NULL;
+	sleepers_wake(woken);
+}
+
 bool segment_claimed(const struct engine_segment *segment, unsigned claims)
 {
 	return segment->claims & claims;
@@ -141,4 +158,58 @@ void segment_give(struct engine_segment *segment, unsigned claims)
 	invariant((segment->claims & claims) == claims);
 	segment->claims &= ~claims;
 	(void)pthread_cond_broadcast(&segment->changed);
+	if (claims & SEGMENT_COMMITTING)
+		wake_commit_queue(segment);
+}
+
+/* ---- Waiting for a commit ------------------------------------------------------------------- */
+
+static bool can_commit(const struct engine_segment *segment, uint64_t length)
+{
+	return segment->durable < length && segment->open_part == OPEN_PART_OPEN &&
+	       !wal_ahead_in_the_way(segment->wal);
+}
+
+void segment_await_commit(struct engine_segment *segment, uint64_t length)
+{
+	struct commit_waiter waiter = {.length = length, .next = segment->commit_queue};
+
+	invariant(segment_claimed(segment, SEGMENT_COMMITTING));
+	sleeper_init(&waiter.sleeper);
+	segment->commit_queue = &waiter;
+	segment_unlock(segment);
+	sleeper_sleep(&waiter.sleeper);
+	sleeper_done(&waiter.sleeper);
+	segment_lock(segment);
+	/* One of the others may have the claim for which this one would have to wait. */
+	if (waiter.leads && !segment_claimed(segment, SEGMENT_COMMITTING) &&
+	    !can_commit(segment, length))
+		wake_commit_queue(segment);
+}
+
+struct sleeper *segment_end_commit(struct engine_segment *segment)
+{
+	struct commit_waiter *leader = NULL;
+	struct sleeper *woken = NULL;
+
+	invariant(segment_claimed(segment, SEGMENT_COMMITTING));
+	segment->claims &= ~(unsigned)SEGMENT_COMMITTING;
+	(void)pthread_cond_broadcast(&segment->changed);
+	for (struct commit_waiter **next = &segment->commit_queue; *next;) {
+		struct commit_waiter *waiter = *next;
+		if (waiter->length <= segment->durable) {
+			*next = waiter->next;
+			sleepers_add(&woken, &waiter->sleeper);
+		} else if (!leader) {
+			*next = waiter->next;
+			leader = waiter;
+		} else {
+			next = &waiter->next;
+		}
+	}
+	if (leader) {
+		leader->leads = true;
+		sleepers_add(&woken, &leader->sleeper);
+	}
+	return woken;
 }

@@ -71,7 +71,9 @@
 #define PROTOFS_ENGINE_SEGMENT_STATE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
+#include "base/sleeper.h"
 #include "engine/engine.h"
 
 struct engine_segment;
@@ -136,5 +138,16 @@ void segment_await(struct engine_segment *segment, unsigned claims);
 void segment_take(struct engine_segment *segment, unsigned claims);
 /* Gives CLAIMS back, which the caller has, and wakes those who wait. */
 void segment_give(struct engine_segment *segment, unsigned claims);
+
+/*
+ * Somebody else is COMMITTING: sleeps until LENGTH bytes are durable, or until there is another reason to look again. Drops the lock
+ * meanwhile. A caller that can begin a commit then must do so, since others may sleep until its end.
+ */
+void segment_await_commit(struct engine_segment *segment, uint64_t length);
+/*
+ * Gives COMMITTING back after a commit that has succeeded. Returns whom to wake when the lock is dropped: one that leads the next
+ * commit, and those whose bytes are durable.
+ */
+MUST_CHECK struct sleeper *segment_end_commit(struct engine_segment *segment);
 
 #endif

@@ -118,6 +118,107 @@ START_TEST(claims_are_taken_when_all_of_them_are_free)
 }
 END_TEST
 
+/* ---- Waiting for a commit ------------------------------------------------------------------- */
+
+struct committer {
+	pthread_t thread;
+	uint64_t length;
+};
+
+static void *await_commit(void *arg)
+{
+	const struct committer *committer = arg;
+
+	segment_lock(&segment);
+	segment_await_commit(&segment, committer->length);
+	segment_unlock(&segment);
+	return NULL;
+}
+
+/* A commit is under way, and COUNT threads sleep, which wait for 10, 20, 30 ... bytes. */
+static void queue_up(struct committer *committers, unsigned count)
+{
+	static struct wal wal;
+
+	segment_set_wal(&segment, &wal);
+	segment_take(&segment, SEGMENT_COMMITTING);
+	for (unsigned i = 0; i < count; i++) {
+		const struct commit_waiter *before = segment.commit_queue;
+		committers[i].length = 10 * ((uint64_t)i + 1);
+		ck_assert_int_eq(
+			pthread_create(&committers[i].thread, NULL, await_commit, &committers[i]),
+			0);
+		while (segment.commit_queue == before) {
+			segment_unlock(&segment);
+			(void)sched_yield();
+			segment_lock(&segment);
+		}
+	}
+}
+
+static void join(struct committer *committers, unsigned count)
+{
+	segment_unlock(&segment);
+	for (unsigned i = 0; i < count; i++)
+		(void)pthread_join(committers[i].thread, NULL);
+	segment_lock(&segment);
+}
+
+/* Returns how many it wakes. */
+static unsigned end_commit(uint64_t durable)
+{
+	unsigned count = 0;
+
+	segment.durable = durable;
+	struct sleeper *woken = segment_end_commit(&segment);
+	for (const struct sleeper *sleeper = woken; sleeper; sleeper = sleeper->next)
+		count++;
+	sleepers_wake(woken);
+	return count;
+}
+
+START_TEST(a_commit_wakes_those_whom_it_has_served_and_one_more)
+{
+	struct committer committers[5];
+
+	queue_up(committers, 5);
+	ck_assert_uint_eq(end_commit(20), 3);
+	join(committers, 2);
+	join(committers + 4, 1);
+	segment_take(&segment, SEGMENT_COMMITTING);
+	ck_assert_uint_eq(end_commit(50), 2);
+	join(committers + 2, 2);
+}
+END_TEST
+
+START_TEST(a_commit_that_fails_wakes_all)
+{
+	struct committer committers[3];
+
+	queue_up(committers, 3);
+	segment_poison(&segment, -EIO);
+	segment_give(&segment, SEGMENT_COMMITTING);
+	join(committers, 3);
+	ck_assert_ptr_null(segment.commit_queue);
+}
+END_TEST
+
+START_TEST(who_was_woken_to_lead_and_cannot_wakes_the_others)
+{
+	struct committer committers[3];
+
+	queue_up(committers, 3);
+	ck_assert_uint_eq(end_commit(5), 1);
+	if (_i == 0)
+		segment_poison(&segment, -EIO);
+	else
+		segment.wal->ahead_writing = true;
+	join(committers, 3);
+	ck_assert_ptr_null(segment.commit_queue);
+	segment.wal->ahead_writing = false;
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("engine: states of a segment");
@@ -130,6 +231,9 @@ int main(void)
 	tcase_add_test(tcase, the_second_open_part_in_a_row_that_fails_ends_the_segment);
 	tcase_add_test(tcase, a_full_disk_never_ends_a_segment);
 	tcase_add_test(tcase, claims_are_taken_when_all_of_them_are_free);
+	tcase_add_test(tcase, a_commit_wakes_those_whom_it_has_served_and_one_more);
+	tcase_add_test(tcase, a_commit_that_fails_wakes_all);
+	tcase_add_loop_test(tcase, who_was_woken_to_lead_and_cannot_wakes_the_others, 0, 2);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);
