@@ -46,10 +46,13 @@ static int hear(struct hearer *hearer, const struct message *message, struct ret
 		(void)pthread_mutex_unlock(&cluster->taking);
 	}
 	(void)pthread_mutex_lock(&cluster->lock);
+	struct sleeper *safe = keeper_take_over(cluster);
 	cluster_moved(cluster);
-	if (message->type != MESSAGE_DONE || core_has_work(&cluster->core, hearer->node))
-		(void)pthread_cond_signal(&hearer->caller->wake);
+	bool sends = message->type != MESSAGE_DONE || core_has_work(&cluster->core, hearer->node);
 	(void)pthread_mutex_unlock(&cluster->lock);
+	if (sends)
+		(void)pthread_cond_signal(&hearer->caller->wake);
+	sleepers_wake(safe);
 	return r;
 }
 
@@ -79,7 +82,7 @@ static void *hear_all(void *arg)
 
 /* Under LOCK, which is let go meanwhile. */
 static int do_step(struct caller *caller, struct talk *talk, const struct core_step *step,
-		   struct reterr *err)
+		   struct buf *tail, struct reterr *err)
 {
 	struct cluster *cluster = caller->cluster;
 	struct store_use store = {0};
@@ -88,7 +91,7 @@ static int do_step(struct caller *caller, struct talk *talk, const struct core_s
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (reads)
 		cluster_use_store(cluster, &store);
-	int r = talk_step(talk, store.source, step, err);
+	int r = talk_step(talk, store.source, step, tail, err);
 	if (reads)
 		cluster_leave_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -100,6 +103,7 @@ static void send_all(struct caller *caller, struct link *link, uint32_t node)
 {
 	struct cluster *cluster = caller->cluster;
 	struct talk talk = talk_of(cluster, link, node);
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_PIECE_MAX};
 	struct reterr err = {0};
 	int r = 0;
 
@@ -112,7 +116,7 @@ static void send_all(struct caller *caller, struct link *link, uint32_t node)
 		if (step.action == CORE_WAIT)
 			wait_until(&caller->wake, &cluster->lock, step.until_ms);
 		else
-			r = do_step(caller, &talk, &step, &err);
+			r = do_step(caller, &talk, &step, &tail, &err);
 		if (caller->lost)
 			r = -EPIPE;
 	}

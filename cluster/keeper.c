@@ -1,7 +1,6 @@
 /* What an fsync of the writer waits for. Waiters hold the cluster's lock but while they sleep. */
 #include <errno.h>
 
-#include "base/cond.h"
 #include "cluster/running.h"
 
 enum { ASK_CALLER_MS = 1000 };
@@ -57,14 +56,25 @@ static bool is_over(struct cluster *cluster, struct waiter *waiter)
 	       cluster->keeper_stopped || is_safe(cluster, waiter);
 }
 
+static void take(struct waiter *waiter, struct sleeper **woken)
+{
+	waiter->woken = true;
+	sleepers_add(woken, &waiter->sleeper);
+}
+
+struct sleeper *keeper_take_over(struct cluster *cluster)
+{
+	struct sleeper *woken = NULL;
+
+	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next)
+		if (!waiter->woken && is_over(cluster, waiter))
+			take(waiter, &woken);
+	return woken;
+}
+
 void keeper_check(struct cluster *cluster)
 {
-	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next) {
-		if (waiter->woken || !is_over(cluster, waiter))
-			continue;
-		waiter->woken = true;
-		(void)pthread_cond_signal(&waiter->wake);
-	}
+	sleepers_wake(keeper_take_over(cluster));
 }
 
 static int deposed(const struct cluster *cluster, struct reterr *err)
@@ -103,6 +113,18 @@ static void leave(struct cluster *cluster, struct waiter *waiter)
 	*next = waiter->next;
 }
 
+/* Lets LOCK go meanwhile. */
+static void sleep_a_while(struct cluster *cluster, struct waiter *waiter)
+{
+	waiter->woken = false;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	bool woken = sleeper_sleep_for(&waiter->sleeper, ASK_CALLER_MS);
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (waiter->woken && !woken)
+		sleeper_sleep(
+			&waiter->sleeper); /* who is about to wake it needs no lock for that */
+}
+
 static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reterr *err)
 {
 	const struct remote_caller *caller = waiter->caller;
@@ -110,17 +132,15 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	waiter->term = cluster->core.state.term;
 	if (is_over(cluster, waiter))
 		return outcome(cluster, waiter, err);
-	cond_init_monotonic(&waiter->wake);
+	sleeper_init(&waiter->sleeper);
 	waiter->next = cluster->waiters;
 	cluster->waiters = waiter;
 	while (!is_over(cluster, waiter) && !(caller && caller->gone(caller->arg))) {
-		if (skip_removed(cluster, waiter))
-			continue;
-		waiter->woken = false;
-		wait_until(&waiter->wake, &cluster->lock, clock_now_ms() + ASK_CALLER_MS);
+		if (!skip_removed(cluster, waiter))
+			sleep_a_while(cluster, waiter);
 	}
 	leave(cluster, waiter);
-	(void)pthread_cond_destroy(&waiter->wake);
+	sleeper_done(&waiter->sleeper);
 	return outcome(cluster, waiter, err);
 }
 
@@ -173,11 +193,14 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 static void caller_left(struct remote_keeper *keeper)
 {
 	struct cluster *cluster = cluster_of(keeper);
+	struct sleeper *woken = NULL;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	for (struct waiter *waiter = cluster->waiters; waiter; waiter = waiter->next)
-		(void)pthread_cond_signal(&waiter->wake);
+		if (!waiter->woken)
+			take(waiter, &woken);
 	(void)pthread_mutex_unlock(&cluster->lock);
+	sleepers_wake(woken);
 }
 
 static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *segment)

@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "base/clock.h"
+#include "base/sleeper.h"
 #include "cluster/cluster.h"
 #include "cluster/core.h"
 #include "cluster/link.h"
@@ -91,8 +92,8 @@ struct waiter {
 	uint64_t root;
 	uint64_t term;
 	const struct remote_caller *caller;
-	pthread_cond_t wake;
-	bool woken;
+	struct sleeper sleeper;
+	bool woken; /* somebody has taken it upon himself to wake it */
 	struct waiter *next;
 };
 
@@ -237,6 +238,8 @@ void pulse_check(struct cluster *cluster);
 void keeper_init(struct cluster *cluster);
 /* Under LOCK: wakes those whose wait is over. */
 void keeper_check(struct cluster *cluster);
+/* The same, but the caller wakes them, when he has let LOCK go. */
+MUST_CHECK struct sleeper *keeper_take_over(struct cluster *cluster);
 
 /* frames.c: messages over links */
 MUST_CHECK int frame_send(struct link *link, const struct message *message, struct slice tail,

@@ -40,11 +40,12 @@ static int say_level(struct talk *talk, const struct message *message, struct re
 }
 
 int talk_step(struct talk *talk, struct segment_source *source, const struct core_step *step,
-	      struct reterr *err)
+	      struct buf *tail, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf tail = {.max = TAIL_MAX};
 	const struct message *message = &step->message;
 	int r;
+
+	buf_clear(tail);
 
 	if (step->action == CORE_SEND && message->type == MESSAGE_LEVEL)
 		return say_level(talk, message, err);
@@ -53,10 +54,10 @@ int talk_step(struct talk *talk, struct segment_source *source, const struct cor
 	if (!source)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	if (step->action == CORE_BYTES)
-		r = copies_read(source, message, step->size, &tail, err);
+		r = copies_read(source, message, step->size, tail, err);
 	else
-		r = copies_read_roots(source, message->from, message->to, &tail, err);
-	return r < 0 ? r : say_with(talk, message, &tail, err);
+		r = copies_read_roots(source, message->from, message->to, tail, err);
+	return r < 0 ? r : say_with(talk, message, tail, err);
 }
 
 /* GATHERS: what was asked for. */

@@ -28,9 +28,12 @@ struct talk {
 
 /* ---- Who is a candidate or the writer -------------------------------------------------------- */
 
-/* Does STEP: CORE_SEND, CORE_BYTES or CORE_ROOTS. SOURCE is NULL while the store is closed. */
+/*
+ * Does STEP: CORE_SEND, CORE_BYTES or CORE_ROOTS. SOURCE is NULL while the store is closed. TAIL is room for CORE_PIECE_MAX bytes,
+ * which is worth keeping for the next step: fresh memory costs more than sending it.
+ */
 MUST_CHECK int talk_step(struct talk *talk, struct segment_source *source,
-			 const struct core_step *step, struct reterr *err);
+			 const struct core_step *step, struct buf *tail, struct reterr *err);
 /* An answer has come. After an error, the connection is of no use any more. */
 MUST_CHECK int talk_answered(struct talk *talk, struct segment_source *source,
 			     struct segment_sink *sink, const struct message *message,

@@ -29,18 +29,31 @@ static bool is_damage(int r)
 	return r == -EBADMSG || r == -EIO;
 }
 
+/*
+ * How much to read for SIZE bytes. A follower reads the last few changes again and again, from memory: small pieces save it a
+ * large buffer, whose fresh pages would cost more than the changes.
+ */
+static size_t reader_piece(const struct reader *reader, size_t size)
+{
+	enum { LARGE = 4 << 20, SMALL = 64 << 10, RECENT = 1 << 20 };
+	const uint64_t left = reader->end - reader->at;
+	size_t piece = reader->tree->options.follows && left <= RECENT ? SMALL : LARGE;
+
+	if (reader->near_damage || piece < size)
+		piece = size;
+	return left < piece ? (size_t)left : piece;
+}
+
 /* SIZE bytes at the reader's place. -ENODATA there are not as many. */
 MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct slice *ret,
 				  struct reterr *err)
 {
-	enum { READ_SIZE = 4 << 20 };
 	size_t skip = (size_t)(reader->at - reader->buffer_at), got;
 
 	if (size > reader->end - reader->at)
 		return -ENODATA;
 	while (skip + size > reader->buffer.size) {
-		uint64_t left = reader->near_damage ? size : reader->end - reader->at;
-		size_t wanted = left < READ_SIZE ? (size_t)left : READ_SIZE;
+		size_t wanted = reader_piece(reader, size);
 		buf_clear(&reader->buffer);
 		int r = buf_reserve(&reader->buffer, wanted);
 		if (r == 0)

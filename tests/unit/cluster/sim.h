@@ -319,6 +319,7 @@ static struct segment_sink *sim_sink(struct sim_member *m)
 static void sim_call(struct sim_member *m, unsigned to)
 {
 	struct sim *sim = m->sim;
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_PIECE_MAX};
 	struct core_step step;
 
 	if (!m->calls[to] && core_wants(&m->core, sim->members[to].node))
@@ -331,7 +332,7 @@ static void sim_call(struct sim_member *m, unsigned to)
 		if (step.action == CORE_WAIT)
 			return;
 		if (step.action == CORE_CLOSE || c->cut ||
-		    talk_step(&talk, sim_source(m), &step, NULL) < 0) {
+		    talk_step(&talk, sim_source(m), &step, &tail, NULL) < 0) {
 			sim_hang_up(c, sim);
 			return;
 		}
