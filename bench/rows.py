@@ -28,6 +28,7 @@ class Bench:
     rounds: int
     batch_ms: int
     scale: str      # "quick", "default", "long"
+    mount_env: dict[str, str] | None = None  # of the daemons; None: ours
 
     def program(self, name, verb, *args, rounds=None, pinned=False, env=None):
         text = mounts.run(self.bin / name, verb, "--rounds", rounds or self.rounds,
@@ -58,7 +59,7 @@ class Bench:
                 yield mountpoint, where, pid
 
     def mount(self, where, mountpoint, *flags):
-        return mounts.mounted([self.protofs, "mount", where, mountpoint, "-f", *flags], mountpoint)
+        return mounts.mounted([self.protofs, "mount", where, mountpoint, "-f", *flags], mountpoint, self.mount_env)
 
     @contextlib.contextmanager
     def null(self, like, *args, pinned=False):

@@ -1,6 +1,7 @@
 """A cluster of three members on this machine, against a store that belongs to none."""
 
 import contextlib
+import dataclasses
 import fcntl
 import json
 import multiprocessing
@@ -95,17 +96,29 @@ def shared_disk(b):
                         "three", ["one"], None)
 
 
-def fsync(b):
-    """All members share one disk here: on machines of their own they would flush at the same time."""
+def committers(b, row, what, limits):
     results = []
-    for threads, limit in ((1, 0.5), (16, 0.7), (64, 0.6)):
+    for threads, limit in zip((1, 16, 64), limits):
         with cluster(b, 3) as members, b.store() as (alone, _, _):
             rates, _ = b.program("bench_mount", "committers", "--ours", members[0].point, "--base", alone,
                                  "--threads", threads)
         who = "1 committer" if threads == 1 else f"{threads} committers"
-        results.append(report.ratio(f"quorum-{threads}", f"append 4 KiB + fsync in a cluster of three, {who}",
-                                    rates["committers"], "quorum", ["local"], limit))
-    return [*results, shared_disk(b)]
+        results.append(report.ratio(f"{row}-{threads}", f"{what}, {who}", rates["committers"], "quorum", ["local"], limit))
+    return results
+
+
+def fsync(b):
+    """All members share one disk here: on machines of their own they would flush at the same time."""
+    return [*committers(b, "quorum", "append 4 KiB + fsync in a cluster of three", (0.5, 0.7, 0.6)), shared_disk(b)]
+
+
+def fsync_apart(b):
+    """A simulation of a disk for each store. Without io_uring, each flush is a call that slow_flush.c can delay."""
+    env = {**os.environ, "LD_PRELOAD": str(b.bin / "libslow_flush.so"), "PROTOFS_DISK_PATH": "buffered"}
+    if not os.path.exists(env["LD_PRELOAD"]):  # the loader would only warn
+        raise mounts.BenchError(f"{env['LD_PRELOAD']} is not built")
+    apart = dataclasses.replace(b, dir=ANOTHER_DISK, mount_env=env)
+    return committers(apart, "apart", "the same in memory, where a flush is made to take 1 ms", (None, None, None))
 
 
 # ---- Roots ------------------------------------------------------------------------------------------
@@ -288,4 +301,5 @@ def hung(b):
                           "MiB", [memory], 128)]
 
 
-GROUPS = {"quorum": fsync, "roots": roots, "take-over": take_over, "pages": pages, "fill": fill, "hung": hung}
+GROUPS = {"quorum": fsync, "apart": fsync_apart, "roots": roots, "take-over": take_over, "pages": pages, "fill": fill,
+          "hung": hung}

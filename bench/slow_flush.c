@@ -1,0 +1,26 @@
+/*
+ * For LD_PRELOAD: each fsync and fdatasync of the process sleeps for a millisecond first. A store in memory then stands for one on a
+ * disk that it shares with nobody, like a volume in a cloud.
+ */
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { FLUSH_US = 1000 };
+
+static int slowly(long call, int fd)
+{
+	(void)prctl(PR_SET_TIMERSLACK, 1UL); /* or the kernel may add 50 us */
+	(void)usleep(FLUSH_US);
+	return (int)syscall(call, fd);
+}
+
+__attribute__((visibility("default"))) int fsync(int fd)
+{
+	return slowly(SYS_fsync, fd);
+}
+
+__attribute__((visibility("default"))) int fdatasync(int fildes)
+{
+	return slowly(SYS_fdatasync, fildes);
+}
