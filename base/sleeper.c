@@ -1,6 +1,9 @@
 #include "base/sleeper.h"
 
 #include <errno.h>
+#ifdef __SANITIZE_THREAD__
+#include <sanitizer/tsan_interface.h>
+#endif
 
 #include "base/cond.h"
 
@@ -28,6 +31,10 @@ bool sleeper_sleep_for(struct sleeper *sleeper, uint64_t wait_ms)
 
 	while ((r = sem_clockwait(&sleeper->woken, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
+#ifdef __SANITIZE_THREAD__ /* it does not know sem_clockwait() */
+	if (r == 0)
+		__tsan_acquire(&sleeper->woken);
+#endif
 	return r == 0;
 }
 
