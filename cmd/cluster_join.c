@@ -30,7 +30,8 @@ struct joining {
 	char word[CLUSTER_WORD_SIZE];
 	const char *listen, *address;
 	const char *mountpoint; /* NULL: the new member is not mounted */
-	bool leave;             /* another cluster */
+	bool made_mountpoint;
+	bool leave; /* another cluster */
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -294,11 +295,13 @@ static bool is_mounted(const char *path)
 }
 
 /* Before the word is used up. `mount` judges the rest. */
-static int make_mountpoint(const char *path, struct reterr *err)
+static int make_mountpoint(struct joining *joining, struct reterr *err)
 {
+	const char *path = joining->mountpoint;
 	struct stat st;
 
-	if ((mkdir(path, 0700) < 0 && errno != EEXIST) || stat(path, &st) < 0)
+	joining->made_mountpoint = mkdir(path, 0700) == 0;
+	if ((!joining->made_mountpoint && errno != EEXIST) || stat(path, &st) < 0)
 		return reterr_set(err, -errno, "the mountpoint '%.300s': %s", path,
 				  strerror(errno));
 	if (is_mounted(path))
@@ -344,12 +347,16 @@ static int join(struct joining *joining, struct reterr *err)
 		r = membership_place(joining->listen, joining->address,
 				     &joining->membership.identity, err);
 	if (r == 0 && joining->mountpoint)
-		r = make_mountpoint(joining->mountpoint, err);
+		r = make_mountpoint(joining, err);
 	if (r == 0)
 		r = uuid_random(&uuid);
 	if (r == 0)
 		r = membership_join(&invite, &uuid, &joining->membership, err);
-	return r < 0 ? r : build(joining, &uuid, &place, err);
+	if (r == 0)
+		r = build(joining, &uuid, &place, err);
+	if (r < 0 && joining->made_mountpoint)
+		(void)rmdir(joining->mountpoint);
+	return r;
 }
 
 int cluster_join(int argc, char **argv)
