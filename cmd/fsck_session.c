@@ -189,47 +189,74 @@ void fsck_session_name_files(struct fsck_session *session)
 	(void)!store_shut(&session->store, NULL);
 }
 
+/* What a look at the ordinary files has found. */
+struct tree_findings {
+	struct reterr damage; /* of their log */
+	int unread;           /* why the log cannot be read, if that is no damage */
+	struct buf lost;      /* the lines of tree_lost() */
+};
+
 static void on_tree_event(void *arg, const struct reterr *event)
 {
-	/* Other errors are those of bytes that only the cloud has. */
+	struct tree_findings *found = arg;
+
 	if (event->code == -EBADMSG)
-		*(struct reterr *)arg = *event;
+		found->damage = *event;
+	else
+		found->unread = event->code;
+}
+
+/* An error means that nobody knows whether files have lost bytes. */
+static int look_at_tree(struct engine *engine, bool member, struct tree_findings *found)
+{
+	const struct tree_options options = {
+		.no_flusher = true, .member = member, .report = on_tree_event, .arg = found};
+	struct engine_stats stats;
+	struct tree *tree = NULL;
+
+	engine_stats(engine, &stats);
+	int r = tree_open(engine, &options, NULL, &tree);
+	if (r == 0 && !tree_is_damaged(tree))
+		r = tree_lost(tree, &found->lost);
+	else if (found->damage.code != 0 || stats.bytes_remote > 0)
+		r = 0; /* a log that only the cloud has is not checked here */
+	else if (r == 0)
+		r = found->unread;
+	(void)!tree_close(tree, NULL); /* nothing was changed in it */
+	return r;
 }
 
 bool fsck_session_tree_is_whole(struct fsck_session *session)
 {
 	static const struct engine_options options = {.read_only = true};
-	struct reterr damage = {0};
-	const struct tree_options tree_options = {.no_flusher = true,
-						  .member =
-							  identity_exists(session->options->store),
-						  .report = on_tree_event,
-						  .arg = &damage};
-	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
+	const char *store = session->options->store;
+	const bool member = identity_exists(store);
+	struct tree_findings found = {.lost = {.max = 256 << 10}};
 	struct slice line;
-	struct tree *tree = NULL;
 
-	if (store_open(&session->store, &options, NULL) < 0)
-		return true; /* the check says why */
-	if (tree_open(session->store.engine, &tree_options, NULL, &tree) == 0 &&
-	    !tree_is_damaged(tree))
-		(void)!tree_lost(tree, &lost);
-	(void)!tree_close(tree, NULL); /* nothing was changed in it */
-	(void)!store_shut(&session->store, NULL);
-	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);)
-		log_error("'%s': %.*s", session->options->store, (int)line.size,
-			  (const char *)line.data);
-	if (damage.code != 0 && tree_options.member) {
-		log_error("'%s': %s", session->options->store, damage.text);
-		member_advise(session->options->store);
-	} else if (damage.code != 0) {
+	int r = store_open(&session->store, &options, NULL);
+	if (r == 0) {
+		r = look_at_tree(session->store.engine, member, &found);
+		(void)!store_shut(&session->store, NULL);
+	}
+	if (r < 0)
+		log_error("'%s': cannot check whether files have lost bytes: %s", store,
+			  strerror(-r));
+	for (struct slice rest = buf_slice(&found.lost); slice_line(&rest, &line);)
+		log_error("'%s': %.*s", store, (int)line.size, (const char *)line.data);
+	if (found.damage.code != 0 && member) {
+		log_error("'%s': %s", store, found.damage.text);
+		member_advise(store);
+	} else if (found.damage.code != 0) {
 		log_error(
 			"'%s': %s. If you have a backup, `protofs fsck --deep --repair --from DIR` may mend that. "
 			"Otherwise restore the backup or clone the cloud, or mount "
 			"the store and copy its files to a new one, as far as it shows them. `protofs fsck --repair --accept` goes on with these files, and gives up the rest for good",
-			session->options->store, damage.text);
+			store, found.damage.text);
 	}
-	return damage.code == 0 && lost.size == 0;
+	const bool whole = r == 0 && found.damage.code == 0 && found.lost.size == 0;
+	buf_done(&found.lost);
+	return whole;
 }
 
 int fsck_session_accept(struct fsck_session *session, struct reterr *err)

@@ -47,7 +47,7 @@ void fsck_session_end(struct fsck_session *session);
 /* Logs what it finds. Problems are no error; -EAGAIN nothing was repaired, since who may have lost bytes cannot be asked now. */
 MUST_CHECK int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
 				  struct reterr *err);
-/* After a check that has left no problem: whether the log of the ordinary files can be read to its end, and no file has lost bytes. If not, that is logged. */
+/* After a check that has left no problem: whether the log of the ordinary files can be read to its end, and no file has lost bytes. If not, or if it cannot tell, that is logged. */
 bool fsck_session_tree_is_whole(struct fsck_session *session);
 /* After a deep repair: tree_accept_loss(). Another check must follow. */
 MUST_CHECK int fsck_session_accept(struct fsck_session *session, struct reterr *err);

@@ -732,6 +732,32 @@ def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
 
 
 @test
+def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
+    """The disk fails from each of the last reads on: in these, fsck opens the store once more and looks through the files."""
+    need("strace")
+    with Store() as store:
+        cut, trace = random_bytes(MIB), f"{store.base}/trace"
+        with store.mount() as mnt:
+            for n in range(3000):  # more names than are read at the start
+                write(mnt / f"empty{n}", b"")
+            write(mnt / "cut", cut, sync=True)
+            write(mnt / ".ctl/sweep", b"1")
+            mnt.kill9()
+        flip(store, cut[:64])
+        store.fsck("--repair", ok=1)
+
+        def fsck(*options):
+            return run(["strace", "-qq", "-o", trace, "-e", "trace=/^pread", *options, PROTOFS, "fsck", store], ok=1).err
+        check_in("bytes of a file are lost", fsck(), "what it says if the disk works")
+        said = ""
+        for n in range(read_text(trace).count("pread"), 0, -4):
+            said += fsck("-e", f"inject=/^pread:error=EIO:when={n}+")
+            if "the check cannot go on" in said:
+                break
+        check_in("cannot check whether files have lost bytes: Input/output error", said, "what it says")
+
+
+@test
 def umount_with_flush_waits_for_a_sweep():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
