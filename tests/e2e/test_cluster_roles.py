@@ -195,6 +195,41 @@ def a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
         fail(f"the writer was first mounted as a follower: {said}")
 
 
+def output_after_a_signal_while_it_gathers():
+    with Cluster(2, network=True) as cluster:
+        old, (member,) = cluster.writer(), cluster.followers()
+        member.mount.umount()
+        segment = new_uuid()
+        append(old / f"space/{segment}", frame(random_bytes(MIB) * 32), sync=False)
+        wait_for(lambda: not os.getxattr(old / f"space/{segment}", "user.protofs.durable").startswith(b"local=0 "), "a flush")
+        old.kill9()
+        old.mount = old.store.mount("election_timeout=1m").start()  # so that the other one is elected
+        cluster.network.slow[old] = 0.1
+        command = [PROTOFS, "mount", "-f", "--verbose", "-o", "election_timeout=1s", member.store, member]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent) as daemon:
+            try:
+                wait_for(lambda: os.path.exists(member.store / f"segments/{segment}"), "the elected member copies")
+                daemon.terminate()
+                said = daemon.communicate(timeout=PATIENCE)[1]
+            finally:
+                daemon.kill()
+        check_output(said, "the daemon")
+        check_eq((daemon.returncode, is_mounted(str(member))), (0, False), f"its exit code, and its mount, after {said!r}")
+        cluster.network.slow = {}
+        old.mount.umount()
+        member.store.fsck("--deep")
+        return said
+
+
+@test
+def a_signal_ends_an_elected_member_that_gathers_before_it_is_mounted():
+    for _ in range(5):  # on a busy machine the signal can come later than `mount` waits
+        said = output_after_a_signal_while_it_gathers()
+        if "is mounted at" not in said:
+            return
+    fail(f"it was mounted after the signal: {said}")
+
+
 @test
 def a_writer_whose_disk_hangs_gives_way():
     with FailingDisk() as disk, Cluster(first_at=f"{disk.path}/store") as cluster:
