@@ -109,7 +109,16 @@ struct cluster_member_status {
 	uint64_t heard_ms; /* since it was last heard of; UINT64_MAX: never */
 };
 
+enum { CLUSTER_PROGRAM_SIZE = 32 };
+
+/* What a member runs. All zero: it is too old to tell. */
+struct cluster_version {
+	char program[CLUSTER_PROGRAM_SIZE];
+	uint32_t protocol; /* the newest one that it speaks */
+};
+
 struct cluster_status {
+	struct cluster_version version; /* of the member that tells this */
 	enum cluster_role role;
 	uint64_t term;
 	uint32_t writer; /* its node; 0: there is none now */

@@ -6,7 +6,7 @@
  *   joined    16 bytes cluster, u64 block_size, u32 node, bytes authority, bytes authority_key, bytes certificate, the list (list.c),
  *             bytes settings, unless there are none
  *   status    u8 role, u8 majority, u32 writer, u64 term, the list without its term, then for each member:
- *             u8 connected, u8 level, u64 behind, u64 heard_ms
+ *             u8 connected, u8 level, u64 behind, u64 heard_ms; then u32 protocol and text program, which older versions leave out
  *
  * What a newer version adds stands behind that, and is ignored.
  */
@@ -171,6 +171,22 @@ int control_read_joined(struct slice payload, struct control_joined *ret)
 
 /* ---- Status ----------------------------------------------------------------------------------- */
 
+static int add_version(struct buf *out, const struct cluster_version *version)
+{
+	uint8_t protocol[4];
+
+	store_le32(protocol, version->protocol);
+	int r = buf_append(out, protocol, sizeof(protocol));
+	return r < 0 ? r : add_text(out, version->program);
+}
+
+static int take_version(struct slice *in, struct cluster_version *ret)
+{
+	if (slice_take_le32(in, &ret->protocol) < 0)
+		return -EBADMSG;
+	return take_text(in, ret->program, sizeof(ret->program));
+}
+
 int control_write_status(const struct cluster_status *status, struct buf *out)
 {
 	struct member_list list = {.number = status->list_number, .count = status->count};
@@ -195,7 +211,7 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 		store_le64(extra + 10, member->heard_ms);
 		r = buf_append(out, extra, sizeof(extra));
 	}
-	return r;
+	return r < 0 ? r : add_version(out, &status->version);
 }
 
 int control_read_status(struct slice payload, struct cluster_status *ret)
@@ -224,6 +240,8 @@ int control_read_status(struct slice payload, struct cluster_status *ret)
 			.heard_ms = load_le64(extra.data + 10),
 		};
 	}
+	if (payload.size > 0 && take_version(&payload, &status.version) < 0)
+		return -EBADMSG;
 	*ret = status;
 	return 0;
 }

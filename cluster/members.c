@@ -48,7 +48,8 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	const struct member_list *list = &core->state.list;
 	uint64_t time_ms = clock_now_ms();
 
-	*ret = (struct cluster_status){0};
+	*ret = (struct cluster_status){
+		.version = {.program = PROTOFS_VERSION, .protocol = MESSAGE_VERSION}};
 	(void)pthread_mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADS ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
 	ret->gathers = core->phase == CORE_GATHERS;

@@ -14,13 +14,15 @@
 #include "cmd/text.h"
 #include "fs/json_writer.h"
 
-enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, VOTERS_TO_LOSE_ONE = 3 };
+enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120, VOTERS_TO_LOSE_ONE = 3 };
 
 struct status_verb {
 	const char *where;
 	bool json;
 	struct identity identity;
 	struct survey survey;
+	bool answers[MEMBERS_MAX]; /* when it is asked for its version; in the order of the survey, as VERSIONS */
+	struct cluster_version versions[MEMBERS_MAX];
 };
 
 static const struct argp_option options[] = {
@@ -41,9 +43,10 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 
 /* ---- JSON ------------------------------------------------------------------------------------- */
 
-static int write_member(struct json_writer *w, const struct status_verb *verb,
-			const struct cluster_member_status *member)
+static int write_member(struct json_writer *w, const struct status_verb *verb, unsigned at)
 {
+	const struct cluster_member_status *member = &verb->survey.status.members[at];
+	const struct cluster_version *version = &verb->versions[at];
 	char store[UUID_TEXT_LENGTH + 1];
 
 	json_open(w, JSON_MAP);
@@ -57,6 +60,10 @@ static int write_member(struct json_writer *w, const struct status_verb *verb,
 		json_name_uint(w, "behind", member->behind);
 		if (member->heard_ms != UINT64_MAX)
 			json_name_uint(w, "heard_ms", member->heard_ms);
+	}
+	if (version->protocol != 0) {
+		json_name_string(w, "version", version->program);
+		json_name_uint(w, "protocol", version->protocol);
 	}
 	return json_close(w, JSON_MAP);
 }
@@ -78,7 +85,7 @@ static int write_json(struct json_writer *w, const struct status_verb *verb)
 	json_key(w, "members");
 	int r = json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; r == 0 && i < status->count; i++)
-		r = write_member(w, verb, &status->members[i]);
+		r = write_member(w, verb, i);
 	r = json_close(w, JSON_ARRAY);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
@@ -124,23 +131,39 @@ static void describe(const struct status_verb *verb, unsigned at, char state[sta
 		(void)snprintf(state, STATE_SIZE, "has everything");
 }
 
+/* The last column, which begins after so many spaces. */
+static void print_version(const struct cluster_version *version, int spaces)
+{
+	if (version->protocol == 0)
+		(void)printf("%*san older version", spaces, "");
+	else
+		(void)printf("%*sversion %s, protocol %" PRIu32, spaces, "", version->program,
+			     version->protocol);
+}
+
 static void print_members(const struct status_verb *verb)
 {
 	const struct cluster_status *status = &verb->survey.status;
-	char state[STATE_SIZE];
-	int width = 0;
+	char state[STATE_SIZE], states[MEMBERS_MAX][WHOLE_STATE_SIZE];
+	int width = 0, state_width = 0;
 
 	for (unsigned i = 0; i < status->count; i++) {
-		int length = (int)strlen(status->members[i].member.address);
+		const struct member *member = &status->members[i].member;
+		int length = (int)strlen(member->address);
 		width = length > width ? length : width;
+		describe(verb, i, state);
+		length = snprintf(states[i], sizeof(states[i]), "%s%s%s", state,
+				  member->votes ? "" : ", does not vote yet",
+				  member->node == verb->identity.node ? " (this one)" : "");
+		state_width = length > state_width ? length : state_width;
 	}
 	for (unsigned i = 0; i < status->count; i++) {
-		const struct cluster_member_status *member = &status->members[i];
-		describe(verb, i, state);
-		(void)printf("%-3" PRIu32 " %-*s  %s%s%s\n", member->member.node, width,
-			     member->member.address, state,
-			     member->member.votes ? "" : ", does not vote yet",
-			     member->member.node == verb->identity.node ? " (this one)" : "");
+		const struct member *member = &status->members[i].member;
+		(void)printf("%-3" PRIu32 " %-*s  %s", member->node, width, member->address,
+			     states[i]);
+		if (verb->answers[i])
+			print_version(&verb->versions[i], state_width - (int)strlen(states[i]) + 2);
+		(void)putchar('\n');
 	}
 }
 
@@ -213,8 +236,8 @@ int cluster_show_status(int argc, char **argv)
 		.options = options,
 		.parser = parse_status,
 		.args_doc = "WHERE",
-		.doc = "Show the members of the cluster of WHERE: who writes, who lags by how much, and "
-		       "what to do if something is wrong.",
+		.doc = "Show the members of the cluster of WHERE: who writes, who lags by how much, "
+		       "which version each one runs, and what to do if something is wrong.",
 	};
 	struct status_verb verb = {0};
 	struct reterr err = {0};
@@ -223,6 +246,9 @@ int cluster_show_status(int argc, char **argv)
 	int r = cluster_member_of(verb.where, &verb.identity, &err);
 	if (r == 0)
 		r = survey_make(&verb.identity, &verb.survey, &err);
+	for (unsigned i = 0; r == 0 && i < verb.survey.status.count; i++)
+		verb.answers[i] =
+			survey_version(&verb.identity, &verb.survey, i, &verb.versions[i]);
 	if (r == 0 && verb.json) {
 		r = print_json(&verb, &err);
 	} else if (r == 0) {

@@ -81,6 +81,22 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 	return 0;
 }
 
+bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
+		    struct cluster_version *ret)
+{
+	const struct member *member = &survey->status.members[at].member;
+	const char *address = member->node == identity->node ? identity->listen : member->address;
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct cluster_status status;
+
+	if (survey->reach[at] != REACH_ANSWERS ||
+	    control_ask(identity, address, member->node, &request, &answer, NULL) < 0 ||
+	    control_read_status(buf_slice(&answer), &status) < 0)
+		return false;
+	*ret = status.version;
+	return true;
+}
+
 unsigned survey_voters(const struct survey *survey, enum reach reach)
 {
 	unsigned count = 0;

@@ -24,6 +24,9 @@ struct survey {
 
 /* Asks as the member IDENTITY. The errors of control_ask_any; -EACCES it was removed. */
 MUST_CHECK int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err);
+/* What the member AT of SURVEY runs, as it says itself. False: it does not answer. */
+bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
+		    struct cluster_version *ret);
 /* How many members that vote are reached so. */
 unsigned survey_voters(const struct survey *survey, enum reach reach);
 

@@ -457,7 +457,8 @@ copying if you end the command.
 
 ## protofs cluster status WHERE
 
-Shows the members: who writes, how much the others lack, and what to do if something is wrong.
+Shows the members: who writes, how much the others lack, which version each one runs that answers, and what to do if something is
+wrong.
 
 ## protofs cluster promote WHERE [MEMBER]
 

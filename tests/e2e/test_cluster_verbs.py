@@ -147,6 +147,16 @@ def one_command_joins_mounts_and_fills():
         cluster("wait", mnt)
 
 
+@test
+def a_join_that_is_refused_removes_only_the_mountpoint_that_it_has_made():
+    with founded() as store, store.mount() as mnt, temporary_dir() as base:
+        wrong = invite(mnt)[:-32] + "00" * 16
+        os.mkdir(f"{base}/mine")
+        for name in "new", "mine":
+            cluster("join", f"{base}/store", wrong, "--mount", f"{base}/{name}", ok=1, says=["was used"])
+            check_eq(os.listdir(base), ["mine"], f"what is there after --mount {name}")
+
+
 def read_until(terminal, pattern):
     seen = b""
 
@@ -211,6 +221,19 @@ def words_that_cannot_be_used():
         with store.mount() as mnt:
             join(f"{base}/x", word)  # a restart has not forgotten it
         check_eq(os.listdir(base), ["x"], "what is there")
+
+
+@test
+def status_shows_the_version_of_each_member_that_answers():
+    version = protofs("version").out.split()[1]
+    with Cluster() as members:
+        asker, away = members.followers()
+        node = away.state()["node"]
+        away.mount.umount()
+        shown = {m["node"]: (m.get("version"), m.get("protocol", 0) >= 2) for m in status(asker)["members"]}
+        check_eq(shown, {n: (None, False) if n == node else (version, True) for n in (1, 2, 3)}, "the versions in JSON")
+        for n, line in enumerate(cluster("status", asker).out.splitlines()[:3], 1):
+            check_eq(bool(re.search(rf"  version {version}, protocol \d+$", line)), n != node, f"a version in {line!r}")
 
 
 def nobody_writes(where):
