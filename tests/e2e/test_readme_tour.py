@@ -1,8 +1,10 @@
 #!/usr/bin/python3
 """The tour of README.md, typed as it is printed, in a terminal and in an empty home directory, prints what README.md shows."""
 import pty
+import shlex
 import termios
 
+from cluster_lib import free_port
 from lib import *
 
 README = f"{HERE}/../../README.md"
@@ -77,6 +79,25 @@ def it_prints_what_it_shows():
     for (command, lines), output in zip(steps, printed):
         want = "".join(f"{line}\n" for line in lines)
         check_eq(comparable(output, got), comparable(want, shown), f"what `{command}` prints")
+
+
+@test
+def five_commands_make_a_cluster():
+    """Each machine is a directory, and its name stands for a port of this one."""
+    commands = re.findall(r"^([ab])\$ (.*)$", read_text(README), re.M)
+    check_eq(len(commands), 5, "commands for a cluster")
+    meant = {"protofs": shlex.quote(PROTOFS)} | {f"{machine}:7420": f"127.0.0.1:{free_port()}" for machine in "ab"}
+    with temporary_dir() as base:
+        try:
+            for machine, command in commands:
+                os.makedirs(f"{base}/{machine}", exist_ok=True)
+                printed = shell(" ".join(meant.get(word, word) for word in command.split()), cwd=f"{base}/{machine}").out
+                if word := re.search(r"\S+/[0-9a-f]{64}", printed):
+                    meant["WORD"] = word[0]
+        finally:
+            for mountpoint in reversed(mounted_below(base)):
+                protofs("umount", mountpoint)
+    check_eq([line.split()[1] for line in printed.splitlines()[:2]], [meant["a:7420"], meant["b:7420"]], "the members in the status")
 
 
 main()
