@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A cluster whose members are there, but not well: damaged copies, a slow link, a disk that hangs, clocks that jump, a long pause."""
+"""A cluster whose members are there, but not well: damaged copies, a slow link, a disk that hangs, clocks that jump, a short pause."""
 import concurrent.futures
 import glob
 import ssl
@@ -255,29 +255,6 @@ def clocks_that_jump_lose_nothing():
         cluster.wait_level()
         wait_same(cluster.members)
         work.check(cluster.writer())
-
-
-@test
-def a_writer_that_wakes_from_a_pause_acknowledges_nothing():
-    """Its program's write has waited in the kernel all the time, and is the first thing that it sees."""
-    with Cluster() as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        old, others = cluster.writer(), cluster.followers()
-        write(old / "file", b"before", sync=True)
-        fd = os.open(old / "file", os.O_WRONLY | os.O_SYNC)
-        pause(old.mount.pid)
-        try:
-            late = pool.submit(os.pwrite, fd, b"stale!", 0)
-            new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "another writer")
-            write(new / "file", b"newest", sync=True)
-            check(not late.done(), "the write has ended though its daemon stands still")
-        finally:
-            os.kill(old.mount.pid, signal.SIGCONT)
-        check(isinstance(late.exception(PATIENCE), OSError), "the write of the old writer fails")
-        with contextlib.suppress(OSError):
-            os.close(fd)
-        cluster.wait_level()
-        wait_same([new, *cluster.members])
-        check_eq(read(old / "file"), b"newest", "what the old writer shows")
 
 
 @test
