@@ -241,6 +241,25 @@ static int ask_renewal(const struct invite *invite, struct membership *ret, stru
 			     ret, err);
 }
 
+int membership_check_store(const struct identity *identity, const struct uuid *store,
+			   struct reterr *err)
+{
+	struct member_state state;
+
+	int r = state_read(identity->directory, &state, err);
+	if (r < 0)
+		return r;
+	const struct member *self = member_list_find(&state.list, identity->node);
+	if (!self || uuid_equal(&self->store, store))
+		return 0;
+	return reterr_set(
+		err, -ESTALE,
+		"its directory " CLUSTER_DIRECTORY
+		"/ belongs to another store, which was member %u. "
+		"Remove that member with `protofs cluster remove`, and let an empty store join",
+		identity->node);
+}
+
 bool membership_authority(const struct identity *identity,
 			  char ret[static MEMBERSHIP_AUTHORITY_SIZE])
 {

@@ -55,4 +55,8 @@ MUST_CHECK int membership_move(const char *store, const struct identity *place, 
 
 void membership_done(struct membership *membership);
 
+/* -ESTALE the files of IDENTITY were made for another store than STORE, which therefore lacks what that member has acknowledged. */
+MUST_CHECK int membership_check_store(const struct identity *identity, const struct uuid *store,
+				      struct reterr *err);
+
 #endif

@@ -43,7 +43,12 @@ static int read_file(const struct identity *identity, const char *name, struct b
 {
 	int r = identity_read_file(identity, name, text, err);
 	*ret = buf_slice(text);
-	return r;
+	if (r != -ENOENT)
+		return r;
+	return reterr_set(
+		err, r,
+		"%s in '%.250s' is missing: `protofs cluster renew` gets a new one from another member",
+		name, identity->directory);
 }
 
 static int damaged(const struct identity *identity, const char *what, struct reterr *err)

@@ -23,6 +23,7 @@
 #include "base/clock.h"
 #include "cloud/cloud.h"
 #include "cluster/cluster.h"
+#include "cluster/membership.h"
 #include "cmd/holder.h"
 #include "cmd/log.h"
 #include "cmd/options.h"
@@ -421,8 +422,13 @@ static int make_place(const struct self *self, struct reterr *err)
 static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
+	struct store_geometry geometry;
 
 	int r = identity_read(serve->store, &self->identity, err);
+	if (r == 0)
+		r = store_geometry(&self->store, &geometry, err);
+	if (r == 0) /* before it can vote */
+		r = membership_check_store(&self->identity, &geometry.uuid, err);
 	if (r == 0)
 		r = print_settings(&serve->options->settings, settings);
 	const struct cluster_options options = {
