@@ -79,6 +79,7 @@ class Member:
         self.address, self.shown = cluster.network.attach(self) if cluster.network else [f"127.0.0.1:{free_port()}"] * 2
         self.store = Store(base=cluster.base, at=at)
         self.mount = None
+        self.program = cluster.program
 
     def __str__(self):
         return str(self.mount)
@@ -107,11 +108,11 @@ class Member:
         if word is None:
             self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
             self.store.__enter__()
-            protofs("cluster", "create", self.store, "--listen", self.address, "--address", self.shown, **self.cluster.daemon)
+            run([self.program, "cluster", "create", self.store, "--listen", self.address, "--address", self.shown], **self.cluster.daemon)
         else:
             self.store.init = False
             self.store.__enter__()
-            protofs("cluster", "join", self.store, word, "--listen", self.address, "--address", self.shown)
+            run([self.program, "cluster", "join", self.store, word, "--listen", self.address, "--address", self.shown])
 
     def state(self):
         """What it says of the cluster. None while it is not mounted, or between two roles."""
@@ -130,6 +131,7 @@ class Member:
         self.mount.kill9()
 
     def start(self):
+        self.mount.daemon_args["program"] = self.program
         with self.on_its_machine():
             self.mount.start()
 
@@ -137,10 +139,11 @@ class Member:
 class Cluster:
     """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
 
-    The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env.
+    The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env. The members run PROGRAM.
     """
 
-    def __init__(self, count=3, *options, network=False, first_at=None, **daemon):
+    def __init__(self, count=3, *options, network=False, first_at=None, program=PROTOFS, **daemon):
+        self.program = program
         self.daemon = daemon
         self.count = count
         self.first_at = first_at

@@ -278,10 +278,10 @@ def die_with_parent():
 class Daemon:
     """`protofs mount STORE MNT -f`, whose pid is therefore known."""
 
-    def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None):
+    def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None, program=None):
         self.mnt = mnt
         self.log = log or os.path.join(os.path.dirname(mnt), f"daemon-{time.monotonic_ns()}.log")
-        command = [*wrapper, PROTOFS, "mount", store, mnt, "-f", *flags]
+        command = [*wrapper, program or PROTOFS, "mount", store, mnt, "-f", *flags]
         if options:
             command += ["-o", ",".join(options)]
         self.command = [str(c) for c in command]

@@ -214,7 +214,15 @@ def check_cloud(cluster, url):
                                  "the root in the cloud")
 
 
-def work(report, cluster):
+def random_troubles(report, cluster):
+    rounds = 0
+    while rounds < SHORT_ROUNDS if report.short else report.seconds_left() > 0:
+        yield lambda: disturb(report, cluster)
+        rounds += 1
+
+
+def work(report, cluster, troubles):
+    """Calls each of TROUBLES while the clients write, and checks what was acknowledged."""
     counted = {0}
     cluster_lib.publish(cluster.writer(), cluster_lib.put(cluster.writer(), b"%08d" % 0))
     cluster_lib.write(cluster.writer() / ".ctl/flush", b"1", flags=os.O_WRONLY)
@@ -223,13 +231,13 @@ def work(report, cluster):
     for thread in threads:
         thread.start()
     rounds = 0
-    while rounds < SHORT_ROUNDS if report.short else report.seconds_left() > 0:
+    for trouble in troubles:
         lines, roots = sum(client.acknowledged for client in clients), len(counted)
         cluster_lib.wait_for(lambda: any(thread.lost for thread in threads) or len(counted) > roots + 2 and
                              sum(client.acknowledged for client in clients) > lines + 20, "clients that write")
         if any(thread.lost for thread in threads):
             break
-        disturb(report, cluster)
+        trouble()
         rounds += 1
     for thread in threads:
         thread.ends = True
@@ -257,8 +265,9 @@ def main(report):
     with cluster_lib.temporary_dir() as top, cluster_lib.Store("--cloud", f"file://{top}/bucket") as first:
         with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=lan,
                                  first_at=first.dir) as cluster:
-            work(report, cluster)
+            work(report, cluster, random_troubles(report, cluster))
             check_cloud(cluster, f"file://{top}/bucket")
 
 
-part.run(main, "a cluster loses members, and nothing that was acknowledged")
+if __name__ == "__main__":
+    part.run(main, "a cluster loses members, and nothing that was acknowledged")

@@ -1,0 +1,77 @@
+#!/usr/bin/env python3
+"""
+Two versions in one cluster: PROTOFS, and the one in PROTOFS_OTHER. `./dev upgrade REVISION` builds that one, and runs this.
+
+The other version makes three members. While the clients of part_cluster.py write, one member after the other gets this version, as
+docs/CLUSTER.md says, and then the other one again. While the versions differ, the writer is also killed, so that they
+elect each other and copy from each other. Then all that happens once more, and the writer is the first to change.
+"""
+
+import functools
+import json
+import os
+
+import part
+import part_cluster
+from part_cluster import cluster_lib
+
+OURS = cluster_lib.PROTOFS
+OTHER = os.path.abspath(os.environ["PROTOFS_OTHER"])
+
+
+def check_status(cluster):
+    """Both versions understand the status of both, and ours names every member that runs it."""
+    for asked in cluster.members:
+        cluster_lib.run([OTHER, "cluster", "status", asked])
+
+        def names_ours():
+            members = json.loads(cluster_lib.protofs("cluster", "status", asked, "--json").out)["members"]
+            return {one.shown for one in cluster.members if one.program == OURS} <= {one["address"] for one in members if "version" in one}
+        cluster_lib.wait_for(names_ours, f"{asked.name} shows the versions")
+
+
+def install(report, cluster, program, writer_first):
+    """On one more member."""
+    writer = cluster.writer()
+    left = [member for member in cluster.members if member.program != program]
+    member = min(left, key=lambda one: (one is writer) != writer_first)
+    what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the writer' if member is writer else 'a follower'}"
+    print(f"{what}: {member.name}", flush=True)
+    report.injected(what)
+    member.mount.terminate()
+    member.program = program
+    member.start()
+    cluster_lib.protofs("cluster", "wait", member)
+    cluster.wait_level(votes_only=True)
+    check_status(cluster)
+
+
+def kill_writer(report, cluster):
+    killed = cluster.writer()
+    killed.kill9()
+    names = {OURS: "this version", OTHER: "the other version"}
+    report.injected(f"kill of a writer of {names[killed.program]}, and {names[cluster.writer().program]} goes on")
+    killed.start()
+    cluster.wait_level(votes_only=True)
+
+
+def steps(report, cluster):
+    for writer_first in False, True:
+        for program in OURS, OTHER:
+            for _ in cluster.members:
+                yield functools.partial(install, report, cluster, program, writer_first)
+                if len({member.program for member in cluster.members}) > 1:
+                    yield functools.partial(kill_writer, report, cluster)
+    yield lambda: None  # the clients write once more
+
+
+def main(report):
+    cluster_lib.check(cluster_lib.read(OURS) != cluster_lib.read(OTHER), "both programs are the same")
+    with cluster_lib.temporary_dir() as top:
+        cluster_lib.run([OTHER, "init", f"{top}/first", "--cloud", f"file://{top}/bucket"])
+        with cluster_lib.Cluster(3, "upload_interval=200ms", first_at=f"{top}/first", program=OTHER) as cluster:
+            part_cluster.work(report, cluster, steps(report, cluster))
+            part_cluster.check_cloud(cluster, f"file://{top}/bucket")
+
+
+part.run(main, "a cluster changes its version member by member, and loses nothing that was acknowledged")
