@@ -388,13 +388,15 @@ SERVERS = {"rgw": Rgw, "swift": Swift}
 
 
 def main():
-    """Runs a server until Ctrl-C, for a look by hand: s3_servers.py rgw|swift"""
-    if len(sys.argv) != 2 or sys.argv[1] not in SERVERS:
-        print(f"usage: s3_servers.py {'|'.join(SERVERS)}", file=sys.stderr)
+    """Runs a server until Ctrl-C, for a look by hand: s3_servers.py rgw|swift [BUCKET]"""
+    if len(sys.argv) not in (2, 3) or sys.argv[1] not in SERVERS:
+        print(f"usage: s3_servers.py {'|'.join(SERVERS)} [BUCKET]", file=sys.stderr)
         sys.exit(2)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     start = time.monotonic()
     with SERVERS[sys.argv[1]]() as server:
+        for bucket in sys.argv[2:]:
+            server.client().make_bucket(bucket)
         print(f"# ready after {time.monotonic() - start:.1f} s; Ctrl-C ends it", file=sys.stderr)
         for name, value in server.environment().items():
             print(f"export {name}={value}")

@@ -3,6 +3,10 @@
 works as printed.
 
 What it builds is not built again here: `cmake` does nothing, and the program of this build lies where it would put its own."""
+import socket
+
+import s3_servers
+import s3_wire
 from lib import *
 
 CHECKOUT = os.path.dirname(os.path.dirname(HERE))
@@ -48,24 +52,48 @@ def what_it_prints_works_as_printed():
         type_all(dev("run").out)  # and once more, with the clone of the first time there
 
 
+def try_cluster(home, clone, said):
+    """Types what `./dev cluster` has SAID, and returns what that prints."""
+    check_eq(len(mounted_below(home)), 3, "members that are mounted")
+    commands = [line.strip() for line in said.splitlines() if line.startswith("  ")]
+    check(commands[-1].startswith("./dev cluster --end"), "the last command ends it")
+    env = {**os.environ, "HOME": home}
+    printed = []
+    for command in commands[:-1]:
+        # Who types is slower than the members copy: a name comes first, and what the file holds up to a second later.
+        shows = command.startswith("cat ")
+        done = wait_for(lambda: [r for r in [run(["bash", "-c", command], cwd=home, env=env, ok=None)]
+                                 if r.code == 0 and (r.out or not shows)], command)
+        printed.append(done[0].out)
+    check_eq(printed.count("hi\n"), 2, f"the file is read before and after the kill: {printed}")
+    run(["bash", "-c", commands[-1]], cwd=clone, env=env)
+    check_eq(mounted_below(home), [], "mounts after the last command")
+    return "".join(printed)
+
+
 @test
 def a_cluster_can_be_tried_as_printed():
     with checkout() as (home, clone, dev, _):
-        said = dev("cluster").out
-        check_eq(len(mounted_below(home)), 3, "members that are mounted")
-        commands = [line.strip() for line in said.splitlines() if line.startswith("  ")]
-        check(commands[-1].startswith("./dev cluster --end"), "the last command ends it")
-        env = {**os.environ, "HOME": home}
-        printed = []
-        for command in commands[:-1]:
-            # Who types is slower than the members copy: a name comes first, and what the file holds up to a second later.
-            shows = command.startswith("cat ")
-            done = wait_for(lambda: [r for r in [run(["bash", "-c", command], cwd=home, env=env, ok=None)]
-                                     if r.code == 0 and (r.out or not shows)], command)
-            printed.append(done[0].out)
-        check_eq(printed.count("hi\n"), 2, f"the file is read before and after the kill: {printed}")
-        run(["bash", "-c", commands[-1]], cwd=clone, env=env)
-        check_eq(mounted_below(home), [], "mounts after the last command")
+        try_cluster(home, clone, dev("cluster").out)
+        check_in("made without S3", dev("cluster", "--s3", ok=1).err, "why it gets no S3 server afterwards")
+
+
+@test
+def a_cluster_with_s3_uploads_also_when_its_server_is_new():
+    need(*s3_servers.Rgw.programs)
+    with checkout() as (home, clone, dev, _):
+        os.symlink(f"{CHECKOUT}/tests", f"{clone}/tests")
+        try:
+            for arguments in ["--s3"], []:
+                said = dev("cluster", *arguments).out
+                endpoint = re.search(r"http://127.0.0.1:(\d+)", said)
+                client = s3_wire.S3(endpoint[0], s3_servers.Rgw.access_key, s3_servers.Rgw.secret_key, s3_servers.Rgw.region)
+                with contextlib.closing(client):
+                    wait_for(lambda: b"<Key>cluster/" in client.request("GET", "/demo").body, "an object in the bucket")
+                check_in("s3://demo/cluster", try_cluster(home, clone, said), "what the commands print")
+                check_errno(errno.ECONNREFUSED, "the server after the end", socket.create_connection, ("127.0.0.1", int(endpoint[1])))
+        finally:
+            dev("cluster", "--end", ok=None)
 
 
 @test
