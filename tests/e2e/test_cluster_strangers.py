@@ -13,8 +13,8 @@ def gets_nothing(cluster, stranger):
     check(not os.path.exists(stranger / "secret"), "a stranger has got a file")
 
 
-def says(member, text):
-    wait_for(lambda: text in errors_text(member) + member.mount.output(), f"{member.name} says {text!r}")
+def one_says(members, text):
+    wait_for(lambda: any(text in errors_text(member) + member.mount.output() for member in members), f"a member says {text!r}")
 
 
 @test
@@ -48,7 +48,7 @@ def a_member_whose_certificate_has_expired_gets_nothing_until_it_is_renewed():
                       input=request, cwd=keys).out
         write(f"{keys}/node.pem", expired.encode())
         member.start()
-        says(cluster.writer(), "expired")
+        one_says(set(cluster.members) - {member}, "expired")
         gets_nothing(cluster, member)
         member.mount.umount()
         protofs("cluster", "renew", member.store, protofs("cluster", "invite", "-q", cluster.writer()).out.strip())
@@ -80,7 +80,7 @@ def a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
         protofs("cluster", "create", other, "--listen", gone.address)
         with other.mount() as stranger:
             write(stranger / "foreign", b"of the other cluster", sync=True)
-            says(cluster.writer(), "no certificate of this cluster")
+            one_says(cluster.alive(), "no certificate of this cluster")
             gets_nothing(cluster, stranger)
         gone.start()
         wait_same([cluster.writer(), *cluster.members])

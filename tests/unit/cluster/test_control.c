@@ -194,6 +194,28 @@ START_TEST(every_member_tells_its_status)
 }
 END_TEST
 
+START_TEST(a_status_of_an_older_or_newer_version_is_understood)
+{
+	const struct cluster_status ours = {.term = 5,
+					    .version = {.program = "1.2", .protocol = 7}};
+	const size_t version_size = 4 + 4 + strlen(ours.version.program);
+	CLEANUP(buf_done) struct buf bytes = {.max = CONTROL_SIZE_MAX};
+	struct cluster_status status = ours;
+
+	status.count = 1;
+	status.members[0].member = list.members[0];
+	ck_assert_int_eq(control_write_status(&status, &bytes), 0);
+	const struct slice older = {.data = bytes.data, .size = bytes.size - version_size};
+	ck_assert_int_eq(control_read_status(older, &status), 0);
+	ck_assert_uint_eq(status.term, 5);
+	ck_assert_uint_eq(status.version.protocol, 0);
+	ck_assert_int_eq(buf_append_text(&bytes, "what a newer version adds"), 0);
+	ck_assert_int_eq(control_read_status(members_slice(&bytes), &status), 0);
+	ck_assert_uint_eq(status.version.protocol, 7);
+	ck_assert_str_eq(status.version.program, "1.2");
+}
+END_TEST
+
 START_TEST(a_word_makes_one_member)
 {
 	CLEANUP(membership_done) struct membership joined = {0};
@@ -364,6 +386,7 @@ int main(void)
 	TCase *tcase = tcase_create("control");
 	tcase_add_checked_fixture(tcase, begin, end);
 	tcase_add_test(tcase, every_member_tells_its_status);
+	tcase_add_test(tcase, a_status_of_an_older_or_newer_version_is_understood);
 	tcase_add_test(tcase, a_word_makes_one_member);
 	tcase_add_test(tcase, another_member_answers);
 	tcase_add_test(tcase, a_word_ends);
