@@ -178,6 +178,8 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 	if (kind == NODE_SEGMENT)
 		return fs->faces[node_offset(id) < NODE_FACE_VALUES ? node_offset(id)
 								    : NODE_FACE_VALUES];
+	if (kind == NODE_TREE && id != retired_present_id(&fs->retired, id))
+		return NULL;
 	return fs->kinds[kind];
 }
 

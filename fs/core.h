@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "fs/fs.h"
+#include "fs/retired.h"
 #include "fs/unlinked.h"
 #include "fs/version.h"
 #include "fs/view.h"
@@ -58,6 +59,7 @@ struct fs {
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
+	struct retired retired;
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct wire wire;

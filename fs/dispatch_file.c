@@ -1,6 +1,7 @@
 /* Requests about open files. */
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 
 #include "engine/engine.h"
 #include "fs/crew.h"
@@ -53,16 +54,30 @@ static void leave_if_remote(struct call *call, const struct view *view)
 		call_block(call);
 }
 
+static void read_zeros(fuse_req_t req, size_t size)
+{
+	void *data = crew_scratch(size);
+
+	if (data)
+		(void)fuse_reply_buf(req, memset(data, 0, size), size);
+	else
+		(void)fuse_reply_err(req, ENOMEM);
+}
+
 void dispatch_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 		   struct fuse_file_info *info)
 {
 	struct call call;
 	const struct view *view;
+	if (size > FS_SCRATCH_SIZE)
+		size = FS_SCRATCH_SIZE;
+	if (opens_reads_zeros(fuse_req_userdata(req), info->fh)) {
+		read_zeros(req, size);
+		return;
+	}
 	if (!dispatch_begin_open(&call, req, id, info, &view))
 		return;
 
-	if (size > FS_SCRATCH_SIZE)
-		size = FS_SCRATCH_SIZE;
 	leave_if_remote(&call, view);
 	void *data = crew_scratch(size);
 	struct slice bytes = {.data = data, .size = 0};

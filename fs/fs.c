@@ -165,11 +165,12 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
 	int r = role_begin(fs, e, err);
+	if (r == 0)
+		r = opens_resume(fs, wrote);
 	if (r < 0) {
 		fs_suspend(fs);
 		return r;
 	}
-	opens_resume(fs, wrote);
 	crew_resume(fs->crew);
 	return 0;
 }
@@ -248,6 +249,7 @@ void fs_free(struct fs *fs)
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
 	handle_list_free(fs->opens);
+	retired_done(&fs->retired);
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
 	free(fs);

@@ -12,7 +12,7 @@
  *   2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
  *   5  root: (seq << 1 | by-time) in the lower 61 bits
  *   6  files of snapshots: slot << 45 | the number of the inode
- *   7  files and directories of the tree: the number of the inode, and NODE_SMALL of those in space/
+ *   7  files and directories of the tree: NODE_SMALL of those in space/ | life << 45 | the number of the inode
  *
  * Segment numbers are the engine's: never reused while it is open, nor by the engine of a member's next
  * role, so an id never changes its meaning within a mount.
@@ -110,6 +110,10 @@ static inline uint64_t node_offset(uint64_t id)
 /* Set in the ids of small files, which are files of the tree that are in space/. None ever leaves it. */
 #define NODE_SMALL ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
 
+/* The life of a file of the tree: how many of its ids were retired (retired.h). */
+#define NODE_LIFE_ONE ((uint64_t)1 << 45)
+#define NODE_LIFE_MASK (NODE_SMALL - NODE_LIFE_ONE)
+
 /* Of the tree's INODE, whose number has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)
 {
@@ -118,7 +122,7 @@ static inline uint64_t node_of_tree(uint64_t inode)
 
 static inline uint64_t node_tree_inode(uint64_t id)
 {
-	return id & (NODE_SMALL - 1);
+	return id & (NODE_LIFE_ONE - 1);
 }
 
 static inline bool node_is_small(uint64_t id)

@@ -4,8 +4,10 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "fs/core.h"
+#include "tree/tree.h"
 
 /* It changes between two roles only. */
 enum open_state {
@@ -19,6 +21,7 @@ struct open_file {
 	uint64_t id, handle;
 	int flags;
 	enum open_state state;
+	bool is_wal_index; /* of SQLite, and retired */
 };
 
 void opens_free_file(struct handle_link *link)
@@ -68,6 +71,11 @@ int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 	return opens_use(fs, handle, err);
 }
 
+bool opens_reads_zeros(const struct fs *fs, uint64_t handle)
+{
+	return fs->opens && file_of(handle)->is_wal_index;
+}
+
 bool opens_remove(struct fs *fs, uint64_t *handle)
 {
 	if (!fs->opens)
@@ -96,17 +104,99 @@ static bool resumes(struct fs *fs, const struct open_file *file)
 	return !view->release && !view->releasedir;
 }
 
-/* Nobody opens or closes meanwhile, so this takes no lock. */
-void opens_resume(struct fs *fs, bool wrote)
+/* ---- Between two roles. Nobody opens or closes meanwhile, so these take no lock. -------------- */
+
+static bool is_of_earlier_writer(const struct open_file *file)
+{
+	return file->state == OPEN_READS && node_kind(file->id) == NODE_TREE;
+}
+
+static bool is_regular(struct tree *tree, uint64_t inode)
+{
+	struct tree_attr attr;
+
+	return tree_attr(tree, inode, &attr) == 0 && S_ISREG(attr.mode);
+}
+
+static bool is_database(struct tree *tree, uint64_t inode)
+{
+	static const char magic[] = "SQLite format 3";
+	char head[sizeof(magic)];
+	size_t size;
+
+	return is_regular(tree, inode) &&
+	       tree_read(tree, inode, head, sizeof(head), 0, &size) == 0 && size == sizeof(head) &&
+	       memcmp(head, magic, size) == 0;
+}
+
+struct retiring {
+	struct fs *fs;
+	int result;
+};
+
+/* The files beside a database can be empty, so only their names tell what they are. */
+static bool retire_by_name(void *arg, const char *name, uint64_t inode)
+{
+	struct retiring *retiring = arg;
+	struct fs *fs = retiring->fs;
+	const char *end = strrchr(name, '-');
+	const bool is_index = end && strcmp(end, "-shm") == 0;
+
+	if (!end || !(is_index || strcmp(end, "-wal") == 0 || strcmp(end, "-journal") == 0))
+		return true;
+	if (!is_regular(fs_state(fs, FS_MODULE_TREE), inode))
+		return true;
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
+		if (!is_of_earlier_writer(file) || node_tree_inode(file->id) != inode)
+			continue;
+		file->is_wal_index = is_index;
+		retiring->result = retired_add(&fs->retired, file->id);
+		if (retiring->result < 0)
+			return false;
+	}
+	return true;
+}
+
+/* retired.h says why. Other files keep their ids, and so their locks. */
+static int retire_sqlite(struct fs *fs)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct retiring retiring = {.fs = fs};
+	bool found = false;
+
+	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
+		const struct open_file *file = (const struct open_file *)link;
+		if (!is_of_earlier_writer(file) || !is_database(tree, node_tree_inode(file->id)))
+			continue;
+		found = true;
+		int r = retired_add(&fs->retired, file->id);
+		if (r < 0)
+			return r;
+	}
+	int r = found ? tree_all_names(tree, retire_by_name, &retiring) : 0;
+	return r < 0 ? r : retiring.result;
+}
+
+int opens_resume(struct fs *fs, bool wrote)
 {
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
-		if (file->state == OPEN_STALE || !resumes(fs, file))
-			file->state = OPEN_STALE;
-		else if (wrote)
+		if (wrote && file->state == OPEN_WHOLE)
 			file->state = OPEN_READS;
 	}
+	int r = retire_sqlite(fs);
+	if (r < 0)
+		return r;
+	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
+		struct open_file *file = (struct open_file *)link;
+		if (file->state != OPEN_STALE && !resumes(fs, file))
+			file->state = OPEN_STALE;
+	}
+	return 0;
 }
+
+/* ---- When the new role serves ---------------------------------------------------------------- */
 
 void opens_forget_data(struct fs *fs)
 {

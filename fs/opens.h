@@ -4,6 +4,7 @@
  *
  * When a role ends, an open file goes on if its view can resume it. Otherwise it is stale: it can be locked and closed, and all
  * else is ESTALE. A file that was open under a writer can only be read afterwards, as what it has changed may be lost.
+ * If it is one of SQLite's files, it is stale, and its node id is retired (retired.h).
  *
  * Thread-safe. The table's mutex is a leaf. On other mounts there is no table, and handles pass as they are.
  */
@@ -28,8 +29,17 @@ MUST_CHECK int opens_change(const struct fs *fs, uint64_t *handle, struct reterr
 /* It is closed. False: it was stale, so that its view has nothing to release. */
 bool opens_remove(struct fs *fs, uint64_t *handle);
 
-/* The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. */
-void opens_resume(struct fs *fs, bool wrote);
+/*
+ * The kernel's HANDLE is of a retired WAL index of SQLite. That file is mapped, so a read that fails would end the program with
+ * SIGBUS. Zeros make SQLite turn to its other files, which give it an error.
+ */
+bool opens_reads_zeros(const struct fs *fs, uint64_t handle);
+
+/*
+ * The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. -ENOMEM, or the
+ * error with which the names of files could not be read.
+ */
+MUST_CHECK int opens_resume(struct fs *fs, bool wrote);
 /* The kernel drops the bytes that it has of open files. Waits, as fs_forget_data(). */
 void opens_forget_data(struct fs *fs);
 

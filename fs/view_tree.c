@@ -43,7 +43,8 @@ static uint64_t id_of(const struct call *call, uint64_t inode)
 {
 	if (inode == TREE_TOP)
 		return NODE_TOP;
-	return node_of_tree(inode) | (node_is_small(call->id) ? NODE_SMALL : 0);
+	const uint64_t id = node_of_tree(inode) | (node_is_small(call->id) ? NODE_SMALL : 0);
+	return retired_present_id(&call->fs->retired, id);
 }
 
 static uint64_t inode_of(uint64_t id)

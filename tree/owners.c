@@ -17,18 +17,32 @@ struct found_name {
 	bool found;
 };
 
+enum { NAME_HEADER_SIZE = 9 };
+
+/* The inode that ITEM names. 0: it is no name. */
+static uint64_t inode_named(const struct item *item)
+{
+	if (key_type(item->key) != ITEM_NAME || item->value.size <= NAME_HEADER_SIZE ||
+	    item->value.size > NAME_HEADER_SIZE + TREE_NAME_MAX)
+		return 0;
+	return load_le64(item->value.data);
+}
+
+static void copy_name(const struct item *item, char ret[TREE_NAME_MAX + 1])
+{
+	const size_t size = item->value.size - NAME_HEADER_SIZE;
+
+	memcpy(ret, item->value.data + NAME_HEADER_SIZE, size);
+	ret[size] = '\0';
+}
+
 static bool match_name(void *arg, const struct item *item)
 {
 	struct found_name *place = arg;
-	enum { HEADER_SIZE = 9 };
 
-	if (key_type(item->key) != ITEM_NAME || item->value.size <= HEADER_SIZE ||
-	    item->value.size > HEADER_SIZE + TREE_NAME_MAX ||
-	    load_le64(item->value.data) != place->inode)
+	if (inode_named(item) != place->inode)
 		return true;
-	size_t size = item->value.size - HEADER_SIZE;
-	memcpy(place->name, item->value.data + HEADER_SIZE, size);
-	place->name[size] = '\0';
+	copy_name(item, place->name);
 	place->parent = item->key.object;
 	place->found = true;
 	return false;
@@ -70,6 +84,30 @@ int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
 		inode = place.parent;
 	}
 	return r < 0 ? r : buf_append(ret, path.data, path.size);
+}
+
+struct name_visitor {
+	tree_name_fn *fn;
+	void *arg;
+};
+
+static bool visit_name(void *arg, const struct item *item)
+{
+	const struct name_visitor *visitor = arg;
+	const uint64_t inode = inode_named(item);
+	char name[TREE_NAME_MAX + 1];
+
+	if (inode == 0)
+		return true;
+	copy_name(item, name);
+	return visitor->fn(visitor->arg, name, inode);
+}
+
+int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg)
+{
+	struct name_visitor visitor = {.fn = fn, .arg = arg};
+
+	return items_all(tree, visit_name, &visitor);
 }
 
 /* ---- Owners --------------------------------------------------------------------------------- */

@@ -257,6 +257,10 @@ MUST_CHECK int tree_sweep(struct tree *tree, bool always);
 /* Waits for the checkpoint or sweep that runs or is due, or until CALLER is gone. One that fails is not waited for again. */
 void tree_await_sweep(struct tree *tree, const struct remote_caller *caller);
 
+/* Calls FN for each name in each directory, until FN returns false. */
+typedef bool tree_name_fn(void *arg, const char *name, uint64_t inode);
+MUST_CHECK int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg);
+
 /* ---- Damage --------------------------------------------------------------------------------- */
 
 /* Appends a path of INODE from the top directory, without a NUL. -ENOENT it has no name. Looks through all names. */
