@@ -286,6 +286,24 @@ def a_reader_on_a_follower_can_see_half_of_a_transaction():
 
 
 @test
+def a_wal_without_frames_stalls_readers_on_followers():
+    """SQLite syncs the header of a new WAL by itself. A reader that cannot write tries for 10 seconds to find more, also on ext4."""
+    with Cluster() as cluster:
+        writer, follower = cluster.writer(), cluster.followers()[0]
+        database, = created(writer, [DURABLE[0]])
+        with Program(writer / database.name) as program:
+            program.do("insert into b values(-1)")
+        os.truncate(writer / f"{database.name}-wal", 32)
+        wait_copied(cluster)
+        with Program(follower / database.name) as program:
+            program.refuses("select number from a", "SQLITE_PROTOCOL")
+        os.mkdir(writer / "snap/begun")
+        wait_copied(cluster)
+        database.check(follower / f"snap/begun/{database.name}?immutable=1")
+        database.check(writer / database.name)
+
+
+@test
 def followers_read_copies_and_snapshots():
     with Cluster() as cluster:
         writer, follower = cluster.writer(), cluster.followers()[0]
