@@ -105,7 +105,7 @@ void core_forget(struct core *core, struct peer *peer)
 	peer->voted = peer->level = peer->waits = peer->press = peer->marks_due = false;
 	peer->work.count = peer->urgent.count = peer->flight_count = 0;
 	peer->root_count = 0;
-	peer->hold.mark = peer->rests_until_ms = 0;
+	peer->holds_until_ms = peer->rests_until_ms = 0;
 	peer->unmarked = peer->flight_bytes = 0;
 	peer->root_sent = peer->root_has = 0;
 	peer->roots_queued = peer->roots_unknown = peer->again = false;

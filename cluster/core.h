@@ -43,7 +43,8 @@ enum {
 	CORE_LOOK_MS = 20,       /* between two looks at the store for what nobody waits for */
 	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
 	CORE_LATER_MS = 50,      /* before a member is asked again whose store is being opened */
-	CORE_HOLD_MS = 3,        /* for which urgent bytes gather behind others, at most */
+	CORE_MARKS_AHEAD = 4,    /* without an answer, behind which urgent bytes gather */
+	CORE_HOLD_MS = 3,        /* for which they do, at most */
 	CORE_REST_MAX_MS =
 		5, /* between two pieces for a member that fills: it gets 50 MiB/s at least */
 	CORE_PIECE_MAX = 1 << 20,
@@ -93,17 +94,15 @@ struct peer {
 	unsigned root_count;
 
 	struct work_queue work, urgent;
-	struct {
-		uint64_t mark; /* behind the last urgent bytes. 0: the next ones go at once */
-		uint64_t until_ms;
-	} hold;
+	uint64_t holds_until_ms; /* while CORE_MARKS_AHEAD are not answered, urgent bytes gather until then. 0: that is over */
 	unsigned syncs;          /* of programs, since the last piece for it, while it fills */
 	uint64_t rests_until_ms; /* for each of them it gets nothing for 1 ms. 0: it does not rest */
 	bool waits;              /* GATHERS: it was asked for something */
 	bool press;              /* somebody waits for what was sent without a mark */
 	uint64_t mark;           /* the newest one */
-	uint64_t unmarked;       /* bytes after it */
-	bool marks_due;          /* something was sent after it */
+	uint64_t answered;       /* the newest one that DONE has named */
+	uint64_t unmarked;       /* bytes after MARK */
+	bool marks_due;          /* something was sent after MARK */
 	struct flight *flights;  /* a ring of CORE_FLIGHTS_MAX */
 	size_t flight_first, flight_count;
 	uint64_t flight_bytes;

@@ -2,8 +2,8 @@
  * What the writer sends to each of the others, and what their answers say: rules 5 and 7 of docs/PROTOCOL.md.
  *
  * What somebody waits for goes out first. Every piece that is sent is a flight, until the answer to a mark behind it says that it is
- * durable there. Until that answer, or for CORE_HOLD_MS, what others begin to wait for gathers: the member could not flush it yet, and
- * one message costs less than many.
+ * durable there. A few marks can be on their way, so that the member's next flush need not wait for a round trip. Behind more, what
+ * others begin to wait for gathers, until an answer or for CORE_HOLD_MS: one message costs less than many.
  */
 #include <errno.h>
 
@@ -217,9 +217,14 @@ static void pop(struct work_queue *queue)
 	queue->count--;
 }
 
+static bool holds(const struct peer *peer)
+{
+	return peer->holds_until_ms != 0 && peer->mark - peer->answered >= CORE_MARKS_AHEAD;
+}
+
 static bool next_urgent(struct core *core, struct peer *peer, struct core_step *ret)
 {
-	while (peer->hold.mark == 0 && peer->urgent.count > 0) {
+	while (!holds(peer) && peer->urgent.count > 0) {
 		uint32_t number = peer->urgent.items[peer->urgent.first].segment;
 		struct segment *segment = &core->segments[number];
 		struct segment_at *at = &segment->at[peer - core->peers];
@@ -233,10 +238,7 @@ static bool next_urgent(struct core *core, struct peer *peer, struct core_step *
 		}
 		if (ret->action == CORE_WAIT)
 			continue;
-		if (peer->urgent.count == 0) {
-			peer->hold.mark = ret->message.number;
-			peer->hold.until_ms = core->now_ms + CORE_HOLD_MS;
-		}
+		peer->holds_until_ms = peer->urgent.count == 0 ? core->now_ms + CORE_HOLD_MS : 0;
 		return true;
 	}
 	return false;
@@ -323,12 +325,12 @@ static bool next_work(struct core *core, struct peer *peer, struct core_step *re
 /* Ends those that are over, and has RET wait no longer than the others last. */
 static void end_pauses(const struct core *core, struct peer *peer, struct core_step *ret)
 {
-	if (core->now_ms >= peer->hold.until_ms)
-		peer->hold.mark = 0;
+	if (core->now_ms >= peer->holds_until_ms)
+		peer->holds_until_ms = 0;
 	if (core->now_ms >= peer->rests_until_ms)
 		peer->rests_until_ms = 0;
-	if (peer->hold.mark != 0)
-		ret->until_ms = peer->hold.until_ms;
+	if (holds(peer))
+		ret->until_ms = peer->holds_until_ms;
 	if (peer->rests_until_ms != 0)
 		ret->until_ms = peer->rests_until_ms;
 }
@@ -368,7 +370,7 @@ bool core_has_work(struct core *core, uint32_t node)
 	if (!peer || peer->rests_until_ms != 0)
 		return false;
 	return (peer->work.count > 0 || peer->press || core->heir == node ||
-		(peer->urgent.count > 0 && peer->hold.mark == 0));
+		(peer->urgent.count > 0 && !holds(peer)));
 }
 
 /* ---- Answers --------------------------------------------------------------------------------- */
@@ -395,8 +397,8 @@ void core_done_mark(struct core *core, struct peer *peer, uint64_t mark)
 		peer->flight_first = (peer->flight_first + 1) % CORE_FLIGHTS_MAX;
 		peer->flight_count--;
 	}
-	if (mark >= peer->hold.mark)
-		peer->hold.mark = 0;
+	if (mark > peer->answered)
+		peer->answered = mark;
 	if (peer->level_mark != 0 && mark >= peer->level_mark) {
 		peer->level_mark = 0;
 		peer->list_has = peer->level_list;

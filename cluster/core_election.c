@@ -178,7 +178,7 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 	if (!peer)
 		return;
 	core_forget(core, peer);
-	peer->mark = 0;
+	peer->mark = peer->answered = 0;
 	peer->version = version;
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;

@@ -460,7 +460,7 @@ static void want_byte(struct program *p, struct sim_member *m, struct source_seg
 	m->core.changed = false; /* no look at the store finds it */
 }
 
-START_TEST(urgent_bytes_gather_until_an_answer_or_for_a_moment)
+START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment)
 {
 	static struct program p;
 	size_t size = 0;
@@ -473,13 +473,17 @@ START_TEST(urgent_bytes_gather_until_an_answer_or_for_a_moment)
 		round_of(&p);
 	struct source_segment segment = begin_segment(&p, m);
 	const uint64_t now_ms = p.sim.now_ms;
-	want_byte(&p, m, &segment);
-	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+	struct peer *peer = core_peer(&m->core, node);
+	core_done_mark(&m->core, peer, peer->mark);
+	for (unsigned i = 0; i < CORE_MARKS_AHEAD; i++) {
+		want_byte(&p, m, &segment);
+		ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+	}
 
 	want_byte(&p, m, &segment);
 	want_byte(&p, m, &segment);
 	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 0);
-	core_done_mark(&m->core, core_peer(&m->core, node), core_peer(&m->core, node)->mark);
+	core_done_mark(&m->core, peer, peer->answered + 1);
 	ck_assert(core_has_work(&m->core, node));
 	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
 	ck_assert_uint_eq(size, 2);
@@ -544,7 +548,8 @@ int main(void)
 	TCase *tcase = tcase_create("core");
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
 	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
-	tcase_add_test(tcase, urgent_bytes_gather_until_an_answer_or_for_a_moment);
+	tcase_add_test(tcase,
+		       urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment);
 	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
 	Suite *suite = suite_create("cluster/core");
 	suite_add_tcase(suite, tcase);
