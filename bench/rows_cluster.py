@@ -98,7 +98,7 @@ def shared_disk(b):
 
 def committers(b, row, what, limits):
     results = []
-    for threads, limit in zip((1, 16, 64), limits):
+    for threads, limit in limits.items():
         with cluster(b, 3) as members, b.store() as (alone, _, _):
             rates, _ = b.program("bench_mount", "committers", "--ours", members[0].point, "--base", alone,
                                  "--threads", threads)
@@ -109,7 +109,7 @@ def committers(b, row, what, limits):
 
 def fsync(b):
     """All members share one disk here: on machines of their own they would flush at the same time."""
-    return [*committers(b, "quorum", "append 4 KiB + fsync in a cluster of three", (0.5, 0.7, 0.6)), shared_disk(b)]
+    return [*committers(b, "quorum", "append 4 KiB + fsync in a cluster of three", {1: 0.5, 16: 0.7, 64: 0.6}), shared_disk(b)]
 
 
 def fsync_apart(b):
@@ -118,7 +118,7 @@ def fsync_apart(b):
     if not os.path.exists(env["LD_PRELOAD"]):  # the loader would only warn
         raise mounts.BenchError(f"{env['LD_PRELOAD']} is not built")
     apart = dataclasses.replace(b, dir=ANOTHER_DISK, mount_env=env)
-    return committers(apart, "apart", "the same in memory, where a flush is made to take 1 ms", (None, None, None))
+    return committers(apart, "apart", "the same in memory, where a flush is made to take 1 ms", dict.fromkeys((1, 4, 16, 64)))
 
 
 # ---- Roots ------------------------------------------------------------------------------------------
