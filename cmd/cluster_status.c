@@ -141,6 +141,15 @@ static void print_version(const struct cluster_version *version, int spaces)
 			     version->protocol);
 }
 
+/* The others may not have noticed yet. */
+static bool is_silent(const struct status_verb *verb, unsigned at)
+{
+	const struct cluster_status *status = &verb->survey.status;
+
+	return !verb->answers[at] && verb->survey.reach[at] != REACH_FOREIGN &&
+	       (status->members[at].connected || status->members[at].member.node == status->writer);
+}
+
 static void print_members(const struct status_verb *verb)
 {
 	const struct cluster_status *status = &verb->survey.status;
@@ -161,8 +170,11 @@ static void print_members(const struct status_verb *verb)
 		const struct member *member = &status->members[i].member;
 		(void)printf("%-3" PRIu32 " %-*s  %s", member->node, width, member->address,
 			     states[i]);
+		const int spaces = state_width - (int)strlen(states[i]) + 2;
 		if (verb->answers[i])
-			print_version(&verb->versions[i], state_width - (int)strlen(states[i]) + 2);
+			print_version(&verb->versions[i], spaces);
+		else if (is_silent(verb, i))
+			(void)printf("%*sbut does not answer now", spaces, "");
 		(void)putchar('\n');
 	}
 }
@@ -218,6 +230,10 @@ static void advise(const struct status_verb *verb)
 			"--help`.\n");
 	else if (!status->majority)
 		advise_no_writer(&verb->survey, voters);
+	else if (!verb->survey.complete)
+		(void)printf(
+			"\nThe writer does not answer here. If the others do not hear it either, they elect "
+			"another one within twice their election_timeout: ask again then.\n");
 	for (unsigned i = 0; verb->survey.complete && i < status->count; i++)
 		if (!status->members[i].connected && verb->survey.reach[i] != REACH_FOREIGN)
 			advise_absent(verb, status->members[i].member.node);

@@ -63,6 +63,8 @@ const struct option_row option_table[] = {
 	 "How long a receiver polls for the next request before it sleeps (default 50)"},
 	{"election_timeout", OPTION_NUMBER, VALUE_TIME, MOUNT(election_ms), 1000, 60000, "TIME",
 	 "In a cluster, a writer that is silent for so long is replaced: 1s to 1m (default 1500ms)"},
+	FLAG("fence_programs", fence_programs,
+	     "When a member stops writing, open files and working directories become stale"),
 	FLAG("take_over", take_over,
 	     "A clone or a copied store becomes writable: the other one must not go on"),
 	FLAG("take_back", take_back,

@@ -21,6 +21,7 @@ struct options {
 	bool noprotect;
 	bool strict_root;
 	bool fence_root;
+	bool fence_programs;
 	bool allow_other;
 	bool auto_unmount;
 	bool debug;

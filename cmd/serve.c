@@ -370,6 +370,7 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 		.read_only = options->read_only,
 		.noprotect = options->noprotect,
 		.fence_root = options->fence_root,
+		.fence_programs = options->fence_programs,
 		.allow_other = options->allow_other,
 		.debug = options->debug,
 		.uid_set = options->uid.set,

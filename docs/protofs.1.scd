@@ -193,6 +193,11 @@ _Options_
 	A member of a cluster that has not heard the writer for this time, or up to twice as long, asks the others to elect
 	another one. The default is 1500ms, and it can be 1s to 1m. Give all members the same.
 
+*fence_programs*
+	When this member of a cluster stops writing, every ordinary file and directory that a program has open, or as its working
+	directory, becomes stale, but for the top directory. So a server that has outlived its member's time as the writer cannot
+	undo what another one has written. PostgreSQL needs this.
+
 *debug*
 	Print every request. Implies *-f*.
 

@@ -118,7 +118,17 @@ static bool is_regular(struct tree *tree, uint64_t inode)
 	return tree_attr(tree, inode, &attr) == 0 && S_ISREG(attr.mode);
 }
 
-static bool is_database(struct tree *tree, uint64_t inode)
+/* As a database is. A file that is only there to be locked is smaller, and keeps its locks. */
+static bool is_changed_in_place(struct tree *tree, const struct open_file *file)
+{
+	enum { PAGE_SIZE_MIN = 4096 };
+	struct tree_attr attr;
+
+	return (file->flags & O_ACCMODE) == O_RDWR && !(file->flags & O_APPEND) &&
+	       tree_attr(tree, node_tree_inode(file->id), &attr) == 0 && attr.size >= PAGE_SIZE_MIN;
+}
+
+static bool is_of_sqlite(struct tree *tree, uint64_t inode)
 {
 	static const char magic[] = "SQLite format 3";
 	char head[sizeof(magic)];
@@ -134,7 +144,7 @@ struct retiring {
 	int result;
 };
 
-/* The files beside a database can be empty, so only their names tell what they are. */
+/* The files beside a database of SQLite can be empty, so only their names tell what they are. */
 static bool retire_by_name(void *arg, const char *name, uint64_t inode)
 {
 	struct retiring *retiring = arg;
@@ -159,22 +169,25 @@ static bool retire_by_name(void *arg, const char *name, uint64_t inode)
 }
 
 /* retired.h says why. Other files keep their ids, and so their locks. */
-static int retire_sqlite(struct fs *fs)
+static int retire_databases(struct fs *fs)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 	struct retiring retiring = {.fs = fs};
-	bool found = false;
+	bool has_sqlite = false;
 
 	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
 		const struct open_file *file = (const struct open_file *)link;
-		if (!is_of_earlier_writer(file) || !is_database(tree, node_tree_inode(file->id)))
+		if (!is_of_earlier_writer(file))
 			continue;
-		found = true;
+		const bool of_sqlite = is_of_sqlite(tree, node_tree_inode(file->id));
+		if (!of_sqlite && !is_changed_in_place(tree, file))
+			continue;
+		has_sqlite |= of_sqlite;
 		int r = retired_add(&fs->retired, file->id);
 		if (r < 0)
 			return r;
 	}
-	int r = found ? tree_all_names(tree, retire_by_name, &retiring) : 0;
+	int r = has_sqlite ? tree_all_names(tree, retire_by_name, &retiring) : 0;
 	return r < 0 ? r : retiring.result;
 }
 
@@ -185,9 +198,11 @@ int opens_resume(struct fs *fs, bool wrote)
 		if (wrote && file->state == OPEN_WHOLE)
 			file->state = OPEN_READS;
 	}
-	int r = retire_sqlite(fs);
+	int r = retire_databases(fs);
 	if (r < 0)
 		return r;
+	if (wrote && fs->options.fence_programs)
+		retired_add_all(&fs->retired);
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
 		if (file->state != OPEN_STALE && !resumes(fs, file))

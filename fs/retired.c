@@ -11,6 +11,11 @@ static uint64_t first_id(uint64_t id)
 	return id & ~NODE_LIFE_MASK;
 }
 
+static uint64_t later_id(uint64_t id, uint64_t lives)
+{
+	return first_id(id) | ((id + lives) & NODE_LIFE_MASK);
+}
+
 /* Where the file of ID is in the table, or would be. */
 static size_t place_of(const struct retired *retired, uint64_t id)
 {
@@ -35,7 +40,8 @@ uint64_t retired_present_id(const struct retired *retired, uint64_t id)
 {
 	const size_t place = place_of(retired, id);
 
-	return is_at(retired, place, id) ? retired->ids[place] : first_id(id);
+	return later_id(is_at(retired, place, id) ? retired->ids[place] : first_id(id),
+			retired->lives);
 }
 
 int retired_add(struct retired *retired, uint64_t id)
@@ -52,9 +58,15 @@ int retired_add(struct retired *retired, uint64_t id)
 		memmove(retired->ids + place + 1, retired->ids + place,
 			(retired->count - place) * sizeof(id));
 		retired->count++;
+		retired->ids[place] = first_id(id);
 	}
-	retired->ids[place] = first_id(id) | ((id + NODE_LIFE_ONE) & NODE_LIFE_MASK);
+	retired->ids[place] = later_id(retired->ids[place], NODE_LIFE_ONE);
 	return 0;
+}
+
+void retired_add_all(struct retired *retired)
+{
+	retired->lives += NODE_LIFE_ONE;
 }
 
 void retired_done(struct retired *retired)

@@ -285,4 +285,18 @@ def status_says_that_an_election_is_to_come():
         check("will elect a writer" in text or "writes" in text, f"it says nothing of the election: {text}")
 
 
+@test
+def status_says_that_a_writer_does_not_answer_before_it_is_replaced():
+    with Cluster(2) as cluster:
+        writer, (follower,) = cluster.writer(), cluster.followers()
+        follower.mount.umount()
+        follower.mount = follower.store.mount("election_timeout=1m")
+        follower.start()
+        cluster.wait_level()
+        check("not answer" not in protofs("cluster", "status", follower).out, "all answer")
+        pause(writer.mount.pid)
+        text = protofs("cluster", "status", follower).out
+        check(re.search(r"writes +but does not answer now", text) and "ask again" in text, f"it does not say so: {text}")
+
+
 main()

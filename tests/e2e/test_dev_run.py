@@ -60,7 +60,7 @@ def try_cluster(home, clone, said):
     env = {**os.environ, "HOME": home}
     printed = []
     for command in commands[:-1]:
-        # Who types is slower than the members copy: a name comes first, and what the file holds up to a second later.
+        # Who types is slower than the members copy.
         shows = command.startswith("cat ")
         done = wait_for(lambda: [r for r in [run(["bash", "-c", command], cwd=home, env=env, ok=None)]
                                  if r.code == 0 and (r.out or not shows)], command)

@@ -1,0 +1,164 @@
+#!/usr/bin/python3
+"""A database's process that outlives its member's time as the writer undoes nothing. SQLite has test_cluster_sqlite.py."""
+import fcntl
+import glob
+import mmap
+
+from cluster_lib import *
+
+
+def opened(stack, path, flags):
+    return stack.enter_context(open(os.open(path, flags), "rb", buffering=0)).fileno()
+
+
+def is_locked(stack, path):
+    try:
+        fcntl.flock(opened(stack, path, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    return False
+
+
+def there_and_back(cluster):
+    old = cluster.writer()
+    cluster.elect(cluster.followers()[0])
+    cluster.elect(old)
+
+
+@test
+def only_what_is_open_like_a_database_becomes_stale():
+    files = {"database": (4096, os.O_RDWR), "pid": (4095, os.O_RDWR), "log": (4096, os.O_RDWR | os.O_APPEND), "read": (4096, os.O_RDONLY)}
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        old, fds = cluster.writer(), {}
+        for name, (size, flags) in files.items():
+            write(old / name, b"x" * size, sync=True)
+            fds[name] = opened(stack, old / name, flags)
+            fcntl.flock(fds[name], fcntl.LOCK_EX)
+        mapped = stack.enter_context(mmap.mmap(opened(stack, old / "database", os.O_RDWR), 4096))
+        there_and_back(cluster)
+        check_eq([name for name in files if not is_locked(stack, old / name)], ["database"], "files whose locks are gone")
+        check_errno(errno.ESTALE, "a read of the database", os.pread, fds.pop("database"), 1, 0)
+        check_errno(errno.ESTALE, "a look at what is mapped", mapped.size)
+        check_eq([os.pread(fd, 1, 0) for fd in fds.values()], [b"x"] * 3, "the others")
+        check_eq(read(old / "database"), b"x" * 4096, "the database, opened again")
+
+
+@test
+def a_fence_stops_whoever_was_there_before_and_nobody_else():
+    with Cluster(3, "fence_programs") as cluster, contextlib.ExitStack() as stack:
+        old, bystander = cluster.writer(), cluster.followers()[1]
+        os.mkdir(old / "folder")
+        for name in "folder/file", "space/small":
+            write(old / name, b"0", sync=True)
+        wait_same(cluster.members)
+        watching = opened(stack, bystander / "folder/file", os.O_RDONLY)
+        for n in range(2):
+            folder = os.open(old / "folder", os.O_PATH)  # as a working directory, of which the daemon is not told
+            stack.callback(os.close, folder)
+            file = opened(stack, old / "folder/file", os.O_RDONLY)
+            there_and_back(cluster)
+            check_errno(errno.ESTALE, "a file in that directory", lambda: os.open("file", os.O_RDWR, dir_fd=folder))
+            check_errno(errno.ESTALE, "a new name there", lambda: os.mkdir("new", dir_fd=folder))
+            check_errno(errno.ESTALE, "a file that was open", os.pread, file, 1, 0)
+            for name in "folder/file", "space/small":
+                check_eq(read(old / name), b"%d" % n, f"{name}, by its path")
+                write(old / name, b"%d" % (n + 1), sync=True)
+        wait_for(lambda: os.pread(watching, 1, 0) == b"2", "a reader on a member that has never written goes on")
+
+
+# ---- LMDB -------------------------------------------------------------------------------------------
+
+# Commits each line as a key, and answers with all keys.
+LMDB_PROGRAM = """
+import lmdb, sys
+database = lmdb.open(sys.argv[1])
+for line in sys.stdin:
+    with database.begin(write=True) as transaction:
+        transaction.put(line.strip().encode(), bytes(300))
+    with database.begin() as transaction:
+        print(*(key.decode() for key, _ in transaction.cursor()), flush=True)
+"""
+
+
+@contextlib.contextmanager
+def lmdb_process(member):
+    def commit(key):
+        print(key, file=process.stdin, flush=True)
+        return set(process.stdout.readline().split())
+    with subprocess.Popen([sys.executable, "-c", LMDB_PROGRAM, member / "lmdb"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          text=True) as process:
+        yield commit
+
+
+@test
+def an_idle_process_of_lmdb_leads_no_new_one_astray():
+    """A new process would trust the number of the last transaction in lock.mdb, since the idle one has a lock on that file."""
+    if run([sys.executable, "-c", "import lmdb"], ok=None).code != 0:
+        skip("not installed: python3-lmdb")
+    with Cluster() as cluster, contextlib.ExitStack() as stack:
+        old, other, keys = cluster.writer(), cluster.followers()[0], set()
+
+        def commit_some(commit, count):
+            for _ in range(count):
+                keys.add(key := f"key{len(keys)}")
+                check_eq(commit(key), keys, "the keys")
+        with lmdb_process(old) as commit:
+            commit_some(commit, 1)
+        for count in 5, 6:  # LMDB has two pages for its newest states, and takes them in turns
+            commit_some(stack.enter_context(lmdb_process(old)), 2)
+            cluster.elect(other)
+            commit_some(stack.enter_context(lmdb_process(other)), count)
+            cluster.elect(old)
+            with lmdb_process(old) as commit:
+                commit_some(commit, 1)
+
+
+# ---- PostgreSQL -------------------------------------------------------------------------------------
+
+def postgres_command(program, *args):
+    return ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--pdeathsig=KILL",
+            max(glob.glob(f"/usr/lib/postgresql/*/bin/{program}")), *args]
+
+
+@contextlib.contextmanager
+def postgres_server(member):
+    """Yields what asks it. Its socket is an abstract one, which needs no port and no file."""
+    def ask(sql, ok=0):
+        return run(postgres_command("psql", "-h", f"@{member}", "-qAt", "-c", sql, "postgres"), cwd="/", ok=ok)
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(member / "pg/postmaster.pid")  # on another machine, its pid would be nobody's
+    command = postgres_command("postgres", "-D", member / "pg", "-k", f"@{member}", "-h", "", "--shared_buffers=1MB")
+    with tempfile.TemporaryFile() as log, subprocess.Popen(command, cwd="/", stdout=log, stderr=log) as server:
+        try:
+            wait_for(lambda: server.poll() is not None or ask("", ok=None).code == 0, "PostgreSQL")
+            yield ask
+        except Exception as error:
+            error.add_note(os.pread(log.fileno(), 1 << 16, 0).decode(errors="replace"))
+            raise
+        finally:
+            server.send_signal(signal.SIGINT)  # with a last checkpoint
+
+
+@test
+def a_fenced_server_of_postgresql_undoes_nothing():
+    if os.getuid() != 0 or not glob.glob("/usr/lib/postgresql/*/bin/postgres"):
+        skip("it needs PostgreSQL, and root to run that as another user")
+    with Cluster(3, "allow_other", "fence_programs") as cluster:
+        old, other = cluster.writer(), cluster.followers()[0]
+        for directory in cluster.base, old.store.base, other.store.base:
+            os.chmod(directory, 0o755)
+        os.mkdir(old / "pg")
+        shutil.chown(old / "pg", "nobody")
+        run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", "--no-sync", old / "pg"), cwd="/")
+        with postgres_server(old) as ask_old:
+            ask_old("create table t (n int); insert into t values (0)")
+            cluster.elect(other)
+            with postgres_server(other) as ask:
+                ask("insert into t select generate_series(1, 100)")
+            cluster.elect(old)
+            check(ask_old("insert into t values (-1)", ok=None).code != 0, "the old server has acknowledged a commit")
+        with postgres_server(old) as ask:
+            check_eq(ask("select min(n), count(*) from t").out, "0|101\n", "the rows")
+
+
+main()
