@@ -68,6 +68,8 @@ def a_fence_stops_whoever_was_there_before_and_nobody_else():
 
 # ---- LMDB -------------------------------------------------------------------------------------------
 
+DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-lmdb, whatever runs this test
+
 # Commits each line as a key, and answers with all keys.
 LMDB_PROGRAM = """
 import lmdb, sys
@@ -85,7 +87,7 @@ def lmdb_process(member):
     def commit(key):
         print(key, file=process.stdin, flush=True)
         return set(process.stdout.readline().split())
-    with subprocess.Popen([sys.executable, "-c", LMDB_PROGRAM, member / "lmdb"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+    with subprocess.Popen([DEBIANS_PYTHON, "-c", LMDB_PROGRAM, member / "lmdb"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                           text=True) as process:
         yield commit
 
@@ -93,7 +95,7 @@ def lmdb_process(member):
 @test
 def an_idle_process_of_lmdb_leads_no_new_one_astray():
     """A new process would trust the number of the last transaction in lock.mdb, since the idle one has a lock on that file."""
-    if run([sys.executable, "-c", "import lmdb"], ok=None).code != 0:
+    if run([DEBIANS_PYTHON, "-c", "import lmdb"], ok=None).code != 0:
         skip("not installed: python3-lmdb")
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         old, other, keys = cluster.writer(), cluster.followers()[0], set()
