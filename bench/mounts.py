@@ -23,7 +23,7 @@ def run(*command, timeout_s=900, **options):
     if done.returncode != 0:
         text = (done.stderr or done.stdout).strip().splitlines()
         raise BenchError(f"{Path(words[0]).name} {' '.join(words[1:3])}: "
-                         f"exit {done.returncode}: {text[-1] if text else 'no message'}")
+                         f"exit {done.returncode}: {'; '.join(text[-3:]) if text else 'no message'}")
     return done.stdout
 
 
