@@ -10,7 +10,7 @@ _protofs_options() {
 	clone) echo "$common ${cloud#* } --full --take-over --accept --node= --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --auto-unmount --blob-max= --cache-size=" \
-			"--debug --election-timeout= --take-over --take-back --fence-root --flush-interval= --gid= --http= --http-public --log=" \
+			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
 			"--strict-root --uid="
 		;;
