@@ -46,7 +46,7 @@ static int hear(struct hearer *hearer, const struct message *message, struct ret
 		(void)pthread_mutex_unlock(&cluster->taking);
 	}
 	(void)pthread_mutex_lock(&cluster->lock);
-	struct sleeper *safe = keeper_take_over(cluster);
+	struct sleeper *safe = keeper_take_finished(cluster);
 	cluster_moved(cluster);
 	bool sends = message->type != MESSAGE_DONE || core_has_work(&cluster->core, hearer->node);
 	(void)pthread_mutex_unlock(&cluster->lock);

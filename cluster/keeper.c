@@ -62,7 +62,7 @@ static void take(struct waiter *waiter, struct sleeper **woken)
 	sleepers_add(woken, &waiter->sleeper);
 }
 
-struct sleeper *keeper_take_over(struct cluster *cluster)
+struct sleeper *keeper_take_finished(struct cluster *cluster)
 {
 	struct sleeper *woken = NULL;
 
@@ -74,7 +74,7 @@ struct sleeper *keeper_take_over(struct cluster *cluster)
 
 void keeper_check(struct cluster *cluster)
 {
-	sleepers_wake(keeper_take_over(cluster));
+	sleepers_wake(keeper_take_finished(cluster));
 }
 
 static int deposed(const struct cluster *cluster, struct reterr *err)
@@ -120,9 +120,9 @@ static void sleep_a_while(struct cluster *cluster, struct waiter *waiter)
 	(void)pthread_mutex_unlock(&cluster->lock);
 	bool woken = sleeper_sleep_for(&waiter->sleeper, ASK_CALLER_MS);
 	(void)pthread_mutex_lock(&cluster->lock);
+	/* Somebody is about to wake it, and needs no lock for that. WAITER must outlive it. */
 	if (waiter->woken && !woken)
-		sleeper_sleep(
-			&waiter->sleeper); /* who is about to wake it needs no lock for that */
+		sleeper_sleep(&waiter->sleeper);
 }
 
 static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reterr *err)

@@ -239,7 +239,7 @@ void keeper_init(struct cluster *cluster);
 /* Under LOCK: wakes those whose wait is over. */
 void keeper_check(struct cluster *cluster);
 /* The same, but the caller wakes them, when he has let LOCK go. */
-MUST_CHECK struct sleeper *keeper_take_over(struct cluster *cluster);
+MUST_CHECK struct sleeper *keeper_take_finished(struct cluster *cluster);
 
 /* frames.c: messages over links */
 MUST_CHECK int frame_send(struct link *link, const struct message *message, struct slice tail,
