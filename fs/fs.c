@@ -165,12 +165,11 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
 	int r = role_begin(fs, e, err);
-	if (r == 0)
-		r = opens_resume(fs, wrote);
 	if (r < 0) {
 		fs_suspend(fs);
 		return r;
 	}
+	opens_resume(fs, wrote);
 	crew_resume(fs->crew);
 	return 0;
 }

@@ -111,32 +111,34 @@ static bool is_of_earlier_writer(const struct open_file *file)
 	return file->state == OPEN_READS && node_kind(file->id) == NODE_TREE;
 }
 
-static bool is_regular(struct tree *tree, uint64_t inode)
+enum content { CONTENT_OTHER, CONTENT_DATABASE, CONTENT_SQLITE };
+
+/* What cannot be read may be SQLite's, and counts as that. */
+static enum content content_of(struct tree *tree, const struct open_file *file)
 {
-	struct tree_attr attr;
-
-	return tree_attr(tree, inode, &attr) == 0 && S_ISREG(attr.mode);
-}
-
-/* As a database is. A file that is only there to be locked is smaller, and keeps its locks. */
-static bool is_changed_in_place(struct tree *tree, const struct open_file *file)
-{
-	enum { PAGE_SIZE_MIN = 4096 };
-	struct tree_attr attr;
-
-	return (file->flags & O_ACCMODE) == O_RDWR && !(file->flags & O_APPEND) &&
-	       tree_attr(tree, node_tree_inode(file->id), &attr) == 0 && attr.size >= PAGE_SIZE_MIN;
-}
-
-static bool is_of_sqlite(struct tree *tree, uint64_t inode)
-{
+	enum { DATABASE_SIZE_MIN = 4096 }; /* a file that is only there to be locked is smaller */
 	static const char magic[] = "SQLite format 3";
+	const uint64_t inode = node_tree_inode(file->id);
 	char head[sizeof(magic)];
-	size_t size;
+	struct tree_attr attr;
+	size_t size = 0;
 
-	return is_regular(tree, inode) &&
-	       tree_read(tree, inode, head, sizeof(head), 0, &size) == 0 && size == sizeof(head) &&
-	       memcmp(head, magic, size) == 0;
+	int r = tree_attr(tree, inode, &attr);
+	if (r == -ESTALE || (r == 0 && !S_ISREG(attr.mode)))
+		return CONTENT_OTHER;
+	if (r == 0)
+		r = tree_read(tree, inode, head, sizeof(head), 0, &size);
+	if (r < 0 || (size == sizeof(head) && memcmp(head, magic, size) == 0))
+		return CONTENT_SQLITE;
+	const bool in_place = (file->flags & O_ACCMODE) == O_RDWR && !(file->flags & O_APPEND);
+	return in_place && attr.size >= DATABASE_SIZE_MIN ? CONTENT_DATABASE : CONTENT_OTHER;
+}
+
+static bool is_directory(struct tree *tree, uint64_t inode)
+{
+	struct tree_attr attr;
+
+	return tree_attr(tree, inode, &attr) == 0 && S_ISDIR(attr.mode);
 }
 
 struct retiring {
@@ -154,7 +156,7 @@ static bool retire_by_name(void *arg, const char *name, uint64_t inode)
 
 	if (!end || !(is_index || strcmp(end, "-wal") == 0 || strcmp(end, "-journal") == 0))
 		return true;
-	if (!is_regular(fs_state(fs, FS_MODULE_TREE), inode))
+	if (is_directory(fs_state(fs, FS_MODULE_TREE), inode))
 		return true;
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
@@ -179,10 +181,10 @@ static int retire_databases(struct fs *fs)
 		const struct open_file *file = (const struct open_file *)link;
 		if (!is_of_earlier_writer(file))
 			continue;
-		const bool of_sqlite = is_of_sqlite(tree, node_tree_inode(file->id));
-		if (!of_sqlite && !is_changed_in_place(tree, file))
+		const enum content content = content_of(tree, file);
+		if (content == CONTENT_OTHER)
 			continue;
-		has_sqlite |= of_sqlite;
+		has_sqlite |= content == CONTENT_SQLITE;
 		int r = retired_add(&fs->retired, file->id);
 		if (r < 0)
 			return r;
@@ -191,7 +193,19 @@ static int retire_databases(struct fs *fs)
 	return r < 0 ? r : retiring.result;
 }
 
-int opens_resume(struct fs *fs, bool wrote)
+static void report_all_retired(struct fs *fs, int r)
+{
+	struct reterr event;
+
+	(void)reterr_set(
+		&event, r,
+		"this member has stopped writing, and cannot tell which open files belong to databases (%s). "
+		"So all open files and working directories are stale: open them again",
+		strerror(-r));
+	fs_report(fs, &event);
+}
+
+void opens_resume(struct fs *fs, bool wrote)
 {
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
@@ -200,15 +214,14 @@ int opens_resume(struct fs *fs, bool wrote)
 	}
 	int r = retire_databases(fs);
 	if (r < 0)
-		return r;
-	if (wrote && fs->options.fence_programs)
+		report_all_retired(fs, r);
+	if (r < 0 || (wrote && fs->options.fence_programs))
 		retired_add_all(&fs->retired);
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
 		if (file->state != OPEN_STALE && !resumes(fs, file))
 			file->state = OPEN_STALE;
 	}
-	return 0;
 }
 
 /* ---- When the new role serves ---------------------------------------------------------------- */

@@ -35,11 +35,8 @@ bool opens_remove(struct fs *fs, uint64_t *handle);
  */
 bool opens_reads_zeros(const struct fs *fs, uint64_t handle);
 
-/*
- * The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. -ENOMEM, or the
- * error with which the names of files could not be read.
- */
-MUST_CHECK int opens_resume(struct fs *fs, bool wrote);
+/* The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. */
+void opens_resume(struct fs *fs, bool wrote);
 /* The kernel drops the bytes that it has of open files. Waits, as fs_forget_data(). */
 void opens_forget_data(struct fs *fs);
 
