@@ -97,7 +97,13 @@ class Space:
         sizes = {}
         for n, name in enumerate(sys(os.listdir, self.path)):
             # The first ones are steps; the directory grows, and a sweep over all steps has to end.
-            info = (sys if n < 3 else Steps())(os.stat, self.at(name))
+            try:
+                info = (sys if n < 3 else Steps())(os.stat, self.at(name))
+            except FileNotFoundError:
+                # Another client has renamed its new root meanwhile. ProtoDB asks os.path.isfile, which then says no.
+                if len(name) == 36:
+                    raise
+                continue
             if len(name) == 36:
                 sizes[name] = info.st_size
         return sizes
