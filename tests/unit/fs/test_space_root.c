@@ -55,7 +55,6 @@ static void make_root_file(struct disk *disk)
 START_TEST(a_root_is_published_though_its_old_name_stays)
 {
 	struct disk *disk = sim_disk_new(1);
-	struct disk_space space;
 	struct engine_root root;
 	struct tree_attr attr;
 
@@ -64,8 +63,8 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	struct engine *engine = open_engine(disk);
 	struct fs *fs = open_fs(engine);
 
-	ck_assert_int_eq(disk->ops->space(disk, &space), 0);
-	sim_disk_set_space(disk, space.total - space.available);
+	/* So full that it stays full when the engine's threads give a spare file back. */
+	sim_disk_set_space(disk, 0);
 	/* There is no request that an interrupt could answer. */
 	struct call call = {
 		.fs = fs, .engine = engine, .id = NODE_SPACE, .wait.state = PARK_ANSWERED};
