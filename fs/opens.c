@@ -1,13 +1,12 @@
 #include "fs/opens.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "fs/core.h"
-#include "tree/tree.h"
+#include "fs/database_file.h"
 
 /* It changes between two roles only. */
 enum open_state {
@@ -111,86 +110,42 @@ static bool is_of_earlier_writer(const struct open_file *file)
 	return file->state == OPEN_READS && node_kind(file->id) == NODE_TREE;
 }
 
-enum content { CONTENT_OTHER, CONTENT_DATABASE, CONTENT_SQLITE };
-
-/* What cannot be read may be SQLite's, and counts as that. */
-static enum content content_of(struct tree *tree, const struct open_file *file)
+static int retire_side_file(void *arg, uint64_t inode, bool is_wal_index)
 {
-	enum { DATABASE_SIZE_MIN = 4096 }; /* a file that is only there to be locked is smaller */
-	static const char magic[] = "SQLite format 3";
-	const uint64_t inode = node_tree_inode(file->id);
-	char head[sizeof(magic)];
-	struct tree_attr attr;
-	size_t size = 0;
+	struct fs *fs = arg;
 
-	int r = tree_attr(tree, inode, &attr);
-	if (r == -ESTALE || (r == 0 && !S_ISREG(attr.mode)))
-		return CONTENT_OTHER;
-	if (r == 0)
-		r = tree_read(tree, inode, head, sizeof(head), 0, &size);
-	if (r < 0 || (size == sizeof(head) && memcmp(head, magic, size) == 0))
-		return CONTENT_SQLITE;
-	const bool in_place = (file->flags & O_ACCMODE) == O_RDWR && !(file->flags & O_APPEND);
-	return in_place && attr.size >= DATABASE_SIZE_MIN ? CONTENT_DATABASE : CONTENT_OTHER;
-}
-
-static bool is_directory(struct tree *tree, uint64_t inode)
-{
-	struct tree_attr attr;
-
-	return tree_attr(tree, inode, &attr) == 0 && S_ISDIR(attr.mode);
-}
-
-struct retiring {
-	struct fs *fs;
-	int result;
-};
-
-/* The files beside a database of SQLite can be empty, so only their names tell what they are. */
-static bool retire_by_name(void *arg, const char *name, uint64_t inode)
-{
-	struct retiring *retiring = arg;
-	struct fs *fs = retiring->fs;
-	const char *end = strrchr(name, '-');
-	const bool is_index = end && strcmp(end, "-shm") == 0;
-
-	if (!end || !(is_index || strcmp(end, "-wal") == 0 || strcmp(end, "-journal") == 0))
-		return true;
-	if (is_directory(fs_state(fs, FS_MODULE_TREE), inode))
-		return true;
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
 		if (!is_of_earlier_writer(file) || node_tree_inode(file->id) != inode)
 			continue;
-		file->is_wal_index = is_index;
-		retiring->result = retired_add(&fs->retired, file->id);
-		if (retiring->result < 0)
-			return false;
+		file->is_wal_index = is_wal_index;
+		int r = retired_add(&fs->retired, file->id);
+		if (r < 0)
+			return r;
 	}
-	return true;
+	return 0;
 }
 
 /* retired.h says why. Other files keep their ids, and so their locks. */
 static int retire_databases(struct fs *fs)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
-	struct retiring retiring = {.fs = fs};
 	bool has_sqlite = false;
 
 	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
 		const struct open_file *file = (const struct open_file *)link;
 		if (!is_of_earlier_writer(file))
 			continue;
-		const enum content content = content_of(tree, file);
-		if (content == CONTENT_OTHER)
+		const enum database_kind kind =
+			database_kind_of(tree, node_tree_inode(file->id), file->flags);
+		if (kind == DATABASE_NONE)
 			continue;
-		has_sqlite |= content == CONTENT_SQLITE;
+		has_sqlite |= kind == DATABASE_SQLITE;
 		int r = retired_add(&fs->retired, file->id);
 		if (r < 0)
 			return r;
 	}
-	int r = has_sqlite ? tree_all_names(tree, retire_by_name, &retiring) : 0;
-	return r < 0 ? r : retiring.result;
+	return has_sqlite ? database_side_files(tree, retire_side_file, fs) : 0;
 }
 
 static void report_all_retired(struct fs *fs, int r)
