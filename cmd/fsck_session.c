@@ -192,8 +192,8 @@ void fsck_session_name_files(struct fsck_session *session)
 /* What a look at the ordinary files has found. */
 struct tree_findings {
 	struct reterr damage; /* of their log */
-	int unread;           /* why the log cannot be read, if that is no damage */
-	struct buf lost;      /* the lines of tree_lost() */
+	bool needs_cloud; /* it cannot be read, and may be among the bytes that only the cloud has */
+	struct buf lost;  /* the lines of tree_lost() */
 };
 
 static void on_tree_event(void *arg, const struct reterr *event)
@@ -202,8 +202,6 @@ static void on_tree_event(void *arg, const struct reterr *event)
 
 	if (event->code == -EBADMSG)
 		found->damage = *event;
-	else
-		found->unread = event->code;
 }
 
 /* An error means that nobody knows whether files have lost bytes. */
@@ -216,14 +214,11 @@ static int look_at_tree(struct engine *engine, bool member, struct tree_findings
 
 	engine_stats(engine, &stats);
 	int r = tree_open(engine, &options, NULL, &tree);
-	if (r == 0 && !tree_is_damaged(tree))
+	if (r == 0 && found->damage.code == 0)
 		r = tree_lost(tree, &found->lost);
-	else if (found->damage.code != 0 || stats.bytes_remote > 0)
-		r = 0; /* a log that only the cloud has is not checked here */
-	else if (r == 0)
-		r = found->unread;
 	(void)!tree_close(tree, NULL); /* nothing was changed in it */
-	return r;
+	found->needs_cloud = r == -EIO && stats.bytes_remote > 0;
+	return found->needs_cloud ? 0 : r;
 }
 
 bool fsck_session_tree_is_whole(struct fsck_session *session)
@@ -242,6 +237,11 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 	if (r < 0)
 		log_error("'%s': cannot check whether files have lost bytes: %s", store,
 			  strerror(-r));
+	if (found.needs_cloud)
+		log_warning(
+			"'%s': the ordinary files were not checked, since their log cannot be read from this disk alone. "
+			"Mount it: MNT/.ctl/lost names the files that have lost bytes",
+			store);
 	for (struct slice rest = buf_slice(&found.lost); slice_line(&rest, &line);)
 		log_error("'%s': %.*s", store, (int)line.size, (const char *)line.data);
 	if (found.damage.code != 0 && member) {

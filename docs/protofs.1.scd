@@ -297,6 +297,7 @@ full.
 Checks a store that is not mounted. Each problem is a line that names the segment, the byte and the cause. Without
 *--repair* nothing is changed. Data that a crash has cut off before it was acknowledged is no problem. A file
 whose bytes a repair has cut off is one, until you remove or replace the file and write to _.ctl/sweep_.
+If only the cloud has the log of files, *fsck* says that it has not looked for such files: _.ctl/lost_ of a mount names them.
 
 *-d*, *--deep*
 	Also read and verify every byte on this disk. With *--cloud*, read those that are only in the cloud, too.

@@ -273,7 +273,8 @@ MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64
 			   uint64_t to, struct buf *ret);
 /*
  * Appends lines for people about what no checksum shows: a log that cannot be read to its end, or files with bytes that a repair
- * has cut off. It names up to 64 files for each segment, and as many as RET has room for.
+ * has cut off. It names up to 64 files for each segment, and as many as RET has room for. An error means that nobody knows: the
+ * disk or the cloud does not give the log, for example.
  */
 MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
 /*

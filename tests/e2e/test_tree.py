@@ -758,6 +758,26 @@ def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
 
 
 @test
+def checks_say_so_if_the_log_of_files_is_in_a_cloud_that_they_cannot_read():
+    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
+        with store.mount() as mnt:
+            write(mnt / "file", random_bytes(MIB))
+            write(mnt / ".ctl/flush", b"1")
+        check_eq(store.fsck().err, "", "what fsck says of a store that has all its bytes")
+        clone = f"{there}/clone"
+        protofs("clone", f"file://{there}/bucket", clone)
+        check_in("the ordinary files were not checked", protofs("fsck", clone).err, "what fsck says of a clone")
+
+        os.rename(f"{there}/bucket", f"{there}/away")
+        with Store(init=False, at=clone) as copy:
+            with copy.mount() as mnt:
+                check_errno(errno.EIO, "a read of .ctl/lost", read, mnt / ".ctl/lost")
+            os.rename(f"{there}/away", f"{there}/bucket")
+            with copy.mount() as mnt:
+                check_eq(read(mnt / ".ctl/lost"), b"", "what is lost, when the cloud is back")
+
+
+@test
 def umount_with_flush_waits_for_a_sweep():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
