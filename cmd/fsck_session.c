@@ -192,8 +192,8 @@ void fsck_session_name_files(struct fsck_session *session)
 /* What a look at the ordinary files has found. */
 struct tree_findings {
 	struct reterr damage; /* of their log */
-	bool needs_cloud; /* it cannot be read, and may be among the bytes that only the cloud has */
-	struct buf lost;  /* the lines of tree_lost() */
+	bool needs_cloud;     /* only the cloud has that log */
+	struct buf lost;      /* the lines of tree_lost() */
 };
 
 static void on_tree_event(void *arg, const struct reterr *event)
@@ -209,16 +209,14 @@ static int look_at_tree(struct engine *engine, bool member, struct tree_findings
 {
 	const struct tree_options options = {
 		.no_flusher = true, .member = member, .report = on_tree_event, .arg = found};
-	struct engine_stats stats;
 	struct tree *tree = NULL;
 
-	engine_stats(engine, &stats);
 	int r = tree_open(engine, &options, NULL, &tree);
-	if (r == 0 && found->damage.code == 0)
+	found->needs_cloud = r == 0 && tree_log_is_away(tree);
+	if (r == 0 && found->damage.code == 0 && !found->needs_cloud)
 		r = tree_lost(tree, &found->lost);
 	(void)!tree_close(tree, NULL); /* nothing was changed in it */
-	found->needs_cloud = r == -EIO && stats.bytes_remote > 0;
-	return found->needs_cloud ? 0 : r;
+	return r;
 }
 
 bool fsck_session_tree_is_whole(struct fsck_session *session)

@@ -15,6 +15,9 @@ static int check_store(const struct fs *fs, struct reterr *err)
 	engine_stats(fs_engine(fs), &stats);
 	if (stats.damaged || view_tree_is_damaged(fs))
 		return reterr_set(err, -EBADMSG, "the store is damaged: run `protofs fsck`");
+	int r = view_tree_check_readable(fs, err);
+	if (r < 0)
+		return r;
 	if (stats.read_only && !fs_options(fs)->read_only && !fs_options(fs)->follows)
 		return reterr_set(err, -EROFS, "nothing can be written: %.400s",
 				  stats.read_only_reason);

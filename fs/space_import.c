@@ -256,7 +256,7 @@ int space_import(struct space *space, struct reterr *err)
 		return 0; /* the member that writes does it */
 	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
 	if (tree_is_damaged(tree))
-		atomic_store(&space->import, SPACE_DAMAGED);
+		atomic_store(&space->import, tree_log_is_away(tree) ? SPACE_AWAY : SPACE_DAMAGED);
 	if (tree_is_damaged(tree) || tree_has_space(tree))
 		return 0;
 	return run_for_mount(space, false, err);

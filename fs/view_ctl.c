@@ -53,9 +53,16 @@ static struct ctl *ctl_of(const struct fs *fs)
 /* The engine counts its own errors only; here all count that .ctl/errors was told of. */
 static void stats_now(struct call *call, struct engine_stats *ret)
 {
+	struct reterr why;
+
 	engine_stats(call->engine, ret);
 	ret->errors = fs_errors_total(call->fs);
 	ret->damaged |= engine_has_asked_others(call->engine) || view_tree_is_damaged(call->fs);
+	if (view_tree_check_readable(call->fs, &why) < 0) {
+		ret->read_only = true;
+		(void)snprintf(ret->read_only_reason, sizeof(ret->read_only_reason), "%.200s",
+			       why.text);
+	}
 	if (fs_options(call->fs)->follows && !ret->read_only) {
 		ret->read_only = true;
 		(void)snprintf(

@@ -760,9 +760,20 @@ void view_tree_await_sweep(struct call *call)
 
 bool view_tree_is_damaged(const struct fs *fs)
 {
+	const struct tree *tree = fs->states[FS_MODULE_TREE];
+
 	/* Where the engine takes no change either, its own reason is the better one. */
-	return engine_check_writable(fs->engine, NULL) == 0 &&
-	       tree_is_damaged(fs->states[FS_MODULE_TREE]);
+	return engine_check_writable(fs->engine, NULL) == 0 && tree_is_damaged(tree) &&
+	       !tree_log_is_away(tree);
+}
+
+int view_tree_check_readable(const struct fs *fs, struct reterr *err)
+{
+	if (!tree_log_is_away(fs->states[FS_MODULE_TREE]))
+		return 0;
+	return reterr_set(
+		err, -EIO,
+		"no file can be read, since the cloud did not give their names at the mount: mount again when it is there");
 }
 
 int view_tree_follow(struct fs *fs, struct reterr *err)

@@ -27,6 +27,8 @@ void view_tree_await_sweep(struct call *call);
 
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
 bool view_tree_is_damaged(const struct fs *fs);
+/* -EIO: no file can be read, as the cloud did not give their log at the mount. That is no damage. */
+MUST_CHECK int view_tree_check_readable(const struct fs *fs, struct reterr *err);
 
 /* Shows what has been copied since from the member that writes. */
 MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);

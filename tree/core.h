@@ -54,6 +54,7 @@ struct tree {
 	bool restored;        /* of tree_open_restored() */
 	bool damaged;         /* immutable after open: the log cannot be read to the end */
 	struct reterr damage; /* the same: what was reported of that */
+	bool log_is_away;     /* the same: see tree_log_is_away() */
 	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
 
 	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */
@@ -212,6 +213,8 @@ MUST_CHECK int change_apply(struct tree *tree, struct buf *items, uint64_t seq, 
 
 /* At open: finds the tree's log and applies all changes that count. */
 MUST_CHECK int log_replay(struct tree *tree, struct reterr *err);
+/* Whether bytes of the log or of runs may be in the cloud alone. */
+bool log_may_be_remote(struct tree *tree);
 /* change_lock: appends a change; RET is where its frame begins in tree->log. */
 MUST_CHECK int log_append(struct tree *tree, const struct change *change, uint64_t *ret);
 

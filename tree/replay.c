@@ -605,6 +605,21 @@ static void note_newest(struct tree *tree)
 	}
 }
 
+bool log_may_be_remote(struct tree *tree)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+
+	for (uint32_t number = 0; (segment = engine_segment_next(tree->engine, number));
+	     number = engine_segment_number(segment)) {
+		engine_segment_info(tree->engine, segment, &info);
+		if (info.remote > 0 && (may_be_log(&info, false) || may_be_log(&info, true) ||
+					info.class == ENGINE_CLASS_TREE_RUN))
+			return true;
+	}
+	return false;
+}
+
 /* Whether the engine knows that bytes of SEGMENT are lost, and does not know how many. */
 static bool is_cut(struct tree *tree, struct engine_segment *segment, uint64_t *ret_length)
 {

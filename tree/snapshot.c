@@ -32,6 +32,9 @@ static bool visit(void *arg, const struct item *item)
 int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg)
 {
 	struct visiting visiting = {.fn = fn, .arg = arg};
+
+	if (tree->log_is_away)
+		return -EIO;
 	return items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
 }
 

@@ -146,9 +146,13 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 static void turn_read_only(struct tree *tree, int r, const char *why)
 {
 	tree->damaged = tree->read_only = true;
+	/* A follower goes on when more is copied. */
+	tree->log_is_away = r != -EBADMSG && !tree->options.follows && log_may_be_remote(tree);
 	reterr_set(
-		&tree->damage, r,
-		"the files of this store are read-only, and may be older than they were, or missing: %s",
+		&tree->damage, r, "%s: %s",
+		tree->log_is_away
+			? "no file can be read until the store is mounted again, with its cloud"
+			: "the files of this store are read-only, and may be older than they were, or missing",
 		why);
 	tree_report(tree, &tree->damage);
 }
@@ -189,6 +193,11 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 bool tree_is_damaged(const struct tree *tree)
 {
 	return tree->damaged;
+}
+
+bool tree_log_is_away(const struct tree *tree)
+{
+	return tree->log_is_away;
 }
 
 bool tree_has_own_log(const struct tree *tree)

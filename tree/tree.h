@@ -76,6 +76,11 @@ MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, s
 			 struct tree **ret);
 /* Its log cannot be read to the end, so what is not there may have been. */
 bool tree_is_damaged(const struct tree *tree);
+/*
+ * It counts as damaged only because the cloud did not give its log when it was opened. Nothing need be lost, so an older state must
+ * not pass for the newest one: tree_lookup(), tree_list() and tree_snapshots() fail with -EIO.
+ */
+bool tree_log_is_away(const struct tree *tree);
 /* Gives the engine everything that was written, and frees TREE (accepts NULL) also when that fails. */
 int tree_close(struct tree *tree, struct reterr *err);
 
