@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/part_format.h"
@@ -64,6 +65,8 @@ static void fill(bool open)
 	ck_assert_int_eq(engine_root_publish(e, 0, &last, NULL, 0, NULL, NULL), 0);
 	remote_model_copy(&model, e, segment);
 	known = LENGTH;
+	/* On a busy machine, the engine's own thread may not have sealed the first part yet. */
+	ck_assert_int_eq(segment_seal_ended(segment, true, NULL), 0);
 	if (open)
 		engine_abandon(e);
 	else
