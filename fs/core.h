@@ -60,6 +60,7 @@ struct fs {
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
 	struct retired retired;
+	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct wire wire;

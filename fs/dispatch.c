@@ -9,6 +9,7 @@
 #include "engine/engine.h"
 #include "fs/change.h"
 #include "fs/crew.h"
+#include "fs/fence.h"
 #include "fs/opens.h"
 #include "fs/reply.h"
 #include "fs/view_tree.h"
@@ -63,7 +64,7 @@ bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
 	       goes_on(call, info ? opens_change(call->fs, &info->fh, &call->err) : 0);
 }
 
-int dispatch_may_change(struct call *call, const struct view *view)
+int dispatch_may_write(struct call *call, const struct view *view)
 {
 	if (call->fs->options.follows)
 		return view->any_member ? 0 : call_check_writer(call);
@@ -75,6 +76,12 @@ int dispatch_may_change(struct call *call, const struct view *view)
 				  "directory and those that are made in it",
 				  view->name);
 	return 0;
+}
+
+int dispatch_may_change(struct call *call, const struct view *view)
+{
+	int r = dispatch_may_write(call, view);
+	return r < 0 ? r : fence_check(call);
 }
 
 int dispatch_refusal(struct call *call, const struct view *view, const char *what)

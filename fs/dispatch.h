@@ -19,6 +19,8 @@ MUST_CHECK bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_in
 				      struct fuse_file_info *info, const struct view **ret);
 
 /* What read-only mounts and views refuse before the view is asked: 0 or -EROFS, with its reason. */
+MUST_CHECK int dispatch_may_write(struct call *call, const struct view *view);
+/* The same, and the fence (fence.h). The bytes of an open file need only the first: the fence was asked when it was opened. */
 MUST_CHECK int dispatch_may_change(struct call *call, const struct view *view);
 
 /* What a change for which VIEW has no operation is answered. WHAT names it: "symbolic links". */

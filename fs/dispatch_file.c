@@ -102,7 +102,7 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
 
-	int r = dispatch_may_change(&call, view);
+	int r = dispatch_may_write(&call, view);
 	if (r == 0 && offset < 0)
 		r = -EINVAL;
 	if (r == 0)
@@ -170,7 +170,7 @@ void dispatch_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset, o
 	const struct view *view;
 	if (!dispatch_begin_change(&call, req, id, info, &view))
 		return;
-	int r = dispatch_may_change(&call, view);
+	int r = dispatch_may_write(&call, view);
 	if (r == 0)
 		r = view->allocate ? view->allocate(&call, mode, (uint64_t)offset, (uint64_t)size)
 				   : -EOPNOTSUPP;
@@ -190,7 +190,7 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 		return;
 	int r = opens_change(call.fs, &to_info->fh, &call.err);
 	if (r == 0)
-		r = view->copy ? dispatch_may_change(&call, view) : -EXDEV;
+		r = view->copy ? dispatch_may_write(&call, view) : -EXDEV;
 	if (r == 0 && (offset < 0 || to_offset < 0))
 		r = -EINVAL;
 	if (r == 0)

@@ -13,6 +13,7 @@
 #include "fs/core.h"
 #include "fs/crew.h"
 #include "fs/errors.h"
+#include "fs/fence.h"
 #include "fs/flock.h"
 #include "fs/follow.h"
 #include "fs/opens.h"
@@ -217,7 +218,9 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 
-	int r = parts_new(fs);
+	int r = fence_check_options(options, err);
+	if (r == 0)
+		r = parts_new(fs);
 	if (r == 0)
 		r = role_begin(fs, e, err);
 	if (r < 0) {

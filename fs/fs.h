@@ -97,10 +97,10 @@ struct fs_options {
 	 */
 	const char *fuse_options;
 
-	bool read_only; /* every path answers EROFS to changes */
-	bool noprotect; /* segments that a kept root may need can be unlinked */
-	bool fence_programs; /* when a member stops writing, all files and directories of the tree become stale */
-	bool fence_root; /* only the holder of space_root.lock may publish through space/ */
+	bool read_only;      /* every path answers EROFS to changes */
+	bool noprotect;      /* segments that a kept root may need can be unlinked */
+	bool fence_programs; /* fence.h */
+	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
 	bool debug; /* every request on stderr */
 

@@ -83,6 +83,8 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 		if (r == 0)
 			r = buf_append_text(out, "\n");
 	}
+	if (r == 0 && status->fences)
+		r = buf_append_text(out, "fence      fence_programs is on\n");
 	return r;
 }
 

@@ -33,6 +33,7 @@ struct members_status {
 	uint32_t writer; /* its number; 0: there is none now */
 	bool majority;   /* of a writer: an fsync can end */
 	uint64_t list;   /* the number of the list of members */
+	bool fences;     /* this member is mounted with fence_programs */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };

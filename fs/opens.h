@@ -4,7 +4,7 @@
  *
  * When a role ends, an open file goes on if its view can resume it. Otherwise it is stale: it can be locked and closed, and all
  * else is ESTALE. A file that was open under a writer can only be read afterwards, as what it has changed may be lost.
- * If it is a database's, it is stale, and its node id is retired (retired.h). With fence_programs, all ids of the tree are.
+ * If it is a database's, it is stale, and its node id is retired (retired.h). With fence_programs (fence.h), all ids of the tree are.
  *
  * Thread-safe. The table's mutex is a leaf. On other mounts there is no table, and handles pass as they are.
  */

@@ -3,12 +3,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <linux/capability.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 enum { STATUS_SIZE = 2048 };
@@ -87,6 +89,27 @@ bool process_was_killed(pid_t tid)
 	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
 		at = strchr(at + 1, ' ');
 	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
+}
+
+int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode)
+{
+	struct statx attr;
+	char path[32];
+
+	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
+	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &attr) < 0)
+		return errno == ENOENT ? -ESRCH : -errno;
+	*ret_device = makedev(attr.stx_dev_major, attr.stx_dev_minor);
+	*ret_inode = attr.stx_ino;
+	return 0;
+}
+
+bool process_sees_all(void)
+{
+	char text[STATUS_SIZE];
+
+	return proc_read(getpid(), "status", text) == 0 &&
+	       status_number(text, "\nCapEff:", 16) & (uint64_t)1 << CAP_SYS_PTRACE;
 }
 
 bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)

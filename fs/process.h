@@ -23,6 +23,12 @@ enum process_fate process_fate(pid_t tid);
 /* Whether the thread TID is on its way out after a deadly signal. */
 bool process_was_killed(pid_t tid);
 
+/* The working directory of the thread TID. Its filesystem is not asked. -ESRCH; -EACCES. */
+MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode);
+
+/* Whether this process may look at the working directories of all others. */
+bool process_sees_all(void);
+
 /*
  * Whether PROCESS holds a lock by flock(2), for itself alone, on the file INODE of the filesystem that is mounted at
  * MOUNTPOINT. The kernel keeps these locks, and no request tells of them.

@@ -101,6 +101,7 @@ static const struct members_status *members_now(struct call *call, struct member
 	if (!cluster)
 		return NULL;
 	cluster->status(cluster->arg, ret);
+	ret->fences = fs_options(call->fs)->fence_programs;
 	return ret;
 }
 

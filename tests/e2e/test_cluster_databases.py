@@ -66,6 +66,48 @@ def a_fence_stops_whoever_was_there_before_and_nobody_else():
         wait_for(lambda: os.pread(watching, 1, 0) == b"2", "a reader on a member that has never written goes on")
 
 
+# Answers each line, a command, with its exit code.
+SHELL = 'while read -r line; do eval "$line" 2>/dev/null; echo $?; done'
+
+
+@test
+def a_process_in_a_stale_directory_changes_nothing_by_any_path():
+    changes = ('echo new > "$M/file"', 'echo more >> "$M/file"', 'truncate -s 1 "$M/file"', 'chmod 600 "$M/file"',
+               'setfattr -n user.a "$M/file"', 'ln "$M/file" "$M/link"', 'ln -s file "$M/symlink"', 'mkdir "$M/new"', 'rmdir "$M/empty"',
+               'touch "$M/folder/new"', 'mv "$M/file" "$M/moved"', 'rm -f "$M/other"')
+    with Cluster(3, "fence_programs") as cluster:
+        old = cluster.writer()
+        check_in("fence_programs is on", read_text(old / ".ctl/status"), "the status")
+        for name in "folder", "empty":
+            os.mkdir(old / name)
+        for name in "other", "file":
+            write(old / name, b"old", sync=True)
+        with subprocess.Popen(["sh", "-c", SHELL], cwd=old / "folder", env={**os.environ, "M": str(old)}, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, text=True) as shell:
+            def works(command):
+                print(command, file=shell.stdin, flush=True)
+                return shell.stdout.readline() == "0\n"
+            check(works("true"), "the shell answers")
+            there_and_back(cluster)
+            check_eq([change for change in changes if works(change)], [], "changes that have passed the fence")
+            check_eq(read(old / "file"), b"old", "the file")
+            check_in('cd "$PWD"', read_text(old / ".ctl/errors"), ".ctl/errors")
+            check(works('cat "$M/file" >/dev/null'), "it reads by the full path")
+            check(works('cd "$PWD"'), "it enters its directory again")
+            check_eq([change for change in changes if not works(change)], [], "changes that fail afterwards")
+
+
+@test
+def a_fence_that_could_not_see_programs_is_refused():
+    if os.getuid() != 0:
+        skip("only root has the capability that this takes away")
+    with Cluster(1) as cluster:
+        member = cluster.writer()
+        member.kill9()
+        said = run(["setpriv", "--bounding-set=-sys_ptrace", PROTOFS, "mount", "-o", "fence_programs", member.store, member], ok=1).err
+        check_in("CAP_SYS_PTRACE", said, "what it says")
+
+
 # ---- LMDB -------------------------------------------------------------------------------------------
 
 DEBIANS_PYTHON = "/usr/bin/python3"  # which has python3-lmdb, whatever runs this test
@@ -143,6 +185,7 @@ def postgres_server(member):
 
 @test
 def a_fenced_server_of_postgresql_undoes_nothing():
+    """It is idle when the writer changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     if os.getuid() != 0 or not glob.glob("/usr/lib/postgresql/*/bin/postgres"):
         skip("it needs PostgreSQL, and root to run that as another user")
     with Cluster(3, "allow_other", "fence_programs") as cluster:
@@ -154,9 +197,12 @@ def a_fenced_server_of_postgresql_undoes_nothing():
         run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", "--no-sync", old / "pg"), cwd="/")
         with postgres_server(old) as ask_old:
             ask_old("create table t (n int); insert into t values (0)")
+            ask_old("checkpoint")
             cluster.elect(other)
             with postgres_server(other) as ask:
                 ask("insert into t select generate_series(1, 100)")
+                for _ in range(2):  # the log from which the old server would recover is gone
+                    ask("select pg_switch_wal(); checkpoint")
             cluster.elect(old)
             check(ask_old("insert into t values (-1)", ok=None).code != 0, "the old server has acknowledged a commit")
         with postgres_server(old) as ask:

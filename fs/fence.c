@@ -1,0 +1,62 @@
+#include "fs/fence.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fs/core.h"
+#include "fs/process.h"
+
+int fence_check_options(const struct fs_options *options, struct reterr *err)
+{
+	/* An ordinary user sees those of his own processes. */
+	const bool serves_others = options->allow_other || geteuid() == 0;
+
+	if (!options->fence_programs || !options->cluster || !serves_others || process_sees_all())
+		return 0;
+	return reterr_set(
+		err, -EPERM,
+		"fence_programs has to see the working directories of programs, and needs CAP_SYS_PTRACE for that. "
+		"Mount as root. With systemd, add CapabilityBoundingSet=CAP_SYS_PTRACE by `systemctl edit`");
+}
+
+static bool is_ordinary(uint64_t id)
+{
+	return id == NODE_TOP || (node_kind(id) == NODE_TREE && !node_is_small(id));
+}
+
+static void report_unseen(struct fs *fs, int r)
+{
+	struct reterr event;
+
+	if (atomic_exchange(&fs->fence_missed, true))
+		return;
+	(void)reterr_set(
+		&event, r,
+		"fence_programs cannot see the working directory of a program (%s), and lets it change files. "
+		"If protofs runs in a container, that must see the processes of the machine",
+		strerror(-r));
+	fs_report(fs, &event);
+}
+
+int fence_check(struct call *call)
+{
+	struct fs *fs = call->fs;
+	uint64_t id;
+	dev_t device;
+
+	if (!fs->options.fence_programs || !fs->was_writer || !is_ordinary(call->id))
+		return 0;
+	int r = process_directory(call->pid, &device, &id);
+	if (r < 0)
+		report_unseen(fs, r);
+	/* The inode number of a directory is its node id. */
+	if (r < 0 || device != fs->device || node_kind(id) != NODE_TREE ||
+	    id == retired_present_id(&fs->retired, id))
+		return 0;
+	return reterr_set(
+		&call->err, -ESTALE,
+		"process %d has its working directory from before this member of the cluster stopped writing, so "
+		"fence_programs lets it change no file: end it, or in a shell, cd \"$PWD\"",
+		(int)call->pid);
+}
