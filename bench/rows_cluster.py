@@ -274,6 +274,8 @@ def fill(b):
           rsync_server(top, members[0].store / "segments") as url):
         stream(members[0].point / f"space/{uuid.uuid4()}", size)
         for n in range(b.pick(3, 5, 9)):
+            # The file of an open part is mostly a hole, which rsync would copy and a member does not.
+            (members[0].point / ".ctl/seal").write_text("1", encoding="utf-8")
             sides["member"][n] = fill_once(b, top, members, 2 * n, False)
             begin = time.monotonic()
             mounts.run("rsync", "-r", "--fsync", url, top / "copy")
