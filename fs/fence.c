@@ -12,7 +12,7 @@ int fence_check_options(const struct fs_options *options, struct reterr *err)
 	/* An ordinary user sees those of his own processes. */
 	const bool serves_others = options->allow_other || geteuid() == 0;
 
-	if (!options->fence_programs || !options->cluster || !serves_others || process_sees_all())
+	if (!options->fence_programs || !serves_others || process_sees_all())
 		return 0;
 	return reterr_set(
 		err, -EPERM,
@@ -39,24 +39,30 @@ static void report_unseen(struct fs *fs, int r)
 	fs_report(fs, &event);
 }
 
+/* The inode number of a directory of the tree is its node id, also in the mount of an earlier daemon. */
+static bool is_stale(const struct call *call, dev_t device, uint64_t inode)
+{
+	if (node_kind(inode) != NODE_TREE)
+		return false;
+	return device == call->fs->device ? inode != retired_present_id(&call->fs->retired, inode)
+					  : process_directory_is_dead(call->pid, device);
+}
+
 int fence_check(struct call *call)
 {
-	struct fs *fs = call->fs;
-	uint64_t id;
+	uint64_t inode;
 	dev_t device;
 
-	if (!fs->options.fence_programs || !fs->was_writer || !is_ordinary(call->id))
+	if (!call->fs->options.fence_programs || !is_ordinary(call->id))
 		return 0;
-	int r = process_directory(call->pid, &device, &id);
+	int r = process_directory(call->pid, &device, &inode);
 	if (r < 0)
-		report_unseen(fs, r);
-	/* The inode number of a directory is its node id. */
-	if (r < 0 || device != fs->device || node_kind(id) != NODE_TREE ||
-	    id == retired_present_id(&fs->retired, id))
+		report_unseen(call->fs, r);
+	if (r < 0 || !is_stale(call, device, inode))
 		return 0;
 	return reterr_set(
 		&call->err, -ESTALE,
-		"process %d has its working directory from before this member of the cluster stopped writing, so "
+		"process %d has its working directory from before this member stopped writing, or was mounted anew, so "
 		"fence_programs lets it change no file: end it, or in a shell, cd \"$PWD\"",
 		(int)call->pid);
 }

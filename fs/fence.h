@@ -1,7 +1,8 @@
 /*
  * The option fence_programs. When a member stops writing, all working directories below the top become stale (retired.h). That is
  * not enough: PostgreSQL opens its control file by the full path, and would overwrite it at its shutdown. So a process whose working
- * directory is stale cannot change any ordinary file, by whatever path. Its children inherit that, and `cd` ends it.
+ * directory is stale cannot change any ordinary file, by whatever path. Its children inherit that, and `cd` ends it. The same holds
+ * for a working directory in the mount of a daemon that has ended.
  */
 #ifndef PROTOFS_FS_FENCE_H
 #define PROTOFS_FS_FENCE_H

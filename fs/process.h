@@ -26,6 +26,12 @@ bool process_was_killed(pid_t tid);
 /* The working directory of the thread TID. Its filesystem is not asked. -ESRCH; -EACCES. */
 MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode);
 
+/*
+ * Whether that directory, whose filesystem has DEVICE, lies in a FUSE mount that was detached, and whose daemon has ended. A
+ * filesystem that is still mounted is not asked, as it may hang.
+ */
+bool process_directory_is_dead(pid_t tid, dev_t device);
+
 /* Whether this process may look at the working directories of all others. */
 bool process_sees_all(void);
 

@@ -95,6 +95,8 @@ def a_process_in_a_stale_directory_changes_nothing_by_any_path():
             check(works('cat "$M/file" >/dev/null'), "it reads by the full path")
             check(works('cd "$PWD"'), "it enters its directory again")
             check_eq([change for change in changes if not works(change)], [], "changes that fail afterwards")
+            wait_same(cluster.members)
+            check(works(f'cd {cluster.followers()[0] / "folder"} && touch "$M/moved"'), "a change from another mount that lives")
 
 
 @test
@@ -183,8 +185,7 @@ def postgres_server(member):
             server.send_signal(signal.SIGINT)  # with a last checkpoint
 
 
-@test
-def a_fenced_server_of_postgresql_undoes_nothing():
+def check_old_server_undoes_nothing(end_writer):
     """It is idle when the writer changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     if os.getuid() != 0 or not glob.glob("/usr/lib/postgresql/*/bin/postgres"):
         skip("it needs PostgreSQL, and root to run that as another user")
@@ -198,6 +199,7 @@ def a_fenced_server_of_postgresql_undoes_nothing():
         with postgres_server(old) as ask_old:
             ask_old("create table t (n int); insert into t values (0)")
             ask_old("checkpoint")
+            end_writer(old)
             cluster.elect(other)
             with postgres_server(other) as ask:
                 ask("insert into t select generate_series(1, 100)")
@@ -207,6 +209,19 @@ def a_fenced_server_of_postgresql_undoes_nothing():
             check(ask_old("insert into t values (-1)", ok=None).code != 0, "the old server has acknowledged a commit")
         with postgres_server(old) as ask:
             check_eq(ask("select min(n), count(*) from t").out, "0|101\n", "the rows")
+
+
+@test
+def a_fenced_server_of_postgresql_undoes_nothing():
+    check_old_server_undoes_nothing(lambda member: None)
+
+
+@test
+def neither_does_one_that_has_outlived_the_daemon():
+    def restart(member):
+        member.kill9()
+        member.start()
+    check_old_server_undoes_nothing(restart)
 
 
 main()
