@@ -54,7 +54,8 @@ struct tree {
 	bool restored;        /* of tree_open_restored() */
 	bool damaged;         /* immutable after open: the log cannot be read to the end */
 	struct reterr damage; /* the same: what was reported of that */
-	bool log_is_away;     /* the same: see tree_log_is_away() */
+	bool top_is_lost; /* the same: it is damaged, and no name of the top directory could be read */
+	bool log_is_away; /* the same: see tree_log_is_away() */
 	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
 
 	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */
@@ -213,6 +214,8 @@ MUST_CHECK int change_apply(struct tree *tree, struct buf *items, uint64_t seq, 
 
 /* At open: finds the tree's log and applies all changes that count. */
 MUST_CHECK int log_replay(struct tree *tree, struct reterr *err);
+/* -EIO: what is known of the names in DIRECTORY is too little to be shown. */
+MUST_CHECK int tree_check_names(const struct tree *tree, uint64_t directory);
 /* Whether bytes of the log or of runs may be in the cloud alone. */
 bool log_may_be_remote(struct tree *tree);
 /* change_lock: appends a change; RET is where its frame begins in tree->log. */

@@ -12,7 +12,9 @@ enum { LINKS_MAX = 65000 };
 int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct tree_attr *ret)
 {
 	struct name_entry entry;
-	int r = tree->log_is_away ? -EIO : name_find(tree, NULL, directory, name, &entry);
+	int r = tree_check_names(tree, directory);
+	if (r == 0)
+		r = name_find(tree, NULL, directory, name, &entry);
 	return r < 0 ? r : tree_attr(tree, entry.inode, ret);
 }
 

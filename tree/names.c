@@ -114,7 +114,9 @@ int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_f
 	struct listing_names listing = {.fn = fn, .arg = arg};
 	struct inode inode;
 
-	int r = tree->log_is_away ? -EIO : items_inode(tree, directory, &inode);
+	int r = tree_check_names(tree, directory);
+	if (r == 0)
+		r = items_inode(tree, directory, &inode);
 	if (r < 0)
 		return r;
 	if (!S_ISDIR(inode.mode))

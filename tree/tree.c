@@ -148,6 +148,7 @@ static void turn_read_only(struct tree *tree, int r, const char *why)
 	tree->damaged = tree->read_only = true;
 	/* A follower goes on when more is copied. */
 	tree->log_is_away = r != -EBADMSG && !tree->options.follows && log_may_be_remote(tree);
+	tree->top_is_lost = !tree->options.follows && directory_is_empty(tree, TREE_TOP) == 1;
 	reterr_set(
 		&tree->damage, r, "%s: %s",
 		tree->log_is_away
@@ -198,6 +199,12 @@ bool tree_is_damaged(const struct tree *tree)
 bool tree_log_is_away(const struct tree *tree)
 {
 	return tree->log_is_away;
+}
+
+/* A copy that is kept by `rsync --delete` would be emptied just when it is needed. */
+int tree_check_names(const struct tree *tree, uint64_t directory)
+{
+	return tree->log_is_away || (tree->top_is_lost && directory == TREE_TOP) ? -EIO : 0;
 }
 
 bool tree_has_own_log(const struct tree *tree)

@@ -74,7 +74,7 @@ struct tree_options {
  */
 MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
 			 struct tree **ret);
-/* Its log cannot be read to the end, so what is not there may have been. */
+/* Its log cannot be read to the end, so what is not there may have been. If no name is left, the top directory gives -EIO. */
 bool tree_is_damaged(const struct tree *tree);
 /*
  * It counts as damaged only because the cloud did not give its log when it was opened. Nothing need be lost, so an older state must

@@ -539,10 +539,13 @@ def a_damaged_head_does_not_hide_all_files():
             with open(store.parts(store.segments()[damaged])[0], "r+b") as file:
                 file.write(b"damage")
             with store.mount() as mnt:
-                check_eq("".join(read_text(mnt / name) for name in sorted(os.listdir(mnt))), shown, "the files")
+                if shown:
+                    check_eq("".join(read_text(mnt / name) for name in sorted(os.listdir(mnt))), shown, "the files")
+                else:
+                    check_errno(errno.EIO, "a listing, if no name is left", os.listdir, mnt)
                 check_in("may be older than they were, or missing", errors_text(mnt), "what it says")
                 check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
-                check_errno(errno.EROFS, "a change", write, mnt / "d", b"d")
+                check_errno(errno.EROFS if shown else errno.EIO, "a change", write, mnt / "d", b"d")
                 check_errno(errno.EROFS, "a sweep", write, mnt / ".ctl/sweep", b"1")
                 check_in("the sweep has not ended", errors_text(mnt), "what it says of the sweep")
             check_in("--from", store.fsck(ok=1).err, "what fsck advises")
@@ -779,6 +782,10 @@ def files_whose_names_are_in_a_cloud_that_is_away_do_not_look_deleted():
                     check_files_are_away(mnt)
                     run(["rsync", "-r", "--delete", f"{mnt / ''}/", f"{there}/mirror"], ok=23)
                     check_in("file", os.listdir(f"{there}/mirror"), "what rsync --delete has left")
+                shutil.copytree(f"{there}/away/roots", f"{there}/bucket/roots")
+                with clone.mount("ro") as mnt:
+                    check_errno(errno.EIO, "a listing while the bucket is half back", os.listdir, mnt / "")
+                shutil.rmtree(f"{there}/bucket")
                 os.rename(f"{there}/away", f"{there}/bucket")
                 with clone.mount() as mnt:
                     check_eq(files_in(mnt), files, "the files, when the cloud is back")
