@@ -196,10 +196,9 @@ _Options_
 *fence_programs*
 	When this member of a cluster stops writing, every ordinary file and directory that a program has open, or as its working
 	directory, becomes stale, but for the top directory. A process whose working directory is stale, or in the mount of a
-	daemon that has ended, can change no ordinary file, by any path.
-	So a server that works in its data directory, and has outlived its member's time as the writer,
-	cannot undo what another one has written. PostgreSQL needs this. As root, or with *allow_other*, the daemon needs
-	CAP_SYS_PTRACE for it.
+	daemon that has ended, can change no ordinary file, by any path. So a server that works in its data directory, and has
+	outlived its member's time as the writer, cannot undo what another one has written. PostgreSQL needs this. As root, or
+	with *allow_other*, the daemon needs CAP_SYS_PTRACE for it.
 
 *debug*
 	Print every request. Implies *-f*.
