@@ -183,6 +183,10 @@ def postgres_server(member):
             raise
         finally:
             server.send_signal(signal.SIGINT)  # with a last checkpoint
+            try:
+                server.wait(PATIENCE)
+            except subprocess.TimeoutExpired:  # PostgreSQL 15 can hang if that signal comes while it recovers
+                server.send_signal(signal.SIGQUIT)
 
 
 def check_old_server_undoes_nothing(end_writer):
@@ -195,7 +199,7 @@ def check_old_server_undoes_nothing(end_writer):
             os.chmod(directory, 0o755)
         os.mkdir(old / "pg")
         shutil.chown(old / "pg", "nobody")
-        run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", "--no-sync", old / "pg"), cwd="/")
+        run(postgres_command("initdb", "--wal-segsize=1", "--auth=trust", old / "pg"), cwd="/")
         with postgres_server(old) as ask_old:
             ask_old("create table t (n int); insert into t values (0)")
             ask_old("checkpoint")
