@@ -238,7 +238,7 @@ bool fsck_session_tree_is_whole(struct fsck_session *session)
 	if (found.needs_cloud)
 		log_warning(
 			"'%s': the ordinary files were not checked, since their log cannot be read from this disk alone. "
-			"Mount it: MNT/.ctl/lost names the files that have lost bytes",
+			"Mount it while its cloud is there: MNT/.ctl/lost names the files that have lost bytes",
 			store);
 	for (struct slice rest = buf_slice(&found.lost); slice_line(&rest, &line);)
 		log_error("'%s': %.*s", store, (int)line.size, (const char *)line.data);
