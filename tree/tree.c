@@ -148,7 +148,9 @@ static void turn_read_only(struct tree *tree, int r, const char *why)
 	tree->damaged = tree->read_only = true;
 	/* A follower goes on when more is copied. */
 	tree->log_is_away = r != -EBADMSG && !tree->options.follows && log_may_be_remote(tree);
-	tree->top_is_lost = !tree->options.follows && directory_is_empty(tree, TREE_TOP) == 1;
+	/* A cloud that is away must not be waited for twice. */
+	tree->top_is_lost = !tree->options.follows && !tree->log_is_away &&
+			    directory_is_empty(tree, TREE_TOP) == 1;
 	reterr_set(
 		&tree->damage, r, "%s: %s",
 		tree->log_is_away
