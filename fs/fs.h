@@ -99,7 +99,7 @@ struct fs_options {
 
 	bool read_only;      /* every path answers EROFS to changes */
 	bool noprotect;      /* segments that a kept root may need can be unlinked */
-	bool fence_programs; /* fence.h */
+	bool fence_programs; /* programs that outlive the writer change no file: fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
 	bool debug; /* every request on stderr */
