@@ -4,6 +4,7 @@ Mutation: every switch of base/mutation.h breaks one rule, and the test of that 
 
 KILLERS says which test that is. Each test must pass as it is (here, or in the short form beside this one), and fail under
 PROTOFS_MUTATION=<switch>. A hang or a crash counts as noticed, too. A switch that nothing notices is a rule that is not tested.
+The test must notice on a busy machine, too, so it must not depend on the order in which threads happen to run.
 
 The short form runs all switches whose test is a program of ours, and a third of those that need a mount, chosen by the
 seed; the long form runs all of them, again and again while there is time: a test must notice each time.
@@ -82,13 +83,13 @@ KILLERS = {
     "CLUSTER_TRUSTS_LOCK": Killer("test_cluster_clients.py", "a_member_that_has_lost_the_lock_publishes_nothing"),
     "UPLOAD_BEFORE_MAJORITY": Killer("cloud/test_uploader_members"),
     "DEPOSED_WRITER_UPLOADS": Killer("cloud/test_uploader_members"),
-    "TREE_VICTIM_UNNAMED": Killer("tree/test_meanwhile"),
-    "TREE_REMOVES_POINTED": Killer("tree/test_meanwhile"),
-    "TREE_REMOVES_RUNS_NEEDS": Killer("tree/test_meanwhile"),
+    "TREE_VICTIM_UNNAMED": Killer("tree/test_sweep_steps"),
+    "TREE_REMOVES_POINTED": Killer("tree/test_sweep_steps"),
+    "TREE_REMOVES_RUNS_NEEDS": Killer("tree/test_sweep_steps"),
     "TREE_REMOVES_PLACED": Killer("tree/test_order"),
-    "TREE_KEEPS_OLD_ADDRESSES": Killer("tree/test_meanwhile"),
-    "TREE_RUN_NOT_FLUSHED": Killer("tree/test_meanwhile"),
-    "TREE_HEAD_NOT_FLUSHED": Killer("tree/test_meanwhile"),
+    "TREE_KEEPS_OLD_ADDRESSES": Killer("tree/test_sweep_steps"),
+    "TREE_RUN_NOT_FLUSHED": Killer("tree/test_sweep_steps"),
+    "TREE_HEAD_NOT_FLUSHED": Killer("tree/test_sweep_steps"),
     "TREE_WITHOUT_DATA": Killer("tree/test_order"),
     "COMMIT_NOT_FLUSHED": rule("a_commit_survives"),
     "COMMIT_ONE_TABLE": rule("either_copy_of_the_table_will_do"),

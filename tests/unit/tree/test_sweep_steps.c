@@ -1,0 +1,182 @@
+/*
+ * A file changes at each point where a sweep waits, and the power fails after each operation of the disk in turn. One thread does
+ * all of it, so the order is the same however busy the machine is. test_meanwhile.c leaves the order to two threads.
+ */
+#include <check.h>
+#include <protofs/remote.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "engine/engine.h"
+#include "tests/lib/sim_disk.h"
+#include "tree/core.h"
+
+enum { PAGE = 4096, PAGES = 48, SEEDS = 3, HOUR_MS = 3600 * 1000, OPERATIONS_MAX = 2000 };
+
+static const struct tree_options options = {.no_flusher = true};
+
+static struct {
+	struct disk *disk;
+	struct engine *engine;
+	struct tree *tree;
+	uint64_t inode;
+	uint32_t writes;
+	uint32_t synced[PAGES], written[PAGES]; /* the number of a write to each page */
+	bool sweeps;
+} store;
+
+/* All words of a page are the number of the write that made it. */
+static int write_page(unsigned page)
+{
+	uint32_t words[PAGE / sizeof(uint32_t)];
+
+	store.written[page] = ++store.writes;
+	for (size_t i = 0; i < ARRAY_SIZE(words); i++)
+		words[i] = store.writes;
+	return tree_write(store.tree, store.inode, words, PAGE, (uint64_t)page * PAGE, 0);
+}
+
+/* The change copies a map whose other pages lie in old segments. It fails when the power is off, and so does the sweep. */
+static int change_a_page(struct remote_keeper *keeper, const struct remote_length *lengths,
+			 size_t count, const struct remote_caller *caller, struct reterr *err)
+{
+	(void)keeper;
+	(void)lengths;
+	(void)count;
+	(void)caller;
+	if (!store.sweeps)
+		return 0;
+	int r = write_page(1);
+	if (r == 0)
+		r = tree_flush(store.tree);
+	return r < 0 ? reterr_set(err, r, "the page cannot be written") : 0;
+}
+
+/* Two thirds of the first segment of data are garbage. The engine flushes only what it is asked to. */
+static void make_store(void)
+{
+	static const struct remote_keeper_ops ops = {.level = "test", .wait_bytes = change_a_page};
+	static struct remote_keeper keeper = {.ops = &ops};
+	const struct engine_options idle = {.flush_interval_ms = HOUR_MS, .idle_seal_ms = HOUR_MS};
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "file", .mode = S_IFREG | 0600};
+	struct tree_attr attr;
+
+	store.disk = sim_disk_new(1);
+	store.writes = 0;
+	ck_assert_int_eq(engine_format(store.disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(store.disk, &idle, NULL, &store.engine), 0);
+	ck_assert_int_eq(tree_open(store.engine, &options, NULL, &store.tree), 0);
+	ck_assert_int_eq(tree_make(store.tree, &wanted, &attr), 0);
+	store.inode = attr.inode;
+	for (int round = 0; round < 3; round++) {
+		for (unsigned page = 0; page < PAGES; page++) {
+			ck_assert_int_eq(write_page(page), 0);
+			store.synced[page] = store.written[page];
+		}
+		ck_assert_int_eq(tree_sync(store.tree, store.inode, NULL, NULL), 0);
+	}
+	engine_set_keeper(store.engine, &keeper);
+}
+
+static int sweep(void)
+{
+	store.sweeps = true;
+	int r = tree_sweep(store.tree, true);
+	store.sweeps = false;
+	return r;
+}
+
+/* Without power, closing fails. */
+static void free_store(void)
+{
+	(void)tree_close(store.tree, NULL);
+	(void)engine_close(store.engine, NULL);
+	disk_free(store.disk);
+}
+
+static void check_pages(struct tree *tree, const uint32_t oldest[PAGES])
+{
+	uint32_t words[PAGE / sizeof(uint32_t)];
+	size_t size;
+
+	for (unsigned page = 0; page < PAGES; page++) {
+		ck_assert_int_eq(
+			tree_read(tree, store.inode, words, PAGE, (uint64_t)page * PAGE, &size), 0);
+		ck_assert_uint_eq(size, PAGE);
+		ck_assert_uint_ge(words[0], oldest[page]);
+		ck_assert_uint_le(words[0], store.written[page]);
+		ck_assert_uint_eq(words[ARRAY_SIZE(words) - 1], words[0]);
+	}
+}
+
+static void check_after_cut(uint64_t seed)
+{
+	struct disk *crashed = sim_disk_crash(store.disk, seed);
+	struct engine *engine;
+	struct tree *tree;
+
+	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
+	ck_assert(!tree->damaged);
+	check_pages(tree, store.synced);
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(crashed);
+}
+
+START_TEST(the_power_fails_after_each_operation_of_a_sweep)
+{
+	bool cut = true;
+
+	for (uint64_t operations = 0; cut; operations++) {
+		ck_assert_uint_lt(operations, OPERATIONS_MAX);
+		make_store();
+		sim_disk_cut_after(store.disk, operations);
+		int r = sweep();
+		cut = sim_disk_is_off(store.disk);
+		ck_assert(cut || r == 0);
+		for (uint64_t seed = 0; seed < SEEDS; seed++)
+			check_after_cut(operations * SEEDS + seed);
+		free_store();
+	}
+}
+END_TEST
+
+START_TEST(one_sweep_removes_a_victim_whose_map_changes)
+{
+	make_store();
+	const struct uuid victim = store.tree->data->uuid;
+	const uint32_t writes = store.writes;
+	ck_assert_int_eq(sweep(), 0);
+	ck_assert_uint_gt(store.writes, writes);
+	ck_assert_ptr_null(engine_segment_find(store.engine, &victim));
+	check_pages(store.tree, store.written);
+	free_store();
+}
+END_TEST
+
+START_TEST(a_checkpoint_keeps_a_segment_that_only_its_run_needs)
+{
+	make_store();
+	ck_assert_int_eq(data_end(store.tree), 0);
+	ck_assert_int_eq(tree_checkpoint(store.tree, true), 0);
+	check_after_cut(1);
+	free_store();
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("sweep_steps");
+	TCase *tests = tcase_create("sweep_steps");
+	tcase_set_timeout(tests, 120);
+	tcase_add_test(tests, the_power_fails_after_each_operation_of_a_sweep);
+	tcase_add_test(tests, one_sweep_removes_a_victim_whose_map_changes);
+	tcase_add_test(tests, a_checkpoint_keeps_a_segment_that_only_its_run_needs);
+	suite_add_tcase(suite, tests);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
