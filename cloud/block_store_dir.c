@@ -494,8 +494,8 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 			err, -EIO,
 			"nothing that was put to %.200s is there: is its filesystem mounted? Mount "
 			"it, or bring back what was there, and this goes on. Only if that is lost "
-			"for good, make the directory \"roots\" in it: all that is on this disk "
-			"goes there anew",
+			"for good, and this store writes to it, make the directory \"roots\" in it: "
+			"all that is on this disk goes there anew",
 			store->awaited);
 	if (r < 0)
 		return fail(store, err, r, "open the directory", store->awaited);

@@ -33,7 +33,7 @@ struct fs {
 	const struct view *kinds[NODE_KINDS];
 	const struct view *faces[NODE_FACES];
 	struct node fixed[NODE_FIXED_MAX];
-	void *states[FS_MODULES];
+	_Atomic(void *) states[FS_MODULES]; /* cloud_back.c replaces that of the tree */
 
 	struct follower *follower; /* NULL: this mount does not follow */
 
@@ -42,6 +42,7 @@ struct fs {
 	pthread_mutex_t atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 
+	bool tree_was_away;        /* when the role began, so cloud_back.c may replace it */
 	atomic_bool tree_replaced; /* by that of restored segments, in this mount */
 	struct unlinked unlinked;
 

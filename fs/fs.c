@@ -101,8 +101,11 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 	engine_stats(e, &stats);
 	fs->errors_before += stats.errors;
 	int r = 0;
-	for (size_t i = 0; i < FS_MODULES && r == 0; i++)
-		r = fs_modules[i]->start(fs, err, &fs->states[i]);
+	for (size_t i = 0; i < FS_MODULES && r == 0; i++) {
+		void *state = fs->states[i];
+		r = fs_modules[i]->start(fs, err, &state);
+		fs->states[i] = state;
+	}
 	if (r == 0 && fs->options.follows)
 		r = follower_new(fs, &fs->follower);
 	return r;

@@ -76,7 +76,7 @@ struct space_copying {
 enum space_import {
 	SPACE_COMPLETE,
 	SPACE_DAMAGED, /* some could not: until that is accepted, no small file can be used */
-	SPACE_AWAY,    /* nor could the cloud be asked for them: the next mount tries again */
+	SPACE_AWAY,    /* nor could the cloud be asked for them: cloud_back.c tries again */
 };
 
 struct space {
@@ -255,11 +255,13 @@ bool space_is_committed(const struct call *call);
 MUST_CHECK int space_commit_files(struct call *call);
 
 /* ---- space_import.c ---- */
-/* Before the mount. What cannot be read is reported. */
+/* Before the mount, and again with space.importing while space_is_away(). What cannot be read is reported. */
 MUST_CHECK int space_import(struct space *space, struct reterr *err);
 /* The same for a tree of tree_open_restored(). */
 MUST_CHECK int space_import_restored(struct space *space, struct tree *restored,
 				     struct reterr *err);
+/* Whether the cloud has not given the changes of small files yet. */
+bool space_is_away(const struct space *space);
 /* -EIO some changes could not be read, and nobody has accepted that. */
 MUST_CHECK int space_import_check(struct call *call);
 /*

@@ -67,8 +67,9 @@ int space_file_rename(struct call *call, const char *from, const char *to, unsig
 int space_file_list(struct call *call, uint64_t offset, struct listing *listing)
 {
 	int r = enter(call);
-	if (r < 0) /* what else is there can be listed */
-		return 0;
+	/* Damage lasts, and ProtoBase must list its segments all the same. What is only away must not look deleted. */
+	if (r < 0)
+		return space_is_away(space_of(call)) ? r : 0;
 	return leave(call, view_tree.readdir(call, 0, offset, listing));
 }
 

@@ -257,9 +257,16 @@ int space_import(struct space *space, struct reterr *err)
 	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
 	if (tree_is_damaged(tree))
 		atomic_store(&space->import, tree_log_is_away(tree) ? SPACE_AWAY : SPACE_DAMAGED);
-	if (tree_is_damaged(tree) || tree_has_space(tree))
-		return 0;
-	return run_for_mount(space, false, err);
+	else if (tree_has_space(tree))
+		atomic_store(&space->import, SPACE_COMPLETE);
+	else
+		return run_for_mount(space, false, err);
+	return 0;
+}
+
+bool space_is_away(const struct space *space)
+{
+	return atomic_load(&space->import) == SPACE_AWAY;
 }
 
 int space_import_restored(struct space *space, struct tree *restored, struct reterr *err)
@@ -275,13 +282,14 @@ int space_import_check(struct call *call)
 
 	if (import == SPACE_COMPLETE)
 		return 0;
+	if (import == SPACE_AWAY)
+		return reterr_set(
+			&call->err, -EIO,
+			"the cloud has not given the small files of space/ yet. The mount asks again by itself");
 	return reterr_set(
 		&call->err, -EIO,
-		"some changes of small files of space/ cannot be read, and nobody knows of "
-		"which; %s",
-		import == SPACE_AWAY ? "mount again when the cloud is there"
-				     : "repair the store, or accept what is left of them: "
-				       "`echo space > MNT/.ctl/accept`");
+		"some changes of small files of space/ cannot be read, and nobody knows of which; "
+		"repair the store, or accept what is left of them: `echo space > MNT/.ctl/accept`");
 }
 
 int space_accept_loss(struct call *call)
@@ -299,7 +307,7 @@ int space_accept_loss(struct call *call)
 		r = reterr_set(
 			&call->err, -ETIMEDOUT,
 			"changes of files of space/ are not lost: the cloud was away when they "
-			"were read; mount again when it is there");
+			"were read, and the mount asks it again by itself");
 	if (r == 0 && tree_has_space(space_tree(space)))
 		atomic_store(&space->import, SPACE_COMPLETE);
 	else if (r == 0)

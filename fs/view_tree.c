@@ -33,7 +33,7 @@ static struct tree *tree_of(const struct call *call)
 static struct tree *tree_to_look_into(struct call *call)
 {
 	struct tree *tree = tree_of(call);
-	if (call->fs->options.cloud && tree_is_away(tree))
+	if (call->fs->options.cloud && tree_may_wait_for_cloud(tree))
 		call_block(call);
 	return tree;
 }
@@ -113,6 +113,8 @@ static void entry_fill(const struct call *call, const struct tree_attr *attr, st
 	view_tree_entry(attr, id_of(call, attr->inode), ret);
 	if (attr->inode == TREE_TOP)
 		ret->attr.st_nlink += top_count(call->fs);
+	if (attr->inode == TREE_TOP && call->fs->tree_was_away)
+		ret->attr_timeout = FS_BRIEFLY;
 	if (may_be_replaced(call)) {
 		ret->entry_timeout = FS_NEVER;
 		ret->attr_timeout = FS_BRIEFLY;
@@ -215,17 +217,24 @@ static int tree_node_lookup(struct call *call, const char *name, struct entry *r
 	return r;
 }
 
+/* The top directory is never removed. Nobody holds it, so that cloud_back.c can replace the tree while it is open. */
+MUST_CHECK static int hold(const struct call *call)
+{
+	return call->id == NODE_TOP ? 0 : tree_hold(tree_of(call), inode_of(call->id));
+}
+
 static int tree_node_opendir(struct call *call, struct opened *ret)
 {
 	ret->cache_readdir = ret->keep_cache = keeps_cache(call);
 	note_access(call, 0, true);
-	return tree_hold(tree_of(call), inode_of(call->id));
+	return hold(call);
 }
 
 static void tree_node_releasedir(struct call *call, uint64_t handle)
 {
 	(void)handle;
-	tree_release(tree_of(call), inode_of(call->id));
+	if (call->id != NODE_TOP)
+		tree_release(tree_of(call), inode_of(call->id));
 }
 
 /* Names are taken from the tree some at a time, as attributes cannot be asked for while it lists. */
@@ -472,7 +481,7 @@ static void tree_node_release(struct call *call, uint64_t handle, int flags)
 static bool tree_node_resume(struct call *call, int flags)
 {
 	(void)flags;
-	return tree_hold(tree_of(call), inode_of(call->id)) == 0;
+	return hold(call) == 0;
 }
 
 /* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
@@ -716,7 +725,7 @@ static uint64_t term_of(const struct fs_cluster *cluster)
 	return status.term;
 }
 
-static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
+int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
 	const struct tree_options options = {.uid = fs->uid,
 					     .gid = fs->gid,
@@ -727,10 +736,16 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 					     .term = term_of(fs->options.cluster),
 					     .report = report,
 					     .arg = fs};
+	return tree_open(fs->engine, &options, err, ret);
+}
+
+static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
 	struct tree *tree;
-	int r = tree_open(fs->engine, &options, err, &tree);
+	int r = view_tree_open(fs, err, &tree);
 	if (r < 0)
 		return r;
+	fs->tree_was_away = tree_log_is_away(tree);
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;
@@ -773,7 +788,7 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 		return 0;
 	return reterr_set(
 		err, -EIO,
-		"no file can be read, since the cloud did not give their names at the mount: mount again when it is there");
+		"no file can be read, since the cloud has not given their names. The mount asks again by itself; .ctl/errors has the cause");
 }
 
 int view_tree_follow(struct fs *fs, struct reterr *err)

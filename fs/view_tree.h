@@ -4,7 +4,11 @@
 
 #include "fs/view.h"
 
+struct tree;
 struct tree_attr;
+
+/* As tree_open(), with the options of this mount and role. */
+MUST_CHECK int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret);
 
 /* What the kernel is told of a file with ATTR that has the node ID. */
 void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret);
@@ -27,7 +31,7 @@ void view_tree_await_sweep(struct call *call);
 
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
 bool view_tree_is_damaged(const struct fs *fs);
-/* -EIO: no file can be read, as the cloud did not give their log at the mount. That is no damage. */
+/* -EIO: no file can be read, as the cloud has not given their log yet. That is no damage. */
 MUST_CHECK int view_tree_check_readable(const struct fs *fs, struct reterr *err);
 
 /* Shows what has been copied since from the member that writes. */

@@ -121,7 +121,7 @@ endforeach()
 
 # --- tests/e2e, and scripts in tests/crash ---
 # Those that `./dev test` runs under the sanitizers too: short, and through most of the code.
-set(smoke client concurrent)
+set(smoke client cloud_back concurrent)
 # Those that start S3 servers or clusters do so one at a time: ten daemons and more each.
 set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
 # The longest ones begin first, so that nothing is left to wait for at the end.

@@ -91,7 +91,7 @@ MUST_CHECK static int begin(struct tree *tree)
 	(void)pthread_mutex_lock(&tree->change_lock);
 	r = log_adopted(tree);
 	/* A damaged tree comes here only from tree_accept_loss(). */
-	bool has_log = tree->log || !uuid_is_zero(&tree->log_before) || tree->damaged;
+	bool has_log = tree->log || !uuid_is_zero(&tree->log_before) || tree_is_damaged(tree);
 	if (r == 0 && has_log)
 		r = freeze(tree, fresh);
 	(void)pthread_mutex_unlock(&tree->change_lock);

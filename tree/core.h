@@ -39,6 +39,14 @@ struct tree_segment {
 struct view;
 struct block_cache;
 
+/* How much of its log a tree could read when it was opened. */
+enum tree_state {
+	TREE_WHOLE,
+	TREE_OLDER,    /* the log is damaged, and the tree shows what came before the damage */
+	TREE_NAMELESS, /* the same, but no name of the top directory is left */
+	TREE_AWAY,     /* see tree_log_is_away() */
+};
+
 struct tree {
 	/*
 	 * The tree itself. That of a snapshot has the one from which it was made: items and segments are read there, as they were
@@ -51,11 +59,9 @@ struct tree {
 	struct uuid uuid;
 	atomic_uint_least64_t seed; /* of the hashes of names; a follower may learn it later */
 	int64_t opened_ns; /* the times of a directory that is always there, until something is changed in it */
-	bool restored;        /* of tree_open_restored() */
-	bool damaged;         /* immutable after open: the log cannot be read to the end */
-	struct reterr damage; /* the same: what was reported of that */
-	bool top_is_lost; /* the same: it is damaged, and no name of the top directory could be read */
-	bool log_is_away; /* the same: see tree_log_is_away() */
+	bool restored;         /* of tree_open_restored() */
+	enum tree_state state; /* immutable after open */
+	struct reterr damage;  /* the same: why it is not TREE_WHOLE, as that was reported */
 	bool read_only; /* the same: it is damaged or another member's, or nothing is to be written */
 
 	/* Without a log of its own, the tree changes nothing by itself: more of a restored one may still come. */

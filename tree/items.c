@@ -304,7 +304,7 @@ int items_inode(struct tree *tree, uint64_t number, struct inode *ret)
 	return inode_of(tree, number, r, &item, ret);
 }
 
-bool tree_is_away(struct tree *tree)
+bool tree_may_wait_for_cloud(struct tree *tree)
 {
 	struct engine_segment_info info;
 	bool away = false;

@@ -219,8 +219,8 @@ int tree_lost(struct tree *tree, struct buf *ret)
 
 	if (tree->damage.code == -EBADMSG)
 		return buf_printf(ret, "%s\n", tree->damage.text);
-	if (tree->damaged)
-		return tree->damage.code;
+	if (tree_is_damaged(tree))
+		return tree_log_is_away(tree) ? -EIO : tree->damage.code;
 	/* A follower takes no run before it has all bytes to which the run points. */
 	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree); i++) {
 		const struct tree_segment *segment = segment_by_number(tree, i);

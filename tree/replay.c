@@ -161,7 +161,7 @@ MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct 
 		if (r == -EBADMSG && restored)
 			r = 0; /* data, or something else */
 		/* Of a segment in the cloud the same error may mean a long wait for each other one. */
-		if (is_damage(r) && tree->damaged && info.remote == 0)
+		if (is_damage(r) && tree_is_damaged(tree) && info.remote == 0)
 			r = 0;
 		if (r != 0)
 			return r;
@@ -549,7 +549,7 @@ MUST_CHECK static int head_open(struct tree *tree, const struct head *head, stru
 	if (r == 1)
 		return r;
 	view_put(*ret_view);
-	if (!tree->damaged)
+	if (!tree_is_damaged(tree))
 		return r;
 	*checkpoint = head->replay.seq;
 	return is_damage(r) ? 0 : r;
@@ -572,9 +572,9 @@ MUST_CHECK static int head_find(struct tree *tree, struct head *ret, struct chai
 		r = head_open(tree, ret, chain, ret_view, &checkpoint, below ? NULL : err);
 		if (r != 0)
 			return r;
-		if (!is_copied(tree, ret) && !tree->damaged)
+		if (!is_copied(tree, ret) && !tree_is_damaged(tree))
 			return -EBADMSG;
-		if (!below && !tree->damaged && !tree->options.member)
+		if (!below && !tree_is_damaged(tree) && !tree->options.member)
 			tree_report(
 				tree,
 				&(struct reterr){
@@ -688,7 +688,8 @@ int log_replay(struct tree *tree, struct reterr *err)
 	int r = replay_newest(tree, err, &begun);
 	/* One damaged Head must not hide all files: the newest one whose log is whole shows them as they were. */
 	if (is_damage(r) && !begun) {
-		tree->damaged = tree->read_only = true;
+		tree->state = TREE_OLDER;
+		tree->read_only = true;
 		int again = replay_newest(tree, NULL, &begun);
 		if (!begun && again != -ENOMEM)
 			again = begin_with_runs(tree);

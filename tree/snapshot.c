@@ -33,7 +33,7 @@ int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg)
 {
 	struct visiting visiting = {.fn = fn, .arg = arg};
 
-	if (tree->log_is_away)
+	if (tree_log_is_away(tree))
 		return -EIO;
 	return items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
 }
@@ -111,7 +111,7 @@ int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 
 int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
 {
-	int r = tree_blank(tree->engine, &tree->options, ret);
+	int r = tree_log_is_away(tree) ? -EIO : tree_blank(tree->engine, &tree->options, ret);
 	if (r < 0)
 		return r;
 	(*ret)->present = tree;

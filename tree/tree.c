@@ -142,19 +142,25 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 	}
 }
 
+/* Of a tree whose log gave the error R. */
+static enum tree_state state_after(struct tree *tree, int r)
+{
+	if (tree->options.follows) /* it goes on when more is copied */
+		return TREE_OLDER;
+	if (r != -EBADMSG && log_may_be_remote(tree))
+		return TREE_AWAY;
+	return directory_is_empty(tree, TREE_TOP) == 1 ? TREE_NAMELESS : TREE_OLDER;
+}
+
 /* A tree that cannot be read is shown as far as it goes, and takes no change. */
 static void turn_read_only(struct tree *tree, int r, const char *why)
 {
-	tree->damaged = tree->read_only = true;
-	/* A follower goes on when more is copied. */
-	tree->log_is_away = r != -EBADMSG && !tree->options.follows && log_may_be_remote(tree);
-	/* A cloud that is away must not be waited for twice. */
-	tree->top_is_lost = !tree->options.follows && !tree->log_is_away &&
-			    directory_is_empty(tree, TREE_TOP) == 1;
+	tree->read_only = true;
+	tree->state = state_after(tree, r);
 	reterr_set(
 		&tree->damage, r, "%s: %s",
-		tree->log_is_away
-			? "no file can be read until the store is mounted again, with its cloud"
+		tree->state == TREE_AWAY
+			? "no file can be read until the cloud gives their names"
 			: "the files of this store are read-only, and may be older than they were, or missing",
 		why);
 	tree_report(tree, &tree->damage);
@@ -195,18 +201,20 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 
 bool tree_is_damaged(const struct tree *tree)
 {
-	return tree->damaged;
+	return tree->state != TREE_WHOLE;
 }
 
 bool tree_log_is_away(const struct tree *tree)
 {
-	return tree->log_is_away;
+	return tree->state == TREE_AWAY;
 }
 
 /* A copy that is kept by `rsync --delete` would be emptied just when it is needed. */
 int tree_check_names(const struct tree *tree, uint64_t directory)
 {
-	return tree->log_is_away || (tree->top_is_lost && directory == TREE_TOP) ? -EIO : 0;
+	if (tree->state == TREE_NAMELESS && directory == TREE_TOP)
+		return -EIO;
+	return tree->state == TREE_AWAY ? -EIO : 0;
 }
 
 bool tree_has_own_log(const struct tree *tree)
@@ -242,6 +250,23 @@ static void begin_as_writer(struct tree *tree)
 		  "Until a file is changed, other members may show changes that do not count");
 }
 
+/* A part of the log may have come before the cloud went away. Nobody is to read or hold a file of that older state. */
+MUST_CHECK static int forget_files(struct tree **tree)
+{
+	struct tree *blank;
+
+	int r = tree_blank((*tree)->engine, &(*tree)->options, &blank);
+	if (r < 0)
+		return r;
+	blank->state = TREE_AWAY;
+	blank->damage = (*tree)->damage;
+	blank->read_only = true;
+	atomic_store(&blank->own_log, tree_has_own_log(*tree));
+	tree_free(*tree);
+	*tree = blank;
+	return 0;
+}
+
 int tree_open(struct engine *e, const struct tree_options *options, struct reterr *err,
 	      struct tree **ret)
 {
@@ -249,6 +274,8 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	int r = tree_blank(e, options, &tree);
 	if (r == 0)
 		r = tree_fill(tree);
+	if (r == 0 && tree_log_is_away(tree))
+		r = forget_files(&tree);
 	if (r == 0 && options->member && !options->follows)
 		begin_as_writer(tree);
 	if (r < 0) {
@@ -263,8 +290,12 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 {
 	struct engine_stats stats;
 
-	if (!tree->damaged)
+	if (!tree_is_damaged(tree))
 		return 0;
+	if (tree_log_is_away(tree))
+		return reterr_set(
+			err, -EREMOTE,
+			"--accept gives nothing up: the log of its files is in its cloud, and need not be damaged. Mount it while the cloud is there");
 	if (tree->damage.code != -EBADMSG && tree->damage.code != -EIO)
 		return reterr_set(err, tree->damage.code, "%s", tree->damage.text);
 	engine_stats(tree->engine, &stats);

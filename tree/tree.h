@@ -78,7 +78,8 @@ MUST_CHECK int tree_open(struct engine *e, const struct tree_options *options, s
 bool tree_is_damaged(const struct tree *tree);
 /*
  * It counts as damaged only because the cloud did not give its log when it was opened. Nothing need be lost, so an older state must
- * not pass for the newest one: tree_lookup(), tree_list() and tree_snapshots() fail with -EIO.
+ * not pass for the newest one: tree_lookup(), tree_list() and tree_snapshots() fail with -EIO. It has no file, and stays so: open
+ * another one when the cloud is back.
  */
 bool tree_log_is_away(const struct tree *tree);
 /* Gives the engine everything that was written, and frees TREE (accepts NULL) also when that fails. */
@@ -98,7 +99,7 @@ int tree_close(struct tree *tree, struct reterr *err);
 MUST_CHECK int tree_follow(struct tree *tree, struct reterr *err);
 
 /* Whether names and attributes may have to come from the cloud, so that a look at them can take long. */
-bool tree_is_away(struct tree *tree);
+bool tree_may_wait_for_cloud(struct tree *tree);
 
 /* ---- Restored trees ------------------------------------------------------------------------- */
 

@@ -150,4 +150,19 @@ def a_bucket_is_cloned():
                     check_writable(mnt)
 
 
+@test
+def a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
+    with unpacked("stopped.cloud") as places:
+        for top, expected in places:
+            bucket = f"{top}/stopped.cloud"
+            with Store(init=False) as store:
+                protofs("clone", f"file://{bucket}", store.dir)
+                os.rename(bucket, f"{top}/away")
+                with store.mount() as mnt:
+                    check_errno(errno.EIO, "a listing of space/", os.listdir, mnt / "space")
+                    os.rename(f"{top}/away", bucket)
+                    wait_for(lambda: "the cloud answers again" in mnt.daemon.output(), "the line in the log")
+                    check_contents(mnt, expected["stopped"], roots=False)
+
+
 main()

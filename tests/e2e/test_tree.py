@@ -761,48 +761,6 @@ def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
 
 
 @test
-def files_whose_names_are_in_a_cloud_that_is_away_do_not_look_deleted():
-    for take_over in [], ["--take-over"]:
-        with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
-            files = {"file": random_bytes(MIB)}
-            with store.mount() as mnt:
-                write(mnt / "file", files["file"])
-                os.mkdir(mnt / "snap/kept")
-                write(mnt / ".ctl/flush", b"1")
-            check_eq(store.fsck().err, "", "what fsck says of a store that has all its bytes")
-            protofs("clone", f"file://{there}/bucket", f"{there}/clone", *take_over)
-            if take_over:  # it has read the log, and other blocks can take the place of that
-                shutil.rmtree(f"{there}/clone/cloud_page_cache")
-            os.mkdir(f"{there}/mirror")
-            write(f"{there}/mirror/file", files["file"])
-            with Store(init=False, at=f"{there}/clone") as clone:
-                check_in("the ordinary files were not checked", clone.fsck().err, "what fsck says of a clone")
-                os.rename(f"{there}/bucket", f"{there}/away")
-                with clone.mount() as mnt:
-                    check_files_are_away(mnt)
-                    run(["rsync", "-r", "--delete", f"{mnt / ''}/", f"{there}/mirror"], ok=23)
-                    check_in("file", os.listdir(f"{there}/mirror"), "what rsync --delete has left")
-                shutil.copytree(f"{there}/away/roots", f"{there}/bucket/roots")
-                with clone.mount("ro") as mnt:
-                    check_errno(errno.EIO, "a listing while the bucket is half back", os.listdir, mnt / "")
-                shutil.rmtree(f"{there}/bucket")
-                os.rename(f"{there}/away", f"{there}/bucket")
-                with clone.mount() as mnt:
-                    check_eq(files_in(mnt), files, "the files, when the cloud is back")
-                    check_eq(os.listdir(mnt / "snap"), ["kept"], "the snapshots")
-                    check_eq(read(mnt / ".ctl/lost"), b"", "what is lost")
-
-
-def check_files_are_away(mnt):
-    for function, name in (os.listdir, ""), (os.stat, "file"), (os.listdir, "snap"), (os.stat, "snap/kept"), (read, ".ctl/lost"):
-        check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, mnt / name)
-    check_in("no file can be read until the store is mounted again", errors_text(mnt), ".ctl/errors")
-    status = read_text(mnt / ".ctl/status")
-    check_in("mount again when it is there", status, "the status")
-    check("DAMAGED" not in status, f"the status calls it damaged: {status}")
-
-
-@test
 def umount_with_flush_waits_for_a_sweep():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:

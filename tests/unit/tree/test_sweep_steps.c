@@ -117,7 +117,7 @@ static void check_after_cut(uint64_t seed)
 
 	ck_assert_int_eq(engine_open(crashed, NULL, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
-	ck_assert(!tree->damaged);
+	ck_assert(!tree_is_damaged(tree));
 	check_pages(tree, store.synced);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
 	ck_assert_int_eq(engine_close(engine, NULL), 0);
