@@ -226,15 +226,18 @@ bool engine_was_moved(struct disk *disk)
 int identity_settle(struct engine *e, struct reterr *err)
 {
 	struct disk_identity here = {0};
+	struct superblock next;
 
 	int r = e->disk->ops->identity(e->disk, &here);
 	if (r < 0)
 		return reterr_set(err, r, "the store's directory cannot be identified: %s",
 				  strerror(-r));
-	if (differs(&e->superblock.identity, &here))
-		return settle(e, &here, 0, err);
-	complete(e, &here);
-	return 0;
+	/* Another thread may be changing the superblock, for the first file of the tree. */
+	change_begin(e, &next);
+	const bool moved = differs(&next.identity, &here);
+	next.identity = moved ? here : with_missing(next.identity, &here);
+	r = change_end(e, &next, moved ? err : NULL);
+	return moved ? r : 0; /* as in complete() */
 }
 
 int engine_require_tree(struct engine *e, struct reterr *err)
