@@ -9,9 +9,11 @@
 
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
+#include "tests/lib/thorough.h"
 #include "tree/core.h"
 
-enum { PAGE = 4096, PAGES = 48, SEEDS = 3, HOUR_MS = 3600 * 1000, OPERATIONS_MAX = 2000 };
+enum { PAGE = 4096, PAGES = 48, HOUR_MS = 3600 * 1000, OPERATIONS_MAX = 2000 };
+enum { SEEDS = THOROUGH ? 3 : 1, STEP = THOROUGH ? 1 : 11 };
 
 static const struct tree_options options = {.no_flusher = true};
 
@@ -128,7 +130,7 @@ START_TEST(the_power_fails_after_each_operation_of_a_sweep)
 {
 	bool cut = true;
 
-	for (uint64_t operations = 0; cut; operations++) {
+	for (uint64_t operations = 0; cut; operations += STEP) {
 		ck_assert_uint_lt(operations, OPERATIONS_MAX);
 		make_store();
 		sim_disk_cut_after(store.disk, operations);
