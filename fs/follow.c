@@ -26,6 +26,9 @@ static bool update(struct fs *fs)
 {
 	struct reterr err = {0};
 
+	/* cloud_back.c asks the cloud, and reports why it fails. What comes meanwhile is read afterwards. */
+	if (view_tree_check_readable(fs, NULL) < 0)
+		return false;
 	int r = view_tree_follow(fs, &err);
 	if (r < 0)
 		fs_report(fs, &err);

@@ -252,12 +252,12 @@ int space_import(struct space *space, struct reterr *err)
 {
 	struct tree *tree = space_tree(space);
 
-	if (fs_options(space->fs)->follows)
-		return 0; /* the member that writes does it */
 	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
-	if (tree_is_damaged(tree))
-		atomic_store(&space->import, tree_log_is_away(tree) ? SPACE_AWAY : SPACE_DAMAGED);
-	else if (tree_has_space(tree))
+	if (tree_log_is_away(tree))
+		atomic_store(&space->import, SPACE_AWAY);
+	else if (tree_is_damaged(tree) && !fs_options(space->fs)->follows)
+		atomic_store(&space->import, SPACE_DAMAGED);
+	else if (tree_has_space(tree)) /* always on a follower: the member that writes imports */
 		atomic_store(&space->import, SPACE_COMPLETE);
 	else
 		return run_for_mount(space, false, err);

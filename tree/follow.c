@@ -25,7 +25,7 @@ MUST_CHECK static int go_on(struct tree *tree, const struct head *newest, struct
 
 	if (uuid_is_zero(&tree->log_before))
 		return -ESTALE;
-	int r = chain_find(tree, newest, &tree->log_before, &chain, NULL);
+	int r = chain_find(tree, newest, &tree->log_before, &chain, err);
 	if (r == 0 || (r == 1 && chain.count > 1 &&
 		       chain.heads[chain.count - 2].before_end < tree->log_before_end))
 		r = -ESTALE;
@@ -96,9 +96,9 @@ MUST_CHECK static int read_anew(struct tree *tree, const struct head *newest, bo
 	struct tree *fresh = NULL;
 	struct view *view = NULL;
 
-	int r = chain_find(tree, newest, &newest->replay.segment, &chain, NULL);
+	int r = chain_find(tree, newest, &newest->replay.segment, &chain, err);
 	if (r == 1)
-		r = head_view(tree, newest, &view, NULL);
+		r = head_view(tree, newest, &view, err);
 	if (r == 1) {
 		r = tree_blank(tree->engine, &tree->options, &fresh);
 		if (r == 0)
@@ -165,16 +165,20 @@ MUST_CHECK static int follow(struct tree *tree, struct reterr *err)
 
 int tree_follow(struct tree *tree, struct reterr *err)
 {
+	struct reterr why = {0};
 	bool any = false;
 	int r;
 
-	if (!tree->options.follows)
+	if (!tree->options.follows || tree_log_is_away(tree))
 		return -EINVAL;
 	(void)pthread_mutex_lock(&tree->sweep_lock);
-	while ((r = follow(tree, err)) == 1)
+	while ((r = follow(tree, &why)) == 1)
 		any = true;
 	(void)pthread_mutex_unlock(&tree->sweep_lock);
-	return r < 0 ? r : any ? 0 : -EAGAIN;
+	if (r < 0)
+		return reterr_set(err, r, "%s",
+				  why.code ? why.text : "the log of files cannot be read");
+	return any ? 0 : -EAGAIN;
 }
 
 /* ---- A tree that is being restored ---------------------------------------------------------- */

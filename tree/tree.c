@@ -145,10 +145,10 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 /* Of a tree whose log gave the error R. */
 static enum tree_state state_after(struct tree *tree, int r)
 {
-	if (tree->options.follows) /* it goes on when more is copied */
-		return TREE_OLDER;
 	if (r != -EBADMSG && log_may_be_remote(tree))
 		return TREE_AWAY;
+	if (tree->options.follows) /* it goes on when more is copied */
+		return TREE_OLDER;
 	return directory_is_empty(tree, TREE_TOP) == 1 ? TREE_NAMELESS : TREE_OLDER;
 }
 

@@ -1,5 +1,7 @@
 #!/usr/bin/python3
 """A cluster with a cloud: whoever writes uploads, the next writer goes on in the same place, and the bucket outlives them all."""
+import shutil
+
 from cloud_lib import *
 from cluster_lib import *
 
@@ -168,6 +170,36 @@ def a_new_writer_makes_no_directory_that_is_not_mounted():
         protofs("clone", f"file://{top}/bucket", f"{top}/clone")
         with Store(init=False, at=f"{top}/clone") as clone, clone.mount() as mnt:
             check_files(mnt, files)
+
+
+@test
+def a_member_whose_names_are_in_a_cloud_that_refuses_gives_errors_in_each_role():
+    files = {}
+    with faulty() as (server, store):
+        with store.mount() as mnt:
+            save(mnt, files, "before the cluster")
+            save(mnt, files, "space/small", size=100)
+            flush_and_stop(mnt)
+        with store.clone("--take-over") as other, cluster_of(other) as cluster:
+            first, second, _ = cluster.members
+            wait_same(cluster.members)
+            for promoted in second, first:
+                cluster.elect(second)
+                first.mount.umount()
+                shutil.rmtree(first.store / "cloud_page_cache", ignore_errors=True)
+                refusal = server.fault("status", status=403, code="AccessDenied", method="GET", key="*wal/*", times=None)
+                first.start()
+                cluster.elect(promoted)
+                for function, name in (os.listdir, ""), (os.stat, "before the cluster"), (os.listdir, "space"):
+                    check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, first / name)
+                check_in("AccessDenied", errors_text(first), "the cause in .ctl/errors")
+                refusal.times = 0
+                wait_for(lambda: os.path.exists(first / "space/small"), "the files, when the cloud is back")
+                check_files(first, files)
+                save(cluster.writer(), files, "new")
+                wait_same(cluster.members)
+                for member in cluster.members:
+                    wait_for(lambda: os.path.exists(member / "new") and read(member / "new") == files["new"], "the new file")
 
 
 @test
