@@ -130,7 +130,7 @@ static void *flusher_main(void *arg)
 		flush_all(e);
 		if (pool_bytes(e->pool) > (uint64_t)POOL_CHUNKS_MAX * POOL_CHUNK_SIZE * 3 / 4)
 			shrink_idle(e);
-		roots_try_dangling(e);
+		engine_root_try_dangling(e);
 		(void)pthread_mutex_lock(&e->background_lock);
 	}
 	(void)pthread_mutex_unlock(&e->background_lock);

@@ -486,9 +486,7 @@ MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, 
  * without a byte: no publisher waits for that.
  */
 void roots_await_publisher(struct engine *e);
-/* Publishes the dangling root if its bytes are here. */
-void roots_try_dangling(struct engine *e);
-/* The same at a clean close, after which nobody holds it. */
+/* As engine_root_try_dangling(), at a clean close, after which nobody holds it. */
 void roots_end(struct engine *e);
 /* After a refused root: its record must not be found by the next open. The flusher does what the disk had no room for. */
 void roots_leave_refused(struct engine *e);

@@ -493,6 +493,8 @@ PROTOFS_API MUST_CHECK int engine_root_publish_for(struct engine *e, uint64_t ex
 PROTOFS_API MUST_CHECK int engine_root_current(struct engine *e, struct engine_root *ret);
 /* The root that waits for its atom. -ENOENT there is none. */
 PROTOFS_API MUST_CHECK int engine_root_dangling(struct engine *e, struct engine_root *ret);
+/* Publishes the dangling root now, if its atom is there. Otherwise a thread of the engine does that soon. A failure is reported. */
+PROTOFS_API void engine_root_try_dangling(struct engine *e);
 /*
  * Call this when no process is left that could write the atom at POINTER. The dangling root is dropped and reported, or
  * published if its atom is there after all. If another root is dangling by now, nothing happens.

@@ -442,7 +442,7 @@ int roots_put_back(struct engine *e, const struct engine_root *root, struct rete
 	return r < 0 ? r : !r;
 }
 
-void roots_try_dangling(struct engine *e)
+void engine_root_try_dangling(struct engine *e)
 {
 	if (!atomic_load(&e->has_dangling) || atomic_load(&e->read_only))
 		return;

@@ -176,7 +176,7 @@ extern const struct view view_space_draft;
 /* The engine holds the root at POINTER, which CALL has published. HIDDEN: its segment is not there either. */
 void space_held_begin(struct call *call, const struct engine_pointer *pointer, bool hidden);
 /* Somebody closes SEGMENT, to which he could write; and: he was the last. */
-void space_held_closing(struct space *space, const struct uuid *segment);
+void space_held_closing(struct call *call, const struct uuid *segment);
 void space_held_closed(struct space *space, const struct uuid *segment);
 /* The root that is held, if space_root is to show it; -ENOENT. May call_block(). */
 MUST_CHECK int space_held_root(struct call *call, struct engine_root *ret);

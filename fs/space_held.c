@@ -5,7 +5,8 @@
  *   HELD_SHOWN   ProtoDB publishes that way, and its process reads the root back: space_root shows it
  *   HELD_HIDDEN  its segment was not there either: a database is being copied in, the root first. space_root shows
  *                the root before it until all of its bytes are here, but to the tool that copies, which may set the
- *                times of its copy by name. It waits as long as the mount lasts
+ *                times of its copy by name. It waits as long as the mount lasts, and is published at the latest when
+ *                the copy of its segment is closed
  *   HELD_LEFT    it was shown, and the last one who had its segment open to write has closed it since. It is
  *                dropped, or published if its bytes are there after all
  *
@@ -81,12 +82,20 @@ void space_held_begin(struct call *call, const struct engine_pointer *pointer, b
 	pthread_mutex_unlock(&space->lock);
 }
 
-void space_held_closing(struct space *space, const struct uuid *segment)
+void space_held_closing(struct call *call, const struct uuid *segment)
 {
+	struct space *space = space_of(call);
+
 	pthread_mutex_lock(&space->lock);
-	if (uuid_equal(&space->held.pointer.segment, segment))
-		space->held.closing = true;
+	const bool is_its = uuid_equal(&space->held.pointer.segment, segment);
+	const bool hidden = is_its && space->held.state == HELD_HIDDEN;
+	space->held.closing |= is_its;
 	pthread_mutex_unlock(&space->lock);
+	/* A program that starts when the copy has ended would find no database otherwise, and might begin a new one. */
+	if (hidden && space_holds_root(call)) {
+		call_leave(call);
+		engine_root_try_dangling(space->engine);
+	}
 }
 
 void space_held_closed(struct space *space, const struct uuid *segment)

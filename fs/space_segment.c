@@ -324,7 +324,7 @@ static int segment_flush(struct call *call, uint64_t handle)
 	const struct engine_segment *segment = call_segment(call);
 	const struct rewrite *rewrite = rewrite_of(handle);
 	if (segment && handle != HANDLE_READER)
-		space_held_closing(space_of(call), engine_segment_uuid(segment));
+		space_held_closing(call, engine_segment_uuid(segment));
 	/* A shell closes one descriptor of the file before its command writes to another one. */
 	if (rewrite && atomic_load(&rewrite->written) == 0)
 		return -EPERM;

@@ -177,9 +177,9 @@ def a_root_that_is_copied_in_waits_for_its_segment():
         append(mnt / f"space/{segment}", frame(b"1")[:5])
         append(mnt / f"space/{segment}", frame(b"1")[5:])
         check_eq(shown(), first, "space_root before the frame is there")
-        append(mnt / f"space/{segment}", frame(b"2"))
-        wait_for(lambda: shown() == copied, "the root that was copied in", 60)
-        check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current")
+        append(mnt / f"space/{segment}", frame(b"2"), sync=False)
+        check_eq(json.loads(read(mnt / "roots/current"))["seq"], 2, "roots/current, when the copy is closed")
+        check_eq(shown(), copied, "space_root then")
 
 
 @test
@@ -254,7 +254,7 @@ def check_copied(mnt, old, name, tool):
     space = mnt / "space"
     shell(f"set -o pipefail; {tool.format(old, space)}")
     want = pdb.walk(old)
-    wait_for(lambda: pdb.Space(space).read_root() == tuple(want[0][2]), f"the root, copied by {name}", 60)
+    check_eq(pdb.Space(space).read_root(), tuple(want[0][2]), f"the root, copied by {name}")
     check_eq(pdb.walk(space), want, f"what {name} has copied")
     for file in os.listdir(old):
         check_eq(read(f"{space}/{file}"), read(f"{old}/{file}"), f"{file}, copied by {name}")
