@@ -207,6 +207,7 @@ static int begin_writing(struct self *self, struct reterr *err)
 					       .term = status.term,
 					       .alone = status.count == 1,
 					       .majority = cluster_keeper(self->cluster)};
+	serve_keep_events(); /* the uploader may fail before there is a .ctl/errors */
 	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
 					options->take_over || options->take_back, serve_report,
 					err);

@@ -204,10 +204,13 @@ static int open_engine(const struct serve *serve, struct store *store, struct re
 	const struct options *options = serve->options;
 	const struct engine_options engine_options = serve_engine_options(serve);
 
-	int r = store_open_with_cloud(store, serve->store, &options->settings,
-				      options->take_back ? STORE_CLOUD_TAKE_BACK
-							 : STORE_CLOUD_UPLOAD,
+	int r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
 				      &engine_options, err);
+	if (r == 0 && store->cloud) {
+		serve_keep_events(); /* the uploader may fail before there is a .ctl/errors */
+		r = store_cloud_start(store->cloud, store->engine, engine_options.take_over,
+				      options->take_back, err);
+	}
 	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
 		r = settings_remember(serve->store, &options->settings, err);
 	return r;
@@ -534,6 +537,7 @@ int serve_run(struct serve *serve)
 		return r;
 	r = serve_open(serve, open_once, &store, &err);
 	if (r < 0) {
+		serve_end(serve);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}

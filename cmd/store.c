@@ -277,9 +277,8 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 		r = cloud_witness_learn(store->engine, store->cloud, err);
 	if (r == 0 && with.witnesses)
 		r = cloud_witness_restore(store->engine, err);
-	if (r == 0 && use >= STORE_CLOUD_UPLOAD)
-		r = store_cloud_start(store->cloud, store->engine, options->take_over,
-				      use == STORE_CLOUD_TAKE_BACK, err);
+	if (r == 0 && use == STORE_CLOUD_UPLOAD)
+		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
 	return r;
 }
 

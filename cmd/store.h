@@ -75,11 +75,10 @@ MUST_CHECK int store_open(struct store *store, const struct engine_options *opti
  * that are not on this disk are read from there. OPTIONS must be set; its reader is set here.
  */
 enum store_cloud_use {
-	STORE_CLOUD_READ,      /* connected by the first read that needs it */
-	STORE_CLOUD_LOOK,      /* connected at once: what is wrong with it is an error here */
-	STORE_CLOUD_FETCH,     /* and all that is read stays in the cache, if that has room */
-	STORE_CLOUD_UPLOAD,    /* and what it lacks is uploaded, unless the store is read-only */
-	STORE_CLOUD_TAKE_BACK, /* and from whoever has taken over there since */
+	STORE_CLOUD_READ,   /* connected by the first read that needs it */
+	STORE_CLOUD_LOOK,   /* connected at once: what is wrong with it is an error here */
+	STORE_CLOUD_FETCH,  /* and all that is read stays in the cache, if that has room */
+	STORE_CLOUD_UPLOAD, /* and what it lacks is uploaded, unless the store is read-only */
 };
 MUST_CHECK int store_open_with_cloud(struct store *store, const char *path,
 				     const struct settings *settings, enum store_cloud_use use,

@@ -622,9 +622,8 @@ def what_the_disk_has_damaged_is_read_from_the_cloud_and_mended_from_there():
             flip(part, offset)
         mnt.start()
         check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
-        # Pages are read at the same time, and only the first one that is damaged is told. The uploader may find it before there
-        # is a mount, and so a .ctl/errors.
-        wait_for(lambda: "they were read from the cloud" in mnt.daemon.output(), "the line in the log")
+        # Pages are read at the same time, and only the first one that is damaged is told.
+        wait_for(lambda: "they were read from the cloud" in read_text(mnt / ".ctl/errors"), ".ctl/errors")
         check_in(pointer.segment, protofs("scrub", mnt, ok=1).err, "what scrub says of the disk")
         mnt.umount()
         store.fsck("--deep", ok=1)
