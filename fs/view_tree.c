@@ -788,7 +788,8 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 		return 0;
 	return reterr_set(
 		err, -EIO,
-		"no file can be read, since the cloud has not given their names. The mount asks again by itself; .ctl/errors has the cause");
+		"no file can be read, since the cloud has not given their names. %s.ctl/errors has the cause",
+		fs->options.cloud ? "The mount asks again by itself; " : "");
 }
 
 int view_tree_follow(struct fs *fs, struct reterr *err)

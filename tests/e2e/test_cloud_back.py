@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """A store is mounted while the cloud that has the names of its files is away. Nothing looks deleted, and the mount goes on by itself."""
+import itertools
 import shutil
 
 from cloud_lib import *
@@ -141,6 +142,34 @@ def programs_that_keep_trying_get_their_files_and_can_write():
         mnt.start()
         check_eq([read(mnt / f"new{n}") for n in range(3)], [b"0\n", b"1\n", b"2\n"], "what was synced since")
         check_eq({name: read(mnt / name) for name in FILES}, FILES, "the old files")
+
+
+@test
+def the_cloud_goes_away_after_each_request_of_a_mount():
+    """The names are in a run and in the log behind it. What was read of them must not pass for all of them."""
+    files = {f"{n}": random_bytes(BLOCK // 2) for n in range(12)}
+    with faulty() as (server, store):
+        with store.mount() as mnt:
+            for name, data in files.items():
+                write(mnt / name, data, sync=True)
+                if name == "5":
+                    write(mnt / ".ctl/sweep", b"1")
+            flush(mnt)
+        for answered in itertools.count():
+            with store.clone() as clone:
+                refusal = server.fault("status", status=403, method="GET", key="*wal/*", skip=answered, times=None)
+                with clone.mount() as mnt:
+                    was_whole = "no file can be read" not in errors_text(mnt)
+                    if not was_whole:
+                        check_errno(errno.EIO, f"a listing after {answered} answers", os.listdir, mnt / "")
+                    refusal.times = 0
+                    if not was_whole:
+                        wait_until_back(mnt)
+                    check_eq(sorted(os.listdir(mnt / "")), sorted(files), f"the names after {answered} answers")
+                    check_eq({name: read(mnt / name) for name in files}, files, f"the files after {answered} answers")
+            if was_whole:
+                break
+        check(answered > 3, f"a mount needs only {answered} requests")
 
 
 @test
