@@ -16,9 +16,9 @@ function(protofs_include_root name directory var)
 	set(${var} "${root}" PARENT_SCOPE)
 endfunction()
 
-# protofs_sources(<programs> <others>): the *.c of the current directory, those with a main() apart.
+# protofs_sources(<programs> <others>): the *.c below the current directory, those with a main() apart.
 function(protofs_sources programs_var others_var)
-	file(GLOB sources CONFIGURE_DEPENDS *.c)
+	file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c)
 	set(programs)
 	set(others)
 	foreach(source IN LISTS sources)
@@ -34,7 +34,7 @@ function(protofs_sources programs_var others_var)
 endfunction()
 
 # protofs_module(<name> [MODULES m...] [LIBRARIES l...])
-# Adds protofs_<name> from the *.c of the current directory that have no main(). MODULES are the modules whose
+# Adds protofs_<name> from the *.c below the current directory that have no main(). MODULES are the modules whose
 # headers it may include, LIBRARIES are foreign. Its objects are protofs_<name>_objects.
 # A module without sources becomes an INTERFACE library.
 function(protofs_module name)

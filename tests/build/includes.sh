@@ -27,9 +27,8 @@ complain() {
 }
 
 # every #include as "file:line:name"
-includes=$(grep -HnoE '^[[:space:]]*#[[:space:]]*include[[:space:]]*[<"][^>"]+' \
-	include/*/*.h {base,engine,cloud,cluster,tree,fs,cmd,bench}/*.[ch] \
-	tests/*/*.[ch] tests/unit/*/*.[ch] 2>/dev/null |
+includes=$(grep -rHnoE '^[[:space:]]*#[[:space:]]*include[[:space:]]*[<"][^>"]+' \
+	--include='*.[ch]' --exclude-dir=build |
 	sed -E 's/:[[:space:]]*#[[:space:]]*include[[:space:]]*[<"]/:/' || true)
 [[ -n $includes ]] || complain "no #include found under $1"
 
