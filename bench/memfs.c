@@ -23,7 +23,7 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "fs/wire.h"
+#include "fs/fuse/protocol.h"
 
 enum { REQUEST_SIZE_MAX = 1 << 20, KEPT_MAX = 16 << 20, BLOCK = 4096, DAY_S = 86400 };
 

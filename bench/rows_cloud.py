@@ -15,7 +15,7 @@ import mounts
 import report
 from mounts import BenchError
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "tests" / "e2e"))
+sys.path.append(str(Path(__file__).resolve().parent.parent / "tests" / "e2e" / "lib"))
 import s3_servers  # noqa: E402
 from s3_fault_server import FaultServer  # noqa: E402
 

@@ -20,10 +20,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cloud/block_list.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
-#include "cloud/manifest_chain.h"
-#include "cloud/upload_source.h"
+#include "cloud/manifest/chain.h"
+#include "cloud/upload/source.h"
 
 enum {
 	MISSING_TOLD_MAX = 100,        /* blocks of one gap that are told one by one */

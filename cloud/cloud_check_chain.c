@@ -7,10 +7,10 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "cloud/block_key.h"
+#include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
-#include "cloud/manifest_chain.h"
-#include "cloud/upload_source.h"
+#include "cloud/manifest/chain.h"
+#include "cloud/upload/source.h"
 
 static int find_newest(struct block_store *place, struct reterr *err, uint64_t *ret)
 {

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/cond.h"
+#include "cluster/consensus/state.h"
 #include "cluster/running.h"
-#include "cluster/state.h"
 
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
 {

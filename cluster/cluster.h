@@ -21,8 +21,8 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "base/slice.h"
-#include "cluster/identity.h"
-#include "cluster/list.h"
+#include "cluster/consensus/config.h"
+#include "cluster/transport/identity.h"
 
 struct cluster;
 

@@ -21,9 +21,9 @@
 #include "base/clock.h"
 #include "base/sleeper.h"
 #include "cluster/cluster.h"
-#include "cluster/core.h"
+#include "cluster/consensus/core.h"
+#include "cluster/consensus/handlers.h"
 #include "cluster/link.h"
-#include "cluster/talk.h"
 
 /* Connections. The real ones go over TLS; tests have some in memory. */
 struct net {

@@ -1,8 +1,5 @@
-# The program: the only place that wires modules together. All but its main() is a module like the
-# others, so that it can be tested like them.
-protofs_module(cmd
-	MODULES fs cloud cluster engine base
-	LIBRARIES PkgConfig::FUSE3 PkgConfig::INIH PkgConfig::YAJL PkgConfig::MICROHTTPD)
+# The subcommands. Everything but main() is a library, so that tests can link it.
+protofs_module(cmd MODULES admin daemon)
 
 # liburing has no function that tells.
 set_source_files_properties(version.c PROPERTIES

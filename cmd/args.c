@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cmd/log.h"
-#include "cmd/option_table.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/config/option_table.h"
 
 static error_t parse_common(int key, char *arg, struct argp_state *state)
 {

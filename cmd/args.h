@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "cmd/value.h"
+#include "store/config/value.h"
 
 /*
  * Parses ARGV into INPUT. Returns only if the arguments are right: --help has exited with 0, wrong

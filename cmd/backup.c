@@ -13,20 +13,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/target/cloud_unreachable.h"
+#include "admin/target/segments.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
 #include "cmd/args.h"
-#include "cmd/backup_dir.h"
-#include "cmd/cloud_away.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/progress.h"
-#include "cmd/segments.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/backup_dir.h"
+#include "store/store.h"
 
 enum {
 	LISTINGS_MAX = 10,

@@ -15,13 +15,13 @@
 
 #include "base/fd.h"
 #include "cmd/args.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/progress.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
 #include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/store.h"
 
 enum {
 	WRITE_SIZE = 4096, /* of a frame, too: header and payload */

@@ -2,12 +2,12 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "admin/target/target.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "store/store.h"
 
 struct cat {
 	const char *slots[2]; /* WHERE POINTER */

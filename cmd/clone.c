@@ -10,24 +10,24 @@
 
 #include <protofs/block_store.h>
 
+#include "admin/backup/restore_from.h"
+#include "base/utc.h"
 #include "cloud/cloud.h"
 #include "cmd/args.h"
-#include "cmd/clone_fetch.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/new_place.h"
-#include "cmd/restore_from.h"
-#include "cmd/settings.h"
 #include "cmd/settings_args.h"
-#include "cmd/store.h"
-#include "cmd/store_cloud.h"
-#include "cmd/store_segments.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
 #include "engine/engine.h"
-#include "fs/cloud_status.h"
 #include "fs/fs.h"
-#include "fs/utc.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "status/cloud.h"
+#include "store/clone_fetch.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/destination.h"
+#include "store/segments.h"
+#include "store/store.h"
 
 enum { OPTION_FULL = 256, OPTION_TAKE_OVER };
 

@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/address.h"
-#include "cluster/control_ask.h"
+#include "cluster/admin/control_client.h"
+#include "cluster/transport/address.h"
 #include "cmd/args.h"
 #include "cmd/cluster_action.h"
-#include "cmd/log.h"
+#include "process/log.h"
 
 /* ---- invite ----------------------------------------------------------------------------------- */
 

@@ -6,7 +6,7 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
 
 verb_fn cluster_create;
 verb_fn cluster_join;

@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "admin/target/target.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
 
 #define BLANKS " \t\r\n"
 

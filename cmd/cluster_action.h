@@ -4,8 +4,8 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
-#include "cluster/identity.h"
-#include "cluster/invite.h"
+#include "cluster/admin/join_token.h"
+#include "cluster/transport/identity.h"
 
 enum { CLUSTER_WORD_SIZE = 2 * INVITE_WORD_SIZE }; /* with the spaces that people paste along */
 

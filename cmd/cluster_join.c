@@ -7,21 +7,21 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/target/target.h"
 #include "base/buf.h"
-#include "cluster/address.h"
-#include "cluster/membership.h"
+#include "cluster/admin/membership.h"
+#include "cluster/transport/address.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/mountinfo.h"
-#include "cmd/new_place.h"
-#include "cmd/settings.h"
-#include "cmd/spawn.h"
-#include "cmd/store.h"
-#include "cmd/where.h"
 #include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/spawn.h"
+#include "store/config/settings.h"
+#include "store/destination.h"
+#include "store/store.h"
 
 enum { OPTION_LEAVE = 256 };
 

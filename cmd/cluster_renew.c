@@ -5,13 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/membership.h"
+#include "admin/target/target.h"
+#include "cluster/admin/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
-#include "cmd/store.h"
-#include "cmd/where.h"
+#include "store/store.h"
 
 enum { OPTION_NEW_AUTHORITY = 256 };
 

@@ -5,14 +5,14 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "cluster/membership.h"
+#include "cluster/admin/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
-#include "cmd/log.h"
-#include "cmd/text.h"
-#include "fs/json_writer.h"
+#include "codec/json_writer.h"
+#include "codec/text.h"
+#include "process/log.h"
 
 enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120, VOTERS_TO_LOSE_ONE = 3 };
 

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/buf.h"
-#include "cluster/control_ask.h"
+#include "cluster/admin/control_client.h"
 
 enum { KNOCK_MS = 2000 };
 

@@ -7,8 +7,8 @@
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
-#include "cmd/log.h"
-#include "cmd/progress.h"
+#include "process/log.h"
+#include "process/progress.h"
 
 enum { POLL_MS = 200, SILENT_MS = 5000 };
 

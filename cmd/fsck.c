@@ -8,18 +8,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cluster/identity.h"
+#include "admin/check/cloud.h"
+#include "admin/check/session.h"
+#include "cluster/transport/identity.h"
 #include "cmd/args.h"
-#include "cmd/cloud_fsck.h"
-#include "cmd/fsck_session.h"
-#include "cmd/log.h"
-#include "cmd/member.h"
-#include "cmd/mountinfo.h"
-#include "cmd/settings.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "daemon/member.h"
 #include "engine/engine.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/config/settings.h"
+#include "store/store.h"
 
 struct fsck {
 	struct fsck_session_options options;

@@ -3,13 +3,13 @@
 #include <string.h>
 
 #include "cmd/args.h"
-#include "cmd/cloud_url.h"
-#include "cmd/log.h"
-#include "cmd/settings.h"
 #include "cmd/settings_args.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
 #include "engine/engine.h"
+#include "process/log.h"
+#include "store/config/cloud_url.h"
+#include "store/config/settings.h"
+#include "store/store.h"
 
 struct init {
 	const char *store;

@@ -2,13 +2,13 @@
 #include <errno.h>
 #include <string.h>
 
+#include "admin/target/target.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
 #include "cmd/ls_cloud.h"
 #include "cmd/print.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
 
 enum listed { LIST_SEGMENTS, LIST_ATOMS, LIST_ROOTS, LIST_CLOUD };
 

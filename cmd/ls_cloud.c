@@ -10,15 +10,15 @@
 
 #include <protofs/block_store.h>
 
-#include "cloud/block_cache_file.h"
-#include "cmd/log.h"
+#include "admin/target/target.h"
+#include "base/utc.h"
+#include "cloud/read/block_cache_file.h"
 #include "cmd/print.h"
-#include "cmd/settings.h"
-#include "cmd/store.h"
-#include "cmd/store_cloud.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
-#include "fs/utc.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/store.h"
 
 struct listing {
 	struct print *print;

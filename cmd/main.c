@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "base/attr.h"
-#include "cmd/inherited.h"
-#include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "process/inherited.h"
+#include "process/log.h"
+#include "store/store.h"
 
 struct verb {
 	const char *name;

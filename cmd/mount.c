@@ -4,18 +4,18 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "cluster/identity.h"
+#include "cluster/transport/identity.h"
 #include "cmd/args.h"
-#include "cmd/daemon.h"
-#include "cmd/hidden.h"
-#include "cmd/log.h"
-#include "cmd/member.h"
-#include "cmd/mountinfo.h"
-#include "cmd/options.h"
-#include "cmd/remount.h"
-#include "cmd/serve.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "daemon/daemon.h"
+#include "daemon/hidden.h"
+#include "daemon/member.h"
+#include "daemon/remount.h"
+#include "daemon/serve.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/config/options.h"
+#include "store/store.h"
 
 struct mount {
 	const char *slots[2]; /* STORE and MNT as they were given */

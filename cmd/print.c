@@ -3,13 +3,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "admin/target/target.h"
 #include "base/buf.h"
-#include "cmd/text.h"
-#include "cmd/where.h"
+#include "base/utc.h"
+#include "codec/json_writer.h"
+#include "codec/root_text.h"
+#include "codec/text.h"
 #include "engine/engine.h"
-#include "fs/json_writer.h"
-#include "fs/root_text.h"
-#include "fs/utc.h"
 
 enum { MEMBER_SIZE_MAX = 64 << 10 };
 

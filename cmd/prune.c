@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "admin/target/target.h"
 #include "base/clock.h"
 #include "base/digits.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
 
 struct prune {
 	const char *where;

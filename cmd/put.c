@@ -5,14 +5,14 @@
 #include <string.h>
 #include <strings.h>
 
+#include "admin/target/input.h"
+#include "admin/target/target.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
-#include "cmd/progress.h"
-#include "cmd/source.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/store.h"
 
 enum { BATCH_MAX = 1024 }; /* atoms that one commit makes durable, and whose pointers wait for it */
 

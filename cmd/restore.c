@@ -9,17 +9,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/backup/restore_from.h"
 #include "cmd/args.h"
-#include "cmd/backup_dir.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/new_place.h"
-#include "cmd/progress.h"
-#include "cmd/restore_from.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
 #include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/backup_dir.h"
+#include "store/destination.h"
+#include "store/store.h"
 
 struct restore {
 	const char *slots[2]; /* DIR STORE */

@@ -3,14 +3,14 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "admin/target/target.h"
 #include "base/digits.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
 #include "cmd/print.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "process/log.h"
+#include "store/store.h"
 
 enum action { ACTION_NONE, ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
 

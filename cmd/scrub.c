@@ -8,20 +8,20 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/check/cloud.h"
+#include "admin/target/cloud_unreachable.h"
+#include "admin/target/segments.h"
 #include "base/hash.h"
 #include "base/slice.h"
-#include "cluster/identity.h"
+#include "cluster/transport/identity.h"
 #include "cmd/args.h"
-#include "cmd/cloud_away.h"
-#include "cmd/cloud_fsck.h"
-#include "cmd/io.h"
-#include "cmd/log.h"
-#include "cmd/member.h"
-#include "cmd/progress.h"
-#include "cmd/segments.h"
-#include "cmd/store.h"
-#include "cmd/text.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "codec/text.h"
+#include "daemon/member.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/store.h"
 
 enum { OPTION_QUICK = 256 };
 

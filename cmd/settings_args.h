@@ -4,7 +4,7 @@
 
 #include <argp.h>
 
-#include "cmd/settings.h"
+#include "store/config/settings.h"
 
 /*
  * For the parser of args_flags() with option_table_cloud(): 0, or ARGP_ERR_UNKNOWN if KEY is none of these.

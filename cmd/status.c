@@ -4,13 +4,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "cmd/args.h"
-#include "cmd/log.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
-#include "cmd/where.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "store/store.h"
 
 enum { TEXT_MAX = 1 << 20, INTERVAL_MS = 1000 };
 

@@ -6,14 +6,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/target/flush.h"
 #include "base/clock.h"
 #include "cmd/args.h"
-#include "cmd/flush.h"
-#include "cmd/holder.h"
-#include "cmd/log.h"
-#include "cmd/mountinfo.h"
-#include "cmd/store.h"
-#include "cmd/verb.h"
+#include "cmd/subcommand.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "store/lock_owner.h"
+#include "store/store.h"
 
 enum {
 	OPTION_FLUSH = 256,

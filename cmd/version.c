@@ -3,8 +3,8 @@
 #include <sys/utsname.h>
 
 #include "cmd/args.h"
-#include "cmd/verb.h"
-#include "fs/version.h"
+#include "cmd/subcommand.h"
+#include "fs/fuse/version.h"
 
 static error_t parse_version(int key, char *arg, struct argp_state *state)
 {

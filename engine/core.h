@@ -13,18 +13,18 @@
 #include <stdatomic.h>
 
 #include "base/invariant.h"
-#include "engine/catalogue.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/journal.h"
-#include "engine/page_cache.h"
-#include "engine/part_format.h"
-#include "engine/pool.h"
-#include "engine/root_log.h"
-#include "engine/sealed.h"
+#include "engine/meta/catalogue.h"
+#include "engine/meta/journal.h"
+#include "engine/meta/superblock.h"
+#include "engine/part/format.h"
+#include "engine/part/page_cache.h"
+#include "engine/part/pool.h"
+#include "engine/part/sealed.h"
+#include "engine/part/wal.h"
+#include "engine/rootlog/root_log.h"
 #include "engine/segment_state.h"
-#include "engine/superblock.h"
-#include "engine/wal.h"
 
 enum {
 	SEGMENT_NUMBER_MAX = (1 << 25) - 1,

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "engine/core.h"
-#include "engine/part_list.h"
+#include "engine/part/list.h"
 
 #define FLUSH_INTERVAL_MS_DEFAULT ((uint64_t)1000)
 #define SEGMENT_SIZE_DEFAULT ((uint64_t)1 << 30)

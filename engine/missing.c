@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "engine/core.h"
-#include "engine/part_list.h"
+#include "engine/part/list.h"
 
 enum { LOOK_MAX = 64 }; /* segments, beside the root's: each costs a disk some seeks */
 

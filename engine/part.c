@@ -5,7 +5,7 @@
 
 #include "base/array.h"
 #include "engine/core.h"
-#include "engine/part_list.h"
+#include "engine/part/list.h"
 
 int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret)
 {

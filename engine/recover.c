@@ -17,8 +17,8 @@
 
 #include "base/mutation.h"
 #include "engine/core.h"
-#include "engine/part_list.h"
-#include "engine/part_scan.h"
+#include "engine/part/list.h"
+#include "engine/part/scan.h"
 
 /* ---- One segment ---------------------------------------------------------------------------- */
 

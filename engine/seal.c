@@ -13,7 +13,7 @@
  * All that goes into the table was verified against the part's own entries as they lie on the disk, or comes from the memory from
  * which the part was written.
  */
-#include "engine/sealed.h"
+#include "engine/part/sealed.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -24,7 +24,7 @@
 #include "base/invariant.h"
 #include "base/mutation.h"
 #include "base/slice.h"
-#include "engine/part_scan.h"
+#include "engine/part/scan.h"
 
 enum { INDEX_WRITE_SIZE = 64 << 10, LEB128_MAX = 6 };
 

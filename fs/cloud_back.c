@@ -9,9 +9,9 @@
 #include <stdlib.h>
 
 #include "base/sleeper.h"
-#include "fs/core.h"
-#include "fs/space.h"
-#include "fs/view_tree.h"
+#include "fs/core/core.h"
+#include "fs/posix/view_tree.h"
+#include "fs/space/space.h"
 #include "tree/tree.h"
 
 /* The pause doubles. A cloud that refuses for days is asked, and paid, four times a minute. */

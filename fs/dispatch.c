@@ -7,13 +7,13 @@
 #include <time.h>
 
 #include "engine/engine.h"
-#include "fs/change.h"
-#include "fs/crew.h"
+#include "fs/core/change.h"
+#include "fs/core/open_table.h"
+#include "fs/core/reply.h"
+#include "fs/core/xattr.h"
 #include "fs/fence.h"
-#include "fs/opens.h"
-#include "fs/reply.h"
-#include "fs/view_tree.h"
-#include "fs/xattr.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_tree.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
 

@@ -2,7 +2,7 @@
 #ifndef PROTOFS_FS_DISPATCH_H
 #define PROTOFS_FS_DISPATCH_H
 
-#include "fs/core.h"
+#include "fs/core/core.h"
 
 /*
  * Begins a call for node ID and finds its view. False: there is no such node; the request has been

@@ -2,12 +2,12 @@
 #include <errno.h>
 #include <string.h>
 
-#include "fs/crew.h"
+#include "fs/core/listing.h"
+#include "fs/core/open_table.h"
+#include "fs/core/reply.h"
 #include "fs/dispatch.h"
-#include "fs/listing.h"
-#include "fs/opens.h"
-#include "fs/reply.h"
-#include "fs/view_tree.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_tree.h"
 
 /* The directory that the directory of CALL is in; 0: nobody finds it by a listing. */
 static uint64_t parent_of(struct call *call)

@@ -4,11 +4,11 @@
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/crew.h"
+#include "fs/core/flock.h"
+#include "fs/core/open_table.h"
+#include "fs/core/reply.h"
 #include "fs/dispatch.h"
-#include "fs/flock.h"
-#include "fs/opens.h"
-#include "fs/reply.h"
+#include "fs/fuse/worker_pool.h"
 
 void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "fs/core.h"
-#include "fs/process.h"
+#include "fs/core/core.h"
+#include "fs/fuse/process.h"
 
 int fence_check_options(const struct fs_options *options, struct reterr *err)
 {

@@ -7,7 +7,7 @@
 #ifndef PROTOFS_FS_FENCE_H
 #define PROTOFS_FS_FENCE_H
 
-#include "fs/view.h"
+#include "fs/core/view.h"
 
 /* -EPERM: OPTIONS ask for the fence, and this process may not look at the working directories of its callers. */
 MUST_CHECK int fence_check_options(const struct fs_options *options, struct reterr *err);

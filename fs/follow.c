@@ -7,8 +7,8 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
-#include "fs/core.h"
-#include "fs/view_tree.h"
+#include "fs/core/core.h"
+#include "fs/posix/view_tree.h"
 
 enum { RETRY_MS = 1000, PAUSE_MIN_MS = 3 };
 

@@ -9,15 +9,15 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 #include "engine/engine.h"
-#include "fs/atime.h"
-#include "fs/core.h"
-#include "fs/crew.h"
-#include "fs/errors.h"
+#include "fs/core/atime.h"
+#include "fs/core/core.h"
+#include "fs/core/errors.h"
+#include "fs/core/flock.h"
+#include "fs/core/open_table.h"
+#include "fs/core/text.h"
 #include "fs/fence.h"
-#include "fs/flock.h"
 #include "fs/follow.h"
-#include "fs/opens.h"
-#include "fs/text.h"
+#include "fs/fuse/worker_pool.h"
 
 #define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
 

@@ -174,7 +174,7 @@ int fs_unmount(struct fs *fs, struct reterr *err);
  */
 void fs_suspend(struct fs *fs);
 /*
- * Goes on with E, in the role that OPTIONS say; what they say of the mount is as before. Files stay open as fs/opens.h says. The
+ * Goes on with E, in the role that OPTIONS say; what they say of the mount is as before. Files stay open as fs/core/open_table.h says. The
  * errors of fs_new, after which it is still suspended.
  */
 MUST_CHECK int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,

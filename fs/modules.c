@@ -1,5 +1,5 @@
 /* Which modules a mount has. The order is that of their start; they stop in reverse. */
-#include "fs/core.h"
+#include "fs/core/core.h"
 
 const struct module *const fs_modules[FS_MODULES] = {
 	[FS_MODULE_TREE] = &module_tree,

@@ -11,8 +11,8 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "fs/core.h"
-#include "fs/crew.h"
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
 
 enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 

@@ -11,7 +11,7 @@
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-set(modules base engine cloud cluster tree fs cmd)
+set(modules base engine cloud cluster tree codec status fs process store daemon admin cmd)
 set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
@@ -58,8 +58,8 @@ endif()
 # --- tests/unit ---
 # Calls that fail in turn, thousands of times, in one thread: ThreadSanitizer takes minutes for each and has nothing to
 # find. It leaves them out; all other builds run them. Whatever starts a thread does not belong here.
-set(one_thread cloud.uploader_crash cloud.uploader_members cloud.uploader_plan cloud.uploader_remove cloud.uploader_two engine.catalogue_faults
-	engine.root_log_faults fs.format_check tree.model)
+set(one_thread cloud.upload.uploader_crash cloud.upload.uploader_members cloud.upload.uploader_plan cloud.upload.uploader_remove cloud.upload.uploader_two engine.meta.catalogue_faults
+	engine.rootlog.faults codec.format_check tree.model)
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
 		unit/${module}/test_*.c)
@@ -138,7 +138,7 @@ function(protofs_script label name labels)
 	protofs_test(${label}.${name} LABELS ${labels}
 		COMMAND ${CMAKE_COMMAND} -E env PROTOFS=$<TARGET_FILE:protofs> TEST_TIMEOUT=${watchdog_s}
 			FAILFS=$<TARGET_FILE:failfs> S3_PROBE=$<TARGET_FILE:s3_probe>
-			PROTOFS_BUILD=${CMAKE_BINARY_DIR} ${ARGN})
+			PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}/e2e/lib PROTOFS_BUILD=${CMAKE_BINARY_DIR} ${ARGN})
 	if(name IN_LIST long)
 		set_tests_properties(${label}.${name} PROPERTIES COST 100)
 	endif()
@@ -171,10 +171,10 @@ function(protofs_scripts directory label)
 endfunction()
 
 if(TARGET protofs)
-	protofs_program(failfs e2e/failfs.c)	# a disk that fails on demand
+	protofs_program(failfs e2e/lib/failfs.c)	# a disk that fails on demand
 	target_link_libraries(failfs PRIVATE PkgConfig::FUSE3)
 	set_target_properties(failfs PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
-	protofs_program(s3_probe e2e/s3_probe.c)	# a block store in the hands of a script
+	protofs_program(s3_probe e2e/lib/s3_probe.c)	# a block store in the hands of a script
 	target_link_libraries(s3_probe PRIVATE protofs_cloud)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	protofs_scripts(e2e e2e)

@@ -20,7 +20,7 @@
 
 #include "base/mutation.h"
 #include "tree/core.h"
-#include "tree/run.h"
+#include "tree/lsm/run.h"
 
 /* One is due when so much is in memory, or would be replayed. */
 enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20 };

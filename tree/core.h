@@ -12,10 +12,10 @@
 
 #include "base/uuid.h"
 #include "engine/engine.h"
-#include "tree/head.h"
-#include "tree/inode.h"
-#include "tree/item.h"
-#include "tree/memtable.h"
+#include "tree/lsm/inode.h"
+#include "tree/lsm/item.h"
+#include "tree/lsm/log_header.h"
+#include "tree/lsm/memtable.h"
 #include "tree/tree.h"
 
 /* ---- Segments ------------------------------------------------------------------------------- */

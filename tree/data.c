@@ -10,7 +10,7 @@
 
 #include "base/invariant.h"
 #include "tree/file.h"
-#include "tree/head.h"
+#include "tree/lsm/log_header.h"
 
 enum {
 	EMBED_SIZE_MAX = 64 << 10,

@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "tree/core.h"
-#include "tree/run.h"
+#include "tree/lsm/run.h"
 
 enum {
 	VIEWS_TRIED_MAX = 8,  /* times that a checkpoint may remove a run from under a reader */

@@ -12,7 +12,7 @@
 
 #include "base/invariant.h"
 #include "tree/core.h"
-#include "tree/run.h"
+#include "tree/lsm/run.h"
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 

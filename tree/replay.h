@@ -3,7 +3,7 @@
 #define PROTOFS_TREE_REPLAY_H
 
 #include "tree/core.h"
-#include "tree/run.h"
+#include "tree/lsm/run.h"
 
 /* The newest Head of this store's log, or else of one that was copied in, in a segment before BELOW (NULL: any); 1. 0: none. */
 MUST_CHECK int head_newest(struct tree *tree, const struct uuid *below, struct head *ret,

@@ -5,8 +5,8 @@
 #include "base/invariant.h"
 #include "base/mutation.h"
 #include "tree/core.h"
-#include "tree/run.h"
-#include "tree/run_format.h"
+#include "tree/lsm/run.h"
+#include "tree/lsm/run_format.h"
 
 int run_write_start(struct run_writer *writer, struct tree *tree)
 {

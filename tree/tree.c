@@ -7,7 +7,7 @@
 
 #include "base/mutation.h"
 #include "tree/file.h"
-#include "tree/run.h"
+#include "tree/lsm/run.h"
 
 void tree_report(struct tree *tree, const struct reterr *event)
 {

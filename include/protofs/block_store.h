@@ -7,7 +7,7 @@
  * one below them.
  *
  * Keys, below whatever prefix the implementation was opened with, are exactly these
- * (cloud/block_key.h):
+ * (cloud/backend/block_key.h):
  *   wal/<uuid>/<position>              a block: position of its first byte, 20 digits
  *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) behind position, 10 digits each
  *   roots/<n>                          a manifest: its number, 20 digits

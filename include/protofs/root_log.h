@@ -2,7 +2,7 @@
  * The newest root as all nodes of a cluster see it: read it, move it by compare-and-swap, wait for
  * it to move, and the lock that orders those who want to move it.
  *
- * Named apart from the engine's own log of roots on one disk (engine/root_log.h): this one holds
+ * Named apart from the engine's own log of roots on one disk (engine/rootlog/root_log.h): this one holds
  * the newest root only, and agreement is its whole purpose. Implementations: memory, a file
  * (cluster/), later etcd.
  *

@@ -37,7 +37,7 @@ esac
 # Each has its place, and nobody asks for another one than those of the table.
 cd "$source_dir"
 table=$(sed -n 's/^\tM(\([A-Z0-9_]*\),.*/\1/p' base/mutation.h | sort)
-used=$(grep -rhoE '\bMUTATE_[A-Z0-9_]+' engine cloud cluster tree fs cmd --include='*.c' --include='*.h' |
+used=$(grep -rhoE '\bMUTATE_[A-Z0-9_]+' engine cloud cluster tree fs store --include='*.c' --include='*.h' |
 	sed 's/^MUTATE_//' | sort -u)
 diff <(echo "$table") <(echo "$used") ||
 	{ echo "base/mutation.h and the places of the switches differ (<: without a place)"; exit 1; }

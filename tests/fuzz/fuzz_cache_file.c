@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cloud/block_cache_file.h"
-#include "cloud/block_key.h"
+#include "cloud/backend/block_key.h"
+#include "cloud/read/block_cache_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -11,7 +11,7 @@
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "base/le.h"
-#include "engine/catalogue_format.h"
+#include "engine/meta/catalogue_format.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

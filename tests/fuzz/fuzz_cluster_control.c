@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cluster/control_message.h"
+#include "cluster/admin/control_message.h"
 #include "cluster/request_message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

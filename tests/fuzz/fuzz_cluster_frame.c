@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cluster/message.h"
+#include "cluster/consensus/message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

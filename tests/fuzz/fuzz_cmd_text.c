@@ -9,13 +9,13 @@
 #include "base/buf.h"
 #include "base/digits.h"
 #include "base/invariant.h"
-#include "cmd/mountinfo.h"
-#include "cmd/options.h"
-#include "cmd/root_parse.h"
-#include "cmd/text.h"
-#include "cmd/value.h"
+#include "codec/root_parse.h"
+#include "codec/root_text.h"
+#include "codec/text.h"
 #include "engine/engine.h"
-#include "fs/root_text.h"
+#include "process/mountinfo.h"
+#include "store/config/options.h"
+#include "store/config/value.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

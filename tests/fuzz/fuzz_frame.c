@@ -6,8 +6,8 @@
 #include <stdint.h>
 
 #include "base/invariant.h"
-#include "engine/frame.h"
-#include "engine/part_format.h"
+#include "engine/part/format.h"
+#include "engine/part/frame.h"
 
 struct found {
 	uint64_t count, last, size;

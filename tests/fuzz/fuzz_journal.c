@@ -11,8 +11,8 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
-#include "engine/journal.h"
-#include "engine/journal_format.h"
+#include "engine/meta/journal.h"
+#include "engine/meta/journal_format.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cluster/list.h"
+#include "cluster/consensus/config.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,16 +7,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "base/uuid.h"
-#include "cloud/block_key.h"
-#include "engine/part_format.h"
-#include "engine/root_log_format.h"
-#include "fs/decimal.h"
-#include "fs/node.h"
-#include "fs/roots_pending.h"
-#include "fs/small_file.h"
+#include "cloud/backend/block_key.h"
+#include "engine/part/format.h"
+#include "engine/rootlog/format.h"
+#include "fs/core/node.h"
+#include "fs/roots/pending.h"
+#include "fs/space/small_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,10 +3,10 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "codec/atom_tree.h"
+#include "codec/format_check.h"
+#include "codec/render.h"
 #include "engine/engine.h"
-#include "fs/atom_tree.h"
-#include "fs/format_check.h"
-#include "fs/render.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

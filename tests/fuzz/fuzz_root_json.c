@@ -2,7 +2,7 @@
 #include <stdint.h>
 
 #include "base/invariant.h"
-#include "fs/root_json.h"
+#include "codec/root_json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,7 +12,7 @@
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "base/le.h"
-#include "engine/root_log_format.h"
+#include "engine/rootlog/format.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -7,8 +7,8 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "cloud/s3_endpoint.h"
-#include "cloud/sigv4.h"
+#include "cloud/s3/endpoint.h"
+#include "cloud/s3/sigv4.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

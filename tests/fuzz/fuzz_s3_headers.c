@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "cloud/s3_error.h"
+#include "cloud/s3/error.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

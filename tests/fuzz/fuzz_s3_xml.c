@@ -8,7 +8,7 @@
 
 #include "base/hash.h"
 #include "base/invariant.h"
-#include "cloud/s3_xml.h"
+#include "cloud/s3/xml.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -9,7 +9,7 @@
 
 #include "base/invariant.h"
 #include "engine/disk.h"
-#include "engine/sealed.h"
+#include "engine/part/sealed.h"
 
 enum { FRAMES = 32, ROUNDS_MAX = 10000 };
 

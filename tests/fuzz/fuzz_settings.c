@@ -4,7 +4,7 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "cmd/settings.h"
+#include "store/config/settings.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "fs/sum_file.h"
+#include "codec/checksum_file.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 
 #include "base/hash.h"
 #include "base/invariant.h"
-#include "engine/superblock.h"
+#include "engine/meta/superblock.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -9,7 +9,7 @@
 
 #include "base/invariant.h"
 #include "base/le.h"
-#include "cloud/upload_plan.h"
+#include "cloud/upload/plan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "engine/disk_path.h"
+#include "engine/disk/path.h"
 #include "tests/lib/sim_alloc.h"
 #include "tests/lib/sim_disk_internal.h"
 

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "engine/part_format.h"
+#include "engine/part/format.h"
 #include "tests/lib/store_image.h"
 
 enum { BYTES_MAX = 4096, NAME_MAX_FROM_INPUT = 40 };

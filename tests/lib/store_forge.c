@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "engine/catalogue_format.h"
-#include "engine/journal_format.h"
-#include "engine/root_log_format.h"
-#include "engine/sealed.h"
-#include "engine/superblock.h"
+#include "engine/meta/catalogue_format.h"
+#include "engine/meta/journal_format.h"
+#include "engine/meta/superblock.h"
+#include "engine/part/sealed.h"
+#include "engine/rootlog/format.h"
 #include "tests/lib/store_image.h"
 
 enum { FILE_SIZE_MAX = 8 << 20, ROOT_RECORDS_MAX = 256 };

@@ -21,7 +21,8 @@ SKIPPED = 77
 CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 1 << 18, 2
 
 # What the end-to-end tests share is ours, too: lib, s3_servers, s3_fault_server.
-sys.path.append(str(TOP / "tests" / "e2e"))
+os.environ["PYTHONPATH"] = str(TOP / "tests" / "e2e" / "lib")
+sys.path.append(os.environ["PYTHONPATH"])
 
 
 class Skip(Exception):

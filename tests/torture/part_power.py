@@ -27,7 +27,7 @@ from pathlib import Path
 
 import part
 
-sys.path.append(str(part.TOP / "tests" / "e2e"))
+sys.path.append(str(part.TOP / "tests" / "e2e" / "lib"))
 import power_judge  # noqa: E402
 import power_log  # noqa: E402
 

@@ -398,7 +398,7 @@ def judge_owners(store, mnt, there):
 # ---- The simulation of two writers, longer -------------------------------------------------------
 
 def more_worlds(report, first):
-    """tests/unit/cloud/test_uploader_two with seeds that it does not have."""
+    """tests/unit/cloud/upload/test_uploader_two with seeds that it does not have."""
     program = find_program("test_uploader_two")
     if program is None:
         return

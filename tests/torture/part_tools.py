@@ -518,7 +518,7 @@ def run_one(report, function, programs, scale):
 
 def run_scripts(report):
     """What ./dev test does with less."""
-    for name in ("test_tools", "test_backup_restore", "test_atoms_in"):
+    for name in ("posix/test_tools", "recovery/test_backup_restore", "atoms/test_atoms_in"):
         env = {**os.environ, "SIZE_MB": "1000", "SEED": str(report.seed), "TEST_TIMEOUT": "1200"}
         done = subprocess.run([sys.executable, "-B", E2E / f"{name}.py"], env=env, capture_output=True, text=True, check=False)
         if done.returncode not in (0, part.SKIPPED):

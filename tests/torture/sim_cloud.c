@@ -9,12 +9,12 @@
 #include <protofs/remote.h>
 
 #include "base/invariant.h"
-#include "cloud/block_key.h"
+#include "cloud/backend/block_key.h"
 #include "cloud/cloud.h"
-#include "cloud/upload_exec.h"
-#include "cloud/upload_plan.h"
-#include "cmd/cloud_witness.h"
-#include "cmd/store_segments.h"
+#include "cloud/upload/exec.h"
+#include "cloud/upload/plan.h"
+#include "store/cloud_witness.h"
+#include "store/segments.h"
 #include "tests/lib/engine_model_internal.h"
 #include "tests/lib/sim_alloc.h"
 #include "tests/lib/sim_disk.h"

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cloud/block_store_dir.h"
+#include "cloud/backend/dir.h"
 #include "cloud/cloud.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/temp_dir.h"

@@ -10,9 +10,9 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 
-#include "cluster/address.h"
-#include "cluster/authority.h"
-#include "cluster/identity.h"
+#include "cluster/transport/address.h"
+#include "cluster/transport/ca.h"
+#include "cluster/transport/identity.h"
 
 struct members {
 	const char *directory; /* below which their stores are */

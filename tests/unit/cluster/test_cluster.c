@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cluster/state.h"
+#include "cluster/consensus/state.h"
 #include "tests/lib/sink_model.h"
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/memory_net.h"

@@ -9,13 +9,13 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "engine/catalogue.h"
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/journal.h"
-#include "engine/journal_format.h"
-#include "engine/superblock.h"
+#include "engine/meta/catalogue.h"
+#include "engine/meta/journal.h"
+#include "engine/meta/journal_format.h"
+#include "engine/meta/superblock.h"
 #include "tests/lib/bad_sector.h"
 #include "tests/lib/fsck_told.h"
 

@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/catalogue.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/sealed.h"
+#include "engine/meta/catalogue.h"
+#include "engine/part/sealed.h"
 #include "tests/lib/bad_sector.h"
 #include "tests/lib/sim_disk.h"
 

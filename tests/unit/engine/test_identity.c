@@ -6,7 +6,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/superblock.h"
+#include "engine/meta/superblock.h"
 #include "tests/lib/sim_disk.h"
 
 static struct disk *disk;

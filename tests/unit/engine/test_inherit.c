@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "base/le.h"
-#include "engine/catalogue.h"
-#include "engine/catalogue_format.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/superblock.h"
+#include "engine/meta/catalogue.h"
+#include "engine/meta/catalogue_format.h"
+#include "engine/meta/superblock.h"
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/sim_disk.h"

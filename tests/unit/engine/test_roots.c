@@ -9,7 +9,7 @@
 #include "engine/core.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "engine/root_log_state.h"
+#include "engine/rootlog/state.h"
 #include "tests/lib/sim_disk.h"
 
 enum {

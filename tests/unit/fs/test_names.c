@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fs/decimal.h"
-#include "fs/root_text.h"
-#include "fs/roots_pending.h"
-#include "fs/utc.h"
+#include "base/decimal.h"
+#include "base/utc.h"
+#include "codec/root_text.h"
+#include "fs/roots/pending.h"
 
 #define UUID_TEXT "01234567-89ab-4cde-8f01-23456789abcd"
 

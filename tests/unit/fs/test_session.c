@@ -10,7 +10,7 @@
 
 #include "engine/disk.h"
 #include "engine/engine.h"
-#include "fs/core.h"
+#include "fs/core/core.h"
 
 #define CONNECTIONS "/sys/fs/fuse/connections"
 

@@ -1,0 +1,1 @@
+protofs_module(admin MODULES daemon store)

@@ -1,0 +1,243 @@
+/*
+ * Restoring the directory of a bucket: what a file:// cloud is, or what any S3 tool has downloaded.
+ * Its newest manifest says what is there; blocks and deltas make the segments.
+ *
+ * What an object had when it was put lies in an extended attribute, which few tools download. So the segments are
+ * judged by the sums of the manifests, whatever the reader has found of their objects.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <protofs/block_store.h>
+#include <protofs/remote.h>
+#include <protofs/segment_source.h>
+
+#include "admin/backup/restore_from.h"
+#include "base/hash.h"
+#include "cloud/cloud.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+struct bucket {
+	struct restore_from from;
+	struct settings settings; /* cloud = file://DIR */
+	struct restore_point point;
+	struct store_cloud *cloud;
+};
+
+static struct bucket *bucket_of(struct restore_from *from)
+{
+	return (struct bucket *)from;
+}
+
+/* ---- What it holds -------------------------------------------------------------------------- */
+
+static int bucket_root(struct restore_from *from, struct engine_root *ret, struct reterr *err)
+{
+	const struct source_root *root = &bucket_of(from)->point.root;
+
+	if (root->seq == 0)
+		return reterr_set(err, -ENOENT, "its newest manifest names no root");
+	int r = store_segments_root(root, ret, err);
+	ret->seq = 0; /* it gets a number of the new store */
+	return r;
+}
+
+static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *arg,
+		       struct reterr *err)
+{
+	const struct restore_point *point = &bucket_of(from)->point;
+	int r = 0;
+
+	(void)err;
+	for (size_t i = 0; r == 0 && i < point->segment_count; i++)
+		r = fn(arg, &point->segments[i].uuid, point->segments[i].length);
+	return r;
+}
+
+struct fetch {
+	struct remote_reader *reader;
+	const struct restore_segment *segment;
+	struct hash_stream *piece, *sums; /* of the bytes of one sum, and of all such sums */
+	struct reterr err;
+};
+
+/* Where the manifest's bytes end, their sum must be the manifest's. */
+static int verify(struct fetch *fetch, const uint8_t *data, size_t size, uint64_t offset)
+{
+	const struct restore_segment *segment = fetch->segment;
+
+	while (size > 0 && segment->summed && offset < segment->length_manifest) {
+		uint64_t left = segment->length_manifest - offset;
+		uint64_t rest = SOURCE_SUM_SIZE - offset % SOURCE_SUM_SIZE;
+		rest = left < rest ? left : rest;
+		size_t n = size < rest ? size : (size_t)rest;
+		hash_stream_update(fetch->piece, data, n);
+		data += n;
+		size -= n;
+		offset += n;
+		if (n < rest)
+			return 0;
+		struct hash hash = hash_stream_sum(fetch->piece);
+		hash_stream_update(fetch->sums, &hash, sizeof(hash));
+		hash_stream_reset(fetch->piece);
+		hash = hash_stream_sum(fetch->sums);
+		if (n == left && !hash_equal(&hash, &segment->sum))
+			return reterr_set(&fetch->err, -EBADMSG,
+					  "its first %" PRIu64
+					  " bytes do not match the sum that the manifest "
+					  "has of them: an object is damaged",
+					  segment->length_manifest);
+	}
+	return 0;
+}
+
+static int read_fetch(void *arg, void *data, size_t size, uint64_t offset)
+{
+	struct fetch *fetch = arg;
+	uint8_t *to = data;
+
+	while (size > 0) {
+		size_t n = 0;
+		int r = fetch->reader->ops->read(fetch->reader, &fetch->segment->uuid, to, size,
+						 offset, &n, &fetch->err);
+		if (r == 0 && n == 0)
+			r = reterr_set(&fetch->err, -ENODATA, "byte %" PRIu64 " is not there",
+				       offset);
+		if (r == 0)
+			r = verify(fetch, to, n, offset);
+		if (r < 0)
+			return r;
+		to += n;
+		size -= n;
+		offset += n;
+		progress_add(n);
+	}
+	return 0;
+}
+
+static int compare_uuid(const void *key, const void *segment)
+{
+	const struct uuid *uuid = key;
+	return memcmp(uuid->bytes, ((const struct restore_segment *)segment)->uuid.bytes,
+		      sizeof(uuid->bytes));
+}
+
+static int bucket_import(struct restore_from *from, struct engine *e, const struct uuid *uuid,
+			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
+{
+	struct bucket *bucket = bucket_of(from);
+	const struct restore_segment *segment = bsearch(uuid, bucket->point.segments,
+							bucket->point.segment_count,
+							sizeof(*segment), compare_uuid);
+	struct fetch fetch = {
+		.reader = store_cloud_reader(bucket->cloud),
+		.segment = segment,
+	};
+	struct reterr cause = {0};
+
+	*ret_bytes = segment ? segment->length : 0;
+	*ret_unverified = 0;
+	if (*ret_bytes == 0)
+		return 0;
+	*ret_unverified = segment->length - (segment->summed ? segment->length_manifest : 0);
+	int r = hash_stream_new(&fetch.piece);
+	if (r == 0)
+		r = hash_stream_new(&fetch.sums);
+	if (r == 0)
+		r = engine_import_from(e, uuid, segment->length, read_fetch, &fetch, &cause);
+	hash_stream_free(fetch.piece);
+	hash_stream_free(fetch.sums);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(fetch.err.code ? &fetch.err : &cause, r))
+		     : 0;
+}
+
+/* ---- The whole ------------------------------------------------------------------------------ */
+
+static void bucket_close(struct restore_from *from)
+{
+	struct bucket *bucket = bucket_of(from);
+	store_cloud_stop(bucket->cloud);
+	store_cloud_free(bucket->cloud);
+	restore_point_done(&bucket->point);
+	settings_done(&bucket->settings);
+	free(bucket);
+}
+
+static const struct restore_from_ops bucket_ops = {
+	.root = bucket_root,
+	.list = bucket_list,
+	.import = bucket_import,
+	.close = bucket_close,
+};
+
+void restore_tell_lost(const struct restore_point *point)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	for (size_t i = 0; i < point->segment_count; i++) {
+		const struct restore_segment *segment = &point->segments[i];
+		bool files = segment->class == ENGINE_CLASS_META ||
+			     segment->class == ENGINE_CLASS_RESTORED ||
+			     engine_class_is_tree((enum engine_class)segment->class);
+		if (segment->lost)
+			log_warning(
+				"segment %s: the object with byte %" PRIu64
+				" is missing; the %" PRIu64 " bytes from there on are left out%s",
+				uuid_format(&segment->uuid, uuid), segment->length, segment->lost,
+				files ? ", and files may be missing or have an older content" : "");
+	}
+}
+
+static int open_bucket(struct bucket *bucket, const char *dir, bool accept, struct reterr *err)
+{
+	char real[PATH_MAX];
+	struct block_store *place;
+
+	if (!realpath(dir, real))
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (asprintf(&bucket->settings.cloud, "file://%s", real) < 0) {
+		bucket->settings.cloud = NULL;
+		return reterr_set(err, -ENOMEM, "out of memory");
+	}
+	int r = store_cloud_open_place(&bucket->settings, STORE_CLOUD_PLACE_THERE, err, &place);
+	if (r < 0)
+		return r;
+	r = accept ? restore_point_find_left(place, err, &bucket->point)
+		   : restore_point_find(place, true, err, &bucket->point);
+	block_store_free(place);
+	if (r < 0)
+		return r;
+	restore_tell_lost(&bucket->point);
+	const struct store_cloud_options options = {
+		.settings = &bucket->settings,
+		.read_only = true,
+		.block_size = bucket->point.block_size,
+	};
+	r = store_cloud_new(&options, err, &bucket->cloud);
+	return r < 0 ? r : store_cloud_connect(bucket->cloud, err);
+}
+
+int restore_from_bucket(const char *dir, bool accept, struct reterr *err, struct restore_from **ret)
+{
+	struct bucket *bucket = calloc(1, sizeof(*bucket));
+	if (!bucket)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	bucket->from.ops = &bucket_ops;
+	int r = open_bucket(bucket, dir, accept, err);
+	if (r < 0) {
+		bucket_close(&bucket->from);
+		return r;
+	}
+	*ret = &bucket->from;
+	return 0;
+}

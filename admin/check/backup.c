@@ -1,0 +1,165 @@
+#include "admin/check/backup.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/fd.h"
+#include "engine/engine.h"
+
+struct backup_reader {
+	struct remote_reader reader;
+	struct fsck_backup *backup;
+};
+
+struct fsck_backup {
+	struct backup_reader verified, raw;
+	struct backup_dir dir;
+
+	/* The segment that was read last: its sums, none if it has no .sum, its file, and one verified MiB of it. */
+	struct uuid segment;
+	struct sum_file sums;
+	int file;
+	size_t line; /* of SUMS, whose bytes are in CHUNK; SIZE_MAX none */
+	uint8_t *chunk;
+};
+
+/* ---- One segment ---------------------------------------------------------------------------- */
+
+static void leave(struct fsck_backup *backup)
+{
+	fd_close(&backup->file);
+	sum_file_done(&backup->sums);
+	backup->sums = (struct sum_file){0};
+	backup->segment = (struct uuid){{0}};
+	backup->line = SIZE_MAX;
+}
+
+/* -ENOENT the backup has no such segment. Sums that are no good are none: the bytes may still help. */
+static int enter(struct fsck_backup *backup, const struct uuid *segment, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	if (uuid_equal(segment, &backup->segment))
+		return 0;
+	leave(backup);
+	backup->file = backup_dir_open_segment(&backup->dir, segment, false, err);
+	if (backup->file < 0)
+		return backup->file;
+	int r = backup_dir_read_sums(&backup->dir, segment, &backup->sums, &why);
+	if (r == -ENOMEM)
+		return reterr_set(err, r, "%s", why.text);
+	if (r < 0)
+		backup->sums = (struct sum_file){0};
+	backup->segment = *segment;
+	return 0;
+}
+
+uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment)
+{
+	return enter(backup, segment, NULL) == 0 ? backup->sums.length : 0;
+}
+
+/* ---- Readers -------------------------------------------------------------------------------- */
+
+static struct fsck_backup *backup_of(struct remote_reader *reader)
+{
+	return ((struct backup_reader *)reader)->backup;
+}
+
+static int read_raw(struct remote_reader *reader, const struct uuid *segment, void *data,
+		    size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct fsck_backup *backup = backup_of(reader);
+
+	int r = enter(backup, segment, err);
+	if (r == 0)
+		r = fd_read_at(backup->file, data, size, offset, ret);
+	return r < 0 ? reterr_set(err, r, "the backup: %s", strerror(-r)) : 0;
+}
+
+/* The MiB with its own sum into CHUNK. */
+static int load_line(struct fsck_backup *backup, size_t line, struct reterr *err)
+{
+	const struct engine_sum *sum = &backup->sums.sums[line];
+	size_t got;
+
+	if (line == backup->line)
+		return 0;
+	backup->line = SIZE_MAX;
+	int r = fd_read_at(backup->file, backup->chunk, (size_t)sum->length, sum->offset, &got);
+	if (r < 0)
+		return reterr_set(err, r, "the backup: %s", strerror(-r));
+	struct hash hash = hash_of(backup->chunk, got);
+	if (got < sum->length || !hash_equal(&hash, &sum->hash))
+		return reterr_set(err, -EBADMSG, "the backup: bytes do not match their sum");
+	backup->line = line;
+	return 0;
+}
+
+static int read_verified(struct remote_reader *reader, const struct uuid *segment, void *data,
+			 size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	struct fsck_backup *backup = backup_of(reader);
+
+	int r = enter(backup, segment, err);
+	if (r < 0)
+		return r;
+	if (offset >= backup->sums.length)
+		return reterr_set(err, -ENOENT, "the backup has no sum of these bytes");
+	const size_t line = (size_t)(offset / ENGINE_SUM_SIZE);
+	r = load_line(backup, line, err);
+	if (r < 0)
+		return r;
+	const struct engine_sum *sum = &backup->sums.sums[line];
+	size_t from = (size_t)(offset - sum->offset), left = (size_t)sum->length - from;
+	*ret = left < size ? left : size;
+	memcpy(data, backup->chunk + from, *ret);
+	return 0;
+}
+
+static const struct remote_reader_ops raw_ops = {.read = read_raw};
+static const struct remote_reader_ops verified_ops = {.read = read_verified};
+
+struct remote_reader *fsck_backup_verified(struct fsck_backup *backup)
+{
+	return &backup->verified.reader;
+}
+
+struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
+{
+	return &backup->raw.reader;
+}
+
+/* ---- Life ----------------------------------------------------------------------------------- */
+
+int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err)
+{
+	struct fsck_backup *backup = calloc(1, sizeof(*backup));
+	uint8_t *chunk = malloc(ENGINE_SUM_SIZE);
+
+	int r = backup && chunk ? backup_dir_open(path, &backup->dir, err)
+				: reterr_set(err, -ENOMEM, "out of memory");
+	if (r < 0 || !backup) {
+		free(chunk);
+		free(backup);
+		return r;
+	}
+	backup->verified = (struct backup_reader){{&verified_ops}, backup};
+	backup->raw = (struct backup_reader){{&raw_ops}, backup};
+	backup->chunk = chunk;
+	backup->file = -1;
+	backup->line = SIZE_MAX;
+	*ret = backup;
+	return 0;
+}
+
+void fsck_backup_close(struct fsck_backup *backup)
+{
+	if (!backup)
+		return;
+	leave(backup);
+	backup_dir_close(&backup->dir);
+	free(backup->chunk);
+	free(backup);
+}

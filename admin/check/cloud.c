@@ -1,0 +1,282 @@
+#include "admin/check/cloud.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <protofs/block_store.h>
+
+#include "admin/target/segment_source.h"
+#include "cloud/cloud.h"
+#include "codec/text.h"
+#include "engine/engine.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+static void on_finding(void *arg, const struct reterr *finding, bool fixed)
+{
+	const struct cloud_fsck *fsck = arg;
+	if (!fsck->gone)
+		log_error("'%s', cloud: %s%s", fsck->store, finding->text,
+			  fixed ? " (mended)" : "");
+}
+
+static void on_gaps(void *arg, const struct uuid *segment)
+{
+	struct cloud_fsck *fsck = arg;
+	struct reterr why = {0};
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	if (!fsck->where || !fsck->where->ops->note_gaps)
+		return;
+	int r = fsck->where->ops->note_gaps(fsck->where, segment, &why);
+	if (r == 0)
+		fsck->told++;
+	else
+		log_warning("the mount does not upload segment %s again: %s",
+			    uuid_format(segment, uuid), store_why(&why, r));
+}
+
+static void on_gone(void *arg, const struct uuid *segment, uint64_t from)
+{
+	const struct cloud_fsck *fsck = arg;
+	if (fsck->gone)
+		fsck->gone(fsck->gone_arg, segment, from);
+}
+
+static void on_progress(void *arg, uint64_t done, uint64_t total)
+{
+	(void)arg;
+	progress_total(total);
+	progress_at(done);
+}
+
+static void print_result(const struct cloud_fsck *fsck, const struct cloud_check_result *result)
+{
+	char bytes[TEXT_SIZE_LENGTH];
+
+	if (fsck->json) {
+		(void)printf("{\"objects\": %" PRIu64 ", \"bytes\": %" PRIu64
+			     ", \"problems\": %" PRIu64 ", \"fixed\": %" PRIu64
+			     ", \"orphans\": %" PRIu64 ", \"bytes_behind\": %" PRIu64
+			     ", \"bytes_gone\": %" PRIu64 ", \"removed\": %" PRIu64
+			     ", \"outdated\": %" PRIu64 "}\n",
+			     result->objects, result->bytes, result->problems, result->fixed,
+			     result->orphans, result->behind, result->gone, result->removed,
+			     result->outdated);
+		return;
+	}
+	(void)printf("cloud: %" PRIu64 " objects, %s%s\n", result->objects,
+		     text_size(result->bytes, bytes), fsck->deep ? ", all read and compared" : "");
+	if (result->orphans)
+		(void)printf("cloud: %" PRIu64
+			     " objects belong to no segment of this store: nothing "
+			     "needs them\n",
+			     result->orphans);
+	if (result->outdated)
+		(void)printf("cloud: %" PRIu64
+			     " segments of this clone were removed there since it was made: "
+			     "their bytes may be missing; make a new clone\n",
+			     result->outdated);
+	else if (result->removed)
+		(void)printf("cloud: %" PRIu64
+			     " objects are of removed segments, and will be deleted\n",
+			     result->removed);
+	if (result->behind)
+		(void)printf("cloud: %s of %" PRIu64 " segments are not there yet; %s\n",
+			     text_size(result->behind, bytes), result->segments_behind,
+			     result->fenced ? "this store uploads nothing more: another one "
+					      "owns the place"
+					    : "a mount uploads them");
+	if (result->gone)
+		(void)printf("cloud: %s are neither there nor on this disk\n",
+			     text_size(result->gone, bytes));
+	if (result->problems == 0)
+		(void)puts("cloud: clean");
+	else
+		(void)printf("cloud: %" PRIu64 " problems, %" PRIu64 " mended\n", result->problems,
+			     result->fixed);
+}
+
+/* Compares, and prints what came of it. STATS: of SOURCE's engine; NULL: it is a mount, which has no journal. */
+static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *place,
+		 uint64_t block_size, const struct engine_stats *stats, uint64_t *ret_left,
+		 struct reterr *err)
+{
+	const struct cloud_check_options options = {
+		.deep = fsck->deep,
+		.repair = fsck->repair,
+		.owner = stats ? &stats->store : NULL,
+		.copied = stats && (stats->clone || stats->copied),
+		.in_cloud = fsck->in_cloud,
+		.clone = stats ? stats->clone : fsck->clone,
+		.found = on_finding,
+		.gaps = on_gaps,
+		.progress = on_progress,
+		.gone = on_gone,
+		.arg = fsck,
+	};
+	struct cloud_check_result result = {0};
+
+	progress_begin("checking the cloud", 0);
+	int r = cloud_check(source, place, block_size, &options, &result, err);
+	progress_end();
+	if (r < 0)
+		return r;
+	result.problems += fsck->renewed;
+	result.fixed += fsck->renewed;
+	fsck->bytes_gone = result.gone;
+	if (!fsck->gone)
+		print_result(fsck, &result);
+	*ret_left = result.problems - result.fixed;
+	return 0;
+}
+
+static int load_settings(const char *store, struct settings *ret, struct reterr *err)
+{
+	int r = settings_load(store, ret, err);
+	return r == 0 && !ret->cloud
+		       ? reterr_set(err, -EINVAL, "it has no cloud to check: there is none in %s",
+				    SETTINGS_FILE)
+		       : r;
+}
+
+/* ---- A store that is not mounted ------------------------------------------------------------ */
+
+/* What a check of STORE needs: its segments, what it is, and its place. */
+struct opened {
+	struct store *store;
+	struct store_segments source;
+	struct engine_stats stats;
+	struct block_store *place;
+};
+
+/* The uploader's next manifest says all again; if this stops in between, the next mount puts it. */
+static int renew_chain(struct opened *in, struct reterr *err)
+{
+	struct store_cloud *cloud = in->store->cloud;
+
+	int r = cloud_chain_renew(&in->source.source, in->place, &in->stats.store,
+				  in->stats.block_size, err);
+	if (r == 0)
+		r = store_cloud_start(cloud, in->store->engine, false, false, err);
+	if (r < 0)
+		return r;
+	progress_begin("uploading what the cloud lacks", 0);
+	r = store_cloud_flush_all(cloud, err);
+	progress_end();
+	store_cloud_end_upload(cloud);
+	return r;
+}
+
+/* Before anything else: what the manifests count is what the rest is compared with. */
+static int mend_chain(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
+{
+	struct reterr finding, why = {0};
+
+	if (!fsck->repair || in->stats.clone || in->stats.copied)
+		return 0;
+	int r = cloud_chain_check(&in->source.source, in->place, &in->stats.store,
+				  in->stats.block_size, &finding, err);
+	if (r <= 0)
+		return r;
+	r = renew_chain(in, &why);
+	if (r < 0) { /* the check finds it again */
+		log_error("'%s', cloud: no new manifest was put: %s", fsck->store,
+			  store_why(&why, r));
+		return 0;
+	}
+	on_finding(fsck, &finding, true);
+	fsck->renewed = 1;
+	return 0;
+}
+
+static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
+		       struct reterr *err)
+{
+	struct opened in = {.store = store};
+
+	engine_stats(store->engine, &in.stats);
+	store_segments_init(&in.source, store->engine);
+	int r = store_cloud_place(store->cloud, err, &in.place);
+	if (r == 0)
+		r = mend_chain(fsck, &in, err);
+	return r < 0 ? r
+		     : check(fsck, &in.source.source, in.place, in.stats.block_size, &in.stats,
+			     ret_left, err);
+}
+
+int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left, struct reterr *err)
+{
+	const struct engine_options options = {.read_only = !fsck->repair,
+					       .report = fsck->repair ? log_event : NULL};
+	struct settings settings = {0};
+
+	int r = load_settings(fsck->store, &settings, err);
+	if (r == 0) {
+		r = store_open_with_cloud(store, fsck->store, &settings, STORE_CLOUD_LOOK, &options,
+					  err);
+		if (r == 0)
+			r = check_store(fsck, store, ret_left, err);
+		int closed = store_shut(store, r == 0 ? err : NULL);
+		r = r < 0 ? r : closed;
+	}
+	settings_done(&settings);
+	return r;
+}
+
+/* ---- Through a mount ------------------------------------------------------------------------ */
+
+static int geometry_of(const char *path, struct store_geometry *ret, struct reterr *err)
+{
+	struct store store;
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = store_geometry(&store, ret, err);
+	store_abandon(&store);
+	return r;
+}
+
+static int check_where(struct cloud_fsck *fsck, struct where *where,
+		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
+{
+	struct store_geometry geometry;
+	struct where_source source;
+	struct block_store *place;
+
+	int r = geometry_of(fsck->store, &geometry, err);
+	if (r == 0)
+		r = where_source_init(&source, where, err);
+	if (r < 0)
+		return r;
+	enum store_cloud_place how = geometry.in_cloud ? STORE_CLOUD_PLACE_AWAIT
+						       : STORE_CLOUD_PLACE_THERE;
+	fsck->in_cloud = geometry.in_cloud;
+	fsck->clone = geometry.clone;
+	fsck->where = where;
+	r = store_cloud_open_place(settings, how, err, &place);
+	if (r == 0) {
+		r = check(fsck, &source.source, place, geometry.block_size, NULL, ret_left, err);
+		block_store_free(place);
+	}
+	where_source_done(&source);
+	return r;
+}
+
+int cloud_fsck_where(struct cloud_fsck *fsck, struct where *where, uint64_t *ret_left,
+		     struct reterr *err)
+{
+	struct settings settings = {0};
+	int r = load_settings(fsck->store, &settings, err);
+
+	if (r == 0)
+		r = check_where(fsck, where, &settings, ret_left, err);
+	settings_done(&settings);
+	return r;
+}

@@ -1,0 +1,95 @@
+#include "admin/check/copies.h"
+
+#include <errno.h>
+
+#include "admin/check/backup.h"
+#include "store/cloud.h"
+
+/* ---- The cloud ------------------------------------------------------------------------------ */
+
+/* What is there may still be had: so nothing is given up. */
+static int unknown_read(struct remote_reader *reader, const struct uuid *segment, void *data,
+			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	(void)reader;
+	(void)segment;
+	(void)data;
+	(void)size;
+	(void)offset;
+	(void)ret;
+	return reterr_set(
+		err, -EIO,
+		"the cloud cannot be asked, since the store has no word of where that is: "
+		"put its " SETTINGS_FILE " back");
+}
+
+static const struct remote_reader_ops unknown_ops = {.read = unknown_read};
+
+static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
+{
+	const struct store_geometry *store = &copies->geometry;
+
+	int r = settings_resolve(path, &copies->settings, err);
+	if (r < 0)
+		return r;
+	if (!copies->settings.cloud) {
+		/* Whoever has taken the cloud out of the settings goes on without it; who has lost them does not. */
+		copies->unknown.ops = &unknown_ops;
+		if (!settings_are_there(path))
+			copies->readers[copies->count++] = &copies->unknown;
+		return 0;
+	}
+	const struct store_cloud_options options = {
+		.settings = &copies->settings,
+		.store = path,
+		.block_size = store->block_size,
+		.node = store->node,
+		.in_cloud = true,
+		.read_only = true,
+	};
+	r = store_cloud_new(&options, err, &copies->cloud);
+	if (r == 0)
+		copies->readers[copies->count++] = store_cloud_reader(copies->cloud);
+	return r;
+}
+
+/* ---- All of them ---------------------------------------------------------------------------- */
+
+int fsck_copies_open(const struct store *store, const char *path, bool repair, const char *backup,
+		     struct fsck_copies *ret, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	*ret = (struct fsck_copies){0};
+	int r = backup ? fsck_backup_open(backup, &ret->backup, &why) : 0;
+	if (r < 0)
+		return reterr_set(err, -EINVAL, "'%.200s': %.300s", backup, why.text);
+	if (ret->backup)
+		ret->readers[ret->count++] = fsck_backup_verified(ret->backup);
+	r = store_geometry(store, &ret->geometry, err);
+	if (r == 0 && ret->geometry.in_cloud)
+		r = fsck_journal_load(store->disk, &ret->geometry, &ret->journal, err);
+	if (r == 0 && ret->geometry.in_cloud && repair)
+		r = add_cloud(path, ret, err);
+	ret->verified = ret->count;
+	if (ret->backup)
+		ret->readers[ret->count++] = fsck_backup_raw(ret->backup);
+	return r;
+}
+
+void fsck_copies_done(struct fsck_copies *copies)
+{
+	fsck_backup_close(copies->backup);
+	store_cloud_stop(copies->cloud);
+	(void)store_cloud_free(copies->cloud); /* nothing was to be kept */
+	settings_done(&copies->settings);
+	fsck_journal_done(&copies->journal);
+	*copies = (struct fsck_copies){0};
+}
+
+uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment)
+{
+	uint64_t there = fsck_journal_length(&copies->journal, segment);
+	uint64_t saved = copies->backup ? fsck_backup_length(copies->backup, segment) : 0;
+	return there > saved ? there : saved;
+}

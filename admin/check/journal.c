@@ -1,0 +1,130 @@
+#include "admin/check/journal.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <protofs/segment_source.h>
+
+#include "cloud/cloud.h"
+#include "engine/meta/journal.h"
+#include "store/store.h"
+
+/* ---- A source that has a journal, and nothing else ------------------------------------------ */
+
+struct journal_source {
+	struct segment_source source;
+	struct journal *journal;
+};
+
+static struct journal *journal_of(struct segment_source *source)
+{
+	return ((struct journal_source *)source)->journal;
+}
+
+static int source_load(struct segment_source *source, segment_source_record_fn *fn, void *arg,
+		       struct reterr *err)
+{
+	return journal_load(journal_of(source), fn, arg, err);
+}
+
+static int source_append(struct segment_source *source, const void *record, size_t size,
+			 struct reterr *err)
+{
+	return journal_append(journal_of(source), record, size, err);
+}
+
+static const struct segment_source_ops journal_ops = {
+	.journal_load = source_load,
+	.journal_append = source_append,
+};
+
+/* ---- What it knows -------------------------------------------------------------------------- */
+
+static int note(void *arg, const struct uuid *segment, uint64_t length)
+{
+	struct fsck_journal *journal = arg;
+
+	if (journal->count == journal->capacity) {
+		size_t capacity = journal->capacity ? 2 * journal->capacity : 64;
+		void *segments =
+			reallocarray(journal->segments, capacity, sizeof(*journal->segments));
+		if (!segments)
+			return -ENOMEM;
+		journal->segments = segments;
+		journal->capacity = capacity;
+	}
+	journal->segments[journal->count++] =
+		(struct fsck_journal_segment){.segment = *segment, .length = length};
+	return 0;
+}
+
+static int by_uuid(const void *a, const void *b)
+{
+	return memcmp(a, b, sizeof(struct uuid));
+}
+
+/* A manifest that was on its way may tell of a segment once more. */
+static void merge(struct fsck_journal *journal)
+{
+	struct fsck_journal_segment *all = journal->segments;
+	size_t kept = 0;
+
+	if (journal->count)
+		qsort(all, journal->count, sizeof(*all), by_uuid);
+	for (size_t i = 0; i < journal->count; i++) {
+		if (kept == 0 || !uuid_equal(&all[kept - 1].segment, &all[i].segment))
+			all[kept++] = all[i];
+		else if (all[kept - 1].length < all[i].length)
+			all[kept - 1].length = all[i].length;
+	}
+	journal->count = kept;
+}
+
+int fsck_journal_load(struct disk *disk, const struct store_geometry *store,
+		      struct fsck_journal *ret, struct reterr *err)
+{
+	struct journal_source source = {.source.ops = &journal_ops};
+	struct fsck_journal journal = {0};
+
+	int r = journal_new(disk, &store->uuid, true, &source.journal);
+	if (r == 0)
+		r = upload_witness(&source.source, &store->uuid, store->block_size, note, &journal,
+				   NULL, err);
+	journal_free(source.journal);
+	if (r < 0 && r != -EBADMSG) {
+		fsck_journal_done(&journal);
+		return r;
+	}
+	merge(&journal);
+	*ret = journal;
+	return 0;
+}
+
+void fsck_journal_done(struct fsck_journal *journal)
+{
+	free(journal->segments);
+	*journal = (struct fsck_journal){0};
+}
+
+uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment)
+{
+	const struct fsck_journal_segment *found =
+		journal->count ? bsearch(segment, journal->segments, journal->count,
+					 sizeof(*journal->segments), by_uuid)
+			       : NULL;
+	return found ? found->length : 0;
+}
+
+int fsck_journal_give_up(struct disk *disk, const struct store_geometry *store,
+			 const struct upload_lost *lost, size_t count, struct reterr *err)
+{
+	struct journal_source source = {.source.ops = &journal_ops};
+
+	int r = journal_new(disk, &store->uuid, false, &source.journal);
+	if (r == 0)
+		r = upload_give_up(&source.source, &store->uuid, store->block_size, lost, count,
+				   err);
+	journal_free(source.journal);
+	return r;
+}

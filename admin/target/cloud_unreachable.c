@@ -1,0 +1,40 @@
+#include "admin/target/cloud_unreachable.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <protofs/block_store.h>
+
+#include "admin/target/target.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/store.h"
+
+/* Any request will do: that there is no such object is an answer, too. */
+static int ask(const struct settings *settings, struct reterr *err)
+{
+	struct block_head head;
+	struct block_store *place;
+
+	int r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_AWAIT, err, &place);
+	if (r < 0)
+		return r;
+	r = block_store_head(place, "roots/00000000000000000001", &head, err);
+	block_store_free(place);
+	return r == -ENOENT ? 0 : r;
+}
+
+bool cloud_is_away(const char *path, struct reterr *ret)
+{
+	struct settings settings = {0};
+	struct reterr err = {0};
+	char *store = NULL;
+
+	int r = where_store(path, &store, &err);
+	if (r == 0)
+		r = settings_resolve(store, &settings, &err);
+	bool away = r == 0 && settings.cloud && store_is_in_cloud(store) && ask(&settings, ret) < 0;
+	settings_done(&settings);
+	free(store);
+	return away;
+}

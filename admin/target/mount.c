@@ -1,0 +1,306 @@
+/* WHERE is a mountpoint: the files of the mount, by the paths that everybody may use. */
+#include "admin/target/mount.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/digits.h"
+#include "base/fd.h"
+#include "codec/text.h"
+#include "process/io.h"
+#include "store/store.h"
+
+static void free_mounted(struct mounted *mounted)
+{
+	if (!mounted)
+		return;
+	fd_close(&mounted->segment_fd);
+	fd_close(&mounted->roots.fd);
+	buf_done(&mounted->roots.lines);
+	fd_close(&mounted->top);
+	free(mounted->mountpoint);
+	free(mounted->chunk);
+	free(mounted);
+}
+
+static int mounted_close(struct where *where, struct reterr *err)
+{
+	(void)err;
+	free_mounted(where_mount_of(where));
+	return 0;
+}
+
+/* ---- Segments ------------------------------------------------------------------------------- */
+
+/* user.protofs.durable: "local=4096 quorum=0 cloud=0". */
+static uint64_t durable_bytes(const char *text, uint64_t otherwise)
+{
+	const char *digits = strpbrk(text, "0123456789");
+	uint64_t value;
+
+	return digits && digits_take(&digits, &value) == 0 ? value : otherwise;
+}
+
+/* Fills FOUND, whose UUID is given. */
+static int look_at_segment(struct mounted *mounted, struct where_segment *found, struct reterr *err)
+{
+	char path[PATH_MAX], durable[64], uuid[UUID_TEXT_LENGTH + 1];
+	struct stat st;
+
+	int length = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+			      uuid_format(&found->uuid, uuid));
+	if (length < 0 || (size_t)length >= sizeof(path))
+		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
+	if (lstat(path, &st) < 0) {
+		if (errno != ENOENT)
+			return where_mount_failed(mounted, -errno, path, err);
+		(void)snprintf(found->state, sizeof(found->state), WHERE_REMOVED);
+		return 0;
+	}
+	where_mount_attribute(path, "user.protofs.state", found->state, sizeof(found->state));
+	where_mount_attribute(path, "user.protofs.durable", durable, sizeof(durable));
+	found->length = (uint64_t)st.st_size;
+	found->durable = durable_bytes(durable, found->length);
+	found->modified_ns =
+		(uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+	return 0;
+}
+
+static int mounted_segments(struct where *where, where_segment_fn *fn, void *arg,
+			    struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	const struct dirent *entry;
+
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, "wal");
+	if (!directory)
+		return where_mount_failed(mounted, -errno, "wal", err);
+	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+		struct where_segment found = {0};
+		if (uuid_parse(entry->d_name, &found.uuid) < 0)
+			continue;
+		int r = look_at_segment(mounted, &found, err);
+		if (r == 0)
+			r = fn(arg, &found);
+		if (r < 0)
+			return r;
+	}
+	return errno ? where_mount_failed(mounted, -errno, "wal", err) : 0;
+}
+
+static int open_segment(struct mounted *mounted, const struct uuid *segment, bool direct,
+			struct reterr *err)
+{
+	char path[64], uuid[UUID_TEXT_LENGTH + 1];
+
+	if (mounted->segment_fd >= 0 && uuid_equal(&mounted->segment, segment) &&
+	    mounted->segment_direct == direct)
+		return 0;
+	fd_close(&mounted->segment_fd);
+	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(segment, uuid));
+	int fd = openat(mounted->top, path, O_RDONLY | O_CLOEXEC | (direct ? O_DIRECT : 0));
+	if (fd < 0 && errno == ENOENT)
+		return where_mount_no_segment(segment, err);
+	if (fd < 0)
+		return where_mount_failed(mounted, -errno, path, err);
+	mounted->segment_fd = fd;
+	mounted->segment = *segment;
+	mounted->segment_direct = direct;
+	return 0;
+}
+
+/* A file that was open when its segment went answers ESTALE. */
+static bool is_removed(int r)
+{
+	return r == -ENOENT || r == -ESTALE;
+}
+
+static int mounted_read(struct where *where, const struct uuid *segment, void *data, size_t size,
+			uint64_t offset, bool from_disk, size_t *ret, struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	char what[96], uuid[UUID_TEXT_LENGTH + 1];
+
+	int r = open_segment(mounted, segment, from_disk, err);
+	if (r < 0)
+		return r;
+	r = fd_read_at(mounted->segment_fd, data, size, offset, ret);
+	if (r == 0)
+		return 0;
+	if (is_removed(r))
+		return where_mount_no_segment(segment, err);
+	(void)snprintf(what, sizeof(what), "segment %s, byte %" PRIu64, uuid_format(segment, uuid),
+		       offset);
+	return where_mount_failed(mounted, r, what, err);
+}
+
+static int mounted_files(struct where *where, const struct uuid *segment, uint64_t from,
+			 uint64_t to, struct buf *ret)
+{
+	enum { SIZE_MAX_ = 64 << 10 };
+	struct mounted *mounted = where_mount_of(where);
+	char path[PATH_MAX], name[96], uuid[UUID_TEXT_LENGTH + 1];
+
+	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+			 uuid_format(segment, uuid));
+	if (n < 0 || (size_t)n >= sizeof(path))
+		return -ENAMETOOLONG;
+	(void)snprintf(name, sizeof(name), "user.protofs.files.%" PRIu64 "-%" PRIu64, from, to);
+	int r = buf_reserve(ret, SIZE_MAX_);
+	if (r < 0)
+		return r;
+	ssize_t size = getxattr(path, name, ret->data + ret->size, SIZE_MAX_);
+	if (size < 0)
+		return -errno;
+	ret->size += (size_t)size;
+	return 0;
+}
+
+static int mounted_lost(struct where *where, struct buf *ret)
+{
+	return io_read_file(where_mount_of(where)->top, ".ctl/lost", ret);
+}
+
+/* The mount has it from its cloud, where it would have to fetch the bytes. */
+static bool mounted_sum_known(struct where *where, const struct uuid *segment, uint64_t length,
+			      struct hash *ret)
+{
+	struct mounted *mounted = where_mount_of(where);
+	char path[PATH_MAX], uuid[UUID_TEXT_LENGTH + 1], text[HASH_TEXT_LENGTH + 1];
+
+	(void)length;
+	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+			 uuid_format(segment, uuid));
+	if (n < 0 || (size_t)n >= sizeof(path))
+		return false;
+	where_mount_attribute(path, "user.protofs.xxh3", text, sizeof(text));
+	return hash_parse(text, ret) == 0;
+}
+
+static int mounted_sums(struct where *where, const struct uuid *segment, struct sum_file *ret,
+			struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = SUM_FILE_SIZE_MAX};
+	struct mounted *mounted = where_mount_of(where);
+	char path[64], uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr cause = {0};
+
+	(void)snprintf(path, sizeof(path), "wal/%s.sum", uuid_format(segment, uuid));
+	int r = io_read_file(mounted->top, path, &text);
+	if (is_removed(r))
+		return where_mount_no_segment(segment, err);
+	if (r < 0)
+		return where_mount_failed(mounted, r, path, err);
+	r = sum_file_parse(buf_slice(&text), ret, &cause);
+	return r < 0 ? reterr_set(err, r, "%s: %.400s", path, store_why(&cause, r)) : 0;
+}
+
+/* ---- The rest ------------------------------------------------------------------------------- */
+
+static int mounted_sync(struct where *where, struct reterr *err)
+{
+	(void)where; /* every put was an fsync */
+	(void)err;
+	return 0;
+}
+
+static int mounted_settle(struct where *where, struct reterr *err)
+{
+	static const char path[] = ".ctl/sync";
+	struct mounted *mounted = where_mount_of(where);
+	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
+
+	if (fd < 0)
+		return errno == EACCES || errno == EPERM || errno == EROFS
+			       ? 0
+			       : where_mount_failed(mounted, -errno, path, err);
+	int r = fd_write(fd, "disk", strlen("disk"));
+	/* -EINVAL: the daemon is an older one, which does not know the word. */
+	return r == 0 || r == -EINVAL ? 0 : where_mount_failed(mounted, r, path, err);
+}
+
+static int mounted_note_gaps(struct where *where, const struct uuid *segment, struct reterr *err)
+{
+	static const char path[] = ".ctl/flush";
+	struct mounted *mounted = where_mount_of(where);
+	char text[UUID_TEXT_LENGTH + 1];
+	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
+	int r = fd < 0 ? -errno : fd_write(fd, uuid_format(segment, text), UUID_TEXT_LENGTH);
+	return r < 0 ? where_mount_failed(mounted, r, path, err) : 0;
+}
+
+static int mounted_status(struct where *where, bool json, struct buf *ret, struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	const char *path = json ? ".ctl/stats.json" : ".ctl/status";
+	int r = io_read_file(mounted->top, path, ret);
+	return r < 0 ? where_mount_failed(mounted, r, path, err) : 0;
+}
+
+static int mounted_uuid(struct where *where, struct uuid *ret, struct reterr *err)
+{
+	static const char name[] = "user.protofs.store";
+	struct mounted *mounted = where_mount_of(where);
+	char text[UUID_TEXT_LENGTH + 1] = "";
+
+	if (lgetxattr(mounted->mountpoint, name, text, UUID_TEXT_LENGTH) < 0)
+		return where_mount_failed(mounted, -errno, name, err);
+	int r = uuid_parse(text, ret);
+	return r < 0 ? reterr_set(err, r, "%s: it is no UUID", name) : 0;
+}
+
+static const struct where_ops mounted_ops = {
+	.mounted = true,
+	.close = mounted_close,
+	.put = where_mount_put,
+	.sync = mounted_sync,
+	.settle = mounted_settle,
+	.cat = where_mount_cat,
+	.segments = mounted_segments,
+	.atoms = where_mount_atoms,
+	.read = mounted_read,
+	.files = mounted_files,
+	.lost = mounted_lost,
+	.sum_known = mounted_sum_known,
+	.sums = mounted_sums,
+	.roots = where_mount_roots,
+	.root = where_mount_root,
+	.root_whole = where_mount_root_whole,
+	.publish = where_mount_publish,
+	.prune = where_mount_prune,
+	.note_gaps = mounted_note_gaps,
+	.status = mounted_status,
+	.uuid = mounted_uuid,
+};
+
+int where_mount_open(const char *mountpoint, struct reterr *err, struct where **ret)
+{
+	struct mounted *mounted = calloc(1, sizeof(*mounted));
+	int r = mounted ? 0 : -ENOMEM;
+
+	if (r == 0) {
+		mounted->where.ops = &mounted_ops;
+		mounted->segment_fd = mounted->roots.fd = -1;
+		mounted->mountpoint = strdup(mountpoint);
+		mounted->chunk = io_alloc(WHERE_MOUNT_CHUNK_SIZE);
+		mounted->top = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
+		r = mounted->top < 0 ? -errno : 0;
+		if (r == 0 && (!mounted->mountpoint || !mounted->chunk))
+			r = -ENOMEM;
+	}
+	if (r < 0) {
+		free_mounted(mounted);
+		return reterr_set(err, r, "%s", strerror(-r));
+	}
+	*ret = (struct where *)mounted;
+	return 0;
+}

@@ -1,0 +1,308 @@
+/* Roots of a mounted store: the files and links of roots/. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "admin/target/mount.h"
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/digits.h"
+#include "base/fd.h"
+#include "codec/root_parse.h"
+#include "codec/text.h"
+#include "fs/ctl/roots.h"
+#include "process/io.h"
+
+enum {
+	PUBLISH_TRIES_MAX = 100,
+	PAYLOAD_TRIES_MAX = 100,
+	PAYLOAD_POLL_MS = 10,
+	LINES_AT_ONCE = 512,
+};
+
+/* ---- Roots ---------------------------------------------------------------------------------- */
+
+int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_last,
+		      struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	const struct dirent *entry;
+	uint64_t first = 0, last = 0;
+
+	CLEANUP(io_close_dir)
+	DIR *directory = io_open_dir(mounted->top, "roots");
+	if (!directory)
+		return where_mount_failed(mounted, -errno, "roots", err);
+	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+		uint64_t seq;
+		if (digits_parse(entry->d_name, &seq) < 0 || seq == 0)
+			continue;
+		if (first == 0 || seq < first)
+			first = seq;
+		if (seq > last)
+			last = seq;
+	}
+	if (errno)
+		return where_mount_failed(mounted, -errno, "roots", err);
+	*ret_first = first;
+	*ret_last = last;
+	return 0;
+}
+
+static int read_root(struct mounted *mounted, const char *path, struct engine_root *ret,
+		     struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_PARSE_SIZE_MAX};
+	int r = io_read_file(mounted->top, path, &text);
+	if (r == -ENOENT)
+		return reterr_set(err, r,
+				  "%s is not kept; `protofs root ... log` lists those that "
+				  "are",
+				  path);
+	if (r < 0)
+		return where_mount_failed(mounted, r, path, err);
+	r = root_parse(buf_slice(&text), ret);
+	return r < 0 ? reterr_set(err, r, "%s holds no root", path) : 0;
+}
+
+/* ---- Many roots: .ctl/roots has a line for each ----------------------------------------------- */
+
+/* Of the line at INDEX of what was read: 0; -ENOENT it is empty. */
+static int parse_line(const struct buf *lines, uint64_t index, struct engine_root *ret)
+{
+	const struct slice line = {.data = lines->data + index * CTL_ROOTS_LINE_SIZE,
+				   .size = CTL_ROOTS_LINE_SIZE};
+	return line.data[0] == ' ' ? -ENOENT : root_parse(line, ret);
+}
+
+static int read_lines(struct mounted *mounted, uint64_t first_line)
+{
+	struct buf *lines = &mounted->roots.lines;
+	size_t n = 0;
+
+	buf_clear(lines);
+	lines->max = (size_t)LINES_AT_ONCE * CTL_ROOTS_LINE_SIZE;
+	int r = buf_reserve(lines, lines->max);
+	if (r == 0)
+		r = fd_read_at(mounted->roots.fd, lines->data, lines->max,
+			       first_line * CTL_ROOTS_LINE_SIZE, &n);
+	lines->size = r == 0 ? n - n % CTL_ROOTS_LINE_SIZE : 0;
+	return r;
+}
+
+/* Finds the number of the first line by one that is not empty. False: only each root's own file can be read. */
+static bool open_lines(struct mounted *mounted)
+{
+	struct engine_root root;
+
+	mounted->roots.fd = openat(mounted->top, ".ctl/roots", O_RDONLY | O_CLOEXEC);
+	if (mounted->roots.fd < 0 || read_lines(mounted, 0) < 0)
+		return false;
+	for (uint64_t i = 0; i < mounted->roots.lines.size / CTL_ROOTS_LINE_SIZE; i++) {
+		if (parse_line(&mounted->roots.lines, i, &root) == 0) {
+			mounted->roots.file_first = mounted->roots.first = root.seq - i;
+			return true;
+		}
+	}
+	return false;
+}
+
+/* Root SEQ, the neighbour of the one before it. 1 it has to be read from its own file. */
+static int read_neighbour(struct mounted *mounted, uint64_t seq, struct engine_root *ret)
+{
+	const struct buf *lines = &mounted->roots.lines;
+	const bool down = seq < mounted->roots.asked;
+
+	if (mounted->roots.fd < 0 && !open_lines(mounted))
+		return 1;
+	if (seq < mounted->roots.file_first)
+		return 1;
+	if (seq < mounted->roots.first ||
+	    seq - mounted->roots.first >= lines->size / CTL_ROOTS_LINE_SIZE) {
+		uint64_t line = seq - mounted->roots.file_first;
+		if (down)
+			line = line < LINES_AT_ONCE ? 0 : line - LINES_AT_ONCE + 1;
+		mounted->roots.first = mounted->roots.file_first + line;
+		if (read_lines(mounted, line) < 0)
+			return 1;
+	}
+	uint64_t index = seq - mounted->roots.first;
+	return index < lines->size / CTL_ROOTS_LINE_SIZE ? parse_line(lines, index, ret) : 1;
+}
+
+int where_mount_root(struct where *where, uint64_t seq, struct engine_root *ret, struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	const uint64_t asked = mounted->roots.asked;
+	char path[64];
+
+	if (asked && (seq == asked + 1 || seq + 1 == asked)) {
+		int r = read_neighbour(mounted, seq, ret);
+		mounted->roots.asked = r > 0 ? 0 : seq;
+		if (r == 0 && ret->seq == seq)
+			return 0;
+		if (r == -ENOENT)
+			return reterr_set(err, r, "roots/%" PRIu64 " is not kept", seq);
+	} else {
+		mounted->roots.asked = seq;
+	}
+	(void)snprintf(path, sizeof(path), "roots/%" PRIu64, seq);
+	return read_root(mounted, path, ret, err);
+}
+
+/*
+ * ROOT's payload, which is what space_root holds if that leads to the same atom and ROOT is the
+ * newest one before and after. -EAGAIN it is not, or a newer one waits for its bytes.
+ */
+static int read_payload(struct mounted *mounted, struct engine_root *root, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = sizeof(root->payload)};
+	struct engine_root shown, newest;
+
+	int r = io_read_file(mounted->top, "space/space_root", &text);
+	if (r < 0)
+		return where_mount_failed(mounted, r, "space/space_root", err);
+	r = read_root(mounted, "roots/current", &newest, err);
+	if (r < 0)
+		return r;
+	r = root_parse(buf_slice(&text), &shown);
+	if (r < 0 || newest.seq != root->seq || shown.pointer.offset != root->pointer.offset ||
+	    !uuid_equal(&shown.pointer.segment, &root->pointer.segment))
+		return -EAGAIN;
+	memcpy(root->payload, text.data, text.size);
+	root->payload_size = (uint32_t)text.size;
+	return 0;
+}
+
+int where_mount_root_whole(struct where *where, struct engine_root *ret, struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	int r = -EAGAIN;
+
+	for (int i = 0; r == -EAGAIN && i < PAYLOAD_TRIES_MAX; i++) {
+		if (i > 0)
+			clock_sleep_ms(PAYLOAD_POLL_MS);
+		r = read_root(mounted, "roots/current", ret, err);
+		if (r == -ENOENT) {
+			*ret = (struct engine_root){0};
+			return 0;
+		}
+		if (r == 0)
+			r = read_payload(mounted, ret, err);
+	}
+	return r == -EAGAIN ? 0 : r;
+}
+
+/* What roots/current is to become: a number is an old root again. */
+static void link_target(const struct engine_root *wanted, char *target, size_t size)
+{
+	char text[TEXT_POINTER_LENGTH];
+	if (wanted->seq)
+		(void)snprintf(target, size, "%" PRIu64, wanted->seq);
+	else
+		(void)snprintf(target, size, "../atoms/%s", text_pointer(&wanted->pointer, text));
+}
+
+/* A link that waits in roots/ goes with the role of a member. */
+static int rename_failed(struct mounted *mounted, int r, const char *link, struct reterr *err)
+{
+	if (r == -ENOENT && faccessat(mounted->top, link, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
+		r = -ECANCELED;
+	return where_mount_failed(mounted, r, "cannot publish", err);
+}
+
+/* -EBUSY the root moved since the link was made; -ESTALE it was not EXPECTED then. */
+static int try_publish(struct mounted *mounted, uint64_t expected, const struct engine_root *wanted,
+		       struct reterr *err)
+{
+	char name[WHERE_MOUNT_NAME_SIZE], path[96], target[TEXT_POINTER_LENGTH + 16];
+	struct engine_root newest = {0};
+	int r = 0;
+
+	(void)snprintf(path, sizeof(path), "roots/%s", where_mount_name(mounted, name));
+	link_target(wanted, target, sizeof(target));
+	if (symlinkat(target, mounted->top, path) < 0)
+		return where_mount_failed(mounted, -errno, "cannot make a link in roots/", err);
+
+	/*
+	 * The link remembers the root of its birth, and the rename checks it: what is read now is
+	 * that one, or it fails.
+	 */
+	if (expected != ENGINE_ROOT_EXPECT_ANY) {
+		r = read_root(mounted, "roots/current", &newest, err);
+		if (r == -ENOENT)
+			r = 0;
+		if (r == 0 && newest.seq != expected)
+			r = reterr_set(err, -ESTALE, "the newest root is %" PRIu64 ", not %" PRIu64,
+				       newest.seq, expected);
+	}
+	if (r == 0 && renameat(mounted->top, path, mounted->top, "roots/current") < 0)
+		r = rename_failed(mounted, -errno, path, err);
+	if (r < 0)
+		(void)unlinkat(mounted->top, path, 0);
+	return r;
+}
+
+/* The newest root that leads to POINTER: others may have published since. */
+static int find_published(struct where *where, const struct engine_pointer *pointer,
+			  struct engine_root *ret, struct reterr *err)
+{
+	struct reterr cause = {0};
+
+	int r = read_root(where_mount_of(where), "roots/current", ret, &cause);
+	while (r == 0 && (ret->pointer.offset != pointer->offset ||
+			  !uuid_equal(&ret->pointer.segment, &pointer->segment)))
+		r = where_mount_root(where, ret->seq - 1, ret, &cause);
+	return r < 0 ? reterr_set(err, r, "it is published, but cannot be shown: %.400s",
+				  cause.text)
+		     : 0;
+}
+
+int where_mount_publish(struct where *where, uint64_t expected, const struct engine_root *wanted,
+			struct engine_root *ret, struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	char path[TEXT_POINTER_LENGTH + 16], text[TEXT_POINTER_LENGTH];
+	struct stat st;
+	int r = -EBUSY;
+
+	(void)snprintf(path, sizeof(path), "atoms/%s", text_pointer(&wanted->pointer, text));
+	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0) {
+		if (errno != ENOENT)
+			return where_mount_failed(mounted, -errno, path, err);
+		(void)where_mount_no_atom(mounted, &wanted->pointer, err);
+		return -ENODATA;
+	}
+	for (int i = 0; r == -EBUSY && i < PUBLISH_TRIES_MAX; i++)
+		r = try_publish(mounted, expected, wanted, err);
+	return r < 0 ? r : find_published(where, &wanted->pointer, ret, err);
+}
+
+int where_mount_prune(struct where *where, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
+		      struct reterr *err)
+{
+	struct mounted *mounted = where_mount_of(where);
+	uint64_t first = 0, last = 0;
+	char seq[32];
+
+	int r = where_mount_roots(where, &first, &last, err);
+	if (r < 0)
+		return r;
+	if (keep_from > last)
+		keep_from = last;
+	*ret_dropped = keep_from > first ? keep_from - first : 0;
+	if (dry_run || *ret_dropped == 0)
+		return 0;
+	CLEANUP(fd_close) int fd = openat(mounted->top, ".ctl/prune", O_WRONLY | O_CLOEXEC);
+	if (fd < 0)
+		return where_mount_failed(mounted, -errno, ".ctl/prune", err);
+	int length = snprintf(seq, sizeof(seq), "%" PRIu64, keep_from);
+	/* One write is one command. */
+	if (write(fd, seq, (size_t)length) != length)
+		return where_mount_failed(mounted, errno ? -errno : -EIO, "cannot drop roots", err);
+	return 0;
+}

@@ -1,0 +1,95 @@
+/* What the methods of a mounted WHERE share: temporary names, extended attributes, and the words for their errors. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "admin/target/mount.h"
+#include "process/io.h"
+
+enum { ERRORS_SIZE_MAX = 1 << 20 };
+
+/* A name that nobody else has: the process, and a number that it never repeats. */
+char *where_mount_name(struct mounted *mounted, char name[static WHERE_MOUNT_NAME_SIZE])
+{
+	(void)snprintf(name, WHERE_MOUNT_NAME_SIZE, "protofs-%d-%" PRIu64 "-%" PRIx64,
+		       (int)getpid(), ++mounted->names, (uint64_t)(uintptr_t)mounted);
+	return name;
+}
+
+/* An extended attribute as text; empty where there is none. */
+void where_mount_attribute(const char *path, const char *name, char *text, size_t size)
+{
+	ssize_t n = lgetxattr(path, name, text, size - 1);
+	text[n > 0 ? n : 0] = '\0';
+}
+
+/* ---- Errors --------------------------------------------------------------------------------- */
+
+/* The last event of .ctl/errors, its lines joined: why the mount answered what it did. */
+static void last_event(struct mounted *mounted, char *text, size_t size)
+{
+	CLEANUP(buf_done) struct buf errors = {.max = ERRORS_SIZE_MAX};
+
+	text[0] = '\0';
+	if (io_read_file(mounted->top, ".ctl/errors", &errors) < 0)
+		return;
+	while (errors.size > 0 && errors.data[errors.size - 1] == '\n')
+		errors.size--;
+	size_t start = errors.size;
+	while (start > 0 && !(start > 1 && errors.data[start - 1] == '\n' &&
+			      errors.data[start] != ' ' && errors.data[start] != '\t'))
+		start--;
+	size_t length = errors.size - start < size - 1 ? errors.size - start : size - 1;
+	memcpy(text, errors.data + start, length);
+	text[length] = '\0';
+	for (char *c = text; *c; c++)
+		if (*c == '\n' || *c == '\t')
+			*c = ' ';
+}
+
+/* WHAT failed with R. Only the codes that hide a reason are looked up. */
+int where_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
+{
+	char why[RETERR_TEXT_SIZE / 2];
+
+	if (r == -ECANCELED || r == -ESTALE)
+		return reterr_set(
+			err, -ECANCELED,
+			"%s: meanwhile the mount has ended, or has got another role in its "
+			"cluster. This may have been done or not: look, and try again",
+			what);
+	why[0] = '\0';
+	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
+		last_event(mounted, why, sizeof(why));
+	return reterr_set(err, r, "%s: %s%s%s%s", what, strerror(-r), why[0] ? " (" : "", why,
+			  why[0] ? ")" : "");
+}
+
+int where_mount_no_segment(const struct uuid *uuid, struct reterr *err)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
+}
+
+/* Why there is no atom at POINTER. */
+int where_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
+			struct reterr *err)
+{
+	char path[64], uuid[UUID_TEXT_LENGTH + 1];
+	struct stat st;
+
+	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(&pointer->segment, uuid));
+	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return where_mount_no_segment(&pointer->segment, err);
+	return reterr_set(err, -ENOENT,
+			  pointer->offset >= (uint64_t)st.st_size
+				  ? "it points past the end: the segment has %jd bytes"
+				  : "no atom begins there (the segment has %jd bytes; `protofs ls "
+				    "... atoms` lists them)",
+			  (intmax_t)st.st_size);
+}

@@ -1,0 +1,22 @@
+/* The segments of WHERE in an array: for verbs that work through all of them. */
+#ifndef PROTOFS_ADMIN_TARGET_SEGMENTS_H
+#define PROTOFS_ADMIN_TARGET_SEGMENTS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "admin/target/target.h"
+#include "base/attr.h"
+
+struct segments {
+	struct where_segment *items;
+	size_t count;
+	uint64_t bytes; /* durable ones, of all */
+	bool removed;   /* others went while they were listed */
+};
+
+MUST_CHECK int segments_list(struct where *where, struct segments *ret, struct reterr *err);
+void segments_done(struct segments *segments);
+
+#endif

@@ -1,0 +1,35 @@
+/* UTF-8 as RFC 3629 has it: no overlong forms, no surrogates, nothing above U+10FFFF. */
+#ifndef PROTOFS_BASE_UTF8_H
+#define PROTOFS_BASE_UTF8_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "base/slice.h"
+
+/*
+ * RET_AT (may be NULL) is where the first sequence that is none begins; TEXT's size if all is well.
+ */
+bool utf8_valid(struct slice text, size_t *ret_at);
+
+/* What is missing of a character, for a text that comes in pieces; a zeroed one is between characters. */
+struct utf8 {
+	uint8_t missing;
+	uint8_t min, max; /* of the next byte */
+};
+
+/* False: BYTE cannot come here. */
+bool utf8_step(struct utf8 *state, uint8_t byte);
+
+/* Moves TEXT behind the byte-order mark that some editors begin a file with, if it has one. */
+static inline void utf8_skip_mark(struct slice *text)
+{
+	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0) {
+		text->data += 3;
+		text->size -= 3;
+	}
+}
+
+#endif

@@ -1,0 +1,119 @@
+#include "cloud/backend/block_key.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/digits.h"
+#include "base/invariant.h"
+
+/* Moves TEXT behind EXPECTED, or leaves it. */
+static bool skip(const char **text, const char *expected)
+{
+	size_t length = strlen(expected);
+	if (strncmp(*text, expected, length) != 0)
+		return false;
+	*text += length;
+	return true;
+}
+
+/* Exactly DIGITS digits, of a number up to MAX. */
+static bool take_number(const char **text, unsigned digits, uint64_t max, uint64_t *ret)
+{
+	const char *begin = *text;
+	return digits_take(text, ret) == 0 && *text == begin + digits && *ret <= max;
+}
+
+static bool take_range(const char **text, struct block_key *key)
+{
+	const uint64_t max = BLOCK_STORE_SIZE_MAX;
+	return take_number(text, BLOCK_KEY_RANGE_DIGITS, max, &key->from) && skip(text, "-") &&
+	       take_number(text, BLOCK_KEY_RANGE_DIGITS, max, &key->to) && key->from < key->to;
+}
+
+static bool take_key(const char **text, struct block_key *key)
+{
+	const unsigned digits = BLOCK_KEY_POSITION_DIGITS;
+	if (skip(text, BLOCK_KEY_SEGMENTS)) {
+		if (uuid_take(text, &key->segment) < 0 || !skip(text, "/") ||
+		    !take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position))
+			return false;
+		key->kind = BLOCK_KEY_BLOCK;
+		if (!skip(text, "+"))
+			return true;
+		key->kind = BLOCK_KEY_DELTA;
+		return take_range(text, key);
+	}
+	if (skip(text, BLOCK_KEY_MANIFESTS)) {
+		key->kind = BLOCK_KEY_ROOT;
+		return take_number(text, digits, BLOCK_KEY_POSITION_MAX, &key->position);
+	}
+	key->kind = BLOCK_KEY_OWNER;
+	return skip(text, "owner");
+}
+
+int block_key_parse(const char *text, struct block_key *ret)
+{
+	struct block_key key = {.kind = BLOCK_KEY_BLOCK};
+	if (!take_key(&text, &key) || *text != '\0')
+		return -EINVAL;
+	if (ret)
+		*ret = key;
+	return 0;
+}
+
+char *block_key_format(const struct block_key *key, char text[static BLOCK_KEY_MAX + 1])
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	int length = 0;
+
+	(void)uuid_format(&key->segment, uuid);
+	switch (key->kind) {
+	case BLOCK_KEY_BLOCK:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_SEGMENTS "%s/%020" PRIu64,
+				  uuid, key->position);
+		break;
+	case BLOCK_KEY_DELTA:
+		length = snprintf(text, BLOCK_KEY_MAX + 1,
+				  BLOCK_KEY_SEGMENTS "%s/%020" PRIu64 "+%010" PRIu64 "-%010" PRIu64,
+				  uuid, key->position, key->from, key->to);
+		break;
+	case BLOCK_KEY_ROOT:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, BLOCK_KEY_MANIFESTS "%020" PRIu64,
+				  key->position);
+		break;
+	case BLOCK_KEY_OWNER:
+		length = snprintf(text, BLOCK_KEY_MAX + 1, "owner");
+		break;
+	}
+	invariant(length > 0 && length <= BLOCK_KEY_MAX);
+	return text;
+}
+
+char *block_key_of_block(const struct uuid *segment, uint64_t position,
+			 char text[static BLOCK_KEY_MAX + 1])
+{
+	const struct block_key key = {
+		.kind = BLOCK_KEY_BLOCK, .segment = *segment, .position = position};
+	return block_key_format(&key, text);
+}
+
+char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
+{
+	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
+}
+
+int block_check_key(const char *key, struct reterr *err)
+{
+	if (block_key_parse(key, NULL) == 0)
+		return 0;
+	return reterr_set(err, -EINVAL, "\"%.100s\" is no key of a block", key);
+}
+
+int block_check_size(const char *key, size_t size, struct reterr *err)
+{
+	if (size <= BLOCK_STORE_SIZE_MAX)
+		return 0;
+	return reterr_set(err, -EFBIG, "%.100s: %zu bytes are too many for a block", key, size);
+}

@@ -1,0 +1,69 @@
+/*
+ * What the block stores share that wrap another one: counting, retrying and verifying.
+ *
+ * A wrapper does the same around every kind of call. So each method of a block store is turned into a struct block_call,
+ * and the wrapper has one function, AROUND, which passes the call down as often as it likes.
+ */
+#ifndef PROTOFS_CLOUD_BACKEND_BLOCK_WRAPPER_H
+#define PROTOFS_CLOUD_BACKEND_BLOCK_WRAPPER_H
+
+#include <protofs/block_store.h>
+
+enum block_method {
+	BLOCK_PUT,
+	BLOCK_REPLACE,
+	BLOCK_GET,
+	BLOCK_GET_RANGE,
+	BLOCK_HEAD,
+	BLOCK_LIST,
+	BLOCK_DELETE,
+	BLOCK_DELETE_ALL,
+};
+
+/* One call of a method, with those arguments that the method has in struct block_store_ops. */
+struct block_call {
+	enum block_method method;
+	const char *key;         /* or the prefix of a listing */
+	const char *const *keys; /* SIZE of them */
+	const void *source;
+	void *target;
+	size_t size;
+	uint64_t offset, first_frame;
+	size_t *ret_size;
+	struct block_head *ret_head;
+
+	block_store_list_fn *fn;
+	void *arg;
+	/* The last key that FN was told. If the listing is passed down again, it goes on behind that key. */
+	char after[BLOCK_KEY_MAX + 1];
+	bool ended; /* FN has ended the listing, so its result is no failure of the place */
+};
+
+struct block_wrapper;
+
+/* All but AROUND may be NULL. The store below gets status, stop and free without their help. */
+struct block_wrapper_ops {
+	int (*around)(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err);
+	/* Adds to the STATUS of the store below. */
+	void (*status)(struct block_wrapper *wrapper, struct block_store_status *status);
+	void (*stop)(struct block_wrapper *wrapper);
+	/* Releases what the wrapper holds, but not its memory. */
+	void (*done)(struct block_wrapper *wrapper);
+};
+
+/* Wrappers put this first in their own struct. */
+struct block_wrapper {
+	struct block_store base;
+	const struct block_wrapper_ops *ops;
+	struct block_store *below;
+};
+
+/* Returns a zeroed struct of SIZE bytes that begins with a wrapper, which owns BELOW. Without memory: NULL, and BELOW is freed. */
+void *block_wrapper_new(size_t size, const struct block_wrapper_ops *ops,
+			struct block_store *below);
+
+/* Makes CALL on the store below. */
+MUST_CHECK int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call,
+				  struct reterr *err);
+
+#endif

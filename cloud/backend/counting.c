@@ -1,0 +1,141 @@
+/*
+ * Counts what is asked of the store below, for status. Requests cost money, so it stands right above
+ * the place, where each attempt passes. A place that makes several requests of one call (pages of
+ * a listing) counts them itself; the greater count is told.
+ *
+ * The counters are atomics; the lock guards what is known of the last failure.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "base/clock.h"
+#include "cloud/backend/block_wrapper.h"
+#include "cloud/cloud.h"
+
+struct counting {
+	struct block_wrapper wrapper;
+	_Atomic uint64_t requests[BLOCK_REQUESTS];
+	_Atomic uint64_t bytes_sent, bytes_received;
+	_Atomic uint64_t failures;
+	_Atomic uint64_t running;  /* calls */
+	_Atomic uint64_t moved_ms; /* when the first of them began, or one ended since */
+	pthread_mutex_t lock;
+	struct reterr last_error;  /* the lock */
+	uint64_t failing_since_ms; /* the lock */
+	atomic_bool failed;        /* whether there is one */
+};
+
+static struct counting *counting_of(struct block_wrapper *wrapper)
+{
+	return (struct counting *)wrapper;
+}
+
+/* An answer is no failure, nor is what never left the machine. */
+static bool is_failure(int r)
+{
+	return r < 0 && r != -ENOENT && r != -EEXIST && r != -ECANCELED && r != -EINVAL &&
+	       r != -ENOMEM;
+}
+
+static void count_request(struct counting *counting, const struct block_call *call, int r)
+{
+	static const enum block_request requests[] = {
+		[BLOCK_PUT] = BLOCK_REQUEST_PUT,       [BLOCK_REPLACE] = BLOCK_REQUEST_PUT,
+		[BLOCK_GET] = BLOCK_REQUEST_GET,       [BLOCK_GET_RANGE] = BLOCK_REQUEST_GET,
+		[BLOCK_HEAD] = BLOCK_REQUEST_HEAD,     [BLOCK_LIST] = BLOCK_REQUEST_LIST,
+		[BLOCK_DELETE] = BLOCK_REQUEST_DELETE, [BLOCK_DELETE_ALL] = BLOCK_REQUEST_DELETE,
+	};
+	const enum block_request request = requests[call->method];
+
+	if (r != -EINVAL && r != -ECANCELED)
+		(void)atomic_fetch_add(&counting->requests[request], 1);
+	if (r == 0 && request == BLOCK_REQUEST_PUT)
+		(void)atomic_fetch_add(&counting->bytes_sent, call->size);
+	if (r == 0 && request == BLOCK_REQUEST_GET)
+		(void)atomic_fetch_add(&counting->bytes_received, call->method == BLOCK_GET
+									  ? call->ret_head->size
+									  : *call->ret_size);
+}
+
+/* A call has returned R, with DETAILS. The place had been silent since SINCE_MS, so a failure counts from then on. */
+static void note_outcome(struct counting *counting, int r, const struct reterr *details,
+			 uint64_t since_ms)
+{
+	if (is_failure(r)) {
+		(void)atomic_fetch_add(&counting->failures, 1);
+		pthread_mutex_lock(&counting->lock);
+		counting->last_error = *details;
+		counting->last_error.code = r;
+		if (counting->failing_since_ms == 0)
+			counting->failing_since_ms = since_ms;
+		atomic_store(&counting->failed, true);
+		pthread_mutex_unlock(&counting->lock);
+	} else if (r == 0 && atomic_load(&counting->failed)) {
+		pthread_mutex_lock(&counting->lock);
+		counting->last_error = (struct reterr){0};
+		counting->failing_since_ms = 0;
+		atomic_store(&counting->failed, false);
+		pthread_mutex_unlock(&counting->lock);
+	}
+}
+
+static int counting_around(struct block_wrapper *wrapper, struct block_call *call,
+			   struct reterr *err)
+{
+	struct counting *counting = counting_of(wrapper);
+	struct reterr details = {0};
+
+	if (atomic_fetch_add(&counting->running, 1) == 0)
+		atomic_store(&counting->moved_ms, clock_now_ms());
+	const int r = block_wrapper_pass(wrapper, call, &details);
+	const uint64_t since_ms = atomic_exchange(&counting->moved_ms, clock_now_ms());
+	(void)atomic_fetch_sub(&counting->running, 1);
+
+	const int outcome = call->ended ? 0 : r;
+	count_request(counting, call, outcome);
+	note_outcome(counting, outcome, &details, since_ms);
+	if (outcome < 0 && err)
+		*err = details;
+	return r;
+}
+
+static uint64_t greater(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+static void counting_status(struct block_wrapper *wrapper, struct block_store_status *status)
+{
+	struct counting *counting = counting_of(wrapper);
+	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
+		status->requests[i] =
+			greater(status->requests[i], atomic_load(&counting->requests[i]));
+	status->bytes_sent = atomic_load(&counting->bytes_sent);
+	status->bytes_received = atomic_load(&counting->bytes_received);
+	status->failures = atomic_load(&counting->failures);
+	status->moved_ms = atomic_load(&counting->running) == 0
+				   ? 0
+				   : greater(status->moved_ms, atomic_load(&counting->moved_ms));
+	pthread_mutex_lock(&counting->lock);
+	status->last_error = counting->last_error;
+	status->failing_since_ms = counting->failing_since_ms;
+	pthread_mutex_unlock(&counting->lock);
+}
+
+static void counting_done(struct block_wrapper *wrapper)
+{
+	(void)pthread_mutex_destroy(&counting_of(wrapper)->lock);
+}
+
+int block_store_counting_new(struct block_store *below, struct block_store **ret)
+{
+	static const struct block_wrapper_ops ops = {
+		.around = counting_around, .status = counting_status, .done = counting_done};
+	struct counting *counting = block_wrapper_new(sizeof(*counting), &ops, below);
+	if (!counting)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&counting->lock, NULL);
+	*ret = &counting->wrapper.base;
+	return 0;
+}

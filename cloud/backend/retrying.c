@@ -1,0 +1,259 @@
+/*
+ * Tries again what failed with -EAGAIN.
+ *
+ * Before attempt n + 1 a call waits rand(0, 1) x min(2^(n-1) s, DELAY_MAX): full jitter, so that those
+ * who failed together do not come back together. What the place itself asked for (retry_after_ms)
+ * comes on top. The wait that would end behind the deadline is not begun.
+ *
+ * All calls share a quota of tokens. A retry takes some; the call that then succeeds gives back what it took
+ * last, one that succeeds at once gives one. While there are none, the place is down rather than
+ * busy: calls do not fail for that, but wait the longest delay, so that however many there are, what
+ * knocks at a place in trouble is a few requests a second.
+ *
+ * A put that was answered by silence may have taken effect. If a later attempt finds the key taken,
+ * the head tells whether by the same bytes, and then it is done: nobody else puts other bytes that
+ * have this size and sum.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/random.h>
+
+#include "base/cond.h"
+#include "base/hash.h"
+#include "cloud/backend/block_wrapper.h"
+#include "cloud/cloud.h"
+
+enum {
+	DEADLINE_MS = 60000,
+	DELAY_MAX_MS = 20000,
+	DELAY_FIRST_MS = 1000,
+	TOKENS_MAX = 500,
+	TOKENS_RETRY = 5,
+};
+
+/* A call that sleeps; on its stack, in the list while the lock is not held. */
+struct sleeper {
+	struct sleeper *next;
+	uint64_t until_ms;
+};
+
+struct retrying {
+	struct block_wrapper wrapper;
+	struct retry_options options;
+	atomic_bool stopped;
+	_Atomic uint64_t retries;
+	pthread_cond_t wake;  /* CLOCK_MONOTONIC; STOPPED */
+	pthread_mutex_t lock; /* guards the rest */
+	uint64_t random;
+	unsigned tokens;
+	struct sleeper *sleepers;
+};
+
+static struct retrying *retrying_of(struct block_wrapper *wrapper)
+{
+	return (struct retrying *)wrapper;
+}
+
+/* ---- Waiting ---- */
+
+/* splitmix64. The lock is held. */
+static uint64_t next_random(struct retrying *retrying)
+{
+	uint64_t z = retrying->random += UINT64_C(0x9e3779b97f4a7c15);
+	z = (z ^ (z >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
+	z = (z ^ (z >> 27)) * UINT64_C(0x94d049bb133111eb);
+	return z ^ (z >> 31);
+}
+
+/* How long to wait after the ATTEMPTS-th has failed (1 is the first), and the tokens that it takes. */
+static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t retry_after_ms,
+			 unsigned *ret_taken)
+{
+	uint64_t most = retrying->options.delay_max_ms;
+	uint64_t range = attempts < 32 ? (uint64_t)DELAY_FIRST_MS << (attempts - 1) : most;
+	if (range > most)
+		range = most;
+
+	pthread_mutex_lock(&retrying->lock);
+	uint64_t least = 0;
+	*ret_taken = retrying->tokens < TOKENS_RETRY ? 0 : TOKENS_RETRY;
+	retrying->tokens -= *ret_taken;
+	if (!*ret_taken) {
+		least = most / 2;
+		range = most - least;
+	}
+	uint64_t jitter = least + next_random(retrying) % (range + 1);
+	pthread_mutex_unlock(&retrying->lock);
+	return retry_after_ms > UINT64_MAX - jitter ? UINT64_MAX : retry_after_ms + jitter;
+}
+
+static void give_back(struct retrying *retrying, unsigned taken)
+{
+	pthread_mutex_lock(&retrying->lock);
+	retrying->tokens += taken ? taken : 1;
+	if (retrying->tokens > TOKENS_MAX)
+		retrying->tokens = TOKENS_MAX;
+	pthread_mutex_unlock(&retrying->lock);
+}
+
+/* Until TIME, or until it is stopped. The lock is held, and given up meanwhile. */
+static void wait_ms(struct retrying *retrying, uint64_t ms)
+{
+	const struct timespec until = cond_deadline(ms);
+	int r = 0;
+	while (!atomic_load(&retrying->stopped) && r != ETIMEDOUT)
+		r = pthread_cond_timedwait(&retrying->wake, &retrying->lock, &until);
+}
+
+static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
+{
+	struct sleeper self = {.until_ms = now_ms + ms};
+	pthread_mutex_lock(&retrying->lock);
+	self.next = retrying->sleepers;
+	retrying->sleepers = &self;
+	if (retrying->options.sleep) {
+		pthread_mutex_unlock(&retrying->lock);
+		retrying->options.sleep(retrying->options.sleep_arg, ms);
+		pthread_mutex_lock(&retrying->lock);
+	} else {
+		wait_ms(retrying, ms);
+	}
+	struct sleeper **at = &retrying->sleepers;
+	while (*at != &self)
+		at = &(*at)->next;
+	*at = self.next;
+	pthread_mutex_unlock(&retrying->lock);
+}
+
+/* ---- The loop ---- */
+
+static int stopped(struct reterr *err)
+{
+	return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
+}
+
+static int give_up(struct reterr *err, const struct reterr *cause, unsigned attempts, uint64_t ms)
+{
+	int r = reterr_set(err, -ETIMEDOUT, "%s (attempts: %u, in %" PRIu64 ".%" PRIu64 " s)",
+			   cause->text[0] ? cause->text : "the place for blocks does not answer",
+			   attempts, ms / 1000, ms % 1000 / 100);
+	if (err)
+		err->answered = cause->answered;
+	return r;
+}
+
+/* A put has found its key taken, perhaps by an earlier attempt of its own. ERR keeps that answer if the bytes are others. */
+static int compare(struct block_store *below, const struct block_call *put, struct reterr *err)
+{
+	struct block_head head;
+	struct reterr why = {0};
+	int r = block_store_head(below, put->key, &head, &why);
+	if (r == -ENOENT)
+		r = reterr_set(&why, -EAGAIN, "%s was there and is gone", put->key);
+	if (r < 0) {
+		*err = why;
+		return r;
+	}
+	struct hash hash = hash_of(put->source, put->size);
+	return head.size == put->size && hash_equal(&head.hash, &hash) ? 0 : -EEXIST;
+}
+
+static int retrying_around(struct block_wrapper *wrapper, struct block_call *call,
+			   struct reterr *err)
+{
+	struct retrying *retrying = retrying_of(wrapper);
+	const struct clock *clock = retrying->options.clock;
+	uint64_t start_ms = clock->now_ms(clock);
+	unsigned taken = 0;
+	struct reterr details;
+
+	for (unsigned attempts = 1;; attempts++) {
+		if (atomic_load(&retrying->stopped))
+			return stopped(err);
+		details = (struct reterr){0};
+		int r = block_wrapper_pass(wrapper, call, &details);
+		if (r == -EEXIST && call->method == BLOCK_PUT && attempts > 1)
+			r = compare(wrapper->below, call, &details);
+		if (r != -EAGAIN || call->ended) {
+			if (r == 0)
+				give_back(retrying, taken);
+			/* Why FN ended a listing only FN knows, which may have said so in ERR. */
+			if (r < 0 && err && !call->ended)
+				*err = details;
+			return r;
+		}
+		uint64_t wait = delay_ms(retrying, attempts, details.retry_after_ms, &taken);
+		uint64_t now_ms = clock->now_ms(clock), gone_ms = now_ms - start_ms;
+		if (gone_ms >= retrying->options.deadline_ms ||
+		    wait > retrying->options.deadline_ms - gone_ms)
+			return give_up(err, &details, attempts, gone_ms);
+		(void)atomic_fetch_add(&retrying->retries, 1);
+		sleep_ms(retrying, now_ms, wait);
+	}
+}
+
+/* ---- The rest ---- */
+
+static void retrying_status(struct block_wrapper *wrapper, struct block_store_status *status)
+{
+	struct retrying *retrying = retrying_of(wrapper);
+	status->retries += atomic_load(&retrying->retries);
+	pthread_mutex_lock(&retrying->lock);
+	for (const struct sleeper *s = retrying->sleepers; s; s = s->next) {
+		status->retrying++;
+		if (!status->next_retry_ms || s->until_ms < status->next_retry_ms)
+			status->next_retry_ms = s->until_ms;
+	}
+	pthread_mutex_unlock(&retrying->lock);
+}
+
+static void retrying_stop(struct block_wrapper *wrapper)
+{
+	struct retrying *retrying = retrying_of(wrapper);
+	pthread_mutex_lock(&retrying->lock);
+	atomic_store(&retrying->stopped, true);
+	(void)pthread_cond_broadcast(&retrying->wake);
+	pthread_mutex_unlock(&retrying->lock);
+}
+
+static void retrying_done(struct block_wrapper *wrapper)
+{
+	struct retrying *retrying = retrying_of(wrapper);
+	(void)pthread_cond_destroy(&retrying->wake);
+	(void)pthread_mutex_destroy(&retrying->lock);
+}
+
+static uint64_t seed_of(const struct retry_options *options)
+{
+	uint64_t seed = options->seed;
+	if (!seed && getrandom(&seed, sizeof(seed), GRND_NONBLOCK) != sizeof(seed))
+		seed = options->clock->wall_ns(options->clock);
+	return seed;
+}
+
+int block_store_retrying_new(struct block_store *below, const struct retry_options *options,
+			     struct block_store **ret)
+{
+	static const struct block_wrapper_ops ops = {.around = retrying_around,
+						     .status = retrying_status,
+						     .stop = retrying_stop,
+						     .done = retrying_done};
+	struct retrying *retrying = block_wrapper_new(sizeof(*retrying), &ops, below);
+	if (!retrying)
+		return -ENOMEM;
+	retrying->options = *options;
+	if (!options->deadline_ms)
+		retrying->options.deadline_ms = DEADLINE_MS;
+	if (!options->delay_max_ms)
+		retrying->options.delay_max_ms = DELAY_MAX_MS;
+	if (!options->clock)
+		retrying->options.clock = clock_system();
+	retrying->random = seed_of(&retrying->options);
+	retrying->tokens = TOKENS_MAX;
+	(void)pthread_mutex_init(&retrying->lock, NULL);
+	cond_init_monotonic(&retrying->wake);
+	*ret = &retrying->wrapper.base;
+	return 0;
+}

@@ -1,0 +1,153 @@
+/*
+ * Deleting, one by one or up to 1000 objects in a request (DeleteObjects). A server that does not know that request is
+ * remembered.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "cloud/backend/block_key.h"
+#include "cloud/s3/block_store.h"
+#include "cloud/s3/xml.h"
+
+enum { BODY_SIZE_MAX = 4 << 20 };
+
+static void note_versions(struct s3_store *store, bool versions)
+{
+	if (versions)
+		atomic_store(&store->versions, true);
+}
+
+int s3_store_delete(struct block_store *base, const char *key, struct reterr *err)
+{
+	struct s3_store *store = s3_store_of(base);
+	struct s3_request request;
+	int r = s3_request_init(&request, store, BLOCK_REQUEST_DELETE, "DELETE", key, err);
+	if (r < 0)
+		return r;
+	r = s3_request_do(&request, store, err);
+	if (r == 0)
+		note_versions(store, request.headers.delete_marker);
+	if (r != -ENOENT)
+		return r;
+	s3_forget(err);
+	return 0;
+}
+
+/* ---- Many at once --------------------------------------------------------------------------- */
+
+/* The prefix is the user's, and may have any character. */
+static int append_escaped(struct buf *body, const char *text)
+{
+	int r = 0;
+	for (; *text && r == 0; text++)
+		r = *text == '&'   ? buf_append_text(body, "&amp;")
+		    : *text == '<' ? buf_append_text(body, "&lt;")
+		    : *text == '>' ? buf_append_text(body, "&gt;")
+				   : buf_append(body, text, 1);
+	return r;
+}
+
+static int make_body(const struct s3_store *store, const char *const *keys, size_t count,
+		     struct buf *body, struct reterr *err)
+{
+	int r = buf_append_text(body, "<Delete xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
+	for (size_t i = 0; i < count && r == 0; i++) {
+		if (block_check_key(keys[i], err) < 0)
+			return -EINVAL;
+		r = buf_append_text(body, "<Object><Key>");
+		if (r == 0)
+			r = append_escaped(body, store->client.settings.prefix);
+		if (r == 0)
+			r = buf_append_text(body, keys[i]);
+		if (r == 0)
+			r = buf_append_text(body, "</Key></Object>");
+	}
+	if (r == 0)
+		r = buf_append_text(body, "</Delete>");
+	return r < 0 ? reterr_set(err, r, "no memory to delete %zu objects", count) : 0;
+}
+
+static void begin_reply(void *arg)
+{
+	buf_clear(arg);
+}
+
+static int take_reply(void *arg, const struct s3_headers *headers, const void *data, size_t size)
+{
+	(void)headers;
+	return buf_append(arg, data, size);
+}
+
+/* The server has tried each of them, and says which ones are still there. */
+static int judge(struct s3_store *store, const struct buf *reply, const char *what,
+		 struct reterr *err)
+{
+	struct s3_xml_deleted deleted;
+	int r = s3_xml_deleted_parse(reply->data, reply->size, &deleted);
+	if (r < 0)
+		return reterr_set(err, r == -ENOMEM ? r : -EIO,
+				  "DELETE %s...: this is no answer of S3", what);
+	note_versions(store, deleted.versions);
+	if (deleted.failed == 0)
+		return 0;
+	struct s3_error error = {.status = 200};
+	memcpy(error.code, deleted.first.code, sizeof(error.code));
+	memcpy(error.message, deleted.first.message, sizeof(error.message));
+	return s3_error_render(&error, "DELETE", what, err);
+}
+
+static int delete_at_once(struct s3_store *store, const char *const *keys, size_t count,
+			  struct reterr *err)
+{
+	static const struct sigv4_pair query[] = {{"delete", ""}};
+	CLEANUP(buf_done) struct buf body = {.max = BODY_SIZE_MAX};
+	CLEANUP(buf_done) struct buf reply = {.max = S3_PAGE_SIZE_MAX};
+	char md5[SIGV4_MD5_TEXT_SIZE];
+	struct s3_headers headers;
+	struct s3_error error;
+	int r = make_body(store, keys, count, &body, err);
+	if (r < 0)
+		return r;
+	if (!sigv4_md5(body.data, body.size, md5))
+		return reterr_set(err, -EIO, "this machine makes no MD5, which the request needs");
+	const struct sigv4_pair content = {"Content-MD5", md5};
+	const struct s3_call call = {
+		.kind = BLOCK_REQUEST_DELETE,
+		.method = "POST",
+		.object = "",
+		.verb = "DELETE",
+		.what = keys[0],
+		.query = query,
+		.query_count = ARRAY_SIZE(query),
+		.headers = &content,
+		.header_count = 1,
+		.body = body.data,
+		.body_size = body.size,
+		.take = take_reply,
+		.begin = begin_reply,
+		.arg = &reply,
+	};
+	r = s3_client_call(&store->client, &call, &headers, &error, err);
+	return r < 0 ? r : judge(store, &reply, keys[0], err);
+}
+
+int s3_store_delete_all(struct block_store *base, const char *const *keys, size_t count,
+			struct reterr *err)
+{
+	struct s3_store *store = s3_store_of(base);
+	if (count > 1 && !atomic_load(&store->one_by_one)) {
+		int r = delete_at_once(store, keys, count, err);
+		if (r == 0 || r == -EAGAIN || r == -ECANCELED || r == -ENOMEM || r == -EINVAL)
+			return r;
+	}
+	int r = 0;
+	for (size_t i = 0; i < count && r == 0; i++) {
+		s3_forget(err);
+		r = s3_store_delete(base, keys[i], err);
+		/* That works: so it was the other request. */
+		if (r == 0 && count > 1)
+			atomic_store(&store->one_by_one, true);
+	}
+	return r;
+}

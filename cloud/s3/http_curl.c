@@ -1,0 +1,482 @@
+/* HTTP over libcurl: what a request is sent with, and what came of it. Connections are http_lanes.c's. */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <curl/curl.h>
+
+#include "base/clock.h"
+#include "base/invariant.h"
+#include "cloud/s3/http_pool.h"
+#include "cloud/s3/http_transport.h"
+
+enum {
+	/* curl makes them anew for each object: larger ones would cost a page fault for each of their pages. */
+	UPLOAD_BUFFER_SIZE = 128 << 10,
+	RECEIVE_BUFFER_SIZE = 64 << 10,
+	POLL_MS = 1000,
+	/* Fewer bytes a second than this, for as long as a stall may take, are a stall. */
+	STALL_BYTES = 128,
+	/* A smaller body is sent at once, where the last one arrived: asking costs a round trip. */
+	ASK_FIRST_SIZE = 64 << 10,
+};
+
+/*
+ * Whether a server is asked (Expect: 100-continue) before a body is sent. One that refuses at once and closes
+ * the connection is else not heard: the body breaks off, and the answer is lost with the connection.
+ */
+enum asking {
+	ASK_LARGE,  /* before large bodies */
+	ASK_ALWAYS, /* the last body broke off */
+	ASK_NEVER,  /* the server does not answer that question */
+};
+
+struct http_curl {
+	struct http_transport base;
+	char *ca_bundle;
+	bool no_proxy;
+	long connect_timeout_ms, stall_timeout_s;
+	_Atomic enum asking asking;
+	_Atomic uint64_t moved_ms;
+	struct http_lanes lanes;
+};
+
+/* One request on its way. */
+struct exchange {
+	const struct http_request *request;
+	const struct http_sink *sink;
+	struct http_curl *curl;
+	bool asks;           /* before it sends the body ... */
+	bool told_to_go_on;  /* ... and the server said yes */
+	unsigned status;     /* of the newest status line */
+	size_t sent;         /* bytes of the body that curl has taken */
+	size_t header_bytes; /* of the reply */
+	int result;          /* what the sink made of the body: 1 enough, or an error */
+};
+
+static struct http_curl *curl_of(struct http_transport *base)
+{
+	return (struct http_curl *)base;
+}
+
+/* ---- What curl calls ---- */
+
+static void moved(const struct exchange *exchange)
+{
+	atomic_store(&exchange->curl->moved_ms, clock_now_ms());
+}
+
+/* HTTP/1.1 100 Continue */
+static void note_status(struct exchange *exchange, const char *line, size_t size)
+{
+	enum { AT = 9, DIGITS = 3 };
+	if (size < AT + DIGITS || memcmp(line, "HTTP/", 5) != 0)
+		return;
+	exchange->status = 0;
+	for (size_t i = AT; i < AT + DIGITS; i++)
+		exchange->status = 10 * exchange->status + (unsigned)(line[i] - '0');
+	if (exchange->status == 100)
+		exchange->told_to_go_on = true;
+}
+
+static size_t on_header(char *data, size_t size, size_t count, void *arg)
+{
+	struct exchange *exchange = arg;
+	size *= count;
+	moved(exchange);
+	note_status(exchange, data, size);
+	exchange->header_bytes += size;
+	if (exchange->header_bytes > HTTP_HEADER_BYTES_MAX) {
+		exchange->result = -EIO;
+		return 0;
+	}
+	exchange->sink->line(exchange->sink->arg, data, size);
+	return size;
+}
+
+static size_t on_body(char *data, size_t size, size_t count, void *arg)
+{
+	struct exchange *exchange = arg;
+	size *= count;
+	if (size == 0)
+		return 0;
+	moved(exchange);
+	exchange->result = exchange->sink->body(exchange->sink->arg, data, size);
+	/* Anything but SIZE makes curl end the transfer. */
+	return exchange->result == 0 ? size : 0;
+}
+
+static size_t on_read(char *data, size_t size, size_t count, void *arg)
+{
+	struct exchange *exchange = arg;
+	size_t left = exchange->request->body_size - exchange->sent;
+	size *= count;
+	if (size > left)
+		size = left;
+	if (size)
+		memcpy(data, (const char *)exchange->request->body + exchange->sent, size);
+	exchange->sent += size;
+	moved(exchange);
+	return size;
+}
+
+/*
+ * A kept connection ended without a reply, and curl would begin again on a fresh one. But the body was
+ * sent, and may have taken effect: whoever calls must know that this attempt has failed.
+ */
+static int on_seek(void *arg, curl_off_t offset, int origin)
+{
+	const struct exchange *exchange = arg;
+	bool untouched = exchange->sent == 0 && offset == 0 && origin == SEEK_SET;
+	return untouched ? CURL_SEEKFUNC_OK : CURL_SEEKFUNC_FAIL;
+}
+
+/* ---- Options: the first that fails is remembered, so that one look at the end is enough ---- */
+
+struct setup {
+	CURL *easy;
+	CURLcode code;
+};
+
+static void set_long(struct setup *setup, CURLoption option, long value)
+{
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, option, value);
+}
+
+static void set_text(struct setup *setup, CURLoption option, const char *value)
+{
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, option, value);
+}
+
+static void set_data(struct setup *setup, CURLoption option, void *value)
+{
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, option, value);
+}
+
+static void set_upload(struct setup *setup, struct exchange *exchange)
+{
+	set_long(setup, CURLOPT_UPLOAD, 1);
+	set_long(setup, CURLOPT_UPLOAD_BUFFERSIZE, UPLOAD_BUFFER_SIZE);
+	set_data(setup, CURLOPT_READDATA, exchange);
+	set_data(setup, CURLOPT_SEEKDATA, exchange);
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, CURLOPT_READFUNCTION,
+					       (curl_read_callback)on_read);
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, CURLOPT_SEEKFUNCTION,
+					       (curl_seek_callback)on_seek);
+	if (setup->code == CURLE_OK)
+		setup->code = curl_easy_setopt(setup->easy, CURLOPT_INFILESIZE_LARGE,
+					       (curl_off_t)exchange->request->body_size);
+}
+
+static void set_method(struct setup *setup, struct exchange *exchange)
+{
+	const char *method = exchange->request->method;
+	if (exchange->request->body_size > 0 || strcmp(method, "PUT") == 0)
+		set_upload(setup, exchange);
+	if (strcmp(method, "PUT") == 0)
+		return; /* that is what an upload is */
+	if (strcmp(method, "HEAD") == 0)
+		set_long(setup, CURLOPT_NOBODY, 1);
+	else if (strcmp(method, "GET") == 0)
+		set_long(setup, CURLOPT_HTTPGET, 1);
+	else
+		set_text(setup, CURLOPT_CUSTOMREQUEST, method);
+}
+
+static void set_connection(struct setup *setup, const struct http_curl *curl)
+{
+	set_long(setup, CURLOPT_NOSIGNAL, 1);
+	set_long(setup, CURLOPT_TCP_NODELAY, 1);
+	set_long(setup, CURLOPT_TCP_KEEPALIVE, 1);
+	set_long(setup, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
+	set_long(setup, CURLOPT_FOLLOWLOCATION, 0);
+	set_long(setup, CURLOPT_CONNECTTIMEOUT_MS, curl->connect_timeout_ms);
+	set_long(setup, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
+	set_long(setup, CURLOPT_LOW_SPEED_TIME, curl->stall_timeout_s);
+	/*
+	 * Refused where curl still holds the buffer of a transfer that never got a connection, as its
+	 * name did not resolve. That buffer is as large.
+	 */
+	if (setup->code == CURLE_OK)
+		(void)curl_easy_setopt(setup->easy, CURLOPT_BUFFERSIZE, (long)RECEIVE_BUFFER_SIZE);
+#if LIBCURL_VERSION_NUM >= 0x075500
+	set_text(setup, CURLOPT_PROTOCOLS_STR, "http,https");
+#endif
+#if LIBCURL_VERSION_NUM >= 0x075700
+	/* A name that is still being resolved does not hold up the end. */
+	set_long(setup, CURLOPT_QUICK_EXIT, 1);
+#endif
+	if (curl->no_proxy)
+		set_text(setup, CURLOPT_NOPROXY, "*");
+	/* A proxy's own reply to CONNECT is not S3's. */
+	set_long(setup, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1);
+
+	set_long(setup, CURLOPT_SSLVERSION, CURL_SSLVERSION_TLSv1_2);
+	set_long(setup, CURLOPT_SSL_VERIFYPEER, 1);
+	set_long(setup, CURLOPT_SSL_VERIFYHOST, 2);
+	if (curl->ca_bundle) {
+		set_text(setup, CURLOPT_CAINFO, curl->ca_bundle);
+		/* Else the system's directory of authorities is trusted beside the bundle. */
+		set_text(setup, CURLOPT_CAPATH, NULL);
+	}
+}
+
+static int lane_setup(const struct http_curl *curl, struct http_lane *lane,
+		      struct exchange *exchange, struct curl_slist *headers)
+{
+	curl_easy_reset(lane->easy); /* the connection stays */
+	lane->error[0] = '\0';
+	struct setup setup = {.easy = lane->easy};
+	set_data(&setup, CURLOPT_ERRORBUFFER, lane->error);
+	set_text(&setup, CURLOPT_URL, exchange->request->url);
+	/* What was signed is what is sent: a path with dots in it stays as it is. */
+	set_long(&setup, CURLOPT_PATH_AS_IS, 1);
+	set_text(&setup, CURLOPT_USERAGENT, "protofs/" PROTOFS_VERSION);
+	set_data(&setup, CURLOPT_HTTPHEADER, headers);
+	set_connection(&setup, curl);
+	set_method(&setup, exchange);
+	set_data(&setup, CURLOPT_HEADERDATA, exchange);
+	set_data(&setup, CURLOPT_WRITEDATA, exchange);
+	if (setup.code == CURLE_OK)
+		setup.code = curl_easy_setopt(lane->easy, CURLOPT_HEADERFUNCTION,
+					      (curl_write_callback)on_header);
+	if (setup.code == CURLE_OK)
+		setup.code = curl_easy_setopt(lane->easy, CURLOPT_WRITEFUNCTION,
+					      (curl_write_callback)on_body);
+	return setup.code == CURLE_OK ? 0 : -ENOMEM;
+}
+
+/* ---- A request ---- */
+
+/* Until the transfer has ended, or stop. */
+static int lane_run(struct http_curl *curl, struct http_lane *lane, CURLcode *ret)
+{
+	if (curl_multi_add_handle(lane->multi, lane->easy) != CURLM_OK)
+		return -ENOMEM;
+	int running = 1, left;
+	CURLMcode code = curl_multi_perform(lane->multi, &running);
+	while (code == CURLM_OK && running && !atomic_load(&curl->lanes.stopped)) {
+		code = curl_multi_poll(lane->multi, NULL, 0, POLL_MS, NULL);
+		if (code == CURLM_OK)
+			code = curl_multi_perform(lane->multi, &running);
+	}
+	const CURLMsg *message = curl_multi_info_read(lane->multi, &left);
+	int r = 0;
+	if (code != CURLM_OK)
+		r = -ENOMEM;
+	else if (running)
+		r = -ECANCELED;
+	else
+		*ret = message ? message->data.result : CURLE_RECV_ERROR;
+	(void)curl_multi_remove_handle(lane->multi, lane->easy);
+	return r;
+}
+
+/* What a caller can do about it. */
+static int error_of(CURLcode code)
+{
+	switch ((int)code) {
+	case CURLE_COULDNT_RESOLVE_PROXY:
+	case CURLE_COULDNT_RESOLVE_HOST:
+	case CURLE_COULDNT_CONNECT:
+	case CURLE_PARTIAL_FILE:
+	case CURLE_OPERATION_TIMEDOUT:
+	case CURLE_SSL_CONNECT_ERROR:
+	case CURLE_GOT_NOTHING:
+	case CURLE_SEND_ERROR:
+	case CURLE_RECV_ERROR:
+	case CURLE_SEND_FAIL_REWIND:
+	case CURLE_SSL_SHUTDOWN_FAILED:
+	case CURLE_AGAIN:
+		return -EAGAIN;
+	case CURLE_PEER_FAILED_VERIFICATION:
+	case CURLE_SSL_CACERT_BADFILE:
+	case CURLE_SSL_CERTPROBLEM:
+	case CURLE_SSL_ISSUER_ERROR:
+	case CURLE_SSL_INVALIDCERTSTATUS:
+	case CURLE_SSL_CIPHER:
+		return -EACCES;
+	case CURLE_OUT_OF_MEMORY:
+		return -ENOMEM;
+	default:
+		return -EIO;
+	}
+}
+
+/* What a proxy said to CONNECT, which is no reply of the server's. 0: there is no proxy, or it connected us. */
+static int judge_proxy(const struct http_lane *lane, struct reterr *err)
+{
+	long status = 0;
+	if (curl_easy_getinfo(lane->easy, CURLINFO_HTTP_CONNECTCODE, &status) != CURLE_OK ||
+	    status < 300)
+		return 0;
+	int r = reterr_set(err, status >= 500 ? -EAGAIN : -EACCES,
+			   "the proxy answers %ld and does not connect to the server%s", status,
+			   status == 407 ? "; " HTTP_PROXY_ADVICE : "");
+	if (err)
+		err->answered = true;
+	return r;
+}
+
+static bool refuses_question(const struct exchange *exchange)
+{
+	return exchange->asks && exchange->status == 417;
+}
+
+/* Whether the next body is sent without asking. */
+static void learn(struct http_curl *curl, const struct exchange *exchange, CURLcode code)
+{
+	const bool arrived = exchange->status >= 200 && exchange->status < 300;
+	if (exchange->request->body_size == 0 || atomic_load(&curl->asking) == ASK_NEVER)
+		return;
+	if (refuses_question(exchange) || (arrived && exchange->asks && !exchange->told_to_go_on))
+		atomic_store(&curl->asking, ASK_NEVER); /* curl would wait a second for each */
+	else if (arrived)
+		atomic_store(&curl->asking, ASK_LARGE);
+	else if (code != CURLE_OK && exchange->sent > 0 && exchange->status < 200)
+		atomic_store(&curl->asking, ASK_ALWAYS);
+}
+
+static int judge(const struct exchange *exchange, const struct http_lane *lane, CURLcode code,
+		 struct reterr *err)
+{
+	if (refuses_question(exchange))
+		return reterr_set(err, -EAGAIN, "the server does not want to be asked first");
+	if (exchange->result == 1)
+		return 0;
+	if (exchange->result < 0)
+		return reterr_set(err, exchange->result, "the reply was refused");
+	int r = code == CURLE_OK ? 0 : judge_proxy(lane, err);
+	if (r < 0 || code == CURLE_OK)
+		return r;
+	r = error_of(code);
+	const char *text = lane->error[0] ? lane->error : curl_easy_strerror(code);
+	if (r == -EACCES)
+		return reterr_set(
+			err, r, "%s; check the CA bundle, and that this is the right server", text);
+	return reterr_set(err, r, "%s", text);
+}
+
+/* A session token is among the headers. */
+static void free_headers(struct curl_slist **headers)
+{
+	for (struct curl_slist *at = *headers; at; at = at->next)
+		explicit_bzero(at->data, strlen(at->data));
+	curl_slist_free_all(*headers);
+}
+
+static bool asks_first(struct http_curl *curl, const struct http_request *request)
+{
+	enum asking asking = atomic_load(&curl->asking);
+	return request->body_size > 0 &&
+	       (asking == ASK_ALWAYS ||
+		(asking == ASK_LARGE && request->body_size >= ASK_FIRST_SIZE));
+}
+
+static int make_headers(const struct http_request *request, bool asks, struct curl_slist **ret)
+{
+	/* Without either curl decides by itself, and each version otherwise. */
+	*ret = curl_slist_append(NULL, asks ? "Expect: 100-continue" : "Expect:");
+	if (!*ret)
+		return -ENOMEM;
+	for (size_t i = 0; i < request->header_count; i++) {
+		if (!curl_slist_append(*ret, request->headers[i]))
+			return -ENOMEM;
+	}
+	return 0;
+}
+
+static int curl_perform(struct http_transport *base, const struct http_request *request,
+			const struct http_sink *sink, struct reterr *err)
+{
+	struct http_curl *curl = curl_of(base);
+	CLEANUP(free_headers) struct curl_slist *headers = NULL;
+	struct exchange exchange = {
+		.request = request, .sink = sink, .curl = curl, .asks = asks_first(curl, request)};
+	struct http_lane *lane = NULL;
+	CURLcode code = CURLE_OK;
+
+	invariant(request->header_count <= HTTP_HEADERS_MAX);
+	int r = make_headers(request, exchange.asks, &headers);
+	if (r == 0)
+		r = http_lane_take(&curl->lanes, &lane);
+	if (r < 0)
+		return reterr_set(err, r, "%s", strerror(-r));
+	r = lane_setup(curl, lane, &exchange, headers);
+	if (r == 0)
+		r = lane_run(curl, lane, &code);
+	if (r < 0)
+		(void)reterr_set(err, r, "%s", strerror(-r));
+	else
+		r = judge(&exchange, lane, code, err);
+	learn(curl, &exchange, code);
+	/* It must not keep pointers to what is ours for this call. */
+	curl_easy_reset(lane->easy);
+	http_lane_give_back(&curl->lanes, lane);
+	return r;
+}
+
+static uint64_t curl_moved_ms(struct http_transport *base)
+{
+	return atomic_load(&curl_of(base)->moved_ms);
+}
+
+static void curl_stop(struct http_transport *base)
+{
+	http_lanes_stop(&curl_of(base)->lanes);
+}
+
+static void curl_free_transport(struct http_transport *base)
+{
+	struct http_curl *curl = curl_of(base);
+	http_lanes_done(&curl->lanes);
+	free(curl->ca_bundle);
+	free(curl);
+}
+
+static const struct http_transport_ops curl_ops = {
+	.perform = curl_perform,
+	.moved_ms = curl_moved_ms,
+	.stop = curl_stop,
+	.free = curl_free_transport,
+};
+
+static CURLcode global_result;
+
+/* Never undone: other users of curl may be in this process. */
+static void global_init(void)
+{
+	global_result = curl_global_init(CURL_GLOBAL_DEFAULT);
+}
+
+int http_curl_new(const struct http_curl_options *options, struct reterr *err,
+		  struct http_transport **ret)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	(void)pthread_once(&once, global_init);
+	if (global_result != CURLE_OK)
+		return reterr_set(err, -EIO, "libcurl: %s", curl_easy_strerror(global_result));
+
+	struct http_curl *curl = calloc(1, sizeof(*curl));
+	if (!curl)
+		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	curl->base.ops = &curl_ops;
+	curl->no_proxy = options->no_proxy;
+	curl->connect_timeout_ms = (long)options->connect_timeout_ms;
+	curl->stall_timeout_s = (long)((options->stall_timeout_ms + 999) / 1000);
+	if (options->ca_bundle && !(curl->ca_bundle = strdup(options->ca_bundle))) {
+		free(curl);
+		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
+	}
+	http_lanes_init(&curl->lanes, options->connections_max);
+	*ret = &curl->base;
+	return 0;
+}

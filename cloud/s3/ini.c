@@ -1,0 +1,142 @@
+#include "cloud/s3/ini.h"
+
+#include <errno.h>
+#include <string.h>
+#include <strings.h>
+
+static bool is_blank(uint8_t c)
+{
+	return c == ' ' || c == '\t' || c == '\r' || c == '\f' || c == '\v';
+}
+
+static struct slice part(struct slice text, size_t from, size_t to)
+{
+	return (struct slice){.data = text.data + from, .size = to - from};
+}
+
+static struct slice trim(struct slice text)
+{
+	size_t from = 0, to = text.size;
+	while (from < to && is_blank(text.data[from]))
+		from++;
+	while (to > from && is_blank(text.data[to - 1]))
+		to--;
+	return part(text, from, to);
+}
+
+/* Where one of the bytes of ANY is, or the end. */
+static size_t find(struct slice text, const char *any)
+{
+	size_t at = 0;
+	while (at < text.size && (text.data[at] == '\0' || !strchr(any, text.data[at])))
+		at++;
+	return at;
+}
+
+/* Without the quotes around all of it. */
+static struct slice unquote(struct slice text)
+{
+	if (text.size < 2 || !strchr("\"'", text.data[0]) ||
+	    text.data[text.size - 1] != text.data[0])
+		return text;
+	return trim(part(text, 1, text.size - 1));
+}
+
+/* Where a comment begins at or behind FROM, or the end. There is a space before it: a secret may have a "#" in it. */
+static size_t find_comment(struct slice text, size_t from)
+{
+	for (size_t at = from > 0 ? from : 1; at < text.size; at++) {
+		if ((text.data[at] == '#' || text.data[at] == ';') && is_blank(text.data[at - 1]))
+			return at;
+	}
+	return text.size;
+}
+
+/* TEXT is all behind the "=". */
+static struct slice value_of(struct slice text)
+{
+	const struct slice value = trim(text);
+	if (value.size > 0 && (value.data[0] == '"' || value.data[0] == '\'')) {
+		const char quote[] = {(char)value.data[0], '\0'};
+		const size_t end = 1 + find(part(value, 1, value.size), quote);
+		const size_t comment = find_comment(value, end);
+		if (end < value.size &&
+		    trim(part(value, end + 1, comment > end ? comment : end + 1)).size == 0)
+			return part(value, 1, end);
+	}
+	return trim(part(text, 0, find_comment(text, 0)));
+}
+
+bool s3_ini_is(struct slice text, const char *name)
+{
+	return text.size == strlen(name) &&
+	       strncasecmp((const char *)text.data, name, text.size) == 0;
+}
+
+bool s3_ini_in(const struct s3_ini *ini, const char *kind, const char *name)
+{
+	const size_t length = strlen(kind);
+	const struct slice section = ini->section;
+	if (length == 0)
+		return section.size > 0 && slice_is_text(unquote(section), name);
+	return section.size > length && memcmp(section.data, kind, length) == 0 &&
+	       is_blank(section.data[length]) &&
+	       slice_is_text(unquote(trim(part(section, length, section.size))), name);
+}
+
+static struct slice next_line(struct s3_ini *ini)
+{
+	static const char mark[] = "\xef\xbb\xbf";
+	if (ini->line++ == 0 && ini->rest.size >= 3 && memcmp(ini->rest.data, mark, 3) == 0)
+		ini->rest = part(ini->rest, 3, ini->rest.size);
+	const size_t end = find(ini->rest, "\n");
+	const struct slice line = part(ini->rest, 0, end);
+	ini->rest = part(ini->rest, end < ini->rest.size ? end + 1 : end, ini->rest.size);
+	return line;
+}
+
+static int take_section(struct s3_ini *ini, struct slice text)
+{
+	const size_t end = find(text, "]");
+	ini->section = trim(part(text, 1, end));
+	ini->parent.size = 0;
+	return ini->section.size > 0 && end < text.size ? 0 : -EINVAL;
+}
+
+static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
+			 struct s3_ini_property *ret)
+{
+	const size_t at = find(text, "=:");
+	const struct slice name = trim(part(text, 0, at));
+	if (at == text.size || name.size == 0)
+		return -EINVAL;
+	const struct slice value = value_of(part(text, at + 1, text.size));
+	/* Where a whole section is about services, people forget to indent. */
+	const bool services = ini->section.size > 8 &&
+			      memcmp(ini->section.data, "services", 8) == 0;
+	const bool nested = ini->parent.size > 0 &&
+			    (indent > ini->parent_indent || (services && value.size > 0));
+	*ret = (struct s3_ini_property){.name = name, .value = value};
+	if (nested) {
+		ret->parent = ini->parent;
+		return 1;
+	}
+	ini->parent = value.size == 0 ? name : (struct slice){.size = 0};
+	ini->parent_indent = indent;
+	return 1;
+}
+
+int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret)
+{
+	while (ini->rest.size > 0) {
+		const struct slice line = next_line(ini), text = trim(line);
+		if (text.size == 0 || text.data[0] == '#' || text.data[0] == ';')
+			continue;
+		if (text.data[0] != '[')
+			return take_property(ini, text, (size_t)(text.data - line.data), ret);
+		int r = take_section(ini, text);
+		if (r < 0)
+			return r;
+	}
+	return 0;
+}

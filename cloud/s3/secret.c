@@ -1,0 +1,29 @@
+#include "cloud/s3/secret.h"
+
+#include <string.h>
+#include <sys/mman.h>
+
+void *s3_secret_alloc(size_t size)
+{
+	void *data = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	if (data == MAP_FAILED)
+		return NULL;
+	(void)madvise(data, size, MADV_DONTDUMP);
+	(void)mlock(data, size);
+	return data;
+}
+
+void s3_secret_free(void *data, size_t size)
+{
+	if (!data)
+		return;
+	explicit_bzero(data, size);
+	(void)munmap(data, size);
+}
+
+void s3_secret_buf_done(struct buf *buf)
+{
+	if (buf->data)
+		explicit_bzero(buf->data, buf->size);
+	buf_done(buf);
+}

@@ -1,0 +1,422 @@
+/* The next manifest: what it lists, and what follows when it is there. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "cloud/upload/plan.h"
+
+/* From so many on, as many runs are united as one list can hold. */
+enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
+
+bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
+{
+	if (!plan->round.open)
+		return false;
+	if (plan->round.left == 0)
+		return true;
+	if (now_ms < plan->draft.confirmed_ms + plan->interval_ms ||
+	    now_ms < plan->round.tick_ms + plan->interval_ms)
+		return false;
+	/* A long round: what is there already counts before it ends. */
+	for (size_t i = 0; i < plan->table.active_count; i++)
+		if (upload_unlisted(&plan->table.segments[plan->table.active[i]]))
+			return true;
+	return false;
+}
+
+static bool is_change(const struct upload_segment *s)
+{
+	return s->active && upload_unlisted(s);
+}
+
+bool upload_has_news(const struct upload_plan *plan)
+{
+	bool news = plan->round.left > 0 ||
+		    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq);
+	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		news = is_change(s) || upload_goes(plan, s);
+	}
+	return news;
+}
+
+/* How many runs are older than manifest N. */
+static unsigned runs_before(const struct upload_chain *chain, uint64_t n)
+{
+	unsigned low = 0, high = chain->run_count;
+	while (low < high) {
+		unsigned middle = low + (high - low) / 2;
+		if (chain->runs[middle].n < n)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+static uint64_t newest_run(const struct upload_chain *chain)
+{
+	return chain->run_count > 0 ? chain->runs[chain->run_count - 1].n : 0;
+}
+
+static bool full_due(const struct upload_chain *chain, uint64_t entries, const uint64_t *live)
+{
+	const uint64_t age = chain->run_count > 0 ? chain->n + 1 - chain->runs[0].n : 0;
+	for (unsigned i = 0; i <= chain->run_count; i++)
+		entries += live[i];
+	return age >= UPLOAD_FULL_EVERY && age >= entries && entries <= MANIFEST_SEGMENTS_MAX;
+}
+
+/*
+ * From which manifest on the list reaches: how many runs stay. Lists that reach far are made rarely, and an
+ * older one is only written anew together with one that is at least half as long, so that all of this
+ * costs each segment a logarithm. What counts of a run are the segments of which nothing newer was said: where the
+ * same ones grow again and again, the older runs hold nothing any more. Now and then, if one list has room for all of them,
+ * it is a full one: what is older than that can be deleted. -E2BIG no further run can be.
+ */
+static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
+{
+	const struct upload_chain *chain = &plan->chain;
+	uint64_t live[MANIFEST_RUNS_MAX + 1] = {0};
+	for (size_t i = 0; i < plan->table.count; i++) {
+		const struct upload_segment *s = &plan->table.segments[i];
+		if (s->listed_n > 0 && !(all && is_change(s)))
+			live[runs_before(chain, s->listed_n)]++;
+	}
+	const bool crowded = chain->run_count >= RUNS_CROWDED;
+	unsigned kept = chain->run_count;
+	uint64_t entries = changes + live[kept];
+	if (full_due(chain, changes, live))
+		return 0;
+	while (kept > 0) {
+		uint64_t older = live[kept - 1];
+		if ((older > 2 * entries && !crowded) || older + entries > MANIFEST_SEGMENTS_MAX)
+			break;
+		entries += older;
+		kept--;
+	}
+	return kept < MANIFEST_RUNS_MAX ? (int)kept : -E2BIG;
+}
+
+static bool run_due(const struct upload_plan *plan)
+{
+	const struct upload_chain *chain = &plan->chain;
+	if (chain->run_count == 0 || chain->run_count == MANIFEST_RUNS_MAX)
+		return true;
+	return chain->n + 1 - chain->runs[chain->run_count - 1].n >= UPLOAD_RUN_EVERY ||
+	       plan->since_run >= MANIFEST_SEGMENTS_MAX / 2;
+}
+
+static int compare(const void *a, const void *b)
+{
+	const struct manifest_segment *x = a, *y = b;
+	return memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
+}
+
+/* What is said of S now, or again. */
+static struct manifest_segment entry_of(const struct upload_segment *s, bool change)
+{
+	/* Of one that is there a manifest counts at least a byte. */
+	if (!change && s->listed == 0)
+		return (struct manifest_segment){.uuid = s->uuid, .gone = true};
+	struct manifest_segment entry = {
+		.uuid = s->uuid,
+		.length = s->listed,
+		.class = s->class,
+		.ended = s->listed_ended,
+		.summed = s->summed,
+		.sum = s->sum,
+	};
+	if (!change)
+		return entry;
+	if (entry.length != upload_covered(s))
+		entry.summed = false;
+	entry.length = mutated(MUTATE_MANIFEST_COUNTS_AHEAD) ? s->durable : upload_covered(s);
+	entry.ended = upload_ended(s);
+	return entry;
+}
+
+/* Whether a list of what changed after SINCE repeats what was said of S. A full one need not tell of what is not there. */
+static bool is_repeated(const struct upload_segment *s, uint64_t since)
+{
+	if (s->listed_n <= since)
+		return false;
+	return since > 0 || s->gone == GONE_NOT || s->gone == GONE_LISTED || s->gone == GONE_DUE;
+}
+
+/* Lists what changed, what goes, and what changed since SINCE. */
+static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, size_t going_max)
+{
+	struct upload_table *table = &plan->table;
+	struct manifest *draft = &plan->draft.manifest;
+	bool only_changes = since != 0 && since == plan->chain.n;
+	size_t capacity = only_changes ? table->active_count : table->count;
+	draft->segments = calloc(capacity + 1, sizeof(*draft->segments));
+	if (!draft->segments)
+		return -ENOMEM;
+	for (size_t i = 0; i < capacity; i++) {
+		const struct upload_segment *s =
+			&table->segments[only_changes ? table->active[i] : i];
+		const bool goes = going_max > 0 && s->active && upload_goes(plan, s);
+		const bool change = !goes && is_change(s) && changes_max > 0;
+		if (!goes && !change && !is_repeated(s, since))
+			continue;
+		going_max -= goes;
+		changes_max -= change;
+		draft->segments[draft->segment_count++] =
+			goes ? (struct manifest_segment){.uuid = s->uuid, .gone = true}
+			     : entry_of(s, change);
+	}
+	qsort(draft->segments, draft->segment_count, sizeof(*draft->segments), compare);
+	plan->draft.sum = calloc(draft->segment_count + 1, sizeof(*plan->draft.sum));
+	if (!plan->draft.sum)
+		return -ENOMEM;
+	for (size_t i = 0; i < draft->segment_count; i++) {
+		const struct manifest_segment *entry = &draft->segments[i];
+		const struct upload_segment *s = upload_table_find(table, &entry->uuid);
+		plan->draft.sum[i] = !entry->summed && !entry->gone && !(s && s->lost);
+	}
+	return 0;
+}
+
+/* CLAIM: a manifest of this session, before any object. */
+int upload_draft_prepare(struct upload_plan *plan, bool claim)
+{
+	const struct upload_chain *chain = &plan->chain;
+	size_t changes = 0, going = 0;
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		changes += is_change(s);
+		going += upload_goes(plan, s);
+	}
+	bool all = changes <= UPLOAD_CHANGES_MAX;
+	if (!all)
+		changes = UPLOAD_CHANGES_MAX;
+	if (going > UPLOAD_CHANGES_MAX - changes)
+		going = UPLOAD_CHANGES_MAX - changes;
+
+	upload_draft_done(&plan->draft);
+	plan->draft.manifest = (struct manifest){
+		.n = chain->n + 1,
+		.previous = chain->hash,
+		.owner = plan->store,
+		.epoch = chain->epoch + claim,
+		.session = plan->session,
+		.cluster = plan->member.cluster,
+		.term = plan->member.term,
+		.block_size = plan->table.block_size,
+		.root = chain->root,
+	};
+	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));
+	plan->draft.closes = !claim && plan->round.open && plan->round.left == 0 && all;
+	bool whole = (plan->draft.closes && !plan->round.lacks) ||
+		     mutated(MUTATE_ROOT_LISTED_EARLY);
+	if (whole && plan->round.root.seq > chain->root.seq)
+		plan->draft.manifest.root = plan->round.root;
+
+	uint64_t since = chain->n;
+	if (run_due(plan)) {
+		int kept = choose_runs(plan, changes + going, all);
+		if (kept < 0) {
+			upload_draft_done(&plan->draft);
+			return kept;
+		}
+		since = kept > 0 ? chain->runs[kept - 1].n : 0;
+		if (kept > 0)
+			plan->draft.manifest.since_hash = chain->runs[kept - 1].hash;
+	}
+	plan->draft.manifest.since = since;
+	int r = fill(plan, since, changes, going);
+	if (r < 0)
+		upload_draft_done(&plan->draft);
+	else
+		plan->draft.state = DRAFT_LISTED;
+	return r;
+}
+
+void upload_draft_advance(struct upload_draft *draft)
+{
+	draft->state = draft->state == DRAFT_LISTED ? DRAFT_SUMMED : DRAFT_SAVED;
+}
+
+int upload_draft_print(struct upload_draft *draft, struct buf *record)
+{
+	struct buf *text = &draft->text;
+	buf_clear(text);
+	int r = manifest_print(&draft->manifest, text);
+	if (r == 0)
+		r = upload_record_begin(record);
+	if (r == 0)
+		r = upload_record_manifest(record, draft->manifest.n,
+					   (struct slice){text->data, text->size});
+	if (r == 0)
+		r = upload_record_end(record);
+	if (r < 0) {
+		buf_clear(text);
+		return r;
+	}
+	draft->hash = hash_of(text->data, text->size);
+	draft->state = DRAFT_PRINTED;
+	return 0;
+}
+
+int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text)
+{
+	buf_clear(&draft->text);
+	draft->manifest.n = n;
+	draft->state = DRAFT_SAVED;
+	return buf_append(&draft->text, text.data, text.size);
+}
+
+int upload_draft_parse(struct upload_draft *draft, struct reterr *err)
+{
+	upload_draft_done(draft);
+	draft->hash = hash_of(draft->text.data, draft->text.size);
+	draft->state = DRAFT_SAVED;
+	return manifest_parse((struct slice){draft->text.data, draft->text.size}, &draft->manifest,
+			      err);
+}
+
+static void push_run(struct upload_plan *plan)
+{
+	struct upload_chain *chain = &plan->chain;
+	const struct manifest *draft = &plan->draft.manifest;
+	while (chain->run_count > 0 && chain->runs[chain->run_count - 1].n > draft->since)
+		chain->run_count--;
+	/* One too many can only be there already. Without the last one the next list is longer, no more. */
+	if (chain->run_count == MANIFEST_RUNS_MAX)
+		chain->run_count--;
+	chain->runs[chain->run_count++] = (struct manifest_run){
+		.n = draft->n, .hash = plan->draft.hash, .entries = draft->segment_count};
+	plan->since_run = 0;
+}
+
+/* Its objects stay for a while, and are then deleted: until then nothing is done with them. */
+static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
+{
+	const bool first = s->listed_n <= newest_run(&plan->chain);
+	if (s->gone != GONE_NOT)
+		return false; /* it was said before */
+	s->listed = 0;
+	s->listed_ended = s->summed = false;
+	s->listed_n = plan->draft.manifest.n;
+	upload_set_gone(plan, s, s->here ? GONE_BACK : GONE_LISTED);
+	if (!s->here) {
+		s->intent_to = 0;
+		s->trash = UPLOAD_NONE;
+	}
+	return first;
+}
+
+/* True: no manifest behind the newest run has said anything of it before. */
+static bool note_listed(struct upload_plan *plan, const struct manifest_segment *entry)
+{
+	struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
+	if (!s)
+		return false; /* out of an older session, and removed since */
+	if (entry->gone)
+		return note_gone(plan, s);
+	bool change = s->listed_n == 0 || entry->length != s->listed ||
+		      entry->ended != s->listed_ended;
+	s->summed = entry->summed;
+	s->sum = entry->sum;
+	if (!change)
+		return false;
+	/* Of what is still missing, the oldest came after the target was set, if that is reached. */
+	if (plan->round.open && entry->length >= s->target)
+		s->behind_ms = plan->round.aimed_ms;
+	if (entry->length >= s->durable)
+		s->behind_ms = 0;
+	bool first = s->listed_n <= newest_run(&plan->chain);
+	s->listed = entry->length;
+	s->listed_ended = entry->ended;
+	s->listed_n = plan->draft.manifest.n;
+	if (s->gone != GONE_NOT) { /* it is back, or was when the list was made */
+		upload_set_gone(plan, s, GONE_NOT);
+		upload_table_wake(&plan->table, s);
+	}
+	return first;
+}
+
+void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
+{
+	struct upload_chain *chain = &plan->chain;
+	const struct manifest *draft = &plan->draft.manifest;
+	if (chain->n >= draft->n)
+		return; /* only its record was missing, for want of memory */
+	const bool waited = upload_removals_wait(plan);
+	for (size_t i = 0; i < draft->segment_count; i++)
+		plan->since_run += note_listed(plan, &draft->segments[i]);
+	if (draft->since == 0 || draft->since != draft->n - 1)
+		push_run(plan);
+	chain->n = draft->n;
+	chain->hash = plan->draft.hash;
+	chain->epoch = draft->epoch;
+	chain->root = draft->root;
+	chain->owner = draft->owner;
+	plan->draft.confirmed_ms = now_ms;
+	upload_room_wanted(&plan->room);
+	upload_snapshot_listed(plan, plan->draft.closes);
+	upload_removals_listed(plan, now_ms, waited);
+	if (draft->since == 0)
+		upload_forget_gone(plan);
+}
+
+void upload_draft_done(struct upload_draft *draft)
+{
+	manifest_done(&draft->manifest);
+	free(draft->sum);
+	draft->sum = NULL;
+	draft->state = DRAFT_NONE;
+	draft->closes = false;
+}
+
+/* ---- The chain, when it does not grow by a manifest ----------------------------------------- */
+
+void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain)
+{
+	plan->chain = *chain;
+	if (chain->n >= plan->draft.manifest.n)
+		plan->draft.state = DRAFT_NONE;
+}
+
+void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read)
+{
+	struct upload_chain *chain = &plan->chain;
+	if (read && read->newest.n > 0) {
+		chain->owner = read->newest.owner;
+		chain->n = read->newest.n;
+		chain->hash = read->hash;
+		chain->epoch = read->newest.epoch;
+		chain->root = read->newest.root;
+		chain->run_count = read->run_count;
+		memcpy(chain->runs, read->runs, sizeof(chain->runs));
+	}
+	plan->since_run = 0;
+	for (size_t i = 0; i < plan->table.count; i++)
+		plan->since_run += plan->table.segments[i].listed_n > newest_run(chain);
+}
+
+void upload_chain_forget(struct upload_plan *plan)
+{
+	plan->chain =
+		(struct upload_chain){.owner = plan->store, .block_size = plan->table.block_size};
+	plan->since_run = 0;
+	upload_draft_done(&plan->draft);
+	plan->draft.manifest.n = 0;
+}
+
+void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash)
+{
+	plan->chain.n = n;
+	plan->chain.hash = *hash;
+	for (size_t i = 0; i < plan->table.count; i++)
+		if (plan->table.segments[i].listed_n > n)
+			plan->table.segments[i].listed_n = n;
+}
+
+void upload_chain_want_full(struct upload_chain *chain)
+{
+	chain->run_count = 0;
+}

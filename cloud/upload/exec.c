@@ -1,0 +1,431 @@
+/* Transfers: blocks, deltas, the deltas that blocks made superfluous, and what is there already. */
+#include "cloud/upload/exec.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "cloud/backend/block_list.h"
+
+enum {
+	COMPARE_SIZE = 65536,
+	READ_PIECE_SIZE = 1 << 20,
+	HUGE_PAGE_SIZE = 2 << 20,
+};
+
+void upload_io_done(struct upload_io *io)
+{
+	free(io->buffer);
+	io->buffer = NULL;
+}
+
+static void enter(struct upload_gate *gate)
+{
+	if (!gate)
+		return;
+	pthread_mutex_lock(&gate->lock);
+	while (gate->free == 0)
+		(void)pthread_cond_wait(&gate->left, &gate->lock);
+	gate->free--;
+	pthread_mutex_unlock(&gate->lock);
+}
+
+static void leave(struct upload_gate *gate)
+{
+	if (!gate)
+		return;
+	pthread_mutex_lock(&gate->lock);
+	gate->free++;
+	(void)pthread_cond_signal(&gate->left);
+	pthread_mutex_unlock(&gate->lock);
+}
+
+/*
+ * [FROM, TO) could not be read. What lies in the place alone may fail as the place does, for a while; unless the place
+ * has no such bytes, or keeps them to itself.
+ */
+static void blame(struct upload_io *io, const struct uuid *segment, uint64_t from, uint64_t to,
+		  int r, struct upload_result *ret)
+{
+	ret->afar = r != -EBADMSG && r != -EACCES && r != -ENOENT && r != -ENOMEM &&
+		    !io->source->ops->here(io->source, segment, from, to);
+	ret->local = !ret->afar;
+}
+
+/* The bytes of STEP's object, into the buffer. */
+static int read_object(struct upload_io *io, const struct upload_step *step, struct reterr *err)
+{
+	int r = 0;
+	for (uint64_t at = step->from; r == 0 && at < step->to;) {
+		uint64_t end = step->to - at < READ_PIECE_SIZE ? step->to : at + READ_PIECE_SIZE;
+		enter(io->reading);
+		r = upload_read(io->source, &step->segment, at, end, io->buffer + (at - step->from),
+				err);
+		leave(io->reading);
+		at = end;
+	}
+	return r;
+}
+
+/* Whether the object KEY begins with the SIZE bytes at DATA. Negative: nobody knows. */
+static int begins_with(struct block_store *store, const char *key, const uint8_t *data, size_t size,
+		       struct reterr *err)
+{
+	uint8_t *there = malloc(COMPARE_SIZE);
+	int r = there ? 1 : -ENOMEM;
+	for (size_t at = 0; r > 0 && at < size;) {
+		size_t wanted = size - at < COMPARE_SIZE ? size - at : COMPARE_SIZE, got = 0;
+		r = block_store_get_range(store, key, there, wanted, at, &got, err);
+		if (r == 0)
+			r = got > 0 && memcmp(there, data + at, got) == 0;
+		at += got;
+	}
+	free(there);
+	return r;
+}
+
+/* Whether what is there will do: 1 yes, 0 no: it holds something else. */
+static int is_ours(struct upload_io *io, const struct upload_step *step, const char *key,
+		   const struct block_head *head, struct reterr *err)
+{
+	size_t size = (size_t)(step->to - step->from);
+	if (mutated(MUTATE_EXISTING_BLOCK_TAKEN))
+		return 1;
+	if (head->size == size) {
+		struct hash hash = hash_of(io->buffer, size);
+		return hash_equal(&hash, &head->hash);
+	}
+	/* Of a segment that ended here, but went on in a copy of this store that lost the place. */
+	if (step->last && head->size > size)
+		return begins_with(io->store, key, io->buffer, size, err);
+	return 0;
+}
+
+static void collision(struct upload_io *io, const struct upload_step *step, const char *key,
+		      const struct block_head *head, struct upload_result *ret)
+{
+	char what[200];
+	(void)snprintf(what, sizeof(what), "%s holds %" PRIu64 " other bytes", key, head->size);
+	ret->r = upload_tell_owner(io, step->n + 1, what, ret);
+}
+
+/* Puts the buffer; what is there already is as good if it is the same. */
+static void put(struct upload_io *io, const struct upload_step *step, const char *key,
+		struct upload_result *ret)
+{
+	struct block_head head;
+	size_t size = (size_t)(step->to - step->from);
+	int r = -EEXIST;
+	if (step->look_first) {
+		r = block_store_head(io->store, key, &head, &ret->err);
+		if (r == 0)
+			r = -EEXIST;
+		else if (r != -ENOENT)
+			goto out;
+	}
+	if (!step->look_first || r == -ENOENT) {
+		r = upload_put(io->source, &step->segment, step->from, step->to, io->buffer,
+			       io->store, key, &ret->err);
+		ret->bytes = r == 0 ? size : 0;
+		if (r == -EEXIST)
+			r = block_store_head(io->store, key, &head, &ret->err) < 0 ? -EAGAIN
+										   : -EEXIST;
+	}
+	if (r != -EEXIST)
+		goto out;
+	r = is_ours(io, step, key, &head, &ret->err);
+	if (r == 0) {
+		collision(io, step, key, &head, ret);
+		return;
+	}
+out:
+	ret->r = r < 0 ? r : 0;
+}
+
+/* Makes the buffer of IO, if it has none yet. False: there is no memory, and RET says so. */
+static bool has_buffer(struct upload_io *io, struct upload_result *ret)
+{
+	const size_t pages = ((size_t)io->block_size + HUGE_PAGE_SIZE - 1) / HUGE_PAGE_SIZE;
+	if (io->buffer)
+		return true;
+	io->buffer = aligned_alloc(HUGE_PAGE_SIZE, pages * HUGE_PAGE_SIZE);
+	if (!io->buffer) {
+		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory for a block");
+		ret->local = true;
+		return false;
+	}
+	(void)madvise(io->buffer, pages * HUGE_PAGE_SIZE, MADV_HUGEPAGE);
+	return true;
+}
+
+static void upload(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	char text[BLOCK_KEY_MAX + 1];
+	const struct block_key key = {
+		.kind = step->kind == UPLOAD_BLOCK ? BLOCK_KEY_BLOCK : BLOCK_KEY_DELTA,
+		.segment = step->segment,
+		.position = step->position,
+		.from = step->from - step->position,
+		.to = step->to - step->position,
+	};
+	invariant(step->to - step->from <= io->block_size);
+	if (!has_buffer(io, ret))
+		return;
+	int r = read_object(io, step, &ret->err);
+	if (r < 0) {
+		ret->r = r;
+		blame(io, &step->segment, step->from, step->to, r, ret);
+		return;
+	}
+	enter(io->sending);
+	put(io, step, block_key_format(&key, text), ret);
+	leave(io->sending);
+}
+
+/* ---- Deleting ------------------------------------------------------------------------------- */
+
+struct victims {
+	bool all;    /* else deltas alone, which end at or below TO */
+	uint64_t to; /* all begin before it */
+	size_t count;
+	const char *names[UPLOAD_REMOVE_MAX];
+	char keys[UPLOAD_REMOVE_MAX][BLOCK_KEY_MAX + 1];
+};
+
+static int note_victim(void *arg, const struct block_object *object)
+{
+	struct victims *victims = arg;
+	const struct block_key *key = &object->key;
+	if (key->position >= victims->to || victims->count == UPLOAD_REMOVE_MAX)
+		return -ERANGE;
+	if (!victims->all &&
+	    (key->kind != BLOCK_KEY_DELTA || key->position + key->to > victims->to))
+		return 0;
+	victims->names[victims->count] = victims->keys[victims->count];
+	memcpy(victims->keys[victims->count++], object->text, strlen(object->text) + 1);
+	return 0;
+}
+
+/* Deletes as many objects of SEGMENT as one request can; manifests if it is NULL. */
+static int delete_some(struct upload_io *io, const struct uuid *segment, const char *after,
+		       struct victims *victims, struct reterr *err)
+{
+	victims->count = 0;
+	int r = segment ? block_list_segment(io->store, segment, after, note_victim, victims, err)
+			: block_list_manifests(io->store, after, note_victim, victims, err);
+	if (r < 0 && r != -ERANGE)
+		return r;
+	return victims->count > 0
+		       ? block_store_delete_all(io->store, victims->names, victims->count, err)
+		       : 0;
+}
+
+static struct victims *new_victims(const struct upload_step *step, struct upload_result *ret)
+{
+	struct victims *victims = malloc(sizeof(*victims));
+	if (!victims)
+		ret->r = reterr_set(&ret->err, -ENOMEM, "no memory to delete objects");
+	else
+		victims->to = step->to;
+	return victims;
+}
+
+static void delete_deltas(struct upload_io *io, const struct upload_step *step,
+			  struct upload_result *ret)
+{
+	char after[BLOCK_KEY_MAX + 1];
+	struct victims *victims = new_victims(step, ret);
+	if (!victims)
+		return;
+	victims->all = false;
+	(void)block_key_of_block(&step->segment, step->from, after);
+	do {
+		ret->r = delete_some(io, &step->segment, after, victims, &ret->err);
+	} while (ret->r == 0 && victims->count == UPLOAD_REMOVE_MAX);
+	free(victims);
+}
+
+/*
+ * Objects of a removed segment, or manifests before TO. Another owner may have taken over since, and need them: he
+ * says so in the next manifest.
+ */
+static void remove_objects(struct upload_io *io, const struct upload_step *step,
+			   struct upload_result *ret)
+{
+	char text[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	int r = block_store_head(io->store, block_key_of_manifest(step->n + 1, text), &head,
+				 &ret->err);
+	if (r != -ENOENT) {
+		ret->r = r < 0 ? r : reterr_set(&ret->err, -ESTALE, "%s is there", text);
+		return;
+	}
+	struct victims *victims = new_victims(step, ret);
+	if (!victims)
+		return;
+	victims->all = true;
+	ret->r = delete_some(io, step->index == UPLOAD_MANIFESTS ? NULL : &step->segment, "",
+			     victims, &ret->err);
+	ret->more = victims->count == UPLOAD_REMOVE_MAX;
+	ret->deleted = victims->count;
+	free(victims);
+	struct block_store_status status;
+	block_store_status(io->store, &status);
+	ret->versions = status.versions;
+}
+
+/* ---- Mending -------------------------------------------------------------------------------- */
+
+struct mending {
+	struct upload_io *io;
+	const struct upload_step *step;
+	struct upload_result *result;
+	uint64_t covered; /* by the objects so far */
+};
+
+/* The bytes of SUB are neither in the place nor here. */
+static void tell_left(struct mending *m, const struct upload_step *sub)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct upload_result *result = m->result;
+	if ((result->r != -ENOENT && result->r != -EBADMSG) || !(result->local || result->afar))
+		return;
+	result->local = true;
+	result->r =
+		reterr_set(&result->err, -EBADMSG,
+			   "segment %s: the cloud has lost its bytes %" PRIu64 " to %" PRIu64
+			   ", which this disk does not have either: only a copy of the cloud can "
+			   "have them",
+			   uuid_format(&sub->segment, uuid), sub->from, sub->to);
+}
+
+/* Puts what covers the bytes up to TO: whole blocks where there were blocks, else a delta for each. */
+static int fill_gap(struct mending *m, uint64_t to)
+{
+	const uint64_t size = m->io->block_size;
+	while (m->result->r == 0 && !m->result->fenced && m->covered < to) {
+		struct upload_step sub = *m->step;
+		sub.position = m->covered - m->covered % size;
+		const bool whole = sub.position < sub.full;
+		const uint64_t end = whole ? sub.full : to;
+		sub.kind = whole ? UPLOAD_BLOCK : UPLOAD_DELTA;
+		sub.from = whole ? sub.position : m->covered;
+		sub.to = end < sub.position + size ? end : sub.position + size;
+		sub.last = whole && sub.to - sub.from < size;
+		sub.look_first = true;
+		const uint64_t sent = m->result->bytes;
+		upload(m->io, &sub, m->result);
+		m->result->bytes += sent;
+		tell_left(m, &sub);
+		m->covered = sub.to;
+	}
+	return m->result->fenced ? -EROFS : m->result->r;
+}
+
+static int mend_before(void *arg, const struct block_object *object)
+{
+	struct mending *m = arg;
+	int r = fill_gap(m, object->from < m->step->to ? object->from : m->step->to);
+	if (r == 0 && object->to > m->covered)
+		m->covered = object->to;
+	return r;
+}
+
+static void mend(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	struct mending m = {.io = io, .step = step, .result = ret};
+	struct reterr err = {0};
+	int r = block_list_segment(io->store, &step->segment, "", mend_before, &m, &err);
+	if (r == 0)
+		r = fill_gap(&m, step->to);
+	if (ret->r == 0 && !ret->fenced && r < 0) {
+		ret->r = r;
+		ret->err = err;
+	}
+}
+
+/* ---- Comparing ------------------------------------------------------------------------------ */
+
+struct comparison {
+	struct upload_io *io;
+	const struct upload_step *step;
+	struct upload_result *result;
+};
+
+/* An object of the segment must be what would be put there. */
+static int compare_object(void *arg, const struct block_object *object)
+{
+	struct comparison *c = arg;
+	struct reterr *err = &c->result->err;
+	const uint64_t durable = c->step->to, block_size = c->io->block_size;
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct block_head head;
+	const bool whole = object->key.kind == BLOCK_KEY_BLOCK;
+	const uint64_t from = object->from, size = object->size;
+	const uint64_t left = from < durable ? durable - from : 0;
+	bool same = size <= left && size <= block_size &&
+		    (!whole || size == (left < block_size ? left : block_size));
+	if (same) {
+		int r = block_store_head(c->io->store, object->text, &head, err);
+		if (r == -ENOENT)
+			return err->code = 0; /* a delta that was superfluous */
+		if (r < 0)
+			return r;
+		r = upload_read(c->io->source, &c->step->segment, from, object->to, c->io->buffer,
+				err);
+		if (r < 0) {
+			blame(c->io, &c->step->segment, from, object->to, r, c->result);
+			return r;
+		}
+		const struct hash hash = hash_of(c->io->buffer, (size_t)size);
+		same = head.size == size && hash_equal(&hash, &head.hash);
+	}
+	if (same)
+		return 0;
+	c->result->local = true;
+	return reterr_set(
+		err, -EBADMSG,
+		"segment %s: it has other bytes here than the cloud has "
+		"of it (%s), where nothing is overwritten: nothing of it is uploaded; remove "
+		"it, or upload to another, empty place",
+		uuid_format(&c->step->segment, uuid), object->text);
+}
+
+static void compare(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	struct comparison comparison = {.io = io, .step = step, .result = ret};
+	struct reterr err = {0};
+	if (!has_buffer(io, ret))
+		return;
+	ret->r = block_list_segment(io->store, &step->segment, "", compare_object, &comparison,
+				    &err);
+	if (ret->err.code == 0)
+		ret->err = err;
+}
+
+void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
+		 struct upload_result *ret)
+{
+	*ret = (struct upload_result){.r = 0};
+	if (step->kind == UPLOAD_BLOCK || step->kind == UPLOAD_DELTA)
+		upload(io, step, ret);
+	else if (step->kind == UPLOAD_DELETE)
+		delete_deltas(io, step, ret);
+	else if (step->kind == UPLOAD_REMOVE)
+		remove_objects(io, step, ret);
+	else if (step->kind == UPLOAD_COMPARE)
+		compare(io, step, ret);
+	else if (step->kind == UPLOAD_MEND)
+		mend(io, step, ret);
+	else
+		upload_exec_serial(io, plan, step, ret);
+	if (ret->r < 0 && ret->err.code == 0)
+		(void)upload_explain(&ret->err, ret->r);
+	if (ret->fenced)
+		ret->err.code = ret->r;
+}

@@ -1,0 +1,210 @@
+/*
+ * Parts that leave this disk. The journal says what was put and listed once, but not that it is still there: somebody
+ * may have deleted it since, and this disk have the last copy. So the place is asked before a part goes; what it has
+ * lost is put again first.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/upload/exec.h"
+
+enum { LOOK_BLOCKS = 1000 }; /* S3 tells of so many in one answer */
+
+/* Which blocks of a segment the place has, from BEGIN on. */
+struct look {
+	bool done;
+	struct uuid segment;
+	uint64_t begin, block_size;
+	uint64_t sizes[LOOK_BLOCKS]; /* 0: it is not there */
+};
+
+/* Room is made before it is needed: who writes waits at DISK_MAX. */
+static uint64_t room_begins(const struct upload_room *room)
+{
+	return room->disk_max - room->disk_max / 8;
+}
+
+/* What is used is asked for once a round: that walks through all segments. */
+void upload_list_parts(struct upload_io *io, struct upload_room *room)
+{
+	uint64_t used = io->source->ops->disk_used(io->source);
+	room->part_count = 0;
+	if (used > room_begins(room))
+		room->part_count =
+			io->source->ops->parts(io->source, room->parts, ARRAY_SIZE(room->parts));
+	room->over = used > room->disk_max;
+}
+
+/* ---- Asking the place ----------------------------------------------------------------------- */
+
+static int take_block(void *arg, const struct block_object *object)
+{
+	struct look *look = arg;
+	const uint64_t position = object->key.position;
+	if (position < look->begin)
+		return 0;
+	uint64_t i = (position - look->begin) / look->block_size;
+	if (i >= LOOK_BLOCKS)
+		return -ERANGE;
+	if (object->key.kind == BLOCK_KEY_BLOCK && position % look->block_size == 0)
+		look->sizes[i] = object->size;
+	return 0;
+}
+
+/* RET: bytes of the block at POSITION there. One listing answers for the blocks behind it, too. */
+static int size_there(struct upload_io *io, const struct uuid *segment, uint64_t position,
+		      struct look *look, uint64_t *ret, struct reterr *err)
+{
+	char after[BLOCK_KEY_MAX + 1] = "";
+	int r = 0;
+	if (!look->done || !uuid_equal(&look->segment, segment) || position < look->begin ||
+	    position - look->begin >= LOOK_BLOCKS * look->block_size) {
+		*look = (struct look){
+			.segment = *segment, .begin = position, .block_size = io->block_size};
+		if (position > 0)
+			(void)block_key_of_block(segment, position - 1, after);
+		r = block_list_segment(io->store, segment, after, take_block, look, err);
+		look->done = r == 0 || r == -ERANGE;
+	}
+	*ret = look->done ? look->sizes[(position - look->begin) / look->block_size] : 0;
+	return look->done ? 0 : r;
+}
+
+/* Puts the block at FROM, which the place has lost, from this disk: what comes from afar may be gone soon. */
+static int put_again(struct upload_io *io, const struct source_part *part, uint64_t from,
+		     struct reterr *err)
+{
+	char text[BLOCK_KEY_MAX + 1];
+	struct segment_source *source = io->source;
+	struct source_segment segment;
+	uint64_t to = from + io->block_size;
+	(void)block_key_of_block(&part->segment, from, text);
+	if (!source->ops->find(source, &part->segment, &segment) || segment.number != part->number)
+		return reterr_set(err, -ENOENT, "the segment was removed");
+	if (to > segment.durable)
+		to = segment.durable; /* it ended */
+	if (!source->ops->here(source, &part->segment, from, to))
+		return reterr_set(err, -ENODATA, "not all bytes of %s are on this disk", text);
+	if (!io->buffer)
+		io->buffer = malloc((size_t)io->block_size);
+	if (!io->buffer)
+		return reterr_set(err, -ENOMEM, "no memory for a block");
+	int r = upload_read(source, &part->segment, from, to, io->buffer, err);
+	if (r < 0)
+		return r;
+	r = upload_put(source, &part->segment, from, to, io->buffer, io->store, text, err);
+	return r == -EEXIST ? reterr_set(err, r, "%s is there, but too short", text) : r;
+}
+
+enum answer {
+	ALL_THERE,
+	PUT_AGAIN,    /* now it is; whether it stays is seen when the part's turn comes again */
+	NOT_THERE,    /* and cannot be put */
+	DOES_NOT_SAY, /* the place is away */
+};
+
+/* Why a part stays, unless it is that all ends. */
+static void explain(struct reterr *why, const char *what, int r, const struct reterr *err)
+{
+	(void)reterr_set(why, r == -ECANCELED ? r : -ENODATA, "%s: %.200s", what,
+			 err->code ? err->text : strerror(-r));
+}
+
+/* Whether the place has all of PART that would leave; else WHY it stays. */
+static enum answer ask_for(struct upload_io *io, const struct source_part *part, struct look *look,
+			   struct reterr *why)
+{
+	const uint64_t size = io->block_size;
+	unsigned lost = 0;
+	for (uint64_t at = part->start - part->start % size; at < part->away; at += size) {
+		const uint64_t end = at + size < part->away ? at + size : part->away;
+		struct reterr err = {0};
+		uint64_t there;
+		int r = size_there(io, &part->segment, at, look, &there, &err);
+		if (r < 0) {
+			explain(why, "the cloud does not say whether it has its bytes", r, &err);
+			return DOES_NOT_SAY;
+		}
+		if (at + there >= end)
+			continue;
+		r = put_again(io, part, at, &err);
+		if (r < 0) {
+			explain(why, "the cloud has lost bytes of it, which cannot be put again", r,
+				&err);
+			return NOT_THERE;
+		}
+		lost++;
+	}
+	if (lost == 0)
+		return ALL_THERE;
+	(void)reterr_set(why, -ENODATA,
+			 "the cloud had lost %u blocks of it. They were put again; `protofs fsck "
+			 "--cloud --repair` looks for more",
+			 lost);
+	return PUT_AGAIN;
+}
+
+/* ---- Giving up ------------------------------------------------------------------------------ */
+
+/* Of the first one in a round. */
+static void tell_part(const struct source_part *part, int r, const struct reterr *why,
+		      struct reterr *ret)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	if (ret->code == 0)
+		(void)reterr_set(ret, r,
+				 "segment %s: the part at byte %" PRIu64
+				 " cannot leave this disk: %.250s",
+				 uuid_format(&part->segment, uuid), part->start,
+				 why->code ? why->text : strerror(-r));
+}
+
+/*
+ * Gives up parts until USED is small enough. One that is in use or gone is passed over: others are there, and
+ * it comes again. One that fails is too, and RET_WHY tells of the first. The round ends with a place that does not
+ * answer, and with a part that was put again: manifests wait meanwhile.
+ */
+static void evict_parts(struct upload_io *io, struct upload_room *room, uint64_t used,
+			struct reterr *ret_why)
+{
+	struct look look = {.done = false};
+	enum answer answer = ALL_THERE;
+	room->slowly = false;
+	for (size_t i = 0; i < room->part_count && used > room_begins(room) &&
+			   answer != DOES_NOT_SAY && answer != PUT_AGAIN;
+	     i++) {
+		const struct source_part *part = &room->parts[i];
+		struct reterr why = {0};
+		answer = mutated(MUTATE_EVICT_UNASKED) ? ALL_THERE : ask_for(io, part, &look, &why);
+		int r = answer == ALL_THERE ? io->source->ops->evict(io->source, part, &why)
+					    : why.code;
+		if (r == 0)
+			used -= part->size < used ? part->size : used;
+		else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED)
+			tell_part(part, r, &why, ret_why);
+		if (answer == NOT_THERE || answer == DOES_NOT_SAY)
+			room->slowly = true;
+	}
+}
+
+void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret)
+{
+	struct reterr why = {0};
+	evict_parts(io, room, io->source->ops->disk_used(io->source), &why);
+	uint64_t used = io->source->ops->disk_used(io->source);
+	room->over = used > room->disk_max;
+	room->stuck = why.code != 0;
+	if (room->over)
+		(void)reterr_set(
+			&ret->err, -ENOSPC,
+			"the store takes %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
+			"): what could go is gone, the rest is still open or not known to be in "
+			"the cloud%s%.300s",
+			used, room->disk_max, why.code ? "; " : "", why.text);
+	else if (room->stuck)
+		ret->err = why;
+}

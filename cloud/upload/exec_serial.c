@@ -1,0 +1,560 @@
+/* The steps that come one at a time: journal, chain, owner, manifests, eviction. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/array.h"
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "cloud/backend/block_key.h"
+#include "cloud/upload/exec.h"
+
+/* ---- Who is there --------------------------------------------------------------------------- */
+
+static void format_time(uint64_t ns, char *text, size_t size)
+{
+	time_t seconds = (time_t)(ns / 1000000000);
+	struct tm tm;
+	if (ns == 0 || !gmtime_r(&seconds, &tm) ||
+	    strftime(text, size, "at %Y-%m-%d %H:%M:%S UTC", &tm) == 0)
+		(void)snprintf(text, size, "at an unknown time");
+}
+
+int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct upload_result *ret)
+{
+	struct manifest manifest;
+	struct block_head head;
+	struct hash hash;
+	char uuid[UUID_TEXT_LENGTH + 1], when[64];
+	ret->fenced = true;
+	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
+	if (r < 0)
+		return reterr_set(&ret->err, -EROFS,
+				  "another owner writes to this place: %s. " UPLOAD_FENCED_ADVICE,
+				  what);
+	format_time(head.modified_ns, when, sizeof(when));
+	manifest_done(&manifest);
+	if (uuid_equal(&manifest.owner, &io->owner))
+		return reterr_set(&ret->err, -EROFS,
+				  "this place or this store's directory was rolled back to an "
+				  "older copy, or a copy of it writes there: the store itself put "
+				  "manifest %" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
+				  n, manifest.host, when, what);
+	return reterr_set(&ret->err, -EROFS,
+			  "another owner writes to this place: store %s on host %s put manifest "
+			  "%" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
+			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
+}
+
+static int tell_taken(const struct manifest *newest, struct upload_result *ret)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	ret->fenced = true;
+	return reterr_set(
+		&ret->err, -EROFS,
+		"this place belongs to another store, %s on host %s, which has put %" PRIu64
+		" manifests there. Nothing of this one is there or anywhere else: unmount "
+		"it, and mount it with an empty place of its own (-o cloud=URL)",
+		uuid_format(&newest->owner, uuid), newest->host, newest->n);
+}
+
+/* ---- The chain ------------------------------------------------------------------------------ */
+
+/* 1 it is there and is HASH; 0 it is not there; -EEXIST it is another one. */
+static int look_at(struct block_store *store, uint64_t n, const struct hash *hash,
+		   struct reterr *err)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	int r = block_store_head(store, block_key_of_manifest(n, key), &head, err);
+	if (r == -ENOENT)
+		return 0;
+	if (r < 0)
+		return r;
+	return hash && hash_equal(&head.hash, hash) ? 1 : -EEXIST;
+}
+
+/*
+ * Manifest N, which was there, is not: -ENOENT nothing else is either; -EBADMSG the place is an older copy; -EROFS this
+ * store is, since others than the NEXT one, which may be ours, are there: the old ones were deleted.
+ */
+static int tell_missing(struct upload_io *io, uint64_t n, uint64_t next, struct upload_result *ret)
+{
+	uint64_t newest;
+	int r = manifest_find_newest(io->store, &ret->err, &newest);
+	if (r == -ENOENT)
+		return reterr_set(&ret->err, r, "the place has lost everything");
+	if (r < 0)
+		return r;
+	if (newest > next)
+		return upload_tell_owner(io, newest, "it came after ours", ret);
+	return reterr_set(
+		&ret->err, -EBADMSG,
+		"the place was rolled back to an older copy: manifest %" PRIu64
+		", the newest of this store, is missing there. Bring it back, or upload to "
+		"another, empty place (`cloud =` in cloud.conf)",
+		n);
+}
+
+static void verify(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+{
+	int r = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
+	if (r == -EEXIST) {
+		ret->r = upload_tell_owner(io, step->n, "it is not ours", ret);
+		return;
+	}
+	if (r == 0) {
+		r = tell_missing(io, step->n, step->n + step->has_pending, ret);
+		ret->empty = r == -ENOENT;
+		ret->r = ret->empty ? 0 : r;
+		return;
+	}
+	if (r > 0)
+		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
+			    &ret->err);
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n + 1, "it was not there before", ret);
+	ret->r = r < 0 ? r : 0;
+}
+
+/*
+ * Whoever restores goes back from one manifest to the one before: none is put where that is missing. The look that
+ * follows a failure finds out what is to be done.
+ */
+static bool continues(struct upload_io *io, const struct upload_plan *plan, uint64_t n,
+		      struct upload_result *ret)
+{
+	int r = n > 0 ? look_at(io->store, n, &plan->draft.manifest.previous, &ret->err) : 1;
+	if (r == 0)
+		r = tell_missing(io, n, n + 1, ret);
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, n, "it is not ours", ret);
+	ret->r = r == -ENOENT ? -EAGAIN : r;
+	return r > 0;
+}
+
+static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
+			 const struct upload_step *step, struct upload_result *ret)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	if (!continues(io, plan, step->n - 1, ret))
+		return;
+	int r = block_store_put(io->store, block_key_of_manifest(step->n, key),
+				plan->draft.text.data, plan->draft.text.size, BLOCK_NO_FRAME,
+				&ret->err);
+	if (r == 0)
+		ret->bytes = plan->draft.text.size;
+	if (r == -EEXIST) {
+		r = mutated(MUTATE_EXISTING_MANIFEST_TAKEN)
+			    ? 1
+			    : look_at(io->store, step->n, &plan->draft.hash, &ret->err);
+		if (r == 0)
+			r = -EAGAIN; /* it went away again: whoever did that may be done now */
+	}
+	if (r == -EEXIST)
+		r = upload_tell_owner(io, step->n, "ours came later", ret);
+	ret->r = r < 0 ? r : 0;
+	/* Some places answer it only when they are asked to. */
+	struct block_store_status status;
+	block_store_status(io->store, &status);
+	ret->weak = !status.conditional;
+}
+
+/* ---- How old manifests are ------------------------------------------------------------------ */
+
+struct age {
+	struct upload_io *io;
+	struct reterr *err;
+	uint64_t now_ns; /* by the clock of the place */
+	uint64_t keep_ns;
+	uint64_t young_ns; /* how long the one that was asked for last is not old enough */
+};
+
+/* 1 manifest N was put so long ago, or is gone already; 0 it was not, or nobody knows. */
+static int is_old(struct age *age, uint64_t n)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	int r = block_store_head(age->io->store, block_key_of_manifest(n, key), &head, age->err);
+	if (r == -ENOENT)
+		return 1;
+	if (r < 0)
+		return r;
+	const uint64_t old_ns = head.modified_ns + age->keep_ns;
+	age->young_ns = old_ns > age->now_ns ? old_ns - age->now_ns : 0;
+	return head.modified_ns > 0 && age->young_ns == 0;
+}
+
+static void find_old(struct upload_io *io, const struct upload_step *step,
+		     struct upload_result *ret)
+{
+	char key[BLOCK_KEY_MAX + 1];
+	struct block_head newest;
+	struct age age = {.io = io, .err = &ret->err, .keep_ns = step->keep_ms * 1000000};
+	uint64_t low = step->from - 1, high = step->n + 1;
+	int r = block_store_head(io->store, block_key_of_manifest(step->n, key), &newest,
+				 &ret->err);
+	if (r == 0) {
+		age.now_ns = newest.modified_ns + step->age_ms * 1000000;
+		r = is_old(&age, step->from);
+		ret->young_ms = age.young_ns / 1000000;
+	}
+	if (r > 0)
+		low = step->from;
+	while (r >= 0 && low >= step->from && high - low > 1) {
+		const uint64_t middle = low + (high - low) / 2;
+		r = is_old(&age, middle);
+		if (r > 0)
+			low = middle;
+		else
+			high = middle;
+	}
+	ret->old_n = low;
+	ret->r = r < 0 ? r : 0;
+}
+
+/* ---- Learning without a journal ------------------------------------------------------------- */
+
+static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
+		  uint64_t there, uint64_t here)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	ret->fenced = true;
+	return reterr_set(&ret->err, -EROFS,
+			  "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
+			  uuid_format(segment, uuid), there, here, format);
+}
+
+/* The bytes that a manifest counts are those that are here. */
+static int same_bytes(struct upload_io *io, const struct manifest_segment *entry,
+		      struct upload_result *ret)
+{
+	struct hash sum;
+	if (!entry->summed || entry->length == 0)
+		return 0;
+	int r = upload_sum(io->source, &entry->uuid, entry->length, io->buffer,
+			   (size_t)io->block_size, &sum, &ret->err);
+	if (r < 0) {
+		ret->local = true;
+		return r;
+	}
+	if (hash_equal(&sum, &entry->sum))
+		return 0;
+	return refuse(ret, "they differ. The place is of another history of this store",
+		      &entry->uuid, entry->length, entry->length);
+}
+
+/*
+ * A journal that a repair has cut does not tell what else that disk lost. The place is this store's own all the same:
+ * a segment that does not go with it stops alone, and one whose bytes are others, or cannot be read, is compared.
+ */
+static int compare_after_gap(struct upload_io *io, const struct manifest_segment *entry,
+			     const struct source_segment *here, struct restore_coverage *coverage)
+{
+	struct upload_result differs = {.r = 0};
+	if (here->durable < entry->length) {
+		coverage->lost = true;
+		coverage->lost_at = here->durable;
+		return 0;
+	}
+	int r = here->inherited ? 0 : same_bytes(io, entry, &differs);
+	coverage->lost = r < 0;
+	return r == -ENOMEM ? r : 0;
+}
+
+/* Whether a member of this store's cluster has put the newest manifest. */
+static bool is_of_cluster(const struct upload_plan *plan)
+{
+	return upload_is_member(plan) &&
+	       uuid_equal(&plan->chain_read.newest.cluster, &plan->member.cluster);
+}
+
+/*
+ * A segment of ours that is there and not here was removed here, and the place keeps it; unless this store has never known
+ * of it: it came after this directory was copied.
+ */
+static bool was_removed(const struct upload_plan *plan, const struct uuid *segment)
+{
+	return plan->journal.gap || is_of_cluster(plan) ||
+	       upload_table_find(&plan->remembered, segment);
+}
+
+static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
+			   bool mine, struct upload_result *ret)
+{
+	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
+	struct restore_coverage *coverage = &plan->coverage[i];
+	struct source_segment here;
+	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
+		if (mine && was_removed(plan, &entry->uuid)) {
+			/* Or this disk has lost it, as it has lost records of the journal: then the place keeps it. */
+			coverage->lost = plan->journal.gap && !upload_is_member(plan);
+			return 0;
+		}
+		return refuse(ret,
+			      mine ? "this directory is an older copy of the store. Clone the place"
+				   : "it came after this clone was made. Clone again",
+			      &entry->uuid, entry->length, 0);
+	}
+	coverage->created_ns = here.created_ns;
+	if (mine && plan->journal.gap && !upload_is_member(plan))
+		return compare_after_gap(io, entry, &here, coverage);
+	if (here.durable < entry->length)
+		return refuse(ret,
+			      mine ? "this directory is an older copy of the store. Clone the place"
+				   : "it went on after this clone was made. Clone again",
+			      &entry->uuid, entry->length, here.durable);
+	if (mine)
+		return here.inherited ? 0 : same_bytes(io, entry, ret);
+
+	if (here.durable > coverage->length)
+		return reterr_set(&ret->err, -EBADMSG,
+				  "segment %s: the place has lost bytes that this clone counts on",
+				  uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
+	coverage->length = here.durable;
+	if (coverage->blocks > here.durable)
+		coverage->blocks = here.durable - here.durable % io->block_size;
+	return 0;
+}
+
+/* A clone counts on segments that were removed there since, and that may be deleted. */
+static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
+		       struct upload_result *ret)
+{
+	struct source_segment here;
+	for (size_t i = 0; i < chain->gone; i++) {
+		const struct uuid *uuid = &chain->segments[chain->count + i].segment.uuid;
+		if (io->source->ops->find(io->source, uuid, &here))
+			return refuse(ret,
+				      "it was removed there after this clone was made. Clone again",
+				      uuid, 0, here.durable);
+	}
+	return 0;
+}
+
+/* Whether this store may go on with the chain that lies there. */
+static int compare_chain(struct upload_io *io, const struct upload_plan *plan, bool take_over,
+			 struct upload_result *ret)
+{
+	const struct manifest_chain *chain = &plan->chain_read;
+	const struct manifest *newest = &chain->newest;
+	/* Members have copies of the owner's bytes, and no clone of them. */
+	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
+		    (upload_is_member(plan) && take_over);
+	struct source_root root;
+	if (is_of_cluster(plan) && newest->term > plan->member.term &&
+	    !mutated(MUTATE_DEPOSED_WRITER_UPLOADS)) {
+		ret->fenced = true;
+		return reterr_set(&ret->err, -EROFS,
+				  "this member uploads no more: the one on host %s was elected "
+				  "after it, and goes on",
+				  newest->host);
+	}
+	if (!mine && !take_over)
+		return plan->journal.newcomer
+			       ? tell_taken(newest, ret)
+			       : upload_tell_owner(io, newest->n, "it belongs to that store", ret);
+	if (newest->block_size != io->block_size)
+		return reterr_set(&ret->err, -EBADMSG,
+				  "the place has blocks of %" PRIu64
+				  " bytes, this store of %" PRIu64,
+				  newest->block_size, io->block_size);
+	io->source->ops->root(io->source, &root);
+	if (newest->root.seq > root.seq) {
+		ret->fenced = true;
+		return reterr_set(&ret->err, -EROFS,
+				  "the place has root %" PRIu64 ", this store only %" PRIu64
+				  ": it is an older copy. Clone the place",
+				  newest->root.seq, root.seq);
+	}
+	int r = mine ? 0 : refuse_gone(io, chain, ret);
+	for (size_t i = 0; i < chain->count && r == 0; i++) {
+		const struct upload_segment *known =
+			upload_table_find(&plan->table, &chain->segments[i].segment.uuid);
+		if (!known || !known->lost)
+			r = compare_segment(io, plan, i, mine, ret);
+	}
+	return r;
+}
+
+/* What a clone was made with lies in a place, and nowhere else. */
+static bool has_inherited(struct segment_source *source)
+{
+	struct source_segment segment;
+	for (uint32_t after = 0; source->ops->next(source, after, &segment); after = segment.number)
+		if (segment.inherited)
+			return true;
+	return false;
+}
+
+static void recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
+		    struct upload_result *ret)
+{
+	int r = manifest_chain_read(io->store, &ret->err, &plan->chain_read);
+	if (r == -ENOENT) {
+		ret->r = 0; /* nobody wrote here yet */
+		ret->empty = plan->remembered.count > 0 || has_inherited(io->source) ||
+			     (upload_is_member(plan) && !plan->member.alone);
+		return;
+	}
+	if (r == 0)
+		r = restore_cover(io->store, &plan->chain_read, false, &ret->err, &plan->coverage);
+	if (r == 0 && !io->buffer)
+		io->buffer = malloc((size_t)io->block_size);
+	if (r == 0 && !io->buffer)
+		r = -ENOMEM;
+	if (r == 0)
+		r = compare_chain(io, plan, step->claiming, ret);
+	ret->r = r;
+}
+
+/* ---- The source ----------------------------------------------------------------------------- */
+
+/* Room for one more new segment. */
+static int grow_scan(struct upload_scan *scan)
+{
+	if (scan->count < scan->capacity)
+		return 0;
+	if (scan->count >= UPLOAD_SEGMENTS_MAX)
+		return -E2BIG;
+	return array_reserve(&scan->segments, &scan->capacity, scan->count + 1,
+			     sizeof(*scan->segments));
+}
+
+/*
+ * Only what a majority has. No segment ends: a member that was the writer can have more of it, and brings that along when it is
+ * elected again.
+ */
+static void hold_back(struct remote_keeper *majority, struct upload_scan *scan)
+{
+	for (size_t i = 0; i < scan->count; i++) {
+		struct source_segment *segment = &scan->segments[i];
+		if ((i < scan->asked && scan->seen[i] != SEEN_HERE) || segment->inherited)
+			continue;
+		uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
+		segment->final = false;
+		if (safe >= segment->durable || mutated(MUTATE_UPLOAD_BEFORE_MAJORITY))
+			continue;
+		segment->durable = safe;
+		scan->held_back = true;
+	}
+}
+
+static void hold_back_root(struct segment_source *source, struct remote_keeper *majority,
+			   struct upload_scan *scan)
+{
+	uint64_t safe = majority->ops->safe_root(majority);
+
+	scan->held_back = safe < scan->root.seq;
+	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, NULL) < 0)
+		scan->root = (struct source_root){.seq = 0};
+}
+
+static void run_scan(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
+{
+	struct segment_source *source = io->source;
+	struct upload_scan *scan = &plan->source.scan;
+	struct source_segment segment;
+	uint32_t after = scan->after;
+	scan->removals = source->ops->removals(source);
+	/* The root first: what it relies on is in the lengths that follow. */
+	source->ops->root(source, &scan->root);
+	if (upload_is_member(plan))
+		hold_back_root(source, plan->member.majority, scan);
+	for (size_t i = 0; i < scan->asked; i++) {
+		struct uuid uuid = scan->segments[i].uuid;
+		const bool found = source->ops->find(source, &uuid, &scan->segments[i]);
+		scan->seen[i] = found ? SEEN_HERE : SEEN_NOT;
+		if (!found && source->ops->removed(source, &uuid))
+			scan->seen[i] = SEEN_REMOVED;
+		scan->segments[i].uuid = uuid;
+	}
+	while (source->ops->next(source, after, &segment)) {
+		ret->r = grow_scan(scan);
+		if (ret->r < 0) {
+			ret->local = true;
+			return;
+		}
+		scan->segments[scan->count++] = segment;
+		after = segment.number;
+	}
+	if (upload_is_member(plan))
+		hold_back(plan->member.majority, scan);
+}
+
+/* Where one cannot be had, the manifest goes without it: bytes that cannot be read are told of later. */
+static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
+{
+	if (!io->buffer)
+		io->buffer = malloc((size_t)io->block_size);
+	if (!io->buffer) {
+		ret->r = -ENOMEM;
+		ret->local = true;
+		return;
+	}
+	for (size_t i = 0; i < draft->manifest.segment_count; i++) {
+		struct manifest_segment *entry = &draft->manifest.segments[i];
+		if (draft->sum[i])
+			entry->summed = upload_sum(io->source, &entry->uuid, entry->length,
+						   io->buffer, (size_t)io->block_size, &entry->sum,
+						   NULL) == 0;
+	}
+}
+
+/* ---- The disk ------------------------------------------------------------------------------- */
+
+static void save(struct upload_io *io, const struct upload_plan *plan, struct upload_result *ret)
+{
+	if (mutated(MUTATE_MANIFEST_NOT_SAVED) && plan->journal.saving == SAVING_DRAFT)
+		return;
+	if (mutated(MUTATE_DELTA_NOT_SAVED) && plan->journal.saving == SAVING_INTENTS)
+		return;
+	ret->r = io->source->ops->journal_append(io->source, plan->journal.record.data,
+						 plan->journal.record.size, &ret->err);
+	ret->local = ret->r < 0;
+}
+
+void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
+			const struct upload_step *step, struct upload_result *ret)
+{
+	switch ((int)step->kind) {
+	case UPLOAD_SCAN:
+		run_scan(io, plan, ret);
+		break;
+	case UPLOAD_SAVE:
+		save(io, plan, ret);
+		break;
+	case UPLOAD_COMPACT:
+		ret->r = upload_replace_journal(io->source, plan, &ret->err);
+		ret->local = ret->r < 0;
+		break;
+	case UPLOAD_RECOVER:
+		recover(io, plan, step, ret);
+		break;
+	case UPLOAD_VERIFY:
+		verify(io, step, ret);
+		break;
+	case UPLOAD_OWNER:
+		upload_check_owner(io, plan, step->claiming, ret);
+		break;
+	case UPLOAD_SUM:
+		make_sums(io, &plan->draft, ret);
+		break;
+	case UPLOAD_MANIFEST:
+		put_manifest(io, plan, step, ret);
+		break;
+	case UPLOAD_AGE:
+		find_old(io, step, ret);
+		break;
+	case UPLOAD_PARTS:
+		upload_list_parts(io, &plan->room);
+		break;
+	case UPLOAD_EVICT:
+		upload_evict(io, &plan->room, ret);
+		break;
+	default:
+		invariant(false);
+	}
+}

@@ -1,0 +1,310 @@
+/* What follows from the result of a step, and from what others have found out. */
+#include <errno.h>
+
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "cloud/upload/plan.h"
+
+/* ---- Serial steps --------------------------------------------------------------------------- */
+
+static void verified_now(struct upload_plan *plan, uint64_t now_ms,
+			 const struct upload_result *result)
+{
+	/* What is on its way is of segments that would be forgotten: once more when it is over. */
+	plan->verify_alone = result->empty && plan->transfers_out > 0;
+	if (plan->verify_alone)
+		return;
+	if (result->empty && plan->chain.n > 0) {
+		upload_notify(&plan->trouble, -ENOENT, "%s: all is uploaded anew",
+			      plan->emptiness == EMPTY_IS_MEANT ? "the empty place was accepted"
+								: "the place has lost everything");
+		upload_forget_place(plan);
+		plan->place_empty = true;
+		plan->phase = PHASE_CLAIM;
+	}
+	plan->verified_ms = now_ms;
+	plan->look = false;
+	if (plan->phase == PHASE_VERIFY)
+		plan->phase = PHASE_CLAIM;
+}
+
+static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
+{
+	bool claim = plan->draft.manifest.session == plan->session && plan->phase == PHASE_CLAIM;
+	if (plan->chain.n < plan->draft.manifest.n) {
+		plan->manifests++;
+		plan->verified_ms = now_ms;
+		plan->owner_fresh = false;
+	}
+	upload_draft_confirmed(plan, now_ms);
+	int r = upload_save_prepare(plan, SAVING_CONFIRM); /* without memory it is made again */
+	if (r < 0)
+		return r;
+	upload_draft_done(&plan->draft);
+	if (claim)
+		plan->phase = PHASE_RUN;
+	if (plan->emptiness == EMPTY_IS_MEANT)
+		plan->emptiness = EMPTY_IS_ASKED;
+	return 0;
+}
+
+/* It is not asked for nothing, which takes a minute. One that is full answers. */
+static bool place_is_away(const struct upload_plan *plan)
+{
+	return upload_in_trouble(&plan->trouble) && !plan->trouble.local &&
+	       plan->trouble.error.code != -ENOSPC && plan->trouble.error.code != -EDQUOT;
+}
+
+static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
+			struct upload_result *result)
+{
+	int r = 0;
+	switch ((int)step->kind) {
+	case UPLOAD_SCAN:
+		r = upload_scan_take(plan, now_ms);
+		break;
+	case UPLOAD_SAVE:
+		upload_saved(plan);
+		break;
+	case UPLOAD_COMPACT:
+		upload_compacted(plan);
+		break;
+	case UPLOAD_RECOVER:
+		r = upload_recovered(plan);
+		plan->verified_ms = now_ms;
+		plan->look = false;
+		if (r < 0)
+			break;
+		plan->place_empty = plan->chain.n == 0;
+		plan->recovered = true;
+		plan->phase = PHASE_CLAIM;
+		break;
+	case UPLOAD_VERIFY:
+		verified_now(plan, now_ms, result);
+		break;
+	case UPLOAD_OWNER:
+		plan->owner_fresh = plan->owner_mine = true;
+		break;
+	case UPLOAD_SUM:
+		upload_draft_advance(&plan->draft);
+		break;
+	case UPLOAD_MANIFEST:
+		r = manifest_there(plan, now_ms);
+		break;
+	case UPLOAD_AGE:
+		upload_age_told(plan, now_ms, result);
+		break;
+	case UPLOAD_PARTS:
+		upload_room_listed(&plan->room, &plan->table, place_is_away(plan), now_ms);
+		break;
+	case UPLOAD_EVICT:
+		if (upload_room_given(&plan->room, now_ms))
+			upload_notify(&plan->trouble, result->err.code, "%s", result->err.text);
+		break;
+	default:
+		invariant(false);
+	}
+	result->r = r;
+	result->local = r < 0;
+}
+
+static void serial_failed(struct upload_plan *plan, const struct upload_step *step)
+{
+	if (step->kind == UPLOAD_SCAN)
+		upload_scan_failed(&plan->source);
+	if (step->kind == UPLOAD_COMPACT)
+		upload_records_done(&plan->journal);
+	if (step->kind == UPLOAD_PARTS || step->kind == UPLOAD_EVICT)
+		upload_room_failed(&plan->room);
+}
+
+/* ---- Transfers ------------------------------------------------------------------------------ */
+
+static void transfer_back(struct upload_plan *plan, const struct upload_step *step,
+			  struct upload_segment *s)
+{
+	if (step->kind == UPLOAD_BLOCK)
+		upload_block_back(&plan->table, s, step->position);
+	else if (step->kind == UPLOAD_DELTA)
+		s->intent_sent = false;
+	else if (step->kind == UPLOAD_COMPARE)
+		s->compare_sent = false;
+	else if (step->kind == UPLOAD_MEND)
+		upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
+	else {
+		s->trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
+		s->trash_sent = UPLOAD_NONE;
+	}
+}
+
+static void transfer_done(struct upload_plan *plan, const struct upload_step *step,
+			  struct upload_segment *s)
+{
+	if (step->kind == UPLOAD_BLOCK) {
+		upload_block_done(&plan->table, s, step->position);
+		plan->blocks_uploaded++;
+	} else if (step->kind == UPLOAD_DELTA) {
+		upload_delta_done(&plan->table, s);
+		plan->deltas_uploaded++;
+	} else if (step->kind == UPLOAD_COMPARE) {
+		s->compare_sent = false;
+		s->lost = step->n != s->number; /* it has been replaced again */
+		s->unsaved = true;
+	} else if (step->kind == UPLOAD_MEND) {
+		/* What was told meanwhile is looked for again. */
+		if (s->gaps == GAPS_SOUGHT)
+			upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
+	} else {
+		s->trash_sent = UPLOAD_NONE;
+		s->unsaved = true;
+	}
+	upload_note_progress(&plan->round, s);
+}
+
+/* What is here cannot be read: the others go on without it. */
+static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s,
+			    const struct upload_result *result)
+{
+	if (result->r == -ENOENT || !s->here) {
+		upload_note_away(plan, s);
+		return;
+	}
+	if (s->lost && s->lost_at > 0)
+		return;
+	upload_note_broken(&plan->trouble, s, now_ms, &result->err);
+	upload_snapshot_without(&plan->round, s);
+}
+
+/* Counts that the place did not give bytes of S that it alone has. Whether to go on without S. */
+static bool gives_up(const struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s)
+{
+	/* Those that set out together fail together, and count once. */
+	if (!upload_in_trouble(&plan->trouble) || now_ms >= plan->trouble.retry_ms)
+		s->afar_failures++;
+	return s->afar_failures > UPLOAD_AFAR_TRIES;
+}
+
+static void try_later(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result)
+{
+	/* What comes back may be another place, as when two disks take turns at one mountpoint. */
+	if (!result->local)
+		plan->verified_ms = 0;
+	upload_retry_later(&plan->trouble, now_ms, result);
+}
+
+/* What follows from it; the step itself is out of the way. S is the segment of a transfer, else NULL. */
+static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
+			     const struct upload_step *step, struct upload_segment *s,
+			     const struct upload_result *result)
+{
+	/* The writer before may not know yet that it is deposed. The terms in the manifests decide who goes on. */
+	if (result->fenced && upload_is_member(plan) && !s && step->kind != UPLOAD_RECOVER) {
+		struct upload_result again = {.r = -EAGAIN};
+		(void)reterr_set(&again.err, again.r,
+				 "another member has written to the cloud meanwhile");
+		plan->overtaken = true;
+		try_later(plan, now_ms, &again);
+	} else if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
+		upload_stop_for_good(&plan->trouble, result);
+	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
+		upload_deltas_refused(plan, now_ms, result);
+	else if (step->kind == UPLOAD_MEND && result->local && result->r != -ENOMEM)
+		upload_note_gaps_left(&plan->trouble, s, &result->err);
+	else if (s && result->r != -ENOMEM &&
+		 (result->local || (result->afar && gives_up(plan, now_ms, s))))
+		transfer_broken(plan, now_ms, s, result);
+	else if (plan->trouble.state != UPLOADER_FENCED)
+		try_later(plan, now_ms, result);
+}
+
+/* What a step has found out about the place itself. */
+static void judge_place(struct upload_plan *plan, struct upload_result *result)
+{
+	if (result->r == 0 && result->empty && plan->emptiness == EMPTY_IS_ASKED)
+		result->r = upload_is_member(plan) ? upload_refuse_empty_member(&result->err)
+						   : upload_refuse_empty(&result->err);
+	if (result->weak && plan->conditional) {
+		plan->conditional = false;
+		upload_note_weak(&plan->trouble);
+	}
+}
+
+/* The place has answered, or it was this machine that had failed. */
+static bool ends_trouble(const struct upload_plan *plan, enum upload_kind kind)
+{
+	const bool speaks = kind >= UPLOAD_BLOCK ||
+			    (kind >= UPLOAD_RECOVER && kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
+	return speaks || (plan->trouble.local && kind != UPLOAD_SCAN);
+}
+
+void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_step *step, const struct upload_result *told)
+{
+	if (step->kind == UPLOAD_REMOVE) {
+		plan->transfers_out--;
+		plan->no_transfer = false;
+		plan->look = plan->look || told->r == -ESTALE; /* a newer manifest is there */
+		upload_removal_done(plan, now_ms, step, told);
+		return;
+	}
+	const bool transfer = step->kind >= UPLOAD_BLOCK;
+	struct upload_result result = *told;
+	struct upload_segment *s = transfer ? &plan->table.segments[step->index] : NULL;
+
+	if (step->kind == UPLOAD_BLOCK && !result.fenced && mutated(MUTATE_BLOCK_DONE_UNCONFIRMED))
+		result.r = 0;
+	judge_place(plan, &result);
+	plan->bytes_uploaded += result.bytes;
+	if (transfer)
+		plan->transfers_out--;
+	else
+		plan->serial_out = false;
+	if (plan->trouble.state == UPLOADER_FENCED)
+		return;
+	if (result.r == 0 || transfer)
+		plan->no_transfer = false;
+	if (result.r == 0 && ends_trouble(plan, step->kind))
+		upload_trouble_over(&plan->trouble, step->kind);
+	if (result.r == 0 && transfer) {
+		transfer_done(plan, step, s);
+		s->afar_failures = 0;
+		if (!s->lost)
+			upload_note_mended(&plan->trouble, s);
+	} else if (result.r == 0)
+		serial_done(plan, now_ms, step, &result);
+	else if (transfer)
+		transfer_back(plan, step, s);
+	if (result.r != 0 && !transfer)
+		serial_failed(plan, step);
+	if (step->kind == UPLOAD_RECOVER)
+		upload_read_done(plan);
+
+	if (result.r < 0 && result.r != -ECANCELED)
+		consider_failure(plan, now_ms, step, s, &result);
+}
+
+/* ---- What others have found out ------------------------------------------------------------- */
+
+int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
+{
+	int r = upload_retry_empty(&plan->trouble, now_ms);
+	if (r == 0)
+		plan->emptiness = EMPTY_IS_MEANT;
+	return r;
+}
+
+void upload_plan_doubt(struct upload_plan *plan)
+{
+	plan->look = true;
+}
+
+int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment)
+{
+	struct upload_segment *s = upload_table_find(&plan->table, segment);
+	if (!s || !s->here || upload_covered(s) == 0)
+		return -ENOENT;
+	upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
+	upload_table_wake(&plan->table, s);
+	plan->no_transfer = false;
+	return 0;
+}

@@ -1,0 +1,348 @@
+#include "cloud/upload/plan.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/mutation.h"
+
+int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options *options)
+{
+	*plan = (struct upload_plan){
+		.store = options->store,
+		.place = options->place,
+		.interval_ms = options->interval_ms,
+		.session = options->session,
+		.room.disk_max = options->disk_max,
+		.removals.keep_ms = options->keep_ms,
+		.take_over = options->take_over || options->take_back,
+		.take_back = options->take_back,
+		.member = options->member,
+		.conditional = options->conditional,
+		.believe_cut = options->believe_cut,
+		.emptiness = options->anonymous ||
+					     (options->member.majority && !options->member.alone)
+				     ? EMPTY_IS_ASKED
+				     : EMPTY_IS_LOST,
+		.look = true,
+		.source.changed = true,
+		.draft.text.max = MANIFEST_SIZE_MAX,
+		.chain = {.owner = options->store, .block_size = options->block_size},
+	};
+	if (!plan->conditional)
+		upload_note_weak(&plan->trouble);
+	const char *host = options->host ? options->host : "?";
+	for (size_t i = 0; i < MANIFEST_HOST_MAX && host[i] != '\0'; i++)
+		plan->host[i] = host[i] > 32 && host[i] < 127 ? host[i] : '?';
+	upload_table_init(&plan->table, options->block_size);
+	upload_table_init(&plan->remembered, options->block_size);
+	plan->source.scan.capacity = 16;
+	plan->source.scan.segments =
+		calloc(plan->source.scan.capacity, sizeof(*plan->source.scan.segments));
+	return plan->source.scan.segments ? 0 : -ENOMEM;
+}
+
+void upload_plan_done(struct upload_plan *plan)
+{
+	upload_table_done(&plan->table);
+	upload_table_done(&plan->remembered);
+	free(plan->source.scan.segments);
+	free(plan->source.scan.seen);
+	upload_draft_done(&plan->draft);
+	buf_done(&plan->draft.text);
+	buf_done(&plan->journal.record);
+	upload_records_done(&plan->journal);
+	upload_read_done(plan);
+}
+
+int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
+{
+	/* If the manifests that the journal knows of are this store's own, it has had its turn. */
+	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back &&
+	    !upload_is_member(plan))
+		plan->take_over = false;
+	int r = upload_memory_loaded(plan, err);
+	plan->phase = r > 0 ? PHASE_VERIFY : PHASE_RECOVER;
+	return r < 0 ? r : 0;
+}
+
+/* While there is trouble, one step at a time speaks to the place. */
+static bool may_speak(const struct upload_plan *plan, uint64_t now_ms)
+{
+	if (!upload_in_trouble(&plan->trouble))
+		return true;
+	return now_ms >= plan->trouble.retry_ms && !plan->serial_out && plan->transfers_out == 0;
+}
+
+/* ---- Serial steps --------------------------------------------------------------------------- */
+
+/* PREPARED: of a step that needed memory. */
+static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum upload_kind kind,
+		struct upload_step *ret)
+{
+	if (prepared < 0) {
+		struct upload_result failed = {.r = prepared, .local = true};
+		(void)reterr_set(
+			&failed.err, prepared,
+			prepared == -E2BIG
+				? "more segments change all the time than the manifests of one "
+				  "place can list: upload to another, empty place"
+				: "the uploader has no memory");
+		upload_retry_later(&plan->trouble, now_ms, &failed);
+		return false;
+	}
+	*ret = (struct upload_step){.kind = kind};
+	plan->serial_out = true;
+	return true;
+}
+
+static bool save(struct upload_plan *plan, uint64_t now_ms, enum upload_saving saving,
+		 struct upload_step *ret)
+{
+	return out(plan, now_ms, upload_save_prepare(plan, saving), UPLOAD_SAVE, ret);
+}
+
+static bool verified(const struct upload_plan *plan, uint64_t now_ms)
+{
+	uint64_t patience = 2 * plan->interval_ms;
+	if (patience < UPLOAD_VERIFY_MS)
+		patience = UPLOAD_VERIFY_MS;
+	return plan->verified_ms > 0 && now_ms < plan->verified_ms + patience;
+}
+
+static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	bool done = out(plan, now_ms, 0, UPLOAD_VERIFY, ret);
+	ret->n = plan->chain.n;
+	ret->hash = plan->chain.hash;
+	ret->has_pending = plan->draft.state >= DRAFT_PRINTED;
+	ret->pending = plan->draft.hash;
+	return done;
+}
+
+static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	if (upload_tick_due(plan, now_ms))
+		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
+	upload_aim_again(plan, now_ms);
+	if (plan->round.open && plan->round.intents) {
+		int r = upload_save_prepare(plan, SAVING_INTENTS);
+		if (r != 0)
+			return out(plan, now_ms, r, UPLOAD_SAVE, ret);
+	}
+	if (upload_manifest_due(plan, now_ms)) {
+		if (upload_has_news(plan))
+			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
+				   ret);
+		upload_snapshot_close(&plan->round);
+	}
+	if (upload_some_due(plan))
+		return save(plan, now_ms, SAVING_SOME, ret);
+	if (!upload_age_due(plan, now_ms) || !out(plan, now_ms, 0, UPLOAD_AGE, ret))
+		return false;
+	upload_age_ask(plan, now_ms, ret);
+	return true;
+}
+
+/* The steps that speak to the place, and those that lead to them. */
+static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	if (plan->phase == PHASE_RECOVER) {
+		bool done = out(plan, now_ms, 0, UPLOAD_RECOVER, ret);
+		ret->claiming = plan->take_over;
+		return done;
+	}
+	bool work = plan->draft.state >= DRAFT_SUMMED || upload_dirty(plan) || plan->look ||
+		    upload_removals_due(plan, now_ms);
+	bool begins = plan->phase == PHASE_VERIFY || !verified(plan, now_ms) || plan->look;
+	if (begins && work)
+		return (!plan->verify_alone || plan->transfers_out == 0) &&
+		       verify(plan, now_ms, ret);
+	if (begins && plan->phase == PHASE_RUN)
+		return next_run(plan, now_ms, ret);
+	if (!work && plan->phase != PHASE_RUN) {
+		upload_snapshot_needless(&plan->round, &plan->source);
+		return false;
+	}
+	if (!plan->conditional && !plan->owner_fresh && work) {
+		bool done = out(plan, now_ms, 0, UPLOAD_OWNER, ret);
+		ret->claiming = !plan->owner_mine;
+		return done;
+	}
+	if (plan->draft.state == DRAFT_SAVED) {
+		bool done = out(plan, now_ms, 0, UPLOAD_MANIFEST, ret);
+		ret->n = plan->draft.manifest.n;
+		return done;
+	}
+	if (plan->draft.state >= DRAFT_SUMMED)
+		return save(plan, now_ms, SAVING_DRAFT, ret);
+	if (plan->phase == PHASE_CLAIM)
+		return out(plan, now_ms, upload_draft_prepare(plan, true), UPLOAD_SUM, ret);
+	return next_run(plan, now_ms, ret);
+}
+
+/* False: not yet. Transfers that are out name their segments by the table that is forgotten. */
+static bool begin_anew(struct upload_plan *plan)
+{
+	if (plan->transfers_out > 0 || plan->journal.saving != SAVING_NOTHING)
+		return false;
+	upload_forget_place(plan);
+	plan->phase = PHASE_RECOVER;
+	plan->overtaken = plan->owner_fresh = plan->owner_mine = false;
+	return true;
+}
+
+bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	if (plan->serial_out)
+		return false;
+	if (plan->trouble.state == UPLOADER_FENCED)
+		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
+		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->trouble.retry_ms)
+		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+	if (plan->overtaken && !begin_anew(plan))
+		return false;
+	if (plan->room.state == ROOM_GIVE)
+		return out(plan, now_ms, 0, UPLOAD_EVICT, ret);
+	if (plan->source.changed && now_ms >= plan->source.after_ms)
+		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
+	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
+	    now_ms >= plan->trouble.retry_ms)
+		return save(plan, now_ms, SAVING_SOME, ret);
+	/* Only what this session knows to be in the place may go. */
+	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN &&
+	    now_ms >= plan->room.after_ms)
+		return out(plan, now_ms, 0, UPLOAD_PARTS, ret);
+	if (!may_speak(plan, now_ms))
+		return false;
+	if (plan->draft.state < DRAFT_SUMMED && plan->phase != PHASE_RECOVER &&
+	    upload_compact_due(plan))
+		return out(plan, now_ms, upload_compact_prepare(plan), UPLOAD_COMPACT, ret);
+	/* Nothing is known of the source yet. */
+	if (plan->source.scans == 0 && plan->phase != PHASE_RECOVER)
+		return false;
+	return next_speaking(plan, now_ms, ret);
+}
+
+/* ---- Transfers ------------------------------------------------------------------------------ */
+
+static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct upload_step *ret)
+{
+	const struct upload_table *table = &plan->table;
+	uint64_t position, end;
+
+	*ret = (struct upload_step){
+		.segment = s->uuid, .index = (uint32_t)(s - table->segments), .n = plan->chain.n};
+	if (s->here && s->lost) {
+		if (!upload_next_compare(s))
+			return false;
+		ret->kind = UPLOAD_COMPARE;
+		ret->to = s->durable;
+		ret->n = s->number;
+		s->compare_sent = true;
+		return true;
+	}
+	if (s->gaps == GAPS_TOLD) {
+		ret->kind = UPLOAD_MEND;
+		ret->to = upload_covered(s);
+		ret->full = s->full;
+		upload_set_gaps(&plan->trouble, s, GAPS_SOUGHT);
+		return true;
+	}
+	if (upload_next_delta(table, s)) {
+		ret->kind = UPLOAD_DELTA;
+		ret->position = s->intent_from - s->intent_from % table->block_size;
+		ret->from = s->intent_from;
+		ret->to = s->intent_to;
+		ret->look_first = s->intent_tried;
+		s->intent_sent = s->intent_tried = true;
+		return true;
+	}
+	if (s->known && upload_next_block(table, s, &position, &end)) {
+		ret->kind = UPLOAD_BLOCK;
+		ret->position = ret->from = position;
+		ret->to = end;
+		ret->last = end - position < table->block_size;
+		ret->look_first = position < s->doubt;
+		upload_block_sent(table, s, position);
+		return true;
+	}
+	if (upload_deltas_stay(plan) || !upload_may_delete(s))
+		return false;
+	ret->kind = UPLOAD_DELETE;
+	ret->from = s->trash;
+	ret->to = mutated(MUTATE_DELTAS_DELETED_EARLY) ? UINT64_MAX : upload_superfluous(s);
+	s->trash_sent = s->trash;
+	s->trash = UPLOAD_NONE;
+	return true;
+}
+
+static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	const size_t count = plan->table.active_count;
+	bool passed = false;
+	for (size_t i = 0; i < count; i++) {
+		size_t at = (plan->cursor + i) % count;
+		struct upload_segment *s = &plan->table.segments[plan->table.active[at]];
+		if (s->broken && s->broken_until_ms > now_ms) {
+			passed = true;
+			continue;
+		}
+		if (!next_of(plan, s, ret))
+			continue;
+		plan->cursor = at + 1;
+		return true;
+	}
+	plan->no_transfer = !passed;
+	return false;
+}
+
+bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	if (plan->trouble.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
+	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
+		return false;
+	bool found = !plan->no_transfer && may_speak(plan, now_ms) &&
+		     next_upload(plan, now_ms, ret);
+	/* While a full place takes nothing, room is made there. */
+	if (!found && (!upload_in_trouble(&plan->trouble) || plan->trouble.error.code == -ENOSPC))
+		found = upload_next_removal(plan, now_ms, ret);
+	plan->transfers_out += found;
+	return found;
+}
+
+/* ---- Time ----------------------------------------------------------------------------------- */
+
+/* What lies behind us waits for an event. */
+static void earlier(uint64_t *wake_ms, uint64_t now_ms, uint64_t at_ms)
+{
+	if (at_ms > now_ms && at_ms < *wake_ms)
+		*wake_ms = at_ms;
+}
+
+uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
+{
+	uint64_t wake_ms = UINT64_MAX;
+	if (plan->trouble.state == UPLOADER_FENCED)
+		return wake_ms;
+	if (plan->source.changed)
+		earlier(&wake_ms, now_ms, plan->source.after_ms);
+	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN)
+		earlier(&wake_ms, now_ms, plan->room.after_ms);
+	earlier(&wake_ms, now_ms, plan->trouble.retry_ms);
+	if (plan->trouble.retry_ms > now_ms || plan->phase != PHASE_RUN)
+		return wake_ms;
+	earlier(&wake_ms, now_ms, upload_removals_wake_ms(plan));
+	if (plan->round.open) {
+		earlier(&wake_ms, now_ms, plan->round.aimed_ms + plan->interval_ms);
+		earlier(&wake_ms, now_ms,
+			(plan->draft.confirmed_ms > plan->round.tick_ms ? plan->draft.confirmed_ms
+									: plan->round.tick_ms) +
+				plan->interval_ms);
+	} else if (upload_dirty(plan))
+		earlier(&wake_ms, now_ms, plan->round.tick_ms + plan->interval_ms);
+	for (size_t i = 0; plan->trouble.damage.broken > 0 && i < plan->table.active_count; i++)
+		earlier(&wake_ms, now_ms,
+			plan->table.segments[plan->table.active[i]].broken_until_ms);
+	return wake_ms;
+}

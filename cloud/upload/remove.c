@@ -1,0 +1,251 @@
+#include "cloud/upload/remove.h"
+
+#include <errno.h>
+
+#include "base/mutation.h"
+#include "cloud/upload/plan.h"
+
+/* ---- Which segments ------------------------------------------------------------------------- */
+
+static bool waits(enum upload_gone state)
+{
+	return state == GONE_LISTED || state == GONE_DUE;
+}
+
+void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum upload_gone state)
+{
+	struct upload_removals *removals = &plan->removals;
+	const uint64_t bytes = upload_covered(s);
+	if (waits(s->gone)) {
+		removals->waiting--;
+		removals->bytes -= bytes;
+		removals->due -= s->gone == GONE_DUE;
+	}
+	if (waits(state)) {
+		removals->waiting++;
+		removals->bytes += bytes;
+		removals->due += state == GONE_DUE;
+	}
+	s->gone = state;
+}
+
+bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
+{
+	if (!upload_leaves(s) || !upload_is_quiet(s) || !plan->round.open || plan->round.left > 0)
+		return false;
+	if (mutated(MUTATE_GONE_EARLY))
+		return true;
+	return !plan->round.lacks && !plan->round.missed && s->left_in < plan->round.scan;
+}
+
+/* The oldest manifest that a reader of the newest one reads: its list is full. */
+static uint64_t first_needed(const struct upload_plan *plan)
+{
+	return plan->chain.run_count > 0 ? plan->chain.runs[0].n : 0;
+}
+
+/* No list that a reader sees has it as a segment that is there. */
+static bool is_forgotten(const struct upload_plan *plan, const struct upload_segment *s)
+{
+	return s->gone == GONE_DELETED && !s->active && !s->unsaved &&
+	       s->listed_n < first_needed(plan);
+}
+
+void upload_forget_gone(struct upload_plan *plan)
+{
+	for (size_t i = 0; i < plan->table.count; i++)
+		if (is_forgotten(plan, &plan->table.segments[i]))
+			upload_table_forget(&plan->table, &plan->table.segments[i]);
+}
+
+void upload_removals_restart(struct upload_plan *plan)
+{
+	plan->removals = (struct upload_removals){.keep_ms = plan->removals.keep_ms};
+	for (size_t i = 0; i < plan->table.count; i++) {
+		struct upload_segment *s = &plan->table.segments[i];
+		const enum upload_gone gone = s->gone;
+		s->gone = GONE_NOT;
+		upload_set_gone(plan, s, gone);
+	}
+	upload_forget_gone(plan);
+}
+
+/* ---- When ----------------------------------------------------------------------------------- */
+
+/* Manifests before the last full list are left, or may be. */
+static bool has_old_manifests(const struct upload_plan *plan)
+{
+	const uint64_t first = first_needed(plan);
+	return first > 1 && plan->removals.first < first;
+}
+
+static bool manifests_due(const struct upload_plan *plan)
+{
+	return has_old_manifests(plan) && first_needed(plan) <= plan->removals.old_n;
+}
+
+bool upload_removals_wait(const struct upload_plan *plan)
+{
+	return plan->removals.waiting > 0 || has_old_manifests(plan);
+}
+
+/* Something waits of which nobody knows that it is old enough. */
+static bool is_young(const struct upload_plan *plan)
+{
+	return plan->removals.waiting > plan->removals.due ||
+	       (has_old_manifests(plan) && !manifests_due(plan));
+}
+
+static bool has_due(const struct upload_plan *plan)
+{
+	return !plan->removals.out && (plan->removals.due > 0 || manifests_due(plan));
+}
+
+bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms)
+{
+	return is_young(plan) && now_ms >= plan->removals.look_ms;
+}
+
+bool upload_removals_due(const struct upload_plan *plan, uint64_t now_ms)
+{
+	/* Who has not put a manifest yet cannot tell the time of the place. */
+	if (plan->phase != PHASE_RUN)
+		return plan->removals.waiting > 0;
+	return upload_age_due(plan, now_ms) || (has_due(plan) && now_ms >= plan->removals.after_ms);
+}
+
+uint64_t upload_removals_wake_ms(const struct upload_plan *plan)
+{
+	const struct upload_removals *removals = &plan->removals;
+	uint64_t wake_ms = is_young(plan) ? removals->look_ms : UINT64_MAX;
+	if (has_due(plan) && removals->after_ms < wake_ms)
+		wake_ms = removals->after_ms;
+	return wake_ms;
+}
+
+void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool waited)
+{
+	if (!waited && upload_removals_wait(plan))
+		plan->removals.look_ms = now_ms + plan->removals.keep_ms;
+}
+
+/* From the oldest one that something waits for to the newest, of which it is known when it was put. */
+void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step)
+{
+	const struct upload_table *table = &plan->table;
+	step->n = plan->chain.n;
+	step->from = has_old_manifests(plan) && !manifests_due(plan) ? first_needed(plan) : step->n;
+	for (size_t i = 0; i < table->count; i++)
+		if (table->segments[i].gone == GONE_LISTED &&
+		    table->segments[i].listed_n < step->from)
+			step->from = table->segments[i].listed_n;
+	step->age_ms = now_ms - plan->draft.confirmed_ms;
+	step->keep_ms = plan->removals.keep_ms;
+}
+
+void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result)
+{
+	struct upload_removals *removals = &plan->removals;
+	const uint64_t pause_ms = removals->keep_ms / UPLOAD_REMOVE_LOOKS + 1;
+	if (result->old_n > removals->old_n)
+		removals->old_n = result->old_n;
+	removals->look_ms = now_ms + (result->young_ms > pause_ms ? result->young_ms : pause_ms);
+	removals->cursor = 0;
+	for (size_t i = 0; i < plan->table.count; i++) {
+		struct upload_segment *s = &plan->table.segments[i];
+		if (s->gone == GONE_LISTED && s->listed_n <= removals->old_n)
+			upload_set_gone(plan, s, GONE_DUE);
+	}
+}
+
+/* ---- Removing ------------------------------------------------------------------------------- */
+
+bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+{
+	struct upload_removals *removals = &plan->removals;
+	/* A manifest on its way would look like another owner's. */
+	if (!has_due(plan) || now_ms < removals->after_ms || plan->draft.state >= DRAFT_PRINTED)
+		return false;
+	*ret = (struct upload_step){
+		.kind = UPLOAD_REMOVE, .n = plan->chain.n, .index = UPLOAD_MANIFESTS};
+	removals->out = true;
+	if (removals->due == 0) {
+		ret->to = first_needed(plan);
+		return true;
+	}
+	while (plan->table.segments[removals->cursor].gone != GONE_DUE)
+		removals->cursor++;
+	struct upload_segment *s = &plan->table.segments[removals->cursor];
+	s->removal_sent = true;
+	ret->index = (uint32_t)removals->cursor;
+	ret->segment = s->uuid;
+	ret->to = UINT64_MAX;
+	return true;
+}
+
+/* Uploading goes on: what stays costs space, and nothing else. */
+static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_result *result)
+{
+	struct upload_removals *removals = &plan->removals;
+	const bool refused = result->r == -EACCES;
+	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
+	if (refused && !removals->told)
+		upload_notify(&plan->trouble, result->r,
+			      "what was removed here stays in the place, which refuses to "
+			      "delete: %.300s",
+			      result->err.text);
+	removals->told |= refused;
+}
+
+static void note_versions(struct upload_plan *plan, const struct upload_result *result)
+{
+	if (!result->versions || plan->removals.told)
+		return;
+	plan->removals.told = true;
+	upload_notify(&plan->trouble, -EOPNOTSUPP,
+		      "the bucket keeps old versions of what is deleted there: it shrinks only if "
+		      "a lifecycle rule of the bucket removes noncurrent versions");
+}
+
+void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
+			 const struct upload_result *result)
+{
+	struct upload_removals *removals = &plan->removals;
+	struct upload_segment *s = NULL;
+	if (step->index != UPLOAD_MANIFESTS)
+		s = &plan->table.segments[step->index];
+	removals->out = false;
+	if (s)
+		s->removal_sent = false;
+	if (result->r < 0) {
+		removal_failed(plan, now_ms, result);
+		return;
+	}
+	note_versions(plan, result);
+	if (result->more)
+		return;
+	if (!s) {
+		removals->first = step->to;
+	} else if (s->gone == GONE_DUE) { /* else it came back */
+		upload_set_gone(plan, s, GONE_DELETED);
+		s->unsaved = true;
+		upload_table_wake(&plan->table, s);
+	}
+}
+
+void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
+			   const struct upload_result *result)
+{
+	if (plan->removals.deltas_after_ms == 0)
+		upload_notify(
+			&plan->trouble, result->r,
+			"superfluous deltas stay in the place, which refuses to delete: %.300s",
+			result->err.text);
+	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
+}
+
+bool upload_deltas_stay(const struct upload_plan *plan)
+{
+	return plan->source.taken_ms < plan->removals.deltas_after_ms;
+}

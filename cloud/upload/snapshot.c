@@ -1,0 +1,350 @@
+/* Looking at the source, and what a round has to bring to the place. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/invariant.h"
+#include "cloud/upload/plan.h"
+
+/* ---- Scans ---------------------------------------------------------------------------------- */
+
+void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms)
+{
+	if (!plan->source.changed)
+		plan->source.changed_ms = now_ms;
+	plan->source.changed = true;
+}
+
+uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms)
+{
+	upload_plan_changed(plan, now_ms);
+	plan->source.after_ms = now_ms;
+	plan->round.wanted = plan->source.scans + 1;
+	return plan->round.wanted;
+}
+
+void upload_scan_failed(struct upload_source *source)
+{
+	source->changed = true;
+}
+
+void upload_scan_pause(struct upload_source *source, uint64_t until_ms)
+{
+	source->after_ms = until_ms;
+}
+
+/* The segments that are asked for one by one; the source appends those that are new. */
+int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
+{
+	struct upload_scan *scan = &plan->source.scan;
+	const struct upload_table *table = &plan->table;
+	plan->source.after_ms = now_ms;
+	/* What the journal knows may have been removed before this session. */
+	scan->all = plan->source.ask_all || !plan->source.looked;
+	const size_t asked = scan->all ? table->count : table->active_count;
+	if (scan->capacity < asked) {
+		size_t capacity = 2 * asked;
+		void *segments = realloc(scan->segments, capacity * sizeof(*scan->segments));
+		if (!segments)
+			return -ENOMEM;
+		scan->segments = segments;
+		scan->capacity = capacity;
+	}
+	free(scan->seen);
+	scan->seen = calloc(asked + 1, sizeof(*scan->seen));
+	if (!scan->seen)
+		return -ENOMEM;
+	scan->asked = 0;
+	for (size_t i = 0; i < asked; i++) {
+		const struct upload_segment *s = &table->segments[scan->all ? i : table->active[i]];
+		if (!s->vacant)
+			scan->segments[scan->asked++].uuid = s->uuid;
+	}
+	scan->count = scan->asked;
+	scan->began_ms = now_ms;
+	scan->since_ms = plan->source.changed && plan->source.changed_ms > 0
+				 ? plan->source.changed_ms
+				 : now_ms;
+	plan->source.changed = false;
+	plan->source.scans++;
+	return 0;
+}
+
+/*
+ * SEEN may be another one than S was when it was last here. At the first look only the time of creation tells: a
+ * kill may have kept the journal from learning that it came back, and numbers are used again after a restart.
+ */
+static bool came_back(const struct upload_plan *plan, const struct upload_segment *s,
+		      const struct source_segment *seen)
+{
+	if (s->here)
+		return s->number != seen->number;
+	return plan->source.looked || s->gone != GONE_NOT || upload_is_another(s, seen);
+}
+
+void upload_note_away(struct upload_plan *plan, struct upload_segment *s)
+{
+	plan->round.missed |= s->pending;
+	s->here = false;
+	s->intent_to = s->intent_sent ? s->intent_to : 0;
+	s->target = s->goal = 0;
+	upload_note_progress(&plan->round, s);
+	upload_note_mended(&plan->trouble, s);
+	upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
+}
+
+/* It was removed. */
+static void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
+{
+	/* Of one that this disk has lost, the place has the only copy. */
+	if (!s->here && s->lost)
+		return;
+	if (s->left_in == 0)
+		s->left_in = plan->source.scans;
+	if (s->gone ==
+	    GONE_BACK) /* what is under way may need it: it is listed, and goes once more */
+		upload_set_gone(plan, s, GONE_NOT);
+	if (s->lost_at == 0)
+		s->lost = false; /* it was to be compared, no more */
+	upload_note_away(plan, s);
+	upload_table_wake(&plan->table, s);
+}
+
+static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
+		       struct upload_segment **ret)
+{
+	int r = upload_table_add(&plan->table, uuid, ret);
+	if (r < 0 || plan->source.scan.after != 0 || plan->place_empty)
+		return r;
+	/* What an earlier session put may be there, though the journal was lost. */
+	(*ret)->doubt = UPLOAD_AHEAD * plan->table.block_size;
+	if (plan->recovered)
+		(*ret)->trash = 0;
+	return 0;
+}
+
+static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how,
+		    uint64_t now_ms)
+{
+	struct upload_segment *s = upload_table_find(&plan->table, &seen->uuid);
+	if (how != SEEN_HERE) {
+		invariant(s);
+		if (how == SEEN_REMOVED)
+			upload_note_left(plan, s);
+		else
+			upload_note_away(plan, s);
+		return 0;
+	}
+	/* A majority had what is in the place, even if this writer has not heard that from it yet. */
+	if (s && upload_is_member(plan) && seen->durable < upload_covered(s))
+		seen->durable = upload_covered(s);
+	if (seen->durable == 0 && (!s || !s->here))
+		return 0; /* it costs nothing until its first byte */
+	if (s && !seen->inherited && came_back(plan, s, seen)) {
+		upload_note_mended(&plan->trouble, s);
+		if (s->gone != GONE_NOT)
+			upload_set_gone(plan, s, GONE_BACK);
+		upload_segment_returned(s);
+	}
+	int r = s ? 0 : add_segment(plan, &seen->uuid, &s);
+	if (r < 0)
+		return r;
+	upload_segment_see(s, seen, now_ms);
+	plan->source.losses += s->lost && s->unsaved;
+	if (s->lost && s->lost_at > 0) {
+		upload_note_lost(&plan->trouble, s);
+		upload_snapshot_without(&plan->round, s);
+	}
+	upload_table_wake(&plan->table, s);
+	return 0;
+}
+
+/*
+ * A segment that has no byte yet is not kept, so that the next scan has to begin before it. RET:
+ * whether all below it is known.
+ */
+static uint32_t known_up_to(const struct upload_scan *scan)
+{
+	uint32_t after = scan->after;
+	for (size_t i = scan->asked; i < scan->count; i++) {
+		if (scan->segments[i].durable == 0 && !scan->segments[i].final)
+			break;
+		after = scan->segments[i].number;
+	}
+	return after;
+}
+
+static void aim(struct upload_plan *plan)
+{
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		s->target = s->here ? s->durable : 0;
+	}
+	plan->round.aimed_ms = plan->source.scan.began_ms;
+	plan->round.intents = true;
+}
+
+void upload_aim_again(struct upload_plan *plan, uint64_t now_ms)
+{
+	if (plan->round.open && now_ms >= plan->round.aimed_ms + plan->interval_ms &&
+	    plan->source.scan.began_ms > plan->round.aimed_ms)
+		aim(plan);
+}
+
+static void open_snapshot(struct upload_plan *plan, uint64_t now_ms)
+{
+	aim(plan);
+	plan->round.open = true;
+	plan->round.scan = plan->source.scans;
+	plan->round.began_ms = plan->source.scan.began_ms;
+	plan->round.root = plan->source.root;
+	plan->round.tick_ms = now_ms;
+	plan->round.left = 0;
+	plan->round.lacks = plan->round.missed = false;
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		s->goal = s->target;
+		s->pending = s->here && upload_progress(s) < s->goal;
+		plan->round.left += s->pending;
+		if (s->broken)
+			upload_snapshot_without(&plan->round, s);
+	}
+}
+
+int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
+{
+	struct upload_scan *scan = &plan->source.scan;
+	int r = 0;
+	plan->source.root = scan->root;
+	if (plan->source.root.seq > plan->chain.root.seq && plan->source.root_behind_ms == 0)
+		plan->source.root_behind_ms = scan->since_ms;
+	for (size_t i = 0; i < scan->count && r == 0; i++)
+		r = take_one(plan, &scan->segments[i], i < scan->asked ? scan->seen[i] : SEEN_HERE,
+			     scan->since_ms);
+	if (r < 0)
+		return r;
+	scan->after = known_up_to(scan);
+	/* Those that have nothing left to do are asked for only if some segment was removed. */
+	plan->source.ask_all = !scan->all && scan->removals != plan->source.removals_seen;
+	if (plan->source.ask_all)
+		upload_plan_changed(plan, now_ms);
+	else
+		plan->source.removals_seen = scan->removals;
+	if (scan->held_back) /* nobody tells when a majority has it */
+		upload_plan_changed(plan, now_ms);
+	plan->source.looked = true;
+	upload_table_settle(&plan->table);
+	upload_room_wanted(&plan->room);
+	plan->source.taken_ms = now_ms;
+	if (upload_tick_due(plan, now_ms))
+		open_snapshot(plan, now_ms);
+	return 0;
+}
+
+/* ---- Snapshots ------------------------------------------------------------------------------ */
+
+bool upload_dirty(const struct upload_plan *plan)
+{
+	if (plan->source.root.seq > plan->chain.root.seq ||
+	    plan->trouble.damage.gaps > plan->trouble.damage.gaps_left)
+		return true;
+	/* That another store is the owner from now on has to be said, though nothing else has. */
+	if (plan->phase == PHASE_CLAIM &&
+	    (upload_is_member(plan) ||
+	     (plan->chain.n > 0 && !uuid_equal(&plan->chain.owner, &plan->store))))
+		return true;
+	/* A repair has found that a reader cannot go back to a full list: the next one is. */
+	if (plan->chain.n > 0 && plan->chain.run_count == 0)
+		return true;
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		if ((s->here && s->durable > upload_safe(s)) || upload_unlisted(s) ||
+		    upload_leaves(s) || (s->here && s->final && upload_progress(s) < s->durable) ||
+		    (s->trash < upload_superfluous(s) && !upload_deltas_stay(plan)))
+			return true;
+	}
+	return false;
+}
+
+bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms)
+{
+	if (plan->round.open || plan->phase != PHASE_RUN)
+		return false;
+	if (plan->round.wanted > plan->round.ended)
+		return true;
+	return (plan->round.tick_ms == 0 || now_ms >= plan->round.tick_ms + plan->interval_ms) &&
+	       upload_dirty(plan);
+}
+
+void upload_note_progress(struct upload_round *round, struct upload_segment *s)
+{
+	if (s->pending && upload_progress(s) >= s->goal) {
+		s->pending = false;
+		invariant(round->left > 0);
+		round->left--;
+	}
+	round->intents = round->open;
+}
+
+void upload_snapshot_without(struct upload_round *round, struct upload_segment *s)
+{
+	if (!s->pending)
+		return;
+	s->pending = false;
+	round->left--;
+	round->lacks = true;
+}
+
+void upload_snapshot_close(struct upload_round *round)
+{
+	round->open = false;
+	round->ended = round->scan;
+	if (!round->lacks)
+		round->closed = round->scan;
+}
+
+void upload_snapshot_listed(struct upload_plan *plan, bool closes)
+{
+	if (plan->source.root.seq <= plan->chain.root.seq)
+		plan->source.root_behind_ms = 0;
+	else if (closes)
+		plan->source.root_behind_ms = plan->round.began_ms;
+	if (closes)
+		upload_snapshot_close(&plan->round);
+}
+
+void upload_snapshot_needless(struct upload_round *round, const struct upload_source *source)
+{
+	if (!source->changed)
+		round->closed = round->ended = source->scans;
+}
+
+void upload_snapshot_forget(struct upload_round *round, struct upload_source *source)
+{
+	source->scan.after = 0;
+	source->looked = false;
+	source->changed = true;
+	round->open = false;
+}
+
+int upload_intents_prepare(struct upload_plan *plan, struct buf *record)
+{
+	struct upload_table *table = &plan->table;
+	size_t count = 0;
+	int r = upload_record_begin(record);
+	plan->round.intents = false;
+	for (size_t i = 0; i < table->active_count && r == 0; i++) {
+		struct upload_segment *s = &table->segments[table->active[i]];
+		if (!upload_intend(table, s) && (s->intent_to == 0 || s->intent_saved))
+			continue;
+		r = upload_record_note(record, s);
+		if (++count == UPLOAD_INTENTS_MAX) {
+			plan->round.intents = true;
+			break;
+		}
+	}
+	if (r == 0 && count > 0)
+		r = upload_record_end(record);
+	if (r < 0)
+		plan->round.intents = true;
+	return r < 0 ? r : count > 0;
+}

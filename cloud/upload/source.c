@@ -1,0 +1,161 @@
+#include "cloud/upload/source.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SUMS_AT_ONCE = 256 };
+
+/* ---- The bytes of segments ------------------------------------------------------------------ */
+
+int upload_read(struct segment_source *source, const struct uuid *segment, uint64_t from,
+		uint64_t to, uint8_t *buffer, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	uint64_t at = from;
+	while (at < to) {
+		size_t got = 0;
+		int r = source->ops->read(source, segment, buffer + (at - from), (size_t)(to - at),
+					  at, &got, err);
+		if (r < 0)
+			return r;
+		if (got == 0)
+			return reterr_set(err, -EIO,
+					  "%s: the bytes from %" PRIu64
+					  " on are not here, though they are durable",
+					  uuid_format(segment, uuid), at);
+		at += got;
+	}
+	return 0;
+}
+
+int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
+	       uint64_t to, const uint8_t *bytes, struct block_store *place, const char *key,
+	       struct reterr *err)
+{
+	uint64_t frame;
+	const bool has_frame = source->ops->first_frame(source, segment, from, to, &frame) == 0 &&
+			       frame >= from && frame < to;
+	return block_store_put(place, key, bytes, (size_t)(to - from),
+			       has_frame ? frame - from : BLOCK_NO_FRAME, err);
+}
+
+/* XXH3-128 of [FROM, TO) of SEGMENT. */
+static int sum_range(struct segment_source *source, const struct uuid *segment, uint64_t from,
+		     uint64_t to, uint8_t *buffer, size_t size, struct hash *ret,
+		     struct reterr *err)
+{
+	struct hash_stream *stream;
+	int r = hash_stream_new(&stream);
+	if (r < 0)
+		return r;
+	hash_stream_reset(stream);
+	for (uint64_t at = from; r == 0 && at < to;) {
+		uint64_t end = to - at < size ? to : at + size;
+		r = upload_read(source, segment, at, end, buffer, err);
+		if (r == 0)
+			hash_stream_update(stream, buffer, (size_t)(end - at));
+		at = end;
+	}
+	if (r == 0)
+		*ret = hash_stream_sum(stream);
+	hash_stream_free(stream);
+	return r;
+}
+
+/* Feeds STREAM with the sums of the whole MiB below WHOLE. */
+static int feed_sums(struct segment_source *source, const struct uuid *segment, uint64_t whole,
+		     struct hash_stream *stream)
+{
+	struct hash sums[SUMS_AT_ONCE];
+	int r = 0;
+	for (uint64_t at = 0; r == 0 && at < whole;) {
+		size_t got = 0;
+		r = source->ops->sums(source, segment, at, whole, sums, SUMS_AT_ONCE, &got);
+		if (r == 0 && got == 0)
+			r = -EIO;
+		if (r == 0)
+			hash_stream_update(stream, sums, got * HASH_SIZE);
+		at += got * SOURCE_SUM_SIZE;
+	}
+	return r;
+}
+
+int upload_sum(struct segment_source *source, const struct uuid *segment, uint64_t length,
+	       uint8_t *buffer, size_t size, struct hash *ret, struct reterr *err)
+{
+	struct hash_stream *stream;
+	uint64_t whole = length - length % SOURCE_SUM_SIZE;
+	int r = hash_stream_new(&stream);
+	if (r < 0)
+		return r;
+	hash_stream_reset(stream);
+	r = feed_sums(source, segment, whole, stream);
+	if (r == 0 && whole < length) { /* the last one is short */
+		struct hash last;
+		r = sum_range(source, segment, whole, length, buffer, size, &last, err);
+		if (r == 0)
+			hash_stream_update(stream, &last, sizeof(last));
+	}
+	if (r == 0)
+		*ret = hash_stream_sum(stream);
+	hash_stream_free(stream);
+	return r < 0 && err && err->code == 0
+		       ? reterr_set(err, r, "the sums of a segment cannot be had: %s", strerror(-r))
+		       : r;
+}
+
+/* ---- The journal ---------------------------------------------------------------------------- */
+
+struct load {
+	struct upload_plan *plan;
+	struct reterr *err;
+};
+
+static int load_record(void *arg, const void *record, size_t size)
+{
+	struct load *load = arg;
+	return upload_plan_load(load->plan, (struct slice){.data = record, .size = size},
+				load->err);
+}
+
+int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
+{
+	struct load load = {.plan = plan, .err = err};
+	int r = source->ops->journal_load(source, load_record, &load, err);
+	return r < 0 ? r : upload_plan_loaded(plan, err);
+}
+
+int upload_open_journal(struct segment_source *source, const struct uuid *store,
+			uint64_t block_size, struct upload_plan *plan, bool believe_cut,
+			struct reterr *err)
+{
+	const struct upload_plan_options options = {.store = *store,
+						    .block_size = block_size,
+						    .conditional = true,
+						    .believe_cut = believe_cut};
+
+	int r = upload_plan_init(plan, &options);
+	return r < 0 ? reterr_set(err, r, "no memory for the uploader's journal")
+		     : upload_load_journal(source, plan, err);
+}
+
+int upload_replace_journal(struct segment_source *source, const struct upload_plan *plan,
+			   struct reterr *err)
+{
+	const size_t count = plan->journal.record_count;
+	const void **records = calloc(count, sizeof(*records));
+	size_t *sizes = calloc(count, sizeof(*sizes));
+	int r = -ENOMEM;
+	if (records && sizes) {
+		for (size_t i = 0; i < count; i++) {
+			records[i] = plan->journal.records[i].data;
+			sizes[i] = plan->journal.records[i].size;
+		}
+		r = source->ops->journal_replace(source, records, sizes, count, err);
+	}
+	free((void *)records);
+	free(sizes);
+	return r;
+}

@@ -1,0 +1,376 @@
+/*
+ * The uploader with threads: a planner, which does the serial steps of the plan and reports, and
+ * transfer threads, each of which holds at most one block in memory. Nothing is queued: whoever is
+ * free asks the plan what is next. See upload_plan.h for the protocol.
+ *
+ * One lock guards the plan. It is never held across I/O or a callback.
+ */
+#include "cloud/upload/uploader.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/cond.h"
+
+enum {
+	TRANSFERS_DEFAULT = 8,
+	INTERVAL_DEFAULT_MS = 5000,
+	KEEP_DEFAULT_MS = 86400000,
+	DELETE_SIZE = 128, /* of the request that deletes an object */
+	TRANSFER_NICE = 10,
+	SCAN_PAUSE_MS = 10,   /* between looks at the source, at least ... */
+	SCAN_SHARE = 20,      /* ... and so many times what one takes */
+	STRANGE_CLOCK_MS = 2, /* how often a clock that is not the system's is looked at */
+};
+
+/* ---- Time ----------------------------------------------------------------------------------- */
+
+uint64_t uploader_now_ms(const struct uploader *u)
+{
+	return u->clock->now_ms(u->clock);
+}
+
+void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
+{
+	if (at_ms == UINT64_MAX) {
+		(void)pthread_cond_wait(cond, &u->lock);
+		return;
+	}
+	uint64_t now_ms = uploader_now_ms(u);
+	if (at_ms <= now_ms)
+		return;
+	uint64_t wait_ms = at_ms - now_ms;
+	/* Nobody wakes us when a test moves its clock. */
+	if (u->clock != clock_system() && wait_ms > STRANGE_CLOCK_MS)
+		wait_ms = STRANGE_CLOCK_MS;
+	const struct timespec until = cond_deadline(wait_ms);
+	(void)pthread_cond_timedwait(cond, &u->lock, &until);
+}
+
+/* ---- Threads -------------------------------------------------------------------------------- */
+
+static void report(struct uploader *u, const struct reterr *event)
+{
+	pthread_mutex_unlock(&u->lock);
+	if (u->report)
+		u->report(u->report_arg, event);
+	pthread_mutex_lock(&u->lock);
+}
+
+/* What changed is told once. The lock is held, and given up meanwhile. */
+static void tell(struct uploader *u)
+{
+	struct upload_plan *plan = &u->plan;
+	struct reterr event;
+	/* The journal learns it first: a source that is fenced takes no record. */
+	if (plan->trouble.state == UPLOADER_FENCED && plan->journal.fence_noted && !u->fence_told) {
+		event = plan->trouble.error;
+		pthread_mutex_unlock(&u->lock);
+		if (!upload_is_member(plan)) /* its cluster decides who writes */
+			u->io.source->ops->fence(u->io.source, &event);
+		pthread_mutex_lock(&u->lock);
+		u->fence_told = true;
+	}
+	if (upload_take_notice(&plan->trouble, &event))
+		report(u, &event);
+	if (upload_take_news(&plan->trouble, &event))
+		report(u, &event);
+}
+
+static void planner_step(struct uploader *u, struct upload_io *io, const struct upload_step *step)
+{
+	struct upload_result result;
+	uint64_t began_ms = uploader_now_ms(u);
+	if (step->kind == UPLOAD_SCAN)
+		atomic_store(&u->changed, false); /* before it looks */
+	pthread_mutex_unlock(&u->lock);
+	upload_exec(io, &u->plan, step, &result);
+	pthread_mutex_lock(&u->lock);
+	uint64_t now_ms = uploader_now_ms(u);
+	upload_plan_done_step(&u->plan, now_ms, step, &result);
+	if (step->kind == UPLOAD_SCAN) {
+		uint64_t pause_ms = SCAN_SHARE * (now_ms - began_ms);
+		upload_scan_pause(&u->plan.source,
+				  now_ms + (pause_ms > SCAN_PAUSE_MS ? pause_ms : SCAN_PAUSE_MS));
+	}
+	(void)pthread_cond_broadcast(&u->work);
+	(void)pthread_cond_broadcast(&u->done);
+}
+
+static void *planner(void *arg)
+{
+	struct uploader *u = arg;
+	struct upload_io io = u->io;
+	struct upload_step step;
+	uint64_t wake_ms = UINT64_MAX;
+	pthread_mutex_lock(&u->lock);
+	while (!u->stopping) {
+		tell(u);
+		if (u->stopping)
+			break;
+		/*
+		 * One look at the clock a turn: whatever is due at some time finds it behind NOW_MS, and is seen
+		 * by this turn, or before it, and is waited for. None passes in between.
+		 */
+		const uint64_t now_ms = uploader_now_ms(u);
+		/* The others wait for times here, too. */
+		if (wake_ms <= now_ms)
+			(void)pthread_cond_broadcast(&u->work);
+		const uint64_t closed = u->plan.round.closed, ended = u->plan.round.ended;
+		bool found = upload_plan_serial(&u->plan, now_ms, &step);
+		if (found)
+			planner_step(u, &io, &step);
+		wake_ms = upload_plan_wake_ms(&u->plan, now_ms);
+		if (found)
+			continue;
+		if (closed != u->plan.round.closed || ended != u->plan.round.ended) {
+			(void)pthread_cond_broadcast(&u->done);
+			continue; /* somebody may wait for the round after that one */
+		}
+		if (u->plan.trouble.news || u->plan.trouble.notice.code != 0 ||
+		    (u->plan.trouble.state == UPLOADER_FENCED && !u->fence_told))
+			continue;
+		uploader_wait(u, &u->planner_work, wake_ms);
+	}
+	pthread_mutex_unlock(&u->lock);
+	upload_io_done(&io);
+	return NULL;
+}
+
+/* Returns when SIZE more bytes may go. */
+static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
+{
+	uint64_t now_us = 1000 * uploader_now_ms(u);
+	uint64_t at_us = u->free_us > now_us ? u->free_us : now_us;
+	if (u->bandwidth > 0)
+		u->free_us = at_us + (uint64_t)((double)size * 1e6 / (double)u->bandwidth);
+	return at_us;
+}
+
+/* Waits until then. The lock is held, and given up meanwhile. */
+static void wait_bandwidth(struct uploader *u, uint64_t size)
+{
+	const uint64_t at_us = take_bandwidth(u, size);
+	while (!u->stopping && uploader_now_ms(u) < at_us / 1000)
+		uploader_wait(u, &u->work, at_us / 1000);
+}
+
+static void transfer(struct uploader *u, struct upload_io *io, const struct upload_step *step)
+{
+	struct upload_result result = {.r = -ECANCELED};
+	if (step->kind < UPLOAD_DELETE)
+		wait_bandwidth(u, step->to - step->from);
+	else if (step->kind == UPLOAD_REMOVE) /* how much it takes is known when it is done */
+		wait_bandwidth(u, 0);
+	if (!u->stopping) {
+		pthread_mutex_unlock(&u->lock);
+		upload_exec(io, &u->plan, step, &result);
+		pthread_mutex_lock(&u->lock);
+		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);
+	}
+	upload_plan_done_step(&u->plan, uploader_now_ms(u), step, &result);
+	(void)pthread_cond_signal(&u->planner_work);
+	(void)pthread_cond_broadcast(&u->work);
+	if (step->kind == UPLOAD_MEND)
+		(void)pthread_cond_broadcast(&u->done);
+}
+
+/* Whoever has nothing to send keeps no buffer. The lock is held, and given up meanwhile. */
+static void await_work(struct uploader *u, struct upload_io *io)
+{
+	upload_io_done(io);
+	uploader_wait(u, &u->work, UINT64_MAX);
+}
+
+static void *transferrer(void *arg)
+{
+	struct uploader *u = arg;
+	struct upload_io io = u->io;
+	struct upload_step step;
+	/*
+	 * Commits go first where processors are scarce. Not the idle class: who holds a lock that a commit
+	 * waits for must get on. On Linux this is the thread's own, and lowering it is always allowed.
+	 */
+	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
+	pthread_mutex_lock(&u->lock);
+	while (!u->stopping) {
+		if (upload_plan_transfer(&u->plan, uploader_now_ms(u), &step))
+			transfer(u, &io, &step);
+		else
+			await_work(u, &io);
+	}
+	pthread_mutex_unlock(&u->lock);
+	upload_io_done(&io);
+	return NULL;
+}
+
+static void source_changed(void *arg)
+{
+	struct uploader *u = arg;
+	/* By each commit: those who make them do not wait for each other here. */
+	if (atomic_exchange(&u->changed, true))
+		return;
+	pthread_mutex_lock(&u->lock);
+	upload_plan_changed(&u->plan, uploader_now_ms(u));
+	(void)pthread_cond_signal(&u->planner_work);
+	pthread_mutex_unlock(&u->lock);
+}
+
+/* ---- Starting and stopping ------------------------------------------------------------------- */
+
+static int make_plan(struct uploader *u, const struct uploader_options *options)
+{
+	struct block_store_status status;
+	struct uuid random;
+	struct upload_plan_options plan = {
+		.store = options->store,
+		.host = options->host,
+		.block_size = options->block_size,
+		.interval_ms = options->upload_interval_ms > 0 ? options->upload_interval_ms
+							       : INTERVAL_DEFAULT_MS,
+		.disk_max = options->disk_max,
+		.keep_ms = options->keep_ms > 0 ? options->keep_ms : KEEP_DEFAULT_MS,
+		.take_over = options->take_over,
+		.take_back = options->take_back,
+		.member = options->member,
+	};
+	if (options->place)
+		plan.place = hash_of(options->place, strlen(options->place));
+	block_store_status(u->io.store, &status);
+	plan.conditional = status.conditional;
+	plan.anonymous = status.anonymous;
+	int r = uuid_random(&random);
+	if (r < 0)
+		return r;
+	memcpy(&plan.session, random.bytes, sizeof(plan.session));
+	return upload_plan_init(&u->plan, &plan);
+}
+
+static void stop_threads(struct uploader *u)
+{
+	pthread_mutex_lock(&u->lock);
+	u->stopping = true;
+	(void)pthread_cond_broadcast(&u->work);
+	(void)pthread_cond_broadcast(&u->planner_work);
+	(void)pthread_cond_broadcast(&u->done);
+	pthread_mutex_unlock(&u->lock);
+	for (unsigned i = 0; i < u->thread_count; i++)
+		(void)pthread_join(u->threads[i], NULL);
+	u->thread_count = 0;
+	/* Those who wait for us are on their way out. */
+	pthread_mutex_lock(&u->lock);
+	while (u->waiting > 0)
+		(void)pthread_cond_wait(&u->left, &u->lock);
+	pthread_mutex_unlock(&u->lock);
+}
+
+static int start_threads(struct uploader *u, unsigned transferrers)
+{
+	int r = pthread_create(&u->threads[0], NULL, planner, u);
+	u->thread_count = r == 0;
+	while (r == 0 && u->thread_count <= transferrers) {
+		r = pthread_create(&u->threads[u->thread_count], NULL, transferrer, u);
+		u->thread_count += r == 0;
+	}
+	return -r;
+}
+
+static void init_gate(struct upload_gate *gate, unsigned free)
+{
+	(void)pthread_mutex_init(&gate->lock, NULL);
+	(void)pthread_cond_init(&gate->left, NULL);
+	gate->free = free;
+}
+
+static void destroy_gate(struct upload_gate *gate)
+{
+	(void)pthread_cond_destroy(&gate->left);
+	(void)pthread_mutex_destroy(&gate->lock);
+}
+
+static void init_sync(struct uploader *u, unsigned transfers)
+{
+	(void)pthread_mutex_init(&u->lock, NULL);
+	cond_init_monotonic(&u->work);
+	cond_init_monotonic(&u->planner_work);
+	cond_init_monotonic(&u->done);
+	cond_init_monotonic(&u->left);
+	init_gate(&u->reading, 1);
+	init_gate(&u->sending, transfers);
+}
+
+static void destroy(struct uploader *u)
+{
+	upload_plan_done(&u->plan);
+	destroy_gate(&u->sending);
+	destroy_gate(&u->reading);
+	(void)pthread_cond_destroy(&u->left);
+	(void)pthread_cond_destroy(&u->done);
+	(void)pthread_cond_destroy(&u->planner_work);
+	(void)pthread_cond_destroy(&u->work);
+	(void)pthread_mutex_destroy(&u->lock);
+	free(u);
+}
+
+static bool possible(const struct uploader_options *options)
+{
+	return options->block_size > 0 && options->block_size % 65536 == 0 &&
+	       options->block_size <= BLOCK_STORE_SIZE_MAX &&
+	       options->transfers <= CLOUD_TRANSFERS_MAX;
+}
+
+int uploader_start(struct segment_source *source, struct block_store *store,
+		   const struct uploader_options *options, struct reterr *err,
+		   struct uploader **ret)
+{
+	if (!possible(options))
+		return reterr_set(err, -EINVAL, "the uploader cannot work with these options");
+	struct uploader *u = calloc(1, sizeof(*u));
+	unsigned transfers = options->transfers > 0 ? options->transfers : TRANSFERS_DEFAULT;
+	if (!u)
+		return reterr_set(err, -ENOMEM, "no memory for the uploader");
+	u->clock = options->clock ? options->clock : clock_system();
+	u->io = (struct upload_io){.source = source,
+				   .store = store,
+				   .block_size = options->block_size,
+				   .owner = options->store};
+	u->io.reading = &u->reading;
+	u->io.sending = &u->sending;
+	u->bandwidth = options->bandwidth;
+	u->report = options->report;
+	u->report_arg = options->report_arg;
+	init_sync(u, transfers);
+	uploader_keeper_init(u);
+
+	int r = make_plan(u, options);
+	if (r == 0)
+		r = upload_load_journal(source, &u->plan, err);
+	if (r == 0) {
+		source->ops->listen(source, source_changed, u);
+		r = start_threads(u, transfers + UPLOADER_AHEAD);
+		if (r < 0) {
+			source->ops->listen(source, NULL, NULL);
+			stop_threads(u);
+		}
+	}
+	if (r < 0) {
+		destroy(u);
+		if (err && err->code == 0)
+			(void)reterr_set(err, r, "the uploader cannot start: %s", strerror(-r));
+		return r;
+	}
+	*ret = u;
+	return 0;
+}
+
+void uploader_free(struct uploader *u)
+{
+	if (!u)
+		return;
+	u->io.source->ops->listen(u->io.source, NULL, NULL);
+	stop_threads(u);
+	destroy(u);
+}

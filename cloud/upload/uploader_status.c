@@ -1,0 +1,378 @@
+/* What others ask of the uploader: status, flush, and whether bytes are safe. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "cloud/upload/uploader.h"
+
+enum { CALLER_LOOK_MS = 1000 };
+
+/* ---- Waiting -------------------------------------------------------------------------------- */
+
+typedef bool safe_fn(struct uploader *u, const void *what);
+
+struct waiter {
+	safe_fn *safe;
+	const void *what;
+	uint64_t until_ms;
+	bool keeper;
+	const struct remote_caller *caller;
+	uint64_t ticket; /* of the snapshot that he waits for; 0: none yet */
+};
+
+static bool is_over(const struct uploader *u, const struct waiter *w)
+{
+	return w->ticket > 0 && u->plan.round.ended >= w->ticket;
+}
+
+static bool is_there(const struct uploader *u, const struct waiter *w)
+{
+	return w->ticket > 0 && u->plan.round.closed >= w->ticket;
+}
+
+/* -EAGAIN: he has to wait on. */
+static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
+{
+	const struct upload_plan *plan = &u->plan;
+	if (w->safe(u, w->what) || (is_there(u, w) && plan->trouble.damage.gaps == 0))
+		return 0;
+	if (plan->trouble.state == UPLOADER_FENCED) {
+		if (err)
+			*err = plan->trouble.error;
+		return -EROFS;
+	}
+	if (u->stopping || (w->keeper && u->keeper_stopped))
+		return reterr_set(err, -ECANCELED, "the uploader was stopped");
+	if (w->caller && w->caller->gone(w->caller->arg))
+		return reterr_set(err, -EINTR, "whoever waited for the cloud is gone");
+	if (is_over(u, w) && plan->trouble.damage.broken > 0)
+		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.broken_why.text);
+	if (is_there(u, w) && plan->trouble.damage.gaps_left > 0)
+		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.gaps_why.text);
+	if (uploader_now_ms(u) >= w->until_ms)
+		return reterr_set(err, -ETIMEDOUT, "not all is uploaded yet");
+	return -EAGAIN;
+}
+
+/*
+ * Until SAFE, or until a snapshot that began after the call is in the place: then all that was
+ * durable at the call is. A waiter makes the next round begin at once. If that snapshot is over and lacks what is
+ * broken here, he would wait for ever.
+ */
+static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
+{
+	int r;
+	pthread_mutex_lock(&u->lock);
+	u->waiting++;
+	while ((r = judge(u, &w, err)) == -EAGAIN) {
+		/* What that snapshot lacked is mended or gone by now: the next one has all. */
+		if (is_over(u, &w) && !is_there(u, &w))
+			w.ticket = 0;
+		if (w.ticket == 0) {
+			w.ticket = upload_plan_want(&u->plan, uploader_now_ms(u));
+			(void)pthread_cond_signal(&u->planner_work);
+		}
+		/* Not everything that makes a caller go is told. */
+		uint64_t look_ms = uploader_now_ms(u) + CALLER_LOOK_MS;
+		uploader_wait(u, &u->done, w.caller && look_ms < w.until_ms ? look_ms : w.until_ms);
+	}
+	if (--u->waiting == 0)
+		(void)pthread_cond_broadcast(&u->left);
+	pthread_mutex_unlock(&u->lock);
+	return r;
+}
+
+static bool never_safe(struct uploader *u, const void *what)
+{
+	(void)u;
+	(void)what;
+	return false;
+}
+
+int uploader_flush(struct uploader *u, uint64_t timeout_ms, const struct remote_caller *caller,
+		   struct reterr *err)
+{
+	uint64_t now_ms = uploader_now_ms(u);
+	uint64_t until_ms = timeout_ms > UINT64_MAX - now_ms ? UINT64_MAX : now_ms + timeout_ms;
+	pthread_mutex_lock(&u->lock);
+	upload_plan_doubt(&u->plan);
+	pthread_mutex_unlock(&u->lock);
+	const struct waiter waiter = {.safe = never_safe,
+				      .until_ms = until_ms,
+				      .keeper = caller != NULL,
+				      .caller = caller};
+	return wait_for(u, waiter, err);
+}
+
+int uploader_accept_empty(struct uploader *u, struct reterr *err)
+{
+	pthread_mutex_lock(&u->lock);
+	int r = upload_plan_accept_empty(&u->plan, uploader_now_ms(u));
+	(void)pthread_cond_signal(&u->planner_work);
+	pthread_mutex_unlock(&u->lock);
+	return r < 0 ? reterr_set(err, r, "the cloud is not waiting for that") : 0;
+}
+
+int uploader_note_gaps(struct uploader *u, const struct uuid *segment, struct reterr *err)
+{
+	pthread_mutex_lock(&u->lock);
+	int r = upload_plan_note_gaps(&u->plan, segment);
+	(void)pthread_cond_signal(&u->planner_work);
+	(void)pthread_cond_broadcast(&u->work);
+	pthread_mutex_unlock(&u->lock);
+	return r < 0 ? reterr_set(err, r, "nothing of that segment was uploaded from here") : 0;
+}
+
+bool uploader_knows(struct uploader *u, const struct uuid *segment)
+{
+	pthread_mutex_lock(&u->lock);
+	bool known = upload_table_find(&u->plan.table, segment) != NULL;
+	pthread_mutex_unlock(&u->lock);
+	return known;
+}
+
+/* ---- The keeper ----------------------------------------------------------------------------- */
+
+struct lengths {
+	const struct remote_length *lengths;
+	size_t count;
+};
+
+static int keeper_wait(struct remote_keeper *keeper, safe_fn *safe, const void *what,
+		       const struct remote_caller *caller, struct reterr *err)
+{
+	const struct waiter waiter = {.safe = safe,
+				      .what = what,
+				      .until_ms = UINT64_MAX,
+				      .keeper = true,
+				      .caller = caller};
+	return wait_for((struct uploader *)keeper, waiter, err);
+}
+
+static bool lengths_safe(struct uploader *u, const void *what)
+{
+	const struct lengths *wanted = what;
+	for (size_t i = 0; i < wanted->count; i++) {
+		const struct upload_segment *s =
+			upload_table_find(&u->plan.table, &wanted->lengths[i].segment);
+		uint64_t listed = s && s->listed_n > 0 ? upload_safe(s) : 0;
+		if (listed < wanted->lengths[i].length)
+			return false;
+	}
+	return true;
+}
+
+static int keeper_wait_bytes(struct remote_keeper *keeper, const struct remote_length *lengths,
+			     size_t count, const struct remote_caller *caller, struct reterr *err)
+{
+	const struct lengths what = {.lengths = lengths, .count = count};
+	return keeper_wait(keeper, lengths_safe, &what, caller, err);
+}
+
+static bool root_safe(struct uploader *u, const void *what)
+{
+	const uint64_t *seq = what;
+	return u->plan.chain.root.seq >= *seq;
+}
+
+static int keeper_wait_root(struct remote_keeper *keeper, uint64_t seq,
+			    const struct remote_caller *caller, struct reterr *err)
+{
+	return keeper_wait(keeper, root_safe, &seq, caller, err);
+}
+
+/* All look at their callers: there are few, and it happens when somebody is killed. */
+static void keeper_caller_left(struct remote_keeper *keeper)
+{
+	struct uploader *u = (struct uploader *)keeper;
+	pthread_mutex_lock(&u->lock);
+	(void)pthread_cond_broadcast(&u->done);
+	pthread_mutex_unlock(&u->lock);
+}
+
+static uint64_t keeper_safe_length(struct remote_keeper *keeper, const struct uuid *segment)
+{
+	struct uploader *u = (struct uploader *)keeper;
+	pthread_mutex_lock(&u->lock);
+	const struct upload_segment *s = upload_table_find(&u->plan.table, segment);
+	uint64_t length = s ? upload_safe(s) : 0;
+	pthread_mutex_unlock(&u->lock);
+	return length;
+}
+
+static uint64_t keeper_safe_root(struct remote_keeper *keeper)
+{
+	struct uploader *u = (struct uploader *)keeper;
+	pthread_mutex_lock(&u->lock);
+	uint64_t seq = u->plan.chain.root.seq;
+	pthread_mutex_unlock(&u->lock);
+	return seq;
+}
+
+static void keeper_stop(struct remote_keeper *keeper)
+{
+	struct uploader *u = (struct uploader *)keeper;
+	pthread_mutex_lock(&u->lock);
+	u->keeper_stopped = true;
+	(void)pthread_cond_broadcast(&u->done);
+	pthread_mutex_unlock(&u->lock);
+}
+
+static const struct remote_keeper_ops keeper_ops = {
+	.level = "cloud",
+	.wait_bytes = keeper_wait_bytes,
+	.wait_root = keeper_wait_root,
+	.caller_left = keeper_caller_left,
+	.safe_length = keeper_safe_length,
+	.safe_root = keeper_safe_root,
+	.stop = keeper_stop,
+};
+
+void uploader_keeper_init(struct uploader *u)
+{
+	u->keeper.ops = &keeper_ops;
+}
+
+struct remote_keeper *uploader_keeper(struct uploader *u)
+{
+	return &u->keeper;
+}
+
+/* ---- Status --------------------------------------------------------------------------------- */
+
+struct behind {
+	struct uuid uuid;
+	uint64_t listed, durable;
+	uint64_t since_ms;
+};
+
+struct behinds {
+	struct behind *segments;
+	size_t count;
+	uint32_t after;
+};
+
+/* What was known when the source was last looked at; it is asked again, so that the answer is of now. */
+static void copy_behind(struct uploader *u, struct behinds *ret)
+{
+	const struct upload_table *table = &u->plan.table;
+	*ret = (struct behinds){.after = u->plan.source.scan.after};
+	ret->segments = malloc((table->active_count + 1) * sizeof(*ret->segments));
+	for (size_t i = 0; i < table->active_count && ret->segments; i++) {
+		const struct upload_segment *s = &table->segments[table->active[i]];
+		if (!s->here)
+			continue;
+		ret->segments[ret->count++] = (struct behind){.uuid = s->uuid,
+							      .listed = upload_safe(s),
+							      .durable = s->durable,
+							      .since_ms = s->behind_ms};
+	}
+}
+
+/* Counts BYTES that are behind since SINCE_MS (0: since the last change). */
+static void count_behind(struct uploader_status *status, uint64_t bytes, uint64_t since_ms,
+			 uint64_t now_ms)
+{
+	uint64_t age_ms = since_ms > 0 && now_ms > since_ms ? now_ms - since_ms : 0;
+	if (bytes == 0)
+		return;
+	status->bytes_behind += bytes;
+	if (age_ms > status->ms_behind)
+		status->ms_behind = age_ms;
+}
+
+static bool is_among(const struct behinds *behinds, const struct uuid *segment)
+{
+	for (size_t i = 0; i < behinds->count; i++)
+		if (uuid_equal(&behinds->segments[i].uuid, segment))
+			return true;
+	return false;
+}
+
+/* What the place lacks of SEGMENT, unless BEHINDS have it. The planner may have found it since they were copied. */
+static uint64_t behind_besides(struct uploader *u, const struct behinds *behinds,
+			       const struct source_segment *segment)
+{
+	pthread_mutex_lock(&u->lock);
+	const struct upload_segment *s = upload_table_find(&u->plan.table, &segment->uuid);
+	const uint64_t listed = s ? upload_safe(s) : 0;
+	const bool seen = s && s->here, only_remembered = s && !s->here;
+	pthread_mutex_unlock(&u->lock);
+
+	if (only_remembered || segment->durable <= listed ||
+	    (seen && is_among(behinds, &segment->uuid)))
+		return 0;
+	return segment->durable - listed;
+}
+
+static void measure(struct uploader *u, const struct behinds *behinds, uint64_t changed_ms,
+		    uint64_t now_ms, struct uploader_status *ret)
+{
+	struct segment_source *source = u->io.source;
+	struct source_segment segment;
+	for (size_t i = 0; i < behinds->count; i++) {
+		const struct behind *b = &behinds->segments[i];
+		uint64_t durable = b->durable;
+		if (source->ops->find(source, &b->uuid, &segment))
+			durable = segment.durable;
+		if (durable > b->listed)
+			count_behind(ret, durable - b->listed,
+				     b->since_ms > 0 ? b->since_ms : changed_ms, now_ms);
+	}
+	for (uint32_t after = behinds->after; source->ops->next(source, after, &segment);
+	     after = segment.number)
+		count_behind(ret, behind_besides(u, behinds, &segment), changed_ms, now_ms);
+}
+
+static enum uploader_state state_of(const struct upload_plan *plan)
+{
+	if (plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0)
+		return plan->trouble.state;
+	if (plan->trouble.damage.broken > 0 || plan->trouble.damage.gaps_left > 0)
+		return UPLOADER_FAILED;
+	bool busy = plan->transfers_out > 0 || plan->draft.state >= DRAFT_PRINTED || plan->look ||
+		    upload_dirty(plan);
+	return busy ? UPLOADER_BUSY : UPLOADER_IDLE;
+}
+
+void uploader_status(struct uploader *u, struct uploader_status *ret)
+{
+	const struct upload_plan *plan = &u->plan;
+	const struct upload_damage *damage = &plan->trouble.damage;
+	struct behinds behinds;
+	pthread_mutex_lock(&u->lock);
+	uint64_t now_ms = uploader_now_ms(u);
+	uint64_t changed_ms = plan->source.changed ? plan->source.changed_ms : 0;
+	*ret = (struct uploader_status){
+		.state = state_of(plan),
+		.bytes_uploaded = plan->bytes_uploaded,
+		.blocks_uploaded = plan->blocks_uploaded,
+		.deltas_uploaded = plan->deltas_uploaded,
+		.manifests = plan->manifests,
+		.manifest = plan->chain.n,
+		.root_seq = plan->chain.root.seq,
+		.in_flight = plan->transfers_out,
+		.removed = plan->removals.waiting,
+		.bytes_removed = plan->removals.bytes,
+		.retry_ms = plan->trouble.retry_ms > now_ms ? plan->trouble.retry_ms - now_ms : 0,
+		.conditional = plan->conditional,
+		.held_up = plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0,
+	};
+	if (ret->held_up)
+		ret->error = plan->trouble.error;
+	else if (damage->broken > 0 || damage->gaps_left > 0)
+		ret->error = damage->broken > 0 ? damage->broken_why : damage->gaps_why;
+	if (plan->source.root_behind_ms > 0 && now_ms > plan->source.root_behind_ms)
+		ret->ms_behind = now_ms - plan->source.root_behind_ms;
+	copy_behind(u, &behinds);
+	/* Who reads that it is fenced may rely on the source being so. */
+	if (plan->trouble.state == UPLOADER_FENCED && !u->fence_told) {
+		ret->state = UPLOADER_BUSY;
+		ret->error = (struct reterr){.code = 0};
+	}
+	pthread_mutex_unlock(&u->lock);
+
+	measure(u, &behinds, changed_ms, now_ms, ret);
+	if (ret->bytes_behind > 0 && ret->state == UPLOADER_IDLE)
+		ret->state = UPLOADER_BUSY;
+	free(behinds.segments);
+}

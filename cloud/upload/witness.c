@@ -1,0 +1,230 @@
+/*
+ * The uploader's journal as a witness. Only durable bytes leave the machine, and the journal says which
+ * ones were put, listed by a manifest, or were about to be put: whatever a disk has lost since, these
+ * were on it.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "cloud/backend/block_list.h"
+#include "cloud/upload/source.h"
+
+enum { LAST_SIZE = 4096, LOST_RECORD_MAX = 32768 };
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+static uint64_t known_length(const struct upload_segment *s)
+{
+	return larger(larger(upload_covered(s), s->listed), s->intent_to);
+}
+
+static int tell_all(const struct upload_plan *plan, upload_witness_fn *fn, void *arg)
+{
+	int r = 0;
+
+	/* Of another owner's chain nothing was ever here. */
+	if (plan->trouble.state == UPLOADER_FENCED || mutated(MUTATE_UPLOAD_WITNESS_IGNORED))
+		return 0;
+	for (size_t i = 0; i < plan->table.count && r == 0; i++) {
+		const struct upload_segment *s = &plan->table.segments[i];
+		if (!s->lost && s->gone == GONE_NOT && known_length(s) > 0)
+			r = fn(arg, &s->uuid, known_length(s));
+	}
+	/* A manifest on its way may list blocks of which no record tells yet. */
+	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
+		const struct manifest_segment *entry = &plan->draft.manifest.segments[i];
+		const struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
+		if (!entry->gone && (!s || (!s->lost && entry->length > known_length(s))))
+			r = fn(arg, &entry->uuid, entry->length);
+	}
+	return r < 0 ? r : 0;
+}
+
+/*
+ * The newest root that was published here, as far as the journal knows. That of a manifest on its way, too: it may be in the place
+ * though no record says so yet, and only what was published is ever listed.
+ */
+static struct source_root newest_root(const struct upload_plan *plan)
+{
+	if (plan->trouble.state == UPLOADER_FENCED)
+		return (struct source_root){.seq = 0};
+	bool on_its_way = plan->draft.state >= DRAFT_PRINTED &&
+			  plan->draft.manifest.root.seq > plan->chain.root.seq;
+	return on_its_way ? plan->draft.manifest.root : plan->chain.root;
+}
+
+int upload_witness(struct segment_source *source, const struct uuid *store, uint64_t block_size,
+		   upload_witness_fn *fn, void *arg, struct source_root *ret_root,
+		   struct reterr *err)
+{
+	struct upload_plan plan = {0};
+
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
+	/* What it says before its damage was durable as well. */
+	int told = r == 0 || r == -EBADMSG ? tell_all(&plan, fn, arg) : 0;
+	if (r == 0 && ret_root)
+		*ret_root = newest_root(&plan);
+	upload_plan_done(&plan);
+	return told < 0 ? told : r;
+}
+
+/* ---- Learning, and giving up ---------------------------------------------------------------- */
+
+static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
+	if (r == 0)
+		r = upload_record_note(&record, s);
+	if (r == 0)
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
+}
+
+/* The last bytes of a segment that are here. */
+struct last {
+	struct segment_source *source;
+	struct block_store *place;
+	struct uuid segment;
+	uint64_t durable;
+	bool differs;
+	struct reterr *err;
+};
+
+static int compare_last(void *arg, const struct block_object *object)
+{
+	struct last *last = arg;
+	uint8_t here[LAST_SIZE], there[LAST_SIZE];
+	const uint64_t from = object->from;
+	size_t got = 0;
+
+	if (last->durable <= from || last->durable > object->to)
+		return 0;
+	uint64_t at = last->durable - from > LAST_SIZE ? last->durable - LAST_SIZE : from;
+	size_t count = (size_t)(last->durable - at);
+	int r = block_store_get_range(last->place, object->text, there, count, at - from, &got,
+				      last->err);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r; /* a delta whose block came */
+	/* What cannot be read here is told by whoever brings the rest back. */
+	if (upload_read(last->source, &last->segment, at, last->durable, here, NULL) == 0)
+		last->differs |= got != count || memcmp(here, there, count) != 0;
+	return 0;
+}
+
+/* Whether others came here in the place of what was lost: nothing can be brought back then. 1, 0 */
+static int went_on(struct last *last)
+{
+	if (last->durable == 0)
+		return 0;
+	int r = block_list_segment(last->place, &last->segment, "", compare_last, last, last->err);
+	return r < 0 ? r : last->differs;
+}
+
+/* What was given up stays so. */
+static int learn(struct segment_source *source, struct upload_plan *plan, struct block_store *place,
+		 const struct manifest_segment *there, struct reterr *err)
+{
+	const struct upload_segment *known = upload_table_find(&plan->table, &there->uuid);
+	struct source_segment here;
+	struct upload_segment *s;
+
+	if (!source->ops->find(source, &there->uuid, &here) || here.inherited ||
+	    here.durable >= there->length || (known && known->lost))
+		return 0;
+	struct last last = {.source = source,
+			    .place = place,
+			    .segment = there->uuid,
+			    .durable = here.durable,
+			    .err = err};
+	int r = went_on(&last);
+	if (r == 0)
+		r = upload_table_add(&plan->table, &there->uuid, &s);
+	if (r != 0)
+		return r < 0 ? r : 0;
+	if (s->created_ns == 0)
+		s->created_ns = here.created_ns;
+	s->listed = there->length;
+	return note(source, s, err);
+}
+
+/* What the manifests count: to list all objects can take longer than a mount may. */
+static int learn_all(struct segment_source *source, struct upload_plan *plan,
+		     struct block_store *place, struct reterr *err)
+{
+	struct manifest_chain chain = {.count = 0};
+
+	int r = manifest_chain_read(place, err, &chain);
+	bool mine = r == 0 && uuid_equal(&chain.newest.owner, &plan->store);
+	for (size_t i = 0; i < chain.count && mine && r == 0; i++)
+		r = learn(source, plan, place, &chain.segments[i].segment, err);
+	manifest_chain_done(&chain);
+	return r == -ENOENT ? 0 : r; /* nobody wrote there yet */
+}
+
+int upload_witness_learn(struct segment_source *source, const struct uuid *store,
+			 uint64_t block_size, upload_place_fn *place_of, void *arg,
+			 struct reterr *err)
+{
+	struct upload_plan plan = {0};
+	struct block_store *place;
+
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
+	if (r == 0 && plan.journal.gap && plan.trouble.state != UPLOADER_FENCED) {
+		r = place_of(arg, err, &place);
+		if (r == 0)
+			r = learn_all(source, &plan, place, err);
+	}
+	upload_plan_done(&plan);
+	return r;
+}
+
+/* As many of LOST, from AT on, as one record holds. */
+static int note_lost(struct segment_source *source, struct upload_plan *plan,
+		     const struct upload_lost *lost, size_t count, size_t *at, struct reterr *err)
+{
+	const size_t end = count - *at < LOST_RECORD_MAX ? count : *at + LOST_RECORD_MAX;
+	bool anew = false;
+
+	CLEANUP(buf_done) struct buf record = {0};
+	int r = upload_record_begin(&record);
+	for (; *at < end && r == 0; ++*at) {
+		struct upload_segment *s;
+		r = upload_table_add(&plan->table, &lost[*at].segment, &s);
+		if (r < 0)
+			break;
+		s->lost = true;
+		s->lost_at = lost[*at].length;
+		if (s->created_ns == 0) /* the journal did not know it */
+			s->created_ns = lost[*at].created_ns;
+		if (lost[*at].there && s->listed > s->lost_at) {
+			s->listed = s->lost_at;
+			s->summed = false;
+			anew = true;
+		}
+		r = upload_record_note(&record, s);
+	}
+	if (anew)
+		upload_chain_want_full(&plan->chain);
+	if (r == 0 && anew && plan->chain.n > 0)
+		r = upload_record_chain(&record, &plan->chain);
+	if (r == 0)
+		r = upload_record_end(&record);
+	return r < 0 ? r : source->ops->journal_append(source, record.data, record.size, err);
+}
+
+int upload_give_up(struct segment_source *source, const struct uuid *store, uint64_t block_size,
+		   const struct upload_lost *lost, size_t count, struct reterr *err)
+{
+	struct upload_plan plan = {0};
+
+	int r = upload_open_journal(source, store, block_size, &plan, true, err);
+	for (size_t at = 0; at < count && r == 0;)
+		r = note_lost(source, &plan, lost, count, &at, err);
+	upload_plan_done(&plan);
+	return r;
+}

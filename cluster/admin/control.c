@@ -1,0 +1,250 @@
+#include "cluster/admin/control.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/admin/control_client.h"
+#include "cluster/admin/control_message.h"
+#include "cluster/cluster.h"
+#include "cluster/transport/address.h"
+#include "cluster/transport/ca.h"
+
+/* One request, and what answers it. */
+struct service {
+	struct cluster *cluster;
+	const struct identity *identity;
+	const struct control_request *request;
+	struct buf *answer; /* what DONE carries */
+};
+
+/* ---- Members ---------------------------------------------------------------------------------- */
+
+static int serve_status(struct service *service, struct reterr *err)
+{
+	struct cluster_status status;
+	cluster_status(service->cluster, &status);
+	int r = control_write_status(&status, service->answer);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
+static int serve_invite(struct service *service, struct reterr *err)
+{
+	char word[INVITE_WORD_SIZE];
+	int r = invite_make(service->identity, service->request->valid_s, word, err);
+	if (r == 0)
+		r = buf_append_text(service->answer, word);
+	return r;
+}
+
+static int serve_remove(struct service *service, struct reterr *err)
+{
+	return cluster_remove(service->cluster, service->request->node, err);
+}
+
+static int serve_promote(struct service *service, struct reterr *err)
+{
+	return cluster_promote(service->cluster, service->request->node, err);
+}
+
+static int serve_add(struct service *service, struct reterr *err)
+{
+	struct member member = {.store = service->request->store};
+	struct member_list list;
+	struct address address;
+
+	int r = address_split(service->request->address, &address, err);
+	if (r < 0)
+		return r;
+	(void)snprintf(member.address, sizeof(member.address), "%s", service->request->address);
+	r = cluster_add(service->cluster, &member, &list, err);
+	if (r == 0 && member_list_write(&list, service->answer) < 0)
+		r = reterr_set(err, -ENOMEM, "out of memory");
+	return r;
+}
+
+/* ---- Strangers -------------------------------------------------------------------------------- */
+
+/* Has the writer add who joins, be it this member or another one. */
+static int add_somewhere(struct service *service, struct member_list *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf answer = {.max = CONTROL_SIZE_MAX};
+	struct control_request request = *service->request;
+	struct service add = *service;
+	struct cluster_status status;
+
+	request.type = CONTROL_ADD;
+	request.certificate = (struct slice){0};
+	memset(request.secret, 0, sizeof(request.secret));
+	add.answer = &answer;
+	int r = serve_add(&add, err);
+	if (r == -EREMCHG) {
+		cluster_status(service->cluster, &status);
+		for (unsigned i = 0; i < status.count; i++)
+			if (status.members[i].member.node == status.writer)
+				r = control_ask(service->identity, status.members[i].member.address,
+						status.writer, &request, &answer, err);
+	}
+	if (r < 0)
+		return r;
+	struct slice list = buf_slice(&answer);
+	r = member_list_take(&list, ret);
+	return r < 0 ? reterr_set(err, r, "the answer of the writer is damaged") : 0;
+}
+
+/* The number that the member with this STORE has got. */
+static uint32_t node_of(const struct member_list *list, const struct uuid *store)
+{
+	for (unsigned i = 0; i < list->count; i++)
+		if (uuid_equal(&list->members[i].store, store))
+			return list->members[i].node;
+	return 0;
+}
+
+/* The list, if it has the member that wants a new certificate. That needs no writer: those with the new authority may be few. */
+static int find_renewing(struct service *service, struct member_list *ret, struct reterr *err)
+{
+	const struct control_request *request = service->request;
+
+	cluster_list(service->cluster, ret);
+	if (request->node != 0 && node_of(ret, &request->store) == request->node)
+		return 0;
+	return reterr_set(
+		err, -ENOENT,
+		"the member that has made the word does not know this store. Either it belongs to another cluster, or it was removed, "
+		"or it has joined while that member was away. In the last case, begin again with --new-authority here");
+}
+
+/* Everything but the number of the new member is known before it is added, so that little can fail afterwards. */
+static int admit(struct service *service, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf authority = {0};
+	CLEANUP(buf_done) struct buf key = {0};
+	CLEANUP(buf_done) struct buf certificate = {0};
+	const struct identity *identity = service->identity;
+	struct control_joined joined = {.cluster = identity->cluster,
+					.block_size = identity->block_size,
+					.settings = cluster_settings(service->cluster)};
+
+	int r = identity_read_file(identity, "ca.pem", &authority, err);
+	if (r == 0)
+		r = identity_read_file(identity, "ca.key", &key, err);
+	if (r == 0)
+		r = authority_sign(buf_slice(&authority), buf_slice(&key),
+				   service->request->certificate, UINT32_MAX, 0, &certificate, err);
+	if (r == 0)
+		r = service->request->type == CONTROL_RENEW
+			    ? find_renewing(service, &joined.list, err)
+			    : add_somewhere(service, &joined.list, err);
+	if (r < 0)
+		return r;
+	joined.node = node_of(&joined.list, &service->request->store);
+	r = authority_sign(buf_slice(&authority), buf_slice(&key), service->request->certificate,
+			   joined.node, AUTHORITY_FOREVER, &certificate, err);
+	if (r < 0)
+		return r;
+	joined.authority = buf_slice(&authority);
+	joined.authority_key = buf_slice(&key);
+	joined.certificate = buf_slice(&certificate);
+	r = control_write_joined(&joined, service->answer);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
+static int serve_word(struct service *service, struct reterr *err)
+{
+	uint64_t until_s;
+
+	int r = invite_take(service->identity, service->request->secret, &until_s, err);
+	if (r < 0)
+		return r;
+	r = admit(service, err);
+	if (r < 0)
+		invite_give_back(service->identity, service->request->secret, until_s);
+	return r;
+}
+
+/* ---- All -------------------------------------------------------------------------------------- */
+
+static int (*const services[])(struct service *service, struct reterr *err) = {
+	[CONTROL_STATUS - CONTROL_TYPE_FIRST] = serve_status,
+	[CONTROL_INVITE - CONTROL_TYPE_FIRST] = serve_invite,
+	[CONTROL_JOIN - CONTROL_TYPE_FIRST] = serve_word,
+	[CONTROL_ADD - CONTROL_TYPE_FIRST] = serve_add,
+	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
+	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_word,
+	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
+};
+
+/* Certificates outlive the membership, so the list decides. */
+static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, struct reterr *err)
+{
+	struct cluster_status status;
+
+	if (type == CONTROL_JOIN || type == CONTROL_RENEW)
+		return 0;
+	if (peer == 0)
+		return reterr_set(err, -EACCES, "only members can ask for that");
+	cluster_status(cluster, &status);
+	for (unsigned i = 0; i < status.count; i++)
+		if (status.members[i].member.node == peer)
+			return 0;
+	return reterr_set(err, -EACCES,
+			  "member %" PRIu32
+			  " was removed from the cluster: delete its store, and let "
+			  "an empty one join",
+			  peer);
+}
+
+/* Who has to be asked instead. */
+static void name_writer(struct cluster *cluster, struct control_failure *failure)
+{
+	struct cluster_status status;
+
+	cluster_status(cluster, &status);
+	for (unsigned i = 0; i < status.count; i++)
+		if (status.members[i].member.node == status.writer) {
+			failure->writer = status.writer;
+			(void)snprintf(failure->address, sizeof(failure->address), "%s",
+				       status.members[i].member.address);
+		}
+}
+
+static void answer(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
+		   struct buf *payload)
+{
+	struct control_failure failure = {.code = r};
+
+	if (r < 0) {
+		if (r == -EREMCHG)
+			name_writer(cluster, &failure);
+		(void)snprintf(failure.text, sizeof(failure.text), "%s",
+			       err->code ? err->text : strerror(-r));
+		buf_clear(payload);
+		if (control_write_failure(&failure, payload) < 0)
+			return;
+	}
+	const struct iovec iov = {.iov_base = payload->data, .iov_len = payload->size};
+	r = link->ops->send(link, r < 0 ? CONTROL_FAILED : CONTROL_DONE, &iov, 1, NULL);
+	(void)r; /* whoever has asked notices */
+}
+
+bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
+		   uint8_t type, struct slice payload)
+{
+	CLEANUP(buf_done) struct buf done = {.max = CONTROL_SIZE_MAX};
+	struct control_request request;
+	struct service service = {cluster, identity, &request, &done};
+	struct reterr err = {0};
+
+	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services) ||
+	    !services[type - CONTROL_TYPE_FIRST])
+		return false;
+	int r = check_peer(cluster, link->peer, type, &err);
+	if (r == 0 && control_read_request(type, payload, &request) < 0)
+		r = reterr_set(&err, -EBADMSG, "the request cannot be understood");
+	if (r == 0)
+		r = services[type - CONTROL_TYPE_FIRST](&service, &err);
+	answer(cluster, link, r, &err, &done);
+	return true;
+}

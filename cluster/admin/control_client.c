@@ -1,0 +1,114 @@
+#include "cluster/admin/control_client.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "cluster/consensus/state.h"
+#include "cluster/transport/dial.h"
+
+enum {
+	DIAL_MS = 5000,
+	ANSWER_MS = 60000, /* a majority has to agree, perhaps */
+	HOPS_MAX = 4,      /* writers may change while one asks */
+};
+
+/* What FAILED says, as an error. */
+static int take_failure(struct slice payload, struct control_failure *ret, struct reterr *err)
+{
+	int r = control_read_failure(payload, ret);
+	if (r < 0)
+		return reterr_set(err, r,
+				  "its answer cannot be understood: are the versions too "
+				  "different?");
+	return reterr_set(err, ret->code, "%s", ret->text);
+}
+
+/* FAILURE is set if the other end has refused, and its code is 0 otherwise. */
+static int exchange(struct link *link, const struct control_request *request, struct buf *ret,
+		    struct control_failure *failure, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf payload = {.max = CONTROL_SIZE_MAX};
+	uint8_t type = 0;
+
+	failure->code = 0;
+	int r = control_write_request(request, &payload);
+	if (r < 0)
+		return reterr_set(err, r, "out of memory");
+	const struct iovec iov = {.iov_base = payload.data, .iov_len = payload.size};
+	ret->max = CONTROL_SIZE_MAX;
+	r = link->ops->send(link, (uint8_t)request->type, &iov, 1, err);
+	if (r == 0)
+		r = link->ops->receive(link, ANSWER_MS, &type, ret, err);
+	if (r < 0 || type == CONTROL_DONE)
+		return r;
+	if (type != CONTROL_FAILED)
+		return reterr_set(err, -EBADMSG,
+				  "it answers something else: are the versions too "
+				  "different?");
+	return take_failure(buf_slice(ret), failure, err);
+}
+
+int control_ask(const struct identity *identity, const char *address, uint32_t node,
+		const struct control_request *request, struct buf *ret, struct reterr *err)
+{
+	struct control_failure failure = {.writer = node};
+	struct link *link;
+	int r = -EREMCHG;
+
+	(void)strncpy(failure.address, address, MEMBER_ADDRESS_MAX);
+	for (int hops = 0; r == -EREMCHG && failure.writer != 0 && hops < HOPS_MAX; hops++) {
+		r = link_dial(identity, failure.address, failure.writer, DIAL_MS, &link, err);
+		if (r < 0)
+			return r;
+		r = exchange(link, request, ret, &failure, err);
+		link->ops->free(link);
+	}
+	return r;
+}
+
+/* Whether the one who was asked is not there, so that another one can be asked instead. */
+static bool is_away(int r)
+{
+	return r == -ECONNREFUSED || r == -ETIMEDOUT || r == -EPIPE || r == -EHOSTUNREACH ||
+	       r == -ENETUNREACH || r == -ENOENT;
+}
+
+int control_ask_any(const struct identity *identity, const struct control_request *request,
+		    uint32_t *ret_node, struct buf *ret, struct reterr *err)
+{
+	struct reterr other_err = {0};
+	struct member_state state;
+
+	*ret_node = identity->node;
+	int r = control_ask(identity, identity->listen, identity->node, request, ret, err);
+	if (r != -ECONNREFUSED || state_read(identity->directory, &state, NULL) < 0)
+		return r;
+	for (unsigned i = 0; i < state.list.count; i++) {
+		const struct member *member = &state.list.members[i];
+		if (member->node == identity->node)
+			continue;
+		int other = control_ask(identity, member->address, member->node, request, ret,
+					&other_err);
+		if (is_away(other))
+			continue;
+		*ret_node = member->node;
+		if (other < 0 && err)
+			*err = other_err;
+		return other;
+	}
+	return r;
+}
+
+int control_join(const struct invite *invite, const struct control_request *request,
+		 struct buf *ret, struct reterr *err)
+{
+	struct control_failure failure;
+	struct link *link;
+
+	int r = link_dial_stranger(invite->address, invite->fingerprint, DIAL_MS, &link, err);
+	if (r < 0)
+		return r;
+	r = exchange(link, request, ret, &failure, err);
+	link->ops->free(link);
+	return r;
+}

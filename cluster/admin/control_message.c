@@ -1,0 +1,247 @@
+/*
+ * All numbers are little-endian. "bytes" are u32 size and as many bytes; "text" is bytes without a zero.
+ *
+ *   request   u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes certificate
+ *   failure   u32 errno, u32 writer, text address, text
+ *   joined    16 bytes cluster, u64 block_size, u32 node, bytes authority, bytes authority_key, bytes certificate, the list (list.c),
+ *             bytes settings, unless there are none
+ *   status    u8 role, u8 majority, u32 writer, u64 term, the list without its term, then for each member:
+ *             u8 connected, u8 level, u64 behind, u64 heard_ms; then u32 protocol and text program, which older versions leave out
+ *
+ * What a newer version adds stands behind that, and is ignored.
+ */
+#include "cluster/admin/control_message.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/invariant.h"
+
+enum { REQUEST_FIXED = 40, JOINED_FIXED = 28, STATUS_FIXED = 14, STATUS_MEMBER = 18 };
+
+/* ---- Parts ------------------------------------------------------------------------------------ */
+
+static int add_bytes(struct buf *out, const void *data, size_t size)
+{
+	uint8_t head[4];
+	store_le32(head, (uint32_t)size);
+	int r = buf_append(out, head, sizeof(head));
+	return r < 0 ? r : buf_append(out, data, size);
+}
+
+static int add_slice(struct buf *out, struct slice slice)
+{
+	return add_bytes(out, slice.data, slice.size);
+}
+
+static int add_text(struct buf *out, const char *text)
+{
+	return add_bytes(out, text, strlen(text));
+}
+
+static int take_bytes(struct slice *in, struct slice *ret)
+{
+	uint32_t size;
+	if (slice_take_le32(in, &size) < 0 || slice_take(in, size, ret) < 0)
+		return -EBADMSG;
+	return 0;
+}
+
+/* SIZE is that of RET. */
+static int take_text(struct slice *in, char *ret, size_t size)
+{
+	struct slice text;
+	int r = take_bytes(in, &text);
+	if (r < 0)
+		return r;
+	if (text.size >= size || (text.size && memchr(text.data, '\0', text.size)))
+		return -EBADMSG;
+	if (text.size)
+		memcpy(ret, text.data, text.size);
+	ret[text.size] = '\0';
+	return 0;
+}
+
+/* ---- Requests and failures -------------------------------------------------------------------- */
+
+int control_write_request(const struct control_request *request, struct buf *out)
+{
+	uint8_t fixed[REQUEST_FIXED];
+
+	store_le32(fixed, request->node);
+	store_le32(fixed + 4, request->valid_s);
+	memcpy(fixed + 8, request->secret, sizeof(request->secret));
+	memcpy(fixed + 24, request->store.bytes, sizeof(request->store.bytes));
+	int r = buf_append(out, fixed, sizeof(fixed));
+	if (r == 0)
+		r = add_text(out, request->address);
+	return r < 0 ? r : add_slice(out, request->certificate);
+}
+
+int control_read_request(uint8_t type, struct slice payload, struct control_request *ret)
+{
+	struct control_request request = {.type = type};
+	struct slice fixed;
+
+	if (slice_take(&payload, REQUEST_FIXED, &fixed) < 0 ||
+	    take_text(&payload, request.address, sizeof(request.address)) < 0 ||
+	    take_bytes(&payload, &request.certificate) < 0)
+		return -EBADMSG;
+	request.node = load_le32(fixed.data);
+	request.valid_s = load_le32(fixed.data + 4);
+	memcpy(request.secret, fixed.data + 8, sizeof(request.secret));
+	memcpy(request.store.bytes, fixed.data + 24, sizeof(request.store.bytes));
+	*ret = request;
+	return 0;
+}
+
+int control_write_failure(const struct control_failure *failure, struct buf *out)
+{
+	uint8_t fixed[8];
+
+	invariant(failure->code < 0);
+	store_le32(fixed, (uint32_t)-failure->code);
+	store_le32(fixed + 4, failure->writer);
+	int r = buf_append(out, fixed, sizeof(fixed));
+	if (r == 0)
+		r = add_text(out, failure->address);
+	return r < 0 ? r : add_text(out, failure->text);
+}
+
+int control_read_failure(struct slice payload, struct control_failure *ret)
+{
+	enum { ERRNO_MAX = 4095 };
+	struct control_failure failure = {0};
+	struct slice fixed;
+
+	if (slice_take(&payload, 8, &fixed) < 0 ||
+	    take_text(&payload, failure.address, sizeof(failure.address)) < 0 ||
+	    take_text(&payload, failure.text, sizeof(failure.text)) < 0)
+		return -EBADMSG;
+	uint32_t code = load_le32(fixed.data);
+	if (code == 0 || code > ERRNO_MAX)
+		return -EBADMSG;
+	failure.code = -(int)code;
+	failure.writer = load_le32(fixed.data + 4);
+	*ret = failure;
+	return 0;
+}
+
+/* ---- What a new member gets ------------------------------------------------------------------- */
+
+int control_write_joined(const struct control_joined *joined, struct buf *out)
+{
+	uint8_t fixed[JOINED_FIXED];
+
+	memcpy(fixed, joined->cluster.bytes, sizeof(joined->cluster.bytes));
+	store_le64(fixed + 16, joined->block_size);
+	store_le32(fixed + 24, joined->node);
+	int r = buf_append(out, fixed, sizeof(fixed));
+	if (r == 0)
+		r = add_slice(out, joined->authority);
+	if (r == 0)
+		r = add_slice(out, joined->authority_key);
+	if (r == 0)
+		r = add_slice(out, joined->certificate);
+	if (r == 0)
+		r = member_list_write(&joined->list, out);
+	return r < 0 || joined->settings.size == 0 ? r : add_slice(out, joined->settings);
+}
+
+int control_read_joined(struct slice payload, struct control_joined *ret)
+{
+	struct control_joined joined = {.node = 0};
+	struct slice fixed;
+
+	if (slice_take(&payload, JOINED_FIXED, &fixed) < 0 ||
+	    take_bytes(&payload, &joined.authority) < 0 ||
+	    take_bytes(&payload, &joined.authority_key) < 0 ||
+	    take_bytes(&payload, &joined.certificate) < 0 ||
+	    member_list_take(&payload, &joined.list) < 0 ||
+	    (payload.size > 0 && take_bytes(&payload, &joined.settings) < 0))
+		return -EBADMSG;
+	memcpy(joined.cluster.bytes, fixed.data, sizeof(joined.cluster.bytes));
+	joined.block_size = load_le64(fixed.data + 16);
+	joined.node = load_le32(fixed.data + 24);
+	if (!member_list_find(&joined.list, joined.node))
+		return -EBADMSG;
+	*ret = joined;
+	return 0;
+}
+
+/* ---- Status ----------------------------------------------------------------------------------- */
+
+static int add_version(struct buf *out, const struct cluster_version *version)
+{
+	uint8_t protocol[4];
+
+	store_le32(protocol, version->protocol);
+	int r = buf_append(out, protocol, sizeof(protocol));
+	return r < 0 ? r : add_text(out, version->program);
+}
+
+static int take_version(struct slice *in, struct cluster_version *ret)
+{
+	if (slice_take_le32(in, &ret->protocol) < 0)
+		return -EBADMSG;
+	return take_text(in, ret->program, sizeof(ret->program));
+}
+
+int control_write_status(const struct cluster_status *status, struct buf *out)
+{
+	struct member_list list = {.number = status->list_number, .count = status->count};
+	uint8_t fixed[STATUS_FIXED], extra[STATUS_MEMBER];
+
+	fixed[0] = status->role == CLUSTER_WRITES;
+	fixed[1] = status->majority;
+	store_le32(fixed + 2, status->writer);
+	store_le64(fixed + 6, status->term);
+	for (unsigned i = 0; i < status->count; i++) {
+		list.members[i] = status->members[i].member;
+		list.node_last = list.members[i].node;
+	}
+	int r = buf_append(out, fixed, sizeof(fixed));
+	if (r == 0)
+		r = member_list_write(&list, out);
+	for (unsigned i = 0; r == 0 && i < status->count; i++) {
+		const struct cluster_member_status *member = &status->members[i];
+		extra[0] = member->connected;
+		extra[1] = member->level;
+		store_le64(extra + 2, member->behind);
+		store_le64(extra + 10, member->heard_ms);
+		r = buf_append(out, extra, sizeof(extra));
+	}
+	return r < 0 ? r : add_version(out, &status->version);
+}
+
+int control_read_status(struct slice payload, struct cluster_status *ret)
+{
+	struct cluster_status status = {0};
+	struct member_list list;
+	struct slice fixed, extra;
+
+	if (slice_take(&payload, STATUS_FIXED, &fixed) < 0 || fixed.data[0] > 1 ||
+	    fixed.data[1] > 1 || member_list_take(&payload, &list) < 0)
+		return -EBADMSG;
+	status.role = fixed.data[0] ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
+	status.majority = fixed.data[1];
+	status.writer = load_le32(fixed.data + 2);
+	status.term = load_le64(fixed.data + 6);
+	status.list_number = list.number;
+	for (; status.count < list.count; status.count++) {
+		if (slice_take(&payload, STATUS_MEMBER, &extra) < 0 || extra.data[0] > 1 ||
+		    extra.data[1] > 1)
+			return -EBADMSG;
+		status.members[status.count] = (struct cluster_member_status){
+			.member = list.members[status.count],
+			.connected = extra.data[0],
+			.level = extra.data[1],
+			.behind = load_le64(extra.data + 2),
+			.heard_ms = load_le64(extra.data + 10),
+		};
+	}
+	if (payload.size > 0 && take_version(&payload, &status.version) < 0)
+		return -EBADMSG;
+	*ret = status;
+	return 0;
+}

@@ -1,0 +1,343 @@
+#include "cluster/admin/membership.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/fd.h"
+#include "base/hash.h"
+#include "cluster/admin/control_client.h"
+#include "cluster/transport/address.h"
+#include "cluster/transport/ca.h"
+
+#define DEFAULT_LISTEN "127.0.0.1:0"
+#define DEFAULT_PORT "7420"
+#define RETIRED_FILE "retired"
+
+enum { RETIRED_SIZE_MAX = 8 << 10 };
+
+_Static_assert((int)AUTHORITY_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
+
+void membership_done(struct membership *membership)
+{
+	buf_done(&membership->authority);
+	buf_done(&membership->authority_key);
+	buf_done(&membership->certificate);
+	buf_done(&membership->settings);
+	buf_done(&membership->key);
+}
+
+/* ---- Addresses -------------------------------------------------------------------------------- */
+
+/* TEXT, with the default port if it has none. */
+static int read_address(const char *text, struct address *ret, struct reterr *err)
+{
+	char with_port[MEMBER_ADDRESS_MAX + 8];
+	size_t length = strlen(text);
+	bool whole = length > MEMBER_ADDRESS_MAX || (strchr(text, ':') && text[length - 1] != ']');
+
+	if (whole)
+		return address_split(text, ret, err);
+	(void)snprintf(with_port, sizeof(with_port), "%s:" DEFAULT_PORT, text);
+	return address_split(with_port, ret, err);
+}
+
+/* Finds out whether one can listen there, and on which port. */
+static int try_to_listen(struct address *address, struct reterr *err)
+{
+	char text[MEMBER_ADDRESS_MAX + 1];
+	int sockets[ADDRESS_SOCKETS_MAX];
+	uint16_t port;
+
+	int r = address_join(address, text, err);
+	if (r < 0)
+		return r;
+	int count = address_listen(text, sockets, err);
+	if (count < 0)
+		return count;
+	r = address_port(sockets[0], &port);
+	while (count > 0)
+		fd_close(&sockets[--count]);
+	if (r < 0)
+		return reterr_set(err, r, "%s", strerror(-r));
+	(void)snprintf(address->port, sizeof(address->port), "%" PRIu16, port);
+	return 0;
+}
+
+int membership_place(const char *listen, const char *address, struct identity *ret,
+		     struct reterr *err)
+{
+	struct address listens, reached;
+
+	int r = read_address(listen ? listen : DEFAULT_LISTEN, &listens, err);
+	if (r == 0)
+		r = try_to_listen(&listens, err);
+	if (r < 0)
+		return r;
+	reached = listens;
+	if (address) {
+		r = read_address(address, &reached, err);
+		if (r < 0)
+			return r;
+	}
+	/* 0.0.0.0 and :: are what "*" stands for. */
+	if (strspn(reached.host, "0.:") == strlen(reached.host) || strcmp(reached.port, "0") == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"the other members need an address at which they reach this machine: "
+			"give it with --address, such as --address server1:%s",
+			listens.port);
+	r = address_join(&listens, ret->listen, err);
+	return r < 0 ? r : address_join(&reached, ret->address, err);
+}
+
+/* ---- The first member, and others ------------------------------------------------------------- */
+
+static int found(struct membership *membership, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf request = {0};
+
+	int r = authority_make(&membership->identity.cluster, &membership->authority,
+			       &membership->authority_key, err);
+	if (r == 0)
+		r = authority_request(&membership->key, &request, err);
+	if (r == 0)
+		r = authority_sign(buf_slice(&membership->authority),
+				   buf_slice(&membership->authority_key), buf_slice(&request),
+				   membership->identity.node, AUTHORITY_FOREVER,
+				   &membership->certificate, err);
+	return r;
+}
+
+int membership_found(const struct uuid *store, uint32_t node, uint64_t block_size,
+		     struct membership *ret, struct reterr *err)
+{
+	struct identity *identity = &ret->identity;
+	struct member_list *list = &ret->state.list;
+
+	int r = uuid_random(&identity->cluster);
+	if (r < 0)
+		return reterr_set(err, r, "the kernel gives no random numbers: %s", strerror(-r));
+	identity->node = node;
+	identity->block_size = block_size;
+	*list = (struct member_list){.number = 1, .node_last = node, .count = 1};
+	list->members[0] = (struct member){.node = node, .store = *store, .votes = true};
+	(void)snprintf(list->members[0].address, sizeof(list->members[0].address), "%s",
+		       identity->address);
+	r = found(ret, err);
+	if (r < 0)
+		membership_done(ret);
+	return r;
+}
+
+/* What the answer of the cluster says. */
+static int take_joined(struct membership *membership, const struct buf *answer, struct reterr *err)
+{
+	struct control_joined joined;
+
+	int r = control_read_joined(buf_slice(answer), &joined);
+	if (r < 0)
+		return reterr_set(err, r, "the answer of the cluster cannot be understood");
+	membership->identity.cluster = joined.cluster;
+	membership->identity.node = joined.node;
+	membership->identity.block_size = joined.block_size;
+	membership->state.list = joined.list;
+	membership->authority.max = membership->authority_key.max = membership->certificate.max =
+		CONTROL_SIZE_MAX;
+	r = buf_append(&membership->authority, joined.authority.data, joined.authority.size);
+	if (r == 0)
+		r = buf_append(&membership->authority_key, joined.authority_key.data,
+			       joined.authority_key.size);
+	if (r == 0)
+		r = buf_append(&membership->certificate, joined.certificate.data,
+			       joined.certificate.size);
+	membership->settings.max = CONTROL_SIZE_MAX;
+	if (r == 0)
+		r = buf_append(&membership->settings, joined.settings.data, joined.settings.size);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
+/* Shows the word of INVITE for REQUEST, and takes what comes back. */
+static int ask_with_word(const struct invite *invite, struct control_request request,
+			 struct membership *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf certificate = {0};
+	CLEANUP(buf_done) struct buf answer = {0};
+
+	int r = authority_request(&ret->key, &certificate, err);
+	if (r == 0) {
+		request.certificate = buf_slice(&certificate);
+		memcpy(request.secret, invite->secret, sizeof(request.secret));
+		(void)snprintf(request.address, sizeof(request.address), "%s",
+			       ret->identity.address);
+		r = control_join(invite, &request, &answer, err);
+	}
+	if (r == 0)
+		r = take_joined(ret, &answer, err);
+	if (r < 0)
+		membership_done(ret);
+	return r;
+}
+
+int membership_join(const struct invite *invite, const struct uuid *store, struct membership *ret,
+		    struct reterr *err)
+{
+	return ask_with_word(
+		invite, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
+}
+
+/* ---- The store -------------------------------------------------------------------------------- */
+
+static int write_certificates(const struct membership *membership, const struct identity *identity,
+			      struct reterr *err)
+{
+	const struct {
+		const char *name;
+		const struct buf *data;
+	} files[] = {
+		{"ca.pem", &membership->authority},
+		{"ca.key", &membership->authority_key},
+		{"node.pem", &membership->certificate},
+		{"node.key", &membership->key},
+	};
+
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(files); i++)
+		r = identity_write_file(identity, files[i].name, buf_slice(files[i].data), err);
+	return r;
+}
+
+int membership_write(const struct membership *membership, const char *store, struct reterr *err)
+{
+	struct identity identity = membership->identity;
+
+	int r = identity_prepare(store, &identity, err);
+	if (r == 0)
+		r = write_certificates(membership, &identity, err);
+	if (r == 0)
+		r = state_write(identity.directory, &membership->state, err);
+	return r < 0 ? r : identity_write(&identity, err);
+}
+
+/* A certificate for the member that RET's identity names, from the authority of whoever has made INVITE. */
+static int ask_renewal(const struct invite *invite, struct membership *ret, struct reterr *err)
+{
+	struct member_state state;
+
+	int r = state_read(ret->identity.directory, &state, err);
+	if (r < 0)
+		return r;
+	const struct member *self = member_list_find(&state.list, ret->identity.node);
+	if (!self)
+		return reterr_set(
+			err, -ENOENT,
+			"it was removed from its cluster: delete it, and let an empty store join");
+	return ask_with_word(invite,
+			     (struct control_request){.type = CONTROL_RENEW,
+						      .node = self->node,
+						      .store = self->store},
+			     ret, err);
+}
+
+int membership_check_store(const struct identity *identity, const struct uuid *store,
+			   struct reterr *err)
+{
+	struct member_state state;
+
+	int r = state_read(identity->directory, &state, err);
+	if (r < 0)
+		return r;
+	const struct member *self = member_list_find(&state.list, identity->node);
+	if (!self || uuid_equal(&self->store, store))
+		return 0;
+	return reterr_set(
+		err, -ESTALE,
+		"its directory " CLUSTER_DIRECTORY
+		"/ belongs to another store, which was member %u. "
+		"Remove that member with `protofs cluster remove`, and let an empty store join",
+		identity->node);
+}
+
+bool membership_authority(const struct identity *identity,
+			  char ret[static MEMBERSHIP_AUTHORITY_SIZE])
+{
+	CLEANUP(buf_done) struct buf pem = {0};
+	struct hash fingerprint;
+
+	if (identity_read_file(identity, "ca.pem", &pem, NULL) < 0 ||
+	    authority_fingerprint(buf_slice(&pem), fingerprint.bytes, NULL) < 0)
+		return false;
+	(void)hash_format(&fingerprint, ret);
+	return true;
+}
+
+/* RET gets the text of the file `retired`, and the member's present authority as one more line, unless INVITE comes from that. */
+static int retire(const struct identity *identity, const struct invite *invite, struct buf *ret,
+		  struct reterr *err)
+{
+	char own[MEMBERSHIP_AUTHORITY_SIZE], next[MEMBERSHIP_AUTHORITY_SIZE] = "";
+	struct hash fingerprint;
+
+	int r = identity_read_file(identity, RETIRED_FILE, ret, err);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (invite) {
+		memcpy(fingerprint.bytes, invite->fingerprint, sizeof(fingerprint.bytes));
+		(void)hash_format(&fingerprint, next);
+	}
+	if (invite && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
+		return reterr_set(
+			err, -EKEYREVOKED,
+			"the word comes from the authority %s, which this member has given up. Take a word of a member "
+			"that has the new one",
+			next);
+	if (!membership_authority(identity, own) || strcmp(own, next) == 0)
+		return 0;
+	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* the oldest line goes */
+		ret->size -= sizeof(own);
+		memmove(ret->data, ret->data + sizeof(own), ret->size);
+	}
+	r = buf_printf(ret, "%s\n", own);
+	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
+}
+
+int membership_renew(const struct identity *identity, const struct invite *invite,
+		     struct reterr *err)
+{
+	CLEANUP(membership_done) struct membership membership = {.identity = *identity};
+	CLEANUP(buf_done) struct buf retired = {0};
+
+	int r = retire(identity, invite, &retired, err);
+	if (r == 0)
+		r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
+	if (r == 0)
+		r = identity_write_file(identity, RETIRED_FILE, buf_slice(&retired), err);
+	/* An old word would hand out the key of the new authority. */
+	if (r == 0)
+		r = invite_forget_all(identity, err);
+	return r < 0 ? r : write_certificates(&membership, identity, err);
+}
+
+int membership_move(const char *store, const struct identity *place, struct reterr *err)
+{
+	struct identity identity;
+	struct member_state state;
+
+	int r = identity_read(store, &identity, err);
+	if (r == 0)
+		r = state_read(identity.directory, &state, err);
+	if (r < 0)
+		return r;
+	if (state.list.count != 1 || state.list.members[0].node != identity.node)
+		return reterr_set(err, -EBUSY, "it is a member of a cluster already");
+	struct member *self = &state.list.members[0];
+	memcpy(identity.listen, place->listen, sizeof(identity.listen));
+	memcpy(identity.address, place->address, sizeof(identity.address));
+	memcpy(self->address, place->address, sizeof(self->address));
+	state.list.number++;
+	/* If only the first is written, the member still knows who it is, and one can do this again. */
+	r = state_write(identity.directory, &state, err);
+	return r < 0 ? r : identity_write(&identity, err);
+}

@@ -1,0 +1,66 @@
+/* A member whose connections go over the network. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "cluster/admin/control.h"
+#include "cluster/running.h"
+
+struct tls_net {
+	struct identity identity;
+	struct listener *listener;
+};
+
+static int net_dial(void *arg, const struct member *to, struct link **ret, struct reterr *err)
+{
+	const struct tls_net *net = arg;
+
+	return link_dial(&net->identity, to->address, to->node, DIAL_MS, ret, err);
+}
+
+static int net_accept(void *arg, struct link **ret, struct reterr *err)
+{
+	return listener_accept(((struct tls_net *)arg)->listener, ret, err);
+}
+
+static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uint8_t type,
+		      struct slice payload)
+{
+	const struct tls_net *net = arg;
+
+	return control_serve(cluster, &net->identity, link, type, payload);
+}
+
+static void net_shut(void *arg)
+{
+	listener_shut(((struct tls_net *)arg)->listener);
+}
+
+static void net_free(void *arg)
+{
+	struct tls_net *net = arg;
+
+	listener_free(net->listener);
+	free(net);
+}
+
+int cluster_open(const struct cluster_options *options, struct reterr *err, struct cluster **ret)
+{
+	struct tls_net *net = calloc(1, sizeof(*net));
+
+	if (!net)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	int r = identity_read(options->store, &net->identity, err);
+	if (r == 0)
+		r = listener_open(&net->identity, &net->listener, err);
+	if (r < 0) {
+		free(net);
+		return r;
+	}
+	const struct net calls = {.dial = net_dial,
+				  .accept = net_accept,
+				  .shut = net_shut,
+				  .serve = net_serve,
+				  .free = net_free,
+				  .arg = net};
+	return cluster_run(options, &net->identity, &calls, err, ret);
+}

@@ -1,0 +1,199 @@
+/*
+ * Rule 4 of docs/PROTOCOL.md: an elected writer copies what it lacks, before it is the writer.
+ *
+ * When a majority has told what it has, everything that is lacking becomes work of the member that has the most of it. If one of
+ * them goes away, the plan is made anew.
+ */
+#include <errno.h>
+
+#include "base/mutation.h"
+#include "cluster/consensus/core.h"
+
+/* Whether PEER was level with the same writer as this member. Others have nothing that was ever acknowledged and is not here. */
+static bool counts(const struct core *core, const struct peer *peer)
+{
+	return peer->phase == PEER_MET && peer->followed == core->state.list.term;
+}
+
+/*
+ * Those that have followed a newer writer do not count: they did not elect this member, and may be the only ones of their majority
+ * that have told.
+ */
+static bool majority_met(const struct core *core)
+{
+	unsigned count = core_is_voter(core, core->node);
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		count += core->peers[i].phase == PEER_MET &&
+			 core->peers[i].followed <= core->state.list.term &&
+			 core_is_voter(core, core->peers[i].node);
+	return count >= member_list_majority(&core->state.list);
+}
+
+/* Who has the most of SEGMENT, if that is more than is here. */
+static struct peer *best_of(struct core *core, const struct segment *segment)
+{
+	struct peer *best = NULL;
+	uint64_t most = segment->here;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		if (!counts(core, &core->peers[i]) || segment->at[i].has <= most)
+			continue;
+		best = &core->peers[i];
+		most = segment->at[i].has;
+	}
+	return best;
+}
+
+static struct peer *best_of_roots(struct core *core)
+{
+	struct peer *best = NULL;
+	uint64_t newest = core->root.seq;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		struct peer *peer = &core->peers[i];
+		if (!counts(core, peer) || peer->root_count == 0 || peer->roots[0].seq <= newest)
+			continue;
+		best = peer;
+		newest = peer->roots[0].seq;
+	}
+	return best;
+}
+
+/* Puts what is lacking into the queues of those who have it. */
+static int plan(struct core *core)
+{
+	int r = core_see_store(core);
+
+	core->pieces_left = 0;
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		core->peers[i].work.count = 0;
+		core->peers[i].waits = false;
+	}
+	for (uint32_t i = 0; r == 0 && i < core->segment_count; i++) {
+		const struct work work = {.kind = WORK_BYTES, .segment = i};
+		struct peer *best = best_of(core, &core->segments[i]);
+		if (!best)
+			continue;
+		r = core_push(&best->work, &work);
+		core->pieces_left++;
+	}
+	return r;
+}
+
+bool core_gathers(const struct core *core)
+{
+	return core->phase == CORE_GATHERS;
+}
+
+static bool lacks_nothing(struct core *core)
+{
+	return member_list_majority(&core->state.list) == 1 ||
+	       mutated(MUTATE_CLUSTER_GATHERS_NOTHING) ||
+	       (core->planned && core->pieces_left == 0 && !best_of_roots(core));
+}
+
+bool core_has_gathered(struct core *core)
+{
+	if (core->phase != CORE_GATHERS)
+		return false;
+	if (!core->planned && core->source && !core->writable && majority_met(core))
+		core->planned = plan(core) == 0;
+	return lacks_nothing(core);
+}
+
+void core_gathered(struct core *core)
+{
+	struct member_state next = core->state;
+
+	/* The newest list of all, so that everybody takes it. */
+	next.list.term = next.term;
+	next.list.number++;
+	if (core->phase != CORE_GATHERS)
+		return;
+	if (core_save(core, &next) < 0)
+		core_step_down(core);
+	else
+		core->phase = CORE_LEADS;
+}
+
+/* ---- Asking ---------------------------------------------------------------------------------- */
+
+static bool next_bytes(struct core *core, struct peer *peer, struct message *ret)
+{
+	if (peer->work.count == 0)
+		return false;
+	struct segment *segment = &core->segments[peer->work.items[peer->work.first].segment];
+	uint64_t left = segment->at[peer - core->peers].has - segment->here;
+	*ret = (struct message){
+		.type = MESSAGE_GET,
+		.uuid = segment->info.uuid,
+		.from = segment->here,
+		.to = segment->here + (left < CORE_PIECE_MAX ? left : CORE_PIECE_MAX),
+	};
+	return true;
+}
+
+/* Roots come when all bytes are there to which they point. */
+static bool next_roots(struct core *core, struct peer *peer, struct message *ret)
+{
+	if (core->pieces_left > 0 || best_of_roots(core) != peer)
+		return false;
+	uint64_t left = peer->roots[0].seq - core->root.seq;
+	*ret = (struct message){
+		.type = MESSAGE_GET_ROOTS,
+		.from = core->root.seq > MESSAGE_ROOT_SUMS_MAX
+				? core->root.seq - MESSAGE_ROOT_SUMS_MAX
+				: 1,
+		.to = core->root.seq + 1 + (left < CORE_ROOTS_PIECE ? left : CORE_ROOTS_PIECE),
+	};
+	return true;
+}
+
+void core_next_gather(struct core *core, struct peer *peer, struct core_step *ret)
+{
+	if (!core->planned || peer->phase != PEER_MET || peer->waits)
+		return;
+	if (next_bytes(core, peer, &ret->message) || next_roots(core, peer, &ret->message)) {
+		ret->action = CORE_SEND;
+		peer->waits = true;
+	}
+}
+
+static void copied_bytes(struct core *core, struct peer *peer, const struct uuid *uuid,
+			 uint64_t end)
+{
+	struct segment *segment = core_segment(core, uuid);
+
+	if (!segment || peer->work.count == 0 ||
+	    segment != &core->segments[peer->work.items[peer->work.first].segment])
+		return; /* of an earlier plan */
+	struct segment_at *at = &segment->at[peer - core->peers];
+	if (end <= segment->here) {
+		/* It was removed there since it was listed: somebody else may have it. */
+		at->has = 0;
+		core->planned = false;
+		return;
+	}
+	segment->here = end;
+	if (end < at->has)
+		return;
+	peer->work.first = (peer->work.first + 1) % peer->work.capacity;
+	peer->work.count--;
+	core->pieces_left--;
+}
+
+void core_copied(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end)
+{
+	struct peer *peer = core_peer(core, node);
+
+	if (!peer || core->phase != CORE_GATHERS || !core->planned)
+		return;
+	peer->waits = false;
+	if (segment)
+		copied_bytes(core, peer, segment, end);
+	else if (end > core->root.seq)
+		core->root.seq = end;
+	else
+		peer->root_count = 0; /* it does not have them any more */
+}

@@ -1,0 +1,133 @@
+/* What all parts of the core share: the state on the disk, the members and their slots, queues of work. */
+#include "cluster/consensus/core.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+
+enum { QUEUE_CAPACITY_MIN = 64 };
+
+int core_init(struct core *core, uint32_t node, const struct member_state *state,
+	      uint64_t election_ms, uint64_t random, uint64_t now_ms)
+{
+	*core = (struct core){.node = node,
+			      .state = *state,
+			      .election_ms = election_ms,
+			      .random = random | 1,
+			      .now_ms = now_ms,
+			      .term_seen = state->term};
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		core->peers[i].flights = calloc(CORE_FLIGHTS_MAX, sizeof(struct flight));
+		if (!core->peers[i].flights) {
+			core_done(core);
+			return -ENOMEM;
+		}
+	}
+	core_place_peers(core);
+	core_step_down(core);
+	/* A cluster of one need not wait for others. */
+	if (member_list_majority(&state->list) == 1)
+		core->alarm_ms = now_ms;
+	return 0;
+}
+
+void core_done(struct core *core)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		free(core->peers[i].flights);
+		free(core->peers[i].work.items);
+		free(core->peers[i].urgent.items);
+	}
+	free(core->growing.items);
+	free(core->segments);
+	free(core->buckets);
+	*core = (struct core){0};
+}
+
+int core_save(struct core *core, const struct member_state *next)
+{
+	int r = core->save ? core->save(core->save_arg, next) : 0;
+	if (r < 0)
+		return r;
+	core->state = *next;
+	return 0;
+}
+
+/* ---- Members --------------------------------------------------------------------------------- */
+
+bool core_is_voter(const struct core *core, uint32_t node)
+{
+	const struct member *member = member_list_find(&core->state.list, node);
+	return member && member->votes;
+}
+
+struct peer *core_peer(struct core *core, uint32_t node)
+{
+	for (unsigned i = 0; node != 0 && i < MEMBERS_MAX; i++)
+		if (core->peers[i].node == node)
+			return &core->peers[i];
+	return NULL;
+}
+
+static void free_slot(struct core *core, struct peer *peer)
+{
+	core_forget(core, peer);
+	peer->phase = PEER_AWAY;
+	peer->node = 0;
+}
+
+void core_place_peers(struct core *core)
+{
+	const struct member_list *list = &core->state.list;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core->peers[i].node != 0 && !member_list_find(list, core->peers[i].node))
+			free_slot(core, &core->peers[i]);
+	for (unsigned i = 0, slot = 0; i < list->count; i++) {
+		uint32_t node = list->members[i].node;
+		if (node == core->node || core_peer(core, node))
+			continue;
+		while (core->peers[slot].node != 0)
+			slot++;
+		core->peers[slot].node = node;
+		core->peers[slot].heard_ms = UINT64_MAX;
+	}
+}
+
+void core_forget(struct core *core, struct peer *peer)
+{
+	size_t slot = (size_t)(peer - core->peers);
+
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		core->segments[i].at[slot] = (struct segment_at){0};
+	peer->voted = peer->level = peer->waits = peer->press = peer->marks_due = false;
+	peer->work.count = peer->urgent.count = peer->flight_count = 0;
+	peer->root_count = 0;
+	peer->holds_until_ms = peer->rests_until_ms = 0;
+	peer->unmarked = peer->flight_bytes = 0;
+	peer->root_sent = peer->root_has = 0;
+	peer->roots_queued = peer->roots_unknown = peer->again = false;
+	peer->level_mark = peer->level_list = peer->list_has = peer->followed = 0;
+}
+
+/* ---- Queues ---------------------------------------------------------------------------------- */
+
+int core_push(struct work_queue *queue, const struct work *work)
+{
+	if (queue->count == queue->capacity) {
+		size_t capacity = queue->capacity ? 2 * queue->capacity : QUEUE_CAPACITY_MIN;
+		struct work *items = malloc(capacity * sizeof(*items));
+		if (!items)
+			return -ENOMEM;
+		for (size_t i = 0; i < queue->count; i++)
+			items[i] = queue->items[(queue->first + i) % queue->capacity];
+		free(queue->items);
+		*queue = (struct work_queue){
+			.items = items, .count = queue->count, .capacity = capacity};
+	}
+	invariant(queue->capacity > queue->count);
+	queue->items[(queue->first + queue->count++) % queue->capacity] = *work;
+	return 0;
+}

@@ -1,0 +1,233 @@
+/*
+ * The heads. All numbers are little-endian u64, a UUID has 16 bytes, and a segment 40:
+ *
+ *   0  16    UUID
+ *  16  u64   when it got its first byte
+ *  24  u32   the node that began it
+ *  28  u8    class
+ *  29  u8    1 if clients append to it
+ *  30  u16   0
+ *  32  u64   length; in BYTES, where its bytes begin
+ */
+#include "cluster/consensus/message.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/invariant.h"
+#include "base/le.h"
+
+enum { SEGMENT_SIZE = 40, ROOT_SIZE = 48 };
+
+enum field {
+	FLAGS = 1,
+	TERM = 2,
+	LIST = 4, /* its term and its number */
+	NUMBER = 8,
+	RANGE = 16,
+	UUID = 32,
+	SEGMENT = 64,
+	TAIL = 128,
+};
+
+static const uint16_t fields_of[MESSAGE_TYPES] = {
+	[MESSAGE_HELLO] = RANGE | UUID | TAIL,
+	[MESSAGE_VOTE] = FLAGS | TERM | LIST,
+	[MESSAGE_VOTED] = FLAGS | TERM | NUMBER,
+	[MESSAGE_LEAD] = TERM,
+	[MESSAGE_HAVE] = FLAGS | TERM | LIST | RANGE | TAIL,
+	[MESSAGE_REFUSED] = TERM,
+	[MESSAGE_GET] = RANGE | UUID,
+	[MESSAGE_BYTES] = NUMBER | SEGMENT | TAIL,
+	[MESSAGE_GET_ROOTS] = RANGE,
+	[MESSAGE_ROOTS] = NUMBER | TAIL,
+	[MESSAGE_CUT] = NUMBER,
+	[MESSAGE_GONE] = UUID,
+	[MESSAGE_MARK] = NUMBER,
+	[MESSAGE_LEVEL] = TERM | NUMBER | TAIL,
+	[MESSAGE_DONE] = NUMBER,
+	[MESSAGE_PING] = 0,
+	[MESSAGE_SUCCEED] = 0,
+};
+
+/* ---- Segments -------------------------------------------------------------------------------- */
+
+static void write_segment(const struct source_segment *segment, uint8_t *out)
+{
+	memcpy(out, segment->uuid.bytes, sizeof(segment->uuid.bytes));
+	store_le64(out + 16, segment->created_ns);
+	store_le32(out + 24, segment->node);
+	out[28] = segment->class;
+	out[29] = segment->foreign;
+	store_le16(out + 30, 0);
+	store_le64(out + 32, segment->length);
+}
+
+static int read_segment(const uint8_t *in, struct source_segment *ret)
+{
+	if (in[29] > 1 || load_le16(in + 30) != 0)
+		return -EBADMSG;
+	*ret = (struct source_segment){.created_ns = load_le64(in + 16),
+				       .node = load_le32(in + 24),
+				       .class = in[28],
+				       .foreign = in[29] == 1,
+				       .length = load_le64(in + 32)};
+	memcpy(ret->uuid.bytes, in, sizeof(ret->uuid.bytes));
+	return 0;
+}
+
+/* ---- Heads ----------------------------------------------------------------------------------- */
+
+/* The numbers of a message in the order in which they are sent; their count. */
+static size_t numbers_of(struct message *m, uint64_t *ret[static 8])
+{
+	uint16_t fields = fields_of[m->type];
+	size_t count = 0;
+
+	if (fields & FLAGS)
+		ret[count++] = &m->flags;
+	if (fields & TERM)
+		ret[count++] = &m->term;
+	if (fields & LIST) {
+		ret[count++] = &m->list_term;
+		ret[count++] = &m->list_number;
+	}
+	if (fields & NUMBER)
+		ret[count++] = &m->number;
+	if (fields & RANGE) {
+		ret[count++] = &m->from;
+		ret[count++] = &m->to;
+	}
+	return count;
+}
+
+size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_HEAD_MAX])
+{
+	struct message copy = *message;
+	uint64_t *numbers[8];
+	uint16_t fields = fields_of[message->type];
+	size_t count = numbers_of(&copy, numbers), size = 0;
+
+	for (size_t i = 0; i < count; i++, size += 8)
+		store_le64(ret + size, *numbers[i]);
+	if (fields & UUID) {
+		memcpy(ret + size, message->uuid.bytes, sizeof(message->uuid.bytes));
+		size += sizeof(message->uuid.bytes);
+	}
+	if (fields & SEGMENT) {
+		write_segment(&message->segment, ret + size);
+		size += SEGMENT_SIZE;
+	}
+	return size;
+}
+
+int message_read(uint8_t type, struct slice payload, struct message *ret)
+{
+	uint64_t *numbers[8];
+	struct message m = {.type = type};
+	struct slice bytes;
+
+	if (type == 0 || type >= MESSAGE_TYPES)
+		return -EBADMSG;
+	uint16_t fields = fields_of[type];
+	size_t count = numbers_of(&m, numbers);
+	for (size_t i = 0; i < count; i++)
+		if (slice_take_le64(&payload, numbers[i]) < 0)
+			return -EBADMSG;
+	if (fields & UUID) {
+		if (slice_take(&payload, sizeof(m.uuid.bytes), &bytes) < 0)
+			return -EBADMSG;
+		memcpy(m.uuid.bytes, bytes.data, sizeof(m.uuid.bytes));
+	}
+	if (fields & SEGMENT && message_take_segment(&payload, &m.segment) < 0)
+		return -EBADMSG;
+	if (!(fields & TAIL) && payload.size > 0)
+		return -EBADMSG;
+	m.tail = payload;
+	*ret = m;
+	return 0;
+}
+
+/* ---- Tails ----------------------------------------------------------------------------------- */
+
+int message_add_root_sum(struct buf *tail, const struct message_root_sum *root)
+{
+	uint8_t bytes[8 + HASH_SIZE];
+
+	store_le64(bytes, root->seq);
+	memcpy(bytes + 8, root->sum.bytes, HASH_SIZE);
+	return buf_append(tail, bytes, sizeof(bytes));
+}
+
+int message_take_root_sum(struct slice *tail, struct message_root_sum *ret)
+{
+	struct slice bytes;
+
+	if (slice_take(tail, 8 + HASH_SIZE, &bytes) < 0)
+		return -EBADMSG;
+	ret->seq = load_le64(bytes.data);
+	memcpy(ret->sum.bytes, bytes.data + 8, HASH_SIZE);
+	return 0;
+}
+
+int message_add_segment(struct buf *tail, const struct source_segment *segment)
+{
+	uint8_t bytes[SEGMENT_SIZE];
+
+	write_segment(segment, bytes);
+	return buf_append(tail, bytes, sizeof(bytes));
+}
+
+int message_take_segment(struct slice *tail, struct source_segment *ret)
+{
+	struct slice bytes;
+
+	return slice_take(tail, SEGMENT_SIZE, &bytes) < 0 ? -EBADMSG
+							  : read_segment(bytes.data, ret);
+}
+
+int message_add_root(struct buf *tail, const struct source_root *root)
+{
+	uint8_t bytes[ROOT_SIZE];
+
+	invariant(root->payload_size <= SOURCE_ROOT_PAYLOAD_MAX);
+	store_le64(bytes, root->seq);
+	memcpy(bytes + 8, root->segment.bytes, sizeof(root->segment.bytes));
+	store_le64(bytes + 24, root->offset);
+	store_le64(bytes + 32, root->time_ns);
+	store_le32(bytes + 40, root->node);
+	store_le32(bytes + 44, root->payload_size);
+	int r = buf_append(tail, bytes, sizeof(bytes));
+	return r < 0 ? r : buf_append(tail, root->payload, root->payload_size);
+}
+
+int message_take_root(struct slice *tail, struct source_root *ret)
+{
+	struct slice bytes, payload;
+
+	if (slice_take(tail, ROOT_SIZE, &bytes) < 0)
+		return -EBADMSG;
+	struct source_root root = {.seq = load_le64(bytes.data),
+				   .offset = load_le64(bytes.data + 24),
+				   .time_ns = load_le64(bytes.data + 32),
+				   .node = load_le32(bytes.data + 40),
+				   .payload_size = load_le32(bytes.data + 44)};
+	memcpy(root.segment.bytes, bytes.data + 8, sizeof(root.segment.bytes));
+	if (root.seq == 0 || root.payload_size > SOURCE_ROOT_PAYLOAD_MAX ||
+	    slice_take(tail, root.payload_size, &payload) < 0)
+		return -EBADMSG;
+	memcpy(root.payload, payload.data, payload.size);
+	*ret = root;
+	return 0;
+}
+
+int message_root_sum(const struct source_root *root, struct message_root_sum *ret)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = ROOT_SIZE + SOURCE_ROOT_PAYLOAD_MAX};
+
+	int r = message_add_root(&bytes, root);
+	if (r < 0)
+		return r;
+	*ret = (struct message_root_sum){.seq = root->seq, .sum = hash_of(bytes.data, bytes.size)};
+	return 0;
+}

@@ -1,0 +1,200 @@
+#include "cluster/consensus/replica.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/mutation.h"
+
+/* ---- Telling --------------------------------------------------------------------------------- */
+
+/* The newest roots, the newest first, and their count. */
+static int tell_roots(struct segment_source *source, struct buf *tail, uint64_t *ret_count)
+{
+	struct source_root root;
+	struct message_root_sum sum;
+
+	*ret_count = 0;
+	source->ops->root(source, &root);
+	while (root.seq > 0 && *ret_count < MESSAGE_ROOT_SUMS_MAX) {
+		int r = message_root_sum(&root, &sum);
+		if (r == 0)
+			r = message_add_root_sum(tail, &sum);
+		if (r < 0)
+			return r;
+		++*ret_count;
+		if (source->ops->root_at(source, root.seq - 1, &root, NULL) < 0)
+			break;
+	}
+	return 0;
+}
+
+int copies_tell(struct segment_source *source, struct segment_sink *sink,
+		const struct message *head, copies_send_fn *send, void *arg, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf tail = {.max = 1 << 20};
+	struct message message = *head;
+	struct source_segment info = {0};
+
+	int r = sink->ops->commit(sink, err);
+	if (r < 0)
+		return r;
+	r = tell_roots(source, &tail, &message.to);
+	for (unsigned count = 0; r == 0 && source->ops->next(source, info.number, &info); count++) {
+		if (count == MESSAGE_SEGMENTS_MAX) {
+			message.flags |= MESSAGE_MORE;
+			r = send(arg, &message, buf_slice(&tail), err);
+			message.flags = head->flags;
+			message.to = 0;
+			buf_clear(&tail);
+			count = 0;
+		}
+		info.length = info.durable;
+		if (r == 0 && info.length > 0)
+			r = message_add_segment(&tail, &info);
+	}
+	return r < 0 ? r : send(arg, &message, buf_slice(&tail), err);
+}
+
+/* ---- Reading --------------------------------------------------------------------------------- */
+
+int copies_read(struct segment_source *source, const struct message *message, size_t size,
+		struct buf *tail, struct reterr *err)
+{
+	int r = buf_reserve(tail, size);
+
+	while (r == 0 && size > 0) {
+		size_t done = 0;
+		r = source->ops->read(source, &message->segment.uuid, tail->data + tail->size, size,
+				      message->segment.length + tail->size, &done, err);
+		if (r < 0 || done == 0)
+			break;
+		tail->size += done;
+		size -= done;
+	}
+	return r == -ENOENT ? 0 : r;
+}
+
+int copies_read_roots(struct segment_source *source, uint64_t from, uint64_t to, struct buf *tail,
+		      struct reterr *err)
+{
+	int r = 0;
+
+	for (uint64_t seq = from; r == 0 && seq < to; seq++) {
+		struct source_root root;
+		r = source->ops->root_at(source, seq, &root, err);
+		if (r == 0)
+			r = message_add_root(tail, &root);
+		else if (r == -ENOENT)
+			r = 0;
+	}
+	return r;
+}
+
+/* ---- Taking ---------------------------------------------------------------------------------- */
+
+static int take_bytes(struct segment_source *source, struct segment_sink *sink,
+		      const struct message *message, struct reterr *err)
+{
+	const struct source_segment *segment = &message->segment;
+	struct source_segment here;
+	uint64_t offset = segment->length, length = 0;
+
+	if (source->ops->find(source, &segment->uuid, &here) && here.length > 0) {
+		length = here.length;
+		if (here.node != segment->node || here.created_ns != segment->created_ns) {
+			/* Another one of that name: nobody who counts has it any more. */
+			int r = offset == 0 ? sink->ops->remove(sink, &segment->uuid, err)
+					    : -ESTALE;
+			if (r < 0)
+				return r;
+			length = 0;
+		}
+	}
+	if (offset > length)
+		return reterr_set(err, -ESTALE,
+				  "a segment has %" PRIu64
+				  " bytes here, and more came from %" PRIu64 " on",
+				  length, offset);
+	uint64_t skip = length - offset;
+	if (skip >= message->tail.size)
+		return 0;
+	return sink->ops->append(sink, segment, message->tail.data + skip,
+				 message->tail.size - (size_t)skip, length, err);
+}
+
+static int differs(const struct source_root *a, const struct source_root *b)
+{
+	struct message_root_sum sums[2];
+
+	int r = message_root_sum(a, &sums[0]);
+	if (r == 0)
+		r = message_root_sum(b, &sums[1]);
+	return r < 0 ? r : !hash_equal(&sums[0].sum, &sums[1].sum);
+}
+
+/* Puts ROOT behind those that are here. */
+static int put_root(struct segment_source *source, struct segment_sink *sink,
+		    const struct source_root *root, struct reterr *err)
+{
+	struct source_root newest;
+	int r = 0;
+
+	source->ops->root(source, &newest);
+	if (root->seq <= newest.seq)
+		return 0; /* it was pruned here */
+	if (newest.seq > 0 && root->seq > newest.seq + 1)
+		r = sink->ops->root_cut(sink, 0, err); /* those between were pruned there */
+	return r < 0 ? r : sink->ops->root_put(sink, root, err);
+}
+
+/* One of the same number that is another one was never acknowledged, and neither was any after it. */
+static int take_root(struct segment_source *source, struct segment_sink *sink,
+		     const struct source_root *root, struct reterr *err)
+{
+	struct source_root here;
+
+	if (source->ops->root_at(source, root->seq, &here, NULL) < 0)
+		return put_root(source, sink, root, err);
+	int r = differs(root, &here);
+	if (r <= 0 || mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
+		return r < 0 ? r : 0;
+	r = sink->ops->root_cut(sink, root->seq - 1, err);
+	return r < 0 ? r : put_root(source, sink, root, err);
+}
+
+static int take_roots(struct segment_source *source, struct segment_sink *sink, struct slice tail,
+		      struct reterr *err)
+{
+	/* What the roots point to was sent before them. */
+	int r = sink->ops->commit(sink, err);
+
+	while (r == 0 && tail.size > 0) {
+		struct source_root root;
+		r = message_take_root(&tail, &root);
+		if (r == 0)
+			r = take_root(source, sink, &root, err);
+	}
+	return r;
+}
+
+int copies_take(struct segment_source *source, struct segment_sink *sink,
+		const struct message *message, struct reterr *err)
+{
+	int r;
+
+	switch (message->type) {
+	case MESSAGE_BYTES:
+		return take_bytes(source, sink, message, err);
+	case MESSAGE_ROOTS:
+		return take_roots(source, sink, message->tail, err);
+	case MESSAGE_CUT:
+		return sink->ops->root_cut(sink, message->number, err);
+	case MESSAGE_GONE:
+		/* After a power cut, the segment or what replaces it must be here. */
+		r = mutated(MUTATE_CLUSTER_REMOVES_EARLY) ? 0 : sink->ops->commit(sink, err);
+		return r < 0 ? r : sink->ops->remove(sink, &message->uuid, err);
+	default:
+		return -EBADMSG;
+	}
+}

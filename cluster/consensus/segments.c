@@ -1,0 +1,363 @@
+/*
+ * The table of segments: who has how much of each. It is filled from the store, and from what the others say that they have.
+ * A look at the store gives each peer its work, in an order that holds rule 7: first bytes, then roots, then removals.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "cluster/consensus/core.h"
+
+enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, GONE_MAX = 4096 };
+
+/* UUIDs are random, or begin with a time. */
+static uint32_t bucket_of(const struct core *core, const struct uuid *uuid)
+{
+	uint64_t first = load_le64(uuid->bytes), second = load_le64(uuid->bytes + 8);
+	uint64_t mixed = (first ^ second) * 0x9e3779b97f4a7c15;
+
+	return (uint32_t)(mixed >> 32) & (core->segment_capacity - 1);
+}
+
+struct segment *core_segment(struct core *core, const struct uuid *uuid)
+{
+	if (core->segment_capacity == 0)
+		return NULL;
+	for (uint32_t i = core->buckets[bucket_of(core, uuid)]; i != SEGMENT_NONE;
+	     i = core->segments[i].next)
+		if (uuid_equal(&core->segments[i].info.uuid, uuid))
+			return &core->segments[i];
+	return NULL;
+}
+
+static void link_segment(struct core *core, uint32_t number)
+{
+	struct segment *segment = &core->segments[number];
+	uint32_t *bucket = &core->buckets[bucket_of(core, &segment->info.uuid)];
+
+	segment->next = *bucket;
+	*bucket = number;
+}
+
+static int grow(struct core *core)
+{
+	uint32_t capacity = core->segment_capacity ? 2 * core->segment_capacity
+						   : TABLE_CAPACITY_MIN;
+
+	if (capacity > TABLE_CAPACITY_MAX)
+		return -ENOMEM;
+	struct segment *segments = realloc(core->segments, capacity * sizeof(*segments));
+	if (!segments)
+		return -ENOMEM;
+	core->segments = segments;
+	uint32_t *buckets = realloc(core->buckets, capacity * sizeof(*buckets));
+	if (!buckets)
+		return -ENOMEM;
+	core->buckets = buckets;
+	core->segment_capacity = capacity;
+	memset(buckets, 0xff, capacity * sizeof(*buckets));
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		link_segment(core, i);
+	return 0;
+}
+
+static bool is_same(const struct source_segment *a, const struct source_segment *b)
+{
+	return a->node == b->node && a->created_ns == b->created_ns;
+}
+
+int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
+		     struct segment **ret)
+{
+	struct segment *segment = core_segment(core, &info->uuid);
+
+	*ret = segment;
+	if (segment && is_same(&segment->info, info))
+		return 0;
+	if (segment && !ours &&
+	    (segment->here > 0 || info->created_ns < segment->info.created_ns)) {
+		*ret = NULL;
+		return 0;
+	}
+	if (segment) {
+		/* Nobody else has this one yet: whoever has the other one drops it with the first bytes of this one. */
+		segment->info = *info;
+		segment->here = segment->durable = segment->wanted = segment->safe = 0;
+		for (unsigned i = 0; i < MEMBERS_MAX; i++)
+			segment->at[i].sent = segment->at[i].has = 0;
+		return 0;
+	}
+	if (core->segment_count == core->segment_capacity) {
+		int r = grow(core);
+		if (r < 0)
+			return r;
+	}
+	*ret = &core->segments[core->segment_count];
+	**ret = (struct segment){.info = *info};
+	link_segment(core, core->segment_count++);
+	return 0;
+}
+
+void core_forget_segments(struct core *core)
+{
+	core->segment_count = 0;
+	core->growing.count = 0;
+	core->last_number = 0;
+	core->looked_all_ms = 0;
+	if (core->segment_capacity > 0)
+		memset(core->buckets, 0xff, core->segment_capacity * sizeof(*core->buckets));
+}
+
+/* ---- Work ------------------------------------------------------------------------------------ */
+
+void core_meet_again(struct core *core, struct peer *peer)
+{
+	core_forget(core, peer);
+	peer->phase = PEER_NEW;
+}
+
+static void push(struct core *core, struct peer *peer, enum work_kind kind, uint32_t segment,
+		 uint64_t root)
+{
+	const struct work work = {.kind = kind, .segment = segment, .root = root};
+
+	if (peer->phase == PEER_COPIES && core_push(&peer->work, &work) < 0)
+		core_meet_again(core, peer);
+}
+
+static void push_bytes(struct core *core, struct peer *peer, uint32_t number)
+{
+	struct segment *segment = &core->segments[number];
+	struct segment_at *at = &segment->at[peer - core->peers];
+
+	if (peer->phase != PEER_COPIES || at->queued || at->sent >= segment->here)
+		return;
+	at->queued = true;
+	push(core, peer, WORK_BYTES, number, 0);
+}
+
+/* A segment that the store does not have. */
+static void push_gone(struct core *core, struct peer *peer, uint32_t number)
+{
+	struct segment_at *at = &core->segments[number].at[peer - core->peers];
+
+	if (peer->phase != PEER_COPIES || core->segments[number].here > 0 || at->sent == 0)
+		return;
+	at->sent = at->has = 0;
+	push(core, peer, WORK_GONE, number, 0);
+}
+
+static void push_roots(struct core *core, struct peer *peer)
+{
+	if (peer->phase != PEER_COPIES || peer->roots_queued || peer->root_sent >= core->root.seq)
+		return;
+	peer->roots_queued = true;
+	push(core, peer, WORK_ROOTS, SEGMENT_NONE, core->root.seq);
+}
+
+/* ---- Roots when two members meet ------------------------------------------------------------- */
+
+/* Whether this member keeps the root that another one has named, or had it and has pruned it since. */
+static bool may_stay(struct core *core, const struct message_root_sum *other)
+{
+	struct source_root root;
+	struct message_root_sum sum;
+
+	if (core->source->ops->root_at(core->source, other->seq, &root, NULL) < 0)
+		return other->seq < core->root.seq;
+	return message_root_sum(&root, &sum) == 0 && hash_equal(&sum.sum, &other->sum);
+}
+
+/*
+ * Rule 6. PEER keeps the roots up to the newest one that both have. If it named as many as it could, and none of them is here, it
+ * drops them and is asked again.
+ */
+static void meet_roots(struct core *core, struct peer *peer)
+{
+	uint64_t newest = peer->root_count > 0 ? peer->roots[0].seq : 0, common = 0;
+
+	for (unsigned i = 0; i < peer->root_count && common == 0; i++)
+		if (may_stay(core, &peer->roots[i]))
+			common = peer->roots[i].seq;
+	if (common == 0 && peer->root_count == MESSAGE_ROOT_SUMS_MAX) {
+		common = peer->roots[peer->root_count - 1].seq - 1;
+		peer->roots_unknown = common > 0;
+	}
+	if (common < newest && !mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
+		push(core, peer, WORK_CUT, SEGMENT_NONE, common);
+	peer->root_sent = peer->root_has = common;
+}
+
+/* ---- Looking at the store -------------------------------------------------------------------- */
+
+void core_push_level(struct core *core, struct peer *peer)
+{
+	push(core, peer, WORK_LEVEL, SEGMENT_NONE, 0);
+}
+
+static void meet(struct core *core, struct peer *peer)
+{
+	peer->phase = PEER_COPIES;
+	meet_roots(core, peer);
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		push_bytes(core, peer, i);
+	if (peer->roots_unknown)
+		return; /* core_next_copy() asks again behind the cut */
+	push_roots(core, peer);
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		push_gone(core, peer, i);
+	core_push_level(core, peer);
+	if (peer->followed == core->state.term)
+		core_peer_is_level(core, peer);
+}
+
+/* Takes what the store says of a segment, and whether that can still change. */
+static int see(struct core *core, const struct source_segment *info)
+{
+	struct segment *segment;
+
+	/* A program of a follower has made the name only. The bytes that others have under it count. */
+	if (info->length == 0 && !core->writable)
+		return 0;
+	int r = core_add_segment(core, info, true, &segment);
+	if (r < 0)
+		return r;
+	uint32_t number = (uint32_t)(segment - core->segments);
+	segment->look = core->look;
+	if (info->length > segment->here)
+		segment->here = info->length;
+	if (info->durable > segment->durable)
+		segment->durable = info->durable;
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		push_bytes(core, &core->peers[i], number);
+	if (info->number > core->last_number)
+		core->last_number = info->number;
+	if (info->final)
+		return 0;
+	const struct work open = {.segment = number};
+	return core_push(&core->growing, &open);
+}
+
+int core_see_store(struct core *core)
+{
+	struct source_segment info = {0};
+	int r = 0;
+
+	core->source->ops->root(core->source, &core->root);
+	core->look++;
+	core->growing.count = 0;
+	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
+		r = see(core, &info);
+	return r;
+}
+
+/*
+ * The same for those segments only that can have changed: each commit of a program that publishes roots comes here. -ENOENT a segment
+ * was removed, so all are to be looked at.
+ */
+static int see_growing(struct core *core)
+{
+	struct source_segment info = {.number = core->last_number};
+	int r = 0;
+
+	core->source->ops->root(core->source, &core->root);
+	for (size_t left = core->growing.count; r == 0 && left > 0; left--) {
+		uint32_t number = core->growing.items[core->growing.first].segment;
+		core->growing.first = (core->growing.first + 1) % core->growing.capacity;
+		core->growing.count--;
+		struct source_segment here;
+		r = core->source->ops->find(core->source, &core->segments[number].info.uuid, &here)
+			    ? see(core, &here)
+			    : -ENOENT;
+	}
+	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
+		r = see(core, &info);
+	return r;
+}
+
+/* Segments that the store had, and has no more. Their number. */
+static uint32_t find_gone(struct core *core)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < core->segment_count; i++) {
+		struct segment *segment = &core->segments[i];
+		if (segment->look != core->look)
+			segment->here = segment->durable = segment->wanted = 0;
+		count += segment->here == 0;
+	}
+	return count;
+}
+
+static void push_all_gone(struct core *core, struct peer *peer)
+{
+	for (uint32_t i = 0; i < core->segment_count; i++)
+		push_gone(core, peer, i);
+}
+
+static int look_at_all(struct core *core)
+{
+	int r = core_see_store(core);
+
+	if (r < 0)
+		return r;
+	core->looked_all_ms = core->now_ms;
+	core->partial = false;
+	uint32_t gone = find_gone(core);
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		struct peer *peer = &core->peers[i];
+		if (peer->phase == PEER_MET && core->phase == CORE_LEADS)
+			meet(core, peer);
+		push_roots(core, peer);
+		if (gone > 0)
+			push_all_gone(core, peer);
+	}
+	if (gone > GONE_MAX && gone > core->segment_count / 2)
+		core_attach(core, core->source, core->writable); /* begins a new table */
+	return 0;
+}
+
+static bool somebody_is_met(const struct core *core)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core->peers[i].phase == PEER_MET)
+			return true;
+	return false;
+}
+
+void core_look(struct core *core)
+{
+	bool all = core->looked_all_ms == 0 || somebody_is_met(core) ||
+		   core->now_ms >= core->looked_all_ms + CORE_LOOK_ALL_MS;
+
+	core->changed = false;
+	core->looked_ms = core->now_ms;
+	core->partial = true;
+	int r = all ? -ENOENT : see_growing(core);
+	if (r == -ENOENT)
+		r = look_at_all(core);
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		push_roots(core, &core->peers[i]);
+	if (r < 0) { /* without memory: again, later */
+		core->changed = true;
+		core->looked_all_ms = 0;
+	}
+}
+
+void core_attach(struct core *core, struct segment_source *source, bool writable)
+{
+	core->source = source;
+	core->writable = writable;
+	core->changed = true;
+	core->looked_ms = 0;
+	core->root = (struct source_root){0};
+	core->planned = false;
+	core_forget_segments(core);
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		if (core->peers[i].phase == PEER_ASKED)
+			core->peers[i].again = true;
+		if (core->peers[i].phase > PEER_ASKED)
+			core_meet_again(core, &core->peers[i]);
+	}
+}

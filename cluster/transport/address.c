@@ -1,0 +1,312 @@
+#include "cluster/transport/address.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "cluster/transport/address_cache.h"
+
+enum {
+	BACKLOG = 64,
+	KEEPALIVE_IDLE_S = 5,
+	KEEPALIVE_INTERVAL_S = 2,
+	KEEPALIVE_COUNT = 3,
+	PORT_TRIES = 16
+};
+
+/* ---- Text ------------------------------------------------------------------------------------- */
+
+static bool is_port(const char *text)
+{
+	size_t length = strspn(text, "0123456789");
+	return length > 0 && length < ADDRESS_PORT_SIZE && text[length] == '\0' &&
+	       strtoul(text, NULL, 10) <= UINT16_MAX;
+}
+
+int address_split(const char *text, struct address *ret, struct reterr *err)
+{
+	const char *colon = strrchr(text, ':'), *host = text;
+	size_t length = colon ? (size_t)(colon - text) : 0;
+
+	if (!colon || !is_port(colon + 1))
+		return reterr_set(err, -EINVAL, "'%.255s' is no HOST:PORT, such as server1:7420",
+				  text);
+	if (length >= 2 && host[0] == '[' && host[length - 1] == ']') {
+		host++;
+		length -= 2;
+	} else if (memchr(host, ':', length)) {
+		return reterr_set(
+			err, -EINVAL,
+			"'%.255s': an IPv6 address stands in brackets, such as [::1]:7420", text);
+	}
+	if (length == 1 && *host == '*')
+		length = 0;
+	if (length > MEMBER_ADDRESS_MAX || strcspn(host, " \t\r\n/@") < length)
+		return reterr_set(err, -EINVAL, "'%.255s' has no name of a machine before the port",
+				  text);
+	memcpy(ret->host, host, length);
+	ret->host[length] = '\0';
+	(void)snprintf(ret->port, sizeof(ret->port), "%s", colon + 1);
+	return 0;
+}
+
+int address_join(const struct address *address, char ret[static MEMBER_ADDRESS_MAX + 1],
+		 struct reterr *err)
+{
+	const char *host = *address->host ? address->host : "*";
+	bool brackets = strchr(host, ':') != NULL;
+	int length = snprintf(ret, MEMBER_ADDRESS_MAX + 1, "%s%s%s:%s", brackets ? "[" : "", host,
+			      brackets ? "]" : "", address->port);
+	return length > MEMBER_ADDRESS_MAX
+		       ? reterr_set(err, -ENAMETOOLONG, "the address '%.255s' is too long", host)
+		       : 0;
+}
+
+static void addresses_done(struct addrinfo **addresses)
+{
+	if (*addresses)
+		freeaddrinfo(*addresses);
+}
+
+static int resolve(const char *text, int flags, struct addrinfo **ret, struct reterr *err)
+{
+	const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = flags};
+	struct address address;
+
+	int r = address_split(text, &address, err);
+	if (r < 0)
+		return r;
+	r = getaddrinfo(*address.host ? address.host : NULL, address.port, &hints, ret);
+	if (r == 0)
+		return 0;
+	*ret = NULL;
+	return reterr_set(
+		err, r == EAI_MEMORY ? -ENOMEM : -ENOENT,
+		"this machine cannot find '%.255s' (%s): check the name, DNS or /etc/hosts",
+		address.host, r == EAI_SYSTEM ? strerror(errno) : gai_strerror(r));
+}
+
+static bool is_loopback(const struct sockaddr *name)
+{
+	if (name->sa_family == AF_INET6)
+		return IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)name)->sin6_addr);
+	const struct sockaddr_in *four = (const struct sockaddr_in *)name;
+	return ntohl(four->sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+}
+
+bool address_is_loopback(const char *text)
+{
+	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
+
+	if (resolve(text, AI_PASSIVE, &addresses, NULL) < 0)
+		return false;
+	for (const struct addrinfo *one = addresses; one; one = one->ai_next)
+		if (!is_loopback(one->ai_addr))
+			return false;
+	return true;
+}
+
+/* ---- Connecting ------------------------------------------------------------------------------- */
+
+static void set_option(int socket, int level, int option, int value)
+{
+	(void)setsockopt(socket, level, option, &value, sizeof(value));
+}
+
+void address_tune(int socket)
+{
+	set_option(socket, IPPROTO_TCP, TCP_NODELAY, 1);
+	set_option(socket, SOL_SOCKET, SO_KEEPALIVE, 1);
+	set_option(socket, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S);
+	set_option(socket, IPPROTO_TCP, TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S);
+	set_option(socket, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_COUNT);
+}
+
+/* Waits for the end of a connect(2) that has begun. */
+static int finish_connect(int fd, uint64_t until_ms)
+{
+	struct pollfd wait = {.fd = fd, .events = POLLOUT};
+	int error = 0, n;
+
+	do {
+		uint64_t now_ms = clock_now_ms();
+		n = poll(&wait, 1, until_ms > now_ms ? (int)(until_ms - now_ms) : 0);
+	} while (n < 0 && errno == EINTR);
+	if (n <= 0)
+		return n < 0 ? -errno : -ETIMEDOUT;
+	socklen_t size = sizeof(error);
+	if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &size) < 0)
+		return -errno;
+	return -error;
+}
+
+static int connect_one(const struct sockaddr *name, socklen_t size, uint64_t until_ms, int *ret)
+{
+	CLEANUP(fd_close)
+	int fd = socket(name->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return -errno;
+	int r = connect(fd, name, size) < 0 ? -errno : 0;
+	if (r == -EINPROGRESS)
+		r = finish_connect(fd, until_ms);
+	if (r < 0)
+		return r;
+	address_tune(fd);
+	*ret = fd_take(&fd);
+	return 0;
+}
+
+/* Where TEXT was reached before, without a name server. */
+static int connect_again(const char *text, uint64_t until_ms, int *ret)
+{
+	struct sockaddr_storage name;
+	socklen_t size;
+
+	if (!reached_find(text, &name, &size))
+		return -ENOENT;
+	return connect_one((const struct sockaddr *)&name, size, until_ms, ret);
+}
+
+static int connect_any(const char *text, const struct addrinfo *addresses, uint64_t end_ms,
+		       int *ret)
+{
+	unsigned left = 0;
+	int r = -ENOENT;
+
+	for (const struct addrinfo *one = addresses; one; one = one->ai_next)
+		left++;
+	/* One that never answers leaves time for those behind it. */
+	for (const struct addrinfo *one = addresses; one && r < 0; one = one->ai_next, left--) {
+		uint64_t now_ms = clock_now_ms();
+		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
+		r = connect_one(one->ai_addr, one->ai_addrlen, now_ms + time_ms / left, ret);
+		if (r == 0)
+			reached_set(text, one->ai_addr, one->ai_addrlen);
+	}
+	return r;
+}
+
+int address_connect(const char *text, unsigned timeout_ms, int *ret, struct reterr *err)
+{
+	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
+	uint64_t start_ms = clock_now_ms();
+
+	if (connect_again(text, start_ms + timeout_ms / 2, ret) == 0)
+		return 0;
+	int r = resolve(text, 0, &addresses, err);
+	if (r < 0)
+		return r;
+	r = connect_any(text, addresses, start_ms + timeout_ms, ret);
+	if (r == -ECONNREFUSED)
+		return reterr_set(err, r, "nobody listens at '%.255s': is the store mounted there?",
+				  text);
+	return r < 0 ? reterr_set(err, r, "cannot connect to '%.255s': %s", text, strerror(-r)) : 0;
+}
+
+/* ---- Listening -------------------------------------------------------------------------------- */
+
+int address_port(int socket, uint16_t *ret)
+{
+	struct sockaddr_storage name = {0};
+	socklen_t size = sizeof(name);
+
+	if (getsockname(socket, (struct sockaddr *)&name, &size) < 0)
+		return -errno;
+	if (name.ss_family == AF_INET6)
+		*ret = ntohs(((const struct sockaddr_in6 *)&name)->sin6_port);
+	else
+		*ret = ntohs(((const struct sockaddr_in *)&name)->sin_port);
+	return 0;
+}
+
+static void set_port(struct addrinfo *address, uint16_t port)
+{
+	if (address->ai_family == AF_INET6)
+		((struct sockaddr_in6 *)address->ai_addr)->sin6_port = htons(port);
+	else
+		((struct sockaddr_in *)address->ai_addr)->sin_port = htons(port);
+}
+
+static int listen_one(const struct addrinfo *address, int *ret)
+{
+	CLEANUP(fd_close)
+	int fd = socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return -errno;
+	set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1); /* after a restart, at once */
+	if (address->ai_family == AF_INET6)
+		set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+	if (bind(fd, address->ai_addr, address->ai_addrlen) < 0 || listen(fd, BACKLOG) < 0)
+		return -errno;
+	*ret = fd_take(&fd);
+	return 0;
+}
+
+static int cannot_listen(int r, const char *text, struct reterr *err)
+{
+	switch (r) {
+	case -EADDRINUSE:
+		return reterr_set(
+			err, r, "another program listens at '%.255s' already: `ss -ltnp` names it",
+			text);
+	case -EADDRNOTAVAIL:
+		return reterr_set(err, r, "'%.255s' is no address of this machine", text);
+	case -EACCES:
+		return reterr_set(err, r,
+				  "only root can listen at '%.255s': take a port above 1023", text);
+	default:
+		return reterr_set(err, r, "cannot listen at '%.255s': %s", text, strerror(-r));
+	}
+}
+
+/* On every one of ADDRESSES, all with the same port; if PORT is 0, with the one that the first gets. */
+static int listen_all(struct addrinfo *addresses, uint16_t port,
+		      int ret[static ADDRESS_SOCKETS_MAX])
+{
+	int count = 0, r = 0;
+
+	for (struct addrinfo *one = addresses; one && count < ADDRESS_SOCKETS_MAX;
+	     one = one->ai_next) {
+		set_port(one, port);
+		r = listen_one(one, &ret[count]);
+		if (r == 0)
+			r = address_port(ret[count++], &port);
+		/* A machine may know IPv6 addresses, and not speak it. */
+		if (r < 0 && r != -EAFNOSUPPORT && r != -EADDRNOTAVAIL)
+			break;
+	}
+	if (count > 0 && (r == 0 || r == -EAFNOSUPPORT || r == -EADDRNOTAVAIL))
+		return count;
+	while (count > 0)
+		fd_close(&ret[--count]);
+	return r;
+}
+
+int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX], struct reterr *err)
+{
+	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
+	struct address address;
+	int tries = PORT_TRIES;
+
+	int r = resolve(text, AI_PASSIVE, &addresses, err);
+	if (r < 0)
+		return r;
+	r = address_split(text, &address, err);
+	if (r < 0)
+		return r;
+	uint16_t port = (uint16_t)strtoul(address.port, NULL, 10);
+	/* A port that is free at one address can be taken at another one. */
+	do
+		r = listen_all(addresses, port, ret);
+	while (r == -EADDRINUSE && port == 0 && --tries > 0);
+	return r < 0 ? cannot_listen(r, text, err) : r;
+}

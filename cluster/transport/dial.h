@@ -1,0 +1,20 @@
+/* How a machine that is no member yet connects; members use link_dial() of identity.h. */
+#ifndef PROTOFS_CLUSTER_TRANSPORT_DIAL_H
+#define PROTOFS_CLUSTER_TRANSPORT_DIAL_H
+
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+#include "cluster/link.h"
+#include "cluster/transport/ca.h"
+
+/*
+ * Connects to ADDRESS, where a member must answer whose authority has this FINGERPRINT. It sees no certificate of ours. -EACCES it
+ * is another cluster; otherwise as link_dial.
+ */
+MUST_CHECK int link_dial_stranger(const char *address,
+				  const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],
+				  unsigned timeout_ms, struct link **ret, struct reterr *err);
+
+#endif

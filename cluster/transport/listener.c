@@ -1,0 +1,210 @@
+/*
+ * One thread, the one in listener_accept(), greets all who connect at once: it goes on with each handshake whose socket has
+ * something, and returns the first connection whose handshake is done. If more connect than there are places, whoever has waited
+ * longest has to go, since an honest handshake takes milliseconds.
+ */
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "cluster/transport/address.h"
+#include "cluster/transport/tls.h"
+
+enum {
+	GUESTS_MAX = 32,
+	GREETING_MS = 10000, /* for a whole handshake */
+	STRANGERS_MAX = 8,   /* connections without a certificate */
+	PAUSE_MS = 100,      /* when there are no file descriptors left */
+};
+
+/* Somebody who is being greeted. */
+struct guest {
+	struct tls_link *link;
+	int events; /* of poll(2), for which the handshake waits */
+	uint64_t until_ms;
+};
+
+struct listener {
+	SSL_CTX *context;
+	int wake; /* an eventfd, readable after listener_shut */
+	int sockets[ADDRESS_SOCKETS_MAX];
+	int socket_count;
+	uint16_t port;
+	struct guest guests[GUESTS_MAX]; /* the oldest first */
+	int guest_count;
+	bool paused;
+};
+
+/* Of the whole process: links outlive the listener that has accepted them. */
+static atomic_uint strangers;
+
+int listener_open(const struct identity *identity, struct listener **ret, struct reterr *err)
+{
+	struct listener *listener = calloc(1, sizeof(*listener));
+	if (!listener)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	listener->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	int r = listener->wake < 0
+			? reterr_set(err, -errno, "cannot make an eventfd: %s", strerror(errno))
+			: tls_context(identity, &listener->context, err);
+	if (r == 0)
+		r = address_listen(identity->listen, listener->sockets, err);
+	if (r > 0) {
+		listener->socket_count = r;
+		r = address_port(listener->sockets[0], &listener->port);
+	}
+	if (r < 0) {
+		listener_free(listener);
+		return r;
+	}
+	*ret = listener;
+	return 0;
+}
+
+uint16_t listener_port(const struct listener *listener)
+{
+	return listener->port;
+}
+
+void listener_shut(struct listener *listener)
+{
+	(void)eventfd_write(listener->wake, 1);
+}
+
+static void dismiss(struct listener *listener, int at)
+{
+	struct guest *guests = listener->guests;
+	listener->guest_count--;
+	memmove(&guests[at], &guests[at + 1],
+		(size_t)(listener->guest_count - at) * sizeof(*guests));
+}
+
+static void turn_away(struct listener *listener, int at)
+{
+	struct link *link = tls_link_public(listener->guests[at].link);
+	link->ops->free(link);
+	dismiss(listener, at);
+}
+
+void listener_free(struct listener *listener)
+{
+	if (!listener)
+		return;
+	while (listener->guest_count > 0)
+		turn_away(listener, listener->guest_count - 1);
+	for (int i = 0; i < listener->socket_count; i++)
+		fd_close(&listener->sockets[i]);
+	fd_close(&listener->wake);
+	SSL_CTX_free(listener->context);
+	free(listener);
+}
+
+/* Everybody who waits at SOCKET. */
+static void let_in(struct listener *listener, int socket, uint64_t now_ms)
+{
+	struct tls_link *link;
+	int fd;
+
+	while ((fd = accept4(socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
+		address_tune(fd);
+		if (tls_link_new(listener->context, fd, &link, NULL) < 0)
+			break;
+		if (listener->guest_count == GUESTS_MAX)
+			turn_away(listener, 0);
+		listener->guests[listener->guest_count++] = (struct guest){
+			.link = link, .events = POLLIN, .until_ms = now_ms + GREETING_MS};
+	}
+	/* Then the socket stays readable, and poll(2) would return at once, again and again. */
+	listener->paused = fd < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
+				      errno == ENOMEM);
+}
+
+/* Whether a stranger can still be served; the link is counted then. */
+static bool welcome(struct tls_link *link)
+{
+	if (tls_link_public(link)->peer != 0)
+		return true;
+	if (atomic_fetch_add(&strangers, 1) < STRANGERS_MAX) {
+		tls_link_limit(link, &strangers);
+		return true;
+	}
+	(void)atomic_fetch_sub(&strangers, 1);
+	return false;
+}
+
+/* Goes on with the handshake of a guest. RET is set if it is done; otherwise the guest waits, or has gone. */
+static bool greet(struct listener *listener, int at, struct link **ret)
+{
+	struct guest *guest = &listener->guests[at];
+	int r = tls_link_greet(guest->link, TLS_ANSWERS, NULL);
+
+	if (r > 0) {
+		guest->events = r;
+		return false;
+	}
+	if (r < 0 || !welcome(guest->link)) {
+		turn_away(listener, at);
+		return false;
+	}
+	*ret = tls_link_public(guest->link);
+	dismiss(listener, at);
+	return true;
+}
+
+/* The sockets to wait for: the eventfd, the guests, and those that listen. Returns how many. */
+static nfds_t list_sockets(const struct listener *listener, struct pollfd *ret)
+{
+	nfds_t count = 0;
+	ret[count++] = (struct pollfd){.fd = listener->wake, .events = POLLIN};
+	for (int i = 0; i < listener->guest_count; i++)
+		ret[count++] = (struct pollfd){.fd = tls_link_socket(listener->guests[i].link),
+					       .events = (short)listener->guests[i].events};
+	for (int i = 0; i < listener->socket_count && !listener->paused; i++)
+		ret[count++] = (struct pollfd){.fd = listener->sockets[i], .events = POLLIN};
+	return count;
+}
+
+static int patience_ms(const struct listener *listener, uint64_t now_ms)
+{
+	if (listener->paused)
+		return PAUSE_MS;
+	if (listener->guest_count == 0)
+		return -1;
+	uint64_t until_ms = listener->guests[0].until_ms;
+	return until_ms > now_ms ? (int)(until_ms - now_ms) : 0;
+}
+
+int listener_accept(struct listener *listener, struct link **ret, struct reterr *err)
+{
+	struct pollfd waits[1 + GUESTS_MAX + ADDRESS_SOCKETS_MAX];
+
+	for (;;) {
+		nfds_t count = list_sockets(listener, waits);
+		int r = poll(waits, count, patience_ms(listener, clock_now_ms()));
+		if (r < 0 && errno != EINTR)
+			return reterr_set(err, -errno, "cannot wait for connections: %s",
+					  strerror(errno));
+		if (r < 0)
+			continue;
+		if (waits[0].revents)
+			return reterr_set(err, -ECANCELED, "the listener was shut");
+		uint64_t now_ms = clock_now_ms();
+		int guests = listener->guest_count;
+		listener->paused = false;
+		/* From behind, since whoever leaves moves those behind him. */
+		for (int i = guests - 1; i >= 0; i--)
+			if (waits[1 + i].revents && greet(listener, i, ret))
+				return 0;
+		while (listener->guest_count > 0 && listener->guests[0].until_ms <= now_ms)
+			turn_away(listener, 0);
+		for (nfds_t i = 1 + (nfds_t)guests; i < count; i++)
+			if (waits[i].revents)
+				let_in(listener, waits[i].fd, now_ms);
+	}
+}

@@ -1,0 +1,462 @@
+/*
+ * A thread that sends and one that receives share one SSL object, of which OpenSSL allows one call at a time: hence the lock. No
+ * call waits, since the socket does not block; whoever has to wait does so in poll(2), without the lock. shut() ends that wait by
+ * shutting the socket down.
+ */
+#include "cluster/transport/tls.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <openssl/err.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/invariant.h"
+#include "base/le.h"
+#include "cluster/transport/certificate.h"
+#include "cluster/transport/tls_socket.h"
+
+enum {
+	HEADER_SIZE = 5,
+	RECORD_SIZE = 16384, /* the largest of TLS */
+	/* AES-GCM wants a new key after 2^24 records; a new one is cheap. */
+	KEY_BYTES_MAX = 64 << 20,
+};
+
+struct tls_link {
+	struct link link;
+	struct tls_socket socket; /* MORE under LOCK */
+	atomic_bool shut;
+	uint64_t end_ms;     /* when a stranger's time is over; UINT64_MAX */
+	size_t frame_max;    /* of a payload that is received */
+	atomic_uint *counts; /* NULL: nobody counts this link */
+
+	pthread_mutex_t lock;
+	SSL *ssl; /* under LOCK */
+
+	/* The sender's own. */
+	uint8_t *first; /* RECORD_SIZE bytes: the header of a frame, and what fits behind it */
+	uint64_t key_bytes;
+
+	/* The receiver's own: a frame that has not come whole. */
+	uint8_t header[HEADER_SIZE];
+	size_t header_size;
+	struct buf payload;
+};
+
+static struct tls_link *tls_of(struct link *link)
+{
+	return (struct tls_link *)link;
+}
+
+/* ---- Errors and waits ------------------------------------------------------------------------- */
+
+static int gone(struct reterr *err)
+{
+	return reterr_set(err, -EPIPE, "the connection has ended");
+}
+
+/* What OpenSSL could not do, when it returned RESULT: events to wait for, or an error. Under LOCK. */
+static int why_not(struct tls_link *link, int result, struct reterr *err)
+{
+	int error = errno;
+	switch (SSL_get_error(link->ssl, result)) {
+	case SSL_ERROR_WANT_READ:
+		return POLLIN;
+	case SSL_ERROR_WANT_WRITE:
+		return POLLOUT;
+	case SSL_ERROR_SSL:
+		break;
+	case SSL_ERROR_SYSCALL:
+		if (error)
+			return reterr_set(err, -EPIPE, "the connection is lost: %s",
+					  strerror(error));
+		return gone(err);
+	default:
+		return gone(err);
+	}
+	unsigned long code = ERR_peek_error();
+	const char *reason = ERR_reason_error_string(code);
+	/* Above this number are alerts that the other end has sent. */
+	if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET)
+		return reterr_set(err, -EPIPE, "the other end refuses this connection: %s",
+				  reason ? reason : "it does not say why");
+	return reterr_set(err, -EPROTO, "what came is not TLS 1.3: %s",
+			  reason ? reason : "garbage");
+}
+
+/* Waits for EVENTS until UNTIL_MS. -ETIMEDOUT */
+static int wait_for(const struct tls_link *link, int events, uint64_t until_ms)
+{
+	struct pollfd wait = {.fd = link->socket.fd, .events = (short)events};
+
+	for (;;) {
+		uint64_t now_ms = clock_now_ms();
+		if (until_ms > link->end_ms)
+			until_ms = link->end_ms;
+		uint64_t left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
+		int n = poll(&wait, 1, left_ms < INT_MAX ? (int)left_ms : INT_MAX);
+		if (n > 0)
+			return 0;
+		if (n == 0 && left_ms <= INT_MAX)
+			return -ETIMEDOUT;
+		if (n < 0 && errno != EINTR)
+			return -errno;
+	}
+}
+
+static void link_shut(struct link *public)
+{
+	struct tls_link *link = tls_of(public);
+	atomic_store(&link->shut, true);
+	(void)shutdown(link->socket.fd, SHUT_RDWR);
+}
+
+/* The streams of both directions have no frames any more that one could find. */
+static int broken(struct tls_link *link, int r)
+{
+	link_shut(&link->link);
+	return r;
+}
+
+/* ---- Sending ---------------------------------------------------------------------------------- */
+
+/* One record at most. 0 some was written, and RET says how much; above 0 events to wait for. */
+static int write_some(struct tls_link *link, const uint8_t *data, size_t size, bool more,
+		      size_t *ret, struct reterr *err)
+{
+	(void)pthread_mutex_lock(&link->lock);
+	ERR_clear_error();
+	errno = 0;
+	link->socket.more = more || size > RECORD_SIZE;
+	int result = SSL_write_ex(link->ssl, data, size, ret);
+	int r = result == 1 ? 0 : why_not(link, result, err);
+	(void)pthread_mutex_unlock(&link->lock);
+	return r;
+}
+
+/* MORE follows in the same frame. */
+static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bool more,
+		     struct reterr *err)
+{
+	link->key_bytes += size;
+	while (size > 0) {
+		size_t written = 0;
+		if (atomic_load(&link->shut))
+			return gone(err);
+		int r = write_some(link, data, size, more, &written, err);
+		if (r > 0) {
+			r = wait_for(link, r, clock_now_ms() + LINK_SILENCE_MS);
+			if (r == -ETIMEDOUT)
+				(void)reterr_set(err, r, "the other end takes nothing any more");
+		}
+		if (r < 0)
+			return r;
+		data += written;
+		size -= written;
+	}
+	return 0;
+}
+
+static void renew_key(struct tls_link *link)
+{
+	if (link->key_bytes < KEY_BYTES_MAX)
+		return;
+	(void)pthread_mutex_lock(&link->lock);
+	/* If it fails, the next write does. */
+	(void)SSL_key_update(link->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
+	(void)pthread_mutex_unlock(&link->lock);
+	link->key_bytes = 0;
+}
+
+/* Copies the first SIZE bytes of IOV, or all if there are fewer. Returns how many. */
+static size_t copy_front(uint8_t *to, size_t size, const struct iovec *iov, int count)
+{
+	size_t done = 0;
+	for (int i = 0; i < count && done < size; i++) {
+		size_t part = iov[i].iov_len < size - done ? iov[i].iov_len : size - done;
+		if (part)
+			memcpy(to + done, iov[i].iov_base, part);
+		done += part;
+	}
+	return done;
+}
+
+/* The header leaves together with as much of the payload as fits into its record. The rest is not copied. */
+static int link_send(struct link *public, uint8_t type, const struct iovec *iov, int count,
+		     struct reterr *err)
+{
+	struct tls_link *link = tls_of(public);
+	size_t left = 0;
+
+	for (int i = 0; i < count; i++)
+		left += iov[i].iov_len;
+	invariant(left <= LINK_FRAME_MAX);
+	store_le32(link->first, (uint32_t)left);
+	link->first[4] = type;
+	renew_key(link);
+
+	size_t sent = copy_front(link->first + HEADER_SIZE, RECORD_SIZE - HEADER_SIZE, iov, count);
+	left -= sent;
+	int r = write_all(link, link->first, HEADER_SIZE + sent, left > 0, err);
+	for (int i = 0; r == 0 && left > 0; i++) {
+		const uint8_t *data = iov[i].iov_base;
+		size_t size = iov[i].iov_len;
+		if (sent >= size) {
+			sent -= size;
+			continue;
+		}
+		left -= size - sent;
+		r = write_all(link, data + sent, size - sent, left > 0, err);
+		sent = 0;
+	}
+	return r < 0 ? broken(link, r) : 0;
+}
+
+/* ---- Receiving -------------------------------------------------------------------------------- */
+
+/* Waits for TIMEOUT_MS at most, and then takes what is there. RET gets how much, 1 at least. */
+static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned timeout_ms,
+		     size_t *ret, struct reterr *err)
+{
+	uint64_t until_ms = clock_now_ms() + timeout_ms;
+
+	for (;;) {
+		if (atomic_load(&link->shut))
+			return gone(err);
+		(void)pthread_mutex_lock(&link->lock);
+		ERR_clear_error();
+		errno = 0;
+		int result = SSL_read_ex(link->ssl, data, size, ret);
+		int r = result == 1 ? 0 : why_not(link, result, err);
+		(void)pthread_mutex_unlock(&link->lock);
+		if (r == 0)
+			return 0;
+		if (r < 0)
+			return broken(link, r == -EPROTO ? -EBADMSG : r);
+		r = wait_for(link, r, until_ms);
+		if (r < 0)
+			return reterr_set(err, r, "nothing came for %u ms", timeout_ms);
+	}
+}
+
+/* The header is whole. */
+static int begin_payload(struct tls_link *link, const struct buf *ret, struct reterr *err)
+{
+	size_t size = load_le32(link->header), max = link->frame_max;
+
+	if (max > ret->max)
+		max = ret->max;
+	if (size > max)
+		return broken(link, reterr_set(err, -EBADMSG,
+					       "a message of %zu bytes came, and %zu are allowed",
+					       size, max));
+	link->payload.max = LINK_FRAME_MAX;
+	if (buf_reserve(&link->payload, size) < 0)
+		return broken(link, reterr_set(err, -ENOMEM, "out of memory for a message"));
+	return 0;
+}
+
+/* The caller gets the memory itself, and leaves his own for the next one. */
+static void hand_over(struct tls_link *link, uint8_t *ret_type, struct buf *ret)
+{
+	struct buf old = *ret;
+
+	*ret = link->payload;
+	ret->max = old.max;
+	*ret_type = link->header[4];
+	link->payload = old;
+	buf_clear(&link->payload);
+	link->header_size = 0;
+}
+
+static int link_receive(struct link *public, unsigned timeout_ms, uint8_t *ret_type,
+			struct buf *ret, struct reterr *err)
+{
+	struct tls_link *link = tls_of(public);
+	struct buf *payload = &link->payload;
+	size_t n;
+
+	while (link->header_size < HEADER_SIZE) {
+		int r = read_some(link, link->header + link->header_size,
+				  HEADER_SIZE - link->header_size, timeout_ms, &n, err);
+		if (r < 0)
+			return r;
+		link->header_size += n;
+		if (link->header_size == HEADER_SIZE) {
+			r = begin_payload(link, ret, err);
+			if (r < 0) {
+				link->header_size = 0;
+				return r;
+			}
+		}
+	}
+	size_t size = load_le32(link->header);
+	while (payload->size < size) {
+		int r = read_some(link, payload->data + payload->size, size - payload->size,
+				  timeout_ms, &n, err);
+		if (r < 0)
+			return r;
+		payload->size += n;
+	}
+	hand_over(link, ret_type, ret);
+	return 0;
+}
+
+/* ---- Beginning and end ------------------------------------------------------------------------ */
+
+static void link_free(struct link *public)
+{
+	struct tls_link *link = tls_of(public);
+
+	if (link->ssl && !atomic_load(&link->shut) && SSL_is_init_finished(link->ssl)) {
+		ERR_clear_error();
+		(void)SSL_shutdown(link->ssl); /* says goodbye, and does not wait for an answer */
+	}
+	SSL_free(link->ssl);
+	fd_close(&link->socket.fd);
+	if (link->counts)
+		(void)atomic_fetch_sub(link->counts, 1);
+	(void)pthread_mutex_destroy(&link->lock);
+	buf_done(&link->payload);
+	free(link->first);
+	free(link);
+}
+
+static const struct link_ops ops = {
+	.send = link_send,
+	.receive = link_receive,
+	.shut = link_shut,
+	.free = link_free,
+};
+
+int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr *err)
+{
+	struct tls_link *link = calloc(1, sizeof(*link));
+	if (!link) {
+		(void)close(fd);
+		return reterr_set(err, -ENOMEM, "out of memory for a connection");
+	}
+	link->link.ops = &ops;
+	link->socket.fd = fd;
+	link->end_ms = UINT64_MAX;
+	link->frame_max = LINK_FRAME_MAX;
+	(void)pthread_mutex_init(&link->lock, NULL);
+	link->first = malloc(RECORD_SIZE);
+	link->ssl = SSL_new(context);
+	BIO *bio = link->ssl ? tls_socket_new(&link->socket) : NULL;
+	if (!link->first || !bio) {
+		link_free(&link->link);
+		return reterr_set(err, -ENOMEM, "out of memory for a connection");
+	}
+	SSL_set_bio(link->ssl, bio, bio);
+	*ret = link;
+	return 0;
+}
+
+void tls_link_limit(struct tls_link *link, atomic_uint *count)
+{
+	link->end_ms = clock_now_ms() + TLS_STRANGER_MS;
+	link->frame_max = TLS_FRAME_STRANGER_MAX;
+	link->counts = count;
+}
+
+int tls_link_socket(const struct tls_link *link)
+{
+	return link->socket.fd;
+}
+
+struct link *tls_link_public(struct tls_link *link)
+{
+	return &link->link;
+}
+
+/* ---- The handshake ---------------------------------------------------------------------------- */
+
+/* Why the handshake failed with R: the certificate of the other end, if that is the reason. */
+static int why_not_trusted(const struct tls_link *link, int r, struct reterr *err)
+{
+	long verified = SSL_get_verify_result(link->ssl);
+	if (r != -EPROTO || verified == X509_V_OK)
+		return r;
+	return reterr_set(
+		err, -EACCES,
+		"the other end has no certificate of this cluster: %s. If only one of the two has new certificates, the other needs `protofs cluster renew`",
+		X509_verify_cert_error_string(verified));
+}
+
+int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err)
+{
+	ERR_clear_error();
+	errno = 0;
+	int result = side == TLS_DIALS ? SSL_connect(link->ssl) : SSL_accept(link->ssl);
+	if (result != 1) {
+		int r = why_not(link, result, err);
+		return r < 0 ? why_not_trusted(link, r, err) : r;
+	}
+	const X509 *certificate = SSL_get0_peer_certificate(link->ssl);
+	if (!certificate)
+		return 0;
+	link->link.peer = certificate_node(certificate);
+	if (link->link.peer == 0)
+		return reterr_set(err, -EACCES, "the certificate of the other end is no member's");
+	return 0;
+}
+
+int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t until_ms,
+			 struct reterr *err)
+{
+	int r;
+	while ((r = tls_link_greet(link, side, err)) > 0) {
+		r = wait_for(link, r, until_ms);
+		if (r < 0)
+			return reterr_set(err, r, "the other end does not answer: %s",
+					  strerror(-r));
+	}
+	return r;
+}
+
+/* The certificate of the authority that the other end has sent along. NULL: it is not the one. */
+static X509 *find_authority(STACK_OF(X509) * chain,
+			    const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE])
+{
+	uint8_t found[AUTHORITY_FINGERPRINT_SIZE];
+
+	for (int i = 0; i < sk_X509_num(chain); i++) {
+		X509 *one = sk_X509_value(chain, i);
+		if (certificate_fingerprint(one, found) &&
+		    memcmp(found, fingerprint, sizeof(found)) == 0)
+			return one;
+	}
+	return NULL;
+}
+
+static bool is_signed_by(X509 *certificate, X509 *authority)
+{
+	X509_STORE *store = X509_STORE_new();
+	X509_STORE_CTX *check = X509_STORE_CTX_new();
+	bool done = store && check && X509_STORE_add_cert(store, authority) == 1 &&
+		    X509_STORE_CTX_init(check, store, certificate, NULL) == 1 &&
+		    X509_verify_cert(check) == 1;
+	X509_STORE_CTX_free(check);
+	X509_STORE_free(store);
+	return done;
+}
+
+int tls_link_check(struct tls_link *link,
+		   const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE], struct reterr *err)
+{
+	X509 *certificate = SSL_get0_peer_certificate(link->ssl);
+	X509 *authority = find_authority(SSL_get_peer_cert_chain(link->ssl), fingerprint);
+
+	if (!certificate || !authority || !is_signed_by(certificate, authority))
+		return reterr_set(err, -EACCES, "what answers there belongs to another cluster");
+	return 0;
+}

@@ -1,0 +1,1 @@
+protofs_module(codec MODULES engine base LIBRARIES PkgConfig::YAJL)

@@ -1,0 +1,169 @@
+#include "codec/checksum_file.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+#include "base/utf8.h"
+
+enum { OFFSET_DIGITS = 11, LENGTH_DIGITS = 7 };
+
+uint64_t sum_file_size(uint64_t length)
+{
+	uint64_t lines = length / ENGINE_SUM_SIZE + (length % ENGINE_SUM_SIZE != 0);
+	return lines * SUM_FILE_LINE_SIZE;
+}
+
+static char *put_digits(char *at, uint64_t value, int digits)
+{
+	for (int i = digits - 1; i >= 0; i--) {
+		at[i] = (char)('0' + value % 10);
+		value /= 10;
+	}
+	invariant(value == 0);
+	return at + digits;
+}
+
+void sum_file_line(const struct engine_sum *sum, char *line)
+{
+	char hex[HASH_TEXT_LENGTH + 1];
+	char *at = put_digits(line, sum->offset, OFFSET_DIGITS);
+	*at++ = ' ';
+	at = put_digits(at, sum->length, LENGTH_DIGITS);
+	*at++ = ' ';
+	memcpy(at, hash_format(&sum->hash, hex), HASH_TEXT_LENGTH);
+	at[HASH_TEXT_LENGTH] = '\n';
+}
+
+/* ---- Reading -------------------------------------------------------------------------------- */
+
+static bool is_blank(uint8_t c)
+{
+	return c == ' ' || c == '\t' || c == '\r';
+}
+
+/* The next line without its end and the blanks around it: editors and other systems add some. */
+static struct slice take_line(struct slice *in)
+{
+	const uint8_t *end = memchr(in->data, '\n', in->size);
+	size_t size = end ? (size_t)(end - in->data) : in->size;
+	struct slice line = {.data = in->data, .size = size};
+
+	in->data += size + (end != NULL);
+	in->size -= size + (end != NULL);
+	for (; line.size > 0 && is_blank(line.data[0]); line.size--)
+		line.data++;
+	while (line.size > 0 && is_blank(line.data[line.size - 1]))
+		line.size--;
+	return line;
+}
+
+/* 1 to DIGITS_MAX decimal digits and the blanks behind them. */
+MUST_CHECK static int take_number(struct slice *line, size_t digits_max, uint64_t *ret)
+{
+	uint64_t value = 0;
+	size_t n = 0, blanks = 0;
+
+	for (; n < line->size && line->data[n] >= '0' && line->data[n] <= '9'; n++) {
+		if (n == digits_max)
+			return -EBADMSG;
+		value = value * 10 + (uint64_t)(line->data[n] - '0');
+	}
+	while (n + blanks < line->size && is_blank(line->data[n + blanks]))
+		blanks++;
+	if (n == 0 || blanks == 0)
+		return -EBADMSG;
+	line->data += n + blanks;
+	line->size -= n + blanks;
+	*ret = value;
+	return 0;
+}
+
+MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
+{
+	char text[HASH_TEXT_LENGTH + 1] = {0};
+
+	if (take_number(&line, OFFSET_DIGITS, &ret->offset) < 0 ||
+	    take_number(&line, LENGTH_DIGITS, &ret->length) < 0 || line.size != HASH_TEXT_LENGTH)
+		return -EBADMSG;
+	for (size_t i = 0; i < HASH_TEXT_LENGTH; i++)
+		text[i] = (char)tolower(line.data[i]);
+	return hash_parse(text, &ret->hash) < 0 ? -EBADMSG : 0;
+}
+
+/* The lines must follow each other without a gap, each of a whole MiB but for the last. */
+MUST_CHECK static int add_line(struct sum_file *file, const struct engine_sum *sum, size_t line,
+			       struct reterr *err)
+{
+	if (sum->offset != file->length)
+		return reterr_set(err, -EBADMSG,
+				  "line %zu begins at byte %" PRIu64
+				  ", the one before ends at %" PRIu64,
+				  line, sum->offset, file->length);
+	if (sum->length == 0 || sum->length > ENGINE_SUM_SIZE)
+		return reterr_set(err, -EBADMSG,
+				  "line %zu covers %" PRIu64 " bytes, not 1 to 1048576", line,
+				  sum->length);
+	if (sum->offset % ENGINE_SUM_SIZE != 0)
+		return reterr_set(err, -EBADMSG, "line %zu follows one of less than a MiB", line);
+
+	file->sums[file->count++] = *sum;
+	file->length = sum->offset + sum->length;
+	return 0;
+}
+
+/* FILE has room for LINES_MAX. */
+MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct sum_file *file,
+				  struct reterr *err)
+{
+	int r = 0;
+
+	for (size_t number = 1; r == 0 && text.size > 0; number++) {
+		const struct slice line = take_line(&text);
+		struct engine_sum sum;
+		if (line.size == 0)
+			continue;
+		if (parse_line(line, &sum) < 0)
+			return reterr_set(err, -EBADMSG,
+					  "line %zu is not \"<offset> <length> <32 hex digits>\"",
+					  number);
+		if (file->count == lines_max)
+			return reterr_set(err, -EFBIG, "more than %d lines", SUM_FILE_LINES_MAX);
+		r = add_line(file, &sum, number, err);
+	}
+	return r;
+}
+
+int sum_file_parse(struct slice text, struct sum_file *ret, struct reterr *err)
+{
+	/* "0 1 ", 32 digits and a newline are the shortest line: the size of the array is earned. */
+	size_t lines_max = (text.size + 1) / (4 + HASH_TEXT_LENGTH + 1);
+	if (lines_max > SUM_FILE_LINES_MAX)
+		lines_max = SUM_FILE_LINES_MAX;
+
+	if (text.size > 0 && memchr(text.data, '\0', text.size))
+		return reterr_set(err, -EBADMSG,
+				  "it is no text, or UTF-16, as Windows calls Unicode: save it as "
+				  "UTF-8");
+	utf8_skip_mark(&text);
+	struct sum_file file = {.sums = calloc(lines_max + 1, sizeof(*file.sums))};
+	if (!file.sums)
+		return reterr_set(err, -ENOMEM, "no memory for %zu lines", lines_max);
+	int r = parse_lines(text, lines_max, &file, err);
+	if (r < 0) {
+		sum_file_done(&file);
+		return r;
+	}
+	*ret = file;
+	return 0;
+}
+
+void sum_file_done(struct sum_file *file)
+{
+	free(file->sums);
+	*file = (struct sum_file){0};
+}

@@ -1,0 +1,1 @@
+protofs_module(daemon MODULES store LIBRARIES PkgConfig::MICROHTTPD)

@@ -1,0 +1,10 @@
+/* What a mount covers: files that lie in the bare mountpoint, as when somebody wrote there while nothing was mounted. */
+#ifndef PROTOFS_DAEMON_HIDDEN_H
+#define PROTOFS_DAEMON_HIDDEN_H
+
+enum { HIDDEN_TEXT_LENGTH = 256 };
+
+/* "3 files ('a', 'b', 'c')", the first names in order; "" if DIRECTORY is empty or cannot be read. Returns TEXT. */
+char *hidden_describe(const char *directory, char text[static HIDDEN_TEXT_LENGTH]);
+
+#endif

@@ -1,0 +1,243 @@
+#include "daemon/http.h"
+
+#include <errno.h>
+#include <microhttpd.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/fd.h"
+#include "cluster/transport/address.h"
+#include "fs/fs.h"
+
+enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
+
+struct http {
+	struct fs *fs;
+	bool is_public;                                  /* other machines can ask */
+	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one for each socket that listens */
+};
+
+/* ---- Pages ------------------------------------------------------------------------------------ */
+
+/* All return the HTTP status; or below 0 if the page cannot be made. */
+static int make_metrics(struct fs *fs, struct buf *out)
+{
+	int r = fs_ctl_text(fs, "metrics", out);
+	return r < 0 ? r : MHD_HTTP_OK;
+}
+
+static int make_health(struct fs *fs, struct buf *out)
+{
+	struct reterr err = {0};
+	bool healthy = fs_health(fs, &err) == 0;
+	int r = buf_printf(out, "%s\n", healthy ? "ok" : err.text);
+	return r < 0 ? r : healthy ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE;
+}
+
+/* TEXT, of which nothing is taken for HTML. */
+static int add_escaped(struct buf *out, struct slice text)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < text.size; i++) {
+		switch (text.data[i]) {
+		case '&':
+			r = buf_append_text(out, "&amp;");
+			break;
+		case '<':
+			r = buf_append_text(out, "&lt;");
+			break;
+		case '>':
+			r = buf_append_text(out, "&gt;");
+			break;
+		default:
+			r = buf_append(out, &text.data[i], 1);
+		}
+	}
+	return r;
+}
+
+/* What .ctl/NAME says, below a heading. */
+static int add_section(struct fs *fs, const char *heading, const char *name, struct buf *out)
+{
+	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
+
+	int r = fs_ctl_text(fs, name, &text);
+	if (r == 0)
+		r = buf_printf(out, "<h2>%s</h2>\n<pre>", heading);
+	if (r == 0)
+		r = text.size ? add_escaped(out, buf_slice(&text)) : buf_append_text(out, "none");
+	return r < 0 ? r : buf_append_text(out, "</pre>\n");
+}
+
+static int make_page(struct fs *fs, struct buf *out)
+{
+	struct reterr err = {0};
+	bool healthy = fs_health(fs, &err) == 0;
+	const char *state = healthy ? "All is well." : err.text;
+
+	int r = buf_append_text(
+		out,
+		"<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n"
+		"<meta name=\"viewport\" content=\"width=device-width\">\n"
+		"<meta http-equiv=\"refresh\" content=\"10\">\n<title>protofs</title>\n"
+		"<style>body { font-family: sans-serif; margin: 2em } pre { white-space: pre-wrap }"
+		"</style>\n<h1>protofs</h1>\n<p><strong>");
+	if (r == 0)
+		r = add_escaped(out, slice_of_text(state));
+	if (r == 0)
+		r = buf_append_text(out, "</strong>\n");
+	if (r == 0)
+		r = add_section(fs, "State", "status", out);
+	if (r == 0)
+		r = add_section(fs, "Last errors", "errors", out);
+	return r < 0 ? r : MHD_HTTP_OK;
+}
+
+static const struct page {
+	const char *path;
+	const char *type;
+	int (*make)(struct fs *fs, struct buf *out);
+} pages[] = {
+	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics},
+	{"/healthz", "text/plain; charset=utf-8", make_health},
+	{"/", "text/html; charset=utf-8", make_page},
+};
+
+/* ---- Requests --------------------------------------------------------------------------------- */
+
+/* Takes the bytes of TEXT. */
+static enum MHD_Result reply(struct MHD_Connection *connection, int status, const char *type,
+			     struct buf *text)
+{
+	struct MHD_Response *response =
+		MHD_create_response_from_buffer(text->size, text->data, MHD_RESPMEM_MUST_FREE);
+	if (!response)
+		return MHD_NO;
+	*text = (struct buf){0};
+	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
+	(void)MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+	(void)MHD_add_response_header(response, "Content-Security-Policy",
+				      "default-src 'none'; style-src 'unsafe-inline'");
+	(void)MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
+	enum MHD_Result done = MHD_queue_response(connection, (unsigned)status, response);
+	MHD_destroy_response(response);
+	return done;
+}
+
+static enum MHD_Result refuse(struct MHD_Connection *connection, int status, const char *why)
+{
+	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
+	if (buf_printf(&text, "%s\n", why) < 0)
+		return MHD_NO;
+	return reply(connection, status, "text/plain; charset=utf-8", &text);
+}
+
+/*
+ * A web page of somebody else can give its own name the address 127.0.0.1, and have the browser of this machine ask. So only
+ * requests for an address, or for localhost, are answered.
+ */
+static bool is_asked_by_address(struct MHD_Connection *connection)
+{
+	const char *host =
+		MHD_lookup_connection_value(connection, MHD_HEADER_KIND, MHD_HTTP_HEADER_HOST);
+	return !host || *host == '[' || strspn(host, "0123456789.:") == strlen(host) ||
+	       strcmp(host, "localhost") == 0 || strncmp(host, "localhost:", 10) == 0;
+}
+
+static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, const char *url,
+			      const char *method, const char *version, const char *upload,
+			      size_t *upload_size, void **state)
+{
+	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
+	const struct http *http = arg;
+
+	(void)version;
+	(void)upload;
+	(void)upload_size;
+	(void)state;
+	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
+		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET");
+	/* Errors name files. Who wants others to see the page puts a proxy with passwords before 127.0.0.1. */
+	if (http->is_public && strcmp(url, "/") == 0)
+		return refuse(
+			connection, MHD_HTTP_FORBIDDEN,
+			"other machines can ask here, so there are only /healthz and /metrics");
+	if (!http->is_public && !is_asked_by_address(connection))
+		return refuse(connection, MHD_HTTP_FORBIDDEN, "ask for 127.0.0.1 or localhost");
+	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
+		if (strcmp(url, pages[i].path) != 0)
+			continue;
+		int status = pages[i].make(http->fs, &text);
+		return status < 0 ? refuse(connection, MHD_HTTP_INTERNAL_SERVER_ERROR,
+					   strerror(-status))
+				  : reply(connection, status, pages[i].type, &text);
+	}
+	return refuse(connection, MHD_HTTP_NOT_FOUND, "/, /healthz or /metrics");
+}
+
+/* ---- Beginning and end ------------------------------------------------------------------------ */
+
+static int start_daemons(struct http *http, const int *sockets, int count)
+{
+	for (int i = 0; i < count; i++) {
+		http->daemons[i] = MHD_start_daemon(
+			MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_AUTO, 0, NULL, NULL, answer, http,
+			MHD_OPTION_LISTEN_SOCKET, sockets[i], MHD_OPTION_CONNECTION_LIMIT,
+			(unsigned)CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S,
+			MHD_OPTION_END);
+		if (!http->daemons[i]) {
+			for (; i < count; i++) /* the others close their own */
+				(void)close(sockets[i]);
+			return -ENOMEM;
+		}
+	}
+	return 0;
+}
+
+int http_start(const char *address, bool is_public, struct fs *fs, struct http **ret,
+	       struct reterr *err)
+{
+	int sockets[ADDRESS_SOCKETS_MAX];
+	sigset_t all, before;
+
+	if (!is_public && !address_is_loopback(address))
+		return reterr_set(
+			err, -EINVAL,
+			"http=%.200s: only this machine may ask, so take 127.0.0.1:PORT or "
+			"localhost:PORT. With http_public, all machines may ask for /healthz and /metrics",
+			address);
+	struct http *http = calloc(1, sizeof(*http));
+	if (!http)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	http->fs = fs;
+	http->is_public = is_public;
+	int count = address_listen(address, sockets, err);
+	if (count < 0) {
+		free(http);
+		return count;
+	}
+	/* Signals are for the threads that wait for them. */
+	(void)sigfillset(&all);
+	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
+	int r = start_daemons(http, sockets, count);
+	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (r < 0) {
+		http_stop(http);
+		return reterr_set(err, r, "cannot answer at '%.200s'", address);
+	}
+	*ret = http;
+	return 0;
+}
+
+void http_stop(struct http *http)
+{
+	if (!http)
+		return;
+	for (int i = 0; i < ADDRESS_SOCKETS_MAX; i++)
+		if (http->daemons[i])
+			MHD_stop_daemon(http->daemons[i]);
+	free(http);
+}

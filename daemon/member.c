@@ -1,0 +1,491 @@
+/*
+ * The life of a member's daemon:
+ *
+ *   the store is locked, the cluster opened
+ *   wait a little for a writer
+ *   again and again:
+ *     open the engine for the role, attach, mount or resume, serve
+ *     the role changes: suspend the mount, settle and hand over as a writer, detach, close the engine
+ *   unmounted, or a signal: close the cluster, then the store
+ *
+ * A writer whose disk fails is opened anew. If that does not help, it ends, so that another member can be elected.
+ *
+ * Between two roles the mount stays, and its requests wait in the kernel.
+ */
+#include "daemon/member.h"
+
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "cloud/cloud.h"
+#include "cluster/admin/membership.h"
+#include "cluster/cluster.h"
+#include "daemon/serve.h"
+#include "fs/fs.h"
+#include "process/exit_code.h"
+#include "process/log.h"
+#include "status/members.h"
+#include "store/cloud.h"
+#include "store/config/options.h"
+#include "store/lock_owner.h"
+#include "store/requests.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+enum {
+	ROLE_WAIT_MS = 5000, /* for a writer, before a member is mounted that has none */
+	POLL_MS = 10,
+	TICK_MS = 20, /* by which the kernel's timeouts can be late */
+	SETTINGS_SIZE_MAX = 16 << 10,
+	DISK_FAILURES_MAX = 3, /* then a writer ends */
+};
+
+struct self {
+	struct serve *serve;
+	struct identity identity;
+	struct cluster *cluster;
+	struct store store; /* the disk and its lock all the time, the engine once for each role */
+	_Atomic(struct engine *) writer; /* that engine, while this member writes */
+	atomic_bool disk_failed;         /* of this writer */
+	unsigned disk_failures;
+	bool skipped;         /* the last role has ended before anything was mounted */
+	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
+};
+
+/* ---- What the cluster tells ------------------------------------------------------------------- */
+
+static void role_changed(void *arg)
+{
+	(void)arg;
+	serve_change();
+}
+
+static void copied(void *arg)
+{
+	(void)arg;
+	serve_copied();
+}
+
+/* For the engine. */
+static void report(void *arg, const struct reterr *event)
+{
+	struct self *self = arg;
+	struct engine *writer = atomic_load(&self->writer);
+
+	serve_report(NULL, event);
+	if (!writer || (event->code != -EIO && engine_check_writable(writer, NULL) == 0))
+		return;
+	atomic_store(&self->disk_failed, true);
+	serve_change();
+}
+
+/* ---- What the mount shows --------------------------------------------------------------------- */
+
+static void show_member(const struct cluster_member_status *from, struct member_status *ret)
+{
+	*ret = (struct member_status){
+		.node = from->member.node,
+		.votes = from->member.votes,
+		.connected = from->connected,
+		.level = from->level,
+		.behind = from->behind,
+		.heard_ms = from->heard_ms,
+	};
+	_Static_assert(sizeof(ret->address) >= sizeof(from->member.address), "an address");
+	(void)snprintf(ret->address, sizeof(ret->address), "%s", from->member.address);
+}
+
+static void show_status(void *arg, struct members_status *ret)
+{
+	const struct self *self = arg;
+	struct cluster_status status;
+
+	_Static_assert((int)MEMBERS_SHOWN_MAX >= (int)MEMBERS_MAX, "members");
+	cluster_status(self->cluster, &status);
+	*ret = (struct members_status){
+		/* One that was just elected has still to open its engine for it. */
+		.writes = status.role == CLUSTER_WRITES && !self->serve->follows,
+		.node = self->identity.node,
+		.term = status.term,
+		.writer = status.writer,
+		.majority = status.majority,
+		.list = status.list_number,
+		.count = status.count,
+	};
+	for (unsigned i = 0; i < status.count; i++)
+		show_member(&status.members[i], &ret->members[i]);
+}
+
+static uint64_t safe_length(void *arg, const struct uuid *segment)
+{
+	const struct self *self = arg;
+	struct remote_keeper *keeper = cluster_keeper(self->cluster);
+
+	return keeper->ops->safe_length(keeper, segment);
+}
+
+static int ask(void *arg, const struct request *request, const struct remote_caller *caller,
+	       uint64_t *ret_seq, struct reterr *err)
+{
+	return cluster_ask(((struct self *)arg)->cluster, request, caller, ret_seq, err);
+}
+
+static int lock(void *arg, bool wait, const struct remote_caller *caller)
+{
+	return cluster_lock(((struct self *)arg)->cluster, wait, caller);
+}
+
+static void unlock(void *arg)
+{
+	cluster_unlock(((struct self *)arg)->cluster);
+}
+
+static void stop_waiting(void *arg)
+{
+	const struct self *self = arg;
+	struct remote_keeper *keeper = cluster_keeper(self->cluster);
+
+	keeper->ops->stop(keeper);
+}
+
+/* ---- One role --------------------------------------------------------------------------------- */
+
+/*
+ * A single member elects itself at once, and others find their writer within seconds. So a follower is not mounted for a
+ * moment only. False: a signal asks for the end.
+ */
+static bool wait_for_role(const struct self *self)
+{
+	uint64_t start_ms = clock_now_ms();
+	struct cluster_status status;
+
+	do {
+		cluster_status(self->cluster, &status);
+		if (status.writer != 0 || status.gathers)
+			return true;
+	} while (serve_pause(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
+	if (!serve_pause(0))
+		return false;
+	log_warning(
+		"'%s' can only be read, as its cluster has no writer: mount the stores of "
+		"the other members, or wait for their election. `protofs cluster status` says more",
+		self->serve->store);
+	return true;
+}
+
+/*
+ * Before a writer leaves, a majority gets what nobody has synced: as an unmounted store has everything that was written
+ * to it.
+ */
+static void settle(const struct self *self)
+{
+	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store tells */
+	if (!cluster_settle(self->cluster, !self->serve->kept, FS_MEMBER_CACHE_MS + TICK_MS))
+		log_warning("'%s' ends, and a majority of its cluster does not have all "
+			    "of it: if another member writes before this one is mounted "
+			    "again, what nobody has synced is lost",
+			    self->serve->store);
+}
+
+/* The writer's fsync waits for a majority, and it uploads. */
+static int begin_writing(struct self *self, struct reterr *err)
+{
+	const struct options *options = self->serve->options;
+	struct cluster_status status;
+
+	if (options->settings.durability != DURABILITY_LOCAL)
+		engine_set_keeper(self->store.engine, cluster_keeper(self->cluster));
+	cluster_status(self->cluster, &status);
+	/* Who is deposed already has a successor's term, and follows in a moment. */
+	if (!self->store.cloud || status.role != CLUSTER_WRITES)
+		return 0;
+	const struct uploader_member member = {.cluster = self->identity.cluster,
+					       .term = status.term,
+					       .alone = status.count == 1,
+					       .majority = cluster_keeper(self->cluster)};
+	serve_keep_events(); /* the uploader may fail before there is a .ctl/errors */
+	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
+					options->take_over || options->take_back, serve_report,
+					err);
+}
+
+/*
+ * An elected member gathers as a follower. It is not mounted for that moment, so that `mount` leaves it writable. True also if a
+ * signal asks for the end.
+ */
+static bool skips_role(const struct self *self)
+{
+	const uint64_t start_ms = clock_now_ms();
+	struct cluster_status status;
+
+	do
+		cluster_status(self->cluster, &status);
+	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && serve_pause(POLL_MS));
+	return status.role == CLUSTER_WRITES || !serve_pause(0);
+}
+
+/* Mounts the engine, which is open, until that ends. As serve_engine(). */
+static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
+{
+	struct serve *serve = self->serve;
+	const struct fs_cluster shown = {.status = show_status,
+					 .safe_length = safe_length,
+					 .ask = ask,
+					 .lock = lock,
+					 .unlock = unlock,
+					 .stop = stop_waiting,
+					 .arg = self};
+	struct store_segments segments;
+	struct store_requests requests;
+
+	store_requests_init(&requests, self->store.engine,
+			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
+	store_segments_init_cluster(&segments, self->store.engine);
+	cluster_attach(self->cluster, role, &segments.source,
+		       role == CLUSTER_FOLLOWS ? &segments.sink : NULL);
+	int code = role == CLUSTER_WRITES ? begin_writing(self, err) : 0;
+	if (code == 0 && role == CLUSTER_WRITES)
+		cluster_serve(self->cluster, &requests.server);
+	serve->cluster = &shown;
+	serve->follows = role == CLUSTER_FOLLOWS;
+	self->skipped = role == CLUSTER_FOLLOWS && !serve->kept && skips_role(self);
+	if (code == 0 && !self->skipped)
+		code = serve_engine(serve, &self->store, err);
+	serve->cluster = NULL;
+	cluster_serve(self->cluster, NULL);
+	if (role == CLUSTER_WRITES)
+		settle(self);
+	cluster_detach(self->cluster);
+	return code;
+}
+
+/* The same. A member that cannot write must not be the writer. */
+static int serve_writable(struct self *self, enum cluster_role role, struct reterr *err)
+{
+	struct reterr why = {0};
+	int code = EXIT_CODE_DONE;
+
+	if (role == CLUSTER_FOLLOWS)
+		return serve_role(self, role, err);
+	int r = engine_check_writable(self->store.engine, &why);
+	if (r == 0) {
+		atomic_store(&self->disk_failed, false);
+		atomic_store(&self->writer, self->store.engine);
+		code = serve_role(self, role, err);
+		atomic_store(&self->writer, NULL);
+		r = engine_check_writable(self->store.engine, &why);
+		self->disk_failures += atomic_load(&self->disk_failed);
+		if (r == 0 && self->disk_failures >= DISK_FAILURES_MAX)
+			r = reterr_set(&why, -EIO, "its disk has failed again and again");
+	}
+	if (r == 0)
+		return code;
+	log_error("'%s' leaves its cluster to the other members, as it cannot write: %s. If its "
+		  "disk is bad, or the store damaged, remove this member with `protofs cluster "
+		  "remove`, and let an empty store join",
+		  self->serve->store, why.text);
+	return EXIT_CODE_FAILED;
+}
+
+/* Such a member may lack what it has acknowledged, and can take no more. The others must not count on it. */
+static int check_whole(struct engine *engine, struct reterr *err)
+{
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	if (!stats.damaged || !stats.read_only)
+		return 0;
+	return reterr_set(
+		err, -EBADMSG,
+		"this member is damaged: %.280s. Remove it with `protofs cluster remove`, and let "
+		"an empty store join. `-o ro` mounts what is left, without the cluster",
+		stats.read_only_reason);
+}
+
+/* The exit code. */
+static int run_role(struct self *self)
+{
+	const char *store = self->serve->store;
+	struct engine_options options = serve_engine_options(self->serve);
+	struct reterr err = {0};
+
+	serve_unchanged(); /* from here on every change ends the role */
+	enum cluster_role role = cluster_role(self->cluster);
+	if (self->serve->kept)
+		log_warning("'%s' is opened anew, as this member %s now", store,
+			    role == CLUSTER_WRITES ? "writes" : "follows");
+	options.member = role == CLUSTER_WRITES ? ENGINE_WRITER : ENGINE_FOLLOWER;
+	options.take_over = false; /* that is about the cloud here: no copy of a member is one */
+	options.strict_root =
+		true; /* the next holder of the root lock would not see a root that waits for its bytes */
+	options.others = cluster_others(self->cluster);
+	options.report = report;
+	options.report_arg = self;
+	int r = store_open_with_cloud(&self->store, store, &self->serve->options->settings,
+				      STORE_CLOUD_LOOK, &options, &err);
+	if (r == 0)
+		r = check_whole(self->store.engine, &err);
+	if (r == 0 && self->store.cloud)
+		r = settings_remember(store, &self->serve->options->settings, &err);
+	if (r < 0) {
+		(void)!store_shut(&self->store, NULL);
+		log_error("cannot mount '%s': %s", store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	engine_skip_numbers(self->store.engine, self->number_last);
+	int code = serve_writable(self, role, &err);
+	self->number_last = engine_number_last(self->store.engine);
+	r = store_shut(&self->store, code < 0 ? NULL : &err);
+	if (code < 0)
+		r = code;
+	if (r < 0) {
+		log_error("'%s' was not closed cleanly: %s", store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	return code;
+}
+
+/* ---- All of them ------------------------------------------------------------------------------ */
+
+/*
+ * A copy of a member may lack what the member has acknowledged, or take part beside it: then two vote as one.
+ */
+static int check_home(const struct store *store, struct reterr *err)
+{
+	if (!engine_was_moved(store->disk))
+		return 0;
+	return reterr_set(err, -ESTALE,
+			  "it was copied or moved here, and a member of a cluster is one store, "
+			  "once: remove it with `protofs cluster remove`, and let an empty store "
+			  "join");
+}
+
+static int take_store(const struct serve *serve, struct store *ret, struct reterr *err)
+{
+	int r = store_disk(serve->store, 0, err, ret);
+	if (r < 0)
+		return r;
+	r = store_lock(ret, true, err);
+	if (r == 0)
+		r = check_home(ret, err);
+	if (r < 0)
+		store_abandon(ret);
+	return r;
+}
+
+static int run_roles(struct self *self)
+{
+	int code = EXIT_CODE_DONE;
+
+	for (bool goes_on = wait_for_role(self); goes_on;) {
+		code = run_role(self);
+		goes_on = code == EXIT_CODE_DONE && (self->serve->kept || self->skipped) &&
+			  serve_pause(0);
+	}
+	serve_end(self->serve);
+	return code;
+}
+
+/* What a store that joins is to remember: the cloud, and how it is reached. */
+static int print_settings(const struct settings *settings, struct buf *ret)
+{
+	struct settings shared = *settings;
+
+	shared.server_id = 0; /* each member has its own number */
+	return settings->cloud ? settings_print(&shared, ret) : 0;
+}
+
+/* A directory that is missing is one that is not mounted, unless no member can have uploaded there. */
+static int make_place(const struct self *self, struct reterr *err)
+{
+	const struct serve *serve = self->serve;
+	struct settings stored = {0};
+	struct cluster_status status;
+	struct block_store *place;
+
+	int r = settings_load(serve->store, &stored, err);
+	cluster_status(self->cluster, &status);
+	const bool is_new = !stored.cloud ||
+			    (status.count == 1 && !store_is_in_cloud(serve->store));
+	settings_done(&stored);
+	if (r < 0 || !serve->options->settings.cloud || !is_new)
+		return r;
+	r = store_cloud_open_place(&serve->options->settings, STORE_CLOUD_PLACE_MAKE, err, &place);
+	if (r == 0)
+		block_store_free(place);
+	return r;
+}
+
+static int open_cluster(struct self *self, struct buf *settings, struct reterr *err)
+{
+	const struct serve *serve = self->serve;
+	struct store_geometry geometry;
+
+	int r = identity_read(serve->store, &self->identity, err);
+	if (r == 0)
+		r = store_geometry(&self->store, &geometry, err);
+	if (r == 0) /* before it can vote */
+		r = membership_check_store(&self->identity, &geometry.uuid, err);
+	if (r == 0)
+		r = print_settings(&serve->options->settings, settings);
+	const struct cluster_options options = {
+		.store = serve->store,
+		.cloud = serve->options->settings.cloud,
+		.election_ms = serve->options->election_ms,
+		.settings = buf_slice(settings),
+		.role_changed = role_changed,
+		.copied = copied,
+		.report = serve_report,
+		.arg = self,
+	};
+	if (r == 0)
+		r = cluster_open(&options, err, &self->cluster);
+	if (r < 0)
+		return r;
+	r = make_place(self, err);
+	if (r < 0)
+		cluster_close(self->cluster);
+	return r;
+}
+
+int member_run(struct serve *serve)
+{
+	CLEANUP(buf_done) struct buf settings = {.max = SETTINGS_SIZE_MAX};
+	struct self self = {.serve = serve};
+	struct reterr err = {0};
+
+	int code = serve_begin(serve);
+	if (code != EXIT_CODE_DONE)
+		return code;
+	int r = serve_open(serve, take_store, &self.store, &err);
+	if (r == 0) {
+		serve_keep_events();
+		r = open_cluster(&self, &settings, &err);
+		if (r < 0)
+			store_abandon(&self.store);
+	}
+	if (r < 0) {
+		serve_end(serve);
+		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	code = run_roles(&self);
+	cluster_close(self.cluster);
+	if (code == EXIT_CODE_DONE)
+		holder_closed(serve->store, "");
+	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
+	log_info("'%s' is unmounted and closed", serve->store);
+	return code;
+}
+
+void member_advise(const char *store)
+{
+	log_error(
+		"'%s' is a member of a cluster, and the others have its data: remove this member with "
+		"`protofs cluster remove`, and let an empty store join",
+		store);
+}

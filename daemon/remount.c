@@ -1,0 +1,91 @@
+#include "daemon/remount.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <mntent.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/fd.h"
+#include "process/io.h"
+#include "process/mountinfo.h"
+#include "store/config/options.h"
+
+enum { STATUS_SIZE_MAX = 64 << 10 };
+
+static unsigned long flags_of(const struct options *options)
+{
+	static const struct {
+		const char *name;
+		unsigned long flag;
+	} known[] = {
+		{"noexec", MS_NOEXEC},    {"noatime", MS_NOATIME},
+		{"atime", MS_RELATIME}, /* without either, it stays as it is */
+		{"sync", MS_SYNCHRONOUS}, {"dirsync", MS_DIRSYNC},
+	};
+	const struct mntent given = {.mnt_opts = (char *)options->fuse.data};
+	unsigned long flags = MS_REMOUNT | MS_NOSUID | MS_NODEV;
+
+	for (size_t i = 0; options->fuse.size > 0 && i < ARRAY_SIZE(known); i++)
+		flags |= hasmntopt(&given, known[i].name) ? known[i].flag : 0;
+	return options->read_only ? flags | MS_RDONLY : flags;
+}
+
+/* What the daemon cannot write, the kernel cannot make writable. */
+static int check_writable(int top, struct reterr *err)
+{
+	static const char mark[] = "READ-ONLY: ";
+	CLEANUP(buf_done) struct buf status = {.max = STATUS_SIZE_MAX};
+
+	int r = io_read_file(top, ".ctl/status", &status);
+	if (r == 0)
+		r = buf_append(&status, "", 1);
+	if (r < 0)
+		return reterr_set(err, r, "its daemon does not say how it is: %s", strerror(-r));
+	const char *reason = strstr((const char *)status.data, mark);
+	if (!reason)
+		return 0;
+	reason += strlen(mark);
+	return reterr_set(err, -EROFS,
+			  "the store itself is read-only (%.*s): unmount it, and mount it anew",
+			  (int)strcspn(reason, "\n"), reason);
+}
+
+/* The daemon records small files by itself, but nobody can ask it to any more. */
+static int make_durable(int top)
+{
+	CLEANUP(fd_close) int space = openat(top, "space", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (space < 0 || fsync(space) < 0)
+		return -errno;
+	/* A member of a cluster that follows has no files of its own to sync. */
+	return fsync(top) < 0 && errno != EROFS ? -errno : 0;
+}
+
+int remount(const char *mountpoint, const struct options *options, struct reterr *err)
+{
+	struct mountinfo there;
+
+	int r = mountinfo_at(mountpoint, &there);
+	if (r < 0)
+		return reterr_set(err, r, "no store is mounted there");
+	mountinfo_done(&there);
+	CLEANUP(fd_close) int top = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	r = top < 0 ? reterr_set(err, -errno, "%s", strerror(errno)) : 0;
+	if (r == 0 && !options->read_only)
+		r = check_writable(top, err);
+	if (r < 0)
+		return r;
+	if (mount(NULL, mountpoint, NULL, flags_of(options), NULL) < 0)
+		return reterr_set(err, -errno, "%s%s", strerror(errno),
+				  errno == EPERM ? ": only root may; unmount it, and mount it anew "
+						   "with the options that it is to have"
+						 : "");
+	r = options->read_only ? make_durable(top) : 0;
+	return r < 0 ? reterr_set(
+			       err, r,
+			       "it is read-only now, but not all that was written is durable: %s",
+			       strerror(-r))
+		     : 0;
+}

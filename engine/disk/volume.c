@@ -1,0 +1,131 @@
+/*
+ * What tells a volume from its snapshots and clones, which have the same files, inode numbers and filesystem UUID.
+ *
+ *   btrfs, ZFS        the filesystem's id, which has the subvolume or dataset in it
+ *   a block device    LVM's UUID; the name of another mapping; the file behind a loop device; else the disk's own id, as its
+ *                     maker or the cloud has given it, and the number of the partition
+ *   all others        nothing
+ *
+ * None of these changes with a restart, or when the disk gets another device number.
+ */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/magic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "base/hash.h"
+#include "base/io.h"
+#include "engine/disk/posix.h"
+
+#define ZFS_SUPER_MAGIC 0x2fc12fc1
+
+enum { DEPTH_MAX = 8 }; /* devices over devices */
+
+/* The first line of the file NAME of DEVICE, behind what TEXT has. False: there is none, or it is empty. */
+static bool add_line(int device, const char *name, char text[static PATH_MAX])
+{
+	size_t used = strlen(text), got = 0;
+	CLEANUP(fd_close) int fd = openat(device, name, O_RDONLY | O_CLOEXEC);
+
+	if (fd < 0 || fd_read_at(fd, text + used, PATH_MAX - 1 - used, 0, &got) < 0)
+		got = 0;
+	text[used + got] = '\0';
+	text[used + strcspn(text + used, "\n")] = '\0';
+	return text[used] != '\0';
+}
+
+/* The only device that DEVICE lies on. */
+static int open_slave(int device)
+{
+	CLEANUP(io_close_dir) DIR *dir = io_open_dir(device, "slaves");
+	const struct dirent *entry;
+	int slave = -ENOENT;
+
+	if (!dir)
+		return -ENOENT;
+	while ((entry = readdir(dir))) {
+		if (entry->d_name[0] == '.')
+			continue;
+		if (slave >= 0) {
+			fd_close(&slave);
+			slave = -ENOENT;
+			break;
+		}
+		slave = openat(dirfd(dir), entry->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	}
+	return slave;
+}
+
+static bool has_prefix(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* DEVICE, a directory of sysfs, behind what TEXT has. */
+static bool describe(int device, unsigned depth, char text[static PATH_MAX])
+{
+	static const char *const ids[] = {"loop/backing_file", "wwid",          "device/wwid",
+					  "device/cid",        "device/serial", "serial"};
+	const size_t used = strlen(text);
+
+	if (add_line(device, "partition", text)) {
+		CLEANUP(fd_close)
+		int disk = openat(device, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		return disk >= 0 && depth < DEPTH_MAX && describe(disk, depth + 1, text);
+	}
+	if (faccessat(device, "dm", F_OK, 0) == 0) {
+		/* What is encrypted is a clone if what it lies on is one. */
+		if (add_line(device, "dm/uuid", text) && has_prefix(text + used, "CRYPT-")) {
+			CLEANUP(fd_close) int slave = open_slave(device);
+			text[used] = '\0';
+			return slave >= 0 && depth < DEPTH_MAX && describe(slave, depth + 1, text);
+		}
+		return text[used] != '\0' || add_line(device, "dm/name", text);
+	}
+	for (size_t i = 0; i < ARRAY_SIZE(ids); i++)
+		if (add_line(device, ids[i], text))
+			return true;
+	return false;
+}
+
+/* "" where nothing is known. */
+static void describe_volume(int dir_fd, char text[static PATH_MAX])
+{
+	struct statfs fs;
+	struct stat st;
+	char path[64];
+
+	text[0] = '\0';
+	if (fstatfs(dir_fd, &fs) < 0 || fstat(dir_fd, &st) < 0)
+		return;
+	if (fs.f_type == BTRFS_SUPER_MAGIC || fs.f_type == ZFS_SUPER_MAGIC) {
+		unsigned id[2];
+		memcpy(id, &fs.f_fsid, sizeof(id));
+		(void)snprintf(text, PATH_MAX, "%08x%08x", id[0], id[1]);
+		return;
+	}
+	(void)snprintf(path, sizeof(path), "/sys/dev/block/%u:%u", major(st.st_dev),
+		       minor(st.st_dev));
+	CLEANUP(fd_close) int device = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (device < 0 || !describe(device, 0, text))
+		text[0] = '\0';
+}
+
+void posix_volume(int dir_fd, uint8_t ret[static HASH_SIZE])
+{
+	char text[PATH_MAX];
+
+	describe_volume(dir_fd, text);
+	if (!*text)
+		return;
+	struct hash hash = hash_of(text, strlen(text));
+	memcpy(ret, hash.bytes, HASH_SIZE);
+}

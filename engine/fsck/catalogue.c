@@ -1,0 +1,370 @@
+/*
+ * The catalogue, checked and mended: which segments are there?
+ *
+ * Damage takes records away, never adds any. So what is left may say less than is true: a segment has no record, or an old one; or
+ * one that was removed, and another that has its UUID or its number by now, both have one. The files decide.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/fsck/fsck.h"
+#include "engine/part/list.h"
+
+/* ---- The check ------------------------------------------------------------------------------ */
+
+static int add_segment(struct fsck *f, struct fsck_segment **ret)
+{
+	if (f->segment_count == f->segment_capacity) {
+		size_t capacity = f->segment_capacity ? f->segment_capacity * 2 : 64;
+		struct fsck_segment *segments = realloc(f->segments, capacity * sizeof(*segments));
+		if (!segments)
+			return -ENOMEM;
+		f->segments = segments;
+		f->segment_capacity = capacity;
+	}
+	*ret = &f->segments[f->segment_count++];
+	**ret = (struct fsck_segment){0};
+	return 0;
+}
+
+static int add_removed(struct fsck *f, const struct catalogue_record *record)
+{
+	if (f->removed_count == f->removed_capacity) {
+		size_t capacity = f->removed_capacity ? f->removed_capacity * 2 : 64;
+		struct catalogue_record *removed =
+			reallocarray(f->removed, capacity, sizeof(*removed));
+		if (!removed)
+			return -ENOMEM;
+		f->removed = removed;
+		f->removed_capacity = capacity;
+	}
+	f->removed[f->removed_count++] = *record;
+	return 0;
+}
+
+/* Both begin with a UUID. */
+static int by_uuid(const void *a, const void *b)
+{
+	return memcmp(a, b, sizeof(struct uuid));
+}
+_Static_assert(offsetof(struct fsck_segment, record.uuid) == 0 &&
+		       offsetof(struct catalogue_record, uuid) == 0,
+	       "what is sorted by UUID begins with it");
+
+static void sort(struct fsck *f)
+{
+	if (f->segment_count)
+		qsort(f->segments, f->segment_count, sizeof(*f->segments), by_uuid);
+	if (f->removed_count)
+		qsort(f->removed, f->removed_count, sizeof(*f->removed), by_uuid);
+	f->segment_sorted = f->segment_count;
+}
+
+struct fsck_segment *fsck_find_segment(struct fsck *f, const struct uuid *uuid)
+{
+	return f->segment_sorted ? bsearch(uuid, f->segments, f->segment_sorted,
+					   sizeof(*f->segments), by_uuid)
+				 : NULL;
+}
+
+static bool is_removed(const struct fsck *f, const struct uuid *uuid)
+{
+	return f->removed_count &&
+	       bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed), by_uuid);
+}
+
+/* The catalogue may have lost records at its end, where they may as well be torn; not their files. */
+static int check_known(void *arg, const struct uuid *uuid)
+{
+	struct fsck *f = arg;
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (fsck_find_segment(f, uuid) || is_removed(f, uuid))
+		return 0;
+	int r = part_list_has_bytes(f->disk, &f->geometry, uuid);
+	if (r <= 0)
+		return r;
+	f->catalogue_damaged = true;
+	fsck_damage(f, "catalogue: there is no record of segment %s, which has files",
+		    uuid_format(uuid, text));
+	return 0;
+}
+
+static int collect_record(void *arg, const struct catalogue_record *record)
+{
+	struct fsck *f = arg;
+	struct fsck_segment *segment;
+
+	if (record->state != CATALOGUE_OPEN && record->state != CATALOGUE_SEALED)
+		return add_removed(f, record);
+	int r = add_segment(f, &segment);
+	if (r < 0)
+		return r;
+	segment->record = *record;
+	if (record->state == CATALOGUE_SEALED && !(record->flags & CATALOGUE_INHERITED))
+		f->total += record->length;
+	return 0;
+}
+
+static int by_uuid_and_age(const void *a, const void *b)
+{
+	const struct catalogue_record *x = &((const struct fsck_segment *)a)->record;
+	const struct catalogue_record *y = &((const struct fsck_segment *)b)->record;
+	int order = memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
+
+	if (order == 0)
+		order = (x->created_ns > y->created_ns) - (x->created_ns < y->created_ns);
+	return order ? order : (x->number > y->number) - (x->number < y->number);
+}
+
+/*
+ * Of segments with one UUID the last one owns the files. That the others were removed may be among the lost records; and older
+ * stores kept one that was forgotten when its first part could not be made.
+ */
+static void drop_made_again(struct fsck *f)
+{
+	size_t kept = 0;
+
+	if (f->segment_count < 2)
+		return;
+	qsort(f->segments, f->segment_count, sizeof(*f->segments), by_uuid_and_age);
+	for (size_t i = 0; i < f->segment_count; i++) {
+		bool last =
+			i + 1 == f->segment_count ||
+			!uuid_equal(&f->segments[i].record.uuid, &f->segments[i + 1].record.uuid);
+		if (last)
+			f->segments[kept++] = f->segments[i];
+	}
+	f->segment_count = kept;
+}
+
+int fsck_check_catalogue(struct fsck *f)
+{
+	struct catalogue *catalogue = NULL;
+	struct reterr finding = {0};
+
+	int r = catalogue_open(f->disk, &f->superblock.store, true, collect_record, f, &finding,
+			       &catalogue);
+	f->catalogue_torn = catalogue && catalogue_was_torn(catalogue);
+	catalogue_close(catalogue);
+	if (r == -EBADMSG || r == -ENOENT) {
+		f->catalogue_damaged = f->catalogue_unsound = true;
+		drop_made_again(f);
+		sort(f);
+		fsck_found(f, &finding);
+		return 0;
+	}
+	sort(f);
+	return r < 0 ? r : part_list_segments(f->disk, check_known, f);
+}
+
+/* ---- Records that may be old ---------------------------------------------------------------- */
+
+void fsck_reopen(struct catalogue_record *record)
+{
+	record->state = CATALOGUE_OPEN;
+	record->part_start = record->length;
+	record->epoch++; /* tells a restored segment from an import that was cut short */
+}
+
+/*
+ * Where the catalogue has lost records, the last one that is left of a segment may be an old one: the segment has grown since, in
+ * a part that begins where it had ended, or its import was finished.
+ */
+void fsck_doubt_record(struct fsck *f, struct fsck_segment *segment, const struct part_list *list)
+{
+	struct catalogue_record *record = &segment->record;
+	bool grown = (f->catalogue_damaged || f->catalogue_torn) &&
+		     record->state == CATALOGUE_SEALED &&
+		     (!list || part_list_goes_on(list, record->length));
+
+	segment->half_import = f->catalogue_damaged && record->class == ENGINE_CLASS_RESTORED &&
+			       record->state == CATALOGUE_OPEN && record->epoch <= 1;
+	if (grown || segment->half_import)
+		fsck_reopen(record);
+}
+
+/* ---- The repair ----------------------------------------------------------------------------- */
+
+static int ignore_record(void *arg, const struct catalogue_record *record)
+{
+	(void)arg;
+	(void)record;
+	return 0;
+}
+
+int fsck_confirm_catalogue(struct fsck *f)
+{
+	struct catalogue *catalogue = NULL;
+
+	if (!f->catalogue_unsound)
+		return 0;
+	int r = catalogue_open(f->disk, &f->superblock.store, true, ignore_record, NULL, NULL,
+			       &catalogue);
+	catalogue_close(catalogue);
+	if (r == 0)
+		return -EAGAIN;
+	return r == -EBADMSG || r == -ENOENT ? 0 : r;
+}
+
+struct unknown {
+	struct fsck *f;
+	uint32_t number_last;
+};
+
+/*
+ * The UUID of a removed segment may have been used again, of which the record is lost. What is left of the removed one itself has
+ * lost a part, since those go first.
+ */
+static int was_made_again(struct fsck *f, const struct uuid *uuid)
+{
+	struct part_list list;
+
+	int r = part_list_load(f->disk, uuid, &list);
+	if (r < 0)
+		return r;
+	bool whole = list.count && list.items[0].start == 0;
+	for (size_t i = 0; i < list.count; i++)
+		whole &= list.items[i].data || part_is_remote(&list.items[i]);
+	part_list_done(&list);
+	return whole ? part_list_has_bytes(f->disk, &f->geometry, uuid) : 0;
+}
+
+/* A segment that has files, and which the catalogue does not know. Each has one directory: none comes twice. */
+static int adopt_unknown(void *arg, const struct uuid *uuid)
+{
+	struct unknown *unknown = arg;
+	struct fsck *f = unknown->f;
+	char text[UUID_TEXT_LENGTH + 1];
+	struct fsck_segment *segment;
+
+	if (fsck_find_segment(f, uuid))
+		return 0;
+	bool removed = is_removed(f, uuid);
+	int r = removed ? was_made_again(f, uuid)
+			: part_list_has_bytes(f->disk, &f->geometry, uuid);
+	if (r <= 0)
+		return r;
+	r = add_segment(f, &segment);
+	if (r < 0)
+		return r;
+	segment->record =
+		(struct catalogue_record){.uuid = *uuid,
+					  .number = ++unknown->number_last,
+					  .node = f->superblock.node,
+					  .epoch = 1,
+					  .class = (uint8_t)part_list_class(f->disk, uuid),
+					  .state = CATALOGUE_OPEN};
+	fsck_fixed(f, "segment %s: found %s, taken in as %s", uuid_format(uuid, text),
+		   removed ? "whole, though one of that name was removed" : "without a record",
+		   segment->record.class == ENGINE_CLASS_META ? "one of small files"
+							      : "a foreign one");
+	return 0;
+}
+
+static void tell_half_imports(struct fsck *f)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	for (size_t i = 0; i < f->segment_count; i++)
+		if (f->segments[i].half_import)
+			fsck_fixed(f,
+				   "segment %s: is kept with %" PRIu64
+				   " bytes; its import may have been cut short, which only its "
+				   "source can tell",
+				   uuid_format(&f->segments[i].record.uuid, text),
+				   f->segments[i].length);
+}
+
+static bool has_evicted(const struct fsck *f)
+{
+	bool found = false;
+
+	for (size_t i = 0; i < f->segment_count && !found; i++) {
+		struct part_list list;
+		if (part_list_load(f->disk, &f->segments[i].record.uuid, &list) < 0)
+			continue;
+		for (size_t k = 0; k < list.count; k++)
+			found |= list.items[k].noted && !list.items[k].data;
+		part_list_done(&list);
+	}
+	return found;
+}
+
+/*
+ * Whether the store began as a clone. One that was made before the superblock said so, and has lost
+ * all records that tell, has bytes elsewhere, but no part that says which.
+ */
+static bool inherits(const struct fsck *f)
+{
+	for (size_t i = 0; i < f->segment_count; i++)
+		if (f->segments[i].record.flags & CATALOGUE_INHERITED)
+			return true;
+	return f->superblock.compat & SUPERBLOCK_COMPAT_INHERITS ||
+	       f->superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE ||
+	       (f->superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE && !has_evicted(f));
+}
+
+/* No file is here of an inherited segment: one whose record is lost cannot be found, nor missed later. */
+static void tell_inherited(struct fsck *f)
+{
+	if (!inherits(f))
+		return;
+	f->result.unmended++;
+	fsck_damage(f, "catalogue: segments that this store has from the one it is a clone of may "
+		       "be missing now, and only the cloud knows them: clone it anew");
+}
+
+static int by_number(const void *a, const void *b)
+{
+	const struct catalogue_record *x = a, *y = b;
+	return (x->number > y->number) - (x->number < y->number);
+}
+
+static int rebuild_catalogue(struct fsck *f, struct reterr *err)
+{
+	struct catalogue_record *records =
+		calloc(f->segment_count + f->removed_count + 1, sizeof(*records));
+	size_t count = 0;
+
+	if (!records)
+		return -ENOMEM;
+	for (size_t i = 0; i < f->segment_count; i++)
+		records[count++] = f->segments[i].record;
+	/* The next open removes what is left of them, unless the files are another segment's by now. */
+	for (size_t i = 0; i < f->removed_count; i++)
+		if (!fsck_find_segment(f, &f->removed[i].uuid))
+			records[count++] = f->removed[i];
+	qsort(records, count, sizeof(*records), by_number);
+	int r = catalogue_rebuild(f->disk, &f->superblock.store, records, count, err);
+	free(records);
+	return r;
+}
+
+int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
+{
+	struct unknown unknown = {.f = f};
+	int r = 0;
+
+	for (size_t i = 0; i < f->segment_count; i++)
+		if (f->segments[i].record.number > unknown.number_last)
+			unknown.number_last = f->segments[i].record.number;
+	for (size_t i = 0; i < f->removed_count; i++)
+		if (f->removed[i].number > unknown.number_last)
+			unknown.number_last = f->removed[i].number;
+	if (f->catalogue_damaged) {
+		r = part_list_segments(f->disk, adopt_unknown, &unknown);
+		sort(f);
+	}
+	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
+		r = rebuild_catalogue(f, err);
+	if (r == 0 && f->catalogue_damaged) {
+		fsck_fixed(f, "catalogue: made anew, with %zu segments", f->segment_count);
+		tell_inherited(f);
+	}
+	if (r == 0)
+		tell_half_imports(f);
+	return r;
+}

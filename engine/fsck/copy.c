@@ -1,0 +1,402 @@
+/*
+ * What a copy has of a segment, and this disk has not: a backup, or the cloud.
+ *
+ *   bytes that are wrong         a page of a sealed part, or a commit of an open one, has its checksum here: bytes that match it
+ *                                take their place
+ *   a sealed part that is        its table is there: the pages that match it make the part anew. For a page that nobody has
+ *   gone, or too short           there are zeros, which do not match
+ *   a part and its checksums,    bytes of a copy that go on where the segment ends here. Its last bytes must be the same there:
+ *   or the end of the segment    another segment may have had this UUID. They come as an open part, which recovery seals
+ *
+ * Whoever may have the bytes has to answer before anything is given up: -EAGAIN, if he cannot be asked now, ends the repair.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/fsck/fsck.h"
+#include "engine/meta/lost_found.h"
+#include "engine/part/scan.h"
+
+enum {
+	PIECE_SIZE = 1 << 20,
+	COMPARE_SIZE = 64 << 10,
+};
+
+#define NEW_PART_PATH "staging/part"
+
+/* ---- Asking --------------------------------------------------------------------------------- */
+
+int fsck_read_elsewhere(struct remote_reader *reader, const struct uuid *segment, uint8_t *data,
+			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	*ret = 0;
+	while (*ret < size) {
+		size_t got = 0;
+		int r = reader->ops->read(reader, segment, data + *ret, size - *ret, offset + *ret,
+					  &got, err);
+		if (r < 0 || got == 0 || got > size - *ret)
+			return r < 0 ? r : -ENOENT;
+		*ret += got;
+	}
+	return 0;
+}
+
+/* R is a reader's: he may have the bytes, but cannot be asked now. */
+static bool is_away(int r)
+{
+	return r < 0 && r != -ENOENT && r != -EBADMSG;
+}
+
+/* With the sum WANTED, from whoever has them. 1, 0; -EAGAIN as above. */
+static int read_known(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
+		      uint64_t offset, const struct hash *wanted)
+{
+	struct reterr away = {0};
+
+	for (size_t i = 0; i < f->options.copy_count; i++) {
+		struct reterr why = {0};
+		size_t got;
+		int r = fsck_read_elsewhere(f->options.copies[i], segment, data, size, offset, &got,
+					    &why);
+		struct hash sum = hash_of(data, got);
+		if (r == 0 && hash_equal(&sum, wanted))
+			return 1;
+		if (is_away(r))
+			(void)reterr_set(&away, r, "%s", why.code ? why.text : strerror(-r));
+	}
+	if (!away.code)
+		return 0;
+	f->away = away;
+	return -EAGAIN;
+}
+
+/* As many as anybody has: each copy goes on where the one before ended. -EAGAIN as above, if they are not all. */
+static int read_some(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
+		     uint64_t offset, size_t *ret)
+{
+	struct reterr away = {0};
+
+	*ret = 0;
+	for (size_t i = 0; i < f->options.copies_verified && *ret < size; i++) {
+		struct reterr why = {0};
+		size_t got;
+		int r = fsck_read_elsewhere(f->options.copies[i], segment, data + *ret, size - *ret,
+					    offset + *ret, &got, &why);
+		*ret += got;
+		if (is_away(r))
+			(void)reterr_set(&away, r, "%s", why.code ? why.text : strerror(-r));
+	}
+	if (*ret == size || !away.code)
+		return 0;
+	f->away = away;
+	return -EAGAIN;
+}
+
+static bool has_copies(const struct fsck *f)
+{
+	return f->options.repair && f->options.copy_count > 0;
+}
+
+/* Also where no checksum is left. */
+static bool can_fill(const struct fsck *f)
+{
+	return f->options.repair && f->options.copies_verified > 0;
+}
+
+uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)
+{
+	return f->options.known ? f->options.known(f->options.arg, segment) : 0;
+}
+
+/* ---- Bytes that are wrong ------------------------------------------------------------------- */
+
+static int write_anew(struct fsck *f, const struct uuid *segment, uint64_t start,
+		      const uint8_t *data, size_t size, uint64_t at)
+{
+	struct disk_file *file;
+
+	int r = part_file_open(f->disk, PART_DATA, segment, start, DISK_WRITE, &file);
+	if (r < 0)
+		return r;
+	r = disk_write_flush(file, data, size, at);
+	disk_close(file);
+	return r;
+}
+
+int fsck_mend_page(struct fsck *f, const struct sealed_header *header, uint64_t at, uint8_t *page,
+		   size_t size, const struct hash *wanted)
+{
+	if (!has_copies(f))
+		return 0;
+	int r = read_known(f, &header->segment, page, size, header->start + at, wanted);
+	/* A page that nobody can give now stays as it is: nothing is given up for it. */
+	f->away = (struct reterr){0};
+	if (r != 1)
+		return 0;
+	r = write_anew(f, &header->segment, header->start, page, size, at);
+	return r < 0 ? r : 1;
+}
+
+/* What the commit had instead is kept: nobody may need it, but it was acknowledged once. */
+static int keep_commit(struct fsck *f, const struct part_scan *scan, const struct part_entry *entry)
+{
+	char lost[DISK_PATH_MAX];
+	uint64_t at = entry->offset - scan->start;
+
+	int r = fsck_lost_path(f, &scan->segment, entry->offset, lost);
+	return r < 0 ? r : lost_found_copy(f->disk, scan->file, at, at + entry->length, lost);
+}
+
+static int mend_commit(void *arg, const struct part_scan *scan, const struct part_entry *entry)
+{
+	struct fsck *f = arg;
+	char text[UUID_TEXT_LENGTH + 1];
+	uint8_t *data = malloc(entry->length);
+
+	int r = data ? read_known(f, &scan->segment, data, entry->length, entry->offset,
+				  &entry->hash)
+		     : -ENOMEM;
+	if (r == 1) {
+		r = keep_commit(f, scan, entry);
+		if (r == 0)
+			r = write_anew(f, &scan->segment, scan->start, data, entry->length,
+				       entry->offset - scan->start);
+		r = r < 0 ? r : 1;
+	}
+	free(data);
+	if (r != 1)
+		return r;
+	f->result.problems++;
+	fsck_fixed(f,
+		   "segment %s: bytes %" PRIu64 " to %" PRIu64
+		   ", which did not match their checksum, were brought back from a copy",
+		   uuid_format(&scan->segment, text), entry->offset, entry->offset + entry->length);
+	return 1;
+}
+
+int fsck_mend_open(struct fsck *f, struct part_scan *scan)
+{
+	if (!has_copies(f) || !scan->damaged)
+		return 0;
+	scan->mend = mend_commit;
+	scan->mend_arg = f;
+	return part_scan(scan);
+}
+
+/* ---- A sealed part that is gone, or too short ----------------------------------------------- */
+
+/* The directory of SEGMENT's parts, which may be gone with them. */
+static int make_dir(struct fsck *f, const struct uuid *segment, char dir[static DISK_PATH_MAX])
+{
+	part_dir(PART_DATA, segment, dir);
+	int r = disk_mkdir(f->disk, dir);
+	return r == 0 || r == -EEXIST ? disk_sync_dir(f->disk, "segments") : r;
+}
+
+/* The part's file, made if it is gone. */
+static int open_short(struct fsck *f, const struct sealed_header *h, struct disk_file **ret)
+{
+	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
+
+	part_path(PART_DATA, &h->segment, h->start, path);
+	int r = disk_open(f->disk, path, DISK_WRITE, ret);
+	if (r != -ENOENT)
+		return r;
+	r = make_dir(f, &h->segment, dir);
+	if (r == 0)
+		r = disk_open(f->disk, path, DISK_WRITE | DISK_CREATE, ret);
+	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
+}
+
+/* The pages from the first one on that is not all there. RET_CAME and RET_LACKING count them. */
+static int bring_pages(struct fsck *f, const struct sealed_header *h, const uint8_t *sums,
+		       uint64_t have, uint64_t *ret_came, uint64_t *ret_lacking)
+{
+	struct disk_file *file = NULL;
+	uint8_t *page = malloc(PART_PAGE_SIZE);
+	int r = page ? 0 : -ENOMEM;
+
+	for (uint64_t i = have / PART_PAGE_SIZE; i < h->page_count && r == 0; i++) {
+		uint64_t at = i * PART_PAGE_SIZE;
+		size_t size = h->length - at < PART_PAGE_SIZE ? (size_t)(h->length - at)
+							      : PART_PAGE_SIZE;
+		struct hash wanted;
+		memcpy(wanted.bytes, sums + i * HASH_SIZE, HASH_SIZE);
+		r = read_known(f, &h->segment, page, size, h->start + at, &wanted);
+		*ret_came += r == 1;
+		*ret_lacking += r == 0;
+		if (r == 1)
+			r = file ? 0 : open_short(f, h, &file);
+		else
+			continue;
+		if (r == 0)
+			r = disk_write(file, page, size, at);
+	}
+	if (r == 0 && file)
+		r = disk_truncate(file, h->length);
+	if (r == 0 && file)
+		r = disk_flush(file);
+	disk_close(file);
+	free(page);
+	return r;
+}
+
+/* A part that is not to stay with gaps is elsewhere again. */
+static int drop_part(struct fsck *f, const struct uuid *segment, uint64_t start)
+{
+	char path[DISK_PATH_MAX];
+
+	part_path(PART_DATA, segment, start, path);
+	return disk_unlink(f->disk, path);
+}
+
+int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start, bool whole)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct sealed_header h;
+	uint64_t have = 0, came = 0, lacking = 0;
+	void *table;
+
+	if (!has_copies(f) || sealed_load_table(f->disk, segment, start, NULL, &h, &table) < 0)
+		return 0;
+	int r = part_file_size(f->disk, segment, start, &have);
+	if (r == -ENOENT)
+		r = 0;
+	if (r == 0 && have < h.length)
+		r = bring_pages(f, &h, (const uint8_t *)table + SEALED_HEADER_SIZE, have, &came,
+				&lacking);
+	free(table);
+	if (r == 0 && came > 0 && lacking > 0 && whole)
+		return drop_part(f, segment, start);
+	if (r < 0 || came == 0)
+		return r;
+	f->result.problems++;
+	fsck_fixed(f,
+		   "segment %s: the part at byte %" PRIu64 ", which was missing or too short, was "
+		   "brought back from a copy%s",
+		   uuid_format(segment, text), start,
+		   lacking ? ", but for pages that no copy has: reading them fails" : "");
+	/* A deep check finds them by itself. */
+	f->result.unmended += lacking && !f->options.deep;
+	return 1;
+}
+
+/* ---- Parts without checksums, and the end of a segment -------------------------------------- */
+
+/* Whether the last bytes of SEGMENT that are here are in the copies, too. 1, 0; -EAGAIN as above. */
+static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
+{
+	uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
+	uint64_t from = segment->length - size;
+	size_t here = 0, there = 0;
+	uint8_t *bytes = malloc(2 * COMPARE_SIZE + 1);
+
+	int r = bytes ? part_list_read(f->disk, &segment->record.uuid, from, bytes, (size_t)size,
+				       &here)
+		      : -ENOMEM;
+	/* One more: it has to go on there. */
+	if (r == 0)
+		r = read_some(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
+			      from, &there);
+	/* What was given up on purpose is not here: only the end of it. */
+	bool same = r == 0 && there == size + 1 &&
+		    (here < size || memcmp(bytes, bytes + COMPARE_SIZE, size) == 0);
+	free(bytes);
+	return r < 0 ? r : same;
+}
+
+/* Bytes [START, TO) of SEGMENT into FILE; RET is how many came. */
+static int copy_in(struct fsck *f, const struct uuid *segment, struct disk_file *file,
+		   uint64_t start, uint64_t to, uint64_t *ret)
+{
+	uint8_t *piece = malloc(PIECE_SIZE);
+	size_t got = 1;
+	int r = piece ? 0 : -ENOMEM;
+
+	for (*ret = 0; r == 0 && got > 0 && start + *ret < to; *ret += got) {
+		uint64_t left = to - start - *ret;
+		r = read_some(f, segment, piece, left < PIECE_SIZE ? (size_t)left : PIECE_SIZE,
+			      start + *ret, &got);
+		if (r == 0 && got > 0)
+			r = disk_write(file, piece, got, *ret);
+	}
+	free(piece);
+	return r;
+}
+
+/* The part takes its name when it is whole. */
+static int name_part(struct fsck *f, const struct uuid *segment, uint64_t start)
+{
+	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
+
+	part_path(PART_DATA, segment, start, path);
+	int r = make_dir(f, segment, dir);
+	if (r == 0)
+		r = disk_rename(f->disk, NEW_PART_PATH, path);
+	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
+}
+
+static int add_part(struct fsck *f, const struct uuid *segment, uint64_t start, uint64_t to,
+		    uint64_t *ret)
+{
+	struct disk_file *file;
+
+	int r = disk_open(f->disk, NEW_PART_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &file);
+	if (r < 0)
+		return r;
+	r = copy_in(f, segment, file, start, to, ret);
+	if (r == 0 && *ret > 0)
+		r = fsck_write_entries(f, file, segment, start, *ret);
+	disk_close(file);
+	if (r == 0 && *ret > 0)
+		r = name_part(f, segment, start);
+	(void)!disk_unlink(f->disk, NEW_PART_PATH); /* if it has no name by now */
+	return r;
+}
+
+int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	/* Behind a part that is gone others may follow, which nothing can be put before. */
+	if (!can_fill(f) || !segment->damaged || !segment->open || segment->length >= to)
+		return 0;
+	int r = goes_on_there(f, segment);
+	if (r <= 0)
+		return r;
+	r = fsck_cut_open_part(f, segment, true);
+	segment->damaged = r < 0;
+	segment->filled = true;
+	return r;
+}
+
+int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	const uint64_t from = segment->length;
+	uint64_t came = 1;
+
+	if (!can_fill(f) || from >= to)
+		return 0;
+	int r = fsck_pass_damage(f, segment, to);
+	if (r == 0)
+		r = segment->damaged ? 0 : goes_on_there(f, segment);
+	if (r <= 0)
+		return r;
+	for (r = 0; r == 0 && came > 0 && segment->length < to;) {
+		uint64_t room = f->geometry.data_size, left = to - segment->length;
+		r = add_part(f, &segment->record.uuid, segment->length,
+			     segment->length + (left < room ? left : room), &came);
+		if (r == 0)
+			segment->length += came;
+	}
+	if (segment->length == from)
+		return r;
+	segment->filled = true;
+	f->result.problems++;
+	fsck_fixed(f,
+		   "segment %s: bytes %" PRIu64 " to %" PRIu64
+		   ", which were missing here, were brought back from a copy",
+		   uuid_format(&segment->record.uuid, text), from, segment->length);
+	return r;
+}

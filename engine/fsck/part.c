@@ -1,0 +1,180 @@
+/* The check of one part of a segment: sealed, with its table, its index and, with DEEP, every page; or open, with its commits. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/fsck/fsck.h"
+#include "engine/part/scan.h"
+#include "engine/part/sealed.h"
+#include "engine/part/wal.h"
+
+/* 1: read; 0: it is elsewhere, and nobody is there to bring it; or why it cannot be read. */
+static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
+		     size_t size)
+{
+	const struct sealed_header *h = &sealed->header;
+	size_t got;
+	int r;
+
+	if (sealed->data)
+		r = disk_read_full(sealed->data, page, size, at);
+	else if (at >= sealed->local_from)
+		r = disk_read_full(sealed->note, page, size, at - sealed->local_from);
+	else if (f->options.reader)
+		r = fsck_read_elsewhere(f->options.reader, &h->segment, page, size, h->start + at,
+					&got, NULL);
+	else
+		return 0;
+	return r < 0 ? r : 1;
+}
+
+/* SIZE bytes at AT of a sealed part, which were READ, or not, and whose sum should be WANTED. PAGE has room for them. */
+static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
+			 size_t size, bool read, const struct hash *wanted)
+{
+	const struct sealed_header *h = &sealed->header;
+	const uint64_t from = h->start + at;
+	char text[UUID_TEXT_LENGTH + 1];
+
+	int mended = sealed->data ? fsck_mend_page(f, h, at, page, size, wanted) : 0;
+	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
+		    uuid_format(&h->segment, text), from, from + size,
+		    read ? "do not match their checksum" : "cannot be read",
+		    sealed->data ? "" : " from elsewhere",
+		    mended < 0 ? "; a copy has them, but they cannot be written here: " : "",
+		    mended < 0 ? strerror(-mended) : "");
+	f->result.pages_damaged += sealed->data != NULL;
+	if (mended <= 0 && sealed->data && f->options.damaged)
+		f->options.damaged(f->options.arg, &h->segment, from, from + size);
+	if (mended > 0)
+		fsck_fixed(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " were taken from a copy",
+			   text, from, from + size);
+}
+
+/* Every page of a sealed part against its sum. */
+static int check_pages(struct fsck *f, const struct sealed *sealed)
+{
+	const struct sealed_header *h = &sealed->header;
+	uint8_t *page = malloc(PART_PAGE_SIZE);
+	int r = page ? 0 : -ENOMEM;
+
+	for (uint64_t i = 0; i < h->page_count && r == 0; i++) {
+		uint64_t at = i * PART_PAGE_SIZE;
+		size_t size = h->length - at < PART_PAGE_SIZE ? (size_t)(h->length - at)
+							      : PART_PAGE_SIZE;
+		struct hash wanted, got;
+
+		int read = read_page(f, sealed, at, page, size);
+		r = sealed_page_sum(sealed, i, &wanted);
+		fsck_progress(f, size);
+		if (read == 0)
+			f->result.bytes_unverified += size;
+		if (r < 0 || read == 0)
+			continue;
+		got = hash_of(page, size);
+		if (read == 1 && hash_equal(&got, &wanted)) {
+			f->result.bytes_verified += size;
+			continue;
+		}
+		damaged_page(f, sealed, at, page, size, read == 1, &wanted);
+	}
+	free(page);
+	return r;
+}
+
+int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t start,
+		      uint64_t *ret_end, struct reterr *finding)
+{
+	struct sealed *sealed;
+
+	int r = sealed_open(f->disk, &segment->record.uuid, start, true, finding, &sealed);
+	if (r == -ENOENT)
+		return 0;
+	if (r < 0)
+		return fsck_judge_sealed(f->disk, &segment->record.uuid, start, r);
+	f->result.parts++;
+	f->result.parts_remote += sealed->data == NULL;
+	f->result.bytes_remote += sealed->local_from;
+	f->result.frames += sealed->header.frame_count;
+	*ret_end = start + sealed->header.length;
+	if (f->options.deep)
+		r = check_pages(f, sealed);
+	sealed_close(sealed);
+	return r < 0 ? r : 1;
+}
+
+/*
+ * Bytes that were written behind what was acknowledged: no entry need speak of them. Nobody writes
+ * further ahead than that.
+ */
+static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
+{
+	enum { PIECE = 64 << 10 };
+	uint8_t *piece = malloc(PIECE);
+	uint64_t end = scan->length + WAL_PENDING_MAX;
+	int r = piece ? 0 : -ENOMEM;
+
+	*ret = 0;
+	if (end > scan->geometry.data_size)
+		end = scan->geometry.data_size;
+	for (uint64_t at = scan->length; r == 0 && at < end; at += PIECE) {
+		size_t want = end - at < PIECE ? (size_t)(end - at) : PIECE, got;
+		r = disk_read_around(scan->file, piece, want, at, &got, NULL);
+		if (r < 0 || got == 0)
+			break;
+		if (piece[0] == 0 && memcmp(piece, piece + 1, got - 1) == 0)
+			continue; /* zeros, as most of it */
+		while (got && piece[got - 1] == 0)
+			got--;
+		if (got)
+			*ret = at + got - scan->length;
+	}
+	free(piece);
+	return r;
+}
+
+int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t limit,
+		    uint64_t *ret_end)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct part_scan scan = {.geometry = f->geometry,
+				 .segment = segment->record.uuid,
+				 .start = start,
+				 .limit = limit};
+	uint64_t torn = 0;
+
+	int r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start,
+			       DISK_READ | DISK_READ_ONCE, &scan.file);
+	if (r == 0)
+		r = part_scan(&scan);
+	if (r == 0)
+		r = fsck_mend_open(f, &scan);
+	if (r == 0 && limit == UINT64_MAX && !scan.damaged)
+		r = torn_bytes(&scan, &torn);
+	disk_close(scan.file);
+	if (r < 0)
+		return r;
+	fsck_progress(f, scan.length);
+	f->result.parts++;
+	f->result.bytes_verified += scan.length;
+	*ret_end = start + scan.length;
+	segment->open = true;
+	segment->open_start = start;
+	segment->torn = torn;
+	if (scan.copy_damaged)
+		fsck_damage(f,
+			    "segment %s: a copy of the commit table of the part at byte %" PRIu64
+			    " is damaged; the other one serves",
+			    uuid_format(&segment->record.uuid, text), start);
+	if (!scan.damaged)
+		return 0;
+	segment->damaged = true;
+	segment->refused = scan.refused;
+	segment->damaged_start = start;
+	fsck_damage(f, "segment %s: damage at byte %" PRIu64 ": %s",
+		    uuid_format(&segment->record.uuid, text), *ret_end,
+		    scan.refused ? "the disk cannot read what follows"
+				 : "acknowledged bytes do not match their checksum");
+	return 0;
+}

@@ -1,0 +1,317 @@
+/*
+ * Roots, checked and mended: are the bytes there that were durable when a root was published?
+ *
+ * After a crash recovery asks the newest ROOT_WITNESSES_MAX roots of one epoch, and refuses to write when bytes are missing
+ * that one of them needs. Repair has looked at that, and cannot bring them back: it publishes the newest root that is
+ * whole once more, with an epoch above the others', which are no witnesses from then on. They stay in the log. Where none is whole,
+ * the store goes on without a root, and the log is kept in lost+found/.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include <protofs/clock.h>
+
+#include "base/le.h"
+#include "engine/fsck/fsck.h"
+#include "engine/part/list.h"
+#include "engine/rootlog/root_log.h"
+
+/*
+ * The segment UUID that RECORD may rely on. One that the catalogue does not know, or that was born later, was removed
+ * since, on purpose: it makes no root worse.
+ */
+static struct fsck_segment *find_segment(struct fsck *f, const struct root_record *record,
+					 const struct uuid *uuid)
+{
+	struct fsck_segment *segment = fsck_find_segment(f, uuid);
+	return segment && segment->record.born_root < record->root.seq ? segment : NULL;
+}
+
+/* ---- The bytes that a root needs ------------------------------------------------------------ */
+
+/* Where the frame at POINTER ends: behind its header, if that cannot be read. */
+static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	uint64_t end = pointer->offset + sizeof(header);
+	size_t have;
+
+	int r = part_list_read(f->disk, &pointer->segment, pointer->offset, header, sizeof(header),
+			       &have);
+	uint64_t size = r == 0 && have == sizeof(header) ? load_le64(header) : 0;
+	return size <= ENGINE_FRAME_PAYLOAD_MAX ? end + size : end;
+}
+
+/* Nothing is given up for bytes that the disk has only refused to give: the next read may get them. */
+static bool has_bytes(const struct fsck_segment *segment, uint64_t needed)
+{
+	return segment->length >= needed || segment->unreadable;
+}
+
+/* What a root needs was there: somebody may have a copy of it, whoever else knows of it. */
+static bool bring_bytes(struct fsck *f, struct fsck_segment *segment, uint64_t needed)
+{
+	if (!has_bytes(segment, needed) && f->stopped == 0)
+		f->stopped = fsck_fill(f, segment, needed);
+	return has_bytes(segment, needed);
+}
+
+/* Bytes that damage has taken may have been there: they make no publication a torn one, as in recovery (witness.c). */
+static bool barrier_met(struct fsck *f, const struct root_record *record)
+{
+	for (unsigned i = 0; i < record->barrier_count; i++) {
+		const struct fsck_segment *segment =
+			find_segment(f, record, &record->barrier[i].segment);
+		if (segment && !segment->damaged && !has_bytes(segment, record->barrier[i].length))
+			return false;
+	}
+	return true;
+}
+
+static uint64_t needed_of(struct fsck *f, const struct root_record *record,
+			  struct fsck_segment **ret_segment)
+{
+	struct fsck_segment *segment = find_segment(f, record, &record->root.pointer.segment);
+	*ret_segment = segment;
+	if (!segment)
+		return 0;
+	const uint64_t header_end = record->root.pointer.offset + ENGINE_FRAME_HEADER_SIZE;
+	if (segment->length < header_end && !bring_bytes(f, segment, header_end))
+		return header_end;
+	return frame_end(f, &record->root.pointer);
+}
+
+/* ---- The check ------------------------------------------------------------------------------ */
+
+/* Whether the bytes of SEGMENT below NEEDED are there, which RECORD relies on. */
+static bool check_bytes(struct fsck *f, const struct root_record *record,
+			struct fsck_segment *segment, uint64_t needed)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (!segment || bring_bytes(f, segment, needed))
+		return true;
+	f->root_broken = true;
+	fsck_damage(f,
+		    "root %" PRIu64 " needs segment %s up to byte %" PRIu64
+		    ", which ends at %" PRIu64,
+		    record->root.seq, uuid_format(&segment->record.uuid, text), needed,
+		    segment->length);
+	if (needed > segment->needed)
+		segment->needed = needed;
+	if (!segment->damaged && segment->open) {
+		segment->damaged = true;
+		segment->damaged_start = segment->open_start;
+	}
+	return false;
+}
+
+static void check_witness(struct fsck *f, const struct root_record *record)
+{
+	struct fsck_segment *segment;
+	uint64_t needed = needed_of(f, record, &segment);
+	bool whole = true;
+
+	for (unsigned i = 0; i < record->barrier_count; i++) {
+		const struct root_barrier *barrier = &record->barrier[i];
+		struct fsck_segment *other = find_segment(f, record, &barrier->segment);
+		if (other != segment)
+			whole &= check_bytes(f, record, other, barrier->length);
+		else if (barrier->length > needed)
+			needed = barrier->length;
+	}
+	whole &= check_bytes(f, record, segment, needed);
+	f->result.roots_short += !whole;
+}
+
+static void check_witnesses(struct fsck *f, struct root_log *log)
+{
+	struct root_record newest, record;
+
+	if (root_log_last(log, &newest) < 0)
+		return;
+	/* Recovery cuts a torn one. */
+	if (!barrier_met(f, &newest) && !root_log_last_is_acknowledged(log))
+		f->torn_root = newest.root.seq;
+	else
+		check_witness(f, &newest);
+	for (uint64_t i = 1; i < ROOT_WITNESSES_MAX && newest.root.seq > i; i++) {
+		int r = root_log_get(log, newest.root.seq - i, &record);
+		if (r == 0 && record.epoch != newest.epoch)
+			break;
+		if (r == 0)
+			check_witness(f, &record);
+	}
+}
+
+static void root_finding(void *arg, const struct reterr *finding)
+{
+	fsck_found(arg, finding);
+}
+
+static uint64_t kept_roots(struct root_log *log)
+{
+	uint64_t first, last;
+
+	root_log_range(log, &first, &last);
+	return last ? last - first + 1 : 0;
+}
+
+int fsck_check_roots(struct fsck *f)
+{
+	struct root_log *log = NULL;
+	struct reterr finding = {0};
+	struct root_log_checked checked = {0};
+	uint64_t before = f->result.problems;
+
+	int r = root_log_open(f->disk, true, &finding, &log);
+	if (!log) {
+		if (r != -EBADMSG && r != -ENOENT)
+			return r;
+		f->roots_damaged = true;
+		fsck_found(f, &finding);
+		return 0;
+	}
+	int opened = r;
+	const bool all = f->options.deep || opened == -EBADMSG;
+	r = root_log_check(log, all, root_finding, f, &checked);
+	/* Those that were not read are there, too. */
+	f->result.roots = all ? checked.records : kept_roots(log);
+	if (opened == -EBADMSG && f->result.problems == before)
+		fsck_found(f, &finding);
+	f->roots_damaged = f->result.problems > before;
+	check_witnesses(f, log);
+	root_log_close(log);
+	return r < 0 ? r : f->stopped;
+}
+
+/* ---- The repair ----------------------------------------------------------------------------- */
+
+/*
+ * The newest root whose own bytes are there. -ENOENT. Its barrier is not asked: that names every segment that was being written, and
+ * what is lost of those may have nothing to do with it.
+ */
+static int find_whole(struct fsck *f, struct root_log *log, struct root_record *ret)
+{
+	uint64_t first, last;
+
+	root_log_range(log, &first, &last);
+	for (uint64_t seq = last; seq >= first && seq > 0; seq--) {
+		struct fsck_segment *segment;
+		int r = root_log_get(log, seq, ret);
+		if (seq == f->torn_root || r == -ENOENT || r == -EBADMSG)
+			continue;
+		if (r < 0)
+			return r;
+		uint64_t needed = needed_of(f, ret, &segment);
+		if (segment && has_bytes(segment, needed))
+			return 0;
+	}
+	return -ENOENT;
+}
+
+static int publish_again(struct fsck *f, struct root_log *log, const struct root_record *whole,
+			 const struct root_record *newest)
+{
+	struct root_record record = {.root = whole->root, .epoch = newest->epoch + 1};
+	struct disk_job job;
+	uint64_t now_ns = clock_system()->wall_ns(clock_system());
+
+	record.root.seq = newest->root.seq + 1;
+	record.root.time_ns = now_ns > newest->root.time_ns ? now_ns : newest->root.time_ns;
+	int r = root_log_prepare(log, &record, &job);
+	if (r < 0)
+		return r;
+	r = disk_commit(f->disk, &job, 1);
+	root_log_done(log, r);
+	if (r == 0)
+		fsck_fixed(f,
+			   "root %" PRIu64
+			   ", the newest one that is whole, is published again as root %" PRIu64,
+			   whole->root.seq, record.root.seq);
+	return r;
+}
+
+static void root_fixed(void *arg, const struct reterr *event)
+{
+	fsck_fixed(arg, "%s", event->text);
+}
+
+/*
+ * Roots go on behind LAST: what was born later than that would count as born later than they, and as none of theirs.
+ */
+static void lower_births(struct fsck *f, uint64_t last)
+{
+	for (size_t i = 0; i < f->segment_count; i++) {
+		if (f->segments[i].record.born_root <= last)
+			continue;
+		f->segments[i].record.born_root = last;
+		f->catalogue_changed = true;
+	}
+}
+
+static int repair_damaged_log(struct fsck *f, struct reterr *err)
+{
+	struct root_log *log;
+	uint64_t first, last;
+
+	int r = root_log_repair(f->disk, root_fixed, f, err);
+	if (r == 0)
+		r = root_log_open(f->disk, true, err, &log);
+	if (r < 0)
+		return r;
+	root_log_range(log, &first, &last);
+	root_log_close(log);
+	lower_births(f, last);
+	return 0;
+}
+
+/*
+ * A segment that is cut is short, but no longer damaged: without a note the next open would take a root whose barrier names it
+ * for a torn one. One that is torn goes, as recovery does it.
+ */
+int fsck_repair_root_log(struct fsck *f, struct reterr *err)
+{
+	struct root_log *log;
+
+	if (f->roots_damaged)
+		return repair_damaged_log(f, err);
+	if (!f->root_broken)
+		return 0;
+	int r = root_log_open(f->disk, false, err, &log);
+	if (r == 0)
+		r = f->torn_root ? root_log_cut_last(log, err) : root_log_mark(log, err);
+	root_log_close(log);
+	/* It stays behind a root that was written off, and is passed over. */
+	return r == -EBADMSG && f->torn_root ? 0 : r;
+}
+
+/* The segments first: until the roots are gone they are missed, and a repair that was interrupted goes on. */
+static int give_up_roots(struct fsck *f, struct reterr *err)
+{
+	lower_births(f, 0);
+	int r = fsck_repair_catalogue(f, err);
+	return r == 0 ? root_log_begin_anew(f->disk, root_fixed, f, err) : r;
+}
+
+int fsck_repair_roots(struct fsck *f, struct reterr *err)
+{
+	struct root_record whole, newest;
+	struct root_log *log;
+
+	if (!f->root_broken)
+		return 0;
+	int r = root_log_open(f->disk, false, err, &log);
+	if (r == 0)
+		r = root_log_last(log, &newest);
+	if (r == 0)
+		r = find_whole(f, log, &whole);
+	if (r == 0)
+		r = publish_again(f, log, &whole, &newest);
+	root_log_close(log);
+	if (r == -ENOENT)
+		return give_up_roots(f, err);
+	/* A log that cannot be written: said by the check, and still true. */
+	return r == -EBADMSG || r == -EROFS ? 0 : r;
+}

@@ -1,0 +1,480 @@
+/*
+ * The catalogue at run time: a table of live records, and one writer at a time.
+ *
+ * catalogue_put is a group commit. Callers queue; one of them, the leader, takes a group from the
+ * queue, writes it behind the end in one write, flushes once, applies it to the table and wakes the
+ * others.
+ *
+ * Bytes, validity and the reader: catalogue_format.c. How the file is written: log_file.h. What this file adds to their
+ * invariants:
+ *  6. The table is what the acknowledged records of the file say; a group enters it only after its
+ *     flush. A file that is BROKEN is replaced by one that is made from the table.
+ *  7. RESERVE_RECORDS slots are kept for records that are not OPEN while the disk is full.
+ *
+ * Lock: `lock` guards the queue and the table. What only the leader uses is guarded by `leading`,
+ * which is taken under the lock; I/O happens without the lock.
+ */
+#include "engine/meta/catalogue.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "engine/meta/catalogue_format.h"
+#include "engine/meta/catalogue_table.h"
+#include "engine/meta/log_file.h"
+
+enum {
+	GROUP_MAX = 64, /* records a flush */
+	RESERVE_RECORDS = 64,
+	WINDOW_RECORDS = 128, /* reserved at once: 16 KiB */
+	COMPACT_FACTOR = 4,
+	COMPACT_SIZE_MIN = 64 << 10,
+};
+
+/* One call of catalogue_put, on its caller's stack. */
+struct put {
+	struct catalogue_record record;
+	struct put *next;
+	int result;
+	bool done;
+};
+
+struct catalogue {
+	struct uuid store;
+	bool was_torn;
+
+	pthread_mutex_t lock;
+	pthread_cond_t finished; /* a leader has finished */
+	struct put *first, **last;
+	struct catalogue_table table;
+	bool leading;
+
+	/* The leader's. */
+	struct log_file log; /* read-only also if it is damaged */
+	bool last_is_mark;
+	uint8_t buffer[GROUP_MAX * CATALOGUE_RECORD_SIZE];
+};
+
+/* ---- A whole new file ---- */
+
+static int encode_table(const struct uuid *store, const struct catalogue_table *table,
+			struct buf *buf)
+{
+	if (table->count > CATALOGUE_SLOT_MAX)
+		return -EFBIG;
+	buf->max = catalogue_slot_offset(table->count);
+	int r = buf_append_zeros(buf, buf->max);
+	if (r < 0)
+		return r;
+
+	struct catalogue_header header = {.store = *store, .base_count = (uint32_t)table->count};
+	catalogue_encode_header(&header, buf->data);
+	for (size_t i = 0; i < table->count; i++) {
+		struct catalogue_entry entry = {.record = table->records[i], .slot = (uint32_t)i};
+		catalogue_encode(&entry, store, buf->data + catalogue_slot_offset(i));
+	}
+	return 0;
+}
+
+/* Writes TABLE to a new file for LOG. */
+static int draft_table(const struct log_file *log, const struct uuid *store,
+		       const struct catalogue_table *table, struct log_file *ret)
+{
+	CLEANUP(buf_done) struct buf buf = {0};
+	int r = encode_table(store, table, &buf);
+	if (r == 0)
+		r = log_file_draft(log, ret);
+	if (r < 0)
+		return r;
+	r = log_file_reserve(ret, catalogue_slot_offset(table->count + WINDOW_RECORDS));
+	/* Room to grow is not worth a failure. */
+	return r < 0 && r != -ENOSPC ? r : log_file_append(ret, buf.data, buf.size);
+}
+
+/* TABLE becomes the catalogue, which nobody has open. */
+static int write_table(struct disk *disk, const struct uuid *store,
+		       const struct catalogue_table *table)
+{
+	struct log_file log = {.disk = disk, .path = CATALOGUE_PATH};
+	CLEANUP(log_file_discard) struct log_file draft = {0};
+	int r = draft_table(&log, store, table, &draft);
+	if (r == 0)
+		r = log_file_replace(&log, &draft);
+	disk_close(log.file);
+	return r;
+}
+
+int catalogue_create(struct disk *disk, const struct uuid *store)
+{
+	int r = log_file_is_there(disk, CATALOGUE_PATH);
+	if (r != 0)
+		return r < 0 ? r : -EEXIST;
+	return write_table(disk, store, &(struct catalogue_table){0});
+}
+
+int catalogue_rebuild(struct disk *disk, const struct uuid *store,
+		      const struct catalogue_record *records, size_t count, struct reterr *err)
+{
+	CLEANUP(catalogue_table_done) struct catalogue_table table = {0};
+	int r = catalogue_table_reserve(&table, count);
+	if (r < 0)
+		return reterr_set(err, r, "no memory for %zu records", count);
+	for (size_t i = 0; i < count; i++) {
+		r = catalogue_check(&records[i], err);
+		if (r < 0)
+			return r;
+		if (catalogue_table_find(&table, records[i].number))
+			return reterr_set(err, -EINVAL, "the number %" PRIu32 " occurs twice",
+					  records[i].number);
+		catalogue_table_apply(&table, &records[i]);
+	}
+
+	const struct catalogue_record *twice;
+	r = catalogue_table_check_uuids(&table, &twice);
+	if (r == -EEXIST)
+		return reterr_set(err, -EINVAL, "the UUID of number %" PRIu32 " occurs twice",
+				  twice->number);
+	if (r == 0)
+		r = write_table(disk, store, &table);
+	if (r < 0)
+		return reterr_set(err, r, "cannot rewrite %s: %s", CATALOGUE_PATH, strerror(-r));
+	return 0;
+}
+
+/* ---- The leader ---- */
+
+static uint64_t slots_used(const struct catalogue *c)
+{
+	return (c->log.end - CATALOGUE_HEADER_SIZE) / CATALOGUE_RECORD_SIZE;
+}
+
+/* -ENOSPC: COUNT slots cannot be had, or an OPEN record would take what is kept for the others. */
+static int make_room(struct log_file *log, size_t count, bool open)
+{
+	if (log_file_has_room(log, (count + RESERVE_RECORDS) * CATALOGUE_RECORD_SIZE))
+		return 0;
+	int r = log_file_reserve(log, (count + WINDOW_RECORDS) * CATALOGUE_RECORD_SIZE);
+	return r == -ENOSPC && !open && log_file_has_room(log, count * CATALOGUE_RECORD_SIZE) ? 0
+											      : r;
+}
+
+/* One write and one flush behind the end. */
+static int append_group(struct catalogue *c, const struct put *group, size_t count)
+{
+	const uint64_t first = slots_used(c);
+
+	if (first + count > CATALOGUE_SLOT_MAX)
+		return -EFBIG;
+	int r = make_room(&c->log, count, group->record.state == CATALOGUE_OPEN);
+	if (r < 0)
+		return r;
+
+	struct catalogue_entry entry = {.group = (uint32_t)first};
+	for (size_t i = 0; i < count; i++, group = group->next) {
+		entry.record = group->record;
+		entry.slot = (uint32_t)(first + i);
+		catalogue_encode(&entry, &c->store, c->buffer + i * CATALOGUE_RECORD_SIZE);
+	}
+	r = log_file_append(&c->log, c->buffer, count * CATALOGUE_RECORD_SIZE);
+	if (mutated(MUTATE_FAILED_CATALOGUE_REUSED))
+		c->log.state = LOG_FILE_READY;
+	return r;
+}
+
+/* The table as it will be with GROUP, in a new file. The table itself is only read here. */
+static int rewrite_with(struct catalogue *c, const struct put *group, size_t count)
+{
+	CLEANUP(catalogue_table_done) struct catalogue_table next = {0};
+	int r = catalogue_table_reserve(&next, c->table.count + count);
+	if (r < 0)
+		return r;
+	if (c->table.count)
+		memcpy(next.records, c->table.records, c->table.count * sizeof(*next.records));
+	next.count = c->table.count;
+	for (size_t i = 0; i < count; i++, group = group->next)
+		catalogue_table_apply(&next, &group->record);
+
+	CLEANUP(log_file_discard) struct log_file draft = {0};
+	r = draft_table(&c->log, &c->store, &next, &draft);
+	if (r < 0)
+		return r;
+	r = log_file_replace(&c->log, &draft);
+	return r < 0 && r != -ENOSPC ? -EIO : r;
+}
+
+/*
+ * Behind the end or, where that fails or has failed before, in a new file: with the old one goes whatever is in it of a
+ * record that its caller was told is not there.
+ */
+static int write_group(struct catalogue *c, const struct put *group, size_t count)
+{
+	int appended = c->log.state == LOG_FILE_READY ? append_group(c, group, count) : 0;
+	if (c->log.state == LOG_FILE_READY)
+		return appended;
+	int r = rewrite_with(c, group, count);
+	if (r == -ENOSPC && appended == -ENOSPC)
+		return r;
+	return r < 0 && appended < 0 ? -EIO : r;
+}
+
+/* Called and left with the lock held. At most GROUP_MAX, all OPEN or none (invariant 7). */
+static size_t take_group(struct catalogue *c, struct put **ret)
+{
+	bool open = c->first->record.state == CATALOGUE_OPEN;
+	size_t count = 0;
+	struct put **end = &c->first;
+
+	*ret = c->first;
+	while (*end && count < GROUP_MAX && ((*end)->record.state == CATALOGUE_OPEN) == open) {
+		end = &(*end)->next;
+		count++;
+	}
+	c->first = *end;
+	*end = NULL;
+	if (!c->first)
+		c->last = &c->first;
+	return count;
+}
+
+/* Called and left with the lock held. */
+static void finish_group(struct catalogue *c, struct put *group, int result)
+{
+	while (group) {
+		struct put *next = group->next;
+		if (result == 0) {
+			catalogue_table_apply(&c->table, &group->record);
+			c->last_is_mark = group->record.state == CATALOGUE_MARK;
+		}
+		group->result = result;
+		group->done = true; /* from here on it may be gone */
+		group = next;
+	}
+}
+
+/* Worth it, and never necessary: a failure leaves the old file, which may be BROKEN then. */
+static void compact(struct catalogue *c)
+{
+	bool large = c->log.end > COMPACT_SIZE_MIN &&
+		     c->log.end > COMPACT_FACTOR * catalogue_slot_offset(c->table.count);
+	if (large && rewrite_with(c, NULL, 0) == 0)
+		c->last_is_mark = false;
+}
+
+/* Called and left with the lock held, which it gives up for the I/O. */
+static void lead(struct catalogue *c)
+{
+	struct put *group;
+	size_t count = take_group(c, &group);
+	int r = catalogue_table_reserve(&c->table, count);
+
+	c->leading = true;
+	pthread_mutex_unlock(&c->lock);
+	if (r == 0)
+		r = write_group(c, group, count);
+	pthread_mutex_lock(&c->lock);
+
+	finish_group(c, group, r);
+	pthread_cond_broadcast(&c->finished);
+	pthread_mutex_unlock(&c->lock);
+	if (r == 0)
+		compact(c);
+	pthread_mutex_lock(&c->lock);
+	c->leading = false;
+	pthread_cond_broadcast(&c->finished);
+}
+
+static int put(struct catalogue *c, const struct catalogue_record *record, struct reterr *err)
+{
+	struct put mine = {.record = *record};
+
+	pthread_mutex_lock(&c->lock);
+	const struct catalogue_record *other = catalogue_table_find(&c->table, record->number);
+	if (other && !uuid_equal(&other->uuid, &record->uuid)) {
+		pthread_mutex_unlock(&c->lock);
+		return reterr_set(err, -EINVAL, "the number %" PRIu32 " is another segment's",
+				  record->number);
+	}
+	*c->last = &mine;
+	c->last = &mine.next;
+	while (!mine.done) {
+		if (c->leading)
+			pthread_cond_wait(&c->finished, &c->lock);
+		else
+			lead(c);
+	}
+	pthread_mutex_unlock(&c->lock);
+	return mine.result < 0 ? log_file_error(&c->log, err, mine.result, "write") : 0;
+}
+
+int catalogue_put(struct catalogue *c, const struct catalogue_record *record, struct reterr *err)
+{
+	int r = log_file_check_writable(&c->log, err);
+	if (r == 0)
+		r = catalogue_check(record, err);
+	return r < 0 ? r : put(c, record, err);
+}
+
+/* Takes the lock when nobody leads: then what is the leader's can be read. */
+static void lock_idle(struct catalogue *c)
+{
+	pthread_mutex_lock(&c->lock);
+	while (c->leading)
+		pthread_cond_wait(&c->finished, &c->lock);
+}
+
+int catalogue_mark(struct catalogue *c, struct reterr *err)
+{
+	int r = log_file_check_writable(&c->log, err);
+	if (r < 0)
+		return r;
+
+	lock_idle(c);
+	bool needed = c->log.state == LOG_FILE_BROKEN || (!c->last_is_mark && slots_used(c) > 0);
+	pthread_mutex_unlock(&c->lock);
+	struct catalogue_record mark = {.state = CATALOGUE_MARK};
+	return needed ? put(c, &mark, err) : 0;
+}
+
+void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_live)
+{
+	lock_idle(c);
+	*ret_records = slots_used(c);
+	*ret_live = c->table.count;
+	pthread_mutex_unlock(&c->lock);
+}
+
+bool catalogue_was_torn(const struct catalogue *c)
+{
+	return c->was_torn;
+}
+
+/* ---- Open and close ---- */
+
+struct loading {
+	struct catalogue *c;
+	bool number_twice;
+};
+
+static int visit(void *arg, const struct catalogue_record *record)
+{
+	struct loading *loading = arg;
+	struct catalogue_table *table = &loading->c->table;
+	int r = catalogue_table_reserve(table, 1);
+	if (r < 0)
+		return r;
+	/* This breaks invariant 5. The later owner has it: the record that it was free again is lost. */
+	const struct catalogue_record *old = catalogue_table_find(table, record->number);
+	loading->number_twice |= old && !uuid_equal(&old->uuid, &record->uuid);
+	catalogue_table_apply(table, record);
+	return 0;
+}
+
+static int settle(struct catalogue *c, const struct catalogue_scan *scan)
+{
+	bool torn = scan->torn && !mutated(MUTATE_TORN_CATALOGUE_KEPT);
+	uint64_t unsure = mutated(MUTATE_FOUND_RECORD_NOT_REWRITTEN) ? scan->end : scan->settled;
+
+	/* A mark was written after the flush of the file's name, and of all groups before its own. */
+	if (scan->last_is_mark && !torn && unsure >= scan->end) {
+		c->log.state = LOG_FILE_READY;
+		return 0;
+	}
+	return log_file_settle(&c->log, torn, catalogue_slot_offset(unsure));
+}
+
+/* 0, -EBADMSG with the table filled as far as it goes, or why it cannot be opened at all. */
+static int load(struct catalogue *c, struct reterr *err)
+{
+	struct loading loading = {.c = c};
+	struct catalogue_scan scan;
+	int r = catalogue_scan(c->log.file, &c->store, visit, &loading, err, &scan);
+	if (r == -ENOTSUP)
+		return r;
+	if (r < 0)
+		return log_file_error(&c->log, err, r, "read");
+	/*
+	 * A mark is overwritten by what comes next: its own flush may have failed, and so it need
+	 * not be settled. After a clean stop nothing at all is written here.
+	 */
+	if (scan.last_is_mark && !scan.damaged)
+		scan.end--;
+	c->log.end = catalogue_slot_offset(scan.end);
+	c->log.room = catalogue_slot_offset(scan.slots);
+	c->last_is_mark = scan.last_is_mark && !scan.torn; /* it is cut with a torn end */
+	c->was_torn = scan.torn;
+
+	const struct catalogue_record *twice;
+	r = catalogue_table_check_uuids(&c->table, &twice);
+	if (r == -EEXIST)
+		return reterr_set(err, -EBADMSG,
+				  "%s gives number %" PRIu32 " to a segment that has one",
+				  CATALOGUE_PATH, twice->number);
+	if (r < 0)
+		return r;
+	if (scan.damaged)
+		return -EBADMSG; /* catalogue_scan said why */
+	if (loading.number_twice)
+		return reterr_set(err, -EBADMSG, "%s gives one number to two segments",
+				  CATALOGUE_PATH);
+	r = c->log.read_only ? 0 : settle(c, &scan);
+	return r < 0 ? log_file_error(&c->log, err, r, "write") : 0;
+}
+
+static int tell_each(const struct catalogue_table *table, catalogue_each_fn *each, void *arg)
+{
+	int r = 0;
+	for (size_t i = 0; i < table->count && r >= 0; i++)
+		r = each(arg, &table->records[i]);
+	return r < 0 ? r : 0;
+}
+
+int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
+		   catalogue_each_fn *each, void *arg, struct reterr *err, struct catalogue **ret)
+{
+	*ret = NULL;
+	struct catalogue *c = calloc(1, sizeof(*c));
+	if (!c)
+		return reterr_set(err, -ENOMEM, "no memory for the catalogue");
+	c->store = *store;
+	c->log = (struct log_file){.disk = disk,
+				   .path = CATALOGUE_PATH,
+				   .read_only = read_only,
+				   .unflushed = mutated(MUTATE_CATALOGUE_NOT_FLUSHED)};
+	c->last = &c->first;
+	(void)pthread_mutex_init(&c->lock, NULL);
+	(void)pthread_cond_init(&c->finished, NULL);
+
+	int r = log_file_open(&c->log);
+	if (r < 0) {
+		catalogue_close(c);
+		return reterr_set(err, r, "cannot open %s: %s", CATALOGUE_PATH, strerror(-r));
+	}
+	r = load(c, err);
+	if (r == -EBADMSG)
+		c->log.read_only = true;
+	int told = r == 0 || r == -EBADMSG ? tell_each(&c->table, each, arg) : 0;
+	if (told < 0 || (r < 0 && r != -EBADMSG)) {
+		catalogue_close(c);
+		return told < 0 ? told : r;
+	}
+	*ret = c;
+	return r;
+}
+
+void catalogue_close(struct catalogue *c)
+{
+	if (!c)
+		return;
+	invariant(!c->leading && !c->first);
+	disk_close(c->log.file);
+	catalogue_table_done(&c->table);
+	(void)pthread_mutex_destroy(&c->lock);
+	(void)pthread_cond_destroy(&c->finished);
+	free(c);
+}

@@ -1,0 +1,219 @@
+#include "engine/part/list.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "engine/part/format.h"
+#include "engine/part/scan.h"
+
+/* Names that are none of these are of a seal that a crash cut short. */
+static bool parse(const char *name, struct part_found *ret)
+{
+	*ret = (struct part_found){0};
+	ret->data = part_name_parse(name, "", &ret->start) == 0;
+	ret->table = !ret->data && part_name_parse(name, ".table", &ret->start) == 0;
+	ret->noted = !ret->data && !ret->table &&
+		     part_name_parse(name, ".remote", &ret->start) == 0;
+	return ret->data || ret->table || ret->noted;
+}
+
+static int collect(void *arg, const char *name, bool is_dir)
+{
+	struct part_list *list = arg;
+	struct part_found found;
+
+	if (is_dir || !parse(name, &found))
+		return 0;
+	if (list->count == PART_LIST_MAX)
+		return -E2BIG;
+	int r = array_reserve(&list->items, &list->capacity, list->count + 1, sizeof(*list->items));
+	if (r < 0)
+		return r;
+	list->items[list->count++] = found;
+	return 0;
+}
+
+static int compare(const void *a, const void *b)
+{
+	const struct part_found *x = a, *y = b;
+	return (x->start > y->start) - (x->start < y->start);
+}
+
+/* Of several names of one start one item is left, and none of a note alone. */
+static void merge(struct part_list *list)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < list->count;) {
+		struct part_found found = list->items[i];
+		for (i++; i < list->count && list->items[i].start == found.start; i++) {
+			found.data |= list->items[i].data;
+			found.table |= list->items[i].table;
+			found.noted |= list->items[i].noted;
+		}
+		if (found.data || found.table)
+			list->items[kept++] = found;
+	}
+	list->count = kept;
+}
+
+int part_list_load(struct disk *disk, const struct uuid *segment, struct part_list *ret)
+{
+	static const enum part_file dirs[] = {PART_DATA, PART_TABLE};
+	struct part_list list = {0};
+	int r = 0;
+
+	for (size_t i = 0; i < ARRAY_SIZE(dirs) && r == 0; i++) {
+		char path[DISK_PATH_MAX];
+		part_dir(dirs[i], segment, path);
+		r = disk_list(disk, path, collect, &list);
+		if (r == -ENOENT)
+			r = 0;
+	}
+	if (r < 0) {
+		part_list_done(&list);
+		return r;
+	}
+	if (list.count)
+		qsort(list.items, list.count, sizeof(*list.items), compare);
+	merge(&list);
+	*ret = list;
+	return 0;
+}
+
+void part_list_done(struct part_list *list)
+{
+	free(list->items);
+	*list = (struct part_list){0};
+}
+
+int part_file_open(struct disk *disk, enum part_file which, const struct uuid *segment,
+		   uint64_t start, unsigned flags, struct disk_file **ret)
+{
+	char path[DISK_PATH_MAX];
+
+	part_path(which, segment, start, path);
+	return disk_open(disk, path, flags, ret);
+}
+
+int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start, uint64_t *ret)
+{
+	struct disk_file *file;
+
+	int r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &file);
+	if (r < 0)
+		return r;
+	r = disk_size(file, ret);
+	disk_close(file);
+	return r;
+}
+
+bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct part_found *found)
+{
+	uint64_t size;
+
+	if (!found->table || !found->data)
+		return found->table && !found->noted;
+	return part_file_size(disk, segment, found->start, &size) == 0 && size == 0;
+}
+
+/* As many bytes at OFFSET as one part has, without verifying them. */
+static int read_part(struct disk *disk, const struct uuid *segment, const struct part_list *list,
+		     uint64_t offset, void *data, size_t size, size_t *ret)
+{
+	struct disk_file *file = NULL;
+	size_t i = list->count;
+
+	*ret = 0;
+	while (i > 0 && list->items[i - 1].start > offset)
+		i--;
+	if (i == 0)
+		return 0;
+	if (i < list->count && list->items[i].start - offset < size)
+		size = (size_t)(list->items[i].start - offset);
+	int r = part_file_open(disk, PART_DATA, segment, list->items[i - 1].start, DISK_READ,
+			       &file);
+	if (r == 0)
+		r = disk_read(file, data, size, offset - list->items[i - 1].start, ret);
+	disk_close(file);
+	return r;
+}
+
+int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset, void *data,
+		   size_t size, size_t *ret)
+{
+	struct part_list list;
+	size_t got = 1;
+
+	*ret = 0;
+	int r = part_list_load(disk, segment, &list);
+	if (r < 0)
+		return r;
+	while (r == 0 && got > 0 && *ret < size) {
+		r = read_part(disk, segment, &list, offset + *ret, (uint8_t *)data + *ret,
+			      size - *ret, &got);
+		*ret += got;
+	}
+	part_list_done(&list);
+	return r == -ENOENT ? 0 : r;
+}
+
+struct segment_dirs {
+	segment_dir_fn *fn;
+	void *arg;
+};
+
+static int tell_segment(void *arg, const char *name, bool is_dir)
+{
+	const struct segment_dirs *dirs = arg;
+	struct uuid uuid;
+
+	return is_dir && uuid_parse(name, &uuid) == 0 ? dirs->fn(dirs->arg, &uuid) : 0;
+}
+
+int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg)
+{
+	struct segment_dirs dirs = {.fn = fn, .arg = arg};
+	int r = disk_list(disk, "segments", tell_segment, &dirs);
+	return r == -ENOENT ? 0 : r;
+}
+
+int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
+			const struct uuid *segment)
+{
+	struct part_list list;
+	bool tables = false;
+
+	int r = part_list_load(disk, segment, &list);
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < list.count; i++)
+		tables |= list.items[i].table;
+	uint64_t start = list.count ? list.items[0].start : 0;
+	bool parts = list.count > 0;
+	part_list_done(&list);
+	if (tables || !parts)
+		return tables;
+
+	struct part_scan scan = {
+		.geometry = *geometry, .segment = *segment, .start = start, .limit = UINT64_MAX};
+	r = part_file_open(disk, PART_DATA, segment, start, DISK_READ, &scan.file);
+	if (r == 0)
+		r = part_scan(&scan);
+	disk_close(scan.file);
+	return r < 0 ? r : scan.length > 0 || scan.damaged;
+}
+
+enum engine_class part_list_class(struct disk *disk, const struct uuid *segment)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+	struct disk_file *file;
+
+	if (part_file_open(disk, PART_DATA, segment, 0, DISK_READ, &file) < 0)
+		return ENGINE_CLASS_FOREIGN;
+	int r = disk_read_full(file, header, sizeof(header), 0);
+	disk_close(file);
+	return r == 0 && header[8] == ENGINE_FORMAT_SMALL_FILE ? ENGINE_CLASS_META
+							       : ENGINE_CLASS_FOREIGN;
+}

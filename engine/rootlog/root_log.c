@@ -1,0 +1,431 @@
+/*
+ * The publisher's side of the root log. Bytes, validity and invariants: root_log_format.c.
+ *
+ * The states of the current file, as the publisher sees them:
+ *
+ *   idle ---- prepare ----> prepared ---- done(0) ----> idle, the record is the last one
+ *    ^                          |
+ *    |                          +---- done(error) ----> poisoned
+ *    +-- prepare: roll to a new file at the same seq ------+
+ *
+ * A full file is left in the same way as a poisoned one.
+ */
+#include "engine/rootlog/root_log.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "engine/rootlog/state.h"
+
+static uint8_t *slot_of(struct root_log *log, uint64_t index)
+{
+	return log->block + index % ROOT_LOG_BLOCK_RECORDS * ROOT_LOG_RECORD_SIZE;
+}
+
+/* The slot for SEQ is in the current file, has space, and its block is in memory. */
+static int prepare_slot(struct root_log *log, uint64_t seq)
+{
+	int r = root_log_settle_cut(log);
+	if (r < 0)
+		return r;
+	bool unusable = log->poisoned || !log->file || seq - log->first >= ROOT_LOG_FILE_RECORDS;
+	r = unusable ? root_log_roll(log, seq) : 0;
+	if (r < 0)
+		return r;
+
+	uint64_t index = seq - log->first;
+	r = root_log_make_room(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
+	if (r < 0 || index % ROOT_LOG_BLOCK_RECORDS != 0)
+		return r;
+
+	pthread_mutex_lock(&log->lock);
+	memset(log->block, 0, DISK_BLOCK_SIZE);
+	log->block_seq = seq;
+	pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+int root_log_prepare(struct root_log *log, const struct root_record *record, struct disk_job *job)
+{
+	if (log->read_only)
+		return -EROFS;
+	uint64_t seq = record->root.seq;
+	invariant(!log->prepared && seq == log->last.record.root.seq + 1);
+	invariant(seq <= ROOT_LOG_SEQ_MAX);
+	int r = prepare_slot(log, seq);
+	if (r < 0)
+		return r;
+
+	uint64_t index = seq - log->first;
+	log->pending = (struct root_log_entry){.record = *record, .previous = log->last.self};
+	log->pending.self = root_log_encode(record, &log->last.self, slot_of(log, index));
+	log->prepared = true;
+	root_log_block_job(log, seq, job);
+	return 0;
+}
+
+void root_log_done(struct root_log *log, int result)
+{
+	invariant(log->prepared);
+	log->prepared = false;
+
+	pthread_mutex_lock(&log->lock);
+	if (result == 0)
+		log->last = log->pending;
+	else
+		log->poisoned = !mutated(MUTATE_FAILED_ROOT_REUSED);
+	pthread_mutex_unlock(&log->lock);
+}
+
+void root_log_distrust_file(struct root_log *log)
+{
+	pthread_mutex_lock(&log->lock);
+	log->poisoned = true;
+	pthread_mutex_unlock(&log->lock);
+}
+
+int root_log_leave_failed(struct root_log *log)
+{
+	invariant(!log->prepared);
+	return log->poisoned ? root_log_roll(log, log->last.record.root.seq + 1) : 0;
+}
+
+/* ---- A record behind lost ones ---- */
+
+static int write_block_unflushed(struct root_log *log, uint64_t seq)
+{
+	struct disk_job job;
+	root_log_block_job(log, seq, &job);
+	job.no_flush = true;
+	return disk_commit(log->disk, &job, 1);
+}
+
+/*
+ * Lost records from the last one to SEQ, exclusive, durable on return: if it is interrupted, the next open
+ * finds no real record behind them, and takes them away (root_log_open.c).
+ */
+static int write_lost(struct root_log *log, uint64_t to)
+{
+	const struct hash stands_for = {{0}};
+	const uint64_t time_ns = log->last.record.root.time_ns;
+	struct hash previous = log->last.self;
+	int r = 0;
+
+	for (uint64_t seq = log->last.record.root.seq + 1; seq < to && r == 0; seq++) {
+		r = prepare_slot(log, seq);
+		if (r < 0)
+			return r;
+		root_log_encode_lost(seq, time_ns, &previous, &stands_for,
+				     slot_of(log, seq - log->first));
+		previous = stands_for;
+		bool full = (seq - log->first + 1) % ROOT_LOG_BLOCK_RECORDS == 0;
+		if (full || seq + 1 == to)
+			r = write_block_unflushed(log, seq);
+	}
+	return r < 0 ? r : disk_flush(log->file);
+}
+
+static int put_after_gap(struct root_log *log, const struct root_record *record)
+{
+	const uint64_t seq = record->root.seq;
+	struct disk_job job;
+
+	int r = write_lost(log, seq);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&log->lock);
+	log->last = (struct root_log_entry){.record.root = {.seq = seq - 1}, .lost = true};
+	pthread_mutex_unlock(&log->lock);
+	r = root_log_prepare(log, record, &job);
+	if (r < 0)
+		return r;
+	r = disk_commit(log->disk, &job, 1);
+	root_log_done(log, r);
+	return r;
+}
+
+int root_log_put_after_gap(struct root_log *log, const struct root_record *record)
+{
+	const struct root_log_entry last = log->last;
+	const uint64_t first = last.record.root.seq + 1, seq = record->root.seq;
+
+	if (log->read_only)
+		return -EROFS;
+	invariant(!log->prepared);
+	if (seq <= first || seq > ROOT_LOG_SEQ_MAX || seq - first >= ROOT_LOG_FILE_RECORDS)
+		return -EINVAL;
+	/* All in one file, so that what an interruption leaves is at the end of one. */
+	bool fits = log->file && !log->poisoned && seq - log->first < ROOT_LOG_FILE_RECORDS;
+	int r = fits ? 0 : root_log_roll(log, first);
+	if (r == 0)
+		r = put_after_gap(log, record);
+	if (r == 0)
+		return 0;
+	pthread_mutex_lock(&log->lock);
+	log->last = last;
+	log->poisoned = true;
+	pthread_mutex_unlock(&log->lock);
+	/* Lost records may lie behind the last one now. */
+	log->read_only = true;
+	return r;
+}
+
+/* ---- A first record with a late seq ---- */
+
+/*
+ * Owns "kept". The root's file is written while "kept" says that all roots are cut (root_log_cut.c). Then "kept" says that this
+ * root is the first one.
+ */
+static int begin(struct root_log *log, const struct root_record *record)
+{
+	const uint64_t seq = record->root.seq;
+	const struct root_log_kept none = {.first = 1, .cut = true};
+	const struct root_log_kept next = {.first = seq, .acknowledged = seq};
+	struct root_log_entry first = {.record = *record};
+
+	log->unsettled = true;
+	int r = root_log_keep(log, &none);
+	if (r == 0)
+		r = root_log_roll(log, seq);
+	if (r == 0) {
+		first.self = root_log_encode(record, &first.previous, log->block);
+		r = root_log_write_block(log, seq);
+	}
+	if (r == 0)
+		r = root_log_keep(log, &next);
+	if (r < 0)
+		return r;
+	log->unsettled = false;
+	pthread_mutex_lock(&log->lock);
+	log->last = first;
+	pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+int root_log_begin(struct root_log *log, const struct root_record *record)
+{
+	const uint64_t seq = record->root.seq;
+
+	if (log->read_only)
+		return -EROFS;
+	invariant(!log->prepared);
+	if (log->last.record.root.seq || log->kept.first > 1 || seq == 0 || seq > ROOT_LOG_SEQ_MAX)
+		return -EINVAL;
+	int r = root_log_settle_cut(log);
+	if (r < 0)
+		return r;
+	root_log_keeping_begin(log);
+	r = begin(log, record);
+	root_log_keeping_end(log);
+	/* The empty file in front of it. What cannot be removed now is in nobody's way. */
+	if (r == 0)
+		(void)!root_log_prune(log, seq, NULL);
+	return r;
+}
+
+/* ---- Cutting the last record ---- */
+
+/* The record before the last one, or none. */
+static int read_previous(struct root_log *log, struct root_log_entry *ret)
+{
+	uint64_t seq = log->last.record.root.seq - 1;
+	*ret = (struct root_log_entry){0};
+	if (seq == 0)
+		return 0;
+	if (seq < log->kept.first)
+		return -EBADMSG;
+	int r = root_log_read_record(log, seq, ret);
+	if (r < 0)
+		return r;
+	return !ret->lost && hash_equal(&ret->self, &log->last.previous) ? 0 : -EBADMSG;
+}
+
+/*
+ * A record goes out only when the one before it was acknowledged. Once it is cut, nothing else tells: bytes that the one before
+ * lacks would make that a torn one in its turn.
+ */
+static int note_previous(struct root_log *log)
+{
+	struct root_log_kept next = log->kept;
+	next.acknowledged = log->last.record.root.seq - 1;
+	return next.acknowledged > log->kept.acknowledged ? root_log_keep(log, &next) : 0;
+}
+
+/* Zeroes the slot of the last record; where that fails, a new file takes its place. */
+static int cut_slot(struct root_log *log)
+{
+	uint64_t seq = log->last.record.root.seq;
+
+	pthread_mutex_lock(&log->lock);
+	memset(slot_of(log, seq - log->first), 0, ROOT_LOG_RECORD_SIZE);
+	pthread_mutex_unlock(&log->lock);
+	int r = root_log_write_block(log, seq);
+	return r < 0 ? root_log_roll(log, seq) : 0;
+}
+
+bool root_log_last_is_acknowledged(const struct root_log *log)
+{
+	uint64_t seq = log->last.record.root.seq;
+	/* A file behind it was begun only after it had been acknowledged, with its barrier. */
+	return seq <= log->kept.acknowledged || seq < log->first;
+}
+
+int root_log_cut_last(struct root_log *log, struct reterr *err)
+{
+	uint64_t seq = log->last.record.root.seq;
+	invariant(!log->prepared);
+	if (seq == 0)
+		return reterr_set(err, -ENOENT, "there is no root to cut");
+	if (root_log_last_is_acknowledged(log) && !mutated(MUTATE_ACKNOWLEDGED_ROOT_CUT)) {
+		log->read_only = true;
+		return reterr_set(err, -EBADMSG,
+				  "root %" PRIu64 " was published, "
+				  "but bytes that it needs are missing",
+				  seq);
+	}
+
+	struct root_log_entry previous;
+	int r = read_previous(log, &previous);
+	if (r < 0) {
+		log->read_only = true;
+		return reterr_set(err, r == -ENOMEM ? r : -EBADMSG,
+				  "root %" PRIu64 " cannot be read: %s", seq - 1, strerror(-r));
+	}
+	if (!log->read_only)
+		r = note_previous(log);
+	bool full = r == -ENOSPC;
+	if (full) {
+		log->read_only = true;
+		r = 0;
+	}
+	if (r == 0 && !log->read_only)
+		r = cut_slot(log);
+	if (r < 0)
+		return reterr_set(err, r, "cannot cut root %" PRIu64 ": %s", seq, strerror(-r));
+
+	pthread_mutex_lock(&log->lock);
+	log->last = previous;
+	pthread_mutex_unlock(&log->lock);
+	return !full ? 0
+		     : reterr_set(err, -ENOSPC,
+				  "root %" PRIu64
+				  " was not published, and the disk is too full to note "
+				  "that: make room and mount again",
+				  seq);
+}
+
+/* ---- Giving up old records ---- */
+
+/* What `kept` would say now with FIRST; whether that is more than it says. */
+static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept *ret)
+{
+	pthread_mutex_lock(&log->lock);
+	struct root_log_kept now = log->kept;
+	uint64_t last = log->last.record.root.seq;
+	pthread_mutex_unlock(&log->lock);
+
+	*ret = now;
+	if (first > last)
+		first = last;
+	if (first > now.first)
+		ret->first = first;
+	if (last > now.acknowledged)
+		ret->acknowledged = last;
+	return ret->first != now.first || ret->acknowledged != now.acknowledged;
+}
+
+/* The oldest file holds nothing that is kept. The lock is held. */
+static bool oldest_is_dropped(const struct root_log *log)
+{
+	return log->file_count >= 2 && log->firsts[1] <= log->kept.first;
+}
+
+static bool has_dropped(struct root_log *log)
+{
+	pthread_mutex_lock(&log->lock);
+	bool dropped = oldest_is_dropped(log);
+	pthread_mutex_unlock(&log->lock);
+	return dropped;
+}
+
+/* Takes the oldest file from the list if nothing in it is kept. */
+static bool take_dropped(struct root_log *log, uint64_t *ret_first)
+{
+	pthread_mutex_lock(&log->lock);
+	bool dropped = oldest_is_dropped(log);
+	if (dropped) {
+		*ret_first = log->firsts[0];
+		memmove(log->firsts, log->firsts + 1, --log->file_count * sizeof(*log->firsts));
+	}
+	pthread_mutex_unlock(&log->lock);
+	return dropped;
+}
+
+static int unlink_dropped(struct root_log *log, struct reterr *err)
+{
+	char path[ROOT_LOG_PATH_SIZE];
+	uint64_t first;
+	int result = 0;
+	while (take_dropped(log, &first)) {
+		int r = disk_unlink(log->disk, root_log_path(first, path));
+		if (r < 0 && r != -ENOENT && result == 0)
+			result = reterr_set(err, r, "cannot remove %s: %s", path, strerror(-r));
+	}
+	int r = disk_sync_dir(log->disk, ROOT_LOG_DIR);
+	if (r < 0 && result == 0)
+		result = reterr_set(err, r, "cannot flush %s: %s", ROOT_LOG_DIR, strerror(-r));
+	return result;
+}
+
+int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
+{
+	if (log->read_only)
+		return reterr_set(err, -EROFS, "the root log is open for reading only");
+	root_log_keeping_begin(log);
+
+	struct root_log_kept next;
+	int r = 0;
+	uint64_t before = log->kept.first; /* changes only while keeping */
+	(void)next_kept(log, keep_from, &next);
+	/* Written anew also where only files are left over: they may go once `kept` is durable. */
+	if (next.first != before || has_dropped(log)) {
+		r = root_log_keep(log, &next);
+		if (r < 0)
+			(void)reterr_set(err, r, "cannot write %s: %s", ROOT_LOG_KEPT_PATH,
+					 strerror(-r));
+		else
+			r = unlink_dropped(log, err);
+	}
+	root_log_keeping_end(log);
+	return r;
+}
+
+uint64_t root_log_disk_size(struct root_log *log)
+{
+	pthread_mutex_lock(&log->lock);
+	uint64_t size = log->ready;
+	for (size_t i = 0; i + 1 < log->file_count; i++)
+		size += (log->firsts[i + 1] - log->firsts[i]) * ROOT_LOG_RECORD_SIZE;
+	pthread_mutex_unlock(&log->lock);
+	return size;
+}
+
+int root_log_mark(struct root_log *log, struct reterr *err)
+{
+	if (log->read_only)
+		return reterr_set(err, -EROFS, "the root log is open for reading only");
+	root_log_keeping_begin(log);
+
+	struct root_log_kept next;
+	int r = root_log_leave_failed(log);
+	if (r == 0 && next_kept(log, 0, &next))
+		r = root_log_keep(log, &next);
+	root_log_keeping_end(log);
+	if (r < 0)
+		return reterr_set(err, r, "cannot write to %s: %s", ROOT_LOG_DIR, strerror(-r));
+	return 0;
+}

@@ -1,0 +1,463 @@
+/*
+ * atoms/in/: what is written to a name here becomes an atom, and the name a link to it.
+ *
+ * Bytes are staged. When the process that opened the file closes it (FLUSH: any descriptor that it has
+ * of it), and at each fsync, the whole content is appended as an atom if it changed since the last one;
+ * the errors of that are returned, and fsync returns when it is durable. Then the name shows a symbolic
+ * link to ../<uuid>/<offset>, which is another node: for the kernel the file was replaced. Closes by
+ * other processes append nothing, so that `for ...; do cat ...; done > name` is one atom and not one more
+ * for each command; what is new when nobody has the file open for writing any more (RELEASE), or when the
+ * mount ends after such a close, is appended then. Where /proc does not show who closes, each close
+ * counts as the opener's.
+ *
+ * A descriptor that is still open goes on writing to the staged content, and the next of these makes
+ * another atom and moves the link. Empty content, as in a shell's FLUSH before the first write, and a
+ * file without a name make none.
+ *
+ * rsync writes to `.<name>.<6 letters or digits>`, closes, sets mode and times of that name, and
+ * renames it. Under such a name the file goes on being shown, while its atom is there already; the
+ * link appears with the renaming.
+ *
+ * The format follows the (final) name: *.json is JSON and *.msgpack is MessagePack if the content is
+ * one, whole and valid; everything else is raw, which .ctl/errors then says. A content never makes a write fail.
+ */
+#include "fs/atoms/in.h"
+
+#include <assert.h>
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/mutation.h"
+#include "codec/format_check.h"
+#include "fs/core/change.h"
+#include "fs/core/view.h"
+#include "fs/space/space.h"
+#include "fs/staging/staging.h"
+
+/*
+ * Of more than LINKS_MAX links the oldest go; what is left of NAMES_MAX is for files that are written. A name has up to
+ * two nodes, its link and its file, which the kernel remembers: others need room in their table, too.
+ */
+enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
+static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
+	      "a full atoms/in must not keep others from making nodes");
+
+static struct inbox *inbox_of(const struct fs *fs)
+{
+	return fs_state(fs, FS_MODULE_ATOMS_IN);
+}
+
+/* ---- Links ---------------------------------------------------------------------------------- */
+
+/*
+ * What a name shows once its content is an atom. Owner and times: whatever was set last. The mode
+ * is that of the file, which the kernel does not look at: tools that compare it with the one that
+ * they want need not chmod(2) the name.
+ */
+struct link {
+	struct node node;
+	struct engine_pointer pointer; /* fixed before the name shows the link, as is MODE */
+	mode_t mode;
+	atomic_uint uid, gid;
+	atomic_uint_least64_t mtime_ns;
+};
+
+static struct link *link_of(struct node *node)
+{
+	return (struct link *)node;
+}
+
+static void link_free(struct node *node)
+{
+	free(link_of(node));
+}
+
+enum { TARGET_SIZE = 3 + UUID_TEXT_LENGTH + 1 + 20 + 1 };
+
+static int link_target(const struct link *link, char target[static TARGET_SIZE])
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	return snprintf(target, TARGET_SIZE, "../%s/%" PRIu64,
+			uuid_format(&link->pointer.segment, uuid), link->pointer.offset);
+}
+
+static int link_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct link *link = link_of(call->node);
+	char target[TARGET_SIZE];
+	(void)handle;
+	attr_symlink(call->fs, &ret->attr, call->id, (size_t)link_target(link, target),
+		     atomic_load(&link->mtime_ns));
+	ret->attr.st_mode = S_IFLNK | link->mode;
+	ret->attr.st_uid = atomic_load(&link->uid);
+	ret->attr.st_gid = atomic_load(&link->gid);
+	ret->attr_timeout = FS_NEVER;
+	return 0;
+}
+
+/* rsync and cp -P set owner and times of links. */
+static int link_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+			struct entry *ret)
+{
+	struct link *link = link_of(call->node);
+	if (setting->valid & SET_SIZE)
+		return -EINVAL;
+	if (setting->valid & SET_UID)
+		atomic_store(&link->uid, setting->attr.st_uid);
+	if (setting->valid & SET_GID)
+		atomic_store(&link->gid, setting->attr.st_gid);
+	if (setting->valid & SET_MTIME)
+		atomic_store(&link->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
+	return link_getattr(call, handle, ret);
+}
+
+static int link_readlink(struct call *call, struct buf *ret)
+{
+	char target[TARGET_SIZE];
+	(void)link_target(link_of(call->node), target);
+	return buf_append_text(ret, target);
+}
+
+static const struct view view_link = {
+	.name = "link to a new atom",
+	.getattr = link_getattr,
+	.setattr = link_setattr,
+	.readlink = link_readlink,
+	.any_member = true,
+};
+
+/* ---- From content to atom ------------------------------------------------------------------- */
+
+/*
+ * If NAME is a temporary one of rsync's, RET is what it will be renamed to; else NAME itself.
+ */
+static bool is_temporary(const char *name, char ret[static INBOX_NAME_SIZE])
+{
+	enum { SUFFIX = 7 }; /* a dot and six */
+	size_t length = strlen(name);
+
+	(void)snprintf(ret, INBOX_NAME_SIZE, "%s", name);
+	if (name[0] != '.' || length < 2 + SUFFIX || name[length - SUFFIX] != '.')
+		return false;
+	for (size_t i = length - SUFFIX + 1; i < length; i++) {
+		if (!isalnum((unsigned char)name[i]))
+			return false;
+	}
+	(void)snprintf(ret, INBOX_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
+	return true;
+}
+
+/* In capitals or not: Windows makes no difference. */
+static bool ends_with(const char *text, const char *end)
+{
+	size_t length = strlen(text), end_length = strlen(end);
+	return length >= end_length && strcasecmp(text + length - end_length, end) == 0;
+}
+
+/*
+ * The format that NAME promises, if CONTENT keeps it; else it is raw, and WHY says so: somebody expects to read it as
+ * JSON. With the turn held.
+ */
+static uint8_t format_for(const char *name, struct blob *content, struct reterr *why)
+{
+	struct reterr cause = {0};
+	uint8_t format = ends_with(name, ".json")      ? ENGINE_FORMAT_JSON
+			 : ends_with(name, ".msgpack") ? ENGINE_FORMAT_MSGPACK
+						       : ENGINE_FORMAT_RAW;
+
+	if (format == ENGINE_FORMAT_RAW)
+		return format;
+	int r = format_check(format, content->size, blob_source, content, &cause);
+	if (r == 0)
+		return format;
+	(void)reterr_set(why, r, "atoms/in/%s is a raw atom: %s", name,
+			 cause.text[0] ? cause.text : strerror(-r));
+	return ENGINE_FORMAT_RAW;
+}
+
+/* The node that the name will show: made first, so that nothing can fail once there is an atom. */
+MUST_CHECK static int link_new(struct fs *fs, struct inbox_file *file, struct link **ret)
+{
+	struct stat attr;
+	struct link *link = calloc(1, sizeof(*link));
+	if (!link)
+		return -ENOMEM;
+	inbox_file_attr(file, &attr);
+	link->mode = attr.st_mode & 0777;
+	link->uid = attr.st_uid;
+	link->gid = attr.st_gid;
+	link->mtime_ns = attr_ns_of(&attr.st_mtim);
+	int r = node_add(fs_nodes(fs), &link->node, &view_link, link_free);
+	if (r < 0) {
+		free(link);
+		return r;
+	}
+	*ret = link;
+	return 0;
+}
+
+/* Lets the name of FILE show its atom by LINK, whose reference is taken. With the turn held. */
+static void show_link(struct call *call, struct inbox_file *file, struct link *link)
+{
+	link->pointer = file->pointer;
+	if (!inbox_replace(file, &link->node))
+		node_unref(fs_nodes(call->fs), &link->node, 1); /* unlinked meanwhile */
+}
+
+/* Appends the content as it is now, and lets the name show the atom. With the turn held. */
+MUST_CHECK static int make_atom(struct call *call, struct inbox_file *file, const char *name)
+{
+	char final[INBOX_NAME_SIZE];
+	struct reterr why = {0};
+	struct link *link = NULL;
+	bool temporary = is_temporary(name, final);
+	uint64_t size = file->content.size;
+
+	int r = space_holds_root(call) ? space_commit_files(call) : 0;
+	if (r == 0 && !temporary)
+		r = link_new(call->fs, file, &link);
+	if (r < 0)
+		return r;
+	uint8_t format = format_for(final, &file->content, &why);
+	r = change_append_atom(call, format, size, blob_source, &file->content, &file->pointer);
+	if (r < 0) {
+		why = call->err;
+		if (link)
+			node_unref(fs_nodes(call->fs), &link->node, 1);
+		return reterr_set(&call->err, r,
+				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
+				  size, why.code == r ? why.text : strerror(-r));
+	}
+	if (why.code)
+		fs_report(call->fs, &why);
+	file->frame_size = ENGINE_FRAME_HEADER_SIZE + size;
+	file->has_pointer = true;
+	file->settled = file->changes;
+	if (link)
+		show_link(call, file, link);
+	return 0;
+}
+
+/* For a caller who hears of a failure, which is not tried again behind his back. With the turn held. */
+MUST_CHECK static int settle(struct call *call, struct inbox_file *file)
+{
+	char name[INBOX_NAME_SIZE];
+	if (file->settled == file->changes)
+		return 0;
+	/* Nobody could ever find the atom of an unlinked file. */
+	if (file->content.size == 0 || inbox_file_name(file, name) < 0) {
+		file->has_pointer = false;
+		file->settled = file->changes;
+		return 0;
+	}
+	int r = make_atom(call, file, name);
+	if (r < 0)
+		file->rejected = file->changes;
+	return r;
+}
+
+static int file_fsync(struct call *call, uint64_t handle)
+{
+	struct inbox_file *file = inbox_file_of(call->node);
+	(void)handle;
+	call_block(call);
+	pthread_mutex_lock(&file->turn);
+	int r = settle(call, file);
+	bool has_pointer = file->has_pointer;
+	struct engine_pointer pointer = file->pointer;
+	uint64_t end = pointer.offset + file->frame_size;
+	pthread_mutex_unlock(&file->turn);
+	if (r < 0 || !has_pointer)
+		return r;
+
+	struct engine_segment *segment = engine_segment_find(call->engine, &pointer.segment);
+	if (!segment)
+		return -EIO;
+	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(call, segment, end);
+}
+
+/* The atom is made here, so that what O_SYNC asked for is done here, too. */
+static int file_flush(struct call *call, uint64_t handle)
+{
+	struct inbox_file *file = inbox_file_of(call->node);
+	bool inherited = inbox_file_is_inherited(call, handle);
+	int r = 0;
+
+	if (!inherited && inbox_file_is_synchronous(file))
+		return file_fsync(call, handle);
+	call_block(call);
+	pthread_mutex_lock(&file->turn);
+	if (inherited)
+		file->inherited = file->changes;
+	else
+		r = settle(call, file);
+	pthread_mutex_unlock(&file->turn);
+	return r;
+}
+
+/* Here, as the kernel cannot be told to forget a name while it makes or renames one. */
+static void drop_oldest(struct fs *fs)
+{
+	char name[INBOX_NAME_SIZE];
+	while (inbox_drop_oldest(inbox_of(fs), name))
+		fs_forget_entry(fs, NODE_ATOMS_IN, name);
+}
+
+/*
+ * What has come since the opener's close is appended, but not what he was told is refused. The staged bytes go as soon as
+ * nobody can read or write them any more; the kernel may remember the node much longer.
+ */
+static void file_release(struct call *call, uint64_t handle, int flags)
+{
+	struct inbox_file *file = inbox_file_of(call->node);
+	int r = 0;
+
+	call_block(call);
+	pthread_mutex_lock(&file->turn);
+	/* Counted out only then: until it has its atom its name must not make room for others. */
+	if (handle != INBOX_READER && inbox_file_writers(file) == 1 &&
+	    file->rejected != file->changes)
+		r = settle(call, file);
+	if (inbox_file_release(file, flags) == 0 && !inbox_file_shown(file))
+		blob_done(&file->content);
+	pthread_mutex_unlock(&file->turn);
+	/* Nobody waits for the result. */
+	if (r < 0 && call->err.code < 0)
+		fs_report(call->fs, &call->err);
+	drop_oldest(call->fs);
+}
+
+static const struct view view_file = {
+	.name = "new atom",
+	.getattr = inbox_file_getattr,
+	.setattr = inbox_file_setattr,
+	.open = inbox_file_open,
+	.read = inbox_file_read,
+	.write = inbox_file_write,
+	.flush = file_flush,
+	.fsync = file_fsync,
+	.release = file_release,
+	.any_member = true,
+};
+
+/* ---- The directory -------------------------------------------------------------------------- */
+
+static bool has_pointer(const struct node *node, const void *arg)
+{
+	const struct engine_pointer *pointer = arg;
+	if (node->view != &view_link)
+		return false;
+	const struct link *link = (const struct link *)node;
+	return link->pointer.offset == pointer->offset &&
+	       uuid_equal(&link->pointer.segment, &pointer->segment);
+}
+
+bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer)
+{
+	return inbox_any(inbox_of(fs), has_pointer, pointer);
+}
+
+/* The link that a temporary name did not become. */
+MUST_CHECK static int renamed(struct call *call, struct inbox_file *file)
+{
+	char name[INBOX_NAME_SIZE], final[INBOX_NAME_SIZE];
+	struct link *link;
+	int r = 0;
+
+	call_leave(call);
+	pthread_mutex_lock(&file->turn);
+	if (file->has_pointer && file->settled == file->changes && inbox_file_shown(file) &&
+	    inbox_file_name(file, name) == 0 && !is_temporary(name, final)) {
+		r = link_new(call->fs, file, &link);
+		if (r == 0)
+			show_link(call, file, link);
+		if (r == 0 && inbox_file_opens(file) == 0)
+			blob_done(&file->content);
+	}
+	pthread_mutex_unlock(&file->turn);
+	return r;
+}
+
+static int in_rename(struct call *call, const char *from, const char *to, unsigned flags)
+{
+	struct inbox *box = inbox_of(call->fs);
+	int r = inbox_rename(call, from, to, flags);
+	struct node *node = r == 0 ? inbox_find(box, to) : NULL;
+	if (!node)
+		return r;
+	if (node->view == &view_file)
+		r = renamed(call, inbox_file_of(node));
+	node_unref(fs_nodes(call->fs), node, 1);
+	return r;
+}
+
+static const struct view view_in = {
+	.name = "atoms/in",
+	.getattr = inbox_getattr,
+	.setattr = inbox_setattr,
+	.lookup = inbox_lookup,
+	.readdir = inbox_readdir,
+	.create = inbox_create,
+	.mknod = inbox_mknod,
+	.unlink = inbox_unlink,
+	.rename = in_rename,
+	.any_member = true,
+};
+
+static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	const struct inbox_options options = {
+		.id = NODE_ATOMS_IN,
+		.directory = &view_in,
+		.file = &view_file,
+		.names_max = NAMES_MAX,
+		.done_max = LINKS_MAX,
+		.size_max = fs_options(fs)->blob_size_max,
+		.mode = 01733,
+	};
+	struct inbox *box;
+	int r = inbox_new(fs, &options, &box);
+	if (r < 0)
+		return reterr_set(err, r, "cannot make atoms/in");
+	*ret_state = box;
+	return 0;
+}
+
+static bool is_left(const struct inbox_file *file)
+{
+	return file->inherited == file->changes && file->settled != file->changes &&
+	       file->rejected != file->changes;
+}
+
+/* Who inherited a file was told that its close went well; of the last one we may not have heard. */
+static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	struct call call = {.fs = fs, .engine = fs_engine(fs)};
+	struct inbox_file *file;
+	int result = 0;
+
+	while ((file = inbox_any_file(state, is_left)) != NULL) {
+		pthread_mutex_lock(&file->turn);
+		int r = settle(&call, file);
+		pthread_mutex_unlock(&file->turn);
+		if (r < 0 && result == 0)
+			result = reterr_set(err, r, "%s",
+					    call.err.code ? call.err.text : strerror(-r));
+	}
+	return result;
+}
+
+static void module_atoms_in_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	inbox_free(state);
+}
+
+const struct module module_atoms_in = {.start = module_atoms_in_start,
+				       .finish = module_atoms_in_finish,
+				       .stop = module_atoms_in_stop};

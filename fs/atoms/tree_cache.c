@@ -1,0 +1,141 @@
+#include "fs/atoms/tree_cache.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdlib.h>
+
+enum { SLOTS = 32 };
+
+/* What trees may take that nobody uses. One that is larger alone goes with its last user. */
+#define IDLE_SIZE_MAX ((size_t)64 << 20)
+
+struct kept {
+	struct cached_tree shown; /* first: users have its address */
+	size_t size;
+	unsigned users; /* below: the cache's lock */
+	bool listed;    /* it is in a slot */
+	uint64_t used;  /* tick of the last use */
+};
+
+struct tree_cache {
+	pthread_mutex_t lock; /* of all below; a leaf */
+	struct kept *slots[SLOTS];
+	size_t size;
+	uint64_t tick;
+};
+
+int tree_cache_new(struct tree_cache **ret)
+{
+	struct tree_cache *cache = calloc(1, sizeof(*cache));
+	if (!cache)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&cache->lock, NULL);
+	*ret = cache;
+	return 0;
+}
+
+static void kept_free(struct kept *kept)
+{
+	atom_tree_free(kept->shown.tree);
+	free(kept);
+}
+
+void tree_cache_free(struct tree_cache *cache)
+{
+	if (!cache)
+		return;
+	for (size_t i = 0; i < SLOTS; i++) {
+		if (cache->slots[i])
+			kept_free(cache->slots[i]);
+	}
+	(void)pthread_mutex_destroy(&cache->lock);
+	free(cache);
+}
+
+/* L: takes the tree out of SLOT; its last user frees it. */
+static void slot_clear(struct tree_cache *cache, struct kept **slot)
+{
+	struct kept *kept = *slot;
+	*slot = NULL;
+	cache->size -= kept->size;
+	kept->listed = false;
+	if (kept->users == 0)
+		kept_free(kept);
+}
+
+/* L: an empty slot, and room for SIZE bytes in the cache: what was used longest ago goes. */
+static struct kept **slot_make(struct tree_cache *cache, size_t size)
+{
+	for (;;) {
+		struct kept **empty = NULL, **oldest = NULL;
+		for (size_t i = 0; i < SLOTS; i++) {
+			struct kept **slot = &cache->slots[i];
+			if (!*slot)
+				empty = slot;
+			else if (!oldest || (*slot)->used < (*oldest)->used)
+				oldest = slot;
+		}
+		if (empty && cache->size + size <= IDLE_SIZE_MAX)
+			return empty;
+		slot_clear(cache, oldest);
+	}
+}
+
+const struct cached_tree *tree_cache_get(struct tree_cache *cache, uint32_t segment,
+					 uint64_t address)
+{
+	struct kept *found = NULL;
+
+	(void)pthread_mutex_lock(&cache->lock);
+	for (size_t i = 0; i < SLOTS && !found; i++) {
+		struct kept *kept = cache->slots[i];
+		if (kept && kept->shown.segment == segment && address >= kept->shown.begin &&
+		    address < kept->shown.end)
+			found = kept;
+	}
+	if (found) {
+		found->users++;
+		found->used = ++cache->tick;
+	}
+	(void)pthread_mutex_unlock(&cache->lock);
+	return found ? &found->shown : NULL;
+}
+
+int tree_cache_add(struct tree_cache *cache, const struct cached_tree *wanted,
+		   const struct cached_tree **ret)
+{
+	struct kept *kept = malloc(sizeof(*kept));
+	if (!kept) {
+		atom_tree_free(wanted->tree);
+		return -ENOMEM;
+	}
+	*kept = (struct kept){
+		.shown = *wanted,
+		.size = atom_tree_size(wanted->tree),
+		.users = 1,
+	};
+	(void)pthread_mutex_lock(&cache->lock);
+	kept->used = ++cache->tick;
+	if (kept->size <= IDLE_SIZE_MAX) {
+		*slot_make(cache, kept->size) = kept;
+		kept->listed = true;
+		cache->size += kept->size;
+	}
+	(void)pthread_mutex_unlock(&cache->lock);
+	*ret = &kept->shown;
+	return 0;
+}
+
+void tree_cache_put(struct tree_cache *cache, const struct cached_tree *tree)
+{
+	if (!tree)
+		return;
+	struct kept *kept = (struct kept *)(uintptr_t)tree;
+	(void)pthread_mutex_lock(&cache->lock);
+	bool last = --kept->users == 0 && !kept->listed;
+	(void)pthread_mutex_unlock(&cache->lock);
+	if (last)
+		kept_free(kept);
+}

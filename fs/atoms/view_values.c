@@ -1,0 +1,324 @@
+/*
+ * What is in an atom, as directories, files and symbolic links. Nothing of it is stored: an operation takes the
+ * atom's tree from the cache, or makes it from the atom. An id tells segment, atom and value (enum node_face), so
+ * that it can always be found again.
+ */
+#include "fs/atoms/view_values.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/decimal.h"
+#include "codec/render.h"
+#include "engine/engine.h"
+#include "fs/atoms/atom_json.h"
+#include "fs/atoms/tree_cache.h"
+#include "fs/core/segment_file.h"
+#include "fs/core/text.h"
+
+enum { TARGET_SIZE = UUID_TEXT_LENGTH + DECIMAL_SIZE + 2 };
+
+/* The value that a call is about, while its tree is held. */
+struct found {
+	struct engine_segment *segment;
+	const struct cached_tree *atom;
+	uint32_t number;
+	const struct value *value;
+};
+
+static struct tree_cache *cache_of(const struct call *call)
+{
+	return fs_state(call->fs, FS_MODULE_VALUES);
+}
+
+/* ---- Finding the atom ----------------------------------------------------------------------- */
+
+/*
+ * The atom whose frame has the byte ADDRESS. The engine finds frames from a place on: so the search begins before
+ * it, and further back if no frame begins there. -ENOENT there is none.
+ */
+MUST_CHECK static int frame_holding(struct call *call, struct engine_segment *segment,
+				    uint64_t address, struct engine_frame *ret)
+{
+	enum { BATCH = 256 };
+	static const uint64_t steps[] = {(uint64_t)64 << 10, (uint64_t)1 << 20,
+					 RENDER_PAYLOAD_MAX + ENGINE_FRAME_HEADER_SIZE};
+	struct engine_frame frames[BATCH], last = {0};
+	bool any = false;
+
+	for (size_t step = 0; step < ARRAY_SIZE(steps) && !any; step++) {
+		uint64_t from = address > steps[step] ? address - steps[step] : 0;
+		size_t count = BATCH;
+		while (from <= address && count == BATCH) {
+			int r = engine_frames(call->engine, segment, from, frames, BATCH, &count);
+			if (r < 0)
+				return r;
+			for (size_t i = 0; i < count && frames[i].offset <= address; i++) {
+				last = frames[i];
+				any = true;
+			}
+			from = count ? frames[count - 1].offset + 1 : from;
+		}
+	}
+	if (!any)
+		return -ENOENT;
+	return engine_frame_at(call->engine, segment, last.offset, ret);
+}
+
+MUST_CHECK static int tree_make(struct call *call, struct engine_segment *segment,
+				const struct engine_frame *frame, struct atom_tree **ret)
+{
+	char uuid[UUID_TEXT_LENGTH + 1], target[TARGET_SIZE];
+	struct reterr why = {0};
+
+	uuid_format(engine_segment_uuid(segment), uuid);
+	if (frame->format != ENGINE_FORMAT_JSON && frame->format != ENGINE_FORMAT_MSGPACK) {
+		(void)snprintf(target, sizeof(target), "%s/%" PRIu64, uuid, frame->offset);
+		return atom_tree_new_link(target, ret);
+	}
+	CLEANUP(buf_done) struct buf json = {.max = RENDER_TEXT_MAX};
+	int r = atom_json(call, segment, frame, &json);
+	if (r < 0)
+		return r;
+	r = atom_tree_new(buf_slice(&json), ret, &why);
+	if (r < 0)
+		reterr_set(&call->err, r, "atoms/%s/%" PRIu64 ".d cannot be shown: %s", uuid,
+			   frame->offset, why.text);
+	return r;
+}
+
+static void value_put(struct call *call, struct found *found)
+{
+	tree_cache_put(cache_of(call), found->atom);
+}
+
+/* The value of the call's id; then value_put(). */
+MUST_CHECK static int value_get(struct call *call, struct found *ret)
+{
+	uint64_t address = node_offset(call->id) - NODE_FACE_VALUES;
+	uint32_t number = node_number(call->id);
+	struct engine_frame frame;
+
+	ret->segment = call_segment(call);
+	if (!ret->segment)
+		return -ENOENT;
+	ret->atom = tree_cache_get(cache_of(call), number, address);
+	if (!ret->atom) {
+		struct cached_tree made = {.segment = number};
+		call_block(call);
+		int r = frame_holding(call, ret->segment, address, &frame);
+		if (r == 0)
+			r = tree_make(call, ret->segment, &frame, &made.tree);
+		if (r < 0)
+			return r;
+		made.begin = frame.offset;
+		made.end = frame.offset + ENGINE_FRAME_HEADER_SIZE + frame.size;
+		r = tree_cache_add(cache_of(call), &made, &ret->atom);
+		if (r < 0)
+			return r;
+	}
+	ret->number = (uint32_t)(address - ret->atom->begin);
+	ret->value = atom_tree_value(ret->atom->tree, address - ret->atom->begin);
+	if (ret->value)
+		return 0;
+	value_put(call, ret);
+	return -ENOENT;
+}
+
+/* ---- Attributes ----------------------------------------------------------------------------- */
+
+/* "../" to atoms/ from the directory that has the link, then the target. */
+MUST_CHECK static int link_target(const struct found *found, struct buf *ret)
+{
+	struct slice target = atom_tree_text(found->atom->tree, found->value);
+	int r = 0;
+	for (uint32_t up = 0; r == 0 && up < found->value->depth + 2; up++)
+		r = buf_append_text(ret, "../");
+	return r < 0 ? r : buf_append(ret, target.data, target.size);
+}
+
+static size_t link_size(const struct value *value)
+{
+	return (value->depth + 2) * (sizeof("../") - 1) + value->size;
+}
+
+/* An entry of FOUND's kind, with the id of its value NUMBER. */
+static void value_entry(struct call *call, const struct found *found, struct entry *ret)
+{
+	struct engine_segment_info info;
+	const struct value *value = found->value;
+
+	engine_segment_info(call->engine, found->segment, &info);
+	ret->id = node_make(NODE_SEGMENT, engine_segment_number(found->segment),
+			    NODE_FACE_VALUES + found->atom->begin + found->number);
+	ret->entry_timeout = FS_FOREVER;
+	ret->attr_timeout = found->atom->end <= info.sealed ? FS_FOREVER : FS_NEVER;
+	switch (value->kind) {
+	case VALUE_DIRECTORY:
+		attr_directory(call->fs, &ret->attr, ret->id, segment_file_mode(call, &info, 0555),
+			       0);
+		ret->attr.st_nlink = 1; /* subdirectories are not counted */
+		break;
+	case VALUE_FILE:
+		attr_file(call->fs, &ret->attr, ret->id, segment_file_mode(call, &info, 0444),
+			  value->size, info.created_ns);
+		break;
+	case VALUE_LINK:
+		attr_symlink(call->fs, &ret->attr, ret->id, link_size(value), info.created_ns);
+		break;
+	}
+}
+
+int values_entry(struct call *call, struct engine_segment *segment,
+		 const struct engine_frame *frame, struct entry *ret)
+{
+	static const struct value top = {.kind = VALUE_DIRECTORY};
+	const struct cached_tree atom = {
+		.begin = frame->offset,
+		.end = frame->offset + ENGINE_FRAME_HEADER_SIZE + frame->size,
+	};
+
+	if (atom.end > NODE_OFFSET_MAX - NODE_FACE_VALUES)
+		return reterr_set(&call->err, -EFBIG,
+				  "atoms behind byte %" PRIu64
+				  " of a segment are not shown as directories",
+				  NODE_OFFSET_MAX - NODE_FACE_VALUES);
+	value_entry(call, &(struct found){.segment = segment, .atom = &atom, .value = &top}, ret);
+	return 0;
+}
+
+/* ---- Operations ----------------------------------------------------------------------------- */
+
+static int values_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct found found;
+	(void)handle;
+	int r = value_get(call, &found);
+	if (r < 0)
+		return r;
+	value_entry(call, &found, ret);
+	value_put(call, &found);
+	return 0;
+}
+
+/* FOUND, a directory, becomes its entry NUMBER. */
+static void found_enter(struct found *found, uint32_t number)
+{
+	found->number = number;
+	found->value = atom_tree_value(found->atom->tree, number);
+}
+
+static int values_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct found found;
+	int r = value_get(call, &found);
+	if (r < 0)
+		return r;
+	uint32_t number = found.value->kind == VALUE_DIRECTORY
+				  ? atom_tree_find(found.atom->tree, found.value, name)
+				  : 0;
+	if (number) {
+		found_enter(&found, number);
+		value_entry(call, &found, ret);
+	} else {
+		*ret = (struct entry){.entry_timeout = FS_FOREVER};
+	}
+	value_put(call, &found);
+	return 0;
+}
+
+static int values_opendir(struct call *call, struct opened *ret)
+{
+	(void)call;
+	ret->cache_readdir = true;
+	ret->keep_cache = true;
+	return 0;
+}
+
+static int values_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			  struct listing *listing)
+{
+	struct found directory;
+	uint32_t number;
+
+	(void)handle;
+	int r = value_get(call, &directory);
+	if (r < 0)
+		return r;
+	const struct atom_tree *tree = directory.atom->tree;
+	while ((number = atom_tree_entry(tree, directory.value, offset))) {
+		struct found found = directory;
+		struct entry entry = {0};
+		found_enter(&found, number);
+		value_entry(call, &found, &entry);
+		if (!listing_add(listing, atom_tree_name(tree, found.value), &entry, ++offset))
+			break;
+	}
+	value_put(call, &directory);
+	return 0;
+}
+
+static int values_open(struct call *call, int flags, struct opened *ret)
+{
+	struct found found;
+
+	if (open_changes(flags))
+		return reterr_set(&call->err, -EROFS, "an atom never changes, nor do its values");
+	int r = value_get(call, &found);
+	if (r < 0)
+		return r;
+	struct slice bytes = atom_tree_text(found.atom->tree, found.value);
+	CLEANUP(buf_done) struct buf text = {.max = bytes.size};
+	r = buf_append(&text, bytes.data, bytes.size);
+	value_put(call, &found);
+	return r < 0 ? r : text_open(call, &text, ret);
+}
+
+static int values_readlink(struct call *call, struct buf *ret)
+{
+	struct found found;
+	int r = value_get(call, &found);
+	if (r < 0)
+		return r;
+	r = found.value->kind == VALUE_LINK ? link_target(&found, ret) : -EINVAL;
+	value_put(call, &found);
+	return r;
+}
+
+static const struct view view_values = {
+	.name = "values of an atom",
+	.getattr = values_getattr,
+	.lookup = values_lookup,
+	.opendir = values_opendir,
+	.readdir = values_readdir,
+	.open = values_open,
+	.read = text_read,
+	.fsync = segment_file_fsync,
+	.release = text_release,
+	.resume = text_resume,
+	.readlink = values_readlink,
+	.read_only = true,
+};
+
+static int module_values_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	struct tree_cache *cache;
+
+	(void)err;
+	int r = tree_cache_new(&cache);
+	if (r < 0)
+		return r;
+	fs_set_face(fs, NODE_FACE_VALUES, &view_values);
+	*ret_state = cache;
+	return 0;
+}
+
+static void module_values_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	tree_cache_free(state);
+}
+
+const struct module module_values = {.start = module_values_start, .stop = module_values_stop};

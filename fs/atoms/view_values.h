@@ -1,0 +1,13 @@
+/* atoms/<uuid>/<offset>.d/: the values of one atom as directories, files and links (atom_tree.h). */
+#ifndef PROTOFS_FS_ATOMS_VIEW_VALUES_H
+#define PROTOFS_FS_ATOMS_VIEW_VALUES_H
+
+#include "fs/core/view.h"
+
+struct engine_frame;
+
+/* <offset>.d of the atom FRAME. -EFBIG it lies so far behind in its segment that its values have no node ids. */
+MUST_CHECK int values_entry(struct call *call, struct engine_segment *segment,
+			    const struct engine_frame *frame, struct entry *ret);
+
+#endif

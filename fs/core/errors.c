@@ -1,0 +1,171 @@
+#include "fs/core/errors.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/utc.h"
+
+struct error_event {
+	struct reterr what;
+	uint64_t kind;    /* event_kind() */
+	uint64_t time_ns; /* of the last time */
+	uint64_t count;
+};
+
+struct error_ring {
+	pthread_mutex_t lock;
+	struct error_event events[FS_ERRORS_MAX]; /* the newest last. lock */
+	size_t count;                             /* of them. lock */
+	uint64_t total;                           /* of events that were added. lock */
+};
+
+int error_ring_new(struct error_ring **ret)
+{
+	struct error_ring *ring = calloc(1, sizeof(*ring));
+	if (!ring)
+		return -ENOMEM;
+	pthread_mutex_init(&ring->lock, NULL);
+	*ret = ring;
+	return 0;
+}
+
+void error_ring_free(struct error_ring *ring)
+{
+	if (!ring)
+		return;
+	pthread_mutex_destroy(&ring->lock);
+	free(ring);
+}
+
+/* A word that says which file, byte or number: it holds a digit, a slash or a quote. */
+static bool is_particular(const char *word, size_t length)
+{
+	for (size_t i = 0; i < length; i++)
+		if (strchr("0123456789/'\"", word[i]))
+			return true;
+	return false;
+}
+
+/* The same for events that differ only in what they are about. */
+static uint64_t event_kind(const struct reterr *event)
+{
+	char plain[sizeof(event->text)];
+	size_t size = 0;
+
+	for (const char *word = event->text; *word;) {
+		size_t length = strcspn(word, " ");
+		if (!is_particular(word, length)) {
+			memcpy(plain + size, word, length);
+			size += length;
+		}
+		word += length;
+		word += strspn(word, " ");
+	}
+	return hash64_of(plain, size) ^ (uint64_t)(unsigned)event->code;
+}
+
+/* Where EVENT already is; COUNT: nowhere. */
+static size_t find_event(const struct error_ring *ring, const struct reterr *event)
+{
+	for (size_t i = ring->count; i > 0; i--) {
+		const struct reterr *what = &ring->events[i - 1].what;
+		if (what->code == event->code && strcmp(what->text, event->text) == 0)
+			return i - 1;
+	}
+	return ring->count;
+}
+
+static void forget_event(struct error_ring *ring, size_t number)
+{
+	ring->count--;
+	memmove(&ring->events[number], &ring->events[number + 1],
+		(ring->count - number) * sizeof(ring->events[0]));
+}
+
+/* The oldest of the kind that has the most events. */
+static size_t find_least_missed(const struct error_ring *ring)
+{
+	size_t found = 0, most = 0;
+
+	for (size_t i = 0; i < ring->count; i++) {
+		size_t same = 0;
+		for (size_t j = i; j < ring->count; j++)
+			same += ring->events[j].kind == ring->events[i].kind ? 1 : 0;
+		if (same > most) {
+			found = i;
+			most = same;
+		}
+	}
+	return found;
+}
+
+bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_t time_ns)
+{
+	struct error_event added = {
+		.what = *event, .kind = event_kind(event), .time_ns = time_ns, .count = 1};
+	bool is_news = true;
+
+	pthread_mutex_lock(&ring->lock);
+	ring->total++;
+	size_t known = find_event(ring, event);
+	if (known < ring->count) {
+		const struct error_event *before = &ring->events[known];
+		added.count += before->count;
+		/* A clock that was set back is no reason to be silent until then. */
+		is_news = time_ns < before->time_ns ||
+			  time_ns - before->time_ns >= FS_ERRORS_QUIET_NS;
+		forget_event(ring, known);
+	} else if (ring->count == FS_ERRORS_MAX) {
+		forget_event(ring, find_least_missed(ring));
+	}
+	ring->events[ring->count++] = added;
+	pthread_mutex_unlock(&ring->lock);
+	return is_news;
+}
+
+uint64_t error_ring_total(struct error_ring *ring)
+{
+	pthread_mutex_lock(&ring->lock);
+	uint64_t total = ring->total;
+	pthread_mutex_unlock(&ring->lock);
+	return total;
+}
+
+static int event_print(const struct error_event *event, struct buf *out)
+{
+	char when[UTC_TEXT_SIZE];
+
+	const char *name = strerrorname_np(-event->what.code);
+	int r = buf_printf(out, "%.*sZ %s: %s", (int)strlen("1970-01-01T00:00:00.000"),
+			   utc_format(event->time_ns, when), name ? name : "OK", event->what.text);
+	if (r < 0)
+		return r;
+	if (event->count > 1) {
+		r = buf_printf(out, " (%llu times)", (unsigned long long)event->count);
+		if (r < 0)
+			return r;
+	}
+	return buf_append_text(out, "\n");
+}
+
+int error_ring_text(struct error_ring *ring, struct buf *out)
+{
+	/* Copied, so that no lock is held while text is made. */
+	struct error_event *events = malloc(sizeof(ring->events));
+	if (!events)
+		return -ENOMEM;
+	pthread_mutex_lock(&ring->lock);
+	memcpy(events, ring->events, sizeof(ring->events));
+	size_t count = ring->count;
+	pthread_mutex_unlock(&ring->lock);
+
+	int r = 0;
+	for (size_t i = 0; i < count && r == 0; i++)
+		r = event_print(&events[i], out);
+	free(events);
+	return r;
+}

@@ -1,0 +1,257 @@
+#include "fs/core/reply.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/le.h"
+#include "engine/engine.h"
+#include "fs/core/open_table.h"
+#include "fs/fuse/worker_pool.h"
+
+/* What is worth a line in .ctl/errors even if no operation said why. */
+static bool error_is_grave(int error)
+{
+	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
+}
+
+static void error_record(const struct call *call, int error)
+{
+	if (call->err.code != 0) {
+		fs_report(call->fs, &call->err);
+	} else if (error_is_grave(error)) {
+		struct reterr event;
+		reterr_set(&event, -error, "a request for node %#llx failed: %s",
+			   (unsigned long long)call->id, strerror(error));
+		fs_report(call->fs, &event);
+	}
+}
+
+/* The errno that applications see: damage is an I/O error, whose nature is in .ctl/errors. */
+static int error_shown(int error)
+{
+	return error == EBADMSG ? EIO : error;
+}
+
+static void call_done(struct call *call)
+{
+	if (call->node)
+		node_unref(call->fs->nodes, call->node, 1);
+	call->node = NULL;
+}
+
+/* True: the request is ours to answer. */
+static bool call_finish(struct call *call)
+{
+	call->untold = !park_claim(&call->wait);
+	if (call->untold)
+		call_done(call);
+	return !call->untold;
+}
+
+/* Whether the reply of result R arrived. ENOENT: the kernel has given up the request. */
+static bool reply_arrived(struct call *call, int r)
+{
+	if (r < 0 && r != -ENOENT) {
+		struct reterr event;
+		reterr_set(&event, r, "a reply for node %#llx did not reach the kernel: %s",
+			   (unsigned long long)call->id, strerror(-r));
+		fs_report(call->fs, &event);
+	}
+	call_done(call);
+	return r == 0;
+}
+
+/* What has waited for the cloud or for a lock when a member's role ended waits on in the next one. */
+static void postpone(struct call *call)
+{
+	if (!call_finish(call))
+		return;
+	if (crew_postpone() < 0) {
+		(void)reply_arrived(call, fuse_reply_err(call->req, ECANCELED));
+		return;
+	}
+	fuse_reply_none(call->req);
+	call_done(call);
+}
+
+void reply_error(struct call *call, int result)
+{
+	if (result == -ECANCELED && call->fs->opens && crew_can_postpone()) {
+		postpone(call);
+		return;
+	}
+	/* That somebody was killed is no news. */
+	if (result < 0 && result != -EINTR)
+		error_record(call, -result);
+	if (call_finish(call))
+		(void)reply_arrived(call, fuse_reply_err(call->req, error_shown(-result)));
+}
+
+/*
+ * Tells whether a node is the one that had its id when somebody took a file handle, perhaps in an earlier mount: numbers of
+ * segments and allocated ids come again.
+ */
+static uint64_t generation_of(const struct fs *fs, uint64_t id)
+{
+	enum node_kind kind = node_kind(id);
+	uint32_t generation = 0; /* the kernel keeps so many bits */
+
+	if (kind == NODE_ALLOCATED && id >= NODE_FIXED_MAX) {
+		generation = (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
+	} else if (kind >= NODE_SEGMENT && kind <= NODE_ATOM_FRAME) {
+		const struct engine_segment *segment =
+			engine_segment_at(fs->engine, node_number(id));
+		if (segment)
+			generation = load_le32(engine_segment_uuid(segment)->bytes);
+	}
+	return generation;
+}
+
+/* What another member changes, the kernel learns of by asking. Nothing makes it forget all that a writer has told it. */
+static double timeout_of(const struct fs *fs, double timeout)
+{
+	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
+
+	return (fs->options.cluster || fs->options.provisional) && timeout > most ? most : timeout;
+}
+
+struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
+{
+	/* A small file can be renamed to space_root, which another member replaces. */
+	const bool is_asked = fs->options.cluster && node_is_small(entry->id);
+
+	return (struct fuse_entry_param){
+		.ino = entry->id,
+		.generation = generation_of(fs, entry->id),
+		.attr = entry->attr,
+		.attr_timeout = timeout_of(fs, entry->attr_timeout),
+		.entry_timeout = is_asked ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
+	};
+}
+
+/*
+ * The kernel's reference to an allocated node: before the reply, as its FORGET may come right
+ * after.
+ */
+static struct node *entry_ref(struct call *call, const struct entry *entry)
+{
+	if (entry->id == 0 || node_kind(entry->id) != NODE_ALLOCATED)
+		return NULL;
+	return node_get(call->fs->nodes, entry->id);
+}
+
+static bool entry_arrived(struct call *call, struct node *node, int r)
+{
+	struct fs *fs = call->fs;
+	bool arrived = reply_arrived(call, r);
+	if (!arrived && node)
+		node_unref(fs->nodes, node, 1);
+	return arrived;
+}
+
+bool reply_entry(struct call *call, const struct entry *entry)
+{
+	if (!call_finish(call))
+		return false;
+	struct fuse_entry_param param = entry_param(call->fs, entry);
+	struct node *node = entry_ref(call, entry);
+	return entry_arrived(call, node, fuse_reply_entry(call->req, &param));
+}
+
+void reply_attr(struct call *call, const struct entry *entry)
+{
+	if (call_finish(call))
+		(void)reply_arrived(call,
+				    fuse_reply_attr(call->req, &entry->attr,
+						    timeout_of(call->fs, entry->attr_timeout)));
+}
+
+/* False: the call has ended without a file. */
+static bool open_finish(struct call *call, uint64_t id, const struct opened *opened, int flags,
+			struct fuse_file_info *ret)
+{
+	/* The kernel may still have bytes of an earlier writer's that are lost. */
+	const bool keeps = !fs_only_reads(call->fs) && !call->fs->was_writer;
+
+	*ret = (struct fuse_file_info){
+		.flags = flags,
+		.fh = opened->handle,
+		.direct_io = opened->direct_io,
+		.keep_cache = opened->keep_cache && keeps,
+		.cache_readdir = opened->cache_readdir && keeps,
+		.noflush = opened->flushless,
+	};
+	int r = opens_add(call->fs, id, flags, &ret->fh);
+	if (r < 0) {
+		reply_error(call, r);
+		return false;
+	}
+	if (call_finish(call))
+		return true;
+	(void)opens_remove(call->fs, &ret->fh);
+	return false;
+}
+
+bool reply_open(struct call *call, const struct opened *opened, int flags)
+{
+	struct fuse_file_info info;
+
+	if (!open_finish(call, call->id, opened, flags, &info))
+		return false;
+	if (reply_arrived(call, fuse_reply_open(call->req, &info)))
+		return true;
+	(void)opens_remove(call->fs, &info.fh);
+	return false;
+}
+
+bool reply_create(struct call *call, const struct entry *entry, const struct opened *opened,
+		  int flags)
+{
+	struct fuse_file_info info;
+
+	if (!open_finish(call, entry->id, opened, flags, &info))
+		return false;
+	struct fuse_entry_param param = entry_param(call->fs, entry);
+	struct node *node = entry_ref(call, entry);
+	if (entry_arrived(call, node, fuse_reply_create(call->req, &param, &info)))
+		return true;
+	(void)opens_remove(call->fs, &info.fh);
+	return false;
+}
+
+bool reply_data(struct call *call, const void *data, size_t size)
+{
+	return call_finish(call) && reply_arrived(call, fuse_reply_buf(call->req, data, size));
+}
+
+void reply_written(struct call *call, size_t size)
+{
+	if (call_finish(call))
+		(void)reply_arrived(call, fuse_reply_write(call->req, size));
+}
+
+void reply_offset(struct call *call, uint64_t offset)
+{
+	if (call_finish(call))
+		(void)reply_arrived(call, fuse_reply_lseek(call->req, (off_t)offset));
+}
+
+void reply_statfs(struct call *call, const struct statvfs *statfs)
+{
+	if (call_finish(call))
+		(void)reply_arrived(call, fuse_reply_statfs(call->req, statfs));
+}
+
+void reply_xattr(struct call *call, const struct buf *value, size_t size)
+{
+	if (size > 0 && value->size > size) {
+		reply_error(call, -ERANGE);
+		return;
+	}
+	if (!call_finish(call))
+		return;
+	int r = size == 0 ? fuse_reply_xattr(call->req, value->size)
+			  : fuse_reply_buf(call->req, (const char *)value->data, value->size);
+	(void)reply_arrived(call, r);
+}

@@ -1,0 +1,27 @@
+/*
+ * Files whose text is made when they are opened, and does not change for that reader: .ctl/,
+ * *.json, *.sum. Such a file's operations are text_open at the end of its own open, text_read,
+ * text_release and text_resume.
+ */
+#ifndef PROTOFS_FS_CORE_TEXT_H
+#define PROTOFS_FS_CORE_TEXT_H
+
+#include "fs/core/handle_list.h"
+#include "fs/core/view.h"
+
+/* For the list of the open texts of a mount, fs_texts(). */
+void text_free(struct handle_link *link);
+
+/*
+ * Takes TEXT's bytes, leaving it empty, into RET's handle, and sets direct_io: st_size may be 0.
+ * -ENOMEM.
+ */
+MUST_CHECK int text_open(struct call *call, struct buf *text, struct opened *ret);
+
+/* For struct view. */
+int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+	      uint64_t offset, struct slice *ret);
+void text_release(struct call *call, uint64_t handle, int flags);
+bool text_resume(struct call *call, int flags);
+
+#endif

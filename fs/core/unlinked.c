@@ -1,0 +1,48 @@
+#include "fs/core/unlinked.h"
+
+#include <sys/stat.h>
+
+#include "tree/tree.h"
+
+/* Files are left out: to keep one costs a second change in the log, and their OPEN holds them. */
+static bool may_be_in_use(const struct tree_attr *attr)
+{
+	return S_ISDIR(attr->mode) ||
+	       (attr->links == 1 && !S_ISREG(attr->mode) && !S_ISLNK(attr->mode));
+}
+
+uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t directory,
+		       const char *name)
+{
+	struct tree_attr attr;
+
+	if (tree_lookup(tree, directory, name, &attr) < 0 || !may_be_in_use(&attr) ||
+	    tree_hold(tree, attr.inode) < 0)
+		return 0;
+	pthread_mutex_lock(&unlinked->lock);
+	const bool fits = atomic_load(&unlinked->count) < UNLINKED_MAX;
+	if (fits)
+		unlinked->inodes[atomic_fetch_add(&unlinked->count, 1)] = attr.inode;
+	pthread_mutex_unlock(&unlinked->lock);
+	if (!fits)
+		tree_release(tree, attr.inode);
+	return fits ? attr.inode : 0;
+}
+
+void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t inode)
+{
+	bool found = false;
+
+	if (atomic_load(&unlinked->count) == 0)
+		return;
+	pthread_mutex_lock(&unlinked->lock);
+	for (unsigned i = atomic_load(&unlinked->count); i-- > 0 && !found;) {
+		found = unlinked->inodes[i] == inode;
+		if (found)
+			unlinked->inodes[i] =
+				unlinked->inodes[atomic_fetch_sub(&unlinked->count, 1) - 1];
+	}
+	pthread_mutex_unlock(&unlinked->lock);
+	if (found)
+		tree_release(tree, inode);
+}

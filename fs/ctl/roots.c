@@ -1,0 +1,63 @@
+#include "fs/ctl/roots.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include "codec/root_text.h"
+#include "engine/engine.h"
+
+_Static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");
+
+/* The handle is the number of the root in the first line: prune may drop it while the file is open. */
+int ctl_roots_open(struct call *call, int flags, struct opened *ret)
+{
+	uint64_t last;
+
+	if ((flags & O_ACCMODE) != O_RDONLY)
+		return reterr_set(&call->err, -EACCES, ".ctl/roots can only be read");
+	engine_root_range(call->engine, &ret->handle, &last);
+	ret->direct_io = true;
+	ret->flushless = true;
+	return 0;
+}
+
+MUST_CHECK static int print_line(struct call *call, uint64_t seq,
+				 char line[static CTL_ROOTS_LINE_SIZE])
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
+	struct engine_root root;
+
+	memset(line, ' ', CTL_ROOTS_LINE_SIZE);
+	line[CTL_ROOTS_LINE_SIZE - 1] = '\n';
+	int r = engine_root_get(call->engine, seq, &root);
+	if (r == 0)
+		r = root_text_print(&root, &text);
+	if (r == 0)
+		memcpy(line, text.data, text.size - 1); /* without its newline */
+	return r == -ENOENT ? 0 : r;
+}
+
+int ctl_roots_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+		   uint64_t offset, struct slice *ret)
+{
+	char line[CTL_ROOTS_LINE_SIZE];
+	uint64_t first, last;
+	size_t done = 0;
+
+	(void)flags;
+	call_block(call);
+	engine_root_range(call->engine, &first, &last);
+	uint64_t seq = handle + offset / CTL_ROOTS_LINE_SIZE;
+	size_t skip = (size_t)(offset % CTL_ROOTS_LINE_SIZE);
+	for (; handle > 0 && done < size && seq <= last; seq++, skip = 0) {
+		int r = print_line(call, seq, line);
+		if (r < 0)
+			return r;
+		size_t n = sizeof(line) - skip < size - done ? sizeof(line) - skip : size - done;
+		memcpy((char *)data + done, line + skip, n);
+		done += n;
+	}
+	*ret = (struct slice){.data = data, .size = done};
+	return 0;
+}

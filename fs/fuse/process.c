@@ -1,0 +1,166 @@
+#include "fs/fuse/process.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <linux/capability.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+enum { STATUS_SIZE = 2048 };
+
+/* /proc/<tid>/status as text; -ESRCH. */
+static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
+{
+	char path[32];
+	if (tid <= 0)
+		return -ESRCH;
+	snprintf(path, sizeof(path), "/proc/%d/%s", (int)tid, name);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return -ESRCH;
+	ssize_t size = read(fd, text, STATUS_SIZE - 1);
+	close(fd);
+	if (size <= 0)
+		return -ESRCH;
+	text[size] = '\0';
+	return 0;
+}
+
+/* The number of BASE behind KEY, which includes the newline before it; 0 if it is not there. */
+static uint64_t status_number(const char *text, const char *key, int base)
+{
+	const char *line = strstr(text, key);
+	return line ? strtoull(line + strlen(key), NULL, base) : 0;
+}
+
+int process_of_thread(pid_t tid, pid_t *ret)
+{
+	char text[STATUS_SIZE];
+	int r = proc_read(tid, "status", text);
+	if (r < 0)
+		return r;
+	pid_t process = (pid_t)status_number(text, "\nTgid:", 10);
+	if (process <= 0)
+		return -ESRCH;
+	*ret = process;
+	return 0;
+}
+
+static uint64_t signal_bit(int number)
+{
+	return (uint64_t)1 << (number - 1);
+}
+
+enum process_fate process_fate(pid_t tid)
+{
+	/* What these do by default ends nobody. */
+	const uint64_t harmless = signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) |
+				  signal_bit(SIGWINCH) | signal_bit(SIGSTOP) | signal_bit(SIGTSTP) |
+				  signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
+	char text[STATUS_SIZE];
+
+	if (proc_read(tid, "status", text) < 0)
+		return PROCESS_UNSEEN;
+	uint64_t pending = status_number(text, "\nSigPnd:", 16) | /* the thread's */
+			   status_number(text, "\nShdPnd:", 16);  /* and the process's */
+	uint64_t survived = status_number(text, "\nSigBlk:", 16) |
+			    status_number(text, "\nSigIgn:", 16) |
+			    status_number(text, "\nSigCgt:", 16) | harmless;
+	/* The kernel gives SIGKILL to each thread of a process that dies, whatever it dies of. */
+	return pending & ~(survived & ~signal_bit(SIGKILL)) ? PROCESS_DIES : PROCESS_LIVES;
+}
+
+bool process_was_killed(pid_t tid)
+{
+	enum { FIELDS_BEFORE_FLAGS = 6, SIGNALED = 0x400 /* PF_SIGNALED */ };
+	char text[STATUS_SIZE];
+
+	if (proc_read(tid, "stat", text) < 0)
+		return false;
+	/* The name before may hold anything, so fields are counted from its end. */
+	const char *at = strrchr(text, ')');
+	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
+		at = strchr(at + 1, ' ');
+	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
+}
+
+int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode)
+{
+	struct statx attr;
+	char path[32];
+
+	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
+	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &attr) < 0)
+		return errno == ENOENT ? -ESRCH : -errno;
+	*ret_device = makedev(attr.stx_dev_major, attr.stx_dev_minor);
+	*ret_inode = attr.stx_ino;
+	return 0;
+}
+
+static bool has_mount_of(pid_t tid, dev_t device)
+{
+	char path[32], *line = NULL;
+	size_t size = 0;
+	bool has = false;
+
+	snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)tid);
+	FILE *mounts = fopen(path, "re");
+	while (mounts && !has && getline(&line, &size, mounts) > 0) {
+		unsigned major, minor;
+		has = sscanf(line, "%*u %*u %u:%u", &major, &minor) == 2 &&
+		      makedev(major, minor) == device;
+	}
+	free(line);
+	if (mounts)
+		(void)fclose(mounts);
+	return has;
+}
+
+bool process_directory_is_dead(pid_t tid, dev_t device)
+{
+	struct statfs unused;
+	char path[32];
+
+	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
+	return !has_mount_of(tid, device) && statfs(path, &unused) < 0 && errno == ENOTCONN;
+}
+
+bool process_sees_all(void)
+{
+	char text[STATUS_SIZE];
+
+	return proc_read(getpid(), "status", text) == 0 &&
+	       status_number(text, "\nCapEff:", 16) & (uint64_t)1 << CAP_SYS_PTRACE;
+}
+
+bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)
+{
+	struct statx attr;
+	char line[128];
+	bool holds = false;
+
+	/* The kernel knows the device: this must not become a request to ourselves. */
+	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC, 0, &attr) < 0)
+		return false;
+	FILE *locks = fopen("/proc/locks", "re");
+	while (locks && !holds && fgets(line, sizeof(line), locks)) {
+		unsigned major, minor;
+		uint64_t number;
+		int pid;
+		holds = sscanf(line, "%*u: FLOCK ADVISORY WRITE %d %x:%x:%" SCNu64, &pid, &major,
+			       &minor, &number) == 4 &&
+			pid == process && number == inode && major == attr.stx_dev_major &&
+			minor == attr.stx_dev_minor;
+	}
+	if (locks)
+		(void)fclose(locks);
+	return holds;
+}

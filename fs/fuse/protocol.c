@@ -1,0 +1,79 @@
+#include "fs/fuse/protocol.h"
+
+#include <fcntl.h>
+#include <linux/fuse.h>
+#include <poll.h>
+#include <pthread.h>
+#include <unistd.h>
+
+/* A thread can be cancelled in read(2), and leaves this frame as it is. */
+__attribute__((no_sanitize("address"))) ssize_t wire_read(struct wire *wire, int fd, void *data,
+							  size_t size)
+{
+	struct fuse_in_header *header = data;
+	ssize_t got = read(fd, data, size);
+
+	if (got < (ssize_t)sizeof(*header))
+		return got;
+	if (header->opcode == FUSE_TMPFILE) {
+		header->opcode = FUSE_CREATE;
+	} else if (header->opcode == FUSE_INIT &&
+		   got >= (ssize_t)(sizeof(*header) + sizeof(struct fuse_init_in))) {
+		const struct fuse_init_in *init = (const void *)(header + 1);
+		atomic_store(&wire->flags, init->flags);
+		atomic_store(&wire->init, header->unique);
+	}
+	return got;
+}
+
+__attribute__((no_sanitize("address"))) ssize_t wire_read_whole(struct wire *wire, int fd,
+								void *data, size_t size)
+{
+	struct pollfd device = {.fd = fd, .events = POLLIN};
+	int state;
+
+	if (poll(&device, 1, -1) < 0)
+		return -1;
+	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+	return wire_read(wire, fd, data, size); /* EAGAIN: another thread was faster */
+}
+
+ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count)
+{
+	const struct fuse_out_header *header = iov[0].iov_base;
+
+	if (header->unique && header->unique == atomic_load(&wire->init) && header->error == 0 &&
+	    count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE &&
+	    atomic_load(&wire->flags) & FUSE_HANDLE_KILLPRIV_V2) {
+		struct fuse_init_out *init = iov[1].iov_base;
+		init->flags &= ~(uint32_t)FUSE_HANDLE_KILLPRIV;
+		init->flags |= FUSE_HANDLE_KILLPRIV_V2;
+	}
+	return writev(fd, iov, count);
+}
+
+size_t wire_repeatable(const void *request)
+{
+	const struct fuse_in_header *header = request;
+	const struct fuse_open_in *open = (const void *)(header + 1);
+
+	switch (header->opcode) {
+	case FUSE_OPEN:
+		return (open->flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY ? header->len : 0;
+	case FUSE_LOOKUP:
+	case FUSE_GETATTR:
+	case FUSE_READLINK:
+	case FUSE_READ:
+	case FUSE_LSEEK:
+	case FUSE_OPENDIR:
+	case FUSE_READDIR:
+	case FUSE_READDIRPLUS:
+	case FUSE_GETXATTR:
+	case FUSE_LISTXATTR:
+	case FUSE_SETLK:
+	case FUSE_SETLKW:
+		return header->len;
+	default:
+		return 0;
+	}
+}

@@ -1,0 +1,490 @@
+/*
+ * snap/: snapshots of all ordinary files. `mkdir` makes one, `rmdir` gives it up, and below it everything is as it was.
+ *
+ * A snapshot that somebody has looked into is a *past*, with a slot. A node id has the slot and the number of the inode. No slot
+ * is used twice in a mount, so that an id never means something else.
+ *
+ * A snapshot can be given up at any time, also by another member of a cluster, and then a merge drops what it kept. So what was
+ * read from it counts only if it is still there afterwards.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "fs/posix/view_tree.h"
+#include "tree/tree.h"
+
+struct past {
+	struct past *next;
+	uint32_t slot;
+	unsigned users; /* operations that read it now */
+	bool gone;      /* the last user frees it */
+	struct tree_snapshot snapshot;
+	struct tree *tree; /* NULL: a role has ended, and nobody has looked into it since */
+};
+
+struct snaps {
+	pthread_mutex_t lock; /* of all below */
+	struct past *pasts;
+	uint32_t slots; /* that were given */
+};
+
+static struct snaps *snaps_of(const struct call *call)
+{
+	return fs_state(call->fs, FS_MODULE_SNAP);
+}
+
+static struct tree *present_of(const struct call *call)
+{
+	return fs_state(call->fs, FS_MODULE_TREE);
+}
+
+/* ---- Pasts ---------------------------------------------------------------------------------- */
+
+/* L: the past that has SLOT; NULL: none. */
+static struct past *past_of_slot(const struct snaps *snaps, uint32_t slot)
+{
+	struct past *past = snaps->pasts;
+	while (past && past->slot != slot)
+		past = past->next;
+	return past;
+}
+
+/* L: the same for SNAPSHOT. */
+static struct past *past_of_snapshot(const struct snaps *snaps,
+				     const struct tree_snapshot *snapshot)
+{
+	struct past *past = snaps->pasts;
+	while (past && (past->snapshot.number != snapshot->number ||
+			past->snapshot.time_ns != snapshot->time_ns))
+		past = past->next;
+	return past;
+}
+
+static void past_free(struct past *past)
+{
+	(void)!tree_close(past->tree, NULL); /* nothing was written to it */
+	free(past);
+}
+
+/* L */
+MUST_CHECK static int past_load(const struct call *call, struct past *past)
+{
+	return past->tree ? 0 : tree_snapshot_open(present_of(call), &past->snapshot, &past->tree);
+}
+
+/* The past of the node that CALL is about; then past_end(). -ESTALE it was given up. */
+MUST_CHECK static int past_get(const struct call *call, struct past **ret)
+{
+	struct snaps *snaps = snaps_of(call);
+
+	(void)pthread_mutex_lock(&snaps->lock);
+	*ret = past_of_slot(snaps, node_snap_slot(call->id));
+	int r = *ret ? past_load(call, *ret) : -ESTALE;
+	if (r == 0)
+		(*ret)->users++;
+	(void)pthread_mutex_unlock(&snaps->lock);
+	return r;
+}
+
+/* L: nobody finds PAST any more. */
+static void past_forget(struct snaps *snaps, struct past *past)
+{
+	struct past **link = &snaps->pasts;
+	while (*link != past)
+		link = &(*link)->next;
+	*link = past->next;
+	past->gone = true;
+}
+
+/* Ends a use of PAST whose result is R. Returns that, or -ESTALE if the snapshot was given up. */
+MUST_CHECK static int past_end(const struct call *call, struct past *past, int r)
+{
+	struct snaps *snaps = snaps_of(call);
+	int there = tree_snapshot_check(present_of(call), &past->snapshot);
+
+	(void)pthread_mutex_lock(&snaps->lock);
+	if (there == -ESTALE && !past->gone)
+		past_forget(snaps, past);
+	bool last = --past->users == 0 && past->gone;
+	(void)pthread_mutex_unlock(&snaps->lock);
+	if (last)
+		past_free(past);
+	return there < 0 ? there : r;
+}
+
+/* Frees the pasts of snapshots that were given up, and that nobody has looked into since. */
+static void pasts_tidy(const struct call *call)
+{
+	struct snaps *snaps = snaps_of(call);
+
+	for (uint32_t below = UINT32_MAX;;) {
+		(void)pthread_mutex_lock(&snaps->lock);
+		struct past *past = snaps->pasts; /* the greatest slot is the first */
+		while (past && past->slot >= below)
+			past = past->next;
+		if (past)
+			past->users++;
+		(void)pthread_mutex_unlock(&snaps->lock);
+		if (!past)
+			return;
+		below = past->slot;
+		(void)!past_end(call, past, 0);
+	}
+}
+
+/* As past_get(), for SNAPSHOT, which gets a slot if it has none. */
+MUST_CHECK static int past_open(const struct call *call, const struct tree_snapshot *snapshot,
+				struct past **ret)
+{
+	struct snaps *snaps = snaps_of(call);
+	int r = 0;
+
+	(void)pthread_mutex_lock(&snaps->lock);
+	struct past *past = past_of_snapshot(snaps, snapshot);
+	if (past) {
+		r = past_load(call, past);
+	} else {
+		past = calloc(1, sizeof(*past));
+		r = past ? tree_snapshot_open(present_of(call), snapshot, &past->tree) : -ENOMEM;
+		if (r == 0 && snaps->slots == NODE_SNAP_SLOT_MAX)
+			r = -ENOSPC; /* until the next mount */
+		if (r == 0) {
+			past->snapshot = *snapshot;
+			past->slot = ++snaps->slots;
+			past->next = snaps->pasts;
+			snaps->pasts = past;
+		} else if (past) {
+			past_free(past);
+		}
+	}
+	if (r == 0) {
+		past->users++;
+		*ret = past;
+	}
+	(void)pthread_mutex_unlock(&snaps->lock);
+	return r;
+}
+
+/* ---- What is in a snapshot ------------------------------------------------------------------ */
+
+static void fill(const struct past *past, const struct tree_attr *attr, struct entry *ret)
+{
+	struct tree_attr of = *attr;
+
+	if (of.inode == TREE_TOP) /* `ls -l snap` says when each was made */
+		of.mtime_ns = of.ctime_ns = past->snapshot.time_ns;
+	view_tree_entry(&of, node_of_snap(past->slot, of.inode), ret);
+}
+
+static int snap_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct tree_attr attr;
+	struct past *past;
+
+	(void)handle;
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_attr(past->tree, node_snap_inode(call->id), &attr);
+	if (r == 0)
+		fill(past, &attr, ret);
+	return past_end(call, past, r);
+}
+
+static int snap_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+	struct past *past;
+
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_lookup(past->tree, node_snap_inode(call->id), name, &attr);
+	if (r == 0)
+		fill(past, &attr, ret);
+	return past_end(call, past, r);
+}
+
+struct filling {
+	const struct past *past;
+	struct listing *listing;
+	int result;
+};
+
+static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+{
+	struct filling *filling = arg;
+	const struct past *past = filling->past;
+	struct entry entry = {.id = node_of_snap(past->slot, inode), .attr = {.st_mode = mode}};
+	struct tree_attr attr;
+
+	if (listing_wants_attr(filling->listing)) {
+		filling->result = tree_attr(past->tree, inode, &attr);
+		if (filling->result < 0)
+			return false;
+		fill(past, &attr, &entry);
+	}
+	return listing_add(filling->listing, name, &entry, position);
+}
+
+static int snap_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			struct listing *listing)
+{
+	struct filling filling = {.listing = listing};
+	struct past *past;
+
+	(void)handle;
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	filling.past = past;
+	r = tree_list(past->tree, node_snap_inode(call->id), offset, list_name, &filling);
+	return past_end(call, past, r < 0 ? r : filling.result);
+}
+
+static int snap_open(struct call *call, int flags, struct opened *ret)
+{
+	(void)call;
+	ret->keep_cache = true;
+	ret->flushless = true;
+	return flags & (O_WRONLY | O_RDWR) ? -EROFS : 0;
+}
+
+static int snap_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
+{
+	struct past *past;
+	size_t count = 0;
+
+	(void)handle;
+	(void)flags;
+	call_block(call);
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_read(past->tree, node_snap_inode(call->id), data, size, offset, &count);
+	*ret = (struct slice){.data = data, .size = count};
+	return past_end(call, past, r);
+}
+
+static int snap_readlink(struct call *call, struct buf *ret)
+{
+	struct past *past;
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_readlink(past->tree, node_snap_inode(call->id), ret);
+	return past_end(call, past, r);
+}
+
+static int snap_getxattr(struct call *call, const char *name, struct buf *ret)
+{
+	struct past *past;
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_getxattr(past->tree, node_snap_inode(call->id), name, ret);
+	return past_end(call, past, r);
+}
+
+static int snap_listxattr(struct call *call, struct buf *ret)
+{
+	struct past *past;
+	int r = past_get(call, &past);
+	if (r < 0)
+		return r;
+	r = tree_listxattr(past->tree, node_snap_inode(call->id), ret);
+	return past_end(call, past, r);
+}
+
+static const struct view view_past = {
+	.name = "a snapshot",
+	.getattr = snap_getattr,
+	.lookup = snap_lookup,
+	.readdir = snap_readdir,
+	.open = snap_open,
+	.read = snap_read,
+	.readlink = snap_readlink,
+	.getxattr = snap_getxattr,
+	.listxattr = snap_listxattr,
+	.special_files = true,
+	.read_only = true,
+};
+
+/* ---- snap/ ---------------------------------------------------------------------------------- */
+
+struct summary {
+	const char *name; /* that is looked for; NULL: none */
+	struct tree_snapshot found;
+	unsigned count;
+	int64_t newest_ns;
+};
+
+static bool summarize(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct summary *summary = arg;
+
+	summary->count++;
+	summary->newest_ns = snapshot->time_ns;
+	if (summary->name && strcmp(summary->name, snapshot->name) == 0)
+		summary->found = *snapshot;
+	return true;
+}
+
+static int snaps_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct summary summary = {.name = NULL};
+
+	(void)handle;
+	int r = tree_snapshots(present_of(call), summarize, &summary);
+	if (r < 0)
+		return r;
+	attr_directory(call->fs, &ret->attr, call->id, 0755, summary.count);
+	attr_set_time(&ret->attr, (uint64_t)summary.newest_ns);
+	ret->attr_timeout = FS_BRIEFLY;
+	return 0;
+}
+
+static int fill_snapshot(struct call *call, const struct tree_snapshot *snapshot, struct entry *ret)
+{
+	struct tree_attr attr;
+	struct past *past = NULL; /* gcc does not see that it is set */
+
+	int r = past_open(call, snapshot, &past);
+	if (r < 0)
+		return r;
+	r = tree_attr(past->tree, TREE_TOP, &attr);
+	if (r == 0)
+		fill(past, &attr, ret);
+	return past_end(call, past, r);
+}
+
+static int snaps_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct summary summary = {.name = name};
+
+	int r = tree_snapshots(present_of(call), summarize, &summary);
+	if (r < 0)
+		return r;
+	return summary.found.number ? fill_snapshot(call, &summary.found, ret) : -ENOENT;
+}
+
+struct listing_snaps {
+	struct call *call;
+	struct listing *listing;
+	uint64_t after;
+	int result;
+};
+
+static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct listing_snaps *listing = arg;
+	struct entry entry = {0};
+
+	if (snapshot->number <= listing->after)
+		return true;
+	int r = fill_snapshot(listing->call, snapshot, &entry);
+	if (r == -ESTALE)
+		return true; /* it was given up meanwhile */
+	listing->result = r;
+	return listing->result == 0 &&
+	       listing_add(listing->listing, snapshot->name, &entry, snapshot->number);
+}
+
+static int snaps_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			 struct listing *listing)
+{
+	struct listing_snaps snaps = {.call = call, .listing = listing, .after = offset};
+	(void)handle;
+	if (offset == 0)
+		pasts_tidy(call);
+	int r = tree_snapshots(present_of(call), list_snapshot, &snaps);
+	return r < 0 ? r : snaps.result;
+}
+
+/* Who has made a snapshot, or given one up, relies on it. */
+static int sync_snapshots(struct call *call)
+{
+	const struct remote_caller caller = call_caller(call);
+
+	return tree_sync(present_of(call), TREE_TOP, &caller, &call->err);
+}
+
+static int snaps_mkdir(struct call *call, const char *name, mode_t mode, struct entry *ret)
+{
+	struct tree_snapshot snapshot;
+
+	(void)mode;
+	call_leave(call);
+	int r = tree_snapshot_make(present_of(call), name, &snapshot);
+	if (r == 0)
+		r = sync_snapshots(call);
+	return r < 0 ? r : fill_snapshot(call, &snapshot, ret);
+}
+
+static int snaps_rmdir(struct call *call, const char *name)
+{
+	call_leave(call);
+	int r = tree_snapshot_remove(present_of(call), name);
+	pasts_tidy(call);
+	return r < 0 ? r : sync_snapshots(call);
+}
+
+static const struct view view_snaps = {
+	.name = "snap",
+	.getattr = snaps_getattr,
+	.lookup = snaps_lookup,
+	.readdir = snaps_readdir,
+	.mkdir = snaps_mkdir,
+	.rmdir = snaps_rmdir,
+};
+
+/* ---- The module ----------------------------------------------------------------------------- */
+
+static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	(void)err;
+	fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
+	fs_set_view(fs, NODE_SNAP, &view_past);
+	if (*ret_state)
+		return 0;
+	struct snaps *snaps = calloc(1, sizeof(*snaps));
+	if (!snaps)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&snaps->lock, NULL);
+	*ret_state = snaps;
+	return 0;
+}
+
+/* The slots stay, so that whoever reads a snapshot goes on. */
+static void module_snap_suspend(struct fs *fs, void *state)
+{
+	const struct snaps *snaps = state;
+
+	(void)fs;
+	for (struct past *past = snaps->pasts; past; past = past->next) {
+		(void)!tree_close(past->tree, NULL);
+		past->tree = NULL;
+	}
+}
+
+static void module_snap_stop(struct fs *fs, void *state)
+{
+	struct snaps *snaps = state;
+
+	(void)fs;
+	while (snaps->pasts) {
+		struct past *past = snaps->pasts;
+		snaps->pasts = past->next;
+		past_free(past);
+	}
+	(void)pthread_mutex_destroy(&snaps->lock);
+	free(snaps);
+}
+
+const struct module module_snap = {
+	.start = module_snap_start, .stop = module_snap_stop, .suspend = module_snap_suspend};

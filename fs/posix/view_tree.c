@@ -1,0 +1,829 @@
+/*
+ * Files and directories of the tree (tree/tree.h). A node id has the inode's number, so that nothing is kept for it here;
+ * the top directory has the id that every mount's has.
+ *
+ * All changes pass through the kernel, so it keeps names, attributes and bytes as long as it likes.
+ */
+#include "fs/posix/view_tree.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "engine/engine.h"
+#include "fs/core/atime.h"
+#include "fs/core/core.h"
+#include "fs/core/xattr.h"
+#include "fs/posix/view_top.h"
+#include "fs/space/space.h"
+#include "status/members.h"
+#include "tree/tree.h"
+
+enum { STAT_UNIT = 512 };
+
+static struct tree *tree_of(const struct call *call)
+{
+	return fs_state(call->fs, FS_MODULE_TREE);
+}
+
+/* Of a clone, names may be in the cloud: another thread receives requests meanwhile. */
+static struct tree *tree_to_look_into(struct call *call)
+{
+	struct tree *tree = tree_of(call);
+	if (call->fs->options.cloud && tree_may_wait_for_cloud(tree))
+		call_block(call);
+	return tree;
+}
+
+/* What CALL leads to from a file or directory of space/ is in space/, too. */
+static uint64_t id_of(const struct call *call, uint64_t inode)
+{
+	if (inode == TREE_TOP)
+		return NODE_TOP;
+	const uint64_t id = node_of_tree(inode) | (node_is_small(call->id) ? NODE_SMALL : 0);
+	return retired_present_id(&call->fs->retired, id);
+}
+
+static uint64_t inode_of(uint64_t id)
+{
+	return id == NODE_TOP ? (uint64_t)TREE_TOP : node_tree_inode(id);
+}
+
+/* Names in the top directory that are ours: nobody makes, removes or replaces them. */
+static bool is_ours(uint64_t directory, const char *name)
+{
+	return directory == NODE_TOP && name && top_find(name) != 0;
+}
+
+/* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
+static bool may_be_replaced(const struct call *call)
+{
+	return !call->fs->options.read_only && !tree_has_own_log(tree_of(call));
+}
+
+/* Whether the bytes and listings that the kernel has are still true. */
+static bool keeps_cache(const struct call *call)
+{
+	return !atomic_load(&call->fs->tree_replaced);
+}
+
+/* ---- Attributes ----------------------------------------------------------------------------- */
+
+static struct timespec timespec_of(int64_t ns)
+{
+	struct timespec time = {.tv_sec = ns / 1000000000, .tv_nsec = ns % 1000000000};
+	if (time.tv_nsec < 0) { /* before 1970 */
+		time.tv_sec--;
+		time.tv_nsec += 1000000000;
+	}
+	return time;
+}
+
+static int64_t ns_of(const struct timespec *time)
+{
+	return (int64_t)time->tv_sec * 1000000000 + time->tv_nsec;
+}
+
+void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret)
+{
+	ret->id = id;
+	ret->entry_timeout = FS_FOREVER;
+	ret->attr_timeout = attr->settled ? FS_FOREVER : FS_BRIEFLY;
+	ret->attr = (struct stat){
+		.st_ino = ret->id,
+		.st_mode = attr->mode,
+		.st_nlink = attr->links,
+		.st_uid = attr->uid,
+		.st_gid = attr->gid,
+		.st_rdev = attr->device,
+		.st_size = (off_t)attr->size,
+		.st_blksize = 4096,
+		.st_blocks = (blkcnt_t)((attr->stored + STAT_UNIT - 1) / STAT_UNIT),
+		.st_atim = timespec_of(attr->atime_ns),
+		.st_mtim = timespec_of(attr->mtime_ns),
+		.st_ctim = timespec_of(attr->ctime_ns),
+	};
+}
+
+static void entry_fill(const struct call *call, const struct tree_attr *attr, struct entry *ret)
+{
+	view_tree_entry(attr, id_of(call, attr->inode), ret);
+	if (attr->inode == TREE_TOP)
+		ret->attr.st_nlink += top_count(call->fs);
+	if (attr->inode == TREE_TOP && call->fs->tree_was_away)
+		ret->attr_timeout = FS_BRIEFLY;
+	if (may_be_replaced(call)) {
+		ret->entry_timeout = FS_NEVER;
+		ret->attr_timeout = FS_BRIEFLY;
+	}
+	if (!node_is_small(ret->id))
+		return;
+	/* A name there can lead to something else without the kernel's doing: to a root, for example. */
+	ret->entry_timeout = FS_NEVER;
+	ret->attr.st_mode &= S_IFMT | 0777;
+	ret->attr.st_uid = call->fs->uid;
+	ret->attr.st_gid = call->fs->gid;
+}
+
+/* Passes R on. What was changed in space/ is durable before the next root. */
+static int noted(const struct call *call, int r)
+{
+	if (r == 0 && node_is_small(call->id))
+		space_note_change(call);
+	return r;
+}
+
+static int tree_node_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct tree_attr attr;
+	(void)handle;
+	int r = tree_attr(tree_to_look_into(call), inode_of(call->id), &attr);
+	if (r == 0)
+		entry_fill(call, &attr, ret);
+	return r;
+}
+
+static int tree_node_setattr(struct call *call, const uint64_t *handle,
+			     const struct setting *setting, struct entry *ret)
+{
+	static const struct {
+		unsigned ours, trees;
+	} pairs[] = {
+		{SET_MODE, TREE_SET_MODE}, {SET_UID, TREE_SET_UID},     {SET_GID, TREE_SET_GID},
+		{SET_SIZE, TREE_SET_SIZE}, {SET_ATIME, TREE_SET_ATIME}, {SET_MTIME, TREE_SET_MTIME},
+	};
+	struct tree_attr attr = {
+		.mode = setting->attr.st_mode,
+		.uid = setting->attr.st_uid,
+		.gid = setting->attr.st_gid,
+		.size = (uint64_t)setting->attr.st_size,
+		.atime_ns = ns_of(&setting->attr.st_atim),
+		.mtime_ns = ns_of(&setting->attr.st_mtim),
+	};
+	unsigned set = 0;
+
+	(void)handle;
+	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
+		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
+	/* Linux takes set-id bits from what is given to somebody else, or cut by who has no privilege. */
+	if (setting->valid & (SET_UID | SET_GID) || (setting->valid & SET_SIZE && call->uid != 0))
+		set |= TREE_DROP_SETID;
+	if (setting->valid & SET_SIZE)
+		call_leave(call);
+	int r = noted(call, tree_set(tree_of(call), inode_of(call->id), set, &attr, &attr));
+	if (r == 0)
+		entry_fill(call, &attr, ret);
+	return r;
+}
+
+/*
+ * Somebody reads. CACHED: the kernel may have had the bytes already, so that he opens or closes it counts as a read, and the kernel
+ * must ask for the attributes again.
+ */
+static void note_access(struct call *call, int flags, bool cached)
+{
+	uint64_t inode = inode_of(call->id);
+
+	/* A backup that reads space/ must not make wal/ grow. */
+	if (node_is_small(call->id))
+		return;
+	if (flags & O_NOATIME || !tree_access_counts(tree_of(call), inode) ||
+	    !atime_is_kept(call->fs->atime_mode, call->fs->device))
+		return;
+	tree_accessed(tree_of(call), inode);
+	if (cached)
+		fs_forget_attr(call->fs, call->id);
+}
+
+/* ---- Directories ---------------------------------------------------------------------------- */
+
+static int tree_node_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	if (is_ours(call->id, name))
+		return fs_entry_of(call, top_find(name), ret);
+	int r = tree_lookup(tree_to_look_into(call), inode_of(call->id), name, &attr);
+	if (r == -ENOENT) {
+		*ret = (struct entry){.entry_timeout = may_be_replaced(call) ? FS_NEVER
+									     : FS_FOREVER};
+		return 0;
+	}
+	if (r == 0)
+		entry_fill(call, &attr, ret);
+	return r;
+}
+
+/* The top directory is never removed. Nobody holds it, so that cloud_back.c can replace the tree while it is open. */
+MUST_CHECK static int hold(const struct call *call)
+{
+	return call->id == NODE_TOP ? 0 : tree_hold(tree_of(call), inode_of(call->id));
+}
+
+static int tree_node_opendir(struct call *call, struct opened *ret)
+{
+	ret->cache_readdir = ret->keep_cache = keeps_cache(call);
+	note_access(call, 0, true);
+	return hold(call);
+}
+
+static void tree_node_releasedir(struct call *call, uint64_t handle)
+{
+	(void)handle;
+	if (call->id != NODE_TOP)
+		tree_release(tree_of(call), inode_of(call->id));
+}
+
+/* Names are taken from the tree some at a time, as attributes cannot be asked for while it lists. */
+enum { LIST_BATCH = 64 };
+
+struct batch {
+	struct listed {
+		char name[TREE_NAME_MAX + 1];
+		uint64_t inode, position;
+		uint32_t mode;
+	} entries[LIST_BATCH];
+	size_t count;
+};
+
+static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
+		       uint64_t position)
+{
+	struct batch *batch = arg;
+	struct listed *listed = &batch->entries[batch->count++];
+	listed->inode = inode;
+	listed->mode = mode;
+	listed->position = position;
+	(void)memccpy(listed->name, name, '\0', sizeof(listed->name));
+	return batch->count < LIST_BATCH;
+}
+
+/* Of a listing: what comes before it is of names that are ours. */
+static uint64_t positions_begin(const struct call *call)
+{
+	return node_is_small(call->id) ? SPACE_FILES_BEGIN : TOP_POSITIONS;
+}
+
+static bool list_batch(struct call *call, const struct batch *batch, struct listing *listing)
+{
+	for (size_t i = 0; i < batch->count; i++) {
+		const struct listed *listed = &batch->entries[i];
+		struct tree_attr attr;
+		struct entry entry = {.id = id_of(call, listed->inode),
+				      .attr = {.st_mode = listed->mode}};
+		if (listing_wants_attr(listing)) {
+			if (tree_attr(tree_of(call), listed->inode, &attr) < 0)
+				continue; /* removed meanwhile */
+			entry_fill(call, &attr, &entry);
+		}
+		if (!listing_add(listing, listed->name, &entry,
+				 positions_begin(call) + listed->position))
+			return false;
+	}
+	return true;
+}
+
+static int tree_node_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			     struct listing *listing)
+{
+	struct batch batch;
+	bool full = false;
+	int r = 0;
+
+	(void)handle;
+	if (call->id == NODE_TOP && offset < TOP_POSITIONS)
+		r = top_list(call, offset, listing, &full);
+	uint64_t begin = positions_begin(call), after = offset > begin ? offset - begin : 0;
+	while (r == 0 && !full) {
+		batch.count = 0;
+		r = tree_list(tree_to_look_into(call), inode_of(call->id), after, note_entry,
+			      &batch);
+		if (batch.count == 0)
+			break;
+		after = batch.entries[batch.count - 1].position;
+		full = !list_batch(call, &batch, listing);
+	}
+	return r;
+}
+
+static int tree_node_fsyncdir(struct call *call)
+{
+	/* The caller may mean changes that this member took while it wrote, and those may be lost. */
+	if (call->fs->was_writer && call->fs->options.follows)
+		return call_check_writer(call);
+	call_block(call);
+	const struct remote_caller caller = call_caller(call);
+	int r = tree_sync(tree_of(call), inode_of(call->id), &caller, &call->err);
+	/* Whoever syncs the mountpoint means all that is below it, also in space/. */
+	if (r == 0 && call->id == NODE_TOP)
+		r = space_commit_files(call);
+	if (r == 0 && call->id == NODE_TOP)
+		r = engine_sync_for(call->engine, &caller, &call->err);
+	return r;
+}
+
+/* ---- Making and removing -------------------------------------------------------------------- */
+
+MUST_CHECK static int make(struct call *call, const char *name, mode_t mode, dev_t device,
+			   const char *target, struct entry *ret)
+{
+	struct tree_attr attr;
+	struct tree_new wanted = {
+		.parent = inode_of(call->id),
+		.name = name,
+		.mode = mode,
+		.uid = call->uid,
+		.gid = call->gid,
+		.device = (uint32_t)device,
+		.umask = call->umask,
+		.target = target,
+	};
+
+	if (is_ours(call->id, name))
+		return -EEXIST;
+	int r = noted(call, tree_make(tree_of(call), &wanted, &attr));
+	if (r == 0)
+		entry_fill(call, &attr, ret);
+	return r;
+}
+
+static int tree_node_create(struct call *call, const char *name, mode_t mode, int flags,
+			    struct entry *ret, struct opened *ret_opened)
+{
+	(void)flags;
+	int r = make(call, name, S_IFREG | (mode & 07777), 0, NULL, ret);
+	if (r < 0)
+		return r;
+	ret_opened->keep_cache = true;
+	ret_opened->flushless = true;
+	return tree_hold(tree_of(call), inode_of(ret->id));
+}
+
+static int tree_node_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
+			   struct entry *ret)
+{
+	return make(call, name, mode, device, NULL, ret);
+}
+
+static int tree_node_mkdir(struct call *call, const char *name, mode_t mode, struct entry *ret)
+{
+	return make(call, name, S_IFDIR | (mode & 07777), 0, NULL, ret);
+}
+
+static int tree_node_symlink(struct call *call, const char *name, const char *target,
+			     struct entry *ret)
+{
+	return make(call, name, S_IFLNK | 0777, 0, target, ret);
+}
+
+static int tree_node_link(struct call *call, uint64_t id, const char *name, struct entry *ret)
+{
+	struct tree_attr attr;
+
+	if (is_ours(call->id, name))
+		return -EEXIST;
+	if (node_kind(id) != NODE_TREE || node_is_small(id))
+		return -EXDEV;
+	int r = tree_link(tree_of(call), inode_of(id), inode_of(call->id), name, &attr);
+	if (r == 0)
+		entry_fill(call, &attr, ret);
+	return r;
+}
+
+/* Before NAME in DIRECTORY is removed or replaced. Then removed(). */
+static uint64_t keep(const struct call *call, uint64_t directory, const char *name)
+{
+	return unlinked_keep(&call->fs->unlinked, tree_of(call), inode_of(directory), name);
+}
+
+/* Passes R on. */
+static int removed(const struct call *call, uint64_t kept, int r)
+{
+	if (r < 0)
+		unlinked_drop(&call->fs->unlinked, tree_of(call), kept);
+	return noted(call, r);
+}
+
+void view_tree_forget(struct fs *fs, uint64_t id)
+{
+	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), inode_of(id));
+}
+
+static int tree_node_unlink(struct call *call, const char *name)
+{
+	if (is_ours(call->id, name))
+		return -EISDIR;
+	const uint64_t kept = keep(call, call->id, name);
+	return removed(call, kept, tree_unlink(tree_of(call), inode_of(call->id), name));
+}
+
+static int tree_node_rmdir(struct call *call, const char *name)
+{
+	if (is_ours(call->id, name))
+		return -EBUSY;
+	const uint64_t kept = keep(call, call->id, name);
+	return removed(call, kept, tree_rmdir(tree_of(call), inode_of(call->id), name));
+}
+
+static int tree_node_move(struct call *call, const char *from, uint64_t directory, const char *to,
+			  unsigned flags)
+{
+	if (is_ours(call->id, from) || is_ours(directory, to))
+		return reterr_set(&call->err, -EBUSY, "this name is protofs's own");
+	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
+		return -EXDEV;
+	call_leave(call);
+	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(call, directory, to);
+	return removed(call, kept,
+		       tree_rename(tree_of(call), inode_of(call->id), from, inode_of(directory), to,
+				   flags));
+}
+
+static int tree_node_readlink(struct call *call, struct buf *ret)
+{
+	note_access(call, 0, false);
+	return tree_readlink(tree_of(call), inode_of(call->id), ret);
+}
+
+/* ---- Files ---------------------------------------------------------------------------------- */
+
+static int tree_node_open(struct call *call, int flags, struct opened *ret)
+{
+	uint64_t inode = inode_of(call->id);
+	struct tree_attr attr = {.size = 0};
+	unsigned set = TREE_SET_SIZE | (call->uid != 0 ? TREE_DROP_SETID : 0);
+
+	int r = tree_hold(tree_of(call), inode);
+	if (r == 0 && flags & O_TRUNC) {
+		call_leave(call);
+		r = noted(call, tree_set(tree_of(call), inode, set, &attr, &attr));
+		if (r < 0)
+			tree_release(tree_of(call), inode);
+	}
+	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(call);
+	ret->flushless = true;
+	return r;
+}
+
+static void tree_node_release(struct call *call, uint64_t handle, int flags)
+{
+	(void)handle;
+	/* Mostly the kernel has asked for some bytes, and this is no news. */
+	if ((flags & O_ACCMODE) == O_RDONLY)
+		note_access(call, flags, true);
+	tree_release(tree_of(call), inode_of(call->id));
+}
+
+/* Also one that is open for writing: a program that has mapped it would die of a read that fails. */
+static bool tree_node_resume(struct call *call, int flags)
+{
+	(void)flags;
+	return hold(call) == 0;
+}
+
+/* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
+enum { LONG_READ = 64 << 10 };
+
+/* .ctl/errors names the file. */
+static void tell_damage(struct call *call, int r, uint64_t offset)
+{
+	CLEANUP(buf_done) struct buf path = {.max = 4096};
+
+	if (tree_path(tree_of(call), inode_of(call->id), &path) == 0)
+		reterr_set(&call->err, r,
+			   "'%.*s', from byte %" PRIu64
+			   " on: what is stored there cannot be read: %s. Other files are not "
+			   "concerned",
+			   (int)path.size, (const char *)path.data, offset,
+			   r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
+}
+
+static int tree_node_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+			  uint64_t offset, struct slice *ret)
+{
+	size_t count = 0;
+	(void)handle;
+	note_access(call, flags, false);
+	if (size >= LONG_READ)
+		call_block(call);
+	int r = tree_read(tree_of(call), inode_of(call->id), data, size, offset, &count);
+	*ret = (struct slice){.data = data, .size = count};
+	if (r == -EBADMSG || r == -EIO)
+		tell_damage(call, r, offset);
+	return r;
+}
+
+uint64_t view_tree_parent(struct call *call)
+{
+	uint64_t parent;
+
+	call_block(call);
+	return tree_parent(tree_of(call), inode_of(call->id), &parent) < 0 ? 0
+									   : id_of(call, parent);
+}
+
+/* Where the bytes are, only a read finds out, and what says so may be in the cloud itself. */
+static bool tree_node_is_remote(struct call *call)
+{
+	return fs_options(call->fs)->cloud != NULL;
+}
+
+/* Before the caller changes the bytes of the node ID by a way on which the kernel does not see to its set-id bits. */
+MUST_CHECK static int drop_setid(struct call *call, uint64_t id)
+{
+	struct tree_attr attr;
+
+	if (call->uid == 0 || tree_attr(tree_of(call), inode_of(id), &attr) < 0 ||
+	    !(attr.mode & (S_ISUID | S_ISGID)))
+		return 0;
+	if (!call_in_group(call, (gid_t)attr.gid))
+		attr.mode &= ~(uint32_t)S_ISGID;
+	int r = tree_set(tree_of(call), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr,
+			 &attr);
+	fs_forget_attr(call->fs, id);
+	return r;
+}
+
+/*
+ * The kernel appends at the size that it knows. If an open(2) was under way when this member became the writer, that is the size
+ * that it showed as a follower, and the last writer's newest bytes would be overwritten.
+ */
+static int end_of(struct call *call, uint64_t *ret)
+{
+	struct tree_attr attr;
+
+	int r = tree_attr(tree_of(call), inode_of(call->id), &attr);
+	if (r == 0)
+		*ret = attr.size;
+	return r;
+}
+
+static int tree_node_write(struct call *call, uint64_t handle, int flags, const void *data,
+			   size_t size, uint64_t offset)
+{
+	struct tree *tree = tree_of(call);
+	(void)handle;
+	int r = flags & O_DIRECT ? drop_setid(call, call->id) : 0;
+	if (r == 0 && (flags & O_APPEND) && call->fs->was_follower)
+		r = end_of(call, &offset);
+	if (r < 0)
+		return r;
+	if (tree_write_waits(tree, size))
+		call_leave(call);
+	return noted(call, tree_write(tree, inode_of(call->id), data, size, offset,
+				      call->uid == 0 ? TREE_KEEP_SETID : 0));
+}
+
+static int tree_node_fsync(struct call *call, uint64_t handle)
+{
+	(void)handle;
+	return tree_node_fsyncdir(call);
+}
+
+static int tree_node_allocate(struct call *call, int mode, uint64_t offset, uint64_t size)
+{
+	int r = drop_setid(call, call->id);
+	if (r < 0)
+		return r;
+	call_leave(call);
+	return noted(call, tree_allocate(tree_of(call), inode_of(call->id), mode, offset, size));
+}
+
+static int tree_node_copy(struct call *call, uint64_t offset, uint64_t to, uint64_t to_offset,
+			  uint64_t size, uint64_t *ret)
+{
+	if (node_kind(to) != NODE_TREE)
+		return -EXDEV;
+	int r = drop_setid(call, to);
+	if (r < 0)
+		return r;
+	call_leave(call);
+	return tree_copy(tree_of(call), inode_of(call->id), offset, inode_of(to), to_offset, size,
+			 call->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+}
+
+static int tree_node_seek(struct call *call, uint64_t offset, int whence, uint64_t *ret)
+{
+	call_block(call);
+	return tree_seek(tree_of(call), inode_of(call->id), offset, whence, ret);
+}
+
+/* ---- Extended attributes -------------------------------------------------------------------- */
+
+/* Those that the kernel knows. */
+static bool is_kept(const char *name)
+{
+	static const char *const spaces[] = {"user.", "trusted.", "security.", "system.posix_acl_"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(spaces); i++)
+		if (strncmp(name, spaces[i], strlen(spaces[i])) == 0)
+			return name[strlen(spaces[i])];
+	return false;
+}
+
+static int tree_node_getxattr(struct call *call, const char *name, struct buf *ret)
+{
+	int r = call->id == NODE_TOP ? xattr_top(call, name, ret) : -ENODATA;
+	if (r != -ENODATA)
+		return r;
+	if (!is_kept(name))
+		return -ENOTSUP;
+	r = tree_getxattr(tree_of(call), inode_of(call->id), name, ret);
+	/* `ls -l` asks for it with each file, unless the first answer is that there are none. With SELinux the kernel answers. */
+	return r == -ENODATA && strcmp(name, "security.selinux") == 0 ? -ENOTSUP : r;
+}
+
+static int tree_node_listxattr(struct call *call, struct buf *ret)
+{
+	int r = call->id == NODE_TOP ? xattr_top_list(ret) : 0;
+	return r < 0 ? r : tree_listxattr(tree_of(call), inode_of(call->id), ret);
+}
+
+/* Linux takes the set-gid bit when somebody outside the group sets an ACL. */
+static bool may_keep_setgid(const struct call *call)
+{
+	struct tree_attr attr;
+	return call->uid == 0 || tree_attr(tree_of(call), inode_of(call->id), &attr) < 0 ||
+	       !(attr.mode & S_ISGID) || call_in_group(call, (gid_t)attr.gid);
+}
+
+static int tree_node_setxattr(struct call *call, const char *name, const void *value, size_t size,
+			      int flags)
+{
+	if (xattr_is_ours(name))
+		return 0; /* of a copy that was made of another mount: it is not true here */
+	if (!is_kept(name))
+		return -ENOTSUP;
+	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(call))
+		flags |= TREE_XATTR_DROP_SETGID;
+	return noted(call,
+		     tree_setxattr(tree_of(call), inode_of(call->id), name, value, size, flags));
+}
+
+static int tree_node_removexattr(struct call *call, const char *name)
+{
+	if (!is_kept(name))
+		return -ENOTSUP;
+	int r = noted(call, tree_removexattr(tree_of(call), inode_of(call->id), name));
+	/* An ACL that is not there says the same as the mode. */
+	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
+}
+
+const struct view view_tree = {
+	.name = "files",
+	.getattr = tree_node_getattr,
+	.setattr = tree_node_setattr,
+	.lookup = tree_node_lookup,
+	.opendir = tree_node_opendir,
+	.readdir = tree_node_readdir,
+	.releasedir = tree_node_releasedir,
+	.fsyncdir = tree_node_fsyncdir,
+	.create = tree_node_create,
+	.mknod = tree_node_mknod,
+	.mkdir = tree_node_mkdir,
+	.unlink = tree_node_unlink,
+	.rmdir = tree_node_rmdir,
+	.symlink = tree_node_symlink,
+	.link = tree_node_link,
+	.move = tree_node_move,
+	.open = tree_node_open,
+	.read = tree_node_read,
+	.is_remote = tree_node_is_remote,
+	.write = tree_node_write,
+	.fsync = tree_node_fsync,
+	.release = tree_node_release,
+	.resume = tree_node_resume,
+	.allocate = tree_node_allocate,
+	.seek = tree_node_seek,
+	.copy = tree_node_copy,
+	.readlink = tree_node_readlink,
+	.getxattr = tree_node_getxattr,
+	.listxattr = tree_node_listxattr,
+	.setxattr = tree_node_setxattr,
+	.removexattr = tree_node_removexattr,
+	.special_files = true,
+	.masks = true,
+	.unnamed = true,
+};
+
+/* ---- The module ----------------------------------------------------------------------------- */
+
+static void report(void *arg, const struct reterr *event)
+{
+	fs_report(arg, event);
+}
+
+static uint64_t term_of(const struct fs_cluster *cluster)
+{
+	struct members_status status = {0};
+
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	return status.term;
+}
+
+int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
+{
+	const struct tree_options options = {.uid = fs->uid,
+					     .gid = fs->gid,
+					     .follows = fs->options.follows,
+					     .member = fs->options.cluster != NULL,
+					     .only_copy = !fs->options.cluster &&
+							  !fs->options.cloud,
+					     .term = term_of(fs->options.cluster),
+					     .report = report,
+					     .arg = fs};
+	return tree_open(fs->engine, &options, err, ret);
+}
+
+static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	struct tree *tree;
+	int r = view_tree_open(fs, err, &tree);
+	if (r < 0)
+		return r;
+	fs->tree_was_away = tree_log_is_away(tree);
+	fs_add_fixed(fs, NODE_TOP, &view_tree);
+	fs_set_view(fs, NODE_TREE, &view_tree);
+	*ret_state = tree;
+	return 0;
+}
+
+int view_tree_flush(struct fs *fs)
+{
+	return tree_flush(fs_state(fs, FS_MODULE_TREE));
+}
+
+int view_tree_sweep(struct fs *fs)
+{
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+
+	int r = tree_flush(tree);
+	/* A restored tree may still be on its way in, and a store of version 0.1.0 stays one. */
+	return r < 0 || !tree_has_own_log(tree) ? r : tree_sweep(tree, true);
+}
+
+void view_tree_await_sweep(struct call *call)
+{
+	const struct remote_caller caller = call_caller(call);
+
+	tree_await_sweep(fs_state(call->fs, FS_MODULE_TREE), &caller);
+}
+
+bool view_tree_is_damaged(const struct fs *fs)
+{
+	const struct tree *tree = fs->states[FS_MODULE_TREE];
+
+	/* Where the engine takes no change either, its own reason is the better one. */
+	return engine_check_writable(fs->engine, NULL) == 0 && tree_is_damaged(tree) &&
+	       !tree_log_is_away(tree);
+}
+
+int view_tree_check_readable(const struct fs *fs, struct reterr *err)
+{
+	if (!tree_log_is_away(fs->states[FS_MODULE_TREE]))
+		return 0;
+	return reterr_set(
+		err, -EIO,
+		"no file can be read, since the cloud has not given their names. %s.ctl/errors has the cause",
+		fs->options.cloud ? "The mount asks again by itself; " : "");
+}
+
+int view_tree_follow(struct fs *fs, struct reterr *err)
+{
+	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
+	return r == -EAGAIN ? 0 : r; /* nothing new counts yet */
+}
+
+int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from, uint64_t to,
+		     struct buf *ret)
+{
+	return tree_owners(fs_state(fs, FS_MODULE_TREE), segment, from, to, ret);
+}
+
+int view_tree_lost(struct call *call, struct buf *ret)
+{
+	call_block(call);
+	return tree_lost(fs_state(call->fs, FS_MODULE_TREE), ret);
+}
+
+static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	(void)fs;
+	int r = tree_flush(state);
+	return r < 0 ? reterr_set(err, r, "files that were written could not be kept: %s",
+				  strerror(-r))
+		     : 0;
+}
+
+static void module_tree_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	(void)!tree_close(state, NULL); /* module_tree_finish() has told */
+}
+
+const struct module module_tree = {
+	.start = module_tree_start, .finish = module_tree_finish, .stop = module_tree_stop};

@@ -1,0 +1,231 @@
+/*
+ * One root: its file roots/<seq>, its link in roots/by-time/, that directory, and the link roots/<seq>.d to the
+ * directory of its atom's values.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/decimal.h"
+#include "codec/root_text.h"
+#include "engine/engine.h"
+#include "fs/core/xattr.h"
+#include "fs/roots/pending.h"
+#include "fs/roots/view_roots.h"
+
+enum { SEQ_TEXT_SIZE = 24, TARGET_SIZE = UUID_TEXT_LENGTH + 2 * SEQ_TEXT_SIZE };
+
+/* ---- A root: its file, and the links to it and to its atom ---------------------------------- */
+
+/* Set in the seq of the ids of links: roots/current, roots/<seq>.d. No store gets that far. */
+#define SEQ_CURRENT ((uint64_t)1 << 59)
+#define SEQ_VALUES ((uint64_t)1 << 58)
+
+uint64_t root_current_id(uint64_t seq)
+{
+	return node_of_root(seq | SEQ_CURRENT, true);
+}
+
+uint64_t root_values_id(uint64_t seq)
+{
+	return node_of_root(seq | SEQ_VALUES, true);
+}
+
+MUST_CHECK static int root_of(struct call *call, struct engine_root *ret)
+{
+	uint64_t seq = node_root_seq(call->id) & ~(SEQ_CURRENT | SEQ_VALUES);
+	return engine_root_get(call->engine, seq, ret);
+}
+
+/* Where the link ID leads. */
+static size_t link_target(uint64_t id, const struct engine_root *root,
+			  char target[static TARGET_SIZE])
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	const char *up = node_root_seq(id) & SEQ_CURRENT ? "" : "../";
+
+	if (node_root_seq(id) & SEQ_VALUES)
+		return (size_t)snprintf(target, TARGET_SIZE, "../atoms/%s/%" PRIu64 ".d",
+					uuid_format(&root->pointer.segment, uuid),
+					root->pointer.offset);
+	return (size_t)snprintf(target, TARGET_SIZE, "%s%" PRIu64, up, root->seq);
+}
+
+int root_entry(struct call *call, uint64_t id, const struct engine_root *root, struct entry *ret)
+{
+	ret->id = id;
+	ret->entry_timeout = FS_FOREVER;
+	ret->attr_timeout = FS_FOREVER;
+	if (node_root_by_time(id)) {
+		char target[TARGET_SIZE];
+		attr_symlink(call->fs, &ret->attr, id, link_target(id, root, target),
+			     root->time_ns);
+		return 0;
+	}
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
+	int r = root_text_print(root, &text);
+	if (r == 0)
+		attr_file(call->fs, &ret->attr, id, 0444, text.size, root->time_ns);
+	return r;
+}
+
+static int root_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	struct engine_root root;
+	(void)handle;
+	int r = root_of(call, &root);
+	return r < 0 ? r : root_entry(call, call->id, &root, ret);
+}
+
+static int root_open(struct call *call, int flags, struct opened *ret)
+{
+	struct engine_root root;
+	if (open_changes(flags))
+		return -EROFS;
+	ret->keep_cache = true;
+	ret->flushless = true;
+	return root_of(call, &root);
+}
+
+static int root_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+		     uint64_t offset, struct slice *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
+	struct engine_root root;
+
+	(void)handle;
+	(void)flags;
+	int r = root_of(call, &root);
+	if (r == 0)
+		r = root_text_print(&root, &text);
+	if (r == 0)
+		*ret = (struct slice){.data = data, .size = buf_read(&text, data, size, offset)};
+	return r;
+}
+
+static int root_readlink(struct call *call, struct buf *ret)
+{
+	struct engine_root root;
+	char target[TARGET_SIZE];
+	int r = node_root_by_time(call->id) ? root_of(call, &root) : -EINVAL;
+	if (r < 0)
+		return r;
+	(void)link_target(call->id, &root, target);
+	return buf_append_text(ret, target);
+}
+
+static int root_getxattr(struct call *call, const char *name, struct buf *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
+	struct engine_root root;
+	int r = root_of(call, &root);
+	if (r == 0)
+		r = root_text_print(&root, &text);
+	if (r < 0)
+		return r;
+	return xattr_root(call, &root, buf_slice(&text), name, ret);
+}
+
+/* The kernel lets nobody read a link's: whoever was told of them would fail there. */
+static int root_listxattr(struct call *call, struct buf *ret)
+{
+	return node_root_by_time(call->id) ? 0 : xattr_root_list(ret);
+}
+
+const struct view view_root = {
+	.name = "root",
+	.getattr = root_getattr,
+	.open = root_open,
+	.read = root_read,
+	.readlink = root_readlink,
+	.getxattr = root_getxattr,
+	.listxattr = root_listxattr,
+	.read_only = true,
+};
+
+int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
+	      struct listing *listing, bool *ret_full)
+{
+	uint64_t first, last;
+	engine_root_range(call->engine, &first, &last);
+	*ret_full = false;
+	if (last == 0 || after >= last)
+		return 0;
+	for (uint64_t seq = after < first ? first : after + 1; seq <= last; seq++) {
+		char name[2 * SEQ_TEXT_SIZE];
+		struct engine_root root = {.seq = seq};
+		struct entry entry = {0};
+		/* Names by number alone cost no read, unless the kernel asks for the sizes. */
+		int r = by_time || listing_wants_attr(listing)
+				? engine_root_get(call->engine, seq, &root)
+				: 0;
+		if (r == -ENOENT)
+			continue; /* pruned meanwhile */
+		if (r == 0)
+			r = root_entry(call, node_of_root(seq, by_time), &root, &entry);
+		if (r < 0)
+			return r;
+		if (by_time)
+			(void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64, root.time_ns,
+				       seq);
+		else
+			(void)snprintf(name, sizeof(name), "%" PRIu64, seq);
+		if (!listing_add(listing, name, &entry, seq + base)) {
+			*ret_full = true;
+			return 0;
+		}
+	}
+	return 0;
+}
+
+/* ---- roots/by-time/ ------------------------------------------------------------------------- */
+
+void roots_set_time(struct call *call, struct stat *attr)
+{
+	struct engine_root newest = {0};
+	uint64_t changed_ns = pendings_changed_ns(fs_state(call->fs, FS_MODULE_ROOTS));
+
+	if (engine_root_current(call->engine, &newest) == 0 && newest.time_ns > changed_ns)
+		changed_ns = newest.time_ns;
+	attr_set_time(attr, changed_ns);
+}
+
+static int by_time_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	ret->attr_timeout = FS_BRIEFLY;
+	attr_directory(call->fs, &ret->attr, call->id, 0555, 0);
+	roots_set_time(call, &ret->attr);
+	return 0;
+}
+
+static int by_time_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct engine_root root;
+	uint64_t time_ns, seq;
+
+	if (decimal_take(&name, &time_ns) < 0 || *name != '-' ||
+	    decimal_parse(name + 1, &seq) < 0 || seq == 0)
+		return -ENOENT;
+	int r = engine_root_get(call->engine, seq, &root);
+	if (r < 0 || root.time_ns != time_ns)
+		return r < 0 ? r : -ENOENT;
+	return root_entry(call, node_of_root(seq, true), &root, ret);
+}
+
+static int by_time_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			   struct listing *listing)
+{
+	bool full;
+	(void)handle;
+	return root_list(call, true, offset, 0, listing, &full);
+}
+
+const struct view view_roots_by_time = {
+	.name = "roots by time",
+	.getattr = by_time_getattr,
+	.lookup = by_time_lookup,
+	.readdir = by_time_readdir,
+	.read_only = true,
+};

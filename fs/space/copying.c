@@ -1,0 +1,97 @@
+/*
+ * How copying tools bring a database in. rsync writes each file under a name of its own, `.NAME.XXXXXX`, and renames it.
+ * For a segment that name leads to the segment itself from the start, since nothing else in space/ takes as many bytes.
+ * So a copy that breaks off has left a part of the segment, and the next one goes on behind it.
+ */
+#include <ctype.h>
+#include <errno.h>
+#include <string.h>
+
+#include "fs/space/space.h"
+
+/* `.<uuid>.XXXXXX`, the UUID in any spelling: six characters that rsync chooses. */
+static bool copying_parse(const char *name, struct space_copying *ret)
+{
+	char uuid[UUID_TEXT_LENGTH + 1] = {0};
+	size_t length = strlen(name);
+
+	if (name[0] != '.' || length <= 1 + SPACE_COPYING_SUFFIX ||
+	    length > 1 + UUID_TEXT_LENGTH + SPACE_COPYING_SUFFIX)
+		return false;
+	const char *suffix = name + length - SPACE_COPYING_SUFFIX;
+	memcpy(uuid, name + 1, (size_t)(suffix - name) - 1);
+	if (suffix[0] != '.' || uuid_parse_typed(uuid, &ret->segment) < 0)
+		return false;
+	for (size_t i = 1; i < SPACE_COPYING_SUFFIX; i++)
+		if (!isalnum((unsigned char)suffix[i]))
+			return false;
+	memcpy(ret->suffix, suffix, SPACE_COPYING_SUFFIX);
+	return true;
+}
+
+/* With the lock held: where it is; NULL if it is not there. */
+static struct space_copying *copying_find(struct space *space, const struct space_copying *name)
+{
+	for (size_t i = 0; i < SPACE_COPYING_MAX; i++) {
+		struct space_copying *other = &space->copying[i];
+		if (uuid_equal(&other->segment, &name->segment) &&
+		    memcmp(other->suffix, name->suffix, sizeof(name->suffix)) == 0)
+			return other;
+	}
+	return NULL;
+}
+
+bool space_copying_begin(struct space *space, const char *name, struct uuid *ret)
+{
+	struct space_copying copying;
+
+	if (!copying_parse(name, &copying))
+		return false;
+	pthread_mutex_lock(&space->lock);
+	/* Of more than there can be, the oldest was left by somebody who was killed. */
+	if (!copying_find(space, &copying))
+		space->copying[space->copied++ % SPACE_COPYING_MAX] = copying;
+	pthread_mutex_unlock(&space->lock);
+	*ret = copying.segment;
+	return true;
+}
+
+bool space_copying_get(struct space *space, const char *name, struct uuid *ret)
+{
+	struct space_copying copying;
+
+	if (!copying_parse(name, &copying))
+		return false;
+	pthread_mutex_lock(&space->lock);
+	bool found = copying_find(space, &copying) != NULL;
+	pthread_mutex_unlock(&space->lock);
+	*ret = copying.segment;
+	return found;
+}
+
+void space_copying_end(struct space *space, const char *name)
+{
+	struct space_copying copying;
+
+	if (!copying_parse(name, &copying))
+		return;
+	pthread_mutex_lock(&space->lock);
+	struct space_copying *found = copying_find(space, &copying);
+	if (found)
+		*found = (struct space_copying){.suffix = {0}};
+	pthread_mutex_unlock(&space->lock);
+}
+
+int space_check_mode(struct call *call, const struct setting *setting, mode_t shown)
+{
+	const mode_t others = S_IRWXG | S_IRWXO;
+
+	if (!(setting->valid & SET_MODE) || !fs_options(call->fs)->allow_other ||
+	    !(shown & others & ~setting->attr.st_mode))
+		return 0;
+	return reterr_set(
+		&call->err, -EPERM,
+		"space/ and its segments keep the mode %o, by which others may read them, as the "
+		"filesystem is mounted with allow_other",
+		(unsigned)shown);
+}

@@ -1,0 +1,206 @@
+/*
+ * space_root opened to be written, as `cp`, Python's open(..., "w") and a shell's `>` do. What is written is a draft that
+ * only this descriptor shows; the name goes on to lead to the root before it. When the process that opened it closes or
+ * syncs it, the draft is published like a file that is renamed over space_root, and the error is the close's. What a
+ * process writes that inherited the descriptor is published when the one that opened it closes it, or the last one.
+ *
+ * The handle of the open file is the draft. Its node is the root that was there, or NODE_ROOT_DRAFT if there was none.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "codec/root_json.h"
+#include "fs/space/space.h"
+
+struct space_draft {
+	pthread_mutex_t lock; /* a leaf; of TEXT and WRITTEN */
+	struct buf text;
+	bool written;  /* since somebody tried to publish it */
+	pid_t process; /* that opened it; 0: unknown */
+};
+
+static struct space_draft *draft_of(uint64_t handle)
+{
+	return (struct space_draft *)(uintptr_t)handle;
+}
+
+static void draft_free(struct space_draft *draft)
+{
+	pthread_mutex_destroy(&draft->lock);
+	buf_done(&draft->text);
+	free(draft);
+}
+
+int space_draft_open(struct call *call, struct space_text *before, int flags, struct opened *ret)
+{
+	struct space_draft *draft = calloc(1, sizeof(*draft));
+	uint8_t text[ROOT_JSON_SIZE_MAX];
+	size_t size = 0;
+
+	if (!draft)
+		return -ENOMEM;
+	pthread_mutex_init(&draft->lock, NULL);
+	draft->text.max = sizeof(text);
+	if (before && !(flags & O_TRUNC))
+		size = space_text_read(before, text, sizeof(text), 0);
+	int r = buf_append(&draft->text, text, size);
+	if (r < 0) {
+		draft_free(draft);
+		return r;
+	}
+	if (call_process(call, &draft->process) < 0)
+		draft->process = 0;
+	ret->handle = (uintptr_t)draft;
+	/* The kernel must not show it to those who read the root that was there. */
+	ret->direct_io = true;
+	return 0;
+}
+
+/* ---- An open draft --------------------------------------------------------------------------- */
+
+static int draft_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	size_t size = 0;
+
+	if (handle && *handle) {
+		struct space_draft *draft = draft_of(*handle);
+		pthread_mutex_lock(&draft->lock);
+		size = draft->text.size;
+		pthread_mutex_unlock(&draft->lock);
+	}
+	attr_file(call->fs, &ret->attr, call->id, 0644, size, clock_wall_ns());
+	return 0;
+}
+
+/* With the lock held: to SIZE bytes, with zeros. */
+static int draft_resize(struct space_draft *draft, uint64_t size)
+{
+	if (size > draft->text.max)
+		return -EFBIG;
+	if (size > draft->text.size)
+		return buf_append_zeros(&draft->text, (size_t)size - draft->text.size);
+	draft->text.size = (size_t)size;
+	return 0;
+}
+
+static int explain_size(struct call *call, int r)
+{
+	return r == -EFBIG
+		       ? reterr_set(&call->err, r, "a root has %d bytes at most: it is a pointer",
+				    ROOT_JSON_SIZE_MAX)
+		       : r;
+}
+
+/* Modes, owners and times are those of the root that it becomes. */
+static int draft_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+			 struct entry *ret)
+{
+	int r = 0;
+
+	if ((setting->valid & SET_SIZE) && !(handle && *handle))
+		r = -EPERM;
+	if (r == 0 && (setting->valid & SET_SIZE)) {
+		struct space_draft *draft = draft_of(*handle);
+		pthread_mutex_lock(&draft->lock);
+		r = draft_resize(draft, (uint64_t)setting->attr.st_size);
+		draft->written = true;
+		pthread_mutex_unlock(&draft->lock);
+	}
+	return r < 0 ? explain_size(call, r) : draft_getattr(call, handle, ret);
+}
+
+static int draft_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+		      uint64_t offset, struct slice *ret)
+{
+	struct space_draft *draft = draft_of(handle);
+
+	(void)call;
+	(void)flags;
+	pthread_mutex_lock(&draft->lock);
+	size = buf_read(&draft->text, data, size, offset);
+	pthread_mutex_unlock(&draft->lock);
+	*ret = (struct slice){.data = data, .size = size};
+	return 0;
+}
+
+static int draft_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
+		       uint64_t offset)
+{
+	struct space_draft *draft = draft_of(handle);
+	int r = 0;
+
+	pthread_mutex_lock(&draft->lock);
+	if (flags & O_APPEND)
+		offset = draft->text.size;
+	if (offset > draft->text.max || size > draft->text.max - offset)
+		r = -EFBIG;
+	else if (offset + size > draft->text.size)
+		r = draft_resize(draft, offset + size);
+	if (r == 0) {
+		memcpy(draft->text.data + offset, data, size);
+		draft->written = true;
+	}
+	pthread_mutex_unlock(&draft->lock);
+	return explain_size(call, r);
+}
+
+/* What was written so far; 1: nothing since the last time. Whoever is told of an error is told once. */
+static int draft_take(struct space_draft *draft, struct buf *ret)
+{
+	pthread_mutex_lock(&draft->lock);
+	int r = draft->written ? buf_append(ret, draft->text.data, draft->text.size) : 1;
+	draft->written = false;
+	pthread_mutex_unlock(&draft->lock);
+	return r;
+}
+
+static int draft_publish(struct call *call, struct space_draft *draft)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
+
+	int r = draft_take(draft, &text);
+	if (r != 0)
+		return r == 1 ? 0 : r;
+	call_leave(call);
+	r = space_root_publish(call, buf_slice(&text), NULL);
+	space_root_changed(call);
+	return r;
+}
+
+static int draft_flush(struct call *call, uint64_t handle)
+{
+	struct space_draft *draft = draft_of(handle);
+	pid_t process;
+
+	if (draft->process && call_process(call, &process) == 0 && process != draft->process)
+		return 0;
+	return draft_publish(call, draft);
+}
+
+static int draft_fsync(struct call *call, uint64_t handle)
+{
+	return draft_publish(call, draft_of(handle));
+}
+
+static void draft_release(struct call *call, uint64_t handle, int flags)
+{
+	(void)flags;
+	if (draft_publish(call, draft_of(handle)) < 0)
+		fs_report(call->fs, &call->err);
+	draft_free(draft_of(handle));
+}
+
+const struct view view_space_draft = {
+	.name = "a draft of space/space_root",
+	.getattr = draft_getattr,
+	.setattr = draft_setattr,
+	.read = draft_read,
+	.write = draft_write,
+	.flush = draft_flush,
+	.fsync = draft_fsync,
+	.release = draft_release,
+	.any_member = true,
+};

@@ -1,0 +1,221 @@
+/*
+ * A root that points at bytes which are not written yet. The engine holds it and publishes it when they come. Here
+ * is decided who sees it meanwhile, and when nobody is left who could write them:
+ *
+ *   HELD_SHOWN   ProtoDB publishes that way, and its process reads the root back: space_root shows it
+ *   HELD_HIDDEN  its segment was not there either: a database is being copied in, the root first. space_root shows
+ *                the root before it until all of its bytes are here, but to the tool that copies, which may set the
+ *                times of its copy by name. It waits as long as the mount lasts, and is published at the latest when
+ *                the copy of its segment is closed
+ *   HELD_LEFT    it was shown, and the last one who had its segment open to write has closed it since. It is
+ *                dropped, or published if its bytes are there after all
+ *
+ * A root whose segment nobody has open to write goes with the process that published it.
+ */
+#include <errno.h>
+#include <poll.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
+#include "base/cond.h"
+#include "fs/space/space.h"
+
+static bool pointer_equal(const struct engine_pointer *a, const struct engine_pointer *b)
+{
+	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
+}
+
+/* With the lock held: from now on nobody is watched. */
+static void publisher_forget(struct space_held *held)
+{
+	if (held->publisher > 0)
+		close(held->publisher);
+	held->publisher = 0;
+	held->thread = 0;
+}
+
+/* A descriptor that tells of the end of CALL's process; 0: it cannot be had. */
+static int publisher_open(const struct call *call)
+{
+	pid_t process;
+
+	if (call_process(call, &process) < 0)
+		return 0;
+	int fd = pidfd_open(process, 0);
+	return fd > 0 ? fd : 0;
+}
+
+static bool publisher_is_gone(const struct space_held *held)
+{
+	struct pollfd wait = {.fd = held->publisher, .events = POLLIN};
+	return held->publisher > 0 && poll(&wait, 1, 0) == 1;
+}
+
+/* With the lock held: the watcher looks within a second. */
+static void watch(struct space_held *held)
+{
+	held->watcher_needed = true;
+	pthread_cond_signal(&held->watcher_wake);
+}
+
+void space_held_begin(struct call *call, const struct engine_pointer *pointer, bool hidden)
+{
+	struct space *space = space_of(call);
+	struct space_held *held = &space->held;
+
+	pthread_mutex_lock(&space->lock);
+	/* One process publishes again and again: it is looked up once. */
+	bool known = held->publisher > 0 && held->thread == call->pid && !publisher_is_gone(held);
+	pthread_mutex_unlock(&space->lock);
+	int publisher = known ? 0 : publisher_open(call);
+
+	pthread_mutex_lock(&space->lock);
+	if (!known) {
+		publisher_forget(held);
+		held->publisher = publisher;
+		held->thread = call->pid;
+	}
+	held->pointer = *pointer;
+	held->state = hidden ? HELD_HIDDEN : HELD_SHOWN;
+	held->closing = false;
+	watch(held);
+	pthread_mutex_unlock(&space->lock);
+}
+
+void space_held_closing(struct call *call, const struct uuid *segment)
+{
+	struct space *space = space_of(call);
+
+	pthread_mutex_lock(&space->lock);
+	const bool is_its = uuid_equal(&space->held.pointer.segment, segment);
+	const bool hidden = is_its && space->held.state == HELD_HIDDEN;
+	space->held.closing |= is_its;
+	pthread_mutex_unlock(&space->lock);
+	/* A program that starts when the copy has ended would find no database otherwise, and might begin a new one. */
+	if (hidden && space_holds_root(call)) {
+		call_leave(call);
+		engine_root_try_dangling(space->engine);
+	}
+}
+
+void space_held_closed(struct space *space, const struct uuid *segment)
+{
+	struct space_held *held = &space->held;
+
+	pthread_mutex_lock(&space->lock);
+	/* The kernel tells late of a close: one from before the root says nothing about it. */
+	if (held->state == HELD_SHOWN && held->closing &&
+	    uuid_equal(&held->pointer.segment, segment)) {
+		held->state = HELD_LEFT;
+		watch(held);
+	}
+	pthread_mutex_unlock(&space->lock);
+}
+
+/* What ROOT, which the engine holds, is to THREAD; 0: to nobody. */
+static enum held_state held_state(struct space *space, const struct engine_root *root, pid_t thread)
+{
+	struct engine_segment *segment = engine_segment_find(space->engine, &root->pointer.segment);
+	struct engine_segment_info info = {.writers = 0};
+
+	if (segment)
+		engine_segment_info(space->engine, segment, &info);
+	pthread_mutex_lock(&space->lock);
+	const struct space_held *held = &space->held;
+	enum held_state state = HELD_SHOWN;
+	if (pointer_equal(&held->pointer, &root->pointer))
+		state = held->state;
+	bool is_gone = publisher_is_gone(held);
+	if (state == HELD_SHOWN && info.writers == 0 && is_gone)
+		state = HELD_LEFT;
+	else if (state == HELD_HIDDEN && thread > 0 && held->thread == thread && !is_gone)
+		state = HELD_SHOWN;
+	pthread_mutex_unlock(&space->lock);
+	return state;
+}
+
+int space_held_root(struct call *call, struct engine_root *ret)
+{
+	struct space *space = space_of(call);
+
+	int r = engine_root_dangling(space->engine, ret);
+	if (r < 0)
+		return r;
+	enum held_state state = held_state(space, ret, call->pid);
+	if (state == HELD_LEFT) {
+		call_block(call);
+		engine_root_drop_dangling(space->engine, &ret->pointer);
+		r = engine_root_dangling(space->engine, ret);
+	}
+	return state == HELD_HIDDEN ? -ENOENT : r;
+}
+
+/* ---- The watcher ---------------------------------------------------------------------------- */
+
+/* Drops the root that is held if nobody is left who could write its bytes. */
+static void look(struct space *space)
+{
+	struct engine_root root;
+
+	bool waits = engine_root_dangling(space->engine, &root) == 0;
+	if (waits && held_state(space, &root, 0) == HELD_LEFT) {
+		engine_root_drop_dangling(space->engine, &root.pointer);
+		waits = engine_root_dangling(space->engine, &root) == 0;
+	}
+	pthread_mutex_lock(&space->lock);
+	if (waits)
+		space->held.watcher_needed = true;
+	else
+		publisher_forget(&space->held);
+	pthread_mutex_unlock(&space->lock);
+}
+
+/* L: sleeps while no root is held, and then for a second. False: the mount ends. */
+static bool sleep_until_needed(struct space *space)
+{
+	struct space_held *held = &space->held;
+	int r = 0;
+
+	while (!held->watcher_needed && !held->watcher_ends)
+		pthread_cond_wait(&held->watcher_wake, &space->lock);
+	const struct timespec until = cond_deadline(1000);
+	while (!held->watcher_ends && r != ETIMEDOUT)
+		r = pthread_cond_timedwait(&held->watcher_wake, &space->lock, &until);
+	held->watcher_needed = false;
+	return !held->watcher_ends;
+}
+
+static void *run(void *arg)
+{
+	struct space *space = arg;
+
+	pthread_mutex_lock(&space->lock);
+	while (sleep_until_needed(space)) {
+		pthread_mutex_unlock(&space->lock);
+		look(space);
+		pthread_mutex_lock(&space->lock);
+	}
+	pthread_mutex_unlock(&space->lock);
+	return NULL;
+}
+
+int space_held_start(struct space *space)
+{
+	int r = -pthread_create(&space->held.watcher, NULL, run, space);
+	space->held.watcher_runs = r == 0;
+	return r;
+}
+
+void space_held_stop(struct space *space)
+{
+	struct space_held *held = &space->held;
+
+	pthread_mutex_lock(&space->lock);
+	held->watcher_ends = true;
+	pthread_cond_signal(&held->watcher_wake);
+	pthread_mutex_unlock(&space->lock);
+	if (held->watcher_runs)
+		pthread_join(held->watcher, NULL);
+	held->watcher_runs = false;
+	publisher_forget(held);
+}

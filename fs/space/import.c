@@ -1,0 +1,322 @@
+/*
+ * The small files of earlier versions, which kept them in a log of their own: all frames of the class META, and of
+ * segments that were copied in. A mount that finds no small files in the tree reads that log, and makes files of the tree
+ * of what it says. Their bytes stay where they are, until the tree moves them and removes the old segments.
+ *
+ * A segment's frames are in the order of their seq, and segments follow each other, so sorting the segments is enough.
+ * What cannot be read may have been about any of the files. So it is all of them or none, until the loss is accepted.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "fs/space/small_table.h"
+#include "fs/space/space.h"
+
+enum { FRAME_BATCH = 128 };
+
+struct source {
+	struct engine_segment *segment;
+	uint64_t first_seq;
+};
+
+struct import {
+	struct space *space;
+	struct tree *tree; /* that gets the files */
+	bool restored;     /* only segments that were copied in count */
+	struct source *sources;
+	size_t count;
+	struct small_table table;
+	uint8_t *payload; /* SMALL_FILE_PAYLOAD_MAX bytes */
+	enum space_import result;
+};
+
+/* Damage is reported, and what follows is read. */
+static void complain(struct import *import, struct engine_segment *segment, uint64_t offset,
+		     int code, const char *why)
+{
+	struct space *space = import->space;
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	reterr_set(&event, code,
+		   "a change of a small file of space/, at %s/%llu, cannot be read: %.300s",
+		   uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset,
+		   why);
+	fs_report(space->fs, &event);
+	/* All that the cloud may have said is that it cannot be asked. */
+	if (fs_options(space->fs)->cloud && code != -EBADMSG &&
+	    !engine_is_here(segment, offset, offset + 1))
+		import->result = SPACE_AWAY;
+	else if (import->result == SPACE_COMPLETE)
+		import->result = SPACE_DAMAGED;
+}
+
+/*
+ * The change in the frame at OFFSET. 1: it is one, with RET_CONTENT its content's place in the
+ * stream. 0: it is something else. -ENOENT: no frame begins there. What cannot be read is another error.
+ */
+MUST_CHECK static int read_change(struct import *import, struct engine_segment *segment,
+				  uint64_t offset, struct small_file_change *ret,
+				  uint64_t *ret_content, struct reterr *err)
+{
+	struct engine *e = import->space->engine;
+	struct engine_frame frame;
+	size_t count = 0;
+
+	int r = engine_frame_at(e, segment, offset, &frame);
+	if (r < 0)
+		return reterr_set(err, r, "%s",
+				  r == -ENOENT ? "no frame begins there" : strerror(-r));
+	if (frame.format != ENGINE_FORMAT_SMALL_FILE)
+		return 0;
+	if (frame.size > SMALL_FILE_PAYLOAD_MAX)
+		return reterr_set(err, -EBADMSG, "it has %llu bytes",
+				  (unsigned long long)frame.size);
+	uint64_t begin = offset + ENGINE_FRAME_HEADER_SIZE;
+	r = engine_read(e, segment, import->payload, (size_t)frame.size, begin, 0, &count, err);
+	if (r == 0 && count != frame.size)
+		r = reterr_set(err, -EBADMSG, "its frame is cut short");
+	if (r == 0)
+		r = small_file_decode((struct slice){.data = import->payload, .size = count}, ret,
+				      err);
+	if (r < 0)
+		return r;
+	*ret_content = begin + count - ret->content.size;
+	return 1;
+}
+
+/* Applies the changes of SOURCE; or, if FIRST is not NULL, only finds the seq of the first that can be read. */
+MUST_CHECK static int read_segment(struct import *import, struct engine_segment *segment,
+				   uint64_t *first)
+{
+	struct engine_frame frames[FRAME_BATCH];
+	struct small_file_change change;
+	uint64_t from = 0, content = 0;
+	size_t count = 0;
+	int r;
+
+	do {
+		r = engine_frames(import->space->engine, segment, from, frames, FRAME_BATCH,
+				  &count);
+		for (size_t i = 0; r == 0 && i < count; i++) {
+			struct reterr why = {0};
+			from = frames[i].offset + 1;
+			int found = read_change(import, segment, frames[i].offset, &change,
+						&content, &why);
+			if (found == 1 && first) {
+				*first = change.seq;
+				return 0;
+			}
+			if (found == 1)
+				r = small_table_apply(&import->table, &change, segment, content);
+			else if (found < 0 && !first)
+				complain(import, segment, frames[i].offset, found, why.text);
+			if (found == -ETIMEDOUT) /* so would the rest of it */
+				return 0;
+		}
+	} while (r == 0 && count > 0);
+	if (r < 0 && r != -ENOMEM && !first)
+		complain(import, segment, from, r, strerror(-r));
+	return r == -ENOMEM ? r : 0;
+}
+
+/* ---- Segments -------------------------------------------------------------------------------- */
+
+/* Adds SEGMENT if it may hold changes of small files. */
+MUST_CHECK static int consider(struct import *import, struct engine_segment *segment)
+{
+	struct engine_segment_info info;
+	struct small_file_change change;
+	uint64_t content;
+
+	engine_segment_info(import->space->engine, segment, &info);
+	if (!info.small_files || (info.frames_end == 0 && info.state != ENGINE_SEGMENT_DAMAGED))
+		return 0;
+	if (import->restored && info.class != ENGINE_CLASS_RESTORED)
+		return 0;
+	int r = read_change(import, segment, 0, &change, &content, NULL);
+	/* Where frames are known to be, there is one at 0: not of a clone's segment. */
+	if (info.class == ENGINE_CLASS_RESTORED && (r == 0 || (r == -ENOENT && info.inherited))) {
+		/* No mount has to ask again. A store that is read-only remembers nothing. */
+		(void)!engine_segment_fileless(import->space->engine, segment, NULL);
+		return 0;
+	}
+	struct source source = {.segment = segment, .first_seq = UINT64_MAX};
+	if (r == 1)
+		source.first_seq = change.seq;
+	else if (r != -ETIMEDOUT && r != -ENOMEM)
+		r = read_segment(import, segment, &source.first_seq);
+	struct source *grown =
+		r == -ENOMEM ? NULL
+			     : reallocarray(import->sources, import->count + 1, sizeof(*grown));
+	if (!grown)
+		return -ENOMEM;
+	import->sources = grown;
+	grown[import->count++] = source;
+	return 0;
+}
+
+static int source_compare(const void *a, const void *b)
+{
+	const struct source *left = a, *right = b;
+	return left->first_seq < right->first_seq ? -1 : left->first_seq > right->first_seq;
+}
+
+MUST_CHECK static int read_all(struct import *import)
+{
+	struct engine *e = import->space->engine;
+	struct engine_segment *segment = NULL;
+	struct engine_segment_info info;
+	struct engine_stats stats;
+	int r = 0;
+
+	while (r == 0 && (segment = engine_segment_next(e, segment ? engine_segment_number(segment)
+								   : 0)) != NULL)
+		r = consider(import, segment);
+	if (import->count > 0)
+		qsort(import->sources, import->count, sizeof(*import->sources), source_compare);
+	for (size_t i = 0; r == 0 && i < import->count; i++) {
+		segment = import->sources[i].segment;
+		engine_segment_info(e, segment, &info);
+		import->table.restored = info.class == ENGINE_CLASS_RESTORED;
+		r = read_segment(import, segment, NULL);
+		if (info.state == ENGINE_SEGMENT_DAMAGED)
+			complain(import, segment, info.frames_end, -EIO, "the segment is damaged");
+	}
+	/* The newest changes may be in a segment that the catalogue has lost. The engine has reported that. */
+	engine_stats(e, &stats);
+	if (stats.catalogue_damaged && import->result == SPACE_COMPLETE)
+		import->result = SPACE_DAMAGED;
+	return r;
+}
+
+/* ---- All of it ------------------------------------------------------------------------------- */
+
+/* What the table says becomes true. */
+MUST_CHECK static int adopt(const struct import *import)
+{
+	const struct fs *fs = import->space->fs;
+	const struct small_list *list = &import->table.files;
+	struct tree_adopted *files = calloc(list->count + 1, sizeof(*files));
+
+	if (!files)
+		return -ENOMEM;
+	for (size_t i = 0; i < list->count; i++) {
+		const struct small_entry *entry = &list->entries[i];
+		files[i] = (struct tree_adopted){
+			.name = entry->name,
+			.mode = entry->mode,
+			.uid = fs->uid,
+			.gid = fs->gid,
+			.mtime_ns = entry->mtime_ns,
+			.segment = entry->segment,
+			.offset = entry->offset,
+			.size = entry->size,
+		};
+	}
+	int r = tree_adopt(import->tree, files, list->count);
+	free(files);
+	return r;
+}
+
+/* ACCEPTS: what cannot be read is given up. */
+MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *err)
+{
+	import->payload = malloc(SMALL_FILE_PAYLOAD_MAX);
+	int r = import->payload ? read_all(import) : -ENOMEM;
+	if (accepts && import->result == SPACE_DAMAGED)
+		import->result = SPACE_COMPLETE;
+	if (r == 0 && import->result == SPACE_COMPLETE && import->count > 0)
+		r = adopt(import);
+	small_table_done(&import->table);
+	free(import->sources);
+	free(import->payload);
+	return r < 0 ? reterr_set(err, r, "the small files of space/ cannot be read: %s",
+				  strerror(-r))
+		     : 0;
+}
+
+MUST_CHECK static int run_for_mount(struct space *space, bool accepts, struct reterr *err)
+{
+	struct import import = {.space = space, .tree = space_tree(space)};
+
+	int r = run(&import, accepts, err);
+	if (r == 0)
+		atomic_store(&space->import, import.result);
+	return r;
+}
+
+int space_import(struct space *space, struct reterr *err)
+{
+	struct tree *tree = space_tree(space);
+
+	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
+	if (tree_log_is_away(tree))
+		atomic_store(&space->import, SPACE_AWAY);
+	else if (tree_is_damaged(tree) && !fs_options(space->fs)->follows)
+		atomic_store(&space->import, SPACE_DAMAGED);
+	else if (tree_has_space(tree)) /* always on a follower: the member that writes imports */
+		atomic_store(&space->import, SPACE_COMPLETE);
+	else
+		return run_for_mount(space, false, err);
+	return 0;
+}
+
+bool space_is_away(const struct space *space)
+{
+	return atomic_load(&space->import) == SPACE_AWAY;
+}
+
+int space_import_restored(struct space *space, struct tree *restored, struct reterr *err)
+{
+	struct import import = {.space = space, .tree = restored, .restored = true};
+
+	return tree_has_space(restored) ? 0 : run(&import, false, err);
+}
+
+int space_import_check(struct call *call)
+{
+	enum space_import import = atomic_load(&space_of(call)->import);
+
+	if (import == SPACE_COMPLETE)
+		return 0;
+	if (import == SPACE_AWAY)
+		return reterr_set(
+			&call->err, -EIO,
+			"the cloud has not given the small files of space/ yet. The mount asks again by itself");
+	return reterr_set(
+		&call->err, -EIO,
+		"some changes of small files of space/ cannot be read, and nobody knows of which; "
+		"repair the store, or accept what is left of them: `echo space > MNT/.ctl/accept`");
+}
+
+int space_accept_loss(struct call *call)
+{
+	struct space *space = space_of(call);
+	int r = 0;
+
+	call_leave(call);
+	pthread_mutex_lock(&space->importing);
+	enum space_import import = atomic_load(&space->import);
+	if (import == SPACE_COMPLETE)
+		r = reterr_set(&call->err, -EINVAL,
+			       "every change of a file of space/ could be read");
+	else if (import == SPACE_AWAY)
+		r = reterr_set(
+			&call->err, -ETIMEDOUT,
+			"changes of files of space/ are not lost: the cloud was away when they "
+			"were read, and the mount asks it again by itself");
+	if (r == 0 && tree_has_space(space_tree(space)))
+		atomic_store(&space->import, SPACE_COMPLETE);
+	else if (r == 0)
+		r = run_for_mount(space, true, &call->err);
+	if (r == 0)
+		r = tree_log_adopted(space_tree(space));
+	pthread_mutex_unlock(&space->importing);
+	if (r < 0)
+		return r;
+	space_note_change(call);
+	return space_commit_files(call);
+}

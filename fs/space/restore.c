@@ -1,0 +1,205 @@
+/*
+ * The files that come with segments which are copied into wal/in/. Segments come in any order, so each one may change what
+ * the restored ones hold together.
+ *
+ * A store that has no files of its own shows all of that, as its next mount would. Otherwise its tree stays. Then only the small
+ * files count that the segment has changed, and they are copied into space/.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "fs/space/space.h"
+
+/* What the restored segments hold now. RET is NULL if too many of them are still to come. */
+MUST_CHECK static int open_restored(struct space *space, struct tree **ret, struct reterr *err)
+{
+	*ret = NULL;
+	int r = tree_open_restored(space_tree(space), ret);
+	if (r == 0 && !tree_is_damaged(*ret))
+		r = space_import_restored(space, *ret, err);
+	if (*ret && (r < 0 || tree_is_damaged(*ret))) {
+		(void)!tree_close(*ret, NULL); /* nothing was written to it */
+		*ret = NULL;
+	}
+	return r;
+}
+
+/* ---- Into a store that has files ------------------------------------------------------------ */
+
+struct restored_file {
+	struct tree *tree;
+	struct tree_attr attr;
+};
+
+/* False: TREE, which can be NULL, has no small file NAME. */
+static bool find_file(struct tree *tree, const char *name, struct restored_file *ret)
+{
+	ret->tree = tree;
+	return tree && tree_lookup(tree, TREE_SPACE, name, &ret->attr) == 0;
+}
+
+static int read_file(void *arg, void *data, size_t size, uint64_t offset, size_t *ret)
+{
+	const struct restored_file *file = arg;
+	return tree_read(file->tree, file->attr.inode, data, size, offset, ret);
+}
+
+static bool are_equal(struct restored_file *a, struct restored_file *b)
+{
+	uint8_t bytes[2][16 << 10];
+	size_t sizes[2];
+
+	if (a->attr.size != b->attr.size || a->attr.mode != b->attr.mode ||
+	    a->attr.mtime_ns != b->attr.mtime_ns)
+		return false;
+	for (uint64_t at = 0; at < a->attr.size; at += sizeof(bytes[0])) {
+		if (read_file(a, bytes[0], sizeof(bytes[0]), at, &sizes[0]) < 0 ||
+		    read_file(b, bytes[1], sizeof(bytes[1]), at, &sizes[1]) < 0 ||
+		    memcmp(bytes[0], bytes[1], sizes[0]) != 0)
+			return false;
+	}
+	return true;
+}
+
+struct merging {
+	struct call *call;
+	struct tree *before, *after; /* the segment came; BEFORE can be NULL */
+	int result;
+};
+
+static bool copy_if_changed(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			    uint64_t position)
+{
+	struct merging *merging = arg;
+	struct restored_file old, now = {.tree = merging->after};
+
+	(void)mode;
+	(void)position;
+	merging->result = tree_attr(now.tree, inode, &now.attr);
+	if (merging->result == 0 &&
+	    !(find_file(merging->before, name, &old) && are_equal(&old, &now)))
+		merging->result = space_file_put(merging->call, name, &now.attr, read_file, &now);
+	return merging->result == 0;
+}
+
+/* Only what an earlier segment has brought goes again, and not a file that somebody has made or changed. */
+static bool remove_if_gone(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			   uint64_t position)
+{
+	struct merging *merging = arg;
+	struct restored_file old, now, ours;
+
+	(void)inode;
+	(void)mode;
+	(void)position;
+	if (!find_file(merging->after, name, &now) && find_file(merging->before, name, &old) &&
+	    find_file(space_tree(space_of(merging->call)), name, &ours) && are_equal(&old, &ours))
+		merging->result = space_file_unlink(merging->call, name);
+	return merging->result == 0;
+}
+
+MUST_CHECK static int merge(struct call *call, struct tree *before, struct tree *after)
+{
+	struct merging merging = {.call = call, .before = before, .after = after};
+
+	int r = tree_list(after, TREE_SPACE, 0, copy_if_changed, &merging);
+	if (r == 0 && merging.result == 0 && before)
+		r = tree_list(before, TREE_SPACE, 0, remove_if_gone, &merging);
+	if (r == 0)
+		r = merging.result;
+	return r < 0 ? r : space_commit_files(call);
+}
+
+static bool note_any(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
+{
+	(void)name;
+	(void)inode;
+	(void)mode;
+	(void)position;
+	*(bool *)arg = true;
+	return false;
+}
+
+static void tell_of_ordinary_files(struct call *call, struct tree *restored)
+{
+	struct reterr event;
+	bool any = false;
+
+	if (tree_list(restored, TREE_TOP, 0, note_any, &any) < 0 || !any)
+		return;
+	(void)reterr_set(&event, -EEXIST,
+			 "the segments that were copied in hold ordinary files, which are not "
+			 "shown: this store has files of its own. Restore them into a new store");
+	fs_report(call->fs, &event);
+}
+
+/* ---- All of it ------------------------------------------------------------------------------ */
+
+/* Small files of version 0.1.0 that the tree has adopted count as its own from here on, also after a crash. */
+MUST_CHECK static int claim_adopted(struct call *call)
+{
+	struct tree *tree = space_tree(space_of(call));
+	struct engine_segment *segment;
+	struct engine_segment_info info = {.number = 0};
+
+	while (!tree_has_own_log(tree) &&
+	       (segment = engine_segment_next(call->engine, info.number))) {
+		engine_segment_info(call->engine, segment, &info);
+		if (info.class != ENGINE_CLASS_META)
+			continue;
+		int r = space_import_check(call);
+		if (r == 0)
+			r = tree_log_adopted(tree);
+		space_note_change(call);
+		return r < 0 ? r : space_commit_files(call);
+	}
+	return 0;
+}
+
+MUST_CHECK static int show(struct call *call, struct tree *before)
+{
+	struct space *space = space_of(call);
+	struct tree *after;
+
+	int r = open_restored(space, &after, &call->err);
+	if (!after)
+		return r;
+	if (tree_replace(space_tree(space), after) == 0) {
+		atomic_store(&call->fs->tree_replaced, true);
+	} else {
+		tell_of_ordinary_files(call, after);
+		r = merge(call, before, after);
+	}
+	(void)!tree_close(after, NULL);
+	return r;
+}
+
+int space_restore(struct call *call, const struct uuid *uuid, struct engine_stage *stage,
+		  uint8_t first_format)
+{
+	struct space *space = space_of(call);
+	struct tree *before = NULL;
+	struct reterr why;
+
+	if (first_format < ENGINE_FORMAT_OURS_MIN)
+		return engine_import(call->engine, uuid, stage, &call->err);
+	pthread_mutex_lock(&space->importing);
+	int r = claim_adopted(call);
+	if (r == 0 && tree_has_own_log(space_tree(space)))
+		r = open_restored(space, &before, &call->err);
+	if (r == 0)
+		r = engine_import(call->engine, uuid, stage, &call->err);
+	int shown = r < 0 ? 0 : show(call, before);
+	pthread_mutex_unlock(&space->importing);
+	(void)!tree_close(before, NULL);
+	/* The segment is in, whatever becomes of its files. */
+	if (shown < 0) {
+		(void)reterr_set(&why, shown,
+				 "the files of a restored segment cannot be shown: %.300s",
+				 call->err.code ? call->err.text : strerror(-shown));
+		call->err = (struct reterr){0};
+		fs_report(call->fs, &why);
+	}
+	return r;
+}

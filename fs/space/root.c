@@ -1,0 +1,215 @@
+/*
+ * space/space_root. Every root that was shown is a file of its own that never changes: a reader
+ * keeps what it opened, and the kernel may keep its bytes. Which one the name leads to is decided
+ * at each lookup.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "codec/root_json.h"
+#include "fs/core/change.h"
+#include "fs/core/core.h"
+#include "fs/core/flock.h"
+#include "fs/core/xattr.h"
+#include "fs/fuse/process.h"
+#include "fs/space/space.h"
+
+/* The root that space_root shows: one that is held until its bytes come is newer than all others. */
+static int root_newest(struct call *call, struct engine_root *ret)
+{
+	int r = space_held_root(call, ret);
+	return r == -ENOENT ? engine_root_current(call->engine, ret) : r;
+}
+
+bool space_holds_root(const struct call *call)
+{
+	struct engine_root root;
+	return engine_root_dangling(call->engine, &root) == 0;
+}
+
+bool space_root_is_settled(const struct call *call)
+{
+	/* With a cloud, or in a cluster, a root can be out although its rename has failed, of which the kernel then learns nothing. */
+	return !space_holds_root(call) && !fs_commits_elsewhere(call->fs);
+}
+
+void space_root_changed(const struct call *call)
+{
+	fs_forget_entry(call->fs, NODE_SPACE, "space_root");
+}
+
+/* The newest root as a file's bytes: the publisher's own, or ours if it gave none. */
+static int root_text(struct call *call, struct buf *ret, uint64_t *ret_time_ns)
+{
+	struct engine_root root;
+	int r = root_newest(call, &root);
+	if (r < 0)
+		return r;
+	*ret_time_ns = root.time_ns;
+	return root.payload_size > 0 ? buf_append(ret, root.payload, root.payload_size)
+				     : root_json_print(&root.pointer, ret);
+}
+
+/* FILE is what space_root shows from now on, instead of the one before. */
+static void root_show(struct space *space, struct space_text *file)
+{
+	pthread_mutex_lock(&space->lock);
+	struct space_text *old = space->root;
+	node_ref(&file->node, 1);
+	file->frozen = true;
+	space->root = file;
+	pthread_mutex_unlock(&space->lock);
+	space_text_put(space, old);
+}
+
+/* The shown root with a new reference, if it holds exactly TEXT. */
+static struct space_text *root_get(struct space *space, const struct buf *text)
+{
+	pthread_mutex_lock(&space->lock);
+	struct space_text *file = space->root;
+	if (file && (file->bytes.size != text->size ||
+		     memcmp(file->bytes.data, text->data, text->size) != 0))
+		file = NULL;
+	if (file)
+		node_ref(&file->node, 1);
+	pthread_mutex_unlock(&space->lock);
+	return file;
+}
+
+static int root_file_new(struct space *space, const struct buf *text, uint64_t time_ns,
+			 struct space_text **ret)
+{
+	struct space_text *file;
+	int r = space_text_new(space, 0644, &file);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&space->lock);
+	r = buf_append(&file->bytes, text->data, text->size);
+	file->mtime_ns = (int64_t)time_ns;
+	pthread_mutex_unlock(&space->lock);
+	if (r < 0) {
+		space_text_put(space, file);
+		return r;
+	}
+	root_show(space, file);
+	*ret = file;
+	return 0;
+}
+
+int space_root_file(struct call *call, struct space_text **ret)
+{
+	struct space *space = space_of(call);
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
+	uint64_t time_ns = 0;
+
+	int r = root_text(call, &text, &time_ns);
+	if (r < 0)
+		return r;
+	*ret = root_get(space, &text);
+	return *ret ? 0 : root_file_new(space, &text, time_ns, ret);
+}
+
+/* Whether the caller's process has space_root.lock, as ProtoDB has while it publishes. */
+static bool holds_lock(const struct call *call)
+{
+	pid_t process;
+
+	if (call_process(call, &process) < 0)
+		return false;
+	return call->fs->flocks ? flock_has_root(call->fs, process)
+				: process_holds_lock(process, fs_options(call->fs)->mountpoint,
+						     NODE_ROOT_LOCK);
+}
+
+static int root_fence(struct call *call)
+{
+	if (!fs_options(call->fs)->fence_root || holds_lock(call))
+		return 0;
+	return reterr_set(&call->err, -EPERM,
+			  "process %d publishes a root without holding space_root.lock, which "
+			  "fence_root asks for",
+			  (int)call->pid);
+}
+
+/*
+ * 0: the segment of POINTER is there; 1: it may come, as somebody copies a database in. A client that holds the lock
+ * had it open, before the filesystem was mounted anew: what it will write goes nowhere.
+ */
+static int check_segment(struct call *call, const struct engine_pointer *pointer)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	if (engine_segment_find(call->engine, &pointer->segment))
+		return 0;
+	if (!holds_lock(call))
+		return 1;
+	return reterr_set(&call->err, -ENODATA,
+			  "process %d publishes a root in the segment %s, which does not exist: if "
+			  "the filesystem was mounted anew since it opened the segment, it has to "
+			  "open the database again",
+			  (int)call->pid, uuid_format(&pointer->segment, uuid));
+}
+
+/* `mv` explains EINVAL by itself: that a directory cannot be moved into itself. */
+static int root_parse(struct slice text, struct engine_pointer *ret, struct reterr *err)
+{
+	int r = root_json_parse(text, ret, err);
+	if (r == -EINVAL)
+		err->code = r = -ENOTSUP;
+	return r;
+}
+
+int space_root_publish(struct call *call, struct slice text, struct space_text *file)
+{
+	struct engine_pointer pointer;
+
+	int r = root_fence(call);
+	if (r == 0)
+		r = root_parse(text, &pointer, &call->err);
+	int comes = r == 0 ? check_segment(call, &pointer) : r;
+	if (comes < 0)
+		return comes;
+	/* All that was written before the root is durable before it, also what nobody has flushed. */
+	r = space_commit_files(call);
+	/*
+	 * The base is whatever is current now: POSIX gives a rename no other, and the lock orders
+	 * clients.
+	 */
+	if (r == 0)
+		r = change_publish(call, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
+	if (r < 0)
+		return r;
+	if (r == 1)
+		space_held_begin(call, &pointer, comes == 1);
+	if (file && !(r == 1 && comes == 1))
+		root_show(space_of(call), file);
+	return 0;
+}
+
+static bool root_is_shown(struct space_text *file)
+{
+	pthread_mutex_lock(&file->space->lock);
+	bool shown = file->space->root == file;
+	pthread_mutex_unlock(&file->space->lock);
+	return shown;
+}
+
+int space_root_getxattr(struct call *call, struct space_text *file, const char *name,
+			struct buf *ret)
+{
+	uint8_t text[ROOT_JSON_SIZE_MAX];
+	struct engine_root root;
+
+	if (!root_is_shown(file))
+		return -ENODATA;
+	int r = root_newest(call, &root);
+	if (r < 0)
+		return r;
+	size_t size = space_text_read(file, text, sizeof(text), 0);
+	return xattr_root(call, &root, (struct slice){.data = text, .size = size}, name, ret);
+}
+
+int space_root_listxattr(struct space_text *file, struct buf *ret)
+{
+	return root_is_shown(file) ? xattr_root_list(ret) : 0;
+}

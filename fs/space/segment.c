@@ -1,0 +1,425 @@
+/*
+ * space/<uuid>: a foreign segment, which clients append to byte by byte. Its bytes are taken as
+ * they come; the offset of a write through O_APPEND means nothing, as with every file. Other
+ * segments can be opened here for reading, since a root may point into them.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "fs/core/change.h"
+#include "fs/core/segment_file.h"
+#include "fs/core/xattr.h"
+#include "fs/space/space.h"
+
+/* Python's buffers, and so its writes, have this size. */
+enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
+
+enum { SEGMENT_MODE = 0644 };
+
+/* Writes that are worth another receiver. */
+enum { SEGMENT_LONG_WRITE = 64 << 10, SEGMENT_COMPARE_SIZE = 64 << 10 };
+
+static bool segment_is_writable(const struct engine_segment_info *info)
+{
+	return info->class == ENGINE_CLASS_FOREIGN && info->state != ENGINE_SEGMENT_DAMAGED;
+}
+
+/* What holds small files is shown by their names: who removes what he does not know must not meet it. */
+bool space_segment_is_listed(const struct engine_segment_info *info)
+{
+	bool is_clients = info->class == ENGINE_CLASS_FOREIGN ||
+			  info->class == ENGINE_CLASS_RESTORED;
+	return is_clients && !info->small_files && !segment_file_is_trees(info);
+}
+
+void space_segment_entry(struct call *call, const struct engine_segment_info *info,
+			 struct entry *ret)
+{
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, NODE_FACE_SPACE)};
+	segment_file_attr(call, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
+	ret->attr.st_blksize = SEGMENT_BLOCK_SIZE;
+	/*
+	 * Outside of clusters foreign segments grow through this node only, so the kernel sees every change. One
+	 * without a byte may go without the kernel's doing.
+	 */
+	if (info->class == ENGINE_CLASS_FOREIGN && !fs_options(call->fs)->cluster) {
+		ret->attr_timeout = FS_FOREVER;
+		ret->entry_timeout = info->state == ENGINE_SEGMENT_VOLATILE ? FS_NEVER : FS_FOREVER;
+	}
+}
+
+static int segment_info(const struct call *call, struct engine_segment **ret_segment,
+			struct engine_segment_info *ret)
+{
+	*ret_segment = call_segment(call);
+	if (!*ret_segment)
+		return -ESTALE;
+	engine_segment_info(call->engine, *ret_segment, ret);
+	return 0;
+}
+
+static int segment_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+	int r = segment_info(call, &segment, &info);
+	if (r == 0)
+		space_segment_entry(call, &info, ret);
+	return r;
+}
+
+/* With zeros, to LENGTH bytes: copying tools skip them, or make a file as long as it will be. */
+static int segment_grow(struct call *call, struct engine_segment *segment, uint64_t length)
+{
+	static const uint8_t zeros[SEGMENT_COMPARE_SIZE];
+	struct engine_segment_info info;
+	int r = 0;
+
+	call_leave(call);
+	for (;;) {
+		engine_segment_info(call->engine, segment, &info);
+		uint64_t left = length > info.length ? length - info.length : 0;
+		const size_t size = left < sizeof(zeros) ? (size_t)left : sizeof(zeros);
+		if (r < 0 || left == 0)
+			return r;
+		r = call_interrupted(call) ? -EINTR
+					   : change_append(call, segment, info.length, zeros, size);
+		if (r == -ESTALE) /* somebody else has appended meanwhile */
+			r = 0;
+	}
+}
+
+/* A segment never gets shorter. Copying tools set owners and modes, which are the same for all. */
+static int segment_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+			   struct entry *ret)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+	int r = segment_info(call, &segment, &info);
+	if (r < 0)
+		return r;
+	if (!segment_is_writable(&info))
+		return -EROFS;
+	if ((setting->valid & SET_SIZE) && (uint64_t)setting->attr.st_size < info.length)
+		return reterr_set(&call->err, -EPERM, "a segment only grows");
+	r = space_check_mode(call, setting, SEGMENT_MODE);
+	if (r == 0 && (setting->valid & SET_SIZE))
+		r = segment_grow(call, segment, (uint64_t)setting->attr.st_size);
+	if (r < 0)
+		return r;
+	const struct timespec *time = &setting->attr.st_mtim;
+	if (setting->valid & SET_MTIME)
+		engine_segment_set_time(call->engine, segment,
+					time->tv_sec < 0 ? 0
+							 : (uint64_t)time->tv_sec * 1000000000 +
+								   (uint64_t)time->tv_nsec);
+	return segment_getattr(call, handle, ret);
+}
+
+int space_segment_lookup(struct call *call, const struct uuid *uuid, struct entry *ret)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment = engine_segment_find(call->engine, uuid);
+	if (!segment)
+		return -ENOENT;
+	engine_segment_info(call->engine, segment, &info);
+	space_segment_entry(call, &info, ret);
+	return 0;
+}
+
+/* An open that can write is a writer until its release. The handle says which is one; any other is a struct rewrite. */
+enum { HANDLE_READER = 0, HANDLE_WRITER = 1 };
+
+/*
+ * Of a segment that was opened with O_TRUNC and keeps its bytes: somebody copies it once more. What he writes must be what
+ * is there, and go on behind it.
+ */
+struct rewrite {
+	uint64_t length;
+	atomic_uint_least64_t written; /* bytes from 0 */
+};
+
+static struct rewrite *rewrite_of(uint64_t handle)
+{
+	return handle > HANDLE_WRITER ? (struct rewrite *)(uintptr_t)handle : NULL;
+}
+
+static int rewrite_new(uint64_t length, uint64_t *ret)
+{
+	struct rewrite *rewrite = calloc(1, sizeof(*rewrite));
+	if (!rewrite)
+		return -ENOMEM;
+	rewrite->length = length;
+	*ret = (uintptr_t)rewrite;
+	return 0;
+}
+
+/* Whoever has written less believes that the segment is shorter now. */
+static int rewrite_check(struct call *call, const struct rewrite *rewrite)
+{
+	uint64_t written = rewrite ? atomic_load(&rewrite->written) : 0;
+
+	if (!rewrite || written >= rewrite->length)
+		return 0;
+	return reterr_set(&call->err, -EPERM,
+			  "a segment only grows: one of %" PRIu64
+			  " bytes was to be replaced by %" PRIu64,
+			  rewrite->length, written);
+}
+
+static int segment_open(struct call *call, int flags, struct opened *ret)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+	int r = segment_info(call, &segment, &info);
+	if (r < 0)
+		return r;
+	if (!open_changes(flags)) {
+		segment_file_open(&info, ret);
+		return 0;
+	}
+	if (!segment_is_writable(&info))
+		return -EROFS;
+	r = change_check_segment(call, segment);
+	if (r < 0)
+		return r;
+	ret->handle = HANDLE_WRITER;
+	if ((flags & O_TRUNC) && info.length > 0)
+		r = rewrite_new(info.length, &ret->handle);
+	if (r < 0)
+		return r;
+	engine_writer_add(call->engine, segment);
+	ret->direct_io = true;
+	return 0;
+}
+
+/* The cloud keeps what a removed segment was: another one of that name could never be uploaded. */
+static int check_name(struct call *call, const struct uuid *uuid)
+{
+	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (!cloud || engine_segment_find(call->engine, uuid) || !cloud->knows(cloud->arg, uuid))
+		return 0;
+	return reterr_set(
+		&call->err, -EEXIST,
+		"space/%s was removed here, but its bytes are in the cloud, where nothing is "
+		"overwritten: a new segment needs a new UUID",
+		uuid_format(uuid, text));
+}
+
+int space_segment_create(struct call *call, const struct uuid *uuid, int flags, struct entry *ret,
+			 struct opened *ret_opened)
+{
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+	int r = check_name(call, uuid);
+	if (r < 0)
+		return r;
+	r = engine_segment_create(call->engine, uuid, &segment);
+	if (r < 0 && r != -EEXIST)
+		return r;
+	if (r == -EEXIST && (flags & O_EXCL))
+		return r;
+	engine_segment_info(call->engine, segment, &info);
+	space_segment_entry(call, &info, ret);
+	if (!ret_opened)
+		return 0;
+
+	uint64_t directory = call->id;
+	call->id = ret->id;
+	r = segment_open(call, flags, ret_opened);
+	call->id = directory;
+	return r;
+}
+
+/* What is written where bytes are already must be the same: a copy that is made again. */
+static int check_repeated(struct call *call, struct engine_segment *segment, const uint8_t *data,
+			  size_t size, uint64_t offset)
+{
+	uint8_t *there = malloc(SEGMENT_COMPARE_SIZE);
+	int r = there ? 0 : -ENOMEM;
+
+	for (size_t done = 0, count = 0; r == 0 && done < size; done += count) {
+		size_t piece = size - done < SEGMENT_COMPARE_SIZE ? size - done
+								  : SEGMENT_COMPARE_SIZE;
+		r = engine_read(call->engine, segment, there, piece, offset + done, 0, &count,
+				&call->err);
+		if (r == 0 && count == 0)
+			r = -EIO;
+		if (r == 0 && memcmp(there, data + done, count) != 0)
+			r = reterr_set(&call->err, -EPERM,
+				       "a segment only grows: in the %zu bytes from %" PRIu64
+				       " on it has others than were to be written",
+				       count, offset + done);
+	}
+	free(there);
+	return r;
+}
+
+/* Appends DATA, or all of it that is not there yet. */
+static int segment_take(struct call *call, struct engine_segment *segment, bool anywhere,
+			const uint8_t *data, size_t size, uint64_t offset)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(call->engine, segment, &info);
+	if (!anywhere && offset > info.length) {
+		int r = segment_grow(call, segment, offset);
+		if (r < 0)
+			return r;
+	} else if (!anywhere && offset < info.length) {
+		uint64_t known = info.length - offset;
+		size_t repeated = known < size ? (size_t)known : size;
+		int r = check_repeated(call, segment, data, repeated, offset);
+		if (r < 0 || repeated == size)
+			return r;
+		data += repeated;
+		size -= repeated;
+		offset += repeated;
+	}
+	/* The kernel lets one write of a file through at a time, but for that of who was killed in the middle. */
+	int r = change_append(call, segment, anywhere ? CHANGE_AT_END : offset, data, size);
+	return r == -ESTALE ? -EPERM : r;
+}
+
+static int segment_write(struct call *call, uint64_t handle, int flags, const void *data,
+			 size_t size, uint64_t offset)
+{
+	struct rewrite *rewrite = rewrite_of(handle);
+	struct engine_segment *segment;
+	struct engine_segment_info info;
+	int r = segment_info(call, &segment, &info);
+	if (r < 0)
+		return r;
+	bool anywhere = flags & O_APPEND;
+	/* The first byte of a part makes files. */
+	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(call);
+	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
+	    publishes || fs_options(call->fs)->appends_wait || fs_options(call->fs)->follows ||
+	    (!anywhere && offset < info.length))
+		call_leave(call);
+	r = publishes ? space_commit_files(call) : 0;
+	if (r == 0)
+		r = segment_take(call, segment, anywhere, data, size, offset);
+	if (r == 0 && rewrite)
+		atomic_store(&rewrite->written, anywhere ? UINT64_MAX : offset + size);
+	/* The kernel sends no FSYNC behind a direct write. */
+	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
+		return r;
+	if (fs_commits_elsewhere(call->fs))
+		call_taken(call);
+	return change_commit(call, segment, UINT64_MAX);
+}
+
+static int segment_flush(struct call *call, uint64_t handle)
+{
+	const struct engine_segment *segment = call_segment(call);
+	const struct rewrite *rewrite = rewrite_of(handle);
+	if (segment && handle != HANDLE_READER)
+		space_held_closing(call, engine_segment_uuid(segment));
+	/* A shell closes one descriptor of the file before its command writes to another one. */
+	if (rewrite && atomic_load(&rewrite->written) == 0)
+		return -EPERM;
+	return rewrite_check(call, rewrite);
+}
+
+/* A segment that was begun under another writer takes no more bytes. */
+static bool segment_resume(struct call *call, int flags)
+{
+	(void)call;
+	return !open_changes(flags);
+}
+
+static void segment_release(struct call *call, uint64_t handle, int flags)
+{
+	(void)flags;
+	struct engine_segment *segment = call_segment(call);
+	struct rewrite *rewrite = rewrite_of(handle);
+	struct engine_segment_info info;
+	if (rewrite && atomic_load(&rewrite->written) == 0 && rewrite_check(call, rewrite) < 0)
+		fs_report(call->fs, &call->err);
+	free(rewrite);
+	if (!segment || handle == HANDLE_READER)
+		return;
+	engine_writer_drop(call->engine, segment);
+	engine_segment_info(call->engine, segment, &info);
+	if (info.writers == 0)
+		space_held_closed(space_of(call), &info.uuid);
+}
+
+static int refuse_unlink(struct call *call, const struct engine_segment_info *info)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	if (!info->small_files && !segment_file_is_trees(info))
+		return -EPERM;
+	return reterr_set(
+		&call->err, -EPERM,
+		"space/%s holds small files of space/, or other files, and stays: remove those, by their names",
+		uuid_format(&info->uuid, text));
+}
+
+int space_segment_unlink(struct call *call, const struct uuid *uuid)
+{
+	char name[UUID_TEXT_LENGTH + 1], sum_name[UUID_TEXT_LENGTH + 5];
+	struct engine_segment_info info;
+	struct engine_segment *segment = engine_segment_find(call->engine, uuid);
+	if (!segment)
+		return -ENOENT;
+	engine_segment_info(call->engine, segment, &info);
+	if (info.state == ENGINE_SEGMENT_VOLATILE) {
+		engine_segment_forget(call->engine, segment);
+		engine_segment_info(call->engine, segment, &info);
+		/* Somebody has it open to write, as below, or has written just now. */
+		return info.state == ENGINE_SEGMENT_REMOVED ? 0 : -EBUSY;
+	}
+	if (!space_segment_is_listed(&info))
+		return refuse_unlink(call, &info);
+	int r = call_check_writer(call);
+	if (r < 0)
+		return r;
+
+	call_leave(call);
+	bool unprotected = fs_options(call->fs)->noprotect || mutated(MUTATE_SEGMENT_UNPROTECTED);
+	r = unprotected ? engine_segment_remove(call->engine, segment)
+			: engine_segment_remove_unneeded(call->engine, segment);
+	if (r == -EPERM)
+		return reterr_set(
+			&call->err, r,
+			"a segment of space/ stays once a root was published after its first "
+			"byte, which may need it; with `-o noprotect` it can be removed");
+	if (r < 0)
+		return r;
+	uuid_format(uuid, name);
+	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
+	/* It may have been removed by another spelling of its name than the one that the kernel keeps. */
+	fs_forget_data(call->fs, node_make(NODE_SEGMENT, info.number, NODE_FACE_SPACE));
+	fs_forget_entry(call->fs, NODE_WAL, name);
+	fs_forget_entry(call->fs, NODE_WAL, sum_name);
+	fs_forget_entry(call->fs, NODE_ATOMS, name);
+	return 0;
+}
+
+const struct view view_space_segment = {
+	.name = "space/<uuid>",
+	.getattr = segment_getattr,
+	.setattr = segment_setattr,
+	.open = segment_open,
+	.read = segment_file_view_read,
+	.write = segment_write,
+	.flush = segment_flush,
+	.fsync = segment_file_fsync,
+	.release = segment_release,
+	.resume = segment_resume,
+	.getxattr = segment_file_getxattr,
+	.listxattr = xattr_segment_list,
+	.any_member = true,
+};

@@ -1,0 +1,52 @@
+/*
+ * Which small files a store of an earlier version has: its log holds a frame for each change of one (small_file.h). Apply
+ * all changes in their order, and the table holds the files. Not thread-safe.
+ */
+#ifndef PROTOFS_FS_SPACE_SMALL_TABLE_H
+#define PROTOFS_FS_SPACE_SMALL_TABLE_H
+
+#include "fs/space/small_file.h"
+
+struct engine_segment;
+
+/* A small file. Its content begins at OFFSET of SEGMENT. */
+struct small_entry {
+	char name[SMALL_FILE_NAME_MAX + 1];
+	uint32_t hash; /* of the name */
+	uint32_t mode;
+	int64_t mtime_ns;
+	uint64_t size;
+	struct engine_segment *segment;
+	uint64_t offset;
+	uint64_t seq; /* of its last change */
+	bool restored; /* the content is in a segment that was copied in from a backup or another store */
+};
+
+struct small_list {
+	struct small_entry *entries; /* in the order in which they were added */
+	size_t count;
+	size_t capacity;
+};
+
+/* Zero it to begin. */
+struct small_table {
+	struct small_list files;
+	/* Contents from an unfinished compaction. They count only if the reset that ends the compaction follows. */
+	struct small_list older;
+	/*
+	 * Set by the caller while it applies the changes of a segment that was copied in. Resets in such a segment are about
+	 * the store that it comes from, and void only contents that were copied in, too.
+	 */
+	bool restored;
+};
+
+/*
+ * Applies a change. Its content begins at CONTENT of SEGMENT. A change of a file that does not exist has no effect.
+ * -ENOMEM.
+ */
+MUST_CHECK int small_table_apply(struct small_table *table, const struct small_file_change *change,
+				 struct engine_segment *segment, uint64_t content);
+
+void small_table_done(struct small_table *table);
+
+#endif

@@ -1,0 +1,422 @@
+/* space/: the directory that ProtoDB works in. Which name is what, and its listing. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/cond.h"
+#include "fs/core/segment_file.h"
+#include "fs/space/space.h"
+
+/* ---- Names ----------------------------------------------------------------------------------- */
+
+static const char root_name[] = "space_root";
+static const char lock_name[] = "space_root.lock";
+static const char temporary_prefix[] = "space_root.";
+static const char temporary_suffix[] = ".tmp";
+
+static bool is_temporary(const char *name)
+{
+	size_t length = strlen(name), prefix = strlen(temporary_prefix),
+	       suffix = strlen(temporary_suffix);
+	return length >= prefix + suffix && memcmp(name, temporary_prefix, prefix) == 0 &&
+	       strcmp(name + length - suffix, temporary_suffix) == 0;
+}
+
+enum space_name space_name_of(struct space *space, const char *name, struct uuid *ret_uuid)
+{
+	if (strcmp(name, root_name) == 0)
+		return SPACE_NAME_ROOT;
+	if (strcmp(name, lock_name) == 0)
+		return SPACE_NAME_LOCK;
+	if (is_temporary(name))
+		return SPACE_NAME_TEMPORARY;
+	/* ProtoDB looks for segments by 32 hex digits, too. They are listed with dashes. */
+	if (uuid_parse_typed(name, ret_uuid) == 0)
+		return SPACE_NAME_SEGMENT;
+	return space_copying_get(space, name, ret_uuid) ? SPACE_NAME_COPYING : SPACE_NAME_FILE;
+}
+
+/* The entry of a segment that NAME has led to. The kernel keeps its own name only: with that one it learns of changes. */
+static int segment_named(const char *name, int r, struct entry *entry)
+{
+	struct uuid uuid;
+	if (r == 0 && uuid_parse(name, &uuid) < 0)
+		entry->entry_timeout = FS_NEVER;
+	return r;
+}
+
+static int name_check(const char *name)
+{
+	return strlen(name) > TREE_NAME_MAX ? -ENAMETOOLONG : 0;
+}
+
+/* ---- The directory --------------------------------------------------------------------------- */
+
+enum { SPACE_MODE = 0755 };
+
+static int space_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	struct space *space = space_of(call);
+	attr_directory(call->fs, &ret->attr, call->id, SPACE_MODE, 0);
+	pthread_mutex_lock(&space->lock);
+	uint64_t changed_ns = space->changed_ns;
+	pthread_mutex_unlock(&space->lock);
+	attr_set_time(&ret->attr, changed_ns);
+	ret->attr_timeout = FS_BRIEFLY;
+	return 0;
+}
+
+/* `rsync -a` sets the directory that it copies into: its time, until the next change. Its owner and its mode stay. */
+static int space_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+			 struct entry *ret)
+{
+	struct space *space = space_of(call);
+
+	int r = space_check_mode(call, setting, SPACE_MODE);
+	if (r < 0)
+		return r;
+	if (setting->valid & SET_MTIME) {
+		pthread_mutex_lock(&space->lock);
+		space->changed_ns = attr_ns_of(&setting->attr.st_mtim);
+		pthread_mutex_unlock(&space->lock);
+	}
+	return space_getattr(call, handle, ret);
+}
+
+/* Releases the reference of TEXT. */
+static void entry_of_text(struct call *call, struct space_text *text, struct entry *ret)
+{
+	space_text_entry(call, text, ret);
+	/*
+	 * Ours goes, but the name's keeps it until the reply; and if another thread takes the name
+	 * away in between, the kernel gets ESTALE for the node and looks again.
+	 */
+	space_text_put(space_of(call), text);
+}
+
+static int root_lookup(struct call *call, struct entry *ret)
+{
+	struct space_text *text;
+	int r = space_root_file(call, &text);
+	if (r < 0)
+		return r;
+	entry_of_text(call, text, ret);
+	if (space_root_is_settled(call))
+		ret->entry_timeout = FS_FOREVER;
+	return 0;
+}
+
+static int temporary_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct space_text *text = space_text_get(space_of(call), name);
+	if (!text)
+		return -ENOENT;
+	entry_of_text(call, text, ret);
+	return 0;
+}
+
+static int space_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct uuid uuid;
+
+	switch (space_name_of(space_of(call), name, &uuid)) {
+	case SPACE_NAME_SEGMENT:
+	case SPACE_NAME_COPYING:
+		return segment_named(name, space_segment_lookup(call, &uuid, ret), ret);
+	case SPACE_NAME_LOCK:
+		return space_lock_is_removed(space_of(call))
+			       ? -ENOENT
+			       : fs_entry_of(call, NODE_ROOT_LOCK, ret);
+	case SPACE_NAME_ROOT:
+		return root_lookup(call, ret);
+	case SPACE_NAME_TEMPORARY:
+		return temporary_lookup(call, name, ret);
+	case SPACE_NAME_FILE:
+		break;
+	}
+	return space_file_lookup(call, name, ret);
+}
+
+void space_touch(struct space *space)
+{
+	uint64_t now_ns = clock_wall_ns();
+	pthread_mutex_lock(&space->lock);
+	space->changed_ns = now_ns;
+	pthread_mutex_unlock(&space->lock);
+}
+
+/* Passes R on; a success has changed the directory. */
+static int space_changed(struct call *call, int r)
+{
+	if (r == 0)
+		space_touch(space_of(call));
+	return r;
+}
+
+/* There is no root yet: it comes with what is written. */
+static int root_create(struct call *call, int flags, struct entry *ret, struct opened *ret_opened)
+{
+	if (!ret_opened)
+		return reterr_set(&call->err, -EPERM,
+				  "space_root is never empty: open it and write a root to it");
+	int r = fs_entry_of(call, NODE_ROOT_DRAFT, ret);
+	ret->entry_timeout = FS_NEVER;
+	return r < 0 ? r : space_draft_open(call, NULL, flags, ret_opened);
+}
+
+static int lock_create(struct call *call, int flags, struct entry *ret, struct opened *ret_opened)
+{
+	struct space *space = space_of(call);
+
+	if ((flags & O_EXCL) && !space_lock_is_removed(space))
+		return -EEXIST;
+	space_lock_set_removed(space, false);
+	if (ret_opened)
+		ret_opened->flushless = true;
+	return fs_entry_of(call, NODE_ROOT_LOCK, ret);
+}
+
+/* The name may have come since the lookup, by somebody who was killed meanwhile: the kernel looks again. */
+static int created(int r, int flags, const struct opened *opened)
+{
+	return r == -EEXIST && opened && !(flags & O_EXCL) ? -ESTALE : r;
+}
+
+static int space_create_any(struct call *call, const char *name, mode_t mode, int flags,
+			    struct entry *ret, struct opened *ret_opened)
+{
+	struct uuid uuid;
+	int r = name_check(name);
+	if (r < 0)
+		return r;
+	switch (space_name_of(space_of(call), name, &uuid)) {
+	case SPACE_NAME_SEGMENT:
+		r = space_segment_create(call, &uuid, flags, ret, ret_opened);
+		return segment_named(name, r, ret);
+	case SPACE_NAME_ROOT:
+		return root_create(call, flags, ret, ret_opened);
+	case SPACE_NAME_LOCK:
+		return lock_create(call, flags, ret, ret_opened);
+	case SPACE_NAME_COPYING:
+		return -EEXIST;
+	case SPACE_NAME_TEMPORARY:
+		r = space_text_create(call, name, mode, ret, ret_opened);
+		return created(r, flags, ret_opened);
+	case SPACE_NAME_FILE:
+		break;
+	}
+	if (space_copying_begin(space_of(call), name, &uuid)) {
+		/* The name is new. The segment may be there already, and longer now. */
+		r = space_segment_create(call, &uuid, flags & ~O_EXCL, ret, ret_opened);
+		return segment_named(name, r, ret);
+	}
+	r = space_file_create(call, name, mode, flags, ret, ret_opened);
+	return created(r, flags, ret_opened);
+}
+
+static int space_create(struct call *call, const char *name, mode_t mode, int flags,
+			struct entry *ret, struct opened *ret_opened)
+{
+	int r = space_create_any(call, name, mode, flags, ret, ret_opened);
+	return space_changed(call, r);
+}
+
+static int space_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
+		       struct entry *ret)
+{
+	(void)device;
+	return space_changed(call, space_create_any(call, name, mode, 0, ret, NULL));
+}
+
+static int space_unlink_any(struct call *call, const char *name)
+{
+	struct uuid uuid;
+	switch (space_name_of(space_of(call), name, &uuid)) {
+	case SPACE_NAME_SEGMENT:
+		return space_segment_unlink(call, &uuid);
+	case SPACE_NAME_ROOT:
+		return reterr_set(&call->err, -EPERM,
+				  "space_root stays: a new root takes the place of the old one");
+	case SPACE_NAME_LOCK:
+		space_lock_set_removed(space_of(call), true);
+		return 0;
+	case SPACE_NAME_COPYING:
+		space_copying_end(space_of(call), name);
+		return 0;
+	case SPACE_NAME_TEMPORARY:
+		return space_text_unlink(space_of(call), name);
+	case SPACE_NAME_FILE:
+		break;
+	}
+	return space_file_unlink(call, name);
+}
+
+static int space_unlink(struct call *call, const char *name)
+{
+	return space_changed(call, space_unlink_any(call, name));
+}
+
+static int space_rename(struct call *call, const char *from, const char *to, unsigned flags)
+{
+	return space_changed(call, space_names_rename(call, from, to, flags));
+}
+
+static int space_fsyncdir(struct call *call)
+{
+	/* A root is durable when its rename returns, a segment with its first byte. */
+	if (space_is_committed(call))
+		return 0;
+	call_block(call);
+	return space_commit_files(call);
+}
+
+/* ---- The listing ----------------------------------------------------------------------------- */
+
+/*
+ * Positions: 1 behind the lock, 2 behind the root; then segments by number, then temporary files by the order of their
+ * creation, then small files (SPACE_FILES_BEGIN).
+ */
+enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
+#define POSITION_SEGMENTS ((uint64_t)1 << 32)
+#define POSITION_TEXTS ((uint64_t)1 << 40)
+
+static bool list_root(struct call *call, struct listing *listing)
+{
+	struct space_text *text;
+	struct entry entry;
+	if (space_root_file(call, &text) < 0)
+		return true;
+	entry_of_text(call, text, &entry);
+	return listing_add(listing, root_name, &entry, POSITION_ROOT);
+}
+
+static bool list_segments(struct call *call, uint32_t after, struct listing *listing)
+{
+	struct engine_segment *segment;
+	while ((segment = engine_segment_next(call->engine, after)) != NULL) {
+		char name[UUID_TEXT_LENGTH + 1];
+		struct engine_segment_info info;
+		struct entry entry;
+		engine_segment_info(call->engine, segment, &info);
+		after = info.number;
+		if (!space_segment_is_listed(&info))
+			continue;
+		space_segment_entry(call, &info, &entry);
+		uuid_format(&info.uuid, name);
+		if (!listing_add(listing, name, &entry, POSITION_SEGMENTS + info.number))
+			return false;
+	}
+	return true;
+}
+
+static bool list_texts(struct call *call, uint64_t order, struct listing *listing)
+{
+	char name[TREE_NAME_MAX + 1];
+	struct space_text *text;
+	bool added = true;
+
+	while (added && (text = space_text_from(space_of(call), order, name)) != NULL) {
+		struct entry entry;
+		order = text->order + 1;
+		entry_of_text(call, text, &entry);
+		added = listing_add(listing, name, &entry, POSITION_TEXTS + order);
+	}
+	return added;
+}
+
+static int space_readdir(struct call *call, uint64_t handle, uint64_t offset,
+			 struct listing *listing)
+{
+	(void)handle;
+	if (offset < POSITION_LOCK) {
+		struct entry entry;
+		int r = fs_entry_of(call, NODE_ROOT_LOCK, &entry);
+		if (r < 0 || (!space_lock_is_removed(space_of(call)) &&
+			      !listing_add(listing, lock_name, &entry, POSITION_LOCK)))
+			return r;
+	}
+	if (offset < POSITION_ROOT && !list_root(call, listing))
+		return 0;
+	if (offset < POSITION_TEXTS) {
+		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)
+							    : 0;
+		if (!list_segments(call, after, listing))
+			return 0;
+	}
+	if (offset < SPACE_FILES_BEGIN &&
+	    !list_texts(call, offset > POSITION_TEXTS ? offset - POSITION_TEXTS : 0, listing))
+		return 0;
+	return space_file_list(call, offset, listing);
+}
+
+static const struct view view_space = {
+	.name = "space/",
+	.getattr = space_getattr,
+	.setattr = space_setattr,
+	.lookup = space_lookup,
+	.readdir = space_readdir,
+	.fsyncdir = space_fsyncdir,
+	.create = space_create,
+	.mknod = space_mknod,
+	.unlink = space_unlink,
+	.rename = space_rename,
+	.any_member = true,
+};
+
+/* ---- The module ------------------------------------------------------------------------------ */
+
+static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	struct space *space = calloc(1, sizeof(*space));
+	if (!space)
+		return -ENOMEM;
+	space->fs = fs;
+	space->engine = fs_engine(fs);
+	pthread_mutex_init(&space->importing, NULL);
+	pthread_mutex_init(&space->lock, NULL);
+	cond_init_monotonic(&space->held.watcher_wake);
+	/* From here on space_stop() cleans up. */
+	*ret_state = space;
+
+	/* What earlier mounts have changed is durable here, but may not be elsewhere yet. */
+	if (fs_commits_elsewhere(fs) && !fs_options(fs)->follows)
+		atomic_store(&space->changes, 1);
+	int r = space_import(space, err);
+	if (r == 0)
+		r = space_held_start(space);
+	fs_add_fixed(fs, NODE_SPACE, &view_space);
+	fs_add_fixed(fs, NODE_ROOT_LOCK, &view_space_lock);
+	fs_add_fixed(fs, NODE_ROOT_DRAFT, &view_space_draft);
+	fs_set_face(fs, NODE_FACE_SPACE, &view_space_segment);
+	return r;
+}
+
+static int space_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	(void)fs;
+	(void)err;
+	space_held_stop(state);
+	return 0;
+}
+
+static void space_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	struct space *space = state;
+
+	space_held_stop(space);
+	/* The nodes outlive us, until the table goes. */
+	for (struct space_text *text = space->texts; text; text = text->next)
+		text->space = NULL;
+	pthread_cond_destroy(&space->held.watcher_wake);
+	pthread_mutex_destroy(&space->lock);
+	pthread_mutex_destroy(&space->importing);
+	free(space);
+}
+
+const struct module module_space = {
+	.start = space_start, .finish = space_finish, .stop = space_stop};

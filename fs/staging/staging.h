@@ -1,0 +1,157 @@
+/*
+ * An inbox is a directory into which users write files that become something else: in atoms/in an atom, in wal/in a
+ * segment. This code keeps the names and the files. The view of the files decides what a file becomes, in its flush, fsync
+ * and release operations.
+ *
+ * Each name refers to a node. That is first a struct inbox_file, and later the node of what the file became. A file knows
+ * its name, so that a later write through an open descriptor can change what the name shows. It has no name after it was
+ * unlinked or replaced by a rename.
+ *
+ * Locks: take a file's TURN before the inbox's lock. TURN protects the content of one file, and is held while the engine
+ * works on it; so call call_block() before you take it. Only wal/in takes two: the segment's, then that of its .sum.
+ */
+#ifndef PROTOFS_FS_STAGING_STAGING_H
+#define PROTOFS_FS_STAGING_STAGING_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "engine/engine.h"
+#include "fs/core/view.h"
+#include "fs/staging/blob.h"
+
+struct inbox;
+struct inbox_name;
+
+struct inbox_file {
+	struct node node; /* first */
+	struct inbox *box;
+	atomic_uint_least64_t size; /* of the content; can be read without TURN */
+
+	/* TURN protects the fields up to ENTERED. */
+	pthread_mutex_t turn;
+	struct blob content;
+	uint64_t changes; /* how often the content was changed */
+	uint64_t settled; /* the value of CHANGES when the view last made something of the content */
+	bool failed; /* a write has failed since the file was last emptied, so the content has a gap */
+	bool resumed; /* wal/in: it had FAILED and was opened again; the next write may close the gap */
+	uint64_t inherited; /* atoms/in: the value of CHANGES when a process that had not opened the file closed it */
+	/* atoms/in: the atom that the content became, if HAS_POINTER */
+	bool has_pointer;
+	struct engine_pointer pointer;
+	uint64_t frame_size;
+	uint64_t rejected; /* the value of CHANGES when the content was refused, for example for wrong sums */
+	bool entered; /* wal/in: the content became a segment */
+
+	/* The inbox's lock protects the fields from here on. */
+	struct inbox_name *name;
+	unsigned opens;   /* open descriptors */
+	unsigned writers; /* of these, the ones open for writing */
+	bool synchronous; /* one of them was opened with O_SYNC */
+	mode_t mode;
+	uid_t uid;
+	gid_t gid;
+	uint64_t mtime_ns;
+};
+
+static inline struct inbox_file *inbox_file_of(struct node *node)
+{
+	return (struct inbox_file *)node;
+}
+
+struct inbox_options {
+	enum node_fixed id;                  /* of the directory */
+	const struct view *directory, *file; /* borrowed */
+	size_t names_max;
+	size_t done_max; /* how many of the names may show what their files became: see inbox_drop_oldest() */
+	uint64_t size_max; /* of a file */
+	mode_t mode;       /* of the directory, at first */
+	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
+	int (*allow)(struct call *call, const char *name);
+};
+
+/* Makes the inbox and adds its directory to the mount. -ENOMEM. */
+MUST_CHECK int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox **ret);
+/* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
+void inbox_free(struct inbox *box);
+
+/* ---- Operations for the view of the directory ----------------------------------------------- */
+
+int inbox_getattr(struct call *call, const uint64_t *handle, struct entry *ret);
+/* Sets mode and time of the directory, until the unmount. `rsync -a` does that. The owner does not change. */
+int inbox_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+		  struct entry *ret);
+int inbox_lookup(struct call *call, const char *name, struct entry *ret);
+int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing);
+int inbox_create(struct call *call, const char *name, mode_t mode, int flags, struct entry *ret,
+		 struct opened *ret_opened);
+/* tar uses mknod(2) for files with extended attributes. */
+int inbox_mknod(struct call *call, const char *name, mode_t mode, dev_t device, struct entry *ret);
+int inbox_unlink(struct call *call, const char *name);
+int inbox_rename(struct call *call, const char *from, const char *to, unsigned flags);
+
+/* ---- What views of files need; all but getattr may block ------------------------------------ */
+
+int inbox_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret);
+int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
+		       struct entry *ret);
+int inbox_file_open(struct call *call, int flags, struct opened *ret);
+int inbox_file_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+		    uint64_t offset, struct slice *ret);
+int inbox_file_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
+		     uint64_t offset);
+/*
+ * The handle of an open file is the id of the process that opened it for writing, 0 if that is unknown, or INBOX_READER.
+ * The file is complete when that process closes it. A child that inherited the descriptor closes it when the child ends,
+ * which says nothing about the file.
+ */
+#define INBOX_READER UINT64_MAX
+/* Whether CALL comes from another process than the one that opened HANDLE. False if that is unknown. */
+bool inbox_file_is_inherited(const struct call *call, uint64_t handle);
+/* What stat(2) shows of it. */
+void inbox_file_attr(struct inbox_file *file, struct stat *ret);
+/* Whether the file's name still leads to the file: it was not unlinked, and did not become something else. */
+bool inbox_file_shown(struct inbox_file *file);
+unsigned inbox_file_opens(struct inbox_file *file);
+/* Descriptors open for writing. */
+unsigned inbox_file_writers(struct inbox_file *file);
+bool inbox_file_is_synchronous(struct inbox_file *file);
+/* Call this for each descriptor that is closed. Returns how many are still open. */
+unsigned inbox_file_release(struct inbox_file *file, int flags);
+
+/* ---- Names ---------------------------------------------------------------------------------- */
+
+enum { INBOX_NAME_SIZE = 256 };
+
+/* The file's name; -ENOENT it has none. */
+MUST_CHECK int inbox_file_name(struct inbox_file *file, char name[static INBOX_NAME_SIZE]);
+
+/*
+ * From now on the name of FILE leads to NODE, whose reference passes to the inbox. Returns false if FILE has no name; the
+ * reference is then still the caller's.
+ */
+MUST_CHECK bool inbox_replace(struct inbox_file *file, struct node *node);
+
+/* Returns the node of NAME with a new reference, or NULL. */
+struct node *inbox_find(struct inbox *box, const char *name);
+
+/* Returns how many names there are, and the first one in RET. */
+size_t inbox_count(struct inbox *box, char ret[static INBOX_NAME_SIZE]);
+
+/*
+ * If more than DONE_MAX names lead to what their files became, removes the oldest whose file nobody has open, and returns
+ * its name in RET. Returns false if there was nothing to remove.
+ */
+MUST_CHECK bool inbox_drop_oldest(struct inbox *box, char ret[static INBOX_NAME_SIZE]);
+
+/* Returns the first named file for which MATCH returns true, or NULL. Only at the unmount, since it takes no reference. */
+struct inbox_file *inbox_any_file(struct inbox *box, bool (*match)(const struct inbox_file *file));
+
+/* Removes NAME if it still leads to NODE. */
+void inbox_drop(struct inbox *box, const char *name, const struct node *node);
+
+/* Whether MATCH returns true for any node of the inbox. MATCH is called with the inbox's lock held. */
+bool inbox_any(struct inbox *box, bool (*match)(const struct node *node, const void *arg),
+	       const void *arg);
+
+#endif

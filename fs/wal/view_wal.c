@@ -1,0 +1,190 @@
+/* wal/: every segment, its bytes exactly, and beside each its sums. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "fs/core/segment_file.h"
+#include "fs/core/xattr.h"
+#include "fs/wal/view_wal.h"
+
+static const char wal_sum_suffix[] = ".sum";
+
+enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
+
+/* ---- The files ------------------------------------------------------------------------------- */
+
+static int wal_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	struct engine_segment_info info;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_attr(call, &info, 0444, ret);
+	return r;
+}
+
+static int wal_file_open(struct call *call, int flags, struct opened *ret)
+{
+	(void)flags;
+	struct engine_segment_info info;
+
+	int r = call_segment_info(call, &info);
+	if (r == 0)
+		segment_file_open(&info, ret);
+	return r;
+}
+
+const struct view view_wal_file = {
+	.name = "wal/<uuid>",
+	.getattr = wal_file_getattr,
+	.open = wal_file_open,
+	.read = segment_file_view_read,
+	.fsync = segment_file_fsync,
+	.getxattr = segment_file_getxattr,
+	.listxattr = xattr_segment_list,
+	.read_only = true,
+};
+
+/* ---- The directory --------------------------------------------------------------------------- */
+
+static void wal_entry(struct call *call, const struct engine_segment_info *info,
+		      enum node_face face, struct entry *ret)
+{
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, face)};
+	if (face == NODE_FACE_SUM)
+		wal_sum_attr(call, info, ret);
+	else
+		segment_file_attr(call, info, 0444, ret);
+}
+
+int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_face)
+{
+	if (uuid_take(&name, ret_uuid) < 0 || (*name && strcmp(name, wal_sum_suffix) != 0))
+		return -ENOENT;
+	*ret_face = *name ? NODE_FACE_SUM : NODE_FACE_WAL;
+	return 0;
+}
+
+static int wal_lookup(struct call *call, const char *name, struct entry *ret)
+{
+	struct engine_segment_info info;
+	enum node_face face;
+	struct uuid uuid;
+
+	if (strcmp(name, "in") == 0)
+		return fs_entry_of(call, NODE_WAL_IN, ret);
+	if (wal_name_parse(name, &uuid, &face) < 0)
+		return -ENOENT;
+	struct engine_segment *segment = engine_segment_find(call->engine, &uuid);
+	if (!segment)
+		return -ENOENT;
+	engine_segment_info(call->engine, segment, &info);
+	if (info.state == ENGINE_SEGMENT_VOLATILE)
+		return -ENOENT; /* it is not there yet: nothing of it is on disk */
+	wal_entry(call, &info, face, ret);
+	return 0;
+}
+
+static int wal_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	attr_directory(call->fs, &ret->attr, call->id, 0755, 1);
+	attr_set_time(&ret->attr, engine_segments_changed_ns(call->engine));
+	ret->attr_timeout = FS_BRIEFLY;
+	return 0;
+}
+
+/* What LISTING takes of it: modes may cost a read. */
+static void wal_entry_listed(struct call *call, const struct engine_segment_info *info,
+			     enum node_face face, const struct listing *listing, struct entry *ret)
+{
+	if (listing_wants_attr(listing)) {
+		wal_entry(call, info, face, ret);
+		return;
+	}
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, face)};
+	ret->attr.st_mode = S_IFREG;
+}
+
+/* Both files of a segment, the first one only if WITH_FIRST. False: no more room. */
+static bool wal_list_segment(struct call *call, const struct engine_segment_info *info,
+			     bool with_first, struct listing *listing)
+{
+	struct entry entry;
+	char name[WAL_NAME_SIZE];
+
+	uuid_format(&info->uuid, name);
+	wal_entry_listed(call, info, NODE_FACE_WAL, listing, &entry);
+	if (with_first && !listing_add(listing, name, &entry, (uint64_t)info->number * 2))
+		return false;
+	strcat(name, wal_sum_suffix);
+	wal_entry_listed(call, info, NODE_FACE_SUM, listing, &entry);
+	return listing_add(listing, name, &entry, (uint64_t)info->number * 2 + 1);
+}
+
+/*
+ * Positions: 1 behind "in"; 2n behind segment n, 2n + 1 behind its sums. Numbers begin at 1 and
+ * only grow, so a listing that goes on while segments come misses none that was there.
+ */
+static int wal_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
+{
+	(void)handle;
+	if (offset == 0) {
+		struct entry entry;
+		int r = fs_entry_of(call, NODE_WAL_IN, &entry);
+		if (r < 0)
+			return r;
+		if (!listing_add(listing, "in", &entry, 1))
+			return 0;
+	}
+	uint32_t after = (uint32_t)(offset / 2);
+	bool half = offset >= 2 && offset % 2 == 0;
+	if (half)
+		after--;
+
+	struct engine_segment *segment;
+	while ((segment = engine_segment_next(call->engine, after)) != NULL) {
+		struct engine_segment_info info;
+		engine_segment_info(call->engine, segment, &info);
+		bool first = !(half && info.number == after + 1);
+		after = info.number;
+		half = false;
+		if (info.state != ENGINE_SEGMENT_VOLATILE &&
+		    !wal_list_segment(call, &info, first, listing))
+			break;
+	}
+	return 0;
+}
+
+static const struct view view_wal = {
+	.name = "wal/",
+	.getattr = wal_getattr,
+	.lookup = wal_lookup,
+	.readdir = wal_readdir,
+	.read_only = true,
+};
+
+/* ---- The module ------------------------------------------------------------------------------ */
+
+static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	(void)err;
+	struct wal_sums *sums;
+	int r = wal_sums_new(&sums);
+	if (r < 0)
+		return r;
+	fs_add_fixed(fs, NODE_WAL, &view_wal);
+	fs_set_face(fs, NODE_FACE_WAL, &view_wal_file);
+	fs_set_face(fs, NODE_FACE_SUM, &view_wal_sum);
+	*ret_state = sums;
+	return 0;
+}
+
+static void wal_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	wal_sums_free(state);
+}
+
+const struct module module_wal = {.start = wal_start, .stop = wal_stop};

@@ -1,0 +1,1 @@
+protofs_module(process MODULES codec base)

@@ -1,0 +1,11 @@
+/* The exit codes of every subcommand, and of the daemon. */
+#ifndef PROTOFS_PROCESS_EXIT_CODE_H
+#define PROTOFS_PROCESS_EXIT_CODE_H
+
+enum exit_code {
+	EXIT_CODE_DONE = 0,
+	EXIT_CODE_FAILED = 1, /* the work failed */
+	EXIT_CODE_USAGE = 2,  /* wrong use: repeating it cannot help */
+};
+
+#endif

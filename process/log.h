@@ -1,0 +1,44 @@
+/*
+ * The program's one way to tell a human something: "protofs: MESSAGE" on stderr, or syslog or a
+ * log file once mount runs as a daemon. Only cmd/ and fs/ log; the layers beneath return what
+ * happened.
+ *
+ * Threads: log_*() from any; log_to_*() and log_adjust() before there is more than one.
+ */
+#ifndef PROTOFS_PROCESS_LOG_H
+#define PROTOFS_PROCESS_LOG_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+enum log_level { LOG_LEVEL_ERROR, LOG_LEVEL_WARNING, LOG_LEVEL_INFO };
+
+/* -v (STEP 1) and -q (STEP -1), each time they are given. Warnings are the default. */
+void log_adjust(int step);
+bool log_shows(enum log_level level);
+
+void log_to_syslog(void);
+/*
+ * Opens the log PATH, which is absolute, once; log_to_file() then appends to it, with the time in front of each line. When the file is
+ * renamed or removed, a new one is made under its name for the next line. -errno of open(2); -ENOMEM.
+ */
+MUST_CHECK int log_open_file(const char *path);
+void log_to_file(void);
+
+void log_error(const char *format, ...) PRINTF_LIKE(1, 2);
+void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);
+void log_info(const char *format, ...) PRINTF_LIKE(1, 2);
+
+/*
+ * Shows up to WIDTH characters of LINE on stderr, which is a terminal, in the place of the last such line. The next message
+ * clears it. One thread.
+ */
+void log_status(const char *line, int width);
+void log_status_clear(void);
+
+/* A report callback of the layers beneath: a warning. ARG means nothing. */
+void log_event(void *arg, const struct reterr *event);
+
+#endif

@@ -1,0 +1,1 @@
+protofs_module(status MODULES codec engine base)

@@ -1,0 +1,394 @@
+#include "status/cloud.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/text_size.h"
+#include "codec/json_writer.h"
+#include "status/metric.h"
+
+static const char *const state_names[CLOUD_STATES] = {
+	[CLOUD_IDLE] = "idle",       [CLOUD_BUSY] = "busy",           [CLOUD_WAITING] = "waiting",
+	[CLOUD_PAUSED] = "paused",   [CLOUD_FENCED] = "fenced",       [CLOUD_FAILED] = "failed",
+	[CLOUD_READING] = "reading", [CLOUD_UNMOUNTED] = "unmounted",
+};
+
+static const char *const state_texts[CLOUD_STATES] = {
+	[CLOUD_IDLE] = "idle: all is there",
+	[CLOUD_BUSY] = "busy: uploading",
+	[CLOUD_WAITING] =
+		"WAITING: it cannot be reached; this mount goes on, and so will the upload",
+	[CLOUD_PAUSED] = "PAUSED: it refuses; this mount goes on",
+	[CLOUD_FENCED] = "FENCED: another owner writes there; this store is read-only",
+	[CLOUD_FAILED] = "FAILED: what is here cannot be uploaded",
+	[CLOUD_READING] = "reading only: nothing is uploaded from a read-only mount",
+	[CLOUD_UNMOUNTED] = "not mounted: nothing is uploaded",
+};
+
+static const char *const request_names[BLOCK_REQUESTS] = {
+	[BLOCK_REQUEST_PUT] = "put",       [BLOCK_REQUEST_GET] = "get",
+	[BLOCK_REQUEST_HEAD] = "head",     [BLOCK_REQUEST_LIST] = "list",
+	[BLOCK_REQUEST_DELETE] = "delete",
+};
+
+static const char *state_text(const struct cloud_status *status)
+{
+	if (status->state == CLOUD_WAITING && status->error.answered)
+		return "WAITING: it answers with an error; this mount goes on, and so will the "
+		       "upload";
+	if (status->state == CLOUD_PAUSED && status->error.code == -ENOMEDIUM)
+		return "PAUSED: it is empty, and perhaps another one; this mount goes on";
+	return status->state < CLOUD_STATES ? state_texts[status->state] : "?";
+}
+
+static const char *cloud_state_name(enum cloud_state state)
+{
+	return state < CLOUD_STATES ? state_names[state] : "?";
+}
+
+/* ---- What it comes to ----------------------------------------------------------------------- */
+
+enum {
+	FORGIVEN_MS = 3000, /* a place may refuse for so long before it is called in trouble ... */
+	SILENCE_MS = 5000,  /* ... and say nothing for so long */
+};
+
+/* A place that was busy for a moment is none in trouble. */
+static void forgive(struct cloud_status *ret, uint64_t now_ms)
+{
+	const uint64_t since_ms = ret->place.failing_since_ms;
+	if (ret->place.last_error.code == -EAGAIN && now_ms < since_ms + FORGIVEN_MS)
+		ret->place.last_error = (struct reterr){0};
+}
+
+/*
+ * The uploader hears of a failure when its attempts are over. While nothing moves but calls that wait
+ * for their next one, the place is away for whoever looks.
+ */
+static void note_retries(struct cloud_status *ret, uint64_t now_ms)
+{
+	const uint64_t at_ms = ret->place.next_retry_ms;
+
+	if (ret->state != CLOUD_BUSY || ret->place.retrying == 0 ||
+	    ret->place.retrying < ret->in_flight || !ret->place.last_error.code)
+		return;
+	ret->state = CLOUD_WAITING;
+	ret->error = ret->place.last_error;
+	ret->retry_ms = at_ms > now_ms ? at_ms - now_ms : 1;
+}
+
+/* A call that hangs fails late: until then it is told by nothing that moves. */
+static void note_silence(struct cloud_status *ret, uint64_t now_ms)
+{
+	const uint64_t moved_ms = ret->place.moved_ms;
+	const bool uploads = ret->state == CLOUD_BUSY || ret->state == CLOUD_IDLE;
+
+	if ((!uploads && ret->state != CLOUD_READING) || moved_ms == 0 ||
+	    now_ms < moved_ms + SILENCE_MS)
+		return;
+	if (uploads)
+		ret->state = CLOUD_WAITING;
+	(void)reterr_set(&ret->error, -EAGAIN,
+			 "it was asked, and nothing has come or gone for %" PRIu64 " s",
+			 (now_ms - moved_ms) / 1000);
+}
+
+void cloud_status_judge(struct cloud_status *status, uint64_t now_ms)
+{
+	forgive(status, now_ms);
+	note_retries(status, now_ms);
+	note_silence(status, now_ms);
+}
+
+/* Whether anybody knows how much is not there yet. */
+static bool is_measured(const struct cloud_status *status)
+{
+	return status->state != CLOUD_READING && status->state != CLOUD_UNMOUNTED;
+}
+
+/* ---- For people ----------------------------------------------------------------------------- */
+
+/* Of reads, 0 to 1; 0 while there was none. */
+static double hit_ratio(const struct cloud_status *status)
+{
+	uint64_t reads = status->cache_hits + status->cache_misses;
+	return reads ? (double)status->cache_hits / (double)reads : 0;
+}
+
+MUST_CHECK static int text_behind(const struct cloud_status *status, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+	if (!is_measured(status))
+		return 0;
+	return buf_printf(out, "behind     %s, %.1f s\n", text_size(status->bytes_behind, size),
+			  (double)status->ms_behind / 1000);
+}
+
+MUST_CHECK static int text_removed(const struct cloud_status *status, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+	if (status->segments_removed == 0)
+		return 0;
+	return buf_printf(out, "removed    %s in %" PRIu64 " segments, to be deleted there\n",
+			  text_size(status->bytes_removed, size), status->segments_removed);
+}
+
+MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+
+	if (!is_measured(status))
+		return 0;
+	int r = buf_printf(out,
+			   "uploaded   %s in %" PRIu64 " blocks and %" PRIu64 " deltas, %" PRIu64
+			   " manifests, since the mount\n",
+			   text_size(status->bytes_uploaded, size), status->blocks_uploaded,
+			   status->deltas_uploaded, status->manifests);
+	if (r == 0)
+		r = buf_printf(out, "transfers  %" PRIu64 " now\n", status->in_flight);
+	if (r < 0)
+		return r;
+	if (status->manifest == 0)
+		return buf_append_text(out, "newest     no manifest\n");
+	r = buf_printf(out, "newest     manifest %" PRIu64, status->manifest);
+	if (r < 0)
+		return r;
+	return status->root_seq ? buf_printf(out, ", root %" PRIu64 "\n", status->root_seq)
+				: buf_append_text(out, ", no root\n");
+}
+
+MUST_CHECK static int text_requests(const struct cloud_status *status, struct buf *out)
+{
+	const struct block_store_status *place = &status->place;
+	char sent[TEXT_SIZE_LENGTH], received[TEXT_SIZE_LENGTH];
+
+	int r = buf_append_text(out, "requests  ");
+	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
+		r = buf_printf(out, "%s %" PRIu64 " %s", i ? "," : "", place->requests[i],
+			       request_names[i]);
+	if (r < 0)
+		return r;
+	return buf_printf(out,
+			  "; %" PRIu64 " retries, %" PRIu64 " failures; %s sent, %s received\n",
+			  place->retries, place->failures, text_size(place->bytes_sent, sent),
+			  text_size(place->bytes_received, received));
+}
+
+MUST_CHECK static int text_cache(const struct cloud_status *status, struct buf *out)
+{
+	char bytes[TEXT_SIZE_LENGTH], size_max[TEXT_SIZE_LENGTH];
+	return buf_printf(out,
+			  "cache      %.1f %% of %" PRIu64 " reads; %s of %s in %" PRIu64
+			  " blocks; %" PRIu64 " read ahead, %" PRIu64 " evicted, %" PRIu64
+			  " damaged\n",
+			  100 * hit_ratio(status), status->cache_hits + status->cache_misses,
+			  text_size(status->cache_bytes, bytes),
+			  text_size(status->cache_size_max, size_max), status->cache_blocks,
+			  status->cache_read_ahead, status->cache_evictions, status->cache_damaged);
+}
+
+/* What is wrong now, the upload's trouble first. NULL: nothing. */
+static const struct reterr *trouble(const struct cloud_status *status)
+{
+	if (status->error.code)
+		return &status->error;
+	return status->place.last_error.code ? &status->place.last_error : NULL;
+}
+
+MUST_CHECK static int text_trouble(const struct cloud_status *status, struct buf *out)
+{
+	const struct reterr *error = trouble(status);
+	const char *name = error ? strerrorname_np(-error->code) : NULL;
+
+	if (!error)
+		return buf_append_text(out, "none\n");
+	int r = buf_printf(out, "%s: %s", name ? name : "error", error->text);
+	if (r == 0 && status->retry_ms)
+		r = buf_printf(out, "; next attempt in %.1f s", (double)status->retry_ms / 1000);
+	return r < 0 ? r : buf_append_text(out, "\n");
+}
+
+int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
+{
+	int r = buf_printf(out, "cloud      %s (%s)\nstate      %s\n", status->url,
+			   status->place.place ? status->place.place : "?", state_text(status));
+	if (r == 0)
+		r = text_behind(status, out);
+	if (r == 0)
+		r = text_uploaded(status, out);
+	if (r == 0)
+		r = text_removed(status, out);
+	if (r == 0)
+		r = buf_printf(out, "fsync      waits for %s\n",
+			       strcmp(status->durability, "cloud") == 0 ? "the cloud"
+			       : strcmp(status->durability, "quorum") == 0
+				       ? "a majority of the cluster"
+				       : "the local disk");
+	if (r == 0)
+		r = buf_printf(out, "writers    a second one is %s\n",
+			       status->conditional
+				       ? "refused by the place itself"
+				       : "noticed before each round, but not refused by the place");
+	if (r == 0)
+		r = text_requests(status, out);
+	if (r == 0)
+		r = text_cache(status, out);
+	if (r == 0)
+		r = buf_append_text(out, "error      ");
+	return r < 0 ? r : text_trouble(status, out);
+}
+
+int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+
+	int r = buf_printf(out, "cloud      %s, %s", status->url, cloud_state_name(status->state));
+	if (r == 0 && is_measured(status))
+		r = buf_printf(out, ", behind by %s and %.1f s",
+			       text_size(status->bytes_behind, size),
+			       (double)status->ms_behind / 1000);
+	if (r == 0 && status->segments_removed)
+		r = buf_printf(out, ", %s to be deleted there",
+			       text_size(status->bytes_removed, size));
+	if (r < 0 || !trouble(status))
+		return r < 0 ? r : buf_append_text(out, "\n");
+	r = buf_append_text(out, " (see .ctl/upload)\ntrouble    ");
+	return r < 0 ? r : text_trouble(status, out);
+}
+
+int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
+{
+	if (!trouble(status))
+		return 0;
+	int r = buf_printf(out, "now, cloud %s: ", cloud_state_name(status->state));
+	return r < 0 ? r : text_trouble(status, out);
+}
+
+/* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
+
+static const char metric_prefix[] = "protofs_cloud_";
+
+enum { NUMBERS = 22 };
+
+static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
+{
+	const struct metric numbers[NUMBERS] = {
+		{"bytes_behind", GAUGE, "Bytes durable here and not yet there.", s->bytes_behind},
+		{"bytes_uploaded", COUNTER, "Bytes of blocks and deltas uploaded.",
+		 s->bytes_uploaded},
+		{"blocks_uploaded", COUNTER, "Blocks uploaded.", s->blocks_uploaded},
+		{"deltas_uploaded", COUNTER, "Deltas uploaded.", s->deltas_uploaded},
+		{"manifests", COUNTER, "Manifests uploaded.", s->manifests},
+		{"manifest", GAUGE, "Number of the newest manifest.", s->manifest},
+		{"root_seq", GAUGE, "The newest root that is there.", s->root_seq},
+		{"in_flight", GAUGE, "Transfers now.", s->in_flight},
+		{"segments_removed", GAUGE, "Removed segments that wait for their deletion there.",
+		 s->segments_removed},
+		{"bytes_removed", GAUGE, "Bytes of these segments.", s->bytes_removed},
+		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->place.bytes_sent},
+		{"bytes_received", COUNTER, "Bytes of bodies received.", s->place.bytes_received},
+		{"retries", COUNTER, "Attempts after the first.", s->place.retries},
+		{"failures", COUNTER, "Attempts that failed.", s->place.failures},
+		{"cache_hits", COUNTER, "Reads that the cache of blocks answered.", s->cache_hits},
+		{"cache_misses", COUNTER, "Reads that went to the place.", s->cache_misses},
+		{"cache_evictions", COUNTER, "Blocks that left the cache.", s->cache_evictions},
+		{"cache_damaged", COUNTER, "Blocks of the cache that were damaged.",
+		 s->cache_damaged},
+		{"cache_blocks", GAUGE, "Blocks in the cache.", s->cache_blocks},
+		{"cache_bytes", GAUGE, "Bytes of the cache.", s->cache_bytes},
+		{"cache_size_max", GAUGE, "What the cache may take.", s->cache_size_max},
+		{"cache_read_ahead", COUNTER, "Blocks fetched before they were asked for.",
+		 s->cache_read_ahead},
+	};
+	memcpy(ret, numbers, sizeof(numbers));
+}
+
+/* JSON numbers with a fraction, which the writer takes as text. */
+static int json_name_seconds(struct json_writer *w, const char *name, uint64_t ms)
+{
+	char text[32];
+	(void)snprintf(text, sizeof(text), "%" PRIu64 ".%03u", ms / 1000, (unsigned)(ms % 1000));
+	json_key(w, name);
+	return json_text(w, text);
+}
+
+static int json_requests(const struct cloud_status *status, struct json_writer *w)
+{
+	json_key(w, "requests");
+	json_open(w, JSON_MAP);
+	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
+		json_name_uint(w, request_names[i], status->place.requests[i]);
+	return json_close(w, JSON_MAP);
+}
+
+static int json_error(const struct cloud_status *status, struct json_writer *w)
+{
+	const struct reterr *error = trouble(status);
+	const char *name = error ? strerrorname_np(-error->code) : NULL;
+
+	json_key(w, "error");
+	if (!error)
+		return json_text(w, "null");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "code", name ? name : "");
+	json_name_string(w, "text", error->text);
+	return json_close(w, JSON_MAP);
+}
+
+int cloud_status_as_json(const struct cloud_status *status, struct json_writer *w)
+{
+	struct metric numbers[NUMBERS];
+
+	json_key(w, "cloud");
+	if (!status)
+		return json_text(w, "null");
+	numbers_of(status, numbers);
+	json_open(w, JSON_MAP);
+	json_name_string(w, "url", status->url);
+	json_name_string(w, "place", status->place.place ? status->place.place : "");
+	json_name_string(w, "state", cloud_state_name(status->state));
+	json_name_string(w, "durability", status->durability);
+	json_name_bool(w, "conditional", status->conditional);
+	json_name_seconds(w, "seconds_behind", status->ms_behind);
+	json_name_seconds(w, "retry_seconds", status->retry_ms);
+	metrics_as_json(numbers, NUMBERS, w);
+	json_requests(status, w);
+	json_error(status, w);
+	return json_close(w, JSON_MAP);
+}
+
+/* ---- Prometheus ----------------------------------------------------------------------------- */
+
+MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct buf *out)
+{
+	int r = metric_head(metric_prefix, "seconds_behind", GAUGE,
+			    "Age of the oldest byte that is not there.", out);
+	return r < 0 ? r
+		     : buf_printf(out, "protofs_cloud_seconds_behind %.3f\n",
+				  (double)status->ms_behind / 1000);
+}
+
+int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out)
+{
+	struct metric numbers[NUMBERS];
+
+	numbers_of(status, numbers);
+	int r = metric_seconds(status, out);
+	if (r == 0)
+		r = metrics_as_text(metric_prefix, numbers, NUMBERS, out);
+	if (r == 0)
+		r = metric_head(metric_prefix, "requests", COUNTER,
+				"Requests by kind: they cost money.", out);
+	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
+		r = buf_printf(out, "protofs_cloud_requests_total{kind=\"%s\"} %" PRIu64 "\n",
+			       request_names[i], status->place.requests[i]);
+	if (r == 0)
+		r = metric_head(metric_prefix, "state", GAUGE,
+				"1 for the state that the upload is in.", out);
+	for (size_t i = 0; r == 0 && i < CLOUD_STATES; i++)
+		r = buf_printf(out, "protofs_cloud_state{state=\"%s\"} %d\n", state_names[i],
+			       status->state == i);
+	return r;
+}

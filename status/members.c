@@ -1,0 +1,180 @@
+#include "status/members.h"
+
+#include <inttypes.h>
+
+#include "base/text_size.h"
+#include "codec/json_writer.h"
+#include "status/metric.h"
+
+const struct member_status *members_writer(const struct members_status *status)
+{
+	for (unsigned i = 0; i < status->count; i++)
+		if (status->writer != 0 && status->members[i].node == status->writer)
+			return &status->members[i];
+	return NULL;
+}
+
+bool members_fills(const struct members_status *status)
+{
+	for (unsigned i = 0; i < status->count; i++)
+		if (status->members[i].node == status->node)
+			return !status->members[i].votes;
+	return false;
+}
+
+/* ---- For people ----------------------------------------------------------------------------- */
+
+MUST_CHECK static int text_role(const struct members_status *status, struct buf *out)
+{
+	const struct member_status *writer = members_writer(status);
+
+	if (status->writes)
+		return buf_printf(
+			out, "cluster    this member writes, term %" PRIu64 "%s\n", status->term,
+			status->majority
+				? ""
+				: "; NO MAJORITY: fsync waits until more members are back");
+	if (!writer)
+		return buf_printf(out,
+				  "cluster    this member follows, term %" PRIu64
+				  "; NO WRITER: none can be elected until more members are back\n",
+				  status->term);
+	if (writer->node == status->node)
+		return buf_printf(out, "cluster    this member begins to write, term %" PRIu64 "\n",
+				  status->term);
+	return buf_printf(out,
+			  "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
+			  writer->node, status->term,
+			  members_fills(status) ? "; STILL FILLS: it shows an earlier state" : "");
+}
+
+MUST_CHECK static int text_state(const struct members_status *status,
+				 const struct member_status *member, struct buf *out)
+{
+	char size[TEXT_SIZE_LENGTH];
+
+	if (member->node == status->writer)
+		return buf_append_text(out, "writes");
+	if (!status->writes) /* only the writer speaks with all */
+		return buf_append_text(out, "follows");
+	if (!member->connected)
+		return member->heard_ms == UINT64_MAX
+			       ? buf_append_text(out, "AWAY")
+			       : buf_printf(out, "AWAY for %" PRIu64 " s", member->heard_ms / 1000);
+	if (member->level && member->behind == 0)
+		return buf_append_text(out, "level");
+	return buf_printf(out, "%s behind", text_size(member->behind, size));
+}
+
+int members_status_as_text(const struct members_status *status, struct buf *out)
+{
+	int r = text_role(status, out);
+
+	for (unsigned i = 0; r == 0 && i < status->count; i++) {
+		const struct member_status *member = &status->members[i];
+		r = buf_printf(out, "%-10s %" PRIu32 "  %s  ", i == 0 ? "members" : "",
+			       member->node, member->address);
+		if (r == 0)
+			r = text_state(status, member, out);
+		if (r == 0 && !member->votes)
+			r = buf_append_text(out, ", does not vote yet");
+		if (r == 0 && member->node == status->node)
+			r = buf_append_text(out, " (this one)");
+		if (r == 0)
+			r = buf_append_text(out, "\n");
+	}
+	if (r == 0 && status->fences)
+		r = buf_append_text(out, "fence      fence_programs is on\n");
+	return r;
+}
+
+/* ---- For programs --------------------------------------------------------------------------- */
+
+static int json_member(const struct member_status *member, struct json_writer *w)
+{
+	json_open(w, JSON_MAP);
+	json_name_uint(w, "node", member->node);
+	json_name_string(w, "address", member->address);
+	json_name_bool(w, "votes", member->votes);
+	json_name_bool(w, "connected", member->connected);
+	json_name_bool(w, "level", member->level);
+	json_name_uint(w, "bytes_behind", member->behind);
+	return json_close(w, JSON_MAP);
+}
+
+int members_status_as_json(const struct members_status *status, struct json_writer *w)
+{
+	json_key(w, "cluster");
+	if (!status)
+		return json_text(w, "null");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "role", status->writes ? "writer" : "follower");
+	json_name_uint(w, "node", status->node);
+	json_name_uint(w, "term", status->term);
+	json_name_uint(w, "writer", status->writer);
+	json_name_bool(w, "majority", status->majority);
+	json_name_uint(w, "list", status->list);
+	json_key(w, "members");
+	json_open(w, JSON_ARRAY);
+	for (unsigned i = 0; i < status->count; i++)
+		json_member(&status->members[i], w);
+	int r = json_close(w, JSON_ARRAY);
+	return r < 0 ? r : json_close(w, JSON_MAP);
+}
+
+/* ---- Prometheus ----------------------------------------------------------------------------- */
+
+static const char metric_prefix[] = "protofs_cluster_";
+
+static uint64_t value_behind(const struct member_status *member)
+{
+	return member->behind;
+}
+
+static uint64_t value_connected(const struct member_status *member)
+{
+	return member->connected;
+}
+
+static uint64_t value_level(const struct member_status *member)
+{
+	return member->level;
+}
+
+/* Of all members; the writer alone knows them. */
+MUST_CHECK static int metrics_members(const struct members_status *status, struct buf *out)
+{
+	static const struct {
+		const char *name, *help;
+		uint64_t (*value)(const struct member_status *member);
+	} metrics[] = {
+		{"member_bytes_behind", "Bytes that the member lacks.", value_behind},
+		{"member_connected", "1 if the writer is connected to it.", value_connected},
+		{"member_level", "1 if fsync counts it.", value_level},
+	};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(metrics); i++) {
+		r = metric_head(metric_prefix, metrics[i].name, GAUGE, metrics[i].help, out);
+		for (unsigned j = 0; r == 0 && j < status->count; j++)
+			r = buf_printf(out,
+				       "protofs_cluster_%s{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
+				       metrics[i].name, status->members[j].node,
+				       metrics[i].value(&status->members[j]));
+	}
+	return r;
+}
+
+int members_status_as_metrics(const struct members_status *status, struct buf *out)
+{
+	const struct metric metrics[] = {
+		{"writes", GAUGE, "1 if this member is the writer.", status->writes},
+		{"term", GAUGE, "The number of the last election.", status->term},
+		{"writer", GAUGE, "The node that writes; 0: none.", status->writer},
+		{"majority", GAUGE, "1 if the writer is connected to a majority.",
+		 status->majority},
+		{"members", GAUGE, "How many members there are.", status->count},
+	};
+	int r = metrics_as_text(metric_prefix, metrics, ARRAY_SIZE(metrics), out);
+	return r < 0 || !status->writes ? r : metrics_members(status, out);
+}

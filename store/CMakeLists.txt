@@ -1,0 +1,1 @@
+protofs_module(store MODULES process fs cloud cluster LIBRARIES PkgConfig::INIH)

@@ -1,0 +1,15 @@
+/* What an fsync waits for on a member of a cluster with durability=cloud: first a majority, then the cloud. */
+#ifndef PROTOFS_STORE_BARRIER_CHAIN_H
+#define PROTOFS_STORE_BARRIER_CHAIN_H
+
+#include <protofs/remote.h>
+
+struct both_keepers {
+	struct remote_keeper keeper;
+	struct remote_keeper *first, *second; /* borrowed. SECOND gets only what FIRST has */
+};
+
+void both_keepers_init(struct both_keepers *both, struct remote_keeper *first,
+		       struct remote_keeper *second);
+
+#endif

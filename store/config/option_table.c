@@ -1,0 +1,412 @@
+#include "store/config/option_table.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <grp.h>
+#include <inttypes.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/digits.h"
+#include "cloud/cloud.h"
+#include "store/config/cloud_url.h"
+#include "store/config/options.h"
+
+#define KIB UINT64_C(1024)
+#define MIB (KIB * KIB)
+#define GIB (MIB * KIB)
+#define DAY_MS UINT64_C(86400000)
+
+#define MOUNT(name) offsetof(struct options, name)
+#define CLOUD(name) offsetof(struct settings, name)
+
+#define FLAG(name, field, help)                                                                    \
+	{                                                                                          \
+		name, OPTION_FLAG, 0, MOUNT(field), 0, 0, NULL, help                               \
+	}
+
+const struct option_row option_table[] = {
+	FLAG("ro", read_only, "Every change is refused; nothing is written"),
+	{"flush_interval", OPTION_NUMBER, VALUE_TIME, MOUNT(flush_interval_ms), 1, 3600000, "TIME",
+	 "Bytes that nobody waits for are durable after it: 500ms, 1s (default)"},
+	FLAG("noprotect", noprotect, "Segments that a kept root may need can be removed"),
+	FLAG("strict_root", strict_root,
+	     "A root whose bytes are not there is refused, not held until they come"),
+	FLAG("fence_root", fence_root,
+	     "Only the process that holds space_root.lock may publish through space/"),
+	{"uid", OPTION_USER, 0, MOUNT(uid), 0, UINT32_MAX - 1, "USER",
+	 "Owner of all files (default: you)"},
+	{"gid", OPTION_GROUP, 0, MOUNT(gid), 0, UINT32_MAX - 1, "GROUP", "Group of all files"},
+	FLAG("allow_other", allow_other,
+	     "Other users may come in, as far as the modes of files let them"),
+	FLAG("auto_unmount", auto_unmount, "A mount whose daemon died is removed at once"),
+	{"size", OPTION_NUMBER, VALUE_SIZE, MOUNT(memory_size), MIB, UINT64_MAX, "SIZE",
+	 "Memory that a mem: store may take (default 1G)"},
+	{"cache_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(cache_size_max), MIB, UINT64_MAX, "SIZE",
+	 "Memory for verified pages (default 8M)"},
+	{"segment_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(segment_size_max), MIB, 64 * GIB, "SIZE",
+	 "Our own segments end there, and a new one begins (default 1G, at most 64G)"},
+	{"blob_max", OPTION_NUMBER, VALUE_SIZE, MOUNT(blob_size_max), 1, UINT64_MAX, "SIZE",
+	 "The largest atom through atoms/in (default 2G)"},
+	{"read_ahead", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_ahead_size), 4 * KIB, UINT32_MAX,
+	 "SIZE", "What the kernel reads ahead (default 8M)"},
+	{"max_read", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_size_max), 4 * KIB, UINT32_MAX, "SIZE",
+	 "The most that the kernel asks for in one request (default 1M)"},
+	{"receivers", OPTION_NUMBER, VALUE_COUNT, MOUNT(receivers), 1, 64, "N",
+	 "Threads that wait for requests (default: one for two processors)"},
+	{"spin", OPTION_NUMBER, VALUE_COUNT, MOUNT(spin_us), 0, 1000, "MICROSECONDS",
+	 "How long a receiver polls for the next request before it sleeps (default 50)"},
+	{"election_timeout", OPTION_NUMBER, VALUE_TIME, MOUNT(election_ms), 1000, 60000, "TIME",
+	 "In a cluster, a writer that is silent for so long is replaced: 1s to 1m (default 1500ms)"},
+	FLAG("fence_programs", fence_programs,
+	     "When a member stops writing, open files and working directories become stale"),
+	FLAG("take_over", take_over,
+	     "A clone or a copied store becomes writable: the other one must not go on"),
+	FLAG("take_back", take_back,
+	     "So does one that another has taken over from since; by hand, never in fstab"),
+	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE",
+	 "The daemon's messages go to FILE, not to syslog"},
+	{"http", OPTION_TEXT, 0, MOUNT(http), 0, 0, "HOST:PORT",
+	 "Tell programs of this machine over HTTP how the mount is: 127.0.0.1:9100"},
+	FLAG("http_public", http_public, "Other machines may ask there for /metrics and /healthz"),
+	FLAG("debug", debug, "Show every request; implies -f"),
+
+	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",
+	 "Where blocks are uploaded: s3://BUCKET/PREFIX or file:///DIR"},
+	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "LEVEL",
+	 "What fsync waits for: local (default), quorum (default in a cluster), or cloud"},
+	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
+	 "TIME", "How long bytes may wait for their upload (default 5s)"},
+	{"transfers", OPTION_NUMBER, VALUE_COUNT, CLOUD(transfers), 1, CLOUD_TRANSFERS_MAX, "N",
+	 "Transfers at once, up to 64 (default 8)"},
+	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "SIZE",
+	 "Bytes a second that uploads may take (default: all)"},
+	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
+	 "How long what was removed here stays in the cloud, for older clones (default 1d)"},
+	{"disk_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
+	 "Above it, what is in the cloud leaves this disk (default: never)"},
+	{"cache_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(cache_max), MIB, UINT64_MAX, "SIZE",
+	 "Disk for blocks that were read back (default 500M, or a tenth of disk_max)"},
+	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
+	 "The S3 server (default: AWS_ENDPOINT_URL, the profile's, AWS)"},
+	{"region", OPTION_TEXT, 0, CLOUD(region), 0, 0, "NAME",
+	 "Of the bucket (default: AWS_REGION, the profile's, us-east-1)"},
+	{"virtual_host", OPTION_ANSWER, 0, CLOUD(virtual_host), 0, 0, NULL,
+	 "Ask BUCKET.HOST, not HOST/BUCKET"},
+	{"profile", OPTION_TEXT, 0, CLOUD(profile), 0, 0, "NAME",
+	 "Of ~/.aws/credentials and config (default: AWS_PROFILE, default)"},
+	{"credentials", OPTION_PATH, 0, CLOUD(credentials), 0, 0, "FILE",
+	 "A file as ~/.aws/credentials, readable by its owner only"},
+	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
+	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
+	{"server_id", OPTION_NUMBER, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "N",
+	 "Names the cache: cloud_page_cache/server_N (default: the node's number)"},
+	{0},
+};
+
+const struct option_row *option_table_cloud(void)
+{
+	const struct option_row *option = option_table;
+	while (option->kind != OPTION_CLOUD)
+		option++;
+	return option;
+}
+
+static bool is_name(const char *typed, const char *name)
+{
+	for (; *typed && *name; typed++, name++)
+		if ((*typed == '-' ? '_' : tolower((unsigned char)*typed)) != *name)
+			return false;
+	return !*typed && !*name;
+}
+
+const struct option_row *option_find(const struct option_row *first, const char *name)
+{
+	while (first->name && !is_name(name, first->name))
+		first++;
+	return first->name ? first : NULL;
+}
+
+static void *field_of(const struct option_row *option, void *record)
+{
+	return (char *)record + option->field;
+}
+
+/* ---- Texts ------------------------------------------------------------------------------------ */
+
+/* What cannot stand in a line of cloud.conf as it is, is refused from the start. */
+static int check_line(const struct option_row *option, const char *value, struct reterr *err)
+{
+	size_t length = strlen(value), printed = length;
+
+	for (size_t i = 0; i < length; i++) {
+		if ((unsigned char)value[i] < ' ' || value[i] == ';' || value[i] == 0x7f)
+			return reterr_set(err, -EINVAL,
+					  "option %s: control characters and ';' cannot be in it",
+					  option->name);
+		printed += option->kind == OPTION_CLOUD && value[i] == '%' ? strlen("25") : 0;
+	}
+	if (strchr(value, '#') && strchr(value, '"') && strchr(value, '\''))
+		return reterr_set(err, -EINVAL,
+				  "option %s: not all of '\"', \"'\" and '#' can be in it",
+				  option->name);
+	if (printed > OPTION_LINE_MAX)
+		return reterr_set(err, -EINVAL, "option %s: its value has more than %d bytes",
+				  option->name, OPTION_LINE_MAX);
+	if (value[0] == ' ' || value[length - 1] == ' ')
+		return reterr_set(err, -EINVAL, "option %s: it begins or ends with a space",
+				  option->name);
+	return 0;
+}
+
+static int check_url(const struct option_row *option, const char *url, struct reterr *err)
+{
+	if (cloud_url_has_password(url))
+		return reterr_set(err, -EINVAL,
+				  "option %s: a URL carries no name and password; credentials come "
+				  "from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws, or "
+				  "credentials=FILE",
+				  option->name);
+	if (option->kind == OPTION_ENDPOINT && strncmp(url, "https://", 8) != 0 &&
+	    strncmp(url, "http://", 7) != 0)
+		return reterr_set(err, -EINVAL,
+				  "option endpoint: https://HOST[:PORT] or http://HOST[:PORT], not "
+				  "'%s'",
+				  url);
+	return 0;
+}
+
+/* Made absolute: a daemon works elsewhere. */
+static int read_path(const struct option_row *option, const char *path, char **ret,
+		     struct reterr *err)
+{
+	if (strncmp(path, "~/", 2) == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"option %s: '~' means something to shells only: write the whole path",
+			option->name);
+	char *directory = path[0] == '/' ? strdup("") : getcwd(NULL, 0);
+	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
+	free(directory);
+	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
+}
+
+/* RET is the caller's. */
+static int read_text(const struct option_row *option, const char *value, char **ret,
+		     struct reterr *err)
+{
+	int r = option->kind == OPTION_CLOUD || option->kind == OPTION_ENDPOINT
+			? check_url(option, value, err)
+			: 0;
+
+	if (r < 0)
+		return r;
+	if (option->kind == OPTION_CLOUD)
+		return cloud_url_read(value, ret, err);
+	if (option->kind == OPTION_PATH)
+		return read_path(option, value, ret, err);
+	*ret = strdup(value);
+	return *ret ? 0 : reterr_set(err, -ENOMEM, "out of memory");
+}
+
+static int set_text(const struct option_row *option, char **text, const char *value,
+		    struct reterr *err)
+{
+	char *copy;
+	int r = read_text(option, value, &copy, err);
+
+	if (r < 0)
+		return r;
+	if (option >= option_table_cloud())
+		r = check_line(option, copy, err);
+	if (r < 0) {
+		free(copy);
+		return r;
+	}
+	free(*text);
+	*text = copy;
+	return 0;
+}
+
+/* ---- All others ------------------------------------------------------------------------------- */
+
+static int read_answer(const struct option_row *option, const char *value, bool *ret,
+		       struct reterr *err)
+{
+	static const char *const answers[][2] = {
+		{"no", "yes"}, {"false", "true"}, {"off", "on"}, {"0", "1"}};
+
+	*ret = true;
+	if (!value)
+		return 0;
+	for (size_t i = 0; i < 2 * ARRAY_SIZE(answers); i++) {
+		*ret = i % 2;
+		if (strcasecmp(value, answers[i / 2][i % 2]) == 0)
+			return 0;
+	}
+	return reterr_set(err, -EINVAL, "option %s: yes or no, not '%.100s'", option->name, value);
+}
+
+static const char *const durabilities[] = {
+	[DURABILITY_LOCAL] = "local", [DURABILITY_QUORUM] = "quorum", [DURABILITY_CLOUD] = "cloud"};
+
+static int set_durability(enum option_durability *durability, const char *level, struct reterr *err)
+{
+	for (size_t i = DURABILITY_LOCAL; i < ARRAY_SIZE(durabilities); i++)
+		if (strcasecmp(level, durabilities[i]) == 0) {
+			*durability = (enum option_durability)i;
+			return 0;
+		}
+	return reterr_set(err, -EINVAL, "durability is local, quorum or cloud, not '%s'", level);
+}
+
+static int read_number(const struct option_row *option, const char *value, uint64_t *ret,
+		       struct reterr *err)
+{
+	struct reterr cause = {0};
+	int r = value_read(option->unit, value, option->min, option->max, ret, &cause);
+	return r < 0 ? reterr_set(err, r, "option %s: %s", option->name, cause.text) : r;
+}
+
+/* By number, or by the name that /etc/passwd or /etc/group has. */
+static int set_owner(const struct option_row *option, struct option_owner *owner, const char *value,
+		     struct reterr *err)
+{
+	uint64_t id = UINT64_MAX;
+
+	if (digits_parse(value, &id) < 0 && option->kind == OPTION_USER) {
+		const struct passwd *user = getpwnam(value);
+		id = user ? user->pw_uid : id;
+	} else if (digits_parse(value, &id) < 0) {
+		const struct group *group = getgrnam(value);
+		id = group ? group->gr_gid : id;
+	}
+	if (id > option->max)
+		return reterr_set(err, -EINVAL, "option %s: there is no %s '%.100s'", option->name,
+				  option->kind == OPTION_USER ? "user" : "group", value);
+	*owner = (struct option_owner){.set = true, .id = (uid_t)id};
+	return 0;
+}
+
+int option_set(const struct option_row *option, void *record, const char *value, struct reterr *err)
+{
+	void *field = field_of(option, record);
+	bool answer = false;
+	int r;
+
+	if (option->argument && (!value || !*value))
+		return reterr_set(err, -EINVAL, "option %s needs a value: %s=%s", option->name,
+				  option->name, option->argument);
+	switch (option->kind) {
+	case OPTION_FLAG:
+		r = read_answer(option, value, &answer, err);
+		*(bool *)field = r == 0 ? answer : *(bool *)field;
+		return r;
+	case OPTION_ANSWER:
+		r = read_answer(option, value, &answer, err);
+		if (r == 0)
+			*(enum option_answer *)field = answer ? OPTION_YES : OPTION_NO;
+		return r;
+	case OPTION_NUMBER:
+		return read_number(option, value, field, err);
+	case OPTION_USER:
+	case OPTION_GROUP:
+		return set_owner(option, field, value, err);
+	case OPTION_DURABILITY:
+		return set_durability(field, value, err);
+	case OPTION_TEXT:
+	case OPTION_PATH:
+	case OPTION_CLOUD:
+	case OPTION_ENDPOINT:
+		break;
+	}
+	return set_text(option, field, value, err);
+}
+
+/* ---- Of a cloud: settings that are kept ------------------------------------------------------- */
+
+/* What is in a field. */
+union value {
+	char *text;
+	uint64_t number;
+	enum option_answer answer;
+	enum option_durability durability;
+};
+
+static bool is_text(const struct option_row *option)
+{
+	return option->kind == OPTION_TEXT || option->kind == OPTION_PATH ||
+	       option->kind == OPTION_CLOUD || option->kind == OPTION_ENDPOINT;
+}
+
+static size_t size_of(const struct option_row *option)
+{
+	return option->kind == OPTION_ANSWER       ? sizeof(enum option_answer)
+	       : option->kind == OPTION_DURABILITY ? sizeof(enum option_durability)
+	       : option->kind == OPTION_NUMBER     ? sizeof(uint64_t)
+						   : sizeof(char *);
+}
+
+static union value value_of(const struct option_row *option, const struct settings *settings)
+{
+	union value value = {.number = 0};
+	memcpy(&value, (const char *)settings + option->field, size_of(option));
+	return value;
+}
+
+bool option_is_set(const struct option_row *option, const struct settings *settings)
+{
+	return value_of(option, settings).number != 0;
+}
+
+int option_copy(const struct option_row *option, struct settings *to, const struct settings *from)
+{
+	union value value = value_of(option, from);
+
+	if (is_text(option) && value.text) {
+		value.text = strdup(value.text);
+		if (!value.text)
+			return -ENOMEM;
+	}
+	option_clear(option, to);
+	memcpy(field_of(option, to), &value, size_of(option));
+	return 0;
+}
+
+void option_clear(const struct option_row *option, struct settings *settings)
+{
+	if (is_text(option))
+		free(value_of(option, settings).text);
+	memset(field_of(option, settings), 0, size_of(option));
+}
+
+/* A value that a reader would take apart is in quotes. */
+static int print_text(const struct option_row *option, const char *text, struct buf *out)
+{
+	const char *quote = strchr(text, '"') ? "'" : strpbrk(text, "#'") ? "\"" : "";
+
+	int r = buf_append_text(out, quote);
+	if (r == 0)
+		r = option->kind == OPTION_CLOUD ? cloud_url_print(text, out)
+						 : buf_append_text(out, text);
+	return r < 0 ? r : buf_append_text(out, quote);
+}
+
+int option_print(const struct option_row *option, const struct settings *settings, struct buf *out)
+{
+	const union value value = value_of(option, settings);
+
+	if (is_text(option))
+		return print_text(option, value.text, out);
+	if (option->kind == OPTION_ANSWER)
+		return buf_append_text(out, value.answer == OPTION_YES ? "yes" : "no");
+	if (option->kind == OPTION_DURABILITY)
+		return buf_append_text(out, durabilities[value.durability]);
+	return buf_printf(out, "%" PRIu64 "%s", value.number,
+			  option->unit == VALUE_TIME || option->unit == VALUE_AGE ? "ms" : "");
+}

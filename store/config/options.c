@@ -1,0 +1,165 @@
+#include "store/config/options.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/fs.h"
+#include "fs/fuse/version.h"
+#include "store/config/option_table.h"
+
+enum { FUSE_OPTIONS_SIZE_MAX = 4096, SPIN_US_DEFAULT = 50 };
+
+/* Of mount(8) and fstab: they mean nothing to us, or what holds anyway. */
+static const char *const ignored[] = {
+	"rw",
+	"dev",
+	"nodev",
+	"suid",
+	"nosuid",
+	"exec",
+	"async",
+	"auto",
+	"noauto",
+	"nofail",
+	"user",
+	"nouser",
+	"users",
+	"owner",
+	"group",
+	"_netdev",
+	"defaults",
+	"relatime",
+	"norelatime",
+	"strictatime",
+	"nostrictatime",
+	"lazytime",
+	"nolazytime",
+	"silent",
+	"loud",
+	"default_permissions",
+	"diratime",
+	"nodiratime",
+	"mand",
+	"nomand",
+	"iversion",
+	"noiversion",
+	/* Of a mount that is there, as the kernel lists it; a remount repeats them. */
+	"user_id",
+	"group_id",
+};
+
+/* FUSE's and the kernel's own; a name that ends in '=' takes a value. */
+static const char *const passed_on[] = {
+	"noexec",     "sync",     "dirsync",    "atime",       "noatime",      "clone_fd",
+	"allow_root", "context=", "fscontext=", "defcontext=", "rootcontext=",
+};
+
+void options_init(struct options *options)
+{
+	*options = (struct options){.spin_us = SPIN_US_DEFAULT,
+				    .fuse = {.max = FUSE_OPTIONS_SIZE_MAX}};
+}
+
+void options_done(struct options *options)
+{
+	free(options->log_path);
+	free(options->http);
+	settings_done(&options->settings);
+	buf_done(&options->fuse);
+	options_init(options);
+}
+
+static bool is_ignored(const char *name)
+{
+	if (strncmp(name, "x-", 2) == 0 || strncmp(name, "X-", 2) == 0 ||
+	    strcmp(name, "comment") == 0 || strcmp(name, "uhelper") == 0 ||
+	    strcmp(name, "helper") == 0)
+		return true;
+	for (size_t i = 0; i < ARRAY_SIZE(ignored); i++)
+		if (strcmp(name, ignored[i]) == 0)
+			return true;
+	return false;
+}
+
+/* 1: it was for FUSE, and is on its list now. */
+static int pass_on(struct options *options, const char *name, const char *value, struct reterr *err)
+{
+	size_t length = strlen(name);
+	bool found = false;
+
+	for (size_t i = 0; i < ARRAY_SIZE(passed_on); i++)
+		found = found || (strncmp(passed_on[i], name, length) == 0 &&
+				  strcmp(passed_on[i] + length, value ? "=" : "") == 0);
+	if (!found)
+		return 0;
+	struct buf *fuse = &options->fuse;
+	size_t begin = fuse->size;
+	if (begin > 0)
+		fuse->data[begin - 1] = ','; /* in place of the NUL */
+	int r = buf_printf(fuse, "%s%s%s", name, value ? "=" : "", value ? value : "");
+	if (r == 0)
+		r = buf_append(fuse, "", 1);
+	if (r == 0 && !fs_takes_option((const char *)fuse->data + begin))
+		return reterr_set(err, -EINVAL,
+				  "option %s: the libfuse that is installed (%s) does "
+				  "not take it",
+				  name, version_text());
+	return r < 0 ? reterr_set(err, r, "too many options: %s", strerror(-r)) : 1;
+}
+
+int options_set(struct options *options, const char *name, const char *value, struct reterr *err)
+{
+	const struct option_row *option = option_find(option_table, name);
+
+	if (option && option >= option_table_cloud())
+		return settings_set(&options->settings, name, value, err);
+	if (option) {
+		int r = option_set(option, options, value, err);
+		if (option->unit == VALUE_TIME)
+			options->unit_missing = r > 0 ? option->name : NULL;
+		return r < 0 ? r : 0;
+	}
+	if (strcmp(name, "remount") == 0 && !value) {
+		options->remount = true;
+		return 0;
+	}
+	if (is_ignored(name))
+		return 0;
+	int r = pass_on(options, name, value, err);
+	if (r == 0)
+		return reterr_set(err, -EINVAL, "there is no option '%.100s'", name);
+	return r < 0 ? r : 0;
+}
+
+/* Moves *REST behind the next item, which is copied without the spaces before it and its backslashes. */
+static void next_item(const char **rest, char *item)
+{
+	const char *at = *rest + strspn(*rest, " ");
+	while (*at && *at != ',') {
+		if (at[0] == '\\' && at[1])
+			at++;
+		*item++ = *at++;
+	}
+	*item = '\0';
+	*rest = *at ? at + 1 : at;
+}
+
+int options_parse(struct options *options, const char *list, struct reterr *err)
+{
+	char *item = calloc(1, strlen(list) + 1);
+	int r = 0;
+
+	if (!item)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	while (r == 0 && *list) {
+		next_item(&list, item);
+		char *value = strchr(item, '=');
+		if (value)
+			*value++ = '\0';
+		if (*item || value)
+			r = options_set(options, item, value, err);
+	}
+	free(item);
+	return r;
+}

@@ -1,0 +1,79 @@
+#include "store/config/settings.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+void settings_done(struct settings *settings)
+{
+	for (const struct option_row *option = option_table_cloud(); option->name; option++)
+		option_clear(option, settings);
+	*settings = (struct settings){0};
+}
+
+int settings_set(struct settings *settings, const char *name, const char *value, struct reterr *err)
+{
+	const struct option_row *option = option_find(option_table_cloud(), name);
+
+	if (!option)
+		return reterr_set(err, -EINVAL, "there is no setting '%.100s'", name);
+	int r = option_set(option, settings, value, err);
+	if (option->unit == VALUE_TIME)
+		settings->unit_missing = r > 0 ? option->name : NULL;
+	return r < 0 ? r : 0;
+}
+
+int settings_override(struct settings *settings, const struct settings *over)
+{
+	for (const struct option_row *option = option_table_cloud(); option->name; option++)
+		if (option_is_set(option, over) && option_copy(option, settings, over) < 0)
+			return -ENOMEM;
+	if (over->upload_interval_ms)
+		settings->unit_missing = over->unit_missing;
+	return 0;
+}
+
+bool settings_any(const struct settings *settings)
+{
+	const struct option_row *option = option_table_cloud();
+	while (option->name && !option_is_set(option, settings))
+		option++;
+	return option->name != NULL;
+}
+
+int settings_check(const struct settings *settings, struct reterr *err)
+{
+	if (settings->cloud)
+		return 0;
+	if (settings->durability == DURABILITY_CLOUD)
+		return reterr_set(
+			err, -EINVAL,
+			"durability=cloud needs a bucket, and this store has none: give it "
+			"one with cloud=URL, or let fsync wait for the disk with "
+			"durability=local");
+	if (settings->disk_max)
+		return reterr_set(
+			err, -EINVAL,
+			"disk_max needs a bucket: what leaves the disk must be elsewhere, "
+			"and this store has no cloud=URL");
+	return 0;
+}
+
+int settings_check_member(const struct settings *settings, bool is, struct reterr *err)
+{
+	if (!is && settings->durability == DURABILITY_QUORUM)
+		return reterr_set(
+			err, -EINVAL,
+			"durability=quorum needs peers, and this store is in no cluster: see `protofs cluster create`");
+	if (is && settings->disk_max)
+		return reterr_set(err, -EINVAL,
+				  "each member of a cluster keeps all data on its disk: take "
+				  "disk_max out of the options and of " SETTINGS_FILE);
+	/* The cloud would learn that a segment is gone before a majority has what replaces it. */
+	if (is && settings->cloud && settings->durability == DURABILITY_LOCAL)
+		return reterr_set(
+			err, -EINVAL,
+			"a member of a cluster that has a cloud needs durability=quorum, "
+			"the default, or cloud: take `local` out of the options and of " SETTINGS_FILE);
+	return 0;
+}

@@ -1,0 +1,308 @@
+/*
+ * The file cloud.conf of a store: `name = value` lines, the names those of the options. The binary
+ * superblock says what the store is, this what it is told; only protofs writes it, people may.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <ini.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/fd.h"
+#include "base/slice.h"
+#include "process/io.h"
+#include "store/config/cloud_url.h"
+#include "store/config/settings.h"
+#include "store/store.h"
+
+enum {
+	FILE_SIZE_MAX = 16 << 10,
+	LINE_MAX_SIZE = 199, /* what inih takes of a line; it drops the rest without a word */
+};
+
+static int open_store(const char *store, struct reterr *err)
+{
+	int fd = open(store, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	return fd < 0 ? reterr_set(err, -errno, "cannot open the directory '%.300s': %s", store,
+				   strerror(errno))
+		      : fd;
+}
+
+/* ---- Reading -------------------------------------------------------------------------------- */
+
+struct reading {
+	struct settings *settings;
+	struct slice rest;
+	struct reterr err; /* why the handler refused */
+	bool too_long;
+};
+
+static bool is_blank(char c)
+{
+	return c == ' ' || c == '\t' || c == '\r';
+}
+
+/*
+ * As fgets(3). Without the spaces that begin the line: to inih such a line goes on with the value before.
+ * Comments are left out, so that they can be long.
+ */
+static char *next_line(char *line, int size, void *arg)
+{
+	struct reading *reading = arg;
+	struct slice *rest = &reading->rest;
+	const uint8_t *end = rest->size ? memchr(rest->data, '\n', rest->size) : NULL;
+	size_t length = end ? (size_t)(end - rest->data) + 1 : rest->size;
+	size_t skip = 0;
+
+	if (length == 0)
+		return NULL;
+	while (skip < length && is_blank((char)rest->data[skip]))
+		skip++;
+	if (skip < length && (rest->data[skip] == '#' || rest->data[skip] == ';'))
+		skip = end ? length - 1 : length;
+	if (length - skip > LINE_MAX_SIZE - 1 || length - skip >= (size_t)size) {
+		reading->too_long = true;
+		return NULL;
+	}
+	memcpy(line, rest->data + skip, length - skip);
+	line[length - skip] = '\0';
+	rest->data += length;
+	rest->size -= length;
+	return line;
+}
+
+/* A directory or file whose name has a '#' in it, which earlier releases did not take for a comment. */
+static bool is_there(const char *value)
+{
+	static const char scheme[] = "file://";
+	if (strncmp(value, scheme, strlen(scheme)) == 0)
+		value += strlen(scheme);
+	return *value == '/' && access(value, F_OK) == 0;
+}
+
+/* Where the comment behind VALUE begins, with the spaces before it. NULL there is none. */
+static char *comment_in(char *value)
+{
+	for (char *at = strchr(value, '#'); at; at = strchr(at + 1, '#')) {
+		if (at > value && !is_blank(at[-1]))
+			continue;
+		while (at > value && is_blank(at[-1]))
+			at--;
+		return at;
+	}
+	return NULL;
+}
+
+/* The quote that ends VALUE, which begins with one: only a comment may follow. NULL there is none. */
+static char *closing_quote(char *value)
+{
+	char *end = value;
+	do {
+		end = strchr(end + 1, *value);
+	} while (end && end[1] && comment_in(end + 1) != end + 1);
+	return end;
+}
+
+/* Without the quotes around it or the comment behind it. */
+static char *plain_value(char *value)
+{
+	char *end = *value == '"' || *value == '\'' ? closing_quote(value) : NULL;
+	if (end) {
+		*end = '\0';
+		return value + 1;
+	}
+	end = comment_in(value);
+	if (end && !is_there(value))
+		*end = '\0';
+	return value;
+}
+
+static int on_value(void *arg, const char *section, const char *name, const char *value)
+{
+	struct reading *reading = arg;
+	char text[LINE_MAX_SIZE + 1];
+
+	if (reading->err.code)
+		return 0; /* inih goes on behind the first error, which is the one to tell */
+	if (*section) {
+		(void)reterr_set(&reading->err, -EINVAL, "it has no sections such as [%.100s]",
+				 section);
+		return 0;
+	}
+	(void)snprintf(text, sizeof(text), "%s", value);
+	return settings_set(reading->settings, name, plain_value(text), &reading->err) == 0;
+}
+
+int settings_parse(struct slice text, struct settings *ret, struct reterr *err)
+{
+	struct settings settings = {0};
+	struct reading reading = {.settings = &settings, .rest = text};
+
+	if (text.size && memchr(text.data, '\0', text.size))
+		return reterr_set(
+			err, -EINVAL,
+			"%s is no text, or is UTF-16, as Windows calls Unicode: save it as "
+			"UTF-8",
+			SETTINGS_FILE);
+	int line = ini_parse_stream(next_line, &reading, on_value, &reading);
+	if (line == 0 && !reading.too_long) {
+		*ret = settings;
+		return 0;
+	}
+	settings_done(&settings);
+	if (line < 0 || reading.err.code == -ENOMEM)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	if (line == 0)
+		return reterr_set(err, -EINVAL, "%s has a line of more than %d bytes",
+				  SETTINGS_FILE, LINE_MAX_SIZE - 1);
+	return reterr_set(err, -EINVAL, "%s, line %d: %.300s", SETTINGS_FILE, line,
+			  reading.err.code ? reading.err.text : "it is not `name = value`");
+}
+
+int settings_load(const char *store, struct settings *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+
+	CLEANUP(fd_close) int fd = open_store(store, err);
+	if (fd < 0)
+		return fd;
+	int r = io_read_file(fd, SETTINGS_FILE, &text);
+	if (r < 0 && r != -ENOENT)
+		return reterr_set(err, r, "cannot read %s: %s", SETTINGS_FILE, strerror(-r));
+	return settings_parse(buf_slice(&text), ret, err);
+}
+
+bool settings_are_there(const char *store)
+{
+	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+	CLEANUP(fd_close) int fd = open_store(store, NULL);
+	size_t at = 0;
+
+	int r = fd < 0 ? -ENOENT : io_read_file(fd, SETTINGS_FILE, &text);
+	while (at < text.size && (is_blank((char)text.data[at]) || text.data[at] == '\n'))
+		at++;
+	return r < 0 ? r != -ENOENT : at < text.size;
+}
+
+/* ---- Writing -------------------------------------------------------------------------------- */
+
+int settings_print(const struct settings *settings, struct buf *text)
+{
+	int r = buf_append_text(
+		text,
+		"# What this store was told about its cloud: options of `protofs mount`, which count\n"
+		"# before these. No secrets belong here.\n");
+	for (const struct option_row *option = option_table_cloud(); r == 0 && option->name;
+	     option++) {
+		if (!option_is_set(option, settings))
+			continue;
+		r = buf_printf(text, "%s = ", option->name);
+		if (r == 0)
+			r = option_print(option, settings, text);
+		if (r == 0)
+			r = buf_append_text(text, "\n");
+	}
+	return r;
+}
+
+int settings_save(const char *store, const struct settings *settings, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
+
+	CLEANUP(fd_close) int fd = open_store(store, err);
+	if (fd < 0)
+		return fd;
+	int r = settings_print(settings, &text);
+	if (r == 0)
+		r = io_replace_file(fd, SETTINGS_FILE, text.data, text.size, 0600);
+	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", SETTINGS_FILE, strerror(-r)) : 0;
+}
+
+/* ---- Both together -------------------------------------------------------------------------- */
+
+static bool has_file(const char *store)
+{
+	CLEANUP(fd_close) int fd = open_store(store, NULL);
+	return fd >= 0 && faccessat(fd, SETTINGS_FILE, F_OK, 0) == 0;
+}
+
+static int check_place(const char *store, const struct settings *stored,
+		       const struct settings *given, struct reterr *err)
+{
+	bool moved = store && stored->cloud && given->cloud &&
+		     strcmp(stored->cloud, given->cloud) != 0;
+	if (moved && store_is_in_cloud(store))
+		return reterr_set(err, -EINVAL,
+				  "its cloud is '%s', and what was uploaded there is not at '%s': "
+				  "copy all objects there, then change the line in %s",
+				  stored->cloud, given->cloud, SETTINGS_FILE);
+	const char *cloud = given->cloud ? given->cloud : stored->cloud;
+	if (!cloud && store && has_file(store) && !settings_are_there(store) &&
+	    store_is_in_cloud(store))
+		return reterr_set(
+			err, -EINVAL,
+			"its %s is empty, as a save that failed leaves it, but it was "
+			"uploaded to a cloud: write `cloud = URL` into it again, or mount it "
+			"with --cloud URL; to go on without a cloud, write the line `# none`",
+			SETTINGS_FILE);
+	if (given->cloud && !stored->cloud) {
+		int r = cloud_url_check_new(given->cloud, err);
+		if (r < 0)
+			return r;
+	}
+	if (store && cloud && strcmp(cloud, "mem:") == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"nothing keeps what is uploaded to mem:, and the store would "
+			"believe that it is there: only a mem: store can have such a cloud");
+	return 0;
+}
+
+int settings_resolve(const char *store, struct settings *given, struct reterr *err)
+{
+	struct settings stored = {0};
+	int r = store ? settings_load(store, &stored, err) : 0;
+
+	if (r == 0)
+		r = check_place(store, &stored, given, err);
+	if (r == 0) {
+		r = settings_override(&stored, given);
+		if (r < 0)
+			(void)reterr_set(err, r, "out of memory");
+	}
+	if (r == 0)
+		r = settings_check(&stored, err);
+	if (r < 0) {
+		settings_done(&stored);
+		return r;
+	}
+	settings_done(given);
+	*given = stored;
+	return 0;
+}
+
+int settings_remember(const char *store, const struct settings *settings, struct reterr *err)
+{
+	struct settings stored = {0};
+	const struct settings place = {
+		.cloud = settings->cloud,
+		.endpoint = settings->endpoint,
+		.region = settings->region,
+		.profile = settings->profile,
+		.credentials = settings->credentials,
+		.ca_bundle = settings->ca_bundle,
+		.virtual_host = settings->virtual_host,
+	};
+
+	int r = settings_load(store, &stored, err);
+	if (r == 0 && (!stored.cloud || strcmp(stored.cloud, settings->cloud) != 0)) {
+		r = settings_override(&stored, &place);
+		r = r < 0 ? reterr_set(err, r, "out of memory")
+			  : settings_save(store, &stored, err);
+	}
+	settings_done(&stored);
+	return r;
+}

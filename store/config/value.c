@@ -1,0 +1,213 @@
+#include "store/config/value.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/digits.h"
+#include "codec/text.h"
+
+enum { PRINTED_SIZE = 32 };
+
+struct unit {
+	const char *name;
+	uint64_t factor;
+};
+
+/* The first ones are those that messages use, from the smallest on. */
+static const struct unit times[] = {
+	{"ms", 1},
+	{"s", 1000},
+	{"min", UINT64_C(60) * 1000},
+	{"h", UINT64_C(3600) * 1000},
+	{"d", UINT64_C(86400) * 1000},
+	{"w", UINT64_C(7) * 86400 * 1000},
+	{"m", UINT64_C(60) * 1000},
+	{"sec", 1000},
+};
+
+static const struct unit sizes[] = {
+	{"", 1},
+	{"K", UINT64_C(1) << 10},
+	{"M", UINT64_C(1) << 20},
+	{"G", UINT64_C(1) << 30},
+	{"T", UINT64_C(1) << 40},
+};
+
+enum { TIMES_PRINTED = 6 };
+
+static bool is_time(enum value_unit unit)
+{
+	return unit == VALUE_TIME || unit == VALUE_TIMEOUT || unit == VALUE_AGE;
+}
+
+/* ---- Units: 0 it is none ---------------------------------------------------------------------- */
+
+/* K, KB, Ki and KiB are the same. */
+static uint64_t size_factor(const char *name)
+{
+	uint64_t factor = 1;
+
+	for (size_t i = 1; i < ARRAY_SIZE(sizes); i++)
+		if (toupper((unsigned char)*name) == *sizes[i].name)
+			factor = sizes[i].factor;
+	if (factor > 1 && toupper((unsigned char)*++name) == 'I')
+		name++;
+	if (toupper((unsigned char)*name) == 'B')
+		name++;
+	return *name ? 0 : factor;
+}
+
+static uint64_t rate_factor(const char *name)
+{
+	char plain[8];
+	size_t length = strlen(name);
+
+	if (length >= 2 && strcasecmp(name + length - 2, "/s") == 0)
+		length -= 2;
+	if (length >= sizeof(plain) || memchr(name, 'b', length))
+		return 0;
+	(void)snprintf(plain, sizeof(plain), "%.*s", (int)length, name);
+	return size_factor(plain);
+}
+
+static uint64_t time_factor(const char *name)
+{
+	if (strcmp(name, "M") == 0) /* months, to most */
+		return 0;
+	for (size_t i = 0; i < ARRAY_SIZE(times); i++)
+		if (strcasecmp(name, times[i].name) == 0)
+			return times[i].factor;
+	return 0;
+}
+
+static uint64_t factor_of(enum value_unit unit, const char *name)
+{
+	switch (unit) {
+	case VALUE_COUNT:
+		break;
+	case VALUE_SIZE:
+		return size_factor(name);
+	case VALUE_RATE:
+		return rate_factor(name);
+	case VALUE_TIME:
+		return *name ? time_factor(name) : 1;
+	case VALUE_TIMEOUT:
+		return *name ? time_factor(name) : 1000;
+	case VALUE_AGE:
+		return time_factor(name);
+	}
+	return *name ? 0 : 1;
+}
+
+/* ---- Numbers ---------------------------------------------------------------------------------- */
+
+/*
+ * "12", "1.5" or "0.25". Three digits behind the point could be thousands, as half of the world writes
+ * them.
+ */
+static int take_number(const char **text, uint64_t *ret_whole, unsigned *ret_hundredths)
+{
+	int r = digits_take(text, ret_whole);
+	const char *at = *text;
+
+	*ret_hundredths = 0;
+	if (r < 0 || *at != '.')
+		return r;
+	if (!isdigit((unsigned char)at[1]))
+		return -EINVAL;
+	*ret_hundredths = (unsigned)(at[1] - '0') * 10;
+	at += 2;
+	if (isdigit((unsigned char)*at))
+		*ret_hundredths += (unsigned)(*at++ - '0');
+	*text = at;
+	return 0;
+}
+
+/* 0; 1 without its unit; -EINVAL; -ERANGE. */
+static int parse(enum value_unit unit, const char *text, uint64_t *ret)
+{
+	uint64_t whole;
+	unsigned hundredths;
+
+	int r = take_number(&text, &whole, &hundredths);
+	if (r < 0)
+		return r;
+	while (*text == ' ' && text[1])
+		text++;
+	const uint64_t factor = factor_of(unit, text);
+	if (factor == 0 || (hundredths && factor == 1))
+		return -EINVAL;
+	if (whole > UINT64_MAX / factor - (hundredths > 0))
+		return -ERANGE;
+	*ret = whole * factor + (factor / 100 * hundredths + factor % 100 * hundredths / 100);
+	return unit == VALUE_TIME && !*text;
+}
+
+/* ---- What is told ----------------------------------------------------------------------------- */
+
+/* In the largest unit that says it exactly. */
+static const char *print(enum value_unit unit, uint64_t value, char text[static PRINTED_SIZE])
+{
+	const struct unit *units = is_time(unit) ? times : sizes;
+	size_t count = is_time(unit) ? (size_t)TIMES_PRINTED : ARRAY_SIZE(sizes);
+	size_t best = 0;
+
+	for (size_t i = 1; unit != VALUE_COUNT && value && i < count; i++)
+		if (value % units[i].factor == 0)
+			best = i;
+	(void)snprintf(text, PRINTED_SIZE, "%" PRIu64 "%s", value / units[best].factor,
+		       unit == VALUE_COUNT ? "" : units[best].name);
+	return text;
+}
+
+static int refuse_form(enum value_unit unit, const char *text, struct reterr *err)
+{
+	static const char *const forms[] = {
+		[VALUE_SIZE] = "size: a size is a number with K, M, G or T, such as 500M or 1.5G",
+		[VALUE_RATE] = "rate: a rate is in bytes a second, such as 500K or 10M",
+		[VALUE_TIME] = "time: a time is a number with ms, s, min, h, d or w, such as 500ms "
+			       "or 30s",
+		[VALUE_TIMEOUT] = "time: a time is a number with ms, s, min, h, d or w, such as "
+				  "30s or 5min",
+		[VALUE_AGE] = "age: an age is a number with min, h, d or w, such as 12h or 30d",
+	};
+	return reterr_set(err, -EINVAL, "'%.100s' is no %s", text, forms[unit]);
+}
+
+static int refuse_range(enum value_unit unit, const char *text, uint64_t min, uint64_t max,
+			struct reterr *err)
+{
+	char from[PRINTED_SIZE], to[PRINTED_SIZE];
+
+	print(unit, min, from);
+	if (unit == VALUE_COUNT)
+		return max == UINT64_MAX
+			       ? reterr_set(err, -EINVAL, "'%.100s' is no number from %s on", text,
+					    from)
+			       : reterr_set(err, -EINVAL, "'%.100s' is no number from %s to %s",
+					    text, from, print(unit, max, to));
+	if (max == UINT64_MAX)
+		return reterr_set(err, -EINVAL, "'%.100s' is out of range: %s is the least", text,
+				  from);
+	return reterr_set(err, -EINVAL, "'%.100s' is out of range: from %s to %s", text, from,
+			  print(unit, max, to));
+}
+
+int value_read(enum value_unit unit, const char *text, uint64_t min, uint64_t max, uint64_t *ret,
+	       struct reterr *err)
+{
+	uint64_t value = 0;
+	int r = parse(unit, text, &value);
+
+	if (r == -EINVAL && unit != VALUE_COUNT)
+		return refuse_form(unit, text, err);
+	if (r < 0 || value < min || value > max)
+		return refuse_range(unit, text, min, max, err);
+	*ret = value;
+	return r;
+}

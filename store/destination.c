@@ -1,0 +1,75 @@
+#include "store/destination.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "process/io.h"
+#include "store/store.h"
+
+/*
+ * A name that rename(2) cannot give to what is built: its directory is elsewhere, or is held there by
+ * more than its name. -ENOENT there is nothing of that NAME, which has no slash at its end.
+ */
+static int check_name(const char *name, struct reterr *err)
+{
+	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name, *what = NULL;
+	struct statx attr;
+
+	if (statx(AT_FDCWD, name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, STATX_TYPE, &attr) < 0)
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	if (S_ISLNK(attr.stx_mode))
+		what = "a symlink";
+	else if (attr.stx_attributes & STATX_ATTR_MOUNT_ROOT)
+		what = "a mountpoint";
+	else if (strcmp(last, ".") == 0 || strcmp(last, "..") == 0)
+		what = "no name of its own";
+	return what ? reterr_set(err, -EBUSY,
+				 "it is %s, and no store can take its place: name a new directory "
+				 "in it",
+				 what)
+		    : 0;
+}
+
+int new_place_check(const char *name, struct new_place *ret, struct reterr *err)
+{
+	size_t length = strlen(name);
+	char bare[PATH_MAX];
+	struct stat st;
+
+	if (store_is_memory(name))
+		return reterr_set(err, -EINVAL,
+				  "nothing keeps a mem: store; mount it and copy into "
+				  "wal/in");
+	while (length > 1 && name[length - 1] == '/')
+		length--;
+	ret->name = name;
+	int n = snprintf(ret->partial, sizeof(ret->partial), "%.*s.partial", (int)length, name);
+	if (n < 0 || (size_t)n >= sizeof(ret->partial))
+		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
+	(void)snprintf(bare, sizeof(bare), "%.*s", (int)length, name);
+	int r = check_name(bare, err);
+	if (r < 0 && r != -ENOENT)
+		return r;
+	if (lstat(ret->partial, &st) == 0)
+		return reterr_set(
+			err, -EEXIST,
+			"'%.300s' is there, which an earlier attempt may have left: remove it",
+			ret->partial);
+	r = io_dir_is_empty(name); /* rename(2) replaces an empty directory */
+	if (r == -ENOENT || r > 0)
+		return 0;
+	return reterr_set(err, r ? r : -ENOTEMPTY, "the place is taken: %s",
+			  strerror(r ? -r : ENOTEMPTY));
+}
+
+int new_place_take(const struct new_place *place, struct reterr *err)
+{
+	if (rename(place->partial, place->name) < 0)
+		return reterr_set(err, -errno, "all is in '%.200s', but it cannot be renamed: %s",
+				  place->partial, strerror(errno));
+	int r = io_sync_parent(place->name);
+	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
+}

@@ -1,0 +1,60 @@
+#include "store/lock_owner.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+
+enum { LOCK_SIZE = 64 };
+
+static const char closed_line[] = "closed\n";
+
+static int open_lock(const char *path, int flags)
+{
+	CLEANUP(fd_close) int top = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	int fd = top < 0 ? -1 : openat(top, "lock", flags | O_CLOEXEC | O_NOFOLLOW);
+	return fd < 0 ? -errno : fd;
+}
+
+int holder_look(const char *path, struct holder *ret)
+{
+	char text[LOCK_SIZE] = "";
+	size_t n = 0;
+
+	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY);
+	if (fd < 0)
+		return fd;
+	/* The lock first: who lets it go has written before. */
+	bool held = flock(fd, LOCK_SH | LOCK_NB) < 0;
+	if (held && errno != EWOULDBLOCK)
+		return -errno;
+	int r = fd_read_at(fd, text, sizeof(text) - 1, 0, &n);
+	if (r < 0)
+		return r;
+	const char *closed = strstr(text, closed_line);
+	*ret = (struct holder){
+		.pid = (pid_t)strtol(text, NULL, 10),
+		.held = held,
+		.closed = closed != NULL,
+	};
+	if (closed) {
+		const char *behind = closed + strlen(closed_line);
+		(void)snprintf(ret->behind, sizeof(ret->behind), "%.*s", (int)strcspn(behind, "\n"),
+			       behind);
+	}
+	return 0;
+}
+
+void holder_closed(const char *path, const char *behind)
+{
+	char text[LOCK_SIZE];
+	int n = snprintf(text, sizeof(text), "%s%s%s", closed_line, behind, *behind ? "\n" : "");
+	CLEANUP(fd_close) int fd = open_lock(path, O_WRONLY | O_APPEND);
+	int r = fd < 0 ? fd : fd_write(fd, text, (size_t)n);
+	(void)r; /* there is nobody left to tell */
+}

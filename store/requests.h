@@ -1,0 +1,20 @@
+/* What the writer of a cluster does with its engine for the programs of other members. */
+#ifndef PROTOFS_STORE_REQUESTS_H
+#define PROTOFS_STORE_REQUESTS_H
+
+#include <protofs/request.h>
+
+struct engine;
+struct fs_cloud;
+
+struct store_requests {
+	struct request_server server;
+	struct engine *engine;
+	const struct fs_cloud *cloud; /* NULL: there is none */
+};
+
+/* ENGINE and CLOUD are borrowed for as long as RET is used. Nothing to release. */
+void store_requests_init(struct store_requests *ret, struct engine *engine,
+			 const struct fs_cloud *cloud);
+
+#endif

@@ -1,0 +1,327 @@
+#include "store/store.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "codec/text.h"
+#include "engine/disk.h"
+#include "engine/engine.h"
+#include "engine/meta/journal.h"
+#include "engine/meta/superblock.h"
+#include "process/inherited.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "store/cloud.h"
+#include "store/cloud_witness.h"
+#include "store/config/settings.h"
+
+bool store_is_memory(const char *path)
+{
+	return strcmp(path, "mem:") == 0;
+}
+
+static int chosen_disk_path(struct reterr *err, enum disk_path *ret)
+{
+	static const struct {
+		const char *name;
+		enum disk_path path;
+	} choices[] = {
+		{"auto", DISK_PATH_AUTO},
+		{"io_uring", DISK_PATH_IO_URING},
+		{"threads", DISK_PATH_THREADS},
+		{"buffered", DISK_PATH_BUFFERED},
+	};
+	const char *wanted = getenv("PROTOFS_DISK_PATH");
+
+	*ret = DISK_PATH_AUTO;
+	if (!wanted || !*wanted)
+		return 0;
+	for (size_t i = 0; i < ARRAY_SIZE(choices); i++) {
+		if (strcmp(wanted, choices[i].name) == 0) {
+			*ret = choices[i].path;
+			return 0;
+		}
+	}
+	return reterr_set(
+		err, -EINVAL,
+		"PROTOFS_DISK_PATH is '%s', but must be auto, io_uring, threads or buffered",
+		wanted);
+}
+
+int store_disk(const char *path, uint64_t memory_size, struct reterr *err, struct store *ret)
+{
+	struct disk *disk;
+	enum disk_path disk_path;
+	int r;
+
+	if (store_is_memory(path)) {
+		r = disk_memory_new(memory_size, &disk);
+		if (r == 0)
+			r = engine_format(disk, &(struct engine_format_options){0}, err);
+		else
+			(void)reterr_set(err, r, "no memory for it: %s", strerror(-r));
+	} else {
+		r = chosen_disk_path(err, &disk_path);
+		if (r < 0)
+			return r;
+		inherited_limits();
+		r = disk_posix_open(path, disk_path, err, &disk);
+	}
+	if (r == 0)
+		*ret = (struct store){.disk = disk};
+	return r;
+}
+
+int store_format(const char *path, const struct engine_format_options *options, struct reterr *err)
+{
+	struct reterr cause = {0};
+	struct store store = {0};
+	int r = store_disk(path, 0, err, &store);
+	if (r < 0)
+		return r;
+	r = engine_format(store.disk, options, &cause);
+	disk_free(store.disk);
+	if (r == -EEXIST)
+		return reterr_set(err, r, "it holds a store already");
+	if (r == -ENOTEMPTY)
+		return reterr_set(err, r, "%.300s; a store wants an empty directory, or a new one",
+				  store_why(&cause, r));
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+}
+
+int store_make(const char *path, const struct engine_format_options *options, struct reterr *err)
+{
+	int r = mkdir(path, 0700) < 0 ? -errno : 0;
+
+	if (r == -EEXIST)
+		return reterr_set(err, r, "'%.300s' is there already", path);
+	if (r < 0)
+		return reterr_set(err, r, "%s", strerror(-r));
+	r = io_sync_parent(path);
+	r = r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : store_format(path, options, err);
+	/* So that it can be tried again; but not what another init has made there meanwhile. */
+	if (r < 0 && r != -EEXIST && r != -ENOTEMPTY && r != -EBUSY)
+		io_remove_tree(path);
+	return r;
+}
+
+/* Why a store cannot be opened, with what to do about it. */
+static int explain(int r, const struct reterr *cause, struct reterr *err)
+{
+	const char *why = store_why(cause, r);
+	switch (-r) {
+	case ENOENT:
+		return reterr_set(err, r, "it is not a store; `protofs init` makes one");
+	case EBUSY:
+		return reterr_set(err, r,
+				  "%.400s; unmount it first, or name the mountpoint instead", why);
+	case ENOTSUP:
+		return reterr_set(err, r, "%.400s; use a newer protofs", why);
+	case EBADMSG:
+	case EACCES: /* root's files in the store of another user: fsck names them */
+		return reterr_set(err, r, "%.400s; see `protofs fsck`", why);
+	default:
+		return reterr_set(err, r, "%s", why);
+	}
+}
+
+int store_geometry(const struct store *store, struct store_geometry *ret, struct reterr *err)
+{
+	struct reterr cause = {0};
+	struct superblock superblock;
+
+	int r = superblock_read(store->disk, &superblock, &cause);
+	int journal = r == 0 ? journal_is_there(store->disk) : r;
+	if (journal < 0)
+		return explain(journal, &cause, err);
+	*ret = (struct store_geometry){
+		.uuid = superblock.store,
+		.block_size = superblock.block_size,
+		.node = superblock.node,
+		.in_cloud = journal > 0 || (superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE) != 0,
+		.clone = superblock.ro_compat & SUPERBLOCK_RO_COMPAT_CLONE,
+	};
+	return 0;
+}
+
+bool store_is_in_cloud(const char *path)
+{
+	struct store_geometry geometry = {0};
+	struct reterr err = {0};
+	struct store store;
+
+	if (store_disk(path, 0, &err, &store) < 0)
+		return false;
+	int r = store_geometry(&store, &geometry, &err);
+	store_abandon(&store);
+	return r == 0 && geometry.in_cloud;
+}
+
+int store_lock(struct store *store, bool exclusive, struct reterr *err)
+{
+	struct reterr cause = {0};
+	int r = store->disk->ops->lock(store->disk, exclusive, &cause);
+	return r < 0 ? explain(r, &cause, err) : 0;
+}
+
+/* A part is one file: where it cannot become as long as it has to be, it is never begun. */
+static void warn_of_limit(struct engine *engine)
+{
+	enum { PART_BLOCKS = 65 }; /* and its tables */
+	char limit[TEXT_SIZE_LENGTH], needed[TEXT_SIZE_LENGTH];
+	uint64_t size_max = inherited_file_size_max();
+	struct engine_stats stats;
+
+	engine_stats(engine, &stats);
+	if (!stats.read_only && strcmp(stats.disk_path, "memory") != 0 &&
+	    size_max < PART_BLOCKS * stats.block_size)
+		log_warning("nothing can be written: no file may have more than %s here, and those "
+			    "of this store have up to %s; raise the limit (`ulimit -f`, as root)",
+			    text_size(size_max, limit),
+			    text_size(PART_BLOCKS * stats.block_size, needed));
+}
+
+int store_open(struct store *store, const struct engine_options *options, struct reterr *err)
+{
+	struct reterr cause = {0};
+	int r = engine_open(store->disk, options, &cause, &store->engine);
+
+	if (r == 0) {
+		warn_of_limit(store->engine);
+		return 0;
+	}
+	store->engine = NULL;
+	return explain(r, &cause, err);
+}
+
+/* Under the store's lock: the cache lies in it. */
+static int add_cloud(struct store *store, const char *path, const struct settings *settings,
+		     enum store_cloud_use use, const struct engine_options *options,
+		     struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r == 0)
+		r = store_lock(store, !options->read_only, err);
+	if (r < 0)
+		return r;
+	const struct store_cloud_options cloud = {
+		.settings = settings,
+		.store = store_is_memory(path) ? NULL : path,
+		.block_size = geometry.block_size,
+		.node = geometry.node,
+		.in_cloud = geometry.in_cloud,
+		.read_only = options->read_only,
+		.member = options->member != ENGINE_ALONE,
+		.keep_all = use == STORE_CLOUD_FETCH,
+		.report = options->report,
+		.report_arg = options->report_arg,
+	};
+	return store_cloud_new(&cloud, err, &store->cloud);
+}
+
+void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret)
+{
+	char size[TEXT_SIZE_LENGTH];
+
+	(void)reterr_set(ret, -EIO,
+			 "%s of %" PRIu64
+			 " segments are only in its cloud, and it has no word of where that "
+			 "is: put its " SETTINGS_FILE " back, or mount it with --cloud URL",
+			 text_size(bytes, size), segments);
+}
+
+static int open_without_cloud(struct store *store, const char *path,
+			      const struct engine_options *options, struct reterr *err)
+{
+	struct engine_stats stats;
+	struct reterr unknown;
+
+	int r = store_open(store, options, err);
+	if (r == 0)
+		r = cloud_witness_restore(store->engine, err);
+	if (r < 0)
+		return r;
+	engine_stats(store->engine, &stats);
+	if (stats.segments_remote) {
+		store_cloud_unknown(stats.segments_remote, stats.bytes_remote, &unknown);
+		log_warning("'%s': %s", path, unknown.text);
+	}
+	return 0;
+}
+
+int store_open_with_cloud(struct store *store, const char *path, const struct settings *settings,
+			  enum store_cloud_use use, const struct engine_options *options,
+			  struct reterr *err)
+{
+	struct engine_options with = *options;
+
+	/* What the disk of a member has lost comes back from the others. Its journal is as old as its last term. */
+	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
+	if (!settings->cloud)
+		return open_without_cloud(store, path, &with, err);
+	int r = add_cloud(store, path, settings, use, options, err);
+	if (r == 0 && use != STORE_CLOUD_READ)
+		r = store_cloud_connect(store->cloud, err);
+	if (r < 0)
+		return r;
+	store_cloud_engine_options(store->cloud, &with);
+	r = store_open(store, &with, err);
+	if (r == 0)
+		store_cloud_set_engine(store->cloud, store->engine);
+	if (r == 0 && with.witnesses)
+		r = cloud_witness_learn(store->engine, store->cloud, err);
+	if (r == 0 && with.witnesses)
+		r = cloud_witness_restore(store->engine, err);
+	if (r == 0 && use == STORE_CLOUD_UPLOAD)
+		r = store_cloud_start(store->cloud, store->engine, options->take_over, false, err);
+	return r;
+}
+
+int store_finish(struct store *store, struct reterr *err)
+{
+	store_cloud_stop(store->cloud);
+	int r = engine_close(store->engine, err);
+	store->engine = NULL;
+	return r;
+}
+
+int store_shut(struct store *store, struct reterr *err)
+{
+	int r = store_finish(store, err);
+	int kept = store_cloud_free(store->cloud);
+
+	store->cloud = NULL;
+	if (r == 0 && kept < 0)
+		r = reterr_set(err, kept, "not all that came from the cloud could be kept here: %s",
+			       strerror(-kept));
+	return r;
+}
+
+int store_close(struct store *store, struct reterr *err)
+{
+	int r = store_shut(store, err);
+	/* The disk last: with it goes the lock, and the cache lies in the store. */
+	disk_free(store->disk);
+	*store = (struct store){0};
+	return r;
+}
+
+void store_abandon(struct store *store)
+{
+	store_cloud_stop(store->cloud);
+	if (store->engine)
+		engine_abandon(store->engine);
+	store_cloud_free(store->cloud);
+	disk_free(store->disk);
+	*store = (struct store){0};
+}
+
+const char *store_why(const struct reterr *err, int code)
+{
+	return err->text[0] ? err->text : strerror(-code);
+}

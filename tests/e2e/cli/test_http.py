@@ -1,0 +1,169 @@
+#!/usr/bin/python3
+"""-o http=ADDRESS: what monitoring and people of this machine are told of a mount."""
+import http.client
+
+from cluster_lib import Cluster, free_port
+from lib import *
+
+
+def listening():
+    """The arguments that give a member a port which nobody else can get, not even asked()."""
+    return "--listen", f"127.0.0.1:{free_port()}"
+
+
+@contextlib.contextmanager
+def asked(store, *options):
+    """STORE mounted, and a function that asks for a page: status, type, text."""
+    port = free_port()
+    with store.mount(f"http=127.0.0.1:{port}", *options) as mnt:
+
+        def ask(path, method="GET", **headers):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)) as connection:
+                connection.request(method, path, headers=headers)
+                reply = connection.getresponse()
+                return reply.status, reply.getheader("Content-Type"), reply.read().decode()
+
+        ask.url = f"http://127.0.0.1:{port}/"
+        yield mnt, ask
+
+
+@test
+def three_pages():
+    with Store() as store, asked(store) as (mnt, ask):
+        code, kind, text = ask("/metrics")
+        check_eq((code, kind), (200, "text/plain; version=0.0.4; charset=utf-8"), "/metrics")
+        names = {line.split()[0] for line in read_text(mnt / ".ctl/metrics").splitlines()}
+        check_eq({line.split()[0] for line in text.splitlines()}, names, "the metrics")
+        check_eq(ask("/healthz"), (200, "text/plain; charset=utf-8", "ok\n"), "/healthz")
+        code, kind, text = ask("/")
+        check_eq((code, kind), (200, "text/html; charset=utf-8"), "/")
+        check_in("All is well.", text, "the page")
+        check_in("read-write", text, "the page")
+        check_eq(ask("/", method="HEAD")[::2], (200, ""), "HEAD")
+        check_eq(ask("/none")[0], 404, "another page")
+        check_eq(ask("/", method="POST")[0], 405, "POST")
+        check_eq(ask("/", Host="evil.example")[0], 403, "another name for this machine")
+
+
+@test
+def nothing_of_a_text_is_html():
+    with Store() as store, asked(store) as (mnt, ask):
+        check_errno(errno.EINVAL, "a command", write, mnt / ".ctl/prune", b"x")
+        name = "<b>&amp;.json"
+        try:
+            write(mnt / f"atoms/in/{name}", b"{")
+        except OSError:
+            pass
+        text = ask("/")[2]
+        check("<b>" not in text, "a name is taken for HTML")
+        check_in("&lt;b&gt;&amp;amp;.json", text, "the last errors")
+
+
+@test
+def what_is_wrong_is_503():
+    with Store() as store:
+        pointer = put(store, random_bytes(MIB))
+        os.unlink(store.parts(pointer.segment)[0])
+        with asked(store) as (_, ask):
+            code, _, text = ask("/healthz")
+            check_eq(code, 503, f"a store that has lost a file: {text}")
+            check_in("protofs fsck", text, "what to do")
+            check_in("protofs fsck", ask("/")[2], "the page")
+
+
+@test
+def a_member_is_ill_without_a_writer():
+    with Store(init=False) as one, Store(init=False) as two:
+        protofs("cluster", "create", one, *listening())
+        with asked(one) as (first, ask_first):
+            word = protofs("cluster", "invite", first, "--quiet").out
+            protofs("cluster", "join", two, "-", *listening(), input=word)
+            with asked(two) as (second, ask_second):
+
+                def both_vote():
+                    members = json.loads(protofs("cluster", "status", second, "--json").out)["members"]
+                    return len(members) == 2 and all(member["votes"] and member["level"] for member in members)
+
+                def health(ask):
+                    with contextlib.suppress(OSError, http.client.HTTPException):  # it begins anew in another role
+                        return ask("/healthz")[::2]
+                    return None
+
+                wait_for(both_vote, "two that vote")
+                wait_for(lambda: health(ask_second) == (200, "ok\n"), "a member that follows, and knows that it has everything")
+                first.kill9()
+                code, text = wait_for(lambda: (health(ask_second) or (200,))[0] != 200 and health(ask_second), "503")
+                check_eq(code, 503, text)
+                check_in("no writer", text, "the reason")
+                first.start()
+                for ask in (ask_first, ask_second):
+                    wait_for(lambda ask=ask: health(ask) == (200, "ok\n"), "both are well again")
+
+
+@test
+def a_new_member_is_ill_until_it_has_everything():
+    with Cluster(1, network=True) as cluster:
+        write(cluster.writer() / "file", os.urandom(32 * MIB), sync=True)
+        port = free_port()
+
+        def health():
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)) as connection:
+                connection.request("GET", "/healthz")
+                reply = connection.getresponse()
+                return reply.status, reply.read().decode()
+
+        cluster.options = (f"http=127.0.0.1:{port}",)
+        cluster.network.slow[cluster.writer()] = 0.5
+        new = cluster.add()
+        code, _ = wait_for(lambda: "this member is new" in (answer := health())[1] and answer, "the reason")
+        check_eq(code, 503, "the status while it copies")
+        cluster.network.slow.clear()
+        wait_for(lambda: health() == (200, "ok\n"), "it is well")
+        wait_for(lambda: os.path.exists(new / "file") and os.path.getsize(new / "file") == 32 * MIB, "it has the file")
+
+
+@test
+def a_browser_shows_the_members_the_cloud_and_the_errors():
+    with Store() as store, temporary_dir() as profile:
+        protofs("cluster", "create", store, *listening())
+        with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):
+            write(mnt / "atoms/in/<img src=x>.json", b"{")
+            # The browser finds no other host, so it tells nobody of itself.
+            page = run(["chromium", "--headless", "--no-sandbox", "--disable-gpu", f"--user-data-dir={profile}", "--dump-dom",
+                        "--no-proxy-server", "--disable-background-networking",
+                        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ask.url]).out
+    for text in ("<title>protofs</title>", "this member writes", f"file://{store.base}/bucket", "&lt;img src=x&gt;.json"):
+        check_in(text, page, "what the browser has made of the page")
+    check_eq(set(re.findall(r"<(\w+)", page)) - {"html", "head", "meta", "title", "style", "body", "h1", "h2", "p", "strong", "pre"},
+             set(), "elements that could fetch or run something")
+
+
+@test
+def the_board_for_grafana_shows_metrics_that_exist():
+    board = json.loads(read(os.path.join(CHECKOUT, "docker/grafana.json")))
+    shown = set(re.findall(r"protofs_\w+", " ".join(target["expr"] for panel in board["panels"] for target in panel["targets"])))
+    with Store() as store:
+        protofs("cluster", "create", store, *listening())
+        with asked(store, f"cloud=file://{store.base}/bucket") as (_, ask):
+            check(len(shown) >= 10, "the board shows something")
+            check_eq(shown - set(re.findall(r"^\w+", ask("/metrics")[2], re.MULTILINE)), set(), "metrics that there are not")
+
+
+@test
+def other_machines_get_figures_and_no_names():
+    with Store() as store, asked(store, "http_public") as (_, ask):
+        check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/")], [200, 200, 403], "the answers")
+
+
+@test
+def only_this_machine_may_ask():
+    with Store() as store:
+        for address in ("*:0", "0.0.0.0:0", "nonsense"):
+            mountpoint = f"{store.base}/m"
+            os.makedirs(mountpoint, exist_ok=True)
+            done = protofs("mount", store, mountpoint, "--http", address, ok=1)
+            check_in("this machine", done.err, address)
+            check(not is_mounted(mountpoint), "it is mounted all the same")
+
+
+main()

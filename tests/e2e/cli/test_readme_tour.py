@@ -1,0 +1,103 @@
+#!/usr/bin/python3
+"""The tour of README.md, typed as it is printed, in a terminal and in an empty home directory, prints what README.md shows."""
+import pty
+import shlex
+import termios
+
+from cluster_lib import free_port
+from lib import *
+
+README = f"{CHECKOUT}/README.md"
+MARK = "=== the next command ==="
+# What differs from run to run. Equal UUIDs stay equal: they are numbered in the order in which they come.
+UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
+CHANGING = (
+    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"), "TIME"),
+    (re.compile(r"[\d.]+ ([KMGT]i)?B\b"), "SIZE"),
+    (re.compile(r"manifest \d+"), "manifest N"),
+)
+
+
+def tour():
+    """The commands of the tour, each with the lines that README.md shows behind it."""
+    section = re.search(r"^## A tour\n(.*?)^## ", read_text(README), re.S | re.M)
+    check(section, "README.md has no tour")
+    steps = []
+    for line in "".join(re.findall(r"^```\n(.*?)^```", section[1], re.S | re.M)).splitlines():
+        if line.startswith("$ "):
+            steps.append((line.removeprefix("$ "), []))
+        else:
+            steps[-1][1].append(line)
+    return steps
+
+
+def typed(commands, cwd, home):
+    """What a shell prints in a terminal of 80 columns for each of the commands."""
+    master, terminal = pty.openpty()
+    termios.tcsetwinsize(terminal, (24, 80))
+    settings = termios.tcgetattr(terminal)
+    settings[1] &= ~termios.OPOST  # no carriage returns
+    termios.tcsetattr(terminal, termios.TCSANOW, settings)
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "LS_", "PROTOFS"))}
+    script = "".join(f"{command}\necho '{MARK}'\n" for command in commands)
+    shell_process = subprocess.Popen(["bash", "--norc", "-c", script], cwd=cwd, stdin=terminal, stdout=terminal, stderr=terminal,
+                                     env=env | {"HOME": home, "TERM": "dumb", "LC_ALL": "C.UTF-8"})
+    os.close(terminal)
+    printed = b""
+    with contextlib.suppress(OSError):  # EIO: nobody has the terminal open any more
+        while more := os.read(master, 65536):
+            printed += more
+    os.close(master)
+    shell_process.wait()
+    return printed.decode().split(f"{MARK}\n")
+
+
+def comparable(text, numbers):
+    text = UUID.sub(lambda found: f"UUID{numbers.setdefault(found[0], len(numbers) + 1)}", text)
+    for pattern, name in CHANGING:
+        text = pattern.sub(name, text)
+    return text
+
+
+@test
+def it_prints_what_it_shows():
+    steps = tour()
+    check(len(steps) > 10, f"a tour of {len(steps)} commands")
+    with temporary_dir() as base:
+        home, checkout = f"{base}/home", f"{base}/protofs"
+        os.makedirs(f"{checkout}/build/release/bin")
+        os.mkdir(home)
+        shutil.copy(PROTOFS, f"{checkout}/build/release/bin/protofs")
+        try:
+            printed = typed([command for command, _ in steps], checkout, home)
+            check_eq(mounted_below(base), [], "mounts after the tour")
+        finally:
+            for mountpoint in mounted_below(base):
+                protofs("umount", mountpoint, "--lazy", ok=None)
+    check_eq(len(printed), len(steps) + 1, "commands that were done")
+    shown, got = {}, {}
+    for (command, lines), output in zip(steps, printed):
+        want = "".join(f"{line}\n" for line in lines)
+        check_eq(comparable(output, got), comparable(want, shown), f"what `{command}` prints")
+
+
+@test
+def five_commands_make_a_cluster():
+    """Each machine is a directory, and its name stands for a port of this one."""
+    commands = re.findall(r"^([ab])\$ (.*)$", read_text(README), re.M)
+    check_eq(len(commands), 5, "commands for a cluster")
+    meant = {"protofs": shlex.quote(PROTOFS)} | {f"{machine}:7420": f"127.0.0.1:{free_port()}" for machine in "ab"}
+    with temporary_dir() as base:
+        try:
+            for machine, command in commands:
+                os.makedirs(f"{base}/{machine}", exist_ok=True)
+                printed = shell(" ".join(meant.get(word, word) for word in command.split()), cwd=f"{base}/{machine}").out
+                if word := re.search(r"\S+/[0-9a-f]{64}", printed):
+                    meant["WORD"] = word[0]
+        finally:
+            for mountpoint in reversed(mounted_below(base)):
+                protofs("umount", mountpoint)
+    check_eq([line.split()[1] for line in printed.splitlines()[:2]], [meant["a:7420"], meant["b:7420"]], "the members in the status")
+
+
+main()

@@ -1,0 +1,205 @@
+#!/usr/bin/python3
+"""Makes stores with the program in PROTOFS and packs them into one archive, for test_earlier_versions.py.
+
+    PROTOFS=<the released program> tests/e2e/lib/make_store.py tests/e2e/stores/<version>.tar.xz
+
+What was put into a store is noted in expected.json while it is put in, not read back from the store.
+"""
+import base64
+import sys
+
+from lib import *
+from lib import guard
+
+BLOCK = 64 << 10
+PART = 64 * BLOCK
+
+
+class Contents:
+    """Writes to a mount, and keeps what a later version has to find there."""
+
+    def __init__(self, mnt):
+        self.mnt = mnt
+        self.atoms, self.segments, self.files, self.roots = {}, {}, {}, {}
+        self.ordinary = {}
+
+    def put(self, data, format="raw"):
+        pointer = put(self.mnt, data, format)
+        self.atoms[str(pointer)] = {"size": len(data), "xxh3": xxh3(data)}
+        return pointer
+
+    def append(self, segment, payload):
+        """One frame to a segment of space/, which only the client knows."""
+        data = self.segments.get(segment, b"")
+        append(f"{self.mnt}/space/{segment}", frame(payload))
+        self.segments[segment] = data + frame(payload)
+        return Pointer(segment, len(data))
+
+    def set_root(self, pointer):
+        done = json.loads(protofs("root", self.mnt, "set", pointer, "--json").out)
+        self.roots[str(done["seq"])] = str(pointer)
+
+    def file(self, name, content):
+        write(f"{self.mnt}/space/{name}.tmp", content, sync=True)
+        os.rename(f"{self.mnt}/space/{name}.tmp", f"{self.mnt}/space/{name}")
+        sync_directory(f"{self.mnt}/space")
+        self.files[name] = content
+
+    def remove(self, name):
+        os.unlink(f"{self.mnt}/space/{name}")
+        self.files.pop(name, None)
+
+    def expected(self):
+        return {
+            "atoms": self.atoms,
+            "segments": {n: {"size": len(d), "xxh3": xxh3(d)} for n, d in self.segments.items()},
+            "ordinary": self.ordinary, "files": {n: base64.b64encode(d).decode() for n, d in self.files.items()},
+            "roots": self.roots,
+        }
+
+
+def dull(number, size):
+    """SIZE bytes that no other NUMBER has, and that take no room in an archive."""
+    return (b"%015d\n" % number * (size // 16 + 1))[:size]
+
+
+def small_files_with_a_past(contents):
+    """Changed in place, renamed over each other, removed, and moved to another segment by a compaction."""
+    space = f"{contents.mnt}/space"
+    contents.file("large", dull(4, 1 << 20))
+    for n in range(200):
+        contents.file("often", dull(n, 30_000))
+    contents.file("edited", b"0123456789")
+    with open(f"{space}/edited", "r+b", buffering=0) as file:
+        file.seek(5)
+        file.write(b"five")
+        file.truncate(12)
+    contents.files["edited"] = b"01234five9\0\0"
+    contents.file("moved", b"moved here\n")
+    contents.file("replaced", b"x")
+    os.rename(f"{space}/moved", f"{space}/replaced")
+    contents.files["replaced"] = contents.files.pop("moved")
+    for n in range(30):
+        contents.file(f"note {n}", b"note %d\n" % n)
+    for n in range(0, 30, 3):
+        contents.remove(f"note {n}")
+    sync_directory(space)
+
+
+def ordinary_files(contents):
+    """Version 0.1.0, whose top directory lists space/, has none."""
+    if "space" in os.listdir(contents.mnt):
+        return
+    os.mkdir(f"{contents.mnt}/directory")
+    for name, data in (("directory/first", b"the first file\n"), ("large", dull(5, 300_000))):
+        write(f"{contents.mnt}/{name}", data, sync=True)
+        contents.ordinary[name] = {"size": len(data), "xxh3": xxh3(data)}
+
+
+def fill(contents):
+    """One of everything that a store can hold."""
+    mnt = contents.mnt
+    contents.file("settings", b"colour = red\n")
+    contents.file("settings", b"colour = blue\n")
+    contents.file("gone", b"x")
+    contents.remove("gone")
+    contents.file("empty", b"")
+    small_files_with_a_past(contents)
+    ordinary_files(contents)
+    contents.set_root(contents.put(b'{"name": "ada"}', "json"))
+    contents.set_root(contents.put(msgpack.packb({"name": "bob"}), "msgpack"))
+    contents.put(b"raw")
+
+    # A segment of two parts, with a frame that lies in both.
+    space = new_uuid()
+    contents.append(space, dull(1, PART - 1000))
+    contents.set_root(contents.append(space, dull(2, 2000)))
+
+    # One that was removed, and one that came back by wal/in.
+    removed = new_uuid()
+    append(f"{mnt}/space/{removed}", frame(b"nobody needs this"))
+    restored, data = new_uuid(), frame(dull(3, 3000))
+    write(f"{mnt}/wal/in/{restored}", data)
+    write(f"{mnt}/.ctl/accept", restored.encode(), os.O_WRONLY)
+    wait_for(lambda: os.path.exists(f"{mnt}/wal/{restored}"), "the segment that was copied in")
+    contents.segments[restored] = data
+    os.unlink(f"{mnt}/space/{removed}")
+
+
+def evict(contents):
+    """Writes until parts have left the disk for the cloud."""
+    number = 10
+    while not stats(contents.mnt)["parts_evicted"]:
+        check(number < 30, "no part has left the disk")
+        contents.put(dull(number, PART - 100_000))
+        flush(contents.mnt)
+        number += 1
+
+
+def sync_directory(path):
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def flush(mnt):
+    write(f"{mnt}/.ctl/flush", b"1", os.O_WRONLY)
+
+
+@contextlib.contextmanager
+def mounted(base, name, *options):
+    with Store(init=False, at=f"{base}/{name}") as store:
+        protofs("init", store, "--block-size", BLOCK, "--cloud", f"file://{base}/{name}.cloud")
+        with store.mount("noprotect", "upload_interval=50ms", *options) as mnt:
+            yield mnt
+
+
+def make_stopped(base):
+    """A store that was unmounted, with parts that only its cloud has, a backup and a clone."""
+    with mounted(base, "stopped", "disk_max=16M", "segment_size=4M") as mnt:
+        contents = Contents(mnt)
+        fill(contents)
+        evict(contents)
+        contents.set_root(contents.put(b"the newest root"))
+        protofs("prune", mnt, "--keep-roots", "3", "--yes")
+        contents.roots = dict(list(contents.roots.items())[-3:])
+        flush(mnt)
+        protofs("backup", mnt, f"{base}/backup")
+        mnt.umount()
+        protofs("clone", f"file://{base}/stopped.cloud", f"{base}/clone")
+        return contents.expected()
+
+
+def make_killed(base):
+    """A store whose daemon was killed: open parts, and bytes that are on their way to the cloud."""
+    with mounted(base, "killed") as mnt:
+        contents = Contents(mnt)
+        fill(contents)
+        flush(mnt)
+        contents.set_root(contents.append(new_uuid(), b"durable, and not uploaded yet"))
+        contents.file("last", b"written just before the end\n")
+        mnt.kill9()
+        return contents.expected()
+
+
+def forget_where(base):
+    """The archive says file:///srv where this machine had a temporary directory."""
+    for name in ("stopped", "killed", "clone"):
+        path = f"{base}/{name}/cloud.conf"
+        write(path, read(path).replace(base.encode(), b"/srv"))
+
+
+if __name__ == "__main__":
+    guard(600)
+    archive = os.path.abspath(sys.argv[1])
+    with temporary_dir() as top:
+        expected = {"made_by": protofs("version").out.splitlines()[0], "stopped": make_stopped(top),
+                    "killed": make_killed(top)}
+        forget_where(top)
+        write(f"{top}/expected.json", json.dumps(expected, indent=1).encode())
+        run(["tar", "--create", "--file", archive, "--use-compress-program", "xz -9e", "--sparse", "--sort=name",
+             "--owner=0", "--group=0", "--numeric-owner", "--xattrs", "--xattrs-include=user.*", "-C", top,
+             "expected.json", "backup", "clone", "killed", "killed.cloud", "stopped", "stopped.cloud"])
+    print(f"{archive}: {os.path.getsize(archive)} bytes")

@@ -1,0 +1,82 @@
+"""Clients that commit to a mount by the Python package in clients/python."""
+from lib import *
+
+PACKAGE = os.path.join(CHECKOUT, "clients/python")
+PROTO_DB = os.environ.get("PROTO_DB") or f"{PACKAGE}/tests/double"
+# The package runs the program to list a cloud.
+ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{PACKAGE}:{PROTO_DB}", "PYTHONDONTWRITEBYTECODE": "1",
+               "PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
+ALONE = {**ENVIRONMENT, "PYTHONPATH": PACKAGE}  # without proto_db
+
+
+def python(code, *args, env=ENVIRONMENT, **kwargs):
+    return run(["/usr/bin/python3", "-c", code, *args], env=env, **kwargs)
+
+
+def names(*args, **kwargs):
+    """python -m protofs"""
+    return run(["/usr/bin/python3", "-m", "protofs", *args], env=ALONE, **kwargs)
+
+
+class Clients:
+    """Clients that commit to one database, and what was acknowledged to them: two at MNT, or one on each of MEMBERS."""
+
+    def __init__(self, store, mnt, members=()):
+        self.mnt = mnt
+        self.members = dict(zip("abcdefg", members))
+        self.logs = {name: os.path.join(store.base, f"acknowledged-{name}") for name in self.members or "ab"}
+        self.errors = os.path.join(store.base, "errors")
+        self.running = {}
+        python("""
+import sys
+from proto_db import ObjectSpace
+from protofs import Storage
+space = ObjectSpace(Storage(sys.argv[1]))
+database = space.new_database("db")
+first = database.new_transaction()
+first.set_root_object("items", first.new_dictionary().set_at("000000", "first"))
+first.commit()
+space.close()
+""", mnt)
+
+    def start(self):
+        """Starts those that do not run."""
+        for name, log in self.logs.items():
+            if name not in self.running:
+                args = [str(self.members[name]), "db", name, "reopen"] if self.members else [self.mnt, "db", name]
+                with open(log, "a") as out, open(self.errors, "a") as err:
+                    self.running[name] = subprocess.Popen(
+                        ["/usr/bin/python3", f"{PACKAGE}/tests/commit_forever.py", *args],
+                        stdout=out, stderr=err, env=ENVIRONMENT, preexec_fn=die_with_parent)
+
+    def kill9(self):
+        for client in self.running.values():
+            client.kill()
+            client.wait()
+        self.running = {}
+
+    def acknowledged(self):
+        """All that was, by each client. A last line that a kill has cut was no acknowledgement."""
+        found = {}
+        for name, log in self.logs.items():
+            with open(log) as file:
+                found[name] = [line.rstrip("\n") for line in file if line.endswith("\n")]
+        return found
+
+    def wait_for_commits(self, count):
+        """COUNT more commits of each client."""
+        before = {name: len(lines) for name, lines in self.acknowledged().items()}
+
+        def done():
+            for name, client in self.running.items():
+                check(client.poll() is None, f"client {name} ended: {read_text(self.errors)[-2000:]}")
+            return all(len(lines) >= before[name] + count for name, lines in self.acknowledged().items())
+        wait_for(done, f"{count} more commits", timeout=120)
+
+    def check(self):
+        """Every acknowledged commit is there, read by a new process."""
+        wanted = [line for lines in self.acknowledged().values() for line in lines]
+        there = set(names("ls", "-l", self.mnt, "db/items").out.replace('"', "").splitlines())
+        lost = [line for line in wanted if "{0:<24} {2}".format(*line.partition("=")) not in there]
+        check_eq(lost, [], f"lost of {len(wanted)} acknowledged commits")
+        return len(wanted)

@@ -1,0 +1,821 @@
+#!/usr/bin/python3
+"""Backup by copying files while a client writes, and restore by copying them into a fresh mount."""
+from lib import *
+from backup_lib import backup_root, check_restored, copy_in, segments_in
+import protodb_client as pdb
+
+CLIENT = ["/usr/bin/python3", "-B", os.path.join(HERE, "protodb_client.py")]
+
+
+@contextlib.contextmanager
+def writing_client(mnt, log, *args):
+    """A client that commits until the block ends."""
+    process = subprocess.Popen([*CLIENT, mnt / "space", "--commits", "0", "--ack", log, "--seed",
+                                str(rng.getrandbits(32)), *args], preexec_fn=die_with_parent)
+    try:
+        wait_for(lambda: len(pdb.acknowledged(log)) >= 20, "the client to commit")
+        yield process
+        check(process.poll() is None, f"the client ended by itself with {process.returncode}")
+    finally:
+        process.kill()
+        process.wait()
+
+
+def copy_with_cp(mnt, target):
+    """The order matters: root, sums, segments. Segments only grow, so the copy has what the root needs."""
+    backup_root(mnt, target)
+    os.makedirs(f"{target}/wal", exist_ok=True)
+    shell(f"cp {mnt}/wal/*.sum {target}/wal/")
+    shell(f"for f in {mnt}/wal/*; do case $f in *.sum) ;; */in) ;; *) cp $f {target}/wal/ ;; esac; done")
+
+
+def copy_with_rsync(mnt, target, *flags):
+    backup_root(mnt, target)
+    os.makedirs(f"{target}/wal", exist_ok=True)
+    run(["rsync", "-a", "--include=*.sum", "--exclude=*", f"{mnt}/wal/", f"{target}/wal/"])
+    run(["rsync", "-a", *flags, "--exclude=*.sum", "--exclude=/in", f"{mnt}/wal/", f"{target}/wal/"])
+
+
+def up_to(log, chain):
+    """The commits of CHAIN are a prefix of history: the newest one and everything before it."""
+    check_eq([n for _, n, _ in chain], list(range(len(chain)))[::-1], "the commits of the chain")
+
+
+def restore_and_check(target, order="sums first", options=()):
+    with Store() as store, store.mount(*options) as mnt:
+        copy_in(target, mnt, order)
+        chain = check_restored(target, mnt)
+        up_to(None, chain)
+        # A restored segment is read-only.
+        name = segments_in(f"{mnt}/wal")[0]
+        if os.path.exists(mnt / f"space/{name}"):
+            check_errno((errno.EROFS, errno.EPERM, errno.EACCES), "append to a restored segment", append,
+                        mnt / f"space/{name}", frame(b"x"))
+        mnt.kill9()
+        mnt.start()
+        check_eq(pdb.walk(mnt / "space"), chain, "the chain after kill -9 of the restored store")
+        # And life goes on.
+        run([*CLIENT, mnt / "space", "--commits", "3", "--name", "after"])
+        check_eq(pdb.walk(mnt / "space")[3:], chain, "the restored chain below new commits")
+        mnt.umount()
+        store.fsck("--deep")
+        return chain
+
+
+@test
+def cp_while_a_client_writes():
+    with Store() as store, store.mount() as mnt:
+        log, target = f"{store.base}/ack", f"{store.base}/backup"
+        write(mnt / "space/notes.txt", b"small files are in a segment too\n", sync=True)
+        with writing_client(mnt, log):
+            before = len(pdb.acknowledged(log))
+            copy_with_cp(mnt, target)
+        chain = restore_and_check(target)
+        check(len(chain) >= before, f"{len(chain)} commits were restored, {before} were acknowledged before the backup")
+        restore_and_check(target, "sums last")
+        print(f"      {len(chain)} commits restored of {len(pdb.acknowledged(log))} that the client made")
+
+
+@test
+def small_files_come_back():
+    with Store() as store, store.mount() as mnt:
+        target = f"{store.base}/backup"
+        write(mnt / "space/notes.txt", b"small files are in a segment too\n", sync=True)
+        append(mnt / f"space/{new_uuid()}", frame(b"data"))
+        publish(mnt, put(mnt, b"root"))
+        protofs("backup", mnt, target)
+        with Store(init=False) as other:
+            protofs("restore", target, other.dir)
+            with other.mount() as again:
+                check_eq(read(again / "space/notes.txt"), b"small files are in a segment too\n", "the small file")
+
+
+@test
+def rsync_append_is_incremental():
+    need("rsync")
+    with Store() as store, store.mount() as mnt:
+        log, target = f"{store.base}/ack", f"{store.base}/backup"
+        lengths = []
+        with writing_client(mnt, log):
+            for _ in range(3):
+                copy_with_rsync(mnt, target, "--append")
+                chain = pdb.walk(f"{target}/wal", Pointer.of_json(read(f"{target}/root")))
+                lengths.append(len(chain))
+                known = len(pdb.acknowledged(log))
+                wait_for(lambda k=known: len(pdb.acknowledged(log)) > k, "the next commit of the client")
+        check(lengths == sorted(lengths) and lengths[0] < lengths[-1], f"commits in the three backups: {lengths}")
+        check_eq(len(restore_and_check(target)), lengths[-1], "restored commits")
+        print(f"      commits in the backups: {lengths}")
+
+
+@test
+def rsync_into_wal_in():
+    need("rsync")
+    with Store() as store, store.mount() as mnt:
+        log, target = f"{store.base}/ack", f"{store.base}/backup"
+        with writing_client(mnt, log):
+            copy_with_rsync(mnt, target)
+        with Store() as other, other.mount() as again:
+            # --inplace: wal/in/ takes no temporary names.
+            run(["rsync", "--inplace", "-r", f"{target}/wal/", again / "wal/in/"], ok=(0, 23, 24))
+            names = segments_in(f"{target}/wal")
+            wait_for(lambda: set(names) <= set(segments_in(again / "wal")), "the segments")
+            check_restored(target, again)
+
+
+@test
+def damage_in_the_copy_is_detected():
+    with Store() as store, store.mount() as mnt:
+        target = f"{store.base}/backup"
+        name = new_uuid()
+        data = b"".join(frame(random_bytes(50_000)) for _ in range(60))
+        append(mnt / f"space/{name}", data)
+        publish(mnt, Pointer(name, 0))
+        copy_with_cp(mnt, target)
+        for spot in (0, 9, MIB - 1, MIB, 2 * MIB + 17, len(data) - 1):
+            with Store() as other, other.mount() as again:
+                copy = f"{target}/wal/{name}"
+                flip(copy, spot)
+                for file in (f"{name}.sum", name):
+                    with contextlib.suppress(OSError):  # the last close may say it already
+                        shutil.copyfile(f"{target}/wal/{file}", again / f"wal/in/{file}")
+                text = wait_for(lambda: errors_text(again).strip(), "a line in .ctl/errors")
+                check_in(name, text, ".ctl/errors names the segment")
+                check(not os.path.exists(again / f"wal/{name}"), f"byte {spot} is flipped, and the segment entered")
+                flip(copy, spot)
+                # A good copy may follow a bad one.
+                shutil.copyfile(f"{target}/wal/{name}", again / f"wal/in/{name}")
+                wait_for(lambda: os.path.exists(again / f"wal/{name}"), "the good copy")
+                check_eq(read(again / f"wal/{name}"), data, "the good copy")
+
+
+@test
+def a_torn_end_of_the_copy_is_kept():
+    """A copy that was cut, or that is longer than its sums, enters with what the sums prove."""
+    with Store() as store, store.mount() as mnt:
+        name = new_uuid()
+        data = b"".join(frame(random_bytes(30_000)) for _ in range(100))
+        append(mnt / f"space/{name}", data)
+        sums = read(mnt / f"wal/{name}.sum")
+        lines = sums.decode().split("\n")
+        check(len(lines) >= 3, f"wal/{name}.sum has a line per MiB: {short(sums)}")
+        offset, length, digest = lines[0].split()
+        check_eq((int(offset), int(length)), (0, MIB), "the first line of the .sum")
+        check(re.fullmatch(r"[0-9a-f]{32}", digest), f"{digest} is no XXH3-128 in hex")
+        for cut in (len(data) - 5, MIB, 2 * MIB + 12345):
+            with Store() as other, other.mount() as again:
+                write(again / f"wal/in/{name}", data[:cut])
+                write(again / f"wal/in/{name}.sum", sums)
+                wait_for(lambda: os.path.exists(again / f"wal/{name}"), f"a copy cut at {cut}")
+                check_eq(read(again / f"wal/{name}"), data[:cut], f"the copy that was cut at {cut}")
+
+
+@test
+def without_sums_it_enters_when_accepted():
+    with Store() as store, store.mount() as mnt:
+        name, data = new_uuid(), b"".join(frame(random_bytes(1000)) for _ in range(30))
+        write(mnt / f"wal/in/{name}", data)
+        time.sleep(0.2)
+        check(not os.path.exists(mnt / f"wal/{name}"), "a segment without .sum entered by itself")
+        write(mnt / ".ctl/accept", name.encode() + b"\n", os.O_WRONLY)
+        wait_for(lambda: os.path.exists(mnt / f"wal/{name}"), "the accepted segment")
+        check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment")
+        check_errno(errno.EEXIST, "copy in a segment that is there", write, mnt / f"wal/in/{name}", data)
+        mnt.kill9()
+        mnt.start()
+        check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment after kill -9")
+
+
+@test
+def backup_and_restore_verbs():
+    with Store() as store, store.mount() as mnt:
+        log, target = f"{store.base}/ack", f"{store.base}/backup"
+        with writing_client(mnt, log):
+            before = len(pdb.acknowledged(log))
+            protofs("backup", mnt, target)
+            again = len(pdb.acknowledged(log))
+            protofs("backup", mnt, target)  # incremental
+        with Store(init=False) as other:
+            protofs("restore", target, other.dir)
+            other.fsck("--deep")
+            with other.mount() as restored:
+                chain = pdb.walk(restored / "space")
+                check(len(chain) >= max(before, again), f"{len(chain)} commits, {again} acknowledged before the backup")
+                up_to(log, chain)
+        # Of a store that nobody holds, too.
+        final = pdb.walk(mnt / "space")
+        mnt.umount()
+        protofs("backup", store.dir, f"{store.base}/offline")
+        with Store(init=False) as other:
+            protofs("restore", f"{store.base}/offline", other.dir)
+            with other.mount() as restored:
+                check_eq(pdb.walk(restored / "space"), final, "the chain of the offline backup")
+
+
+@test
+def what_was_copied_in_just_before_is_in_the_backup():
+    """Nobody syncs after cp: it is on the disk a moment later, and the backup waits for it."""
+    with Store() as store, store.mount() as mnt:
+        data, target = frame(rng.randbytes(700_000)), f"{store.base}/backup"
+        name = new_uuid()
+        write(mnt / f"space/{name}", data)
+        write(mnt / "space/notes.txt", b"a small file")
+        check_eq(protofs("backup", mnt, target).err, "", "what backup warns of")
+        check_eq(read(f"{target}/wal/{name}"), data, "the segment in the backup")
+        with Store(init=False) as other:
+            protofs("restore", target, other.dir)
+            with other.mount() as restored:
+                check_eq(read(restored / "space/notes.txt"), b"a small file", "the small file")
+    with Store() as store, store.mount("flush_interval=1h") as mnt:
+        append(mnt / f"space/{name}", data, sync=False)
+        check_eq(protofs("backup", mnt, f"{store.base}/backup").err, "", "what backup warns of")
+        check_eq(read(f"{store.base}/backup/wal/{name}"), data, "the segment that would be on the disk in an hour")
+
+
+@test
+def what_is_not_in_the_backup_is_told_by_its_exit_code():
+    """By another user, who cannot ask the mount to sync."""
+    if os.geteuid() != 0:
+        skip("needs root to become another user")
+    with Store() as store, store.mount("flush_interval=1h,allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        os.mkdir(f"{store.base}/his")
+        os.chown(f"{store.base}/his", 65534, 65534)
+        name = new_uuid()
+        append(mnt / f"space/{name}", frame(b"is on the disk"))
+        append(mnt / f"space/{name}", frame(b"waits"), sync=False)
+        program = shutil.copy(PROTOFS, store.base)
+        done = run([program, "backup", mnt.path, f"{store.base}/his"], ok=1, user=65534, group=65534, extra_groups=[])
+        check_in("not on the disk yet", done.err, "what backup says")
+
+
+def restored_small_file(target, name):
+    with Store(init=False) as other:
+        protofs("restore", target, other.dir)
+        with other.mount() as again:
+            return read(again / f"space/{name}")
+
+
+@test
+def a_small_file_that_somebody_has_open():
+    """He has neither closed nor synced it; everybody who reads it sees what it holds."""
+    with Store() as store, store.mount("flush_interval=1h") as mnt, open(mnt / "space/ledger", "ab", buffering=0) as ledger:
+        os.fsync(ledger.fileno())
+        ledger.write(b"paid")
+        protofs("backup", mnt, f"{store.base}/backup")
+        check_eq(restored_small_file(f"{store.base}/backup", "ledger"), b"paid", "the small file")
+
+
+def take_back(store, mnt, snapshot):
+    """The store is what it was when SNAPSHOT was made of it."""
+    mnt.umount()
+    shutil.rmtree(store.dir)
+    shutil.copytree(snapshot, store.dir)
+    mnt.start()
+
+
+@test
+def what_a_store_was_taken_back_from_is_not_restored():
+    with Store() as store, store.mount() as mnt:
+        target, half, snapshot = (f"{store.base}/{name}" for name in ("backup", "half", "snapshot"))
+        write(mnt / "space/config", b"first")
+        publish(mnt, put(mnt, b"first root"))
+        mnt.umount()
+        shutil.copytree(store.dir, snapshot)
+        mnt.start()
+        for n in range(5):
+            write(mnt / "space/config", f"bad {n}".encode())
+        publish(mnt, put(mnt, b"discarded"))
+        protofs("backup", mnt, target)
+        discarded, older = set(segments_in(mnt / "wal")), read(f"{target}/roots/current")
+        take_back(store, mnt, snapshot)
+        write(mnt / "space/config", b"good")
+        protofs("backup", mnt, target)
+        shutil.copytree(target, half)
+        discarded -= set(segments_in(mnt / "wal"))
+        with Store(init=False) as other:
+            warning = protofs("restore", target, other.dir).err
+            check(any(name in warning for name in discarded), f"restore names none of {discarded}: {warning}")
+            check_eq(other.segments(), segments_in(mnt / "wal"), "the restored segments")
+            other.fsck("--deep")
+        check_eq(restored_small_file(target, "config"), b"good", "the small file")
+        # One that ends before its last step leaves the older backup, whole.
+        write(f"{half}/roots/current", older)
+        check_eq(restored_small_file(half, "config"), b"bad 4", "the small file in the older backup")
+
+
+@test
+def a_root_in_a_backup_is_not_given_up_for_none():
+    with Store() as store, store.mount() as mnt:
+        target, snapshot = f"{store.base}/backup", f"{store.base}/snapshot"
+        mnt.umount()
+        shutil.copytree(store.dir, snapshot)
+        mnt.start()
+        pointer = put(mnt, b"wanted")
+        publish(mnt, pointer)
+        protofs("backup", mnt, target)
+        take_back(store, mnt, snapshot)
+        write(mnt / "space/config", b"new")
+        check_in("it holds a root", protofs("backup", mnt, target, ok=1).err, "what backup says")
+        check_eq(restored_segment(target, pointer.segment), b"wanted", "what the backup leads to")
+
+
+@test
+def a_backup_with_older_sums_keeps_the_older_root():
+    """Whoever has a .sum open shares its text with all who open it: the root may need what came since."""
+    with Store() as store, store.mount() as mnt:
+        target = f"{store.base}/backup"
+        first, second = (put(mnt, rng.randbytes(1000)) for _ in range(2))
+        protofs("root", mnt, "set", str(first))
+        name = new_uuid()
+        append(mnt / f"space/{name}", frame(b"old"))
+        protofs("backup", mnt, target)
+        with open(mnt / f"wal/{name}.sum", "rb"):
+            append(mnt / f"space/{name}", frame(b"new"))
+            protofs("root", mnt, "set", str(second))
+            check_in("older than the segment", protofs("backup", mnt, target, ok=1).err, "what backup says")
+            check_eq(Pointer.of_json(read(f"{target}/roots/current")), first, "the root in the backup")
+        protofs("backup", mnt, target)
+        check_eq(Pointer.of_json(read(f"{target}/roots/current")), second, "the root in the next backup")
+
+
+@test
+def restore_refuses_a_damaged_backup():
+    with Store() as store, store.mount() as mnt:
+        target = f"{store.base}/backup"
+        name = new_uuid()
+        append(mnt / f"space/{name}", b"".join(frame(random_bytes(50_000)) for _ in range(30)))
+        publish(mnt, Pointer(name, 0))
+        protofs("backup", mnt, target)
+        victims = [os.path.join(folder, file) for folder, _, files in os.walk(target) for file in files
+                   if file.startswith(name) and not file.endswith(".sum")]
+        check_eq(len(victims), 1, f"files of segment {name} in the backup")
+        flip(victims[0], 777_777)
+        with Store(init=False) as other:
+            done = protofs("restore", target, other.dir, ok=1)
+            check_in(name, done.err + done.out, "the message names the segment")
+
+
+@test
+def restore_misses_a_segment():
+    """The root needs one segment, a client's atoms lie in another; only its .sum tells of it."""
+    with Store() as store:
+        target, kept, gone = f"{store.base}/backup", put(store, b"kept"), put(store, b"gone")
+        protofs("root", store, "set", str(kept))
+        protofs("backup", store, target)
+        check(kept.segment != gone.segment, "both atoms are in one segment")
+        os.unlink(f"{target}/wal/{gone.segment}")
+        with Store(init=False) as other:
+            done = protofs("restore", target, other.dir, ok=1)
+            check_in(gone.segment, done.err, "the message names the segment")
+            check_in("--accept", done.err, "the message says how to go on")
+            check_in(gone.segment, protofs("restore", target, other.dir, "--accept").err, "the warning")
+            check_eq(protofs("cat", other.dir, str(kept), text=False).out, b"kept", "the segment that is there")
+
+
+def restored_segment(target, name):
+    """The bytes of segment NAME in a store that is made of the backup TARGET."""
+    with Store(init=False) as other:
+        protofs("restore", target, other.dir)
+        other.fsck("--deep")
+        return protofs("cat", other.dir, f"{name}/0", text=False).out
+
+
+@test
+def sums_that_were_edited_or_shortened():
+    """Each gives the whole segment or a refusal that names its .sum, never a store without it."""
+    with Store() as store:
+        with store.mount() as mnt:
+            name, payload = new_uuid(), random_bytes(5 * MIB // 2)
+            append(mnt / f"space/{name}", frame(payload))
+            publish(mnt, put(mnt, b"root"))
+            protofs("backup", mnt, f"{store.base}/backup")
+        path = f"{store.base}/backup/wal/{name}.sum"
+        lines = read(path).splitlines()
+        for text in (b"\r\n".join(lines) + b"\r\n", b"\xef\xbb\xbf" + b"\n".join(lines).upper()):
+            write(path, text)
+            check_eq(restored_segment(f"{store.base}/backup", name), payload, f"with sums {text[:60]!r}")
+        for i, text in enumerate((b"", lines[0] + b"\n", b"\n".join(lines[:2]), b"\n".join(lines)[:-5])):
+            write(path, text)
+            other = f"{store.base}/restored{i}"
+            done = protofs("restore", f"{store.base}/backup", other, ok=1)
+            for word in (name, ".sum", "--accept"):
+                check_in(word, done.err, f"restore with sums {text[:60]!r}")
+            protofs("restore", f"{store.base}/backup", f"{other}-accepted", "--accept")
+            check_eq(protofs("cat", f"{other}-accepted", f"{name}/0", text=False).out, payload, "what was accepted")
+        os.unlink(f"{store.base}/backup/wal/{name}")
+        write(path, b"")
+        check_in(name, protofs("restore", f"{store.base}/backup", f"{store.base}/last", ok=1).err, "without the segment")
+
+
+@test
+def a_backup_that_fails_still_is_the_older_one():
+    """The store's disk has lost what the older copy holds: that copy may be the only one."""
+    with Store() as store:
+        target, name, payload = f"{store.base}/backup", new_uuid(), random_bytes(500_000)
+        with store.mount() as mnt:
+            append(mnt / f"space/{name}", frame(payload))
+            publish(mnt, Pointer(name, 0))
+            protofs("backup", mnt, target)
+            append(mnt / f"space/{name}", frame(random_bytes(2 * MIB)))
+        flip(store.parts(name)[0], 1234)
+        with store.mount() as mnt:
+            protofs("backup", mnt, target, ok=1)
+        check_eq(restored_segment(target, name), payload, "what the older backup held")
+
+
+def documented_recipe(store, mnt):
+    """The steps of a backup by copy as docs/BACKUP.md prints them, to be typed in STORE.base, where MNT and DIR are."""
+    found = re.search(r"```\n(cat MNT/roots/current > .*?)```", read_text(f"{CHECKOUT}/docs/BACKUP.md"), re.S)
+    check(found, "docs/BACKUP.md has no recipe")
+    steps = found[1].strip().split("\n")
+    check_eq(len(steps), 3, "steps of the recipe")
+    os.symlink(mnt, f"{store.base}/MNT")
+    os.mkdir(f"{store.base}/DIR")
+    return steps
+
+
+@test
+def the_documented_recipe_while_segments_grow():
+    need("rsync")
+    with Store() as store, store.mount() as mnt:
+        name = new_uuid()
+        steps = documented_recipe(store, mnt)
+        for frames in (3, 7):
+            append(mnt / f"space/{name}", frame(random_bytes(1_200_000)))
+            publish(mnt, Pointer(name, 0))
+            for step in steps:
+                shell(step, cwd=store.base)
+                append(mnt / f"space/{name}", frame(random_bytes(1_200_000)))
+            with Store(init=False) as other:
+                protofs("restore", f"{store.base}/DIR", other.dir)
+                other.fsck("--deep")
+                with other.mount() as again:
+                    got = read(again / f"wal/{name}")
+            check_eq(got, read(mnt / f"wal/{name}")[:len(got)], "the segment")
+            check_eq(len(parse_frames(got)[0]), frames, "frames that were there before the last step")
+
+
+@test
+def the_documented_recipe_for_an_ordinary_user():
+    """Twice: the first run has made files that he may not write to. And the store has no root yet."""
+    need("rsync")
+    if os.geteuid() != 0:
+        skip("needs root to become another user")
+    with Store() as store, store.mount("allow_other") as mnt:
+        steps = documented_recipe(store, mnt)
+        os.chmod(store.base, 0o755)
+        os.chown(f"{store.base}/DIR", 65534, 65534)
+        name = new_uuid()
+        for content in (b"first", b"second"):
+            append(mnt / f"space/{name}", frame(content))
+            for number, step in enumerate(steps):
+                shell(step, cwd=store.base, ok=(0, 1) if number == 0 else 0, user=65534, group=65534, extra_groups=[])
+            with Store(init=False) as other:
+                check_in("no root", protofs("restore", f"{store.base}/DIR", other.dir).err, "the warning")
+                with other.mount() as again:
+                    check_eq(read(again / f"wal/{name}"), read(mnt / f"wal/{name}"), "the segment")
+
+
+@test
+def ordinary_files_come_back_by_copy():
+    """As docs/BACKUP.md says: at the next mount of a store that has none of its own."""
+    need("rsync")
+    with Store() as store, store.mount() as mnt:
+        os.mkdir(mnt / "notes")
+        write(mnt / "notes/today", b"hi\n", sync=True)
+        publish(mnt, put(mnt, b"an atom"))
+        for step in documented_recipe(store, mnt):
+            shell(step, cwd=store.base)
+        with Store() as other, other.mount() as there:
+            shell(f"cp {store.base}/DIR/*-*-*-*-* {there}/wal/in/")
+            there.remount()
+            check_eq(read(there / "notes/today"), b"hi\n", "the file")
+
+
+IN_ACCESS, IN_MODIFY = 1, 2
+
+
+def stopped_when(reached, directory, command, **popen):
+    """Starts COMMAND, and returns its process, which stands still at the first read or write in DIRECTORY after which REACHED(pid).
+
+    The kernel stops it at each of them, so it cannot get further however late this process looks.
+    """
+    libc = ctypes.CDLL(None)
+    with open(libc.inotify_init1(os.O_CLOEXEC), "rb", buffering=0) as events:
+        check(libc.inotify_add_watch(events.fileno(), os.fsencode(directory), IN_ACCESS | IN_MODIFY) >= 0, f"no watch on {directory}")
+        fcntl.fcntl(events, fcntl.F_SETSIG, signal.SIGSTOP)
+        fcntl.fcntl(events, fcntl.F_SETFL, os.O_ASYNC | os.O_NONBLOCK)
+
+        def take_signals():
+            die_with_parent()
+            fcntl.fcntl(events, fcntl.F_SETOWN, os.getpid())
+        process = subprocess.Popen(command, preexec_fn=take_signals, **popen)
+
+        def is_there():
+            state = os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            if state is None:
+                return False
+            check(state.si_code == os.CLD_STOPPED, f"{command[1]} has ended before it was stopped")
+            if reached(process.pid):
+                return True
+            events.read()  # An event that is like the last unread one would send no signal.
+            process.send_signal(signal.SIGCONT)
+            return False
+        try:
+            wait_for(is_there, f"{command[1]} to begin", interval=0.001)
+        except BaseException:
+            process.kill()
+            process.wait()
+            raise
+    return process
+
+
+def backup_inside(where, target, large):
+    """The process of a backup that stands still when it has copied a part of the segment LARGE."""
+    os.makedirs(f"{target}/wal", exist_ok=True)
+    return stopped_when(lambda _: large in segments_in(f"{target}/wal"), f"{target}/wal", [PROTOFS, "backup", where.path, target],
+                        stdout=subprocess.DEVNULL)
+
+
+@contextlib.contextmanager
+def stopped_backup(where, target, large):
+    """A backup that stands still inside the segment LARGE, and goes on when the block ends."""
+    backup = backup_inside(where, target, large)
+    try:
+        check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not stopped in time")
+        yield backup
+    finally:
+        backup.send_signal(signal.SIGCONT)
+        code = backup.wait(PATIENCE)
+    check_eq(code, 0, "exit code of backup")
+
+
+@test
+def small_files_that_move_during_a_backup():
+    """Their segment is replaced by another while the backup is at a large one, which was listed before it."""
+    with Store() as store, store.mount() as mnt:
+        target, large = f"{store.base}/backup", new_uuid()
+        append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
+        publish(mnt, Pointer(large, 0))
+        write(mnt / "space/quiet", b"written once", sync=True)
+        (old,) = set(segments_in(mnt / "wal")) - {large}
+        with stopped_backup(mnt, target, large):
+            deadline = time.monotonic() + PATIENCE
+            while os.path.exists(mnt / f"wal/{old}"):
+                check(time.monotonic() < deadline, "no sweep has moved the small files")
+                write(mnt / "space/busy", random_bytes(8 * MIB), sync=True)
+        with Store(init=False) as other:
+            protofs("restore", target, other.dir)
+            with other.mount() as again:
+                check_eq(read(again / "space/quiet"), b"written once", "the file whose segment went")
+
+
+@test
+def an_interrupted_backup_still_is_the_older_one():
+    """Its machine dies, too: there will be no other."""
+    with Store() as store, store.mount() as mnt:
+        target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
+        append(mnt / f"space/{name}", frame(b"kept"))
+        publish(mnt, Pointer(name, 0))
+        protofs("backup", mnt, target)
+        append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
+        publish(mnt, Pointer(large, 0))
+        backup = backup_inside(mnt, target, large)
+        backup.kill()
+        backup.wait()
+        check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not killed in time")
+        append(f"{target}/wal/{name}", frame(b"behind the sums")[:-1])
+        for options in ((), ("--accept",)):
+            with Store(init=False) as other:
+                check_in(large, protofs("restore", target, other.dir, *options).err, "the warning")
+                other.fsck("--deep")
+                segments = json.loads(protofs("ls", other.dir, "--json").out)
+                check_eq([(s["segment"], s["length"]) for s in segments], [(name, 13)], "what was restored")
+                check_eq(Pointer.of_json(protofs("root", other.dir, "show", "--json").out), Pointer(name, 0), "its root")
+
+
+@test
+def a_first_backup_that_was_never_finished():
+    """It has no root, as that of a store without one: only that it was not finished tells them apart."""
+    with Store() as store, store.mount() as mnt:
+        target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
+        append(mnt / f"space/{name}", frame(b"kept"))
+        append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
+        backup = backup_inside(mnt, target, large)
+        backup.kill()
+        backup.wait()
+        check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not killed in time")
+        with Store(init=False) as other:
+            check_in("never finished", protofs("restore", target, other.dir, ok=1).err, "the refusal")
+            check_in("never finished", protofs("restore", target, other.dir, "--accept").err, "the warning")
+            other.fsck("--deep")
+        protofs("backup", mnt, target)
+        check_eq(restored_segment(target, name), b"kept", "the finished backup of a store without a root")
+
+
+@test
+def what_an_interrupted_backup_leaves_does_no_harm():
+    """A part of a segment, without its .sum; the store no longer has that segment."""
+    with Store() as store, store.mount("noprotect") as mnt:
+        target, name, gone = f"{store.base}/backup", new_uuid(), new_uuid()
+        append(mnt / f"space/{gone}", frame(random_bytes(8 * MIB)) * 12)
+        append(mnt / f"space/{name}", frame(b"kept"))
+        publish(mnt, Pointer(name, 0))
+        backup = backup_inside(mnt, target, gone)
+        backup.kill()
+        backup.wait()
+        check_eq(read(f"{target}/wal/{gone}.sum"), b"", "the backup was not killed in time")
+        os.unlink(mnt / f"space/{gone}")
+        protofs("backup", mnt, target)
+        check_eq(restored_segment(target, name), b"kept", "the segment that is left")
+
+
+@test
+def a_segment_that_is_removed_while_it_is_read():
+    """By a backup, and by scrub: nothing is wrong with the others."""
+    with Store() as store, store.mount("noprotect") as mnt:
+        target, name, first, second = f"{store.base}/backup", new_uuid(), new_uuid(), new_uuid()
+        content = frame(random_bytes(8 * MIB)) * 12
+        append(mnt / f"space/{first}", content)
+        append(mnt / f"space/{name}", frame(b"kept"))
+        publish(mnt, Pointer(name, 0))
+        with stopped_backup(mnt, target, first):
+            os.unlink(mnt / f"space/{first}")
+        check_eq(restored_segment(target, name), b"kept", "the segment that is left")
+
+        append(mnt / f"space/{second}", content)
+        scrub = stopped_when(lambda pid: mnt / f"wal/{second}" in open_files(pid), mnt / "wal",
+                             [PROTOFS, "scrub", mnt.path, "--json"], stdout=subprocess.PIPE)
+        try:
+            os.unlink(mnt / f"space/{second}")
+        finally:
+            scrub.send_signal(signal.SIGCONT)
+            found = json.loads(scrub.communicate(timeout=PATIENCE)[0])
+        check_eq((scrub.returncode, found["problems"]), (0, 0), "exit code and problems")
+        check(found["bytes"] < len(content), "scrub was not stopped in time")
+
+
+@test
+def one_backup_at_a_time():
+    """Two would remove each other's segments, and the one that ends last has the older root."""
+    with Store() as store, store.mount() as mnt:
+        target, large = f"{store.base}/backup", new_uuid()
+        append(mnt / f"space/{large}", frame(random_bytes(8 * MIB)) * 12)
+        publish(mnt, Pointer(large, 0))
+        with stopped_backup(mnt, target, large):
+            publish(mnt, put(mnt, b"newer"))
+            check_in("another backup", protofs("backup", mnt, target, ok=1).err, "the message")
+        protofs("backup", mnt, target)
+        check_eq(json.loads(read(f"{target}/roots/current"))["seq"], 2, "the root in the backup")
+
+
+@test
+def a_segment_that_the_store_knows_is_damaged():
+    """Recovery has cut it at the damage: what is left reads well, and is not the segment."""
+    with Store() as store, store.mount() as mnt:
+        target, fresh, name, other = f"{store.base}/backup", f"{store.base}/fresh", new_uuid(), new_uuid()
+        pieces = [frame(random_bytes(8000)) for _ in range(20)]
+        for piece in pieces[:10]:
+            append(mnt / f"space/{name}", piece)
+        publish(mnt, Pointer(name, 0))
+        protofs("backup", mnt, target)
+        for piece in pieces[10:]:
+            append(mnt / f"space/{name}", piece)
+        append(mnt / f"space/{other}", frame(b"whole"))
+        publish(mnt, Pointer(name, 9 * 8009))
+        mnt.kill9()
+        flip(store.parts(name)[-1], 50_000)
+        for where in (store, mnt):
+            if where is mnt:
+                mnt.start()
+            done = protofs("scrub", where, ok=1)
+            check_in(name, done.err, "scrub names the segment")
+            check_in("1 problems", done.out, "scrub counts it")
+            for directory in (target, fresh):
+                done = protofs("backup", where, directory, ok=1)
+                check_in(name, done.err, "backup names the segment")
+                check_eq(read(f"{directory}/wal/{other}"), frame(b"whole"), "the other segment is copied")
+        check_eq(read(f"{target}/wal/{name}"), b"".join(pieces[:10]), "the older copy, which holds more")
+        saved = read(f"{fresh}/wal/{name}")
+        check_eq(saved, b"".join(pieces)[:len(saved)], "what is left of the segment")
+        check(40_000 < len(saved) <= 50_000, f"{len(saved)} bytes are left of the segment")
+        check(not os.path.exists(f"{fresh}/roots/current"), "a backup of half a segment has a root")
+        check_eq(restored_segment(target, name), pieces[0][9:], "the older backup")
+        mnt.umount(code=None)
+
+
+@test
+def a_backup_is_for_its_owner():
+    """As the store is, whatever the umask says, and also in a directory that was there."""
+    with Store() as store:
+        protofs("root", store, "set", str(put(store, b"secret")))
+        os.mkdir(f"{store.base}/there", 0o755)
+        for name, private in (("new", ("", "/wal", "/roots")), ("there", ("/wal", "/roots"))):
+            protofs("backup", store, f"{store.base}/{name}", umask=0o022)
+            for folder in private:
+                mode = stat.S_IMODE(os.stat(f"{store.base}/{name}{folder}").st_mode)
+                check_eq(oct(mode), oct(0o700), f"mode of {name}{folder}")
+
+
+@test
+def a_directory_holds_one_store():
+    """Another store's root would replace the one that leads to everything in the backup."""
+    with Store() as store, Store() as other:
+        target = f"{store.base}/backup"
+        for where in (store, other):
+            protofs("root", where, "set", str(put(where, b"of " + os.fsencode(where.dir))))
+        protofs("backup", store, target)
+        before = read(f"{target}/roots/current")
+        with other.mount() as mnt:
+            for where in (other, mnt):
+                check_in("another store", protofs("backup", where, target, ok=1).err, "the message")
+        check_eq((read(f"{target}/roots/current"), len(segments_in(f"{target}/wal"))), (before, 1), "the backup")
+        with store.mount() as mnt:
+            protofs("backup", mnt, target)  # by any way to it, it is the same store
+        # One that was restored is a new store, and may go on with the backup if it is told to.
+        with Store(init=False) as restored:
+            protofs("restore", target, restored.dir)
+            protofs("root", restored, "set", str(put(restored, b"later")))
+            check_in("remove roots/store", protofs("backup", restored, target, ok=1).err, "what to do")
+            os.unlink(f"{target}/roots/store")
+            protofs("backup", restored, target)
+            check_eq(len(segments_in(f"{target}/wal")), 2, "segments in the backup that goes on")
+
+
+@test
+def a_directory_holds_one_store_also_without_a_root():
+    with Store() as store, Store() as other, store.mount() as mnt, other.mount() as mnt2:
+        target = f"{store.base}/backup"
+        for where in (mnt, mnt2):
+            write(where / "space/notes", b"a small file is no root", sync=True)
+        protofs("backup", mnt, target)
+        check_in("another store", protofs("backup", mnt2, target, ok=1).err, "the message")
+        check_eq(segments_in(f"{target}/wal"), segments_in(mnt / "wal"), "the segments in the backup")
+
+
+@test
+def another_user_backs_up_what_he_may_read():
+    if os.geteuid() != 0:
+        skip("needs root to become another user")
+    with Store() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        pointer = put(mnt, b"for all")
+        publish(mnt, pointer)
+        target = f"{store.base}/his"
+        os.mkdir(target)
+        os.chown(target, 65534, 65534)
+        program = shutil.copy(PROTOFS, store.base)  # which may lie where he cannot look
+        run([program, "backup", mnt.path, target], user=65534, group=65534, extra_groups=[])
+        check_eq(segments_in(f"{target}/wal"), [pointer.segment], "the segments in the backup")
+        check_eq(os.getxattr(mnt.path, "user.protofs.store"), read(f"{target}/roots/store").strip(), "whose backup it is")
+        check_eq(os.listxattr(mnt.path), ["user.protofs.store"], "listxattr")
+
+
+@test
+def another_user_is_told_what_he_may_not_back_up():
+    """Small files are their owner's, in wal/ too: his backup lacks them, and does not pass for a whole one."""
+    if os.geteuid() != 0:
+        skip("needs root to become another user")
+    with Store() as store, store.mount("allow_other") as mnt:
+        os.chmod(store.base, 0o755)
+        write(mnt / "space/private", b"secret", mode=0o600)
+        (segment,) = segments_in(mnt / "wal")
+        target = f"{store.base}/his"
+        os.mkdir(target)
+        os.chown(target, 65534, 65534)
+        program = shutil.copy(PROTOFS, store.base)
+        done = run([program, "backup", mnt.path, target], ok=1, user=65534, group=65534, extra_groups=[])
+        check_in(f"wal/{segment}.sum: Permission denied", done.err, "what is not in the backup")
+        protofs("backup", mnt, f"{store.base}/whole")
+
+
+@test
+def the_text_of_the_root_comes_back():
+    """A client's own members of space_root, by every way to back up and to restore."""
+    with Store() as store, store.mount() as mnt:
+        pointer, older = put(mnt, b"newest"), put(mnt, b"older")
+        text = json.dumps({"version": 7, "payload": "not hex", "transaction_id": pointer.segment,
+                           "offset": pointer.offset, "name": "\u00e4"}, ensure_ascii=False).encode()
+        publish(mnt, text)
+        protofs("backup", mnt, f"{store.base}/mounted")
+        os.makedirs(f"{store.base}/space")
+        shell(f"cp {mnt}/space/space_root {mnt}/wal/*-* {store.base}/space/")
+        mnt.umount()
+        protofs("backup", store, f"{store.base}/direct")
+        for name in ("mounted", "direct", "space"):
+            with Store(init=False) as other:
+                protofs("restore", f"{store.base}/{name}", other.dir)
+                with other.mount() as again:
+                    check_eq(read(again / "space/space_root"), text, f"space_root by way of {name}")
+        # Whoever edits the pointer means the pointer.
+        file = f"{store.base}/direct/roots/current"
+        write(file, json.dumps({**json.loads(read(file)), "offset": older.offset,
+                                "transaction_id": older.segment}).encode())
+        with Store(init=False) as other:
+            protofs("restore", f"{store.base}/direct", other.dir)
+            with other.mount() as again:
+                check_eq(Pointer.of_json(read(again / "space/space_root")), older, "the root that was written by hand")
+
+
+main()

@@ -1,0 +1,168 @@
+#!/usr/bin/python3
+"""What earlier versions have stored opens whole, can be written to, restored from a backup and cloned from its bucket.
+
+stores/<version of the format>.tar.xz are made by make_store.py with the program of that version.
+"""
+import base64
+import glob
+import itertools
+
+from lib import *
+
+ARCHIVES = sorted(glob.glob(os.path.join(CHECKOUT, "tests/e2e/stores", "*.tar.xz")))
+UUID_TEXT = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.sum)?$")
+
+
+@contextlib.contextmanager
+def unpacked(*names):
+    """NAMES of each archive: the directory that they were unpacked into, and what must be there."""
+    check(ARCHIVES, "no store of an earlier version is here")
+    with contextlib.ExitStack() as stack:
+        places = []
+        for archive in ARCHIVES:
+            top = stack.enter_context(temporary_dir())
+            run(["tar", "--extract", "--file", archive, "--xattrs", "--no-same-owner", "-C", top,
+                 "expected.json", *names])
+            for conf in glob.glob(f"{top}/*/cloud.conf"):
+                write(conf, read(conf).replace(b"file:///srv", f"file://{top}".encode()))
+            places.append((top, json.loads(read(f"{top}/expected.json"))))
+        yield places
+
+
+def check_sum(path, want):
+    data = read(path)
+    check_eq((len(data), xxh3(data)), (want["size"], want["xxh3"]), f"size and sum of {path}")
+
+
+def check_contents(mnt, want, roots=True):
+    """All that was put in is there. ROOTS is false where only the newest one can be."""
+    for pointer, atom in want["atoms"].items():
+        check_sum(f"{mnt}/atoms/{pointer}", atom)
+    for segment, stream in want["segments"].items():
+        check_sum(f"{mnt}/wal/{segment}", stream)
+    for name, file in want.get("ordinary", {}).items():
+        check_sum(f"{mnt}/{name}", file)
+    files = {name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}
+    check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the small files")
+    newest = list(want["roots"].values())[-1]
+    check_eq(str(Pointer.of_json(read(f"{mnt}/roots/current"))), newest, "roots/current")
+    if roots:
+        found = {name: str(Pointer.of_json(read(f"{mnt}/roots/{name}"))) for name in os.listdir(f"{mnt}/roots")
+                 if name.isdigit()}
+        check_eq(found, want["roots"], "the roots")
+
+
+def check_writable(mnt):
+    """Atoms, roots, small files and the segments of space/ take what comes."""
+    pointer = put(mnt, b"written by a later version")
+    protofs("root", mnt, "set", pointer)
+    write(f"{mnt}/space/settings", b"colour = green\n", sync=True)
+    append(f"{mnt}/space/{new_uuid()}", frame(b"new"))
+    mnt.remount()
+    check_eq(read(f"{mnt}/atoms/{pointer}"), b"written by a later version", "the new atom")
+    check_eq(read(f"{mnt}/space/settings"), b"colour = green\n", "the small file that was changed")
+    check_eq(Pointer.of_json(read(f"{mnt}/roots/current")), pointer, "the new root")
+
+
+def appended(mnt, want):
+    """A segment of space/ goes on where the earlier version has stopped."""
+    for segment, stream in want["segments"].items():
+        path = f"{mnt}/space/{segment}"
+        if os.path.exists(path) and os.stat(path).st_mode & 0o200:
+            append(path, frame(b"more"))
+            check_eq(read(f"{mnt}/wal/{segment}")[stream["size"]:], frame(b"more"), "what was appended")
+            return
+    fail("no segment can be appended to")
+
+
+@test
+def a_store_is_read_and_written_to():
+    for name in ("stopped", "killed"):
+        with unpacked(name, f"{name}.cloud") as places:
+            for top, expected in places:
+                with Store(init=False, at=f"{top}/{name}") as store:
+                    # It was copied, and has a cloud: read-only, until it is told that the original is gone.
+                    with store.mount() as mnt:
+                        check(is_read_only(mnt), f"the copy of {name} can be written to beside its original")
+                        check_in("take_over", mnt.output(), "what the mount says")
+                        check_contents(mnt, expected[name])
+                    with store.mount("take_over", "upload_interval=100ms") as mnt:
+                        check_contents(mnt, expected[name])
+                        appended(mnt, expected[name])
+                        check_writable(mnt)
+                        protofs("umount", mnt, "--flush")
+                        mnt.daemon.wait()
+                        mnt.ended()
+                    store.fsck("--deep", "--cloud")
+
+
+@test
+def a_backup_is_restored():
+    with unpacked("backup") as places:
+        for top, expected in places:
+            with Store(init=False) as store:
+                protofs("restore", f"{top}/backup", store.dir)
+                with store.mount() as mnt:
+                    check_contents(mnt, expected["stopped"], roots=False)
+                    check_writable(mnt)
+
+
+@test
+def a_backup_is_copied_into_a_mount():
+    """Its files are there at once, whether the store has files of its own or not."""
+    with unpacked("backup") as places:
+        for (top, expected), own in itertools.product(places, (False, True)):
+            with Store() as store, store.mount() as mnt:
+                want = {name: base64.b64decode(text) for name, text in expected["stopped"]["files"].items()}
+                if own:
+                    want["own"] = b"was here before"
+                    write(f"{mnt}/space/own", want["own"])
+                segments = [path for path in glob.glob(f"{top}/backup/**", recursive=True) if UUID_TEXT.search(path)]
+                run(["cp", *filter(os.path.isfile, segments), f"{mnt}/wal/in/"])
+                for when in ("at once", "after a remount"):
+                    check_eq({name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}, want, when)
+                    mnt.remount()
+
+
+@test
+def reading_leaves_the_store_to_the_earlier_version():
+    with unpacked("stopped", "stopped.cloud") as places:
+        for top, expected in places:
+            if expected["stopped"].get("ordinary"):
+                continue  # reading them sets their access times
+            with Store(init=False, at=f"{top}/stopped") as store:
+                before = store.segments()
+                with store.mount("take_over") as mnt:
+                    check_contents(mnt, expected["stopped"])
+                check_eq(store.segments(), before, "the segments")
+
+
+@test
+def a_bucket_is_cloned():
+    with unpacked("clone", "stopped.cloud") as places:
+        for top, expected in places:
+            with Store(init=False, at=f"{top}/clone") as store, store.mount() as mnt:
+                check_contents(mnt, expected["stopped"], roots=False)  # a clone that the earlier version has made
+            with Store(init=False) as store:
+                protofs("clone", f"file://{top}/stopped.cloud", store.dir, "--take-over")
+                with store.mount() as mnt:
+                    check_contents(mnt, expected["stopped"], roots=False)
+                    check_writable(mnt)
+
+
+@test
+def a_clone_that_was_mounted_without_its_bucket_gets_its_small_files():
+    with unpacked("stopped.cloud") as places:
+        for top, expected in places:
+            bucket = f"{top}/stopped.cloud"
+            with Store(init=False) as store:
+                protofs("clone", f"file://{bucket}", store.dir)
+                os.rename(bucket, f"{top}/away")
+                with store.mount() as mnt:
+                    check_errno(errno.EIO, "a listing of space/", os.listdir, mnt / "space")
+                    os.rename(f"{top}/away", bucket)
+                    wait_for(lambda: "the cloud answers again" in mnt.daemon.output(), "the line in the log")
+                    check_contents(mnt, expected["stopped"], roots=False)
+
+
+main()

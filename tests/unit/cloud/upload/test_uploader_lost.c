@@ -1,0 +1,762 @@
+/* The uploader's journal as a witness, and segments that are shorter here than there. */
+#include <unistd.h>
+
+#include "tests/unit/cloud/upload/upload_driver.h"
+
+static struct source_model source;
+static struct block_store *place;
+static struct uploader *uploader;
+static uint32_t log_number, foreign_number;
+static struct uuid store, log_uuid, foreign_uuid;
+static uint64_t disk_max;
+
+static void setup(void)
+{
+	disk_max = 0;
+	source_model_init(&source, 2 * BLOCK);
+	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &place), 0);
+	store = source_model_uuid(9);
+	log_uuid = source_model_uuid(1);
+	foreign_uuid = source_model_uuid(2);
+	log_number = source_model_add(&source, &log_uuid, 1, false);
+	foreign_number = source_model_add(&source, &foreign_uuid, 2, true);
+}
+
+static void start(void)
+{
+	const struct uploader_options options = {.block_size = BLOCK,
+						 .upload_interval_ms = 10,
+						 .store = store,
+						 .host = "here",
+						 .disk_max = disk_max};
+	struct reterr err = {0};
+	int r = uploader_start(&source.source, place, &options, &err, &uploader);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+
+static void stop(void)
+{
+	uploader_free(uploader);
+	uploader = NULL;
+}
+
+static void teardown(void)
+{
+	if (uploader)
+		stop();
+	block_store_free(place);
+	source_model_done(&source);
+}
+
+static void flush(void)
+{
+	struct reterr err = {0};
+	int r = uploader_flush(uploader, 100000, NULL, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+
+static struct uploader_status wait_state(enum uploader_state state)
+{
+	struct uploader_status status;
+	for (unsigned i = 0; i < 100000; i++) {
+		uploader_status(uploader, &status);
+		if (status.state == state)
+			return status;
+		(void)usleep(1000);
+	}
+	ck_abort_msg("state %d: %s", (int)status.state, status.error.text);
+	return status;
+}
+
+/* What the source has lost of it is lost for good. */
+static int give_up(const struct uuid *uuid)
+{
+	struct source_segment seen = {0};
+	(void)source.source.ops->find(&source.source, uuid, &seen);
+	const struct upload_lost lost = {
+		.segment = *uuid, .length = seen.durable, .created_ns = seen.created_ns};
+	return upload_give_up(&source.source, &store, BLOCK, &lost, 1, NULL);
+}
+
+/* ---- What the witness says ---- */
+
+struct told {
+	unsigned count;
+	struct uuid uuids[8];
+	uint64_t lengths[8];
+};
+
+static int tell(void *arg, const struct uuid *segment, uint64_t length)
+{
+	struct told *told = arg;
+	ck_assert_uint_lt(told->count, 8);
+	told->uuids[told->count] = *segment;
+	told->lengths[told->count++] = length;
+	return 0;
+}
+
+static struct told ask(void)
+{
+	struct told told = {0};
+	struct reterr err = {0};
+	uint64_t writes = source.journal_writes;
+	int r = upload_witness(&source.source, &store, BLOCK, tell, &told, NULL, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_uint_eq(source.journal_writes, writes);
+	return told;
+}
+
+/* 0: nothing was told of it. */
+static uint64_t told_of(const struct uuid *uuid)
+{
+	struct told told = ask();
+	uint64_t length = 0;
+	for (unsigned i = 0; i < told.count; i++)
+		if (uuid_equal(&told.uuids[i], uuid) && told.lengths[i] > length)
+			length = told.lengths[i];
+	return length;
+}
+
+START_TEST(the_journal_tells_what_was_put)
+{
+	ck_assert_uint_eq(ask().count, 0);
+	source_model_append(&source, log_number, 3 * BLOCK + 100);
+	source_model_append(&source, foreign_number, 40045);
+	source_model_publish(&source, log_number);
+	source_model_publish(&source, foreign_number);
+	start();
+	flush();
+	stop();
+	struct told told = {0};
+	struct source_root root;
+	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, &root, NULL),
+			 0);
+	ck_assert_uint_eq(root.seq, 2);
+	ck_assert(uuid_equal(&root.segment, &foreign_uuid));
+	ck_assert_uint_eq(told_of(&log_uuid), 3 * BLOCK + 100);
+	ck_assert_uint_eq(told_of(&foreign_uuid), 40045);
+
+	/* What was given up is not told, whoever asks how often. */
+	ck_assert_int_eq(give_up(&foreign_uuid), 0);
+	ck_assert_uint_eq(told_of(&foreign_uuid), 0);
+	ck_assert_uint_eq(told_of(&log_uuid), 3 * BLOCK + 100);
+}
+END_TEST
+
+/* A delta that may be there, of which the place has not said yes. */
+START_TEST(the_journal_tells_what_was_about_to_be_put)
+{
+	source_model_append(&source, foreign_number, 1000);
+	start();
+	flush();
+	stop();
+	struct upload_segment segment = {.uuid = foreign_uuid,
+					 .tail_to = 1000,
+					 .listed = 1000,
+					 .listed_n = 2,
+					 .intent_from = 1000,
+					 .intent_to = 1500,
+					 .trash = UPLOAD_NONE,
+					 .trash_sent = UPLOAD_NONE};
+	struct buf record = {.data = NULL};
+	ck_assert_int_eq(upload_record_begin(&record), 0);
+	ck_assert_int_eq(upload_record_segment(&record, &segment), 0);
+	ck_assert_int_eq(upload_record_end(&record), 0);
+	ck_assert_int_eq(
+		source.source.ops->journal_append(&source.source, record.data, record.size, NULL),
+		0);
+	buf_done(&record);
+	ck_assert_uint_eq(told_of(&foreign_uuid), 1500);
+}
+END_TEST
+
+START_TEST(a_damaged_or_strange_journal_is_no_witness)
+{
+	struct told told = {0};
+	struct reterr err = {0};
+	source_model_append(&source, log_number, 100);
+	start();
+	flush();
+	stop();
+	/* Another store's: nothing of it was ever here. */
+	const struct uuid other = source_model_uuid(10);
+	ck_assert_int_eq(upload_witness(&source.source, &other, BLOCK, tell, &told, NULL, &err), 0);
+	ck_assert_uint_eq(told.count, 0);
+	source.journal[0].data[20] ^= 1;
+	ck_assert_int_eq(upload_witness(&source.source, &store, BLOCK, tell, &told, NULL, &err),
+			 -EBADMSG);
+	ck_assert_uint_eq(told.count, 0);
+}
+END_TEST
+
+/* ---- What the uploader does without one ---- */
+
+static int count_key(void *arg, const char *key, uint64_t size)
+{
+	unsigned *count = arg;
+	(void)key;
+	(void)size;
+	++*count;
+	return 0;
+}
+
+static unsigned objects_of(const struct uuid *uuid)
+{
+	char text[UUID_TEXT_LENGTH + 1], prefix[64];
+	unsigned count = 0;
+	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(uuid, text));
+	ck_assert_int_eq(block_store_list(place, prefix, "", count_key, &count, NULL), 0);
+	return count;
+}
+
+static struct source_model_segment *model_of(uint32_t number)
+{
+	for (unsigned i = 0; i < source.count; i++)
+		if (source.segments[i].info.number == number)
+			return &source.segments[i];
+	ck_abort_msg("no segment %u", number);
+	return NULL;
+}
+
+static void remove_segment(uint32_t number)
+{
+	(void)pthread_mutex_lock(&source.lock);
+	model_of(number)->removed = true;
+	(void)pthread_mutex_unlock(&source.lock);
+}
+
+/* The disk loses all from LENGTH on, and others come in their place. */
+static void lose(uint32_t number, uint64_t length)
+{
+	struct source_model_segment *segment = model_of(number);
+	segment->info.durable = length;
+	segment->fork_at = length - length % 8;
+	segment->fork_salt = 77;
+}
+
+static void wait_safe(const struct uuid *uuid, uint64_t length)
+{
+	struct remote_keeper *keeper = uploader_keeper(uploader);
+	while (keeper->ops->safe_length(keeper, uuid) != length)
+		(void)usleep(1000);
+}
+
+static void check_lost(const struct uuid *uuid, const char *at)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	struct uploader_status status = wait_state(UPLOADER_FAILED);
+	ck_assert_ptr_nonnull(strstr(status.error.text, uuid_format(uuid, text)));
+	ck_assert_msg(strstr(status.error.text, at), "%s", status.error.text);
+	ck_assert(!status.held_up); /* others go on, and parts leave the disk */
+}
+
+START_TEST(nothing_is_put_behind_what_was_lost_here)
+{
+	source_model_append(&source, foreign_number, 40045);
+	source_model_append(&source, log_number, 100);
+	start();
+	flush();
+	stop();
+	unsigned objects = objects_of(&foreign_uuid);
+	lose(foreign_number, 32036);
+	start();
+	check_lost(&foreign_uuid, "32036");
+	/* It grows beyond what is there; the other one is uploaded all the same. */
+	source_model_append(&source, foreign_number, 3 * BLOCK);
+	source_model_append(&source, log_number, 5000);
+	wait_safe(&log_uuid, 5100);
+	wait_safe(&foreign_uuid, 32036);
+	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
+	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, NULL), -EROFS);
+	stop();
+
+	/* Now that it is longer here than there, only the journal knows. */
+	ck_assert_uint_eq(told_of(&foreign_uuid), 0);
+	start();
+	check_lost(&foreign_uuid, "32036");
+	source_model_append(&source, log_number, 5000);
+	wait_safe(&log_uuid, 10100);
+	wait_safe(&foreign_uuid, 32036);
+	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
+
+	/* Nor a root, which may rely on it; who waits for that is told why. */
+	source_model_publish(&source, log_number);
+	struct reterr err = {0};
+	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+	ck_assert_msg(strstr(err.text, "lost bytes"), "%s", err.text);
+	struct uploader_status status;
+	uploader_status(uploader, &status);
+	ck_assert_uint_eq(status.root_seq, 0);
+
+	/* Once it is removed nothing is in the way any more. */
+	remove_segment(foreign_number);
+	source_model_append(&source, log_number, 1);
+	flush();
+	status = wait_state(UPLOADER_IDLE);
+	ck_assert_uint_eq(status.root_seq, 1);
+}
+END_TEST
+
+/* As restored from a backup: whole, with the bytes that follow from SALT. */
+static uint32_t copy_in(uint64_t salt, uint64_t size)
+{
+	uint32_t number = source_model_add(&source, &log_uuid, salt, false);
+	source_model_append(&source, number, size);
+	source_model_finish(&source, number);
+	return number;
+}
+
+START_TEST(a_segment_that_comes_back_is_compared)
+{
+	enum { SIZE = 3 * BLOCK + 100 };
+	char text[UUID_TEXT_LENGTH + 1];
+	struct reterr err = {0};
+	source_model_append(&source, log_number, SIZE);
+	start();
+	flush();
+	remove_segment(log_number);
+	log_number = copy_in(1, SIZE);
+	source_model_publish(&source, log_number);
+	flush();
+	ck_assert_uint_eq(wait_state(UPLOADER_IDLE).root_seq, 1);
+	check_bytes(place, &source, &log_uuid, SIZE);
+
+	/* Other bytes, fewer and more. */
+	const uint64_t sizes[] = {SIZE, BLOCK, 5 * BLOCK};
+	unsigned objects = objects_of(&log_uuid);
+	for (unsigned i = 0; i < ARRAY_SIZE(sizes); i++) {
+		remove_segment(log_number);
+		log_number = copy_in(i + 5, sizes[i]);
+		ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+		ck_assert_ptr_nonnull(strstr(err.text, uuid_format(&log_uuid, text)));
+		ck_assert_uint_eq(objects_of(&log_uuid), objects);
+	}
+	/* What is not known yet to be the same is not known after a restart either. */
+	stop();
+	start();
+	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
+	ck_assert_uint_eq(objects_of(&log_uuid), objects);
+
+	remove_segment(log_number);
+	source_model_append(&source, foreign_number, 10);
+	flush();
+	log_number = copy_in(1, SIZE);
+	flush();
+	wait_state(UPLOADER_IDLE);
+}
+END_TEST
+
+/* Killed before the journal could know that it came back: the same, and other bytes. */
+START_TEST(one_that_came_back_unnoted_is_compared)
+{
+	enum { SIZE = 4 * BLOCK };
+	struct reterr err = {0};
+	source_model_append(&source, log_number, SIZE);
+	source_model_finish(&source, log_number);
+	start();
+	flush();
+	stop();
+	remove_segment(log_number);
+	log_number = copy_in(_i == 0 ? 1 : 5, _i < 2 ? SIZE : SIZE + BLOCK);
+	source_model_append(&source, foreign_number, 10);
+	disk_max = 1;
+	start();
+	int r = uploader_flush(uploader, 100000, NULL, &err);
+	wait_safe(&foreign_uuid, 10);
+	/* Parts are looked for once a second. */
+	for (unsigned i = 0; i < (_i == 0 ? 100000 : 1500) && source.evictions < 2; i++)
+		(void)usleep(1000);
+	ck_assert_uint_eq(source.evictions, _i == 0 ? 2 : 0);
+	ck_assert_int_eq(r, _i == 0 ? 0 : -EROFS);
+	ck_assert_msg(_i == 0 || strstr(err.text, "other bytes"), "%s", err.text);
+}
+END_TEST
+
+/* The same when the journal is lost, too: the place says what it has. */
+START_TEST(what_only_the_place_knows_is_not_overwritten)
+{
+	source_model_append(&source, log_number, 5 * BLOCK);
+	source_model_finish(&source, log_number);
+	start();
+	flush();
+	stop();
+	unsigned objects = objects_of(&log_uuid);
+	lose(log_number, 2 * BLOCK + 10);
+	for (size_t i = 0; i < source.journal_count; i++)
+		free(source.journal[i].data);
+	source.journal_count = 0;
+	start();
+	char text[UUID_TEXT_LENGTH + 1];
+	struct uploader_status status = wait_state(UPLOADER_FENCED);
+	ck_assert_ptr_nonnull(strstr(status.error.text, uuid_format(&log_uuid, text)));
+	ck_assert_uint_eq(objects_of(&log_uuid), objects);
+}
+END_TEST
+
+/* As `fsck --repair` leaves it: COUNT records, and one that stands for the others. */
+static void cut_journal(size_t count)
+{
+	ck_assert_uint_lt(count, source.journal_count);
+	while (source.journal_count > count)
+		free(source.journal[--source.journal_count].data);
+	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "", 0, NULL), 0);
+}
+
+START_TEST(a_journal_that_was_cut_makes_no_stranger)
+{
+	source_model_append(&source, foreign_number, 40045);
+	start();
+	for (unsigned i = 0; i < 5; i++) {
+		source_model_append(&source, log_number, BLOCK + 100);
+		source_model_publish(&source, log_number);
+		flush();
+	}
+	stop();
+	cut_journal(source.journal_count / 3);
+	source_model_append(&source, log_number, 10);
+	start();
+	flush();
+	ck_assert_uint_eq(wait_state(UPLOADER_IDLE).root_seq, 5);
+	stop();
+
+	/* What was lost here before that is still known to be. */
+	lose(foreign_number, 32036);
+	do { /* until the journal knows it */
+		start();
+		check_lost(&foreign_uuid, "32036");
+		flush();
+		stop();
+	} while (told_of(&foreign_uuid) != 0);
+	unsigned objects = objects_of(&foreign_uuid);
+	source_model_append(&source, foreign_number, BLOCK);
+	ck_assert_int_eq(source.source.ops->journal_append(&source.source, "x", 1, NULL), 0);
+	cut_journal(source.journal_count - 1);
+	start();
+	check_lost(&foreign_uuid, "32036");
+	source_model_append(&source, log_number, 10);
+	wait_safe(&log_uuid, 5 * (BLOCK + 100) + 20);
+	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
+}
+END_TEST
+
+/* Nobody noted the loss before the journal was cut: the place shows it, and that segment alone stops. */
+START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
+{
+	source_model_append(&source, foreign_number, 40045);
+	source_model_append(&source, log_number, 100);
+	start();
+	flush();
+	stop();
+	unsigned objects = objects_of(&foreign_uuid);
+	cut_journal(source.journal_count - 1);
+	ck_assert_uint_eq(told_of(&foreign_uuid), 40045); /* a repair can bring it back */
+	if (_i == 0)
+		lose(foreign_number, 32036);
+	else { /* as long as before, but with other bytes */
+		model_of(foreign_number)->fork_at = 32000;
+		model_of(foreign_number)->fork_salt = 77;
+	}
+	start();
+	check_lost(&foreign_uuid, _i == 0 ? "32036" : "other bytes");
+	source_model_append(&source, foreign_number, 3 * BLOCK);
+	source_model_append(&source, log_number, 5000);
+	wait_safe(&log_uuid, 5100);
+	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
+	stop();
+	start();
+	check_lost(&foreign_uuid, _i == 0 ? "32036" : "other bytes");
+}
+END_TEST
+
+static int place_of(void *arg, struct reterr *err, struct block_store **ret)
+{
+	unsigned *asked = arg;
+	(void)err;
+	++*asked;
+	*ret = place;
+	return 0;
+}
+
+static unsigned learn(void)
+{
+	unsigned asked = 0;
+	struct reterr err = {0};
+	int r = upload_witness_learn(&source.source, &store, BLOCK, place_of, &asked, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	return asked;
+}
+
+/* What it has of a lost tail can come back, unless others came behind it or it was given up. */
+START_TEST(a_journal_that_was_cut_learns_from_the_place)
+{
+	source_model_append(&source, log_number, 100);
+	start();
+	flush();
+	stop();
+	size_t known = source.journal_count;
+	source_model_append(&source, foreign_number, 2 * BLOCK + 40045);
+	start();
+	flush();
+	stop();
+	lose(foreign_number, 32000);
+	ck_assert_uint_eq(learn(), 0); /* nobody is asked for nothing */
+	cut_journal(known);
+	ck_assert_uint_eq(told_of(&foreign_uuid), 0);
+	if (_i == 1)
+		source_model_append(&source, foreign_number, 1);
+	if (_i == 2)
+		ck_assert_int_eq(give_up(&foreign_uuid), 0);
+	ck_assert_uint_eq(learn(), 1);
+	ck_assert_uint_eq(told_of(&foreign_uuid), _i == 0 ? 2 * BLOCK + 40045 : 0);
+	ck_assert_uint_eq(told_of(&log_uuid), 100);
+	if (_i == 0)
+		return;
+	/* The store goes on without it. */
+	start();
+	check_lost(&foreign_uuid, _i == 1 ? "32001" : "32000");
+	source_model_append(&source, log_number, 5000);
+	wait_safe(&log_uuid, 5100);
+	stop();
+	ck_assert_uint_eq(learn(), 0);
+}
+END_TEST
+
+/* What was given up goes up to a place that has nothing of it. */
+START_TEST(an_empty_place_gets_all_of_it)
+{
+	source_model_append(&source, foreign_number, 40045);
+	start();
+	flush();
+	stop();
+	lose(foreign_number, 32036);
+	ck_assert_int_eq(give_up(&foreign_uuid), 0);
+	block_store_free(place);
+	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &place), 0);
+	source_model_append(&source, foreign_number, 1);
+	start();
+	flush();
+	wait_state(UPLOADER_IDLE);
+	check_bytes(place, &source, &foreign_uuid, 32037);
+}
+END_TEST
+
+/* ---- What fsck does with it ---- */
+
+static struct reterr last_finding;
+static unsigned fixes;
+
+static void on_found(void *arg, const struct reterr *finding, bool fixed)
+{
+	(void)arg;
+	last_finding = *finding;
+	fixes += fixed;
+}
+
+static void repair_place(void)
+{
+	const struct cloud_check_options options = {
+		.deep = true, .repair = true, .owner = &store, .found = on_found};
+	struct cloud_check_result result;
+	struct reterr err = {0};
+	int r = cloud_check(&source.source, place, BLOCK, &options, &result, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+
+/* The place has the only copy of what was acknowledged. */
+START_TEST(a_repair_leaves_the_place_what_was_lost_here)
+{
+	static uint8_t before[BLOCK], after[BLOCK];
+	char text[UUID_TEXT_LENGTH + 1], keys[2][BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	source_model_append(&source, log_number, 3 * BLOCK);
+	start();
+	flush();
+	stop();
+	lose(log_number, BLOCK + 100);
+	ck_assert_int_eq(give_up(&log_uuid), 0);
+	source_model_append(&source, log_number, 3 * BLOCK);
+	(void)uuid_format(&log_uuid, text);
+	for (unsigned i = 0; i < 2; i++)
+		(void)snprintf(keys[i], sizeof(keys[i]), "wal/%s/%020u", text, (i + 1) * BLOCK);
+	ck_assert_int_eq(block_store_get(place, keys[0], before, BLOCK, &head, NULL), 0);
+	repair_place();
+	ck_assert_ptr_nonnull(strstr(last_finding.text, "stays as it is there"));
+	ck_assert_int_eq(block_store_get(place, keys[0], after, BLOCK, &head, NULL), 0);
+	ck_assert(memcmp(before, after, BLOCK) == 0);
+
+	/* Nor does it fill a gap there with what came here instead. */
+	ck_assert_int_eq(block_store_delete(place, keys[1], NULL), 0);
+	repair_place();
+	ck_assert_int_eq(block_store_head(place, keys[1], &head, NULL), -ENOENT);
+	ck_assert_uint_eq(fixes, 0);
+}
+END_TEST
+
+/* Nor does it overwrite what another segment of that name has there, of which the journal did not hear. */
+START_TEST(a_repair_leaves_the_place_what_was_removed_here)
+{
+	static uint8_t before[BLOCK], after[BLOCK];
+	char text[UUID_TEXT_LENGTH + 1], key[BLOCK_KEY_MAX + 1];
+	struct block_head head;
+	source_model_append(&source, log_number, 3 * BLOCK);
+	source_model_finish(&source, log_number);
+	start();
+	flush();
+	stop();
+	remove_segment(log_number);
+	log_number = copy_in(5, 3 * BLOCK);
+	(void)snprintf(key, sizeof(key), "wal/%s/%020d", uuid_format(&log_uuid, text), BLOCK);
+	ck_assert_int_eq(block_store_get(place, key, before, BLOCK, &head, NULL), 0);
+	fixes = 0;
+	repair_place();
+	ck_assert_int_eq(block_store_get(place, key, after, BLOCK, &head, NULL), 0);
+	ck_assert(memcmp(before, after, BLOCK) == 0);
+	ck_assert_uint_eq(fixes, 0);
+}
+END_TEST
+
+static char *manifest_key(uint64_t n)
+{
+	static char key[BLOCK_KEY_MAX + 1];
+	const struct block_key root = {.kind = BLOCK_KEY_ROOT, .position = n};
+	return block_key_format(&root, key);
+}
+
+static void remove_manifests(uint64_t from, uint64_t to)
+{
+	for (uint64_t n = from; n <= to; n++)
+		ck_assert_int_eq(block_store_delete(place, manifest_key(n), NULL), 0);
+}
+
+static void put_garbage(uint64_t n)
+{
+	remove_manifests(n, n);
+	ck_assert_int_eq(block_store_put(place, manifest_key(n), "{}", 2, BLOCK_NO_FRAME, NULL), 0);
+}
+
+static int check_chain(void)
+{
+	struct reterr finding = {0}, err = {0};
+	int r = cloud_chain_check(&source.source, place, &store, BLOCK, &finding, &err);
+	ck_assert_msg(r >= 0, "%s", err.text);
+	ck_assert(r == 0 || finding.code != 0);
+	return r;
+}
+
+static void renew_chain(void)
+{
+	struct reterr err = {0};
+	int r = cloud_chain_renew(&source.source, place, &store, BLOCK, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+
+/* Several manifests; the number of the newest. */
+static uint64_t upload_some(void)
+{
+	uint64_t newest;
+	start();
+	for (unsigned i = 0; i < 5; i++) {
+		source_model_append(&source, i % 2 ? log_number : foreign_number, BLOCK + 100);
+		source_model_publish(&source, log_number);
+		flush();
+	}
+	stop();
+	ck_assert_int_eq(manifest_find_newest(place, NULL, &newest), 0);
+	ck_assert_uint_ge(newest, 5);
+	return newest;
+}
+
+/* Whichever it is: the owner knows all that it said, and says it though there is nothing else to upload. */
+START_TEST(a_lost_manifest_is_said_anew)
+{
+	struct restore_point point;
+	struct reterr err = {0};
+	uint64_t newest;
+	source_model_append(&source, log_number, 1);
+	newest = upload_some();
+	ck_assert_int_eq(check_chain(), 0);
+	switch (_i) {
+	case 0:
+		remove_manifests(1, 1);
+		break;
+	case 1:
+		remove_manifests(2, newest);
+		break;
+	case 2:
+		remove_manifests(newest, newest);
+		break;
+	case 3:
+		put_garbage(1);
+		break;
+	case 4:
+		put_garbage(newest);
+		break;
+	default:
+		remove_manifests(1, newest);
+	}
+	ck_assert_int_eq(check_chain(), 1);
+	renew_chain();
+	renew_chain(); /* it was interrupted */
+	start();
+	flush();
+	(void)wait_state(UPLOADER_IDLE);
+	stop();
+	ck_assert_int_eq(check_chain(), 0);
+	int r = restore_point_find(place, true, &err, &point);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_uint_eq(point.root.seq, 5);
+	ck_assert_uint_eq(point.segment_count, 2);
+	restore_point_done(&point);
+	(void)upload_some();
+	ck_assert_int_eq(check_chain(), 0);
+	check_bytes(place, &source, &log_uuid, 4 * (BLOCK + 100) + 1);
+	check_bytes(place, &source, &foreign_uuid, 6 * (BLOCK + 100));
+}
+END_TEST
+
+/* Nobody says anything anew behind what another session has put: here the original's, in a copy of its store. */
+START_TEST(a_place_that_went_on_is_left_alone)
+{
+	struct source_model copy;
+	struct reterr err = {0};
+	source_model_append(&source, log_number, 1);
+	(void)upload_some();
+	source_model_init(&copy, 0);
+	source_model_copy(&source, &copy);
+	uint64_t newest = upload_some(), writes = copy.journal_writes;
+	remove_manifests(newest - 1, newest - 1);
+	ck_assert_int_eq(cloud_chain_renew(&copy.source, place, &store, BLOCK, &err), -EROFS);
+	ck_assert_ptr_nonnull(strstr(err.text, "not this store's"));
+	ck_assert_uint_eq(copy.journal_writes, writes);
+	source_model_done(&copy);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("uploader lost");
+	TCase *tcase = tcase_create("uploader lost");
+	tcase_set_timeout(tcase, 60);
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_test(tcase, the_journal_tells_what_was_put);
+	tcase_add_test(tcase, the_journal_tells_what_was_about_to_be_put);
+	tcase_add_test(tcase, a_damaged_or_strange_journal_is_no_witness);
+	tcase_add_test(tcase, nothing_is_put_behind_what_was_lost_here);
+	tcase_add_test(tcase, a_segment_that_comes_back_is_compared);
+	tcase_add_loop_test(tcase, one_that_came_back_unnoted_is_compared, 0, 3);
+	tcase_add_test(tcase, what_only_the_place_knows_is_not_overwritten);
+	tcase_add_test(tcase, a_journal_that_was_cut_makes_no_stranger);
+	tcase_add_loop_test(tcase, after_a_cut_of_the_journal_a_loss_stops_one_segment, 0, 2);
+	tcase_add_loop_test(tcase, a_journal_that_was_cut_learns_from_the_place, 0, 3);
+	tcase_add_test(tcase, an_empty_place_gets_all_of_it);
+	tcase_add_test(tcase, a_repair_leaves_the_place_what_was_lost_here);
+	tcase_add_test(tcase, a_repair_leaves_the_place_what_was_removed_here);
+	tcase_add_loop_test(tcase, a_lost_manifest_is_said_anew, 0, 6);
+	tcase_add_test(tcase, a_place_that_went_on_is_left_alone);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,330 @@
+/*
+ * The members of a cluster take turns at one place, by seed. A writer is deposed without knowing it and goes on uploading; the
+ * next one has what a majority had, and perhaps more; requests fail, or take effect much later. The place never holds a byte
+ * or a root that no majority has, the terms of its manifests never fall, and in the end it holds all that the last writer has.
+ */
+#include "tests/lib/thorough.h"
+#include "tests/unit/cloud/upload/upload_driver.h"
+
+enum { MEMBERS = 3, SEGMENTS_MAX = 64 };
+
+/* How much a majority has. Every member's model has the same segments in the same order, with its own lengths. */
+struct safe {
+	uint64_t lengths[SEGMENTS_MAX];
+	uint64_t root;
+};
+
+struct member {
+	struct remote_keeper majority;
+	struct safe heard; /* in its term */
+	struct source_model source;
+	struct block_store *net;
+	struct writer writer;
+	bool alive;
+};
+
+static struct world {
+	uint64_t random, seed, term;
+	struct watch_store *place;
+	struct member members[MEMBERS], *writer;
+	struct safe safe;
+	unsigned depth;
+} world;
+
+static uint64_t chance(uint64_t n)
+{
+	return next_random(&world.random) % n;
+}
+
+static uint64_t between(uint64_t low, uint64_t high)
+{
+	return low + chance(high - low + 1);
+}
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+static uint64_t heard_length(struct remote_keeper *keeper, const struct uuid *uuid)
+{
+	const struct member *member = (struct member *)keeper;
+	return member->heard.lengths[source_model_find(&member->source, uuid)->info.number - 1];
+}
+
+static uint64_t heard_root(struct remote_keeper *keeper)
+{
+	return ((struct member *)keeper)->heard.root;
+}
+
+/* ---- What happens ---------------------------------------------------------------------------- */
+
+static void step(struct member *member)
+{
+	if (member->alive && !member->writer.busy)
+		(void)writer_step(&member->writer, &world.random);
+}
+
+/* In the middle of one's request the others go on. */
+static void interleave(void *arg, enum block_request kind, const char *key, bool before)
+{
+	(void)arg;
+	(void)kind;
+	(void)key;
+	(void)before;
+	if (world.depth > 0 || chance(4) > 0)
+		return;
+	world.depth++;
+	for (uint64_t steps = chance(6); steps > 0; steps--)
+		step(&world.members[chance(MEMBERS)]);
+	world.depth--;
+}
+
+static void member_connect(struct member *member, unsigned trouble)
+{
+	const struct faulty_options options = {.seed = world.random,
+					       .before = trouble,
+					       .after = trouble,
+					       .late = trouble,
+					       .step = interleave};
+	if (member->net)
+		faulty_store_set(member->net, &options);
+	else
+		ck_assert_int_eq(faulty_store_new(&world.place->base, &options, &member->net), 0);
+}
+
+static void member_kill(struct member *member)
+{
+	if (member->alive)
+		writer_kill(&member->writer);
+	member->alive = false;
+}
+
+/* A writer appends to the segment that it has begun, also when it is deposed. */
+static void write_some(struct member *member)
+{
+	struct source_model *m = &member->source;
+	const uint32_t number = (uint32_t)member->writer.plan->member.term;
+
+	source_model_append(m, number, chance(8) == 0 ? BLOCK + chance(BLOCK) : 1 + chance(3000));
+	if (chance(3) == 0)
+		source_model_publish(m, number);
+	upload_plan_changed(member->writer.plan, now_ms);
+}
+
+/* A majority gets more of what the writer has, or ALL of it. A root comes behind the bytes that it relies on. */
+static void copy_some(bool all)
+{
+	const struct source_model *m = &world.writer->source;
+	struct safe *safe = &world.safe;
+
+	safe->root = all ? m->root.seq : between(safe->root, m->root.seq);
+	for (unsigned i = 0; i < m->count; i++) {
+		const uint64_t there = m->segments[i].info.durable;
+		safe->lengths[i] = all ? there : between(safe->lengths[i], there);
+		if (safe->root > 0)
+			safe->lengths[i] =
+				larger(safe->lengths[i], m->barriers[safe->root - 1]->lengths[i]);
+	}
+	if (all || chance(2) == 0)
+		world.writer->heard = *safe;
+}
+
+/* TO gets what a majority has, and by chance more of what the last writer had. It keeps its own bytes, but not its own roots. */
+static void inherit(struct source_model *to, const struct source_model *from)
+{
+	const unsigned roots = (unsigned)between(world.safe.root, from->root.seq);
+
+	if (to == from)
+		return;
+	while (to->barrier_count > 0)
+		free(to->barriers[--to->barrier_count]);
+	for (; to->barrier_count < roots; to->barrier_count++) {
+		to->barriers[to->barrier_count] = malloc(sizeof(*to->barriers[0]));
+		ck_assert_ptr_nonnull(to->barriers[to->barrier_count]);
+		*to->barriers[to->barrier_count] = *from->barriers[to->barrier_count];
+	}
+	to->root = roots > 0 ? to->barriers[roots - 1]->root : (struct source_root){.seq = 0};
+	for (unsigned i = 0; i < from->count; i++) {
+		uint64_t *length = &to->segments[i].info.durable;
+		*length = larger(*length,
+				 between(world.safe.lengths[i], from->segments[i].info.durable));
+		*length = larger(*length, roots > 0 ? to->barriers[roots - 1]->lengths[i] : 0);
+		to->segments[i].info.final = true;
+	}
+}
+
+static void elect(struct member *member)
+{
+	static const struct remote_keeper_ops ops = {.safe_length = heard_length,
+						     .safe_root = heard_root};
+	const struct uuid segment = source_model_uuid(1000 * world.seed + ++world.term);
+
+	member_kill(member);
+	if (world.writer)
+		inherit(&member->source, &world.writer->source);
+	for (unsigned i = 0; i < MEMBERS; i++)
+		(void)source_model_add(&world.members[i].source, &segment, world.seed + world.term,
+				       false);
+	member->majority.ops = &ops;
+	member->heard = (struct safe){.root = 0};
+	const struct upload_plan_options options = {
+		.store = source_model_uuid(1 + (uint64_t)(member - world.members)),
+		.block_size = BLOCK,
+		.session = world.seed << 16 | world.term,
+		.member = {.cluster = source_model_uuid(99),
+			   .term = world.term,
+			   .alone = true /* nobody is there to accept an empty place */,
+			   .majority = &member->majority},
+	};
+	writer_start_with(&member->writer, &member->source, member->net, options);
+	member->alive = true;
+	world.writer = member;
+}
+
+static void act(void)
+{
+	struct member *member = chance(2) == 0 ? world.writer : &world.members[chance(MEMBERS)];
+	const uint64_t what = chance(200);
+
+	if (what < 2 && world.term < SEGMENTS_MAX - 1)
+		elect(&world.members[chance(MEMBERS)]);
+	else if (what < 3 && member != world.writer)
+		member_kill(member);
+	else if (what < 15 && member->alive)
+		write_some(member);
+	else if (what < 25)
+		copy_some(false);
+	else
+		step(member);
+}
+
+/* ---- What must hold -------------------------------------------------------------------------- */
+
+/* With ALL, the place has what a majority has. Else it has no more than that. */
+static void check_place(bool all)
+{
+	const struct source_model *m = &world.writer->source;
+	uint64_t lengths[SEGMENTS_MAX] = {0};
+	struct restore_point point;
+	struct reterr err = {0};
+
+	int r = restore_point_find(&world.place->base, false, &err, &point);
+	if (r == -ENOENT && !all)
+		return;
+	ck_assert_msg(r == 0, "seed %llu: %s", (unsigned long long)world.seed, err.text);
+	for (size_t i = 0; i < point.segment_count; i++) {
+		const struct restore_segment *s = &point.segments[i];
+		lengths[source_model_find(m, &s->uuid)->info.number - 1] = s->length;
+		check_bytes(&world.place->base, m, &s->uuid, s->length);
+	}
+	ck_assert_msg(all ? point.root.seq == world.safe.root : point.root.seq <= world.safe.root,
+		      "seed %llu: root %llu", (unsigned long long)world.seed,
+		      (unsigned long long)point.root.seq);
+	const struct source_model_barrier *root =
+		point.root.seq > 0 ? m->barriers[point.root.seq - 1] : NULL;
+	ck_assert(!root || (uuid_equal(&root->root.segment, &point.root.segment) &&
+			    root->root.offset == point.root.offset));
+	for (unsigned i = 0; i < m->count; i++) {
+		ck_assert_msg(all ? lengths[i] == world.safe.lengths[i]
+				  : lengths[i] <= world.safe.lengths[i],
+			      "seed %llu: segment %u", (unsigned long long)world.seed, i + 1);
+		ck_assert_uint_ge(lengths[i], root ? root->lengths[i] : 0);
+	}
+	restore_point_done(&point);
+}
+
+static void check_terms(void)
+{
+	struct manifest manifest;
+	struct hash hash;
+	uint64_t term = 0;
+
+	for (uint64_t n = 1; manifest_get(&world.place->base, n, NULL, &manifest, &hash, NULL) == 0;
+	     n++) {
+		ck_assert_msg(manifest.term >= term,
+			      "seed %llu: manifest %llu is of an earlier term",
+			      (unsigned long long)world.seed, (unsigned long long)n);
+		term = manifest.term;
+		manifest_done(&manifest);
+	}
+	ck_assert_uint_eq(term, world.term);
+}
+
+/* The faults are over. Deposed writers still try, before and behind the last one. */
+static void finish(void)
+{
+	world.depth = 1; /* no interleaving */
+	for (unsigned i = 0; i < MEMBERS; i++) {
+		member_connect(&world.members[i], 0);
+		(void)faulty_store_settle(world.members[i].net, chance(2) == 0);
+	}
+	for (unsigned round = 0; round < 3; round++) {
+		write_some(world.writer);
+		copy_some(true);
+		for (unsigned i = 0; i < 300; i++) {
+			now_ms += 2000;
+			step(&world.members[i % MEMBERS]);
+		}
+		writer_settle(&world.writer->writer, &world.random);
+	}
+	ck_assert_msg(!writer_fenced(&world.writer->writer), "seed %llu: %s",
+		      (unsigned long long)world.seed,
+		      world.writer->writer.plan->trouble.error.text);
+}
+
+static void run_world(uint64_t seed)
+{
+	memset(&world, 0, sizeof(world));
+	world.seed = world.random = seed;
+	world.place = watch_new();
+	now_ms = 1000000;
+	for (unsigned i = 0; i < MEMBERS; i++) {
+		source_model_init(&world.members[i].source, 2 * BLOCK);
+		member_connect(&world.members[i], 30);
+	}
+	elect(&world.members[0]);
+	for (unsigned i = 0; i < 1200; i++) {
+		act();
+		if (chance(3) == 0)
+			now_ms += chance(2000);
+		if (chance(100) == 0)
+			check_place(false);
+	}
+	finish();
+	check_place(true);
+	check_terms();
+	for (unsigned i = 0; i < MEMBERS; i++) {
+		member_kill(&world.members[i]);
+		block_store_free(world.members[i].net);
+		source_model_done(&world.members[i].source);
+	}
+	block_store_free(&world.place->base);
+}
+
+START_TEST(test_members)
+{
+	const char *first = getenv("UPLOADER_SEED"), *count = getenv("UPLOADER_SEEDS");
+	uint64_t seed = first ? strtoull(first, NULL, 10) : 1;
+
+	for (uint64_t left = count      ? strtoull(count, NULL, 10)
+			     : THOROUGH ? 500
+					: 100;
+	     left > 0; left--)
+		run_world(seed++);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("members of a cluster upload");
+	TCase *tcase = tcase_create("members");
+	tcase_set_timeout(tcase, 60);
+	tcase_add_test(tcase, test_members);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,407 @@
+/* Requests of people to running members, over TLS on loopback. What stands behind the members is a list in this file. */
+#include <errno.h>
+#include <netinet/in.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+
+#include "base/fd.h"
+#include "cluster/admin/control_client.h"
+#include "cluster/admin/membership.h"
+#include "cluster/transport/address.h"
+#include "tests/lib/temp_dir.h"
+#include "tests/unit/cluster/members.h"
+
+enum { PATIENCE_MS = 120000 }; /* ends only a hang */
+
+/* ---- A cluster without elections --------------------------------------------------------------- */
+
+struct cluster {
+	struct identity identity;
+	struct listener *listener;
+	pthread_t thread;
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct member_list list;
+static atomic_uint writer;
+static atomic_int add_fails; /* with this */
+
+void cluster_status(struct cluster *cluster, struct cluster_status *ret)
+{
+	(void)pthread_mutex_lock(&lock);
+	*ret = (struct cluster_status){
+		.role = cluster->identity.node == writer ? CLUSTER_WRITES : CLUSTER_FOLLOWS,
+		.term = 5,
+		.writer = writer,
+		.majority = true,
+		.list_number = list.number,
+		.count = list.count,
+	};
+	for (unsigned i = 0; i < list.count; i++)
+		ret->members[i] = (struct cluster_member_status){
+			.member = list.members[i], .level = true, .behind = i, .heard_ms = 7};
+	(void)pthread_mutex_unlock(&lock);
+}
+
+void cluster_list(struct cluster *cluster, struct member_list *ret)
+{
+	(void)cluster;
+	(void)pthread_mutex_lock(&lock);
+	*ret = list;
+	(void)pthread_mutex_unlock(&lock);
+}
+
+struct slice cluster_settings(const struct cluster *cluster)
+{
+	(void)cluster;
+	return (struct slice){.size = 0};
+}
+
+int cluster_add(struct cluster *cluster, const struct member *member, struct member_list *ret,
+		struct reterr *err)
+{
+	if (cluster->identity.node != writer)
+		return reterr_set(err, -EREMCHG, "member %u writes", writer);
+	if (add_fails)
+		return reterr_set(err, add_fails, "it fails");
+	(void)pthread_mutex_lock(&lock);
+	struct member *added = &list.members[list.count++];
+	*added = *member;
+	added->node = ++list.node_last;
+	list.number++;
+	*ret = list;
+	(void)pthread_mutex_unlock(&lock);
+	return 0;
+}
+
+int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	if (cluster->identity.node != writer)
+		return reterr_set(err, -EREMCHG, "member %u writes", writer);
+	(void)pthread_mutex_lock(&lock);
+	bool last = list.count > 0 && list.members[list.count - 1].node == node;
+	list.count -= last;
+	(void)pthread_mutex_unlock(&lock);
+	return last ? 0 : reterr_set(err, -ENOENT, "there is no member %u", node);
+}
+
+int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	(void)cluster;
+	return reterr_set(err, -EAGAIN, "member %u cannot be the writer of this model", node);
+}
+
+static void *serve(void *arg)
+{
+	CLEANUP(buf_done) struct buf payload = {.max = LINK_FRAME_MAX};
+	struct cluster *cluster = arg;
+	struct link *link;
+	uint8_t type;
+
+	while (listener_accept(cluster->listener, &link, NULL) == 0) {
+		if (link->ops->receive(link, PATIENCE_MS, &type, &payload, NULL) == 0)
+			(void)control_serve(cluster, &cluster->identity, link, type,
+					    members_slice(&payload));
+		link->ops->free(link);
+	}
+	return NULL;
+}
+
+/* ---- Two members, of which the second one writes ----------------------------------------------- */
+
+static char top[TEMP_DIR_SIZE];
+static struct members members;
+static struct cluster clusters[2];
+
+static void begin(void)
+{
+	struct reterr err = {0};
+
+	temp_dir_make(top);
+	members_begin(&members, top);
+	list = (struct member_list){.term = 1, .number = 1, .node_last = 2, .count = 2};
+	writer = 2;
+	add_fails = 0;
+	for (uint32_t i = 0; i < 2; i++) {
+		struct cluster *cluster = &clusters[i];
+		struct identity *identity = &cluster->identity;
+		members_add(&members, i ? "two" : "one", i + 1, AUTHORITY_FOREVER, identity);
+		ck_assert_int_eq(listener_open(identity, &cluster->listener, &err), 0);
+		(void)members_address(cluster->listener, identity->address);
+		(void)strcpy(identity->listen, identity->address);
+		list.members[i] = (struct member){.node = i + 1, .store = {{(uint8_t)i}}};
+		(void)strcpy(list.members[i].address, identity->address);
+	}
+	for (int i = 0; i < 2; i++)
+		ck_assert_int_eq(pthread_create(&clusters[i].thread, NULL, serve, &clusters[i]), 0);
+}
+
+static void end(void)
+{
+	for (int i = 0; i < 2; i++) {
+		listener_shut(clusters[i].listener);
+		ck_assert_int_eq(pthread_join(clusters[i].thread, NULL), 0);
+		listener_free(clusters[i].listener);
+	}
+	members_end(&members);
+	temp_dir_remove(top);
+}
+
+static int ask(const struct control_request *request, struct buf *answer, struct reterr *err)
+{
+	const struct identity *identity = &clusters[0].identity;
+	return control_ask(identity, identity->listen, identity->node, request, answer, err);
+}
+
+/* A word of the first member, as the machine that gets it reads it. */
+static void invite(uint32_t valid_s, struct invite *ret)
+{
+	CLEANUP(buf_done) struct buf word = {0};
+	struct reterr err = {0};
+
+	int r = ask(&(struct control_request){.type = CONTROL_INVITE, .valid_s = valid_s}, &word,
+		    &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_int_eq(buf_append(&word, "", 1), 0);
+	r = invite_parse((const char *)word.data, ret, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+
+static int join(const struct invite *invite, struct membership *ret, struct reterr *err)
+{
+	*ret = (struct membership){.identity = {.listen = "127.0.0.1:0", .address = "c:1"}};
+	return membership_join(invite, &(struct uuid){{9}}, ret, err);
+}
+
+START_TEST(every_member_tells_its_status)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct cluster_status status;
+	struct reterr err = {0};
+
+	int r = ask(&(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_int_eq(control_read_status(members_slice(&answer), &status), 0);
+	ck_assert_int_eq(status.role, CLUSTER_FOLLOWS);
+	ck_assert_uint_eq(status.writer, 2);
+	ck_assert_uint_eq(status.term, 5);
+	ck_assert_uint_eq(status.count, 2);
+	ck_assert_uint_eq(status.members[1].behind, 1);
+	ck_assert_uint_eq(status.members[1].heard_ms, 7);
+	ck_assert_str_eq(status.members[1].member.address, clusters[1].identity.address);
+}
+END_TEST
+
+START_TEST(a_status_of_an_older_or_newer_version_is_understood)
+{
+	const struct cluster_status ours = {.term = 5,
+					    .version = {.program = "1.2", .protocol = 7}};
+	const size_t version_size = 4 + 4 + strlen(ours.version.program);
+	CLEANUP(buf_done) struct buf bytes = {.max = CONTROL_SIZE_MAX};
+	struct cluster_status status = ours;
+
+	status.count = 1;
+	status.members[0].member = list.members[0];
+	ck_assert_int_eq(control_write_status(&status, &bytes), 0);
+	const struct slice older = {.data = bytes.data, .size = bytes.size - version_size};
+	ck_assert_int_eq(control_read_status(older, &status), 0);
+	ck_assert_uint_eq(status.term, 5);
+	ck_assert_uint_eq(status.version.protocol, 0);
+	ck_assert_int_eq(buf_append_text(&bytes, "what a newer version adds"), 0);
+	ck_assert_int_eq(control_read_status(members_slice(&bytes), &status), 0);
+	ck_assert_uint_eq(status.version.protocol, 7);
+	ck_assert_str_eq(status.version.program, "1.2");
+}
+END_TEST
+
+START_TEST(a_word_makes_one_member)
+{
+	CLEANUP(membership_done) struct membership joined = {0};
+	CLEANUP(membership_done) struct membership second = {0};
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct reterr err = {0};
+	struct identity identity;
+	struct invite word;
+
+	invite(3600, &word);
+	int r = join(&word, &joined, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_uint_eq(joined.identity.node, 3);
+	ck_assert(uuid_equal(&joined.identity.cluster, &members.cluster));
+	ck_assert_uint_eq(joined.identity.block_size, 65536);
+	ck_assert_str_eq(joined.state.list.members[2].address, "c:1");
+	ck_assert_int_eq(join(&word, &second, &err), -EACCES);
+	ck_assert_msg(strstr(err.text, "was used"), "%s", err.text);
+
+	/* What it got makes a store a member. */
+	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
+	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
+	r = control_ask(&identity, clusters[1].identity.address, 2,
+			&(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+}
+END_TEST
+
+/* Its own member is not running. */
+START_TEST(another_member_answers)
+{
+	CLEANUP(membership_done) struct membership joined = {0};
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct reterr err = {0};
+	struct identity identity;
+	struct invite word;
+	uint32_t node;
+
+	invite(3600, &word);
+	ck_assert_int_eq(join(&word, &joined, &err), 0);
+	ck_assert_int_eq(membership_place(NULL, NULL, &joined.identity, &err), 0);
+	CLEANUP(fd_close)
+	int deaf = hold_port(joined.identity.listen, sizeof(joined.identity.listen));
+	ck_assert_int_ge(deaf, 0);
+	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
+	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
+	int r = control_ask_any(&identity, &(struct control_request){.type = CONTROL_STATUS}, &node,
+				&answer, &err);
+	ck_assert_msg(r == 0, "%s", err.text);
+	ck_assert_uint_eq(node, 1);
+}
+END_TEST
+
+START_TEST(a_word_ends)
+{
+	CLEANUP(membership_done) struct membership joining = {0};
+	struct reterr err = {0};
+	struct invite word;
+
+	invite(0, &word);
+	ck_assert_int_eq(join(&word, &joining, &err), -EACCES);
+	ck_assert_msg(strstr(err.text, "its time is over"), "%s", err.text);
+}
+END_TEST
+
+START_TEST(a_word_that_could_not_be_used_stays_good)
+{
+	CLEANUP(membership_done) struct membership failed = {0};
+	CLEANUP(membership_done) struct membership joining = {0};
+	struct reterr err = {0};
+	struct invite word;
+
+	invite(3600, &word);
+	add_fails = -ENOSPC;
+	ck_assert_int_eq(join(&word, &failed, &err), -ENOSPC);
+	ck_assert_str_eq(err.text, "it fails");
+	add_fails = 0;
+	ck_assert_int_eq(join(&word, &joining, &err), 0);
+}
+END_TEST
+
+START_TEST(the_oldest_of_many_words_goes)
+{
+	CLEANUP(membership_done) struct membership refused = {0};
+	CLEANUP(membership_done) struct membership joining = {0};
+	struct invite first, second, word;
+	struct reterr err = {0};
+
+	invite(3600, &first);
+	invite(3700, &second);
+	for (int i = 0; i < INVITES_MAX - 1; i++)
+		invite(7200, &word);
+	ck_assert_int_eq(join(&first, &refused, &err), -EACCES);
+	ck_assert_int_eq(join(&second, &joining, &err), 0);
+}
+END_TEST
+
+START_TEST(the_writer_removes)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct control_request request = {.type = CONTROL_REMOVE, .node = 7};
+	struct reterr err = {0};
+
+	ck_assert_int_eq(ask(&request, &answer, &err), -ENOENT);
+	ck_assert_str_eq(err.text, "there is no member 7");
+	writer = 0;
+	ck_assert_int_eq(ask(&request, &answer, &err), -EREMCHG);
+	writer = 1;
+	request.node = 2;
+	ck_assert_int_eq(ask(&request, &answer, &err), 0);
+
+	/* And is not spoken with any more. */
+	const struct identity *removed = &clusters[1].identity;
+	request = (struct control_request){.type = CONTROL_STATUS};
+	ck_assert_int_eq(
+		control_ask(removed, clusters[0].identity.address, 1, &request, &answer, &err),
+		-EACCES);
+	ck_assert_msg(strstr(err.text, "was removed"), "%s", err.text);
+}
+END_TEST
+
+START_TEST(strangers_can_only_show_a_word)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct reterr err = {0};
+	struct invite word;
+
+	invite(3600, &word);
+	for (int type = CONTROL_TYPE_FIRST; type <= CONTROL_RENEW; type++) {
+		const bool takes_word = type == CONTROL_JOIN || type == CONTROL_RENEW;
+		struct control_request request = {.type = (enum control_type)type,
+						  .address = "c:1"};
+		int r = control_join(&word, &request, &answer, &err);
+		if (type == CONTROL_DONE || type == CONTROL_FAILED) {
+			ck_assert_int_eq(r, -EPIPE);
+			continue;
+		}
+		ck_assert_int_eq(r, -EACCES);
+		ck_assert_msg(strstr(err.text, takes_word ? "was used" : "only members"), "%s",
+			      err.text);
+	}
+}
+END_TEST
+
+static const char *const bad_words[] = {
+	"",
+	"a:1",
+	"a:1/",
+	"a:1/00",
+	"a/0000000000000000000000000000000000000000000000000000000000000000",
+	"a:1/000000000000000000000000000000000000000000000000000000000000000",
+	"a:1/000000000000000000000000000000000000000000000000000000000000000x",
+	"a:1/00000000000000000000000000000000000000000000000000000000000000000",
+};
+
+START_TEST(half_a_word_is_none)
+{
+	struct reterr err = {0};
+	struct invite word;
+
+	ck_assert_int_eq(invite_parse(bad_words[_i], &word, &err), -EINVAL);
+	ck_assert_str_ne(err.text, "");
+}
+END_TEST
+
+int main(void)
+{
+	TCase *tcase = tcase_create("control");
+	tcase_add_checked_fixture(tcase, begin, end);
+	tcase_add_test(tcase, every_member_tells_its_status);
+	tcase_add_test(tcase, a_status_of_an_older_or_newer_version_is_understood);
+	tcase_add_test(tcase, a_word_makes_one_member);
+	tcase_add_test(tcase, another_member_answers);
+	tcase_add_test(tcase, a_word_ends);
+	tcase_add_test(tcase, a_word_that_could_not_be_used_stays_good);
+	tcase_add_test(tcase, the_oldest_of_many_words_goes);
+	tcase_add_test(tcase, the_writer_removes);
+	tcase_add_test(tcase, strangers_can_only_show_a_word);
+	TCase *text = tcase_create("words");
+	tcase_add_loop_test(text, half_a_word_is_none, 0, (int)ARRAY_SIZE(bad_words));
+	Suite *suite = suite_create("cluster/control");
+	suite_add_tcase(suite, tcase);
+	suite_add_tcase(suite, text);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,547 @@
+/*
+ * A cluster in virtual time, out of a seed: members with stores in memory, and connections that are slow, late or cut. Members lose
+ * power, pause, and come back. The rules are those of the program (cluster/consensus/core.h, talk.h); only threads and sockets are missing.
+ */
+#ifndef PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
+#define PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/invariant.h"
+#include "cluster/consensus/core.h"
+#include "cluster/consensus/handlers.h"
+#include "tests/lib/sink_model.h"
+
+enum { SIM_MEMBERS_MAX = 5, SIM_CONNECTIONS_MAX = 64, SIM_TERMS_MAX = 1024 };
+
+struct sim_frame {
+	uint8_t type;
+	uint64_t arrives_ms;
+	struct buf payload;
+};
+
+/* One direction of a connection. */
+struct sim_pipe {
+	struct sim_frame *frames;
+	size_t first, count, capacity;
+};
+
+struct sim_connection {
+	uint64_t number; /* 0: free */
+	unsigned from, to;
+	bool cut; /* nothing new goes in; what is on the way still arrives */
+	struct sim_pipe there, back;
+	uint64_t mark; /* that is to be flushed and answered */
+};
+
+enum sim_store { SIM_CLOSED, SIM_READS, SIM_WRITES };
+
+struct sim;
+
+struct sim_member {
+	struct sim *sim;
+	uint32_t node;
+	bool up, out; /* OUT: it is no member */
+	uint64_t paused_until_ms, opens_ms;
+	struct member_state disk;
+	struct sink_model store;
+	struct core core;
+	enum sim_store open;
+	struct sim_connection *calls[SIM_MEMBERS_MAX];
+};
+
+struct sim {
+	uint64_t seed, random, now_ms, connections_made;
+	unsigned count;
+	bool calm; /* nothing fails any more */
+	bool traces;
+	struct sim_member members[SIM_MEMBERS_MAX];
+	struct sim_connection connections[SIM_CONNECTIONS_MAX];
+	uint32_t writers[SIM_TERMS_MAX];
+	pthread_mutex_t lock;
+};
+
+static void sim_fail(const struct sim *sim, const char *what)
+{
+	(void)fprintf(stderr, "seed %llu, at %llu ms: %s\n", (unsigned long long)sim->seed,
+		      (unsigned long long)sim->now_ms, what);
+	abort();
+}
+
+/* SIM_TRACE=1 shows what happens. */
+PRINTF_LIKE(2, 3) static void sim_trace(const struct sim *sim, const char *format, ...)
+{
+	va_list args;
+
+	if (!sim->traces)
+		return;
+	(void)fprintf(stderr, "%llu ", (unsigned long long)sim->now_ms);
+	va_start(args, format);
+	(void)vfprintf(stderr, format, args);
+	va_end(args);
+	(void)fputc('\n', stderr);
+}
+
+static unsigned sim_name(const struct uuid *segment)
+{
+	return load_le16(segment->bytes);
+}
+
+static uint64_t sim_random(struct sim *sim, uint64_t limit)
+{
+	sim->random ^= sim->random >> 12;
+	sim->random ^= sim->random << 25;
+	sim->random ^= sim->random >> 27;
+	return (sim->random * 0x2545f4914f6cdd1d >> 33) % limit;
+}
+
+/* Once in N. */
+static bool sim_happens(struct sim *sim, uint64_t n)
+{
+	return !sim->calm && sim_random(sim, n) == 0;
+}
+
+/* ---- Connections ----------------------------------------------------------------------------- */
+
+static void sim_put(struct sim *sim, struct sim_pipe *pipe, const struct message *message,
+		    struct slice tail)
+{
+	uint8_t head[MESSAGE_HEAD_MAX];
+	size_t size = message_write(message, head);
+
+	if (pipe->count == pipe->capacity) {
+		size_t capacity = pipe->capacity ? 2 * pipe->capacity : 16;
+		struct sim_frame *frames = calloc(capacity, sizeof(*frames));
+		invariant(frames);
+		for (size_t i = 0; i < pipe->count; i++)
+			frames[i] = pipe->frames[(pipe->first + i) % pipe->capacity];
+		free(pipe->frames);
+		*pipe = (struct sim_pipe){
+			.frames = frames, .count = pipe->count, .capacity = capacity};
+	}
+	sim_trace(sim, "message %d, segment %u from %llu, size %zu, number %llu", message->type,
+		  sim_name(&message->segment.uuid) + sim_name(&message->uuid),
+		  (unsigned long long)message->segment.length, tail.size,
+		  (unsigned long long)message->number);
+	uint64_t delay = sim_happens(sim, 64) ? sim_random(sim, 4000) : sim_random(sim, 4);
+	size_t last = (pipe->first + pipe->count - 1) % pipe->capacity;
+	uint64_t arrives = sim->now_ms + delay;
+	if (pipe->count > 0 && pipe->frames[last].arrives_ms > arrives)
+		arrives = pipe->frames[last].arrives_ms;
+	struct sim_frame *frame = &pipe->frames[(pipe->first + pipe->count++) % pipe->capacity];
+	*frame = (struct sim_frame){
+		.type = message->type, .arrives_ms = arrives, .payload = {.max = 2 << 20}};
+	invariant(buf_append(&frame->payload, head, size) == 0);
+	invariant(buf_append(&frame->payload, tail.data, tail.size) == 0);
+}
+
+static bool sim_take(struct sim *sim, struct sim_pipe *pipe, struct sim_frame *ret)
+{
+	if (pipe->count == 0 || pipe->frames[pipe->first].arrives_ms > sim->now_ms)
+		return false;
+	*ret = pipe->frames[pipe->first];
+	pipe->first = (pipe->first + 1) % pipe->capacity;
+	pipe->count--;
+	return true;
+}
+
+static void sim_empty(struct sim_pipe *pipe)
+{
+	for (; pipe->count > 0; pipe->count--) {
+		buf_done(&pipe->frames[pipe->first].payload);
+		pipe->first = (pipe->first + 1) % pipe->capacity;
+	}
+	free(pipe->frames);
+	*pipe = (struct sim_pipe){0};
+}
+
+/* The end that calls has lost the connection. The other end still gets what is on the way. */
+static void sim_hang_up(struct sim_connection *c, struct sim *sim)
+{
+	struct sim_member *caller = &sim->members[c->from];
+
+	if (caller->calls[c->to] == c) {
+		caller->calls[c->to] = NULL;
+		if (caller->up)
+			core_disconnected(&caller->core, sim->members[c->to].node);
+	}
+	c->cut = true;
+	sim_empty(&c->back);
+}
+
+static void sim_free(struct sim_connection *c, struct sim *sim)
+{
+	sim_hang_up(c, sim);
+	sim_empty(&c->there);
+	*c = (struct sim_connection){0};
+}
+
+static void sim_dial(struct sim *sim, unsigned from, unsigned to)
+{
+	if (!sim->members[to].up || sim_happens(sim, 4))
+		return;
+	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++) {
+		struct sim_connection *c = &sim->connections[i];
+		if (c->number != 0)
+			continue;
+		*c = (struct sim_connection){
+			.number = ++sim->connections_made, .from = from, .to = to};
+		sim->members[from].calls[to] = c;
+		core_connected(&sim->members[from].core, sim->members[to].node, MESSAGE_VERSION,
+			       sim->now_ms);
+		return;
+	}
+}
+
+struct sim_end {
+	struct sim *sim;
+	struct sim_connection *connection;
+	struct sim_pipe *pipe;
+};
+
+static int sim_send(void *arg, const struct message *message, struct slice tail, struct reterr *err)
+{
+	const struct sim_end *end = arg;
+
+	(void)err;
+	if (end->connection->cut)
+		return -EPIPE;
+	sim_trace(end->sim, "%u %s %u", end->connection->from + 1,
+		  end->pipe == &end->connection->there ? "to" : "from", end->connection->to + 1);
+	sim_put(end->sim, end->pipe, message, tail);
+	return 0;
+}
+
+/* ---- Members --------------------------------------------------------------------------------- */
+
+static int sim_save(void *arg, const struct member_state *state)
+{
+	struct sim_member *m = arg;
+
+	if (sim_happens(m->sim, 200))
+		return -EIO;
+	invariant(state->term >= m->disk.term &&
+		  member_list_compare(&state->list, &m->disk.list) >= 0);
+	m->disk = *state;
+	sim_trace(m->sim, "%u: term %llu, vote %u, list %llu.%llu", m->node,
+		  (unsigned long long)state->term, state->vote,
+		  (unsigned long long)state->list.term, (unsigned long long)state->list.number);
+	return 0;
+}
+
+static void sim_changed(void *arg)
+{
+	((struct sim_member *)arg)->core.changed = true;
+}
+
+static void sim_start(struct sim_member *m)
+{
+	invariant(core_init(&m->core, m->node, &m->disk, CORE_ELECTION_MS, m->sim->random + m->node,
+			    m->sim->now_ms) == 0);
+	m->core.save = sim_save;
+	m->core.save_arg = m;
+	m->up = true;
+	m->open = SIM_CLOSED;
+	m->opens_ms = m->sim->now_ms + sim_random(m->sim, 100);
+}
+
+static void sim_stop(struct sim_member *m)
+{
+	struct sim *sim = m->sim;
+	unsigned self = (unsigned)(m - sim->members);
+
+	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++) {
+		struct sim_connection *c = &sim->connections[i];
+		if (c->number != 0 && c->from == self)
+			sim_hang_up(c, sim);
+		else if (c->number != 0 && c->to == self)
+			sim_free(c, sim);
+	}
+	m->up = false;
+	sim_trace(sim, "%u: loses power", m->node);
+	core_done(&m->core);
+	sink_model_crash(&m->store, sim_random(sim, 4));
+	m->opens_ms = sim->now_ms + sim_random(sim, 5000);
+}
+
+static enum sim_store sim_role(const struct sim_member *m)
+{
+	return m->core.phase == CORE_LEADS ? SIM_WRITES : SIM_READS;
+}
+
+/* What cmd/ does when the role changes. */
+static void sim_open(struct sim_member *m)
+{
+	if (m->open != SIM_CLOSED && m->open != sim_role(m)) {
+		core_attach(&m->core, NULL, false);
+		m->open = SIM_CLOSED;
+		m->opens_ms = m->sim->now_ms + sim_random(m->sim, 100);
+	}
+	if (m->open == SIM_CLOSED && m->sim->now_ms >= m->opens_ms) {
+		m->open = sim_role(m);
+		sim_trace(m->sim, "%u: opens to %s", m->node,
+			  m->open == SIM_WRITES ? "write" : "read");
+		core_attach(&m->core, &m->store.source, m->open == SIM_WRITES);
+		m->store.source.ops->listen(&m->store.source, sim_changed, m);
+	}
+}
+
+static struct talk sim_talk(struct sim_member *m, struct sim_end *end, unsigned other)
+{
+	return (struct talk){.core = &m->core,
+			     .lock = &m->sim->lock,
+			     .peer = m->sim->members[other].node,
+			     .connection = end->connection->number,
+			     .send = sim_send,
+			     .send_arg = end};
+}
+
+static struct segment_source *sim_source(struct sim_member *m)
+{
+	return m->open == SIM_CLOSED ? NULL : &m->store.source;
+}
+
+static struct segment_sink *sim_sink(struct sim_member *m)
+{
+	return m->open == SIM_READS ? &m->store.sink : NULL;
+}
+
+/* ---- What the threads do --------------------------------------------------------------------- */
+
+static void sim_call(struct sim_member *m, unsigned to)
+{
+	struct sim *sim = m->sim;
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_PIECE_MAX};
+	struct core_step step;
+
+	if (!m->calls[to] && core_wants(&m->core, sim->members[to].node))
+		sim_dial(sim, (unsigned)(m - sim->members), to);
+	for (uint64_t left = 1 + sim_random(sim, 4); m->calls[to] && left > 0; left--) {
+		struct sim_connection *c = m->calls[to];
+		struct sim_end end = {sim, c, &c->there};
+		struct talk talk = sim_talk(m, &end, to);
+		core_next(&m->core, sim->members[to].node, sim->now_ms, &step);
+		if (step.action == CORE_WAIT)
+			return;
+		if (step.action == CORE_CLOSE || c->cut ||
+		    talk_step(&talk, sim_source(m), &step, &tail, NULL) < 0) {
+			sim_hang_up(c, sim);
+			return;
+		}
+	}
+}
+
+static void sim_hear(struct sim_connection *c, struct sim *sim)
+{
+	struct sim_member *m = &sim->members[c->from];
+	struct sim_end end = {sim, c, &c->there};
+	struct talk talk = sim_talk(m, &end, c->to);
+	struct sim_frame frame;
+	struct message message;
+
+	while (m->calls[c->to] == c && sim_take(sim, &c->back, &frame)) {
+		struct slice payload = {frame.payload.data, frame.payload.size};
+		invariant(message_read(frame.type, payload, &message) == 0);
+		int r = talk_answered(&talk, sim_source(m), sim_sink(m), &message, sim->now_ms,
+				      NULL);
+		invariant(r != -EBADMSG);
+		buf_done(&frame.payload);
+		if (r < 0)
+			sim_hang_up(c, sim);
+	}
+}
+
+static void sim_answer(struct sim_connection *c, struct sim *sim)
+{
+	struct sim_member *m = &sim->members[c->to];
+	struct sim_end end = {sim, c, &c->back};
+	struct talk talk = sim_talk(m, &end, c->from);
+	struct sim_frame frame;
+	struct message message;
+	uint64_t mark;
+
+	while (c->number != 0 && sim_take(sim, &c->there, &frame)) {
+		struct slice payload = {frame.payload.data, frame.payload.size};
+		invariant(message_read(frame.type, payload, &message) == 0);
+		int r = talk_answer(&talk, sim_source(m), sim_sink(m), &message, sim->now_ms, &mark,
+				    NULL);
+		invariant(r != -EBADMSG);
+		buf_done(&frame.payload);
+		if (mark != 0)
+			c->mark = mark;
+		if (r < 0 && !c->cut)
+			sim_empty(&c->there), c->cut = true;
+		if (r < 0)
+			return;
+	}
+	if (c->mark != 0 && !sim_happens(sim, 3)) {
+		mark = c->mark;
+		c->mark = 0;
+		if (sim_sink(m) && talk_mark(&talk, sim_sink(m), mark, sim->now_ms, NULL) < 0)
+			c->cut = true;
+	}
+}
+
+static bool sim_runs(const struct sim_member *m)
+{
+	return m->up && m->sim->now_ms >= m->paused_until_ms;
+}
+
+static void sim_connection_round(struct sim_connection *c, struct sim *sim)
+{
+	if (c->number == 0)
+		return;
+	if (!c->cut && sim_happens(sim, 200))
+		c->cut = true;
+	if (sim_runs(&sim->members[c->from]))
+		sim_hear(c, sim);
+	if (sim_runs(&sim->members[c->to]))
+		sim_answer(c, sim);
+	if (c->cut && c->there.count == 0 && c->back.count == 0)
+		sim_free(c, sim);
+}
+
+static void sim_member_round(struct sim_member *m)
+{
+	struct sim *sim = m->sim;
+	uint64_t due;
+
+	if (!m->up && !m->out && sim->now_ms >= m->opens_ms)
+		sim_start(m);
+	if (!sim_runs(m))
+		return;
+	if (sim_happens(sim, 200)) {
+		sim_stop(m);
+		return;
+	}
+	if (sim_happens(sim, 200))
+		m->paused_until_ms = sim->now_ms + sim_random(sim, 6000);
+	/* At any moment and to anybody: no promise depends on the care with which the program chooses. */
+	if (m->core.phase == CORE_LEADS && sim_happens(sim, 200))
+		core_hand_over(&m->core, sim->members[sim_random(sim, sim->count)].node);
+	core_tick(&m->core, sim->now_ms, &due);
+	if (core_has_gathered(&m->core) &&
+	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, NULL) == 0))
+		core_gathered(&m->core);
+	sim_open(m);
+	for (unsigned i = 0; i < sim->count; i++)
+		if (&sim->members[i] != m)
+			sim_call(m, i);
+}
+
+/* Nobody else may be the writer of this term. */
+static void sim_check_writer(struct sim_member *m)
+{
+	struct sim *sim = m->sim;
+
+	if (!m->up || m->core.phase < CORE_GATHERS)
+		return;
+	uint32_t *writer = &sim->writers[m->core.state.term % SIM_TERMS_MAX];
+	if (*writer != 0 && *writer != m->node)
+		sim_fail(sim, "two members are the writer of one term");
+	*writer = m->node;
+}
+
+static void sim_round(struct sim *sim)
+{
+	sim->now_ms += sim_happens(sim, 20) ? sim_random(sim, 1500) : 1 + sim_random(sim, 20);
+	for (unsigned i = 0; i < sim->count; i++) {
+		sim_member_round(&sim->members[i]);
+		sim_check_writer(&sim->members[i]);
+	}
+	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++)
+		sim_connection_round(&sim->connections[i], sim);
+}
+
+static void sim_tell(const struct sim *sim)
+{
+	for (unsigned i = 0; i < sim->count; i++) {
+		const struct sim_member *m = &sim->members[i];
+		(void)fprintf(stderr,
+			      "%u: up %d, store %d, phase %d, term %llu, list %llu, writer %u\n",
+			      m->node, sim_runs(m), (int)m->open, (int)m->core.phase,
+			      (unsigned long long)m->disk.term,
+			      (unsigned long long)m->disk.list.number, m->core.writer);
+		for (unsigned j = 0; j < MEMBERS_MAX; j++) {
+			const struct peer *peer = &m->core.peers[j];
+			if (peer->node)
+				(void)fprintf(
+					stderr,
+					"   %u: phase %d, level %d, work %zu, flights %zu, mark %llu\n",
+					peer->node, (int)peer->phase, peer->level, peer->work.count,
+					peer->flight_count, (unsigned long long)peer->mark);
+		}
+	}
+}
+
+/* For good, with its store. */
+static void sim_leave(struct sim_member *m)
+{
+	if (m->up)
+		sim_stop(m);
+	m->out = true;
+	sink_model_done(&m->store);
+	sink_model_init(&m->store);
+}
+
+/* As the member NODE of LIST, with an empty store. */
+static void sim_join(struct sim_member *m, uint32_t node, const struct member_list *list)
+{
+	m->node = node;
+	m->disk = (struct member_state){.list = *list};
+	m->disk.list.term = 0;
+	m->out = false;
+	sim_start(m);
+}
+
+/* ---- The whole ------------------------------------------------------------------------------- */
+
+/* COUNT members, of whom the first VOTERS are in the list. */
+static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned voters)
+{
+	struct member_list list = {.number = 1, .node_last = voters, .count = voters};
+
+	*sim = (struct sim){.traces = getenv("SIM_TRACE"),
+			    .seed = seed,
+			    .random = (seed + 1) * 0x9e3779b97f4a7c15,
+			    .count = count,
+			    .now_ms = 1000000};
+	(void)pthread_mutex_init(&sim->lock, NULL);
+	for (unsigned i = 0; i < voters; i++) {
+		list.members[i] = (struct member){.node = i + 1, .votes = true, .address = "x"};
+		list.members[i].store.bytes[0] = (uint8_t)(i + 1);
+	}
+	for (unsigned i = 0; i < count; i++) {
+		struct sim_member *m = &sim->members[i];
+		m->sim = sim;
+		m->node = i + 1;
+		m->disk.list = list;
+		sink_model_init(&m->store);
+		m->out = i >= voters;
+		if (!m->out)
+			sim_start(m);
+	}
+}
+
+static void sim_done(struct sim *sim)
+{
+	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++)
+		if (sim->connections[i].number != 0)
+			sim_free(&sim->connections[i], sim);
+	for (unsigned i = 0; i < sim->count; i++) {
+		if (sim->members[i].up)
+			core_done(&sim->members[i].core);
+		sink_model_done(&sim->members[i].store);
+	}
+	(void)pthread_mutex_destroy(&sim->lock);
+}
+
+#endif

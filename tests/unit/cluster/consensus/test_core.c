@@ -1,0 +1,561 @@
+/*
+ * The rules of the cluster, in virtual time. A program writes on whoever is the writer, and remembers what it was told to be safe.
+ * Whatever fails: every later writer has that, and in the end all members have the same.
+ *
+ * SIM_SEED=n runs one seed.
+ */
+#include <check.h>
+
+#include "tests/lib/thorough.h"
+#include "tests/unit/cluster/consensus/sim.h"
+
+enum {
+	SEEDS = THOROUGH ? 10000 : 300,
+	ROUNDS = 800,
+	ROUNDS_TO_SETTLE = 6000,
+	PROMISES_MAX = 256,
+	WRITE_MAX = 40,
+};
+
+/* Something that a program waits for, or was told to be safe. */
+struct promise {
+	struct uuid segment;
+	uint64_t length;
+	struct source_root root; /* seq 0: it is about bytes */
+	bool kept;
+	unsigned member; /* where it waits, and in which term */
+	uint64_t term;
+};
+
+/* What stands in the place of a segment that a program has removed. */
+struct replacement {
+	struct uuid old, new;
+	uint64_t length;
+};
+
+/* A change of the list, by somebody who waits until it has succeeded. */
+struct change {
+	struct sim_member *writer; /* NULL: there is none */
+	struct sim_member *member; /* that joins if it is OUT, and else leaves */
+	uint64_t term, number;
+	uint32_t node;
+};
+
+struct program {
+	struct sim sim;
+	struct promise promises[PROMISES_MAX];
+	struct replacement replacements[PROMISES_MAX];
+	unsigned promise_count, replacement_count;
+	uint64_t terms[SIM_MEMBERS_MAX]; /* in which each member was last seen to write */
+	struct uuid segments[SIM_MEMBERS_MAX];
+	struct remote_length lengths[SIM_MEMBERS_MAX]; /* that were written and not flushed */
+	struct change change;
+	uint64_t segments_made, kept, writers, changes;
+};
+
+/* ---- What must be there ---------------------------------------------------------------------- */
+
+static bool is_there(struct program *p, struct sim_member *m, const struct uuid *uuid,
+		     uint64_t length)
+{
+	struct source_segment info;
+
+	if (m->store.source.ops->find(&m->store.source, uuid, &info) && info.durable >= length)
+		return true;
+	for (unsigned i = 0; i < p->replacement_count; i++)
+		if (uuid_equal(&p->replacements[i].old, uuid) &&
+		    is_there(p, m, &p->replacements[i].new, p->replacements[i].length))
+			return true;
+	return false;
+}
+
+static bool has_root(struct sim_member *m, const struct source_root *root)
+{
+	struct source_root here;
+
+	return m->store.source.ops->root_at(&m->store.source, root->seq, &here, NULL) == 0 &&
+	       uuid_equal(&here.segment, &root->segment) && here.offset == root->offset;
+}
+
+static void check_promises(struct program *p, struct sim_member *m)
+{
+	for (unsigned i = 0; i < p->promise_count; i++) {
+		const struct promise *promise = &p->promises[i];
+		if (!promise->kept || promise->term > m->core.state.term)
+			continue; /* a writer that has missed its successor's election does no harm */
+		if (promise->root.seq != 0 && !has_root(m, &promise->root))
+			sim_fail(&p->sim, "a writer lacks a root that was acknowledged");
+		if (promise->root.seq == 0 && !is_there(p, m, &promise->segment, promise->length))
+			sim_trace(&p->sim, "segment %u to %llu", sim_name(&promise->segment),
+				  (unsigned long long)promise->length),
+				sim_fail(&p->sim, "a writer lacks bytes that were acknowledged");
+	}
+}
+
+/* ---- The program ----------------------------------------------------------------------------- */
+
+static void put(struct program *p, struct sim_member *m, struct source_segment *segment,
+		size_t size)
+{
+	uint8_t bytes[WRITE_MAX];
+	struct segment_sink *sink = &m->store.sink;
+
+	for (size_t i = 0; i < size; i++)
+		bytes[i] = (uint8_t)sim_random(&p->sim, 256);
+	invariant(sink->ops->append(sink, segment, bytes, size, segment->length, NULL) == 0);
+	segment->length += size;
+}
+
+static struct source_segment begin_segment(struct program *p, const struct sim_member *m)
+{
+	struct source_segment segment = {.node = m->node, .created_ns = ++p->segments_made};
+
+	store_le64(segment.uuid.bytes, p->segments_made);
+	return segment;
+}
+
+static void promise(struct program *p, const struct sim_member *m, const struct promise *promise)
+{
+	if (p->promise_count == PROMISES_MAX)
+		return;
+	p->promises[p->promise_count] = *promise;
+	p->promises[p->promise_count].member = (unsigned)(m - p->sim.members);
+	p->promises[p->promise_count++].term = m->core.state.term;
+}
+
+static void write_more(struct program *p, struct sim_member *m)
+{
+	struct uuid *current = &p->segments[m - p->sim.members];
+	struct source_segment segment;
+
+	if (uuid_is_zero(current) || sim_random(&p->sim, 5) == 0 ||
+	    !m->store.source.ops->find(&m->store.source, current, &segment))
+		segment = begin_segment(p, m);
+	*current = segment.uuid;
+	put(p, m, &segment, 1 + sim_random(&p->sim, WRITE_MAX));
+	p->lengths[m - p->sim.members] =
+		(struct remote_length){.segment = segment.uuid, .length = segment.length};
+	invariant(core_want(&m->core, &p->lengths[m - p->sim.members], 1, false) == 0);
+}
+
+/* Flushes what was written, and begins to wait for it. */
+static void sync_all(struct program *p, struct sim_member *m)
+{
+	struct remote_length *length = &p->lengths[m - p->sim.members];
+
+	if (length->length == 0)
+		return;
+	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
+	invariant(core_want(&m->core, length, 1, true) == 0);
+	promise(p, m, &(struct promise){.segment = length->segment, .length = length->length});
+	length->length = 0;
+}
+
+/* As the engine does: a root comes when its bytes are safe. */
+static void publish(struct program *p, struct sim_member *m)
+{
+	const struct uuid *current = &p->segments[m - p->sim.members];
+	uint64_t safe = core_safe_length(&m->core, current);
+	struct source_root newest;
+
+	if (safe == 0)
+		return;
+	m->store.source.ops->root(&m->store.source, &newest);
+	struct source_root root = {.seq = newest.seq + 1,
+				   .segment = *current,
+				   .offset = safe - 1,
+				   .time_ns = p->sim.now_ms,
+				   .node = m->node};
+	invariant(m->store.sink.ops->root_put(&m->store.sink, &root, NULL) == 0);
+	core_want_root(&m->core);
+	promise(p, m, &(struct promise){.root = root});
+}
+
+/* Puts something else in the place of a segment, as a sweep does. */
+static void replace(struct program *p, struct sim_member *m)
+{
+	struct source_segment old = {0}, new;
+	uint32_t skip = (uint32_t)sim_random(&p->sim, 8);
+
+	if (p->replacement_count == PROMISES_MAX)
+		return;
+	if (!m->store.source.ops->next(&m->store.source, skip, &old) ||
+	    uuid_equal(&old.uuid, &p->segments[m - p->sim.members]))
+		return;
+	new = begin_segment(p, m);
+	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
+	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
+	p->replacements[p->replacement_count++] =
+		(struct replacement){.old = old.uuid, .new = new.uuid, .length = new.length};
+	sim_trace(&p->sim, "%u: segment %u replaces %u", m->node, sim_name(&new.uuid),
+		  sim_name(&old.uuid));
+	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
+}
+
+/* ---- Members come and go --------------------------------------------------------------------- */
+
+/* Whoever waited for the change before may have given up. */
+static void change_list(struct program *p, struct sim_member *m)
+{
+	struct sim_member *other = &p->sim.members[sim_random(&p->sim, p->sim.count)];
+	struct member_list list = m->core.state.list;
+	unsigned at = 0;
+
+	while (at < list.count && list.members[at].node != other->node)
+		at++;
+	if (other == m || (!other->out && at == list.count))
+		return;
+	uint32_t node = other->node;
+	if (other->out) {
+		node = ++list.node_last;
+		if (list.count == MEMBERS_MAX)
+			return;
+		struct member *added = &list.members[list.count++];
+		*added = (struct member){.node = node, .address = "x"};
+		store_le32(added->store.bytes, node);
+	} else {
+		for (list.count--; at < list.count; at++)
+			list.members[at] = list.members[at + 1];
+	}
+	if (core_set_list(&m->core, &list) < 0)
+		return;
+	sim_trace(&p->sim, "%u: %s %u", m->node, other->out ? "adds" : "removes", node);
+	p->change = (struct change){.writer = m,
+				    .member = other,
+				    .term = m->core.state.term,
+				    .number = m->core.state.list.number,
+				    .node = node};
+}
+
+/* As cluster_add() and cluster_remove(): only after their success, the member is started, or its store is wiped. */
+static void see_change(struct program *p)
+{
+	struct change *c = &p->change;
+
+	if (!c->writer || !sim_runs(c->writer))
+		return;
+	const struct core *core = &c->writer->core;
+	bool same = core->phase == CORE_LEADS && core->state.term == c->term &&
+		    core->state.list.number == c->number;
+	if (same && !core_list_agreed(core))
+		return;
+	if (same) {
+		p->changes++;
+		if (c->member->out)
+			sim_join(c->member, c->node, &core->state.list);
+		else
+			sim_leave(c->member);
+	}
+	c->writer = NULL;
+}
+
+static void run_program(struct program *p, struct sim_member *m)
+{
+	uint64_t *term = &p->terms[m - p->sim.members];
+
+	if (!sim_runs(m) || m->open != SIM_WRITES || m->core.phase != CORE_LEADS)
+		return;
+	if (*term != m->core.state.term) {
+		*term = m->core.state.term;
+		p->segments[m - p->sim.members] = (struct uuid){{0}};
+		p->lengths[m - p->sim.members].length = 0;
+		p->writers++;
+		check_promises(p, m);
+	}
+	switch (sim_random(&p->sim, 16)) {
+	case 0:
+		publish(p, m);
+		break;
+	case 1:
+	case 11:
+	case 12:
+		replace(p, m);
+		break;
+	case 6:
+	case 10:
+		change_list(p, m);
+		break;
+	case 2:
+	case 3:
+	case 4:
+		write_more(p, m);
+		break;
+	case 5:
+	case 7:
+	case 8:
+	case 9:
+		sync_all(p, m);
+		break;
+	default:
+		break;
+	}
+}
+
+/* The waits of the keeper. */
+static void see_promises(struct program *p)
+{
+	for (unsigned i = 0; i < p->promise_count; i++) {
+		struct promise *promise = &p->promises[i];
+		struct sim_member *m = &p->sim.members[promise->member];
+		if (promise->kept || !sim_runs(m))
+			continue;
+		bool ended = m->core.phase != CORE_LEADS || m->core.state.term != promise->term ||
+			     m->open != SIM_WRITES;
+		if (!ended && promise->root.seq != 0)
+			promise->kept = core_safe_root(&m->core) >= promise->root.seq;
+		else if (!ended)
+			promise->kept = core_safe_length(&m->core, &promise->segment) >=
+					promise->length;
+		p->kept += promise->kept;
+		if (promise->kept)
+			sim_trace(&p->sim, "%u: segment %u to %llu, root %llu is safe", m->node,
+				  sim_name(&promise->segment), (unsigned long long)promise->length,
+				  (unsigned long long)promise->root.seq);
+		if (ended) {
+			*promise = p->promises[--p->promise_count];
+			i--;
+		}
+	}
+}
+
+/* ---- A seed ---------------------------------------------------------------------------------- */
+
+static void round_of(struct program *p)
+{
+	sim_round(&p->sim);
+	see_promises(p);
+	see_change(p);
+	for (unsigned i = 0; i < p->sim.count && !p->sim.calm; i++)
+		run_program(p, &p->sim.members[i]);
+}
+
+/* Somebody whom an older writer has tried to remove or to add may still run. */
+static bool is_member(const struct sim_member *m, const struct sim_member *writer)
+{
+	return !m->out && member_list_find(&writer->disk.list, m->node);
+}
+
+static struct sim_member *settled(struct program *p)
+{
+	struct sim_member *writer = NULL;
+
+	for (unsigned i = 0; i < p->sim.count; i++)
+		if (sim_runs(&p->sim.members[i]) && p->sim.members[i].open == SIM_WRITES)
+			writer = &p->sim.members[i];
+	for (unsigned i = 0; writer && i < p->sim.count; i++) {
+		struct sim_member *m = &p->sim.members[i];
+		if (!is_member(m, writer))
+			continue;
+		if (m != writer && (!sim_runs(m) || m->open != SIM_READS ||
+				    !sink_model_has_all(&m->store, &writer->store, NULL) ||
+				    member_list_compare(&m->disk.list, &writer->disk.list) != 0))
+			return NULL;
+	}
+	return writer;
+}
+
+static void run_seed(struct program *p, uint64_t seed, unsigned members)
+{
+	struct reterr err;
+	struct sim_member *writer = NULL;
+
+	*p = (struct program){0};
+	sim_init(&p->sim, seed, 5, members);
+	for (unsigned i = 0; i < ROUNDS; i++)
+		round_of(p);
+	p->sim.calm = true;
+	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !writer; i++) {
+		round_of(p);
+		writer = settled(p);
+	}
+	if (!writer)
+		sim_tell(&p->sim);
+	if (!writer)
+		sim_fail(&p->sim, "the members do not come to the same");
+	check_promises(p, writer);
+	for (unsigned i = 0; i < p->sim.count; i++)
+		if (is_member(&p->sim.members[i], writer) &&
+		    !sink_model_agree(&writer->store, &p->sim.members[i].store, &err))
+			sim_fail(&p->sim, err.text);
+	sim_done(&p->sim);
+}
+
+START_TEST(nothing_acknowledged_is_lost)
+{
+	static struct program program;
+	const char *only = getenv("SIM_SEED");
+	uint64_t first = only ? strtoull(only, NULL, 10) : 0, kept = 0, writers = 0, changes = 0;
+
+	for (uint64_t seed = first; seed < (only ? first + 1 : SEEDS); seed++) {
+		run_seed(&program, seed, 1 + 2 * (unsigned)(seed % 3));
+		kept += program.kept;
+		writers += program.writers;
+		changes += program.changes;
+	}
+	if (getenv("SIM_TELL"))
+		(void)fprintf(stderr, "%llu promises kept, %llu writers, %llu changes\n",
+			      (unsigned long long)kept, (unsigned long long)writers,
+			      (unsigned long long)changes);
+	if (!only)
+		ck_assert_uint_gt(kept, SEEDS);
+}
+END_TEST
+
+static struct sim_member *run_until_settled(struct program *p)
+{
+	struct sim_member *writer = NULL;
+
+	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !writer; i++) {
+		round_of(p);
+		writer = settled(p);
+	}
+	ck_assert_ptr_nonnull(writer);
+	return writer;
+}
+
+/* The others have heard the writer a moment ago, and elect its heir all the same. */
+START_TEST(an_heir_writes_before_any_timeout)
+{
+	static struct program p;
+
+	for (uint64_t seed = 0; seed < 100; seed++) {
+		const unsigned members = 2 + (unsigned)(seed % 4);
+		p = (struct program){0};
+		sim_init(&p.sim, seed, members, members);
+		p.sim.calm = true;
+		struct sim_member *writer = run_until_settled(&p);
+		struct sim_member *heir = &p.sim.members[writer->node % members];
+		const uint64_t began_ms = p.sim.now_ms, term = writer->disk.term;
+		core_hand_over(&writer->core, heir->node);
+		while (heir->core.phase != CORE_LEADS && p.sim.now_ms < began_ms + CORE_ELECTION_MS)
+			round_of(&p);
+		ck_assert_int_eq(heir->core.phase, CORE_LEADS);
+		ck_assert_uint_eq(heir->disk.term, term + 1);
+		ck_assert_ptr_eq(run_until_settled(&p), heir);
+		sim_done(&p.sim);
+	}
+}
+END_TEST
+
+/* The messages with bytes that the writer sends to NODE now, and the size of the last one. */
+static unsigned count_sent(struct core *core, uint32_t node, uint64_t now_ms, size_t *ret_size)
+{
+	struct core_step step;
+	unsigned count = 0;
+
+	do {
+		core_next(core, node, now_ms, &step);
+		count += step.action == CORE_BYTES;
+		if (step.action == CORE_BYTES)
+			*ret_size = step.size;
+	} while (step.action != CORE_WAIT);
+	return count;
+}
+
+static void want_byte(struct program *p, struct sim_member *m, struct source_segment *segment)
+{
+	put(p, m, segment, 1);
+	const struct remote_length length = {.segment = segment->uuid, .length = segment->length};
+	ck_assert_int_eq(core_want(&m->core, &length, 1, false), 0);
+	m->core.changed = false; /* no look at the store finds it */
+}
+
+START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment)
+{
+	static struct program p;
+	size_t size = 0;
+
+	sim_init(&p.sim, 1, 2, 2);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	const uint32_t node = 3 - m->node;
+	for (unsigned i = 0; i < 10; i++)
+		round_of(&p);
+	struct source_segment segment = begin_segment(&p, m);
+	const uint64_t now_ms = p.sim.now_ms;
+	struct peer *peer = core_peer(&m->core, node);
+	core_done_mark(&m->core, peer, peer->mark);
+	for (unsigned i = 0; i < CORE_MARKS_AHEAD; i++) {
+		want_byte(&p, m, &segment);
+		ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+	}
+
+	want_byte(&p, m, &segment);
+	want_byte(&p, m, &segment);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 0);
+	core_done_mark(&m->core, peer, peer->answered + 1);
+	ck_assert(core_has_work(&m->core, node));
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
+	ck_assert_uint_eq(size, 2);
+
+	want_byte(&p, m, &segment);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS - 1, &size), 0);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS, &size), 1);
+	sim_done(&p.sim);
+}
+END_TEST
+
+/* How many pieces, up to three, the writer sends to member 2 at this moment, after so many SYNCS of programs. */
+static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syncs)
+{
+	struct core_step step;
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < syncs; i++)
+		ck_assert_int_eq(core_want(&m->core, NULL, 0, true), 0);
+	do {
+		core_next(&m->core, 2, now_ms, &step);
+		count += step.action == CORE_BYTES;
+	} while (step.action != CORE_WAIT && count < 3);
+	return count;
+}
+
+START_TEST(a_member_that_fills_yields_to_programs_that_sync)
+{
+	static const uint8_t piece[CORE_PIECE_BACKGROUND];
+	static struct program p;
+	struct core_step step;
+
+	sim_init(&p.sim, 1, 1, 1);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	struct source_segment old = begin_segment(&p, m);
+	for (unsigned i = 0; i < 8; i++)
+		ck_assert_int_eq(m->store.sink.ops->append(&m->store.sink, &old, piece,
+							   sizeof(piece), i * sizeof(piece), NULL),
+				 0);
+	struct member_list list = m->core.state.list;
+	list.members[list.count++] = (struct member){.node = ++list.node_last, .address = "x"};
+	ck_assert_int_eq(core_set_list(&m->core, &list), 0);
+	const uint64_t now_ms = p.sim.now_ms;
+	core_connected(&m->core, 2, MESSAGE_VERSION, now_ms);
+	core_next(&m->core, 2, now_ms, &step);
+	const struct message have = {.type = MESSAGE_HAVE, .term = m->core.state.term};
+	ck_assert_int_eq(core_answered(&m->core, 2, &have, now_ms), 0);
+
+	ck_assert_uint_eq(count_filled(m, now_ms, 0), 3);
+	ck_assert_uint_eq(count_filled(m, now_ms, 2), 1);
+	ck_assert_uint_eq(count_filled(m, now_ms + 1, 0), 0);
+	ck_assert_uint_eq(count_filled(m, now_ms + 2, 1000), 1);
+	ck_assert_uint_eq(count_filled(m, now_ms + 1 + CORE_REST_MAX_MS, 0), 0);
+	ck_assert_uint_eq(count_filled(m, now_ms + 2 + CORE_REST_MAX_MS, 0), 3);
+	sim_done(&p.sim);
+}
+END_TEST
+
+int main(void)
+{
+	TCase *tcase = tcase_create("core");
+	tcase_add_test(tcase, nothing_acknowledged_is_lost);
+	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
+	tcase_add_test(tcase,
+		       urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment);
+	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);
+	Suite *suite = suite_create("cluster/core");
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

@@ -1,0 +1,458 @@
+/*
+ * What a disk has lost of a segment comes back from a copy, whatever it is; where a repair is cut short, the next one finishes it.
+ * Nothing is given up while somebody who may have it cannot be asked.
+ */
+#include <check.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/le.h"
+#include "engine/core.h"
+#include "engine/disk.h"
+#include "engine/engine.h"
+#include "engine/part/format.h"
+#include "engine/part/list.h"
+#include "tests/lib/remote_model.h"
+#include "tests/lib/sim_disk.h"
+#include "tests/lib/store_image.h"
+
+enum {
+	BLOCK = 64 << 10,
+	PIECE = 200 << 10,
+	PIECES = 25, /* two parts of 64 blocks, the second of them not full */
+	LENGTH = PIECES * PIECE,
+};
+
+static struct disk *disk;
+static struct remote_model model;
+static const struct uuid uuid = {{0xf0, 3}};
+static uint64_t known; /* what fsck is told of the segment */
+static uint64_t lost_at;
+
+/* ---- A store and its copy ------------------------------------------------------------------- */
+
+static struct engine *open_engine(void)
+{
+	const struct engine_options options = {.flush_interval_ms = 60 * 1000};
+	struct reterr err = {0};
+	struct engine *e;
+	int r = engine_open(disk, &options, &err, &e);
+	ck_assert_msg(r == 0, "open: %d %s", r, err.text);
+	return e;
+}
+
+/* Each piece is a frame, and a commit. OPEN: the process dies, and the last part is open. */
+static void fill(bool open)
+{
+	const struct engine_format_options format = {.block_size = BLOCK};
+	const struct engine_pointer last = {.segment = uuid, .offset = LENGTH - PIECE};
+	static uint8_t bytes[PIECE];
+	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
+	struct engine_segment *segment;
+
+	disk = sim_disk_new(7);
+	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	struct engine *e = open_engine();
+	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
+	for (unsigned i = 0; i < PIECES; i++) {
+		memset(bytes, (int)i + 1, sizeof(bytes));
+		store_le64(bytes, PIECE - ENGINE_FRAME_HEADER_SIZE);
+		ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
+		ck_assert_int_eq(engine_sync(e, NULL), 0);
+	}
+	ck_assert_int_eq(engine_root_publish(e, 0, &last, NULL, 0, NULL, NULL), 0);
+	remote_model_copy(&model, e, segment);
+	known = LENGTH;
+	/* On a busy machine, the engine's own thread may not have sealed the first part yet. */
+	ck_assert_int_eq(segment_seal_ended(segment, true, NULL), 0);
+	if (open)
+		engine_abandon(e);
+	else
+		ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+
+static void setup(void)
+{
+	remote_model_init(&model);
+}
+
+static void teardown(void)
+{
+	disk_free(disk);
+	remote_model_done(&model);
+}
+
+/* ---- What can happen to it ------------------------------------------------------------------ */
+
+static char *file_of(enum part_file which, unsigned nth, char path[static DISK_PATH_MAX])
+{
+	struct part_list list;
+
+	ck_assert_int_eq(part_list_load(disk, &uuid, &list), 0);
+	ck_assert_uint_gt(list.count, nth);
+	part_path(which, &uuid, list.items[nth].start, path);
+	part_list_done(&list);
+	return path;
+}
+
+static void remove_file(enum part_file which, unsigned nth)
+{
+	char path[DISK_PATH_MAX];
+	ck_assert_int_eq(disk_unlink(disk, file_of(which, nth, path)), 0);
+}
+
+static void cut(unsigned nth, uint64_t size)
+{
+	char path[DISK_PATH_MAX];
+	struct disk_file *file;
+
+	ck_assert_int_eq(disk_open(disk, file_of(PART_DATA, nth, path), DISK_WRITE, &file), 0);
+	ck_assert_int_eq(disk_truncate(file, size), 0);
+	disk_close(file);
+}
+
+static void first_is_gone(void)
+{
+	remove_file(PART_DATA, 0);
+}
+
+static void last_is_gone(void)
+{
+	remove_file(PART_DATA, 1);
+}
+
+static void first_is_short(void)
+{
+	cut(0, PIECE + 77);
+}
+
+static void last_is_short(void)
+{
+	cut(1, PIECE + 77);
+}
+
+static void first_is_gone_with_its_table(void)
+{
+	char path[DISK_PATH_MAX], table[DISK_PATH_MAX];
+
+	(void)file_of(PART_TABLE, 0, table);
+	ck_assert_int_eq(disk_unlink(disk, file_of(PART_DATA, 0, path)), 0);
+	ck_assert_int_eq(disk_unlink(disk, table), 0);
+}
+
+static int drop(void *arg, const char *name, bool is_dir)
+{
+	char path[DISK_PATH_MAX];
+
+	(void)is_dir;
+	(void)snprintf(path, sizeof(path), "%s/%s", (const char *)arg, name);
+	return disk_unlink(disk, path);
+}
+
+static void all_is_gone(void)
+{
+	char dir[DISK_PATH_MAX];
+
+	for (enum part_file which = PART_DATA; which <= PART_TABLE; which++) {
+		part_dir(which, &uuid, dir);
+		int r = disk_list(disk, dir, drop, dir);
+		ck_assert(r == 0 || r == -ENOENT);
+		r = disk->ops->rmdir(disk, dir);
+		ck_assert(r == 0 || r == -ENOENT);
+	}
+}
+
+/* In the middle of the last part. If that is open, later commits tell that it was acknowledged. */
+static void a_byte_is_wrong(void)
+{
+	char path[DISK_PATH_MAX];
+	sim_disk_flip(disk, file_of(PART_DATA, 1, path), 1000, 1);
+}
+
+static const struct harm {
+	const char *name;
+	void (*do_it)(void);
+} harms[] = {
+	{"the first part is gone", first_is_gone},
+	{"the last part is gone", last_is_gone},
+	{"the first part is too short", first_is_short},
+	{"the last part is too short", last_is_short},
+	{"the first part and its table are gone", first_is_gone_with_its_table},
+	{"all parts are gone", all_is_gone},
+	{"a byte is wrong", a_byte_is_wrong},
+};
+
+/* ---- Checking ------------------------------------------------------------------------------- */
+
+static uint64_t known_length(void *arg, const struct uuid *segment)
+{
+	(void)arg;
+	return uuid_equal(segment, &uuid) ? known : 0;
+}
+
+static void note_lost(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns)
+{
+	(void)arg;
+	(void)segment;
+	(void)created_ns;
+	lost_at = length;
+}
+
+static int repair(struct disk *of, struct engine_fsck_result *ret)
+{
+	struct remote_reader *const copies[] = {&model.reader};
+	const struct engine_fsck_options options = {
+		.deep = true,
+		.repair = true,
+		.copies = copies,
+		.copy_count = 1,
+		.copies_verified = 1,
+		.known = known_length,
+		.lost = note_lost,
+	};
+	lost_at = UINT64_MAX;
+	return engine_fsck(of, &options, ret, NULL);
+}
+
+/* All pieces, and the root, which needs the last one; the store goes on. */
+static void assert_whole(const char *after)
+{
+	static uint8_t bytes[LENGTH];
+	struct engine_fsck_result result;
+	const struct engine_fsck_options options = {.deep = true};
+	struct engine_root root;
+	struct engine_stats stats;
+	size_t got = 0;
+
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_msg(result.problems == 0, "%s: problems are left", after);
+	struct engine *e = open_engine();
+	int r = engine_read(e, engine_segment_find(e, &uuid), bytes, LENGTH, 0, 0, &got, NULL);
+	ck_assert_msg(r == 0 && got == LENGTH, "%s: %d, %zu bytes", after, r, got);
+	ck_assert_msg(memcmp(bytes, remote_model_find(&model, &uuid)->data, LENGTH) == 0,
+		      "%s: other bytes", after);
+	ck_assert_int_eq(engine_root_current(e, &root), 0);
+	ck_assert_uint_eq(root.seq, 1);
+	engine_stats(e, &stats);
+	ck_assert_msg(!stats.read_only, "%s: %s", after, stats.read_only_reason);
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+
+START_TEST(all_of_it_comes_back)
+{
+	const struct harm *harm = &harms[_i / 2];
+	struct engine_fsck_result result;
+
+	fill(_i % 2);
+	harm->do_it();
+	ck_assert_int_eq(repair(disk, &result), 0);
+	ck_assert_msg(result.problems > 0 && result.fixed == result.problems, "%s: %llu of %llu",
+		      harm->name, (unsigned long long)result.fixed,
+		      (unsigned long long)result.problems);
+	ck_assert_uint_eq(lost_at, UINT64_MAX);
+	assert_whole(harm->name);
+}
+END_TEST
+
+/* The power fails after each operation of the repair that changes something, or after some of many. */
+START_TEST(a_repair_that_was_cut_short_is_finished_by_the_next)
+{
+	const struct harm *harm = &harms[_i / 2];
+	struct engine_fsck_result result;
+	struct disk *before;
+	bool finished = false;
+
+	fill(_i % 2);
+	harm->do_it();
+	before = sim_disk_crash(disk, 1);
+	disk_free(disk);
+	disk = NULL;
+	for (uint64_t n = 0; !finished; n += n < 20 ? 1 : n / 3) {
+		struct disk *during = sim_disk_crash(before, n);
+		sim_disk_cut_after(during, n);
+		finished = repair(during, &result) == 0 && !sim_disk_is_off(during);
+		disk = sim_disk_crash(during, n);
+		disk_free(during);
+		ck_assert_int_eq(repair(disk, &result), 0);
+		assert_whole(harm->name);
+		disk_free(disk);
+		disk = NULL;
+	}
+	disk_free(before);
+}
+END_TEST
+
+static void assert_unchanged(const struct store_image *before)
+{
+	struct store_image after;
+
+	store_image_take(&after, disk);
+	ck_assert_uint_eq(after.count, before->count);
+	for (size_t i = 0; i < after.count; i++) {
+		const struct store_image_file *a = &after.files[i], *b = &before->files[i];
+		ck_assert_str_eq(a->path, b->path);
+		ck_assert_msg(a->size == b->size && a->block_count == b->block_count, "%s",
+			      a->path);
+		if (a->block_count)
+			ck_assert_msg(memcmp(a->blocks, b->blocks,
+					     a->block_count * sizeof(*a->blocks)) == 0,
+				      "%s", a->path);
+	}
+	store_image_done(&after);
+}
+
+START_TEST(nothing_is_given_up_while_the_copy_cannot_be_asked)
+{
+	const struct harm *harm = &harms[_i / 2];
+	struct engine_fsck_result result;
+	struct store_image before;
+
+	/* A damaged page stays as it is, whoever can be asked. */
+	if (harm->do_it == a_byte_is_wrong && _i % 2 == 0)
+		return;
+	fill(_i % 2);
+	harm->do_it();
+	store_image_take(&before, disk);
+	model.read_error = -ETIMEDOUT;
+	ck_assert_int_eq(repair(disk, &result), -EAGAIN);
+	assert_unchanged(&before);
+	store_image_done(&before);
+	model.read_error = 0;
+	ck_assert_int_eq(repair(disk, &result), 0);
+	assert_whole(harm->name);
+}
+END_TEST
+
+/* As much as there is; the rest is lost, and told. */
+START_TEST(what_no_copy_has_is_given_up)
+{
+	struct engine_fsck_result result;
+	struct engine_segment_info info;
+
+	fill(true);
+	model.copies[0].length = LENGTH - PIECE - 5;
+	last_is_gone();
+	ck_assert_int_eq(repair(disk, &result), 0);
+	ck_assert_uint_eq(lost_at, LENGTH - PIECE - 5);
+	ck_assert_uint_eq(result.fixed, result.problems);
+	struct engine *e = open_engine();
+	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
+	ck_assert_uint_eq(info.length, LENGTH - PIECE - 5);
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+END_TEST
+
+/* Somebody else's segment had this UUID, or the store was taken back: then the bytes before are others. */
+START_TEST(a_copy_that_does_not_go_on_where_the_segment_ends_is_none)
+{
+	struct engine_fsck_result result;
+	struct engine_segment_info info;
+
+	fill(true);
+	last_is_gone();
+	memset(model.copies[0].data, 0xee, LENGTH);
+	ck_assert_int_eq(repair(disk, &result), 0);
+	struct engine *e = open_engine();
+	engine_segment_info(e, engine_segment_find(e, &uuid), &info);
+	ck_assert_uint_eq(lost_at, info.length);
+	ck_assert_uint_eq(info.length, 20 * PIECE); /* as many as the first part has */
+	ck_assert_int_eq(engine_close(e, NULL), 0);
+}
+END_TEST
+
+/* ---- What a cut says of ordinary files ------------------------------------------------------ */
+
+static const struct warning {
+	enum engine_class class;
+	bool copy;
+	const char *end; /* of the message, behind the name of the file in lost+found/ */
+} warnings[] = {
+	{ENGINE_CLASS_TREE_LOG, false, " and ordinary files may lack changes that were synced"},
+	{ENGINE_CLASS_TREE_LOG, true,
+	 " and ordinary files may lack changes that were synced, unless a copy brings all those bytes back"},
+	{ENGINE_CLASS_TREE_DATA, false,
+	 " and ordinary files may lack changes that were synced, or have bytes that cannot be read"},
+	{ENGINE_CLASS_TREE_RUN, false,
+	 " and, if the list of ordinary files still needs that segment, they may be older than they were, or missing"},
+};
+
+static void note_cut(void *arg, const struct reterr *finding, bool fixed)
+{
+	if (fixed && strstr(finding->text, "what was behind is in"))
+		*(struct reterr *)arg = *finding;
+}
+
+START_TEST(a_cut_warns_of_no_more_than_it_may_do)
+{
+	const struct engine_format_options format = {.block_size = BLOCK};
+	const struct warning *warning = &warnings[_i];
+	static uint8_t bytes[PIECE];
+	struct iovec iov = {.iov_base = bytes, .iov_len = PIECE};
+	struct engine_segment *segment;
+	uint64_t offset;
+	char path[DISK_PATH_MAX];
+
+	disk = sim_disk_new(7);
+	ck_assert_int_eq(engine_format(disk, &format, NULL), 0);
+	struct engine *e = open_engine();
+	ck_assert_int_eq(engine_segment_begin(e, warning->class, &uuid, &segment), 0);
+	memset(bytes, 'x', sizeof(bytes));
+	for (unsigned i = 0; i < 3; i++) {
+		ck_assert_int_eq(
+			engine_segment_atom(e, segment, ENGINE_FORMAT_OURS_MIN, &iov, 1, &offset),
+			0);
+		known = offset + ENGINE_FRAME_HEADER_SIZE + PIECE;
+		ck_assert_int_eq(engine_commit(e,
+					       &(struct engine_position){.segment = segment,
+									 .length = known},
+					       1, NULL),
+				 0);
+	}
+	remote_model_copy(&model, e, segment);
+	engine_abandon(e);
+	/* The second commit loses its entry, so that no checksum is left by which a copy could mend it in place. */
+	const struct part_geometry geometry = part_geometry_of(BLOCK);
+	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
+		sim_disk_flip(disk, file_of(PART_DATA, 0, path),
+			      part_table_offset(&geometry, copy) + PART_ENTRY_SIZE, 1);
+
+	struct reterr told = {0};
+	struct remote_reader *copies[] = {&model.reader};
+	const struct engine_fsck_options options = {.repair = true,
+						    .found = note_cut,
+						    .arg = &told,
+						    .known = known_length,
+						    .copies = copies,
+						    .copy_count = warning->copy,
+						    .copies_verified = warning->copy};
+	struct engine_fsck_result result;
+	ck_assert_int_eq(engine_fsck(disk, &options, &result, NULL), 0);
+	ck_assert_pstr_eq(strstr(told.text, " and"), warning->end);
+}
+END_TEST
+
+int main(void)
+{
+	const int cases = 2 * (int)ARRAY_SIZE(harms);
+	Suite *suite = suite_create("fsck: what a copy has");
+	TCase *tcase = tcase_create("all");
+
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_loop_test(tcase, all_of_it_comes_back, 0, cases);
+	tcase_add_loop_test(tcase, a_repair_that_was_cut_short_is_finished_by_the_next, 0, cases);
+	tcase_add_loop_test(tcase, nothing_is_given_up_while_the_copy_cannot_be_asked, 0, cases);
+	tcase_add_test(tcase, what_no_copy_has_is_given_up);
+	tcase_add_test(tcase, a_copy_that_does_not_go_on_where_the_segment_ends_is_none);
+	tcase_add_loop_test(tcase, a_cut_warns_of_no_more_than_it_may_do, 0,
+			    (int)ARRAY_SIZE(warnings));
+	tcase_set_timeout(tcase, 60);
+	suite_add_tcase(suite, tcase);
+
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_NORMAL);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}

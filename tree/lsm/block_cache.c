@@ -1,0 +1,94 @@
+/*
+ * A block has its place in one set of a few, by its number, and takes that of the one which was longest unused there. So there
+ * are no lists, and few threads meet at one lock.
+ */
+#include "tree/lsm/block_cache.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+/* 4096 blocks of 16 KiB: 64 MiB. */
+enum { SETS = 1024, WAYS = 4 };
+
+struct set {
+	pthread_mutex_t lock;
+	struct block *blocks[WAYS]; /* the one that was used last comes first */
+};
+
+struct block_cache {
+	struct set sets[SETS];
+};
+
+int block_cache_new(struct block_cache **ret)
+{
+	struct block_cache *cache = calloc(1, sizeof(*cache));
+	if (!cache)
+		return -ENOMEM;
+	for (unsigned i = 0; i < SETS; i++)
+		(void)pthread_mutex_init(&cache->sets[i].lock, NULL);
+	*ret = cache;
+	return 0;
+}
+
+void block_put(struct block *block)
+{
+	if (block && atomic_fetch_sub(&block->users, 1) == 1)
+		free(block);
+}
+
+void block_cache_free(struct block_cache *cache)
+{
+	if (!cache)
+		return;
+	for (unsigned i = 0; i < SETS; i++) {
+		for (unsigned j = 0; j < WAYS; j++)
+			block_put(cache->sets[i].blocks[j]);
+		(void)pthread_mutex_destroy(&cache->sets[i].lock);
+	}
+	free(cache);
+}
+
+/* Neighbours in a run have neighbouring sets. */
+static struct set *set_of(struct block_cache *cache, uint32_t run, uint32_t number)
+{
+	return &cache->sets[(run * 977u + number) % SETS];
+}
+
+/* L: BLOCK comes first, in the place of the one AT; those before it move on. */
+static void to_front(struct set *set, unsigned at, struct block *block)
+{
+	for (; at > 0; at--)
+		set->blocks[at] = set->blocks[at - 1];
+	set->blocks[0] = block;
+}
+
+struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t number)
+{
+	struct set *set = set_of(cache, run, number);
+	struct block *found = NULL;
+
+	(void)pthread_mutex_lock(&set->lock);
+	for (unsigned i = 0; i < WAYS && !found; i++) {
+		struct block *block = set->blocks[i];
+		if (!block || block->run != run || block->number != number)
+			continue;
+		found = block;
+		atomic_fetch_add(&found->users, 1);
+		to_front(set, i, found);
+	}
+	(void)pthread_mutex_unlock(&set->lock);
+	return found;
+}
+
+void block_cache_add(struct block_cache *cache, struct block *block)
+{
+	struct set *set = set_of(cache, block->run, block->number);
+
+	atomic_fetch_add(&block->users, 1);
+	(void)pthread_mutex_lock(&set->lock);
+	struct block *last = set->blocks[WAYS - 1];
+	to_front(set, WAYS - 1, block);
+	(void)pthread_mutex_unlock(&set->lock);
+	block_put(last);
+}

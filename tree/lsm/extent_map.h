@@ -1,0 +1,86 @@
+/*
+ * Where the pages of a file are. A file has chunks of 64 pages of 4 KiB, and each chunk has a map: a list of extents
+ * in the order of pages, which do not overlap. What no extent covers reads as zeros.
+ *
+ * An extent in an item is {u8 first page, u8 pages - 1, u16 bytes missing in the last page, u64 pointer}. The missing
+ * bytes read as zeros: they were never stored, or were cut off.
+ *
+ * A pointer is the number of a segment << 36 | an offset in it. Number 0 stands for "in this very change", counted
+ * from its frame's header; such a pointer is made absolute when the change is applied, and never leaves the log.
+ */
+#ifndef PROTOFS_TREE_LSM_EXTENT_MAP_H
+#define PROTOFS_TREE_LSM_EXTENT_MAP_H
+
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/slice.h"
+
+enum {
+	PAGE_SHIFT = 12,
+	PAGE_SIZE_ = 1 << PAGE_SHIFT,
+	CHUNK_PAGES = 64,
+	CHUNK_SIZE = CHUNK_PAGES * PAGE_SIZE_,
+	EXTENT_SIZE = 12,
+	MAP_SIZE_MAX = CHUNK_PAGES * EXTENT_SIZE,
+	POINTER_OFFSET_BITS = 36,
+};
+
+/* Numbers of chunks of a file are far below it. From here on maps are of extended attributes (xattr.c). */
+#define CHUNKS_OF_XATTRS ((uint64_t)1 << 55)
+
+#define POINTER_OFFSET_MAX (((uint64_t)1 << POINTER_OFFSET_BITS) - 1)
+
+static inline uint64_t pointer_make(uint32_t segment, uint64_t offset)
+{
+	return (uint64_t)segment << POINTER_OFFSET_BITS | offset;
+}
+
+static inline uint32_t pointer_segment(uint64_t pointer)
+{
+	return (uint32_t)(pointer >> POINTER_OFFSET_BITS);
+}
+
+static inline uint64_t pointer_offset(uint64_t pointer)
+{
+	return pointer & POINTER_OFFSET_MAX;
+}
+
+struct extent {
+	uint64_t pointer;
+	uint16_t missing;
+	uint8_t first;
+	uint8_t pages; /* 1 to CHUNK_PAGES */
+};
+
+struct map {
+	unsigned count;
+	struct extent extents[CHUNK_PAGES];
+};
+
+/* Bytes of EXTENT that are stored. */
+static inline uint64_t extent_stored(const struct extent *extent)
+{
+	return (uint64_t)extent->pages * PAGE_SIZE_ - extent->missing;
+}
+
+/* The pages SKIP to SKIP + COUNT - 1 of EXTENT. */
+struct extent extent_part(const struct extent *extent, unsigned skip, unsigned count);
+
+/* -EBADMSG IN is no map. */
+MUST_CHECK int map_parse(struct slice in, struct map *ret);
+/* Writes at most MAP_SIZE_MAX bytes to OUT; their number. */
+size_t map_store(const struct map *map, uint8_t *out);
+
+/* EXTENT takes the place of what was there. */
+void map_set(struct map *map, const struct extent *extent);
+/* Pages FIRST to FIRST + PAGES - 1 become a hole. */
+void map_clear(struct map *map, unsigned first, unsigned pages);
+/* Bytes from SIZE on, counted from the chunk's begin, read as zeros. */
+void map_cut(struct map *map, uint64_t size);
+/* Of all its extents. */
+uint64_t map_stored(const struct map *map);
+/* The extent that has PAGE, or NULL. */
+const struct extent *map_find(const struct map *map, unsigned page);
+
+#endif

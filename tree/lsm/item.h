@@ -1,0 +1,116 @@
+/*
+ * Items: what the tree consists of, one for each inode, name, piece of a file's map and so on.
+ *
+ * An item has a key of two numbers, and the items are sorted by it. The first number is an object, mostly an inode;
+ * the second has the type in its upper byte. So everything that belongs to an inode stands together, the inode itself
+ * first, and what belongs to an inode that is gone is gone with it.
+ *
+ *   type       object, rest of the key    value (numbers are little-endian)
+ *   INODE      inode, 0                   u32 mode, links, uid, gid, device, flags (0); u64 size, bytes stored;
+ *                                         s64 atime, mtime, ctime, birth in ns; u64 parent of a directory;
+ *                                         the map of chunk 0 (map.h)
+ *   MAP        inode, chunk               the map of the 256 KiB from chunk * 256 KiB on
+ *   XATTR      inode, hash of the name    u8 length of the name, name, value
+ *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see names.c
+ *   TARGET     inode, 0                   where a symbolic link leads
+ *   SEGMENT    0, number                  16 UUID, u8 class; numbers stand in pointers
+ *   SNAPSHOT   0, number of the change    s64 time in ns, name
+ *   ORPHAN     0, inode                   nothing; the file has no name any more, and was open
+ *
+ * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}; the length 0xffff says
+ * that the item is gone.
+ */
+#ifndef PROTOFS_TREE_LSM_ITEM_H
+#define PROTOFS_TREE_LSM_ITEM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/slice.h"
+
+enum item_type {
+	ITEM_INODE = 0,
+	ITEM_MAP = 1,
+	ITEM_XATTR = 2,
+	ITEM_NAME = 3,
+	ITEM_TARGET = 4,
+	ITEM_SEGMENT = 5,
+	ITEM_SNAPSHOT = 6,
+	ITEM_ORPHAN = 7,
+};
+
+enum {
+	ITEM_TYPE_SHIFT = 56,
+	ITEM_VALUE_MAX = 4096, /* a target of a link; every other value is shorter */
+	ITEM_HEADER_SIZE = 18,
+};
+
+#define ITEM_REST_MAX (((uint64_t)1 << ITEM_TYPE_SHIFT) - 1)
+
+struct key {
+	uint64_t object;
+	uint64_t sub; /* type << 56 | rest */
+};
+
+static inline struct key key_of(enum item_type type, uint64_t object, uint64_t rest)
+{
+	return (struct key){.object = object, .sub = (uint64_t)type << ITEM_TYPE_SHIFT | rest};
+}
+
+static inline enum item_type key_type(struct key key)
+{
+	return (enum item_type)(key.sub >> ITEM_TYPE_SHIFT);
+}
+
+static inline uint64_t key_rest(struct key key)
+{
+	return key.sub & ITEM_REST_MAX;
+}
+
+/* Below, above 0 or 0, as in memcmp(3). */
+static inline int key_compare(struct key a, struct key b)
+{
+	if (a.object != b.object)
+		return a.object < b.object ? -1 : 1;
+	return a.sub < b.sub ? -1 : a.sub > b.sub;
+}
+
+static inline struct key key_after(struct key key)
+{
+	key.sub++;
+	key.object += key.sub == 0;
+	return key;
+}
+
+/* What versions are sorted by: the key, then the newest change first. */
+struct place {
+	struct key key;
+	uint64_t seq;
+};
+
+static inline int place_compare(const struct place *a, const struct place *b)
+{
+	int order = key_compare(a->key, b->key);
+	if (order != 0)
+		return order;
+	return a->seq > b->seq ? -1 : a->seq < b->seq;
+}
+
+struct item {
+	struct key key;
+	bool gone;
+	struct slice value;
+};
+
+struct version {
+	struct item item;
+	uint64_t seq; /* of the change that made it */
+};
+
+MUST_CHECK int item_append(struct buf *out, const struct item *item);
+/* The next item of IN; its value points into IN. -EBADMSG the rest of IN is no item. */
+MUST_CHECK int item_take(struct slice *in, struct item *ret);
+
+#endif

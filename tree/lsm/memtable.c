@@ -1,0 +1,354 @@
+#include "tree/lsm/memtable.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+
+enum { NODE_ENTRIES = 40, BLOCK_SIZE = 1 << 20, HEIGHT_MAX = 16 };
+
+struct entry {
+	struct place place;
+	uint8_t *value;
+	uint16_t size, capacity;
+	bool gone;
+};
+
+struct memtable_leaf {
+	unsigned count;
+	struct memtable_leaf *next;
+	struct entry entries[NODE_ENTRIES];
+};
+
+/* FIRST[i] is the first place below CHILDREN[i]; that of the first child counts as below everything. */
+struct inner {
+	unsigned count;
+	struct place first[NODE_ENTRIES];
+	void *children[NODE_ENTRIES];
+};
+
+struct memtable {
+	void *root;
+	unsigned height; /* of inner nodes above the leaves */
+	uint8_t **blocks;
+	size_t block_count, block_capacity;
+	size_t block_now, used; /* where the next allocation goes; blocks behind it are empty */
+	size_t size;
+};
+
+/* ---- Memory --------------------------------------------------------------------------------- */
+
+static int add_block(struct memtable *table)
+{
+	if (table->block_count == table->block_capacity) {
+		size_t capacity = table->block_capacity ? 2 * table->block_capacity : 16;
+		uint8_t **blocks = realloc(table->blocks, capacity * sizeof(*blocks));
+		if (!blocks)
+			return -ENOMEM;
+		table->blocks = blocks;
+		table->block_capacity = capacity;
+	}
+	uint8_t *block = malloc(BLOCK_SIZE);
+	if (!block)
+		return -ENOMEM;
+	table->blocks[table->block_count++] = block;
+	return 0;
+}
+
+int memtable_reserve(struct memtable *table, size_t count, size_t size)
+{
+	/* In the worst case each item splits a leaf and all nodes above it, and a block ends with a gap. */
+	size_t per_item = sizeof(struct memtable_leaf) + (table->height + 1) * sizeof(struct inner);
+	size_t wanted = count * (per_item + 8) + size;
+	wanted += (wanted / BLOCK_SIZE + 1) * (ITEM_VALUE_MAX + 8);
+
+	while ((table->block_count - table->block_now) * (size_t)BLOCK_SIZE - table->used <
+	       wanted) {
+		int r = add_block(table);
+		if (r < 0)
+			return r;
+	}
+	return 0;
+}
+
+static void *allocate(struct memtable *table, size_t size)
+{
+	size = (size + 7) & ~(size_t)7;
+	if (table->used + size > BLOCK_SIZE) {
+		table->block_now++;
+		table->used = 0;
+	}
+	invariant(table->block_now < table->block_count);
+	void *memory = table->blocks[table->block_now] + table->used;
+	table->used += size;
+	table->size += size;
+	return memory;
+}
+
+static struct memtable_leaf *leaf_new(struct memtable *table)
+{
+	struct memtable_leaf *leaf = allocate(table, sizeof(*leaf));
+	leaf->count = 0;
+	leaf->next = NULL;
+	return leaf;
+}
+
+int memtable_new(struct memtable **ret)
+{
+	struct memtable *table = calloc(1, sizeof(*table));
+	if (!table)
+		return -ENOMEM;
+	if (add_block(table) < 0) {
+		memtable_free(table);
+		return -ENOMEM;
+	}
+	table->root = leaf_new(table);
+	*ret = table;
+	return 0;
+}
+
+void memtable_free(struct memtable *table)
+{
+	if (!table)
+		return;
+	for (size_t i = 0; i < table->block_count; i++)
+		free(table->blocks[i]);
+	free(table->blocks);
+	free(table);
+}
+
+size_t memtable_size(const struct memtable *table)
+{
+	return table->size;
+}
+
+/* ---- Search --------------------------------------------------------------------------------- */
+
+/* The first entry at PLACE or behind it. */
+static unsigned leaf_search(const struct memtable_leaf *leaf, const struct place *place)
+{
+	unsigned low = 0, high = leaf->count;
+	while (low < high) {
+		unsigned middle = (low + high) / 2;
+		if (place_compare(&leaf->entries[middle].place, place) < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+/* The child below which PLACE belongs. */
+static unsigned inner_search(const struct inner *inner, const struct place *place)
+{
+	unsigned low = 1, high = inner->count;
+	while (low < high) {
+		unsigned middle = (low + high) / 2;
+		if (place_compare(&inner->first[middle], place) <= 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low - 1;
+}
+
+static void seek(const struct memtable *table, const struct place *place,
+		 struct memtable_cursor *ret)
+{
+	const void *node = table->root;
+	for (unsigned height = table->height; height > 0; height--) {
+		const struct inner *inner = node;
+		node = inner->children[inner_search(inner, place)];
+	}
+	ret->leaf = node;
+	ret->at = leaf_search(ret->leaf, place);
+}
+
+static const struct entry *entry_at(struct memtable_cursor *cursor)
+{
+	while (cursor->leaf && cursor->at == cursor->leaf->count) {
+		cursor->leaf = cursor->leaf->next;
+		cursor->at = 0;
+	}
+	return cursor->leaf ? &cursor->leaf->entries[cursor->at] : NULL;
+}
+
+void memtable_seek(const struct memtable *table, struct key key, struct memtable_cursor *ret)
+{
+	seek(table, &(struct place){.key = key, .seq = UINT64_MAX}, ret);
+}
+
+static void version_of(const struct entry *entry, struct version *ret)
+{
+	static const uint8_t no_value[1]; /* readers may add to the address, which must not be NULL */
+
+	*ret = (struct version){
+		.item = {.key = entry->place.key,
+			 .gone = entry->gone,
+			 .value = {.data = entry->size ? entry->value : no_value,
+				   .size = entry->size}},
+		.seq = entry->place.seq,
+	};
+}
+
+bool memtable_next(struct memtable_cursor *cursor, struct version *ret)
+{
+	const struct entry *entry = entry_at(cursor);
+	if (!entry)
+		return false;
+	version_of(entry, ret);
+	cursor->at++;
+	return true;
+}
+
+bool memtable_get(const struct memtable *table, struct key key, uint64_t at, struct version *ret)
+{
+	struct memtable_cursor cursor;
+	seek(table, &(struct place){.key = key, .seq = at}, &cursor);
+	const struct entry *entry = entry_at(&cursor);
+	if (!entry || key_compare(entry->place.key, key) != 0)
+		return false;
+	version_of(entry, ret);
+	return true;
+}
+
+/* ---- Change --------------------------------------------------------------------------------- */
+
+/*
+ * Where a full node is cut when something comes to AT: in the middle, or near the end if it grows there, as it does
+ * when files are made one after the other.
+ */
+static unsigned cut_of(unsigned at)
+{
+	return at == NODE_ENTRIES ? NODE_ENTRIES - 2 : NODE_ENTRIES / 2;
+}
+
+/* The right half of LEAF, in a leaf of its own. */
+static struct memtable_leaf *leaf_split(struct memtable *table, struct memtable_leaf *leaf,
+					unsigned cut)
+{
+	struct memtable_leaf *right = leaf_new(table);
+	right->count = leaf->count - cut;
+	memcpy(right->entries, leaf->entries + cut, right->count * sizeof(struct entry));
+	leaf->count = cut;
+	right->next = leaf->next;
+	leaf->next = right;
+	return right;
+}
+
+/* The new leaf to the right of LEAF, if it had to be split. */
+static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable_leaf *leaf,
+					 const struct entry *entry)
+{
+	struct memtable_leaf *right = NULL;
+	unsigned at = leaf_search(leaf, &entry->place);
+
+	if (leaf->count == NODE_ENTRIES) {
+		unsigned cut = cut_of(at);
+		right = leaf_split(table, leaf, cut);
+		if (at > cut) {
+			leaf = right;
+			at -= cut;
+		}
+	}
+	memmove(&leaf->entries[at + 1], &leaf->entries[at],
+		(leaf->count - at) * sizeof(struct entry));
+	leaf->entries[at] = *entry;
+	leaf->count++;
+	return right;
+}
+
+/* CHILD, which begins at FIRST, becomes a child of INNER at AT. The new node to its right, if it had to be split. */
+static struct inner *inner_insert(struct memtable *table, struct inner *inner, unsigned at,
+				  const struct place *first, void *child)
+{
+	struct inner *right = NULL;
+
+	if (inner->count == NODE_ENTRIES) {
+		unsigned cut = cut_of(at);
+		right = allocate(table, sizeof(*right));
+		right->count = inner->count - cut;
+		memcpy(right->first, inner->first + cut, right->count * sizeof(*first));
+		memcpy(right->children, inner->children + cut, right->count * sizeof(void *));
+		inner->count = cut;
+		if (at > cut) {
+			inner = right;
+			at -= cut;
+		}
+	}
+	memmove(&inner->first[at + 1], &inner->first[at], (inner->count - at) * sizeof(*first));
+	memmove(&inner->children[at + 1], &inner->children[at],
+		(inner->count - at) * sizeof(void *));
+	inner->first[at] = *first;
+	inner->children[at] = child;
+	inner->count++;
+	return right;
+}
+
+static void grow_root(struct memtable *table, const struct place *first, void *right)
+{
+	struct inner *root = allocate(table, sizeof(*root));
+	root->count = 2;
+	root->first[0] = (struct place){.seq = UINT64_MAX};
+	root->children[0] = table->root;
+	root->first[1] = *first;
+	root->children[1] = right;
+	table->root = root;
+	table->height++;
+	invariant(table->height <= HEIGHT_MAX);
+}
+
+static void insert(struct memtable *table, const struct entry *entry)
+{
+	struct inner *path[HEIGHT_MAX];
+	unsigned taken[HEIGHT_MAX];
+	void *node = table->root;
+
+	for (unsigned i = 0; i < table->height; i++) {
+		path[i] = node;
+		taken[i] = inner_search(path[i], &entry->place);
+		node = path[i]->children[taken[i]];
+	}
+	struct memtable_leaf *leaf = leaf_insert(table, node, entry);
+	if (!leaf)
+		return;
+	struct place first = leaf->entries[0].place;
+	void *right = leaf;
+	for (unsigned i = table->height; i-- > 0;) {
+		struct inner *inner = inner_insert(table, path[i], taken[i] + 1, &first, right);
+		if (!inner)
+			return;
+		first = inner->first[0];
+		right = inner;
+	}
+	grow_root(table, &first, right);
+}
+
+static void entry_set(struct memtable *table, struct entry *entry, const struct item *item)
+{
+	entry->gone = item->gone;
+	entry->size = (uint16_t)item->value.size;
+	if (entry->size > entry->capacity) {
+		entry->value = allocate(table, entry->size);
+		entry->capacity = entry->size;
+	}
+	if (entry->size)
+		memcpy(entry->value, item->value.data, entry->size);
+}
+
+void memtable_put(struct memtable *table, const struct item *item, uint64_t seq, uint64_t floor)
+{
+	struct memtable_cursor cursor;
+
+	memtable_seek(table, item->key, &cursor);
+	/* The cursor is our own: nobody else sees it as constant. */
+	struct entry *newest = (struct entry *)(uintptr_t)entry_at(&cursor);
+	if (newest && key_compare(newest->place.key, item->key) == 0 && newest->place.seq > floor) {
+		entry_set(table, newest, item);
+		return;
+	}
+	struct entry entry = {.place = {.key = item->key, .seq = seq}};
+	entry_set(table, &entry, item);
+	insert(table, &entry);
+}

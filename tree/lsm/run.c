@@ -1,0 +1,297 @@
+#include "tree/lsm/run.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/invariant.h"
+#include "tree/core.h"
+#include "tree/lsm/run_format.h"
+
+_Static_assert((int)GAP_SIZE >= (int)ENGINE_PAGE_SIZE, "one damaged page leaves one copy");
+
+/* SIZE bytes of RUN: from its first copy, or else from the second one, which runs of earlier versions do not have. */
+MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
+			       uint64_t offset)
+{
+	const uint64_t second = run->name.length + ENGINE_FRAME_HEADER_SIZE + GAP_SIZE;
+	struct engine_segment_info info;
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr event;
+
+	int r = segment_read(e, run->segment, data, size, offset);
+	if (r != -EBADMSG && r != -EIO)
+		return r;
+	engine_segment_info(e, run->segment, &info);
+	/* A cloud that is away must not be waited for twice. */
+	if ((r == -EIO && info.remote > 0) ||
+	    segment_read(e, run->segment, data, size, second + offset) < 0)
+		return r;
+	if (run->report && !atomic_exchange(&run->damage_told, true)) {
+		(void)reterr_set(
+			&event, -EBADMSG,
+			"segment %s, which has names of files, is damaged at byte %" PRIu64
+			". They were read from their second copy, "
+			"and nothing is lost. Look at the disk: `protofs scrub` finds all damage",
+			uuid_format(&run->name.uuid, uuid), offset);
+		run->report(run->report_arg, &event);
+	}
+	return 0;
+}
+
+/* ---- Opening -------------------------------------------------------------------------------- */
+
+MUST_CHECK static int parse_index(struct run *run, struct slice in)
+{
+	size_t count = in.size / INDEX_ENTRY_SIZE;
+	struct run_block *blocks =
+		realloc(run->blocks, (run->block_count + count + 1) * sizeof(*blocks));
+	if (!blocks)
+		return -ENOMEM;
+	run->blocks = blocks;
+	for (size_t i = 0; i < count; i++, in.data += INDEX_ENTRY_SIZE) {
+		uint64_t place = load_le64(in.data + 24);
+		blocks[run->block_count++] = (struct run_block){
+			.first = {.key = {.object = load_le64(in.data),
+					  .sub = load_le64(in.data + 8)},
+				  .seq = load_le64(in.data + 16)},
+			.offset = place >> BLOCK_SIZE_BITS,
+			.size = place & BLOCK_SIZE_MAX,
+		};
+	}
+	return 0;
+}
+
+MUST_CHECK static int parse_needs(struct run *run, struct slice in)
+{
+	size_t count = in.size / NEED_SIZE;
+	struct run_need *needs =
+		realloc(run->needs, (run->need_count + count + 1) * sizeof(*needs));
+	if (!needs)
+		return -ENOMEM;
+	run->needs = needs;
+	for (size_t i = 0; i < count; i++, in.data += NEED_SIZE) {
+		struct run_need *need = &needs[run->need_count++];
+		memcpy(need->uuid.bytes, in.data, sizeof(need->uuid.bytes));
+		need->number = load_le32(in.data + 16);
+		need->class = (enum engine_class)load_le32(in.data + 20);
+		need->bytes = load_le64(in.data + 24);
+		need->end = load_le64(in.data + 32);
+	}
+	return 0;
+}
+
+/* The frames behind the blocks. */
+MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
+{
+	struct slice header, payload;
+	int r = 0;
+
+	while (r == 0 && tail.size > 0) {
+		if (slice_take(&tail, ENGINE_FRAME_HEADER_SIZE, &header) < 0 ||
+		    load_le64(header.data) > tail.size ||
+		    slice_take(&tail, (size_t)load_le64(header.data), &payload) < 0)
+			return -EBADMSG;
+		if (header.data[8] == FORMAT_INDEX)
+			r = parse_index(run, payload);
+		else if (header.data[8] == FORMAT_NEEDS)
+			r = parse_needs(run, payload);
+		else
+			r = -EBADMSG;
+	}
+	return r;
+}
+
+int run_open(struct tree *tree, const struct head_run *name, struct run **ret, struct reterr *err)
+{
+	struct engine *e = tree->engine;
+	CLEANUP(buf_done) struct buf tail = {.max = TAIL_SIZE_MAX};
+	struct engine_segment *segment = engine_segment_find(e, &name->uuid);
+	struct engine_segment_info info;
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	if (segment)
+		engine_segment_info(e, segment, &info);
+	if (!segment || info.length < name->length)
+		return reterr_set(err, -ENOENT, "segment %s, which has names of files, is %s",
+				  uuid_format(&name->uuid, uuid),
+				  segment ? "too short" : "missing");
+	if (name->tail > name->length || name->length - name->tail > TAIL_SIZE_MAX)
+		return reterr_set(err, -EBADMSG, "a run has no tail");
+	struct run *run = calloc(1, sizeof(*run));
+	if (!run)
+		return -ENOMEM;
+	atomic_store(&run->users, 1);
+	run->segment = segment;
+	run->name = *name;
+	run->report = tree->options.report;
+	run->report_arg = tree->options.arg;
+	size_t size = (size_t)(name->length - name->tail);
+	int r = buf_reserve(&tail, size);
+	if (r == 0)
+		r = run_read(e, run, tail.data, size, name->tail);
+	if (r == 0)
+		r = parse_tail(run, (struct slice){.data = tail.data, .size = size});
+	if (r == 0)
+		r = run->block_count > 1 ? 0 : -EBADMSG;
+	if (r == 0) /* the last entry is that of the end */
+		run->last = run->blocks[--run->block_count].first.key;
+	if (r < 0) {
+		run_put(run);
+		return reterr_set(err, r, "segment %s, which has names of files, cannot be read",
+				  uuid_format(&name->uuid, uuid));
+	}
+	*ret = run;
+	return 0;
+}
+
+struct run *run_get(struct run *run)
+{
+	atomic_fetch_add(&run->users, 1);
+	return run;
+}
+
+void run_put(struct run *run)
+{
+	if (!run || atomic_fetch_sub(&run->users, 1) > 1)
+		return;
+	free(run->blocks);
+	free(run->needs);
+	free(run);
+}
+
+/* ---- Views ---------------------------------------------------------------------------------- */
+
+int view_new(struct run *first, const struct view *old, unsigned skipped, struct view **ret)
+{
+	struct view *view = calloc(1, sizeof(*view));
+	if (!view)
+		return -ENOMEM;
+	atomic_store(&view->users, 1);
+	if (first)
+		view->runs[view->count++] = run_get(first);
+	for (unsigned i = skipped; old && i < old->count; i++) {
+		invariant(view->count < HEAD_RUNS_MAX);
+		view->runs[view->count++] = run_get(old->runs[i]);
+	}
+	*ret = view;
+	return 0;
+}
+
+struct view *view_get(struct view *view)
+{
+	atomic_fetch_add(&view->users, 1);
+	return view;
+}
+
+void view_put(struct view *view)
+{
+	if (!view || atomic_fetch_sub(&view->users, 1) > 1)
+		return;
+	for (unsigned i = 0; i < view->count; i++)
+		run_put(view->runs[i]);
+	free(view);
+}
+
+/* ---- Reading -------------------------------------------------------------------------------- */
+
+/* The block NUMBER, from the cache or the disk. */
+MUST_CHECK static int block_read(const struct run_source *source, size_t number, struct block **ret)
+{
+	const struct run_block *place = &source->run->blocks[number];
+	uint32_t run = engine_segment_number(source->run->segment);
+
+	*ret = source->cache ? block_cache_get(source->cache, run, (uint32_t)number) : NULL;
+	if (*ret)
+		return 0;
+	struct block *block = malloc(sizeof(*block) + (size_t)place->size);
+	if (!block)
+		return -ENOMEM;
+	atomic_init(&block->users, 1);
+	block->run = run;
+	block->number = (uint32_t)number;
+	block->size = (size_t)place->size;
+	int r = run_read(source->engine, source->run, block->bytes, block->size, place->offset);
+	if (r < 0) {
+		free(block);
+		return r == -ENOENT ? -EREMCHG : r;
+	}
+	if (source->cache)
+		block_cache_add(source->cache, block);
+	*ret = block;
+	return 0;
+}
+
+/* 1; 0: there is no further block. */
+MUST_CHECK static int next_block(struct run_source *source)
+{
+	block_put(source->block);
+	source->block = NULL;
+	source->rest = (struct slice){0};
+	if (source->next == source->run->block_count)
+		return 0;
+	int r = block_read(source, source->next, &source->block);
+	if (r < 0)
+		return r;
+	source->next++;
+	source->rest = (struct slice){.data = source->block->bytes, .size = source->block->size};
+	return 1;
+}
+
+static int next_of_run(struct source *source, struct version *ret)
+{
+	struct run_source *of = (struct run_source *)source;
+
+	if (of->rest.size == 0) {
+		int r = next_block(of);
+		if (r <= 0)
+			return r;
+	}
+	int r = version_take(&of->rest, ret);
+	return r < 0 ? r : 1;
+}
+
+/* The last block that does not begin behind PLACE; the first one if all do. */
+static size_t block_of(const struct run *run, const struct place *place)
+{
+	size_t low = 0, high = run->block_count;
+	while (low < high) {
+		size_t middle = (low + high) / 2;
+		if (place_compare(&run->blocks[middle].first, place) <= 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low ? low - 1 : 0;
+}
+
+int run_source_start(struct run_source *source, struct engine *e, struct block_cache *cache,
+		     struct run *run, const struct place *place)
+{
+	struct version version;
+
+	*source = (struct run_source){
+		.source = {.next = next_of_run},
+		.engine = e,
+		.cache = cache,
+		.run = run,
+		.next = block_of(run, place),
+	};
+	int r = next_block(source);
+	struct slice rest = source->rest;
+	while (r == 1 && rest.size > 0) {
+		if (version_take(&rest, &version) < 0)
+			return -EBADMSG;
+		const struct place at = {.key = version.item.key, .seq = version.seq};
+		if (place_compare(&at, place) >= 0)
+			break;
+		source->rest = rest;
+	}
+	return r < 0 ? r : 0;
+}
+
+void run_source_done(struct run_source *source)
+{
+	block_put(source->block);
+	source->block = NULL;
+}
