@@ -10,7 +10,7 @@
 
 enum { SETTLE_MS = 3 }; /* what a side left behind shall not run in the next one's time */
 
-struct crew {
+struct thread_group {
 	const struct batch_side *side;
 	const struct batch_plan *plan;
 	pthread_barrier_t start;
@@ -19,7 +19,7 @@ struct crew {
 };
 
 struct worker {
-	struct crew *crew;
+	struct thread_group *thread_group;
 	unsigned number;
 	uint64_t done;
 };
@@ -68,15 +68,15 @@ static int work_alone(const struct batch_plan *plan, const struct batch_side *si
 static void *work_in_crew(void *arg)
 {
 	struct worker *worker = arg;
-	struct crew *crew = worker->crew;
-	uint64_t ops = crew->plan->ops;
+	struct thread_group *thread_group = worker->thread_group;
+	uint64_t ops = thread_group->plan->ops;
 
-	(void)pthread_barrier_wait(&crew->start);
+	(void)pthread_barrier_wait(&thread_group->start);
 	while (ops ? worker->done < ops
-		   : !atomic_load_explicit(&crew->stop, memory_order_relaxed)) {
-		int r = crew->side->op(crew->side->arg, worker->number), none = 0;
+		   : !atomic_load_explicit(&thread_group->stop, memory_order_relaxed)) {
+		int r = thread_group->side->op(thread_group->side->arg, worker->number), none = 0;
 		if (r < 0) {
-			(void)atomic_compare_exchange_strong(&crew->error, &none, r);
+			(void)atomic_compare_exchange_strong(&thread_group->error, &none, r);
 			break;
 		}
 		worker->done++;
@@ -84,37 +84,37 @@ static void *work_in_crew(void *arg)
 	return NULL;
 }
 
-static int run_crew(const struct batch_plan *plan, const struct batch_side *side, double *ret_start,
-		    uint64_t *ret_done)
+static int run_threads(const struct batch_plan *plan, const struct batch_side *side,
+		       double *ret_start, uint64_t *ret_done)
 {
-	struct crew crew = {.side = side, .plan = plan};
+	struct thread_group thread_group = {.side = side, .plan = plan};
 	struct worker workers[BATCH_THREADS_MAX];
 	pthread_t threads[BATCH_THREADS_MAX];
 	uint64_t done = 0;
 
 	if (side->threads > BATCH_THREADS_MAX)
 		return -EINVAL;
-	int r = pthread_barrier_init(&crew.start, NULL, side->threads + 1);
+	int r = pthread_barrier_init(&thread_group.start, NULL, side->threads + 1);
 	if (r != 0)
 		return -r;
 	for (unsigned i = 0; i < side->threads; i++) {
-		workers[i] = (struct worker){.crew = &crew, .number = i};
+		workers[i] = (struct worker){.thread_group = &thread_group, .number = i};
 		r = pthread_create(&threads[i], NULL, work_in_crew, &workers[i]);
 		if (r != 0)
 			return -r; /* the others wait forever; the program ends */
 	}
 	*ret_start = batch_now_s();
-	(void)pthread_barrier_wait(&crew.start);
+	(void)pthread_barrier_wait(&thread_group.start);
 	if (!plan->ops)
 		sleep_ms(plan->batch_ms);
-	atomic_store(&crew.stop, true);
+	atomic_store(&thread_group.stop, true);
 	for (unsigned i = 0; i < side->threads; i++) {
 		(void)pthread_join(threads[i], NULL);
 		done += workers[i].done;
 	}
-	(void)pthread_barrier_destroy(&crew.start);
+	(void)pthread_barrier_destroy(&thread_group.start);
 	*ret_done = done;
-	return atomic_load(&crew.error);
+	return atomic_load(&thread_group.error);
 }
 
 /* One batch of one side. */
@@ -126,7 +126,7 @@ static int run_batch(const struct batch_plan *plan, const struct batch_side *sid
 		return r;
 	sleep_ms(SETTLE_MS);
 	double start = batch_now_s();
-	r = side->threads > 1 ? run_crew(plan, side, &start, ret_done)
+	r = side->threads > 1 ? run_threads(plan, side, &start, ret_done)
 			      : work_alone(plan, side, start + plan->batch_ms / 1e3, ret_done);
 	if (r == 0 && side->finish)
 		r = side->finish(side->arg);

@@ -39,7 +39,7 @@ struct backup {
 	const char *slots[2]; /* WHERE DIR */
 	bool verify;
 	bool json;
-	struct where *where;
+	struct target *target;
 	struct backup_dir dir;
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
 	uint64_t segments, bytes, copied;
@@ -79,7 +79,8 @@ static error_t parse_backup(int key, char *arg, struct argp_state *state)
  * How many lines of the older sums still stand. -ESTALE the copy is not an earlier state of this
  * segment: what lies below a whole line never changes, and no segment becomes shorter.
  */
-static int lines_in_common(const struct sum_file *old, const struct sum_file *new, size_t *ret)
+static int lines_in_common(const struct checksum_file *old, const struct checksum_file *new,
+			   size_t *ret)
 {
 	size_t same = 0;
 
@@ -111,8 +112,8 @@ static int copy_line(struct backup *backup, const struct uuid *segment,
 {
 	size_t length = (size_t)sum->length, n = 0;
 
-	int r = backup->where->ops->read(backup->where, segment, backup->chunk, length, sum->offset,
-					 false, &n, err);
+	int r = backup->target->ops->read(backup->target, segment, backup->chunk, length,
+					  sum->offset, false, &n, err);
 	struct hash hash = hash_of(backup->chunk, n);
 	if (r == 0 && (n < length || !hash_equal(&hash, &sum->hash)))
 		r = mismatch(segment, sum->offset,
@@ -133,7 +134,7 @@ static int copy_line(struct backup *backup, const struct uuid *segment,
 
 /* What the disk of the backup gives back, for the lines from FIRST on. */
 static int verify_lines(struct backup *backup, const struct uuid *segment,
-			const struct sum_file *sums, size_t first, int fd, struct reterr *err)
+			const struct checksum_file *sums, size_t first, int fd, struct reterr *err)
 {
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 	for (size_t i = first; i < sums->count; i++) {
@@ -156,8 +157,9 @@ static int verify_lines(struct backup *backup, const struct uuid *segment,
  * OLD says: its last MiB, which has grown, is written over with the same bytes and more, each of
  * them verified before. Whatever ends this in between, OLD still fits.
  */
-static int copy_lines(struct backup *backup, const struct uuid *segment, const struct sum_file *old,
-		      const struct sum_file *new, int fd, struct reterr *err)
+static int copy_lines(struct backup *backup, const struct uuid *segment,
+		      const struct checksum_file *old, const struct checksum_file *new, int fd,
+		      struct reterr *err)
 {
 	struct stat st;
 	size_t first = 0;
@@ -199,8 +201,8 @@ static int copy_lines(struct backup *backup, const struct uuid *segment, const s
 }
 
 /* Says so. What is left of it is worth a copy, unless OLD, the sums of an older one, has more. */
-static bool damaged_is_wanted(struct backup *backup, const struct where_segment *found,
-			      const struct sum_file *old)
+static bool damaged_is_wanted(struct backup *backup, const struct target_segment *found,
+			      const struct checksum_file *old)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	bool wanted = found->length > 0 && old->length <= found->length;
@@ -217,19 +219,19 @@ static bool damaged_is_wanted(struct backup *backup, const struct where_segment 
  * has none yet: it is durable by itself soon, and who copies a file into the mount and makes a
  * backup expects it there.
  */
-static int sums_of(struct backup *backup, const struct where_segment *found, struct sum_file *ret,
-		   struct reterr *err)
+static int sums_of(struct backup *backup, const struct target_segment *found,
+		   struct checksum_file *ret, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	for (;;) {
-		int r = backup->where->ops->sums(backup->where, &found->uuid, ret, err);
+		int r = backup->target->ops->sums(backup->target, &found->uuid, ret, err);
 		if (r < 0 || ret->length >= found->length ||
-		    strcmp(found->state, WHERE_DAMAGED) == 0)
+		    strcmp(found->state, TARGET_DAMAGED) == 0)
 			return r;
 		if (backup->pauses == PAUSES_MAX)
 			break;
-		sum_file_done(ret);
+		checksum_file_done(ret);
 		backup->pauses++;
 		clock_sleep_ms(PAUSE_MS);
 	}
@@ -255,13 +257,13 @@ static int sums_of(struct backup *backup, const struct where_segment *found, str
  * Whether the copy of FOUND has all of it, which its length tells: segments only grow, and what is in
  * a cloud keeps its name for ever.
  */
-static bool is_copied(struct backup *backup, const struct where_segment *found)
+static bool is_copied(struct backup *backup, const struct target_segment *found)
 {
-	struct sum_file sums = {0};
+	struct checksum_file sums = {0};
 	struct reterr err = {0};
 	struct stat st;
 
-	if (strcmp(found->state, WHERE_DAMAGED) == 0 ||
+	if (strcmp(found->state, TARGET_DAMAGED) == 0 ||
 	    backup_dir_read_sums(&backup->dir, &found->uuid, &sums, &err) < 0)
 		return false;
 	bool whole = sums.length > 0 && sums.length == found->length;
@@ -269,7 +271,7 @@ static bool is_copied(struct backup *backup, const struct where_segment *found)
 	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length &&
 		(!backup->verify || verify_lines(backup, &found->uuid, &sums, 0, fd, &err) == 0);
 	fd_close(&fd);
-	sum_file_done(&sums);
+	checksum_file_done(&sums);
 	return whole;
 }
 
@@ -277,17 +279,17 @@ static bool is_copied(struct backup *backup, const struct where_segment *found)
  * Whether the copy of FOUND is right, by the sum of its sums: those of a segment that came with a clone are not computed again, which
  * would fetch all of it.
  */
-static bool is_known_right(struct backup *backup, const struct where_segment *found)
+static bool is_known_right(struct backup *backup, const struct target_segment *found)
 {
 	struct hash_stream *stream = NULL;
-	struct sum_file sums = {0};
+	struct checksum_file sums = {0};
 	struct reterr err = {0};
 	struct hash wanted, got;
 
 	bool same =
 		backup_dir_read_sums(&backup->dir, &found->uuid, &sums, &err) == 0 &&
 		sums.length > 0 && sums.length == found->length && hash_stream_new(&stream) == 0 &&
-		backup->where->ops->sum_known(backup->where, &found->uuid, sums.length, &wanted);
+		backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted);
 	for (size_t i = 0; i < sums.count && same; i++)
 		hash_stream_update(stream, sums.sums[i].hash.bytes, HASH_SIZE);
 	if (same) {
@@ -295,36 +297,36 @@ static bool is_known_right(struct backup *backup, const struct where_segment *fo
 		same = hash_equal(&got, &wanted);
 	}
 	hash_stream_free(stream);
-	sum_file_done(&sums);
+	checksum_file_done(&sums);
 	return same && is_copied(backup, found);
 }
 
-static void count_right(struct backup *backup, const struct where_segment *found)
+static void count_right(struct backup *backup, const struct target_segment *found)
 {
 	backup->segments++;
 	backup->bytes += found->length;
 	progress_add(found->length);
 }
 
-static void count_kept(struct backup *backup, const struct where_segment *found)
+static void count_kept(struct backup *backup, const struct target_segment *found)
 {
 	backup->kept++;
 	count_right(backup, found);
 }
 
-static int copy_readable(struct backup *backup, const struct where_segment *found,
+static int copy_readable(struct backup *backup, const struct target_segment *found,
 			 struct reterr *err)
 {
 	const struct uuid *segment = &found->uuid;
-	bool damaged = strcmp(found->state, WHERE_DAMAGED) == 0;
-	struct sum_file old = {0}, new = {0};
+	bool damaged = strcmp(found->state, TARGET_DAMAGED) == 0;
+	struct checksum_file old = {0}, new = {0};
 	struct reterr cause = {0};
 	int fd = -1;
 
 	int r = sums_of(backup, found, &new, err);
 	backup->unreadable = r < 0;
 	if (r < 0 || (new.count == 0 && !damaged)) {
-		sum_file_done(&new);
+		checksum_file_done(&new);
 		return r;
 	}
 	r = backup_dir_read_sums(&backup->dir, segment, &old, &cause);
@@ -348,8 +350,8 @@ static int copy_readable(struct backup *backup, const struct where_segment *foun
 	}
 out:
 	fd_close(&fd);
-	sum_file_done(&old);
-	sum_file_done(&new);
+	checksum_file_done(&old);
+	checksum_file_done(&new);
 	return r;
 }
 
@@ -363,7 +365,7 @@ static bool ends_all(int r)
  * One that cannot be read now, mostly because the cloud is away that has its only bytes, keeps no
  * other from being copied: their only bytes may be here.
  */
-static int copy_segment(struct backup *backup, const struct where_segment *found,
+static int copy_segment(struct backup *backup, const struct target_segment *found,
 			struct reterr *err)
 {
 	struct reterr cause = {0};
@@ -402,7 +404,7 @@ static int copy_segment(struct backup *backup, const struct where_segment *found
 /* The root that was read first must lie in what was copied after it. */
 static int check_root(struct backup *backup, const struct engine_root *root, struct reterr *err)
 {
-	struct sum_file sums;
+	struct checksum_file sums;
 	int r = backup_dir_read_sums(&backup->dir, &root->pointer.segment, &sums, err);
 	if (r < 0)
 		return r;
@@ -410,7 +412,7 @@ static int check_root(struct backup *backup, const struct engine_root *root, str
 		r = reterr_set(err, -ENODATA,
 			       "root %" PRIu64 " points past what is durable of its segment",
 			       root->seq);
-	sum_file_done(&sums);
+	checksum_file_done(&sums);
 	return r;
 }
 
@@ -437,7 +439,7 @@ static int copy_listed(struct backup *backup, bool *ret_removed, struct reterr *
 {
 	struct segments segments;
 
-	int r = segments_list(backup->where, &segments, err);
+	int r = segments_list(backup->target, &segments, err);
 	if (r < 0)
 		return r;
 	*ret_removed = segments.removed;
@@ -512,7 +514,8 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 static void settle(struct backup *backup)
 {
 	struct reterr cause = {0};
-	int r = backup->where->ops->settle ? backup->where->ops->settle(backup->where, &cause) : 0;
+	int r = backup->target->ops->settle ? backup->target->ops->settle(backup->target, &cause)
+					    : 0;
 
 	if (r == 0)
 		return;
@@ -539,7 +542,7 @@ static int copy_all(struct backup *backup, struct reterr *err)
 	struct engine_root root;
 
 	settle(backup);
-	int r = backup->where->ops->root_whole(backup->where, &root, err);
+	int r = backup->target->ops->root_whole(backup->target, &root, err);
 	if (r == 0 && root.seq == 0)
 		r = check_older(backup, err);
 	if (r == 0)
@@ -556,7 +559,7 @@ static int copy_all(struct backup *backup, struct reterr *err)
 	return r;
 }
 
-int verb_backup(int argc, char **argv)
+int subcommand_backup(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = backup_options,
@@ -572,10 +575,10 @@ int verb_backup(int argc, char **argv)
 	struct uuid store;
 
 	args_parse(&argp, argc, argv, &backup);
-	int code = where_open_for(backup.slots[0], WHERE_READ, &backup.where);
+	int code = target_open_for(backup.slots[0], TARGET_READ, &backup.target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = backup.where->ops->uuid(backup.where, &store, &err);
+	int r = backup.target->ops->uuid(backup.target, &store, &err);
 	if (r == 0)
 		r = backup_dir_make(backup.slots[1], &store, &backup.dir, &err);
 	if (r == 0) {
@@ -588,6 +591,6 @@ int verb_backup(int argc, char **argv)
 			  store_why(&err, r));
 	free(backup.chunk);
 	buf_done(&backup.listed);
-	where_close(backup.where);
+	target_close(backup.target);
 	return r < 0 || backup.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

@@ -256,7 +256,7 @@ static int run(struct bench *bench, struct reterr *err)
 	return r;
 }
 
-int verb_bench(int argc, char **argv)
+int subcommand_bench(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = bench_options,

@@ -11,7 +11,7 @@
 
 struct cat {
 	const char *slots[2]; /* WHERE POINTER */
-	enum where_form form;
+	enum target_form form;
 };
 
 static const struct argp_option cat_options[] = {
@@ -20,10 +20,10 @@ static const struct argp_option cat_options[] = {
 	{0},
 };
 
-static void set_form(struct argp_state *state, enum where_form form)
+static void set_form(struct argp_state *state, enum target_form form)
 {
 	struct cat *cat = state->input;
-	if (cat->form != WHERE_PAYLOAD && cat->form != form)
+	if (cat->form != TARGET_PAYLOAD && cat->form != form)
 		argp_error(state, "either --json or --frame");
 	cat->form = form;
 }
@@ -33,17 +33,17 @@ static error_t parse_cat(int key, char *arg, struct argp_state *state)
 	struct cat *cat = state->input;
 	switch (key) {
 	case 'j':
-		set_form(state, WHERE_JSON);
+		set_form(state, TARGET_JSON);
 		return 0;
 	case 'F':
-		set_form(state, WHERE_FRAME);
+		set_form(state, TARGET_FRAME);
 		return 0;
 	default:
 		return args_positional(state, key, arg, cat->slots, ARRAY_SIZE(cat->slots));
 	}
 }
 
-int verb_cat(int argc, char **argv)
+int subcommand_cat(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = cat_options,
@@ -54,20 +54,20 @@ int verb_cat(int argc, char **argv)
 	struct engine_pointer pointer;
 	struct reterr err = {0};
 	struct cat cat = {0};
-	struct where *where;
+	struct target *target;
 
 	args_parse(&argp, argc, argv, &cat);
 	if (text_parse_pointer(cat.slots[1], &pointer) < 0) {
 		log_error("'%s' is no pointer: <uuid>/<offset>", cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
-	int code = where_open_for(cat.slots[0], WHERE_READ, &where);
+	int code = target_open_for(cat.slots[0], TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = where->ops->cat(where, &pointer, cat.form, STDOUT_FILENO, &err);
+	int r = target->ops->cat(target, &pointer, cat.form, STDOUT_FILENO, &err);
 	if (r < 0)
-		log_error("cannot print atom %s of '%s': %s", cat.slots[1], where->path,
+		log_error("cannot print atom %s of '%s': %s", cat.slots[1], target->path,
 			  store_why(&err, r));
-	where_close(where);
+	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

@@ -39,7 +39,7 @@ struct clone {
 	bool json;
 	struct engine_format_options format;
 	struct settings settings;
-	struct new_place place;
+	struct destination place;
 	struct restore_point point;
 	uint64_t bytes; /* of all segments */
 };
@@ -160,7 +160,7 @@ static int build(struct clone *clone, struct reterr *err)
 	if (r == 0)
 		r = settings_save(clone->place.partial, &clone->settings, err);
 	if (r == 0)
-		r = new_place_take(&clone->place, err);
+		r = destination_take(&clone->place, err);
 	if (r < 0)
 		io_remove_tree(clone->place.partial);
 	return r;
@@ -238,7 +238,7 @@ static void print_summary(const struct clone *clone)
 
 static int run(struct clone *clone, struct reterr *err)
 {
-	int r = new_place_check(clone->slots[1], &clone->place, err);
+	int r = destination_check(clone->slots[1], &clone->place, err);
 	if (r == 0)
 		r = find_point(clone, err);
 	if (r == 0)
@@ -283,7 +283,7 @@ static bool is_to_go_on(const struct clone *clone)
 	return same;
 }
 
-int verb_clone(int argc, char **argv)
+int subcommand_clone(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
 		{"full", OPTION_FULL, NULL, 0,

@@ -23,13 +23,13 @@ struct invite_verb {
 static error_t parse_invite(int key, char *arg, struct argp_state *state)
 {
 	enum { MIN_MS = 1000, MAX_MS = 7 * 86400 * 1000 };
-	struct invite_verb *verb = state->input;
+	struct invite_verb *subcommand = state->input;
 
 	if (key == 'f') {
-		verb->valid_ms = args_value(state, "--for", VALUE_AGE, arg, MIN_MS, MAX_MS);
+		subcommand->valid_ms = args_value(state, "--for", VALUE_AGE, arg, MIN_MS, MAX_MS);
 		return 0;
 	}
-	return args_positional(state, key, arg, &verb->where, 1);
+	return args_positional(state, key, arg, &subcommand->where, 1);
 }
 
 #define RENEW_HINT                                                                                 \
@@ -75,22 +75,22 @@ static int cluster_invite(int argc, char **argv)
 		       "once, so do not let others see it.",
 	};
 	CLEANUP(buf_done) struct buf answer = {0};
-	struct invite_verb verb = {.valid_ms = 3600 * 1000};
+	struct invite_verb subcommand = {.valid_ms = 3600 * 1000};
 	struct reterr err = {0};
 	struct identity identity;
 	uint32_t node;
 
-	args_parse(&argp, argc, argv, &verb);
+	args_parse(&argp, argc, argv, &subcommand);
 	const struct control_request request = {.type = CONTROL_INVITE,
-						.valid_s = (uint32_t)(verb.valid_ms / 1000)};
-	int r = cluster_member_of(verb.where, &identity, &err);
+						.valid_s = (uint32_t)(subcommand.valid_ms / 1000)};
+	int r = cluster_member_of(subcommand.where, &identity, &err);
 	if (r == 0)
 		r = control_ask_any(&identity, &request, &node, &answer, &err);
 	if (r == 0)
 		r = buf_append(&answer, "", 1);
 	if (r == 0)
 		print_word((const char *)answer.data);
-	return cluster_exit_code("invite a machine to the cluster of", verb.where, r, &err);
+	return cluster_exit_code("invite a machine to the cluster of", subcommand.where, r, &err);
 }
 
 /* ---- remove and promote ----------------------------------------------------------------------- */
@@ -103,26 +103,27 @@ struct member_verb {
 
 static error_t parse_member(int key, char *arg, struct argp_state *state)
 {
-	struct member_verb *verb = state->input;
+	struct member_verb *subcommand = state->input;
 
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		verb->node = (uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX);
-	return args_positional(state, key, arg, verb->slots,
-			       key == ARGP_KEY_END ? verb->required : 2);
+		subcommand->node =
+			(uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX);
+	return args_positional(state, key, arg, subcommand->slots,
+			       key == ARGP_KEY_END ? subcommand->required : 2);
 }
 
-static int ask_about(struct member_verb *verb, enum control_type type, struct reterr *err)
+static int ask_about(struct member_verb *subcommand, enum control_type type, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct identity identity;
 	uint32_t asked;
 
-	int r = cluster_member_of(verb->slots[0], &identity, err);
+	int r = cluster_member_of(subcommand->slots[0], &identity, err);
 	if (r < 0)
 		return r;
-	if (verb->node == 0)
-		verb->node = identity.node;
-	const struct control_request request = {.type = type, .node = verb->node};
+	if (subcommand->node == 0)
+		subcommand->node = identity.node;
+	const struct control_request request = {.type = type, .node = subcommand->node};
 	return control_ask_any(&identity, &request, &asked, &answer, err);
 }
 
@@ -135,14 +136,15 @@ static int cluster_remove_member(int argc, char **argv)
 		       "`protofs cluster status` shows the numbers.\v"
 		       "Its store stays as it is, and can join no cluster again: delete it.",
 	};
-	struct member_verb verb = {.required = 2};
+	struct member_verb subcommand = {.required = 2};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &verb);
-	int r = ask_about(&verb, CONTROL_REMOVE, &err);
+	args_parse(&argp, argc, argv, &subcommand);
+	int r = ask_about(&subcommand, CONTROL_REMOVE, &err);
 	if (r == 0)
-		log_info("member %" PRIu32 " is removed", verb.node);
-	return cluster_exit_code("remove a member from the cluster of", verb.slots[0], r, &err);
+		log_info("member %" PRIu32 " is removed", subcommand.node);
+	return cluster_exit_code("remove a member from the cluster of", subcommand.slots[0], r,
+				 &err);
 }
 
 static int cluster_promote_member(int argc, char **argv)
@@ -156,26 +158,27 @@ static int cluster_promote_member(int argc, char **argv)
 		       "first stop the programs that write. The command returns when the new writer takes "
 		       "changes.",
 	};
-	struct member_verb verb = {.required = 1};
+	struct member_verb subcommand = {.required = 1};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &verb);
-	int r = ask_about(&verb, CONTROL_PROMOTE, &err);
+	args_parse(&argp, argc, argv, &subcommand);
+	int r = ask_about(&subcommand, CONTROL_PROMOTE, &err);
 	if (r == -EPIPE)
 		(void)reterr_set(
 			&err, r,
 			"this member or the writer has hung up: it has ended, or its version of protofs is too old "
 			"for this. `protofs cluster status` shows who writes");
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
-		(void)printf("member %" PRIu32 " is the writer\n", verb.node);
-	return cluster_exit_code("choose the writer in the cluster of", verb.slots[0], r, &err);
+		(void)printf("member %" PRIu32 " is the writer\n", subcommand.node);
+	return cluster_exit_code("choose the writer in the cluster of", subcommand.slots[0], r,
+				 &err);
 }
 
 /* ---- All -------------------------------------------------------------------------------------- */
 
 static const struct {
 	const char *name;
-	verb_fn *run;
+	subcommand_fn *run;
 } actions[] = {
 	{"create", cluster_create},
 	{"invite", cluster_invite},
@@ -206,7 +209,7 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 	}
 }
 
-int verb_cluster(int argc, char **argv)
+int subcommand_cluster(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.parser = parse_cluster,

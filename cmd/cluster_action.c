@@ -36,7 +36,7 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 {
 	char *store;
 
-	int r = where_store(where, &store, err);
+	int r = target_store(where, &store, err);
 	if (r == -EINVAL)
 		return reterr_set(err, r, "a mem: store can be no member of a cluster");
 	if (r < 0)

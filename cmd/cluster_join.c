@@ -232,8 +232,8 @@ int cluster_create(int argc, char **argv)
 
 	args_parse(&argp, argc, argv, &joining);
 	/* A mountpoint stands for its store, which then is in use. */
-	joining.directory = where_store(joining.slots[0], &store, NULL) == 0 ? store
-									     : joining.slots[0];
+	joining.directory = target_store(joining.slots[0], &store, NULL) == 0 ? store
+									      : joining.slots[0];
 	int r = store_is_memory(joining.directory)
 			? reterr_set(&err, -EINVAL, "a mem: store can be no member")
 			: membership_place(joining.listen, joining.address,
@@ -258,7 +258,7 @@ int cluster_create(int argc, char **argv)
 /* ---- join ------------------------------------------------------------------------------------- */
 
 /* The cluster has the new member in its list already. */
-static int build(struct joining *joining, const struct uuid *uuid, const struct new_place *place,
+static int build(struct joining *joining, const struct uuid *uuid, const struct destination *place,
 		 struct reterr *err)
 {
 	const struct identity *identity = &joining->membership.identity;
@@ -272,7 +272,7 @@ static int build(struct joining *joining, const struct uuid *uuid, const struct 
 	joining->directory = place->partial;
 	int r = store_make(place->partial, &format, &cause);
 	if (r == 0)
-		r = new_place_take(place, &cause);
+		r = destination_take(place, &cause);
 	if (r == 0)
 		return 0;
 	io_remove_tree(place->partial);
@@ -331,11 +331,11 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 
 static int join(struct joining *joining, struct reterr *err)
 {
-	struct new_place place;
+	struct destination place;
 	struct invite invite;
 	struct uuid uuid;
 
-	int r = new_place_check(joining->slots[0], &place, err);
+	int r = destination_check(joining->slots[0], &place, err);
 	if (r == -ENOTEMPTY)
 		(void)reterr_set(
 			err, r,

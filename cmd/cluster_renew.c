@@ -112,7 +112,7 @@ static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 
 	int r = cluster_member_of(renewal->slots[0], &renewal->identity, err);
 	if (r == 0)
-		r = where_store(renewal->slots[0], &path, err);
+		r = target_store(renewal->slots[0], &path, err);
 	if (r < 0)
 		return r;
 	r = store_disk(path, 0, err, &store);

@@ -32,21 +32,21 @@ static const struct argp_option options[] = {
 
 static error_t parse_status(int key, char *arg, struct argp_state *state)
 {
-	struct status_verb *verb = state->input;
+	struct status_verb *subcommand = state->input;
 
 	if (key == 'j') {
-		verb->json = true;
+		subcommand->json = true;
 		return 0;
 	}
-	return args_positional(state, key, arg, &verb->where, 1);
+	return args_positional(state, key, arg, &subcommand->where, 1);
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------- */
 
-static int write_member(struct json_writer *w, const struct status_verb *verb, unsigned at)
+static int write_member(struct json_writer *w, const struct status_verb *subcommand, unsigned at)
 {
-	const struct cluster_member_status *member = &verb->survey.status.members[at];
-	const struct cluster_version *version = &verb->versions[at];
+	const struct cluster_member_status *member = &subcommand->survey.status.members[at];
+	const struct cluster_version *version = &subcommand->versions[at];
 	char store[UUID_TEXT_LENGTH + 1];
 
 	json_open(w, JSON_MAP);
@@ -54,7 +54,7 @@ static int write_member(struct json_writer *w, const struct status_verb *verb, u
 	json_name_string(w, "address", member->member.address);
 	json_name_string(w, "store", uuid_format(&member->member.store, store));
 	json_name_bool(w, "votes", member->member.votes);
-	if (verb->survey.complete) {
+	if (subcommand->survey.complete) {
 		json_name_bool(w, "connected", member->connected);
 		json_name_bool(w, "level", member->level);
 		json_name_uint(w, "behind", member->behind);
@@ -68,34 +68,34 @@ static int write_member(struct json_writer *w, const struct status_verb *verb, u
 	return json_close(w, JSON_MAP);
 }
 
-static int write_json(struct json_writer *w, const struct status_verb *verb)
+static int write_json(struct json_writer *w, const struct status_verb *subcommand)
 {
-	const struct cluster_status *status = &verb->survey.status;
+	const struct cluster_status *status = &subcommand->survey.status;
 	char cluster[UUID_TEXT_LENGTH + 1], authority[MEMBERSHIP_AUTHORITY_SIZE];
 
 	json_open(w, JSON_MAP);
-	json_name_string(w, "cluster", uuid_format(&verb->identity.cluster, cluster));
-	if (membership_authority(&verb->identity, authority))
+	json_name_string(w, "cluster", uuid_format(&subcommand->identity.cluster, cluster));
+	if (membership_authority(&subcommand->identity, authority))
 		json_name_string(w, "authority", authority);
-	json_name_uint(w, "node", verb->identity.node);
-	json_name_bool(w, "mounted", verb->survey.mounted);
+	json_name_uint(w, "node", subcommand->identity.node);
+	json_name_bool(w, "mounted", subcommand->survey.mounted);
 	json_name_uint(w, "writer", status->writer);
 	json_name_uint(w, "term", status->term);
 	json_name_bool(w, "majority", status->majority);
 	json_key(w, "members");
 	int r = json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; r == 0 && i < status->count; i++)
-		r = write_member(w, verb, i);
+		r = write_member(w, subcommand, i);
 	r = json_close(w, JSON_ARRAY);
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 
-static int print_json(const struct status_verb *verb, struct reterr *err)
+static int print_json(const struct status_verb *subcommand, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = JSON_SIZE_MAX};
 	struct json_writer w = {.out = &text, .pretty = true};
 
-	int r = write_json(&w, verb);
+	int r = write_json(&w, subcommand);
 	if (r < 0)
 		return reterr_set(err, r, "out of memory");
 	(void)fwrite(text.data, 1, text.size, stdout);
@@ -105,18 +105,19 @@ static int print_json(const struct status_verb *verb, struct reterr *err)
 
 /* ---- Text ------------------------------------------------------------------------------------- */
 
-static void describe(const struct status_verb *verb, unsigned at, char state[static STATE_SIZE])
+static void describe(const struct status_verb *subcommand, unsigned at,
+		     char state[static STATE_SIZE])
 {
-	const struct cluster_member_status *member = &verb->survey.status.members[at];
+	const struct cluster_member_status *member = &subcommand->survey.status.members[at];
 	char behind[TEXT_SIZE_LENGTH];
 
-	if (verb->survey.reach[at] == REACH_FOREIGN)
+	if (subcommand->survey.reach[at] == REACH_FOREIGN)
 		(void)snprintf(state, STATE_SIZE, "has another authority");
-	else if (member->member.node == verb->survey.status.writer)
+	else if (member->member.node == subcommand->survey.status.writer)
 		(void)snprintf(state, STATE_SIZE, "writes");
-	else if (!verb->survey.complete && verb->survey.status.writer != 0)
+	else if (!subcommand->survey.complete && subcommand->survey.status.writer != 0)
 		(void)snprintf(state, STATE_SIZE, "not known: the writer does not answer");
-	else if (!verb->survey.complete)
+	else if (!subcommand->survey.complete)
 		(void)snprintf(state, STATE_SIZE, "not known while nobody writes");
 	else if (!member->connected && member->heard_ms == UINT64_MAX)
 		(void)snprintf(state, STATE_SIZE, "away");
@@ -142,17 +143,17 @@ static void print_version(const struct cluster_version *version, int spaces)
 }
 
 /* The others may not have noticed yet. */
-static bool is_silent(const struct status_verb *verb, unsigned at)
+static bool is_silent(const struct status_verb *subcommand, unsigned at)
 {
-	const struct cluster_status *status = &verb->survey.status;
+	const struct cluster_status *status = &subcommand->survey.status;
 
-	return !verb->answers[at] && verb->survey.reach[at] != REACH_FOREIGN &&
+	return !subcommand->answers[at] && subcommand->survey.reach[at] != REACH_FOREIGN &&
 	       (status->members[at].connected || status->members[at].member.node == status->writer);
 }
 
-static void print_members(const struct status_verb *verb)
+static void print_members(const struct status_verb *subcommand)
 {
-	const struct cluster_status *status = &verb->survey.status;
+	const struct cluster_status *status = &subcommand->survey.status;
 	char state[STATE_SIZE], states[MEMBERS_MAX][WHOLE_STATE_SIZE];
 	int width = 0, state_width = 0;
 
@@ -160,10 +161,10 @@ static void print_members(const struct status_verb *verb)
 		const struct member *member = &status->members[i].member;
 		int length = (int)strlen(member->address);
 		width = length > width ? length : width;
-		describe(verb, i, state);
+		describe(subcommand, i, state);
 		length = snprintf(states[i], sizeof(states[i]), "%s%s%s", state,
 				  member->votes ? "" : ", does not vote yet",
-				  member->node == verb->identity.node ? " (this one)" : "");
+				  member->node == subcommand->identity.node ? " (this one)" : "");
 		state_width = length > state_width ? length : state_width;
 	}
 	for (unsigned i = 0; i < status->count; i++) {
@@ -171,23 +172,23 @@ static void print_members(const struct status_verb *verb)
 		(void)printf("%-3" PRIu32 " %-*s  %s", member->node, width, member->address,
 			     states[i]);
 		const int spaces = state_width - (int)strlen(states[i]) + 2;
-		if (verb->answers[i])
-			print_version(&verb->versions[i], spaces);
-		else if (is_silent(verb, i))
+		if (subcommand->answers[i])
+			print_version(&subcommand->versions[i], spaces);
+		else if (is_silent(subcommand, i))
 			(void)printf("%*sbut does not answer now", spaces, "");
 		(void)putchar('\n');
 	}
 }
 
 /* The writer knows only that nobody answers, and not whether the machine, the network or a full disk is to blame. */
-static void advise_absent(const struct status_verb *verb, uint32_t node)
+static void advise_absent(const struct status_verb *subcommand, uint32_t node)
 {
-	if (node != verb->identity.node)
+	if (node != subcommand->identity.node)
 		(void)printf("\nMember %" PRIu32
 			     " is away: mount its store. If it is mounted, .ctl/errors there "
 			     "says what is wrong. If the machine is lost for good, `protofs "
 			     "cluster remove %s %" PRIu32 "`, and invite another one.\n",
-			     node, verb->where, node);
+			     node, subcommand->where, node);
 }
 
 static bool has_foreign(const struct survey *survey)
@@ -213,34 +214,34 @@ static void advise_no_writer(const struct survey *survey, unsigned voters)
 }
 
 /* What is wrong, and what to do about it. */
-static void advise(const struct status_verb *verb)
+static void advise(const struct status_verb *subcommand)
 {
-	const struct cluster_status *status = &verb->survey.status;
+	const struct cluster_status *status = &subcommand->survey.status;
 	unsigned voters = 0;
 
 	for (unsigned i = 0; i < status->count; i++)
 		voters += status->members[i].member.votes;
-	if (!verb->survey.mounted)
+	if (!subcommand->survey.mounted)
 		(void)printf("\nThis member's store is not mounted, so it copies nothing: mount "
 			     "it.\n");
-	if (has_foreign(&verb->survey))
+	if (has_foreign(&subcommand->survey))
 		(void)printf(
 			"\nMembers with different authorities refuse each other, and only a majority with the same one can write. "
 			"Give each member that has the old one a word of the member that got --new-authority: `protofs cluster renew "
 			"--help`.\n");
 	else if (!status->majority)
-		advise_no_writer(&verb->survey, voters);
-	else if (!verb->survey.complete)
+		advise_no_writer(&subcommand->survey, voters);
+	else if (!subcommand->survey.complete)
 		(void)printf(
 			"\nThe writer does not answer here. If the others do not hear it either, they elect "
 			"another one within twice their election_timeout: ask again then.\n");
-	for (unsigned i = 0; verb->survey.complete && i < status->count; i++)
-		if (!status->members[i].connected && verb->survey.reach[i] != REACH_FOREIGN)
-			advise_absent(verb, status->members[i].member.node);
+	for (unsigned i = 0; subcommand->survey.complete && i < status->count; i++)
+		if (!status->members[i].connected && subcommand->survey.reach[i] != REACH_FOREIGN)
+			advise_absent(subcommand, status->members[i].member.node);
 	if (status->majority && status->count < VOTERS_TO_LOSE_ONE)
 		(void)printf("\nIf a member fails, nobody can write, as long as fewer than three "
 			     "vote: `protofs cluster invite %s`\n",
-			     verb->where);
+			     subcommand->where);
 	else if (status->majority && voters < VOTERS_TO_LOSE_ONE)
 		(void)printf("\nIf a member fails, nobody can write, until three have everything "
 			     "and vote.\n");
@@ -255,22 +256,22 @@ int cluster_show_status(int argc, char **argv)
 		.doc = "Show the members of the cluster of WHERE: who writes, who lags by how much, "
 		       "which version each one runs, and what to do if something is wrong.",
 	};
-	struct status_verb verb = {0};
+	struct status_verb subcommand = {0};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &verb);
-	int r = cluster_member_of(verb.where, &verb.identity, &err);
+	args_parse(&argp, argc, argv, &subcommand);
+	int r = cluster_member_of(subcommand.where, &subcommand.identity, &err);
 	if (r == 0)
-		r = survey_make(&verb.identity, &verb.survey, &err);
-	for (unsigned i = 0; r == 0 && i < verb.survey.status.count; i++)
-		verb.answers[i] =
-			survey_version(&verb.identity, &verb.survey, i, &verb.versions[i]);
-	if (r == 0 && verb.json) {
-		r = print_json(&verb, &err);
+		r = survey_make(&subcommand.identity, &subcommand.survey, &err);
+	for (unsigned i = 0; r == 0 && i < subcommand.survey.status.count; i++)
+		subcommand.answers[i] = survey_version(&subcommand.identity, &subcommand.survey, i,
+						       &subcommand.versions[i]);
+	if (r == 0 && subcommand.json) {
+		r = print_json(&subcommand, &err);
 	} else if (r == 0) {
-		print_members(&verb);
+		print_members(&subcommand);
 		if (log_shows(LOG_LEVEL_WARNING))
-			advise(&verb);
+			advise(&subcommand);
 	}
-	return cluster_exit_code("show the cluster of", verb.where, r, &err);
+	return cluster_exit_code("show the cluster of", subcommand.where, r, &err);
 }

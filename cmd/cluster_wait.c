@@ -115,14 +115,14 @@ struct wait_verb {
 
 static error_t parse_wait(int key, char *arg, struct argp_state *state)
 {
-	struct wait_verb *verb = state->input;
+	struct wait_verb *subcommand = state->input;
 
 	if (key == 't') {
-		verb->timeout_ms =
+		subcommand->timeout_ms =
 			args_value(state, "--timeout", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
 		return 0;
 	}
-	return args_positional(state, key, arg, &verb->where, 1);
+	return args_positional(state, key, arg, &subcommand->where, 1);
 }
 
 int cluster_wait(int argc, char **argv)
@@ -138,10 +138,10 @@ int cluster_wait(int argc, char **argv)
 		.doc = "Wait until the member WHERE, which is mounted, has everything and votes.\v"
 		       "A terminal shows a progress bar. The member goes on copying if you end this command.",
 	};
-	struct wait_verb verb = {.timeout_ms = UINT64_MAX};
+	struct wait_verb subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};
 
-	args_parse(&argp, argc, argv, &verb);
-	int r = cluster_await(verb.where, verb.timeout_ms, &err);
-	return cluster_exit_code("wait for", verb.where, r, &err);
+	args_parse(&argp, argc, argv, &subcommand);
+	int r = cluster_await(subcommand.where, subcommand.timeout_ms, &err);
+	return cluster_exit_code("wait for", subcommand.where, r, &err);
 }

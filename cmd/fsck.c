@@ -309,7 +309,7 @@ static int check_all(struct fsck *fsck, struct fsck_session *session)
 	return fsck->cloud ? check_cloud(fsck, session) : EXIT_CODE_DONE;
 }
 
-int verb_fsck(int argc, char **argv)
+int subcommand_fsck(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = fsck_options,

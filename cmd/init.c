@@ -90,7 +90,7 @@ static int run(struct init *init)
 	return EXIT_CODE_DONE;
 }
 
-int verb_init(int argc, char **argv)
+int subcommand_init(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
 		{"block-size", 'b', "SIZE", 0,

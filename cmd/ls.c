@@ -13,7 +13,7 @@
 enum listed { LIST_SEGMENTS, LIST_ATOMS, LIST_ROOTS, LIST_CLOUD };
 
 struct ls {
-	const char *where;
+	const char *target;
 	enum listed what;
 	struct uuid segment;
 	bool segment_set;
@@ -49,7 +49,7 @@ static error_t parse_ls(int key, char *arg, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0) {
-			ls->where = arg;
+			ls->target = arg;
 		} else if (state->arg_num == 1) {
 			take_word(state, arg);
 		} else if (state->arg_num == 2 && ls->what == LIST_ATOMS) {
@@ -62,7 +62,7 @@ static error_t parse_ls(int key, char *arg, struct argp_state *state)
 		}
 		return 0;
 	case ARGP_KEY_END:
-		if (!ls->where || (ls->what == LIST_ATOMS && !ls->segment_set))
+		if (!ls->target || (ls->what == LIST_ATOMS && !ls->segment_set))
 			argp_error(state, "an argument is missing");
 		return 0;
 	default:
@@ -70,10 +70,10 @@ static error_t parse_ls(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int on_segment(void *arg, const struct where_segment *segment)
+static int on_segment(void *arg, const struct target_segment *segment)
 {
 	struct ls *ls = arg;
-	if (strcmp(segment->state, WHERE_REMOVED) != 0)
+	if (strcmp(segment->state, TARGET_REMOVED) != 0)
 		print_segment(&ls->print, segment);
 	return 0;
 }
@@ -85,14 +85,14 @@ static int on_atom(void *arg, uint64_t offset, uint64_t size)
 	return 0;
 }
 
-static int list_roots(struct where *where, struct print *print, struct reterr *err)
+static int list_roots(struct target *target, struct print *print, struct reterr *err)
 {
 	struct engine_root root;
 	uint64_t first, last;
 
-	int r = where->ops->roots(where, &first, &last, err);
+	int r = target->ops->roots(target, &first, &last, err);
 	for (uint64_t seq = first; r == 0 && last != 0 && seq <= last; seq++) {
-		r = where->ops->root(where, seq, &root, err);
+		r = target->ops->root(target, seq, &root, err);
 		if (r == 0)
 			print_root(print, &root);
 		else if (r == -ENOENT)
@@ -101,22 +101,22 @@ static int list_roots(struct where *where, struct print *print, struct reterr *e
 	return r;
 }
 
-static int list(struct ls *ls, struct where *where, struct reterr *err)
+static int list(struct ls *ls, struct target *target, struct reterr *err)
 {
 	switch (ls->what) {
 	case LIST_SEGMENTS:
-		return where->ops->segments(where, on_segment, ls, err);
+		return target->ops->segments(target, on_segment, ls, err);
 	case LIST_ATOMS:
-		return where->ops->atoms(where, &ls->segment, on_atom, ls, err);
+		return target->ops->atoms(target, &ls->segment, on_atom, ls, err);
 	case LIST_ROOTS:
-		return list_roots(where, &ls->print, err);
+		return list_roots(target, &ls->print, err);
 	case LIST_CLOUD:
 		break;
 	}
 	return 0;
 }
 
-int verb_ls(int argc, char **argv)
+int subcommand_ls(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = ls_options,
@@ -129,19 +129,19 @@ int verb_ls(int argc, char **argv)
 	};
 	struct ls ls = {0};
 	struct reterr err = {0};
-	struct where *where;
+	struct target *target;
 
 	args_parse(&argp, argc, argv, &ls);
 	if (ls.what == LIST_CLOUD)
-		return ls_cloud(ls.where, &ls.print);
-	int code = where_open_for(ls.where, WHERE_READ, &where);
+		return ls_cloud(ls.target, &ls.print);
+	int code = target_open_for(ls.target, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	print_begin(&ls.print);
-	int r = list(&ls, where, &err);
+	int r = list(&ls, target, &err);
 	print_end(&ls.print);
 	if (r < 0)
-		log_error("cannot list '%s': %s", where->path, store_why(&err, r));
-	where_close(where);
+		log_error("cannot list '%s': %s", target->path, store_why(&err, r));
+	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

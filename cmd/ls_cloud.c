@@ -116,7 +116,7 @@ int ls_cloud(const char *where, struct print *print)
 	struct reterr err = {0};
 	char *store = NULL;
 
-	int r = where_store(where, &store, &err);
+	int r = target_store(where, &store, &err);
 	if (r == 0)
 		r = settings_load(store, &settings, &err);
 	if (r == 0 && !settings.cloud)

@@ -239,7 +239,7 @@ static int run(struct mount *mount)
 	return code;
 }
 
-int verb_mount(int argc, char **argv)
+int subcommand_mount(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
 		{NULL, 'o', "OPTION,...", 0, "Options, as below without the dashes", 0},

@@ -43,7 +43,7 @@ void print_member(const char *name, const char *value)
 		(void)fwrite(text.data, 1, text.size, stdout);
 }
 
-void print_segment(struct print *print, const struct where_segment *segment)
+void print_segment(struct print *print, const struct target_segment *segment)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
 

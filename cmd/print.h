@@ -8,7 +8,7 @@
 #include "base/uuid.h"
 
 struct engine_root;
-struct where_segment;
+struct target_segment;
 
 struct print {
 	bool json;
@@ -23,7 +23,7 @@ void print_next(struct print *print);
 /* `, "NAME": VALUE` with VALUE as a string, null if it is NULL. */
 void print_member(const char *name, const char *value);
 
-void print_segment(struct print *print, const struct where_segment *segment);
+void print_segment(struct print *print, const struct target_segment *segment);
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);
 void print_root(struct print *print, const struct engine_root *root);
 

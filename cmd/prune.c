@@ -13,7 +13,7 @@
 #include "store/store.h"
 
 struct prune {
-	const char *where;
+	const char *target;
 	const char *keep;    /* as given */
 	uint64_t keep_count; /* 0: by age */
 	uint64_t keep_age_ms;
@@ -65,19 +65,19 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (!prune->keep)
 			argp_error(state, "--keep-roots=N|AGE is missing");
-		return args_positional(state, key, arg, &prune->where, 1);
+		return args_positional(state, key, arg, &prune->target, 1);
 	default:
-		return args_positional(state, key, arg, &prune->where, 1);
+		return args_positional(state, key, arg, &prune->target, 1);
 	}
 }
 
 /* The first root from SEQ on and below END; a repair may have written some off. -ENOENT none. */
-static int next_kept(struct where *where, uint64_t seq, uint64_t end, struct engine_root *ret,
+static int next_kept(struct target *target, uint64_t seq, uint64_t end, struct engine_root *ret,
 		     struct reterr *err)
 {
 	int r = -ENOENT;
 	for (; r == -ENOENT && seq < end; seq++)
-		r = where->ops->root(where, seq, ret, err);
+		r = target->ops->root(target, seq, ret, err);
 	return r;
 }
 
@@ -85,13 +85,13 @@ static int next_kept(struct where *where, uint64_t seq, uint64_t end, struct eng
  * The oldest root that was published at or after TIME_NS, else the newest one: times never go
  * back.
  */
-static int first_since(struct where *where, uint64_t time_ns, uint64_t first, uint64_t last,
+static int first_since(struct target *target, uint64_t time_ns, uint64_t first, uint64_t last,
 		       uint64_t *ret, struct reterr *err)
 {
 	while (first < last) {
 		uint64_t middle = first + (last - first) / 2;
 		struct engine_root root;
-		int r = next_kept(where, middle, last, &root, err);
+		int r = next_kept(target, middle, last, &root, err);
 		if (r < 0 && r != -ENOENT)
 			return r;
 		if (r == 0 && root.time_ns < time_ns)
@@ -112,14 +112,14 @@ struct kept {
  * The newest COUNT roots. Numbers whose root was written off are none: before one that came back from
  * the cloud there may be hundreds.
  */
-static int keep_newest(struct where *where, uint64_t count, uint64_t first, uint64_t last,
+static int keep_newest(struct target *target, uint64_t count, uint64_t first, uint64_t last,
 		       struct kept *ret, struct reterr *err)
 {
 	struct kept kept = {.from = last + 1};
 	struct engine_root root;
 
 	while (kept.count < count && kept.from > first) {
-		int r = where->ops->root(where, --kept.from, &root, err);
+		int r = target->ops->root(target, --kept.from, &root, err);
 		if (r < 0 && r != -ENOENT)
 			return r;
 		kept.count += r == 0;
@@ -128,30 +128,30 @@ static int keep_newest(struct where *where, uint64_t count, uint64_t first, uint
 	return 0;
 }
 
-static int keep_since(struct where *where, uint64_t age_ms, uint64_t first, uint64_t last,
+static int keep_since(struct target *target, uint64_t age_ms, uint64_t first, uint64_t last,
 		      struct kept *ret, struct reterr *err)
 {
 	uint64_t now_ns = clock_wall_ns();
 	uint64_t age_ns = age_ms < now_ns / 1000000 ? age_ms * 1000000 : now_ns;
 
-	int r = first_since(where, now_ns - age_ns, first, last, &ret->from, err);
+	int r = first_since(target, now_ns - age_ns, first, last, &ret->from, err);
 	if (r == 0)
 		ret->count = last - ret->from + 1;
 	return r;
 }
 
-static int drop(struct where *where, const struct prune *prune, struct reterr *err)
+static int drop(struct target *target, const struct prune *prune, struct reterr *err)
 {
 	uint64_t first, last, dropped = 0;
 	struct kept kept = {0};
 
-	int r = where->ops->roots(where, &first, &last, err);
+	int r = target->ops->roots(target, &first, &last, err);
 	if (r == 0 && last != 0)
 		r = prune->keep_count
-			    ? keep_newest(where, prune->keep_count, first, last, &kept, err)
-			    : keep_since(where, prune->keep_age_ms, first, last, &kept, err);
+			    ? keep_newest(target, prune->keep_count, first, last, &kept, err)
+			    : keep_since(target, prune->keep_age_ms, first, last, &kept, err);
 	if (r == 0)
-		r = where->ops->prune(where, kept.from, !prune->yes, &dropped, err);
+		r = target->ops->prune(target, kept.from, !prune->yes, &dropped, err);
 	if (r < 0)
 		return r;
 	if (prune->json)
@@ -165,7 +165,7 @@ static int drop(struct where *where, const struct prune *prune, struct reterr *e
 	return 0;
 }
 
-int verb_prune(int argc, char **argv)
+int subcommand_prune(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = prune_options,
@@ -177,15 +177,15 @@ int verb_prune(int argc, char **argv)
 	};
 	struct prune prune = {0};
 	struct reterr err = {0};
-	struct where *where;
+	struct target *target;
 
 	args_parse(&argp, argc, argv, &prune);
-	int code = where_open_for(prune.where, prune.yes ? WHERE_WRITE : WHERE_READ, &where);
+	int code = target_open_for(prune.target, prune.yes ? TARGET_WRITE : TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = drop(where, &prune, &err);
+	int r = drop(target, &prune, &err);
 	if (r < 0)
-		log_error("cannot prune '%s': %s", where->path, store_why(&err, r));
-	where_close(where);
+		log_error("cannot prune '%s': %s", target->path, store_why(&err, r));
+	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

@@ -17,7 +17,7 @@
 enum { BATCH_MAX = 1024 }; /* atoms that one commit makes durable, and whose pointers wait for it */
 
 struct put {
-	const char *where;
+	const char *target;
 	uint8_t format;
 	const char **files; /* all other arguments */
 	int file_count;
@@ -57,7 +57,7 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0)
-			put->where = arg;
+			put->target = arg;
 		else
 			put->files[put->file_count++] = arg;
 		return 0;
@@ -70,7 +70,7 @@ static error_t parse_put(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int put_file(struct where *where, const char *name, uint8_t format,
+static int put_file(struct target *target, const char *name, uint8_t format,
 		    struct engine_pointer *ret)
 {
 	struct reterr err = {0};
@@ -79,25 +79,25 @@ static int put_file(struct where *where, const char *name, uint8_t format,
 	int r = source_open(name, format, &source, &err);
 	if (r == 0) {
 		progress_begin(name, source.size);
-		r = where->ops->put(where, &source, ret, &err);
+		r = target->ops->put(target, &source, ret, &err);
 		progress_end();
 		source_close(&source);
 	}
 	if (r < 0)
-		log_error("cannot put '%s' into '%s': %s", name, where->path, store_why(&err, r));
+		log_error("cannot put '%s' into '%s': %s", name, target->path, store_why(&err, r));
 	return r;
 }
 
 /* The pointers are printed when they can be relied upon, not before. */
-static int finish_batch(struct where *where, const struct engine_pointer *pointers, int count)
+static int finish_batch(struct target *target, const struct engine_pointer *pointers, int count)
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct reterr err = {0};
 
-	int r = count ? where->ops->sync(where, &err) : 0;
+	int r = count ? target->ops->sync(target, &err) : 0;
 	if (r < 0) {
-		log_error("cannot put into '%s': what was appended is not durable: %s", where->path,
-			  store_why(&err, r));
+		log_error("cannot put into '%s': what was appended is not durable: %s",
+			  target->path, store_why(&err, r));
 		return r;
 	}
 	for (int i = 0; i < count; i++)
@@ -106,21 +106,21 @@ static int finish_batch(struct where *where, const struct engine_pointer *pointe
 }
 
 /* Stops at the first failure: the lines printed are those of the files before it. */
-static int put_all(struct where *where, const struct put *put)
+static int put_all(struct target *target, const struct put *put)
 {
 	struct engine_pointer *pointers = calloc(BATCH_MAX, sizeof(*pointers));
 	int count = 0, failed = 0, r = 0;
 
 	if (!pointers) {
-		log_error("cannot put into '%s': out of memory", where->path);
+		log_error("cannot put into '%s': out of memory", target->path);
 		return EXIT_CODE_FAILED;
 	}
 	for (int i = 0; r == 0 && !failed && i < put->file_count; i++) {
-		failed = put_file(where, put->files[i], put->format, &pointers[count]);
+		failed = put_file(target, put->files[i], put->format, &pointers[count]);
 		if (!failed)
 			count++;
 		if (count == BATCH_MAX || failed || i + 1 == put->file_count) {
-			r = finish_batch(where, pointers, count);
+			r = finish_batch(target, pointers, count);
 			count = 0;
 		}
 	}
@@ -128,7 +128,7 @@ static int put_all(struct where *where, const struct put *put)
 	return failed || r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-int verb_put(int argc, char **argv)
+int subcommand_put(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = put_options,
@@ -139,17 +139,17 @@ int verb_put(int argc, char **argv)
 		       "It stops at the first FILE that fails.",
 	};
 	struct put put = {.files = calloc((size_t)argc, sizeof(*put.files))};
-	struct where *where;
+	struct target *target;
 
 	if (!put.files) {
 		log_error("cannot put: out of memory");
 		return EXIT_CODE_FAILED;
 	}
 	args_parse(&argp, argc, argv, &put);
-	int code = where_open_for(put.where, WHERE_WRITE, &where);
+	int code = target_open_for(put.target, TARGET_WRITE, &target);
 	if (code == EXIT_CODE_DONE) {
-		code = put_all(where, &put);
-		where_close(where);
+		code = put_all(target, &put);
+		target_close(target);
 	}
 	free(put.files);
 	return code;

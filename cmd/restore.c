@@ -26,7 +26,7 @@ struct restore {
 	bool accept;
 	bool json;
 	struct restore_from *from;
-	struct new_place place;
+	struct destination place;
 	struct engine *engine;
 	uint64_t total, segments, bytes, unverified;
 	struct reterr *err; /* where the listing's callback leaves its own */
@@ -162,7 +162,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 
 	if (has_root < 0 && has_root != -ENOENT)
 		return has_root;
-	int r = new_place_check(restore->slots[1], &restore->place, err);
+	int r = destination_check(restore->slots[1], &restore->place, err);
 	if (r == 0)
 		r = store_make(restore->place.partial, &(struct engine_format_options){0}, err);
 	if (r < 0)
@@ -173,7 +173,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 			    restore->place.partial);
 		return r;
 	}
-	r = new_place_take(&restore->place, err);
+	r = destination_take(&restore->place, err);
 	if (r < 0)
 		return r;
 	if (has_root < 0)
@@ -202,7 +202,7 @@ static int open_from(struct restore *restore, struct reterr *err)
 	return restore_from_bucket(dir, restore->accept, err, &restore->from);
 }
 
-int verb_restore(int argc, char **argv)
+int subcommand_restore(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = restore_options,

@@ -15,7 +15,7 @@
 enum action { ACTION_NONE, ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
 
 struct root_verb {
-	const char *where;
+	const char *target;
 	enum action action;
 	const char *argument; /* of set and rollback; of show, perhaps */
 	struct engine_pointer pointer;
@@ -84,7 +84,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0)
-			root->where = arg;
+			root->target = arg;
 		else if (state->arg_num == 1 && (root->action = action_of(arg)) == ACTION_NONE)
 			argp_error(state, "show, log, set or rollback, not '%s'", arg);
 		else if (state->arg_num == 2)
@@ -93,7 +93,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 			argp_error(state, "too many arguments: '%s'", arg);
 		return 0;
 	case ARGP_KEY_END:
-		if (!root->where || root->action == ACTION_NONE ||
+		if (!root->target || root->action == ACTION_NONE ||
 		    (!root->argument && root->action >= ACTION_SET))
 			argp_error(state, "an argument is missing");
 		return 0;
@@ -102,31 +102,32 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int show(struct where *where, const struct root_verb *verb, struct reterr *err)
+static int show(struct target *target, const struct root_verb *subcommand, struct reterr *err)
 {
 	struct engine_root root;
-	int r = verb->argument ? where->ops->root(where, verb->seq, &root, err)
-			       : where_root_newest(where, &root, err);
+	int r = subcommand->argument ? target->ops->root(target, subcommand->seq, &root, err)
+				     : target_root_newest(target, &root, err);
 	if (r == 0 && root.seq == 0)
 		return reterr_set(err, -ENOENT, "no root has been published yet");
 	if (r == 0)
-		print_root_alone(&root, verb->json);
+		print_root_alone(&root, subcommand->json);
 	return r;
 }
 
 /* The newest first: that is the one looked for. */
-static int list(struct where *where, const struct root_verb *verb, struct reterr *err)
+static int list(struct target *target, const struct root_verb *subcommand, struct reterr *err)
 {
-	struct print print = {.json = verb->json};
+	struct print print = {.json = subcommand->json};
 	struct engine_root root;
 	uint64_t first, last;
 
-	int r = where->ops->roots(where, &first, &last, err);
+	int r = target->ops->roots(target, &first, &last, err);
 	if (r < 0)
 		return r;
 	print_begin(&print);
-	for (uint64_t i = 0; r == 0 && last != 0 && i <= last - first && i < verb->count; i++) {
-		r = where->ops->root(where, last - i, &root, err);
+	for (uint64_t i = 0; r == 0 && last != 0 && i <= last - first && i < subcommand->count;
+	     i++) {
+		r = target->ops->root(target, last - i, &root, err);
 		if (r == 0)
 			print_root(&print, &root);
 		else if (r == -ENOENT)
@@ -136,21 +137,21 @@ static int list(struct where *where, const struct root_verb *verb, struct reterr
 	return r;
 }
 
-static int publish(struct where *where, struct root_verb *verb, struct reterr *err)
+static int publish(struct target *target, struct root_verb *subcommand, struct reterr *err)
 {
-	struct engine_root wanted = {.pointer = verb->pointer}, root;
+	struct engine_root wanted = {.pointer = subcommand->pointer}, root;
 	int r = 0;
 
-	if (verb->action == ACTION_ROLLBACK)
-		r = where->ops->root(where, verb->seq, &wanted, err);
+	if (subcommand->action == ACTION_ROLLBACK)
+		r = target->ops->root(target, subcommand->seq, &wanted, err);
 	if (r == 0)
-		r = where->ops->publish(where, verb->expected, &wanted, &root, err);
+		r = target->ops->publish(target, subcommand->expected, &wanted, &root, err);
 	if (r == 0)
-		print_root_alone(&root, verb->json);
+		print_root_alone(&root, subcommand->json);
 	return r;
 }
 
-int verb_root(int argc, char **argv)
+int subcommand_root(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = root_options,
@@ -162,25 +163,25 @@ int verb_root(int argc, char **argv)
 		       "Publishing makes everything durable that was written before, and prints the new "
 		       "root.",
 	};
-	struct root_verb verb = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
+	struct root_verb subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
 	struct reterr err = {0};
-	struct where *where;
+	struct target *target;
 
-	args_parse(&argp, argc, argv, &verb);
-	bool reads = verb.action == ACTION_SHOW || verb.action == ACTION_LOG;
-	int code = where_open_for(verb.where, reads ? WHERE_READ : WHERE_WRITE, &where);
+	args_parse(&argp, argc, argv, &subcommand);
+	bool reads = subcommand.action == ACTION_SHOW || subcommand.action == ACTION_LOG;
+	int code = target_open_for(subcommand.target, reads ? TARGET_READ : TARGET_WRITE, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	int r;
-	if (verb.action == ACTION_SHOW)
-		r = show(where, &verb, &err);
-	else if (verb.action == ACTION_LOG)
-		r = list(where, &verb, &err);
+	if (subcommand.action == ACTION_SHOW)
+		r = show(target, &subcommand, &err);
+	else if (subcommand.action == ACTION_LOG)
+		r = list(target, &subcommand, &err);
 	else
-		r = publish(where, &verb, &err);
+		r = publish(target, &subcommand, &err);
 	if (r < 0)
 		log_error("cannot %s of '%s': %s", reads ? "show the root" : "set the root",
-			  where->path, store_why(&err, r));
-	where_close(where);
+			  target->path, store_why(&err, r));
+	target_close(target);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

@@ -86,12 +86,12 @@ static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_
 	problem(scrub, segment, offset, store_why(err, r));
 }
 
-static void name_files(const struct scrub *scrub, struct where *where, const struct uuid *segment,
+static void name_files(const struct scrub *scrub, struct target *target, const struct uuid *segment,
 		       uint64_t from, uint64_t to)
 {
 	CLEANUP(buf_done) struct buf files = {.max = 256 << 10};
 
-	if (where->ops->files(where, segment, from, to, &files) < 0)
+	if (target->ops->files(target, segment, from, to, &files) < 0)
 		return; /* that the segment is damaged was told */
 	for (size_t at = 0; at < files.size;) {
 		const char *file = (const char *)files.data + at;
@@ -101,8 +101,8 @@ static void name_files(const struct scrub *scrub, struct where *where, const str
 }
 
 /* The engine verifies 64 KiB at once. Files beside them can be read, and are not named. */
-static void name_damaged(const struct scrub *scrub, struct where *where, const struct uuid *segment,
-			 const struct engine_sum *sum)
+static void name_damaged(const struct scrub *scrub, struct target *target,
+			 const struct uuid *segment, const struct engine_sum *sum)
 {
 	enum { PAGE = 64 << 10 };
 	uint64_t end = sum->offset + sum->length, begin = end;
@@ -110,39 +110,40 @@ static void name_damaged(const struct scrub *scrub, struct where *where, const s
 	for (uint64_t at = sum->offset; at <= end; at = at / PAGE * PAGE + PAGE) {
 		uint64_t next = at / PAGE * PAGE + PAGE;
 		size_t length = (size_t)((next < end ? next : end) - at), n;
-		bool damaged = length > 0 && where->ops->read(where, segment, scrub->chunk, length,
-							      at, true, &n, NULL) < 0;
+		bool damaged = length > 0 && target->ops->read(target, segment, scrub->chunk,
+							       length, at, true, &n, NULL) < 0;
 		if (damaged && begin == end)
 			begin = at;
 		if (!damaged && begin != end) {
-			name_files(scrub, where, segment, begin, at < end ? at : end);
+			name_files(scrub, target, segment, begin, at < end ? at : end);
 			begin = end;
 		}
 	}
 	if (begin != end)
-		name_files(scrub, where, segment, begin, end);
+		name_files(scrub, target, segment, begin, end);
 }
 
 /* One sum's bytes. Damage is counted, and the scrub goes on. False: the segment was removed. */
-static bool scrub_range(struct scrub *scrub, struct where *where, const struct uuid *segment,
+static bool scrub_range(struct scrub *scrub, struct target *target, const struct uuid *segment,
 			const struct engine_sum *sum)
 {
 	struct reterr err = {0};
 	size_t length = (size_t)sum->length, n = 0;
 
-	int r = where->ops->read(where, segment, scrub->chunk, length, sum->offset, true, &n, &err);
+	int r = target->ops->read(target, segment, scrub->chunk, length, sum->offset, true, &n,
+				  &err);
 	if (r == -ENOENT)
 		return false;
 	if (r < 0) {
 		cannot_read(scrub, segment, sum->offset, r, &err);
-		name_damaged(scrub, where, segment, sum);
+		name_damaged(scrub, target, segment, sum);
 	} else if (n < length) {
 		problem(scrub, segment, sum->offset + n, "it ends there, before its sums do");
 	} else {
 		struct hash hash = hash_of(scrub->chunk, length);
 		if (!hash_equal(&hash, &sum->hash)) {
 			problem(scrub, segment, sum->offset, "these bytes do not match their sum");
-			name_files(scrub, where, segment, sum->offset, sum->offset + length);
+			name_files(scrub, target, segment, sum->offset, sum->offset + length);
 		}
 		scrub->bytes += length;
 	}
@@ -160,22 +161,22 @@ static bool cloud_is_missing(struct scrub *scrub)
 	return scrub->away;
 }
 
-static void scrub_segment(struct scrub *scrub, struct where *where,
-			  const struct where_segment *found)
+static void scrub_segment(struct scrub *scrub, struct target *target,
+			  const struct target_segment *found)
 {
 	const struct uuid *segment = &found->uuid;
 	struct reterr err = {0};
-	struct sum_file sums = {0};
+	struct checksum_file sums = {0};
 	bool there = true;
 
-	int r = where->ops->sums(where, segment, &sums, &err);
+	int r = target->ops->sums(target, segment, &sums, &err);
 	if (r == -ENOENT)
 		return; /* removed since it was listed */
 	if (r < 0) {
 		cannot_read(scrub, segment, 0, r, &err);
 		/* The last sum is made from the bytes. Each page has its own checksum all the same. */
 		if (r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub)))
-			name_damaged(scrub, where, segment,
+			name_damaged(scrub, target, segment,
 				     &(struct engine_sum){.length = found->length});
 		return;
 	}
@@ -184,20 +185,20 @@ static void scrub_segment(struct scrub *scrub, struct where *where,
 			problem(scrub, segment, sums.sums[i].offset, "its sum covers too much");
 			break;
 		}
-		there = scrub_range(scrub, where, segment, &sums.sums[i]);
+		there = scrub_range(scrub, target, segment, &sums.sums[i]);
 	}
-	sum_file_done(&sums);
-	if (there && strcmp(found->state, WHERE_DAMAGED) == 0)
+	checksum_file_done(&sums);
+	if (there && strcmp(found->state, TARGET_DAMAGED) == 0)
 		problem(scrub, segment, found->length, "it is damaged there, and cut off");
 }
 
 /* All bytes that are there may be right, while files need others. */
-static void scrub_files(struct scrub *scrub, struct where *where)
+static void scrub_files(struct scrub *scrub, struct target *target)
 {
 	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
 	struct slice line;
 
-	int r = where->ops->lost(where, &lost);
+	int r = target->ops->lost(target, &lost);
 	if (r < 0 && r != -ENOENT) { /* an older daemon has no such file */
 		log_error("'%s': cannot check whether files have lost bytes: %s", scrub->path,
 			  strerror(-r));
@@ -207,20 +208,20 @@ static void scrub_files(struct scrub *scrub, struct where *where)
 		log_error("'%s': %.*s", scrub->path, (int)line.size, (const char *)line.data);
 }
 
-static int scrub_all(struct scrub *scrub, struct where *where, struct reterr *err)
+static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *err)
 {
 	struct segments segments;
 	char bytes[TEXT_SIZE_LENGTH];
 
-	int r = segments_list(where, &segments, err);
+	int r = segments_list(target, &segments, err);
 	if (r < 0)
 		return r;
 	progress_begin("scrubbing", segments.bytes);
 	for (size_t i = 0; i < segments.count; i++)
-		scrub_segment(scrub, where, &segments.items[i]);
+		scrub_segment(scrub, target, &segments.items[i]);
 	progress_end();
 	if (scrub->problems == 0)
-		scrub_files(scrub, where);
+		scrub_files(scrub, target);
 	if (scrub->json)
 		(void)printf("{\"segments\": %zu, \"bytes\": %" PRIu64 ", \"problems\": %" PRIu64
 			     "}\n",
@@ -232,7 +233,7 @@ static int scrub_all(struct scrub *scrub, struct where *where, struct reterr *er
 	return 0;
 }
 
-static void say_what_to_do(const struct scrub *scrub, const struct where *where)
+static void say_what_to_do(const struct scrub *scrub, const struct target *target)
 {
 	struct reterr why = {0};
 	bool away = scrub->unread && cloud_is_away(scrub->path, &why);
@@ -241,35 +242,35 @@ static void say_what_to_do(const struct scrub *scrub, const struct where *where)
 		log_error(
 			"the cloud of '%s' is away, and what is only there cannot be read now: %s. "
 			"Scrub it again when the cloud is there: what cannot be read then is damaged",
-			where->path, why.text);
+			target->path, why.text);
 	if (away && scrub->unread >= scrub->problems)
 		return;
 	char *store = NULL;
-	const bool member = where_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
+	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
 	if (member)
 		member_advise(store);
 	else
 		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
 			  "`protofs fsck`",
-			  where->path);
-	if (!member && where->ops->mounted)
+			  target->path);
+	if (!member && target->ops->mounted)
 		log_warning(
 			"before you unmount it, copy what you cannot do without, and write 1 to its .ctl/sweep: "
 			"the daemon may know more than the disk");
 	free(store);
 }
 
-static int scrub_cloud(const struct scrub *scrub, struct where *where)
+static int scrub_cloud(const struct scrub *scrub, struct target *target)
 {
 	struct cloud_fsck fsck = {.deep = !scrub->quick, .json = scrub->json};
 	struct reterr err = {0};
 	uint64_t left = 0;
 	char *store = NULL;
 
-	int r = where_store(scrub->path, &store, &err);
+	int r = target_store(scrub->path, &store, &err);
 	fsck.store = store;
 	if (r == 0)
-		r = cloud_fsck_where(&fsck, where, &left, &err);
+		r = cloud_fsck_target(&fsck, target, &left, &err);
 	free(store);
 	if (r < 0) {
 		log_error("cannot scrub the cloud of '%s': %s", scrub->path, store_why(&err, r));
@@ -287,7 +288,7 @@ static int scrub_cloud(const struct scrub *scrub, struct where *where)
 	return left ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-int verb_scrub(int argc, char **argv)
+int subcommand_scrub(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = scrub_options,
@@ -299,24 +300,24 @@ int verb_scrub(int argc, char **argv)
 	};
 	struct scrub scrub = {0};
 	struct reterr err = {0};
-	struct where *where;
+	struct target *target;
 
 	args_parse(&argp, argc, argv, &scrub);
-	int code = where_open_for(scrub.path, WHERE_READ, &where);
+	int code = target_open_for(scrub.path, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
 	scrub.chunk = io_alloc(ENGINE_SUM_SIZE);
 	int r = scrub.chunk ? 0 : -ENOMEM;
 	if (r == 0 && !scrub.quick)
-		r = scrub_all(&scrub, where, &err);
+		r = scrub_all(&scrub, target, &err);
 	if (r < 0)
-		log_error("cannot scrub '%s': %s", where->path, store_why(&err, r));
+		log_error("cannot scrub '%s': %s", target->path, store_why(&err, r));
 	else if (scrub.problems)
-		say_what_to_do(&scrub, where);
+		say_what_to_do(&scrub, target);
 	free(scrub.chunk);
 	code = r < 0 || scrub.problems ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	if (scrub.cloud && code == EXIT_CODE_DONE)
-		code = scrub_cloud(&scrub, where);
-	where_close(where);
+		code = scrub_cloud(&scrub, target);
+	target_close(target);
 	return code;
 }

@@ -15,7 +15,7 @@
 enum { TEXT_MAX = 1 << 20, INTERVAL_MS = 1000 };
 
 struct status {
-	const char *where;
+	const char *target;
 	bool json;
 	bool watch;
 	uint64_t count; /* snapshots under --watch */
@@ -42,7 +42,7 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 		status->count = args_value(state, "--count", VALUE_COUNT, arg, 1, UINT64_MAX);
 		return 0;
 	default:
-		return args_positional(state, key, arg, &status->where, 1);
+		return args_positional(state, key, arg, &status->target, 1);
 	}
 }
 
@@ -54,15 +54,15 @@ static int print_snapshot(const struct status *status)
 {
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
 	struct reterr err = {0};
-	struct where *where;
+	struct target *target;
 
-	int code = where_open_for(status->where, WHERE_READ, &where);
+	int code = target_open_for(status->target, TARGET_READ, &target);
 	if (code != EXIT_CODE_DONE)
 		return code;
-	int r = where->ops->status(where, status->json, &text, &err);
-	where_close(where);
+	int r = target->ops->status(target, status->json, &text, &err);
+	target_close(target);
 	if (r < 0) {
-		log_error("cannot print the state of '%s': %s", status->where, store_why(&err, r));
+		log_error("cannot print the state of '%s': %s", status->target, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
 	if (status->watch && isatty(STDOUT_FILENO))
@@ -74,7 +74,7 @@ static int print_snapshot(const struct status *status)
 	return EXIT_CODE_DONE;
 }
 
-int verb_status(int argc, char **argv)
+int subcommand_status(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = status_options,

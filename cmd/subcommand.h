@@ -9,24 +9,24 @@
 
 #include "process/exit_code.h"
 
-typedef int verb_fn(int argc, char **argv);
+typedef int subcommand_fn(int argc, char **argv);
 
-verb_fn verb_backup;
-verb_fn verb_bench;
-verb_fn verb_cat;
-verb_fn verb_clone;
-verb_fn verb_cluster;
-verb_fn verb_fsck;
-verb_fn verb_init;
-verb_fn verb_ls;
-verb_fn verb_mount;
-verb_fn verb_prune;
-verb_fn verb_put;
-verb_fn verb_restore;
-verb_fn verb_root;
-verb_fn verb_scrub;
-verb_fn verb_status;
-verb_fn verb_umount;
-verb_fn verb_version;
+subcommand_fn subcommand_backup;
+subcommand_fn subcommand_bench;
+subcommand_fn subcommand_cat;
+subcommand_fn subcommand_clone;
+subcommand_fn subcommand_cluster;
+subcommand_fn subcommand_fsck;
+subcommand_fn subcommand_init;
+subcommand_fn subcommand_ls;
+subcommand_fn subcommand_mount;
+subcommand_fn subcommand_prune;
+subcommand_fn subcommand_put;
+subcommand_fn subcommand_restore;
+subcommand_fn subcommand_root;
+subcommand_fn subcommand_scrub;
+subcommand_fn subcommand_status;
+subcommand_fn subcommand_umount;
+subcommand_fn subcommand_version;
 
 #endif

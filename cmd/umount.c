@@ -59,10 +59,10 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 /* Zero if nobody can tell which process serves the store, or it has ended. */
 static pid_t daemon_of(const char *store)
 {
-	struct holder holder;
-	if (holder_look(store, &holder) < 0 || !holder.held || holder.pid <= 0)
+	struct lock_owner lock_owner;
+	if (lock_owner_find(store, &lock_owner) < 0 || !lock_owner.held || lock_owner.pid <= 0)
 		return 0;
-	return kill(holder.pid, 0) == 0 || errno == EPERM ? holder.pid : 0;
+	return kill(lock_owner.pid, 0) == 0 || errno == EPERM ? lock_owner.pid : 0;
 }
 
 /* Why the daemon PID still has the store, though MOUNT is gone. True: others hold it up. */
@@ -111,41 +111,41 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 	const char *store = mount->source;
 	uint64_t start_ms = clock_now_ms();
 	unsigned pause_ms = POLL_MIN_MS;
-	struct holder holder;
+	struct lock_owner lock_owner;
 	struct reterr why;
 	bool told = false;
 
 	for (;;) {
 		uint64_t waited_ms = clock_now_ms() - start_ms;
-		if (holder_look(store, &holder) < 0)
+		if (lock_owner_find(store, &lock_owner) < 0)
 			return EXIT_CODE_DONE;
-		if (!holder.held || (daemon && holder.pid != daemon))
+		if (!lock_owner.held || (daemon && lock_owner.pid != daemon))
 			break; /* closed, or already somebody else's */
 		if (waited_ms >= umount->wait_ms) {
-			(void)explain_held(mount, holder.pid, &why);
+			(void)explain_held(mount, lock_owner.pid, &why);
 			log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
 				  " s: process %d has it; %s",
-				  store, waited_ms / 1000, (int)holder.pid, why.text);
+				  store, waited_ms / 1000, (int)lock_owner.pid, why.text);
 			return EXIT_CODE_FAILED;
 		}
 		if (waited_ms >= WAIT_SILENT_MS && !told) {
-			tell_waiting(mount, holder.pid);
+			tell_waiting(mount, lock_owner.pid);
 			told = true;
 		}
 		clock_sleep_ms(pause_ms);
 		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;
 	}
 	/* 0: nobody can tell. */
-	if (!daemon || holder.pid != daemon)
+	if (!daemon || lock_owner.pid != daemon)
 		return EXIT_CODE_DONE;
-	if (!holder.closed)
+	if (!lock_owner.closed)
 		log_error("'%s' is unmounted, but its daemon could not make everything durable: "
 			  "what nobody has synced may be lost; its log says why",
 			  store);
-	else if (umount->flush && *holder.behind)
+	else if (umount->flush && *lock_owner.behind)
 		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
 			  "during the upload; mount it, and unmount it with --flush again",
-			  store, holder.behind);
+			  store, lock_owner.behind);
 	else
 		return EXIT_CODE_DONE;
 	return EXIT_CODE_FAILED;
@@ -199,7 +199,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	return wait_closed(umount, mount, daemon);
 }
 
-int verb_umount(int argc, char **argv)
+int subcommand_umount(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = umount_options,

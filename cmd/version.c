@@ -11,7 +11,7 @@ static error_t parse_version(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, NULL, 0);
 }
 
-int verb_version(int argc, char **argv)
+int subcommand_version(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.parser = parse_version,

@@ -12,10 +12,10 @@
 
 enum { OFFSET_DIGITS = 11, LENGTH_DIGITS = 7 };
 
-uint64_t sum_file_size(uint64_t length)
+uint64_t checksum_file_size(uint64_t length)
 {
 	uint64_t lines = length / ENGINE_SUM_SIZE + (length % ENGINE_SUM_SIZE != 0);
-	return lines * SUM_FILE_LINE_SIZE;
+	return lines * CHECKSUM_FILE_LINE_SIZE;
 }
 
 static char *put_digits(char *at, uint64_t value, int digits)
@@ -28,7 +28,7 @@ static char *put_digits(char *at, uint64_t value, int digits)
 	return at + digits;
 }
 
-void sum_file_line(const struct engine_sum *sum, char *line)
+void checksum_file_line(const struct engine_sum *sum, char *line)
 {
 	char hex[HASH_TEXT_LENGTH + 1];
 	char *at = put_digits(line, sum->offset, OFFSET_DIGITS);
@@ -96,8 +96,8 @@ MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
 }
 
 /* The lines must follow each other without a gap, each of a whole MiB but for the last. */
-MUST_CHECK static int add_line(struct sum_file *file, const struct engine_sum *sum, size_t line,
-			       struct reterr *err)
+MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_sum *sum,
+			       size_t line, struct reterr *err)
 {
 	if (sum->offset != file->length)
 		return reterr_set(err, -EBADMSG,
@@ -117,7 +117,7 @@ MUST_CHECK static int add_line(struct sum_file *file, const struct engine_sum *s
 }
 
 /* FILE has room for LINES_MAX. */
-MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct sum_file *file,
+MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct checksum_file *file,
 				  struct reterr *err)
 {
 	int r = 0;
@@ -132,38 +132,39 @@ MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct su
 					  "line %zu is not \"<offset> <length> <32 hex digits>\"",
 					  number);
 		if (file->count == lines_max)
-			return reterr_set(err, -EFBIG, "more than %d lines", SUM_FILE_LINES_MAX);
+			return reterr_set(err, -EFBIG, "more than %d lines",
+					  CHECKSUM_FILE_LINES_MAX);
 		r = add_line(file, &sum, number, err);
 	}
 	return r;
 }
 
-int sum_file_parse(struct slice text, struct sum_file *ret, struct reterr *err)
+int checksum_file_parse(struct slice text, struct checksum_file *ret, struct reterr *err)
 {
 	/* "0 1 ", 32 digits and a newline are the shortest line: the size of the array is earned. */
 	size_t lines_max = (text.size + 1) / (4 + HASH_TEXT_LENGTH + 1);
-	if (lines_max > SUM_FILE_LINES_MAX)
-		lines_max = SUM_FILE_LINES_MAX;
+	if (lines_max > CHECKSUM_FILE_LINES_MAX)
+		lines_max = CHECKSUM_FILE_LINES_MAX;
 
 	if (text.size > 0 && memchr(text.data, '\0', text.size))
 		return reterr_set(err, -EBADMSG,
 				  "it is no text, or UTF-16, as Windows calls Unicode: save it as "
 				  "UTF-8");
 	utf8_skip_mark(&text);
-	struct sum_file file = {.sums = calloc(lines_max + 1, sizeof(*file.sums))};
+	struct checksum_file file = {.sums = calloc(lines_max + 1, sizeof(*file.sums))};
 	if (!file.sums)
 		return reterr_set(err, -ENOMEM, "no memory for %zu lines", lines_max);
 	int r = parse_lines(text, lines_max, &file, err);
 	if (r < 0) {
-		sum_file_done(&file);
+		checksum_file_done(&file);
 		return r;
 	}
 	*ret = file;
 	return 0;
 }
 
-void sum_file_done(struct sum_file *file)
+void checksum_file_done(struct checksum_file *file)
 {
 	free(file->sums);
-	*file = (struct sum_file){0};
+	*file = (struct checksum_file){0};
 }

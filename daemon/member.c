@@ -476,7 +476,7 @@ int member_run(struct serve *serve)
 	code = run_roles(&self);
 	cluster_close(self.cluster);
 	if (code == EXIT_CODE_DONE)
-		holder_closed(serve->store, "");
+		lock_owner_closed(serve->store, "");
 	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;

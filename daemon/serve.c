@@ -430,7 +430,7 @@ void serve_end(struct serve *serve)
 }
 
 /*
- * What is on this disk only is worth a line: the machine may not come back. RET is for holder_closed.
+ * What is on this disk only is worth a line: the machine may not come back. RET is for lock_owner_closed.
  * What is accepted will be durable when the store is closed.
  */
 static void tell_behind(const struct serve *serve, struct store *store,
@@ -461,7 +461,7 @@ static void tell_behind(const struct serve *serve, struct store *store,
 int serve_begin(const struct serve *serve)
 {
 	(void)signal(SIGPIPE, SIG_IGN);
-	int r = serve->options->auto_unmount ? guard_start(serve->mountpoint) : 0;
+	int r = serve->options->auto_unmount ? unmount_watcher_start(serve->mountpoint) : 0;
 	if (r < 0) {
 		log_error("cannot mount '%s': nobody can watch it: %s", serve->store, strerror(-r));
 		return EXIT_CODE_FAILED;
@@ -548,7 +548,7 @@ int serve_run(struct serve *serve)
 	if (code < 0)
 		r = code;
 	if (r == 0 && !store_is_memory(serve->store))
-		holder_closed(serve->store, behind);
+		lock_owner_closed(serve->store, behind);
 	int closed = store_close(&store, r == 0 ? &err : NULL);
 	if (r == 0)
 		r = closed;

@@ -47,7 +47,7 @@ NORETURN static void guard(const char *mountpoint, int fd)
 	_exit(remove_dead(mountpoint));
 }
 
-int guard_start(const char *mountpoint)
+int unmount_watcher_start(const char *mountpoint)
 {
 	int fds[2];
 	if (pipe2(fds, O_CLOEXEC) < 0)

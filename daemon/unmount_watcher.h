@@ -11,6 +11,6 @@
  * Starts it for the absolute path MOUNTPOINT. Before any thread and before the store is opened, as it would hold that. It
  * ends by itself when this process has. -errno of pipe(2) and fork(2).
  */
-MUST_CHECK int guard_start(const char *mountpoint);
+MUST_CHECK int unmount_watcher_start(const char *mountpoint);
 
 #endif

@@ -17,112 +17,116 @@
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
 
-bool dispatch_begin(struct call *call, fuse_req_t req, fuse_ino_t id, const struct view **ret)
+bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
+		    const struct view **ret)
 {
 	struct fs *fs = fuse_req_userdata(req);
 	const struct fuse_ctx *caller = fuse_req_ctx(req);
 
-	call->fs = fs;
-	call->engine = fs->engine;
-	call->id = id;
-	call->node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : NULL;
-	call->uid = caller->uid;
-	call->gid = caller->gid;
-	call->pid = caller->pid;
-	call->umask = caller->umask;
-	call->err.code = 0;
-	call->req = req;
-	atomic_init(&call->wait.state, PARK_NONE);
-	atomic_init(&call->wait.signalled, false);
-	call->untold = false;
+	request->fs = fs;
+	request->engine = fs->engine;
+	request->id = id;
+	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(fs->nodes, id) : NULL;
+	request->uid = caller->uid;
+	request->gid = caller->gid;
+	request->pid = caller->pid;
+	request->umask = caller->umask;
+	request->err.code = 0;
+	request->req = req;
+	atomic_init(&request->wait.state, PARK_NONE);
+	atomic_init(&request->wait.signalled, false);
+	request->untold = false;
 
-	*ret = fs_view_of(fs, id, call->node);
+	*ret = fs_view_of(fs, id, request->node);
 	if (*ret)
 		return true;
-	reply_error(call, -ESTALE);
+	reply_error(request, -ESTALE);
 	return false;
 }
 
-static bool goes_on(struct call *call, int r)
+static bool goes_on(struct fs_request *request, int r)
 {
 	if (r < 0)
-		reply_error(call, r);
+		reply_error(request, r);
 	return r == 0;
 }
 
-bool dispatch_begin_open(struct call *call, fuse_req_t req, fuse_ino_t id,
+bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			 struct fuse_file_info *info, const struct view **ret)
 {
-	return dispatch_begin(call, req, id, ret) &&
-	       goes_on(call, info ? opens_use(call->fs, &info->fh, &call->err) : 0);
+	return dispatch_begin(request, req, id, ret) &&
+	       goes_on(request, info ? open_table_use(request->fs, &info->fh, &request->err) : 0);
 }
 
-bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
+bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			   struct fuse_file_info *info, const struct view **ret)
 {
-	return dispatch_begin(call, req, id, ret) &&
-	       goes_on(call, info ? opens_change(call->fs, &info->fh, &call->err) : 0);
+	return dispatch_begin(request, req, id, ret) &&
+	       goes_on(request,
+		       info ? open_table_change(request->fs, &info->fh, &request->err) : 0);
 }
 
-int dispatch_may_write(struct call *call, const struct view *view)
+int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
-	if (call->fs->options.follows)
-		return view->any_member ? 0 : call_check_writer(call);
-	if (call->fs->options.read_only)
-		return reterr_set(&call->err, -EROFS, "the store is mounted read-only (option ro)");
+	if (request->fs->options.follows)
+		return view->any_member ? 0 : request_check_writer(request);
+	if (request->fs->options.read_only)
+		return reterr_set(&request->err, -EROFS,
+				  "the store is mounted read-only (option ro)");
 	if (view->read_only)
-		return reterr_set(&call->err, -EROFS,
+		return reterr_set(&request->err, -EROFS,
 				  "%s: nothing can be written there. Files go into the mount's top "
 				  "directory and those that are made in it",
 				  view->name);
 	return 0;
 }
 
-int dispatch_may_change(struct call *call, const struct view *view)
+int dispatch_may_change(struct fs_request *request, const struct view *view)
 {
-	int r = dispatch_may_write(call, view);
-	return r < 0 ? r : fence_check(call);
+	int r = dispatch_may_write(request, view);
+	return r < 0 ? r : fence_check(request);
 }
 
-int dispatch_refusal(struct call *call, const struct view *view, const char *what)
+int dispatch_refusal(struct fs_request *request, const struct view *view, const char *what)
 {
-	int r = dispatch_may_change(call, view);
-	return r < 0 ? r : reterr_set(&call->err, -EPERM, "%s: no %s there", view->name, what);
+	int r = dispatch_may_change(request, view);
+	return r < 0 ? r : reterr_set(&request->err, -EPERM, "%s: no %s there", view->name, what);
 }
 
-int dispatch_sync(struct call *call)
+int dispatch_sync(struct fs_request *request)
 {
-	if (call->fs->options.read_only && !call->fs->options.follows)
+	if (request->fs->options.read_only && !request->fs->options.follows)
 		return 0;
-	call_block(call);
-	return change_commit(call, NULL, 0);
+	request_block(request);
+	return change_commit(request, NULL, 0);
 }
 
-void dispatch_refresh_node(const struct call *call, uint64_t id)
+void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 {
-	if (!call->untold)
+	if (!request->untold)
 		return;
 	/* It waits for reads that others have begun: not as a receiver. */
-	crew_drop_buffers();
-	crew_leave();
-	fs_forget_data(call->fs, id);
+	workers_drop_buffers();
+	workers_leave();
+	fs_forget_data(request->fs, id);
 }
 
-void dispatch_refresh_name(const struct call *call, uint64_t parent, const char *name)
+void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
-	if (!call->untold)
+	if (!request->untold)
 		return;
-	crew_leave();
-	fs_forget_entry(call->fs, parent, name);
+	workers_leave();
+	fs_forget_entry(request->fs, parent, name);
 }
 
-void dispatch_close(const struct call *call, uint64_t id, struct node *node, uint64_t handle,
-		    int flags)
+void dispatch_close(const struct fs_request *request, uint64_t id, struct node *node,
+		    uint64_t handle, int flags)
 {
 	/* Its request is gone: what waits must not arm it. */
-	struct call closing = {.fs = call->fs, .engine = call->engine, .id = id, .node = node};
+	struct fs_request closing = {
+		.fs = request->fs, .engine = request->engine, .id = id, .node = node};
 	atomic_init(&closing.wait.state, PARK_ANSWERED);
-	const struct view *view = fs_view_of(call->fs, id, node);
+	const struct view *view = fs_view_of(request->fs, id, node);
 	if (view && view->release)
 		view->release(&closing, handle, flags);
 }
@@ -154,17 +158,17 @@ static void dispatch_forget_multi(fuse_req_t req, size_t count, struct fuse_forg
 
 static void dispatch_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_open(&call, req, id, info, &view))
+	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
 	struct entry entry = {.id = id};
-	int r = view->getattr(&call, info ? &info->fh : NULL, &entry);
+	int r = view->getattr(&request, info ? &info->fh : NULL, &entry);
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		reply_attr(&call, &entry);
+		reply_attr(&request, &entry);
 }
 
 /* libfuse's flags as ours, and "now" as a time. */
@@ -195,47 +199,48 @@ static struct setting setting_of(const struct stat *attr, int flags)
 static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int flags,
 			     struct fuse_file_info *info)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_change(&call, req, id, info, &view))
+	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
 
 	struct setting setting = setting_of(attr, flags);
 	struct entry entry = {.id = id};
-	int r = dispatch_may_change(&call, view);
+	int r = dispatch_may_change(&request, view);
 	if (r == 0)
-		r = view->setattr ? view->setattr(&call, info ? &info->fh : NULL, &setting, &entry)
-				  : dispatch_refusal(&call, view, "change of attributes");
+		r = view->setattr
+			    ? view->setattr(&request, info ? &info->fh : NULL, &setting, &entry)
+			    : dispatch_refusal(&request, view, "change of attributes");
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		reply_attr(&call, &entry);
-	dispatch_refresh_node(&call, id);
+		reply_attr(&request, &entry);
+	dispatch_refresh_node(&request, id);
 }
 
 static void dispatch_readlink(fuse_req_t req, fuse_ino_t id)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	CLEANUP(buf_done) struct buf target = {.max = LINK_TARGET_MAX};
-	int r = view->readlink ? view->readlink(&call, &target) : -EINVAL;
+	int r = view->readlink ? view->readlink(&request, &target) : -EINVAL;
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		(void)reply_data(&call, target.data, target.size);
+		(void)reply_data(&request, target.data, target.size);
 }
 
 /* What df shows is the disk that the store lies on, whoever may write there. */
-static void disk_below(const struct call *call, struct statvfs *ret)
+static void disk_below(const struct fs_request *request, struct statvfs *ret)
 {
 	enum { UNIT = 4096 };
 	struct engine_stats stats;
 
-	engine_stats(call->engine, &stats);
-	if (!call->fs->options.store || statvfs(call->fs->options.store, ret) < 0)
+	engine_stats(request->engine, &stats);
+	if (!request->fs->options.store || statvfs(request->fs->options.store, ret) < 0)
 		/* A store in memory, or a directory that was renamed. */
 		*ret = (struct statvfs){
 			.f_bsize = UNIT,
@@ -251,55 +256,55 @@ static void disk_below(const struct call *call, struct statvfs *ret)
 
 static void dispatch_statfs(fuse_req_t req, fuse_ino_t id)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	struct statvfs statfs;
-	disk_below(&call, &statfs);
-	reply_statfs(&call, &statfs);
+	disk_below(&request, &statfs);
+	reply_statfs(&request, &statfs);
 }
 
 static void dispatch_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	CLEANUP(buf_done) struct buf value = {.max = XATTR_VALUE_MAX};
-	int r = view->getxattr ? view->getxattr(&call, name, &value) : -ENODATA;
+	int r = view->getxattr ? view->getxattr(&request, name, &value) : -ENODATA;
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		reply_xattr(&call, &value, size);
+		reply_xattr(&request, &value, size);
 }
 
 static void dispatch_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	CLEANUP(buf_done) struct buf names = {.max = XATTR_VALUE_MAX};
-	int r = view->listxattr ? view->listxattr(&call, &names) : 0;
+	int r = view->listxattr ? view->listxattr(&request, &names) : 0;
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		reply_xattr(&call, &names, size);
+		reply_xattr(&request, &names, size);
 }
 
 /* A view that keeps none: ours are accepted, since copying tools set what they were shown. */
-static int refuse_xattr(struct call *call, const char *name)
+static int refuse_xattr(struct fs_request *request, const char *name)
 {
 	if (xattr_is_ours(name))
 		return 0;
 	/* Others, such as ACLs, are tried by tools that can do without. */
 	if (strncmp(name, "user.", strlen("user.")) == 0)
 		reterr_set(
-			&call->err, -ENOTSUP,
+			&request->err, -ENOTSUP,
 			"extended attributes are not kept there, but for those that protofs makes");
 	return -ENOTSUP;
 }
@@ -307,27 +312,28 @@ static int refuse_xattr(struct call *call, const char *name)
 static void dispatch_setxattr(fuse_req_t req, fuse_ino_t id, const char *name, const char *value,
 			      size_t size, int flags)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
-	int r = dispatch_may_change(&call, view);
+	int r = dispatch_may_change(&request, view);
 	if (r == 0)
-		r = view->setxattr ? view->setxattr(&call, name, value, size, flags)
-				   : refuse_xattr(&call, name);
-	reply_error(&call, r);
+		r = view->setxattr ? view->setxattr(&request, name, value, size, flags)
+				   : refuse_xattr(&request, name);
+	reply_error(&request, r);
 }
 
 static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
-	int r = dispatch_may_change(&call, view);
+	int r = dispatch_may_change(&request, view);
 	if (r == 0)
-		r = view->removexattr ? view->removexattr(&call, name) : refuse_xattr(&call, name);
-	reply_error(&call, r);
+		r = view->removexattr ? view->removexattr(&request, name)
+				      : refuse_xattr(&request, name);
+	reply_error(&request, r);
 }
 
 /*

@@ -8,40 +8,40 @@
  * Begins a call for node ID and finds its view. False: there is no such node; the request has been
  * answered ESTALE. Otherwise it ends with a reply_*().
  */
-MUST_CHECK bool dispatch_begin(struct call *call, fuse_req_t req, fuse_ino_t id,
+MUST_CHECK bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			       const struct view **ret);
 
 /* The same for a request about an open file, whose handle in INFO becomes the view's. False also if the file is stale. */
-MUST_CHECK bool dispatch_begin_open(struct call *call, fuse_req_t req, fuse_ino_t id,
+MUST_CHECK bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 				    struct fuse_file_info *info, const struct view **ret);
 /* The same for a change or an fsync. */
-MUST_CHECK bool dispatch_begin_change(struct call *call, fuse_req_t req, fuse_ino_t id,
+MUST_CHECK bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 				      struct fuse_file_info *info, const struct view **ret);
 
 /* What read-only mounts and views refuse before the view is asked: 0 or -EROFS, with its reason. */
-MUST_CHECK int dispatch_may_write(struct call *call, const struct view *view);
+MUST_CHECK int dispatch_may_write(struct fs_request *request, const struct view *view);
 /* The same, and the fence (fence.h). The bytes of an open file need only the first: the fence was asked when it was opened. */
-MUST_CHECK int dispatch_may_change(struct call *call, const struct view *view);
+MUST_CHECK int dispatch_may_change(struct fs_request *request, const struct view *view);
 
 /* What a change for which VIEW has no operation is answered. WHAT names it: "symbolic links". */
-int dispatch_refusal(struct call *call, const struct view *view, const char *what);
+int dispatch_refusal(struct fs_request *request, const struct view *view, const char *what);
 
 /*
  * After the reply to a change of the node ID, or of NAME in the directory PARENT. If the caller was killed before it
  * was done, the kernel may have asked meanwhile how things are, and would go on believing that: it is to ask again.
  */
-void dispatch_refresh_node(const struct call *call, uint64_t id);
-void dispatch_refresh_name(const struct call *call, uint64_t parent, const char *name);
+void dispatch_refresh_node(const struct fs_request *request, uint64_t id);
+void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name);
 
 /*
  * After a reply that did not arrive: the file ID, opened with HANDLE, is released. NODE is its own if it is an
  * allocated one, and the caller holds a reference.
  */
-void dispatch_close(const struct call *call, uint64_t id, struct node *node, uint64_t handle,
-		    int flags);
+void dispatch_close(const struct fs_request *request, uint64_t id, struct node *node,
+		    uint64_t handle, int flags);
 
 /* The fsync of what has none of its own: all that was accepted is durable. */
-MUST_CHECK int dispatch_sync(struct call *call);
+MUST_CHECK int dispatch_sync(struct fs_request *request);
 
 /* dispatch_dir.c */
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);

@@ -9,17 +9,17 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_tree.h"
 
-/* The directory that the directory of CALL is in; 0: nobody finds it by a listing. */
-static uint64_t parent_of(struct call *call)
+/* The directory that the directory of REQUEST is in; 0: nobody finds it by a listing. */
+static uint64_t parent_of(struct fs_request *request)
 {
-	const uint64_t id = call->id;
+	const uint64_t id = request->id;
 
 	if (node_kind(id) == NODE_TREE)
-		return view_tree_parent(call);
+		return view_tree_parent(request);
 	if (node_kind(id) == NODE_SNAP) /* its slot is of this mount only */
 		return 0;
 	if (node_kind(id) == NODE_SEGMENT)
-		return node_offset(id) == NODE_FACE_ATOMS ? NODE_ATOMS : 0;
+		return node_offset(id) == NODE_SUBTYPE_ATOMS ? NODE_ATOMS : 0;
 	switch (id) {
 	case NODE_WAL_IN:
 		return NODE_WAL;
@@ -38,10 +38,10 @@ static uint64_t parent_of(struct call *call)
  * "." and ".." come from whoever has a file handle, as an NFS server: of nodes that the kernel has forgotten, or has never
  * heard of since the mount.
  */
-static int lookup_by_handle(struct call *call, const char *name, struct entry *ret)
+static int lookup_by_handle(struct fs_request *request, const char *name, struct entry *ret)
 {
-	uint64_t id = strcmp(name, "..") == 0 ? parent_of(call) : call->id;
-	int r = id ? fs_entry_of(call, id, ret) : -ESTALE;
+	uint64_t id = strcmp(name, "..") == 0 ? parent_of(request) : request->id;
+	int r = id ? fs_entry_of(request, id, ret) : -ESTALE;
 	ret->id = id;
 	ret->entry_timeout = FS_NEVER;
 	return r == -ENOENT ? -ESTALE : r;
@@ -49,49 +49,49 @@ static int lookup_by_handle(struct call *call, const char *name, struct entry *r
 
 void dispatch_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
 	int r = -ENOTDIR;
 	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
-		r = lookup_by_handle(&call, name, &entry);
+		r = lookup_by_handle(&request, name, &entry);
 	else if (view->lookup)
-		r = view->lookup(&call, name, &entry);
+		r = view->lookup(&request, name, &entry);
 	if (r < 0)
-		reply_error(&call, r);
+		reply_error(&request, r);
 	else
-		(void)reply_entry(&call, &entry);
+		(void)reply_entry(&request, &entry);
 }
 
 void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 
 	struct opened opened = {0};
-	int r = view->opendir ? view->opendir(&call, &opened) : 0;
+	int r = view->opendir ? view->opendir(&request, &opened) : 0;
 	if (r < 0)
-		reply_error(&call, r);
-	else if (!reply_open(&call, &opened, info->flags) && view->releasedir)
-		view->releasedir(&call, opened.handle);
+		reply_error(&request, r);
+	else if (!reply_open(&request, &opened, info->flags) && view->releasedir)
+		view->releasedir(&request, opened.handle);
 }
 
 static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			  struct fuse_file_info *info, bool plus)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_open(&call, req, id, info, &view))
+	if (!dispatch_begin_open(&request, req, id, info, &view))
 		return;
 
-	struct listing listing = {.req = req, .fs = call.fs, .plus = plus};
+	struct listing listing = {.req = req, .fs = request.fs, .plus = plus};
 	listing.size = size < FS_SCRATCH_SIZE ? size : FS_SCRATCH_SIZE;
-	listing.data = crew_scratch(listing.size);
+	listing.data = workers_scratch(listing.size);
 	int r = 0;
 	if (!listing.data)
 		r = -ENOMEM;
@@ -101,15 +101,15 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 		r = -EINVAL;
 	if (r == 0) {
 		uint64_t from = listing_begin(&listing, id, (uint64_t)offset);
-		r = view->readdir(&call, info->fh, from, &listing);
+		r = view->readdir(&request, info->fh, from, &listing);
 	}
 	/*
 	 * What was listed before an error is worth more than the error, which the next request
 	 * meets again.
 	 */
 	if (r < 0 && listing.used == 0)
-		reply_error(&call, r);
-	else if (!reply_data(&call, listing.data, listing.used))
+		reply_error(&request, r);
+	else if (!reply_data(&request, listing.data, listing.used))
 		listing_undo(&listing);
 }
 
@@ -127,187 +127,187 @@ void dispatch_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 
 void dispatch_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	const bool is_known = opens_remove(fuse_req_userdata(req), &info->fh);
+	const bool is_known = open_table_remove(fuse_req_userdata(req), &info->fh);
 
-	if (!dispatch_begin(&call, req, id, &view))
+	if (!dispatch_begin(&request, req, id, &view))
 		return;
 	if (is_known && view->releasedir)
-		view->releasedir(&call, info->fh);
-	reply_error(&call, 0);
+		view->releasedir(&request, info->fh);
+	reply_error(&request, 0);
 }
 
 void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_file_info *info)
 {
 	(void)datasync;
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin_change(&call, req, id, info, &view))
+	if (!dispatch_begin_change(&request, req, id, info, &view))
 		return;
-	reply_error(&call, view->fsyncdir ? view->fsyncdir(&call) : dispatch_sync(&call));
+	reply_error(&request, view->fsyncdir ? view->fsyncdir(&request) : dispatch_sync(&request));
 }
 
 /* Begins a call that changes a directory: 0 for the view to be asked, or what to answer. WHAT: as for a refusal. */
-static int change_begin(struct call *call, const struct view *view, bool has_operation,
+static int change_begin(struct fs_request *request, const struct view *view, bool has_operation,
 			const char *what)
 {
-	int r = dispatch_may_change(call, view);
+	int r = dispatch_may_change(request, view);
 	if (r == 0 && !view->lookup)
 		r = -ENOTDIR;
 	if (r == 0 && !has_operation)
-		r = dispatch_refusal(call, view, what);
+		r = dispatch_refusal(request, view, what);
 	return r;
 }
 
 /* The kernel leaves the umask to us, since a directory's default ACL takes its place. */
-static mode_t masked(const struct call *call, const struct view *view, mode_t mode)
+static mode_t masked(const struct fs_request *request, const struct view *view, mode_t mode)
 {
-	return view->masks ? mode : mode & ~call->umask;
+	return view->masks ? mode : mode & ~request->umask;
 }
 
 void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 		     struct fuse_file_info *info)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
 	struct opened opened = {0};
-	int r = change_begin(&call, view, view->create != NULL, "new files");
+	int r = change_begin(&request, view, view->create != NULL, "new files");
 	bool unnamed = strcmp(name, WIRE_NO_NAME) == 0;
 	if (r == 0 && unnamed && !view->unnamed)
 		r = -EOPNOTSUPP;
 	if (r == 0)
-		r = view->create(&call, unnamed ? NULL : name, masked(&call, view, mode),
+		r = view->create(&request, unnamed ? NULL : name, masked(&request, view, mode),
 				 info->flags, &entry, &opened);
 	if (r < 0) {
-		reply_error(&call, r);
+		reply_error(&request, r);
 		return;
 	}
 	/* The file's view may be another one, and its node may go with the last reference. */
-	struct fs *fs = call.fs;
+	struct fs *fs = request.fs;
 	struct node *node = node_kind(entry.id) == NODE_ALLOCATED ? node_get(fs->nodes, entry.id)
 								  : NULL;
-	if (!reply_create(&call, &entry, &opened, info->flags))
-		dispatch_close(&call, entry.id, node, opened.handle, info->flags);
+	if (!reply_create(&request, &entry, &opened, info->flags))
+		dispatch_close(&request, entry.id, node, opened.handle, info->flags);
 	if (node)
 		node_unref(fs->nodes, node, 1);
-	dispatch_refresh_name(&call, parent, name);
+	dispatch_refresh_name(&request, parent, name);
 }
 
 /* Ends a call that was to make NAME in PARENT, with the result R. */
-static void reply_made(struct call *call, int r, uint64_t parent, const char *name,
+static void reply_made(struct fs_request *request, int r, uint64_t parent, const char *name,
 		       const struct entry *entry)
 {
 	if (r < 0)
-		reply_error(call, r);
+		reply_error(request, r);
 	else
-		(void)reply_entry(call, entry);
-	dispatch_refresh_name(call, parent, name);
+		(void)reply_entry(request, entry);
+	dispatch_refresh_name(request, parent, name);
 }
 
 void dispatch_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t rdev)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&call, view, view->mknod && (S_ISREG(mode) || view->special_files),
+	int r = change_begin(&request, view, view->mknod && (S_ISREG(mode) || view->special_files),
 			     "pipes, sockets or devices");
 	if (r == 0)
-		r = view->mknod(&call, name, masked(&call, view, mode), rdev, &entry);
-	reply_made(&call, r, parent, name, &entry);
+		r = view->mknod(&request, name, masked(&request, view, mode), rdev, &entry);
+	reply_made(&request, r, parent, name, &entry);
 }
 
 void dispatch_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&call, view, view->mkdir != NULL, "directories");
+	int r = change_begin(&request, view, view->mkdir != NULL, "directories");
 	if (r == -EPERM)
-		reterr_set(&call.err, r,
+		reterr_set(&request.err, r,
 			   "directories can be made among the ordinary files only, not in space/, "
 			   "atoms/ or wal/");
 	if (r == 0)
-		r = view->mkdir(&call, name, masked(&call, view, mode), &entry);
-	reply_made(&call, r, parent, name, &entry);
+		r = view->mkdir(&request, name, masked(&request, view, mode), &entry);
+	reply_made(&request, r, parent, name, &entry);
 }
 
 void dispatch_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	int r = change_begin(&call, view, view->unlink != NULL, "removing");
-	reply_error(&call, r < 0 ? r : view->unlink(&call, name));
-	dispatch_refresh_name(&call, parent, name);
+	int r = change_begin(&request, view, view->unlink != NULL, "removing");
+	reply_error(&request, r < 0 ? r : view->unlink(&request, name));
+	dispatch_refresh_name(&request, parent, name);
 }
 
 void dispatch_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
-	int r = change_begin(&call, view, view->rmdir != NULL, "removing of directories");
-	reply_error(&call, r < 0 ? r : view->rmdir(&call, name));
-	dispatch_refresh_name(&call, parent, name);
+	int r = change_begin(&request, view, view->rmdir != NULL, "removing of directories");
+	reply_error(&request, r < 0 ? r : view->rmdir(&request, name));
+	dispatch_refresh_name(&request, parent, name);
 }
 
 void dispatch_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&call, view, view->symlink != NULL, "symbolic links");
+	int r = change_begin(&request, view, view->symlink != NULL, "symbolic links");
 	if (r == 0)
-		r = view->symlink(&call, name, target, &entry);
-	reply_made(&call, r, parent, name, &entry);
+		r = view->symlink(&request, name, target, &entry);
+	reply_made(&request, r, parent, name, &entry);
 }
 
 void dispatch_rename(fuse_req_t req, fuse_ino_t from_parent, const char *from, fuse_ino_t to_parent,
 		     const char *to, unsigned flags)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, from_parent, &view))
+	if (!dispatch_begin(&request, req, from_parent, &view))
 		return;
 
-	int r = change_begin(&call, view, view->rename || view->move, "renaming");
+	int r = change_begin(&request, view, view->rename || view->move, "renaming");
 	if (r == 0 && view->move)
-		r = view->move(&call, from, to_parent, to, flags);
+		r = view->move(&request, from, to_parent, to, flags);
 	else if (r == 0)
-		r = from_parent == to_parent ? view->rename(&call, from, to, flags) : -EXDEV;
-	reply_error(&call, r);
-	dispatch_refresh_name(&call, from_parent, from);
-	dispatch_refresh_name(&call, to_parent, to);
+		r = from_parent == to_parent ? view->rename(&request, from, to, flags) : -EXDEV;
+	reply_error(&request, r);
+	dispatch_refresh_name(&request, from_parent, from);
+	dispatch_refresh_name(&request, to_parent, to);
 }
 
 void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
 {
-	struct call call;
+	struct fs_request request;
 	const struct view *view;
-	if (!dispatch_begin(&call, req, parent, &view))
+	if (!dispatch_begin(&request, req, parent, &view))
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&call, view, view->link != NULL, "second names");
+	int r = change_begin(&request, view, view->link != NULL, "second names");
 	if (r == 0)
-		r = view->link(&call, id, name, &entry);
-	reply_made(&call, r, parent, name, &entry);
+		r = view->link(&request, id, name, &entry);
+	reply_made(&request, r, parent, name, &entry);
 }

@@ -40,29 +40,30 @@ static void report_unseen(struct fs *fs, int r)
 }
 
 /* The inode number of a directory of the tree is its node id, also in the mount of an earlier daemon. */
-static bool is_stale(const struct call *call, dev_t device, uint64_t inode)
+static bool is_stale(const struct fs_request *request, dev_t device, uint64_t inode)
 {
 	if (node_kind(inode) != NODE_TREE)
 		return false;
-	return device == call->fs->device ? inode != retired_present_id(&call->fs->retired, inode)
-					  : process_directory_is_dead(call->pid, device);
+	return device == request->fs->device
+		       ? inode != revoked_present_id(&request->fs->revoked, inode)
+		       : process_directory_is_dead(request->pid, device);
 }
 
-int fence_check(struct call *call)
+int fence_check(struct fs_request *request)
 {
 	uint64_t inode;
 	dev_t device;
 
-	if (!call->fs->options.fence_programs || !is_ordinary(call->id))
+	if (!request->fs->options.fence_programs || !is_ordinary(request->id))
 		return 0;
-	int r = process_directory(call->pid, &device, &inode);
+	int r = process_directory(request->pid, &device, &inode);
 	if (r < 0)
-		report_unseen(call->fs, r);
-	if (r < 0 || !is_stale(call, device, inode))
+		report_unseen(request->fs, r);
+	if (r < 0 || !is_stale(request, device, inode))
 		return 0;
 	return reterr_set(
-		&call->err, -ESTALE,
+		&request->err, -ESTALE,
 		"process %d has its working directory from before this member stopped writing, or was mounted anew, so "
 		"fence_programs lets it change no file: end it, or in a shell, cd \"$PWD\"",
-		(int)call->pid);
+		(int)request->pid);
 }

@@ -12,7 +12,7 @@
 /* -EPERM: OPTIONS ask for the fence, and this process may not look at the working directories of its callers. */
 MUST_CHECK int fence_check_options(const struct fs_options *options, struct reterr *err);
 
-/* CALL is to change something, or to open it for that. -ESTALE: its process is fenced. */
-MUST_CHECK int fence_check(struct call *call);
+/* REQUEST is to change something, or to open it for that. -ESTALE: its process is fenced. */
+MUST_CHECK int fence_check(struct fs_request *request);
 
 #endif

@@ -64,7 +64,7 @@ static void stop_waiting(void *arg)
 static void look_at_callers(void *arg)
 {
 	const struct fs *fs = arg;
-	crew_look(fs->crew);
+	workers_poll(fs->workers);
 }
 
 static bool look(void *arg)
@@ -87,8 +87,8 @@ static void ready(void *arg)
 	session_ready(fs);
 	if (!fs->was_writer)
 		return;
-	crew_leave();
-	opens_forget_data(fs);
+	workers_leave();
+	open_table_forget_data(fs);
 }
 
 /* ---- One role -------------------------------------------------------------------------------- */
@@ -173,8 +173,8 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 		fs_suspend(fs);
 		return r;
 	}
-	opens_resume(fs, wrote);
-	crew_resume(fs->crew);
+	open_table_resume(fs, wrote);
+	workers_resume(fs->workers);
 	return 0;
 }
 
@@ -184,14 +184,14 @@ static int parts_new(struct fs *fs)
 {
 	const struct park_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
-	const struct crew_options crew = {.receivers = fs->options.receivers,
-					  .spin_us = fs->options.spin_us,
-					  .ready = ready,
-					  .look = look,
-					  .look_ms = PARK_LOOK_MS,
-					  .ending = stop_waiting,
-					  .stuck = session_abort,
-					  .arg = fs};
+	const struct workers_options workers = {.receivers = fs->options.receivers,
+						.spin_us = fs->options.spin_us,
+						.ready = ready,
+						.look = look,
+						.look_ms = PARK_LOOK_MS,
+						.ending = stop_waiting,
+						.stuck = session_abort,
+						.arg = fs};
 
 	int r = error_ring_new(&fs->errors);
 	if (r == 0)
@@ -199,7 +199,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = handle_list_new(text_free, &fs->texts);
 	if (r == 0)
-		r = crew_new(&crew, &fs->crew);
+		r = workers_new(&workers, &fs->workers);
 	if (r == 0)
 		r = park_watch_new(&watch, &fs->watch);
 	if (r == 0)
@@ -207,7 +207,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0 && fs->options.cluster)
 		r = flock_table_new(&fs->flocks);
 	if (r == 0 && (fs->options.cluster || fs->options.provisional))
-		r = handle_list_new(opens_free_file, &fs->opens);
+		r = handle_list_new(open_table_free_file, &fs->opens);
 	return r;
 }
 
@@ -248,13 +248,13 @@ void fs_free(struct fs *fs)
 	role_end(fs, false);
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
-	crew_free(fs->crew);
+	workers_free(fs->workers);
 	park_watch_free(fs->watch);
 	atime_mode_free(fs->atime_mode);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);
 	handle_list_free(fs->opens);
-	retired_done(&fs->retired);
+	revoked_done(&fs->revoked);
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
 	free(fs);
@@ -262,7 +262,7 @@ void fs_free(struct fs *fs)
 
 void fs_stop(struct fs *fs)
 {
-	crew_stop(fs->crew);
+	workers_stop(fs->workers);
 }
 
 void fs_copied(struct fs *fs)

@@ -78,7 +78,7 @@ struct fs_cluster {
 	/* How many bytes of SEGMENT a majority has. Only the writer knows: the others say 0. */
 	uint64_t (*safe_length)(void *arg, const struct uuid *segment);
 	/* As cluster_ask, cluster_lock and cluster_unlock of cluster/cluster.h. */
-	int (*ask)(void *arg, const struct request *request, const struct remote_caller *caller,
+	int (*ask)(void *arg, const struct request *forwarded, const struct remote_caller *caller,
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);

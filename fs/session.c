@@ -250,7 +250,7 @@ int fs_mount(struct fs *fs, struct reterr *err)
 int fs_run(struct fs *fs, struct reterr *err)
 {
 	invariant(fs->session);
-	int r = crew_run(fs->crew, fs->session);
+	int r = workers_run(fs->workers, fs->session);
 	if (r < 0)
 		return reterr_set(err, r, "the connection to the kernel failed: %s", strerror(-r));
 	return 0;

@@ -380,9 +380,9 @@ static bool parse_name(const char *name, const char *suffix, struct uuid *ret)
 }
 
 int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segment,
-			 struct sum_file *ret, struct reterr *err)
+			 struct checksum_file *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {.max = SUM_FILE_SIZE_MAX};
+	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
 	struct reterr cause = {0};
 	char name[NAME_SIZE];
 
@@ -391,23 +391,23 @@ int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segmen
 		return reterr_set(err, r, "there is no %s", name);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", name, strerror(-r));
-	r = sum_file_parse(buf_slice(&text), ret, &cause);
+	r = checksum_file_parse(buf_slice(&text), ret, &cause);
 	return r < 0 ? reterr_set(err, r, "%s: %.300s", name,
 				  cause.text[0] ? cause.text : strerror(-r))
 		     : 0;
 }
 
 int backup_dir_write_sums(const struct backup_dir *dir, const struct uuid *segment,
-			  const struct sum_file *sums, struct reterr *err)
+			  const struct checksum_file *sums, struct reterr *err)
 {
-	size_t size = sums->count * SUM_FILE_LINE_SIZE;
+	size_t size = sums->count * CHECKSUM_FILE_LINE_SIZE;
 	char *text = malloc(size ? size : 1);
 	char name[NAME_SIZE];
 
 	if (!text)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < sums->count; i++)
-		sum_file_line(&sums->sums[i], text + i * SUM_FILE_LINE_SIZE);
+		checksum_file_line(&sums->sums[i], text + i * CHECKSUM_FILE_LINE_SIZE);
 	int r = io_replace_file(dir->segments, file_name(segment, ".sum", name), text, size, 0644);
 	free(text);
 	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : 0;
@@ -423,7 +423,7 @@ static int write_no_sums(const struct backup_dir *dir, const struct uuid *segmen
 		return 0;
 	if (errno != ENOENT)
 		return reterr_set(err, -errno, "%s: %s", name, strerror(errno));
-	return backup_dir_write_sums(dir, segment, &(struct sum_file){0}, err);
+	return backup_dir_write_sums(dir, segment, &(struct checksum_file){0}, err);
 }
 
 int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment, bool write,
@@ -509,7 +509,7 @@ struct missing {
 static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
 {
 	const struct missing *missing = arg;
-	struct sum_file sums;
+	struct checksum_file sums;
 	char name[NAME_SIZE];
 
 	(void)size;
@@ -521,7 +521,7 @@ static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
 	if (r < 0)
 		return r;
 	const uint64_t length = sums.length;
-	sum_file_done(&sums);
+	checksum_file_done(&sums);
 	return length || missing->dir->has_list ? missing->fn(missing->arg, segment, length) : 0;
 }
 

@@ -68,11 +68,11 @@ MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_
 MUST_CHECK int backup_dir_write_root(const struct backup_dir *dir, const struct engine_root *root,
 				     struct slice segments, struct reterr *err);
 
-/* The .sum of a segment. -ENOENT there is none; -EBADMSG it is none. Released by sum_file_done. */
+/* The .sum of a segment. -ENOENT there is none; -EBADMSG it is none. Released by checksum_file_done. */
 MUST_CHECK int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segment,
-				    struct sum_file *ret, struct reterr *err);
+				    struct checksum_file *ret, struct reterr *err);
 MUST_CHECK int backup_dir_write_sums(const struct backup_dir *dir, const struct uuid *segment,
-				     const struct sum_file *sums, struct reterr *err);
+				     const struct checksum_file *sums, struct reterr *err);
 
 /*
  * The file of a segment. Returns the descriptor, which is for reading or, with WRITE, for both: then

@@ -2,12 +2,12 @@
 
 static struct remote_keeper *first_of(struct remote_keeper *keeper)
 {
-	return ((struct both_keepers *)keeper)->first;
+	return ((struct barrier_chain *)keeper)->first;
 }
 
 static struct remote_keeper *second_of(struct remote_keeper *keeper)
 {
-	return ((struct both_keepers *)keeper)->second;
+	return ((struct barrier_chain *)keeper)->second;
 }
 
 static void expect(struct remote_keeper *keeper, const struct remote_length *lengths, size_t count)
@@ -55,8 +55,8 @@ static void stop(struct remote_keeper *keeper)
 	second_of(keeper)->ops->stop(second_of(keeper));
 }
 
-void both_keepers_init(struct both_keepers *both, struct remote_keeper *first,
-		       struct remote_keeper *second)
+void barrier_chain_init(struct barrier_chain *both, struct remote_keeper *first,
+			struct remote_keeper *second)
 {
 	static const struct remote_keeper_ops ops = {
 		.level = "cloud",
@@ -69,5 +69,5 @@ void both_keepers_init(struct both_keepers *both, struct remote_keeper *first,
 		.stop = stop,
 	};
 
-	*both = (struct both_keepers){.keeper.ops = &ops, .first = first, .second = second};
+	*both = (struct barrier_chain){.keeper.ops = &ops, .first = first, .second = second};
 }

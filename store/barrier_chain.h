@@ -4,12 +4,12 @@
 
 #include <protofs/remote.h>
 
-struct both_keepers {
+struct barrier_chain {
 	struct remote_keeper keeper;
 	struct remote_keeper *first, *second; /* borrowed. SECOND gets only what FIRST has */
 };
 
-void both_keepers_init(struct both_keepers *both, struct remote_keeper *first,
-		       struct remote_keeper *second);
+void barrier_chain_init(struct barrier_chain *both, struct remote_keeper *first,
+			struct remote_keeper *second);
 
 #endif

@@ -59,7 +59,7 @@ struct store_cloud {
 	/* From store_cloud_start to store_cloud_stop; nobody else is there then. */
 	struct store_segments source;
 	struct uploader_member member;
-	struct both_keepers keepers;
+	struct barrier_chain keepers;
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 };
@@ -622,7 +622,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	atomic_store(&cloud->uploader, uploader);
 	if (settings->durability != DURABILITY_CLOUD)
 		return 0;
-	both_keepers_init(&cloud->keepers, cloud->member.majority, uploader_keeper(uploader));
+	barrier_chain_init(&cloud->keepers, cloud->member.majority, uploader_keeper(uploader));
 	engine_set_keeper(engine, cloud->member.majority ? &cloud->keepers.keeper
 							 : uploader_keeper(uploader));
 	return 0;

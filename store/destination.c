@@ -33,7 +33,7 @@ static int check_name(const char *name, struct reterr *err)
 		    : 0;
 }
 
-int new_place_check(const char *name, struct new_place *ret, struct reterr *err)
+int destination_check(const char *name, struct destination *ret, struct reterr *err)
 {
 	size_t length = strlen(name);
 	char bare[PATH_MAX];
@@ -65,7 +65,7 @@ int new_place_check(const char *name, struct new_place *ret, struct reterr *err)
 			  strerror(r ? -r : ENOTEMPTY));
 }
 
-int new_place_take(const struct new_place *place, struct reterr *err)
+int destination_take(const struct destination *place, struct reterr *err)
 {
 	if (rename(place->partial, place->name) < 0)
 		return reterr_set(err, -errno, "all is in '%.200s', but it cannot be renamed: %s",

@@ -10,7 +10,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
-struct new_place {
+struct destination {
 	const char *name; /* as given; borrowed */
 	char partial[PATH_MAX];
 };
@@ -20,8 +20,8 @@ struct new_place {
  * store's; -ENOTEMPTY it is taken; -EBUSY it is a mountpoint or a symlink; -EEXIST an earlier attempt
  * lies in the way.
  */
-MUST_CHECK int new_place_check(const char *name, struct new_place *ret, struct reterr *err);
+MUST_CHECK int destination_check(const char *name, struct destination *ret, struct reterr *err);
 /* The last step, durable. */
-MUST_CHECK int new_place_take(const struct new_place *place, struct reterr *err);
+MUST_CHECK int destination_take(const struct destination *place, struct reterr *err);
 
 #endif

@@ -21,7 +21,7 @@ static int open_lock(const char *path, int flags)
 	return fd < 0 ? -errno : fd;
 }
 
-int holder_look(const char *path, struct holder *ret)
+int lock_owner_find(const char *path, struct lock_owner *ret)
 {
 	char text[LOCK_SIZE] = "";
 	size_t n = 0;
@@ -37,7 +37,7 @@ int holder_look(const char *path, struct holder *ret)
 	if (r < 0)
 		return r;
 	const char *closed = strstr(text, closed_line);
-	*ret = (struct holder){
+	*ret = (struct lock_owner){
 		.pid = (pid_t)strtol(text, NULL, 10),
 		.held = held,
 		.closed = closed != NULL,
@@ -50,7 +50,7 @@ int holder_look(const char *path, struct holder *ret)
 	return 0;
 }
 
-void holder_closed(const char *path, const char *behind)
+void lock_owner_closed(const char *path, const char *behind)
 {
 	char text[LOCK_SIZE];
 	int n = snprintf(text, sizeof(text), "%s%s%s", closed_line, behind, *behind ? "\n" : "");

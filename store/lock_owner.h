@@ -12,7 +12,7 @@
 #include "base/attr.h"
 #include "codec/text.h"
 
-struct holder {
+struct lock_owner {
 	pid_t pid;   /* 0: the file does not say */
 	bool held;   /* somebody has the lock now */
 	bool closed; /* PID has closed the store, and all of it is durable */
@@ -21,9 +21,9 @@ struct holder {
 };
 
 /* Of the store in the directory PATH. -errno: the file cannot be read. */
-MUST_CHECK int holder_look(const char *path, struct holder *ret);
+MUST_CHECK int lock_owner_find(const char *path, struct lock_owner *ret);
 
 /* Writes the other lines; for the process that has the lock. Without them the others expect the worst. */
-void holder_closed(const char *path, const char *behind);
+void lock_owner_closed(const char *path, const char *behind);
 
 #endif

@@ -44,7 +44,7 @@ static int backup_list(struct restore_from *from, restore_segment_fn *fn, void *
 struct copy {
 	uint8_t *chunk;
 	int fd;
-	struct sum_file sums;
+	struct checksum_file sums;
 	uint64_t at;
 	size_t size; /* of what CHUNK holds */
 	struct reterr err;
@@ -106,7 +106,7 @@ static int read_copy(void *arg, void *data, size_t size, uint64_t offset)
 static int judge(const struct backup *backup, const struct copy *copy, uint64_t size,
 		 uint64_t *ret_unverified, struct reterr *err)
 {
-	const struct sum_file *sums = &copy->sums;
+	const struct checksum_file *sums = &copy->sums;
 
 	for (size_t i = 0; i < sums->count; i++)
 		if (sums->sums[i].length > ENGINE_SUM_SIZE)
@@ -131,7 +131,7 @@ static int judge(const struct backup *backup, const struct copy *copy, uint64_t 
  * covers whole MiB, and a segment that belongs to the backup has one line at least.
  */
 static int judge_rest(const struct backup *backup, const struct uuid *segment,
-		      const struct sum_file *sums, uint64_t *size, struct reterr *err)
+		      const struct checksum_file *sums, uint64_t *size, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
@@ -202,7 +202,7 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 			(void)reterr_set(err, r, "%s",
 					 store_why(copy.err.code ? &copy.err : &cause, r));
 	}
-	sum_file_done(&copy.sums);
+	checksum_file_done(&copy.sums);
 	fd_close(&copy.fd);
 	return r;
 }

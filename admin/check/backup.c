@@ -18,7 +18,7 @@ struct fsck_backup {
 
 	/* The segment that was read last: its sums, none if it has no .sum, its file, and one verified MiB of it. */
 	struct uuid segment;
-	struct sum_file sums;
+	struct checksum_file sums;
 	int file;
 	size_t line; /* of SUMS, whose bytes are in CHUNK; SIZE_MAX none */
 	uint8_t *chunk;
@@ -29,8 +29,8 @@ struct fsck_backup {
 static void leave(struct fsck_backup *backup)
 {
 	fd_close(&backup->file);
-	sum_file_done(&backup->sums);
-	backup->sums = (struct sum_file){0};
+	checksum_file_done(&backup->sums);
+	backup->sums = (struct checksum_file){0};
 	backup->segment = (struct uuid){{0}};
 	backup->line = SIZE_MAX;
 }
@@ -50,7 +50,7 @@ static int enter(struct fsck_backup *backup, const struct uuid *segment, struct 
 	if (r == -ENOMEM)
 		return reterr_set(err, r, "%s", why.text);
 	if (r < 0)
-		backup->sums = (struct sum_file){0};
+		backup->sums = (struct checksum_file){0};
 	backup->segment = *segment;
 	return 0;
 }

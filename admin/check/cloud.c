@@ -32,9 +32,9 @@ static void on_gaps(void *arg, const struct uuid *segment)
 	struct reterr why = {0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	if (!fsck->where || !fsck->where->ops->note_gaps)
+	if (!fsck->target || !fsck->target->ops->note_gaps)
 		return;
-	int r = fsck->where->ops->note_gaps(fsck->where, segment, &why);
+	int r = fsck->target->ops->note_gaps(fsck->target, segment, &why);
 	if (r == 0)
 		fsck->told++;
 	else
@@ -243,40 +243,40 @@ static int geometry_of(const char *path, struct store_geometry *ret, struct rete
 	return r;
 }
 
-static int check_where(struct cloud_fsck *fsck, struct where *where,
+static int check_where(struct cloud_fsck *fsck, struct target *target,
 		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
 	struct store_geometry geometry;
-	struct where_source source;
+	struct target_source source;
 	struct block_store *place;
 
 	int r = geometry_of(fsck->store, &geometry, err);
 	if (r == 0)
-		r = where_source_init(&source, where, err);
+		r = target_source_init(&source, target, err);
 	if (r < 0)
 		return r;
 	enum store_cloud_place how = geometry.in_cloud ? STORE_CLOUD_PLACE_AWAIT
 						       : STORE_CLOUD_PLACE_THERE;
 	fsck->in_cloud = geometry.in_cloud;
 	fsck->clone = geometry.clone;
-	fsck->where = where;
+	fsck->target = target;
 	r = store_cloud_open_place(settings, how, err, &place);
 	if (r == 0) {
 		r = check(fsck, &source.source, place, geometry.block_size, NULL, ret_left, err);
 		block_store_free(place);
 	}
-	where_source_done(&source);
+	target_source_done(&source);
 	return r;
 }
 
-int cloud_fsck_where(struct cloud_fsck *fsck, struct where *where, uint64_t *ret_left,
-		     struct reterr *err)
+int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
+		      struct reterr *err)
 {
 	struct settings settings = {0};
 	int r = load_settings(fsck->store, &settings, err);
 
 	if (r == 0)
-		r = check_where(fsck, where, &settings, ret_left, err);
+		r = check_where(fsck, target, &settings, ret_left, err);
 	settings_done(&settings);
 	return r;
 }

@@ -15,7 +15,7 @@ struct block_store;
 struct segment_source;
 struct store;
 struct uuid;
-struct where;
+struct target;
 
 struct cloud_fsck {
 	const char *store; /* the directory */
@@ -26,10 +26,10 @@ struct cloud_fsck {
 	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
 	void *gone_arg;
 	/* Set here. */
-	struct where *where; /* that is told of what its cloud lacks; NULL: nobody is */
-	uint64_t told;       /* segments that it uploads again */
-	uint64_t bytes_gone; /* that are neither there nor on this disk */
-	uint64_t renewed;    /* chains of manifests that were mended */
+	struct target *target; /* that is told of what its cloud lacks; NULL: nobody is */
+	uint64_t told;         /* segments that it uploads again */
+	uint64_t bytes_gone;   /* that are neither there nor on this disk */
+	uint64_t renewed;      /* chains of manifests that were mended */
 	bool in_cloud; /* something of a store without a journal was put there, or may have been */
 	bool clone;    /* the store is one that has not taken over */
 };
@@ -45,7 +45,7 @@ MUST_CHECK int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t
  * The same for a store that is WHERE, perhaps mounted and in use: what is here is read through it.
  * Without repair.
  */
-MUST_CHECK int cloud_fsck_where(struct cloud_fsck *fsck, struct where *where, uint64_t *ret_left,
-				struct reterr *err);
+MUST_CHECK int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
+				 struct reterr *err);
 
 #endif

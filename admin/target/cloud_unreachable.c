@@ -30,7 +30,7 @@ bool cloud_is_away(const char *path, struct reterr *ret)
 	struct reterr err = {0};
 	char *store = NULL;
 
-	int r = where_store(path, &store, &err);
+	int r = target_store(path, &store, &err);
 	if (r == 0)
 		r = settings_resolve(store, &settings, &err);
 	bool away = r == 0 && settings.cloud && store_is_in_cloud(store) && ask(&settings, ret) < 0;

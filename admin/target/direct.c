@@ -28,7 +28,7 @@
 enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
 struct direct {
-	struct where where;
+	struct target target;
 	struct settings settings; /* that the store remembers */
 	struct store store;
 	struct engine *engine;
@@ -36,9 +36,9 @@ struct direct {
 	uint8_t *chunk;    /* CHUNK_SIZE bytes */
 };
 
-static struct direct *direct_of(struct where *where)
+static struct direct *direct_of(struct target *target)
 {
-	return (struct direct *)where;
+	return (struct direct *)target;
 }
 
 static void free_direct(struct direct *direct)
@@ -48,9 +48,9 @@ static void free_direct(struct direct *direct)
 	free(direct);
 }
 
-static int direct_close(struct where *where, struct reterr *err)
+static int direct_close(struct target *target, struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	(void)!tree_close(direct->tree, NULL); /* nothing was changed in it */
 	int r = store_close(&direct->store, err);
 	free_direct(direct);
@@ -125,10 +125,10 @@ out:
 	return r;
 }
 
-static int direct_put(struct where *where, struct source *source, struct engine_pointer *ret,
+static int direct_put(struct target *target, struct source *source, struct engine_pointer *ret,
 		      struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 
 	if (!source->sized)
 		return put_staged(direct, source, ret, err);
@@ -140,9 +140,9 @@ static int direct_put(struct where *where, struct source *source, struct engine_
 	return r < 0 ? append_failed(direct, source, r, err) : 0;
 }
 
-static int direct_sync(struct where *where, struct reterr *err)
+static int direct_sync(struct target *target, struct reterr *err)
 {
-	return engine_sync(direct_of(where)->engine, err);
+	return engine_sync(direct_of(target)->engine, err);
 }
 
 static int find_segment(struct direct *direct, const struct uuid *uuid, struct engine_segment **ret,
@@ -215,10 +215,10 @@ static int write_json(struct direct *direct, struct engine_segment *segment,
 	return r;
 }
 
-static int direct_cat(struct where *where, const struct engine_pointer *pointer,
-		      enum where_form form, int fd, struct reterr *err)
+static int direct_cat(struct target *target, const struct engine_pointer *pointer,
+		      enum target_form form, int fd, struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	struct engine_segment_info info;
 	struct engine_segment *segment = NULL;
 	struct engine_frame frame;
@@ -239,9 +239,9 @@ static int direct_cat(struct where *where, const struct engine_pointer *pointer,
 	}
 	if (r < 0)
 		return read_failed(r, &pointer->segment, pointer->offset, err);
-	if (form == WHERE_JSON)
+	if (form == TARGET_JSON)
 		return write_json(direct, segment, &frame, fd, err);
-	if (form == WHERE_FRAME)
+	if (form == TARGET_FRAME)
 		return copy_range(direct, segment, frame.offset,
 				  frame.size + ENGINE_FRAME_HEADER_SIZE, fd, err);
 	return copy_range(direct, segment, frame.offset + ENGINE_FRAME_HEADER_SIZE, frame.size, fd,
@@ -250,16 +250,17 @@ static int direct_cat(struct where *where, const struct engine_pointer *pointer,
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-static int direct_segments(struct where *where, where_segment_fn *fn, void *arg, struct reterr *err)
+static int direct_segments(struct target *target, target_segment_fn *fn, void *arg,
+			   struct reterr *err)
 {
-	struct engine *e = direct_of(where)->engine;
+	struct engine *e = direct_of(target)->engine;
 	struct engine_segment *segment = engine_segment_next(e, 0);
 
 	(void)err;
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment))) {
 		struct engine_segment_info info;
 		engine_segment_info(e, segment, &info);
-		struct where_segment found = {
+		struct target_segment found = {
 			.uuid = info.uuid,
 			.length = info.length,
 			.durable = info.durable,
@@ -274,10 +275,10 @@ static int direct_segments(struct where *where, where_segment_fn *fn, void *arg,
 	return 0;
 }
 
-static int direct_atoms(struct where *where, const struct uuid *uuid, where_atom_fn *fn, void *arg,
-			struct reterr *err)
+static int direct_atoms(struct target *target, const struct uuid *uuid, target_atom_fn *fn,
+			void *arg, struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	struct engine_frame frames[ATOMS_BATCH];
 	struct engine_segment *segment = NULL;
 	uint64_t from = 0;
@@ -297,10 +298,10 @@ static int direct_atoms(struct where *where, const struct uuid *uuid, where_atom
 	return r;
 }
 
-static int direct_read(struct where *where, const struct uuid *uuid, void *data, size_t size,
+static int direct_read(struct target *target, const struct uuid *uuid, void *data, size_t size,
 		       uint64_t offset, bool from_disk, size_t *ret, struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	struct engine_segment *segment = NULL;
 
 	int r = find_segment(direct, uuid, &segment, err);
@@ -312,10 +313,10 @@ static int direct_read(struct where *where, const struct uuid *uuid, void *data,
 }
 
 /* Of what is here the sums are at hand anyway. */
-static bool direct_sum_known(struct where *where, const struct uuid *uuid, uint64_t length,
+static bool direct_sum_known(struct target *target, const struct uuid *uuid, uint64_t length,
 			     struct hash *ret)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	struct engine_segment *segment = engine_segment_find(direct->engine, uuid);
 	struct engine_segment_info info;
 
@@ -325,13 +326,13 @@ static bool direct_sum_known(struct where *where, const struct uuid *uuid, uint6
 	return info.inherited && store_cloud_sum(direct->store.cloud, uuid, length, ret);
 }
 
-static int direct_sums(struct where *where, const struct uuid *uuid, struct sum_file *ret,
+static int direct_sums(struct target *target, const struct uuid *uuid, struct checksum_file *ret,
 		       struct reterr *err)
 {
-	struct direct *direct = direct_of(where);
+	struct direct *direct = direct_of(target);
 	struct engine_segment_info info;
 	struct engine_segment *segment = NULL;
-	struct sum_file file = {0};
+	struct checksum_file file = {0};
 
 	int r = find_segment(direct, uuid, &segment, err);
 	if (r < 0)
@@ -359,7 +360,7 @@ static int direct_sums(struct where *where, const struct uuid *uuid, struct sum_
 	}
 	if (r < 0) {
 		uint64_t at = file.length;
-		sum_file_done(&file);
+		checksum_file_done(&file);
 		return read_failed(r, uuid, at, err);
 	}
 	*ret = file;
@@ -368,18 +369,18 @@ static int direct_sums(struct where *where, const struct uuid *uuid, struct sum_
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-static int direct_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_last,
+static int direct_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
 			struct reterr *err)
 {
 	(void)err;
-	engine_root_range(direct_of(where)->engine, ret_first, ret_last);
+	engine_root_range(direct_of(target)->engine, ret_first, ret_last);
 	return 0;
 }
 
-static int direct_root(struct where *where, uint64_t seq, struct engine_root *ret,
+static int direct_root(struct target *target, uint64_t seq, struct engine_root *ret,
 		       struct reterr *err)
 {
-	int r = engine_root_get(direct_of(where)->engine, seq, ret);
+	int r = engine_root_get(direct_of(target)->engine, seq, ret);
 	if (r == -ENOENT)
 		return reterr_set(err, r,
 				  "root %" PRIu64 " is not kept; `protofs root ... log` "
@@ -388,9 +389,9 @@ static int direct_root(struct where *where, uint64_t seq, struct engine_root *re
 	return r < 0 ? reterr_set(err, r, "root %" PRIu64 ": %s", seq, strerror(-r)) : 0;
 }
 
-static int direct_root_whole(struct where *where, struct engine_root *ret, struct reterr *err)
+static int direct_root_whole(struct target *target, struct engine_root *ret, struct reterr *err)
 {
-	int r = engine_root_current(direct_of(where)->engine, ret);
+	int r = engine_root_current(direct_of(target)->engine, ret);
 	if (r == -ENOENT) {
 		*ret = (struct engine_root){0};
 		return 0;
@@ -398,8 +399,9 @@ static int direct_root_whole(struct where *where, struct engine_root *ret, struc
 	return r < 0 ? reterr_set(err, r, "the newest root: %s", strerror(-r)) : 0;
 }
 
-static int direct_publish(struct where *where, uint64_t expected, const struct engine_root *wanted,
-			  struct engine_root *ret, struct reterr *err)
+static int direct_publish(struct target *target, uint64_t expected,
+			  const struct engine_root *wanted, struct engine_root *ret,
+			  struct reterr *err)
 {
 	char text[TEXT_POINTER_LENGTH];
 	struct reterr cause = {0};
@@ -407,16 +409,16 @@ static int direct_publish(struct where *where, uint64_t expected, const struct e
 	struct engine_frame frame;
 
 	/* The engine asks only whether the bytes look like a frame. */
-	int r = find_segment(direct_of(where), &wanted->pointer.segment, &segment, err);
+	int r = find_segment(direct_of(target), &wanted->pointer.segment, &segment, err);
 	if (r < 0)
 		return r;
-	r = engine_frame_at(direct_of(where)->engine, segment, wanted->pointer.offset, &frame);
+	r = engine_frame_at(direct_of(target)->engine, segment, wanted->pointer.offset, &frame);
 	if (r == -ENOENT)
 		return reterr_set(err, -ENODATA, "no whole atom begins at %s",
 				  text_pointer(&wanted->pointer, text));
 	if (r < 0)
 		return read_failed(r, &wanted->pointer.segment, wanted->pointer.offset, err);
-	r = engine_root_publish(direct_of(where)->engine, expected, &wanted->pointer,
+	r = engine_root_publish(direct_of(target)->engine, expected, &wanted->pointer,
 				wanted->payload, wanted->payload_size, ret, &cause);
 	if (r == -ESTALE)
 		return reterr_set(err, r, "the newest root is %" PRIu64 ", not %" PRIu64, ret->seq,
@@ -427,43 +429,43 @@ static int direct_publish(struct where *where, uint64_t expected, const struct e
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
 
-static int direct_prune(struct where *where, uint64_t keep_from, bool dry_run,
+static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 			uint64_t *ret_dropped, struct reterr *err)
 {
-	return engine_root_prune(direct_of(where)->engine, keep_from, dry_run, ret_dropped, err);
+	return engine_root_prune(direct_of(target)->engine, keep_from, dry_run, ret_dropped, err);
 }
 
 static int open_tree(struct direct *direct)
 {
 	const struct tree_options options = {.no_flusher = true,
-					     .member = identity_exists(direct->where.path)};
+					     .member = identity_exists(direct->target.path)};
 
 	return direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
 }
 
-static int direct_files(struct where *where, const struct uuid *segment, uint64_t from, uint64_t to,
-			struct buf *ret)
+static int direct_files(struct target *target, const struct uuid *segment, uint64_t from,
+			uint64_t to, struct buf *ret)
 {
-	int r = open_tree(direct_of(where));
-	return r < 0 ? r : tree_owners(direct_of(where)->tree, segment, from, to, ret);
+	int r = open_tree(direct_of(target));
+	return r < 0 ? r : tree_owners(direct_of(target)->tree, segment, from, to, ret);
 }
 
-static int direct_lost(struct where *where, struct buf *ret)
+static int direct_lost(struct target *target, struct buf *ret)
 {
-	int r = open_tree(direct_of(where));
-	return r < 0 ? r : tree_lost(direct_of(where)->tree, ret);
+	int r = open_tree(direct_of(target));
+	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
 }
 
 /* ---- The rest ------------------------------------------------------------------------------- */
 
 /* How fast it grows only a daemon can tell. */
-static int direct_status(struct where *where, bool json, struct buf *ret, struct reterr *err)
+static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
 	const struct status_growth growth = {0};
 	uint64_t now_ns = clock_wall_ns();
 	struct engine_stats stats;
 
-	const struct settings *settings = &direct_of(where)->settings;
+	const struct settings *settings = &direct_of(target)->settings;
 	struct cloud_status cloud = {
 		.durability = settings->durability == DURABILITY_CLOUD ? "cloud" : "local",
 		.state = CLOUD_UNMOUNTED,
@@ -471,7 +473,7 @@ static int direct_status(struct where *where, bool json, struct buf *ret, struct
 	(void)snprintf(cloud.url, sizeof(cloud.url), "%s", settings->cloud ? settings->cloud : "");
 	const struct cloud_status *shown = settings->cloud ? &cloud : NULL;
 
-	engine_stats(direct_of(where)->engine, &stats);
+	engine_stats(direct_of(target)->engine, &stats);
 	/* That we opened it for reading says nothing about the store. */
 	if (!stats.damaged)
 		stats.read_only = false;
@@ -480,17 +482,17 @@ static int direct_status(struct where *where, bool json, struct buf *ret, struct
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
-static int direct_uuid(struct where *where, struct uuid *ret, struct reterr *err)
+static int direct_uuid(struct target *target, struct uuid *ret, struct reterr *err)
 {
 	struct engine_stats stats;
 
 	(void)err;
-	engine_stats(direct_of(where)->engine, &stats);
+	engine_stats(direct_of(target)->engine, &stats);
 	*ret = stats.store;
 	return 0;
 }
 
-static const struct where_ops direct_ops = {
+static const struct target_ops direct_ops = {
 	.close = direct_close,
 	.put = direct_put,
 	.sync = direct_sync,
@@ -515,23 +517,23 @@ static const struct where_ops direct_ops = {
  * What is put into a store that is to have it in its cloud is not done before it is there; else the
  * cloud is only asked for what is not on the disk.
  */
-static enum store_cloud_use cloud_use(const struct direct *direct, enum where_access access)
+static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)
 {
-	return access == WHERE_WRITE && direct->settings.durability == DURABILITY_CLOUD
+	return access == TARGET_WRITE && direct->settings.durability == DURABILITY_CLOUD
 		       ? STORE_CLOUD_UPLOAD
 		       : STORE_CLOUD_READ;
 }
 
-static int open_direct(struct direct *direct, const char *path, enum where_access access,
+static int open_direct(struct direct *direct, const char *path, enum target_access access,
 		       struct reterr *err)
 {
 	/* A dangling root would be gone with this process: it is refused. */
 	struct engine_options options = {
-		.read_only = access == WHERE_READ,
+		.read_only = access == TARGET_READ,
 		.strict_root = true,
 	};
 	/* The other members would not have what is written here. */
-	if (access == WHERE_WRITE && identity_exists(path))
+	if (access == TARGET_WRITE && identity_exists(path))
 		return reterr_set(err, -EROFS,
 				  "it is a member of a cluster: mount it, and name the mountpoint");
 	direct->chunk = io_alloc(CHUNK_SIZE);
@@ -553,19 +555,19 @@ static int open_direct(struct direct *direct, const char *path, enum where_acces
 	return r;
 }
 
-int where_direct_open(const char *path, enum where_access access, struct reterr *err,
-		      struct where **ret)
+int target_direct_open(const char *path, enum target_access access, struct reterr *err,
+		       struct target **ret)
 {
 	struct direct *direct = calloc(1, sizeof(*direct));
 	if (!direct)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	direct->where.ops = &direct_ops;
+	direct->target.ops = &direct_ops;
 	int r = open_direct(direct, path, access, err);
 	if (r < 0) {
 		free_direct(direct);
 		return r;
 	}
 	direct->engine = direct->store.engine;
-	*ret = &direct->where;
+	*ret = &direct->target;
 	return 0;
 }

@@ -32,10 +32,10 @@ static void free_mounted(struct mounted *mounted)
 	free(mounted);
 }
 
-static int mounted_close(struct where *where, struct reterr *err)
+static int mounted_close(struct target *target, struct reterr *err)
 {
 	(void)err;
-	free_mounted(where_mount_of(where));
+	free_mounted(target_mount_of(target));
 	return 0;
 }
 
@@ -51,7 +51,8 @@ static uint64_t durable_bytes(const char *text, uint64_t otherwise)
 }
 
 /* Fills FOUND, whose UUID is given. */
-static int look_at_segment(struct mounted *mounted, struct where_segment *found, struct reterr *err)
+static int look_at_segment(struct mounted *mounted, struct target_segment *found,
+			   struct reterr *err)
 {
 	char path[PATH_MAX], durable[64], uuid[UUID_TEXT_LENGTH + 1];
 	struct stat st;
@@ -62,12 +63,12 @@ static int look_at_segment(struct mounted *mounted, struct where_segment *found,
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
 	if (lstat(path, &st) < 0) {
 		if (errno != ENOENT)
-			return where_mount_failed(mounted, -errno, path, err);
-		(void)snprintf(found->state, sizeof(found->state), WHERE_REMOVED);
+			return target_mount_failed(mounted, -errno, path, err);
+		(void)snprintf(found->state, sizeof(found->state), TARGET_REMOVED);
 		return 0;
 	}
-	where_mount_attribute(path, "user.protofs.state", found->state, sizeof(found->state));
-	where_mount_attribute(path, "user.protofs.durable", durable, sizeof(durable));
+	target_mount_attribute(path, "user.protofs.state", found->state, sizeof(found->state));
+	target_mount_attribute(path, "user.protofs.durable", durable, sizeof(durable));
 	found->length = (uint64_t)st.st_size;
 	found->durable = durable_bytes(durable, found->length);
 	found->modified_ns =
@@ -75,17 +76,17 @@ static int look_at_segment(struct mounted *mounted, struct where_segment *found,
 	return 0;
 }
 
-static int mounted_segments(struct where *where, where_segment_fn *fn, void *arg,
+static int mounted_segments(struct target *target, target_segment_fn *fn, void *arg,
 			    struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	const struct dirent *entry;
 
 	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, "wal");
 	if (!directory)
-		return where_mount_failed(mounted, -errno, "wal", err);
+		return target_mount_failed(mounted, -errno, "wal", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
-		struct where_segment found = {0};
+		struct target_segment found = {0};
 		if (uuid_parse(entry->d_name, &found.uuid) < 0)
 			continue;
 		int r = look_at_segment(mounted, &found, err);
@@ -94,7 +95,7 @@ static int mounted_segments(struct where *where, where_segment_fn *fn, void *arg
 		if (r < 0)
 			return r;
 	}
-	return errno ? where_mount_failed(mounted, -errno, "wal", err) : 0;
+	return errno ? target_mount_failed(mounted, -errno, "wal", err) : 0;
 }
 
 static int open_segment(struct mounted *mounted, const struct uuid *segment, bool direct,
@@ -109,9 +110,9 @@ static int open_segment(struct mounted *mounted, const struct uuid *segment, boo
 	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(segment, uuid));
 	int fd = openat(mounted->top, path, O_RDONLY | O_CLOEXEC | (direct ? O_DIRECT : 0));
 	if (fd < 0 && errno == ENOENT)
-		return where_mount_no_segment(segment, err);
+		return target_mount_no_segment(segment, err);
 	if (fd < 0)
-		return where_mount_failed(mounted, -errno, path, err);
+		return target_mount_failed(mounted, -errno, path, err);
 	mounted->segment_fd = fd;
 	mounted->segment = *segment;
 	mounted->segment_direct = direct;
@@ -124,10 +125,10 @@ static bool is_removed(int r)
 	return r == -ENOENT || r == -ESTALE;
 }
 
-static int mounted_read(struct where *where, const struct uuid *segment, void *data, size_t size,
+static int mounted_read(struct target *target, const struct uuid *segment, void *data, size_t size,
 			uint64_t offset, bool from_disk, size_t *ret, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char what[96], uuid[UUID_TEXT_LENGTH + 1];
 
 	int r = open_segment(mounted, segment, from_disk, err);
@@ -137,17 +138,17 @@ static int mounted_read(struct where *where, const struct uuid *segment, void *d
 	if (r == 0)
 		return 0;
 	if (is_removed(r))
-		return where_mount_no_segment(segment, err);
+		return target_mount_no_segment(segment, err);
 	(void)snprintf(what, sizeof(what), "segment %s, byte %" PRIu64, uuid_format(segment, uuid),
 		       offset);
-	return where_mount_failed(mounted, r, what, err);
+	return target_mount_failed(mounted, r, what, err);
 }
 
-static int mounted_files(struct where *where, const struct uuid *segment, uint64_t from,
+static int mounted_files(struct target *target, const struct uuid *segment, uint64_t from,
 			 uint64_t to, struct buf *ret)
 {
 	enum { SIZE_MAX_ = 64 << 10 };
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char path[PATH_MAX], name[96], uuid[UUID_TEXT_LENGTH + 1];
 
 	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
@@ -165,16 +166,16 @@ static int mounted_files(struct where *where, const struct uuid *segment, uint64
 	return 0;
 }
 
-static int mounted_lost(struct where *where, struct buf *ret)
+static int mounted_lost(struct target *target, struct buf *ret)
 {
-	return io_read_file(where_mount_of(where)->top, ".ctl/lost", ret);
+	return io_read_file(target_mount_of(target)->top, ".ctl/lost", ret);
 }
 
 /* The mount has it from its cloud, where it would have to fetch the bytes. */
-static bool mounted_sum_known(struct where *where, const struct uuid *segment, uint64_t length,
+static bool mounted_sum_known(struct target *target, const struct uuid *segment, uint64_t length,
 			      struct hash *ret)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char path[PATH_MAX], uuid[UUID_TEXT_LENGTH + 1], text[HASH_TEXT_LENGTH + 1];
 
 	(void)length;
@@ -182,116 +183,116 @@ static bool mounted_sum_known(struct where *where, const struct uuid *segment, u
 			 uuid_format(segment, uuid));
 	if (n < 0 || (size_t)n >= sizeof(path))
 		return false;
-	where_mount_attribute(path, "user.protofs.xxh3", text, sizeof(text));
+	target_mount_attribute(path, "user.protofs.xxh3", text, sizeof(text));
 	return hash_parse(text, ret) == 0;
 }
 
-static int mounted_sums(struct where *where, const struct uuid *segment, struct sum_file *ret,
-			struct reterr *err)
+static int mounted_sums(struct target *target, const struct uuid *segment,
+			struct checksum_file *ret, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf text = {.max = SUM_FILE_SIZE_MAX};
-	struct mounted *mounted = where_mount_of(where);
+	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
+	struct mounted *mounted = target_mount_of(target);
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr cause = {0};
 
 	(void)snprintf(path, sizeof(path), "wal/%s.sum", uuid_format(segment, uuid));
 	int r = io_read_file(mounted->top, path, &text);
 	if (is_removed(r))
-		return where_mount_no_segment(segment, err);
+		return target_mount_no_segment(segment, err);
 	if (r < 0)
-		return where_mount_failed(mounted, r, path, err);
-	r = sum_file_parse(buf_slice(&text), ret, &cause);
+		return target_mount_failed(mounted, r, path, err);
+	r = checksum_file_parse(buf_slice(&text), ret, &cause);
 	return r < 0 ? reterr_set(err, r, "%s: %.400s", path, store_why(&cause, r)) : 0;
 }
 
 /* ---- The rest ------------------------------------------------------------------------------- */
 
-static int mounted_sync(struct where *where, struct reterr *err)
+static int mounted_sync(struct target *target, struct reterr *err)
 {
-	(void)where; /* every put was an fsync */
+	(void)target; /* every put was an fsync */
 	(void)err;
 	return 0;
 }
 
-static int mounted_settle(struct where *where, struct reterr *err)
+static int mounted_settle(struct target *target, struct reterr *err)
 {
 	static const char path[] = ".ctl/sync";
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
 
 	if (fd < 0)
 		return errno == EACCES || errno == EPERM || errno == EROFS
 			       ? 0
-			       : where_mount_failed(mounted, -errno, path, err);
+			       : target_mount_failed(mounted, -errno, path, err);
 	int r = fd_write(fd, "disk", strlen("disk"));
 	/* -EINVAL: the daemon is an older one, which does not know the word. */
-	return r == 0 || r == -EINVAL ? 0 : where_mount_failed(mounted, r, path, err);
+	return r == 0 || r == -EINVAL ? 0 : target_mount_failed(mounted, r, path, err);
 }
 
-static int mounted_note_gaps(struct where *where, const struct uuid *segment, struct reterr *err)
+static int mounted_note_gaps(struct target *target, const struct uuid *segment, struct reterr *err)
 {
 	static const char path[] = ".ctl/flush";
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char text[UUID_TEXT_LENGTH + 1];
 	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_WRONLY | O_CLOEXEC);
 	int r = fd < 0 ? -errno : fd_write(fd, uuid_format(segment, text), UUID_TEXT_LENGTH);
-	return r < 0 ? where_mount_failed(mounted, r, path, err) : 0;
+	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 
-static int mounted_status(struct where *where, bool json, struct buf *ret, struct reterr *err)
+static int mounted_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	const char *path = json ? ".ctl/stats.json" : ".ctl/status";
 	int r = io_read_file(mounted->top, path, ret);
-	return r < 0 ? where_mount_failed(mounted, r, path, err) : 0;
+	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 
-static int mounted_uuid(struct where *where, struct uuid *ret, struct reterr *err)
+static int mounted_uuid(struct target *target, struct uuid *ret, struct reterr *err)
 {
 	static const char name[] = "user.protofs.store";
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char text[UUID_TEXT_LENGTH + 1] = "";
 
 	if (lgetxattr(mounted->mountpoint, name, text, UUID_TEXT_LENGTH) < 0)
-		return where_mount_failed(mounted, -errno, name, err);
+		return target_mount_failed(mounted, -errno, name, err);
 	int r = uuid_parse(text, ret);
 	return r < 0 ? reterr_set(err, r, "%s: it is no UUID", name) : 0;
 }
 
-static const struct where_ops mounted_ops = {
+static const struct target_ops mounted_ops = {
 	.mounted = true,
 	.close = mounted_close,
-	.put = where_mount_put,
+	.put = target_mount_put,
 	.sync = mounted_sync,
 	.settle = mounted_settle,
-	.cat = where_mount_cat,
+	.cat = target_mount_cat,
 	.segments = mounted_segments,
-	.atoms = where_mount_atoms,
+	.atoms = target_mount_atoms,
 	.read = mounted_read,
 	.files = mounted_files,
 	.lost = mounted_lost,
 	.sum_known = mounted_sum_known,
 	.sums = mounted_sums,
-	.roots = where_mount_roots,
-	.root = where_mount_root,
-	.root_whole = where_mount_root_whole,
-	.publish = where_mount_publish,
-	.prune = where_mount_prune,
+	.roots = target_mount_roots,
+	.root = target_mount_root,
+	.root_whole = target_mount_root_whole,
+	.publish = target_mount_publish,
+	.prune = target_mount_prune,
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,
 };
 
-int where_mount_open(const char *mountpoint, struct reterr *err, struct where **ret)
+int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret)
 {
 	struct mounted *mounted = calloc(1, sizeof(*mounted));
 	int r = mounted ? 0 : -ENOMEM;
 
 	if (r == 0) {
-		mounted->where.ops = &mounted_ops;
+		mounted->target.ops = &mounted_ops;
 		mounted->segment_fd = mounted->roots.fd = -1;
 		mounted->mountpoint = strdup(mountpoint);
-		mounted->chunk = io_alloc(WHERE_MOUNT_CHUNK_SIZE);
+		mounted->chunk = io_alloc(TARGET_MOUNT_CHUNK_SIZE);
 		mounted->top = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
 		r = mounted->top < 0 ? -errno : 0;
 		if (r == 0 && (!mounted->mountpoint || !mounted->chunk))
@@ -301,6 +302,6 @@ int where_mount_open(const char *mountpoint, struct reterr *err, struct where **
 		free_mounted(mounted);
 		return reterr_set(err, r, "%s", strerror(-r));
 	}
-	*ret = (struct where *)mounted;
+	*ret = (struct target *)mounted;
 	return 0;
 }

@@ -24,12 +24,12 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 {
 	size_t n = 1;
 	while (n > 0) {
-		int r = source_next(source, mounted->chunk, WHERE_MOUNT_CHUNK_SIZE, &n, err);
+		int r = source_next(source, mounted->chunk, TARGET_MOUNT_CHUNK_SIZE, &n, err);
 		if (r < 0)
 			return r;
 		r = fd_write(fd, mounted->chunk, n);
 		if (r < 0)
-			return where_mount_failed(mounted, r, "cannot write to atoms/in", err);
+			return target_mount_failed(mounted, r, "cannot write to atoms/in", err);
 		progress_add(n);
 	}
 	if (source->at == 0)
@@ -41,15 +41,16 @@ static int copy_source(struct mounted *mounted, struct source *source, int fd, s
 static int read_address(struct mounted *mounted, const char *path, struct engine_pointer *ret,
 			struct reterr *err)
 {
-	char target[TEXT_POINTER_LENGTH + 16];
-	ssize_t n = readlinkat(mounted->top, path, target, sizeof(target) - 1);
+	char link_text[TEXT_POINTER_LENGTH + 16];
+	ssize_t n = readlinkat(mounted->top, path, link_text, sizeof(link_text) - 1);
 	if (n < 0)
-		return where_mount_failed(mounted, -errno,
-					  "cannot read the address of the new atom", err);
-	target[n] = '\0';
-	int r = text_parse_pointer(target, ret);
+		return target_mount_failed(mounted, -errno,
+					   "cannot read the address of the new atom", err);
+	link_text[n] = '\0';
+	int r = text_parse_pointer(link_text, ret);
 	if (r < 0)
-		return reterr_set(err, -EIO, "the new atom's address '%s' is no pointer", target);
+		return reterr_set(err, -EIO, "the new atom's address '%s' is no pointer",
+				  link_text);
 	return 0;
 }
 
@@ -68,7 +69,7 @@ static int check_format(struct mounted *mounted, const struct source *source,
 	int length = snprintf(path, sizeof(path), "%s/atoms/%s", mounted->mountpoint, text);
 	if (length < 0 || (size_t)length >= sizeof(path))
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
-	where_mount_attribute(path, "user.protofs.format", format, sizeof(format));
+	target_mount_attribute(path, "user.protofs.format", format, sizeof(format));
 	if (strcmp(format, render_format_name(source->format)) == 0)
 		return 0;
 	return reterr_set(err, -EINVAL,
@@ -83,21 +84,22 @@ static const char *name_suffix(uint8_t format)
 						 : "";
 }
 
-int where_mount_put(struct where *where, struct source *source, struct engine_pointer *ret,
-		    struct reterr *err)
+int target_mount_put(struct target *target, struct source *source, struct engine_pointer *ret,
+		     struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
-	char name[WHERE_MOUNT_NAME_SIZE], path[96];
+	struct mounted *mounted = target_mount_of(target);
+	char name[TARGET_MOUNT_NAME_SIZE], path[96];
 
-	(void)snprintf(path, sizeof(path), "atoms/in/%s%s", where_mount_name(mounted, name),
+	(void)snprintf(path, sizeof(path), "atoms/in/%s%s", target_mount_name(mounted, name),
 		       name_suffix(source->format));
 	CLEANUP(fd_close)
 	int fd = openat(mounted->top, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
-		return where_mount_failed(mounted, -errno, "cannot create a file in atoms/in", err);
+		return target_mount_failed(mounted, -errno, "cannot create a file in atoms/in",
+					   err);
 	int r = copy_source(mounted, source, fd, err);
 	if (r == 0 && fsync(fd) < 0)
-		r = where_mount_failed(mounted, -errno, "it is not durable", err);
+		r = target_mount_failed(mounted, -errno, "it is not durable", err);
 	if (r == 0)
 		r = read_address(mounted, path, ret, err);
 	if (r == 0)
@@ -111,15 +113,15 @@ int where_mount_put(struct where *where, struct source *source, struct engine_po
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
-int where_mount_cat(struct where *where, const struct engine_pointer *pointer, enum where_form form,
-		    int out, struct reterr *err)
+int target_mount_cat(struct target *target, const struct engine_pointer *pointer,
+		     enum target_form form, int out, struct reterr *err)
 {
 	static const char *const suffixes[] = {
-		[WHERE_PAYLOAD] = "",
-		[WHERE_JSON] = ".json",
-		[WHERE_FRAME] = ".frame",
+		[TARGET_PAYLOAD] = "",
+		[TARGET_JSON] = ".json",
+		[TARGET_FRAME] = ".frame",
 	};
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char path[TEXT_POINTER_LENGTH + 16], text[TEXT_POINTER_LENGTH];
 	uint64_t offset = 0;
 
@@ -127,15 +129,15 @@ int where_mount_cat(struct where *where, const struct engine_pointer *pointer, e
 		       suffixes[form]);
 	CLEANUP(fd_close) int fd = openat(mounted->top, path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0 && errno == ENOENT)
-		return where_mount_no_atom(mounted, pointer, err);
+		return target_mount_no_atom(mounted, pointer, err);
 	if (fd < 0 && errno == EFBIG)
 		return reterr_set(err, -EFBIG, "it is too large, or too deep, for --json");
 	if (fd < 0)
-		return where_mount_failed(mounted, -errno, path, err);
-	for (size_t n = WHERE_MOUNT_CHUNK_SIZE; n == WHERE_MOUNT_CHUNK_SIZE; offset += n) {
-		int r = fd_read_at(fd, mounted->chunk, WHERE_MOUNT_CHUNK_SIZE, offset, &n);
+		return target_mount_failed(mounted, -errno, path, err);
+	for (size_t n = TARGET_MOUNT_CHUNK_SIZE; n == TARGET_MOUNT_CHUNK_SIZE; offset += n) {
+		int r = fd_read_at(fd, mounted->chunk, TARGET_MOUNT_CHUNK_SIZE, offset, &n);
 		if (r < 0)
-			return where_mount_failed(mounted, r, path, err);
+			return target_mount_failed(mounted, r, path, err);
 		r = fd_write(out, mounted->chunk, n);
 		if (r < 0)
 			return reterr_set(err, r, "cannot write it out: %s", strerror(-r));
@@ -143,29 +145,29 @@ int where_mount_cat(struct where *where, const struct engine_pointer *pointer, e
 	return 0;
 }
 
-int where_mount_atoms(struct where *where, const struct uuid *segment, where_atom_fn *fn, void *arg,
-		      struct reterr *err)
+int target_mount_atoms(struct target *target, const struct uuid *segment, target_atom_fn *fn,
+		       void *arg, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
 	const struct dirent *entry;
 
 	(void)snprintf(path, sizeof(path), "atoms/%s", uuid_format(segment, uuid));
 	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, path);
 	if (!directory && errno == ENOENT)
-		return where_mount_no_segment(segment, err);
+		return target_mount_no_segment(segment, err);
 	if (!directory)
-		return where_mount_failed(mounted, -errno, path, err);
+		return target_mount_failed(mounted, -errno, path, err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t offset;
 		struct stat st;
 		if (digits_parse(entry->d_name, &offset) < 0)
 			continue;
 		if (fstatat(dirfd(directory), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-			return where_mount_failed(mounted, -errno, entry->d_name, err);
+			return target_mount_failed(mounted, -errno, entry->d_name, err);
 		int r = fn(arg, offset, (uint64_t)st.st_size);
 		if (r < 0)
 			return r;
 	}
-	return errno ? where_mount_failed(mounted, -errno, path, err) : 0;
+	return errno ? target_mount_failed(mounted, -errno, path, err) : 0;
 }

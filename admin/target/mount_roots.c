@@ -26,17 +26,17 @@ enum {
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_last,
-		      struct reterr *err)
+int target_mount_roots(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
+		       struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	const struct dirent *entry;
 	uint64_t first = 0, last = 0;
 
 	CLEANUP(io_close_dir)
 	DIR *directory = io_open_dir(mounted->top, "roots");
 	if (!directory)
-		return where_mount_failed(mounted, -errno, "roots", err);
+		return target_mount_failed(mounted, -errno, "roots", err);
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		uint64_t seq;
 		if (digits_parse(entry->d_name, &seq) < 0 || seq == 0)
@@ -47,7 +47,7 @@ int where_mount_roots(struct where *where, uint64_t *ret_first, uint64_t *ret_la
 			last = seq;
 	}
 	if (errno)
-		return where_mount_failed(mounted, -errno, "roots", err);
+		return target_mount_failed(mounted, -errno, "roots", err);
 	*ret_first = first;
 	*ret_last = last;
 	return 0;
@@ -64,7 +64,7 @@ static int read_root(struct mounted *mounted, const char *path, struct engine_ro
 				  "are",
 				  path);
 	if (r < 0)
-		return where_mount_failed(mounted, r, path, err);
+		return target_mount_failed(mounted, r, path, err);
 	r = root_parse(buf_slice(&text), ret);
 	return r < 0 ? reterr_set(err, r, "%s holds no root", path) : 0;
 }
@@ -134,9 +134,10 @@ static int read_neighbour(struct mounted *mounted, uint64_t seq, struct engine_r
 	return index < lines->size / CTL_ROOTS_LINE_SIZE ? parse_line(lines, index, ret) : 1;
 }
 
-int where_mount_root(struct where *where, uint64_t seq, struct engine_root *ret, struct reterr *err)
+int target_mount_root(struct target *target, uint64_t seq, struct engine_root *ret,
+		      struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	const uint64_t asked = mounted->roots.asked;
 	char path[64];
 
@@ -165,7 +166,7 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 
 	int r = io_read_file(mounted->top, "space/space_root", &text);
 	if (r < 0)
-		return where_mount_failed(mounted, r, "space/space_root", err);
+		return target_mount_failed(mounted, r, "space/space_root", err);
 	r = read_root(mounted, "roots/current", &newest, err);
 	if (r < 0)
 		return r;
@@ -178,9 +179,9 @@ static int read_payload(struct mounted *mounted, struct engine_root *root, struc
 	return 0;
 }
 
-int where_mount_root_whole(struct where *where, struct engine_root *ret, struct reterr *err)
+int target_mount_root_whole(struct target *target, struct engine_root *ret, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	int r = -EAGAIN;
 
 	for (int i = 0; r == -EAGAIN && i < PAYLOAD_TRIES_MAX; i++) {
@@ -198,13 +199,14 @@ int where_mount_root_whole(struct where *where, struct engine_root *ret, struct 
 }
 
 /* What roots/current is to become: a number is an old root again. */
-static void link_target(const struct engine_root *wanted, char *target, size_t size)
+static void link_target(const struct engine_root *wanted, char *link_text, size_t size)
 {
 	char text[TEXT_POINTER_LENGTH];
 	if (wanted->seq)
-		(void)snprintf(target, size, "%" PRIu64, wanted->seq);
+		(void)snprintf(link_text, size, "%" PRIu64, wanted->seq);
 	else
-		(void)snprintf(target, size, "../atoms/%s", text_pointer(&wanted->pointer, text));
+		(void)snprintf(link_text, size, "../atoms/%s",
+			       text_pointer(&wanted->pointer, text));
 }
 
 /* A link that waits in roots/ goes with the role of a member. */
@@ -212,21 +214,21 @@ static int rename_failed(struct mounted *mounted, int r, const char *link, struc
 {
 	if (r == -ENOENT && faccessat(mounted->top, link, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
 		r = -ECANCELED;
-	return where_mount_failed(mounted, r, "cannot publish", err);
+	return target_mount_failed(mounted, r, "cannot publish", err);
 }
 
 /* -EBUSY the root moved since the link was made; -ESTALE it was not EXPECTED then. */
 static int try_publish(struct mounted *mounted, uint64_t expected, const struct engine_root *wanted,
 		       struct reterr *err)
 {
-	char name[WHERE_MOUNT_NAME_SIZE], path[96], target[TEXT_POINTER_LENGTH + 16];
+	char name[TARGET_MOUNT_NAME_SIZE], path[96], link_text[TEXT_POINTER_LENGTH + 16];
 	struct engine_root newest = {0};
 	int r = 0;
 
-	(void)snprintf(path, sizeof(path), "roots/%s", where_mount_name(mounted, name));
-	link_target(wanted, target, sizeof(target));
-	if (symlinkat(target, mounted->top, path) < 0)
-		return where_mount_failed(mounted, -errno, "cannot make a link in roots/", err);
+	(void)snprintf(path, sizeof(path), "roots/%s", target_mount_name(mounted, name));
+	link_target(wanted, link_text, sizeof(link_text));
+	if (symlinkat(link_text, mounted->top, path) < 0)
+		return target_mount_failed(mounted, -errno, "cannot make a link in roots/", err);
 
 	/*
 	 * The link remembers the root of its birth, and the rename checks it: what is read now is
@@ -248,24 +250,24 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 }
 
 /* The newest root that leads to POINTER: others may have published since. */
-static int find_published(struct where *where, const struct engine_pointer *pointer,
+static int find_published(struct target *target, const struct engine_pointer *pointer,
 			  struct engine_root *ret, struct reterr *err)
 {
 	struct reterr cause = {0};
 
-	int r = read_root(where_mount_of(where), "roots/current", ret, &cause);
+	int r = read_root(target_mount_of(target), "roots/current", ret, &cause);
 	while (r == 0 && (ret->pointer.offset != pointer->offset ||
 			  !uuid_equal(&ret->pointer.segment, &pointer->segment)))
-		r = where_mount_root(where, ret->seq - 1, ret, &cause);
+		r = target_mount_root(target, ret->seq - 1, ret, &cause);
 	return r < 0 ? reterr_set(err, r, "it is published, but cannot be shown: %.400s",
 				  cause.text)
 		     : 0;
 }
 
-int where_mount_publish(struct where *where, uint64_t expected, const struct engine_root *wanted,
-			struct engine_root *ret, struct reterr *err)
+int target_mount_publish(struct target *target, uint64_t expected, const struct engine_root *wanted,
+			 struct engine_root *ret, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	char path[TEXT_POINTER_LENGTH + 16], text[TEXT_POINTER_LENGTH];
 	struct stat st;
 	int r = -EBUSY;
@@ -273,23 +275,23 @@ int where_mount_publish(struct where *where, uint64_t expected, const struct eng
 	(void)snprintf(path, sizeof(path), "atoms/%s", text_pointer(&wanted->pointer, text));
 	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0) {
 		if (errno != ENOENT)
-			return where_mount_failed(mounted, -errno, path, err);
-		(void)where_mount_no_atom(mounted, &wanted->pointer, err);
+			return target_mount_failed(mounted, -errno, path, err);
+		(void)target_mount_no_atom(mounted, &wanted->pointer, err);
 		return -ENODATA;
 	}
 	for (int i = 0; r == -EBUSY && i < PUBLISH_TRIES_MAX; i++)
 		r = try_publish(mounted, expected, wanted, err);
-	return r < 0 ? r : find_published(where, &wanted->pointer, ret, err);
+	return r < 0 ? r : find_published(target, &wanted->pointer, ret, err);
 }
 
-int where_mount_prune(struct where *where, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
-		      struct reterr *err)
+int target_mount_prune(struct target *target, uint64_t keep_from, bool dry_run,
+		       uint64_t *ret_dropped, struct reterr *err)
 {
-	struct mounted *mounted = where_mount_of(where);
+	struct mounted *mounted = target_mount_of(target);
 	uint64_t first = 0, last = 0;
 	char seq[32];
 
-	int r = where_mount_roots(where, &first, &last, err);
+	int r = target_mount_roots(target, &first, &last, err);
 	if (r < 0)
 		return r;
 	if (keep_from > last)
@@ -299,10 +301,11 @@ int where_mount_prune(struct where *where, uint64_t keep_from, bool dry_run, uin
 		return 0;
 	CLEANUP(fd_close) int fd = openat(mounted->top, ".ctl/prune", O_WRONLY | O_CLOEXEC);
 	if (fd < 0)
-		return where_mount_failed(mounted, -errno, ".ctl/prune", err);
+		return target_mount_failed(mounted, -errno, ".ctl/prune", err);
 	int length = snprintf(seq, sizeof(seq), "%" PRIu64, keep_from);
 	/* One write is one command. */
 	if (write(fd, seq, (size_t)length) != length)
-		return where_mount_failed(mounted, errno ? -errno : -EIO, "cannot drop roots", err);
+		return target_mount_failed(mounted, errno ? -errno : -EIO, "cannot drop roots",
+					   err);
 	return 0;
 }

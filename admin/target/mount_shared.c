@@ -14,15 +14,15 @@
 enum { ERRORS_SIZE_MAX = 1 << 20 };
 
 /* A name that nobody else has: the process, and a number that it never repeats. */
-char *where_mount_name(struct mounted *mounted, char name[static WHERE_MOUNT_NAME_SIZE])
+char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE])
 {
-	(void)snprintf(name, WHERE_MOUNT_NAME_SIZE, "protofs-%d-%" PRIu64 "-%" PRIx64,
+	(void)snprintf(name, TARGET_MOUNT_NAME_SIZE, "protofs-%d-%" PRIu64 "-%" PRIx64,
 		       (int)getpid(), ++mounted->names, (uint64_t)(uintptr_t)mounted);
 	return name;
 }
 
 /* An extended attribute as text; empty where there is none. */
-void where_mount_attribute(const char *path, const char *name, char *text, size_t size)
+void target_mount_attribute(const char *path, const char *name, char *text, size_t size)
 {
 	ssize_t n = lgetxattr(path, name, text, size - 1);
 	text[n > 0 ? n : 0] = '\0';
@@ -53,7 +53,7 @@ static void last_event(struct mounted *mounted, char *text, size_t size)
 }
 
 /* WHAT failed with R. Only the codes that hide a reason are looked up. */
-int where_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
+int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
 {
 	char why[RETERR_TEXT_SIZE / 2];
 
@@ -70,22 +70,22 @@ int where_mount_failed(struct mounted *mounted, int r, const char *what, struct 
 			  why[0] ? ")" : "");
 }
 
-int where_mount_no_segment(const struct uuid *uuid, struct reterr *err)
+int target_mount_no_segment(const struct uuid *uuid, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
 }
 
 /* Why there is no atom at POINTER. */
-int where_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
-			struct reterr *err)
+int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
+			 struct reterr *err)
 {
 	char path[64], uuid[UUID_TEXT_LENGTH + 1];
 	struct stat st;
 
 	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(&pointer->segment, uuid));
 	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return where_mount_no_segment(&pointer->segment, err);
+		return target_mount_no_segment(&pointer->segment, err);
 	return reterr_set(err, -ENOENT,
 			  pointer->offset >= (uint64_t)st.st_size
 				  ? "it points past the end: the segment has %jd bytes"

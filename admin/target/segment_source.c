@@ -2,14 +2,14 @@
 
 #include <errno.h>
 
-static struct where_source *where_source_of(struct segment_source *source)
+static struct target_source *target_source_of(struct segment_source *source)
 {
-	return (struct where_source *)source;
+	return (struct target_source *)source;
 }
 
 static bool source_next(struct segment_source *base, uint32_t after, struct source_segment *ret)
 {
-	const struct segments *segments = &where_source_of(base)->segments;
+	const struct segments *segments = &target_source_of(base)->segments;
 
 	if (after >= segments->count)
 		return false;
@@ -25,7 +25,7 @@ static bool source_next(struct segment_source *base, uint32_t after, struct sour
 static bool source_find(struct segment_source *base, const struct uuid *uuid,
 			struct source_segment *ret)
 {
-	const struct segments *segments = &where_source_of(base)->segments;
+	const struct segments *segments = &target_source_of(base)->segments;
 
 	for (size_t i = 0; i < segments->count; i++)
 		if (uuid_equal(&segments->items[i].uuid, uuid))
@@ -36,8 +36,8 @@ static bool source_find(struct segment_source *base, const struct uuid *uuid,
 static int source_read(struct segment_source *base, const struct uuid *uuid, void *data,
 		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	struct where *where = where_source_of(base)->where;
-	return where->ops->read(where, uuid, data, size, offset, false, ret, err);
+	struct target *target = target_source_of(base)->target;
+	return target->ops->read(target, uuid, data, size, offset, false, ret, err);
 }
 
 /* A mount does not tell. */
@@ -71,13 +71,13 @@ static const struct segment_source_ops source_ops = {
 	.first_frame = source_first_frame,
 };
 
-int where_source_init(struct where_source *ret, struct where *where, struct reterr *err)
+int target_source_init(struct target_source *ret, struct target *target, struct reterr *err)
 {
-	*ret = (struct where_source){.source.ops = &source_ops, .where = where};
-	return segments_list(where, &ret->segments, err);
+	*ret = (struct target_source){.source.ops = &source_ops, .target = target};
+	return segments_list(target, &ret->segments, err);
 }
 
-void where_source_done(struct where_source *source)
+void target_source_done(struct target_source *source)
 {
 	segments_done(&source->segments);
 }

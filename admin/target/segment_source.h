@@ -9,14 +9,15 @@
 
 #include "admin/target/segments.h"
 
-struct where_source {
+struct target_source {
 	struct segment_source source;
-	struct where *where; /* borrowed */
+	struct target *target; /* borrowed */
 	struct segments segments;
 };
 
 /* As they are now: what is written later is not looked at. */
-MUST_CHECK int where_source_init(struct where_source *ret, struct where *where, struct reterr *err);
-void where_source_done(struct where_source *source);
+MUST_CHECK int target_source_init(struct target_source *ret, struct target *target,
+				  struct reterr *err);
+void target_source_done(struct target_source *source);
 
 #endif

@@ -7,36 +7,36 @@
 #include "base/buf.h"
 
 /* 2^25 segments is what a store can have. */
-#define SEGMENTS_SIZE_MAX (((size_t)1 << 25) * sizeof(struct where_segment))
+#define SEGMENTS_SIZE_MAX (((size_t)1 << 25) * sizeof(struct target_segment))
 
 struct listing {
 	struct buf items;
 	bool removed;
 };
 
-static int collect(void *arg, const struct where_segment *segment)
+static int collect(void *arg, const struct target_segment *segment)
 {
 	struct listing *listing = arg;
-	if (strcmp(segment->state, WHERE_REMOVED) != 0)
+	if (strcmp(segment->state, TARGET_REMOVED) != 0)
 		return buf_append(&listing->items, segment, sizeof(*segment));
 	listing->removed = true;
 	return 0;
 }
 
-int segments_list(struct where *where, struct segments *ret, struct reterr *err)
+int segments_list(struct target *target, struct segments *ret, struct reterr *err)
 {
 	struct listing listing = {.items.max = SEGMENTS_SIZE_MAX};
 	struct reterr cause = {0};
 
-	int r = where->ops->segments(where, collect, &listing, &cause);
+	int r = target->ops->segments(target, collect, &listing, &cause);
 	if (r < 0) {
 		buf_done(&listing.items);
 		return cause.code ? reterr_set(err, r, "%s", cause.text)
 				  : reterr_set(err, r, "out of memory");
 	}
 	*ret = (struct segments){
-		.items = (struct where_segment *)(void *)listing.items.data,
-		.count = listing.items.size / sizeof(struct where_segment),
+		.items = (struct target_segment *)(void *)listing.items.data,
+		.count = listing.items.size / sizeof(struct target_segment),
 		.removed = listing.removed,
 	};
 	for (size_t i = 0; i < ret->count; i++)

@@ -10,13 +10,13 @@
 #include "base/attr.h"
 
 struct segments {
-	struct where_segment *items;
+	struct target_segment *items;
 	size_t count;
 	uint64_t bytes; /* durable ones, of all */
 	bool removed;   /* others went while they were listed */
 };
 
-MUST_CHECK int segments_list(struct where *where, struct segments *ret, struct reterr *err);
+MUST_CHECK int segments_list(struct target *target, struct segments *ret, struct reterr *err);
 void segments_done(struct segments *segments);
 
 #endif

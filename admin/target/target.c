@@ -19,7 +19,7 @@ static int refuse_inside(const char *path, const char *mountpoint, struct reterr
 }
 
 /* 1: the store PATH, if it is one, is not mounted here. */
-static int open_mounted(const char *path, struct reterr *err, struct where **ret)
+static int open_mounted(const char *path, struct reterr *err, struct target **ret)
 {
 	struct mountinfo mount;
 	int r = mountinfo_holding(path, &mount);
@@ -33,7 +33,7 @@ static int open_mounted(const char *path, struct reterr *err, struct where **ret
 				"the store is at '%.200s'",
 				mount.source);
 		if (r == 0)
-			r = where_mount_open(mount.mountpoint, err, ret);
+			r = target_mount_open(mount.mountpoint, err, ret);
 		mountinfo_done(&mount);
 		return r;
 	}
@@ -47,15 +47,15 @@ static int open_mounted(const char *path, struct reterr *err, struct where **ret
 		r = 1;
 	} else {
 		log_info("'%s' is mounted: going through '%s'", path, mount.mountpoint);
-		r = where_mount_open(mount.mountpoint, err, ret);
+		r = target_mount_open(mount.mountpoint, err, ret);
 	}
 	mountinfo_done(&mount);
 	return r;
 }
 
 /* -EBUSY a daemon holds the store that is not mounted here. */
-static int where_open(const char *path, enum where_access access, struct reterr *err,
-		      struct where **ret)
+static int target_open(const char *path, enum target_access access, struct reterr *err,
+		       struct target **ret)
 {
 	char *real;
 
@@ -68,7 +68,7 @@ static int where_open(const char *path, enum where_access access, struct reterr 
 	r = open_mounted(real, err, ret);
 	if (r > 0) {
 		log_info("'%s' is not mounted: opening the store itself", path);
-		r = where_direct_open(real, access, err, ret);
+		r = target_direct_open(real, access, err, ret);
 	}
 	free(real);
 	if (r == 0)
@@ -76,10 +76,10 @@ static int where_open(const char *path, enum where_access access, struct reterr 
 	return r;
 }
 
-int where_open_for(const char *path, enum where_access access, struct where **ret)
+int target_open_for(const char *path, enum target_access access, struct target **ret)
 {
 	struct reterr err = {0};
-	int r = where_open(path, access, &err, ret);
+	int r = target_open(path, access, &err, ret);
 
 	if (r == 0)
 		return EXIT_CODE_DONE;
@@ -87,7 +87,7 @@ int where_open_for(const char *path, enum where_access access, struct where **re
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
 
-int where_store(const char *path, char **ret, struct reterr *err)
+int target_store(const char *path, char **ret, struct reterr *err)
 {
 	struct mountinfo mount;
 	char *real;
@@ -111,21 +111,21 @@ int where_store(const char *path, char **ret, struct reterr *err)
 	return 0;
 }
 
-void where_close(struct where *where)
+void target_close(struct target *target)
 {
 	struct reterr err = {0};
-	if (!where)
+	if (!target)
 		return;
-	const char *path = where->path;
-	int r = where->ops->close(where, &err);
+	const char *path = target->path;
+	int r = target->ops->close(target, &err);
 	if (r < 0)
 		log_warning("'%s' was not closed cleanly: %s", path, store_why(&err, r));
 }
 
-int where_root_newest(struct where *where, struct engine_root *ret, struct reterr *err)
+int target_root_newest(struct target *target, struct engine_root *ret, struct reterr *err)
 {
 	uint64_t first, last;
-	int r = where->ops->roots(where, &first, &last, err);
+	int r = target->ops->roots(target, &first, &last, err);
 
 	if (r < 0)
 		return r;
@@ -133,5 +133,5 @@ int where_root_newest(struct where *where, struct engine_root *ret, struct reter
 		memset(ret, 0, sizeof(*ret));
 		return 0;
 	}
-	return where->ops->root(where, last, ret, err);
+	return target->ops->root(target, last, ret, err);
 }

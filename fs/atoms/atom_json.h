@@ -7,10 +7,10 @@
 struct engine_frame;
 
 /*
- * Appends the text of the atom FRAME of SEGMENT to OUT, whose max is RENDER_TEXT_MAX. After call_block(). Errors are
- * the engine's and render_atom()'s; CALL->err then says which atom it is and why.
+ * Appends the text of the atom FRAME of SEGMENT to OUT, whose max is RENDER_TEXT_MAX. After request_block(). Errors are
+ * the engine's and render_atom()'s; REQUEST->err then says which atom it is and why.
  */
-MUST_CHECK int atom_json(struct call *call, struct engine_segment *segment,
+MUST_CHECK int atom_json(struct fs_request *request, struct engine_segment *segment,
 			 const struct engine_frame *frame, struct buf *out);
 
 #endif

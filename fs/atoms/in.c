@@ -47,7 +47,7 @@ enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
 	      "a full atoms/in must not keep others from making nodes");
 
-static struct inbox *inbox_of(const struct fs *fs)
+static struct staging *staging_of(const struct fs *fs)
 {
 	return fs_state(fs, FS_MODULE_ATOMS_IN);
 }
@@ -86,12 +86,12 @@ static int link_target(const struct link *link, char target[static TARGET_SIZE])
 			uuid_format(&link->pointer.segment, uuid), link->pointer.offset);
 }
 
-static int link_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	struct link *link = link_of(call->node);
+	struct link *link = link_of(request->node);
 	char target[TARGET_SIZE];
 	(void)handle;
-	attr_symlink(call->fs, &ret->attr, call->id, (size_t)link_target(link, target),
+	attr_symlink(request->fs, &ret->attr, request->id, (size_t)link_target(link, target),
 		     atomic_load(&link->mtime_ns));
 	ret->attr.st_mode = S_IFLNK | link->mode;
 	ret->attr.st_uid = atomic_load(&link->uid);
@@ -101,10 +101,10 @@ static int link_getattr(struct call *call, const uint64_t *handle, struct entry 
 }
 
 /* rsync and cp -P set owner and times of links. */
-static int link_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int link_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
-	struct link *link = link_of(call->node);
+	struct link *link = link_of(request->node);
 	if (setting->valid & SET_SIZE)
 		return -EINVAL;
 	if (setting->valid & SET_UID)
@@ -113,13 +113,13 @@ static int link_setattr(struct call *call, const uint64_t *handle, const struct 
 		atomic_store(&link->gid, setting->attr.st_gid);
 	if (setting->valid & SET_MTIME)
 		atomic_store(&link->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
-	return link_getattr(call, handle, ret);
+	return link_getattr(request, handle, ret);
 }
 
-static int link_readlink(struct call *call, struct buf *ret)
+static int link_readlink(struct fs_request *request, struct buf *ret)
 {
 	char target[TARGET_SIZE];
-	(void)link_target(link_of(call->node), target);
+	(void)link_target(link_of(request->node), target);
 	return buf_append_text(ret, target);
 }
 
@@ -136,19 +136,19 @@ static const struct view view_link = {
 /*
  * If NAME is a temporary one of rsync's, RET is what it will be renamed to; else NAME itself.
  */
-static bool is_temporary(const char *name, char ret[static INBOX_NAME_SIZE])
+static bool is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 {
 	enum { SUFFIX = 7 }; /* a dot and six */
 	size_t length = strlen(name);
 
-	(void)snprintf(ret, INBOX_NAME_SIZE, "%s", name);
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", name);
 	if (name[0] != '.' || length < 2 + SUFFIX || name[length - SUFFIX] != '.')
 		return false;
 	for (size_t i = length - SUFFIX + 1; i < length; i++) {
 		if (!isalnum((unsigned char)name[i]))
 			return false;
 	}
-	(void)snprintf(ret, INBOX_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
+	(void)snprintf(ret, STAGING_NAME_SIZE, "%.*s", (int)(length - SUFFIX - 1), name + 1);
 	return true;
 }
 
@@ -181,13 +181,13 @@ static uint8_t format_for(const char *name, struct blob *content, struct reterr 
 }
 
 /* The node that the name will show: made first, so that nothing can fail once there is an atom. */
-MUST_CHECK static int link_new(struct fs *fs, struct inbox_file *file, struct link **ret)
+MUST_CHECK static int link_new(struct fs *fs, struct staging_file *file, struct link **ret)
 {
 	struct stat attr;
 	struct link *link = calloc(1, sizeof(*link));
 	if (!link)
 		return -ENOMEM;
-	inbox_file_attr(file, &attr);
+	staging_file_attr(file, &attr);
 	link->mode = attr.st_mode & 0777;
 	link->uid = attr.st_uid;
 	link->gid = attr.st_gid;
@@ -202,72 +202,73 @@ MUST_CHECK static int link_new(struct fs *fs, struct inbox_file *file, struct li
 }
 
 /* Lets the name of FILE show its atom by LINK, whose reference is taken. With the turn held. */
-static void show_link(struct call *call, struct inbox_file *file, struct link *link)
+static void show_link(struct fs_request *request, struct staging_file *file, struct link *link)
 {
 	link->pointer = file->pointer;
-	if (!inbox_replace(file, &link->node))
-		node_unref(fs_nodes(call->fs), &link->node, 1); /* unlinked meanwhile */
+	if (!staging_replace(file, &link->node))
+		node_unref(fs_nodes(request->fs), &link->node, 1); /* unlinked meanwhile */
 }
 
 /* Appends the content as it is now, and lets the name show the atom. With the turn held. */
-MUST_CHECK static int make_atom(struct call *call, struct inbox_file *file, const char *name)
+MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
+				const char *name)
 {
-	char final[INBOX_NAME_SIZE];
+	char final[STAGING_NAME_SIZE];
 	struct reterr why = {0};
 	struct link *link = NULL;
 	bool temporary = is_temporary(name, final);
 	uint64_t size = file->content.size;
 
-	int r = space_holds_root(call) ? space_commit_files(call) : 0;
+	int r = space_holds_root(request) ? space_commit_files(request) : 0;
 	if (r == 0 && !temporary)
-		r = link_new(call->fs, file, &link);
+		r = link_new(request->fs, file, &link);
 	if (r < 0)
 		return r;
 	uint8_t format = format_for(final, &file->content, &why);
-	r = change_append_atom(call, format, size, blob_source, &file->content, &file->pointer);
+	r = change_append_atom(request, format, size, blob_source, &file->content, &file->pointer);
 	if (r < 0) {
-		why = call->err;
+		why = request->err;
 		if (link)
-			node_unref(fs_nodes(call->fs), &link->node, 1);
-		return reterr_set(&call->err, r,
+			node_unref(fs_nodes(request->fs), &link->node, 1);
+		return reterr_set(&request->err, r,
 				  "atoms/in/%s: its %" PRIu64 " bytes cannot be appended: %s", name,
 				  size, why.code == r ? why.text : strerror(-r));
 	}
 	if (why.code)
-		fs_report(call->fs, &why);
+		fs_report(request->fs, &why);
 	file->frame_size = ENGINE_FRAME_HEADER_SIZE + size;
 	file->has_pointer = true;
 	file->settled = file->changes;
 	if (link)
-		show_link(call, file, link);
+		show_link(request, file, link);
 	return 0;
 }
 
 /* For a caller who hears of a failure, which is not tried again behind his back. With the turn held. */
-MUST_CHECK static int settle(struct call *call, struct inbox_file *file)
+MUST_CHECK static int settle(struct fs_request *request, struct staging_file *file)
 {
-	char name[INBOX_NAME_SIZE];
+	char name[STAGING_NAME_SIZE];
 	if (file->settled == file->changes)
 		return 0;
 	/* Nobody could ever find the atom of an unlinked file. */
-	if (file->content.size == 0 || inbox_file_name(file, name) < 0) {
+	if (file->content.size == 0 || staging_file_name(file, name) < 0) {
 		file->has_pointer = false;
 		file->settled = file->changes;
 		return 0;
 	}
-	int r = make_atom(call, file, name);
+	int r = make_atom(request, file, name);
 	if (r < 0)
 		file->rejected = file->changes;
 	return r;
 }
 
-static int file_fsync(struct call *call, uint64_t handle)
+static int file_fsync(struct fs_request *request, uint64_t handle)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	(void)handle;
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
-	int r = settle(call, file);
+	int r = settle(request, file);
 	bool has_pointer = file->has_pointer;
 	struct engine_pointer pointer = file->pointer;
 	uint64_t end = pointer.offset + file->frame_size;
@@ -275,27 +276,27 @@ static int file_fsync(struct call *call, uint64_t handle)
 	if (r < 0 || !has_pointer)
 		return r;
 
-	struct engine_segment *segment = engine_segment_find(call->engine, &pointer.segment);
+	struct engine_segment *segment = engine_segment_find(request->engine, &pointer.segment);
 	if (!segment)
 		return -EIO;
-	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(call, segment, end);
+	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(request, segment, end);
 }
 
 /* The atom is made here, so that what O_SYNC asked for is done here, too. */
-static int file_flush(struct call *call, uint64_t handle)
+static int file_flush(struct fs_request *request, uint64_t handle)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
-	bool inherited = inbox_file_is_inherited(call, handle);
+	struct staging_file *file = staging_file_of(request->node);
+	bool inherited = staging_file_is_inherited(request, handle);
 	int r = 0;
 
-	if (!inherited && inbox_file_is_synchronous(file))
-		return file_fsync(call, handle);
-	call_block(call);
+	if (!inherited && staging_file_is_synchronous(file))
+		return file_fsync(request, handle);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	if (inherited)
 		file->inherited = file->changes;
 	else
-		r = settle(call, file);
+		r = settle(request, file);
 	pthread_mutex_unlock(&file->turn);
 	return r;
 }
@@ -303,8 +304,8 @@ static int file_flush(struct call *call, uint64_t handle)
 /* Here, as the kernel cannot be told to forget a name while it makes or renames one. */
 static void drop_oldest(struct fs *fs)
 {
-	char name[INBOX_NAME_SIZE];
-	while (inbox_drop_oldest(inbox_of(fs), name))
+	char name[STAGING_NAME_SIZE];
+	while (staging_drop_oldest(staging_of(fs), name))
 		fs_forget_entry(fs, NODE_ATOMS_IN, name);
 }
 
@@ -312,33 +313,33 @@ static void drop_oldest(struct fs *fs)
  * What has come since the opener's close is appended, but not what he was told is refused. The staged bytes go as soon as
  * nobody can read or write them any more; the kernel may remember the node much longer.
  */
-static void file_release(struct call *call, uint64_t handle, int flags)
+static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	int r = 0;
 
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	/* Counted out only then: until it has its atom its name must not make room for others. */
-	if (handle != INBOX_READER && inbox_file_writers(file) == 1 &&
+	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
 	    file->rejected != file->changes)
-		r = settle(call, file);
-	if (inbox_file_release(file, flags) == 0 && !inbox_file_shown(file))
+		r = settle(request, file);
+	if (staging_file_release(file, flags) == 0 && !staging_file_shown(file))
 		blob_done(&file->content);
 	pthread_mutex_unlock(&file->turn);
 	/* Nobody waits for the result. */
-	if (r < 0 && call->err.code < 0)
-		fs_report(call->fs, &call->err);
-	drop_oldest(call->fs);
+	if (r < 0 && request->err.code < 0)
+		fs_report(request->fs, &request->err);
+	drop_oldest(request->fs);
 }
 
 static const struct view view_file = {
 	.name = "new atom",
-	.getattr = inbox_file_getattr,
-	.setattr = inbox_file_setattr,
-	.open = inbox_file_open,
-	.read = inbox_file_read,
-	.write = inbox_file_write,
+	.getattr = staging_file_getattr,
+	.setattr = staging_file_setattr,
+	.open = staging_file_open,
+	.read = staging_file_read,
+	.write = staging_file_write,
 	.flush = file_flush,
 	.fsync = file_fsync,
 	.release = file_release,
@@ -359,59 +360,59 @@ static bool has_pointer(const struct node *node, const void *arg)
 
 bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer)
 {
-	return inbox_any(inbox_of(fs), has_pointer, pointer);
+	return staging_any(staging_of(fs), has_pointer, pointer);
 }
 
 /* The link that a temporary name did not become. */
-MUST_CHECK static int renamed(struct call *call, struct inbox_file *file)
+MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *file)
 {
-	char name[INBOX_NAME_SIZE], final[INBOX_NAME_SIZE];
+	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
 	struct link *link;
 	int r = 0;
 
-	call_leave(call);
+	request_leave(request);
 	pthread_mutex_lock(&file->turn);
-	if (file->has_pointer && file->settled == file->changes && inbox_file_shown(file) &&
-	    inbox_file_name(file, name) == 0 && !is_temporary(name, final)) {
-		r = link_new(call->fs, file, &link);
+	if (file->has_pointer && file->settled == file->changes && staging_file_shown(file) &&
+	    staging_file_name(file, name) == 0 && !is_temporary(name, final)) {
+		r = link_new(request->fs, file, &link);
 		if (r == 0)
-			show_link(call, file, link);
-		if (r == 0 && inbox_file_opens(file) == 0)
+			show_link(request, file, link);
+		if (r == 0 && staging_file_opens(file) == 0)
 			blob_done(&file->content);
 	}
 	pthread_mutex_unlock(&file->turn);
 	return r;
 }
 
-static int in_rename(struct call *call, const char *from, const char *to, unsigned flags)
+static int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	struct inbox *box = inbox_of(call->fs);
-	int r = inbox_rename(call, from, to, flags);
-	struct node *node = r == 0 ? inbox_find(box, to) : NULL;
+	struct staging *box = staging_of(request->fs);
+	int r = staging_rename(request, from, to, flags);
+	struct node *node = r == 0 ? staging_find(box, to) : NULL;
 	if (!node)
 		return r;
 	if (node->view == &view_file)
-		r = renamed(call, inbox_file_of(node));
-	node_unref(fs_nodes(call->fs), node, 1);
+		r = renamed(request, staging_file_of(node));
+	node_unref(fs_nodes(request->fs), node, 1);
 	return r;
 }
 
 static const struct view view_in = {
 	.name = "atoms/in",
-	.getattr = inbox_getattr,
-	.setattr = inbox_setattr,
-	.lookup = inbox_lookup,
-	.readdir = inbox_readdir,
-	.create = inbox_create,
-	.mknod = inbox_mknod,
-	.unlink = inbox_unlink,
+	.getattr = staging_getattr,
+	.setattr = staging_setattr,
+	.lookup = staging_lookup,
+	.readdir = staging_readdir,
+	.create = staging_create,
+	.mknod = staging_mknod,
+	.unlink = staging_unlink,
 	.rename = in_rename,
 	.any_member = true,
 };
 
 static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	const struct inbox_options options = {
+	const struct staging_options options = {
 		.id = NODE_ATOMS_IN,
 		.directory = &view_in,
 		.file = &view_file,
@@ -420,15 +421,15 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.size_max = fs_options(fs)->blob_size_max,
 		.mode = 01733,
 	};
-	struct inbox *box;
-	int r = inbox_new(fs, &options, &box);
+	struct staging *box;
+	int r = staging_new(fs, &options, &box);
 	if (r < 0)
 		return reterr_set(err, r, "cannot make atoms/in");
 	*ret_state = box;
 	return 0;
 }
 
-static bool is_left(const struct inbox_file *file)
+static bool is_left(const struct staging_file *file)
 {
 	return file->inherited == file->changes && file->settled != file->changes &&
 	       file->rejected != file->changes;
@@ -437,17 +438,17 @@ static bool is_left(const struct inbox_file *file)
 /* Who inherited a file was told that its close went well; of the last one we may not have heard. */
 static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
-	struct call call = {.fs = fs, .engine = fs_engine(fs)};
-	struct inbox_file *file;
+	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
+	struct staging_file *file;
 	int result = 0;
 
-	while ((file = inbox_any_file(state, is_left)) != NULL) {
+	while ((file = staging_any_file(state, is_left)) != NULL) {
 		pthread_mutex_lock(&file->turn);
-		int r = settle(&call, file);
+		int r = settle(&request, file);
 		pthread_mutex_unlock(&file->turn);
 		if (r < 0 && result == 0)
 			result = reterr_set(err, r, "%s",
-					    call.err.code ? call.err.text : strerror(-r));
+					    request.err.code ? request.err.text : strerror(-r));
 	}
 	return result;
 }
@@ -455,7 +456,7 @@ static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err
 static void module_atoms_in_stop(struct fs *fs, void *state)
 {
 	(void)fs;
-	inbox_free(state);
+	staging_free(state);
 }
 
 const struct module module_atoms_in = {.start = module_atoms_in_start,

@@ -46,18 +46,18 @@ struct atom {
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
 /* What is known once RET's kind, segment and frame are. */
-static void atom_complete(struct call *call, struct atom *ret)
+static void atom_complete(struct fs_request *request, struct atom *ret)
 {
 	struct engine_segment_info info;
-	engine_segment_info(call->engine, ret->segment, &info);
+	engine_segment_info(request->engine, ret->segment, &info);
 	ret->created_ns = info.created_ns;
-	ret->mode = segment_file_mode(call, &info, 0444);
+	ret->mode = segment_file_mode(request, &info, 0444);
 	ret->sealed = ret->frame.offset + ENGINE_FRAME_HEADER_SIZE + ret->frame.size <= info.sealed;
 }
 
-static struct atom_memo *memo_of(const struct call *call)
+static struct atom_memo *memo_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_ATOMS);
+	return fs_state(request->fs, FS_MODULE_ATOMS);
 }
 
 static uint64_t atom_id(const struct atom *atom)
@@ -66,47 +66,50 @@ static uint64_t atom_id(const struct atom *atom)
 }
 
 /* What keeps a frame's header from being read: only a read of bytes tells. */
-static void ask_why(struct call *call, struct engine_segment *segment, uint64_t offset)
+static void ask_why(struct fs_request *request, struct engine_segment *segment, uint64_t offset)
 {
 	uint8_t byte;
 	size_t got;
 
-	(void)!engine_read(call->engine, segment, &byte, sizeof(byte), offset, 0, &got, &call->err);
+	(void)!engine_read(request->engine, segment, &byte, sizeof(byte), offset, 0, &got,
+			   &request->err);
 }
 
-MUST_CHECK static int atom_find(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int atom_find(struct fs_request *request, struct engine_segment *segment,
 				enum node_kind kind, uint64_t offset, struct atom *ret)
 {
-	int r = engine_frame_at(call->engine, segment, offset, &ret->frame);
+	int r = engine_frame_at(request->engine, segment, offset, &ret->frame);
 	if (r == -EIO || r == -EBADMSG)
-		ask_why(call, segment, offset);
+		ask_why(request, segment, offset);
 	if (r < 0)
 		return r;
 	ret->kind = kind;
 	ret->segment = segment;
-	atom_complete(call, ret);
-	atom_memo_put(memo_of(call), atom_id(ret), ret->frame.size << CHAR_BIT | ret->frame.format);
+	atom_complete(request, ret);
+	atom_memo_put(memo_of(request), atom_id(ret),
+		      ret->frame.size << CHAR_BIT | ret->frame.format);
 	return 0;
 }
 
-/* The atom that CALL is about. Does not wait if atom_find() has lately noted its size and format in the memo. */
-MUST_CHECK static int atom_of(struct call *call, struct atom *ret)
+/* The atom that REQUEST is about. Does not wait if atom_find() has lately noted its size and format in the memo. */
+MUST_CHECK static int atom_of(struct fs_request *request, struct atom *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	uint64_t noted;
 
 	if (!segment)
 		return -ENOENT;
-	if (!atom_memo_get(memo_of(call), call->id, &noted)) {
-		call_block(call);
-		return atom_find(call, segment, node_kind(call->id), node_offset(call->id), ret);
+	if (!atom_memo_get(memo_of(request), request->id, &noted)) {
+		request_block(request);
+		return atom_find(request, segment, node_kind(request->id), node_offset(request->id),
+				 ret);
 	}
-	ret->kind = node_kind(call->id);
+	ret->kind = node_kind(request->id);
 	ret->segment = segment;
-	ret->frame = (struct engine_frame){.offset = node_offset(call->id),
+	ret->frame = (struct engine_frame){.offset = node_offset(request->id),
 					   .size = noted >> CHAR_BIT,
 					   .format = (uint8_t)noted};
-	atom_complete(call, ret);
+	atom_complete(request, ret);
 	return 0;
 }
 
@@ -122,21 +125,21 @@ static uint64_t atom_size(const struct atom *atom)
 	}
 }
 
-static void atom_entry(struct call *call, const struct atom *atom, struct entry *ret)
+static void atom_entry(struct fs_request *request, const struct atom *atom, struct entry *ret)
 {
 	ret->id = atom_id(atom);
 	ret->entry_timeout = FS_FOREVER; /* names and ids are the same thing */
 	ret->attr_timeout = atom->sealed ? FS_FOREVER : FS_NEVER;
-	attr_file(call->fs, &ret->attr, ret->id, atom->mode, atom_size(atom), atom->created_ns);
+	attr_file(request->fs, &ret->attr, ret->id, atom->mode, atom_size(atom), atom->created_ns);
 }
 
-static int atom_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int atom_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct atom atom;
 	(void)handle;
-	int r = atom_of(call, &atom);
+	int r = atom_of(request, &atom);
 	if (r == 0)
-		atom_entry(call, &atom, ret);
+		atom_entry(request, &atom, ret);
 	return r;
 }
 
@@ -145,28 +148,28 @@ static int atom_getattr(struct call *call, const uint64_t *handle, struct entry 
  * is a link by then, and chmod(2) follows it to here. Mode, owner and times are accepted and change
  * nothing.
  */
-static int atom_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int atom_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	if ((setting->valid & SET_SIZE) || !segment)
 		return -EROFS;
 	struct engine_pointer pointer = {.segment = *engine_segment_uuid(segment),
-					 .offset = node_offset(call->id)};
-	if (!atoms_in_has(call->fs, &pointer))
+					 .offset = node_offset(request->id)};
+	if (!atoms_in_has(request->fs, &pointer))
 		return -EROFS;
-	return atom_getattr(call, handle, ret);
+	return atom_getattr(request, handle, ret);
 }
 
 /* The handle is the number of bytes, so that a read need not parse the header again. */
-static int atom_open(struct call *call, int flags, struct opened *ret)
+static int atom_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct atom atom;
 	if (open_changes(flags))
-		return reterr_set(&call->err, -EROFS,
+		return reterr_set(&request->err, -EROFS,
 				  "an atom never changes: to write to a name in atoms/in again, "
 				  "remove the name first");
-	int r = atom_of(call, &atom);
+	int r = atom_of(request, &atom);
 	if (r < 0)
 		return r;
 	ret->handle = atom_size(&atom);
@@ -176,10 +179,10 @@ static int atom_open(struct call *call, int flags, struct opened *ret)
 	return 0;
 }
 
-static int atom_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int atom_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 
 	if (!segment)
 		return -ENOENT;
@@ -187,30 +190,31 @@ static int atom_read(struct call *call, uint64_t handle, int flags, void *data, 
 		return 0;
 	if (size > handle - offset)
 		size = (size_t)(handle - offset);
-	uint64_t from = node_offset(call->id) + offset;
-	if (node_kind(call->id) == NODE_ATOM)
+	uint64_t from = node_offset(request->id) + offset;
+	if (node_kind(request->id) == NODE_ATOM)
 		from += ENGINE_FRAME_HEADER_SIZE;
-	return segment_file_read(call, segment, flags, data, size, from, ret);
+	return segment_file_read(request, segment, flags, data, size, from, ret);
 }
 
-static int json_file_open(struct call *call, int flags, struct opened *ret)
+static int json_file_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct atom atom;
 	if (open_changes(flags))
 		return -EROFS;
-	int r = atom_of(call, &atom);
+	int r = atom_of(request, &atom);
 	if (r < 0)
 		return r;
 	CLEANUP(buf_done) struct buf text = {.max = RENDER_TEXT_MAX};
-	call_block(call);
-	r = atom_json(call, atom.segment, &atom.frame, &text);
-	return r < 0 ? r : text_open(call, &text, ret);
+	request_block(request);
+	r = atom_json(request, atom.segment, &atom.frame, &text);
+	return r < 0 ? r : text_open(request, &text, ret);
 }
 
-static int atom_getxattr(struct call *call, const char *name, struct buf *ret)
+static int atom_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	struct engine_segment *segment = call_segment(call);
-	return segment ? xattr_atom(call, segment, node_offset(call->id), name, ret) : -ENOENT;
+	struct engine_segment *segment = request_segment(request);
+	return segment ? xattr_atom(request, segment, node_offset(request->id), name, ret)
+		       : -ENOENT;
 }
 
 static const struct view view_atom = {
@@ -250,11 +254,12 @@ static const struct view view_atom_json = {
 
 /* ---- atoms/<uuid>/ -------------------------------------------------------------------------- */
 
-static void segment_entry(struct call *call, struct engine_segment *segment, struct entry *ret)
+static void segment_entry(struct fs_request *request, struct engine_segment *segment,
+			  struct entry *ret)
 {
 	struct engine_segment_info info;
-	engine_segment_info(call->engine, segment, &info);
-	ret->id = node_make(NODE_SEGMENT, engine_segment_number(segment), NODE_FACE_ATOMS);
+	engine_segment_info(request->engine, segment, &info);
+	ret->id = node_make(NODE_SEGMENT, engine_segment_number(segment), NODE_SUBTYPE_ATOMS);
 	/*
 	 * What removes a segment says so to the kernel, but for those of files, and an import that fails.
 	 */
@@ -262,17 +267,18 @@ static void segment_entry(struct call *call, struct engine_segment *segment, str
 		      (info.class == ENGINE_CLASS_RESTORED && !info.final);
 	ret->entry_timeout = may_go ? FS_NEVER : FS_FOREVER;
 	ret->attr_timeout = info.final ? FS_FOREVER : FS_BRIEFLY;
-	attr_directory(call->fs, &ret->attr, ret->id, segment_file_mode(call, &info, 0555), 0);
+	attr_directory(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0555),
+		       0);
 	attr_set_time(&ret->attr, info.modified_ns);
 }
 
-static int segment_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	(void)handle;
 	if (!segment)
 		return -ENOENT;
-	segment_entry(call, segment, ret);
+	segment_entry(request, segment, ret);
 	return 0;
 }
 
@@ -297,9 +303,9 @@ MUST_CHECK static int parse_atom_name(const char *name, enum node_kind *ret_kind
 	return 0;
 }
 
-static int segment_lookup(struct call *call, const char *name, struct entry *ret)
+static int segment_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 	struct atom atom;
 	enum node_kind kind;
@@ -310,14 +316,14 @@ static int segment_lookup(struct call *call, const char *name, struct entry *ret
 	int r = parse_atom_name(name, &kind, &offset);
 	if (r < 0)
 		return r;
-	call_block(call);
+	request_block(request);
 	/* Before the search: what is sealed now has no other frames later. */
-	engine_segment_info(call->engine, segment, &info);
-	r = atom_find(call, segment, kind == NODE_SEGMENT ? NODE_ATOM : kind, offset, &atom);
+	engine_segment_info(request->engine, segment, &info);
+	r = atom_find(request, segment, kind == NODE_SEGMENT ? NODE_ATOM : kind, offset, &atom);
 	if (r == 0 && kind == NODE_SEGMENT) {
-		r = values_entry(call, segment, &atom.frame, ret);
+		r = values_entry(request, segment, &atom.frame, ret);
 	} else if (r == 0) {
-		atom_entry(call, &atom, ret);
+		atom_entry(request, &atom, ret);
 	} else if (r == -ENOENT && offset < info.sealed && offset < info.frames_end) {
 		*ret = (struct entry){.entry_timeout = FS_FOREVER};
 		r = 0;
@@ -329,13 +335,13 @@ static int segment_lookup(struct call *call, const char *name, struct entry *ret
  * A listing of what never changes may stay with the kernel, unless it is a huge one: for 10 million names, to keep
  * them costs as much as to list them, and to find them again as much as to ask us.
  */
-static int segment_opendir(struct call *call, struct opened *ret)
+static int segment_opendir(struct fs_request *request, struct opened *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 	if (!segment)
 		return -ENOENT;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	bool final = info.final;
 	ret->cache_readdir = final && info.length <= LISTING_KEPT_MAX;
 	ret->keep_cache = ret->cache_readdir;
@@ -346,13 +352,13 @@ static int segment_opendir(struct call *call, struct opened *ret)
  * The position behind an atom is its offset + 1: above 0, and where the search for the next one
  * begins.
  */
-static bool list_atom(struct call *call, const struct atom *atom, struct listing *listing)
+static bool list_atom(struct fs_request *request, const struct atom *atom, struct listing *listing)
 {
 	char name[DECIMAL_SIZE];
 	struct entry entry;
 
 	if (listing_wants_attr(listing)) {
-		atom_entry(call, atom, &entry);
+		atom_entry(request, atom, &entry);
 	} else {
 		entry.id = atom_id(atom);
 		entry.attr.st_mode = S_IFREG;
@@ -361,23 +367,23 @@ static bool list_atom(struct call *call, const struct atom *atom, struct listing
 			   atom->frame.offset + 1);
 }
 
-static int segment_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int segment_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
 	enum { BATCH = 512 };
 	struct engine_frame frames[BATCH];
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 
 	(void)handle;
 	if (!segment)
 		return -ENOENT;
-	call_block(call);
-	engine_segment_info(call->engine, segment, &info);
-	mode_t mode = segment_file_mode(call, &info, 0444);
+	request_block(request);
+	engine_segment_info(request->engine, segment, &info);
+	mode_t mode = segment_file_mode(request, &info, 0444);
 	for (;;) {
 		size_t count;
-		int r = engine_frames(call->engine, segment, offset, frames, BATCH, &count);
+		int r = engine_frames(request->engine, segment, offset, frames, BATCH, &count);
 		if (r < 0 || count == 0)
 			return r;
 		for (size_t i = 0; i < count; i++) {
@@ -390,17 +396,18 @@ static int segment_readdir(struct call *call, uint64_t handle, uint64_t offset,
 				.sealed = end <= info.sealed,
 				.mode = mode,
 			};
-			if (frames[i].offset > NODE_OFFSET_MAX || !list_atom(call, &atom, listing))
+			if (frames[i].offset > NODE_OFFSET_MAX ||
+			    !list_atom(request, &atom, listing))
 				return 0;
 			offset = frames[i].offset + 1;
 		}
 	}
 }
 
-static int segment_getxattr(struct call *call, const char *name, struct buf *ret)
+static int segment_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	struct engine_segment *segment = call_segment(call);
-	return segment ? xattr_segment(call, segment, name, ret) : -ENOENT;
+	struct engine_segment *segment = request_segment(request);
+	return segment ? xattr_segment(request, segment, name, ret) : -ENOENT;
 }
 
 static const struct view view_atoms_segment = {
@@ -417,49 +424,49 @@ static const struct view view_atoms_segment = {
 /* ---- atoms/ --------------------------------------------------------------------------------- */
 
 /* A segment without a byte is on no disk and holds no atoms: it is not shown yet. */
-static bool segment_shown(struct call *call, struct engine_segment *segment)
+static bool segment_shown(struct fs_request *request, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	return info.state != ENGINE_SEGMENT_VOLATILE && info.state != ENGINE_SEGMENT_REMOVED;
 }
 
-static int atoms_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int atoms_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	/* How many segments there are is not counted: 1 says that the link count means nothing. */
-	attr_directory(call->fs, &ret->attr, call->id, 0555, 0);
-	attr_set_time(&ret->attr, engine_segments_changed_ns(call->engine));
+	attr_directory(request->fs, &ret->attr, request->id, 0555, 0);
+	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
 	ret->attr.st_nlink = 1;
 	return 0;
 }
 
-static int atoms_lookup(struct call *call, const char *name, struct entry *ret)
+static int atoms_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct uuid uuid;
 	if (strcmp(name, "in") == 0)
-		return fs_entry_of(call, NODE_ATOMS_IN, ret);
+		return fs_entry_of(request, NODE_ATOMS_IN, ret);
 	if (uuid_parse(name, &uuid) < 0)
 		return -ENOENT;
-	struct engine_segment *segment = engine_segment_find(call->engine, &uuid);
-	if (!segment || !segment_shown(call, segment))
+	struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
+	if (!segment || !segment_shown(request, segment))
 		return -ENOENT;
-	segment_entry(call, segment, ret);
+	segment_entry(request, segment, ret);
 	return 0;
 }
 
 /* Whether the cache has all that is not on this disk otherwise, as after `clone --full`. */
-static bool cloud_is_here(struct call *call)
+static bool cloud_is_here(struct fs_request *request)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct cloud_status status = {0};
 	struct engine_stats stats;
 
 	if (!cloud)
 		return true;
 	cloud->status(cloud->arg, &status);
-	engine_stats(call->engine, &stats);
+	engine_stats(request->engine, &stats);
 	return status.cache_bytes >= stats.bytes_remote;
 }
 
@@ -467,22 +474,22 @@ static bool cloud_is_here(struct call *call)
  * Where the atoms of a clone's segment begin only its bytes tell: whoever walks through the mount, to find a name, would
  * fetch them all. So atoms/ does not name what is not here, and wal/ does; atoms/<uuid>/ is there, and can be listed.
  */
-static bool is_named(struct call *call, struct engine_segment *segment, bool is_here)
+static bool is_named(struct fs_request *request, struct engine_segment *segment, bool is_here)
 {
 	struct engine_segment_info info;
 
-	engine_segment_info(call->engine, segment, &info);
-	return segment_shown(call, segment) && (is_here || !info.inherited);
+	engine_segment_info(request->engine, segment, &info);
+	return segment_shown(request, segment) && (is_here || !info.inherited);
 }
 
 /* The position behind "in" is 1, behind a segment its number + 1. */
-static int atoms_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
 	(void)handle;
 	if (offset == 0) {
 		struct entry entry = {0};
-		int r = fs_entry_of(call, NODE_ATOMS_IN, &entry);
+		int r = fs_entry_of(request, NODE_ATOMS_IN, &entry);
 		if (r < 0)
 			return r;
 		if (!listing_add(listing, "in", &entry, 1))
@@ -492,19 +499,19 @@ static int atoms_readdir(struct call *call, uint64_t handle, uint64_t offset,
 	if (offset > NODE_NUMBER_MAX)
 		return 0;
 
-	const bool is_here = cloud_is_here(call);
+	const bool is_here = cloud_is_here(request);
 	uint32_t number = (uint32_t)(offset - 1);
 	struct engine_segment *segment;
-	while ((segment = engine_segment_next(call->engine, number))) {
+	while ((segment = engine_segment_next(request->engine, number))) {
 		number = engine_segment_number(segment);
-		if (!is_named(call, segment, is_here))
+		if (!is_named(request, segment, is_here))
 			continue;
 		char name[UUID_TEXT_LENGTH + 1];
 		struct entry entry = {0};
 		if (listing_wants_attr(listing)) {
-			segment_entry(call, segment, &entry);
+			segment_entry(request, segment, &entry);
 		} else {
-			entry.id = node_make(NODE_SEGMENT, number, NODE_FACE_ATOMS);
+			entry.id = node_make(NODE_SEGMENT, number, NODE_SUBTYPE_ATOMS);
 			entry.attr.st_mode = S_IFDIR;
 		}
 		uuid_format(engine_segment_uuid(segment), name);
@@ -534,7 +541,7 @@ static int module_atoms_start(struct fs *fs, struct reterr *err, void **ret_stat
 	fs_set_view(fs, NODE_ATOM, &view_atom);
 	fs_set_view(fs, NODE_ATOM_JSON, &view_atom_json);
 	fs_set_view(fs, NODE_ATOM_FRAME, &view_atom_frame);
-	fs_set_face(fs, NODE_FACE_ATOMS, &view_atoms_segment);
+	fs_set_subtype(fs, NODE_SUBTYPE_ATOMS, &view_atoms_segment);
 	fs_add_fixed(fs, NODE_ATOMS, &view_atoms);
 	return 0;
 }

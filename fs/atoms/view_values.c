@@ -1,6 +1,6 @@
 /*
  * What is in an atom, as directories, files and symbolic links. Nothing of it is stored: an operation takes the
- * atom's tree from the cache, or makes it from the atom. An id tells segment, atom and value (enum node_face), so
+ * atom's tree from the cache, or makes it from the atom. An id tells segment, atom and value (enum node_subtype), so
  * that it can always be found again.
  */
 #include "fs/atoms/view_values.h"
@@ -28,9 +28,9 @@ struct found {
 	const struct value *value;
 };
 
-static struct tree_cache *cache_of(const struct call *call)
+static struct tree_cache *cache_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_VALUES);
+	return fs_state(request->fs, FS_MODULE_VALUES);
 }
 
 /* ---- Finding the atom ----------------------------------------------------------------------- */
@@ -39,7 +39,7 @@ static struct tree_cache *cache_of(const struct call *call)
  * The atom whose frame has the byte ADDRESS. The engine finds frames from a place on: so the search begins before
  * it, and further back if no frame begins there. -ENOENT there is none.
  */
-MUST_CHECK static int frame_holding(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int frame_holding(struct fs_request *request, struct engine_segment *segment,
 				    uint64_t address, struct engine_frame *ret)
 {
 	enum { BATCH = 256 };
@@ -52,7 +52,8 @@ MUST_CHECK static int frame_holding(struct call *call, struct engine_segment *se
 		uint64_t from = address > steps[step] ? address - steps[step] : 0;
 		size_t count = BATCH;
 		while (from <= address && count == BATCH) {
-			int r = engine_frames(call->engine, segment, from, frames, BATCH, &count);
+			int r = engine_frames(request->engine, segment, from, frames, BATCH,
+					      &count);
 			if (r < 0)
 				return r;
 			for (size_t i = 0; i < count && frames[i].offset <= address; i++) {
@@ -64,10 +65,10 @@ MUST_CHECK static int frame_holding(struct call *call, struct engine_segment *se
 	}
 	if (!any)
 		return -ENOENT;
-	return engine_frame_at(call->engine, segment, last.offset, ret);
+	return engine_frame_at(request->engine, segment, last.offset, ret);
 }
 
-MUST_CHECK static int tree_make(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int tree_make(struct fs_request *request, struct engine_segment *segment,
 				const struct engine_frame *frame, struct atom_tree **ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], target[TARGET_SIZE];
@@ -79,43 +80,43 @@ MUST_CHECK static int tree_make(struct call *call, struct engine_segment *segmen
 		return atom_tree_new_link(target, ret);
 	}
 	CLEANUP(buf_done) struct buf json = {.max = RENDER_TEXT_MAX};
-	int r = atom_json(call, segment, frame, &json);
+	int r = atom_json(request, segment, frame, &json);
 	if (r < 0)
 		return r;
 	r = atom_tree_new(buf_slice(&json), ret, &why);
 	if (r < 0)
-		reterr_set(&call->err, r, "atoms/%s/%" PRIu64 ".d cannot be shown: %s", uuid,
+		reterr_set(&request->err, r, "atoms/%s/%" PRIu64 ".d cannot be shown: %s", uuid,
 			   frame->offset, why.text);
 	return r;
 }
 
-static void value_put(struct call *call, struct found *found)
+static void value_put(struct fs_request *request, struct found *found)
 {
-	tree_cache_put(cache_of(call), found->atom);
+	tree_cache_put(cache_of(request), found->atom);
 }
 
 /* The value of the call's id; then value_put(). */
-MUST_CHECK static int value_get(struct call *call, struct found *ret)
+MUST_CHECK static int value_get(struct fs_request *request, struct found *ret)
 {
-	uint64_t address = node_offset(call->id) - NODE_FACE_VALUES;
-	uint32_t number = node_number(call->id);
+	uint64_t address = node_offset(request->id) - NODE_SUBTYPE_VALUES;
+	uint32_t number = node_number(request->id);
 	struct engine_frame frame;
 
-	ret->segment = call_segment(call);
+	ret->segment = request_segment(request);
 	if (!ret->segment)
 		return -ENOENT;
-	ret->atom = tree_cache_get(cache_of(call), number, address);
+	ret->atom = tree_cache_get(cache_of(request), number, address);
 	if (!ret->atom) {
 		struct cached_tree made = {.segment = number};
-		call_block(call);
-		int r = frame_holding(call, ret->segment, address, &frame);
+		request_block(request);
+		int r = frame_holding(request, ret->segment, address, &frame);
 		if (r == 0)
-			r = tree_make(call, ret->segment, &frame, &made.tree);
+			r = tree_make(request, ret->segment, &frame, &made.tree);
 		if (r < 0)
 			return r;
 		made.begin = frame.offset;
 		made.end = frame.offset + ENGINE_FRAME_HEADER_SIZE + frame.size;
-		r = tree_cache_add(cache_of(call), &made, &ret->atom);
+		r = tree_cache_add(cache_of(request), &made, &ret->atom);
 		if (r < 0)
 			return r;
 	}
@@ -123,7 +124,7 @@ MUST_CHECK static int value_get(struct call *call, struct found *ret)
 	ret->value = atom_tree_value(ret->atom->tree, address - ret->atom->begin);
 	if (ret->value)
 		return 0;
-	value_put(call, ret);
+	value_put(request, ret);
 	return -ENOENT;
 }
 
@@ -145,33 +146,33 @@ static size_t link_size(const struct value *value)
 }
 
 /* An entry of FOUND's kind, with the id of its value NUMBER. */
-static void value_entry(struct call *call, const struct found *found, struct entry *ret)
+static void value_entry(struct fs_request *request, const struct found *found, struct entry *ret)
 {
 	struct engine_segment_info info;
 	const struct value *value = found->value;
 
-	engine_segment_info(call->engine, found->segment, &info);
+	engine_segment_info(request->engine, found->segment, &info);
 	ret->id = node_make(NODE_SEGMENT, engine_segment_number(found->segment),
-			    NODE_FACE_VALUES + found->atom->begin + found->number);
+			    NODE_SUBTYPE_VALUES + found->atom->begin + found->number);
 	ret->entry_timeout = FS_FOREVER;
 	ret->attr_timeout = found->atom->end <= info.sealed ? FS_FOREVER : FS_NEVER;
 	switch (value->kind) {
 	case VALUE_DIRECTORY:
-		attr_directory(call->fs, &ret->attr, ret->id, segment_file_mode(call, &info, 0555),
-			       0);
+		attr_directory(request->fs, &ret->attr, ret->id,
+			       segment_file_mode(request, &info, 0555), 0);
 		ret->attr.st_nlink = 1; /* subdirectories are not counted */
 		break;
 	case VALUE_FILE:
-		attr_file(call->fs, &ret->attr, ret->id, segment_file_mode(call, &info, 0444),
+		attr_file(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0444),
 			  value->size, info.created_ns);
 		break;
 	case VALUE_LINK:
-		attr_symlink(call->fs, &ret->attr, ret->id, link_size(value), info.created_ns);
+		attr_symlink(request->fs, &ret->attr, ret->id, link_size(value), info.created_ns);
 		break;
 	}
 }
 
-int values_entry(struct call *call, struct engine_segment *segment,
+int values_entry(struct fs_request *request, struct engine_segment *segment,
 		 const struct engine_frame *frame, struct entry *ret)
 {
 	static const struct value top = {.kind = VALUE_DIRECTORY};
@@ -180,26 +181,27 @@ int values_entry(struct call *call, struct engine_segment *segment,
 		.end = frame->offset + ENGINE_FRAME_HEADER_SIZE + frame->size,
 	};
 
-	if (atom.end > NODE_OFFSET_MAX - NODE_FACE_VALUES)
-		return reterr_set(&call->err, -EFBIG,
+	if (atom.end > NODE_OFFSET_MAX - NODE_SUBTYPE_VALUES)
+		return reterr_set(&request->err, -EFBIG,
 				  "atoms behind byte %" PRIu64
 				  " of a segment are not shown as directories",
-				  NODE_OFFSET_MAX - NODE_FACE_VALUES);
-	value_entry(call, &(struct found){.segment = segment, .atom = &atom, .value = &top}, ret);
+				  NODE_OFFSET_MAX - NODE_SUBTYPE_VALUES);
+	value_entry(request, &(struct found){.segment = segment, .atom = &atom, .value = &top},
+		    ret);
 	return 0;
 }
 
 /* ---- Operations ----------------------------------------------------------------------------- */
 
-static int values_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int values_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct found found;
 	(void)handle;
-	int r = value_get(call, &found);
+	int r = value_get(request, &found);
 	if (r < 0)
 		return r;
-	value_entry(call, &found, ret);
-	value_put(call, &found);
+	value_entry(request, &found, ret);
+	value_put(request, &found);
 	return 0;
 }
 
@@ -210,10 +212,10 @@ static void found_enter(struct found *found, uint32_t number)
 	found->value = atom_tree_value(found->atom->tree, number);
 }
 
-static int values_lookup(struct call *call, const char *name, struct entry *ret)
+static int values_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct found found;
-	int r = value_get(call, &found);
+	int r = value_get(request, &found);
 	if (r < 0)
 		return r;
 	uint32_t number = found.value->kind == VALUE_DIRECTORY
@@ -221,30 +223,30 @@ static int values_lookup(struct call *call, const char *name, struct entry *ret)
 				  : 0;
 	if (number) {
 		found_enter(&found, number);
-		value_entry(call, &found, ret);
+		value_entry(request, &found, ret);
 	} else {
 		*ret = (struct entry){.entry_timeout = FS_FOREVER};
 	}
-	value_put(call, &found);
+	value_put(request, &found);
 	return 0;
 }
 
-static int values_opendir(struct call *call, struct opened *ret)
+static int values_opendir(struct fs_request *request, struct opened *ret)
 {
-	(void)call;
+	(void)request;
 	ret->cache_readdir = true;
 	ret->keep_cache = true;
 	return 0;
 }
 
-static int values_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int values_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			  struct listing *listing)
 {
 	struct found directory;
 	uint32_t number;
 
 	(void)handle;
-	int r = value_get(call, &directory);
+	int r = value_get(request, &directory);
 	if (r < 0)
 		return r;
 	const struct atom_tree *tree = directory.atom->tree;
@@ -252,38 +254,39 @@ static int values_readdir(struct call *call, uint64_t handle, uint64_t offset,
 		struct found found = directory;
 		struct entry entry = {0};
 		found_enter(&found, number);
-		value_entry(call, &found, &entry);
+		value_entry(request, &found, &entry);
 		if (!listing_add(listing, atom_tree_name(tree, found.value), &entry, ++offset))
 			break;
 	}
-	value_put(call, &directory);
+	value_put(request, &directory);
 	return 0;
 }
 
-static int values_open(struct call *call, int flags, struct opened *ret)
+static int values_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct found found;
 
 	if (open_changes(flags))
-		return reterr_set(&call->err, -EROFS, "an atom never changes, nor do its values");
-	int r = value_get(call, &found);
+		return reterr_set(&request->err, -EROFS,
+				  "an atom never changes, nor do its values");
+	int r = value_get(request, &found);
 	if (r < 0)
 		return r;
 	struct slice bytes = atom_tree_text(found.atom->tree, found.value);
 	CLEANUP(buf_done) struct buf text = {.max = bytes.size};
 	r = buf_append(&text, bytes.data, bytes.size);
-	value_put(call, &found);
-	return r < 0 ? r : text_open(call, &text, ret);
+	value_put(request, &found);
+	return r < 0 ? r : text_open(request, &text, ret);
 }
 
-static int values_readlink(struct call *call, struct buf *ret)
+static int values_readlink(struct fs_request *request, struct buf *ret)
 {
 	struct found found;
-	int r = value_get(call, &found);
+	int r = value_get(request, &found);
 	if (r < 0)
 		return r;
 	r = found.value->kind == VALUE_LINK ? link_target(&found, ret) : -EINVAL;
-	value_put(call, &found);
+	value_put(request, &found);
 	return r;
 }
 
@@ -310,7 +313,7 @@ static int module_values_start(struct fs *fs, struct reterr *err, void **ret_sta
 	int r = tree_cache_new(&cache);
 	if (r < 0)
 		return r;
-	fs_set_face(fs, NODE_FACE_VALUES, &view_values);
+	fs_set_subtype(fs, NODE_SUBTYPE_VALUES, &view_values);
 	*ret_state = cache;
 	return 0;
 }

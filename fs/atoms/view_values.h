@@ -7,7 +7,7 @@
 struct engine_frame;
 
 /* <offset>.d of the atom FRAME. -EFBIG it lies so far behind in its segment that its values have no node ids. */
-MUST_CHECK int values_entry(struct call *call, struct engine_segment *segment,
+MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *segment,
 			    const struct engine_frame *frame, struct entry *ret);
 
 #endif

@@ -16,7 +16,7 @@
 /* The largest READ and WRITE. */
 enum { FS_SCRATCH_SIZE = 1 << 20 };
 
-struct crew;
+struct workers;
 struct error_ring;
 struct flock_table;
 struct follower;
@@ -31,7 +31,7 @@ struct fs {
 
 	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
-	const struct view *faces[NODE_FACES];
+	const struct view *faces[NODE_SUBTYPES];
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* cloud_back.c replaces that of the tree */
 
@@ -55,12 +55,12 @@ struct fs {
 	struct node_table *nodes;
 	struct handle_list *texts;
 	struct error_ring *errors;
-	struct crew *crew;
+	struct workers *workers;
 	struct park_watch *watch;
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
-	struct retired retired;
+	struct revoked revoked;
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */

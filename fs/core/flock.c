@@ -128,11 +128,11 @@ static void drop(struct flock_table *table, struct flock_entry *entry)
 	pthread_cond_broadcast(&table->changed);
 }
 
-static int wait_for_turn(struct call *call, struct flock_table *table,
+static int wait_for_turn(struct fs_request *request, struct flock_table *table,
 			 const struct flock_entry *entry)
 {
 	while (must_wait(table, entry)) {
-		if (table->stopped || call_interrupted(call))
+		if (table->stopped || request_interrupted(request))
 			return table->stopped ? -ECANCELED : -EINTR;
 		const struct timespec until = cond_deadline(LOOK_MS);
 		table->waiters++;
@@ -144,23 +144,24 @@ static int wait_for_turn(struct call *call, struct flock_table *table,
 }
 
 /* The mutex is let go meanwhile. */
-static int ask_cluster(struct call *call, struct flock_table *table, bool wait)
+static int ask_cluster(struct fs_request *request, struct flock_table *table, bool wait)
 {
-	const struct fs_cluster *cluster = call->fs->options.cluster;
-	const struct remote_caller caller = call_caller(call);
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+	const struct remote_caller caller = request_caller(request);
 	struct engine_root root = {.seq = 0};
 
 	pthread_mutex_unlock(&table->lock);
 	int r = cluster->lock(cluster->arg, wait, &caller);
 	/* If the root cannot be read, nothing can be published on top of it. */
-	if (r == 0 && engine_root_current(call->engine, &root) < 0)
+	if (r == 0 && engine_root_current(request->engine, &root) < 0)
 		root = (struct engine_root){.seq = 0};
 	pthread_mutex_lock(&table->lock);
 	table->base = (struct flock_base){root.seq, root.pointer};
 	return r;
 }
 
-static int take(struct call *call, struct flock_table *table, struct flock_entry *entry, bool wait)
+static int take(struct fs_request *request, struct flock_table *table, struct flock_entry *entry,
+		bool wait)
 {
 	int r = 0;
 
@@ -170,15 +171,15 @@ static int take(struct call *call, struct flock_table *table, struct flock_entry
 	else if (must_wait(table, entry))
 		r = !wait                                 ? -EAGAIN
 		    : table->waiters >= FLOCK_WAITERS_MAX ? -ENOLCK
-							  : wait_for_turn(call, table, entry);
+							  : wait_for_turn(request, table, entry);
 	if (r == -ENOLCK)
 		(void)reterr_set(
-			&call->err, r,
+			&request->err, r,
 			"a member of a cluster keeps %d locks of flock(2), and %d that are waited for",
 			FLOCKS_MAX, FLOCK_WAITERS_MAX);
 	entry->state = FLOCK_ASKS;
 	if (r == 0 && is_root_lock(entry))
-		r = ask_cluster(call, table, wait);
+		r = ask_cluster(request, table, wait);
 	entry->state = FLOCK_HELD;
 	if (r < 0)
 		drop(table, entry);
@@ -204,33 +205,33 @@ void flock_release(struct fs *fs, uint64_t node, uint64_t owner)
 	pthread_mutex_unlock(&table->lock);
 }
 
-int flock_apply(struct call *call, uint64_t owner, int op)
+int flock_apply(struct fs_request *request, uint64_t owner, int op)
 {
-	struct flock_table *table = call->fs->flocks;
+	struct flock_table *table = request->fs->flocks;
 	const bool exclusive = op & LOCK_EX, wait = !(op & LOCK_NB);
 
 	pthread_mutex_lock(&table->lock);
-	const struct flock_entry *held = find_held(table, call->id, owner);
+	const struct flock_entry *held = find_held(table, request->id, owner);
 	const bool stays = held && !(op & LOCK_UN) && held->exclusive == exclusive;
 	pthread_mutex_unlock(&table->lock);
 	if (!stays)
-		flock_release(call->fs, call->id, owner);
+		flock_release(request->fs, request->id, owner);
 	if (stays || (op & LOCK_UN))
 		return 0;
 
 	struct flock_entry *entry = malloc(sizeof(*entry));
 	if (!entry)
 		return -ENOMEM;
-	*entry = (struct flock_entry){.node = call->id, .owner = owner, .exclusive = exclusive};
-	if (is_root_lock(entry) && call->fs->options.fence_root &&
-	    call_process(call, &entry->process) < 0)
+	*entry = (struct flock_entry){.node = request->id, .owner = owner, .exclusive = exclusive};
+	if (is_root_lock(entry) && request->fs->options.fence_root &&
+	    request_process(request, &entry->process) < 0)
 		entry->process = 0;
 	if (wait)
-		call_wait(call);
+		request_wait(request);
 	else
-		call_block(call);
+		request_block(request);
 	pthread_mutex_lock(&table->lock);
-	int r = take(call, table, entry, wait);
+	int r = take(request, table, entry, wait);
 	pthread_mutex_unlock(&table->lock);
 	return r;
 }

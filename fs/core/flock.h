@@ -26,10 +26,10 @@ void flock_table_free(struct flock_table *table); /* accepts NULL */
 void flock_table_stop(struct flock_table *table, bool stopped);
 
 /*
- * Does OP of flock(2) to the node of CALL. A change of the mode gives up the old lock first. -EAGAIN with LOCK_NB; -EINTR;
+ * Does OP of flock(2) to the node of REQUEST. A change of the mode gives up the old lock first. -EAGAIN with LOCK_NB; -EINTR;
  * -ENOLCK too many.
  */
-MUST_CHECK int flock_apply(struct call *call, uint64_t owner, int op);
+MUST_CHECK int flock_apply(struct fs_request *request, uint64_t owner, int op);
 void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
 
 /* Whether PROCESS has the root lock. */

@@ -8,7 +8,7 @@
  *   |  view   | segment number     | offset                    |
  *
  *   0  allocated: see "The table" below; segment number 0. Id 1 is the top directory.
- *   1  files of a segment, and values in its atoms: offset is an enum node_face
+ *   1  files of a segment, and values in its atoms: offset is an enum node_subtype
  *   2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
  *   5  root: (seq << 1 | by-time) in the lower 61 bits
  *   6  files of snapshots: slot << 45 | the number of the inode
@@ -42,19 +42,19 @@ enum node_kind {
 };
 
 /* The files that one segment appears as. */
-enum node_face {
-	NODE_FACE_SPACE = 0,       /* space/<uuid> */
-	NODE_FACE_WAL = 1,         /* wal/<uuid> */
-	NODE_FACE_SUM = 2,         /* wal/<uuid>.sum */
-	NODE_FACE_ATOMS = 3,       /* the directory atoms/<uuid>/ */
-	NODE_FACE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
-	NODE_FACE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
+enum node_subtype {
+	NODE_SUBTYPE_SPACE = 0,       /* space/<uuid> */
+	NODE_SUBTYPE_WAL = 1,         /* wal/<uuid> */
+	NODE_SUBTYPE_SUM = 2,         /* wal/<uuid>.sum */
+	NODE_SUBTYPE_ATOMS = 3,       /* the directory atoms/<uuid>/ */
+	NODE_SUBTYPE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
+	NODE_SUBTYPE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
 	/*
 	 * And up: what is in atoms/<uuid>/<offset>.d/. A value's number in its atom (atom_tree.h) is less than the
 	 * bytes of the atom's frame, so that the sum of both, as an address in the segment, names one value.
 	 */
-	NODE_FACE_VALUES = 6,
-	NODE_FACES = 7,
+	NODE_SUBTYPE_VALUES = 6,
+	NODE_SUBTYPES = 7,
 };
 
 enum {

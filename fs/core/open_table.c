@@ -23,7 +23,7 @@ struct open_file {
 	bool is_wal_index; /* of SQLite, and retired */
 };
 
-void opens_free_file(struct handle_link *link)
+void open_table_free_file(struct handle_link *link)
 {
 	free(link);
 }
@@ -33,7 +33,7 @@ static struct open_file *file_of(uint64_t handle)
 	return (struct open_file *)(uintptr_t)handle;
 }
 
-int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
+int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
 {
 	if (!fs->opens)
 		return 0;
@@ -46,7 +46,7 @@ int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle)
 	return 0;
 }
 
-int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
+int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
 {
 	if (!fs->opens)
 		return 0;
@@ -59,7 +59,7 @@ int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
 	return 0;
 }
 
-int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
+int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 {
 	if (fs->opens && file_of(*handle)->state == OPEN_READS)
 		return reterr_set(
@@ -67,15 +67,15 @@ int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 			"a program changes or syncs a file that it has opened before this "
 			"member of the cluster stopped writing: what it had not synced "
 			"then may be lost");
-	return opens_use(fs, handle, err);
+	return open_table_use(fs, handle, err);
 }
 
-bool opens_reads_zeros(const struct fs *fs, uint64_t handle)
+bool open_table_reads_zeros(const struct fs *fs, uint64_t handle)
 {
 	return fs->opens && file_of(handle)->is_wal_index;
 }
 
-bool opens_remove(struct fs *fs, uint64_t *handle)
+bool open_table_remove(struct fs *fs, uint64_t *handle)
 {
 	if (!fs->opens)
 		return true;
@@ -90,16 +90,16 @@ bool opens_remove(struct fs *fs, uint64_t *handle)
 /* Allocated nodes have gone with the last role, but for the fixed ones. */
 static bool resumes(struct fs *fs, const struct open_file *file)
 {
-	struct call call = {.fs = fs, .engine = fs->engine, .id = file->id};
+	struct fs_request request = {.fs = fs, .engine = fs->engine, .id = file->id};
 
 	if (file->id < NODE_FIXED_MAX)
-		call.node = node_get(fs->nodes, file->id);
-	atomic_init(&call.wait.state, PARK_ANSWERED); /* there is no request that could wait */
-	const struct view *view = fs_view_of(fs, file->id, call.node);
+		request.node = node_get(fs->nodes, file->id);
+	atomic_init(&request.wait.state, PARK_ANSWERED); /* there is no request that could wait */
+	const struct view *view = fs_view_of(fs, file->id, request.node);
 	if (!view)
 		return false;
 	if (view->resume)
-		return view->resume(&call, file->flags);
+		return view->resume(&request, file->flags);
 	return !view->release && !view->releasedir;
 }
 
@@ -119,7 +119,7 @@ static int retire_side_file(void *arg, uint64_t inode, bool is_wal_index)
 		if (!is_of_earlier_writer(file) || node_tree_inode(file->id) != inode)
 			continue;
 		file->is_wal_index = is_wal_index;
-		int r = retired_add(&fs->retired, file->id);
+		int r = revoked_add(&fs->revoked, file->id);
 		if (r < 0)
 			return r;
 	}
@@ -141,7 +141,7 @@ static int retire_databases(struct fs *fs)
 		if (kind == DATABASE_NONE)
 			continue;
 		has_sqlite |= kind == DATABASE_SQLITE;
-		int r = retired_add(&fs->retired, file->id);
+		int r = revoked_add(&fs->revoked, file->id);
 		if (r < 0)
 			return r;
 	}
@@ -160,7 +160,7 @@ static void report_all_retired(struct fs *fs, int r)
 	fs_report(fs, &event);
 }
 
-void opens_resume(struct fs *fs, bool wrote)
+void open_table_resume(struct fs *fs, bool wrote)
 {
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
@@ -171,7 +171,7 @@ void opens_resume(struct fs *fs, bool wrote)
 	if (r < 0)
 		report_all_retired(fs, r);
 	if (r < 0 || (wrote && fs->options.fence_programs))
-		retired_add_all(&fs->retired);
+		revoked_add_all(&fs->revoked);
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
 		if (file->state != OPEN_STALE && !resumes(fs, file))
@@ -181,7 +181,7 @@ void opens_resume(struct fs *fs, bool wrote)
 
 /* ---- When the new role serves ---------------------------------------------------------------- */
 
-void opens_forget_data(struct fs *fs)
+void open_table_forget_data(struct fs *fs)
 {
 	struct handle_list *table = fs->opens;
 	size_t count = 0;

@@ -15,29 +15,29 @@
 #include "fs/core/view.h"
 
 /* For the table, which is a handle_list. */
-void opens_free_file(struct handle_link *link);
+void open_table_free_file(struct handle_link *link);
 
 /* The node ID was opened with FLAGS. HANDLE is the view's, and then the kernel's. -ENOMEM. */
-MUST_CHECK int opens_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
+MUST_CHECK int open_table_add(struct fs *fs, uint64_t id, int flags, uint64_t *handle);
 
 /* In the next three, HANDLE is the kernel's, and then the view's. */
 
 /* -ESTALE, and ERR says why. */
-MUST_CHECK int opens_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
+MUST_CHECK int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err);
 /* The same for a change or an fsync. */
-MUST_CHECK int opens_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
+MUST_CHECK int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err);
 /* It is closed. False: it was stale, so that its view has nothing to release. */
-bool opens_remove(struct fs *fs, uint64_t *handle);
+bool open_table_remove(struct fs *fs, uint64_t *handle);
 
 /*
  * The kernel's HANDLE is of a retired WAL index of SQLite. That file is mapped, so a read that fails would end the program with
  * SIGBUS. Zeros make SQLite turn to its other files, which give it an error.
  */
-bool opens_reads_zeros(const struct fs *fs, uint64_t handle);
+bool open_table_reads_zeros(const struct fs *fs, uint64_t handle);
 
 /* The views have started for a new role, and no request is served yet. WROTE: the member was the writer before. */
-void opens_resume(struct fs *fs, bool wrote);
+void open_table_resume(struct fs *fs, bool wrote);
 /* The kernel drops the bytes that it has of open files. Waits, as fs_forget_data(). */
-void opens_forget_data(struct fs *fs);
+void open_table_forget_data(struct fs *fs);
 
 #endif

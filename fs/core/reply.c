@@ -15,15 +15,15 @@ static bool error_is_grave(int error)
 	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
 }
 
-static void error_record(const struct call *call, int error)
+static void error_record(const struct fs_request *request, int error)
 {
-	if (call->err.code != 0) {
-		fs_report(call->fs, &call->err);
+	if (request->err.code != 0) {
+		fs_report(request->fs, &request->err);
 	} else if (error_is_grave(error)) {
 		struct reterr event;
 		reterr_set(&event, -error, "a request for node %#llx failed: %s",
-			   (unsigned long long)call->id, strerror(error));
-		fs_report(call->fs, &event);
+			   (unsigned long long)request->id, strerror(error));
+		fs_report(request->fs, &event);
 	}
 }
 
@@ -33,59 +33,59 @@ static int error_shown(int error)
 	return error == EBADMSG ? EIO : error;
 }
 
-static void call_done(struct call *call)
+static void call_done(struct fs_request *request)
 {
-	if (call->node)
-		node_unref(call->fs->nodes, call->node, 1);
-	call->node = NULL;
+	if (request->node)
+		node_unref(request->fs->nodes, request->node, 1);
+	request->node = NULL;
 }
 
 /* True: the request is ours to answer. */
-static bool call_finish(struct call *call)
+static bool call_finish(struct fs_request *request)
 {
-	call->untold = !park_claim(&call->wait);
-	if (call->untold)
-		call_done(call);
-	return !call->untold;
+	request->untold = !park_claim(&request->wait);
+	if (request->untold)
+		call_done(request);
+	return !request->untold;
 }
 
 /* Whether the reply of result R arrived. ENOENT: the kernel has given up the request. */
-static bool reply_arrived(struct call *call, int r)
+static bool reply_arrived(struct fs_request *request, int r)
 {
 	if (r < 0 && r != -ENOENT) {
 		struct reterr event;
 		reterr_set(&event, r, "a reply for node %#llx did not reach the kernel: %s",
-			   (unsigned long long)call->id, strerror(-r));
-		fs_report(call->fs, &event);
+			   (unsigned long long)request->id, strerror(-r));
+		fs_report(request->fs, &event);
 	}
-	call_done(call);
+	call_done(request);
 	return r == 0;
 }
 
 /* What has waited for the cloud or for a lock when a member's role ended waits on in the next one. */
-static void postpone(struct call *call)
+static void postpone(struct fs_request *request)
 {
-	if (!call_finish(call))
+	if (!call_finish(request))
 		return;
-	if (crew_postpone() < 0) {
-		(void)reply_arrived(call, fuse_reply_err(call->req, ECANCELED));
+	if (workers_postpone() < 0) {
+		(void)reply_arrived(request, fuse_reply_err(request->req, ECANCELED));
 		return;
 	}
-	fuse_reply_none(call->req);
-	call_done(call);
+	fuse_reply_none(request->req);
+	call_done(request);
 }
 
-void reply_error(struct call *call, int result)
+void reply_error(struct fs_request *request, int result)
 {
-	if (result == -ECANCELED && call->fs->opens && crew_can_postpone()) {
-		postpone(call);
+	if (result == -ECANCELED && request->fs->opens && workers_can_postpone()) {
+		postpone(request);
 		return;
 	}
 	/* That somebody was killed is no news. */
 	if (result < 0 && result != -EINTR)
-		error_record(call, -result);
-	if (call_finish(call))
-		(void)reply_arrived(call, fuse_reply_err(call->req, error_shown(-result)));
+		error_record(request, -result);
+	if (call_finish(request))
+		(void)reply_arrived(request, fuse_reply_err(request->req, error_shown(-result)));
 }
 
 /*
@@ -134,45 +134,45 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
  * The kernel's reference to an allocated node: before the reply, as its FORGET may come right
  * after.
  */
-static struct node *entry_ref(struct call *call, const struct entry *entry)
+static struct node *entry_ref(struct fs_request *request, const struct entry *entry)
 {
 	if (entry->id == 0 || node_kind(entry->id) != NODE_ALLOCATED)
 		return NULL;
-	return node_get(call->fs->nodes, entry->id);
+	return node_get(request->fs->nodes, entry->id);
 }
 
-static bool entry_arrived(struct call *call, struct node *node, int r)
+static bool entry_arrived(struct fs_request *request, struct node *node, int r)
 {
-	struct fs *fs = call->fs;
-	bool arrived = reply_arrived(call, r);
+	struct fs *fs = request->fs;
+	bool arrived = reply_arrived(request, r);
 	if (!arrived && node)
 		node_unref(fs->nodes, node, 1);
 	return arrived;
 }
 
-bool reply_entry(struct call *call, const struct entry *entry)
+bool reply_entry(struct fs_request *request, const struct entry *entry)
 {
-	if (!call_finish(call))
+	if (!call_finish(request))
 		return false;
-	struct fuse_entry_param param = entry_param(call->fs, entry);
-	struct node *node = entry_ref(call, entry);
-	return entry_arrived(call, node, fuse_reply_entry(call->req, &param));
+	struct fuse_entry_param param = entry_param(request->fs, entry);
+	struct node *node = entry_ref(request, entry);
+	return entry_arrived(request, node, fuse_reply_entry(request->req, &param));
 }
 
-void reply_attr(struct call *call, const struct entry *entry)
+void reply_attr(struct fs_request *request, const struct entry *entry)
 {
-	if (call_finish(call))
-		(void)reply_arrived(call,
-				    fuse_reply_attr(call->req, &entry->attr,
-						    timeout_of(call->fs, entry->attr_timeout)));
+	if (call_finish(request))
+		(void)reply_arrived(request,
+				    fuse_reply_attr(request->req, &entry->attr,
+						    timeout_of(request->fs, entry->attr_timeout)));
 }
 
 /* False: the call has ended without a file. */
-static bool open_finish(struct call *call, uint64_t id, const struct opened *opened, int flags,
-			struct fuse_file_info *ret)
+static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
+			int flags, struct fuse_file_info *ret)
 {
 	/* The kernel may still have bytes of an earlier writer's that are lost. */
-	const bool keeps = !fs_only_reads(call->fs) && !call->fs->was_writer;
+	const bool keeps = !fs_only_reads(request->fs) && !request->fs->was_writer;
 
 	*ret = (struct fuse_file_info){
 		.flags = flags,
@@ -182,76 +182,77 @@ static bool open_finish(struct call *call, uint64_t id, const struct opened *ope
 		.cache_readdir = opened->cache_readdir && keeps,
 		.noflush = opened->flushless,
 	};
-	int r = opens_add(call->fs, id, flags, &ret->fh);
+	int r = open_table_add(request->fs, id, flags, &ret->fh);
 	if (r < 0) {
-		reply_error(call, r);
+		reply_error(request, r);
 		return false;
 	}
-	if (call_finish(call))
+	if (call_finish(request))
 		return true;
-	(void)opens_remove(call->fs, &ret->fh);
+	(void)open_table_remove(request->fs, &ret->fh);
 	return false;
 }
 
-bool reply_open(struct call *call, const struct opened *opened, int flags)
+bool reply_open(struct fs_request *request, const struct opened *opened, int flags)
 {
 	struct fuse_file_info info;
 
-	if (!open_finish(call, call->id, opened, flags, &info))
+	if (!open_finish(request, request->id, opened, flags, &info))
 		return false;
-	if (reply_arrived(call, fuse_reply_open(call->req, &info)))
+	if (reply_arrived(request, fuse_reply_open(request->req, &info)))
 		return true;
-	(void)opens_remove(call->fs, &info.fh);
+	(void)open_table_remove(request->fs, &info.fh);
 	return false;
 }
 
-bool reply_create(struct call *call, const struct entry *entry, const struct opened *opened,
-		  int flags)
+bool reply_create(struct fs_request *request, const struct entry *entry,
+		  const struct opened *opened, int flags)
 {
 	struct fuse_file_info info;
 
-	if (!open_finish(call, entry->id, opened, flags, &info))
+	if (!open_finish(request, entry->id, opened, flags, &info))
 		return false;
-	struct fuse_entry_param param = entry_param(call->fs, entry);
-	struct node *node = entry_ref(call, entry);
-	if (entry_arrived(call, node, fuse_reply_create(call->req, &param, &info)))
+	struct fuse_entry_param param = entry_param(request->fs, entry);
+	struct node *node = entry_ref(request, entry);
+	if (entry_arrived(request, node, fuse_reply_create(request->req, &param, &info)))
 		return true;
-	(void)opens_remove(call->fs, &info.fh);
+	(void)open_table_remove(request->fs, &info.fh);
 	return false;
 }
 
-bool reply_data(struct call *call, const void *data, size_t size)
+bool reply_data(struct fs_request *request, const void *data, size_t size)
 {
-	return call_finish(call) && reply_arrived(call, fuse_reply_buf(call->req, data, size));
+	return call_finish(request) &&
+	       reply_arrived(request, fuse_reply_buf(request->req, data, size));
 }
 
-void reply_written(struct call *call, size_t size)
+void reply_written(struct fs_request *request, size_t size)
 {
-	if (call_finish(call))
-		(void)reply_arrived(call, fuse_reply_write(call->req, size));
+	if (call_finish(request))
+		(void)reply_arrived(request, fuse_reply_write(request->req, size));
 }
 
-void reply_offset(struct call *call, uint64_t offset)
+void reply_offset(struct fs_request *request, uint64_t offset)
 {
-	if (call_finish(call))
-		(void)reply_arrived(call, fuse_reply_lseek(call->req, (off_t)offset));
+	if (call_finish(request))
+		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
 }
 
-void reply_statfs(struct call *call, const struct statvfs *statfs)
+void reply_statfs(struct fs_request *request, const struct statvfs *statfs)
 {
-	if (call_finish(call))
-		(void)reply_arrived(call, fuse_reply_statfs(call->req, statfs));
+	if (call_finish(request))
+		(void)reply_arrived(request, fuse_reply_statfs(request->req, statfs));
 }
 
-void reply_xattr(struct call *call, const struct buf *value, size_t size)
+void reply_xattr(struct fs_request *request, const struct buf *value, size_t size)
 {
 	if (size > 0 && value->size > size) {
-		reply_error(call, -ERANGE);
+		reply_error(request, -ERANGE);
 		return;
 	}
-	if (!call_finish(call))
+	if (!call_finish(request))
 		return;
-	int r = size == 0 ? fuse_reply_xattr(call->req, value->size)
-			  : fuse_reply_buf(call->req, (const char *)value->data, value->size);
-	(void)reply_arrived(call, r);
+	int r = size == 0 ? fuse_reply_xattr(request->req, value->size)
+			  : fuse_reply_buf(request->req, (const char *)value->data, value->size);
+	(void)reply_arrived(request, r);
 }

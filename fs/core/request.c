@@ -11,103 +11,105 @@
 #include "fs/fuse/worker_pool.h"
 #include "status/members.h"
 
-static void leave(struct call *call, enum park_mode mode)
+static void leave(struct fs_request *request, enum park_mode mode)
 {
-	crew_leave();
-	park_arm(&call->wait, call->fs->watch, call->req, call->pid, mode);
+	workers_leave();
+	park_arm(&request->wait, request->fs->watch, request->req, request->pid, mode);
 }
 
-void call_block(struct call *call)
+void request_block(struct fs_request *request)
 {
-	leave(call, PARK_WHO_DIES);
+	leave(request, PARK_WHO_DIES);
 }
 
-void call_leave(struct call *call)
+void request_leave(struct fs_request *request)
 {
-	leave(call, PARK_ONLY_SEEN);
+	leave(request, PARK_ONLY_SEEN);
 }
 
-void call_wait(struct call *call)
+void request_wait(struct fs_request *request)
 {
-	leave(call, PARK_ANYBODY);
+	leave(request, PARK_ANYBODY);
 }
 
-void call_taken(struct call *call)
+void request_taken(struct fs_request *request)
 {
-	crew_drop_buffers();
-	call_leave(call);
+	workers_drop_buffers();
+	request_leave(request);
 }
 
 static bool is_gone(void *arg)
 {
-	return call_interrupted(arg);
+	return request_interrupted(arg);
 }
 
-bool call_in_group(const struct call *call, gid_t gid)
+bool request_in_group(const struct fs_request *request, gid_t gid)
 {
 	gid_t groups[1024];
-	int count = call->gid == gid ? 0
-				     : fuse_req_getgroups(call->req, ARRAY_SIZE(groups), groups);
+	int count = request->gid == gid
+			    ? 0
+			    : fuse_req_getgroups(request->req, ARRAY_SIZE(groups), groups);
 
 	for (int i = 0; i < count && i < (int)ARRAY_SIZE(groups); i++) {
 		if (groups[i] == gid)
 			return true;
 	}
-	return call->gid == gid;
+	return request->gid == gid;
 }
 
-struct remote_caller call_caller(struct call *call)
+struct remote_caller request_caller(struct fs_request *request)
 {
-	return (struct remote_caller){.gone = is_gone, .arg = call};
+	return (struct remote_caller){.gone = is_gone, .arg = request};
 }
 
-bool call_interrupted(const struct call *call)
+bool request_interrupted(const struct fs_request *request)
 {
-	return park_answered(&call->wait);
+	return park_answered(&request->wait);
 }
 
-int call_process(const struct call *call, pid_t *ret)
+int request_process(const struct fs_request *request, pid_t *ret)
 {
-	return process_of_thread(call->pid, ret);
+	return process_of_thread(request->pid, ret);
 }
 
-struct engine_segment *call_segment(const struct call *call)
+struct engine_segment *request_segment(const struct fs_request *request)
 {
-	return engine_segment_at(call->engine, node_number(call->id));
+	return engine_segment_at(request->engine, node_number(request->id));
 }
 
-int call_segment_info(const struct call *call, struct engine_segment_info *ret)
+int request_segment_info(const struct fs_request *request, struct engine_segment_info *ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	if (!segment)
 		return -ESTALE;
-	engine_segment_info(call->engine, segment, ret);
+	engine_segment_info(request->engine, segment, ret);
 	return 0;
 }
 
-bool call_is_remote(const struct call *call, struct engine_segment *segment)
+bool request_is_remote(const struct fs_request *request, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
-	if (!call->fs->options.cloud || !segment)
+	if (!request->fs->options.cloud || !segment)
 		return false;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	return info.remote > 0 || info.asks;
 }
 
-int call_check_writer(struct call *call)
+int request_check_writer(struct fs_request *request)
 {
-	const struct fs_cluster *cluster = call->fs->options.cluster;
+	const struct fs_cluster *cluster = request->fs->options.cluster;
 	struct members_status status = {0};
 
-	if (!call->fs->options.follows)
+	if (!request->fs->options.follows)
 		return 0;
 	if (cluster)
 		cluster->status(cluster->arg, &status);
 	const struct member_status *writer = members_writer(&status);
 	if (!writer || writer->node == status.node)
-		return reterr_set(&call->err, -EROFS, "this member of the cluster follows, and %s",
+		return reterr_set(&request->err, -EROFS,
+				  "this member of the cluster follows, and %s",
 				  writer ? "will write in a moment" : "none writes now");
-	return reterr_set(&call->err, -EROFS,
+	return reterr_set(&request->err, -EROFS,
 			  "this member of the cluster follows: node %u at %s writes", writer->node,
 			  writer->address);
 }
@@ -158,10 +160,10 @@ void fs_set_view(struct fs *fs, enum node_kind kind, const struct view *view)
 	fs->kinds[kind] = view;
 }
 
-void fs_set_face(struct fs *fs, enum node_face face, const struct view *view)
+void fs_set_subtype(struct fs *fs, enum node_subtype subtype, const struct view *view)
 {
-	invariant(face < NODE_FACES && !fs->faces[face] && view->getattr);
-	fs->faces[face] = view;
+	invariant(subtype < NODE_SUBTYPES && !fs->faces[subtype] && view->getattr);
+	fs->faces[subtype] = view;
 }
 
 void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view)
@@ -176,56 +178,56 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 	if (kind == NODE_ALLOCATED)
 		return node ? node->view : NULL;
 	if (kind == NODE_SEGMENT)
-		return fs->faces[node_offset(id) < NODE_FACE_VALUES ? node_offset(id)
-								    : NODE_FACE_VALUES];
-	if (kind == NODE_TREE && id != retired_present_id(&fs->retired, id))
+		return fs->faces[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
+								       : NODE_SUBTYPE_VALUES];
+	if (kind == NODE_TREE && id != revoked_present_id(&fs->revoked, id))
 		return NULL;
 	return fs->kinds[kind];
 }
 
-int fs_entry_of(struct call *call, uint64_t id, struct entry *ret)
+int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 {
 	/* The call itself, since its request waits in one place only. */
-	const uint64_t own_id = call->id;
-	struct node *const own_node = call->node;
+	const uint64_t own_id = request->id;
+	struct node *const own_node = request->node;
 
-	call->id = id;
-	call->node = node_kind(id) == NODE_ALLOCATED ? node_get(call->fs->nodes, id) : NULL;
-	const struct view *view = fs_view_of(call->fs, id, call->node);
+	request->id = id;
+	request->node = node_kind(id) == NODE_ALLOCATED ? node_get(request->fs->nodes, id) : NULL;
+	const struct view *view = fs_view_of(request->fs, id, request->node);
 	int r = -ENOENT;
 	*ret = (struct entry){.id = id, .entry_timeout = FS_FOREVER};
 	if (view)
-		r = view->getattr(call, NULL, ret);
-	if (call->node)
-		node_unref(call->fs->nodes, call->node, 1);
-	call->id = own_id;
-	call->node = own_node;
+		r = view->getattr(request, NULL, ret);
+	if (request->node)
+		node_unref(request->fs->nodes, request->node, 1);
+	request->id = own_id;
+	request->node = own_node;
 	return r;
 }
 
 void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name)
 {
-	if (!crew_tell(fs->crew))
+	if (!workers_notify(fs->workers))
 		return;
 	/* ENOENT: the kernel does not know it. Other failures end with the mount. */
 	(void)fuse_lowlevel_notify_inval_entry(fs->session, parent, name, strlen(name));
-	crew_told(fs->crew);
+	workers_notified(fs->workers);
 }
 
 void fs_forget_attr(struct fs *fs, uint64_t id)
 {
-	if (!crew_tell(fs->crew))
+	if (!workers_notify(fs->workers))
 		return;
 	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, -1, 0);
-	crew_told(fs->crew);
+	workers_notified(fs->workers);
 }
 
 void fs_forget_data(struct fs *fs, uint64_t id)
 {
-	if (!crew_tell(fs->crew))
+	if (!workers_notify(fs->workers))
 		return;
 	(void)fuse_lowlevel_notify_inval_inode(fs->session, id, 0, 0);
-	crew_told(fs->crew);
+	workers_notified(fs->workers);
 }
 
 void fs_report(struct fs *fs, const struct reterr *event)

@@ -17,13 +17,13 @@ static uint64_t later_id(uint64_t id, uint64_t lives)
 }
 
 /* Where the file of ID is in the table, or would be. */
-static size_t place_of(const struct retired *retired, uint64_t id)
+static size_t place_of(const struct revoked *revoked, uint64_t id)
 {
-	size_t low = 0, high = retired->count;
+	size_t low = 0, high = revoked->count;
 
 	while (low < high) {
 		const size_t middle = low + (high - low) / 2;
-		if (first_id(retired->ids[middle]) < first_id(id))
+		if (first_id(revoked->ids[middle]) < first_id(id))
 			low = middle + 1;
 		else
 			high = middle;
@@ -31,45 +31,45 @@ static size_t place_of(const struct retired *retired, uint64_t id)
 	return low;
 }
 
-static bool is_at(const struct retired *retired, size_t place, uint64_t id)
+static bool is_at(const struct revoked *revoked, size_t place, uint64_t id)
 {
-	return place < retired->count && first_id(retired->ids[place]) == first_id(id);
+	return place < revoked->count && first_id(revoked->ids[place]) == first_id(id);
 }
 
-uint64_t retired_present_id(const struct retired *retired, uint64_t id)
+uint64_t revoked_present_id(const struct revoked *revoked, uint64_t id)
 {
-	const size_t place = place_of(retired, id);
+	const size_t place = place_of(revoked, id);
 
-	return later_id(is_at(retired, place, id) ? retired->ids[place] : first_id(id),
-			retired->lives);
+	return later_id(is_at(revoked, place, id) ? revoked->ids[place] : first_id(id),
+			revoked->lives);
 }
 
-int retired_add(struct retired *retired, uint64_t id)
+int revoked_add(struct revoked *revoked, uint64_t id)
 {
-	const size_t place = place_of(retired, id);
+	const size_t place = place_of(revoked, id);
 
-	if (id != retired_present_id(retired, id))
+	if (id != revoked_present_id(revoked, id))
 		return 0;
-	if (!is_at(retired, place, id)) {
-		int r = array_reserve(&retired->ids, &retired->capacity, retired->count + 1,
+	if (!is_at(revoked, place, id)) {
+		int r = array_reserve(&revoked->ids, &revoked->capacity, revoked->count + 1,
 				      sizeof(id));
 		if (r < 0)
 			return r;
-		memmove(retired->ids + place + 1, retired->ids + place,
-			(retired->count - place) * sizeof(id));
-		retired->count++;
-		retired->ids[place] = first_id(id);
+		memmove(revoked->ids + place + 1, revoked->ids + place,
+			(revoked->count - place) * sizeof(id));
+		revoked->count++;
+		revoked->ids[place] = first_id(id);
 	}
-	retired->ids[place] = later_id(retired->ids[place], NODE_LIFE_ONE);
+	revoked->ids[place] = later_id(revoked->ids[place], NODE_LIFE_ONE);
 	return 0;
 }
 
-void retired_add_all(struct retired *retired)
+void revoked_add_all(struct revoked *revoked)
 {
-	retired->lives += NODE_LIFE_ONE;
+	revoked->lives += NODE_LIFE_ONE;
 }
 
-void retired_done(struct retired *retired)
+void revoked_done(struct revoked *revoked)
 {
-	free(retired->ids);
+	free(revoked->ids);
 }

@@ -16,21 +16,21 @@
 
 #include "base/attr.h"
 
-struct retired {
-	uint64_t *ids; /* of each file that retired_add() has given another one, without LIVES; in the order of their first ids */
+struct revoked {
+	uint64_t *ids; /* of each file that revoked_add() has given another one, without LIVES; in the order of their first ids */
 	size_t count, capacity;
-	uint64_t lives; /* that retired_add_all() has added to all ids, as a multiple of NODE_LIFE_ONE */
+	uint64_t lives; /* that revoked_add_all() has added to all ids, as a multiple of NODE_LIFE_ONE */
 };
 
 /* The id that the file of the tree has now. ID is any that it has had. */
-uint64_t retired_present_id(const struct retired *retired, uint64_t id);
+uint64_t revoked_present_id(const struct revoked *revoked, uint64_t id);
 
 /* The file of ID gets a new id, unless ID is retired already. -ENOMEM. */
-MUST_CHECK int retired_add(struct retired *retired, uint64_t id);
+MUST_CHECK int revoked_add(struct revoked *revoked, uint64_t id);
 
 /* Each file and directory of the tree gets a new id. The top directory is no NODE_TREE, and keeps its own. */
-void retired_add_all(struct retired *retired);
+void revoked_add_all(struct revoked *revoked);
 
-void retired_done(struct retired *retired);
+void revoked_done(struct revoked *revoked);
 
 #endif

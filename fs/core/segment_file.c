@@ -22,20 +22,20 @@ double segment_file_entry_timeout(const struct engine_segment_info *info)
 }
 
 /* Whether SEGMENT, in which none counts, begins with small files nevertheless. Never changes. */
-static bool begins_with_files(struct call *call, uint32_t number)
+static bool begins_with_files(struct fs_request *request, uint32_t number)
 {
-	struct atom_memo *memo = fs_state(call->fs, FS_MODULE_ATOMS);
-	struct engine_segment *segment = engine_segment_at(call->engine, number);
-	uint64_t id = node_make(NODE_SEGMENT, number, NODE_FACE_WAL), known;
+	struct atom_memo *memo = fs_state(request->fs, FS_MODULE_ATOMS);
+	struct engine_segment *segment = engine_segment_at(request->engine, number);
+	uint64_t id = node_make(NODE_SEGMENT, number, NODE_SUBTYPE_WAL), known;
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
 	struct reterr why = {0};
 	size_t size;
 
 	if (atom_memo_get(memo, id, &known))
 		return known;
-	call_block(call);
+	request_block(request);
 	if (!segment ||
-	    engine_read(call->engine, segment, header, sizeof(header), 0, 0, &size, &why) < 0)
+	    engine_read(request->engine, segment, header, sizeof(header), 0, 0, &size, &why) < 0)
 		return true; /* nobody can read it, or tell */
 	known = header[sizeof(header) - 1] == ENGINE_FORMAT_SMALL_FILE;
 	atom_memo_put(memo, id, known);
@@ -48,19 +48,20 @@ bool segment_file_is_trees(const struct engine_segment_info *info)
 	       (info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid));
 }
 
-mode_t segment_file_mode(struct call *call, const struct engine_segment_info *info, mode_t mode)
+mode_t segment_file_mode(struct fs_request *request, const struct engine_segment_info *info,
+			 mode_t mode)
 {
 	bool is_private = info->small_files || segment_file_is_trees(info);
 	if (!is_private && info->class == ENGINE_CLASS_RESTORED && info->remote == 0)
-		is_private = begins_with_files(call, info->number);
+		is_private = begins_with_files(request, info->number);
 	return is_private ? mode & S_IRWXU : mode;
 }
 
-void segment_file_attr(struct call *call, const struct engine_segment_info *info, mode_t mode,
-		       struct entry *entry)
+void segment_file_attr(struct fs_request *request, const struct engine_segment_info *info,
+		       mode_t mode, struct entry *entry)
 {
 	bool final = info->final;
-	attr_file(call->fs, &entry->attr, entry->id, segment_file_mode(call, info, mode),
+	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, mode),
 		  info->length, info->modified_ns);
 	/* Space that is only set aside is not shown. */
 	blkcnt_t physical = (blkcnt_t)(info->physical / SEGMENT_FILE_STAT_UNIT);
@@ -78,51 +79,52 @@ void segment_file_open(const struct engine_segment_info *info, struct opened *re
 	ret->flushless = true;
 }
 
-int segment_file_read(struct call *call, struct engine_segment *segment, int flags, void *data,
-		      size_t size, uint64_t offset, struct slice *ret)
+int segment_file_read(struct fs_request *request, struct engine_segment *segment, int flags,
+		      void *data, size_t size, uint64_t offset, struct slice *ret)
 {
 	bool from_disk = (flags & O_DIRECT) != 0;
 	struct engine_segment_info info;
 	size_t count = 0;
 
 	/* Clients ask for a page of 1 MiB where there are a few bytes. */
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	uint64_t left = offset < info.length ? info.length - offset : 0;
 	if (from_disk || (size < left ? size : left) >= SEGMENT_FILE_LONG_READ)
-		call_block(call);
-	int r = engine_read(call->engine, segment, data, size, offset,
-			    from_disk ? ENGINE_READ_DISK : 0, &count, &call->err);
+		request_block(request);
+	int r = engine_read(request->engine, segment, data, size, offset,
+			    from_disk ? ENGINE_READ_DISK : 0, &count, &request->err);
 	*ret = (struct slice){.data = data, .size = r < 0 ? 0 : count};
 	return r;
 }
 
-int segment_file_view_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-			   uint64_t offset, struct slice *ret)
+int segment_file_view_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			   size_t size, uint64_t offset, struct slice *ret)
 {
 	(void)handle;
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	if (!segment)
 		return -ESTALE;
-	return segment_file_read(call, segment, flags, data, size, offset, ret);
+	return segment_file_read(request, segment, flags, data, size, offset, ret);
 }
 
-int segment_file_fsync(struct call *call, uint64_t handle)
+int segment_file_fsync(struct fs_request *request, uint64_t handle)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 
 	(void)handle;
 	if (!segment)
 		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
-	if (info.durable >= info.length && !fs_commits_elsewhere(call->fs))
+	engine_segment_info(request->engine, segment, &info);
+	if (info.durable >= info.length && !fs_commits_elsewhere(request->fs))
 		return 0;
-	call_block(call);
-	return mutated(MUTATE_FSYNC_NOT_COMMITTED) ? 0 : change_commit(call, segment, UINT64_MAX);
+	request_block(request);
+	return mutated(MUTATE_FSYNC_NOT_COMMITTED) ? 0
+						   : change_commit(request, segment, UINT64_MAX);
 }
 
-int segment_file_getxattr(struct call *call, const char *name, struct buf *ret)
+int segment_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	struct engine_segment *segment = call_segment(call);
-	return segment ? xattr_segment(call, segment, name, ret) : -ESTALE;
+	struct engine_segment *segment = request_segment(request);
+	return segment ? xattr_segment(request, segment, name, ret) : -ESTALE;
 }

@@ -24,32 +24,34 @@ double segment_file_entry_timeout(const struct engine_segment_info *info);
 /*
  * MODE, for the owner only if the segment holds small files: these have modes of their own. Of one that was
  * copied in, and that a compaction has copied since, its first bytes tell, as long as they are on this disk. May
- * call_block().
+ * request_block().
  */
-mode_t segment_file_mode(struct call *call, const struct engine_segment_info *info, mode_t mode);
+mode_t segment_file_mode(struct fs_request *request, const struct engine_segment_info *info,
+			 mode_t mode);
 
 /*
  * Attributes and timeouts; the id is the call's or ENTRY's own, set by the caller before. MODE as in
  * segment_file_mode().
  */
-void segment_file_attr(struct call *call, const struct engine_segment_info *info, mode_t mode,
-		       struct entry *entry);
+void segment_file_attr(struct fs_request *request, const struct engine_segment_info *info,
+		       mode_t mode, struct entry *entry);
 
 /* Opens for reading only. */
 void segment_file_open(const struct engine_segment_info *info, struct opened *ret);
 
 /* Reads at most SIZE bytes at OFFSET; O_DIRECT in FLAGS reads and verifies on the disk. */
-MUST_CHECK int segment_file_read(struct call *call, struct engine_segment *segment, int flags,
-				 void *data, size_t size, uint64_t offset, struct slice *ret);
+MUST_CHECK int segment_file_read(struct fs_request *request, struct engine_segment *segment,
+				 int flags, void *data, size_t size, uint64_t offset,
+				 struct slice *ret);
 
 /* struct view's read, of the segment that the call's id names. */
-int segment_file_view_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-			   uint64_t offset, struct slice *ret);
+int segment_file_view_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			   size_t size, uint64_t offset, struct slice *ret);
 
 /* struct view's fsync of whatever shows bytes of the segment that the call's id names: sync(1) takes any name. */
-int segment_file_fsync(struct call *call, uint64_t handle);
+int segment_file_fsync(struct fs_request *request, uint64_t handle);
 
 /* struct view's getxattr of it. */
-int segment_file_getxattr(struct call *call, const char *name, struct buf *ret);
+int segment_file_getxattr(struct fs_request *request, const char *name, struct buf *ret);
 
 #endif

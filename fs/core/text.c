@@ -20,24 +20,24 @@ static struct text *text_from(uint64_t handle)
 	return (struct text *)(uintptr_t)handle;
 }
 
-int text_open(struct call *call, struct buf *text, struct opened *ret)
+int text_open(struct fs_request *request, struct buf *text, struct opened *ret)
 {
 	struct text *open = malloc(sizeof(*open));
 	if (!open)
 		return -ENOMEM;
 	open->bytes = *text;
 	*text = (struct buf){.max = text->max};
-	handle_list_add(fs_texts(call->fs), &open->link);
+	handle_list_add(fs_texts(request->fs), &open->link);
 	ret->handle = (uintptr_t)open;
 	ret->direct_io = true;
 	ret->flushless = true;
 	return 0;
 }
 
-int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret)
 {
-	(void)call;
+	(void)request;
 	(void)flags;
 	(void)data;
 	const struct buf *text = &text_from(handle)->bytes;
@@ -50,16 +50,16 @@ int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t 
 	return 0;
 }
 
-void text_release(struct call *call, uint64_t handle, int flags)
+void text_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	handle_list_drop(fs_texts(call->fs), &text_from(handle)->link);
+	handle_list_drop(fs_texts(request->fs), &text_from(handle)->link);
 }
 
 /* The list lasts as long as the mount. */
-bool text_resume(struct call *call, int flags)
+bool text_resume(struct fs_request *request, int flags)
 {
-	(void)call;
+	(void)request;
 	(void)flags;
 	return true;
 }

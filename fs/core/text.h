@@ -16,12 +16,12 @@ void text_free(struct handle_link *link);
  * Takes TEXT's bytes, leaving it empty, into RET's handle, and sets direct_io: st_size may be 0.
  * -ENOMEM.
  */
-MUST_CHECK int text_open(struct call *call, struct buf *text, struct opened *ret);
+MUST_CHECK int text_open(struct fs_request *request, struct buf *text, struct opened *ret);
 
 /* For struct view. */
-int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+int text_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 	      uint64_t offset, struct slice *ret);
-void text_release(struct call *call, uint64_t handle, int flags);
-bool text_resume(struct call *call, int flags);
+void text_release(struct fs_request *request, uint64_t handle, int flags);
+bool text_resume(struct fs_request *request, int flags);
 
 #endif

@@ -5,7 +5,7 @@
  * returns its results in its last arguments, and errors as -errno. It never replies itself, and never sees libfuse.
  *
  * The thread that receives requests also runs the operations. Before an operation may wait, for the disk, a lock or anything
- * else, it calls call_block(). Another thread then receives the next requests. From that moment on, a caller that is killed gets
+ * else, it calls request_block(). Another thread then receives the next requests. From that moment on, a caller that is killed gets
  * EINTR at once; the operation still finishes its work, and its result is dropped.
  *
  * An operation can be NULL. Its comment says what the core answers then.
@@ -38,14 +38,14 @@ struct handle_list;
 /* ---- A call --------------------------------------------------------------------------------- */
 
 /* One request on its way through a view. Valid until the operation returns. */
-struct call {
+struct fs_request {
 	struct fs *fs;
 	struct engine *engine;
 	uint64_t id;       /* the node that the operation is about */
 	struct node *node; /* the node with a reference, if it is an allocated one; else NULL */
 	uid_t uid;         /* the caller's */
 	gid_t gid;
-	pid_t pid; /* a thread's id: see call_process() */
+	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
 	/*
 	 * The reason of an error, for .ctl/errors. Set it with reterr_set(&call->err, ...) if the errno does not explain itself,
@@ -63,37 +63,37 @@ struct call {
  * Call this before the operation may wait, and before it takes locks. This function and the next two differ in which callers a
  * signal interrupts (enum park_mode). If an operation calls several of them, the first one counts.
  */
-void call_block(struct call *call);
+void request_block(struct fs_request *request);
 
 /*
  * The same for an operation that must not be done twice, such as a write or a rename. A caller that gets EINTR may try again, so
  * only one that is known to be dying gets it.
  */
-void call_leave(struct call *call);
+void request_leave(struct fs_request *request);
 
 /* The same for an operation whose purpose is to wait: any signal to the caller ends it. */
-void call_wait(struct call *call);
+void request_wait(struct fs_request *request);
 
 /*
  * Call this when the operation does not need the data of the request any more, and may wait for long. The memory of the request
  * is then used for others.
  */
-void call_taken(struct call *call);
+void request_taken(struct fs_request *request);
 
 /* True if the caller has got EINTR. An operation can then stop early. */
-bool call_interrupted(const struct call *call);
+bool request_interrupted(const struct fs_request *request);
 
 /* -EROFS on a follower of a cluster, with a reason that names the writer. */
-MUST_CHECK int call_check_writer(struct call *call);
+MUST_CHECK int request_check_writer(struct fs_request *request);
 
 /* Whether the caller is in the group GID. */
-bool call_in_group(const struct call *call, gid_t gid);
+bool request_in_group(const struct fs_request *request, gid_t gid);
 
-/* The caller, for waits for the cloud: they end with -EINTR when it is killed. Valid as long as CALL. */
-struct remote_caller call_caller(struct call *call);
+/* The caller, for waits for the cloud: they end with -EINTR when it is killed. Valid as long as REQUEST. */
+struct remote_caller request_caller(struct fs_request *request);
 
 /* The process id of the caller. -ESRCH it has ended, or cannot be seen from here. */
-MUST_CHECK int call_process(const struct call *call, pid_t *ret);
+MUST_CHECK int request_process(const struct fs_request *request, pid_t *ret);
 
 /* ---- What operations return ----------------------------------------------------------------- */
 
@@ -158,82 +158,83 @@ struct view {
 	const char *name; /* for messages */
 
 	/* Every view must have it. HANDLE is that of the open file, or NULL. */
-	int (*getattr)(struct call *call, const uint64_t *handle, struct entry *ret);
+	int (*getattr)(struct fs_request *request, const uint64_t *handle, struct entry *ret);
 	/* NULL: EROFS if `read_only`, else EPERM. */
-	int (*setattr)(struct call *call, const uint64_t *handle, const struct setting *setting,
-		       struct entry *ret);
+	int (*setattr)(struct fs_request *request, const uint64_t *handle,
+		       const struct setting *setting, struct entry *ret);
 
 	/*
 	 * ---- Directories. If lookup is NULL: ENOTDIR. If an operation that changes something is NULL: EROFS if
 	 * `read_only`, else EPERM.
 	 */
-	int (*lookup)(struct call *call, const char *name, struct entry *ret);
-	int (*opendir)(struct call *call, struct opened *ret); /* NULL: 0, no handle */
-	int (*readdir)(struct call *call, uint64_t handle, uint64_t offset,
+	int (*lookup)(struct fs_request *request, const char *name, struct entry *ret);
+	int (*opendir)(struct fs_request *request, struct opened *ret); /* NULL: 0, no handle */
+	int (*readdir)(struct fs_request *request, uint64_t handle, uint64_t offset,
 		       struct listing *listing); /* "." and ".." included, or not */
-	void (*releasedir)(struct call *call, uint64_t handle);
-	int (*fsyncdir)(struct call *call); /* NULL: commits everything */
+	void (*releasedir)(struct fs_request *request, uint64_t handle);
+	int (*fsyncdir)(struct fs_request *request); /* NULL: commits everything */
 	/* Makes and opens a file. FLAGS are open(2)'s. NAME is NULL for O_TMPFILE, if the view has UNNAMED files. */
-	int (*create)(struct call *call, const char *name, mode_t mode, int flags,
+	int (*create)(struct fs_request *request, const char *name, mode_t mode, int flags,
 		      struct entry *ret, struct opened *ret_opened);
 	/* MODE has a type: of a file, unless the view has SPECIAL_FILES. */
-	int (*mknod)(struct call *call, const char *name, mode_t mode, dev_t device,
+	int (*mknod)(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 		     struct entry *ret);
-	int (*mkdir)(struct call *call, const char *name, mode_t mode, struct entry *ret);
-	int (*unlink)(struct call *call, const char *name);
-	int (*rmdir)(struct call *call, const char *name);
-	int (*symlink)(struct call *call, const char *name, const char *target, struct entry *ret);
+	int (*mkdir)(struct fs_request *request, const char *name, mode_t mode, struct entry *ret);
+	int (*unlink)(struct fs_request *request, const char *name);
+	int (*rmdir)(struct fs_request *request, const char *name);
+	int (*symlink)(struct fs_request *request, const char *name, const char *target,
+		       struct entry *ret);
 	/* Another name for the node ID. NULL: no file has two. */
-	int (*link)(struct call *call, uint64_t id, const char *name, struct entry *ret);
+	int (*link)(struct fs_request *request, uint64_t id, const char *name, struct entry *ret);
 	/* Within one directory; between two the core answers EXDEV. FLAGS are renameat2(2)'s. */
-	int (*rename)(struct call *call, const char *from, const char *to, unsigned flags);
+	int (*rename)(struct fs_request *request, const char *from, const char *to, unsigned flags);
 	/* The same, also between directories: TO becomes a name in DIRECTORY. Takes the place of RENAME. */
-	int (*move)(struct call *call, const char *from, uint64_t directory, const char *to,
-		    unsigned flags);
+	int (*move)(struct fs_request *request, const char *from, uint64_t directory,
+		    const char *to, unsigned flags);
 
 	/* ---- Files */
-	int (*open)(struct call *call, int flags, struct opened *ret);
+	int (*open)(struct fs_request *request, int flags, struct opened *ret);
 	/*
 	 * Fills DATA, or lets RET point to bytes that stay valid until RELEASE. RET's size is less than SIZE only at the end of
 	 * the file. FLAGS are those of the open file, whose O_DIRECT can change.
 	 */
-	int (*read)(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+	int (*read)(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		    uint64_t offset, struct slice *ret);
 	/* For allocated nodes and ordinary files: whether READ may have to wait for the cloud. NULL: never. */
-	bool (*is_remote)(struct call *call);
+	bool (*is_remote)(struct fs_request *request);
 	/* Writes all of it or nothing. NULL: EROFS. */
-	int (*write)(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		     uint64_t offset);
-	int (*flush)(struct call *call, uint64_t handle); /* NULL: 0 */
-	int (*fsync)(struct call *call, uint64_t handle); /* NULL: commits everything */
-	/* NULL: 0. CALL has no caller: uid, gid and pid are 0. Must not commit, since nobody waits for it. */
-	void (*release)(struct call *call, uint64_t handle, int flags);
+	int (*write)(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		     size_t size, uint64_t offset);
+	int (*flush)(struct fs_request *request, uint64_t handle); /* NULL: 0 */
+	int (*fsync)(struct fs_request *request, uint64_t handle); /* NULL: commits everything */
+	/* NULL: 0. REQUEST has no caller: uid, gid and pid are 0. Must not commit, since nobody waits for it. */
+	void (*release)(struct fs_request *request, uint64_t handle, int flags);
 	/*
 	 * A member of a cluster has another role, and the view has started anew: whether a file or directory that was opened with
-	 * FLAGS goes on with its handle. CALL is as for RELEASE. NULL: it does if the view has nothing to release.
+	 * FLAGS goes on with its handle. REQUEST is as for RELEASE. NULL: it does if the view has nothing to release.
 	 */
-	bool (*resume)(struct call *call, int flags);
-	int (*allocate)(struct call *call, int mode, uint64_t offset,
+	bool (*resume)(struct fs_request *request, int flags);
+	int (*allocate)(struct fs_request *request, int mode, uint64_t offset,
 			uint64_t size); /* fallocate(2). NULL: EOPNOTSUPP */
 	/* SEEK_DATA and SEEK_HOLE. NULL: EINVAL, and tools read all of it */
-	int (*seek)(struct call *call, uint64_t offset, int whence, uint64_t *ret);
+	int (*seek)(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
 	/*
 	 * copy_file_range(2) to the node TO, which may be of another view. RET: how many bytes. NULL or EXDEV: the kernel reads and
 	 * writes.
 	 */
-	int (*copy)(struct call *call, uint64_t offset, uint64_t to, uint64_t to_offset,
+	int (*copy)(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,
 		    uint64_t size, uint64_t *ret);
 	/* Symbolic links. RET must hold the whole target. NULL: EINVAL */
-	int (*readlink)(struct call *call, struct buf *ret);
+	int (*readlink)(struct fs_request *request, struct buf *ret);
 
 	/* ---- Extended attributes. NULL: ENODATA, and an empty list. The core checks the sizes. */
-	int (*getxattr)(struct call *call, const char *name, struct buf *ret);
+	int (*getxattr)(struct fs_request *request, const char *name, struct buf *ret);
 	/* Appends each name with its NUL. */
-	int (*listxattr)(struct call *call, struct buf *ret);
+	int (*listxattr)(struct fs_request *request, struct buf *ret);
 	/* NULL: ENOTSUP, but for our own, which are accepted and change nothing. FLAGS are setxattr(2)'s. */
-	int (*setxattr)(struct call *call, const char *name, const void *value, size_t size,
-			int flags);
-	int (*removexattr)(struct call *call, const char *name);
+	int (*setxattr)(struct fs_request *request, const char *name, const void *value,
+			size_t size, int flags);
+	int (*removexattr)(struct fs_request *request, const char *name);
 
 	/* It has pipes, sockets and devices. */
 	bool special_files;
@@ -242,7 +243,7 @@ struct view {
 	bool masks;
 	/* If a changing operation is NULL, the answer is EROFS instead of EPERM. */
 	bool read_only;
-	/* Also a follower of a cluster is asked for changes. It makes them by change.h, or says call_check_writer(). */
+	/* Also a follower of a cluster is asked for changes. It makes them by change.h, or says request_check_writer(). */
 	bool any_member;
 };
 
@@ -272,14 +273,15 @@ void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t ta
 uint64_t fs_started_ns(const struct fs *fs);
 
 /* The segment to which a computed node id belongs. NULL: it was removed, and the answer is ENOENT. */
-struct engine_segment *call_segment(const struct call *call);
+struct engine_segment *request_segment(const struct fs_request *request);
 /* What the engine says of that segment. -ESTALE it was removed. */
-MUST_CHECK int call_segment_info(const struct call *call, struct engine_segment_info *ret);
+MUST_CHECK int request_segment_info(const struct fs_request *request,
+				    struct engine_segment_info *ret);
 /* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be NULL. */
-bool call_is_remote(const struct call *call, struct engine_segment *segment);
+bool request_is_remote(const struct fs_request *request, struct engine_segment *segment);
 
 /*
- * These make the kernel forget a name, or the cached data of a file. They wait for the kernel. So call them after call_block(),
+ * These make the kernel forget a name, or the cached data of a file. They wait for the kernel. So call them after request_block(),
  * without locks, and not for a directory that is part of the current request.
  */
 void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name);
@@ -340,12 +342,12 @@ void *fs_state(const struct fs *fs, enum fs_module module);
 
 /* VIEW serves all computed node ids of KIND. */
 void fs_set_view(struct fs *fs, enum node_kind kind, const struct view *view);
-void fs_set_face(struct fs *fs, enum node_face face, const struct view *view);
+void fs_set_subtype(struct fs *fs, enum node_subtype subtype, const struct view *view);
 
 /* VIEW serves the fixed directory ID. */
 void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view);
 
 /* Fills RET with the attributes of a node of another view, and lets the kernel remember its name: wal/ shows wal/in so. */
-MUST_CHECK int fs_entry_of(struct call *call, uint64_t id, struct entry *ret);
+MUST_CHECK int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret);
 
 #endif

@@ -45,15 +45,15 @@ MUST_CHECK static int list_from(enum xattr first, struct buf *ret)
 	return r;
 }
 
-int xattr_segment_list(struct call *call, struct buf *ret)
+int xattr_segment_list(struct fs_request *request, struct buf *ret)
 {
-	(void)call;
+	(void)request;
 	return list_from(XATTR_POINTER, ret); /* its frames may have many formats */
 }
 
-int xattr_atom_list(struct call *call, struct buf *ret)
+int xattr_atom_list(struct fs_request *request, struct buf *ret)
 {
-	(void)call;
+	(void)request;
 	return list_from(XATTR_FORMAT, ret);
 }
 
@@ -82,30 +82,30 @@ MUST_CHECK static int put_durable(uint64_t local, uint64_t quorum, uint64_t in_c
 }
 
 /* How many bytes of SEGMENT from 0 a majority of the cluster has. */
-static uint64_t on_majority(const struct call *call, const struct uuid *segment)
+static uint64_t on_majority(const struct fs_request *request, const struct uuid *segment)
 {
-	const struct fs_cluster *cluster = fs_options(call->fs)->cluster;
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	return cluster ? cluster->safe_length(cluster->arg, segment) : 0;
 }
 
 /* How many bytes of SEGMENT from 0 are in the cloud. */
-static uint64_t in_cloud(const struct call *call, const struct uuid *segment)
+static uint64_t in_cloud(const struct fs_request *request, const struct uuid *segment)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	return cloud ? cloud->safe_length(cloud->arg, segment) : 0;
 }
 
 /* ---- The top directory ---------------------------------------------------------------------- */
 
-int xattr_top(struct call *call, const char *name, struct buf *ret)
+int xattr_top(struct fs_request *request, const char *name, struct buf *ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_stats stats;
 
 	if (strcmp(name, store_name) != 0)
 		return -ENODATA;
-	call_block(call);
-	engine_stats(call->engine, &stats);
+	request_block(request);
+	engine_stats(request->engine, &stats);
 	return buf_append_text(ret, uuid_format(&stats.store, text));
 }
 
@@ -116,7 +116,7 @@ int xattr_top_list(struct buf *ret)
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-MUST_CHECK static int hash_sums(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int hash_sums(struct fs_request *request, struct engine_segment *segment,
 				struct hash_stream *stream)
 {
 	struct engine_sum sums[64];
@@ -124,8 +124,8 @@ MUST_CHECK static int hash_sums(struct call *call, struct engine_segment *segmen
 
 	for (;;) {
 		size_t count;
-		int r = engine_sums(call->engine, segment, from, UINT64_MAX, sums, ARRAY_SIZE(sums),
-				    &count);
+		int r = engine_sums(request->engine, segment, from, UINT64_MAX, sums,
+				    ARRAY_SIZE(sums), &count);
 		if (r < 0)
 			return r;
 		for (size_t i = 0; i < count; i++)
@@ -138,35 +138,36 @@ MUST_CHECK static int hash_sums(struct call *call, struct engine_segment *segmen
 }
 
 /* All of a segment that came with a clone would have to be fetched for it. */
-static bool sum_is_known(struct call *call, struct engine_segment *segment, struct hash *ret)
+static bool sum_is_known(struct fs_request *request, struct engine_segment *segment,
+			 struct hash *ret)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct engine_segment_info info;
 
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	return info.inherited && cloud && cloud->sum &&
 	       cloud->sum(cloud->arg, &info.uuid, info.durable, ret);
 }
 
-MUST_CHECK static int segment_hash(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int segment_hash(struct fs_request *request, struct engine_segment *segment,
 				   struct buf *ret)
 {
 	struct hash_stream *stream;
 	struct hash known;
-	call_block(call);
-	if (sum_is_known(call, segment, &known))
+	request_block(request);
+	if (sum_is_known(request, segment, &known))
 		return put_hash(&known, ret);
 	int r = hash_stream_new(&stream);
 	if (r < 0)
 		return r;
-	r = hash_sums(call, segment, stream);
+	r = hash_sums(request, segment, stream);
 	struct hash hash = hash_stream_sum(stream);
 	hash_stream_free(stream);
 	return r < 0 ? r : put_hash(&hash, ret);
 }
 
 /* 1: NAME is PREFIX "files.FROM-TO", and RET has the files that have bytes there. */
-MUST_CHECK static int segment_files(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int segment_files(struct fs_request *request, struct engine_segment *segment,
 				    const char *name, struct buf *ret)
 {
 	uint64_t from, to;
@@ -174,15 +175,15 @@ MUST_CHECK static int segment_files(struct call *call, struct engine_segment *se
 
 	if (sscanf(name, PREFIX "files.%" SCNu64 "-%" SCNu64 "%c", &from, &to, &end) != 2)
 		return 0;
-	call_block(call);
-	int r = view_tree_owners(call->fs, engine_segment_uuid(segment), from, to, ret);
+	request_block(request);
+	int r = view_tree_owners(request->fs, engine_segment_uuid(segment), from, to, ret);
 	return r < 0 ? r : 1;
 }
 
-int xattr_segment(struct call *call, struct engine_segment *segment, const char *name,
+int xattr_segment(struct fs_request *request, struct engine_segment *segment, const char *name,
 		  struct buf *ret)
 {
-	int r = segment_files(call, segment, name, ret);
+	int r = segment_files(request, segment, name, ret);
 	if (r != 0)
 		return r < 0 ? r : 0;
 	enum xattr which = xattr_of(name);
@@ -191,15 +192,15 @@ int xattr_segment(struct call *call, struct engine_segment *segment, const char 
 
 	char text[UUID_TEXT_LENGTH + 1];
 	struct engine_segment_info info;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	switch (which) {
 	case XATTR_POINTER:
 		return buf_append_text(ret, uuid_format(&info.uuid, text));
 	case XATTR_XXH3:
-		return segment_hash(call, segment, ret);
+		return segment_hash(request, segment, ret);
 	case XATTR_DURABLE:
-		return put_durable(info.durable, on_majority(call, &info.uuid),
-				   in_cloud(call, &info.uuid), ret);
+		return put_durable(info.durable, on_majority(request, &info.uuid),
+				   in_cloud(request, &info.uuid), ret);
 	case XATTR_STATE:
 		return buf_append_text(ret, render_state_name(info.state));
 	case XATTR_FORMAT:
@@ -211,7 +212,7 @@ int xattr_segment(struct call *call, struct engine_segment *segment, const char 
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int hash_payload(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int hash_payload(struct fs_request *request, struct engine_segment *segment,
 				   const struct engine_frame *frame, struct hash_stream *stream)
 {
 	enum { PIECE = 64 << 10 };
@@ -224,9 +225,9 @@ MUST_CHECK static int hash_payload(struct call *call, struct engine_segment *seg
 	while (r == 0 && at < end) {
 		size_t size = end - at < PIECE ? (size_t)(end - at) : PIECE;
 		size_t n;
-		r = call_interrupted(call)
-			    ? -EINTR
-			    : engine_read(call->engine, segment, data, size, at, 0, &n, &call->err);
+		r = request_interrupted(request) ? -EINTR
+						 : engine_read(request->engine, segment, data, size,
+							       at, 0, &n, &request->err);
 		if (r == 0 && n == 0)
 			r = -EIO; /* a whole frame has its bytes */
 		if (r == 0)
@@ -237,14 +238,14 @@ MUST_CHECK static int hash_payload(struct call *call, struct engine_segment *seg
 	return r;
 }
 
-MUST_CHECK static int atom_hash(struct call *call, struct engine_segment *segment,
+MUST_CHECK static int atom_hash(struct fs_request *request, struct engine_segment *segment,
 				const struct engine_frame *frame, struct buf *ret)
 {
 	struct hash_stream *stream;
 	int r = hash_stream_new(&stream);
 	if (r < 0)
 		return r;
-	r = hash_payload(call, segment, frame, stream);
+	r = hash_payload(request, segment, frame, stream);
 	struct hash hash = hash_stream_sum(stream);
 	hash_stream_free(stream);
 	return r < 0 ? r : put_hash(&hash, ret);
@@ -259,20 +260,20 @@ static uint64_t frame_below(const struct engine_frame *frame, uint64_t length)
 	return length - frame->offset < size ? length - frame->offset : size;
 }
 
-int xattr_atom(struct call *call, struct engine_segment *segment, uint64_t offset, const char *name,
-	       struct buf *ret)
+int xattr_atom(struct fs_request *request, struct engine_segment *segment, uint64_t offset,
+	       const char *name, struct buf *ret)
 {
 	enum xattr which = xattr_of(name);
 	if (which == XATTR_OTHER)
 		return -ENODATA;
 
-	call_block(call);
+	request_block(request);
 	struct engine_frame frame;
-	int r = engine_frame_at(call->engine, segment, offset, &frame);
+	int r = engine_frame_at(request->engine, segment, offset, &frame);
 	if (r < 0)
 		return r;
 	struct engine_segment_info info;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	bool sealed = frame_below(&frame, info.sealed) == ENGINE_FRAME_HEADER_SIZE + frame.size;
 
 	switch (which) {
@@ -281,11 +282,11 @@ int xattr_atom(struct call *call, struct engine_segment *segment, uint64_t offse
 	case XATTR_POINTER:
 		return put_pointer(&info.uuid, offset, ret);
 	case XATTR_XXH3:
-		return atom_hash(call, segment, &frame, ret);
+		return atom_hash(request, segment, &frame, ret);
 	case XATTR_DURABLE:
 		return put_durable(frame_below(&frame, info.durable),
-				   frame_below(&frame, on_majority(call, &info.uuid)),
-				   frame_below(&frame, in_cloud(call, &info.uuid)), ret);
+				   frame_below(&frame, on_majority(request, &info.uuid)),
+				   frame_below(&frame, in_cloud(request, &info.uuid)), ret);
 	case XATTR_STATE:
 		return buf_append_text(ret, sealed ? "sealed" : "open");
 	case XATTR_OTHER:
@@ -296,32 +297,33 @@ int xattr_atom(struct call *call, struct engine_segment *segment, uint64_t offse
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-MUST_CHECK static int root_durable(struct call *call, const struct engine_root *root,
+MUST_CHECK static int root_durable(struct fs_request *request, const struct engine_root *root,
 				   struct buf *ret)
 {
-	struct engine_segment *segment = engine_segment_find(call->engine, &root->pointer.segment);
+	struct engine_segment *segment =
+		engine_segment_find(request->engine, &root->pointer.segment);
 	struct engine_frame frame;
 	struct engine_segment_info info;
 
 	/* Dangling, or its segment was given up. */
 	if (!segment)
 		return put_durable(0, 0, 0, ret);
-	call_block(call);
-	int r = engine_frame_at(call->engine, segment, root->pointer.offset, &frame);
+	request_block(request);
+	int r = engine_frame_at(request->engine, segment, root->pointer.offset, &frame);
 	if (r == -ENOENT)
 		return put_durable(0, 0, 0, ret);
 	if (r < 0)
 		return r;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	/* Without the manifest that names it, a root can not be had from the cloud. */
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	bool is_there = cloud && root->seq != 0 && cloud->safe_root(cloud->arg) >= root->seq;
 	return put_durable(frame_below(&frame, info.durable),
-			   frame_below(&frame, on_majority(call, &info.uuid)),
-			   is_there ? frame_below(&frame, in_cloud(call, &info.uuid)) : 0, ret);
+			   frame_below(&frame, on_majority(request, &info.uuid)),
+			   is_there ? frame_below(&frame, in_cloud(request, &info.uuid)) : 0, ret);
 }
 
-int xattr_root(struct call *call, const struct engine_root *root, struct slice text,
+int xattr_root(struct fs_request *request, const struct engine_root *root, struct slice text,
 	       const char *name, struct buf *ret)
 {
 	struct hash hash;
@@ -335,7 +337,7 @@ int xattr_root(struct call *call, const struct engine_root *root, struct slice t
 		hash = hash_of(text.data, text.size);
 		return put_hash(&hash, ret);
 	case XATTR_DURABLE:
-		return root_durable(call, root, ret);
+		return root_durable(request, root, ret);
 	case XATTR_STATE:
 		return buf_append_text(ret, root->seq == 0 ? "dangling" : "published");
 	case XATTR_OTHER:

@@ -10,19 +10,19 @@
 _Static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");
 
 /* The handle is the number of the root in the first line: prune may drop it while the file is open. */
-int ctl_roots_open(struct call *call, int flags, struct opened *ret)
+int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	uint64_t last;
 
 	if ((flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&call->err, -EACCES, ".ctl/roots can only be read");
-	engine_root_range(call->engine, &ret->handle, &last);
+		return reterr_set(&request->err, -EACCES, ".ctl/roots can only be read");
+	engine_root_range(request->engine, &ret->handle, &last);
 	ret->direct_io = true;
 	ret->flushless = true;
 	return 0;
 }
 
-MUST_CHECK static int print_line(struct call *call, uint64_t seq,
+MUST_CHECK static int print_line(struct fs_request *request, uint64_t seq,
 				 char line[static CTL_ROOTS_LINE_SIZE])
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
@@ -30,7 +30,7 @@ MUST_CHECK static int print_line(struct call *call, uint64_t seq,
 
 	memset(line, ' ', CTL_ROOTS_LINE_SIZE);
 	line[CTL_ROOTS_LINE_SIZE - 1] = '\n';
-	int r = engine_root_get(call->engine, seq, &root);
+	int r = engine_root_get(request->engine, seq, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
 	if (r == 0)
@@ -38,7 +38,7 @@ MUST_CHECK static int print_line(struct call *call, uint64_t seq,
 	return r == -ENOENT ? 0 : r;
 }
 
-int ctl_roots_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		   uint64_t offset, struct slice *ret)
 {
 	char line[CTL_ROOTS_LINE_SIZE];
@@ -46,12 +46,12 @@ int ctl_roots_read(struct call *call, uint64_t handle, int flags, void *data, si
 	size_t done = 0;
 
 	(void)flags;
-	call_block(call);
-	engine_root_range(call->engine, &first, &last);
+	request_block(request);
+	engine_root_range(request->engine, &first, &last);
 	uint64_t seq = handle + offset / CTL_ROOTS_LINE_SIZE;
 	size_t skip = (size_t)(offset % CTL_ROOTS_LINE_SIZE);
 	for (; handle > 0 && done < size && seq <= last; seq++, skip = 0) {
-		int r = print_line(call, seq, line);
+		int r = print_line(request, seq, line);
 		if (r < 0)
 			return r;
 		size_t n = sizeof(line) - skip < size - done ? sizeof(line) - skip : size - done;

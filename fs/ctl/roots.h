@@ -12,8 +12,8 @@
 enum { CTL_ROOTS_LINE_SIZE = 256 };
 
 /* For the file's open(), read() and release(). */
-int ctl_roots_open(struct call *call, int flags, struct opened *ret);
-int ctl_roots_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret);
+int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		   uint64_t offset, struct slice *ret);
 
 #endif

@@ -51,19 +51,20 @@ static struct ctl *ctl_of(const struct fs *fs)
 /* ---- Texts ---------------------------------------------------------------------------------- */
 
 /* The engine counts its own errors only; here all count that .ctl/errors was told of. */
-static void stats_now(struct call *call, struct engine_stats *ret)
+static void stats_now(struct fs_request *request, struct engine_stats *ret)
 {
 	struct reterr why;
 
-	engine_stats(call->engine, ret);
-	ret->errors = fs_errors_total(call->fs);
-	ret->damaged |= engine_has_asked_others(call->engine) || view_tree_is_damaged(call->fs);
-	if (view_tree_check_readable(call->fs, &why) < 0) {
+	engine_stats(request->engine, ret);
+	ret->errors = fs_errors_total(request->fs);
+	ret->damaged |= engine_has_asked_others(request->engine) ||
+			view_tree_is_damaged(request->fs);
+	if (view_tree_check_readable(request->fs, &why) < 0) {
 		ret->read_only = true;
 		(void)snprintf(ret->read_only_reason, sizeof(ret->read_only_reason), "%.200s",
 			       why.text);
 	}
-	if (fs_options(call->fs)->follows && !ret->read_only) {
+	if (fs_options(request->fs)->follows && !ret->read_only) {
 		ret->read_only = true;
 		(void)snprintf(
 			ret->read_only_reason, sizeof(ret->read_only_reason),
@@ -72,9 +73,9 @@ static void stats_now(struct call *call, struct engine_stats *ret)
 	}
 }
 
-static struct status_growth growth_now(struct call *call, const struct engine_stats *stats)
+static struct status_growth growth_now(struct fs_request *request, const struct engine_stats *stats)
 {
-	struct ctl *ctl = ctl_of(call->fs);
+	struct ctl *ctl = ctl_of(request->fs);
 	uint64_t now_ms = clock_now_ms();
 	pthread_mutex_lock(&ctl->lock);
 	status_sample(&ctl->history, now_ms, stats->bytes_stored);
@@ -84,9 +85,9 @@ static struct status_growth growth_now(struct call *call, const struct engine_st
 }
 
 /* RET, filled; NULL if the store has no cloud. */
-static const struct cloud_status *cloud_now(struct call *call, struct cloud_status *ret)
+static const struct cloud_status *cloud_now(struct fs_request *request, struct cloud_status *ret)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	if (!cloud)
 		return NULL;
 	*ret = (struct cloud_status){0};
@@ -95,134 +96,135 @@ static const struct cloud_status *cloud_now(struct call *call, struct cloud_stat
 }
 
 /* RET, filled; NULL if the store belongs to no cluster. */
-static const struct members_status *members_now(struct call *call, struct members_status *ret)
+static const struct members_status *members_now(struct fs_request *request,
+						struct members_status *ret)
 {
-	const struct fs_cluster *cluster = fs_options(call->fs)->cluster;
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	if (!cluster)
 		return NULL;
 	cluster->status(cluster->arg, ret);
-	ret->fences = fs_options(call->fs)->fence_programs;
+	ret->fences = fs_options(request->fs)->fence_programs;
 	return ret;
 }
 
-static int make_status(struct call *call, struct buf *out)
+static int make_status(struct fs_request *request, struct buf *out)
 {
 	struct engine_stats stats;
-	stats_now(call, &stats);
-	struct status_growth growth = growth_now(call, &stats);
+	stats_now(request, &stats);
+	struct status_growth growth = growth_now(request, &stats);
 	struct cloud_status cloud;
 	struct members_status members;
-	return status_as_text(&stats, &growth, cloud_now(call, &cloud), members_now(call, &members),
-			      clock_wall_ns(), out);
+	return status_as_text(&stats, &growth, cloud_now(request, &cloud),
+			      members_now(request, &members), clock_wall_ns(), out);
 }
 
-static int make_stats(struct call *call, struct buf *out)
+static int make_stats(struct fs_request *request, struct buf *out)
 {
 	struct engine_stats stats;
-	stats_now(call, &stats);
-	struct status_growth growth = growth_now(call, &stats);
+	stats_now(request, &stats);
+	struct status_growth growth = growth_now(request, &stats);
 	struct cloud_status cloud;
 	struct members_status members;
-	return status_as_json(&stats, &growth, cloud_now(call, &cloud), members_now(call, &members),
-			      clock_wall_ns(), out);
+	return status_as_json(&stats, &growth, cloud_now(request, &cloud),
+			      members_now(request, &members), clock_wall_ns(), out);
 }
 
-static int make_metrics(struct call *call, struct buf *out)
+static int make_metrics(struct fs_request *request, struct buf *out)
 {
 	struct engine_stats stats;
-	stats_now(call, &stats);
-	struct status_growth growth = growth_now(call, &stats);
+	stats_now(request, &stats);
+	struct status_growth growth = growth_now(request, &stats);
 	struct cloud_status cloud;
 	struct members_status members;
-	return status_as_metrics(&stats, &growth, cloud_now(call, &cloud),
-				 members_now(call, &members), out);
+	return status_as_metrics(&stats, &growth, cloud_now(request, &cloud),
+				 members_now(request, &members), out);
 }
 
-static int make_errors(struct call *call, struct buf *out)
+static int make_errors(struct fs_request *request, struct buf *out)
 {
 	struct cloud_status status;
-	const struct cloud_status *cloud = cloud_now(call, &status);
-	int r = fs_errors_text(call->fs, out);
+	const struct cloud_status *cloud = cloud_now(request, &status);
+	int r = fs_errors_text(request->fs, out);
 	return r < 0 || !cloud ? r : cloud_status_as_error(cloud, out);
 }
 
-static int make_upload(struct call *call, struct buf *out)
+static int make_upload(struct fs_request *request, struct buf *out)
 {
 	struct cloud_status status;
-	const struct cloud_status *cloud = cloud_now(call, &status);
+	const struct cloud_status *cloud = cloud_now(request, &status);
 	return cloud ? cloud_status_as_text(cloud, out) : -ENOENT;
 }
 
 /* ---- Commands: TEXT is what was written, without the white space around it ------------------- */
 
-MUST_CHECK static int sync_all(struct call *call)
+MUST_CHECK static int sync_all(struct fs_request *request)
 {
-	int r = view_tree_flush(call->fs);
-	const struct remote_caller caller = call_caller(call);
-	return r < 0 ? r : engine_sync_for(call->engine, &caller, &call->err);
+	int r = view_tree_flush(request->fs);
+	const struct remote_caller caller = request_caller(request);
+	return r < 0 ? r : engine_sync_for(request->engine, &caller, &request->err);
 }
 
 /* For a backup: what can be made durable is, also where a file cannot be. */
-MUST_CHECK static int sync_here(struct call *call)
+MUST_CHECK static int sync_here(struct fs_request *request)
 {
-	int flushed = view_tree_flush(call->fs);
-	int r = engine_sync_here(call->engine, flushed < 0 ? NULL : &call->err);
+	int flushed = view_tree_flush(request->fs);
+	int r = engine_sync_here(request->engine, flushed < 0 ? NULL : &request->err);
 	return flushed < 0 ? flushed : r;
 }
 
-static int do_sync(struct call *call, const char *text)
+static int do_sync(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "disk") == 0)
-		return sync_here(call);
-	return strcmp(text, "1") == 0 ? sync_all(call) : -EINVAL;
+		return sync_here(request);
+	return strcmp(text, "1") == 0 ? sync_all(request) : -EINVAL;
 }
 
-static int do_seal(struct call *call, const char *text)
+static int do_seal(struct fs_request *request, const char *text)
 {
-	return strcmp(text, "1") == 0 ? engine_seal(call->engine, NULL, &call->err) : -EINVAL;
+	return strcmp(text, "1") == 0 ? engine_seal(request->engine, NULL, &request->err) : -EINVAL;
 }
 
-static int do_sweep(struct call *call, const char *text)
+static int do_sweep(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
-	int r = view_tree_sweep(call->fs);
+	int r = view_tree_sweep(request->fs);
 	return r < 0 ? reterr_set(
-			       &call->err, r,
+			       &request->err, r,
 			       "the sweep has not ended: %s. No file has changed; `protofs status` says what is wrong",
 			       strerror(-r))
 		     : 0;
 }
 
-static int do_flush(struct call *call, const char *text)
+static int do_flush(struct fs_request *request, const char *text)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
-	const struct remote_caller caller = call_caller(call);
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	const struct remote_caller caller = request_caller(request);
 	struct uuid uuid;
 
 	if (cloud && uuid_parse_typed(text, &uuid) == 0)
-		return cloud->note_gaps(cloud->arg, &uuid, &call->err);
+		return cloud->note_gaps(cloud->arg, &uuid, &request->err);
 	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
 	if (strcmp(text, "last") == 0)
-		view_tree_await_sweep(call);
-	int r = sync_all(call);
-	if (r == -EROFS && !call_interrupted(call))
+		view_tree_await_sweep(request);
+	int r = sync_all(request);
+	if (r == -EROFS && !request_interrupted(request))
 		r = 0; /* what was accepted before is durable: flush says why the rest is not */
 	if (r < 0)
 		return r;
-	return cloud->flush(cloud->arg, &caller, &call->err);
+	return cloud->flush(cloud->arg, &caller, &request->err);
 }
 
-static int do_accept(struct call *call, const char *text)
+static int do_accept(struct fs_request *request, const char *text)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct uuid uuid;
 	if (strcmp(text, "space") == 0)
-		return space_accept_loss(call);
+		return space_accept_loss(request);
 	if (strcmp(text, "cloud") == 0 && cloud)
-		return cloud->accept_empty(cloud->arg, &call->err);
-	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(call, &uuid) : -EINVAL;
+		return cloud->accept_empty(cloud->arg, &request->err);
+	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;
 }
 
 /* ---- Files ---------------------------------------------------------------------------------- */
@@ -231,8 +233,8 @@ static int do_accept(struct call *call, const char *text)
 struct ctl_file {
 	const char *name;
 	const struct view *view;
-	int (*make)(struct call *call, struct buf *out);
-	int (*command)(struct call *call, const char *text);
+	int (*make)(struct fs_request *request, struct buf *out);
+	int (*command)(struct fs_request *request, const char *text);
 	const char *takes; /* what may be written: for whoever writes something else */
 	bool of_cloud;     /* there only if the store has one */
 };
@@ -269,49 +271,49 @@ static enum node_fixed id_of(size_t index)
 	return (enum node_fixed)(NODE_FIXED_FREE + index);
 }
 
-static const struct ctl_file *file_of(const struct call *call)
+static const struct ctl_file *file_of(const struct fs_request *request)
 {
-	return &ctl_files[call->id - NODE_FIXED_FREE];
+	return &ctl_files[request->id - NODE_FIXED_FREE];
 }
 
-static int file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
-	attr_file(call->fs, &ret->attr, call->id, file_of(call)->command ? 0600 : 0400, 0,
-		  fs_started_ns(call->fs));
+	attr_file(request->fs, &ret->attr, request->id, file_of(request)->command ? 0600 : 0400, 0,
+		  fs_started_ns(request->fs));
 	return 0;
 }
 
 /* A shell's `>` truncates; that and a new time mean nothing. */
-static int file_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int file_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
-	if (!file_of(call)->command || setting->valid & (SET_MODE | SET_UID | SET_GID))
+	if (!file_of(request)->command || setting->valid & (SET_MODE | SET_UID | SET_GID))
 		return -EPERM;
-	return file_getattr(call, handle, ret);
+	return file_getattr(request, handle, ret);
 }
 
-static int file_open(struct call *call, int flags, struct opened *ret)
+static int file_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	const struct ctl_file *file = file_of(call);
+	const struct ctl_file *file = file_of(request);
 	CLEANUP(buf_done) struct buf text = {.max = STATUS_TEXT_MAX};
 
 	/* Root may open anything, but a text is no command. */
 	if (file->make && (flags & O_ACCMODE) != O_RDONLY)
-		return reterr_set(&call->err, -EACCES, ".ctl/%s can only be read", file->name);
-	int r = file->make ? file->make(call, &text) : 0;
-	return r < 0 ? r : text_open(call, &text, ret);
+		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
+	int r = file->make ? file->make(request, &text) : 0;
+	return r < 0 ? r : text_open(request, &text, ret);
 }
 
 int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 {
-	struct call call = {.fs = fs, .engine = fs_engine(fs)};
+	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
 
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
 		if (ctl_files[i].make && is_there(fs, &ctl_files[i]) &&
 		    strcmp(ctl_files[i].name, name) == 0)
-			return ctl_files[i].make(&call, out);
+			return ctl_files[i].make(&request, out);
 	return -ENOENT;
 }
 
@@ -339,10 +341,10 @@ MUST_CHECK static int command_text(const char *from, size_t size, char text[stat
 }
 
 /* Only texts are opened without a command, and these not to write. */
-static int file_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		      uint64_t offset)
+static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		      size_t size, uint64_t offset)
 {
-	const struct ctl_file *file = file_of(call);
+	const struct ctl_file *file = file_of(request);
 	char text[COMMAND_SIZE];
 
 	(void)handle;
@@ -352,14 +354,14 @@ static int file_write(struct call *call, uint64_t handle, int flags, const void 
 		return -EINVAL;
 	int r = command_text(data, size, text);
 	if (r == 0) {
-		call_wait(call);
-		r = file->command(call, text);
+		request_wait(request);
+		r = file->command(request, text);
 	}
-	if (r == -EINVAL && call->err.code == 0)
-		reterr_set(&call->err, r, ".ctl/%s takes %s, and nothing else", file->name,
+	if (r == -EINVAL && request->err.code == 0)
+		reterr_set(&request->err, r, ".ctl/%s takes %s, and nothing else", file->name,
 			   file->takes);
-	else if (r < 0 && r != -EINTR && call->err.code == 0)
-		reterr_set(&call->err, r, ".ctl/%s failed: %s", file->name, strerror(-r));
+	else if (r < 0 && r != -EINTR && request->err.code == 0)
+		reterr_set(&request->err, r, ".ctl/%s failed: %s", file->name, strerror(-r));
 	return r;
 }
 
@@ -384,31 +386,32 @@ static const struct view view_ctl_roots = {
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-static int ctl_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int ctl_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
-	attr_directory(call->fs, &ret->attr, call->id, 0700, 0);
+	attr_directory(request->fs, &ret->attr, request->id, 0700, 0);
 	return 0;
 }
 
-static int ctl_lookup(struct call *call, const char *name, struct entry *ret)
+static int ctl_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++) {
-		if (is_there(call->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
-			return fs_entry_of(call, id_of(i), ret);
+		if (is_there(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
+			return fs_entry_of(request, id_of(i), ret);
 	}
 	return -ENOENT;
 }
 
-static int ctl_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
+static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		       struct listing *listing)
 {
 	(void)handle;
 	for (size_t i = offset; i < ARRAY_SIZE(ctl_files); i++) {
 		struct entry entry = {0};
-		if (!is_there(call->fs, &ctl_files[i]))
+		if (!is_there(request->fs, &ctl_files[i]))
 			continue;
-		int r = fs_entry_of(call, id_of(i), &entry);
+		int r = fs_entry_of(request, id_of(i), &entry);
 		if (r < 0)
 			return r;
 		if (!listing_add(listing, ctl_files[i].name, &entry, i + 1))

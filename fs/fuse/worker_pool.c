@@ -16,25 +16,26 @@
 #include "fs/fuse/version.h"
 
 enum {
-	CREW_STACK_SIZE = 256 << 10,
-	CREW_IDLE_KEEP_S = 1,     /* how long an idle thread keeps its buffers */
-	CREW_IDLE_KEEP_MAX = 8,   /* how many of them do */
-	SCRATCH_ALIGNMENT = 4096, /* so that the disk can write there itself */
-	CREW_LARGE_SIZE = 64 << 10,
-	CREW_LARGE_MAX = 8, /* threads with more than that in their buffers that are away at once */
-	CREW_TELL_S = 10,   /* how long the kernel may take, at the end, for what it is told */
-	CREW_POSTPONE_S = 1, /* how long a request waits for that before it gives up */
+	WORKERS_STACK_SIZE = 256 << 10,
+	WORKERS_IDLE_KEEP_S = 1,   /* how long an idle thread keeps its buffers */
+	WORKERS_IDLE_KEEP_MAX = 8, /* how many of them do */
+	SCRATCH_ALIGNMENT = 4096,  /* so that the disk can write there itself */
+	WORKERS_LARGE_SIZE = 64 << 10,
+	WORKERS_LARGE_MAX =
+		8, /* threads with more than that in their buffers that are away at once */
+	WORKERS_TELL_S = 10,    /* how long the kernel may take, at the end, for what it is told */
+	WORKERS_POSTPONE_S = 1, /* how long a request waits for that before it gives up */
 };
 
 /* One thread. Its fields are its own, but for what names the crew's lock. */
 struct hand {
-	struct crew *crew;
+	struct workers *workers;
 	pthread_t thread;
 	struct fuse_buf request;
 	const void *served; /* the request of its operation; NULL: it was freed */
 	void *scratch;
 	size_t scratch_size;
-	bool is_large;          /* its operation uses more than CREW_LARGE_SIZE of its buffers */
+	bool is_large;          /* its operation uses more than WORKERS_LARGE_SIZE of its buffers */
 	bool is_large_away;     /* and is counted in crew->large_away */
 	bool is_large_late;     /* and is counted in crew->large_late */
 	bool receiving;         /* counted in crew->receiving */
@@ -50,11 +51,11 @@ struct postponed {
 	uint64_t bytes[];
 };
 
-struct crew {
-	struct crew_options options;
+struct workers {
+	struct workers_options options;
 	struct fuse_session *session;
 	atomic_bool ended; /* there is a reason to end */
-	sem_t called;      /* posted when there is, and by crew_look() */
+	sem_t called;      /* posted when there is, and by workers_poll() */
 	/* See hand_spin(). */
 	atomic_bool spinning;
 	atomic_bool in_burst; /* the last request came soon after the one before was answered */
@@ -83,76 +84,76 @@ struct crew {
 /* libfuse hands no context to operations that could lead to their thread. */
 static _Thread_local struct hand *hand_self;
 
-int crew_new(const struct crew_options *options, struct crew **ret)
+int workers_new(const struct workers_options *options, struct workers **ret)
 {
-	struct crew *crew = calloc(1, sizeof(*crew));
-	if (!crew)
+	struct workers *workers = calloc(1, sizeof(*workers));
+	if (!workers)
 		return -ENOMEM;
-	crew->options = *options;
-	pthread_mutex_init(&crew->lock, NULL);
-	pthread_cond_init(&crew->large_late_less, NULL);
-	pthread_cond_init(&crew->told, NULL);
-	sem_init(&crew->called, 0, 0);
-	*ret = crew;
+	workers->options = *options;
+	pthread_mutex_init(&workers->lock, NULL);
+	pthread_cond_init(&workers->large_late_less, NULL);
+	pthread_cond_init(&workers->told, NULL);
+	sem_init(&workers->called, 0, 0);
+	*ret = workers;
 	return 0;
 }
 
-void crew_free(struct crew *crew)
+void workers_free(struct workers *workers)
 {
-	if (!crew)
+	if (!workers)
 		return;
-	invariant(crew->threads == 0);
-	for (struct postponed *request = crew->postponed, *next; request; request = next) {
+	invariant(workers->threads == 0);
+	for (struct postponed *request = workers->postponed, *next; request; request = next) {
 		next = request->next;
 		free(request);
 	}
-	sem_destroy(&crew->called);
-	pthread_cond_destroy(&crew->large_late_less);
-	pthread_cond_destroy(&crew->told);
-	pthread_mutex_destroy(&crew->lock);
-	free(crew);
+	sem_destroy(&workers->called);
+	pthread_cond_destroy(&workers->large_late_less);
+	pthread_cond_destroy(&workers->told);
+	pthread_mutex_destroy(&workers->lock);
+	free(workers);
 }
 
-void crew_stop(struct crew *crew)
+void workers_stop(struct workers *workers)
 {
-	atomic_store(&crew->ended, true);
-	(void)sem_post(&crew->called);
+	atomic_store(&workers->ended, true);
+	(void)sem_post(&workers->called);
 }
 
-void crew_resume(struct crew *crew)
+void workers_resume(struct workers *workers)
 {
-	pthread_mutex_lock(&crew->lock);
-	crew->leaving = crew->ending = false;
-	atomic_store(&crew->repeats, crew->postponed != NULL);
-	pthread_mutex_unlock(&crew->lock);
-	atomic_store(&crew->ended, false);
-	atomic_store(&crew->is_ready, false);
-	atomic_store(&crew->spinning, false);
+	pthread_mutex_lock(&workers->lock);
+	workers->leaving = workers->ending = false;
+	atomic_store(&workers->repeats, workers->postponed != NULL);
+	pthread_mutex_unlock(&workers->lock);
+	atomic_store(&workers->ended, false);
+	atomic_store(&workers->is_ready, false);
+	atomic_store(&workers->spinning, false);
 }
 
-void crew_look(struct crew *crew)
+void workers_poll(struct workers *workers)
 {
-	(void)sem_post(&crew->called);
+	(void)sem_post(&workers->called);
 }
 
 /* With the lock held: nobody waits for a place any more. */
-static void crew_dismiss(struct crew *crew)
+static void workers_dismiss(struct workers *workers)
 {
-	crew->ending = true;
-	(void)pthread_cond_broadcast(&crew->large_late_less);
-	for (struct hand *hand = crew->idle; hand; hand = hand->next_idle)
+	workers->ending = true;
+	(void)pthread_cond_broadcast(&workers->large_late_less);
+	for (struct hand *hand = workers->idle; hand; hand = hand->next_idle)
 		(void)sem_post(&hand->called);
-	crew->idle = NULL;
+	workers->idle = NULL;
 }
 
-static void crew_end(struct crew *crew, int result)
+static void workers_end(struct workers *workers, int result)
 {
-	pthread_mutex_lock(&crew->lock);
-	if (!crew->ending)
-		crew->result = result;
-	crew_dismiss(crew);
-	pthread_mutex_unlock(&crew->lock);
-	crew_stop(crew);
+	pthread_mutex_lock(&workers->lock);
+	if (!workers->ending)
+		workers->result = result;
+	workers_dismiss(workers);
+	pthread_mutex_unlock(&workers->lock);
+	workers_stop(workers);
 }
 
 static void hand_free_buffers(struct hand *hand)
@@ -171,14 +172,14 @@ static void hand_free_buffers(struct hand *hand)
  */
 static void hand_idle(struct hand *hand, bool keeps)
 {
-	const struct timespec until = cond_deadline(keeps ? CREW_IDLE_KEEP_S * 1000 : 0);
+	const struct timespec until = cond_deadline(keeps ? WORKERS_IDLE_KEEP_S * 1000 : 0);
 	int r;
 	while ((r = sem_clockwait(&hand->called, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
 	if (keeps) {
-		pthread_mutex_lock(&hand->crew->lock);
-		hand->crew->idle_keeping--;
-		pthread_mutex_unlock(&hand->crew->lock);
+		pthread_mutex_lock(&hand->workers->lock);
+		hand->workers->idle_keeping--;
+		pthread_mutex_unlock(&hand->workers->lock);
 	}
 	if (r == 0)
 		return;
@@ -190,38 +191,38 @@ static void hand_idle(struct hand *hand, bool keeps)
 /* Waits until there is a place among the receivers and takes it. False: the end. */
 static bool hand_join(struct hand *hand)
 {
-	struct crew *crew = hand->crew;
+	struct workers *workers = hand->workers;
 
-	pthread_mutex_lock(&crew->lock);
-	bool ending = crew->ending;
-	bool vacant = crew->receiving < crew->options.receivers;
-	bool keeps = !ending && !vacant && crew->idle_keeping < CREW_IDLE_KEEP_MAX;
+	pthread_mutex_lock(&workers->lock);
+	bool ending = workers->ending;
+	bool vacant = workers->receiving < workers->options.receivers;
+	bool keeps = !ending && !vacant && workers->idle_keeping < WORKERS_IDLE_KEEP_MAX;
 	if (hand->is_large_away)
-		crew->large_away--;
+		workers->large_away--;
 	hand->is_large_away = false;
 	if (hand->is_large_late) {
-		crew->large_late--;
-		(void)pthread_cond_signal(&crew->large_late_less);
+		workers->large_late--;
+		(void)pthread_cond_signal(&workers->large_late_less);
 	}
 	hand->is_large_late = false;
 	if (!ending && vacant) {
-		crew->receiving++;
+		workers->receiving++;
 	} else if (!ending) {
 		/* Whoever frees its buffers is called last. */
-		struct hand **at = &crew->idle;
+		struct hand **at = &workers->idle;
 		while (*at && !keeps)
 			at = &(*at)->next_idle;
 		hand->next_idle = *at;
 		*at = hand;
-		crew->idle_keeping += keeps;
+		workers->idle_keeping += keeps;
 	}
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_unlock(&workers->lock);
 	if (!ending && !vacant) {
 		/* Whoever calls it has counted it among the receivers. */
 		hand_idle(hand, keeps);
-		pthread_mutex_lock(&crew->lock);
-		ending = crew->ending;
-		pthread_mutex_unlock(&crew->lock);
+		pthread_mutex_lock(&workers->lock);
+		ending = workers->ending;
+		pthread_mutex_unlock(&workers->lock);
 	}
 	hand->receiving = !ending;
 	return !ending;
@@ -245,15 +246,15 @@ enum { SPIN_PAUSE_NS = 1000000000, SPIN_ASIDE_NS = 500000, SPIN_VAIN_MAX = 8 };
 /* Polls from SINCE_NS on. True: in vain. */
 static bool hand_spin(struct hand *hand, int64_t since_ns)
 {
-	struct crew *crew = hand->crew;
-	struct pollfd device = {.fd = fuse_session_fd(crew->session), .events = POLLIN};
-	const int64_t end_ns = since_ns + (int64_t)crew->options.spin_us * 1000;
+	struct workers *workers = hand->workers;
+	struct pollfd device = {.fd = fuse_session_fd(workers->session), .events = POLLIN};
+	const int64_t end_ns = since_ns + (int64_t)workers->options.spin_us * 1000;
 
 	for (int64_t before_ns = since_ns;;) {
 		bool found = poll(&device, 1, 0) != 0;
 		int64_t ns = now_ns();
 		if (ns - before_ns > SPIN_ASIDE_NS)
-			atomic_store(&crew->spin_from_ns, ns + SPIN_PAUSE_NS);
+			atomic_store(&workers->spin_from_ns, ns + SPIN_PAUSE_NS);
 		if (found || ns >= end_ns)
 			return !found;
 		before_ns = ns;
@@ -271,7 +272,7 @@ CANCELLED_FRAME static int hand_receive(struct hand *hand)
 {
 	int state;
 	pthread_setcancelstate(PTHREAD_CANCEL_ENABLE, &state);
-	int r = fuse_session_receive_buf(hand->crew->session, &hand->request);
+	int r = fuse_session_receive_buf(hand->workers->session, &hand->request);
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 	return r;
 }
@@ -279,48 +280,48 @@ CANCELLED_FRAME static int hand_receive(struct hand *hand)
 /* The next request, as hand_receive() returns it. */
 CANCELLED_FRAME static int hand_await(struct hand *hand)
 {
-	struct crew *crew = hand->crew;
-	const int64_t spin_ns = (int64_t)crew->options.spin_us * 1000;
+	struct workers *workers = hand->workers;
+	const int64_t spin_ns = (int64_t)workers->options.spin_us * 1000;
 	bool in_vain = false;
 
 	if (spin_ns == 0)
 		return hand_receive(hand);
 	int64_t free_ns = now_ns();
-	if (atomic_load(&crew->in_burst) && free_ns >= atomic_load(&crew->spin_from_ns) &&
-	    !atomic_exchange(&crew->spinning, true)) {
+	if (atomic_load(&workers->in_burst) && free_ns >= atomic_load(&workers->spin_from_ns) &&
+	    !atomic_exchange(&workers->spinning, true)) {
 		in_vain = hand_spin(hand, free_ns);
 		if (!in_vain)
-			atomic_store(&crew->spins_in_vain, 0);
-		atomic_store(&crew->spinning, false);
+			atomic_store(&workers->spins_in_vain, 0);
+		atomic_store(&workers->spinning, false);
 	}
 	int64_t slept_ns = now_ns();
 	int r = hand_receive(hand);
 	int64_t ns = now_ns();
-	atomic_store(&crew->in_burst, ns - free_ns < 3 * spin_ns);
+	atomic_store(&workers->in_burst, ns - free_ns < 3 * spin_ns);
 	if (in_vain && ns - slept_ns < spin_ns &&
-	    atomic_fetch_add(&crew->spins_in_vain, 1) + 1 >= SPIN_VAIN_MAX)
-		atomic_store(&crew->spin_from_ns, ns + SPIN_PAUSE_NS);
+	    atomic_fetch_add(&workers->spins_in_vain, 1) + 1 >= SPIN_VAIN_MAX)
+		atomic_store(&workers->spin_from_ns, ns + SPIN_PAUSE_NS);
 	return r;
 }
 
 /* Serves a request that the last run has postponed. False: none is left. */
 static bool hand_repeat(struct hand *hand)
 {
-	struct crew *crew = hand->crew;
+	struct workers *workers = hand->workers;
 
-	pthread_mutex_lock(&crew->lock);
-	struct postponed *request = atomic_load(&crew->ended) ? NULL : crew->postponed;
+	pthread_mutex_lock(&workers->lock);
+	struct postponed *request = atomic_load(&workers->ended) ? NULL : workers->postponed;
 	if (request)
-		crew->postponed = request->next;
+		workers->postponed = request->next;
 	else
-		atomic_store(&crew->repeats, false);
-	pthread_mutex_unlock(&crew->lock);
+		atomic_store(&workers->repeats, false);
+	pthread_mutex_unlock(&workers->lock);
 	if (!request)
 		return false;
 	const struct fuse_buf buf = {.mem = request->bytes, .size = request->size};
 	hand->is_large = false;
 	hand->served = request->bytes;
-	fuse_session_process_buf(crew->session, &buf);
+	fuse_session_process_buf(workers->session, &buf);
 	free(request);
 	return true;
 }
@@ -328,48 +329,48 @@ static bool hand_repeat(struct hand *hand)
 CANCELLED_FRAME static void *hand_run(void *arg)
 {
 	struct hand *hand = arg;
-	struct crew *crew = hand->crew;
+	struct workers *workers = hand->workers;
 	int state;
 
 	hand_self = hand;
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 
 	while (hand->receiving || hand_join(hand)) {
-		if (atomic_load(&crew->repeats) && hand_repeat(hand))
+		if (atomic_load(&workers->repeats) && hand_repeat(hand))
 			continue;
 		int r = hand_await(hand);
 		if (r == -EINTR || r == -EAGAIN)
 			continue;
-		if (r <= 0 || fuse_session_exited(crew->session)) {
+		if (r <= 0 || fuse_session_exited(workers->session)) {
 			/* Unmounted: 0, ENODEV, or ECONNABORTED in the middle of a request. */
 			bool unmounted = r == -ENODEV || r == -ECONNABORTED || r > 0;
-			crew_end(crew, unmounted ? 0 : r);
+			workers_end(workers, unmounted ? 0 : r);
 			break;
 		}
-		hand->is_large = r > CREW_LARGE_SIZE;
+		hand->is_large = r > WORKERS_LARGE_SIZE;
 		hand->served = hand->request.mem;
-		fuse_session_process_buf(crew->session, &hand->request);
-		if (!atomic_load(&crew->is_ready) && !atomic_exchange(&crew->is_ready, true))
-			crew->options.ready(crew->options.arg);
+		fuse_session_process_buf(workers->session, &hand->request);
+		if (!atomic_load(&workers->is_ready) && !atomic_exchange(&workers->is_ready, true))
+			workers->options.ready(workers->options.arg);
 	}
 	return NULL;
 }
 
 /* Adds a receiver, with the lock held. A crew that cannot grow goes on with what it has. */
-static int crew_add(struct crew *crew)
+static int workers_add(struct workers *workers)
 {
-	if (crew->threads >= CREW_THREADS_MAX)
+	if (workers->threads >= WORKERS_THREADS_MAX)
 		return -EAGAIN;
 	struct hand *hand = calloc(1, sizeof(*hand));
 	if (!hand)
 		return -ENOMEM;
-	hand->crew = crew;
+	hand->workers = workers;
 	hand->receiving = true;
 	sem_init(&hand->called, 0, 0);
 
 	pthread_attr_t attr;
 	pthread_attr_init(&attr);
-	pthread_attr_setstacksize(&attr, CREW_STACK_SIZE);
+	pthread_attr_setstacksize(&attr, WORKERS_STACK_SIZE);
 	int r = -pthread_create(&hand->thread, &attr, hand_run, hand);
 	pthread_attr_destroy(&attr);
 	if (r < 0) {
@@ -377,83 +378,83 @@ static int crew_add(struct crew *crew)
 		free(hand);
 		return r;
 	}
-	hand->next = crew->hands;
-	crew->hands = hand;
-	crew->threads++;
-	crew->receiving++;
+	hand->next = workers->hands;
+	workers->hands = hand;
+	workers->threads++;
+	workers->receiving++;
 	return 0;
 }
 
-void crew_leave(void)
+void workers_leave(void)
 {
 	struct hand *hand = hand_self;
 	if (!hand || !hand->receiving)
 		return;
 
-	struct crew *crew = hand->crew;
-	pthread_mutex_lock(&crew->lock);
-	if (hand->is_large && crew->large_away >= CREW_LARGE_MAX) {
+	struct workers *workers = hand->workers;
+	pthread_mutex_lock(&workers->lock);
+	if (hand->is_large && workers->large_away >= WORKERS_LARGE_MAX) {
 		/* It waits as a receiver: what does not fit into memory stays in the kernel. */
-		pthread_mutex_unlock(&crew->lock);
+		pthread_mutex_unlock(&workers->lock);
 		return;
 	}
 	hand->is_large_away = hand->is_large;
-	crew->large_away += hand->is_large ? 1 : 0;
+	workers->large_away += hand->is_large ? 1 : 0;
 	hand->receiving = false;
-	crew->receiving--;
+	workers->receiving--;
 	struct hand *called = NULL;
-	if (crew->receiving == 0 && !crew->ending) {
-		called = crew->idle;
+	if (workers->receiving == 0 && !workers->ending) {
+		called = workers->idle;
 		if (called) {
-			crew->idle = called->next_idle;
-			crew->receiving++;
+			workers->idle = called->next_idle;
+			workers->receiving++;
 		} else {
-			(void)crew_add(crew);
+			(void)workers_add(workers);
 		}
 	}
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_unlock(&workers->lock);
 	if (called)
 		(void)sem_post(&called->called);
 }
 
-void crew_drop_buffers(void)
+void workers_drop_buffers(void)
 {
 	struct hand *hand = hand_self;
 	if (!hand || !hand->is_large)
 		return;
 	hand_free_buffers(hand);
-	pthread_mutex_lock(&hand->crew->lock);
+	pthread_mutex_lock(&hand->workers->lock);
 	if (hand->is_large_away)
-		hand->crew->large_away--;
+		hand->workers->large_away--;
 	hand->is_large_away = false;
-	pthread_mutex_unlock(&hand->crew->lock);
+	pthread_mutex_unlock(&hand->workers->lock);
 	hand->is_large = false;
 }
 
 /* A hand that has left waits for its turn without a buffer, and without holding up others. */
 static void hand_enter_large(struct hand *hand)
 {
-	struct crew *crew = hand->crew;
+	struct workers *workers = hand->workers;
 	if (hand->is_large_late || hand->is_large_away)
 		return;
-	pthread_mutex_lock(&crew->lock);
-	while (crew->large_late >= CREW_LARGE_MAX && !crew->ending)
-		pthread_cond_wait(&crew->large_late_less, &crew->lock);
-	crew->large_late++;
+	pthread_mutex_lock(&workers->lock);
+	while (workers->large_late >= WORKERS_LARGE_MAX && !workers->ending)
+		pthread_cond_wait(&workers->large_late_less, &workers->lock);
+	workers->large_late++;
 	hand->is_large_late = true;
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_unlock(&workers->lock);
 }
 
-void *crew_scratch(size_t size)
+void *workers_scratch(size_t size)
 {
 	struct hand *hand = hand_self;
 	invariant(hand);
-	if (size > CREW_LARGE_SIZE && hand->receiving)
+	if (size > WORKERS_LARGE_SIZE && hand->receiving)
 		hand->is_large = true;
-	else if (size > CREW_LARGE_SIZE)
+	else if (size > WORKERS_LARGE_SIZE)
 		hand_enter_large(hand);
 	else
-		size = CREW_LARGE_SIZE;
+		size = WORKERS_LARGE_SIZE;
 	if (size > hand->scratch_size) {
 		free(hand->scratch);
 		hand->scratch = aligned_alloc(SCRATCH_ALIGNMENT, (size + SCRATCH_ALIGNMENT - 1) /
@@ -464,53 +465,53 @@ void *crew_scratch(size_t size)
 	return hand->scratch;
 }
 
-bool crew_tell(struct crew *crew)
+bool workers_notify(struct workers *workers)
 {
-	pthread_mutex_lock(&crew->lock);
-	bool may = !crew->leaving;
-	crew->telling += may ? 1 : 0;
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_lock(&workers->lock);
+	bool may = !workers->leaving;
+	workers->telling += may ? 1 : 0;
+	pthread_mutex_unlock(&workers->lock);
 	return may;
 }
 
-void crew_told(struct crew *crew)
+void workers_notified(struct workers *workers)
 {
-	pthread_mutex_lock(&crew->lock);
-	if (--crew->telling == 0)
-		(void)pthread_cond_broadcast(&crew->told);
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_lock(&workers->lock);
+	if (--workers->telling == 0)
+		(void)pthread_cond_broadcast(&workers->told);
+	pthread_mutex_unlock(&workers->lock);
 }
 
 /* While the receivers still serve what the kernel may wait for. False: it takes too long. */
-static bool crew_await_told(struct crew *crew, unsigned seconds)
+static bool workers_await_told(struct workers *workers, unsigned seconds)
 {
 	const struct timespec until = cond_deadline((uint64_t)seconds * 1000);
 	int r = 0;
 
-	pthread_mutex_lock(&crew->lock);
-	while (crew->telling > 0 && r == 0)
-		r = pthread_cond_clockwait(&crew->told, &crew->lock, CLOCK_MONOTONIC, &until);
-	bool done = crew->telling == 0;
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_lock(&workers->lock);
+	while (workers->telling > 0 && r == 0)
+		r = pthread_cond_clockwait(&workers->told, &workers->lock, CLOCK_MONOTONIC, &until);
+	bool done = workers->telling == 0;
+	pthread_mutex_unlock(&workers->lock);
 	return done;
 }
 
-bool crew_can_postpone(void)
+bool workers_can_postpone(void)
 {
 	const struct hand *hand = hand_self;
 
 	if (!hand || !hand->served || wire_repeatable(hand->served) == 0)
 		return false;
-	pthread_mutex_lock(&hand->crew->lock);
-	const bool leaving = hand->crew->leaving;
-	pthread_mutex_unlock(&hand->crew->lock);
+	pthread_mutex_lock(&hand->workers->lock);
+	const bool leaving = hand->workers->leaving;
+	pthread_mutex_unlock(&hand->workers->lock);
 	/* Who still tells the kernel something may wait for a page or a directory that this request holds. */
-	return leaving && crew_await_told(hand->crew, CREW_POSTPONE_S);
+	return leaving && workers_await_told(hand->workers, WORKERS_POSTPONE_S);
 }
 
-int crew_postpone(void)
+int workers_postpone(void)
 {
-	struct crew *crew = hand_self->crew;
+	struct workers *workers = hand_self->workers;
 	const size_t size = wire_repeatable(hand_self->served);
 	struct postponed *request = malloc(sizeof(*request) + size);
 
@@ -518,46 +519,46 @@ int crew_postpone(void)
 		return -ENOMEM;
 	request->size = size;
 	memcpy(request->bytes, hand_self->served, size);
-	pthread_mutex_lock(&crew->lock);
-	request->next = crew->postponed;
-	crew->postponed = request;
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_lock(&workers->lock);
+	request->next = workers->postponed;
+	workers->postponed = request;
+	pthread_mutex_unlock(&workers->lock);
 	return 0;
 }
 
 /* Returns when there is a reason to end. */
-static void crew_watch(struct crew *crew)
+static void workers_watch(struct workers *workers)
 {
 	bool looking = false;
 
-	while (!atomic_load(&crew->ended)) {
-		struct timespec until = cond_deadline(crew->options.look_ms);
-		int r = looking ? sem_clockwait(&crew->called, CLOCK_MONOTONIC, &until)
-				: sem_wait(&crew->called);
+	while (!atomic_load(&workers->ended)) {
+		struct timespec until = cond_deadline(workers->options.look_ms);
+		int r = looking ? sem_clockwait(&workers->called, CLOCK_MONOTONIC, &until)
+				: sem_wait(&workers->called);
 		if (r == 0)
 			looking = true;
 		else if (errno == ETIMEDOUT)
-			looking = crew->options.look(crew->options.arg);
+			looking = workers->options.look(workers->options.arg);
 	}
 }
 
-static void crew_wait(struct crew *crew)
+static void workers_wait(struct workers *workers)
 {
-	crew_watch(crew);
-	pthread_mutex_lock(&crew->lock);
-	crew->leaving = true;
-	pthread_mutex_unlock(&crew->lock);
-	if (crew->options.ending)
-		crew->options.ending(crew->options.arg);
-	if (!crew_await_told(crew, CREW_TELL_S) && crew->options.stuck)
-		crew->options.stuck(crew->options.arg);
+	workers_watch(workers);
+	pthread_mutex_lock(&workers->lock);
+	workers->leaving = true;
+	pthread_mutex_unlock(&workers->lock);
+	if (workers->options.ending)
+		workers->options.ending(workers->options.arg);
+	if (!workers_await_told(workers, WORKERS_TELL_S) && workers->options.stuck)
+		workers->options.stuck(workers->options.arg);
 
-	pthread_mutex_lock(&crew->lock);
-	crew_dismiss(crew);
+	pthread_mutex_lock(&workers->lock);
+	workers_dismiss(workers);
 	/* No thread starts once it is ending, so the list is complete. */
-	struct hand *hands = crew->hands;
-	crew->hands = NULL;
-	pthread_mutex_unlock(&crew->lock);
+	struct hand *hands = workers->hands;
+	workers->hands = NULL;
+	pthread_mutex_unlock(&workers->lock);
 
 	for (struct hand *hand = hands; hand; hand = hand->next)
 		pthread_cancel(hand->thread);
@@ -569,25 +570,25 @@ static void crew_wait(struct crew *crew)
 		sem_destroy(&hand->called);
 		free(hand);
 	}
-	crew->threads = 0;
-	crew->receiving = 0;
-	crew->large_away = 0;
-	crew->large_late = 0;
+	workers->threads = 0;
+	workers->receiving = 0;
+	workers->large_away = 0;
+	workers->large_late = 0;
 }
 
-int crew_run(struct crew *crew, struct fuse_session *session)
+int workers_run(struct workers *workers, struct fuse_session *session)
 {
-	crew->session = session;
+	workers->session = session;
 
 	int r = 0;
-	pthread_mutex_lock(&crew->lock);
-	for (unsigned i = 0; i < crew->options.receivers && r == 0; i++)
-		r = crew_add(crew);
-	bool started = crew->receiving > 0;
-	pthread_mutex_unlock(&crew->lock);
+	pthread_mutex_lock(&workers->lock);
+	for (unsigned i = 0; i < workers->options.receivers && r == 0; i++)
+		r = workers_add(workers);
+	bool started = workers->receiving > 0;
+	pthread_mutex_unlock(&workers->lock);
 
 	if (!started)
 		return r;
-	crew_wait(crew);
-	return crew->result;
+	workers_wait(workers);
+	return workers->result;
 }

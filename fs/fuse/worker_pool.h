@@ -6,7 +6,7 @@
  * as it is; if nobody would be left to receive, another thread takes the place. So what is fast
  * costs no handover, what is slow costs none either, and nothing that waits holds up others.
  *
- * At most CREW_THREADS_MAX operations wait at once, of large reads and writes 8 (and 8 reads from
+ * At most WORKERS_THREADS_MAX operations wait at once, of large reads and writes 8 (and 8 reads from
  * the cloud); then requests stay
  * in the kernel until one is done.
  */
@@ -19,21 +19,21 @@
 #include "base/attr.h"
 
 /* More than the kernel's requests in the background (max_background), which may all wait. */
-enum { CREW_THREADS_MAX = 320 };
+enum { WORKERS_THREADS_MAX = 320 };
 
-struct crew;
+struct workers;
 struct fuse_session;
 
-struct crew_options {
+struct workers_options {
 	unsigned receivers; /* at least 1 */
 	unsigned spin_us;
 	/* Called once in each run, by a thread of the crew, when the first request has been answered. */
 	void (*ready)(void *arg);
-	/* Called by the thread of crew_run each LOOK_MS after crew_look(), until it returns false. */
+	/* Called by the thread of workers_run each LOOK_MS after workers_poll(), until it returns false. */
 	bool (*look)(void *arg);
 	unsigned look_ms;
 	/*
-	 * Called once, by the thread of crew_run, when the end has come and operations are still
+	 * Called once, by the thread of workers_run, when the end has come and operations are still
 	 * under way: what they wait for beyond this machine must let them go. May be NULL.
 	 */
 	void (*ending)(void *arg);
@@ -42,49 +42,49 @@ struct crew_options {
 	void *arg;
 };
 
-MUST_CHECK int crew_new(const struct crew_options *options, struct crew **ret);
-void crew_free(struct crew *crew); /* accepts NULL */
+MUST_CHECK int workers_new(const struct workers_options *options, struct workers **ret);
+void workers_free(struct workers *workers); /* accepts NULL */
 
 /*
- * Serves SESSION with threads of its own until it is unmounted, its device fails or crew_stop was
+ * Serves SESSION with threads of its own until it is unmounted, its device fails or workers_stop was
  * called; operations under way are finished. 0 or -errno.
  */
-MUST_CHECK int crew_run(struct crew *crew, struct fuse_session *session);
+MUST_CHECK int workers_run(struct workers *workers, struct fuse_session *session);
 
 /* Async-signal-safe. */
-void crew_stop(struct crew *crew);
+void workers_stop(struct workers *workers);
 
-/* After crew_run: it can run again, and begins with the requests that were postponed. */
-void crew_resume(struct crew *crew);
+/* After workers_run: it can run again, and begins with the requests that were postponed. */
+void workers_resume(struct workers *workers);
 /* Whether this run ends, and the calling thread's request may be served twice. May wait for a second. */
-bool crew_can_postpone(void);
+bool workers_can_postpone(void);
 /* That request is served anew in the next run, so it must get no answer now. -ENOMEM. */
-MUST_CHECK int crew_postpone(void);
+MUST_CHECK int workers_postpone(void);
 
 /* From now on LOOK is called. Never waits. */
-void crew_look(struct crew *crew);
+void workers_poll(struct workers *workers);
 
 /*
  * Around whatever tells the kernel something by itself. It may wait there for a directory or a page whose holder waits
  * for a request that is still to be received, so the receivers go after it. False: the end has come, nobody need be told.
  */
-MUST_CHECK bool crew_tell(struct crew *crew);
-void crew_told(struct crew *crew);
+MUST_CHECK bool workers_notify(struct workers *workers);
+void workers_notified(struct workers *workers);
 
 /* The calling thread, if it is a receiver, is none until its operation returns. */
-void crew_leave(void);
+void workers_leave(void);
 
 /*
  * What the calling thread's request and scratch buffer hold is not needed any more: if that is much, it is
  * freed, and the thread does not count as one with a large request from here on.
  */
-void crew_drop_buffers(void);
+void workers_drop_buffers(void);
 
 /*
  * The calling thread's buffer, of at least SIZE bytes, until its operation ends. NULL without
  * memory. What may wait for long, as for the cloud, asks for more than 64 KiB only after
- * crew_leave(), and then waits here while too many others have such a buffer.
+ * workers_leave(), and then waits here while too many others have such a buffer.
  */
-void *crew_scratch(size_t size);
+void *workers_scratch(size_t size);
 
 #endif

@@ -32,14 +32,14 @@ struct snaps {
 	uint32_t slots; /* that were given */
 };
 
-static struct snaps *snaps_of(const struct call *call)
+static struct snaps *snaps_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_SNAP);
+	return fs_state(request->fs, FS_MODULE_SNAP);
 }
 
-static struct tree *present_of(const struct call *call)
+static struct tree *present_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_TREE);
+	return fs_state(request->fs, FS_MODULE_TREE);
 }
 
 /* ---- Pasts ---------------------------------------------------------------------------------- */
@@ -71,19 +71,20 @@ static void past_free(struct past *past)
 }
 
 /* L */
-MUST_CHECK static int past_load(const struct call *call, struct past *past)
+MUST_CHECK static int past_load(const struct fs_request *request, struct past *past)
 {
-	return past->tree ? 0 : tree_snapshot_open(present_of(call), &past->snapshot, &past->tree);
+	return past->tree ? 0
+			  : tree_snapshot_open(present_of(request), &past->snapshot, &past->tree);
 }
 
-/* The past of the node that CALL is about; then past_end(). -ESTALE it was given up. */
-MUST_CHECK static int past_get(const struct call *call, struct past **ret)
+/* The past of the node that REQUEST is about; then past_end(). -ESTALE it was given up. */
+MUST_CHECK static int past_get(const struct fs_request *request, struct past **ret)
 {
-	struct snaps *snaps = snaps_of(call);
+	struct snaps *snaps = snaps_of(request);
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = past_of_slot(snaps, node_snap_slot(call->id));
-	int r = *ret ? past_load(call, *ret) : -ESTALE;
+	*ret = past_of_slot(snaps, node_snap_slot(request->id));
+	int r = *ret ? past_load(request, *ret) : -ESTALE;
 	if (r == 0)
 		(*ret)->users++;
 	(void)pthread_mutex_unlock(&snaps->lock);
@@ -101,10 +102,10 @@ static void past_forget(struct snaps *snaps, struct past *past)
 }
 
 /* Ends a use of PAST whose result is R. Returns that, or -ESTALE if the snapshot was given up. */
-MUST_CHECK static int past_end(const struct call *call, struct past *past, int r)
+MUST_CHECK static int past_end(const struct fs_request *request, struct past *past, int r)
 {
-	struct snaps *snaps = snaps_of(call);
-	int there = tree_snapshot_check(present_of(call), &past->snapshot);
+	struct snaps *snaps = snaps_of(request);
+	int there = tree_snapshot_check(present_of(request), &past->snapshot);
 
 	(void)pthread_mutex_lock(&snaps->lock);
 	if (there == -ESTALE && !past->gone)
@@ -117,9 +118,9 @@ MUST_CHECK static int past_end(const struct call *call, struct past *past, int r
 }
 
 /* Frees the pasts of snapshots that were given up, and that nobody has looked into since. */
-static void pasts_tidy(const struct call *call)
+static void pasts_tidy(const struct fs_request *request)
 {
-	struct snaps *snaps = snaps_of(call);
+	struct snaps *snaps = snaps_of(request);
 
 	for (uint32_t below = UINT32_MAX;;) {
 		(void)pthread_mutex_lock(&snaps->lock);
@@ -132,24 +133,24 @@ static void pasts_tidy(const struct call *call)
 		if (!past)
 			return;
 		below = past->slot;
-		(void)!past_end(call, past, 0);
+		(void)!past_end(request, past, 0);
 	}
 }
 
 /* As past_get(), for SNAPSHOT, which gets a slot if it has none. */
-MUST_CHECK static int past_open(const struct call *call, const struct tree_snapshot *snapshot,
-				struct past **ret)
+MUST_CHECK static int past_open(const struct fs_request *request,
+				const struct tree_snapshot *snapshot, struct past **ret)
 {
-	struct snaps *snaps = snaps_of(call);
+	struct snaps *snaps = snaps_of(request);
 	int r = 0;
 
 	(void)pthread_mutex_lock(&snaps->lock);
 	struct past *past = past_of_snapshot(snaps, snapshot);
 	if (past) {
-		r = past_load(call, past);
+		r = past_load(request, past);
 	} else {
 		past = calloc(1, sizeof(*past));
-		r = past ? tree_snapshot_open(present_of(call), snapshot, &past->tree) : -ENOMEM;
+		r = past ? tree_snapshot_open(present_of(request), snapshot, &past->tree) : -ENOMEM;
 		if (r == 0 && snaps->slots == NODE_SNAP_SLOT_MAX)
 			r = -ENOSPC; /* until the next mount */
 		if (r == 0) {
@@ -180,33 +181,33 @@ static void fill(const struct past *past, const struct tree_attr *attr, struct e
 	view_tree_entry(&of, node_of_snap(past->slot, of.inode), ret);
 }
 
-static int snap_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int snap_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct past *past;
 
 	(void)handle;
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_attr(past->tree, node_snap_inode(call->id), &attr);
+	r = tree_attr(past->tree, node_snap_inode(request->id), &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	return past_end(call, past, r);
+	return past_end(request, past, r);
 }
 
-static int snap_lookup(struct call *call, const char *name, struct entry *ret)
+static int snap_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct past *past;
 
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_lookup(past->tree, node_snap_inode(call->id), name, &attr);
+	r = tree_lookup(past->tree, node_snap_inode(request->id), name, &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	return past_end(call, past, r);
+	return past_end(request, past, r);
 }
 
 struct filling {
@@ -231,74 +232,74 @@ static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode
 	return listing_add(filling->listing, name, &entry, position);
 }
 
-static int snap_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			struct listing *listing)
 {
 	struct filling filling = {.listing = listing};
 	struct past *past;
 
 	(void)handle;
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
 	filling.past = past;
-	r = tree_list(past->tree, node_snap_inode(call->id), offset, list_name, &filling);
-	return past_end(call, past, r < 0 ? r : filling.result);
+	r = tree_list(past->tree, node_snap_inode(request->id), offset, list_name, &filling);
+	return past_end(request, past, r < 0 ? r : filling.result);
 }
 
-static int snap_open(struct call *call, int flags, struct opened *ret)
+static int snap_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	(void)call;
+	(void)request;
 	ret->keep_cache = true;
 	ret->flushless = true;
 	return flags & (O_WRONLY | O_RDWR) ? -EROFS : 0;
 }
 
-static int snap_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int snap_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
 	struct past *past;
 	size_t count = 0;
 
 	(void)handle;
 	(void)flags;
-	call_block(call);
-	int r = past_get(call, &past);
+	request_block(request);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_read(past->tree, node_snap_inode(call->id), data, size, offset, &count);
+	r = tree_read(past->tree, node_snap_inode(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
-	return past_end(call, past, r);
+	return past_end(request, past, r);
 }
 
-static int snap_readlink(struct call *call, struct buf *ret)
+static int snap_readlink(struct fs_request *request, struct buf *ret)
 {
 	struct past *past;
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_readlink(past->tree, node_snap_inode(call->id), ret);
-	return past_end(call, past, r);
+	r = tree_readlink(past->tree, node_snap_inode(request->id), ret);
+	return past_end(request, past, r);
 }
 
-static int snap_getxattr(struct call *call, const char *name, struct buf *ret)
+static int snap_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
 	struct past *past;
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_getxattr(past->tree, node_snap_inode(call->id), name, ret);
-	return past_end(call, past, r);
+	r = tree_getxattr(past->tree, node_snap_inode(request->id), name, ret);
+	return past_end(request, past, r);
 }
 
-static int snap_listxattr(struct call *call, struct buf *ret)
+static int snap_listxattr(struct fs_request *request, struct buf *ret)
 {
 	struct past *past;
-	int r = past_get(call, &past);
+	int r = past_get(request, &past);
 	if (r < 0)
 		return r;
-	r = tree_listxattr(past->tree, node_snap_inode(call->id), ret);
-	return past_end(call, past, r);
+	r = tree_listxattr(past->tree, node_snap_inode(request->id), ret);
+	return past_end(request, past, r);
 }
 
 static const struct view view_past = {
@@ -335,46 +336,47 @@ static bool summarize(void *arg, const struct tree_snapshot *snapshot)
 	return true;
 }
 
-static int snaps_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int snaps_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct summary summary = {.name = NULL};
 
 	(void)handle;
-	int r = tree_snapshots(present_of(call), summarize, &summary);
+	int r = tree_snapshots(present_of(request), summarize, &summary);
 	if (r < 0)
 		return r;
-	attr_directory(call->fs, &ret->attr, call->id, 0755, summary.count);
+	attr_directory(request->fs, &ret->attr, request->id, 0755, summary.count);
 	attr_set_time(&ret->attr, (uint64_t)summary.newest_ns);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
 
-static int fill_snapshot(struct call *call, const struct tree_snapshot *snapshot, struct entry *ret)
+static int fill_snapshot(struct fs_request *request, const struct tree_snapshot *snapshot,
+			 struct entry *ret)
 {
 	struct tree_attr attr;
 	struct past *past = NULL; /* gcc does not see that it is set */
 
-	int r = past_open(call, snapshot, &past);
+	int r = past_open(request, snapshot, &past);
 	if (r < 0)
 		return r;
 	r = tree_attr(past->tree, TREE_TOP, &attr);
 	if (r == 0)
 		fill(past, &attr, ret);
-	return past_end(call, past, r);
+	return past_end(request, past, r);
 }
 
-static int snaps_lookup(struct call *call, const char *name, struct entry *ret)
+static int snaps_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct summary summary = {.name = name};
 
-	int r = tree_snapshots(present_of(call), summarize, &summary);
+	int r = tree_snapshots(present_of(request), summarize, &summary);
 	if (r < 0)
 		return r;
-	return summary.found.number ? fill_snapshot(call, &summary.found, ret) : -ENOENT;
+	return summary.found.number ? fill_snapshot(request, &summary.found, ret) : -ENOENT;
 }
 
 struct listing_snaps {
-	struct call *call;
+	struct fs_request *request;
 	struct listing *listing;
 	uint64_t after;
 	int result;
@@ -387,7 +389,7 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 
 	if (snapshot->number <= listing->after)
 		return true;
-	int r = fill_snapshot(listing->call, snapshot, &entry);
+	int r = fill_snapshot(listing->request, snapshot, &entry);
 	if (r == -ESTALE)
 		return true; /* it was given up meanwhile */
 	listing->result = r;
@@ -395,43 +397,43 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 	       listing_add(listing->listing, snapshot->name, &entry, snapshot->number);
 }
 
-static int snaps_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int snaps_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
-	struct listing_snaps snaps = {.call = call, .listing = listing, .after = offset};
+	struct listing_snaps snaps = {.request = request, .listing = listing, .after = offset};
 	(void)handle;
 	if (offset == 0)
-		pasts_tidy(call);
-	int r = tree_snapshots(present_of(call), list_snapshot, &snaps);
+		pasts_tidy(request);
+	int r = tree_snapshots(present_of(request), list_snapshot, &snaps);
 	return r < 0 ? r : snaps.result;
 }
 
 /* Who has made a snapshot, or given one up, relies on it. */
-static int sync_snapshots(struct call *call)
+static int sync_snapshots(struct fs_request *request)
 {
-	const struct remote_caller caller = call_caller(call);
+	const struct remote_caller caller = request_caller(request);
 
-	return tree_sync(present_of(call), TREE_TOP, &caller, &call->err);
+	return tree_sync(present_of(request), TREE_TOP, &caller, &request->err);
 }
 
-static int snaps_mkdir(struct call *call, const char *name, mode_t mode, struct entry *ret)
+static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
 {
 	struct tree_snapshot snapshot;
 
 	(void)mode;
-	call_leave(call);
-	int r = tree_snapshot_make(present_of(call), name, &snapshot);
+	request_leave(request);
+	int r = tree_snapshot_make(present_of(request), name, &snapshot);
 	if (r == 0)
-		r = sync_snapshots(call);
-	return r < 0 ? r : fill_snapshot(call, &snapshot, ret);
+		r = sync_snapshots(request);
+	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);
 }
 
-static int snaps_rmdir(struct call *call, const char *name)
+static int snaps_rmdir(struct fs_request *request, const char *name)
 {
-	call_leave(call);
-	int r = tree_snapshot_remove(present_of(call), name);
-	pasts_tidy(call);
-	return r < 0 ? r : sync_snapshots(call);
+	request_leave(request);
+	int r = tree_snapshot_remove(present_of(request), name);
+	pasts_tidy(request);
+	return r < 0 ? r : sync_snapshots(request);
 }
 
 static const struct view view_snaps = {

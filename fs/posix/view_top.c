@@ -44,16 +44,16 @@ unsigned top_count(const struct fs *fs)
 	return are_listed(fs) ? count : 0;
 }
 
-int top_list(struct call *call, uint64_t offset, struct listing *listing, bool *ret_full)
+int top_list(struct fs_request *request, uint64_t offset, struct listing *listing, bool *ret_full)
 {
 	*ret_full = false;
-	if (!are_listed(call->fs))
+	if (!are_listed(request->fs))
 		return 0;
 	for (uint64_t i = offset; i < ARRAY_SIZE(top_names); i++) {
 		struct entry entry;
 		if (!is_listed(&top_names[i]))
 			continue;
-		int r = fs_entry_of(call, top_names[i].id, &entry);
+		int r = fs_entry_of(request, top_names[i].id, &entry);
 		if (r < 0)
 			return r;
 		*ret_full = !listing_add(listing, top_names[i].name, &entry, i + 1);

@@ -12,7 +12,7 @@ enum { TOP_POSITIONS = 16 }; /* of a listing, for them; those of users' files fo
 /* The node of NAME, or 0. */
 uint64_t top_find(const char *name);
 /* Lists them behind OFFSET, if they are listed. RET_FULL: there was no more room. */
-MUST_CHECK int top_list(struct call *call, uint64_t offset, struct listing *listing,
+MUST_CHECK int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
 			bool *ret_full);
 /* How many directories among them are listed. */
 unsigned top_count(const struct fs *fs);

@@ -24,27 +24,27 @@
 
 enum { STAT_UNIT = 512 };
 
-static struct tree *tree_of(const struct call *call)
+static struct tree *tree_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_TREE);
+	return fs_state(request->fs, FS_MODULE_TREE);
 }
 
 /* Of a clone, names may be in the cloud: another thread receives requests meanwhile. */
-static struct tree *tree_to_look_into(struct call *call)
+static struct tree *tree_to_look_into(struct fs_request *request)
 {
-	struct tree *tree = tree_of(call);
-	if (call->fs->options.cloud && tree_may_wait_for_cloud(tree))
-		call_block(call);
+	struct tree *tree = tree_of(request);
+	if (request->fs->options.cloud && tree_may_wait_for_cloud(tree))
+		request_block(request);
 	return tree;
 }
 
-/* What CALL leads to from a file or directory of space/ is in space/, too. */
-static uint64_t id_of(const struct call *call, uint64_t inode)
+/* What REQUEST leads to from a file or directory of space/ is in space/, too. */
+static uint64_t id_of(const struct fs_request *request, uint64_t inode)
 {
 	if (inode == TREE_TOP)
 		return NODE_TOP;
-	const uint64_t id = node_of_tree(inode) | (node_is_small(call->id) ? NODE_SMALL : 0);
-	return retired_present_id(&call->fs->retired, id);
+	const uint64_t id = node_of_tree(inode) | (node_is_small(request->id) ? NODE_SMALL : 0);
+	return revoked_present_id(&request->fs->revoked, id);
 }
 
 static uint64_t inode_of(uint64_t id)
@@ -59,15 +59,15 @@ static bool is_ours(uint64_t directory, const char *name)
 }
 
 /* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
-static bool may_be_replaced(const struct call *call)
+static bool may_be_replaced(const struct fs_request *request)
 {
-	return !call->fs->options.read_only && !tree_has_own_log(tree_of(call));
+	return !request->fs->options.read_only && !tree_has_own_log(tree_of(request));
 }
 
 /* Whether the bytes and listings that the kernel has are still true. */
-static bool keeps_cache(const struct call *call)
+static bool keeps_cache(const struct fs_request *request)
 {
-	return !atomic_load(&call->fs->tree_replaced);
+	return !atomic_load(&request->fs->tree_replaced);
 }
 
 /* ---- Attributes ----------------------------------------------------------------------------- */
@@ -108,14 +108,15 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 	};
 }
 
-static void entry_fill(const struct call *call, const struct tree_attr *attr, struct entry *ret)
+static void entry_fill(const struct fs_request *request, const struct tree_attr *attr,
+		       struct entry *ret)
 {
-	view_tree_entry(attr, id_of(call, attr->inode), ret);
+	view_tree_entry(attr, id_of(request, attr->inode), ret);
 	if (attr->inode == TREE_TOP)
-		ret->attr.st_nlink += top_count(call->fs);
-	if (attr->inode == TREE_TOP && call->fs->tree_was_away)
+		ret->attr.st_nlink += top_count(request->fs);
+	if (attr->inode == TREE_TOP && request->fs->tree_was_away)
 		ret->attr_timeout = FS_BRIEFLY;
-	if (may_be_replaced(call)) {
+	if (may_be_replaced(request)) {
 		ret->entry_timeout = FS_NEVER;
 		ret->attr_timeout = FS_BRIEFLY;
 	}
@@ -124,29 +125,29 @@ static void entry_fill(const struct call *call, const struct tree_attr *attr, st
 	/* A name there can lead to something else without the kernel's doing: to a root, for example. */
 	ret->entry_timeout = FS_NEVER;
 	ret->attr.st_mode &= S_IFMT | 0777;
-	ret->attr.st_uid = call->fs->uid;
-	ret->attr.st_gid = call->fs->gid;
+	ret->attr.st_uid = request->fs->uid;
+	ret->attr.st_gid = request->fs->gid;
 }
 
 /* Passes R on. What was changed in space/ is durable before the next root. */
-static int noted(const struct call *call, int r)
+static int noted(const struct fs_request *request, int r)
 {
-	if (r == 0 && node_is_small(call->id))
-		space_note_change(call);
+	if (r == 0 && node_is_small(request->id))
+		space_note_change(request);
 	return r;
 }
 
-static int tree_node_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int tree_node_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct tree_attr attr;
 	(void)handle;
-	int r = tree_attr(tree_to_look_into(call), inode_of(call->id), &attr);
+	int r = tree_attr(tree_to_look_into(request), inode_of(request->id), &attr);
 	if (r == 0)
-		entry_fill(call, &attr, ret);
+		entry_fill(request, &attr, ret);
 	return r;
 }
 
-static int tree_node_setattr(struct call *call, const uint64_t *handle,
+static int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 			     const struct setting *setting, struct entry *ret)
 {
 	static const struct {
@@ -169,13 +170,15 @@ static int tree_node_setattr(struct call *call, const uint64_t *handle,
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
 	/* Linux takes set-id bits from what is given to somebody else, or cut by who has no privilege. */
-	if (setting->valid & (SET_UID | SET_GID) || (setting->valid & SET_SIZE && call->uid != 0))
+	if (setting->valid & (SET_UID | SET_GID) ||
+	    (setting->valid & SET_SIZE && request->uid != 0))
 		set |= TREE_DROP_SETID;
 	if (setting->valid & SET_SIZE)
-		call_leave(call);
-	int r = noted(call, tree_set(tree_of(call), inode_of(call->id), set, &attr, &attr));
+		request_leave(request);
+	int r = noted(request,
+		      tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
 	if (r == 0)
-		entry_fill(call, &attr, ret);
+		entry_fill(request, &attr, ret);
 	return r;
 }
 
@@ -183,58 +186,58 @@ static int tree_node_setattr(struct call *call, const uint64_t *handle,
  * Somebody reads. CACHED: the kernel may have had the bytes already, so that he opens or closes it counts as a read, and the kernel
  * must ask for the attributes again.
  */
-static void note_access(struct call *call, int flags, bool cached)
+static void note_access(struct fs_request *request, int flags, bool cached)
 {
-	uint64_t inode = inode_of(call->id);
+	uint64_t inode = inode_of(request->id);
 
 	/* A backup that reads space/ must not make wal/ grow. */
-	if (node_is_small(call->id))
+	if (node_is_small(request->id))
 		return;
-	if (flags & O_NOATIME || !tree_access_counts(tree_of(call), inode) ||
-	    !atime_is_kept(call->fs->atime_mode, call->fs->device))
+	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
+	    !atime_is_kept(request->fs->atime_mode, request->fs->device))
 		return;
-	tree_accessed(tree_of(call), inode);
+	tree_accessed(tree_of(request), inode);
 	if (cached)
-		fs_forget_attr(call->fs, call->id);
+		fs_forget_attr(request->fs, request->id);
 }
 
 /* ---- Directories ---------------------------------------------------------------------------- */
 
-static int tree_node_lookup(struct call *call, const char *name, struct entry *ret)
+static int tree_node_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct tree_attr attr;
 
-	if (is_ours(call->id, name))
-		return fs_entry_of(call, top_find(name), ret);
-	int r = tree_lookup(tree_to_look_into(call), inode_of(call->id), name, &attr);
+	if (is_ours(request->id, name))
+		return fs_entry_of(request, top_find(name), ret);
+	int r = tree_lookup(tree_to_look_into(request), inode_of(request->id), name, &attr);
 	if (r == -ENOENT) {
-		*ret = (struct entry){.entry_timeout = may_be_replaced(call) ? FS_NEVER
-									     : FS_FOREVER};
+		*ret = (struct entry){.entry_timeout = may_be_replaced(request) ? FS_NEVER
+										: FS_FOREVER};
 		return 0;
 	}
 	if (r == 0)
-		entry_fill(call, &attr, ret);
+		entry_fill(request, &attr, ret);
 	return r;
 }
 
 /* The top directory is never removed. Nobody holds it, so that cloud_back.c can replace the tree while it is open. */
-MUST_CHECK static int hold(const struct call *call)
+MUST_CHECK static int hold(const struct fs_request *request)
 {
-	return call->id == NODE_TOP ? 0 : tree_hold(tree_of(call), inode_of(call->id));
+	return request->id == NODE_TOP ? 0 : tree_hold(tree_of(request), inode_of(request->id));
 }
 
-static int tree_node_opendir(struct call *call, struct opened *ret)
+static int tree_node_opendir(struct fs_request *request, struct opened *ret)
 {
-	ret->cache_readdir = ret->keep_cache = keeps_cache(call);
-	note_access(call, 0, true);
-	return hold(call);
+	ret->cache_readdir = ret->keep_cache = keeps_cache(request);
+	note_access(request, 0, true);
+	return hold(request);
 }
 
-static void tree_node_releasedir(struct call *call, uint64_t handle)
+static void tree_node_releasedir(struct fs_request *request, uint64_t handle)
 {
 	(void)handle;
-	if (call->id != NODE_TOP)
-		tree_release(tree_of(call), inode_of(call->id));
+	if (request->id != NODE_TOP)
+		tree_release(tree_of(request), inode_of(request->id));
 }
 
 /* Names are taken from the tree some at a time, as attributes cannot be asked for while it lists. */
@@ -262,31 +265,32 @@ static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mod
 }
 
 /* Of a listing: what comes before it is of names that are ours. */
-static uint64_t positions_begin(const struct call *call)
+static uint64_t positions_begin(const struct fs_request *request)
 {
-	return node_is_small(call->id) ? SPACE_FILES_BEGIN : TOP_POSITIONS;
+	return node_is_small(request->id) ? SPACE_FILES_BEGIN : TOP_POSITIONS;
 }
 
-static bool list_batch(struct call *call, const struct batch *batch, struct listing *listing)
+static bool list_batch(struct fs_request *request, const struct batch *batch,
+		       struct listing *listing)
 {
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
 		struct tree_attr attr;
-		struct entry entry = {.id = id_of(call, listed->inode),
+		struct entry entry = {.id = id_of(request, listed->inode),
 				      .attr = {.st_mode = listed->mode}};
 		if (listing_wants_attr(listing)) {
-			if (tree_attr(tree_of(call), listed->inode, &attr) < 0)
+			if (tree_attr(tree_of(request), listed->inode, &attr) < 0)
 				continue; /* removed meanwhile */
-			entry_fill(call, &attr, &entry);
+			entry_fill(request, &attr, &entry);
 		}
 		if (!listing_add(listing, listed->name, &entry,
-				 positions_begin(call) + listed->position))
+				 positions_begin(request) + listed->position))
 			return false;
 	}
 	return true;
 }
 
-static int tree_node_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			     struct listing *listing)
 {
 	struct batch batch;
@@ -294,117 +298,119 @@ static int tree_node_readdir(struct call *call, uint64_t handle, uint64_t offset
 	int r = 0;
 
 	(void)handle;
-	if (call->id == NODE_TOP && offset < TOP_POSITIONS)
-		r = top_list(call, offset, listing, &full);
-	uint64_t begin = positions_begin(call), after = offset > begin ? offset - begin : 0;
+	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
+		r = top_list(request, offset, listing, &full);
+	uint64_t begin = positions_begin(request), after = offset > begin ? offset - begin : 0;
 	while (r == 0 && !full) {
 		batch.count = 0;
-		r = tree_list(tree_to_look_into(call), inode_of(call->id), after, note_entry,
+		r = tree_list(tree_to_look_into(request), inode_of(request->id), after, note_entry,
 			      &batch);
 		if (batch.count == 0)
 			break;
 		after = batch.entries[batch.count - 1].position;
-		full = !list_batch(call, &batch, listing);
+		full = !list_batch(request, &batch, listing);
 	}
 	return r;
 }
 
-static int tree_node_fsyncdir(struct call *call)
+static int tree_node_fsyncdir(struct fs_request *request)
 {
 	/* The caller may mean changes that this member took while it wrote, and those may be lost. */
-	if (call->fs->was_writer && call->fs->options.follows)
-		return call_check_writer(call);
-	call_block(call);
-	const struct remote_caller caller = call_caller(call);
-	int r = tree_sync(tree_of(call), inode_of(call->id), &caller, &call->err);
+	if (request->fs->was_writer && request->fs->options.follows)
+		return request_check_writer(request);
+	request_block(request);
+	const struct remote_caller caller = request_caller(request);
+	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
 	/* Whoever syncs the mountpoint means all that is below it, also in space/. */
-	if (r == 0 && call->id == NODE_TOP)
-		r = space_commit_files(call);
-	if (r == 0 && call->id == NODE_TOP)
-		r = engine_sync_for(call->engine, &caller, &call->err);
+	if (r == 0 && request->id == NODE_TOP)
+		r = space_commit_files(request);
+	if (r == 0 && request->id == NODE_TOP)
+		r = engine_sync_for(request->engine, &caller, &request->err);
 	return r;
 }
 
 /* ---- Making and removing -------------------------------------------------------------------- */
 
-MUST_CHECK static int make(struct call *call, const char *name, mode_t mode, dev_t device,
+MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 			   const char *target, struct entry *ret)
 {
 	struct tree_attr attr;
 	struct tree_new wanted = {
-		.parent = inode_of(call->id),
+		.parent = inode_of(request->id),
 		.name = name,
 		.mode = mode,
-		.uid = call->uid,
-		.gid = call->gid,
+		.uid = request->uid,
+		.gid = request->gid,
 		.device = (uint32_t)device,
-		.umask = call->umask,
+		.umask = request->umask,
 		.target = target,
 	};
 
-	if (is_ours(call->id, name))
+	if (is_ours(request->id, name))
 		return -EEXIST;
-	int r = noted(call, tree_make(tree_of(call), &wanted, &attr));
+	int r = noted(request, tree_make(tree_of(request), &wanted, &attr));
 	if (r == 0)
-		entry_fill(call, &attr, ret);
+		entry_fill(request, &attr, ret);
 	return r;
 }
 
-static int tree_node_create(struct call *call, const char *name, mode_t mode, int flags,
+static int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			    struct entry *ret, struct opened *ret_opened)
 {
 	(void)flags;
-	int r = make(call, name, S_IFREG | (mode & 07777), 0, NULL, ret);
+	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, ret);
 	if (r < 0)
 		return r;
 	ret_opened->keep_cache = true;
 	ret_opened->flushless = true;
-	return tree_hold(tree_of(call), inode_of(ret->id));
+	return tree_hold(tree_of(request), inode_of(ret->id));
 }
 
-static int tree_node_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
+static int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 			   struct entry *ret)
 {
-	return make(call, name, mode, device, NULL, ret);
+	return make(request, name, mode, device, NULL, ret);
 }
 
-static int tree_node_mkdir(struct call *call, const char *name, mode_t mode, struct entry *ret)
+static int tree_node_mkdir(struct fs_request *request, const char *name, mode_t mode,
+			   struct entry *ret)
 {
-	return make(call, name, S_IFDIR | (mode & 07777), 0, NULL, ret);
+	return make(request, name, S_IFDIR | (mode & 07777), 0, NULL, ret);
 }
 
-static int tree_node_symlink(struct call *call, const char *name, const char *target,
+static int tree_node_symlink(struct fs_request *request, const char *name, const char *target,
 			     struct entry *ret)
 {
-	return make(call, name, S_IFLNK | 0777, 0, target, ret);
+	return make(request, name, S_IFLNK | 0777, 0, target, ret);
 }
 
-static int tree_node_link(struct call *call, uint64_t id, const char *name, struct entry *ret)
+static int tree_node_link(struct fs_request *request, uint64_t id, const char *name,
+			  struct entry *ret)
 {
 	struct tree_attr attr;
 
-	if (is_ours(call->id, name))
+	if (is_ours(request->id, name))
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_small(id))
 		return -EXDEV;
-	int r = tree_link(tree_of(call), inode_of(id), inode_of(call->id), name, &attr);
+	int r = tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
 	if (r == 0)
-		entry_fill(call, &attr, ret);
+		entry_fill(request, &attr, ret);
 	return r;
 }
 
 /* Before NAME in DIRECTORY is removed or replaced. Then removed(). */
-static uint64_t keep(const struct call *call, uint64_t directory, const char *name)
+static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name)
 {
-	return unlinked_keep(&call->fs->unlinked, tree_of(call), inode_of(directory), name);
+	return unlinked_keep(&request->fs->unlinked, tree_of(request), inode_of(directory), name);
 }
 
 /* Passes R on. */
-static int removed(const struct call *call, uint64_t kept, int r)
+static int removed(const struct fs_request *request, uint64_t kept, int r)
 {
 	if (r < 0)
-		unlinked_drop(&call->fs->unlinked, tree_of(call), kept);
-	return noted(call, r);
+		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
+	return noted(request, r);
 }
 
 void view_tree_forget(struct fs *fs, uint64_t id)
@@ -412,88 +418,88 @@ void view_tree_forget(struct fs *fs, uint64_t id)
 	unlinked_drop(&fs->unlinked, fs_state(fs, FS_MODULE_TREE), inode_of(id));
 }
 
-static int tree_node_unlink(struct call *call, const char *name)
+static int tree_node_unlink(struct fs_request *request, const char *name)
 {
-	if (is_ours(call->id, name))
+	if (is_ours(request->id, name))
 		return -EISDIR;
-	const uint64_t kept = keep(call, call->id, name);
-	return removed(call, kept, tree_unlink(tree_of(call), inode_of(call->id), name));
+	const uint64_t kept = keep(request, request->id, name);
+	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
 }
 
-static int tree_node_rmdir(struct call *call, const char *name)
+static int tree_node_rmdir(struct fs_request *request, const char *name)
 {
-	if (is_ours(call->id, name))
+	if (is_ours(request->id, name))
 		return -EBUSY;
-	const uint64_t kept = keep(call, call->id, name);
-	return removed(call, kept, tree_rmdir(tree_of(call), inode_of(call->id), name));
+	const uint64_t kept = keep(request, request->id, name);
+	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
 
-static int tree_node_move(struct call *call, const char *from, uint64_t directory, const char *to,
-			  unsigned flags)
+static int tree_node_move(struct fs_request *request, const char *from, uint64_t directory,
+			  const char *to, unsigned flags)
 {
-	if (is_ours(call->id, from) || is_ours(directory, to))
-		return reterr_set(&call->err, -EBUSY, "this name is protofs's own");
+	if (is_ours(request->id, from) || is_ours(directory, to))
+		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
-	call_leave(call);
-	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(call, directory, to);
-	return removed(call, kept,
-		       tree_rename(tree_of(call), inode_of(call->id), from, inode_of(directory), to,
-				   flags));
+	request_leave(request);
+	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to);
+	return removed(request, kept,
+		       tree_rename(tree_of(request), inode_of(request->id), from,
+				   inode_of(directory), to, flags));
 }
 
-static int tree_node_readlink(struct call *call, struct buf *ret)
+static int tree_node_readlink(struct fs_request *request, struct buf *ret)
 {
-	note_access(call, 0, false);
-	return tree_readlink(tree_of(call), inode_of(call->id), ret);
+	note_access(request, 0, false);
+	return tree_readlink(tree_of(request), inode_of(request->id), ret);
 }
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-static int tree_node_open(struct call *call, int flags, struct opened *ret)
+static int tree_node_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	uint64_t inode = inode_of(call->id);
+	uint64_t inode = inode_of(request->id);
 	struct tree_attr attr = {.size = 0};
-	unsigned set = TREE_SET_SIZE | (call->uid != 0 ? TREE_DROP_SETID : 0);
+	unsigned set = TREE_SET_SIZE | (request->uid != 0 ? TREE_DROP_SETID : 0);
 
-	int r = tree_hold(tree_of(call), inode);
+	int r = tree_hold(tree_of(request), inode);
 	if (r == 0 && flags & O_TRUNC) {
-		call_leave(call);
-		r = noted(call, tree_set(tree_of(call), inode, set, &attr, &attr));
+		request_leave(request);
+		r = noted(request, tree_set(tree_of(request), inode, set, &attr, &attr));
 		if (r < 0)
-			tree_release(tree_of(call), inode);
+			tree_release(tree_of(request), inode);
 	}
-	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(call);
+	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
 	return r;
 }
 
-static void tree_node_release(struct call *call, uint64_t handle, int flags)
+static void tree_node_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)handle;
 	/* Mostly the kernel has asked for some bytes, and this is no news. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
-		note_access(call, flags, true);
-	tree_release(tree_of(call), inode_of(call->id));
+		note_access(request, flags, true);
+	tree_release(tree_of(request), inode_of(request->id));
 }
 
 /* Also one that is open for writing: a program that has mapped it would die of a read that fails. */
-static bool tree_node_resume(struct call *call, int flags)
+static bool tree_node_resume(struct fs_request *request, int flags)
 {
 	(void)flags;
-	return hold(call) == 0;
+	return hold(request) == 0;
 }
 
 /* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
 enum { LONG_READ = 64 << 10 };
 
 /* .ctl/errors names the file. */
-static void tell_damage(struct call *call, int r, uint64_t offset)
+static void tell_damage(struct fs_request *request, int r, uint64_t offset)
 {
 	CLEANUP(buf_done) struct buf path = {.max = 4096};
 
-	if (tree_path(tree_of(call), inode_of(call->id), &path) == 0)
-		reterr_set(&call->err, r,
+	if (tree_path(tree_of(request), inode_of(request->id), &path) == 0)
+		reterr_set(&request->err, r,
 			   "'%.*s', from byte %" PRIu64
 			   " on: what is stored there cannot be read: %s. Other files are not "
 			   "concerned",
@@ -501,49 +507,50 @@ static void tell_damage(struct call *call, int r, uint64_t offset)
 			   r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
 }
 
-static int tree_node_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-			  uint64_t offset, struct slice *ret)
+static int tree_node_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			  size_t size, uint64_t offset, struct slice *ret)
 {
 	size_t count = 0;
 	(void)handle;
-	note_access(call, flags, false);
+	note_access(request, flags, false);
 	if (size >= LONG_READ)
-		call_block(call);
-	int r = tree_read(tree_of(call), inode_of(call->id), data, size, offset, &count);
+		request_block(request);
+	int r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
 	if (r == -EBADMSG || r == -EIO)
-		tell_damage(call, r, offset);
+		tell_damage(request, r, offset);
 	return r;
 }
 
-uint64_t view_tree_parent(struct call *call)
+uint64_t view_tree_parent(struct fs_request *request)
 {
 	uint64_t parent;
 
-	call_block(call);
-	return tree_parent(tree_of(call), inode_of(call->id), &parent) < 0 ? 0
-									   : id_of(call, parent);
+	request_block(request);
+	return tree_parent(tree_of(request), inode_of(request->id), &parent) < 0
+		       ? 0
+		       : id_of(request, parent);
 }
 
 /* Where the bytes are, only a read finds out, and what says so may be in the cloud itself. */
-static bool tree_node_is_remote(struct call *call)
+static bool tree_node_is_remote(struct fs_request *request)
 {
-	return fs_options(call->fs)->cloud != NULL;
+	return fs_options(request->fs)->cloud != NULL;
 }
 
 /* Before the caller changes the bytes of the node ID by a way on which the kernel does not see to its set-id bits. */
-MUST_CHECK static int drop_setid(struct call *call, uint64_t id)
+MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 {
 	struct tree_attr attr;
 
-	if (call->uid == 0 || tree_attr(tree_of(call), inode_of(id), &attr) < 0 ||
+	if (request->uid == 0 || tree_attr(tree_of(request), inode_of(id), &attr) < 0 ||
 	    !(attr.mode & (S_ISUID | S_ISGID)))
 		return 0;
-	if (!call_in_group(call, (gid_t)attr.gid))
+	if (!request_in_group(request, (gid_t)attr.gid))
 		attr.mode &= ~(uint32_t)S_ISGID;
-	int r = tree_set(tree_of(call), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr,
+	int r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr,
 			 &attr);
-	fs_forget_attr(call->fs, id);
+	fs_forget_attr(request->fs, id);
 	return r;
 }
 
@@ -551,64 +558,65 @@ MUST_CHECK static int drop_setid(struct call *call, uint64_t id)
  * The kernel appends at the size that it knows. If an open(2) was under way when this member became the writer, that is the size
  * that it showed as a follower, and the last writer's newest bytes would be overwritten.
  */
-static int end_of(struct call *call, uint64_t *ret)
+static int end_of(struct fs_request *request, uint64_t *ret)
 {
 	struct tree_attr attr;
 
-	int r = tree_attr(tree_of(call), inode_of(call->id), &attr);
+	int r = tree_attr(tree_of(request), inode_of(request->id), &attr);
 	if (r == 0)
 		*ret = attr.size;
 	return r;
 }
 
-static int tree_node_write(struct call *call, uint64_t handle, int flags, const void *data,
+static int tree_node_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 			   size_t size, uint64_t offset)
 {
-	struct tree *tree = tree_of(call);
+	struct tree *tree = tree_of(request);
 	(void)handle;
-	int r = flags & O_DIRECT ? drop_setid(call, call->id) : 0;
-	if (r == 0 && (flags & O_APPEND) && call->fs->was_follower)
-		r = end_of(call, &offset);
+	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
+	if (r == 0 && (flags & O_APPEND) && request->fs->was_follower)
+		r = end_of(request, &offset);
 	if (r < 0)
 		return r;
 	if (tree_write_waits(tree, size))
-		call_leave(call);
-	return noted(call, tree_write(tree, inode_of(call->id), data, size, offset,
-				      call->uid == 0 ? TREE_KEEP_SETID : 0));
+		request_leave(request);
+	return noted(request, tree_write(tree, inode_of(request->id), data, size, offset,
+					 request->uid == 0 ? TREE_KEEP_SETID : 0));
 }
 
-static int tree_node_fsync(struct call *call, uint64_t handle)
+static int tree_node_fsync(struct fs_request *request, uint64_t handle)
 {
 	(void)handle;
-	return tree_node_fsyncdir(call);
+	return tree_node_fsyncdir(request);
 }
 
-static int tree_node_allocate(struct call *call, int mode, uint64_t offset, uint64_t size)
+static int tree_node_allocate(struct fs_request *request, int mode, uint64_t offset, uint64_t size)
 {
-	int r = drop_setid(call, call->id);
+	int r = drop_setid(request, request->id);
 	if (r < 0)
 		return r;
-	call_leave(call);
-	return noted(call, tree_allocate(tree_of(call), inode_of(call->id), mode, offset, size));
+	request_leave(request);
+	return noted(request,
+		     tree_allocate(tree_of(request), inode_of(request->id), mode, offset, size));
 }
 
-static int tree_node_copy(struct call *call, uint64_t offset, uint64_t to, uint64_t to_offset,
-			  uint64_t size, uint64_t *ret)
+static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
+			  uint64_t to_offset, uint64_t size, uint64_t *ret)
 {
 	if (node_kind(to) != NODE_TREE)
 		return -EXDEV;
-	int r = drop_setid(call, to);
+	int r = drop_setid(request, to);
 	if (r < 0)
 		return r;
-	call_leave(call);
-	return tree_copy(tree_of(call), inode_of(call->id), offset, inode_of(to), to_offset, size,
-			 call->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+	request_leave(request);
+	return tree_copy(tree_of(request), inode_of(request->id), offset, inode_of(to), to_offset,
+			 size, request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
 }
 
-static int tree_node_seek(struct call *call, uint64_t offset, int whence, uint64_t *ret)
+static int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
 {
-	call_block(call);
-	return tree_seek(tree_of(call), inode_of(call->id), offset, whence, ret);
+	request_block(request);
+	return tree_seek(tree_of(request), inode_of(request->id), offset, whence, ret);
 }
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
@@ -624,50 +632,50 @@ static bool is_kept(const char *name)
 	return false;
 }
 
-static int tree_node_getxattr(struct call *call, const char *name, struct buf *ret)
+static int tree_node_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	int r = call->id == NODE_TOP ? xattr_top(call, name, ret) : -ENODATA;
+	int r = request->id == NODE_TOP ? xattr_top(request, name, ret) : -ENODATA;
 	if (r != -ENODATA)
 		return r;
 	if (!is_kept(name))
 		return -ENOTSUP;
-	r = tree_getxattr(tree_of(call), inode_of(call->id), name, ret);
+	r = tree_getxattr(tree_of(request), inode_of(request->id), name, ret);
 	/* `ls -l` asks for it with each file, unless the first answer is that there are none. With SELinux the kernel answers. */
 	return r == -ENODATA && strcmp(name, "security.selinux") == 0 ? -ENOTSUP : r;
 }
 
-static int tree_node_listxattr(struct call *call, struct buf *ret)
+static int tree_node_listxattr(struct fs_request *request, struct buf *ret)
 {
-	int r = call->id == NODE_TOP ? xattr_top_list(ret) : 0;
-	return r < 0 ? r : tree_listxattr(tree_of(call), inode_of(call->id), ret);
+	int r = request->id == NODE_TOP ? xattr_top_list(ret) : 0;
+	return r < 0 ? r : tree_listxattr(tree_of(request), inode_of(request->id), ret);
 }
 
 /* Linux takes the set-gid bit when somebody outside the group sets an ACL. */
-static bool may_keep_setgid(const struct call *call)
+static bool may_keep_setgid(const struct fs_request *request)
 {
 	struct tree_attr attr;
-	return call->uid == 0 || tree_attr(tree_of(call), inode_of(call->id), &attr) < 0 ||
-	       !(attr.mode & S_ISGID) || call_in_group(call, (gid_t)attr.gid);
+	return request->uid == 0 || tree_attr(tree_of(request), inode_of(request->id), &attr) < 0 ||
+	       !(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid);
 }
 
-static int tree_node_setxattr(struct call *call, const char *name, const void *value, size_t size,
-			      int flags)
+static int tree_node_setxattr(struct fs_request *request, const char *name, const void *value,
+			      size_t size, int flags)
 {
 	if (xattr_is_ours(name))
 		return 0; /* of a copy that was made of another mount: it is not true here */
 	if (!is_kept(name))
 		return -ENOTSUP;
-	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(call))
+	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
 		flags |= TREE_XATTR_DROP_SETGID;
-	return noted(call,
-		     tree_setxattr(tree_of(call), inode_of(call->id), name, value, size, flags));
+	return noted(request, tree_setxattr(tree_of(request), inode_of(request->id), name, value,
+					    size, flags));
 }
 
-static int tree_node_removexattr(struct call *call, const char *name)
+static int tree_node_removexattr(struct fs_request *request, const char *name)
 {
 	if (!is_kept(name))
 		return -ENOTSUP;
-	int r = noted(call, tree_removexattr(tree_of(call), inode_of(call->id), name));
+	int r = noted(request, tree_removexattr(tree_of(request), inode_of(request->id), name));
 	/* An ACL that is not there says the same as the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
 }
@@ -766,11 +774,11 @@ int view_tree_sweep(struct fs *fs)
 	return r < 0 || !tree_has_own_log(tree) ? r : tree_sweep(tree, true);
 }
 
-void view_tree_await_sweep(struct call *call)
+void view_tree_await_sweep(struct fs_request *request)
 {
-	const struct remote_caller caller = call_caller(call);
+	const struct remote_caller caller = request_caller(request);
 
-	tree_await_sweep(fs_state(call->fs, FS_MODULE_TREE), &caller);
+	tree_await_sweep(fs_state(request->fs, FS_MODULE_TREE), &caller);
 }
 
 bool view_tree_is_damaged(const struct fs *fs)
@@ -804,10 +812,10 @@ int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from, u
 	return tree_owners(fs_state(fs, FS_MODULE_TREE), segment, from, to, ret);
 }
 
-int view_tree_lost(struct call *call, struct buf *ret)
+int view_tree_lost(struct fs_request *request, struct buf *ret)
 {
-	call_block(call);
-	return tree_lost(fs_state(call->fs, FS_MODULE_TREE), ret);
+	request_block(request);
+	return tree_lost(fs_state(request->fs, FS_MODULE_TREE), ret);
 }
 
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)

@@ -15,8 +15,8 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 
 extern const struct view view_tree;
 
-/* The node of the directory that has the directory of CALL. 0: it is gone. */
-uint64_t view_tree_parent(struct call *call);
+/* The node of the directory that has the directory of REQUEST. 0: it is gone. */
+uint64_t view_tree_parent(struct fs_request *request);
 
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);
@@ -27,7 +27,7 @@ MUST_CHECK int view_tree_flush(struct fs *fs);
 /* The same, and then tree_sweep(). */
 MUST_CHECK int view_tree_sweep(struct fs *fs);
 /* As tree_await_sweep(). */
-void view_tree_await_sweep(struct call *call);
+void view_tree_await_sweep(struct fs_request *request);
 
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
 bool view_tree_is_damaged(const struct fs *fs);
@@ -41,6 +41,6 @@ MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 MUST_CHECK int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from,
 				uint64_t to, struct buf *ret);
 /* As tree_lost(): the text of .ctl/lost. */
-MUST_CHECK int view_tree_lost(struct call *call, struct buf *ret);
+MUST_CHECK int view_tree_lost(struct fs_request *request, struct buf *ret);
 
 #endif

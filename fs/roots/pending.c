@@ -74,18 +74,19 @@ static void pending_free(struct node *node)
 	free(pending_of(node));
 }
 
-static int pending_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int pending_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	const struct pending *pending = pending_of(call->node);
+	const struct pending *pending = pending_of(request->node);
 	(void)handle;
 	ret->attr_timeout = FS_NEVER;
-	attr_symlink(call->fs, &ret->attr, call->id, strlen(pending->target), pending->made_ns);
+	attr_symlink(request->fs, &ret->attr, request->id, strlen(pending->target),
+		     pending->made_ns);
 	return 0;
 }
 
-static int pending_readlink(struct call *call, struct buf *ret)
+static int pending_readlink(struct fs_request *request, struct buf *ret)
 {
-	return buf_append_text(ret, pending_of(call->node)->target);
+	return buf_append_text(ret, pending_of(request->node)->target);
 }
 
 static const struct view view_pending = {
@@ -104,9 +105,9 @@ uint64_t pending_base(const struct pending *pending)
 	return pending->base;
 }
 
-int pending_entry(struct call *call, const struct pending *pending, struct entry *ret)
+int pending_entry(struct fs_request *request, const struct pending *pending, struct entry *ret)
 {
-	int r = fs_entry_of(call, pending->node.id, ret);
+	int r = fs_entry_of(request, pending->node.id, ret);
 	ret->entry_timeout = FS_NEVER; /* the name goes or becomes `current` */
 	return r;
 }
@@ -170,7 +171,7 @@ void pending_drop(struct pendings *pendings, struct pending *pending)
 		pending_put(pendings, pending);
 }
 
-int pending_make(struct call *call, struct pendings *pendings, const char *name,
+int pending_make(struct fs_request *request, struct pendings *pendings, const char *name,
 		 const struct wish *wish, const char *target, uint64_t base, struct entry *ret)
 {
 	struct pending *pending = calloc(1, sizeof(*pending));
@@ -181,7 +182,7 @@ int pending_make(struct call *call, struct pendings *pendings, const char *name,
 	pending->wish = *wish;
 	pending->base = base;
 	pending->made_ns = clock_wall_ns();
-	int r = node_add(fs_nodes(call->fs), &pending->node, &view_pending, pending_free);
+	int r = node_add(fs_nodes(request->fs), &pending->node, &view_pending, pending_free);
 	if (r < 0) {
 		free(pending);
 		return r;
@@ -191,7 +192,7 @@ int pending_make(struct call *call, struct pendings *pendings, const char *name,
 	if (find(pendings, name)) {
 		r = -EEXIST;
 	} else if (pendings->count == PENDING_MAX) {
-		r = reterr_set(&call->err, -ENOSPC,
+		r = reterr_set(&request->err, -ENOSPC,
 			       "%d links in roots/ wait for their rename: remove some",
 			       PENDING_MAX);
 	} else {
@@ -202,7 +203,7 @@ int pending_make(struct call *call, struct pendings *pendings, const char *name,
 	}
 	pthread_mutex_unlock(&pendings->lock);
 	if (r == 0)
-		r = pending_entry(call, pending, ret);
+		r = pending_entry(request, pending, ret);
 	pending_put(pendings, pending);
 	return r;
 }
@@ -226,7 +227,7 @@ int pending_rename(struct pendings *pendings, struct pending *pending, const cha
 	return r;
 }
 
-void pending_list(struct call *call, struct pendings *pendings, uint64_t offset,
+void pending_list(struct fs_request *request, struct pendings *pendings, uint64_t offset,
 		  struct listing *listing)
 {
 	struct pending *all[PENDING_MAX];
@@ -247,7 +248,7 @@ void pending_list(struct call *call, struct pendings *pendings, uint64_t offset,
 
 	for (size_t i = 0; i < count; i++) {
 		struct entry entry = {0};
-		if (fits && pending_entry(call, all[i], &entry) == 0)
+		if (fits && pending_entry(request, all[i], &entry) == 0)
 			fits = listing_add(listing, names[i], &entry, all[i]->position);
 		pending_put(pendings, all[i]);
 	}

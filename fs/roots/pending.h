@@ -31,7 +31,7 @@ void pendings_free(struct pendings *pendings); /* accepts NULL */
  * name is taken;
  * -ENOSPC there are PENDING_MAX.
  */
-MUST_CHECK int pending_make(struct call *call, struct pendings *pendings, const char *name,
+MUST_CHECK int pending_make(struct fs_request *request, struct pendings *pendings, const char *name,
 			    const struct wish *wish, const char *target, uint64_t base,
 			    struct entry *ret);
 
@@ -49,8 +49,9 @@ void pending_drop(struct pendings *pendings, struct pending *pending);
 MUST_CHECK int pending_rename(struct pendings *pendings, struct pending *pending, const char *to,
 			      bool stay);
 
-MUST_CHECK int pending_entry(struct call *call, const struct pending *pending, struct entry *ret);
-void pending_list(struct call *call, struct pendings *pendings, uint64_t offset,
+MUST_CHECK int pending_entry(struct fs_request *request, const struct pending *pending,
+			     struct entry *ret);
+void pending_list(struct fs_request *request, struct pendings *pendings, uint64_t offset,
 		  struct listing *listing);
 
 /* When roots/ changed last by what is not a new root; 0: not since the mount. pendings_changed(): it does now. */

@@ -47,50 +47,52 @@ static int parse(struct engine *e, const char *text, uint64_t first, uint64_t la
 	return first_of_newest(e, count, first, last, ret_keep_from);
 }
 
-static void forget(struct call *call, uint64_t seq, uint64_t time_ns)
+static void forget(struct fs_request *request, uint64_t seq, uint64_t time_ns)
 {
 	char name[NAME_SIZE];
 
 	(void)snprintf(name, sizeof(name), "%" PRIu64, seq);
-	fs_forget_entry(call->fs, NODE_ROOTS, name);
+	fs_forget_entry(request->fs, NODE_ROOTS, name);
 	(void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64, time_ns, seq);
-	fs_forget_entry(call->fs, NODE_ROOTS_BY_TIME, name);
+	fs_forget_entry(request->fs, NODE_ROOTS_BY_TIME, name);
 }
 
 /* Those from FIRST on, SLICE at most, below KEEP_FROM. TIMES has room for so many. */
-static int prune_slice(struct call *call, uint64_t first, uint64_t keep_from, uint64_t *times)
+static int prune_slice(struct fs_request *request, uint64_t first, uint64_t keep_from,
+		       uint64_t *times)
 {
 	uint64_t count = keep_from - first < SLICE ? keep_from - first : SLICE;
 
 	for (uint64_t i = 0; i < count; i++) {
 		struct engine_root root;
 		/* One that a repair wrote off has no name. */
-		times[i] = engine_root_get(call->engine, first + i, &root) == 0 ? root.time_ns : 0;
+		times[i] = engine_root_get(request->engine, first + i, &root) == 0 ? root.time_ns
+										   : 0;
 	}
-	int r = engine_root_prune(call->engine, first + count, false, NULL, &call->err);
+	int r = engine_root_prune(request->engine, first + count, false, NULL, &request->err);
 	for (uint64_t i = 0; r == 0 && i < count; i++)
-		forget(call, first + i, times[i]);
-	pendings_changed(fs_state(call->fs, FS_MODULE_ROOTS));
+		forget(request, first + i, times[i]);
+	pendings_changed(fs_state(request->fs, FS_MODULE_ROOTS));
 	return r;
 }
 
-int root_prune(struct call *call, const char *text)
+int root_prune(struct fs_request *request, const char *text)
 {
 	uint64_t first, last, keep_from = 0;
 
-	engine_root_range(call->engine, &first, &last);
-	int r = parse(call->engine, text, first, last, &keep_from);
+	engine_root_range(request->engine, &first, &last);
+	int r = parse(request->engine, text, first, last, &keep_from);
 	if (r < 0 && r != -EINVAL)
-		return reterr_set(&call->err, r, "the roots cannot be counted");
+		return reterr_set(&request->err, r, "the roots cannot be counted");
 	if (r < 0)
 		return reterr_set(
-			&call->err, r,
+			&request->err, r,
 			".ctl/prune takes the number of the oldest root to keep, or \"keep N\"");
 	uint64_t *times = calloc(SLICE, sizeof(*times));
 	if (!times)
 		return -ENOMEM;
 	while (r == 0 && last != 0 && first < keep_from) {
-		r = prune_slice(call, first, keep_from, times);
+		r = prune_slice(request, first, keep_from, times);
 		first += SLICE;
 	}
 	free(times);

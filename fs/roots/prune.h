@@ -6,8 +6,8 @@
 
 /*
  * TEXT is the seq of the oldest root to keep, or "keep N": the newest N. The newest one always stays.
- * What the kernel knows of the others is forgotten. -EINVAL it is neither, or there is no such root yet. After call_block().
+ * What the kernel knows of the others is forgotten. -EINVAL it is neither, or there is no such root yet. After request_block().
  */
-MUST_CHECK int root_prune(struct call *call, const char *text);
+MUST_CHECK int root_prune(struct fs_request *request, const char *text);
 
 #endif

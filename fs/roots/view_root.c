@@ -32,10 +32,10 @@ uint64_t root_values_id(uint64_t seq)
 	return node_of_root(seq | SEQ_VALUES, true);
 }
 
-MUST_CHECK static int root_of(struct call *call, struct engine_root *ret)
+MUST_CHECK static int root_of(struct fs_request *request, struct engine_root *ret)
 {
-	uint64_t seq = node_root_seq(call->id) & ~(SEQ_CURRENT | SEQ_VALUES);
-	return engine_root_get(call->engine, seq, ret);
+	uint64_t seq = node_root_seq(request->id) & ~(SEQ_CURRENT | SEQ_VALUES);
+	return engine_root_get(request->engine, seq, ret);
 }
 
 /* Where the link ID leads. */
@@ -52,51 +52,52 @@ static size_t link_target(uint64_t id, const struct engine_root *root,
 	return (size_t)snprintf(target, TARGET_SIZE, "%s%" PRIu64, up, root->seq);
 }
 
-int root_entry(struct call *call, uint64_t id, const struct engine_root *root, struct entry *ret)
+int root_entry(struct fs_request *request, uint64_t id, const struct engine_root *root,
+	       struct entry *ret)
 {
 	ret->id = id;
 	ret->entry_timeout = FS_FOREVER;
 	ret->attr_timeout = FS_FOREVER;
 	if (node_root_by_time(id)) {
 		char target[TARGET_SIZE];
-		attr_symlink(call->fs, &ret->attr, id, link_target(id, root, target),
+		attr_symlink(request->fs, &ret->attr, id, link_target(id, root, target),
 			     root->time_ns);
 		return 0;
 	}
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	int r = root_text_print(root, &text);
 	if (r == 0)
-		attr_file(call->fs, &ret->attr, id, 0444, text.size, root->time_ns);
+		attr_file(request->fs, &ret->attr, id, 0444, text.size, root->time_ns);
 	return r;
 }
 
-static int root_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int root_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct engine_root root;
 	(void)handle;
-	int r = root_of(call, &root);
-	return r < 0 ? r : root_entry(call, call->id, &root, ret);
+	int r = root_of(request, &root);
+	return r < 0 ? r : root_entry(request, request->id, &root, ret);
 }
 
-static int root_open(struct call *call, int flags, struct opened *ret)
+static int root_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct engine_root root;
 	if (open_changes(flags))
 		return -EROFS;
 	ret->keep_cache = true;
 	ret->flushless = true;
-	return root_of(call, &root);
+	return root_of(request, &root);
 }
 
-static int root_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int root_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	struct engine_root root;
 
 	(void)handle;
 	(void)flags;
-	int r = root_of(call, &root);
+	int r = root_of(request, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
 	if (r == 0)
@@ -104,33 +105,33 @@ static int root_read(struct call *call, uint64_t handle, int flags, void *data, 
 	return r;
 }
 
-static int root_readlink(struct call *call, struct buf *ret)
+static int root_readlink(struct fs_request *request, struct buf *ret)
 {
 	struct engine_root root;
 	char target[TARGET_SIZE];
-	int r = node_root_by_time(call->id) ? root_of(call, &root) : -EINVAL;
+	int r = node_root_by_time(request->id) ? root_of(request, &root) : -EINVAL;
 	if (r < 0)
 		return r;
-	(void)link_target(call->id, &root, target);
+	(void)link_target(request->id, &root, target);
 	return buf_append_text(ret, target);
 }
 
-static int root_getxattr(struct call *call, const char *name, struct buf *ret)
+static int root_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
 	struct engine_root root;
-	int r = root_of(call, &root);
+	int r = root_of(request, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
 	if (r < 0)
 		return r;
-	return xattr_root(call, &root, buf_slice(&text), name, ret);
+	return xattr_root(request, &root, buf_slice(&text), name, ret);
 }
 
 /* The kernel lets nobody read a link's: whoever was told of them would fail there. */
-static int root_listxattr(struct call *call, struct buf *ret)
+static int root_listxattr(struct fs_request *request, struct buf *ret)
 {
-	return node_root_by_time(call->id) ? 0 : xattr_root_list(ret);
+	return node_root_by_time(request->id) ? 0 : xattr_root_list(ret);
 }
 
 const struct view view_root = {
@@ -144,11 +145,11 @@ const struct view view_root = {
 	.read_only = true,
 };
 
-int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
+int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t base,
 	      struct listing *listing, bool *ret_full)
 {
 	uint64_t first, last;
-	engine_root_range(call->engine, &first, &last);
+	engine_root_range(request->engine, &first, &last);
 	*ret_full = false;
 	if (last == 0 || after >= last)
 		return 0;
@@ -158,12 +159,12 @@ int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
 		struct entry entry = {0};
 		/* Names by number alone cost no read, unless the kernel asks for the sizes. */
 		int r = by_time || listing_wants_attr(listing)
-				? engine_root_get(call->engine, seq, &root)
+				? engine_root_get(request->engine, seq, &root)
 				: 0;
 		if (r == -ENOENT)
 			continue; /* pruned meanwhile */
 		if (r == 0)
-			r = root_entry(call, node_of_root(seq, by_time), &root, &entry);
+			r = root_entry(request, node_of_root(seq, by_time), &root, &entry);
 		if (r < 0)
 			return r;
 		if (by_time)
@@ -181,26 +182,26 @@ int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
 
 /* ---- roots/by-time/ ------------------------------------------------------------------------- */
 
-void roots_set_time(struct call *call, struct stat *attr)
+void roots_set_time(struct fs_request *request, struct stat *attr)
 {
 	struct engine_root newest = {0};
-	uint64_t changed_ns = pendings_changed_ns(fs_state(call->fs, FS_MODULE_ROOTS));
+	uint64_t changed_ns = pendings_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
 
-	if (engine_root_current(call->engine, &newest) == 0 && newest.time_ns > changed_ns)
+	if (engine_root_current(request->engine, &newest) == 0 && newest.time_ns > changed_ns)
 		changed_ns = newest.time_ns;
 	attr_set_time(attr, changed_ns);
 }
 
-static int by_time_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int by_time_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(call->fs, &ret->attr, call->id, 0555, 0);
-	roots_set_time(call, &ret->attr);
+	attr_directory(request->fs, &ret->attr, request->id, 0555, 0);
+	roots_set_time(request, &ret->attr);
 	return 0;
 }
 
-static int by_time_lookup(struct call *call, const char *name, struct entry *ret)
+static int by_time_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct engine_root root;
 	uint64_t time_ns, seq;
@@ -208,18 +209,18 @@ static int by_time_lookup(struct call *call, const char *name, struct entry *ret
 	if (decimal_take(&name, &time_ns) < 0 || *name != '-' ||
 	    decimal_parse(name + 1, &seq) < 0 || seq == 0)
 		return -ENOENT;
-	int r = engine_root_get(call->engine, seq, &root);
+	int r = engine_root_get(request->engine, seq, &root);
 	if (r < 0 || root.time_ns != time_ns)
 		return r < 0 ? r : -ENOENT;
-	return root_entry(call, node_of_root(seq, true), &root, ret);
+	return root_entry(request, node_of_root(seq, true), &root, ret);
 }
 
-static int by_time_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int by_time_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			   struct listing *listing)
 {
 	bool full;
 	(void)handle;
-	return root_list(call, true, offset, 0, listing, &full);
+	return root_list(request, true, offset, 0, listing, &full);
 }
 
 const struct view view_roots_by_time = {

@@ -27,18 +27,19 @@ static const char by_time_name[] = "by-time";
 static const char current_values_name[] = "current.d";
 
 /* The name `current`: it may lead elsewhere at any time. -ENOENT there is no root. */
-MUST_CHECK static int current_entry(struct call *call, struct entry *ret)
+MUST_CHECK static int current_entry(struct fs_request *request, struct entry *ret)
 {
 	struct engine_root root;
-	int r = engine_root_current(call->engine, &root);
+	int r = engine_root_current(request->engine, &root);
 	if (r == 0)
-		r = root_entry(call, root_current_id(root.seq), &root, ret);
+		r = root_entry(request, root_current_id(root.seq), &root, ret);
 	ret->entry_timeout = FS_NEVER;
 	return r;
 }
 
 /* `current.d`, `<seq>.d`: links to the values of a root's atom, which are not listed. -ENOENT NAME is none. */
-MUST_CHECK static int values_entry_of(struct call *call, const char *name, struct entry *ret)
+MUST_CHECK static int values_entry_of(struct fs_request *request, const char *name,
+				      struct entry *ret)
 {
 	struct engine_root root;
 	uint64_t seq;
@@ -46,13 +47,13 @@ MUST_CHECK static int values_entry_of(struct call *call, const char *name, struc
 	int r;
 
 	if (current)
-		r = engine_root_current(call->engine, &root);
+		r = engine_root_current(request->engine, &root);
 	else if (decimal_take(&name, &seq) == 0 && strcmp(name, ".d") == 0)
-		r = engine_root_get(call->engine, seq, &root);
+		r = engine_root_get(request->engine, seq, &root);
 	else
 		r = -ENOENT;
 	if (r == 0)
-		r = root_entry(call, root_values_id(root.seq), &root, ret);
+		r = root_entry(request, root_values_id(root.seq), &root, ret);
 	if (current)
 		ret->entry_timeout = FS_NEVER;
 	return r;
@@ -61,23 +62,25 @@ MUST_CHECK static int values_entry_of(struct call *call, const char *name, struc
 /* ---- Publishing ----------------------------------------------------------------------------- */
 
 /* The pointer that is to be published, and what its publisher said about it. */
-MUST_CHECK static int wish_resolve(struct call *call, const struct wish *wish,
+MUST_CHECK static int wish_resolve(struct fs_request *request, const struct wish *wish,
 				   struct engine_root *ret)
 {
 	struct engine_frame frame;
 
 	if (wish->seq > 0) {
-		int r = engine_root_get(call->engine, wish->seq, ret);
+		int r = engine_root_get(request->engine, wish->seq, ret);
 		if (r == -ENOENT)
-			reterr_set(&call->err, r, "roots/%" PRIu64 " is not kept", wish->seq);
+			reterr_set(&request->err, r, "roots/%" PRIu64 " is not kept", wish->seq);
 		return r;
 	}
-	struct engine_segment *segment = engine_segment_find(call->engine, &wish->pointer.segment);
-	int r = segment ? engine_frame_at(call->engine, segment, wish->pointer.offset, &frame)
+	struct engine_segment *segment =
+		engine_segment_find(request->engine, &wish->pointer.segment);
+	int r = segment ? engine_frame_at(request->engine, segment, wish->pointer.offset, &frame)
 			: -ENOENT;
 	if (r == -ENOENT) {
 		char uuid[UUID_TEXT_LENGTH + 1];
-		reterr_set(&call->err, r, "atoms/%s/%" PRIu64 " is no atom: it cannot be the root",
+		reterr_set(&request->err, r,
+			   "atoms/%s/%" PRIu64 " is no atom: it cannot be the root",
 			   uuid_format(&wish->pointer.segment, uuid), wish->pointer.offset);
 	}
 	*ret = (struct engine_root){.pointer = wish->pointer};
@@ -85,23 +88,23 @@ MUST_CHECK static int wish_resolve(struct call *call, const struct wish *wish,
 }
 
 /* The rename over `current`. Never -ESTALE: the kernel would do such a rename again. */
-MUST_CHECK static int publish(struct call *call, const struct wish *wish, uint64_t base)
+MUST_CHECK static int publish(struct fs_request *request, const struct wish *wish, uint64_t base)
 {
 	struct engine_root wanted, newest = {0};
 
-	call_leave(call);
-	int r = wish_resolve(call, wish, &wanted);
+	request_leave(request);
+	int r = wish_resolve(request, wish, &wanted);
 	if (r == 0)
-		r = space_commit_files(call);
+		r = space_commit_files(request);
 	if (r < 0)
 		return r;
-	r = change_publish(call, base, &wanted.pointer,
+	r = change_publish(request, base, &wanted.pointer,
 			   (struct slice){wanted.payload, wanted.payload_size});
-	space_root_changed(call);
-	if (r == -ESTALE && engine_root_current(call->engine, &newest) < 0)
+	space_root_changed(request);
+	if (r == -ESTALE && engine_root_current(request->engine, &newest) < 0)
 		newest.seq = 0;
 	if (r == -ESTALE)
-		return reterr_set(&call->err, -EBUSY,
+		return reterr_set(&request->err, -EBUSY,
 				  "the link to become roots/current was made when root %" PRIu64
 				  " was the newest; now it is %" PRIu64 ": make it again",
 				  base, newest.seq);
@@ -115,33 +118,33 @@ static struct pendings *pendings_of(const struct fs *fs)
 	return fs_state(fs, FS_MODULE_ROOTS);
 }
 
-static int roots_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int roots_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(call->fs, &ret->attr, call->id, 0755, 1);
-	roots_set_time(call, &ret->attr);
+	attr_directory(request->fs, &ret->attr, request->id, 0755, 1);
+	roots_set_time(request, &ret->attr);
 	return 0;
 }
 
-static int roots_lookup(struct call *call, const char *name, struct entry *ret)
+static int roots_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	uint64_t seq;
 
 	if (strcmp(name, current_name) == 0)
-		return current_entry(call, ret);
+		return current_entry(request, ret);
 	if (strcmp(name, by_time_name) == 0)
-		return fs_entry_of(call, NODE_ROOTS_BY_TIME, ret);
+		return fs_entry_of(request, NODE_ROOTS_BY_TIME, ret);
 	if (decimal_parse(name, &seq) == 0 && seq > 0 && seq <= NODE_ROOT_SEQ_MAX) {
 		struct engine_root root;
-		int r = engine_root_get(call->engine, seq, &root);
-		return r < 0 ? r : root_entry(call, node_of_root(seq, false), &root, ret);
+		int r = engine_root_get(request->engine, seq, &root);
+		return r < 0 ? r : root_entry(request, node_of_root(seq, false), &root, ret);
 	}
-	struct pending *pending = pending_get(pendings_of(call->fs), name);
+	struct pending *pending = pending_get(pendings_of(request->fs), name);
 	if (!pending)
-		return values_entry_of(call, name, ret);
-	int r = pending_entry(call, pending, ret);
-	pending_put(pendings_of(call->fs), pending);
+		return values_entry_of(request, name, ret);
+	int r = pending_entry(request, pending, ret);
+	pending_put(pendings_of(request->fs), pending);
 	return r;
 }
 
@@ -152,37 +155,37 @@ static int roots_lookup(struct call *call, const char *name, struct entry *ret)
 enum { POSITION_BY_TIME = 1, POSITION_CURRENT = 2 };
 
 /* What comes before the roots. False: there is no more room. */
-static bool list_fixed(struct call *call, uint64_t offset, struct listing *listing)
+static bool list_fixed(struct fs_request *request, uint64_t offset, struct listing *listing)
 {
 	struct entry entry = {0};
-	if (offset < POSITION_BY_TIME && fs_entry_of(call, NODE_ROOTS_BY_TIME, &entry) == 0 &&
+	if (offset < POSITION_BY_TIME && fs_entry_of(request, NODE_ROOTS_BY_TIME, &entry) == 0 &&
 	    !listing_add(listing, by_time_name, &entry, POSITION_BY_TIME))
 		return false;
-	if (offset < POSITION_CURRENT && current_entry(call, &entry) == 0)
+	if (offset < POSITION_CURRENT && current_entry(request, &entry) == 0)
 		return listing_add(listing, current_name, &entry, POSITION_CURRENT);
 	return true;
 }
 
-static int roots_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
 	bool full = false;
 	(void)handle;
-	if (!list_fixed(call, offset, listing))
+	if (!list_fixed(request, offset, listing))
 		return 0;
 	if (offset < PENDING_POSITION) {
 		uint64_t after = offset > POSITION_CURRENT ? offset - POSITION_CURRENT : 0;
-		int r = root_list(call, false, after, POSITION_CURRENT, listing, &full);
+		int r = root_list(request, false, after, POSITION_CURRENT, listing, &full);
 		if (r < 0)
 			return r;
 	}
 	if (!full)
-		pending_list(call, pendings_of(call->fs), offset, listing);
+		pending_list(request, pendings_of(request->fs), offset, listing);
 	return 0;
 }
 
 /* Names that a pending link may not have: 0 or -errno. */
-MUST_CHECK static int name_allowed(struct call *call, const char *name)
+MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 {
 	struct engine_root root;
 	uint64_t seq;
@@ -193,64 +196,66 @@ MUST_CHECK static int name_allowed(struct call *call, const char *name)
 		return -EEXIST;
 	if (decimal_parse(name, &seq) < 0)
 		return 0;
-	if (seq > 0 && engine_root_get(call->engine, seq, &root) == 0)
+	if (seq > 0 && engine_root_get(request->engine, seq, &root) == 0)
 		return -EEXIST;
-	return reterr_set(&call->err, -EPERM,
+	return reterr_set(&request->err, -EPERM,
 			  "roots/%s: a number is the name of the root that will have it", name);
 }
 
-static int roots_symlink(struct call *call, const char *name, const char *target, struct entry *ret)
+static int roots_symlink(struct fs_request *request, const char *name, const char *target,
+			 struct entry *ret)
 {
 	struct engine_root newest = {0};
 	struct wish wish;
 
-	int r = name_allowed(call, name);
+	int r = name_allowed(request, name);
 	if (r < 0)
 		return r;
 	if (wish_parse(target, &wish) < 0)
-		return reterr_set(&call->err, -EINVAL,
+		return reterr_set(&request->err, -EINVAL,
 				  "a link in roots/ leads to <seq> or to ../atoms/<uuid>/<offset>, "
 				  "not to '%.80s'",
 				  target);
-	r = engine_root_current(call->engine, &newest);
+	r = engine_root_current(request->engine, &newest);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	if (strcmp(name, current_name) == 0) {
 		if (r == 0)
 			return -EEXIST;
 		/* The first root of a store needs no rename: there is nothing to compare with. */
-		r = publish(call, &wish, 0);
-		return r < 0 ? r : roots_lookup(call, name, ret);
+		r = publish(request, &wish, 0);
+		return r < 0 ? r : roots_lookup(request, name, ret);
 	}
-	return pending_make(call, pendings_of(call->fs), name, &wish, target, newest.seq, ret);
+	return pending_make(request, pendings_of(request->fs), name, &wish, target, newest.seq,
+			    ret);
 }
 
 /* What changing NAME, which is no pending link, is answered. */
-MUST_CHECK static int refusal(struct call *call, const char *name)
+MUST_CHECK static int refusal(struct fs_request *request, const char *name)
 {
 	struct entry entry = {0};
-	int r = roots_lookup(call, name, &entry);
+	int r = roots_lookup(request, name, &entry);
 	return r < 0 ? r
 		     : reterr_set(
-			       &call->err, -EROFS,
+			       &request->err, -EROFS,
 			       "roots/%s stays as it is: old roots go with `protofs prune`, a new one "
 			       "is a link that is renamed to roots/current",
 			       name);
 }
 
-static int roots_unlink(struct call *call, const char *name)
+static int roots_unlink(struct fs_request *request, const char *name)
 {
-	struct pendings *pendings = pendings_of(call->fs);
+	struct pendings *pendings = pendings_of(request->fs);
 	struct pending *pending = pending_get(pendings, name);
 	if (!pending)
-		return refusal(call, name);
+		return refusal(request, name);
 	pending_drop(pendings, pending);
 	pending_put(pendings, pending);
 	return 0;
 }
 
-MUST_CHECK static int rename_pending(struct call *call, struct pending *pending, const char *to,
-				     unsigned flags)
+MUST_CHECK static int rename_pending(struct fs_request *request, struct pending *pending,
+				     const char *to, unsigned flags)
 {
 	struct engine_root root;
 	bool stay = flags & RENAME_NOREPLACE;
@@ -258,24 +263,25 @@ MUST_CHECK static int rename_pending(struct call *call, struct pending *pending,
 	if (flags & ~(unsigned)RENAME_NOREPLACE)
 		return -EINVAL;
 	if (strcmp(to, current_name) != 0) {
-		int r = name_allowed(call, to);
-		return r < 0 ? r : pending_rename(pendings_of(call->fs), pending, to, stay);
+		int r = name_allowed(request, to);
+		return r < 0 ? r : pending_rename(pendings_of(request->fs), pending, to, stay);
 	}
-	if (stay && engine_root_current(call->engine, &root) == 0)
+	if (stay && engine_root_current(request->engine, &root) == 0)
 		return -EEXIST;
-	int r = publish(call, pending_wish(pending), pending_base(pending));
+	int r = publish(request, pending_wish(pending), pending_base(pending));
 	if (r == 0)
-		pending_drop(pendings_of(call->fs), pending);
+		pending_drop(pendings_of(request->fs), pending);
 	return r;
 }
 
-static int roots_rename(struct call *call, const char *from, const char *to, unsigned flags)
+static int roots_rename(struct fs_request *request, const char *from, const char *to,
+			unsigned flags)
 {
-	struct pending *pending = pending_get(pendings_of(call->fs), from);
+	struct pending *pending = pending_get(pendings_of(request->fs), from);
 	if (!pending)
-		return refusal(call, from);
-	int r = rename_pending(call, pending, to, flags);
-	pending_put(pendings_of(call->fs), pending);
+		return refusal(request, from);
+	int r = rename_pending(request, pending, to, flags);
+	pending_put(pendings_of(request->fs), pending);
 	return r;
 }
 

@@ -18,17 +18,17 @@ uint64_t root_current_id(uint64_t seq);
 uint64_t root_values_id(uint64_t seq);
 
 /* Gives ATTR the time at which something came or went in roots/ and by-time/. */
-void roots_set_time(struct call *call, struct stat *attr);
+void roots_set_time(struct fs_request *request, struct stat *attr);
 
 /* ID is that of ROOT's file or of a link: by time, roots/current, roots/<seq>.d. */
-MUST_CHECK int root_entry(struct call *call, uint64_t id, const struct engine_root *root,
+MUST_CHECK int root_entry(struct fs_request *request, uint64_t id, const struct engine_root *root,
 			  struct entry *ret);
 
 /*
  * Lists the kept roots behind seq AFTER, by their seq or as in by-time/, each at position seq +
  * BASE.
  */
-MUST_CHECK int root_list(struct call *call, bool by_time, uint64_t after, uint64_t base,
+MUST_CHECK int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t base,
 			 struct listing *listing, bool *ret_full);
 
 #endif

@@ -82,15 +82,15 @@ void space_copying_end(struct space *space, const char *name)
 	pthread_mutex_unlock(&space->lock);
 }
 
-int space_check_mode(struct call *call, const struct setting *setting, mode_t shown)
+int space_check_mode(struct fs_request *request, const struct setting *setting, mode_t shown)
 {
 	const mode_t others = S_IRWXG | S_IRWXO;
 
-	if (!(setting->valid & SET_MODE) || !fs_options(call->fs)->allow_other ||
+	if (!(setting->valid & SET_MODE) || !fs_options(request->fs)->allow_other ||
 	    !(shown & others & ~setting->attr.st_mode))
 		return 0;
 	return reterr_set(
-		&call->err, -EPERM,
+		&request->err, -EPERM,
 		"space/ and its segments keep the mode %o, by which others may read them, as the "
 		"filesystem is mounted with allow_other",
 		(unsigned)shown);

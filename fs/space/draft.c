@@ -34,7 +34,8 @@ static void draft_free(struct space_draft *draft)
 	free(draft);
 }
 
-int space_draft_open(struct call *call, struct space_text *before, int flags, struct opened *ret)
+int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
+		     struct opened *ret)
 {
 	struct space_draft *draft = calloc(1, sizeof(*draft));
 	uint8_t text[ROOT_JSON_SIZE_MAX];
@@ -51,7 +52,7 @@ int space_draft_open(struct call *call, struct space_text *before, int flags, st
 		draft_free(draft);
 		return r;
 	}
-	if (call_process(call, &draft->process) < 0)
+	if (request_process(request, &draft->process) < 0)
 		draft->process = 0;
 	ret->handle = (uintptr_t)draft;
 	/* The kernel must not show it to those who read the root that was there. */
@@ -61,7 +62,7 @@ int space_draft_open(struct call *call, struct space_text *before, int flags, st
 
 /* ---- An open draft --------------------------------------------------------------------------- */
 
-static int draft_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int draft_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	size_t size = 0;
 
@@ -71,7 +72,7 @@ static int draft_getattr(struct call *call, const uint64_t *handle, struct entry
 		size = draft->text.size;
 		pthread_mutex_unlock(&draft->lock);
 	}
-	attr_file(call->fs, &ret->attr, call->id, 0644, size, clock_wall_ns());
+	attr_file(request->fs, &ret->attr, request->id, 0644, size, clock_wall_ns());
 	return 0;
 }
 
@@ -86,17 +87,17 @@ static int draft_resize(struct space_draft *draft, uint64_t size)
 	return 0;
 }
 
-static int explain_size(struct call *call, int r)
+static int explain_size(struct fs_request *request, int r)
 {
-	return r == -EFBIG
-		       ? reterr_set(&call->err, r, "a root has %d bytes at most: it is a pointer",
-				    ROOT_JSON_SIZE_MAX)
-		       : r;
+	return r == -EFBIG ? reterr_set(&request->err, r,
+					"a root has %d bytes at most: it is a pointer",
+					ROOT_JSON_SIZE_MAX)
+			   : r;
 }
 
 /* Modes, owners and times are those of the root that it becomes. */
-static int draft_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			 struct entry *ret)
+static int draft_setattr(struct fs_request *request, const uint64_t *handle,
+			 const struct setting *setting, struct entry *ret)
 {
 	int r = 0;
 
@@ -109,15 +110,15 @@ static int draft_setattr(struct call *call, const uint64_t *handle, const struct
 		draft->written = true;
 		pthread_mutex_unlock(&draft->lock);
 	}
-	return r < 0 ? explain_size(call, r) : draft_getattr(call, handle, ret);
+	return r < 0 ? explain_size(request, r) : draft_getattr(request, handle, ret);
 }
 
-static int draft_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		      uint64_t offset, struct slice *ret)
+static int draft_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		      size_t size, uint64_t offset, struct slice *ret)
 {
 	struct space_draft *draft = draft_of(handle);
 
-	(void)call;
+	(void)request;
 	(void)flags;
 	pthread_mutex_lock(&draft->lock);
 	size = buf_read(&draft->text, data, size, offset);
@@ -126,8 +127,8 @@ static int draft_read(struct call *call, uint64_t handle, int flags, void *data,
 	return 0;
 }
 
-static int draft_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		       uint64_t offset)
+static int draft_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		       size_t size, uint64_t offset)
 {
 	struct space_draft *draft = draft_of(handle);
 	int r = 0;
@@ -144,7 +145,7 @@ static int draft_write(struct call *call, uint64_t handle, int flags, const void
 		draft->written = true;
 	}
 	pthread_mutex_unlock(&draft->lock);
-	return explain_size(call, r);
+	return explain_size(request, r);
 }
 
 /* What was written so far; 1: nothing since the last time. Whoever is told of an error is told once. */
@@ -157,39 +158,39 @@ static int draft_take(struct space_draft *draft, struct buf *ret)
 	return r;
 }
 
-static int draft_publish(struct call *call, struct space_draft *draft)
+static int draft_publish(struct fs_request *request, struct space_draft *draft)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 
 	int r = draft_take(draft, &text);
 	if (r != 0)
 		return r == 1 ? 0 : r;
-	call_leave(call);
-	r = space_root_publish(call, buf_slice(&text), NULL);
-	space_root_changed(call);
+	request_leave(request);
+	r = space_root_publish(request, buf_slice(&text), NULL);
+	space_root_changed(request);
 	return r;
 }
 
-static int draft_flush(struct call *call, uint64_t handle)
+static int draft_flush(struct fs_request *request, uint64_t handle)
 {
 	struct space_draft *draft = draft_of(handle);
 	pid_t process;
 
-	if (draft->process && call_process(call, &process) == 0 && process != draft->process)
+	if (draft->process && request_process(request, &process) == 0 && process != draft->process)
 		return 0;
-	return draft_publish(call, draft);
+	return draft_publish(request, draft);
 }
 
-static int draft_fsync(struct call *call, uint64_t handle)
+static int draft_fsync(struct fs_request *request, uint64_t handle)
 {
-	return draft_publish(call, draft_of(handle));
+	return draft_publish(request, draft_of(handle));
 }
 
-static void draft_release(struct call *call, uint64_t handle, int flags)
+static void draft_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	if (draft_publish(call, draft_of(handle)) < 0)
-		fs_report(call->fs, &call->err);
+	if (draft_publish(request, draft_of(handle)) < 0)
+		fs_report(request->fs, &request->err);
 	draft_free(draft_of(handle));
 }
 

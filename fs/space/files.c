@@ -10,75 +10,76 @@
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
-/* CALL is about that directory until leave(). */
-MUST_CHECK static int enter(struct call *call)
+/* REQUEST is about that directory until leave(). */
+MUST_CHECK static int enter(struct fs_request *request)
 {
-	int r = space_import_check(call);
+	int r = space_import_check(request);
 	if (r == 0)
-		call->id = node_of_tree(TREE_SPACE) | NODE_SMALL;
+		request->id = node_of_tree(TREE_SPACE) | NODE_SMALL;
 	return r;
 }
 
-MUST_CHECK static int enter_to_change(struct call *call)
+MUST_CHECK static int enter_to_change(struct fs_request *request)
 {
-	int r = call_check_writer(call);
-	return r < 0 ? r : enter(call);
+	int r = request_check_writer(request);
+	return r < 0 ? r : enter(request);
 }
 
 /* Passes R on. */
-static int leave(struct call *call, int r)
+static int leave(struct fs_request *request, int r)
 {
-	call->id = NODE_SPACE;
+	request->id = NODE_SPACE;
 	return r;
 }
 
-int space_file_lookup(struct call *call, const char *name, struct entry *ret)
+int space_file_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	int r = enter(call);
+	int r = enter(request);
 	if (r < 0)
 		return r;
-	r = leave(call, view_tree.lookup(call, name, ret));
+	r = leave(request, view_tree.lookup(request, name, ret));
 	return r == 0 && ret->id == 0 ? -ENOENT : r;
 }
 
-int space_file_create(struct call *call, const char *name, mode_t mode, int flags,
+int space_file_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 		      struct entry *ret, struct opened *ret_opened)
 {
-	int r = enter_to_change(call);
+	int r = enter_to_change(request);
 	if (r < 0)
 		return r;
-	r = ret_opened ? view_tree.create(call, name, mode, flags, ret, ret_opened)
-		       : view_tree.mknod(call, name, mode, 0, ret);
-	return leave(call, r);
+	r = ret_opened ? view_tree.create(request, name, mode, flags, ret, ret_opened)
+		       : view_tree.mknod(request, name, mode, 0, ret);
+	return leave(request, r);
 }
 
-int space_file_unlink(struct call *call, const char *name)
+int space_file_unlink(struct fs_request *request, const char *name)
 {
-	int r = enter_to_change(call);
-	return r < 0 ? r : leave(call, view_tree.unlink(call, name));
+	int r = enter_to_change(request);
+	return r < 0 ? r : leave(request, view_tree.unlink(request, name));
 }
 
-int space_file_rename(struct call *call, const char *from, const char *to, unsigned flags)
+int space_file_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	int r = enter_to_change(call);
-	return r < 0 ? r : leave(call, view_tree.move(call, from, call->id, to, flags));
+	int r = enter_to_change(request);
+	return r < 0 ? r : leave(request, view_tree.move(request, from, request->id, to, flags));
 }
 
-int space_file_list(struct call *call, uint64_t offset, struct listing *listing)
+int space_file_list(struct fs_request *request, uint64_t offset, struct listing *listing)
 {
-	int r = enter(call);
+	int r = enter(request);
 	/* Damage lasts, and ProtoBase must list its segments all the same. What is only away must not look deleted. */
 	if (r < 0)
-		return space_is_away(space_of(call)) ? r : 0;
-	return leave(call, view_tree.readdir(call, 0, offset, listing));
+		return space_is_away(space_of(request)) ? r : 0;
+	return leave(request, view_tree.readdir(request, 0, offset, listing));
 }
 
-int space_file_read(struct call *call, const char *name, void *data, size_t size, size_t *ret)
+int space_file_read(struct fs_request *request, const char *name, void *data, size_t size,
+		    size_t *ret)
 {
-	struct tree *tree = space_tree(space_of(call));
+	struct tree *tree = space_tree(space_of(request));
 	struct tree_attr attr;
 
-	int r = space_import_check(call);
+	int r = space_import_check(request);
 	if (r == 0)
 		r = tree_lookup(tree, TREE_SPACE, name, &attr);
 	return r < 0 ? r : tree_read(tree, attr.inode, data, size, 0, ret);
@@ -99,19 +100,19 @@ MUST_CHECK static int fill(struct tree *tree, uint64_t inode, space_read_fn *rea
 	return r;
 }
 
-int space_file_put(struct call *call, const char *name, const struct tree_attr *attr,
+int space_file_put(struct fs_request *request, const char *name, const struct tree_attr *attr,
 		   space_read_fn *read, void *arg)
 {
-	struct tree *tree = space_tree(space_of(call));
+	struct tree *tree = space_tree(space_of(request));
 	const struct tree_new wanted = {.parent = TREE_SPACE,
 					.mode = S_IFREG | (attr->mode & 0777),
-					.uid = call->uid,
-					.gid = call->gid};
+					.uid = request->uid,
+					.gid = request->gid};
 	struct tree_attr made;
 
-	int r = call_check_writer(call);
+	int r = request_check_writer(request);
 	if (r == 0)
-		r = space_import_check(call);
+		r = space_import_check(request);
 	if (r == 0)
 		r = tree_make(tree, &wanted, &made);
 	if (r == 0)
@@ -125,31 +126,31 @@ int space_file_put(struct call *call, const char *name, const struct tree_attr *
 	if (r == 0)
 		r = tree_link_over(tree, inode, TREE_SPACE, name);
 	tree_release(tree, inode);
-	space_note_change(call);
+	space_note_change(request);
 	return r;
 }
 
-void space_note_change(const struct call *call)
+void space_note_change(const struct fs_request *request)
 {
-	atomic_fetch_add(&space_of(call)->changes, 1);
+	atomic_fetch_add(&space_of(request)->changes, 1);
 }
 
-bool space_is_committed(const struct call *call)
+bool space_is_committed(const struct fs_request *request)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	return atomic_load(&space->durable) >= atomic_load(&space->changes);
 }
 
-int space_commit_files(struct call *call)
+int space_commit_files(struct fs_request *request)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	unsigned long long changes = atomic_load(&space->changes);
 	unsigned long long durable = atomic_load(&space->durable);
 
 	if (durable >= changes || mutated(MUTATE_ROOT_LEAVES_FILES))
 		return 0;
-	const struct remote_caller caller = call_caller(call);
-	int r = tree_sync_files(space_tree(space_of(call)), TREE_SPACE, &caller, &call->err);
+	const struct remote_caller caller = request_caller(request);
+	int r = tree_sync_files(space_tree(space_of(request)), TREE_SPACE, &caller, &request->err);
 	while (r == 0 && durable < changes &&
 	       !atomic_compare_exchange_weak(&space->durable, &durable, changes))
 		;

@@ -34,12 +34,12 @@ static void publisher_forget(struct space_held *held)
 	held->thread = 0;
 }
 
-/* A descriptor that tells of the end of CALL's process; 0: it cannot be had. */
-static int publisher_open(const struct call *call)
+/* A descriptor that tells of the end of REQUEST's process; 0: it cannot be had. */
+static int publisher_open(const struct fs_request *request)
 {
 	pid_t process;
 
-	if (call_process(call, &process) < 0)
+	if (request_process(request, &process) < 0)
 		return 0;
 	int fd = pidfd_open(process, 0);
 	return fd > 0 ? fd : 0;
@@ -58,22 +58,23 @@ static void watch(struct space_held *held)
 	pthread_cond_signal(&held->watcher_wake);
 }
 
-void space_held_begin(struct call *call, const struct engine_pointer *pointer, bool hidden)
+void space_held_begin(struct fs_request *request, const struct engine_pointer *pointer, bool hidden)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct space_held *held = &space->held;
 
 	pthread_mutex_lock(&space->lock);
 	/* One process publishes again and again: it is looked up once. */
-	bool known = held->publisher > 0 && held->thread == call->pid && !publisher_is_gone(held);
+	bool known = held->publisher > 0 && held->thread == request->pid &&
+		     !publisher_is_gone(held);
 	pthread_mutex_unlock(&space->lock);
-	int publisher = known ? 0 : publisher_open(call);
+	int publisher = known ? 0 : publisher_open(request);
 
 	pthread_mutex_lock(&space->lock);
 	if (!known) {
 		publisher_forget(held);
 		held->publisher = publisher;
-		held->thread = call->pid;
+		held->thread = request->pid;
 	}
 	held->pointer = *pointer;
 	held->state = hidden ? HELD_HIDDEN : HELD_SHOWN;
@@ -82,9 +83,9 @@ void space_held_begin(struct call *call, const struct engine_pointer *pointer, b
 	pthread_mutex_unlock(&space->lock);
 }
 
-void space_held_closing(struct call *call, const struct uuid *segment)
+void space_held_closing(struct fs_request *request, const struct uuid *segment)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 
 	pthread_mutex_lock(&space->lock);
 	const bool is_its = uuid_equal(&space->held.pointer.segment, segment);
@@ -92,8 +93,8 @@ void space_held_closing(struct call *call, const struct uuid *segment)
 	space->held.closing |= is_its;
 	pthread_mutex_unlock(&space->lock);
 	/* A program that starts when the copy has ended would find no database otherwise, and might begin a new one. */
-	if (hidden && space_holds_root(call)) {
-		call_leave(call);
+	if (hidden && space_holds_root(request)) {
+		request_leave(request);
 		engine_root_try_dangling(space->engine);
 	}
 }
@@ -134,16 +135,16 @@ static enum held_state held_state(struct space *space, const struct engine_root 
 	return state;
 }
 
-int space_held_root(struct call *call, struct engine_root *ret)
+int space_held_root(struct fs_request *request, struct engine_root *ret)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 
 	int r = engine_root_dangling(space->engine, ret);
 	if (r < 0)
 		return r;
-	enum held_state state = held_state(space, ret, call->pid);
+	enum held_state state = held_state(space, ret, request->pid);
 	if (state == HELD_LEFT) {
-		call_block(call);
+		request_block(request);
 		engine_root_drop_dangling(space->engine, &ret->pointer);
 		r = engine_root_dangling(space->engine, ret);
 	}

@@ -276,47 +276,47 @@ int space_import_restored(struct space *space, struct tree *restored, struct ret
 	return tree_has_space(restored) ? 0 : run(&import, false, err);
 }
 
-int space_import_check(struct call *call)
+int space_import_check(struct fs_request *request)
 {
-	enum space_import import = atomic_load(&space_of(call)->import);
+	enum space_import import = atomic_load(&space_of(request)->import);
 
 	if (import == SPACE_COMPLETE)
 		return 0;
 	if (import == SPACE_AWAY)
 		return reterr_set(
-			&call->err, -EIO,
+			&request->err, -EIO,
 			"the cloud has not given the small files of space/ yet. The mount asks again by itself");
 	return reterr_set(
-		&call->err, -EIO,
+		&request->err, -EIO,
 		"some changes of small files of space/ cannot be read, and nobody knows of which; "
 		"repair the store, or accept what is left of them: `echo space > MNT/.ctl/accept`");
 }
 
-int space_accept_loss(struct call *call)
+int space_accept_loss(struct fs_request *request)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	int r = 0;
 
-	call_leave(call);
+	request_leave(request);
 	pthread_mutex_lock(&space->importing);
 	enum space_import import = atomic_load(&space->import);
 	if (import == SPACE_COMPLETE)
-		r = reterr_set(&call->err, -EINVAL,
+		r = reterr_set(&request->err, -EINVAL,
 			       "every change of a file of space/ could be read");
 	else if (import == SPACE_AWAY)
 		r = reterr_set(
-			&call->err, -ETIMEDOUT,
+			&request->err, -ETIMEDOUT,
 			"changes of files of space/ are not lost: the cloud was away when they "
 			"were read, and the mount asks it again by itself");
 	if (r == 0 && tree_has_space(space_tree(space)))
 		atomic_store(&space->import, SPACE_COMPLETE);
 	else if (r == 0)
-		r = run_for_mount(space, true, &call->err);
+		r = run_for_mount(space, true, &request->err);
 	if (r == 0)
 		r = tree_log_adopted(space_tree(space));
 	pthread_mutex_unlock(&space->importing);
 	if (r < 0)
 		return r;
-	space_note_change(call);
-	return space_commit_files(call);
+	space_note_change(request);
+	return space_commit_files(request);
 }

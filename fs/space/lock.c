@@ -8,27 +8,27 @@
 
 #include "fs/space/space.h"
 
-static int lock_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int lock_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_file(call->fs, &ret->attr, call->id, 0644, 0, fs_started_ns(call->fs));
+	attr_file(request->fs, &ret->attr, request->id, 0644, 0, fs_started_ns(request->fs));
 	ret->attr_timeout = FS_FOREVER;
 	return 0;
 }
 
 /* Clients truncate or touch it, copying tools give it modes and owners; it stays as it is. */
-static int lock_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int lock_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
 	if ((setting->valid & SET_SIZE) && setting->attr.st_size != 0)
 		return -EPERM;
-	return lock_getattr(call, handle, ret);
+	return lock_getattr(request, handle, ret);
 }
 
-static int lock_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int lock_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
-	(void)call;
+	(void)request;
 	(void)handle;
 	(void)flags;
 	(void)size;
@@ -38,9 +38,9 @@ static int lock_read(struct call *call, uint64_t handle, int flags, void *data, 
 }
 
 /* Nothing is ever written to it. */
-static int lock_open(struct call *call, int flags, struct opened *ret)
+static int lock_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	(void)call;
+	(void)request;
 	(void)flags;
 	ret->flushless = true;
 	return 0;

@@ -63,7 +63,7 @@ static bool are_equal(struct restored_file *a, struct restored_file *b)
 }
 
 struct merging {
-	struct call *call;
+	struct fs_request *request;
 	struct tree *before, *after; /* the segment came; BEFORE can be NULL */
 	int result;
 };
@@ -79,7 +79,8 @@ static bool copy_if_changed(void *arg, const char *name, uint64_t inode, uint32_
 	merging->result = tree_attr(now.tree, inode, &now.attr);
 	if (merging->result == 0 &&
 	    !(find_file(merging->before, name, &old) && are_equal(&old, &now)))
-		merging->result = space_file_put(merging->call, name, &now.attr, read_file, &now);
+		merging->result =
+			space_file_put(merging->request, name, &now.attr, read_file, &now);
 	return merging->result == 0;
 }
 
@@ -94,21 +95,22 @@ static bool remove_if_gone(void *arg, const char *name, uint64_t inode, uint32_t
 	(void)mode;
 	(void)position;
 	if (!find_file(merging->after, name, &now) && find_file(merging->before, name, &old) &&
-	    find_file(space_tree(space_of(merging->call)), name, &ours) && are_equal(&old, &ours))
-		merging->result = space_file_unlink(merging->call, name);
+	    find_file(space_tree(space_of(merging->request)), name, &ours) &&
+	    are_equal(&old, &ours))
+		merging->result = space_file_unlink(merging->request, name);
 	return merging->result == 0;
 }
 
-MUST_CHECK static int merge(struct call *call, struct tree *before, struct tree *after)
+MUST_CHECK static int merge(struct fs_request *request, struct tree *before, struct tree *after)
 {
-	struct merging merging = {.call = call, .before = before, .after = after};
+	struct merging merging = {.request = request, .before = before, .after = after};
 
 	int r = tree_list(after, TREE_SPACE, 0, copy_if_changed, &merging);
 	if (r == 0 && merging.result == 0 && before)
 		r = tree_list(before, TREE_SPACE, 0, remove_if_gone, &merging);
 	if (r == 0)
 		r = merging.result;
-	return r < 0 ? r : space_commit_files(call);
+	return r < 0 ? r : space_commit_files(request);
 }
 
 static bool note_any(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
@@ -121,7 +123,7 @@ static bool note_any(void *arg, const char *name, uint64_t inode, uint32_t mode,
 	return false;
 }
 
-static void tell_of_ordinary_files(struct call *call, struct tree *restored)
+static void tell_of_ordinary_files(struct fs_request *request, struct tree *restored)
 {
 	struct reterr event;
 	bool any = false;
@@ -131,75 +133,75 @@ static void tell_of_ordinary_files(struct call *call, struct tree *restored)
 	(void)reterr_set(&event, -EEXIST,
 			 "the segments that were copied in hold ordinary files, which are not "
 			 "shown: this store has files of its own. Restore them into a new store");
-	fs_report(call->fs, &event);
+	fs_report(request->fs, &event);
 }
 
 /* ---- All of it ------------------------------------------------------------------------------ */
 
 /* Small files of version 0.1.0 that the tree has adopted count as its own from here on, also after a crash. */
-MUST_CHECK static int claim_adopted(struct call *call)
+MUST_CHECK static int claim_adopted(struct fs_request *request)
 {
-	struct tree *tree = space_tree(space_of(call));
+	struct tree *tree = space_tree(space_of(request));
 	struct engine_segment *segment;
 	struct engine_segment_info info = {.number = 0};
 
 	while (!tree_has_own_log(tree) &&
-	       (segment = engine_segment_next(call->engine, info.number))) {
-		engine_segment_info(call->engine, segment, &info);
+	       (segment = engine_segment_next(request->engine, info.number))) {
+		engine_segment_info(request->engine, segment, &info);
 		if (info.class != ENGINE_CLASS_META)
 			continue;
-		int r = space_import_check(call);
+		int r = space_import_check(request);
 		if (r == 0)
 			r = tree_log_adopted(tree);
-		space_note_change(call);
-		return r < 0 ? r : space_commit_files(call);
+		space_note_change(request);
+		return r < 0 ? r : space_commit_files(request);
 	}
 	return 0;
 }
 
-MUST_CHECK static int show(struct call *call, struct tree *before)
+MUST_CHECK static int show(struct fs_request *request, struct tree *before)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct tree *after;
 
-	int r = open_restored(space, &after, &call->err);
+	int r = open_restored(space, &after, &request->err);
 	if (!after)
 		return r;
 	if (tree_replace(space_tree(space), after) == 0) {
-		atomic_store(&call->fs->tree_replaced, true);
+		atomic_store(&request->fs->tree_replaced, true);
 	} else {
-		tell_of_ordinary_files(call, after);
-		r = merge(call, before, after);
+		tell_of_ordinary_files(request, after);
+		r = merge(request, before, after);
 	}
 	(void)!tree_close(after, NULL);
 	return r;
 }
 
-int space_restore(struct call *call, const struct uuid *uuid, struct engine_stage *stage,
+int space_restore(struct fs_request *request, const struct uuid *uuid, struct engine_stage *stage,
 		  uint8_t first_format)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct tree *before = NULL;
 	struct reterr why;
 
 	if (first_format < ENGINE_FORMAT_OURS_MIN)
-		return engine_import(call->engine, uuid, stage, &call->err);
+		return engine_import(request->engine, uuid, stage, &request->err);
 	pthread_mutex_lock(&space->importing);
-	int r = claim_adopted(call);
+	int r = claim_adopted(request);
 	if (r == 0 && tree_has_own_log(space_tree(space)))
-		r = open_restored(space, &before, &call->err);
+		r = open_restored(space, &before, &request->err);
 	if (r == 0)
-		r = engine_import(call->engine, uuid, stage, &call->err);
-	int shown = r < 0 ? 0 : show(call, before);
+		r = engine_import(request->engine, uuid, stage, &request->err);
+	int shown = r < 0 ? 0 : show(request, before);
 	pthread_mutex_unlock(&space->importing);
 	(void)!tree_close(before, NULL);
 	/* The segment is in, whatever becomes of its files. */
 	if (shown < 0) {
 		(void)reterr_set(&why, shown,
 				 "the files of a restored segment cannot be shown: %.300s",
-				 call->err.code ? call->err.text : strerror(-shown));
-		call->err = (struct reterr){0};
-		fs_report(call->fs, &why);
+				 request->err.code ? request->err.text : strerror(-shown));
+		request->err = (struct reterr){0};
+		fs_report(request->fs, &why);
 	}
 	return r;
 }

@@ -15,34 +15,34 @@
 #include "fs/space/space.h"
 
 /* The root that space_root shows: one that is held until its bytes come is newer than all others. */
-static int root_newest(struct call *call, struct engine_root *ret)
+static int root_newest(struct fs_request *request, struct engine_root *ret)
 {
-	int r = space_held_root(call, ret);
-	return r == -ENOENT ? engine_root_current(call->engine, ret) : r;
+	int r = space_held_root(request, ret);
+	return r == -ENOENT ? engine_root_current(request->engine, ret) : r;
 }
 
-bool space_holds_root(const struct call *call)
+bool space_holds_root(const struct fs_request *request)
 {
 	struct engine_root root;
-	return engine_root_dangling(call->engine, &root) == 0;
+	return engine_root_dangling(request->engine, &root) == 0;
 }
 
-bool space_root_is_settled(const struct call *call)
+bool space_root_is_settled(const struct fs_request *request)
 {
 	/* With a cloud, or in a cluster, a root can be out although its rename has failed, of which the kernel then learns nothing. */
-	return !space_holds_root(call) && !fs_commits_elsewhere(call->fs);
+	return !space_holds_root(request) && !fs_commits_elsewhere(request->fs);
 }
 
-void space_root_changed(const struct call *call)
+void space_root_changed(const struct fs_request *request)
 {
-	fs_forget_entry(call->fs, NODE_SPACE, "space_root");
+	fs_forget_entry(request->fs, NODE_SPACE, "space_root");
 }
 
 /* The newest root as a file's bytes: the publisher's own, or ours if it gave none. */
-static int root_text(struct call *call, struct buf *ret, uint64_t *ret_time_ns)
+static int root_text(struct fs_request *request, struct buf *ret, uint64_t *ret_time_ns)
 {
 	struct engine_root root;
-	int r = root_newest(call, &root);
+	int r = root_newest(request, &root);
 	if (r < 0)
 		return r;
 	*ret_time_ns = root.time_ns;
@@ -96,13 +96,13 @@ static int root_file_new(struct space *space, const struct buf *text, uint64_t t
 	return 0;
 }
 
-int space_root_file(struct call *call, struct space_text **ret)
+int space_root_file(struct fs_request *request, struct space_text **ret)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_JSON_SIZE_MAX};
 	uint64_t time_ns = 0;
 
-	int r = root_text(call, &text, &time_ns);
+	int r = root_text(request, &text, &time_ns);
 	if (r < 0)
 		return r;
 	*ret = root_get(space, &text);
@@ -110,44 +110,45 @@ int space_root_file(struct call *call, struct space_text **ret)
 }
 
 /* Whether the caller's process has space_root.lock, as ProtoDB has while it publishes. */
-static bool holds_lock(const struct call *call)
+static bool holds_lock(const struct fs_request *request)
 {
 	pid_t process;
 
-	if (call_process(call, &process) < 0)
+	if (request_process(request, &process) < 0)
 		return false;
-	return call->fs->flocks ? flock_has_root(call->fs, process)
-				: process_holds_lock(process, fs_options(call->fs)->mountpoint,
-						     NODE_ROOT_LOCK);
+	return request->fs->flocks
+		       ? flock_has_root(request->fs, process)
+		       : process_holds_lock(process, fs_options(request->fs)->mountpoint,
+					    NODE_ROOT_LOCK);
 }
 
-static int root_fence(struct call *call)
+static int root_fence(struct fs_request *request)
 {
-	if (!fs_options(call->fs)->fence_root || holds_lock(call))
+	if (!fs_options(request->fs)->fence_root || holds_lock(request))
 		return 0;
-	return reterr_set(&call->err, -EPERM,
+	return reterr_set(&request->err, -EPERM,
 			  "process %d publishes a root without holding space_root.lock, which "
 			  "fence_root asks for",
-			  (int)call->pid);
+			  (int)request->pid);
 }
 
 /*
  * 0: the segment of POINTER is there; 1: it may come, as somebody copies a database in. A client that holds the lock
  * had it open, before the filesystem was mounted anew: what it will write goes nowhere.
  */
-static int check_segment(struct call *call, const struct engine_pointer *pointer)
+static int check_segment(struct fs_request *request, const struct engine_pointer *pointer)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	if (engine_segment_find(call->engine, &pointer->segment))
+	if (engine_segment_find(request->engine, &pointer->segment))
 		return 0;
-	if (!holds_lock(call))
+	if (!holds_lock(request))
 		return 1;
-	return reterr_set(&call->err, -ENODATA,
+	return reterr_set(&request->err, -ENODATA,
 			  "process %d publishes a root in the segment %s, which does not exist: if "
 			  "the filesystem was mounted anew since it opened the segment, it has to "
 			  "open the database again",
-			  (int)call->pid, uuid_format(&pointer->segment, uuid));
+			  (int)request->pid, uuid_format(&pointer->segment, uuid));
 }
 
 /* `mv` explains EINVAL by itself: that a directory cannot be moved into itself. */
@@ -159,30 +160,30 @@ static int root_parse(struct slice text, struct engine_pointer *ret, struct rete
 	return r;
 }
 
-int space_root_publish(struct call *call, struct slice text, struct space_text *file)
+int space_root_publish(struct fs_request *request, struct slice text, struct space_text *file)
 {
 	struct engine_pointer pointer;
 
-	int r = root_fence(call);
+	int r = root_fence(request);
 	if (r == 0)
-		r = root_parse(text, &pointer, &call->err);
-	int comes = r == 0 ? check_segment(call, &pointer) : r;
+		r = root_parse(text, &pointer, &request->err);
+	int comes = r == 0 ? check_segment(request, &pointer) : r;
 	if (comes < 0)
 		return comes;
 	/* All that was written before the root is durable before it, also what nobody has flushed. */
-	r = space_commit_files(call);
+	r = space_commit_files(request);
 	/*
 	 * The base is whatever is current now: POSIX gives a rename no other, and the lock orders
 	 * clients.
 	 */
 	if (r == 0)
-		r = change_publish(call, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
+		r = change_publish(request, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
 	if (r < 0)
 		return r;
 	if (r == 1)
-		space_held_begin(call, &pointer, comes == 1);
+		space_held_begin(request, &pointer, comes == 1);
 	if (file && !(r == 1 && comes == 1))
-		root_show(space_of(call), file);
+		root_show(space_of(request), file);
 	return 0;
 }
 
@@ -194,7 +195,7 @@ static bool root_is_shown(struct space_text *file)
 	return shown;
 }
 
-int space_root_getxattr(struct call *call, struct space_text *file, const char *name,
+int space_root_getxattr(struct fs_request *request, struct space_text *file, const char *name,
 			struct buf *ret)
 {
 	uint8_t text[ROOT_JSON_SIZE_MAX];
@@ -202,11 +203,11 @@ int space_root_getxattr(struct call *call, struct space_text *file, const char *
 
 	if (!root_is_shown(file))
 		return -ENODATA;
-	int r = root_newest(call, &root);
+	int r = root_newest(request, &root);
 	if (r < 0)
 		return r;
 	size_t size = space_text_read(file, text, sizeof(text), 0);
-	return xattr_root(call, &root, (struct slice){.data = text, .size = size}, name, ret);
+	return xattr_root(request, &root, (struct slice){.data = text, .size = size}, name, ret);
 }
 
 int space_root_listxattr(struct space_text *file, struct buf *ret)

@@ -38,99 +38,100 @@ bool space_segment_is_listed(const struct engine_segment_info *info)
 	return is_clients && !info->small_files && !segment_file_is_trees(info);
 }
 
-void space_segment_entry(struct call *call, const struct engine_segment_info *info,
+void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
 			 struct entry *ret)
 {
-	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, NODE_FACE_SPACE)};
-	segment_file_attr(call, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, NODE_SUBTYPE_SPACE)};
+	segment_file_attr(request, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
 	ret->attr.st_blksize = SEGMENT_BLOCK_SIZE;
 	/*
 	 * Outside of clusters foreign segments grow through this node only, so the kernel sees every change. One
 	 * without a byte may go without the kernel's doing.
 	 */
-	if (info->class == ENGINE_CLASS_FOREIGN && !fs_options(call->fs)->cluster) {
+	if (info->class == ENGINE_CLASS_FOREIGN && !fs_options(request->fs)->cluster) {
 		ret->attr_timeout = FS_FOREVER;
 		ret->entry_timeout = info->state == ENGINE_SEGMENT_VOLATILE ? FS_NEVER : FS_FOREVER;
 	}
 }
 
-static int segment_info(const struct call *call, struct engine_segment **ret_segment,
+static int segment_info(const struct fs_request *request, struct engine_segment **ret_segment,
 			struct engine_segment_info *ret)
 {
-	*ret_segment = call_segment(call);
+	*ret_segment = request_segment(request);
 	if (!*ret_segment)
 		return -ESTALE;
-	engine_segment_info(call->engine, *ret_segment, ret);
+	engine_segment_info(request->engine, *ret_segment, ret);
 	return 0;
 }
 
-static int segment_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int segment_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	struct engine_segment *segment;
 	struct engine_segment_info info;
-	int r = segment_info(call, &segment, &info);
+	int r = segment_info(request, &segment, &info);
 	if (r == 0)
-		space_segment_entry(call, &info, ret);
+		space_segment_entry(request, &info, ret);
 	return r;
 }
 
 /* With zeros, to LENGTH bytes: copying tools skip them, or make a file as long as it will be. */
-static int segment_grow(struct call *call, struct engine_segment *segment, uint64_t length)
+static int segment_grow(struct fs_request *request, struct engine_segment *segment, uint64_t length)
 {
 	static const uint8_t zeros[SEGMENT_COMPARE_SIZE];
 	struct engine_segment_info info;
 	int r = 0;
 
-	call_leave(call);
+	request_leave(request);
 	for (;;) {
-		engine_segment_info(call->engine, segment, &info);
+		engine_segment_info(request->engine, segment, &info);
 		uint64_t left = length > info.length ? length - info.length : 0;
 		const size_t size = left < sizeof(zeros) ? (size_t)left : sizeof(zeros);
 		if (r < 0 || left == 0)
 			return r;
-		r = call_interrupted(call) ? -EINTR
-					   : change_append(call, segment, info.length, zeros, size);
+		r = request_interrupted(request)
+			    ? -EINTR
+			    : change_append(request, segment, info.length, zeros, size);
 		if (r == -ESTALE) /* somebody else has appended meanwhile */
 			r = 0;
 	}
 }
 
 /* A segment never gets shorter. Copying tools set owners and modes, which are the same for all. */
-static int segment_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			   struct entry *ret)
+static int segment_setattr(struct fs_request *request, const uint64_t *handle,
+			   const struct setting *setting, struct entry *ret)
 {
 	struct engine_segment *segment;
 	struct engine_segment_info info;
-	int r = segment_info(call, &segment, &info);
+	int r = segment_info(request, &segment, &info);
 	if (r < 0)
 		return r;
 	if (!segment_is_writable(&info))
 		return -EROFS;
 	if ((setting->valid & SET_SIZE) && (uint64_t)setting->attr.st_size < info.length)
-		return reterr_set(&call->err, -EPERM, "a segment only grows");
-	r = space_check_mode(call, setting, SEGMENT_MODE);
+		return reterr_set(&request->err, -EPERM, "a segment only grows");
+	r = space_check_mode(request, setting, SEGMENT_MODE);
 	if (r == 0 && (setting->valid & SET_SIZE))
-		r = segment_grow(call, segment, (uint64_t)setting->attr.st_size);
+		r = segment_grow(request, segment, (uint64_t)setting->attr.st_size);
 	if (r < 0)
 		return r;
 	const struct timespec *time = &setting->attr.st_mtim;
 	if (setting->valid & SET_MTIME)
-		engine_segment_set_time(call->engine, segment,
+		engine_segment_set_time(request->engine, segment,
 					time->tv_sec < 0 ? 0
 							 : (uint64_t)time->tv_sec * 1000000000 +
 								   (uint64_t)time->tv_nsec);
-	return segment_getattr(call, handle, ret);
+	return segment_getattr(request, handle, ret);
 }
 
-int space_segment_lookup(struct call *call, const struct uuid *uuid, struct entry *ret)
+int space_segment_lookup(struct fs_request *request, const struct uuid *uuid, struct entry *ret)
 {
 	struct engine_segment_info info;
-	struct engine_segment *segment = engine_segment_find(call->engine, uuid);
+	struct engine_segment *segment = engine_segment_find(request->engine, uuid);
 	if (!segment)
 		return -ENOENT;
-	engine_segment_info(call->engine, segment, &info);
-	space_segment_entry(call, &info, ret);
+	engine_segment_info(request->engine, segment, &info);
+	space_segment_entry(request, &info, ret);
 	return 0;
 }
 
@@ -162,23 +163,23 @@ static int rewrite_new(uint64_t length, uint64_t *ret)
 }
 
 /* Whoever has written less believes that the segment is shorter now. */
-static int rewrite_check(struct call *call, const struct rewrite *rewrite)
+static int rewrite_check(struct fs_request *request, const struct rewrite *rewrite)
 {
 	uint64_t written = rewrite ? atomic_load(&rewrite->written) : 0;
 
 	if (!rewrite || written >= rewrite->length)
 		return 0;
-	return reterr_set(&call->err, -EPERM,
+	return reterr_set(&request->err, -EPERM,
 			  "a segment only grows: one of %" PRIu64
 			  " bytes was to be replaced by %" PRIu64,
 			  rewrite->length, written);
 }
 
-static int segment_open(struct call *call, int flags, struct opened *ret)
+static int segment_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	struct engine_segment *segment;
 	struct engine_segment_info info;
-	int r = segment_info(call, &segment, &info);
+	int r = segment_info(request, &segment, &info);
 	if (r < 0)
 		return r;
 	if (!open_changes(flags)) {
@@ -187,7 +188,7 @@ static int segment_open(struct call *call, int flags, struct opened *ret)
 	}
 	if (!segment_is_writable(&info))
 		return -EROFS;
-	r = change_check_segment(call, segment);
+	r = change_check_segment(request, segment);
 	if (r < 0)
 		return r;
 	ret->handle = HANDLE_WRITER;
@@ -195,54 +196,54 @@ static int segment_open(struct call *call, int flags, struct opened *ret)
 		r = rewrite_new(info.length, &ret->handle);
 	if (r < 0)
 		return r;
-	engine_writer_add(call->engine, segment);
+	engine_writer_add(request->engine, segment);
 	ret->direct_io = true;
 	return 0;
 }
 
 /* The cloud keeps what a removed segment was: another one of that name could never be uploaded. */
-static int check_name(struct call *call, const struct uuid *uuid)
+static int check_name(struct fs_request *request, const struct uuid *uuid)
 {
-	const struct fs_cloud *cloud = fs_options(call->fs)->cloud;
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (!cloud || engine_segment_find(call->engine, uuid) || !cloud->knows(cloud->arg, uuid))
+	if (!cloud || engine_segment_find(request->engine, uuid) || !cloud->knows(cloud->arg, uuid))
 		return 0;
 	return reterr_set(
-		&call->err, -EEXIST,
+		&request->err, -EEXIST,
 		"space/%s was removed here, but its bytes are in the cloud, where nothing is "
 		"overwritten: a new segment needs a new UUID",
 		uuid_format(uuid, text));
 }
 
-int space_segment_create(struct call *call, const struct uuid *uuid, int flags, struct entry *ret,
-			 struct opened *ret_opened)
+int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
+			 struct entry *ret, struct opened *ret_opened)
 {
 	struct engine_segment *segment;
 	struct engine_segment_info info;
-	int r = check_name(call, uuid);
+	int r = check_name(request, uuid);
 	if (r < 0)
 		return r;
-	r = engine_segment_create(call->engine, uuid, &segment);
+	r = engine_segment_create(request->engine, uuid, &segment);
 	if (r < 0 && r != -EEXIST)
 		return r;
 	if (r == -EEXIST && (flags & O_EXCL))
 		return r;
-	engine_segment_info(call->engine, segment, &info);
-	space_segment_entry(call, &info, ret);
+	engine_segment_info(request->engine, segment, &info);
+	space_segment_entry(request, &info, ret);
 	if (!ret_opened)
 		return 0;
 
-	uint64_t directory = call->id;
-	call->id = ret->id;
-	r = segment_open(call, flags, ret_opened);
-	call->id = directory;
+	uint64_t directory = request->id;
+	request->id = ret->id;
+	r = segment_open(request, flags, ret_opened);
+	request->id = directory;
 	return r;
 }
 
 /* What is written where bytes are already must be the same: a copy that is made again. */
-static int check_repeated(struct call *call, struct engine_segment *segment, const uint8_t *data,
-			  size_t size, uint64_t offset)
+static int check_repeated(struct fs_request *request, struct engine_segment *segment,
+			  const uint8_t *data, size_t size, uint64_t offset)
 {
 	uint8_t *there = malloc(SEGMENT_COMPARE_SIZE);
 	int r = there ? 0 : -ENOMEM;
@@ -250,12 +251,12 @@ static int check_repeated(struct call *call, struct engine_segment *segment, con
 	for (size_t done = 0, count = 0; r == 0 && done < size; done += count) {
 		size_t piece = size - done < SEGMENT_COMPARE_SIZE ? size - done
 								  : SEGMENT_COMPARE_SIZE;
-		r = engine_read(call->engine, segment, there, piece, offset + done, 0, &count,
-				&call->err);
+		r = engine_read(request->engine, segment, there, piece, offset + done, 0, &count,
+				&request->err);
 		if (r == 0 && count == 0)
 			r = -EIO;
 		if (r == 0 && memcmp(there, data + done, count) != 0)
-			r = reterr_set(&call->err, -EPERM,
+			r = reterr_set(&request->err, -EPERM,
 				       "a segment only grows: in the %zu bytes from %" PRIu64
 				       " on it has others than were to be written",
 				       count, offset + done);
@@ -265,20 +266,20 @@ static int check_repeated(struct call *call, struct engine_segment *segment, con
 }
 
 /* Appends DATA, or all of it that is not there yet. */
-static int segment_take(struct call *call, struct engine_segment *segment, bool anywhere,
+static int segment_take(struct fs_request *request, struct engine_segment *segment, bool anywhere,
 			const uint8_t *data, size_t size, uint64_t offset)
 {
 	struct engine_segment_info info;
 
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	if (!anywhere && offset > info.length) {
-		int r = segment_grow(call, segment, offset);
+		int r = segment_grow(request, segment, offset);
 		if (r < 0)
 			return r;
 	} else if (!anywhere && offset < info.length) {
 		uint64_t known = info.length - offset;
 		size_t repeated = known < size ? (size_t)known : size;
-		int r = check_repeated(call, segment, data, repeated, offset);
+		int r = check_repeated(request, segment, data, repeated, offset);
 		if (r < 0 || repeated == size)
 			return r;
 		data += repeated;
@@ -286,114 +287,115 @@ static int segment_take(struct call *call, struct engine_segment *segment, bool 
 		offset += repeated;
 	}
 	/* The kernel lets one write of a file through at a time, but for that of who was killed in the middle. */
-	int r = change_append(call, segment, anywhere ? CHANGE_AT_END : offset, data, size);
+	int r = change_append(request, segment, anywhere ? CHANGE_AT_END : offset, data, size);
 	return r == -ESTALE ? -EPERM : r;
 }
 
-static int segment_write(struct call *call, uint64_t handle, int flags, const void *data,
+static int segment_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
 			 size_t size, uint64_t offset)
 {
 	struct rewrite *rewrite = rewrite_of(handle);
 	struct engine_segment *segment;
 	struct engine_segment_info info;
-	int r = segment_info(call, &segment, &info);
+	int r = segment_info(request, &segment, &info);
 	if (r < 0)
 		return r;
 	bool anywhere = flags & O_APPEND;
 	/* The first byte of a part makes files. */
-	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(call);
+	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(request);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
-	    publishes || fs_options(call->fs)->appends_wait || fs_options(call->fs)->follows ||
-	    (!anywhere && offset < info.length))
-		call_leave(call);
-	r = publishes ? space_commit_files(call) : 0;
+	    publishes || fs_options(request->fs)->appends_wait ||
+	    fs_options(request->fs)->follows || (!anywhere && offset < info.length))
+		request_leave(request);
+	r = publishes ? space_commit_files(request) : 0;
 	if (r == 0)
-		r = segment_take(call, segment, anywhere, data, size, offset);
+		r = segment_take(request, segment, anywhere, data, size, offset);
 	if (r == 0 && rewrite)
 		atomic_store(&rewrite->written, anywhere ? UINT64_MAX : offset + size);
 	/* The kernel sends no FSYNC behind a direct write. */
 	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
 		return r;
-	if (fs_commits_elsewhere(call->fs))
-		call_taken(call);
-	return change_commit(call, segment, UINT64_MAX);
+	if (fs_commits_elsewhere(request->fs))
+		request_taken(request);
+	return change_commit(request, segment, UINT64_MAX);
 }
 
-static int segment_flush(struct call *call, uint64_t handle)
+static int segment_flush(struct fs_request *request, uint64_t handle)
 {
-	const struct engine_segment *segment = call_segment(call);
+	const struct engine_segment *segment = request_segment(request);
 	const struct rewrite *rewrite = rewrite_of(handle);
 	if (segment && handle != HANDLE_READER)
-		space_held_closing(call, engine_segment_uuid(segment));
+		space_held_closing(request, engine_segment_uuid(segment));
 	/* A shell closes one descriptor of the file before its command writes to another one. */
 	if (rewrite && atomic_load(&rewrite->written) == 0)
 		return -EPERM;
-	return rewrite_check(call, rewrite);
+	return rewrite_check(request, rewrite);
 }
 
 /* A segment that was begun under another writer takes no more bytes. */
-static bool segment_resume(struct call *call, int flags)
+static bool segment_resume(struct fs_request *request, int flags)
 {
-	(void)call;
+	(void)request;
 	return !open_changes(flags);
 }
 
-static void segment_release(struct call *call, uint64_t handle, int flags)
+static void segment_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct rewrite *rewrite = rewrite_of(handle);
 	struct engine_segment_info info;
-	if (rewrite && atomic_load(&rewrite->written) == 0 && rewrite_check(call, rewrite) < 0)
-		fs_report(call->fs, &call->err);
+	if (rewrite && atomic_load(&rewrite->written) == 0 && rewrite_check(request, rewrite) < 0)
+		fs_report(request->fs, &request->err);
 	free(rewrite);
 	if (!segment || handle == HANDLE_READER)
 		return;
-	engine_writer_drop(call->engine, segment);
-	engine_segment_info(call->engine, segment, &info);
+	engine_writer_drop(request->engine, segment);
+	engine_segment_info(request->engine, segment, &info);
 	if (info.writers == 0)
-		space_held_closed(space_of(call), &info.uuid);
+		space_held_closed(space_of(request), &info.uuid);
 }
 
-static int refuse_unlink(struct call *call, const struct engine_segment_info *info)
+static int refuse_unlink(struct fs_request *request, const struct engine_segment_info *info)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
 	if (!info->small_files && !segment_file_is_trees(info))
 		return -EPERM;
 	return reterr_set(
-		&call->err, -EPERM,
+		&request->err, -EPERM,
 		"space/%s holds small files of space/, or other files, and stays: remove those, by their names",
 		uuid_format(&info->uuid, text));
 }
 
-int space_segment_unlink(struct call *call, const struct uuid *uuid)
+int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 {
 	char name[UUID_TEXT_LENGTH + 1], sum_name[UUID_TEXT_LENGTH + 5];
 	struct engine_segment_info info;
-	struct engine_segment *segment = engine_segment_find(call->engine, uuid);
+	struct engine_segment *segment = engine_segment_find(request->engine, uuid);
 	if (!segment)
 		return -ENOENT;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	if (info.state == ENGINE_SEGMENT_VOLATILE) {
-		engine_segment_forget(call->engine, segment);
-		engine_segment_info(call->engine, segment, &info);
+		engine_segment_forget(request->engine, segment);
+		engine_segment_info(request->engine, segment, &info);
 		/* Somebody has it open to write, as below, or has written just now. */
 		return info.state == ENGINE_SEGMENT_REMOVED ? 0 : -EBUSY;
 	}
 	if (!space_segment_is_listed(&info))
-		return refuse_unlink(call, &info);
-	int r = call_check_writer(call);
+		return refuse_unlink(request, &info);
+	int r = request_check_writer(request);
 	if (r < 0)
 		return r;
 
-	call_leave(call);
-	bool unprotected = fs_options(call->fs)->noprotect || mutated(MUTATE_SEGMENT_UNPROTECTED);
-	r = unprotected ? engine_segment_remove(call->engine, segment)
-			: engine_segment_remove_unneeded(call->engine, segment);
+	request_leave(request);
+	bool unprotected = fs_options(request->fs)->noprotect ||
+			   mutated(MUTATE_SEGMENT_UNPROTECTED);
+	r = unprotected ? engine_segment_remove(request->engine, segment)
+			: engine_segment_remove_unneeded(request->engine, segment);
 	if (r == -EPERM)
 		return reterr_set(
-			&call->err, r,
+			&request->err, r,
 			"a segment of space/ stays once a root was published after its first "
 			"byte, which may need it; with `-o noprotect` it can be removed");
 	if (r < 0)
@@ -401,10 +403,10 @@ int space_segment_unlink(struct call *call, const struct uuid *uuid)
 	uuid_format(uuid, name);
 	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
 	/* It may have been removed by another spelling of its name than the one that the kernel keeps. */
-	fs_forget_data(call->fs, node_make(NODE_SEGMENT, info.number, NODE_FACE_SPACE));
-	fs_forget_entry(call->fs, NODE_WAL, name);
-	fs_forget_entry(call->fs, NODE_WAL, sum_name);
-	fs_forget_entry(call->fs, NODE_ATOMS, name);
+	fs_forget_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
+	fs_forget_entry(request->fs, NODE_WAL, name);
+	fs_forget_entry(request->fs, NODE_WAL, sum_name);
+	fs_forget_entry(request->fs, NODE_ATOMS, name);
 	return 0;
 }
 

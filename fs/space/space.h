@@ -114,9 +114,9 @@ enum space_name space_name_of(struct space *space, const char *name, struct uuid
 /* A name has come or gone. Without the lock. */
 void space_touch(struct space *space);
 
-static inline struct space *space_of(const struct call *call)
+static inline struct space *space_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_SPACE);
+	return fs_state(request->fs, FS_MODULE_SPACE);
 }
 
 static inline struct tree *space_tree(const struct space *space)
@@ -126,12 +126,13 @@ static inline struct tree *space_tree(const struct space *space)
 
 /* ---- space_segment.c ---- */
 extern const struct view view_space_segment;
-void space_segment_entry(struct call *call, const struct engine_segment_info *info,
+void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
 			 struct entry *ret);
-MUST_CHECK int space_segment_lookup(struct call *call, const struct uuid *uuid, struct entry *ret);
-MUST_CHECK int space_segment_create(struct call *call, const struct uuid *uuid, int flags,
+MUST_CHECK int space_segment_lookup(struct fs_request *request, const struct uuid *uuid,
+				    struct entry *ret);
+MUST_CHECK int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
 				    struct entry *ret, struct opened *ret_opened);
-MUST_CHECK int space_segment_unlink(struct call *call, const struct uuid *uuid);
+MUST_CHECK int space_segment_unlink(struct fs_request *request, const struct uuid *uuid);
 /* Whether listings show it. */
 bool space_segment_is_listed(const struct engine_segment_info *info);
 
@@ -139,24 +140,25 @@ bool space_segment_is_listed(const struct engine_segment_info *info);
 /*
  * The file that shows the newest root, with a reference for the caller; -ENOENT if there is none.
  */
-MUST_CHECK int space_root_file(struct call *call, struct space_text **ret);
+MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **ret);
 /* Publishes what TEXT says. FILE, which holds it, is then what space_root shows; NULL: a new file is. */
-MUST_CHECK int space_root_publish(struct call *call, struct slice text, struct space_text *file);
+MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
+				  struct space_text *file);
 
 /* Nothing but a request changes the name space_root: the kernel may keep it. */
-bool space_root_is_settled(const struct call *call);
+bool space_root_is_settled(const struct fs_request *request);
 /*
- * There is another root, by another way than a rename over space_root, of which the kernel knows. After call_leave(),
+ * There is another root, by another way than a rename over space_root, of which the kernel knows. After request_leave(),
  * and not in a change of the directory space/.
  */
-void space_root_changed(const struct call *call);
+void space_root_changed(const struct fs_request *request);
 
 /* A root is held for bytes that come: the append that brings them publishes it, so it takes with it what a root does. */
-bool space_holds_root(const struct call *call);
+bool space_holds_root(const struct fs_request *request);
 
 /* Extended attributes of FILE while it is what space_root shows: none otherwise. */
-MUST_CHECK int space_root_getxattr(struct call *call, struct space_text *file, const char *name,
-				   struct buf *ret);
+MUST_CHECK int space_root_getxattr(struct fs_request *request, struct space_text *file,
+				   const char *name, struct buf *ret);
 MUST_CHECK int space_root_listxattr(struct space_text *file, struct buf *ret);
 
 /* ---- space_lock.c ---- */
@@ -167,24 +169,25 @@ void space_lock_set_removed(struct space *space, bool removed);
 
 /* ---- space_draft.c ---- */
 /* Opens space_root to be written; BEFORE is the root that it shows, or NULL. */
-MUST_CHECK int space_draft_open(struct call *call, struct space_text *before, int flags,
+MUST_CHECK int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
 				struct opened *ret);
 /* Of files that were opened so: the handle, which is never 0, says what is written. */
 extern const struct view view_space_draft;
 
 /* ---- space_held.c ---- */
-/* The engine holds the root at POINTER, which CALL has published. HIDDEN: its segment is not there either. */
-void space_held_begin(struct call *call, const struct engine_pointer *pointer, bool hidden);
+/* The engine holds the root at POINTER, which REQUEST has published. HIDDEN: its segment is not there either. */
+void space_held_begin(struct fs_request *request, const struct engine_pointer *pointer,
+		      bool hidden);
 /* Somebody closes SEGMENT, to which he could write; and: he was the last. */
-void space_held_closing(struct call *call, const struct uuid *segment);
+void space_held_closing(struct fs_request *request, const struct uuid *segment);
 void space_held_closed(struct space *space, const struct uuid *segment);
-/* The root that is held, if space_root is to show it; -ENOENT. May call_block(). */
-MUST_CHECK int space_held_root(struct call *call, struct engine_root *ret);
+/* The root that is held, if space_root is to show it; -ENOENT. May request_block(). */
+MUST_CHECK int space_held_root(struct fs_request *request, struct engine_root *ret);
 MUST_CHECK int space_held_start(struct space *space);
 void space_held_stop(struct space *space); /* also if it was never started */
 
 /* ---- space_rename.c ---- */
-MUST_CHECK int space_names_rename(struct call *call, const char *from, const char *to,
+MUST_CHECK int space_names_rename(struct fs_request *request, const char *from, const char *to,
 				  unsigned flags);
 
 /* ---- space_copying.c ---- */
@@ -197,7 +200,8 @@ void space_copying_end(struct space *space, const char *name);
  * Copies bring their modes. What always has the mode SHOWN accepts others, but does not pretend to keep people out:
  * -EPERM.
  */
-MUST_CHECK int space_check_mode(struct call *call, const struct setting *setting, mode_t shown);
+MUST_CHECK int space_check_mode(struct fs_request *request, const struct setting *setting,
+				mode_t shown);
 
 /* ---- space_text.c ---- */
 extern const struct view view_space_text;
@@ -210,49 +214,51 @@ struct space_text *space_text_get(struct space *space, const char *name);
 /* The first one with a name from ORDER on, with a reference; or NULL. */
 struct space_text *space_text_from(struct space *space, uint64_t order,
 				   char name[static TREE_NAME_MAX + 1]);
-void space_text_entry(const struct call *call, struct space_text *text, struct entry *ret);
+void space_text_entry(const struct fs_request *request, struct space_text *text, struct entry *ret);
 /* At most SIZE bytes from OFFSET on; their number. */
 size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_t offset);
 
-MUST_CHECK int space_text_create(struct call *call, const char *name, mode_t mode,
+MUST_CHECK int space_text_create(struct fs_request *request, const char *name, mode_t mode,
 				 struct entry *ret, struct opened *ret_opened);
 /* A text without a name that has the bytes, the mode and the time of the small file NAME. The caller puts RET, also after an error. */
-MUST_CHECK int space_text_copy_file(struct call *call, const char *name, struct space_text **ret);
+MUST_CHECK int space_text_copy_file(struct fs_request *request, const char *name,
+				    struct space_text **ret);
 /* Renames between a temporary file and a small file. They copy the bytes, so whoever has FROM open goes on with the old file. */
-MUST_CHECK int space_text_to_file(struct call *call, const char *from, const char *to);
-MUST_CHECK int space_text_of_file(struct call *call, const char *from, const char *to);
+MUST_CHECK int space_text_to_file(struct fs_request *request, const char *from, const char *to);
+MUST_CHECK int space_text_of_file(struct fs_request *request, const char *from, const char *to);
 MUST_CHECK int space_text_unlink(struct space *space, const char *name);
 MUST_CHECK int space_text_rename(struct space *space, const char *from, const char *to,
 				 unsigned flags);
 
 /* ---- space_files.c: small files by their names; -EIO while they are not imported. ---- */
-MUST_CHECK int space_file_lookup(struct call *call, const char *name, struct entry *ret);
-MUST_CHECK int space_file_create(struct call *call, const char *name, mode_t mode, int flags,
-				 struct entry *ret, struct opened *ret_opened);
-MUST_CHECK int space_file_unlink(struct call *call, const char *name);
-MUST_CHECK int space_file_rename(struct call *call, const char *from, const char *to,
+MUST_CHECK int space_file_lookup(struct fs_request *request, const char *name, struct entry *ret);
+MUST_CHECK int space_file_create(struct fs_request *request, const char *name, mode_t mode,
+				 int flags, struct entry *ret, struct opened *ret_opened);
+MUST_CHECK int space_file_unlink(struct fs_request *request, const char *name);
+MUST_CHECK int space_file_rename(struct fs_request *request, const char *from, const char *to,
 				 unsigned flags);
 /* At most SIZE bytes of the file, from its begin on. */
-MUST_CHECK int space_file_read(struct call *call, const char *name, void *data, size_t size,
-			       size_t *ret);
+MUST_CHECK int space_file_read(struct fs_request *request, const char *name, void *data,
+			       size_t size, size_t *ret);
 /* Reads like tree_read(). */
 typedef int space_read_fn(void *arg, void *data, size_t size, uint64_t offset, size_t *ret);
 /* Makes the file NAME with the mode and time of ATTR, and the bytes that READ gives. It replaces another one at once and whole. */
-MUST_CHECK int space_file_put(struct call *call, const char *name, const struct tree_attr *attr,
-			      space_read_fn *read, void *arg);
+MUST_CHECK int space_file_put(struct fs_request *request, const char *name,
+			      const struct tree_attr *attr, space_read_fn *read, void *arg);
 /* Positions are above SPACE_FILES_BEGIN. */
 #define SPACE_FILES_BEGIN ((uint64_t)1 << 60)
-MUST_CHECK int space_file_list(struct call *call, uint64_t offset, struct listing *listing);
+MUST_CHECK int space_file_list(struct fs_request *request, uint64_t offset,
+			       struct listing *listing);
 
 /* A small file was changed, or its name. */
-void space_note_change(const struct call *call);
+void space_note_change(const struct fs_request *request);
 /* No small file was changed since the last space_commit_files(). */
-bool space_is_committed(const struct call *call);
+bool space_is_committed(const struct fs_request *request);
 /*
- * Before a root is published: all small files are durable, as they are now. Only after call_leave() or call_block(), but
+ * Before a root is published: all small files are durable, as they are now. Only after request_leave() or request_block(), but
  * if space_is_committed().
  */
-MUST_CHECK int space_commit_files(struct call *call);
+MUST_CHECK int space_commit_files(struct fs_request *request);
 
 /* ---- space_import.c ---- */
 /* Before the mount, and again with space.importing while space_is_away(). What cannot be read is reported. */
@@ -263,16 +269,16 @@ MUST_CHECK int space_import_restored(struct space *space, struct tree *restored,
 /* Whether the cloud has not given the changes of small files yet. */
 bool space_is_away(const struct space *space);
 /* -EIO some changes could not be read, and nobody has accepted that. */
-MUST_CHECK int space_import_check(struct call *call);
+MUST_CHECK int space_import_check(struct fs_request *request);
 /*
  * For .ctl/accept: what could not be read is given up. -EINVAL nothing was lost; -ETIMEDOUT the cloud was away, and may
  * have it.
  */
-MUST_CHECK int space_accept_loss(struct call *call);
+MUST_CHECK int space_accept_loss(struct fs_request *request);
 
 /* ---- space_restore.c ---- */
 /* As engine_import(). The files that the segment brings are there on return; if they cannot be, that is reported. */
-MUST_CHECK int space_restore(struct call *call, const struct uuid *uuid, struct engine_stage *stage,
-			     uint8_t first_format);
+MUST_CHECK int space_restore(struct fs_request *request, const struct uuid *uuid,
+			     struct engine_stage *stage, uint8_t first_format);
 
 #endif

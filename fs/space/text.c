@@ -99,7 +99,7 @@ struct space_text *space_text_from(struct space *space, uint64_t order,
 }
 
 /* L: to SIZE bytes, with zeros. */
-static int resize(struct call *call, struct space_text *text, uint64_t size)
+static int resize(struct fs_request *request, struct space_text *text, uint64_t size)
 {
 	struct space *space = text->space;
 	size_t before = text->bytes.size, all = 0;
@@ -107,11 +107,11 @@ static int resize(struct call *call, struct space_text *text, uint64_t size)
 	if (text->moved)
 		return -ESTALE;
 	if (text->frozen)
-		return reterr_set(&call->err, -EPERM,
+		return reterr_set(&request->err, -EPERM,
 				  "a root that was published stays as it is: write a new one to "
 				  "space_root");
 	if (size > SPACE_TEXT_SIZE_MAX)
-		return reterr_set(&call->err, -EFBIG,
+		return reterr_set(&request->err, -EFBIG,
 				  "space_root.*.tmp are for roots, and have %d MiB at most",
 				  SPACE_TEXT_SIZE_MAX >> 20);
 	if (size <= before) {
@@ -121,7 +121,7 @@ static int resize(struct call *call, struct space_text *text, uint64_t size)
 	for (const struct space_text *other = space->texts; other; other = other->next)
 		all += other->bytes.size;
 	if (all + size - before > SPACE_TEXTS_SIZE_MAX)
-		return reterr_set(&call->err, -ENOSPC,
+		return reterr_set(&request->err, -ENOSPC,
 				  "the temporary files of space/ fill the memory that is set aside "
 				  "for them");
 	return buf_append_zeros(&text->bytes, (size_t)size - before);
@@ -149,22 +149,22 @@ static int link_text(struct space *space, struct space_text *text, const char *n
 	return 0;
 }
 
-int space_text_create(struct call *call, const char *name, mode_t mode, struct entry *ret,
+int space_text_create(struct fs_request *request, const char *name, mode_t mode, struct entry *ret,
 		      struct opened *ret_opened)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct space_text *text;
 
 	int r = space_text_new(space, mode, &text);
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&space->lock);
-	r = link_text(space, text, name, &call->err);
+	r = link_text(space, text, name, &request->err);
 	pthread_mutex_unlock(&space->lock);
 	if (r == 0) {
-		space_text_entry(call, text, ret);
+		space_text_entry(request, text, ret);
 		/* The next request of ProtoDB renames it to space_root, and the next ones read that. But another member may publish. */
-		ret->entry_timeout = fs_options(call->fs)->cluster ? FS_NEVER : FS_BRIEFLY;
+		ret->entry_timeout = fs_options(request->fs)->cluster ? FS_NEVER : FS_BRIEFLY;
 	}
 	if (r == 0 && ret_opened) {
 		/* It is written once, and read by whoever opens it next: the kernel need not keep it, nor tell of the close. */
@@ -215,9 +215,9 @@ static int read_text(void *arg, void *data, size_t size, uint64_t offset, size_t
 	return 0;
 }
 
-int space_text_to_file(struct call *call, const char *from, const char *to)
+int space_text_to_file(struct fs_request *request, const char *from, const char *to)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct space_text *text = space_text_get(space, from);
 
 	if (!text)
@@ -225,7 +225,7 @@ int space_text_to_file(struct call *call, const char *from, const char *to)
 	pthread_mutex_lock(&space->lock);
 	const struct tree_attr attr = {.mode = text->mode, .mtime_ns = text->mtime_ns};
 	pthread_mutex_unlock(&space->lock);
-	int r = space_file_put(call, to, &attr, read_text, text);
+	int r = space_file_put(request, to, &attr, read_text, text);
 	pthread_mutex_lock(&space->lock);
 	text->moved = r == 0;
 	pthread_mutex_unlock(&space->lock);
@@ -233,27 +233,27 @@ int space_text_to_file(struct call *call, const char *from, const char *to)
 	return r < 0 ? r : space_text_unlink(space, from);
 }
 
-int space_text_copy_file(struct call *call, const char *name, struct space_text **ret)
+int space_text_copy_file(struct fs_request *request, const char *name, struct space_text **ret)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct entry entry;
 
 	*ret = NULL;
-	int r = space_file_lookup(call, name, &entry);
+	int r = space_file_lookup(request, name, &entry);
 	if (r < 0)
 		return r;
 	if (entry.attr.st_size > SPACE_TEXT_SIZE_MAX)
-		return reterr_set(&call->err, -EFBIG, "space/%s is too long for a root", name);
+		return reterr_set(&request->err, -EFBIG, "space/%s is too long for a root", name);
 	CLEANUP(buf_done) struct buf bytes = {.max = SPACE_TEXT_SIZE_MAX};
 	r = buf_append_zeros(&bytes, (size_t)entry.attr.st_size);
 	if (r == 0)
-		r = space_file_read(call, name, bytes.data, bytes.size, &bytes.size);
+		r = space_file_read(request, name, bytes.data, bytes.size, &bytes.size);
 	if (r == 0)
 		r = space_text_new(space, entry.attr.st_mode, ret);
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&space->lock);
-	r = resize(call, *ret, bytes.size);
+	r = resize(request, *ret, bytes.size);
 	if (r == 0 && bytes.size > 0)
 		memcpy((*ret)->bytes.data, bytes.data, bytes.size);
 	(*ret)->mtime_ns = (int64_t)attr_ns_of(&entry.attr.st_mtim);
@@ -261,39 +261,39 @@ int space_text_copy_file(struct call *call, const char *name, struct space_text 
 	return r;
 }
 
-int space_text_of_file(struct call *call, const char *from, const char *to)
+int space_text_of_file(struct fs_request *request, const char *from, const char *to)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 	struct space_text *text;
 
-	int r = call_check_writer(call);
+	int r = request_check_writer(request);
 	if (r < 0)
 		return r;
-	r = space_text_copy_file(call, from, &text);
+	r = space_text_copy_file(request, from, &text);
 	if (r == 0) {
 		(void)!space_text_unlink(space, to); /* mostly there is none */
 		pthread_mutex_lock(&space->lock);
-		r = link_text(space, text, to, &call->err);
+		r = link_text(space, text, to, &request->err);
 		pthread_mutex_unlock(&space->lock);
 	}
 	space_text_put(space, text);
-	return r < 0 ? r : space_file_unlink(call, from);
+	return r < 0 ? r : space_file_unlink(request, from);
 }
 
 /* ---- The file ------------------------------------------------------------------------------- */
 
-static struct space_text *text_of(const struct call *call)
+static struct space_text *text_of(const struct fs_request *request)
 {
 	/* The node is the first member. */
-	return (struct space_text *)call->node;
+	return (struct space_text *)request->node;
 }
 
-void space_text_entry(const struct call *call, struct space_text *text, struct entry *ret)
+void space_text_entry(const struct fs_request *request, struct space_text *text, struct entry *ret)
 {
 	/* No entry_timeout: a root appears under a name without the kernel's doing. */
 	*ret = (struct entry){.id = text->node.id, .attr_timeout = FS_FOREVER};
 	pthread_mutex_lock(&text->space->lock);
-	attr_file(call->fs, &ret->attr, text->node.id, text->mode, text->bytes.size,
+	attr_file(request->fs, &ret->attr, text->node.id, text->mode, text->bytes.size,
 		  (uint64_t)text->mtime_ns);
 	if (!text->linked && !text->frozen)
 		ret->attr.st_nlink = 0;
@@ -308,27 +308,27 @@ size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_
 	return size;
 }
 
-static int text_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int text_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	if (handle && *handle)
-		return view_space_draft.getattr(call, handle, ret);
-	space_text_entry(call, text_of(call), ret);
+		return view_space_draft.getattr(request, handle, ret);
+	space_text_entry(request, text_of(request), ret);
 	return 0;
 }
 
-static int text_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int text_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
-	struct space_text *text = text_of(call);
+	struct space_text *text = text_of(request);
 	int r = 0;
 
 	if (handle && *handle)
-		return view_space_draft.setattr(call, handle, setting, ret);
+		return view_space_draft.setattr(request, handle, setting, ret);
 	pthread_mutex_lock(&text->space->lock);
 	if (text->moved)
 		r = -ESTALE;
 	if (r == 0 && (setting->valid & SET_SIZE)) {
-		r = resize(call, text, (uint64_t)setting->attr.st_size);
+		r = resize(request, text, (uint64_t)setting->attr.st_size);
 		if (r == 0)
 			text->mtime_ns = (int64_t)clock_wall_ns();
 	}
@@ -338,54 +338,54 @@ static int text_setattr(struct call *call, const uint64_t *handle, const struct 
 		text->mtime_ns = (int64_t)attr_ns_of(&setting->attr.st_mtim);
 	pthread_mutex_unlock(&text->space->lock);
 	if (r == 0)
-		space_text_entry(call, text, ret);
+		space_text_entry(request, text, ret);
 	return r;
 }
 
-static int text_open(struct call *call, int flags, struct opened *ret)
+static int text_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	struct space_text *text = text_of(call);
+	struct space_text *text = text_of(request);
 	bool writes = open_changes(flags);
 	int r = 0;
 
 	if (writes)
-		r = change_check(call);
+		r = change_check(request);
 	pthread_mutex_lock(&text->space->lock);
 	bool frozen = text->frozen;
 	if (text->moved)
 		r = -ESTALE;
 	if (r == 0 && !frozen && (flags & O_TRUNC))
-		r = resize(call, text, 0);
+		r = resize(request, text, 0);
 	pthread_mutex_unlock(&text->space->lock);
 	if (r == 0 && frozen && writes)
-		return space_draft_open(call, text, flags, ret);
+		return space_draft_open(request, text, flags, ret);
 	ret->keep_cache = !(flags & O_TRUNC);
 	ret->flushless = true;
 	return r;
 }
 
-static int text_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int text_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
 	if (handle)
-		return view_space_draft.read(call, handle, flags, data, size, offset, ret);
-	size = space_text_read(text_of(call), data, size, offset);
+		return view_space_draft.read(request, handle, flags, data, size, offset, ret);
+	size = space_text_read(text_of(request), data, size, offset);
 	*ret = (struct slice){.data = data, .size = size};
 	return 0;
 }
 
-static int text_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		      uint64_t offset)
+static int text_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		      size_t size, uint64_t offset)
 {
-	struct space_text *text = text_of(call);
+	struct space_text *text = text_of(request);
 
 	if (handle)
-		return view_space_draft.write(call, handle, flags, data, size, offset);
+		return view_space_draft.write(request, handle, flags, data, size, offset);
 	pthread_mutex_lock(&text->space->lock);
 	if (flags & O_APPEND)
 		offset = text->bytes.size;
 	uint64_t end = offset > SPACE_TEXT_SIZE_MAX ? offset : offset + size;
-	int r = resize(call, text, end > text->bytes.size ? end : text->bytes.size);
+	int r = resize(request, text, end > text->bytes.size ? end : text->bytes.size);
 	if (r == 0 && size > 0) {
 		memcpy(text->bytes.data + offset, data, size);
 		text->mtime_ns = (int64_t)clock_wall_ns();
@@ -394,30 +394,30 @@ static int text_write(struct call *call, uint64_t handle, int flags, const void 
 	return r;
 }
 
-static int text_flush(struct call *call, uint64_t handle)
+static int text_flush(struct fs_request *request, uint64_t handle)
 {
-	return handle ? view_space_draft.flush(call, handle) : 0;
+	return handle ? view_space_draft.flush(request, handle) : 0;
 }
 
-static int text_fsync(struct call *call, uint64_t handle)
+static int text_fsync(struct fs_request *request, uint64_t handle)
 {
-	return handle ? view_space_draft.fsync(call, handle) : 0;
+	return handle ? view_space_draft.fsync(request, handle) : 0;
 }
 
-static void text_release(struct call *call, uint64_t handle, int flags)
+static void text_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	if (handle)
-		view_space_draft.release(call, handle, flags);
+		view_space_draft.release(request, handle, flags);
 }
 
-static int text_getxattr(struct call *call, const char *name, struct buf *ret)
+static int text_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	return space_root_getxattr(call, text_of(call), name, ret);
+	return space_root_getxattr(request, text_of(request), name, ret);
 }
 
-static int text_listxattr(struct call *call, struct buf *ret)
+static int text_listxattr(struct fs_request *request, struct buf *ret)
 {
-	return space_root_listxattr(text_of(call), ret);
+	return space_root_listxattr(text_of(request), ret);
 }
 
 const struct view view_space_text = {

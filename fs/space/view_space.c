@@ -57,11 +57,11 @@ static int name_check(const char *name)
 
 enum { SPACE_MODE = 0755 };
 
-static int space_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int space_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	struct space *space = space_of(call);
-	attr_directory(call->fs, &ret->attr, call->id, SPACE_MODE, 0);
+	struct space *space = space_of(request);
+	attr_directory(request->fs, &ret->attr, request->id, SPACE_MODE, 0);
 	pthread_mutex_lock(&space->lock);
 	uint64_t changed_ns = space->changed_ns;
 	pthread_mutex_unlock(&space->lock);
@@ -71,12 +71,12 @@ static int space_getattr(struct call *call, const uint64_t *handle, struct entry
 }
 
 /* `rsync -a` sets the directory that it copies into: its time, until the next change. Its owner and its mode stay. */
-static int space_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			 struct entry *ret)
+static int space_setattr(struct fs_request *request, const uint64_t *handle,
+			 const struct setting *setting, struct entry *ret)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 
-	int r = space_check_mode(call, setting, SPACE_MODE);
+	int r = space_check_mode(request, setting, SPACE_MODE);
 	if (r < 0)
 		return r;
 	if (setting->valid & SET_MTIME) {
@@ -84,61 +84,61 @@ static int space_setattr(struct call *call, const uint64_t *handle, const struct
 		space->changed_ns = attr_ns_of(&setting->attr.st_mtim);
 		pthread_mutex_unlock(&space->lock);
 	}
-	return space_getattr(call, handle, ret);
+	return space_getattr(request, handle, ret);
 }
 
 /* Releases the reference of TEXT. */
-static void entry_of_text(struct call *call, struct space_text *text, struct entry *ret)
+static void entry_of_text(struct fs_request *request, struct space_text *text, struct entry *ret)
 {
-	space_text_entry(call, text, ret);
+	space_text_entry(request, text, ret);
 	/*
 	 * Ours goes, but the name's keeps it until the reply; and if another thread takes the name
 	 * away in between, the kernel gets ESTALE for the node and looks again.
 	 */
-	space_text_put(space_of(call), text);
+	space_text_put(space_of(request), text);
 }
 
-static int root_lookup(struct call *call, struct entry *ret)
+static int root_lookup(struct fs_request *request, struct entry *ret)
 {
 	struct space_text *text;
-	int r = space_root_file(call, &text);
+	int r = space_root_file(request, &text);
 	if (r < 0)
 		return r;
-	entry_of_text(call, text, ret);
-	if (space_root_is_settled(call))
+	entry_of_text(request, text, ret);
+	if (space_root_is_settled(request))
 		ret->entry_timeout = FS_FOREVER;
 	return 0;
 }
 
-static int temporary_lookup(struct call *call, const char *name, struct entry *ret)
+static int temporary_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	struct space_text *text = space_text_get(space_of(call), name);
+	struct space_text *text = space_text_get(space_of(request), name);
 	if (!text)
 		return -ENOENT;
-	entry_of_text(call, text, ret);
+	entry_of_text(request, text, ret);
 	return 0;
 }
 
-static int space_lookup(struct call *call, const char *name, struct entry *ret)
+static int space_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct uuid uuid;
 
-	switch (space_name_of(space_of(call), name, &uuid)) {
+	switch (space_name_of(space_of(request), name, &uuid)) {
 	case SPACE_NAME_SEGMENT:
 	case SPACE_NAME_COPYING:
-		return segment_named(name, space_segment_lookup(call, &uuid, ret), ret);
+		return segment_named(name, space_segment_lookup(request, &uuid, ret), ret);
 	case SPACE_NAME_LOCK:
-		return space_lock_is_removed(space_of(call))
+		return space_lock_is_removed(space_of(request))
 			       ? -ENOENT
-			       : fs_entry_of(call, NODE_ROOT_LOCK, ret);
+			       : fs_entry_of(request, NODE_ROOT_LOCK, ret);
 	case SPACE_NAME_ROOT:
-		return root_lookup(call, ret);
+		return root_lookup(request, ret);
 	case SPACE_NAME_TEMPORARY:
-		return temporary_lookup(call, name, ret);
+		return temporary_lookup(request, name, ret);
 	case SPACE_NAME_FILE:
 		break;
 	}
-	return space_file_lookup(call, name, ret);
+	return space_file_lookup(request, name, ret);
 }
 
 void space_touch(struct space *space)
@@ -150,34 +150,36 @@ void space_touch(struct space *space)
 }
 
 /* Passes R on; a success has changed the directory. */
-static int space_changed(struct call *call, int r)
+static int space_changed(struct fs_request *request, int r)
 {
 	if (r == 0)
-		space_touch(space_of(call));
+		space_touch(space_of(request));
 	return r;
 }
 
 /* There is no root yet: it comes with what is written. */
-static int root_create(struct call *call, int flags, struct entry *ret, struct opened *ret_opened)
+static int root_create(struct fs_request *request, int flags, struct entry *ret,
+		       struct opened *ret_opened)
 {
 	if (!ret_opened)
-		return reterr_set(&call->err, -EPERM,
+		return reterr_set(&request->err, -EPERM,
 				  "space_root is never empty: open it and write a root to it");
-	int r = fs_entry_of(call, NODE_ROOT_DRAFT, ret);
+	int r = fs_entry_of(request, NODE_ROOT_DRAFT, ret);
 	ret->entry_timeout = FS_NEVER;
-	return r < 0 ? r : space_draft_open(call, NULL, flags, ret_opened);
+	return r < 0 ? r : space_draft_open(request, NULL, flags, ret_opened);
 }
 
-static int lock_create(struct call *call, int flags, struct entry *ret, struct opened *ret_opened)
+static int lock_create(struct fs_request *request, int flags, struct entry *ret,
+		       struct opened *ret_opened)
 {
-	struct space *space = space_of(call);
+	struct space *space = space_of(request);
 
 	if ((flags & O_EXCL) && !space_lock_is_removed(space))
 		return -EEXIST;
 	space_lock_set_removed(space, false);
 	if (ret_opened)
 		ret_opened->flushless = true;
-	return fs_entry_of(call, NODE_ROOT_LOCK, ret);
+	return fs_entry_of(request, NODE_ROOT_LOCK, ret);
 }
 
 /* The name may have come since the lookup, by somebody who was killed meanwhile: the kernel looks again. */
@@ -186,92 +188,93 @@ static int created(int r, int flags, const struct opened *opened)
 	return r == -EEXIST && opened && !(flags & O_EXCL) ? -ESTALE : r;
 }
 
-static int space_create_any(struct call *call, const char *name, mode_t mode, int flags,
+static int space_create_any(struct fs_request *request, const char *name, mode_t mode, int flags,
 			    struct entry *ret, struct opened *ret_opened)
 {
 	struct uuid uuid;
 	int r = name_check(name);
 	if (r < 0)
 		return r;
-	switch (space_name_of(space_of(call), name, &uuid)) {
+	switch (space_name_of(space_of(request), name, &uuid)) {
 	case SPACE_NAME_SEGMENT:
-		r = space_segment_create(call, &uuid, flags, ret, ret_opened);
+		r = space_segment_create(request, &uuid, flags, ret, ret_opened);
 		return segment_named(name, r, ret);
 	case SPACE_NAME_ROOT:
-		return root_create(call, flags, ret, ret_opened);
+		return root_create(request, flags, ret, ret_opened);
 	case SPACE_NAME_LOCK:
-		return lock_create(call, flags, ret, ret_opened);
+		return lock_create(request, flags, ret, ret_opened);
 	case SPACE_NAME_COPYING:
 		return -EEXIST;
 	case SPACE_NAME_TEMPORARY:
-		r = space_text_create(call, name, mode, ret, ret_opened);
+		r = space_text_create(request, name, mode, ret, ret_opened);
 		return created(r, flags, ret_opened);
 	case SPACE_NAME_FILE:
 		break;
 	}
-	if (space_copying_begin(space_of(call), name, &uuid)) {
+	if (space_copying_begin(space_of(request), name, &uuid)) {
 		/* The name is new. The segment may be there already, and longer now. */
-		r = space_segment_create(call, &uuid, flags & ~O_EXCL, ret, ret_opened);
+		r = space_segment_create(request, &uuid, flags & ~O_EXCL, ret, ret_opened);
 		return segment_named(name, r, ret);
 	}
-	r = space_file_create(call, name, mode, flags, ret, ret_opened);
+	r = space_file_create(request, name, mode, flags, ret, ret_opened);
 	return created(r, flags, ret_opened);
 }
 
-static int space_create(struct call *call, const char *name, mode_t mode, int flags,
+static int space_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			struct entry *ret, struct opened *ret_opened)
 {
-	int r = space_create_any(call, name, mode, flags, ret, ret_opened);
-	return space_changed(call, r);
+	int r = space_create_any(request, name, mode, flags, ret, ret_opened);
+	return space_changed(request, r);
 }
 
-static int space_mknod(struct call *call, const char *name, mode_t mode, dev_t device,
+static int space_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 		       struct entry *ret)
 {
 	(void)device;
-	return space_changed(call, space_create_any(call, name, mode, 0, ret, NULL));
+	return space_changed(request, space_create_any(request, name, mode, 0, ret, NULL));
 }
 
-static int space_unlink_any(struct call *call, const char *name)
+static int space_unlink_any(struct fs_request *request, const char *name)
 {
 	struct uuid uuid;
-	switch (space_name_of(space_of(call), name, &uuid)) {
+	switch (space_name_of(space_of(request), name, &uuid)) {
 	case SPACE_NAME_SEGMENT:
-		return space_segment_unlink(call, &uuid);
+		return space_segment_unlink(request, &uuid);
 	case SPACE_NAME_ROOT:
-		return reterr_set(&call->err, -EPERM,
+		return reterr_set(&request->err, -EPERM,
 				  "space_root stays: a new root takes the place of the old one");
 	case SPACE_NAME_LOCK:
-		space_lock_set_removed(space_of(call), true);
+		space_lock_set_removed(space_of(request), true);
 		return 0;
 	case SPACE_NAME_COPYING:
-		space_copying_end(space_of(call), name);
+		space_copying_end(space_of(request), name);
 		return 0;
 	case SPACE_NAME_TEMPORARY:
-		return space_text_unlink(space_of(call), name);
+		return space_text_unlink(space_of(request), name);
 	case SPACE_NAME_FILE:
 		break;
 	}
-	return space_file_unlink(call, name);
+	return space_file_unlink(request, name);
 }
 
-static int space_unlink(struct call *call, const char *name)
+static int space_unlink(struct fs_request *request, const char *name)
 {
-	return space_changed(call, space_unlink_any(call, name));
+	return space_changed(request, space_unlink_any(request, name));
 }
 
-static int space_rename(struct call *call, const char *from, const char *to, unsigned flags)
+static int space_rename(struct fs_request *request, const char *from, const char *to,
+			unsigned flags)
 {
-	return space_changed(call, space_names_rename(call, from, to, flags));
+	return space_changed(request, space_names_rename(request, from, to, flags));
 }
 
-static int space_fsyncdir(struct call *call)
+static int space_fsyncdir(struct fs_request *request)
 {
 	/* A root is durable when its rename returns, a segment with its first byte. */
-	if (space_is_committed(call))
+	if (space_is_committed(request))
 		return 0;
-	call_block(call);
-	return space_commit_files(call);
+	request_block(request);
+	return space_commit_files(request);
 }
 
 /* ---- The listing ----------------------------------------------------------------------------- */
@@ -284,28 +287,28 @@ enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
 #define POSITION_SEGMENTS ((uint64_t)1 << 32)
 #define POSITION_TEXTS ((uint64_t)1 << 40)
 
-static bool list_root(struct call *call, struct listing *listing)
+static bool list_root(struct fs_request *request, struct listing *listing)
 {
 	struct space_text *text;
 	struct entry entry;
-	if (space_root_file(call, &text) < 0)
+	if (space_root_file(request, &text) < 0)
 		return true;
-	entry_of_text(call, text, &entry);
+	entry_of_text(request, text, &entry);
 	return listing_add(listing, root_name, &entry, POSITION_ROOT);
 }
 
-static bool list_segments(struct call *call, uint32_t after, struct listing *listing)
+static bool list_segments(struct fs_request *request, uint32_t after, struct listing *listing)
 {
 	struct engine_segment *segment;
-	while ((segment = engine_segment_next(call->engine, after)) != NULL) {
+	while ((segment = engine_segment_next(request->engine, after)) != NULL) {
 		char name[UUID_TEXT_LENGTH + 1];
 		struct engine_segment_info info;
 		struct entry entry;
-		engine_segment_info(call->engine, segment, &info);
+		engine_segment_info(request->engine, segment, &info);
 		after = info.number;
 		if (!space_segment_is_listed(&info))
 			continue;
-		space_segment_entry(call, &info, &entry);
+		space_segment_entry(request, &info, &entry);
 		uuid_format(&info.uuid, name);
 		if (!listing_add(listing, name, &entry, POSITION_SEGMENTS + info.number))
 			return false;
@@ -313,44 +316,44 @@ static bool list_segments(struct call *call, uint32_t after, struct listing *lis
 	return true;
 }
 
-static bool list_texts(struct call *call, uint64_t order, struct listing *listing)
+static bool list_texts(struct fs_request *request, uint64_t order, struct listing *listing)
 {
 	char name[TREE_NAME_MAX + 1];
 	struct space_text *text;
 	bool added = true;
 
-	while (added && (text = space_text_from(space_of(call), order, name)) != NULL) {
+	while (added && (text = space_text_from(space_of(request), order, name)) != NULL) {
 		struct entry entry;
 		order = text->order + 1;
-		entry_of_text(call, text, &entry);
+		entry_of_text(request, text, &entry);
 		added = listing_add(listing, name, &entry, POSITION_TEXTS + order);
 	}
 	return added;
 }
 
-static int space_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
 	(void)handle;
 	if (offset < POSITION_LOCK) {
 		struct entry entry;
-		int r = fs_entry_of(call, NODE_ROOT_LOCK, &entry);
-		if (r < 0 || (!space_lock_is_removed(space_of(call)) &&
+		int r = fs_entry_of(request, NODE_ROOT_LOCK, &entry);
+		if (r < 0 || (!space_lock_is_removed(space_of(request)) &&
 			      !listing_add(listing, lock_name, &entry, POSITION_LOCK)))
 			return r;
 	}
-	if (offset < POSITION_ROOT && !list_root(call, listing))
+	if (offset < POSITION_ROOT && !list_root(request, listing))
 		return 0;
 	if (offset < POSITION_TEXTS) {
 		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)
 							    : 0;
-		if (!list_segments(call, after, listing))
+		if (!list_segments(request, after, listing))
 			return 0;
 	}
 	if (offset < SPACE_FILES_BEGIN &&
-	    !list_texts(call, offset > POSITION_TEXTS ? offset - POSITION_TEXTS : 0, listing))
+	    !list_texts(request, offset > POSITION_TEXTS ? offset - POSITION_TEXTS : 0, listing))
 		return 0;
-	return space_file_list(call, offset, listing);
+	return space_file_list(request, offset, listing);
 }
 
 static const struct view view_space = {
@@ -391,7 +394,7 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	fs_add_fixed(fs, NODE_SPACE, &view_space);
 	fs_add_fixed(fs, NODE_ROOT_LOCK, &view_space_lock);
 	fs_add_fixed(fs, NODE_ROOT_DRAFT, &view_space_draft);
-	fs_set_face(fs, NODE_FACE_SPACE, &view_space_segment);
+	fs_set_subtype(fs, NODE_SUBTYPE_SPACE, &view_space_segment);
 	return r;
 }
 

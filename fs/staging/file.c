@@ -17,7 +17,7 @@ static bool writes(int flags)
 	return (flags & O_ACCMODE) != O_RDONLY;
 }
 
-void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file)
+void staging_name_set_file(struct staging_name *name, struct staging_file *file)
 {
 	if (name->file)
 		name->file->name = NULL;
@@ -26,7 +26,7 @@ void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file)
 		file->name = name;
 }
 
-void inbox_unref(struct inbox *box)
+void staging_unref(struct staging *box)
 {
 	if (atomic_fetch_sub(&box->refs, 1) > 1)
 		return;
@@ -37,30 +37,31 @@ void inbox_unref(struct inbox *box)
 /* After the last reference. */
 static void file_free(struct node *node)
 {
-	struct inbox_file *file = inbox_file_of(node);
+	struct staging_file *file = staging_file_of(node);
 	pthread_mutex_lock(&file->box->lock);
 	if (file->name)
-		inbox_name_set_file(file->name, NULL);
+		staging_name_set_file(file->name, NULL);
 	pthread_mutex_unlock(&file->box->lock);
 	blob_done(&file->content);
 	pthread_mutex_destroy(&file->turn);
-	inbox_unref(file->box);
+	staging_unref(file->box);
 	free(file);
 }
 
-int inbox_file_new(struct call *call, struct inbox *box, mode_t mode, struct inbox_file **ret)
+int staging_file_new(struct fs_request *request, struct staging *box, mode_t mode,
+		     struct staging_file **ret)
 {
-	struct inbox_file *file = calloc(1, sizeof(*file));
+	struct staging_file *file = calloc(1, sizeof(*file));
 	if (!file)
 		return -ENOMEM;
 	file->box = box;
-	file->content = (struct blob){.engine = call->engine, .size_max = box->options.size_max};
+	file->content = (struct blob){.engine = request->engine, .size_max = box->options.size_max};
 	file->mode = mode & 0777;
-	file->uid = call->uid;
-	file->gid = call->gid;
+	file->uid = request->uid;
+	file->gid = request->gid;
 	file->mtime_ns = clock_wall_ns();
 	pthread_mutex_init(&file->turn, NULL);
-	int r = node_add(fs_nodes(call->fs), &file->node, box->options.file, file_free);
+	int r = node_add(fs_nodes(request->fs), &file->node, box->options.file, file_free);
 	if (r < 0) {
 		pthread_mutex_destroy(&file->turn);
 		free(file);
@@ -71,15 +72,16 @@ int inbox_file_new(struct call *call, struct inbox *box, mode_t mode, struct inb
 	return 0;
 }
 
-void inbox_file_opened(struct call *call, struct inbox_file *file, int flags, struct opened *ret)
+void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
+			 struct opened *ret)
 {
 	pid_t process;
 	ret->direct_io = true;
 	ret->flushless = !writes(flags);
 	if (!writes(flags))
-		ret->handle = INBOX_READER;
+		ret->handle = STAGING_READER;
 	else
-		ret->handle = call_process(call, &process) == 0 ? (uint64_t)process : 0;
+		ret->handle = request_process(request, &process) == 0 ? (uint64_t)process : 0;
 
 	pthread_mutex_lock(&file->box->lock);
 	file->opens++;
@@ -90,7 +92,7 @@ void inbox_file_opened(struct call *call, struct inbox_file *file, int flags, st
 	pthread_mutex_unlock(&file->box->lock);
 }
 
-unsigned inbox_file_release(struct inbox_file *file, int flags)
+unsigned staging_file_release(struct staging_file *file, int flags)
 {
 	pthread_mutex_lock(&file->box->lock);
 	invariant(file->opens > 0);
@@ -101,7 +103,7 @@ unsigned inbox_file_release(struct inbox_file *file, int flags)
 	return left;
 }
 
-void inbox_file_attr(struct inbox_file *file, struct stat *ret)
+void staging_file_attr(struct staging_file *file, struct stat *ret)
 {
 	pthread_mutex_lock(&file->box->lock);
 	attr_file(file->box->fs, ret, file->node.id, file->mode, atomic_load(&file->size),
@@ -112,17 +114,17 @@ void inbox_file_attr(struct inbox_file *file, struct stat *ret)
 	ret->st_blksize = 1 << 20; /* Python and cp write in pieces of it */
 }
 
-int inbox_file_name(struct inbox_file *file, char text[static INBOX_NAME_SIZE])
+int staging_file_name(struct staging_file *file, char text[static STAGING_NAME_SIZE])
 {
 	pthread_mutex_lock(&file->box->lock);
 	bool named = file->name != NULL;
 	if (named)
-		memcpy(text, file->name->text, INBOX_NAME_SIZE);
+		memcpy(text, file->name->text, STAGING_NAME_SIZE);
 	pthread_mutex_unlock(&file->box->lock);
 	return named ? 0 : -ENOENT;
 }
 
-bool inbox_file_shown(struct inbox_file *file)
+bool staging_file_shown(struct staging_file *file)
 {
 	pthread_mutex_lock(&file->box->lock);
 	bool shown = file->name && file->name->node == &file->node;
@@ -130,7 +132,7 @@ bool inbox_file_shown(struct inbox_file *file)
 	return shown;
 }
 
-unsigned inbox_file_opens(struct inbox_file *file)
+unsigned staging_file_opens(struct staging_file *file)
 {
 	pthread_mutex_lock(&file->box->lock);
 	unsigned opens = file->opens;
@@ -138,7 +140,7 @@ unsigned inbox_file_opens(struct inbox_file *file)
 	return opens;
 }
 
-unsigned inbox_file_writers(struct inbox_file *file)
+unsigned staging_file_writers(struct staging_file *file)
 {
 	pthread_mutex_lock(&file->box->lock);
 	unsigned writers = file->writers;
@@ -146,7 +148,7 @@ unsigned inbox_file_writers(struct inbox_file *file)
 	return writers;
 }
 
-bool inbox_file_is_synchronous(struct inbox_file *file)
+bool staging_file_is_synchronous(struct staging_file *file)
 {
 	pthread_mutex_lock(&file->box->lock);
 	bool synchronous = file->synchronous;
@@ -154,24 +156,24 @@ bool inbox_file_is_synchronous(struct inbox_file *file)
 	return synchronous;
 }
 
-bool inbox_file_is_inherited(const struct call *call, uint64_t handle)
+bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle)
 {
 	pid_t process;
-	return handle != 0 && handle != (uint64_t)call->pid && call_process(call, &process) == 0 &&
-	       handle != (uint64_t)process;
+	return handle != 0 && handle != (uint64_t)request->pid &&
+	       request_process(request, &process) == 0 && handle != (uint64_t)process;
 }
 
-int inbox_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+int staging_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	inbox_file_attr(inbox_file_of(call->node), &ret->attr);
+	staging_file_attr(staging_file_of(request->node), &ret->attr);
 	ret->attr_timeout = FS_NEVER;
 	return 0;
 }
 
-int inbox_file_truncate(struct call *call, struct inbox_file *file, uint64_t size)
+int staging_file_truncate(struct fs_request *request, struct staging_file *file, uint64_t size)
 {
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
@@ -184,15 +186,15 @@ int inbox_file_truncate(struct call *call, struct inbox_file *file, uint64_t siz
 	return r;
 }
 
-int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		       struct entry *ret)
+int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
+			 const struct setting *setting, struct entry *ret)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 
 	if (setting->valid & SET_SIZE) {
 		if (setting->attr.st_size < 0)
 			return -EINVAL;
-		int r = inbox_file_truncate(call, file, (uint64_t)setting->attr.st_size);
+		int r = staging_file_truncate(request, file, (uint64_t)setting->attr.st_size);
 		if (r < 0)
 			return r;
 	}
@@ -209,30 +211,30 @@ int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct s
 	else if (setting->valid & SET_SIZE)
 		file->mtime_ns = clock_wall_ns();
 	pthread_mutex_unlock(&file->box->lock);
-	return inbox_file_getattr(call, handle, ret);
+	return staging_file_getattr(request, handle, ret);
 }
 
-int inbox_file_open(struct call *call, int flags, struct opened *ret)
+int staging_file_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
-	int r = writes(flags) ? change_check(call) : 0;
+	struct staging_file *file = staging_file_of(request->node);
+	int r = writes(flags) ? change_check(request) : 0;
 	if (r == 0 && (flags & O_TRUNC))
-		r = inbox_file_truncate(call, file, 0);
+		r = staging_file_truncate(request, file, 0);
 	if (r < 0)
 		return r;
-	inbox_file_opened(call, file, flags, ret);
+	staging_file_opened(request, file, flags, ret);
 	return 0;
 }
 
-int inbox_file_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		    uint64_t offset, struct slice *ret)
+int staging_file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		      size_t size, uint64_t offset, struct slice *ret)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	size_t n = 0;
 
 	(void)handle;
 	(void)flags;
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	int r = blob_read(&file->content, data, size, offset, &n);
 	pthread_mutex_unlock(&file->turn);
@@ -240,14 +242,14 @@ int inbox_file_read(struct call *call, uint64_t handle, int flags, void *data, s
 	return r;
 }
 
-int inbox_file_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		     uint64_t offset)
+int staging_file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		       size_t size, uint64_t offset)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 
 	(void)handle;
 	(void)flags;
-	call_leave(call);
+	request_leave(request);
 	pthread_mutex_lock(&file->turn);
 	int r = blob_write(&file->content, data, size, offset);
 	file->changes++;
@@ -260,10 +262,10 @@ int inbox_file_write(struct call *call, uint64_t handle, int flags, const void *
 	file->mtime_ns = clock_wall_ns();
 	pthread_mutex_unlock(&file->box->lock);
 	if (r == -EFBIG)
-		reterr_set(&call->err, r, "a file of more than %llu bytes",
+		reterr_set(&request->err, r, "a file of more than %llu bytes",
 			   (unsigned long long)file->content.size_max);
 	else if (r < 0)
-		reterr_set(&call->err, r, "%zu bytes for %s cannot be staged: %s", size,
+		reterr_set(&request->err, r, "%zu bytes for %s cannot be staged: %s", size,
 			   file->node.view->name, strerror(-r));
 	return r;
 }

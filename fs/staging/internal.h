@@ -4,46 +4,48 @@
 
 #include "fs/staging/staging.h"
 
-enum { INBOX_CHAINS = 1 << 13 };
+enum { STAGING_CHAINS = 1 << 13 };
 
 /* Fields: the inbox's lock. */
-struct inbox_name {
-	char text[INBOX_NAME_SIZE];
+struct staging_name {
+	char text[STAGING_NAME_SIZE];
 	uint64_t position; /* in listings: grows, so the list is sorted by it */
 	struct node *node; /* what it shows; one reference */
 	/* Whose name it is: NODE, or what NODE was made of. The file clears this when it goes. */
-	struct inbox_file *file;
-	struct inbox_name *chain;           /* of the same hash */
-	struct inbox_name *before, *behind; /* in the order of positions */
+	struct staging_file *file;
+	struct staging_name *chain;           /* of the same hash */
+	struct staging_name *before, *behind; /* in the order of positions */
 };
 
-struct inbox {
+struct staging {
 	struct node node; /* first; of the directory */
 	struct fs *fs;
 	atomic_size_t refs; /* its owner's, and one for each file */
-	struct inbox_options options;
+	struct staging_options options;
 	atomic_uint mode;
 	atomic_uint_least64_t mtime_ns;
 
 	pthread_mutex_t lock; /* a leaf, but for the node table's */
-	struct inbox_name *chains[INBOX_CHAINS];
-	struct inbox_name *first, *last;
-	struct inbox_name *listed; /* where a listing was: the next look begins near it */
+	struct staging_name *chains[STAGING_CHAINS];
+	struct staging_name *first, *last;
+	struct staging_name *listed; /* where a listing was: the next look begins near it */
 	size_t count;
 	size_t done; /* of them, those that show what their files became */
 	uint64_t next_position;
 };
 
 /* From now on NAME is the name of FILE, which may be NULL. With the lock held. */
-void inbox_name_set_file(struct inbox_name *name, struct inbox_file *file);
+void staging_name_set_file(struct staging_name *name, struct staging_file *file);
 
 /* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
-MUST_CHECK int inbox_file_new(struct call *call, struct inbox *box, mode_t mode,
-			      struct inbox_file **ret);
-void inbox_unref(struct inbox *box);
+MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *box, mode_t mode,
+				struct staging_file **ret);
+void staging_unref(struct staging *box);
 
 /* Counts a descriptor in, and says in RET how it behaves. */
-void inbox_file_opened(struct call *call, struct inbox_file *file, int flags, struct opened *ret);
-MUST_CHECK int inbox_file_truncate(struct call *call, struct inbox_file *file, uint64_t size);
+void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
+			 struct opened *ret);
+MUST_CHECK int staging_file_truncate(struct fs_request *request, struct staging_file *file,
+				     uint64_t size);
 
 #endif

@@ -11,34 +11,34 @@
 
 static size_t chain_of(const char *text)
 {
-	return (size_t)(hash64_of(text, strlen(text)) % INBOX_CHAINS);
+	return (size_t)(hash64_of(text, strlen(text)) % STAGING_CHAINS);
 }
 
 /* With the lock held. */
-static struct inbox_name *find(struct inbox *box, const char *text)
+static struct staging_name *find(struct staging *box, const char *text)
 {
-	struct inbox_name *name = box->chains[chain_of(text)];
+	struct staging_name *name = box->chains[chain_of(text)];
 	while (name && strcmp(name->text, text) != 0)
 		name = name->chain;
 	return name;
 }
 
 /* Whether NAME shows what its file became. With the lock held. */
-static bool is_done(const struct inbox_name *name)
+static bool is_done(const struct staging_name *name)
 {
 	return !name->file || name->node != &name->file->node;
 }
 
-static void box_changed(struct inbox *box)
+static void box_changed(struct staging *box)
 {
 	atomic_store(&box->mtime_ns, clock_wall_ns());
 }
 
 /* Takes NAME off its chain and the list. With the lock held. */
-static void unlist(struct inbox *box, struct inbox_name *name)
+static void unlist(struct staging *box, struct staging_name *name)
 {
 	box_changed(box);
-	struct inbox_name **link = &box->chains[chain_of(name->text)];
+	struct staging_name **link = &box->chains[chain_of(name->text)];
 	while (*link != name)
 		link = &(*link)->chain;
 	*link = name->chain;
@@ -51,10 +51,10 @@ static void unlist(struct inbox *box, struct inbox_name *name)
 }
 
 /* Puts NAME on its chain, and on the list behind all others. With the lock held. */
-static void enlist(struct inbox *box, struct inbox_name *name)
+static void enlist(struct staging *box, struct staging_name *name)
 {
 	box_changed(box);
-	struct inbox_name **chain = &box->chains[chain_of(name->text)];
+	struct staging_name **chain = &box->chains[chain_of(name->text)];
 	name->chain = *chain;
 	*chain = name;
 
@@ -70,19 +70,19 @@ static void enlist(struct inbox *box, struct inbox_name *name)
  * Takes NAME out; its node is returned, with the reference that the name held. With the lock
  * held.
  */
-static struct node *take_out(struct inbox *box, struct inbox_name *name)
+static struct node *take_out(struct staging *box, struct staging_name *name)
 {
 	struct node *node = name->node;
 	box->done -= is_done(name) ? 1 : 0;
-	inbox_name_set_file(name, NULL);
+	staging_name_set_file(name, NULL);
 	unlist(box, name);
 	free(name);
 	return node;
 }
 
-int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox **ret)
+int staging_new(struct fs *fs, const struct staging_options *options, struct staging **ret)
 {
-	struct inbox *box = calloc(1, sizeof(*box));
+	struct staging *box = calloc(1, sizeof(*box));
 	if (!box)
 		return -ENOMEM;
 	box->fs = fs;
@@ -96,9 +96,9 @@ int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox *
 	return 0;
 }
 
-void inbox_free(struct inbox *box)
+void staging_free(struct staging *box)
 {
-	struct inbox_name *name;
+	struct staging_name *name;
 	if (!box)
 		return;
 	pthread_mutex_lock(&box->lock);
@@ -109,15 +109,15 @@ void inbox_free(struct inbox *box)
 		pthread_mutex_lock(&box->lock);
 	}
 	pthread_mutex_unlock(&box->lock);
-	inbox_unref(box);
+	staging_unref(box);
 }
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-struct node *inbox_find(struct inbox *box, const char *text)
+struct node *staging_find(struct staging *box, const char *text)
 {
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = find(box, text);
+	struct staging_name *name = find(box, text);
 	struct node *node = name ? name->node : NULL;
 	if (node)
 		node_ref(node, 1);
@@ -125,9 +125,9 @@ struct node *inbox_find(struct inbox *box, const char *text)
 	return node;
 }
 
-bool inbox_replace(struct inbox_file *file, struct node *node)
+bool staging_replace(struct staging_file *file, struct node *node)
 {
-	struct inbox *box = file->box;
+	struct staging *box = file->box;
 	struct node *old = NULL;
 
 	pthread_mutex_lock(&box->lock);
@@ -142,12 +142,12 @@ bool inbox_replace(struct inbox_file *file, struct node *node)
 	return old != NULL;
 }
 
-void inbox_drop(struct inbox *box, const char *text, const struct node *node)
+void staging_drop(struct staging *box, const char *text, const struct node *node)
 {
 	struct node *dropped = NULL;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = find(box, text);
+	struct staging_name *name = find(box, text);
 	if (name && name->node == node) {
 		dropped = take_out(box, name);
 	}
@@ -156,16 +156,16 @@ void inbox_drop(struct inbox *box, const char *text, const struct node *node)
 		node_unref(fs_nodes(box->fs), dropped, 1);
 }
 
-bool inbox_drop_oldest(struct inbox *box, char ret[static INBOX_NAME_SIZE])
+bool staging_drop_oldest(struct staging *box, char ret[static STAGING_NAME_SIZE])
 {
 	struct node *dropped = NULL;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = box->done > box->options.done_max ? box->first : NULL;
+	struct staging_name *name = box->done > box->options.done_max ? box->first : NULL;
 	while (name && !(is_done(name) && !(name->file && name->file->opens > 0)))
 		name = name->behind;
 	if (name) {
-		memcpy(ret, name->text, INBOX_NAME_SIZE);
+		memcpy(ret, name->text, STAGING_NAME_SIZE);
 		dropped = take_out(box, name);
 	}
 	pthread_mutex_unlock(&box->lock);
@@ -174,110 +174,111 @@ bool inbox_drop_oldest(struct inbox *box, char ret[static INBOX_NAME_SIZE])
 	return dropped != NULL;
 }
 
-size_t inbox_count(struct inbox *box, char ret[static INBOX_NAME_SIZE])
+size_t staging_count(struct staging *box, char ret[static STAGING_NAME_SIZE])
 {
 	pthread_mutex_lock(&box->lock);
 	size_t count = box->count;
 	if (box->first)
-		memcpy(ret, box->first->text, INBOX_NAME_SIZE);
+		memcpy(ret, box->first->text, STAGING_NAME_SIZE);
 	pthread_mutex_unlock(&box->lock);
 	return count;
 }
 
-bool inbox_any(struct inbox *box, bool (*match)(const struct node *node, const void *arg),
-	       const void *arg)
+bool staging_any(struct staging *box, bool (*match)(const struct node *node, const void *arg),
+		 const void *arg)
 {
 	bool any = false;
 
 	pthread_mutex_lock(&box->lock);
-	for (struct inbox_name *name = box->first; name && !any; name = name->behind)
+	for (struct staging_name *name = box->first; name && !any; name = name->behind)
 		any = match(name->node, arg);
 	pthread_mutex_unlock(&box->lock);
 	return any;
 }
 
-struct inbox_file *inbox_any_file(struct inbox *box, bool (*match)(const struct inbox_file *file))
+struct staging_file *staging_any_file(struct staging *box,
+				      bool (*match)(const struct staging_file *file))
 {
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = box->first;
+	struct staging_name *name = box->first;
 	while (name && !(name->file && match(name->file)))
 		name = name->behind;
-	struct inbox_file *file = name ? name->file : NULL;
+	struct staging_file *file = name ? name->file : NULL;
 	pthread_mutex_unlock(&box->lock);
 	return file;
 }
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-/* The inbox whose directory CALL is about. */
-static struct inbox *box_of(const struct call *call)
+/* The inbox whose directory REQUEST is about. */
+static struct staging *box_of(const struct fs_request *request)
 {
-	return (struct inbox *)call->node;
+	return (struct staging *)request->node;
 }
 
-int inbox_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+int staging_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	struct inbox *box = box_of(call);
+	struct staging *box = box_of(request);
 	uint64_t mtime_ns = atomic_load(&box->mtime_ns);
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(call->fs, &ret->attr, call->id, atomic_load(&box->mode), 0);
+	attr_directory(request->fs, &ret->attr, request->id, atomic_load(&box->mode), 0);
 	attr_set_time(&ret->attr, mtime_ns);
 	return 0;
 }
 
-int inbox_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		  struct entry *ret)
+int staging_setattr(struct fs_request *request, const uint64_t *handle,
+		    const struct setting *setting, struct entry *ret)
 {
-	struct inbox *box = box_of(call);
+	struct staging *box = box_of(request);
 	if (setting->valid & SET_SIZE)
 		return -EPERM;
 	if (setting->valid & SET_MODE)
 		atomic_store(&box->mode, setting->attr.st_mode & 01777);
 	if (setting->valid & SET_MTIME)
 		atomic_store(&box->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
-	return inbox_getattr(call, handle, ret);
+	return staging_getattr(request, handle, ret);
 }
 
 /* What a name shows may change at any close, so the kernel asks each time. */
-MUST_CHECK static int entry_of(struct call *call, struct node *node, struct entry *ret)
+MUST_CHECK static int entry_of(struct fs_request *request, struct node *node, struct entry *ret)
 {
-	int r = fs_entry_of(call, node->id, ret);
+	int r = fs_entry_of(request, node->id, ret);
 	ret->entry_timeout = FS_NEVER;
 	return r;
 }
 
-int inbox_lookup(struct call *call, const char *text, struct entry *ret)
+int staging_lookup(struct fs_request *request, const char *text, struct entry *ret)
 {
-	struct inbox *box = box_of(call);
-	struct node *node = inbox_find(box, text);
+	struct staging *box = box_of(request);
+	struct node *node = staging_find(box, text);
 	if (!node)
 		return -ENOENT;
-	int r = entry_of(call, node, ret);
-	node_unref(fs_nodes(call->fs), node, 1);
+	int r = entry_of(request, node, ret);
+	node_unref(fs_nodes(request->fs), node, 1);
 	return r;
 }
 
 struct listed {
-	char text[INBOX_NAME_SIZE];
+	char text[STAGING_NAME_SIZE];
 	uint64_t position;
 	struct node *node; /* referenced */
 };
 
 /* Up to COUNT names behind position AFTER. */
-static size_t names_after(struct inbox *box, uint64_t after, struct listed *listed, size_t count)
+static size_t names_after(struct staging *box, uint64_t after, struct listed *listed, size_t count)
 {
 	size_t n = 0;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = box->listed ? box->listed : box->first;
+	struct staging_name *name = box->listed ? box->listed : box->first;
 	while (name && name->before && name->position > after)
 		name = name->before;
 	for (; name && n < count; name = name->behind) {
 		box->listed = name;
 		if (name->position <= after)
 			continue;
-		memcpy(listed[n].text, name->text, INBOX_NAME_SIZE);
+		memcpy(listed[n].text, name->text, STAGING_NAME_SIZE);
 		listed[n].position = name->position;
 		listed[n].node = name->node;
 		node_ref(name->node, 1);
@@ -287,9 +288,10 @@ static size_t names_after(struct inbox *box, uint64_t after, struct listed *list
 	return n;
 }
 
-int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
+int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		    struct listing *listing)
 {
-	struct inbox *box = box_of(call);
+	struct staging *box = box_of(request);
 	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
 	struct listed listed[BATCH];
 	bool fits = true;
@@ -300,28 +302,28 @@ int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct li
 		n = names_after(box, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
 			struct entry entry = {0};
-			if (fits && entry_of(call, listed[i].node, &entry) == 0)
+			if (fits && entry_of(request, listed[i].node, &entry) == 0)
 				fits = listing_add(listing, listed[i].text, &entry,
 						   listed[i].position);
 			offset = listed[i].position;
-			node_unref(fs_nodes(call->fs), listed[i].node, 1);
+			node_unref(fs_nodes(request->fs), listed[i].node, 1);
 		}
 	}
 	return 0;
 }
 
 /* Puts FILE in under TEXT, unless there is one: then RET is that one's node, with a reference. */
-MUST_CHECK static int enter(struct inbox *box, const char *text, struct inbox_file *file,
+MUST_CHECK static int enter(struct staging *box, const char *text, struct staging_file *file,
 			    struct node **ret)
 {
-	struct inbox_name *name = calloc(1, sizeof(*name));
+	struct staging_name *name = calloc(1, sizeof(*name));
 	if (!name)
 		return -ENOMEM;
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
 	name->node = &file->node;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *there = find(box, text);
+	struct staging_name *there = find(box, text);
 	int r = there ? -EEXIST : 0;
 	if (there) {
 		*ret = there->node;
@@ -329,7 +331,7 @@ MUST_CHECK static int enter(struct inbox *box, const char *text, struct inbox_fi
 	} else if (box->count >= box->options.names_max) {
 		r = -ENOSPC;
 	} else {
-		inbox_name_set_file(name, file);
+		staging_name_set_file(name, file);
 		enlist(box, name);
 		node_ref(&file->node, 1); /* the name's */
 		name = NULL;
@@ -340,111 +342,112 @@ MUST_CHECK static int enter(struct inbox *box, const char *text, struct inbox_fi
 }
 
 /* open(2) of a name that another process made since the kernel looked. mknod(2) opens nothing: RET_OPENED is NULL. */
-MUST_CHECK static int open_existing(struct call *call, struct node *node, int flags,
+MUST_CHECK static int open_existing(struct fs_request *request, struct node *node, int flags,
 				    struct entry *ret, struct opened *ret_opened)
 {
-	if (!ret_opened || flags & O_EXCL || node->view->open != inbox_file_open)
+	if (!ret_opened || flags & O_EXCL || node->view->open != staging_file_open)
 		return -EEXIST;
-	struct inbox_file *file = inbox_file_of(node);
-	int r = flags & O_TRUNC ? inbox_file_truncate(call, file, 0) : 0;
+	struct staging_file *file = staging_file_of(node);
+	int r = flags & O_TRUNC ? staging_file_truncate(request, file, 0) : 0;
 	if (r < 0)
 		return r;
-	inbox_file_opened(call, file, flags, ret_opened);
-	return entry_of(call, node, ret);
+	staging_file_opened(request, file, flags, ret_opened);
+	return entry_of(request, node, ret);
 }
 
-int inbox_create(struct call *call, const char *text, mode_t mode, int flags, struct entry *ret,
-		 struct opened *ret_opened)
+int staging_create(struct fs_request *request, const char *text, mode_t mode, int flags,
+		   struct entry *ret, struct opened *ret_opened)
 {
-	struct inbox *box = box_of(call);
-	struct inbox_file *file;
+	struct staging *box = box_of(request);
+	struct staging_file *file;
 	struct node *there = NULL;
 
-	if (strlen(text) >= INBOX_NAME_SIZE)
+	if (strlen(text) >= STAGING_NAME_SIZE)
 		return -ENAMETOOLONG;
 	/* Now, and not only when it is closed: shells look at no error of close(2). */
-	int r = change_check(call);
+	int r = change_check(request);
 	if (r == 0 && box->options.allow)
-		r = box->options.allow(call, text);
+		r = box->options.allow(request, text);
 	if (r < 0)
 		return r;
-	r = inbox_file_new(call, box, mode & ~call->umask, &file);
+	r = staging_file_new(request, box, mode & ~request->umask, &file);
 	if (r < 0)
 		return r;
 	r = enter(box, text, file, &there);
 	if (r == 0) {
 		if (ret_opened)
-			inbox_file_opened(call, file, flags, ret_opened);
-		r = entry_of(call, &file->node, ret);
+			staging_file_opened(request, file, flags, ret_opened);
+		r = entry_of(request, &file->node, ret);
 	} else if (r == -EEXIST) {
-		r = open_existing(call, there, flags, ret, ret_opened);
-		node_unref(fs_nodes(call->fs), there, 1);
+		r = open_existing(request, there, flags, ret, ret_opened);
+		node_unref(fs_nodes(request->fs), there, 1);
 	} else if (r == -ENOSPC) {
-		reterr_set(&call->err, r, "there are %zu names already: remove some",
+		reterr_set(&request->err, r, "there are %zu names already: remove some",
 			   box->options.names_max);
 	}
-	node_unref(fs_nodes(call->fs), &file->node, 1);
+	node_unref(fs_nodes(request->fs), &file->node, 1);
 	return r;
 }
 
-int inbox_mknod(struct call *call, const char *text, mode_t mode, dev_t device, struct entry *ret)
+int staging_mknod(struct fs_request *request, const char *text, mode_t mode, dev_t device,
+		  struct entry *ret)
 {
 	(void)device;
-	return inbox_create(call, text, mode, 0, ret, NULL);
+	return staging_create(request, text, mode, 0, ret, NULL);
 }
 
-int inbox_unlink(struct call *call, const char *text)
+int staging_unlink(struct fs_request *request, const char *text)
 {
-	struct inbox *box = box_of(call);
+	struct staging *box = box_of(request);
 	struct node *node = NULL;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *name = find(box, text);
+	struct staging_name *name = find(box, text);
 	if (name)
 		node = take_out(box, name);
 	pthread_mutex_unlock(&box->lock);
 	if (!node)
 		return -ENOENT;
-	node_unref(fs_nodes(call->fs), node, 1);
+	node_unref(fs_nodes(request->fs), node, 1);
 	return 0;
 }
 
 /* With the lock held. */
-static void swap(struct inbox_name *a, struct inbox_name *b)
+static void swap(struct staging_name *a, struct staging_name *b)
 {
 	struct node *node = a->node;
-	struct inbox_file *file = a->file, *other = b->file;
+	struct staging_file *file = a->file, *other = b->file;
 	a->node = b->node;
 	b->node = node;
-	inbox_name_set_file(a, NULL);
-	inbox_name_set_file(b, NULL);
-	inbox_name_set_file(a, other);
-	inbox_name_set_file(b, file);
+	staging_name_set_file(a, NULL);
+	staging_name_set_file(b, NULL);
+	staging_name_set_file(a, other);
+	staging_name_set_file(b, file);
 }
 
 /* NAME is from now on called TEXT. With the lock held. */
-static void rename_to(struct inbox *box, struct inbox_name *name, const char *text)
+static void rename_to(struct staging *box, struct staging_name *name, const char *text)
 {
 	unlist(box, name);
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
 	enlist(box, name); /* at the end: a listing under way may show it twice, never not at all */
 }
 
-int inbox_rename(struct call *call, const char *from, const char *to, unsigned flags)
+int staging_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	struct inbox *box = box_of(call);
+	struct staging *box = box_of(request);
 	struct node *dropped = NULL;
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
-	if (strlen(to) >= INBOX_NAME_SIZE)
+	if (strlen(to) >= STAGING_NAME_SIZE)
 		return -ENAMETOOLONG;
-	int r = box->options.allow ? box->options.allow(call, to) : 0;
+	int r = box->options.allow ? box->options.allow(request, to) : 0;
 	if (r < 0)
 		return r;
 
 	pthread_mutex_lock(&box->lock);
-	struct inbox_name *source = find(box, from), *target = find(box, to);
+	struct staging_name *source = find(box, from), *target = find(box, to);
 	if (!source || (!target && flags & RENAME_EXCHANGE)) {
 		r = -ENOENT;
 	} else if (target && flags & RENAME_NOREPLACE) {
@@ -459,6 +462,6 @@ int inbox_rename(struct call *call, const char *from, const char *to, unsigned f
 	}
 	pthread_mutex_unlock(&box->lock);
 	if (dropped)
-		node_unref(fs_nodes(call->fs), dropped, 1);
+		node_unref(fs_nodes(request->fs), dropped, 1);
 	return r;
 }

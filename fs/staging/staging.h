@@ -3,12 +3,12 @@
  * segment. This code keeps the names and the files. The view of the files decides what a file becomes, in its flush, fsync
  * and release operations.
  *
- * Each name refers to a node. That is first a struct inbox_file, and later the node of what the file became. A file knows
+ * Each name refers to a node. That is first a struct staging_file, and later the node of what the file became. A file knows
  * its name, so that a later write through an open descriptor can change what the name shows. It has no name after it was
  * unlinked or replaced by a rename.
  *
  * Locks: take a file's TURN before the inbox's lock. TURN protects the content of one file, and is held while the engine
- * works on it; so call call_block() before you take it. Only wal/in takes two: the segment's, then that of its .sum.
+ * works on it; so call request_block() before you take it. Only wal/in takes two: the segment's, then that of its .sum.
  */
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
@@ -20,12 +20,12 @@
 #include "fs/core/view.h"
 #include "fs/staging/blob.h"
 
-struct inbox;
-struct inbox_name;
+struct staging;
+struct staging_name;
 
-struct inbox_file {
+struct staging_file {
 	struct node node; /* first */
-	struct inbox *box;
+	struct staging *box;
 	atomic_uint_least64_t size; /* of the content; can be read without TURN */
 
 	/* TURN protects the fields up to ENTERED. */
@@ -44,7 +44,7 @@ struct inbox_file {
 	bool entered; /* wal/in: the content became a segment */
 
 	/* The inbox's lock protects the fields from here on. */
-	struct inbox_name *name;
+	struct staging_name *name;
 	unsigned opens;   /* open descriptors */
 	unsigned writers; /* of these, the ones open for writing */
 	bool synchronous; /* one of them was opened with O_SYNC */
@@ -54,104 +54,108 @@ struct inbox_file {
 	uint64_t mtime_ns;
 };
 
-static inline struct inbox_file *inbox_file_of(struct node *node)
+static inline struct staging_file *staging_file_of(struct node *node)
 {
-	return (struct inbox_file *)node;
+	return (struct staging_file *)node;
 }
 
-struct inbox_options {
+struct staging_options {
 	enum node_fixed id;                  /* of the directory */
 	const struct view *directory, *file; /* borrowed */
 	size_t names_max;
-	size_t done_max; /* how many of the names may show what their files became: see inbox_drop_oldest() */
+	size_t done_max; /* how many of the names may show what their files became: see staging_drop_oldest() */
 	uint64_t size_max; /* of a file */
 	mode_t mode;       /* of the directory, at first */
 	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
-	int (*allow)(struct call *call, const char *name);
+	int (*allow)(struct fs_request *request, const char *name);
 };
 
 /* Makes the inbox and adds its directory to the mount. -ENOMEM. */
-MUST_CHECK int inbox_new(struct fs *fs, const struct inbox_options *options, struct inbox **ret);
+MUST_CHECK int staging_new(struct fs *fs, const struct staging_options *options,
+			   struct staging **ret);
 /* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
-void inbox_free(struct inbox *box);
+void staging_free(struct staging *box);
 
 /* ---- Operations for the view of the directory ----------------------------------------------- */
 
-int inbox_getattr(struct call *call, const uint64_t *handle, struct entry *ret);
+int staging_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
 /* Sets mode and time of the directory, until the unmount. `rsync -a` does that. The owner does not change. */
-int inbox_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		  struct entry *ret);
-int inbox_lookup(struct call *call, const char *name, struct entry *ret);
-int inbox_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing);
-int inbox_create(struct call *call, const char *name, mode_t mode, int flags, struct entry *ret,
-		 struct opened *ret_opened);
+int staging_setattr(struct fs_request *request, const uint64_t *handle,
+		    const struct setting *setting, struct entry *ret);
+int staging_lookup(struct fs_request *request, const char *name, struct entry *ret);
+int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		    struct listing *listing);
+int staging_create(struct fs_request *request, const char *name, mode_t mode, int flags,
+		   struct entry *ret, struct opened *ret_opened);
 /* tar uses mknod(2) for files with extended attributes. */
-int inbox_mknod(struct call *call, const char *name, mode_t mode, dev_t device, struct entry *ret);
-int inbox_unlink(struct call *call, const char *name);
-int inbox_rename(struct call *call, const char *from, const char *to, unsigned flags);
+int staging_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
+		  struct entry *ret);
+int staging_unlink(struct fs_request *request, const char *name);
+int staging_rename(struct fs_request *request, const char *from, const char *to, unsigned flags);
 
 /* ---- What views of files need; all but getattr may block ------------------------------------ */
 
-int inbox_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret);
-int inbox_file_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-		       struct entry *ret);
-int inbox_file_open(struct call *call, int flags, struct opened *ret);
-int inbox_file_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		    uint64_t offset, struct slice *ret);
-int inbox_file_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		     uint64_t offset);
+int staging_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret);
+int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
+			 const struct setting *setting, struct entry *ret);
+int staging_file_open(struct fs_request *request, int flags, struct opened *ret);
+int staging_file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		      size_t size, uint64_t offset, struct slice *ret);
+int staging_file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		       size_t size, uint64_t offset);
 /*
- * The handle of an open file is the id of the process that opened it for writing, 0 if that is unknown, or INBOX_READER.
+ * The handle of an open file is the id of the process that opened it for writing, 0 if that is unknown, or STAGING_READER.
  * The file is complete when that process closes it. A child that inherited the descriptor closes it when the child ends,
  * which says nothing about the file.
  */
-#define INBOX_READER UINT64_MAX
-/* Whether CALL comes from another process than the one that opened HANDLE. False if that is unknown. */
-bool inbox_file_is_inherited(const struct call *call, uint64_t handle);
+#define STAGING_READER UINT64_MAX
+/* Whether REQUEST comes from another process than the one that opened HANDLE. False if that is unknown. */
+bool staging_file_is_inherited(const struct fs_request *request, uint64_t handle);
 /* What stat(2) shows of it. */
-void inbox_file_attr(struct inbox_file *file, struct stat *ret);
+void staging_file_attr(struct staging_file *file, struct stat *ret);
 /* Whether the file's name still leads to the file: it was not unlinked, and did not become something else. */
-bool inbox_file_shown(struct inbox_file *file);
-unsigned inbox_file_opens(struct inbox_file *file);
+bool staging_file_shown(struct staging_file *file);
+unsigned staging_file_opens(struct staging_file *file);
 /* Descriptors open for writing. */
-unsigned inbox_file_writers(struct inbox_file *file);
-bool inbox_file_is_synchronous(struct inbox_file *file);
+unsigned staging_file_writers(struct staging_file *file);
+bool staging_file_is_synchronous(struct staging_file *file);
 /* Call this for each descriptor that is closed. Returns how many are still open. */
-unsigned inbox_file_release(struct inbox_file *file, int flags);
+unsigned staging_file_release(struct staging_file *file, int flags);
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-enum { INBOX_NAME_SIZE = 256 };
+enum { STAGING_NAME_SIZE = 256 };
 
 /* The file's name; -ENOENT it has none. */
-MUST_CHECK int inbox_file_name(struct inbox_file *file, char name[static INBOX_NAME_SIZE]);
+MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);
 
 /*
  * From now on the name of FILE leads to NODE, whose reference passes to the inbox. Returns false if FILE has no name; the
  * reference is then still the caller's.
  */
-MUST_CHECK bool inbox_replace(struct inbox_file *file, struct node *node);
+MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
 
 /* Returns the node of NAME with a new reference, or NULL. */
-struct node *inbox_find(struct inbox *box, const char *name);
+struct node *staging_find(struct staging *box, const char *name);
 
 /* Returns how many names there are, and the first one in RET. */
-size_t inbox_count(struct inbox *box, char ret[static INBOX_NAME_SIZE]);
+size_t staging_count(struct staging *box, char ret[static STAGING_NAME_SIZE]);
 
 /*
  * If more than DONE_MAX names lead to what their files became, removes the oldest whose file nobody has open, and returns
  * its name in RET. Returns false if there was nothing to remove.
  */
-MUST_CHECK bool inbox_drop_oldest(struct inbox *box, char ret[static INBOX_NAME_SIZE]);
+MUST_CHECK bool staging_drop_oldest(struct staging *box, char ret[static STAGING_NAME_SIZE]);
 
 /* Returns the first named file for which MATCH returns true, or NULL. Only at the unmount, since it takes no reference. */
-struct inbox_file *inbox_any_file(struct inbox *box, bool (*match)(const struct inbox_file *file));
+struct staging_file *staging_any_file(struct staging *box,
+				      bool (*match)(const struct staging_file *file));
 
 /* Removes NAME if it still leads to NODE. */
-void inbox_drop(struct inbox *box, const char *name, const struct node *node);
+void staging_drop(struct staging *box, const char *name, const struct node *node);
 
 /* Whether MATCH returns true for any node of the inbox. MATCH is called with the inbox's lock held. */
-bool inbox_any(struct inbox *box, bool (*match)(const struct node *node, const void *arg),
-	       const void *arg);
+bool staging_any(struct staging *box, bool (*match)(const struct node *node, const void *arg),
+		 const void *arg);
 
 #endif

@@ -59,9 +59,9 @@ void wal_sums_free(struct wal_sums *sums)
 	free(sums);
 }
 
-static struct wal_sums *sums_of(const struct call *call)
+static struct wal_sums *sums_of(const struct fs_request *request)
 {
-	return fs_state(call->fs, FS_MODULE_WAL);
+	return fs_state(request->fs, FS_MODULE_WAL);
 }
 
 /* With the lock held. */
@@ -77,24 +77,25 @@ static struct sum_text *sums_find(struct wal_sums *sums, uint32_t number)
  * How many bytes the sums cover. A copy with an empty .sum could not come back through wal/in, so what has just begun is
  * made durable first.
  */
-static uint64_t covered(struct call *call, const struct engine_segment_info *info)
+static uint64_t covered(struct fs_request *request, const struct engine_segment_info *info)
 {
 	struct engine_segment_info now;
-	struct engine_segment *segment = engine_segment_at(call->engine, info->number);
+	struct engine_segment *segment = engine_segment_at(request->engine, info->number);
 
 	if (info->durable > 0 || info->length == 0 || !segment)
 		return info->durable;
-	call_block(call);
-	(void)!engine_sync_here(call->engine, NULL); /* if it fails, writers hear of it */
-	engine_segment_info(call->engine, segment, &now);
+	request_block(request);
+	(void)!engine_sync_here(request->engine, NULL); /* if it fails, writers hear of it */
+	engine_segment_info(request->engine, segment, &now);
 	return now.durable;
 }
 
-void wal_sum_attr(struct call *call, const struct engine_segment_info *info, struct entry *entry)
+void wal_sum_attr(struct fs_request *request, const struct engine_segment_info *info,
+		  struct entry *entry)
 {
-	struct wal_sums *sums = sums_of(call);
+	struct wal_sums *sums = sums_of(request);
 	bool final = info->final;
-	uint64_t size = sum_file_size(covered(call, info));
+	uint64_t size = checksum_file_size(covered(request, info));
 
 	if (!final) {
 		pthread_mutex_lock(&sums->lock);
@@ -104,25 +105,25 @@ void wal_sum_attr(struct call *call, const struct engine_segment_info *info, str
 		pthread_mutex_unlock(&sums->lock);
 	}
 	/* A sum tells whether a file is what somebody takes it for. */
-	attr_file(call->fs, &entry->attr, entry->id, segment_file_mode(call, info, 0444), size,
-		  info->modified_ns);
+	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, 0444),
+		  size, info->modified_ns);
 	entry->entry_timeout = segment_file_entry_timeout(info);
 	entry->attr_timeout = final ? FS_FOREVER : FS_NEVER;
 }
 
-static int sum_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int sum_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	struct engine_segment_info info;
 
-	int r = call_segment_info(call, &info);
+	int r = request_segment_info(request, &info);
 	if (r == 0)
-		wal_sum_attr(call, &info, ret);
+		wal_sum_attr(request, &info, ret);
 	return r;
 }
 
 /* The lines of the first LENGTH bytes of SEGMENT. */
-static int sum_print(struct call *call, struct engine_segment *segment, uint64_t length,
+static int sum_print(struct fs_request *request, struct engine_segment *segment, uint64_t length,
 		     struct buf *out)
 {
 	struct engine_sum batch[SUM_BATCH];
@@ -130,39 +131,40 @@ static int sum_print(struct call *call, struct engine_segment *segment, uint64_t
 
 	while (from < length) {
 		size_t count = 0;
-		int r = engine_sums(call->engine, segment, from, length, batch, SUM_BATCH, &count);
+		int r = engine_sums(request->engine, segment, from, length, batch, SUM_BATCH,
+				    &count);
 		if (r == 0 && count == 0)
 			r = -EIO;
 		for (size_t i = 0; i < count && r == 0; i++) {
-			char line[SUM_FILE_LINE_SIZE];
-			sum_file_line(&batch[i], line);
+			char line[CHECKSUM_FILE_LINE_SIZE];
+			checksum_file_line(&batch[i], line);
 			r = buf_append(out, line, sizeof(line));
 			from = batch[i].offset + batch[i].length;
 		}
 		if (r < 0)
-			return reterr_set(&call->err, r,
+			return reterr_set(&request->err, r,
 					  "the sums of segment %u from byte %llu on "
 					  "cannot be had",
-					  node_number(call->id), (unsigned long long)from);
+					  node_number(request->id), (unsigned long long)from);
 	}
 	return 0;
 }
 
-static int sum_text_new(struct call *call, struct sum_text **ret)
+static int sum_text_new(struct fs_request *request, struct sum_text **ret)
 {
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
 	if (!segment)
 		return -ESTALE;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 
 	struct sum_text *text = calloc(1, sizeof(*text));
 	if (!text)
 		return -ENOMEM;
-	text->number = node_number(call->id);
+	text->number = node_number(request->id);
 	text->users = 1;
-	text->text.max = SUM_FILE_SIZE_MAX;
-	int r = sum_print(call, segment, info.durable, &text->text);
+	text->text.max = CHECKSUM_FILE_SIZE_MAX;
+	int r = sum_print(request, segment, info.durable, &text->text);
 	if (r < 0) {
 		sum_text_free(text);
 		return r;
@@ -182,15 +184,15 @@ static struct sum_text *sums_share(struct wal_sums *sums, uint32_t number)
 	return text;
 }
 
-static int sum_open(struct call *call, int flags, struct opened *ret)
+static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	(void)flags;
-	struct wal_sums *sums = sums_of(call);
-	struct sum_text *text = sums_share(sums, node_number(call->id));
+	struct wal_sums *sums = sums_of(request);
+	struct sum_text *text = sums_share(sums, node_number(request->id));
 
 	if (!text) {
-		call_block(call);
-		int r = sum_text_new(call, &text);
+		request_block(request);
+		int r = sum_text_new(request, &text);
 		if (r < 0)
 			return r;
 		/* Somebody else may have been faster: then all use theirs. */
@@ -220,10 +222,10 @@ static int sum_open(struct call *call, int flags, struct opened *ret)
 	return 0;
 }
 
-static int sum_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
+static int sum_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
 		    uint64_t offset, struct slice *ret)
 {
-	(void)call;
+	(void)request;
 	(void)flags;
 	(void)data;
 	const struct sum_text *text = (const struct sum_text *)(uintptr_t)handle;
@@ -233,10 +235,10 @@ static int sum_read(struct call *call, uint64_t handle, int flags, void *data, s
 	return 0;
 }
 
-static void sum_release(struct call *call, uint64_t handle, int flags)
+static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	struct wal_sums *sums = sums_of(call);
+	struct wal_sums *sums = sums_of(request);
 	struct sum_text *text = (struct sum_text *)(uintptr_t)handle;
 
 	pthread_mutex_lock(&sums->lock);

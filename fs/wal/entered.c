@@ -10,49 +10,50 @@
 /* ---- A segment that has entered, and its .sum ------------------------------------------------- */
 
 /* The view of the same file in wal/. */
-static const struct view *shown_as(const struct call *call)
+static const struct view *shown_as(const struct fs_request *request)
 {
-	return node_offset(call->id) == NODE_FACE_ENTERED ? &view_wal_file : &view_wal_sum;
+	return node_offset(request->id) == NODE_SUBTYPE_ENTERED ? &view_wal_file : &view_wal_sum;
 }
 
-static int file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	int r = shown_as(call)->getattr(call, handle, ret);
+	int r = shown_as(request)->getattr(request, handle, ret);
 	ret->entry_timeout = FS_NEVER;
 	return r;
 }
 
-MUST_CHECK static int refuse(struct call *call)
+MUST_CHECK static int refuse(struct fs_request *request)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment = call_segment(call);
+	struct engine_segment *segment = request_segment(request);
 
 	return !segment ? -ESTALE
-			: reterr_set(&call->err, -EEXIST, "wal/in/%s: the segment is there already",
+			: reterr_set(&request->err, -EEXIST,
+				     "wal/in/%s: the segment is there already",
 				     uuid_format(engine_segment_uuid(segment), text));
 }
 
-static int file_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			struct entry *ret)
+static int file_setattr(struct fs_request *request, const uint64_t *handle,
+			const struct setting *setting, struct entry *ret)
 {
-	return setting->valid & SET_SIZE ? refuse(call) : file_getattr(call, handle, ret);
+	return setting->valid & SET_SIZE ? refuse(request) : file_getattr(request, handle, ret);
 }
 
-static int file_open(struct call *call, int flags, struct opened *ret)
+static int file_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	return open_changes(flags) ? refuse(call) : shown_as(call)->open(call, flags, ret);
+	return open_changes(flags) ? refuse(request) : shown_as(request)->open(request, flags, ret);
 }
 
-static int file_read(struct call *call, uint64_t handle, int flags, void *data, size_t size,
-		     uint64_t offset, struct slice *ret)
+static int file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+		     size_t size, uint64_t offset, struct slice *ret)
 {
-	return shown_as(call)->read(call, handle, flags, data, size, offset, ret);
+	return shown_as(request)->read(request, handle, flags, data, size, offset, ret);
 }
 
-static void file_release(struct call *call, uint64_t handle, int flags)
+static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
-	if (shown_as(call)->release)
-		shown_as(call)->release(call, handle, flags);
+	if (shown_as(request)->release)
+		shown_as(request)->release(request, handle, flags);
 }
 
 static const struct view view_entered = {
@@ -66,32 +67,32 @@ static const struct view view_entered = {
 
 /* ---- in/ -------------------------------------------------------------------------------------- */
 
-static int copied_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int copied_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(call->fs, &ret->attr, call->id, 0700, 0);
+	attr_directory(request->fs, &ret->attr, request->id, 0700, 0);
 	return 0;
 }
 
-static int copied_setattr(struct call *call, const uint64_t *handle, const struct setting *setting,
-			  struct entry *ret)
+static int copied_setattr(struct fs_request *request, const uint64_t *handle,
+			  const struct setting *setting, struct entry *ret)
 {
 	(void)setting;
-	return copied_getattr(call, handle, ret);
+	return copied_getattr(request, handle, ret);
 }
 
-static int copied_lookup(struct call *call, const char *name, struct entry *ret)
+static int copied_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	(void)call;
+	(void)request;
 	(void)name;
 	(void)ret;
 	return -ENOENT;
 }
 
-static int copied_readdir(struct call *call, uint64_t handle, uint64_t offset,
+static int copied_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			  struct listing *listing)
 {
-	(void)call;
+	(void)request;
 	(void)handle;
 	(void)offset;
 	(void)listing;
@@ -108,28 +109,28 @@ static const struct view view_copied = {
 
 /* ---- Both ------------------------------------------------------------------------------------- */
 
-int wal_entered_lookup(struct call *call, const char *name, struct entry *ret)
+int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct uuid uuid;
-	enum node_face face;
+	enum node_subtype subtype;
 
 	if (strcmp(name, "in") == 0)
-		return fs_entry_of(call, NODE_WAL_IN_COPIED, ret);
-	if (wal_name_parse(name, &uuid, &face) < 0)
+		return fs_entry_of(request, NODE_WAL_IN_COPIED, ret);
+	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return -ENOENT;
-	const struct engine_segment *segment = engine_segment_find(call->engine, &uuid);
+	const struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
 	if (!segment)
 		return -ENOENT;
-	face = face == NODE_FACE_WAL ? NODE_FACE_ENTERED : NODE_FACE_ENTERED_SUM;
-	int r = fs_entry_of(call, node_make(NODE_SEGMENT, engine_segment_number(segment), face),
-			    ret);
+	subtype = subtype == NODE_SUBTYPE_WAL ? NODE_SUBTYPE_ENTERED : NODE_SUBTYPE_ENTERED_SUM;
+	int r = fs_entry_of(request,
+			    node_make(NODE_SEGMENT, engine_segment_number(segment), subtype), ret);
 	ret->entry_timeout = FS_NEVER;
 	return r;
 }
 
 void wal_entered_start(struct fs *fs)
 {
-	fs_set_face(fs, NODE_FACE_ENTERED, &view_entered);
-	fs_set_face(fs, NODE_FACE_ENTERED_SUM, &view_entered);
+	fs_set_subtype(fs, NODE_SUBTYPE_ENTERED, &view_entered);
+	fs_set_subtype(fs, NODE_SUBTYPE_ENTERED_SUM, &view_entered);
 	fs_add_fixed(fs, NODE_WAL_IN_COPIED, &view_copied);
 }

@@ -12,7 +12,7 @@
 #include "fs/core/view.h"
 
 /* -ENOENT if NAME is none of them. */
-MUST_CHECK int wal_entered_lookup(struct call *call, const char *name, struct entry *ret);
+MUST_CHECK int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret);
 
 /* Enters their views into the dispatch. */
 void wal_entered_start(struct fs *fs);

@@ -41,7 +41,7 @@ enum { NAMES_MAX = 8192 };
 static const char sum_suffix[] = ".sum";
 
 struct wal_in {
-	struct inbox *box;
+	struct staging *box;
 	pthread_mutex_t entering; /* one segment enters at a time; held while the engine works */
 	bool finished;
 };
@@ -75,19 +75,20 @@ static bool holds_uuid(const char *name)
 }
 
 /* What can never become a segment would be lost. And a segment is never replaced. */
-static int allow(struct call *call, const char *name)
+static int allow(struct fs_request *request, const char *name)
 {
-	enum node_face face;
+	enum node_subtype subtype;
 	struct uuid uuid;
 
 	if (!holds_uuid(name))
 		return reterr_set(
-			&call->err, -EINVAL,
+			&request->err, -EINVAL,
 			"wal/in/%s: only copies of segments come in, UUID and UUID.sum in small letters; "
 			"atoms/in takes any file",
 			name);
-	if (wal_name_parse(name, &uuid, &face) == 0 && engine_segment_find(call->engine, &uuid))
-		return reterr_set(&call->err, -EEXIST, "wal/in/%s: the segment is there already",
+	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
+	    engine_segment_find(request->engine, &uuid))
+		return reterr_set(&request->err, -EEXIST, "wal/in/%s: the segment is there already",
 				  name);
 	return 0;
 }
@@ -111,8 +112,9 @@ MUST_CHECK static int check_line(struct blob *copy, const struct engine_sum *sum
 }
 
 /* With the copy's turn held. */
-MUST_CHECK static int check_copy(struct call *call, const struct uuid *uuid, struct blob *copy,
-				 const struct sum_file *sums, struct verdict *ret)
+MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *uuid,
+				 struct blob *copy, const struct checksum_file *sums,
+				 struct verdict *ret)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	uint8_t *data = malloc(ENGINE_SUM_SIZE);
@@ -128,7 +130,7 @@ MUST_CHECK static int check_copy(struct call *call, const struct uuid *uuid, str
 		r = check_line(copy, sum, data);
 		if (r == -EBADMSG)
 			reterr_set(
-				&call->err, r,
+				&request->err, r,
 				"wal/in/%s: bytes %" PRIu64 " to %" PRIu64
 				" are not those of line %zu of its .sum: it stays out; copy it again",
 				uuid_format(uuid, text), sum->offset, sum->offset + sum->length - 1,
@@ -140,30 +142,31 @@ MUST_CHECK static int check_copy(struct call *call, const struct uuid *uuid, str
 }
 
 /* With the turn of the .sum held. */
-MUST_CHECK static int read_sums(struct call *call, const struct uuid *uuid, struct blob *content,
-				struct sum_file *ret)
+MUST_CHECK static int read_sums(struct fs_request *request, const struct uuid *uuid,
+				struct blob *content, struct checksum_file *ret)
 {
 	char name[SUM_NAME_SIZE];
 	struct reterr why = {0};
 	size_t n = 0;
 
-	if (content->size > SUM_FILE_SIZE_MAX)
-		return reterr_set(&call->err, -EFBIG, "wal/in/%s is no .sum: %" PRIu64 " bytes",
+	if (content->size > CHECKSUM_FILE_SIZE_MAX)
+		return reterr_set(&request->err, -EFBIG, "wal/in/%s is no .sum: %" PRIu64 " bytes",
 				  sum_name(uuid, name), content->size);
 	uint8_t *text = malloc((size_t)content->size + 1);
 	int r = text ? blob_read(content, text, (size_t)content->size, 0, &n) : -ENOMEM;
 	if (r == 0)
-		r = sum_file_parse((struct slice){.data = text, .size = n}, ret, &why);
+		r = checksum_file_parse((struct slice){.data = text, .size = n}, ret, &why);
 	if (why.code < 0)
-		reterr_set(&call->err, why.code, "wal/in/%s: %s", sum_name(uuid, name), why.text);
+		reterr_set(&request->err, why.code, "wal/in/%s: %s", sum_name(uuid, name),
+			   why.text);
 	free(text);
 	return r;
 }
 
 /* ---- Entering ------------------------------------------------------------------------------- */
 
-static void say_what_was_not_checked(struct call *call, const struct uuid *uuid, uint64_t length,
-				     const struct verdict *verdict)
+static void say_what_was_not_checked(struct fs_request *request, const struct uuid *uuid,
+				     uint64_t length, const struct verdict *verdict)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
@@ -181,18 +184,18 @@ static void say_what_was_not_checked(struct call *call, const struct uuid *uuid,
 			   uuid_format(uuid, text), verdict->checked, length - verdict->checked);
 	else
 		return;
-	fs_report(call->fs, &event);
+	fs_report(request->fs, &event);
 }
 
 /* A pair, found and referenced; either may be NULL. */
 struct pair {
 	struct uuid uuid;
-	struct inbox_file *segment;
-	struct inbox_file *sum;
+	struct staging_file *segment;
+	struct staging_file *sum;
 };
 
 /* Whether FILE is there as a whole. With its turn held. */
-static bool is_complete(const struct inbox_file *file)
+static bool is_complete(const struct staging_file *file)
 {
 	return file->settled == file->changes && file->content.size > 0 && !file->failed &&
 	       !file->entered;
@@ -202,33 +205,34 @@ static bool is_complete(const struct inbox_file *file)
  * A copy that was refused before and is still the same: whoever copies its .sum once more, perhaps
  * before a better copy, did nothing wrong.
  */
-static int say_again(struct call *call)
+static int say_again(struct fs_request *request)
 {
-	fs_report(call->fs, &call->err);
-	call->err.code = 0;
+	fs_report(request->fs, &request->err);
+	request->err.code = 0;
 	return 0;
 }
 
 /* With both turns held. */
-MUST_CHECK static int check_pair(struct call *call, struct pair *pair, struct verdict *ret)
+MUST_CHECK static int check_pair(struct fs_request *request, struct pair *pair, struct verdict *ret)
 {
-	struct sum_file sums = {0};
+	struct checksum_file sums = {0};
 
 	*ret = (struct verdict){.checked = pair->segment->content.size};
 	if (!pair->sum)
 		return 0;
-	int r = read_sums(call, &pair->uuid, &pair->sum->content, &sums);
+	int r = read_sums(request, &pair->uuid, &pair->sum->content, &sums);
 	if (r < 0)
 		return r;
-	r = check_copy(call, &pair->uuid, &pair->segment->content, &sums, ret);
+	r = check_copy(request, &pair->uuid, &pair->segment->content, &sums, ret);
 	if (r == -EBADMSG && mutated(MUTATE_COPY_UNCHECKED))
 		r = 0;
-	sum_file_done(&sums);
+	checksum_file_done(&sums);
 	return r;
 }
 
 /* The copy becomes a segment. With both turns held. */
-MUST_CHECK static int take_in(struct call *call, struct pair *pair, const struct verdict *verdict)
+MUST_CHECK static int take_in(struct fs_request *request, struct pair *pair,
+			      const struct verdict *verdict)
 {
 	struct blob *copy = &pair->segment->content;
 	struct engine_stage *stage;
@@ -239,12 +243,12 @@ MUST_CHECK static int take_in(struct call *call, struct pair *pair, const struct
 	if (r == 0)
 		r = blob_to_stage(copy, &stage);
 	if (r == 0)
-		r = space_restore(call, &pair->uuid, stage, header[sizeof(header) - 1]);
+		r = space_restore(request, &pair->uuid, stage, header[sizeof(header) - 1]);
 	if (r < 0)
 		return r;
 
-	say_what_was_not_checked(call, &pair->uuid, copy->size, verdict);
-	space_touch(space_of(call));
+	say_what_was_not_checked(request, &pair->uuid, copy->size, verdict);
+	space_touch(space_of(request));
 	pair->segment->entered = true;
 	blob_done(copy);
 	if (pair->sum) {
@@ -255,7 +259,7 @@ MUST_CHECK static int take_in(struct call *call, struct pair *pair, const struct
 }
 
 /* With both turns held. ACCEPT: whoever asked for it takes it as it is. */
-MUST_CHECK static int enter_if_complete(struct call *call, struct pair *pair, bool accept)
+MUST_CHECK static int enter_if_complete(struct fs_request *request, struct pair *pair, bool accept)
 {
 	bool sum_complete = pair->sum && is_complete(pair->sum);
 	bool sum_missing = pair->sum ? !sum_complete : !accept;
@@ -265,87 +269,87 @@ MUST_CHECK static int enter_if_complete(struct call *call, struct pair *pair, bo
 		return accept ? -EEXIST : 0;
 	if (sum_missing || (!accept && !is_complete(pair->segment)))
 		return accept ? -EBUSY : 0; /* the other one is still to come */
-	int r = check_pair(call, pair, &verdict);
+	int r = check_pair(request, pair, &verdict);
 	if (r == -EBADMSG) {
 		bool known = pair->segment->rejected == pair->segment->changes;
 		pair->segment->rejected = pair->segment->changes;
-		return known && !accept ? say_again(call) : r;
+		return known && !accept ? say_again(request) : r;
 	}
-	return r < 0 ? r : take_in(call, pair, &verdict);
+	return r < 0 ? r : take_in(request, pair, &verdict);
 }
 
-static void drop(struct call *call, struct inbox_file *file)
+static void drop(struct fs_request *request, struct staging_file *file)
 {
-	struct wal_in *in = wal_in_of(call->fs);
-	char name[INBOX_NAME_SIZE];
-	if (file && file->entered && inbox_file_name(file, name) == 0)
-		inbox_drop(in->box, name, &file->node);
+	struct wal_in *in = wal_in_of(request->fs);
+	char name[STAGING_NAME_SIZE];
+	if (file && file->entered && staging_file_name(file, name) == 0)
+		staging_drop(in->box, name, &file->node);
 }
 
-static struct inbox_file *find(struct call *call, const char *name)
+static struct staging_file *find(struct fs_request *request, const char *name)
 {
-	struct node *node = inbox_find(wal_in_of(call->fs)->box, name);
-	return node ? inbox_file_of(node) : NULL;
+	struct node *node = staging_find(wal_in_of(request->fs)->box, name);
+	return node ? staging_file_of(node) : NULL;
 }
 
-static void put(struct call *call, struct inbox_file *file)
+static void put(struct fs_request *request, struct staging_file *file)
 {
 	if (file)
-		node_unref(fs_nodes(call->fs), &file->node, 1);
+		node_unref(fs_nodes(request->fs), &file->node, 1);
 }
 
-static void turn_lock(struct inbox_file *file)
+static void turn_lock(struct staging_file *file)
 {
 	if (file)
 		pthread_mutex_lock(&file->turn);
 }
 
-static void turn_unlock(struct inbox_file *file)
+static void turn_unlock(struct staging_file *file)
 {
 	if (file)
 		pthread_mutex_unlock(&file->turn);
 }
 
 /* Lets the segment UUID in if its copy and its .sum are complete. 0 also if they are not. */
-MUST_CHECK static int enter(struct call *call, const struct uuid *uuid, bool accept)
+MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid, bool accept)
 {
-	struct wal_in *in = wal_in_of(call->fs);
+	struct wal_in *in = wal_in_of(request->fs);
 	char name[UUID_TEXT_LENGTH + 1], with_suffix[SUM_NAME_SIZE];
 	int r = accept ? -ENOENT : 0;
 
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&in->entering);
 	struct pair pair = {
 		.uuid = *uuid,
-		.segment = find(call, uuid_format(uuid, name)),
-		.sum = find(call, sum_name(uuid, with_suffix)),
+		.segment = find(request, uuid_format(uuid, name)),
+		.sum = find(request, sum_name(uuid, with_suffix)),
 	};
-	if (pair.segment && accept && inbox_file_writers(pair.segment) > 0) {
+	if (pair.segment && accept && staging_file_writers(pair.segment) > 0) {
 		r = -EBUSY;
 	} else if (pair.segment) {
 		turn_lock(pair.segment);
 		turn_lock(pair.sum);
-		r = enter_if_complete(call, &pair, accept);
+		r = enter_if_complete(request, &pair, accept);
 		turn_unlock(pair.sum);
 		turn_unlock(pair.segment);
-		drop(call, pair.segment);
-		drop(call, pair.sum);
+		drop(request, pair.segment);
+		drop(request, pair.sum);
 	}
 	pthread_mutex_unlock(&in->entering);
-	put(call, pair.segment);
-	put(call, pair.sum);
+	put(request, pair.segment);
+	put(request, pair.sum);
 	return r;
 }
 
-int wal_in_accept(struct call *call, const struct uuid *uuid)
+int wal_in_accept(struct fs_request *request, const struct uuid *uuid)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	int r = enter(call, uuid, true);
+	int r = enter(request, uuid, true);
 	if (r == -ENOENT)
-		reterr_set(&call->err, r, "wal/in has no copy of segment %s",
+		reterr_set(&request->err, r, "wal/in has no copy of segment %s",
 			   uuid_format(uuid, text));
 	if (r == -EBUSY)
-		reterr_set(&call->err, r, "wal/in/%s or its .sum is still being written",
+		reterr_set(&request->err, r, "wal/in/%s or its .sum is still being written",
 			   uuid_format(uuid, text));
 	return r;
 }
@@ -353,39 +357,39 @@ int wal_in_accept(struct call *call, const struct uuid *uuid)
 /* ---- Files ---------------------------------------------------------------------------------- */
 
 /* What to do when FILE, complete as it is, bears its final name: 0 if that is none. */
-MUST_CHECK static int named(struct call *call, struct inbox_file *file)
+MUST_CHECK static int named(struct fs_request *request, struct staging_file *file)
 {
-	char name[INBOX_NAME_SIZE];
-	enum node_face face;
+	char name[STAGING_NAME_SIZE];
+	enum node_subtype subtype;
 	struct uuid uuid;
 
-	if (inbox_file_name(file, name) < 0 || wal_name_parse(name, &uuid, &face) < 0)
+	if (staging_file_name(file, name) < 0 || wal_name_parse(name, &uuid, &subtype) < 0)
 		return 0;
-	if (face == NODE_FACE_WAL)
-		return enter(call, &uuid, false);
+	if (subtype == NODE_SUBTYPE_WAL)
+		return enter(request, &uuid, false);
 
 	/* A bad .sum is refused at its own close, not at the segment's. */
-	struct sum_file sums = {0};
+	struct checksum_file sums = {0};
 	pthread_mutex_lock(&file->turn);
 	int r = file->content.size > 0 && !file->entered
-			? read_sums(call, &uuid, &file->content, &sums)
+			? read_sums(request, &uuid, &file->content, &sums)
 			: 1;
 	pthread_mutex_unlock(&file->turn);
 	if (r == 0) {
-		sum_file_done(&sums);
-		r = enter(call, &uuid, false);
+		checksum_file_done(&sums);
+		r = enter(request, &uuid, false);
 	}
 	return r < 0 ? r : 0;
 }
 
-static int file_flush(struct call *call, uint64_t handle)
+static int file_flush(struct fs_request *request, uint64_t handle)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	/* What a killed process closes is not what it wanted to write. */
-	bool killed = process_was_killed(call->pid);
-	bool inherited = inbox_file_is_inherited(call, handle);
+	bool killed = process_was_killed(request->pid);
+	bool inherited = staging_file_is_inherited(request, handle);
 
-	call_leave(call);
+	request_leave(request);
 	pthread_mutex_lock(&file->turn);
 	bool changed = file->settled != file->changes && file->content.size > 0;
 	if (killed && changed)
@@ -394,31 +398,31 @@ static int file_flush(struct call *call, uint64_t handle)
 	if (complete)
 		file->settled = file->changes;
 	pthread_mutex_unlock(&file->turn);
-	return complete ? named(call, file) : 0;
+	return complete ? named(request, file) : 0;
 }
 
 /*
  * Whoever writes after a copy that was killed goes on with it: whether it is whole, its .sum tells. Who opens it and
  * writes nothing leaves it as it is.
  */
-static int file_open(struct call *call, int flags, struct opened *ret)
+static int file_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	bool writes = (flags & O_ACCMODE) != O_RDONLY;
-	if (writes && inbox_file_writers(file) == 0) {
-		call_block(call);
+	if (writes && staging_file_writers(file) == 0) {
+		request_block(request);
 		pthread_mutex_lock(&file->turn);
 		file->resumed = file->failed;
 		pthread_mutex_unlock(&file->turn);
 	}
-	return inbox_file_open(call, flags, ret);
+	return staging_file_open(request, flags, ret);
 }
 
-static int file_write(struct call *call, uint64_t handle, int flags, const void *data, size_t size,
-		      uint64_t offset)
+static int file_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		      size_t size, uint64_t offset)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
-	call_leave(call);
+	struct staging_file *file = staging_file_of(request->node);
+	request_leave(request);
 	pthread_mutex_lock(&file->turn);
 	bool entered = file->entered;
 	if (file->resumed)
@@ -426,42 +430,42 @@ static int file_write(struct call *call, uint64_t handle, int flags, const void 
 	pthread_mutex_unlock(&file->turn);
 	if (entered)
 		return -EROFS;
-	return inbox_file_write(call, handle, flags, data, size, offset);
+	return staging_file_write(request, handle, flags, data, size, offset);
 }
 
 /*
  * Nothing of a file that waits is durable. Only sync(1) and its like are told: rsync --fsync, which still writes it,
  * would give up the copy, and it is the close that lets it in, durably.
  */
-static int file_fsync(struct call *call, uint64_t handle)
+static int file_fsync(struct fs_request *request, uint64_t handle)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
-	char name[INBOX_NAME_SIZE];
+	struct staging_file *file = staging_file_of(request->node);
+	char name[STAGING_NAME_SIZE];
 
-	if (handle != INBOX_READER)
+	if (handle != STAGING_READER)
 		return 0;
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	bool entered = file->entered;
 	pthread_mutex_unlock(&file->turn);
-	if (entered || inbox_file_name(file, name) < 0)
+	if (entered || staging_file_name(file, name) < 0)
 		return 0;
 	return reterr_set(
-		&call->err, -EINVAL,
+		&request->err, -EINVAL,
 		"wal/in/%s only waits, and is not durable: a segment enters with its .sum, or when "
 		"its UUID is written to .ctl/accept",
 		name);
 }
 
 /* For descriptors that outlived the process that opened the file. */
-static void file_release(struct call *call, uint64_t handle, int flags)
+static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
-	struct inbox_file *file = inbox_file_of(call->node);
+	struct staging_file *file = staging_file_of(request->node);
 	(void)handle;
-	(void)inbox_file_release(file, flags);
-	if (inbox_file_writers(file) > 0)
+	(void)staging_file_release(file, flags);
+	if (staging_file_writers(file) > 0)
 		return;
-	call_block(call);
+	request_block(request);
 	pthread_mutex_lock(&file->turn);
 	bool complete = file->settled != file->changes && file->content.size > 0 && !file->failed &&
 			!file->entered;
@@ -469,16 +473,16 @@ static void file_release(struct call *call, uint64_t handle, int flags)
 		file->settled = file->changes;
 	pthread_mutex_unlock(&file->turn);
 	/* Nobody waits for the result. */
-	if (complete && named(call, file) < 0 && call->err.code < 0)
-		fs_report(call->fs, &call->err);
+	if (complete && named(request, file) < 0 && request->err.code < 0)
+		fs_report(request->fs, &request->err);
 }
 
 static const struct view view_file = {
 	.name = "segment to be restored",
-	.getattr = inbox_file_getattr,
-	.setattr = inbox_file_setattr,
+	.getattr = staging_file_getattr,
+	.setattr = staging_file_setattr,
 	.open = file_open,
-	.read = inbox_file_read,
+	.read = staging_file_read,
 	.write = file_write,
 	.flush = file_flush,
 	.fsync = file_fsync,
@@ -487,44 +491,44 @@ static const struct view view_file = {
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-static int in_lookup(struct call *call, const char *name, struct entry *ret)
+static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	int r = inbox_lookup(call, name, ret);
-	return r == -ENOENT ? wal_entered_lookup(call, name, ret) : r;
+	int r = staging_lookup(request, name, ret);
+	return r == -ENOENT ? wal_entered_lookup(request, name, ret) : r;
 }
 
 /* The renaming stands even if what it completes is refused: the copy stays here under its name. */
-static int in_rename(struct call *call, const char *from, const char *to, unsigned flags)
+static int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	int r = inbox_rename(call, from, to, flags);
-	struct inbox_file *file = r == 0 ? find(call, to) : NULL;
+	int r = staging_rename(request, from, to, flags);
+	struct staging_file *file = r == 0 ? find(request, to) : NULL;
 	if (!file)
 		return r;
-	call_leave(call);
+	request_leave(request);
 	pthread_mutex_lock(&file->turn);
 	bool complete = is_complete(file);
 	pthread_mutex_unlock(&file->turn);
 	if (complete)
-		r = named(call, file);
-	put(call, file);
+		r = named(request, file);
+	put(request, file);
 	return r;
 }
 
 static const struct view view_in = {
 	.name = "wal/in",
-	.getattr = inbox_getattr,
-	.setattr = inbox_setattr,
+	.getattr = staging_getattr,
+	.setattr = staging_setattr,
 	.lookup = in_lookup,
-	.readdir = inbox_readdir,
-	.create = inbox_create,
-	.mknod = inbox_mknod,
-	.unlink = inbox_unlink,
+	.readdir = staging_readdir,
+	.create = staging_create,
+	.mknod = staging_mknod,
+	.unlink = staging_unlink,
 	.rename = in_rename,
 };
 
 static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	const struct inbox_options options = {
+	const struct staging_options options = {
 		.id = NODE_WAL_IN,
 		.directory = &view_in,
 		.file = &view_file,
@@ -534,7 +538,7 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 		.allow = allow,
 	};
 	struct wal_in *in = calloc(1, sizeof(*in));
-	int r = in ? inbox_new(fs, &options, &in->box) : -ENOMEM;
+	int r = in ? staging_new(fs, &options, &in->box) : -ENOMEM;
 	if (r < 0) {
 		free(in);
 		return reterr_set(err, r, "cannot make wal/in");
@@ -548,11 +552,11 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 static int module_wal_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
 	struct wal_in *in = state;
-	char name[INBOX_NAME_SIZE];
+	char name[STAGING_NAME_SIZE];
 	struct reterr event;
 
 	(void)err;
-	size_t count = in->finished ? 0 : inbox_count(in->box, name);
+	size_t count = in->finished ? 0 : staging_count(in->box, name);
 	in->finished = true;
 	if (count == 0)
 		return 0;
@@ -569,7 +573,7 @@ static void module_wal_in_stop(struct fs *fs, void *state)
 {
 	struct wal_in *in = state;
 	(void)fs;
-	inbox_free(in->box);
+	staging_free(in->box);
 	pthread_mutex_destroy(&in->entering);
 	free(in);
 }

@@ -4,7 +4,7 @@
 
 #include "base/attr.h"
 
-struct call;
+struct fs_request;
 struct uuid;
 
 /*
@@ -12,6 +12,6 @@ struct uuid;
  * still. -ENOENT there is no copy; -EBUSY it is still open for writing; -EBADMSG, -EEXIST and the
  * errors of engine_import. May block.
  */
-MUST_CHECK int wal_in_accept(struct call *call, const struct uuid *uuid);
+MUST_CHECK int wal_in_accept(struct fs_request *request, const struct uuid *uuid);
 
 #endif

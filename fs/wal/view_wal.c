@@ -13,23 +13,23 @@ enum { WAL_NAME_SIZE = UUID_TEXT_LENGTH + sizeof(wal_sum_suffix) };
 
 /* ---- The files ------------------------------------------------------------------------------- */
 
-static int wal_file_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
 	struct engine_segment_info info;
 
-	int r = call_segment_info(call, &info);
+	int r = request_segment_info(request, &info);
 	if (r == 0)
-		segment_file_attr(call, &info, 0444, ret);
+		segment_file_attr(request, &info, 0444, ret);
 	return r;
 }
 
-static int wal_file_open(struct call *call, int flags, struct opened *ret)
+static int wal_file_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	(void)flags;
 	struct engine_segment_info info;
 
-	int r = call_segment_info(call, &info);
+	int r = request_segment_info(request, &info);
 	if (r == 0)
 		segment_file_open(&info, ret);
 	return r;
@@ -48,78 +48,79 @@ const struct view view_wal_file = {
 
 /* ---- The directory --------------------------------------------------------------------------- */
 
-static void wal_entry(struct call *call, const struct engine_segment_info *info,
-		      enum node_face face, struct entry *ret)
+static void wal_entry(struct fs_request *request, const struct engine_segment_info *info,
+		      enum node_subtype subtype, struct entry *ret)
 {
-	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, face)};
-	if (face == NODE_FACE_SUM)
-		wal_sum_attr(call, info, ret);
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, subtype)};
+	if (subtype == NODE_SUBTYPE_SUM)
+		wal_sum_attr(request, info, ret);
 	else
-		segment_file_attr(call, info, 0444, ret);
+		segment_file_attr(request, info, 0444, ret);
 }
 
-int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_face)
+int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_subtype *ret_subtype)
 {
 	if (uuid_take(&name, ret_uuid) < 0 || (*name && strcmp(name, wal_sum_suffix) != 0))
 		return -ENOENT;
-	*ret_face = *name ? NODE_FACE_SUM : NODE_FACE_WAL;
+	*ret_subtype = *name ? NODE_SUBTYPE_SUM : NODE_SUBTYPE_WAL;
 	return 0;
 }
 
-static int wal_lookup(struct call *call, const char *name, struct entry *ret)
+static int wal_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct engine_segment_info info;
-	enum node_face face;
+	enum node_subtype subtype;
 	struct uuid uuid;
 
 	if (strcmp(name, "in") == 0)
-		return fs_entry_of(call, NODE_WAL_IN, ret);
-	if (wal_name_parse(name, &uuid, &face) < 0)
+		return fs_entry_of(request, NODE_WAL_IN, ret);
+	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return -ENOENT;
-	struct engine_segment *segment = engine_segment_find(call->engine, &uuid);
+	struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
 	if (!segment)
 		return -ENOENT;
-	engine_segment_info(call->engine, segment, &info);
+	engine_segment_info(request->engine, segment, &info);
 	if (info.state == ENGINE_SEGMENT_VOLATILE)
 		return -ENOENT; /* it is not there yet: nothing of it is on disk */
-	wal_entry(call, &info, face, ret);
+	wal_entry(request, &info, subtype, ret);
 	return 0;
 }
 
-static int wal_getattr(struct call *call, const uint64_t *handle, struct entry *ret)
+static int wal_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(call->fs, &ret->attr, call->id, 0755, 1);
-	attr_set_time(&ret->attr, engine_segments_changed_ns(call->engine));
+	attr_directory(request->fs, &ret->attr, request->id, 0755, 1);
+	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
 
 /* What LISTING takes of it: modes may cost a read. */
-static void wal_entry_listed(struct call *call, const struct engine_segment_info *info,
-			     enum node_face face, const struct listing *listing, struct entry *ret)
+static void wal_entry_listed(struct fs_request *request, const struct engine_segment_info *info,
+			     enum node_subtype subtype, const struct listing *listing,
+			     struct entry *ret)
 {
 	if (listing_wants_attr(listing)) {
-		wal_entry(call, info, face, ret);
+		wal_entry(request, info, subtype, ret);
 		return;
 	}
-	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, face)};
+	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, subtype)};
 	ret->attr.st_mode = S_IFREG;
 }
 
 /* Both files of a segment, the first one only if WITH_FIRST. False: no more room. */
-static bool wal_list_segment(struct call *call, const struct engine_segment_info *info,
+static bool wal_list_segment(struct fs_request *request, const struct engine_segment_info *info,
 			     bool with_first, struct listing *listing)
 {
 	struct entry entry;
 	char name[WAL_NAME_SIZE];
 
 	uuid_format(&info->uuid, name);
-	wal_entry_listed(call, info, NODE_FACE_WAL, listing, &entry);
+	wal_entry_listed(request, info, NODE_SUBTYPE_WAL, listing, &entry);
 	if (with_first && !listing_add(listing, name, &entry, (uint64_t)info->number * 2))
 		return false;
 	strcat(name, wal_sum_suffix);
-	wal_entry_listed(call, info, NODE_FACE_SUM, listing, &entry);
+	wal_entry_listed(request, info, NODE_SUBTYPE_SUM, listing, &entry);
 	return listing_add(listing, name, &entry, (uint64_t)info->number * 2 + 1);
 }
 
@@ -127,12 +128,13 @@ static bool wal_list_segment(struct call *call, const struct engine_segment_info
  * Positions: 1 behind "in"; 2n behind segment n, 2n + 1 behind its sums. Numbers begin at 1 and
  * only grow, so a listing that goes on while segments come misses none that was there.
  */
-static int wal_readdir(struct call *call, uint64_t handle, uint64_t offset, struct listing *listing)
+static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		       struct listing *listing)
 {
 	(void)handle;
 	if (offset == 0) {
 		struct entry entry;
-		int r = fs_entry_of(call, NODE_WAL_IN, &entry);
+		int r = fs_entry_of(request, NODE_WAL_IN, &entry);
 		if (r < 0)
 			return r;
 		if (!listing_add(listing, "in", &entry, 1))
@@ -144,14 +146,14 @@ static int wal_readdir(struct call *call, uint64_t handle, uint64_t offset, stru
 		after--;
 
 	struct engine_segment *segment;
-	while ((segment = engine_segment_next(call->engine, after)) != NULL) {
+	while ((segment = engine_segment_next(request->engine, after)) != NULL) {
 		struct engine_segment_info info;
-		engine_segment_info(call->engine, segment, &info);
+		engine_segment_info(request->engine, segment, &info);
 		bool first = !(half && info.number == after + 1);
 		after = info.number;
 		half = false;
 		if (info.state != ENGINE_SEGMENT_VOLATILE &&
-		    !wal_list_segment(call, &info, first, listing))
+		    !wal_list_segment(request, &info, first, listing))
 			break;
 	}
 	return 0;
@@ -175,8 +177,8 @@ static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 	if (r < 0)
 		return r;
 	fs_add_fixed(fs, NODE_WAL, &view_wal);
-	fs_set_face(fs, NODE_FACE_WAL, &view_wal_file);
-	fs_set_face(fs, NODE_FACE_SUM, &view_wal_sum);
+	fs_set_subtype(fs, NODE_SUBTYPE_WAL, &view_wal_file);
+	fs_set_subtype(fs, NODE_SUBTYPE_SUM, &view_wal_sum);
 	*ret_state = sums;
 	return 0;
 }

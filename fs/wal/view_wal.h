@@ -9,7 +9,8 @@
 /* wal/<uuid>; wal_sum.h has view_wal_sum. */
 extern const struct view view_wal_file;
 
-/* What a name in wal/ means, NODE_FACE_WAL or NODE_FACE_SUM: -ENOENT if it is of no form that is there. */
-MUST_CHECK int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_face *ret_face);
+/* What a name in wal/ means, NODE_SUBTYPE_WAL or NODE_SUBTYPE_SUM: -ENOENT if it is of no form that is there. */
+MUST_CHECK int wal_name_parse(const char *name, struct uuid *ret_uuid,
+			      enum node_subtype *ret_subtype);
 
 #endif

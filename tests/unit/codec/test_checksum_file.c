@@ -10,32 +10,32 @@
 #define MIB ENGINE_SUM_SIZE
 #define HEX "00112233445566778899aabbccddeeff"
 
-static int parse(const char *text, size_t size, struct sum_file *ret, struct reterr *err)
+static int parse(const char *text, size_t size, struct checksum_file *ret, struct reterr *err)
 {
 	struct slice in = {.data = (const uint8_t *)text, .size = size};
-	return sum_file_parse(in, ret, err);
+	return checksum_file_parse(in, ret, err);
 }
 
 static int parse_text(const char *text, struct reterr *err)
 {
-	struct sum_file file = {0};
+	struct checksum_file file = {0};
 	int r = parse(text, strlen(text), &file, err);
-	sum_file_done(&file);
+	checksum_file_done(&file);
 	return r;
 }
 
 /* LENGTH bytes of sums, as a file that the caller frees. */
 static char *make_file(uint64_t length, size_t *ret_size)
 {
-	size_t size = (size_t)sum_file_size(length);
+	size_t size = (size_t)checksum_file_size(length);
 	char *text = malloc(size + 1);
 	ck_assert_ptr_nonnull(text);
 	size_t at = 0;
-	for (uint64_t offset = 0; offset < length; offset += MIB, at += SUM_FILE_LINE_SIZE) {
+	for (uint64_t offset = 0; offset < length; offset += MIB, at += CHECKSUM_FILE_LINE_SIZE) {
 		uint64_t rest = length - offset;
 		struct engine_sum sum = {.offset = offset, .length = rest < MIB ? rest : MIB};
 		sum.hash = hash_of(&offset, sizeof(offset));
-		sum_file_line(&sum, text + at);
+		checksum_file_line(&sum, text + at);
 	}
 	ck_assert_uint_eq(at, size);
 	*ret_size = size;
@@ -48,7 +48,7 @@ START_TEST(test_round_trip)
 	for (size_t i = 0; i < ARRAY_SIZE(lengths); i++) {
 		size_t size;
 		char *text = make_file(lengths[i], &size);
-		struct sum_file file;
+		struct checksum_file file;
 		ck_assert_int_eq(parse(text, size, &file, NULL), 0);
 		ck_assert_uint_eq(file.length, lengths[i]);
 		ck_assert_uint_eq(file.count, (lengths[i] + MIB - 1) / MIB);
@@ -56,7 +56,7 @@ START_TEST(test_round_trip)
 			struct hash hash = hash_of(&file.sums[n].offset, sizeof(uint64_t));
 			ck_assert(hash_equal(&hash, &file.sums[n].hash));
 		}
-		sum_file_done(&file);
+		checksum_file_done(&file);
 		free(text);
 	}
 }
@@ -66,8 +66,8 @@ START_TEST(test_exact_line)
 {
 	struct engine_sum sum = {.offset = 7 * MIB, .length = 12};
 	ck_assert_int_eq(hash_parse(HEX, &sum.hash), 0);
-	char line[SUM_FILE_LINE_SIZE + 1] = {0};
-	sum_file_line(&sum, line);
+	char line[CHECKSUM_FILE_LINE_SIZE + 1] = {0};
+	checksum_file_line(&sum, line);
 	ck_assert_str_eq(line, "00007340032 0000012 " HEX "\n");
 }
 END_TEST
@@ -80,18 +80,18 @@ START_TEST(test_every_prefix)
 		char *copy = malloc(n ? n : 1); /* so that a read beyond it is seen */
 		ck_assert_ptr_nonnull(copy);
 		memcpy(copy, text, n);
-		struct sum_file file = {0};
+		struct checksum_file file = {0};
 		struct reterr err = {0};
 		int r = parse(copy, n, &file, &err);
 		/* A line is whole with its last digit. */
-		if ((n + 1) % SUM_FILE_LINE_SIZE <= 1) {
+		if ((n + 1) % CHECKSUM_FILE_LINE_SIZE <= 1) {
 			ck_assert_int_eq(r, 0);
-			ck_assert_uint_eq(file.count, (n + 1) / SUM_FILE_LINE_SIZE);
+			ck_assert_uint_eq(file.count, (n + 1) / CHECKSUM_FILE_LINE_SIZE);
 		} else {
 			ck_assert_int_eq(r, -EBADMSG);
 			ck_assert_int_eq(err.code, -EBADMSG);
 		}
-		sum_file_done(&file);
+		checksum_file_done(&file);
 		free(copy);
 	}
 	free(text);
@@ -102,7 +102,7 @@ START_TEST(test_every_flipped_byte)
 {
 	size_t size;
 	char *text = make_file(MIB + 5, &size);
-	struct sum_file good, file;
+	struct checksum_file good, file;
 	ck_assert_int_eq(parse(text, size, &good, NULL), 0);
 	for (size_t n = 0; n < size; n++) {
 		text[n] ^= 0x10; /* a digit becomes none; a hex letter another or none */
@@ -112,11 +112,11 @@ START_TEST(test_every_flipped_byte)
 			ck_assert(text[n] == ' ' ||
 				  !hash_equal(&file.sums[0].hash, &good.sums[0].hash) ||
 				  !hash_equal(&file.sums[1].hash, &good.sums[1].hash));
-			sum_file_done(&file);
+			checksum_file_done(&file);
 		}
 		text[n] ^= 0x10;
 	}
-	sum_file_done(&good);
+	checksum_file_done(&good);
 	free(text);
 }
 END_TEST
@@ -139,16 +139,16 @@ START_TEST(test_typed)
 		"0 1048576 00112233445566778899AABBCCDDEEFF\n1048576 5 " HEX "\n",
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(texts); i++) {
-		struct sum_file file;
+		struct checksum_file file;
 		struct hash hash;
 		struct reterr err = {0};
 		ck_assert_msg(parse(texts[i], strlen(texts[i]), &file, &err) == 0, "%s", err.text);
 		ck_assert_uint_eq(file.length, MIB + 5);
 		ck_assert_int_eq(hash_parse(HEX, &hash), 0);
 		ck_assert(hash_equal(&file.sums[0].hash, &hash));
-		sum_file_done(&file);
+		checksum_file_done(&file);
 	}
-	struct sum_file none;
+	struct checksum_file none;
 	struct reterr err = {0};
 	ck_assert_int_eq(parse("\xff\xfe"
 			       "0\0 \0",
@@ -192,12 +192,12 @@ END_TEST
 START_TEST(test_too_many_lines)
 {
 	size_t size;
-	char *text = make_file((uint64_t)(SUM_FILE_LINES_MAX + 1) * MIB, &size);
-	struct sum_file file = {0};
+	char *text = make_file((uint64_t)(CHECKSUM_FILE_LINES_MAX + 1) * MIB, &size);
+	struct checksum_file file = {0};
 	ck_assert_int_eq(parse(text, size, &file, NULL), -EFBIG);
-	ck_assert_int_eq(parse(text, size - SUM_FILE_LINE_SIZE, &file, NULL), 0);
-	ck_assert_uint_eq(file.count, SUM_FILE_LINES_MAX);
-	sum_file_done(&file);
+	ck_assert_int_eq(parse(text, size - CHECKSUM_FILE_LINE_SIZE, &file, NULL), 0);
+	ck_assert_uint_eq(file.count, CHECKSUM_FILE_LINES_MAX);
+	checksum_file_done(&file);
 	free(text);
 }
 END_TEST

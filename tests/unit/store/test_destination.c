@@ -44,10 +44,10 @@ static const struct {
 
 START_TEST(only_a_name_that_a_store_can_take)
 {
-	struct new_place place;
+	struct destination place;
 	struct reterr err = {0};
 
-	int r = new_place_check(places[_i].name, &place, &err);
+	int r = destination_check(places[_i].name, &place, &err);
 	ck_assert_msg(r == places[_i].result, "'%s': %d, %s", places[_i].name, r, err.text);
 }
 END_TEST

@@ -184,9 +184,9 @@ static unsigned count_segments(enum engine_class class)
 
 static int accept_loss(struct reterr *ret)
 {
-	struct call call = {.fs = fs, .engine = engine, .wait = {.state = PARK_ANSWERED}};
-	int r = space_accept_loss(&call);
-	*ret = call.err;
+	struct fs_request request = {.fs = fs, .engine = engine, .wait = {.state = PARK_ANSWERED}};
+	int r = space_accept_loss(&request);
+	*ret = request.err;
 	return r;
 }
 
@@ -274,10 +274,10 @@ START_TEST(damage_waits_to_be_accepted)
 		ck_assert_int_eq(buf_append(&errors, "", 1), 0);
 		ck_assert_msg(strstr((const char *)errors.data, "a change of a small file"), "%s",
 			      (const char *)errors.data);
-		struct call call = {.fs = fs, .engine = engine, .id = NODE_SPACE};
+		struct fs_request request = {.fs = fs, .engine = engine, .id = NODE_SPACE};
 		struct entry entry;
-		ck_assert_int_eq(space_file_lookup(&call, "a", &entry), -EIO);
-		ck_assert_msg(strstr(call.err.text, "accept"), "%s", call.err.text);
+		ck_assert_int_eq(space_file_lookup(&request, "a", &entry), -EIO);
+		ck_assert_msg(strstr(request.err.text, "accept"), "%s", request.err.text);
 		if (mount == 0) {
 			fs_free(fs);
 			store_reopen();

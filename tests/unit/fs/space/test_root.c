@@ -66,9 +66,9 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	/* So full that it stays full when the engine's threads give a spare file back. */
 	sim_disk_set_space(disk, 0);
 	/* There is no request that an interrupt could answer. */
-	struct call call = {
+	struct fs_request request = {
 		.fs = fs, .engine = engine, .id = NODE_SPACE, .wait.state = PARK_ANSWERED};
-	ck_assert_int_eq(fs->fixed[NODE_SPACE].view->rename(&call, from, "space_root", 0), 0);
+	ck_assert_int_eq(fs->fixed[NODE_SPACE].view->rename(&request, from, "space_root", 0), 0);
 	ck_assert_int_eq(engine_root_current(engine, &root), 0);
 	ck_assert_uint_eq(root.seq, 1);
 
