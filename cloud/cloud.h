@@ -221,7 +221,7 @@ struct uploader;
 /* Each takes a thread, a connection and a block of memory. */
 #define CLOUD_TRANSFERS_MAX 64
 
-/* Of a store that is the writer of a cluster. The members take turns at one place, each in its term: see docs/PROTOCOL.md. */
+/* Of a store that is the writer of a cluster. The members take turns at one place, each in its term: see docs/internals/replication.md. */
 struct uploader_member {
 	struct uuid cluster;
 	uint64_t term;

@@ -1,6 +1,6 @@
 /*
  * Several machines that keep one store. One of them, the writer, changes it; the others, the followers, copy every byte and
- * show it. If the writer is lost, the others elect another one. docs/PROTOCOL.md has the rules, and why they are safe.
+ * show it. If the writer is lost, the others elect another one. docs/internals/replication.md has the rules, and why they are safe.
  *
  * cmd/ runs a member with this header: cluster_open, then as often as the role changes: open the store for cluster_role,
  * cluster_attach, serve it, cluster_detach, close the store; at the end cluster_close.

@@ -1,4 +1,4 @@
-/* What members ask of each other over a link of its own, and the answers. docs/PROTOCOL.md has their bytes. */
+/* What members ask of each other over a link of its own, and the answers. docs/internals/replication.md has their bytes. */
 #ifndef PROTOFS_CLUSTER_REQUEST_MESSAGE_H
 #define PROTOFS_CLUSTER_REQUEST_MESSAGE_H
 

@@ -84,13 +84,13 @@ endif()
 install(DIRECTORY clients/python/protofs DESTINATION lib/python3/dist-packages
 	COMPONENT python EXCLUDE_FROM_ALL
 	FILES_MATCHING PATTERN *.py PATTERN py.typed PATTERN __pycache__ EXCLUDE)
-install(FILES LICENSE docs/PROTOBASE.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/python3-protofs
+install(FILES LICENSE docs/guide/atoms.md DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/python3-protofs
 	COMPONENT python EXCLUDE_FROM_ALL)
 
 # docs/NAME.SECTION.scd
 find_program(SCDOC scdoc)
 mark_as_advanced(SCDOC)
-file(GLOB pages CONFIGURE_DEPENDS docs/*.scd)
+file(GLOB pages CONFIGURE_DEPENDS docs/reference/*.scd)
 if(pages AND SCDOC)
 	foreach(page IN LISTS pages)
 		cmake_path(GET page STEM LAST_ONLY name)

@@ -1,5 +1,5 @@
 /*
- * protofs backup: what docs/BACKUP.md does with cp and rsync. It reads the root first, then the sums
+ * protofs backup: what docs/guide/backups.md does with cp and rsync. It reads the root first, then the sums
  * of each segment, then the bytes that the sums cover. Segments only grow, so the copy has everything
  * that the root needs, even while clients write. The copy's root is replaced last: until then, an
  * interrupted backup is still the older one.

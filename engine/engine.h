@@ -1,7 +1,7 @@
 /*
  * protofs-engine: a log of immutable atoms with one root pointer.
  *
- * The only public header of the engine. docs/ARCHITECTURE.md defines the words. Offsets, lengths and sizes are in bytes.
+ * The only public header of the engine. docs/internals/architecture.md defines the words. Offsets, lengths and sizes are in bytes.
  * Times are in nanoseconds since 1970-01-01 UTC, unless a name says otherwise.
  *
  * Threads: every function can be called from any thread, except engine_close, which must be the last call. Functions block
@@ -92,7 +92,7 @@ PROTOFS_API MUST_CHECK int engine_format(struct disk *disk,
 					 const struct engine_format_options *options,
 					 struct reterr *err);
 
-/* What the store is in a cluster, whose members have copies of one store (docs/PROTOCOL.md). */
+/* What the store is in a cluster, whose members have copies of one store (docs/internals/replication.md). */
 enum engine_member {
 	ENGINE_ALONE, /* it belongs to no cluster */
 	/*

@@ -1,5 +1,5 @@
 /*
- * Recovery: what a store is after a crash. docs/DESIGN.md (Torn or damaged) has the reasons.
+ * Recovery: what a store is after a crash. docs/internals/design.md (Torn or damaged) has the reasons.
  *
  * 1. The catalogue says which segments had an open part; only those are looked at. Their parts are
  *    taken in order; one without a valid table is scanned (part_scan.c). Nothing is written in this

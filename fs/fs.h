@@ -1,7 +1,7 @@
 /*
  * protofs-fs: the FUSE frontend. A store, seen as files.
  *
- * cmd/ mounts a store with this header. The manual (docs/protofs.1.scd, THE MOUNT) describes the paths.
+ * cmd/ mounts a store with this header. The manual (docs/reference/protofs.1.scd, THE MOUNT) describes the paths.
  *
  * Life of a mount: fs_new, fs_mount, fs_run (blocks), fs_unmount, fs_free; then the caller closes
  * the engine, which commits what is left. fs_unmount must come first: views append until then.

@@ -1,5 +1,5 @@
 /*
- * The log of changes: a chain of segments of the class TREE_LOG. docs/TREE.md has the bytes.
+ * The log of changes: a chain of segments of the class TREE_LOG. docs/internals/metadata.md has the bytes.
  *
  * Each segment begins with a Head, which names the one before and says up to where that one counts. What lies behind is
  * void. A change counts if the change before it counts and all bytes are there to which it points. Nobody appends to a

@@ -3,7 +3,7 @@
  *
  * Each operation appends one small record, a change, to a log, and puts the same items into a sorted table. After a
  * crash the tree is what the first N changes made of it, names and contents, and every change that was acknowledged
- * by tree_sync() is among them. docs/TREE.md has the formats and the reasons.
+ * by tree_sync() is among them. docs/internals/metadata.md has the formats and the reasons.
  *
  * An inode is named by its number, which is never used again. The top directory is TREE_TOP. TREE_SPACE is another one
  * that is always there, and no directory leads to it.

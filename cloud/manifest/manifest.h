@@ -1,6 +1,6 @@
 /*
  * Manifests: what a place holds and who says so, roots/<n>. JSON, so that a person with any S3 tool
- * can read it; docs/FORMAT.md has the members.
+ * can read it; docs/internals/formats.md has the members.
  *
  * Manifest n names the hash of n-1: they form one chain. Its list tells of the segments that changed
  * since another manifest: SINCE, usually n-1; 0: the list is full. The newest state of every segment

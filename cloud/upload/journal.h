@@ -1,6 +1,6 @@
 /*
  * The uploader's own records in the store's journal: what it must remember beyond a kill -9. Their
- * bytes are in docs/FORMAT.md.
+ * bytes are in docs/internals/formats.md.
  *
  * A record is valid if and only if its sum matches and its items fill it. It is a list of items that
  * become true together; of the items about one thing the last one counts.

@@ -1,5 +1,5 @@
 /*
- * Rule 4 of docs/PROTOCOL.md: an elected writer copies what it lacks, before it is the writer.
+ * Rule 4 of docs/internals/replication.md: an elected writer copies what it lacks, before it is the writer.
  *
  * When a majority has told what it has, everything that is lacking becomes work of the member that has the most of it. If one of
  * them goes away, the plan is made anew.

@@ -1,5 +1,5 @@
 /*
- * The rules of docs/PROTOCOL.md, without threads, clocks, connections or files: what happens is a call with the time in it, and
+ * The rules of docs/internals/replication.md, without threads, clocks, connections or files: what happens is a call with the time in it, and
  * what is to be done is an answer. The threads of the cluster use it (cluster.c), and so does a simulator with virtual time.
  *
  * A member is in one of five phases:

@@ -1,5 +1,5 @@
 /*
- * Elections: rules 1 to 3 of docs/PROTOCOL.md. One function moves a member on (next_phase); every way back is core_step_down().
+ * Elections: rules 1 to 3 of docs/internals/replication.md. One function moves a member on (next_phase); every way back is core_step_down().
  */
 #include <errno.h>
 

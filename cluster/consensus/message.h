@@ -1,6 +1,6 @@
 /*
  * What members say to each other, as bytes. Each message has a fixed head, whose fields follow from its type, and some have a tail.
- * message.c has the table; docs/PROTOCOL.md says what they mean.
+ * message.c has the table; docs/internals/replication.md says what they mean.
  */
 #ifndef PROTOFS_CLUSTER_CONSENSUS_MESSAGE_H
 #define PROTOFS_CLUSTER_CONSENSUS_MESSAGE_H

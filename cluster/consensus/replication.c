@@ -1,5 +1,5 @@
 /*
- * What the writer sends to each of the others, and what their answers say: rules 5 and 7 of docs/PROTOCOL.md.
+ * What the writer sends to each of the others, and what their answers say: rules 5 and 7 of docs/internals/replication.md.
  *
  * What somebody waits for goes out first. Every piece that is sent is a flight, until the answer to a mark behind it says that it is
  * durable there. A few marks can be on their way, so that the member's next flush need not wait for a round trip. Behind more, what

@@ -206,7 +206,7 @@ static int write_conf(struct disk *disk, const struct superblock *sb)
 		&conf,
 		"# What the binary file `superblock` beside this one says. For readers only:\n"
 		"# protofs writes this file and never reads it; the binary counts.\n"
-		"# docs/FORMAT.md describes every file of a store.\n"
+		"# docs/internals/formats.md describes every file of a store.\n"
 		"version = %" PRIu32 "\n"
 		"store = %s\n"
 		"block_size = %" PRIu64 "\n"

@@ -1,6 +1,6 @@
 /*
  * Numbers with units, as users type them: of options, flags and lines of cloud.conf. One reader, so
- * that every place takes the same forms, which docs/protofs.1.scd lists under SIZES AND TIMES.
+ * that every place takes the same forms, which docs/reference/protofs.1.scd lists under SIZES AND TIMES.
  */
 #ifndef PROTOFS_STORE_CONFIG_VALUE_H
 #define PROTOFS_STORE_CONFIG_VALUE_H

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What the manual points at is there: files, headings, and the functions that docs/ARCHITECTURE.md names.
+# What the manual points at is there: files, headings, and the functions that docs/internals/architecture.md names.
 #
 # usage: manual.sh SOURCE_DIR
 set -euo pipefail
@@ -16,9 +16,9 @@ functions=0
 while IFS='|' read -r function file; do
 	functions=$((functions + 1))
 	grep -qsE "^([a-zA-Z].*[ *]| +def )$function\([^;]*\$" "$file" ||
-		wrong "docs/ARCHITECTURE.md: $file has no function $function()"
-done < <(sed -nE 's/^\| .([a-z_0-9]+). \| ([a-z_/]+\.(c|py)) \|.*/\1|\2/p' docs/ARCHITECTURE.md)
-((functions >= 30)) || wrong "docs/ARCHITECTURE.md: only $functions functions were found in its tables"
+		wrong "docs/internals/architecture.md: $file has no function $function()"
+done < <(sed -nE 's/^\| .([a-z_0-9]+). \| ([a-z_/]+\.(c|py)) \|.*/\1|\2/p' docs/internals/architecture.md)
+((functions >= 30)) || wrong "docs/internals/architecture.md: only $functions functions were found in its tables"
 
 # anchors FILE: the headings as links name them
 anchors() {

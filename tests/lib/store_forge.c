@@ -1,4 +1,4 @@
-/* Makes the sums of damaged files right again, so that what lies behind them is reached. docs/FORMAT.md has the places. */
+/* Makes the sums of damaged files right again, so that what lies behind them is reached. docs/internals/formats.md has the places. */
 #include <stdlib.h>
 #include <string.h>
 

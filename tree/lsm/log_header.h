@@ -1,4 +1,4 @@
-/* What each segment of the log begins with: who it follows, and what a mount reads. docs/TREE.md has the bytes. */
+/* What each segment of the log begins with: who it follows, and what a mount reads. docs/internals/metadata.md has the bytes. */
 #ifndef PROTOFS_TREE_LSM_LOG_HEADER_H
 #define PROTOFS_TREE_LSM_LOG_HEADER_H
 

@@ -1,5 +1,5 @@
 /*
- * Runs: sorted items that never change again, each run in a segment of its own. docs/TREE.md has the bytes.
+ * Runs: sorted items that never change again, each run in a segment of its own. docs/internals/metadata.md has the bytes.
  *
  * A view is the runs that count at some moment, the newest first. Whoever reads has a view or a run of his own until he puts
  * it. A checkpoint may remove the segment of a run meanwhile; reading it is -EREMCHG then, and a newer view has the same items.

@@ -30,7 +30,7 @@ def the_package_passes_its_own_tests():
 
 @test
 def the_program_of_the_manual_runs():
-    with open(os.path.join(PACKAGE, "../../docs/PROTOBASE.md")) as file:
+    with open(os.path.join(PACKAGE, "../../docs/guide/atoms.md")) as file:
         program = re.search(r"```python\n(.*?)```", file.read(), re.S)[1]
     with Store() as store, store.mount() as mnt:
         check_in("/srv/data", program, "the program")

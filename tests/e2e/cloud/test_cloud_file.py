@@ -2235,8 +2235,8 @@ def a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
 
 @test
 def the_manual_restores_by_hand():
-    """The script of docs/CLOUD.md, as it stands there."""
-    with open(os.path.join(CHECKOUT, "docs/CLOUD.md")) as file:
+    """The script of docs/guide/s3.md, as it stands there."""
+    with open(os.path.join(CHECKOUT, "docs/guide/s3.md")) as file:
         script = re.search(r"```bash\n(# restore-segments.*?)```", file.read(), re.S)[1]
     with clouded() as store, store.mount() as mnt:
         _, pointer = fill(mnt)

@@ -269,7 +269,7 @@ def a_connection_that_was_opened_on_a_follower_never_writes():
 
 @test
 def a_reader_on_a_follower_can_see_half_of_a_transaction():
-    """No promise, but the reason for what CLUSTER.md advises."""
+    """No promise, but the reason for what docs/guide/cluster.md advises."""
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         writer, follower = cluster.writer(), cluster.followers()[0]
         for database in map(Database, DURABLE):
