@@ -5,12 +5,12 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/json_writer.h"
 #include "cluster/admin/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
-#include "codec/json_writer.h"
 #include "codec/text.h"
 #include "process/log.h"
 

@@ -5,8 +5,8 @@
 
 #include "admin/target/target.h"
 #include "base/buf.h"
+#include "base/json_writer.h"
 #include "base/utc.h"
-#include "codec/json_writer.h"
 #include "codec/root_text.h"
 #include "codec/text.h"
 #include "engine/engine.h"

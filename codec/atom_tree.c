@@ -9,8 +9,8 @@
 
 #include "base/decimal.h"
 #include "base/invariant.h"
+#include "base/json_writer.h"
 #include "base/uuid.h"
-#include "codec/json_writer.h"
 #include "codec/render.h"
 #include "codec/value_name.h"
 #include "engine/engine.h"

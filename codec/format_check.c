@@ -8,8 +8,8 @@
 
 #include <yajl/yajl_parse.h>
 
+#include "base/json_writer.h"
 #include "base/utf8.h"
-#include "codec/json_writer.h"
 #include "codec/msgpack_reader.h"
 #include "engine/engine.h"
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "base/text_size.h"
-#include "codec/json_writer.h"
 #include "status/metric.h"
 
 static const char *const state_names[CLOUD_STATES] = {

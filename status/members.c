@@ -2,8 +2,8 @@
 
 #include <inttypes.h>
 
+#include "base/json_writer.h"
 #include "base/text_size.h"
-#include "codec/json_writer.h"
 #include "status/metric.h"
 
 const struct member_status *members_writer(const struct members_status *status)

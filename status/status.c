@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/json_writer.h"
 #include "base/text_size.h"
 #include "base/utc.h"
-#include "codec/json_writer.h"
 #include "engine/engine.h"
 #include "status/cloud.h"
 #include "status/members.h"

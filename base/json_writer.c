@@ -1,4 +1,4 @@
-#include "codec/json_writer.h"
+#include "base/json_writer.h"
 
 #include <errno.h>
 #include <inttypes.h>

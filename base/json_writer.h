@@ -8,8 +8,8 @@
  * The writer keeps its first error, writes nothing after it, and returns it from every call: -EFBIG too deep, or the buffer
  * is full; -ENOMEM. The text is then useless. So a caller needs to look only at what the last json_close() returns.
  */
-#ifndef PROTOFS_CODEC_JSON_WRITER_H
-#define PROTOFS_CODEC_JSON_WRITER_H
+#ifndef PROTOFS_BASE_JSON_WRITER_H
+#define PROTOFS_BASE_JSON_WRITER_H
 
 #include <stdbool.h>
 #include <stdint.h>
