@@ -1,26 +1,28 @@
+/* The streaming JSON writer: separators, indentation and escapes. */
 #include "base/json_writer.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/invariant.h"
 
-enum { INDENT = 2 };
-
 static void put(struct json_writer *w, const void *data, size_t size)
 {
 	if (w->error == 0 && w->out)
 		w->error = buf_append(w->out, data, size);
+	else if (w->error == 0 && w->stream)
+		(void)fwrite(data, 1, size, w->stream);
 }
 
 static void put_line(struct json_writer *w)
 {
-	char line[1 + INDENT * JSON_DEPTH_MAX];
-	if (!w->pretty)
+	char line[1 + 4 * JSON_DEPTH_MAX];
+	if (w->style < JSON_INDENT_2)
 		return;
-	size_t size = 1 + (size_t)INDENT * w->depth;
+	size_t size = 1 + (w->style == JSON_INDENT_2 ? 2 : 4) * w->depth;
 	memset(line, ' ', size);
 	line[0] = '\n';
 	put(w, line, size);
@@ -36,7 +38,7 @@ static void begin(struct json_writer *w)
 	if (w->depth == 0)
 		return;
 	if (w->filled)
-		put(w, ",", 1);
+		put(w, ", ", w->style == JSON_LINE ? 2 : 1);
 	w->filled = true;
 	put_line(w);
 }
@@ -45,7 +47,7 @@ static int end(struct json_writer *w, bool key)
 {
 	if (key) {
 		w->after_key = true;
-		put(w, ": ", w->pretty ? 2 : 1);
+		put(w, ": ", w->style == JSON_COMPACT ? 1 : 2);
 	}
 	return w->error;
 }
@@ -204,4 +206,31 @@ int json_name_bool(struct json_writer *w, const char *name, bool value)
 {
 	json_key(w, name);
 	return json_text(w, value ? "true" : "false");
+}
+
+int json_name_double(struct json_writer *w, const char *name, double value, int decimals)
+{
+	char text[384];
+	(void)snprintf(text, sizeof(text), "%.*f", decimals, value);
+	json_key(w, name);
+	return json_text(w, isfinite(value) ? text : "null");
+}
+
+int json_name_uuid(struct json_writer *w, const char *name, const struct uuid *value)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+	return json_name_string(w, name, uuid_format(value, text));
+}
+
+struct json_writer json_line_begin(FILE *stream)
+{
+	struct json_writer w = {.stream = stream, .style = JSON_LINE};
+	json_open(&w, JSON_MAP);
+	return w;
+}
+
+void json_line_end(struct json_writer *w)
+{
+	if (json_close(w, JSON_MAP) == 0)
+		put(w, "\n", 1);
 }

@@ -93,7 +93,7 @@ static int write_json(struct json_writer *w, const struct status_verb *subcomman
 static int print_json(const struct status_verb *subcommand, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = JSON_SIZE_MAX};
-	struct json_writer w = {.out = &text, .pretty = true};
+	struct json_writer w = {.out = &text, .style = JSON_INDENT_2};
 
 	int r = write_json(&w, subcommand);
 	if (r < 0)

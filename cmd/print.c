@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 

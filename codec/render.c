@@ -67,7 +67,7 @@ int render_atom(uint8_t format, struct slice payload, struct buf *out, struct re
 				  "a payload of %zu bytes: only %zu are rendered as JSON",
 				  payload.size, RENDER_PAYLOAD_MAX);
 
-	struct json_writer w = {.out = out, .pretty = true};
+	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
 	size_t size_before = out ? out->size : 0;
 	int r = render_value(format, payload, &w, err);
 	if (r == 0 && out)

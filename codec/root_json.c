@@ -1,182 +1,275 @@
+/* Reads and writes roots as JSON. One pass collects the known members; callers then check them. */
 #include "codec/root_json.h"
 
 #include <errno.h>
 #include <string.h>
-
 #include <yajl/yajl_parse.h>
 
+#include "base/digits.h"
+#include "base/hex.h"
+#include "base/utc.h"
 #include "base/utf8.h"
+#include "codec/text.h"
 
-enum { ROOT_JSON_DEPTH_MAX = 16 };
+enum { DEPTH_MAX = 16 };
+enum key { SEGMENT, OFFSET, SEQ, TIME, NODE, PAYLOAD, SEGMENTS, UNKNOWN };
+enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
-enum root_member { MEMBER_OTHER, MEMBER_SEGMENT, MEMBER_OFFSET };
-
-/* The state of one parse; yajl calls the functions below in the order of the text. */
-struct root_parse {
-	struct engine_pointer pointer;
-	enum root_member member; /* whose value comes next, at depth 1 */
-	unsigned depth;
-	bool has_segment, has_offset;
-	const char *problem; /* NULL: none so far */
+static const char *const key_names[UNKNOWN] = {
+	"transaction_id", "offset", "seq", "time", "node", "payload", "segments",
 };
 
-/* yajl's way to end a parse. */
-static int root_fail(struct root_parse *parse, const char *problem)
+struct document {
+	enum type type[UNKNOWN];
+	struct buf text[UNKNOWN]; /* of the value, or of each element; each ends in a NUL */
+	enum key key;             /* the member being parsed */
+	unsigned depth;
+	const char *problem;
+	int error;
+};
+
+static void document_done(struct document *doc)
 {
-	parse->problem = problem;
+	for (size_t i = 0; i < UNKNOWN; i++)
+		buf_done(&doc->text[i]);
+}
+
+/* Returns 0, which stops yajl. */
+static int reject(struct document *doc, const char *problem)
+{
+	doc->problem = problem;
+	doc->error = -EINVAL;
 	return 0;
 }
 
-/* A value that is neither the string nor the number that is asked for. */
-static int root_other(struct root_parse *parse)
+static int on_value(struct document *doc, enum type type, const void *text, size_t size)
 {
-	if (parse->depth == 0)
-		return root_fail(parse, "it is no object");
-	if (parse->depth == 1 && parse->member == MEMBER_SEGMENT)
-		return root_fail(parse, "\"transaction_id\" is no string");
-	if (parse->depth == 1 && parse->member == MEMBER_OFFSET)
-		return root_fail(parse, "\"offset\" is no number");
-	return 1;
+	const unsigned depth = doc->depth;
+
+	if ((type == LIST || type == MAP) && doc->depth++ == DEPTH_MAX)
+		return reject(doc, "it is nested too deeply");
+	if (depth == 0)
+		return type == MAP || reject(doc, "it is not an object");
+	if (doc->key == UNKNOWN)
+		return 1;
+	if (depth == 1)
+		doc->type[doc->key] = type;
+	if (depth == 1 && type == LIST)
+		return 1;
+	/* An embedded NUL would truncate the string to one that may look valid. */
+	struct buf *out = &doc->text[doc->key];
+	doc->error = buf_append(out, text, memchr(text, '\0', size) ? 0 : size);
+	if (doc->error == 0)
+		doc->error = buf_append(out, "", 1);
+	return doc->error == 0;
 }
 
-static int root_null(void *arg)
+static int on_null(void *arg)
 {
-	return root_other(arg);
+	return on_value(arg, LITERAL, "", 0);
 }
 
-static int root_boolean(void *arg, int value)
+static int on_boolean(void *arg, int value)
 {
 	(void)value;
-	return root_other(arg);
+	return on_value(arg, LITERAL, "", 0);
 }
 
-/* TEXT is a JSON number: an optional minus sign, digits, and perhaps a fraction or an exponent. */
-static int root_number(void *arg, const char *text, size_t size)
+static int on_number(void *arg, const char *text, size_t size)
 {
-	struct root_parse *parse = arg;
-	uint64_t value = 0;
+	return on_value(arg, NUMBER, text, size);
+}
 
-	if (parse->depth != 1 || parse->member != MEMBER_OFFSET)
-		return root_other(parse);
-	for (size_t i = 0; i < size; i++) {
-		if (text[i] < '0' || text[i] > '9')
-			return root_fail(parse,
-					 "\"offset\" is no whole number above or equal to 0");
-		value = value * 10 + (uint64_t)(text[i] - '0');
-		if (value > ROOT_JSON_OFFSET_MAX)
-			return root_fail(parse, "\"offset\" is beyond what a segment can hold");
-	}
-	parse->pointer.offset = value;
-	parse->has_offset = true;
+static int on_string(void *arg, const unsigned char *text, size_t size)
+{
+	return on_value(arg, STRING, text, size);
+}
+
+static int on_map(void *arg)
+{
+	return on_value(arg, MAP, "", 0);
+}
+
+static int on_list(void *arg)
+{
+	return on_value(arg, LIST, "", 0);
+}
+
+static int on_end(void *arg)
+{
+	struct document *doc = arg;
+	doc->depth--;
 	return 1;
 }
 
-static int root_string(void *arg, const unsigned char *text, size_t size)
+static int on_key(void *arg, const unsigned char *text, size_t size)
 {
-	struct root_parse *parse = arg;
-	char uuid[UUID_TEXT_LENGTH + 1] = {0};
+	struct document *doc = arg;
+	const struct slice name = {.data = text, .size = size};
+	enum key key = SEGMENT;
 
-	if (parse->depth != 1 || parse->member != MEMBER_SEGMENT)
-		return root_other(parse);
-	if (size <= UUID_TEXT_LENGTH)
-		memcpy(uuid, text, size);
-	if (strlen(uuid) != size || uuid_parse_typed(uuid, &parse->pointer.segment) < 0)
-		return root_fail(parse, "\"transaction_id\" is no UUID");
-	parse->has_segment = true;
-	return 1;
-}
-
-static int root_key(void *arg, const unsigned char *text, size_t size)
-{
-	struct root_parse *parse = arg;
-	const struct slice key = {.data = text, .size = size};
-
-	if (parse->depth != 1)
+	if (doc->depth != 1)
 		return 1;
-	parse->member = MEMBER_OTHER;
-	if (slice_is_text(key, "transaction_id"))
-		parse->member = MEMBER_SEGMENT;
-	else if (slice_is_text(key, "offset"))
-		parse->member = MEMBER_OFFSET;
-	if ((parse->member == MEMBER_SEGMENT && parse->has_segment) ||
-	    (parse->member == MEMBER_OFFSET && parse->has_offset))
-		return root_fail(parse, "a member is there twice");
+	while (key < UNKNOWN && !slice_is_text(name, key_names[key]))
+		key++;
+	if (key <= OFFSET && doc->type[key] != ABSENT)
+		return reject(doc, "a member is repeated");
+	doc->key = key < UNKNOWN && doc->type[key] == ABSENT ? key : UNKNOWN;
 	return 1;
 }
 
-static int root_deeper(struct root_parse *parse)
+static int document_parse(struct document *doc, struct slice text)
 {
-	if (parse->depth == ROOT_JSON_DEPTH_MAX)
-		return root_fail(parse, "it is nested too deep");
-	parse->depth++;
-	return 1;
+	static const yajl_callbacks callbacks = {
+		.yajl_null = on_null,
+		.yajl_boolean = on_boolean,
+		.yajl_number = on_number,
+		.yajl_string = on_string,
+		.yajl_start_map = on_map,
+		.yajl_map_key = on_key,
+		.yajl_end_map = on_end,
+		.yajl_start_array = on_list,
+		.yajl_end_array = on_end,
+	};
+
+	for (size_t i = 0; i < UNKNOWN; i++)
+		doc->text[i].max = text.size;
+	utf8_skip_mark(&text);
+	yajl_handle yajl = yajl_alloc(&callbacks, NULL, doc);
+	if (!yajl)
+		return -ENOMEM;
+	yajl_status status = yajl_parse(yajl, text.data, text.size);
+	if (status == yajl_status_ok)
+		status = yajl_complete_parse(yajl);
+	yajl_free(yajl);
+	if (status == yajl_status_error)
+		reject(doc, "it is not JSON");
+	return doc->error;
 }
 
-static int root_map(void *arg)
+/* Returns the text of member KEY, or NULL if it is absent or not of TYPE. */
+static const char *member(const struct document *doc, enum key key, enum type type)
 {
-	struct root_parse *parse = arg;
-	if (parse->depth > 0 && !root_other(parse))
-		return 0;
-	return root_deeper(parse);
+	return doc->type[key] == type ? (const char *)doc->text[key].data : NULL;
 }
 
-static int root_array(void *arg)
+static int number(const struct document *doc, enum key key, uint64_t *ret)
 {
-	struct root_parse *parse = arg;
-	return root_other(parse) ? root_deeper(parse) : 0;
+	const char *digits = member(doc, key, NUMBER);
+	return digits ? digits_parse(digits, ret) : -ENOENT;
 }
 
-static int root_end(void *arg)
+static int pointer_of(struct document *doc, struct engine_pointer *ret)
 {
-	struct root_parse *parse = arg;
-	parse->depth--;
-	return 1;
-}
+	const char *uuid = member(doc, SEGMENT, STRING);
+	struct engine_pointer pointer;
 
-static const yajl_callbacks root_callbacks = {
-	.yajl_null = root_null,
-	.yajl_boolean = root_boolean,
-	.yajl_number = root_number,
-	.yajl_string = root_string,
-	.yajl_start_map = root_map,
-	.yajl_map_key = root_key,
-	.yajl_end_map = root_end,
-	.yajl_start_array = root_array,
-	.yajl_end_array = root_end,
-};
+	if (!uuid || uuid_parse_typed(uuid, &pointer.segment) < 0)
+		reject(doc, "\"transaction_id\" is missing or not a UUID");
+	else if (number(doc, OFFSET, &pointer.offset) < 0)
+		reject(doc, "\"offset\" is missing or not an unsigned integer");
+	else if (pointer.offset > ROOT_JSON_OFFSET_MAX)
+		reject(doc, "\"offset\" is beyond what a segment can hold");
+	else
+		*ret = pointer;
+	return doc->error;
+}
 
 int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr *err)
 {
-	struct root_parse parse = {.problem = NULL};
+	CLEANUP(document_done) struct document doc = {0};
 
 	if (text.size > ROOT_JSON_SIZE_MAX)
 		return reterr_set(err, -EINVAL, "a root of %zu bytes: the limit is %d", text.size,
 				  ROOT_JSON_SIZE_MAX);
-	utf8_skip_mark(&text);
-	yajl_handle handle = yajl_alloc(&root_callbacks, NULL, &parse);
-	if (!handle)
-		return -ENOMEM;
-	yajl_status status = yajl_parse(handle, text.data, text.size);
-	if (status == yajl_status_ok)
-		status = yajl_complete_parse(handle);
-	yajl_free(handle);
+	int r = document_parse(&doc, text);
+	if (r == 0)
+		r = pointer_of(&doc, ret);
+	return doc.problem ? reterr_set(err, r, "invalid root: %s", doc.problem) : r;
+}
 
-	if (!parse.problem && status != yajl_status_ok)
-		parse.problem = "it is not JSON";
-	if (!parse.problem && !parse.has_segment)
-		parse.problem = "\"transaction_id\" is missing";
-	if (!parse.problem && !parse.has_offset)
-		parse.problem = "\"offset\" is missing";
-	if (parse.problem)
-		return reterr_set(err, -EINVAL, "the text is no root: %s", parse.problem);
-	*ret = parse.pointer;
+int root_parse(struct slice text, struct engine_root *ret)
+{
+	CLEANUP(document_done) struct document doc = {0};
+	struct engine_root root = {0};
+	uint64_t node = 0;
+
+	int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	if (doc.type[SEGMENT] == ABSENT && doc.type[SEGMENTS] == LIST)
+		return -ENOENT;
+	const char *time = member(&doc, TIME, STRING);
+	if (pointer_of(&doc, &root.pointer) < 0 || number(&doc, SEQ, &root.seq) == -EINVAL ||
+	    number(&doc, NODE, &node) == -EINVAL || node > UINT32_MAX ||
+	    number(&doc, TIME, &root.time_ns) == -EINVAL ||
+	    (time && text_parse_time(time, &root.time_ns) < 0))
+		return -EINVAL;
+	root.node = (uint32_t)node;
+	*ret = root;
 	return 0;
+}
+
+int root_parse_payload(struct slice text, struct engine_root *root)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	const char *hex = member(&doc, PAYLOAD, STRING);
+	r = hex ? hex_parse(hex, strlen(hex), root->payload, sizeof(root->payload)) : -ENOENT;
+	if (r == 0)
+		root->payload_size = (uint32_t)(strlen(hex) / 2);
+	return r;
+}
+
+int root_parse_segments(struct slice text, struct buf *ret)
+{
+	CLEANUP(document_done) struct document doc = {0};
+	struct uuid uuid;
+
+	int r = document_parse(&doc, text);
+	if (r == 0 && doc.type[SEGMENTS] != LIST)
+		return -ENOENT;
+	const char *names = member(&doc, SEGMENTS, LIST);
+	for (size_t at = 0; r == 0 && at < doc.text[SEGMENTS].size; at += strlen(names + at) + 1)
+		r = uuid_parse_typed(names + at, &uuid) < 0 ? -EINVAL
+							    : buf_append(ret, &uuid, sizeof(uuid));
+	return r;
+}
+
+static void write_pointer(struct json_writer *w, const struct engine_pointer *pointer)
+{
+	json_name_uuid(w, "transaction_id", &pointer->segment);
+	json_name_uint(w, "offset", pointer->offset);
+}
+
+void root_json_members(struct json_writer *w, const struct engine_root *root)
+{
+	char time[UTC_TEXT_SIZE];
+
+	write_pointer(w, &root->pointer);
+	json_name_uint(w, "seq", root->seq);
+	json_name_string(w, "time", utc_format(root->time_ns, time));
+	json_name_uint(w, "node", root->node);
 }
 
 int root_json_print(const struct engine_pointer *pointer, struct buf *out)
 {
-	char uuid[UUID_TEXT_LENGTH + 1];
-	return buf_printf(out, "{\"transaction_id\": \"%s\", \"offset\": %llu}",
-			  uuid_format(&pointer->segment, uuid),
-			  (unsigned long long)pointer->offset);
+	struct json_writer w = {.out = out, .style = JSON_LINE};
+
+	json_open(&w, JSON_MAP);
+	write_pointer(&w, pointer);
+	return json_close(&w, JSON_MAP);
+}
+
+int root_text_print(const struct engine_root *root, struct buf *out)
+{
+	struct json_writer w = {.out = out, .style = JSON_LINE};
+
+	json_open(&w, JSON_MAP);
+	root_json_members(&w, root);
+	json_line_end(&w);
+	return w.error;
 }

@@ -1,27 +1,43 @@
 /*
- * What space/space_root holds: {"transaction_id": "<uuid>", "offset": N}. ProtoDB's transaction_id
- * is our segment's UUID; other members are allowed and mean nothing.
+ * A root as JSON. Three documents share one parser, and each extends the one before:
+ *
+ *	space/space_root	{"transaction_id": "<segment UUID>", "offset": N}, as ProtoBase writes it
+ *	roots/<seq>		adds "seq", "time" (RFC 3339, UTC) and "node"
+ *	a backup's root		adds "payload" (hex) and "segments" (a list of UUIDs)
+ *
+ * Unknown members and a byte-order mark are ignored. Every parser returns -EINVAL for malformed
+ * text, and can return -ENOMEM.
  */
 #ifndef PROTOFS_CODEC_ROOT_JSON_H
 #define PROTOFS_CODEC_ROOT_JSON_H
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/json_writer.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "engine/engine.h"
 
-enum { ROOT_JSON_SIZE_MAX = ENGINE_ROOT_PAYLOAD_MAX };
+enum {
+	ROOT_JSON_SIZE_MAX = ENGINE_ROOT_PAYLOAD_MAX, /* of space_root */
+	ROOT_TEXT_MAX = 256,                          /* of roots/<seq>, as written */
+	ROOT_PARSE_SIZE_MAX = 16 << 10,               /* of roots/<seq>, as read */
+};
 #define ROOT_JSON_OFFSET_MAX (((uint64_t)1 << 36) - 1) /* a segment holds at most 64 GiB */
 
-/*
- * -EINVAL: not JSON, no object, a member missing, twice or of another type, an offset that no
- * segment can have, larger
- * than ROOT_JSON_SIZE_MAX. ERR says which.
- */
+/* Parses space_root. ERR says what is wrong with it. */
 MUST_CHECK int root_json_parse(struct slice text, struct engine_pointer *ret, struct reterr *err);
+/* Parses any of the documents, without the payload. -ENOENT a backup of a store without a root. */
+MUST_CHECK int root_parse(struct slice text, struct engine_root *ret);
+/* Fills in ROOT's payload. -ENOENT there is none. */
+MUST_CHECK int root_parse_payload(struct slice text, struct engine_root *root);
+/* Appends a struct uuid to RET for each listed segment. -ENOENT there is no list. */
+MUST_CHECK int root_parse_segments(struct slice text, struct buf *ret);
 
-/* Writes POINTER as ProtoDB would. -ENOMEM, -EFBIG. */
+/* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
 MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);
+MUST_CHECK int root_text_print(const struct engine_root *root, struct buf *out);
+/* Writes the members of roots/<seq> into an open map. */
+void root_json_members(struct json_writer *w, const struct engine_root *root);
 
 #endif

@@ -210,7 +210,7 @@ int status_as_json(const struct engine_stats *stats, const struct status_growth 
 		   const struct cloud_status *cloud, const struct members_status *members,
 		   uint64_t now_ns, struct buf *out)
 {
-	struct json_writer w = {.out = out, .pretty = true};
+	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
 	struct metric numbers[NUMBERS];
 	char text[32] = "null";
 	double days;

@@ -16,8 +16,7 @@
 #include "base/fd.h"
 #include "base/hex.h"
 #include "cloud/backend/block_key.h"
-#include "codec/root_parse.h"
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
 #include "process/io.h"
@@ -321,34 +320,28 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 		     : 0;
 }
 
-/* As the mount shows it, with what only a backup needs behind it. */
-static int print_root(const struct engine_root *root, struct buf *ret)
+/* The root as the mount shows it, if there is one, followed by what only a backup needs. */
+static int print_root(const struct engine_root *root, struct slice segments, struct buf *out)
 {
-	char payload[2 * sizeof(root->payload) + 1];
+	struct json_writer w = {.out = out, .style = JSON_LINE};
+	char payload[2 * sizeof(root->payload) + 1], uuid[UUID_TEXT_LENGTH + 1];
+	struct uuid segment;
 
-	int r = root_text_print(root, ret);
-	if (r < 0 || root->payload_size == 0)
-		return r;
-	ret->size -= strlen("}\n");
-	return buf_printf(ret, ", \"payload\": \"%s\"}\n",
-			  hex_format(root->payload, root->payload_size, payload));
-}
-
-/* In place of the end of TEXT, or as all of it. */
-static int print_list(struct slice segments, struct buf *text)
-{
-	const size_t count = segments.size / sizeof(struct uuid);
-
-	if (text->size > 0)
-		text->size -= strlen("}\n");
-	int r = buf_append_text(text, text->size > 0 ? ", \"segments\": [" : "{\"segments\": [");
-	for (size_t i = 0; r == 0 && i < count; i++) {
-		char uuid[UUID_TEXT_LENGTH + 1];
-		struct uuid segment;
-		memcpy(&segment, segments.data + i * sizeof(segment), sizeof(segment));
-		r = buf_printf(text, "%s\n\"%s\"", i > 0 ? "," : "", uuid_format(&segment, uuid));
+	json_open(&w, JSON_MAP);
+	if (root->seq > 0)
+		root_json_members(&w, root);
+	if (root->seq > 0 && root->payload_size > 0)
+		json_name_string(&w, "payload",
+				 hex_format(root->payload, root->payload_size, payload));
+	json_key(&w, "segments");
+	json_open(&w, JSON_ARRAY);
+	for (size_t at = 0; at < segments.size; at += sizeof(segment)) {
+		memcpy(&segment, segments.data + at, sizeof(segment));
+		json_string(&w, slice_of_text(uuid_format(&segment, uuid)), false);
 	}
-	return r < 0 ? r : buf_append_text(text, "]}\n");
+	json_close(&w, JSON_ARRAY);
+	json_line_end(&w);
+	return w.error;
 }
 
 int backup_dir_write_root(const struct backup_dir *dir, const struct engine_root *root,
@@ -357,9 +350,7 @@ int backup_dir_write_root(const struct backup_dir *dir, const struct engine_root
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
 	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
 
-	int r = roots < 0 ? roots : root->seq ? print_root(root, &text) : 0;
-	if (r == 0)
-		r = print_list(segments, &text);
+	int r = roots < 0 ? roots : print_root(root, segments, &text);
 	if (r == 0)
 		r = io_replace_file(roots, "current", text.data, text.size, 0644);
 	return r < 0 ? reterr_set(err, r, "roots/current: %s", strerror(-r)) : 0;

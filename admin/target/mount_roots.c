@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/digits.h"
 #include "base/fd.h"
-#include "codec/root_parse.h"
+#include "codec/root_json.h"
 #include "codec/text.h"
 #include "fs/ctl/roots.h"
 #include "process/io.h"

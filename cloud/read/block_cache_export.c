@@ -9,11 +9,11 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/json_writer.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/read/block_cache.h"
 
@@ -48,33 +48,24 @@ static int snapshot(struct block_cache *cache, struct mappings *ret)
 	return 0;
 }
 
-/* Keys, UUIDs and the names of files have no character that JSON escapes. */
-static void put_mapping(FILE *file, const struct mapping *mapping)
-{
-	char key[BLOCK_KEY_MAX + 1], uuid[UUID_TEXT_LENGTH + 1], name[CACHE_FILE_NAME_SIZE];
-
-	(void)block_key_format(&mapping->key, key);
-	(void)fprintf(file,
-		      "    \"%s\": {\n"
-		      "        \"transaction_id\": \"%s\",\n"
-		      "        \"offset\": %" PRIu64 ",\n"
-		      "        \"size\": %" PRIu64 ",\n"
-		      "        \"file\": \"%s\"\n"
-		      "    }",
-		      key, uuid_format(&mapping->key.segment, uuid),
-		      mapping->key.position + mapping->key.from, mapping->size,
-		      cache_file_name(key, name));
-}
-
-/* 0 or an error of the stream. */
 static int write_json(FILE *file, const struct mappings *mappings)
 {
-	(void)fputs("{\n", file);
+	struct json_writer w = {.stream = file, .style = JSON_INDENT_4};
+	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
+
+	json_open(&w, JSON_MAP);
 	for (size_t i = 0; i < mappings->count; i++) {
-		(void)fputs(i > 0 ? ",\n" : "", file);
-		put_mapping(file, &mappings->mappings[i]);
+		const struct mapping *mapping = &mappings->mappings[i];
+		(void)block_key_format(&mapping->key, key);
+		json_key(&w, key);
+		json_open(&w, JSON_MAP);
+		json_name_uuid(&w, "transaction_id", &mapping->key.segment);
+		json_name_uint(&w, "offset", mapping->key.position + mapping->key.from);
+		json_name_uint(&w, "size", mapping->size);
+		json_name_string(&w, "file", cache_file_name(key, name));
+		json_close(&w, JSON_MAP);
 	}
-	(void)fputs("\n}\n", file);
+	json_line_end(&w);
 	return ferror(file) ? -EIO : 0;
 }
 

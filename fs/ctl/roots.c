@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "engine/engine.h"
 
 _Static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");

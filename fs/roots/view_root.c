@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/decimal.h"
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "engine/engine.h"
 #include "fs/core/xattr.h"
 #include "fs/roots/pending.h"

@@ -152,7 +152,7 @@ static int check_segment(struct fs_request *request, const struct engine_pointer
 }
 
 /* `mv` explains EINVAL by itself: that a directory cannot be moved into itself. */
-static int root_parse(struct slice text, struct engine_pointer *ret, struct reterr *err)
+static int parse_pointer(struct slice text, struct engine_pointer *ret, struct reterr *err)
 {
 	int r = root_json_parse(text, ret, err);
 	if (r == -EINVAL)
@@ -166,7 +166,7 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 
 	int r = root_fence(request);
 	if (r == 0)
-		r = root_parse(text, &pointer, &request->err);
+		r = parse_pointer(text, &pointer, &request->err);
 	int comes = r == 0 ? check_segment(request, &pointer) : r;
 	if (comes < 0)
 		return comes;

@@ -514,7 +514,7 @@ def a_root_that_is_no_pointer_is_refused():
         for tool in ("cp", "mv"):
             said = shell(f"LC_ALL=C {tool} {mnt}/space/text {mnt}/space/space_root", ok=1).err
             check_in("Operation not supported", said, f"what {tool} says")
-        check_in("the text is no root: it is not JSON", read(mnt / ".ctl/errors").decode(), ".ctl/errors")
+        check_in("invalid root: it is not JSON", read(mnt / ".ctl/errors").decode(), ".ctl/errors")
         bad = {
             "empty": b"", "no JSON": b"hello", "half": good.json()[:-10], "a list": b"[1, 2]", "no offset":
             b'{"transaction_id": "%s"}' % good.segment.encode(), "no segment": b'{"offset": 0}',

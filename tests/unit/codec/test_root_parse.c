@@ -5,8 +5,7 @@
 #include <string.h>
 
 #include "base/attr.h"
-#include "codec/root_parse.h"
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "engine/engine.h"
 
 #define UUID "01234567-89ab-4def-8123-456789abcdef"
@@ -65,7 +64,7 @@ START_TEST(the_payload_that_only_a_backup_has)
 		{"{\"payload\": \"7b0\"}", -EINVAL},
 		{"{\"payload\": \"7B\"}", -EINVAL},
 		{"{}", -ENOENT},
-		{"{", -ENOENT},
+		{"{", -EINVAL},
 	};
 	struct engine_root root = {0};
 

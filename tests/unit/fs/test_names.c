@@ -7,7 +7,7 @@
 
 #include "base/decimal.h"
 #include "base/utc.h"
-#include "codec/root_text.h"
+#include "codec/root_json.h"
 #include "fs/roots/pending.h"
 
 #define UUID_TEXT "01234567-89ab-4cde-8f01-23456789abcd"
