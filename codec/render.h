@@ -2,7 +2,8 @@
  * Atoms as JSON for people: what atoms/<uuid>/<offset>.json and `protofs cat --json` show.
  *
  *   JSON         the same text, indented by two spaces. Numbers and strings stay as they were written,
- *                byte by byte; keys keep their order, repeated ones included.
+ *                byte by byte; keys keep their order, repeated ones included. Python's bare NaN,
+ *                Infinity and -Infinity become strings, so that the result is valid JSON.
  *   MessagePack  integers exactly, floats as the shortest text that reads back to the same value
  *                (with ".0" where it would look like an integer), NaN and the infinities, for which
  *                JSON has nothing, as the strings "NaN", "Infinity" and "-Infinity"; binary as a

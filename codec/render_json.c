@@ -5,6 +5,9 @@
  * yajl parses the payload in one piece, so that at each callback its count of consumed bytes is
  * where the token ends. Between the end of one token and the begin of the next there are only
  * spaces, commas and colons, which is how a string's first quote is found.
+ *
+ * Python writes NaN and the infinities as bare words, which yajl rejects. yajl therefore parses a
+ * copy in which digits stand for their letters, and on_number() writes the words as strings.
  */
 #include <errno.h>
 #include <string.h>
@@ -47,6 +50,12 @@ static int on_number(void *arg, const char *text, size_t size)
 {
 	struct indenter *in = arg;
 	struct slice number = {.data = (const uint8_t *)text, .size = size};
+	struct slice written = {.data = in->text.data + in->token_end, .size = size};
+
+	while (*written.data <= ' ' || *written.data == ',' || *written.data == ':')
+		written.data++;
+	if (memcmp(written.data, text, size) != 0)
+		return done(in, json_string(in->w, written, false));
 	return done(in, json_verbatim(in->w, number, false));
 }
 
@@ -124,9 +133,47 @@ static int syntax_error(struct indenter *in, size_t at, struct reterr *err)
 	return r;
 }
 
+static bool is_non_finite(struct slice word)
+{
+	return slice_is_text(word, "NaN") || slice_is_text(word, "Infinity") ||
+	       slice_is_text(word, "-Infinity");
+}
+
+/* Copies TEXT to RET with digits in place of each non-finite number. Without one, RET stays empty. */
+MUST_CHECK static int mask_non_finite(struct slice text, struct buf *ret)
+{
+	bool in_string = false;
+
+	for (size_t i = 0, start = 0; text.size > 0 && i <= text.size; i++) {
+		const uint8_t c = i < text.size ? text.data[i] : ' ';
+		if (in_string) {
+			in_string = c != '"';
+			i += c == '\\';
+		} else if (c > ' ' && !strchr("\"{}[],:", c)) {
+			continue;
+		} else if (c == '"') {
+			in_string = true;
+		} else if (is_non_finite(
+				   (struct slice){.data = text.data + start, .size = i - start})) {
+			int r = ret->size == 0 ? buf_append(ret, text.data, text.size) : 0;
+			if (r < 0)
+				return r;
+			memset(ret->data + start, '1', i - start);
+		}
+		start = i + 1;
+	}
+	return 0;
+}
+
 MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
 {
-	yajl_status status = yajl_parse(in->yajl, in->text.data, in->text.size);
+	CLEANUP(buf_done) struct buf masked = {.max = in->text.size};
+
+	int r = mask_non_finite(in->text, &masked);
+	if (r < 0)
+		return r;
+	yajl_status status =
+		yajl_parse(in->yajl, masked.size ? masked.data : in->text.data, in->text.size);
 	if (status == yajl_status_client_canceled)
 		return in->result;
 	if (status == yajl_status_error)

@@ -60,7 +60,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct reterr err = {0};
 	int checked = format_check(ENGINE_FORMAT_JSON, size, read_slice, &payload, NULL);
 	invariant(check_bytes(payload) == checked);
-	invariant((checked == 0) == (render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == 0));
+	const bool renders = render_atom(ENGINE_FORMAT_JSON, payload, NULL, NULL) == 0;
+	/* Only rendering accepts Python's non-finite numbers. */
+	invariant((checked == 0) == renders ||
+		  (renders && (memmem(data, size, "NaN", 3) || memmem(data, size, "Infinity", 8))));
 
 	int r = render_atom(ENGINE_FORMAT_JSON, payload, &first, &err);
 	invariant(r == 0 || err.code == r);

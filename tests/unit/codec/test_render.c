@@ -87,7 +87,11 @@ START_TEST(test_json_refused)
 	expect_error(JSON("{} x"), -EBADMSG, "trailing garbage");
 	expect_error(JSON("{1:2}"), -EBADMSG, "object key");
 	expect_error(JSON("01"), -EBADMSG, "trailing garbage");
-	expect_error(JSON("NaN"), -EBADMSG, "byte ");
+	expect(JSON("NaN"), "\"NaN\"\n");
+	expect(JSON("{\"\\\" NaN \":[ -Infinity,111,Infinity]}"),
+	       "{\n  \"\\\" NaN \": [\n    \"-Infinity\",\n    111,\n    \"Infinity\"\n  ]\n}\n");
+	expect_error(JSON("[1NaN]"), -EBADMSG, "byte ");
+	expect_error(JSON("{NaN: 1}"), -EBADMSG, "byte ");
 	expect_error(JSON("// c\n1"), -EBADMSG, "byte ");
 	expect_error(JSON("\"\n\""), -EBADMSG, "byte ");
 	expect_error(JSON("\"\\x\""), -EBADMSG, "byte ");
