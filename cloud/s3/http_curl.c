@@ -201,12 +201,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_long(setup, CURLOPT_CONNECTTIMEOUT_MS, curl->connect_timeout_ms);
 	set_long(setup, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
 	set_long(setup, CURLOPT_LOW_SPEED_TIME, curl->stall_timeout_s);
-	/*
-	 * Refused where curl still holds the buffer of a transfer that never got a connection, as its
-	 * name did not resolve. That buffer is as large.
-	 */
-	if (setup->code == CURLE_OK)
-		(void)curl_easy_setopt(setup->easy, CURLOPT_BUFFERSIZE, (long)RECEIVE_BUFFER_SIZE);
+	set_long(setup, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
 #if LIBCURL_VERSION_NUM >= 0x075500
 	set_text(setup, CURLOPT_PROTOCOLS_STR, "http,https");
 #endif
@@ -420,7 +415,11 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 	learn(curl, &exchange, code);
 	/* It must not keep pointers to what is ours for this call. */
 	curl_easy_reset(lane->easy);
-	http_lane_give_back(&curl->lanes, lane);
+	/*
+	 * curl_easy_reset() does not clear all that a failed transfer leaves. In libcurl 8.14 a pending
+	 * rewind survives it, and every later request without a body then tries to seek in stdin.
+	 */
+	http_lane_give_back(&curl->lanes, lane, r == 0 && code == CURLE_OK);
 	return r;
 }
 

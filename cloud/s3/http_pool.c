@@ -83,13 +83,18 @@ int http_lane_take(struct http_lanes *lanes, struct http_lane **ret)
 	return lane ? 0 : -ENOMEM;
 }
 
-void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane)
+void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane, bool reuse)
 {
 	pthread_mutex_lock(&lanes->lock);
 	unlink_lane(&lanes->busy, lane);
-	push_lane(&lanes->idle, lane);
+	if (reuse)
+		push_lane(&lanes->idle, lane);
+	else
+		lanes->count--;
 	(void)pthread_cond_signal(&lanes->given_back);
 	pthread_mutex_unlock(&lanes->lock);
+	if (!reuse)
+		lane_free(lane);
 }
 
 void http_lanes_stop(struct http_lanes *lanes)

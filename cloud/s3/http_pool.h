@@ -40,7 +40,8 @@ void http_lanes_done(struct http_lanes *lanes);
 
 /* Waits while MAX of them are taken. -ECANCELED stopped; -ENOMEM. */
 MUST_CHECK int http_lane_take(struct http_lanes *lanes, struct http_lane **ret);
-void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane);
+/* Without REUSE, the connection is closed and its handles are freed. */
+void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane, bool reuse);
 
 /* Whoever waits or polls is woken, and finds STOPPED. */
 void http_lanes_stop(struct http_lanes *lanes);

@@ -497,6 +497,21 @@ START_TEST(a_chunked_body_cut_short)
 }
 END_TEST
 
+/* On a reused handle, libcurl 8.14 would rewind stdin for the HEAD, which fails on a pipe. */
+START_TEST(a_reset_upload_does_not_affect_later_requests)
+{
+	int ends[2];
+	ck_assert_int_eq(pipe(ends), 0);
+	ck_assert_int_eq(dup2(ends[0], STDIN_FILENO), STDIN_FILENO);
+	START({OK("1\r\n\r\n1"), KEEP}, {"", RESET}, {OK("0\r\n\r\n"), KEEP});
+	ck_assert_int_eq(put(1000), 1);
+	ck_assert_int_eq(put(1000), -EAGAIN);
+	ck_assert_int_eq(ask("HEAD"), 0);
+	ck_assert_int_eq(ask("GET"), 0);
+	finish();
+}
+END_TEST
+
 START_TEST(a_reset)
 {
 	START({OK("9\r\n\r\n3"), RESET});
@@ -658,6 +673,7 @@ int main(void)
 	tcase_add_test(tcase, a_body_cut_short);
 	tcase_add_test(tcase, a_chunked_body_cut_short);
 	tcase_add_test(tcase, a_reset);
+	tcase_add_test(tcase, a_reset_upload_does_not_affect_later_requests);
 	tcase_add_test(tcase, no_answer);
 	tcase_add_test(tcase, nobody_there);
 	tcase_add_test(tcase, an_endless_header);
