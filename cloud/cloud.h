@@ -92,6 +92,15 @@ MUST_CHECK int block_store_retrying_new(struct block_store *below,
 /* Compares what get returns with its head; what differs is -EBADMSG. get_range is as it is below. */
 MUST_CHECK int block_store_verifying_new(struct block_store *below, struct block_store **ret);
 
+/*
+ * Checks objects that have lost their checksum metadata against the manifests. A mismatch is
+ * -EBADMSG. BELOW must be verifying. APPLIES, called from any thread, returns false for a segment
+ * that the caller verifies itself; otherwise it may set the length that the remote must hold.
+ */
+typedef bool manifest_verifier_fn(void *arg, const struct uuid *segment, uint64_t *ret_length);
+MUST_CHECK int manifest_verifier_new(struct block_store *below, manifest_verifier_fn *applies,
+				     void *arg, struct block_store **ret);
+
 struct cloud_options {
 	struct s3_options s3; /* bucket and prefix come from the URL */
 	struct retry_options retry;
@@ -172,6 +181,7 @@ struct restore_point {
 	struct source_root root;          /* seq 0: none was published */
 	struct restore_segment *segments; /* by UUID */
 	size_t segment_count;
+	uint64_t unverifiable; /* bytes that neither a manifest nor object metadata has a checksum of */
 };
 
 /*

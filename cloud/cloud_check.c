@@ -297,7 +297,8 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	if (!c->here || from + size > c->segment.durable)
 		return 0; /* only the place has these bytes */
 	/* They would come from there, to be compared with themselves or, at best, with the sums of an evicted part. */
-	if (!c->options->deep && !c->source->ops->here(c->source, &c->uuid, from, from + size))
+	if (!c->options->deep && head.recorded &&
+	    !c->source->ops->here(c->source, &c->uuid, from, from + size))
 		return 0;
 	struct reterr why = {0};
 	r = upload_read(c->source, &c->uuid, from, from + size, c->mine, &why);

@@ -183,6 +183,11 @@ static int find_point(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
 	restore_tell_lost(&clone->point);
+	if (clone->point.unverifiable > 0)
+		log_warning("%" PRIu64
+			    " bytes cannot be verified: no manifest has their checksum, and "
+			    "the bucket was copied without its object metadata",
+			    clone->point.unverifiable);
 	return 0;
 }
 

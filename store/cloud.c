@@ -182,6 +182,22 @@ static uint64_t segment_length(void *arg, const struct uuid *uuid)
 	return info.durable;
 }
 
+/* The engine has checksums of the segments that were written here, but not of inherited ones. */
+static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_length)
+{
+	struct store_cloud *cloud = arg;
+	struct engine *engine = atomic_load(&cloud->engine);
+	struct engine_segment *segment = engine ? engine_segment_find(engine, uuid) : NULL;
+	struct engine_segment_info info;
+
+	if (!segment)
+		return cloud->store !=
+		       NULL; /* a restore has no store yet, and verifies as it copies */
+	engine_segment_info(engine, segment, &info);
+	*ret_length = info.durable;
+	return info.inherited;
+}
+
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine)
 {
 	atomic_store(&cloud->engine, engine);
@@ -201,6 +217,8 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 	else if (cloud->options.read_only)
 		how = STORE_CLOUD_PLACE_THERE;
 	int r = store_cloud_open_place(cloud->options.settings, how, err, &cloud->place);
+	if (r == 0)
+		r = manifest_verifier_new(cloud->place, lacks_checksums, cloud, &cloud->place);
 	if (r < 0) {
 		cloud->place = NULL;
 		return r;

@@ -19,6 +19,7 @@
 #include "admin/backup/restore_from.h"
 #include "base/hash.h"
 #include "cloud/cloud.h"
+#include "cloud/manifest/segment_checksum.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -67,37 +68,22 @@ static int bucket_list(struct restore_from *from, restore_segment_fn *fn, void *
 struct fetch {
 	struct remote_reader *reader;
 	const struct restore_segment *segment;
-	struct hash_stream *piece, *sums; /* of the bytes of one sum, and of all such sums */
+	struct segment_checksum checksum;
 	struct reterr err;
 };
 
 /* Where the manifest's bytes end, their sum must be the manifest's. */
-static int verify(struct fetch *fetch, const uint8_t *data, size_t size, uint64_t offset)
+static int verify(struct fetch *fetch, const uint8_t *data, size_t size)
 {
 	const struct restore_segment *segment = fetch->segment;
 
-	while (size > 0 && segment->summed && offset < segment->length_manifest) {
-		uint64_t left = segment->length_manifest - offset;
-		uint64_t rest = SOURCE_SUM_SIZE - offset % SOURCE_SUM_SIZE;
-		rest = left < rest ? left : rest;
-		size_t n = size < rest ? size : (size_t)rest;
-		hash_stream_update(fetch->piece, data, n);
-		data += n;
-		size -= n;
-		offset += n;
-		if (n < rest)
-			return 0;
-		struct hash hash = hash_stream_sum(fetch->piece);
-		hash_stream_update(fetch->sums, &hash, sizeof(hash));
-		hash_stream_reset(fetch->piece);
-		hash = hash_stream_sum(fetch->sums);
-		if (n == left && !hash_equal(&hash, &segment->sum))
-			return reterr_set(&fetch->err, -EBADMSG,
-					  "its first %" PRIu64
-					  " bytes do not match the sum that the manifest "
-					  "has of them: an object is damaged",
-					  segment->length_manifest);
-	}
+	segment_checksum_add(&fetch->checksum, data, size);
+	if (segment->summed && segment_checksum_differs(&fetch->checksum, &segment->sum))
+		return reterr_set(&fetch->err, -EBADMSG,
+				  "its first %" PRIu64
+				  " bytes do not match the sum that the manifest "
+				  "has of them: an object is damaged",
+				  segment->length_manifest);
 	return 0;
 }
 
@@ -114,7 +100,7 @@ static int read_fetch(void *arg, void *data, size_t size, uint64_t offset)
 			r = reterr_set(&fetch->err, -ENODATA, "byte %" PRIu64 " is not there",
 				       offset);
 		if (r == 0)
-			r = verify(fetch, to, n, offset);
+			r = verify(fetch, to, n);
 		if (r < 0)
 			return r;
 		to += n;
@@ -150,13 +136,10 @@ static int bucket_import(struct restore_from *from, struct engine *e, const stru
 	if (*ret_bytes == 0)
 		return 0;
 	*ret_unverified = segment->length - (segment->summed ? segment->length_manifest : 0);
-	int r = hash_stream_new(&fetch.piece);
-	if (r == 0)
-		r = hash_stream_new(&fetch.sums);
+	int r = segment_checksum_init(&fetch.checksum, segment->length_manifest);
 	if (r == 0)
 		r = engine_import_from(e, uuid, segment->length, read_fetch, &fetch, &cause);
-	hash_stream_free(fetch.piece);
-	hash_stream_free(fetch.sums);
+	segment_checksum_done(&fetch.checksum);
 	return r < 0 ? reterr_set(err, r, "%s", store_why(fetch.err.code ? &fetch.err : &cause, r))
 		     : 0;
 }

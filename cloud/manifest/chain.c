@@ -294,9 +294,11 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 static int follow(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		  struct reterr *err)
 {
-	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, NULL);
+	struct block_head head;
+	int r = manifest_get(store, n, err, &chain->newest, &chain->hash, &head);
 	if (r < 0)
 		return r;
+	chain->has_metadata = head.recorded;
 	r = absorb(chain, &chain->newest, &chain->hash, err);
 	manifest_done(&chain->newest);
 

@@ -39,6 +39,7 @@ struct chain_segment {
 struct manifest_chain {
 	struct manifest newest;         /* without its list */
 	struct hash hash;               /* of its bytes */
+	bool has_metadata;              /* its object has kept its checksum */
 	struct chain_segment *segments; /* by UUID, each once: COUNT that are there ... */
 	size_t count, capacity;
 	size_t gone; /* ... and behind them, also by UUID, so many that were removed */

@@ -290,6 +290,9 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		.segments = segments,
 		.segment_count = chain->count,
 	};
+	for (size_t i = 0; i < chain->count && !chain->has_metadata; i++)
+		ret->unverifiable +=
+			segments[i].length - (segments[i].summed ? segments[i].length_manifest : 0);
 	memcpy(ret->owner_name, chain->newest.host, sizeof(chain->newest.host));
 	return 0;
 }

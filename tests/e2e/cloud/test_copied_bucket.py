@@ -1,0 +1,51 @@
+#!/usr/bin/python3
+"""A bucket that was copied without its object metadata is verified against the manifests."""
+import glob
+
+from cloud_lib import *
+
+DATA = random_bytes(12 * MIB)
+
+
+@contextlib.contextmanager
+def copied_bucket():
+    """Yields the path of the copy, and that of the first block of the file in it."""
+    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket") as store:
+        with store.mount() as mnt:
+            write(mnt / "file", DATA, sync=True)
+            flush(mnt)
+        run(["cp", "-r", f"{there}/bucket", f"{there}/copy"])
+        yield f"{there}/copy", min(path for path in glob.glob(f"{there}/copy/wal/*/*") if os.path.getsize(path) == 5 * MIB)
+
+
+@test
+def an_intact_copy_is_read_and_passes():
+    with copied_bucket() as (copy, _), Store(init=False) as clone:
+        check_eq(protofs("clone", f"file://{copy}", clone, "--take-over").err, "", "warnings")
+        clone.fsck("--cloud", "--deep")
+        with clone.mount() as mnt:
+            check_eq(read(mnt / "file"), DATA, "the file")
+            protofs("scrub", mnt, "--cloud")
+
+
+@test
+def a_corrupt_copy_gives_errors_and_no_bytes():
+    with copied_bucket() as (copy, block), Store(init=False) as clone, Store(init=False) as full:
+        flip(block, 100000)
+        refused("clone", f"file://{copy}", full, "--full", says=["does not match the manifest"])
+        protofs("clone", f"file://{copy}", clone)
+        clone.fsck("--cloud", ok=1)
+        clone.fsck("--cloud", "--deep", ok=1)
+        with clone.mount() as mnt:
+            check_errno(errno.EIO, "a read", read, mnt / "file")
+            protofs("scrub", mnt, "--cloud", ok=1)
+
+
+@test
+def clone_names_the_bytes_that_no_checksum_covers():
+    with copied_bucket() as (copy, block), Store(init=False) as clone:
+        os.unlink(f"{os.path.dirname(block)}/{5 * MIB:020}")
+        check_in(f"{5 * MIB} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--accept").err, "warnings")
+
+
+main()
