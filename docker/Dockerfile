@@ -15,6 +15,7 @@ FROM debian:bookworm-slim AS build
 WORKDIR /src
 # deps first, so that a change of the sources does not install them again
 COPY dev ./
+COPY scripts/lib scripts/lib
 RUN ./dev deps build && rm -rf /var/lib/apt/lists/*
 COPY . .
 RUN ./dev build release \

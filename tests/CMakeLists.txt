@@ -18,13 +18,21 @@ protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
 
 # A limit ends what hangs, and nothing that is slow: on a machine that builds beside it a test takes twenty times as long.
 set(timeout_s 1800)
-set(watchdog_s 1700)	# of a script, which says more of a hang than ctest does
 set(case_s 30)		# of a case that names no limit of its own
 set(case_patience 30)	# multiplies the limit of every case
+
+# Patterns of the suites that `./dev test` leaves to `./dev test --full`: they take minutes, or need a large server.
+set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.cloud_s3 e2e.s3_client)
+list(JOIN full_only "|" full_only)
 
 # protofs_test(<name> LABELS l... COMMAND c...)
 function(protofs_test name)
 	cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LABELS;COMMAND")
+	if(name MATCHES "^(${full_only})$")
+		list(APPEND arg_LABELS full)
+	elseif(e2e IN_LIST arg_LABELS)
+		list(APPEND arg_LABELS release)	# the full run uses the release build for it
+	endif()
 	add_test(NAME ${name} COMMAND ${arg_COMMAND} COMMAND_EXPAND_LISTS)
 	set_tests_properties(${name} PROPERTIES
 		LABELS "${arg_LABELS}"
@@ -123,20 +131,17 @@ foreach(source IN LISTS sources)
 endforeach()
 
 # --- tests/e2e, and scripts in tests/crash ---
-# Those that `./dev test` runs under the sanitizers too: short, and through most of the code.
-set(smoke client cloud_back concurrent)
+# The suites that also run under the sanitizers. Together they cover most of the code.
+set(smoke backup_restore client cloud_back cluster concurrent)
 # Those that start S3 servers or clusters do so one at a time: ten daemons and more each.
 set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
 # The longest ones begin first, so that nothing is left to wait for at the end.
 set(long cloud_file cloud_s3 cluster kill9_rounds model mutation power s3_client sim upload_kill9)
 
-# Those that go on for minutes: `./dev test --quick` leaves them out, as it does the torture.
-set(slow kill9_rounds upload_kill9)
-
 # protofs_script(<label> <name> <labels> <command>...)
 function(protofs_script label name labels)
 	protofs_test(${label}.${name} LABELS ${labels}
-		COMMAND ${CMAKE_COMMAND} -E env PROTOFS=$<TARGET_FILE:protofs> TEST_TIMEOUT=${watchdog_s}
+		COMMAND ${CMAKE_COMMAND} -E env PROTOFS=$<TARGET_FILE:protofs>
 			FAILFS=$<TARGET_FILE:failfs> S3_PROBE=$<TARGET_FILE:s3_probe>
 			PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}/e2e/lib PROTOFS_BUILD=${CMAKE_BINARY_DIR} ${ARGN})
 	if(name IN_LIST long)
@@ -157,9 +162,6 @@ function(protofs_scripts directory label)
 		set(labels ${label})
 		if(name IN_LIST smoke)
 			list(APPEND labels smoke)
-		endif()
-		if(name IN_LIST slow)
-			list(APPEND labels slow)
 		endif()
 		if(extension STREQUAL ".py")
 			set(command ${Python3_EXECUTABLE} -B "${script}")
@@ -210,6 +212,8 @@ set_target_properties(failcalls PROPERTIES PREFIX "" C_VISIBILITY_PRESET default
 	LIBRARY_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/torture")
 
 if(TARGET protofs)
+	add_custom_target(e2e_programs)
+	add_dependencies(e2e_programs protofs failfs s3_probe failcalls)
 	file(GLOB scripts CONFIGURE_DEPENDS torture/part_*.py)
 	foreach(script IN LISTS scripts)
 		cmake_path(GET script STEM stem)

@@ -20,6 +20,7 @@ import tempfile
 import time
 
 import part  # noqa: F401  it finds lib
+import unpacked
 from lib import MIB, check, check_eq, read, run, wait_for, write
 
 
@@ -112,7 +113,7 @@ class Postgres(Client):
 
     def command(self, program, *args):
         return ["setpriv", f"--reuid={self.USER}", "--regid=nogroup", "--clear-groups", "--pdeathsig=KILL",
-                max(glob.glob(f"/usr/lib/postgresql/*/bin/{program}")), *args]
+                f"{unpacked.postgres_bin()}/{program}", *args]
 
     def psql(self):
         return self.command("psql", "-h", f"@{self.directory}", "-qAt", "-v", "ON_ERROR_STOP=1", "postgres")

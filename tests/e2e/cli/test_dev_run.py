@@ -5,10 +5,10 @@ works as printed.
 What it builds is not built again here: `cmake` does nothing, and the program of this build lies where it would put its own."""
 import socket
 
+import s3_lib
 import s3_servers
 import s3_wire
 from lib import *
-
 
 
 @contextlib.contextmanager
@@ -20,8 +20,10 @@ def checkout():
         os.makedirs(f"{clone}/build/release/bin")
         os.mkdir(tools)
         shutil.copy(f"{CHECKOUT}/dev", clone)
+        shutil.copytree(f"{CHECKOUT}/scripts", f"{clone}/scripts")
+        write(f"{clone}/scripts/lib/packages.sh", b"need() { :; }\n")  # test_dev_packages.py tests the real one
         shutil.copy(PROTOFS, f"{clone}/build/release/bin/protofs")
-        for tool in ("cmake", "apt-get", "sudo"):
+        for tool in ("cmake", "ln", "sudo"):
             write(f"{tools}/{tool}", b"#!/bin/sh\n")
             os.chmod(f"{tools}/{tool}", 0o755)
         env = {name: value for name, value in os.environ.items() if not name.startswith("XDG_")}
@@ -79,7 +81,7 @@ def a_cluster_can_be_tried_as_printed():
 
 @test
 def a_cluster_with_s3_uploads_also_when_its_server_is_new():
-    need(*s3_servers.Rgw.programs)
+    s3_lib.need_server("rgw")
     with checkout() as (home, clone, dev, _):
         os.symlink(f"{CHECKOUT}/tests", f"{clone}/tests")
         try:
@@ -104,6 +106,13 @@ def it_never_mounts_over_files():
             check_in("is not empty", dev("run", *arguments, ok=1).err, "the reason")
             check_eq(read(f"{place}/mine"), b"not to be hidden", "the file")
             check_eq(mounted_below(home), [], "mounts")
+
+
+@test
+def install_suggests_a_path_that_holds_the_program():
+    with checkout() as (home, _, dev, _):
+        hint = re.search("export PATH=.*", dev("install", f"{home}/prefix").err)[0]
+        check_eq(shell(hint + '; echo "${PATH%%:*}"').out, f"{home}/prefix/bin\n", "the first directory of PATH")
 
 
 main()

@@ -124,6 +124,8 @@ def a_new_member_is_ill_until_it_has_everything():
 
 @test
 def a_browser_shows_the_members_the_cloud_and_the_errors():
+    need_full_run("a browser")
+    need("chromium")
     with Store() as store, temporary_dir() as profile:
         protofs("cluster", "create", store, *listening())
         with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
 """A database's process that outlives its member's time as the writer undoes nothing. SQLite has test_cluster_sqlite.py."""
 import fcntl
-import glob
 import mmap
 
+import unpacked
 from cluster_lib import *
 
 
@@ -163,7 +163,7 @@ def an_idle_process_of_lmdb_leads_no_new_one_astray():
 
 def postgres_command(program, *args):
     return ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--pdeathsig=KILL",
-            max(glob.glob(f"/usr/lib/postgresql/*/bin/{program}")), *args]
+            f"{unpacked.postgres_bin()}/{program}", *args]
 
 
 @contextlib.contextmanager
@@ -191,7 +191,8 @@ def postgres_server(member):
 
 def check_old_server_undoes_nothing(end_writer):
     """It is idle when the writer changes, so that it lives on. Its shutdown writes the control file, by the full path."""
-    if os.getuid() != 0 or not glob.glob("/usr/lib/postgresql/*/bin/postgres"):
+    need_full_run("PostgreSQL")
+    if os.getuid() != 0 or not unpacked.postgres_bin():
         skip("it needs PostgreSQL, and root to run that as another user")
     with Cluster(3, "allow_other", "fence_programs") as cluster:
         old, other = cluster.writer(), cluster.followers()[0]

@@ -56,6 +56,8 @@ sys.stdout.reconfigure(line_buffering=True)
 # A shell starts what runs in its background with SIGINT ignored, and programs inherit that; a handler they do not.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
+os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"  # an ordinary user's lacks them
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 CHECKOUT = os.path.normpath(os.path.join(HERE, "../../.."))
 PROTOFS = os.path.abspath(os.environ["PROTOFS"]) if "PROTOFS" in os.environ else None
@@ -205,13 +207,24 @@ def refused(*args, code=1, says=(), **kwargs):
 
 
 def have(program):
-    return shutil.which(program, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin")
+    return shutil.which(program)
 
 
 def need(*programs):
     missing = [p for p in programs if not have(p)]
     if missing:
         skip(f"not installed: {', '.join(missing)}")
+
+
+def need_root(purpose):
+    if os.geteuid() != 0:
+        skip(f"needs root {purpose}")
+
+
+def need_full_run(what):
+    """Leaves the case to `./dev test --full`, because it needs WHAT: a large server, a browser, or minutes."""
+    if os.environ.get("PROTOFS_TEST_SHORT"):
+        skip(f"left to ./dev test --full: needs {what}")
 
 
 BAD_OUTPUT = re.compile(
@@ -260,9 +273,15 @@ def is_mounted(path):
     return path in mounted_below(path)
 
 
+def detach(path):
+    """Lazily unmounts PATH. An ordinary user needs fusermount3 for that: umount(8) can refuse a dead mount."""
+    command = ["umount", "-l"] if os.geteuid() == 0 else ["fusermount3", "-uz"]
+    subprocess.run([*command, path], capture_output=True, check=False)
+
+
 def remove_tree(path):
     for where in reversed(mounted_below(path)):
-        subprocess.run(["umount", "-l", where], capture_output=True, check=False)
+        detach(where)
     shutil.rmtree(path, ignore_errors=True)
 
 
@@ -280,6 +299,8 @@ class Daemon:
     """`protofs mount STORE MNT -f`, whose pid is therefore known."""
 
     def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None, program=None):
+        if "allow_other" in ",".join(options).split(","):
+            need_root("to mount with allow_other")
         self.mnt = mnt
         self.log = log or os.path.join(os.path.dirname(mnt), f"daemon-{time.monotonic_ns()}.log")
         command = [*wrapper, program or PROTOFS, "mount", store, mnt, "-f", *flags]
@@ -532,7 +553,7 @@ class Mount:
                     daemon.process.wait(seconds)
                     break
         if is_mounted(self.path):
-            subprocess.run(["umount", "-l", self.path], capture_output=True, check=False)
+            detach(self.path)
 
 
 class Store:
@@ -800,7 +821,7 @@ def test(function):
     return function
 
 
-TIMEOUT = float(os.environ.get("TEST_TIMEOUT") or 1800)
+TIMEOUT = float(os.environ.get("TEST_TIMEOUT") or 1700)  # below ctest's limit: the watchdog explains a hang
 
 
 def _watchdog(seconds):
@@ -851,6 +872,10 @@ def main(timeout=None):
     if unknown:
         print(f"no such test: {', '.join(sorted(unknown))}")
         sys.exit(2)
+    helper = have("fusermount3")
+    if os.geteuid() != 0 and helper and not os.stat(helper).st_mode & stat.S_ISUID:
+        print(f"SKIP: {helper} lacks the setuid bit, so only root can mount")
+        sys.exit(77)
     print(f"seed {SEED} (SEED={SEED} repeats it)")
     guard(max(TIMEOUT, timeout or 0))
 

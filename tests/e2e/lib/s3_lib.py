@@ -9,8 +9,8 @@ import tempfile
 import threading
 
 import s3_servers
-from lib import (MIB, PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need, random_bytes, remove_tree,
-                 skip, temporary)
+from lib import (MIB, PATIENCE, Failure, check, check_eq, check_output, die_with_parent, fail, need, need_full_run, random_bytes,
+                 remove_tree, skip, temporary)
 from s3_fault_server import FaultServer
 
 S3_PROBE = os.environ.get("S3_PROBE")
@@ -19,13 +19,19 @@ UUID = "0190aaaa-0000-4000-8000-00000000cafe"
 _servers = {}  # kind -> running Server
 
 
+def need_server(kind):
+    """A server of this kind that has not been started. Skips the case in the short run, or if the server is missing."""
+    need_full_run("a real S3 server")
+    try:
+        return s3_servers.SERVERS[kind]()
+    except s3_servers.NotInstalled as error:
+        skip(str(error))
+
+
 def shared(kind):
     """The server of this kind that all tests of this process use."""
     if kind not in _servers:
-        try:
-            server = s3_servers.SERVERS[kind]()
-        except s3_servers.NotInstalled as error:
-            skip(str(error))
+        server = need_server(kind)
         try:
             _servers[kind] = server.start()
         except s3_servers.ServerFailed as error:

@@ -21,13 +21,14 @@ import sys
 import tempfile
 import time
 import uuid
+from pathlib import Path
 
 import s3_wire
+import unpacked
 
 START_TIMEOUT_S = 300
 TRIES = 3  # somebody else may take a port that was free
 PR_SET_PDEATHSIG = 1
-SEARCH = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -98,16 +99,16 @@ class Authority:
 class Server:
     """Starts once; .endpoint, .endpoint_tls (None: it has none), .access_key, .secret_key, .ca."""
 
-    name = packages = ""
+    name = group = ""  # GROUP: of packages, see scripts/lib/packages.sh
     programs = ()
     conditional = False  # whether it knows If-None-Match
     endpoint = endpoint_tls = ca = None
     access_key, secret_key, region = "ciaccess", "cisecret", "us-east-1"
 
     def __init__(self, parent=None):
-        missing = [p for p in self.programs if not shutil.which(p, path=SEARCH)]
+        missing = [p for p in self.programs if not self._which(p)]
         if missing:
-            raise NotInstalled(f"{', '.join(missing)} not installed (Debian: {self.packages})")
+            raise NotInstalled(f"{', '.join(missing)} not installed (./dev deps {self.group})")
         self.parent = parent
         self.dir = None
         self.processes = {}  # name -> Popen
@@ -173,9 +174,12 @@ class Server:
                 [str(c) for c in command], cwd=self.dir, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
                 preexec_fn=_die_with_parent, env=self._environ())
 
+    def _which(self, program):
+        return shutil.which(program, path=unpacked.environment(self.group)["PATH"])
+
     def _environ(self):
         kept = {k: v for k, v in os.environ.items() if not re.match(r"AWS_|LD_PRELOAD|.SAN_OPTIONS|CEPH_", k)}
-        return kept | {"PATH": SEARCH, "HOME": self.dir, "LC_ALL": "C.UTF-8", "NO_PROXY": "*"}
+        return kept | unpacked.environment(self.group) | {"HOME": self.dir, "LC_ALL": "C.UTF-8", "NO_PROXY": "*"}
 
     def _run(self, *command, timeout=START_TIMEOUT_S):
         try:
@@ -226,7 +230,7 @@ class Rgw(Server):
     """Ceph's RADOS gateway over one OSD in memory of at most SIZE bytes. Ready in about 3 s."""
 
     name = "rgw"
-    packages = "radosgw ceph-mon ceph-osd ceph-common"
+    group = "ceph"
     programs = ("radosgw", "ceph-mon", "ceph-osd", "ceph", "radosgw-admin", "openssl")
     conditional = True
 
@@ -237,6 +241,9 @@ class Rgw(Server):
         self.authority = None
 
     def _conf(self, port, port_tls, port_mon, fsid, certificate, key):
+        # The compiled-in plugin directories are wrong for an unpacked Ceph, and on Debian 13 for an installed one too.
+        prefix = Path(self._which("ceph-osd")).resolve().parents[1]
+        libraries = next(path for pattern in ("lib/*", "lib*") for path in prefix.glob(f"{pattern}/rados-classes")).parent
         # Without tcp_nodelay a GET of 4 KiB takes 45 ms instead of 2.
         return f"""[global]
 fsid = {fsid}
@@ -250,6 +257,9 @@ log file = {self.dir}/$name.log
 crash dir = {self.dir}
 mon data = {self.dir}/mon
 osd data = {self.dir}/osd
+osd class dir = {libraries}/rados-classes
+plugin dir = {libraries}/ceph
+erasure code dir = {libraries}/ceph/erasure-code
 osd objectstore = memstore
 memstore device bytes = {self.size}
 osd pool default size = 1
@@ -336,7 +346,7 @@ class Swift(Server):
     """OpenStack Swift with s3api: answers 501 to conditional PUTs. Ready in about 6 s."""
 
     name = "swift"
-    packages = "swift-proxy swift-account swift-container swift-object memcached"
+    group = "swift"
     programs = ("memcached", "swift-proxy-server", "swift-account-server", "swift-container-server", "swift-object-server",
                 "swift-ring-builder")
     access_key = "ci:s3"
@@ -346,6 +356,12 @@ class Swift(Server):
     def _common(self, port):
         return (f"[DEFAULT]\nbind_ip = 127.0.0.1\nbind_port = {port}\nuser = {self.user}\nswift_dir = {self.dir}\n"
                 f"workers = 0\nlog_address = {self.dir}/no-syslog\n")
+
+    def _command(self, program):
+        """Swift has no option that replaces /etc/swift/swift.conf, so a wrapper sets the directory and then runs PROGRAM."""
+        wrapper = ("import os, runpy, sys, swift.common.utils as utils; utils.set_swift_dir(os.getcwd()); "
+                   "del sys.argv[0]; runpy.run_path(sys.argv[0], run_name='__main__')")
+        return "/usr/bin/python3", "-c", wrapper, self._which(program)
 
     def _write(self, name, text):
         with open(self.path(name), "w") as file:
@@ -360,9 +376,9 @@ class Swift(Server):
         self._write("swift.conf", "[swift-hash]\nswift_hash_path_suffix = ci\n")
         for name, where in zip(names, ports):
             builder = self.path(f"{name}.builder")
-            self._run("swift-ring-builder", builder, "create", "4", "1", "0")
-            self._run("swift-ring-builder", builder, "add", f"r1z1-127.0.0.1:{where}/d1", "1")
-            self._run("swift-ring-builder", builder, "rebalance")
+            self._run(*self._command("swift-ring-builder"), builder, "create", "4", "1", "0")
+            self._run(*self._command("swift-ring-builder"), builder, "add", f"r1z1-127.0.0.1:{where}/d1", "1")
+            self._run(*self._command("swift-ring-builder"), builder, "rebalance")
             self._write(f"{name}-server.conf", self._common(where) +
                         f"devices = {self.dir}/srv\nmount_check = false\n[pipeline:main]\npipeline = {name}-server\n"
                         f"[app:{name}-server]\nuse = egg:swift#{name}\n")
@@ -370,7 +386,7 @@ class Swift(Server):
         self._spawn("memcached", "memcached", "-l", "127.0.0.1", "-p", port_cache, "-U", 0, "-m", 32, "-u", self.user)
         self._await_port(port_cache, "memcached")
         for name in (*names, "proxy"):
-            self._spawn(name, f"swift-{name}-server", self.path(f"{name}-server.conf"))
+            self._spawn(name, *self._command(f"swift-{name}-server"), self.path(f"{name}-server.conf"))
         for name, where in zip((*names, "proxy"), (*ports, port)):
             self._await_port(where, name)
         self._await_service()

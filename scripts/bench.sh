@@ -1,0 +1,11 @@
+# shellcheck shell=bash
+# ./dev bench [ARGUMENT...]: builds for release and runs the benchmarks; see bench/README.md.
+
+main() {
+	need build bench
+	[[ $* != *cloud* ]] || need ceph
+	build release
+	export PROTOFS=$root/build/release/bin/protofs PROTOFS_BENCH_DIR=$root/build/release
+	cd -- "$caller_dir"
+	exec "$root/bench/run.py" "$@"
+}

@@ -1,0 +1,34 @@
+# shellcheck shell=bash
+# ./dev install [PREFIX]: builds for release and installs.
+
+# link_mount_helpers PREFIX [SUDO]: mount(8) looks for its helpers only in /sbin.
+link_mount_helpers() {
+	local prefix=$1 helper
+	shift
+	for helper in mount.protofs mount.fuse.protofs; do
+		[[ ! -e /sbin/$helper ]] || continue
+		if (($# == 0)) && [[ ! -w /sbin ]]; then
+			say "For mount -t protofs and fstab: sudo ln -s $(printf %q "$prefix")/sbin/$helper /sbin/"
+			continue
+		fi
+		say "Linking /sbin/$helper, for mount -t protofs and fstab"
+		"$@" ln -sfn "$prefix/sbin/$helper" "/sbin/$helper"
+	done
+}
+
+main() {
+	local prefix as_root=()
+	prefix=$(absolute "${1-/usr/local}")
+	build release
+	if ! mkdir -p -- "${DESTDIR-}$prefix" 2>/dev/null || [[ ! -w ${DESTDIR-}$prefix ]]; then
+		command -v sudo >/dev/null || die "no permission to write to $prefix"
+		as_root=(sudo)
+	fi
+	say "Installing to ${DESTDIR-}$prefix"
+	"${as_root[@]}" cmake --install build/release --prefix "$prefix" --strip >&2
+
+	[[ -z ${DESTDIR-} ]] || return 0
+	link_mount_helpers "$prefix" "${as_root[@]}"
+	[[ $prefix != /usr* ]] || "${as_root[@]}" ldconfig
+	[[ ":$PATH:" == *":$prefix/bin:"* ]] || say "To call it: export PATH=$(printf %q "$prefix/bin"):\$PATH"
+}

@@ -1,0 +1,136 @@
+# shellcheck shell=bash
+# The Debian packages that ./dev uses, in groups, and how it obtains them without changing the machine's services.
+#
+# Tools and libraries are installed. Servers are only unpacked, into build/servers/GROUP, because installing them would
+# create accounts, data directories and boot-time services. tests/e2e/lib/unpacked.py finds them there.
+
+# @NAME includes another group.
+declare -A installed_groups=(
+	[build]="build-essential cmake ninja-build pkg-config libfuse3-dev fuse3 liburing-dev libxxhash-dev check
+		libcurl4-openssl-dev libssl-dev libexpat1-dev libinih-dev libyajl-dev libmicrohttpd-dev libmount-dev scdoc
+		python3"
+	[python]="python3-msgpack"
+	[test]="@python python3-lmdb jq rsync attr strace xxhash xz-utils zip unzip procps util-linux mount git faketime
+		openssl"
+	[disks]="e2fsprogs xfsprogs btrfs-progs"
+	[network]="iproute2 nftables"
+	[torture]="@test @disks @network @fuzz @ceph @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
+		gnuplot-nox"
+	[full]="@torture @swift chromium abigail-tools"
+	[fuzz]="clang libclang-rt-dev"
+	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq"
+	[bench]="git rsync"
+	[package]="file dpkg-dev"
+	[ceph]="openssl"
+	[swift]=""
+	[postgres]="tzdata"
+	[all]="@full @lint @bench @package"
+)
+
+# server_packages GROUP: the packages to unpack for GROUP
+server_packages() {
+	case $1 in
+	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
+	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
+	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
+	esac
+}
+
+# expand GROUP...: the packages of the groups, and @NAME for every group visited, one per line
+expand() {
+	local group item
+	for group; do
+		echo "@$group"
+		for item in ${installed_groups[$group]}; do
+			if [[ $item == @* ]]; then
+				expand "${item#@}"
+			else
+				echo "$item"
+			fi
+		done
+	done
+}
+
+# missing PACKAGE...: those that are not installed, one per line
+missing() {
+	local installed
+	installed=$(dpkg-query -W -f='${db:Status-Status} ${Package}\n' "$@" 2>/dev/null || true)
+	comm -23 <(printf '%s\n' "$@" | sort -u) <(sed -n 's/^installed //p' <<<"$installed" | sort -u)
+}
+
+apt_as_root() {
+	local sudo=()
+	if ((EUID != 0)); then
+		command -v sudo >/dev/null || die "sudo is missing. Install these packages as root, or run ./dev deps as root"
+		sudo=(sudo)
+	fi
+	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -q -o Acquire::Retries=3 -o DPkg::Lock::Timeout=300 "$@" >&2
+}
+
+apt_updated=no
+
+# An unreachable third-party source must not stop the run: the next step fails if the lists are too old.
+apt_update() {
+	[[ $apt_updated == yes ]] || apt_as_root update || say "apt-get update failed; using the existing package lists"
+	apt_updated=yes
+}
+
+# apt_install (install PACKAGE... | satisfy DEPENDENCIES): some tools, such as e2fsprogs, ship a service or a timer. For
+# this one call, dpkg finds stubs in place of the helpers that would enable and start them.
+apt_install() {
+	local stubs helper result=0
+	apt_update
+	mkdir -p build
+	stubs=$(mktemp -d "$root/build/stubs.XXXXXX")
+	for helper in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d; do
+		ln -s /bin/true "$stubs/$helper"
+	done
+	apt_as_root -y --no-install-recommends --no-remove -o "DPkg::Path=$stubs:/usr/sbin:/usr/bin:/sbin:/bin" "$@" || result=$?
+	rm -r -- "$stubs"
+	((result == 0)) || die "apt-get $1 failed"
+}
+
+# unpack GROUP: extracts the group's servers, and installs the libraries that they depend on. The file "depends" lists
+# those libraries. If a system upgrade has replaced one of them, the servers are extracted again.
+unpack() {
+	local dir=build/servers/$1 packages deb
+	if [[ -s $dir/depends ]] && dpkg-checkbuilddeps -I -d "$(<"$dir/depends")" /dev/null 2>/dev/null; then
+		return
+	fi
+	apt_update
+	read -ra packages < <(server_packages "$1" | xargs)
+	say "Unpacking ${packages[*]} into $dir"
+	rm -rf -- "$dir"
+	mkdir -p -- "$dir"
+	(cd -- "$dir" && apt-get -q -o Acquire::Retries=3 download "${packages[@]}" >&2) || die "apt-get download failed"
+	for deb in "$dir"/*.deb; do
+		dpkg-deb --extract "$deb" "$dir" || die "cannot extract $deb"
+	done
+	for deb in "$dir"/*.deb; do
+		dpkg-deb --field "$deb" Depends
+	done | sed 's/, /\n/g' | grep -E '^(lib|zlib|python3-)' | grep -vEf <(printf '^%s( |$)\n' "${packages[@]}") |
+		sort -u | paste -sd , >"$dir/depends"
+	rm -- "$dir"/*.deb
+	apt_install satisfy "$(<"$dir/depends")"
+}
+
+# need GROUP...: obtains whatever is missing of these groups
+need() {
+	local group packages
+	for group; do
+		[[ -v installed_groups[$group] ]] || die "unknown package group \"$group\": use ${!installed_groups[*]}"
+	done
+	mapfile -t packages < <(expand "$@" | grep -v @ | sort -u)
+	if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+		say "This is not Debian. Install the equivalents of: ${packages[*]}"
+		return
+	fi
+	mapfile -t packages < <(missing "${packages[@]}")
+	if ((${#packages[@]} > 0)); then
+		say "Installing ${packages[*]}"
+		apt_install install "${packages[@]}"
+	fi
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|swift|postgres)$/\1/p' | sort -u); do
+		unpack "$group"
+	done
+}

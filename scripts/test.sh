@@ -1,0 +1,144 @@
+# shellcheck shell=bash
+# ./dev test: runs the tests and prints one summary. docs/internals/testing.md describes the three forms.
+#
+# tests/CMakeLists.txt labels the suites: "full" ones are left out of the short run, and "smoke" ones also run under
+# the sanitizers.
+
+jobs=$(nproc)
+
+source scripts/lib/fuzz.sh
+
+outcomes=() # arguments for tests/report.py
+
+# run_ctest PRESET ARGUMENT...: the outcome is in its report, not in the exit code
+run_ctest() {
+	local preset=$1 reports=$root/build/$1/reports wrapper=()
+	shift
+	rm -rf "$reports"
+	mkdir -p "$reports"
+
+	# ThreadSanitizer does not support the address-space randomization of recent kernels.
+	if [[ $preset == tsan ]] && setarch "$(uname -m)" -R true 2>/dev/null; then
+		wrapper=(setarch "$(uname -m)" -R)
+	fi
+
+	# A daemon has no terminal, so sanitizer reports go to files. Two tests run per processor, because they spend
+	# half of their time waiting for a disk or a server.
+	ASAN_OPTIONS="detect_stack_use_after_return=1:log_path=$reports/asan:${ASAN_OPTIONS-}" \
+		UBSAN_OPTIONS="print_stacktrace=1:log_path=$reports/ubsan:${UBSAN_OPTIONS-}" \
+		TSAN_OPTIONS="second_deadlock_stack=1:log_path=$reports/tsan:${TSAN_OPTIONS-}" \
+		"${wrapper[@]}" ctest --preset "$preset" --parallel $((2 * jobs)) \
+		--test-output-size-passed 65536 --test-output-size-failed 1048576 \
+		--output-junit "$reports/ctest.xml" "$@" >&2 || true
+	outcomes+=("$preset=$reports/ctest.xml")
+
+	local report
+	for report in "$reports"/{asan,ubsan,tsan}.*; do
+		[[ -e $report ]] || continue
+		cat "$report" >&2
+		outcomes+=("failed:$preset:a sanitizer's report, ${report#"$root/"}")
+	done
+}
+
+# try_build PRESET [TARGET...]: a failed build counts as a failed test, and the run continues
+try_build() {
+	timed "build $1" build "$@" && return
+	outcomes+=("failed:$1:it does not build")
+	return 1
+}
+
+# suites PRESET CTEST-ARGUMENT...: the names of the selected suites
+suites() {
+	ctest --test-dir "build/$1" -N "${@:2}" | sed -n 's/^ *Test *#[0-9]*: //p'
+}
+
+# run_suites PRESET CTEST-ARGUMENT...: if this user cannot mount, the suites that mount are skipped with the reason
+run_suites() {
+	local obstacle name mounting='^(e2e|torture)\.'
+	obstacle=$(fuse_obstacle)
+	if [[ -n $obstacle ]]; then
+		for name in $(suites "$@" -R "$mounting"); do
+			outcomes+=("skipped:$1/$name:$obstacle")
+		done
+		set -- "$@" -E "$mounting"
+		[[ -n $(suites "$@") ]] || return 0
+	fi
+	timed "test $1" run_ctest "$@"
+}
+
+# Fuzzes each target briefly, one per processor.
+test_fuzz() {
+	local target running=0 passed=build/fuzz/passed
+	rm -rf "$passed"
+	mkdir -p "$passed"
+	for target in $(fuzz_targets); do
+		((running < jobs)) || wait -n || true
+		running=$((running < jobs ? running + 1 : running))
+		{ timed "fuzz $target for 5 s" fuzz_one "$target" 5 && touch "$passed/$target"; } &
+	done
+	wait
+	for target in $(fuzz_targets); do
+		if [[ -e $passed/$target ]]; then
+			outcomes+=("passed:fuzz/$target")
+		else
+			outcomes+=("failed:fuzz/$target:its input is in build/fuzz/findings")
+		fi
+	done
+}
+
+test_short() {
+	say "This takes less than ten minutes on two idle processors"
+	need build test
+	try_build dev || return 0
+	PROTOFS_TEST_SHORT=1 run_suites dev -LE '^full$'
+	echo "Left to ./dev test --full: the release build, the sanitizers, fuzzing, the cases below that say so," \
+		"and these suites: $(suites dev -L '^full$' | xargs)" | fold -s -w 120
+}
+
+# The end-to-end suites of the short run use the release build here, so that the two runs cover both builds.
+test_full() {
+	say "This takes about 40 minutes on two idle processors"
+	need build full
+	if try_build dev; then
+		run_suites dev -LE '^release$'
+	fi
+	if try_build release e2e_programs; then
+		run_suites release -L '^release$'
+	fi
+	if try_build asan; then
+		run_suites asan -L '^(unit|smoke)$'
+		test_fuzz
+	fi
+	if try_build tsan; then
+		run_suites tsan -L '^(unit|smoke)$'
+	fi
+}
+
+# test_one SUITE [CASE...]: builds, and runs SUITE in the foreground
+test_one() {
+	local preset=${PRESET-dev} name
+	need build test
+	build "$preset"
+	name=$(suites "$preset" | grep -xF -e "$1" -e "e2e.$1" -e "unit.$1") ||
+		die "no suite \"$1\". These exist: $(suites "$preset" | xargs)"
+	shift
+	if [[ $name =~ ^(unit|crash)\. ]] && (($# > 0)); then
+		export CK_RUN_CASE=$1
+		shift
+	fi
+	local command
+	mapfile -t command < <(ctest --test-dir "build/$preset" --show-only=json-v1 | jq -r --arg name "$name" \
+		'.tests[] | select(.name == $name) | (.properties[] | select(.name == "ENVIRONMENT").value[]), .command[]')
+	exec env "${command[@]}" "$@"
+}
+
+main() {
+	case ${1-} in
+	'' | --quick) test_short ;;
+	--full) test_full ;;
+	-*) die "test: unknown option \"$1\"; see ./dev help" ;;
+	*) test_one "$@" ;;
+	esac
+	say "Total: $SECONDS s"
+	tests/report.py "${outcomes[@]}"
+}

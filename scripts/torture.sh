@@ -1,0 +1,13 @@
+# shellcheck shell=bash
+# ./dev torture [MINUTES] [OPTION...]: the long form of the fault-injection tests; see tests/torture/README.md.
+
+main() {
+	need build torture
+	need_fuse
+	build dev
+	build asan fuzz_targets
+	export PROTOFS=$root/build/dev/bin/protofs PROTOFS_BUILD=$root/build/dev \
+		FAILFS=$root/build/dev/tests/e2e/failfs S3_PROBE=$root/build/dev/tests/e2e/s3_probe
+	cd -- "$caller_dir"
+	exec "$root/tests/torture/torture.py" "$@"
+}
