@@ -1,9 +1,9 @@
 /*
- * cloud: blocks far away. The module's public header: places for blocks, what stacks on them, the
- * uploader, the cache, and what a restore starts from. The interfaces that they implement or stand
- * on are protofs/block_store.h, protofs/segment_source.h and protofs/remote.h.
+ * The public interface of the cloud module: backends, their wrappers, the block cache, restore
+ * points, the reader, the uploader and the checks. A "remote" is the bucket prefix or directory
+ * that a store uploads to. See also protofs/block_store.h, segment_source.h and remote.h.
  *
- * Errors are -errno; details in ERR (may be NULL). Every constructor can fail with -ENOMEM.
+ * Errors are -errno, with details in ERR (may be NULL). Every constructor can return -ENOMEM.
  */
 #ifndef PROTOFS_CLOUD_CLOUD_H
 #define PROTOFS_CLOUD_CLOUD_H
@@ -22,7 +22,7 @@
 #include "base/reterr.h"
 #include "base/uuid.h"
 
-/* ---- Places --------------------------------------------------------------------------------- */
+/* ---- Backends ---- */
 
 /* `mem:`. Holds at most SIZE_MAX bytes of blocks, then -ENOSPC. -ENOMEM. */
 MUST_CHECK int block_store_memory_new(uint64_t size_max, struct block_store **ret);
@@ -34,8 +34,8 @@ MUST_CHECK int block_store_memory_new(uint64_t size_max, struct block_store **re
  */
 MUST_CHECK int block_store_dir_open(const char *dir, struct reterr *err, struct block_store **ret);
 /*
- * The same for one that somebody has put blocks to. Without roots/ in it, DIR is where a filesystem will be
- * mounted: until then every call is -EIO, and says so. -ENOMEM.
+ * Opens a directory that is known to hold objects. While it lacks roots/, DIR is taken for an
+ * unmounted mount point, and every call returns -EIO.
  */
 MUST_CHECK int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret);
 
@@ -56,40 +56,38 @@ struct s3_options {
 };
 
 /*
- * One attempt a call, without retries. Looks at credentials and options, speaks to nobody: -EINVAL
- * an option is no good, -EACCES there are no credentials or their file is open to others; ERR says
- * what to do.
+ * Opens an S3 backend, which makes one attempt per call. Opening sends no request. -EINVAL invalid
+ * option; -EACCES no credentials, or their file is accessible to other users.
  */
 MUST_CHECK int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 				   struct block_store **ret);
 
-/* ---- What stacks on a place: each owns the store below it, also when it fails --------------- */
+/* ---- Wrappers. Each takes ownership of BELOW, even on failure ---- */
 
 /* Counts requests, bytes and failures for status. Below retrying, so that attempts count. */
 MUST_CHECK int block_store_counting_new(struct block_store *below, struct block_store **ret);
 
 struct retry_options {
-	/* A call gives up when its next attempt would come after this; 0: 60,000 */
+	/* A call fails if its next attempt would start later than this; 0: 60,000. */
 	uint64_t deadline_ms;
 	uint64_t delay_max_ms;     /* 0: 20,000 */
 	const struct clock *clock; /* NULL: the system's */
-	/* Waits MS, or until it is told to STOP (an atomic flag); NULL: really. For tests. */
+	/* Replaces the real sleep in tests; normally NULL. */
 	void (*sleep)(void *arg, uint64_t ms);
 	void *sleep_arg;
 	uint64_t seed; /* of the jitter; 0: random */
 };
 
 /*
- * Tries again what failed with -EAGAIN: full jitter, the place's own wish (retry_after_ms), a quota
- * of tokens for all calls together. At the deadline -ETIMEDOUT, with the last cause in ERR. A put
- * that finds a block of equal bytes after an attempt of its own that may have taken effect is done.
- * Where a listing's FN ends it, ERR stays as FN left it.
+ * Retries -EAGAIN with jittered backoff, honouring Retry-After and a shared retry budget. At the
+ * deadline returns -ETIMEDOUT, with the last cause in ERR. A retried put that finds an identical
+ * object succeeds. If FN ends a listing, ERR stays as FN left it.
  */
 MUST_CHECK int block_store_retrying_new(struct block_store *below,
 					const struct retry_options *options,
 					struct block_store **ret);
 
-/* Compares what get returns with its head; what differs is -EBADMSG. get_range is as it is below. */
+/* Checks each get against the object's checksum: -EBADMSG. get_range is not checked. */
 MUST_CHECK int block_store_verifying_new(struct block_store *below, struct block_store **ret);
 
 /*
@@ -119,11 +117,13 @@ struct block_cache;
 
 struct block_cache_options {
 	const char *dir; /* the store's directory; the cache is cloud_page_cache/server_<id>/ in it */
-	const char *lent;  /* another one, whose cache is only read; NULL: none */
+	const char *lent;  /* a second store whose cache is read only; NULL: none */
 	uint32_t server;   /* id */
 	uint64_t size_max; /* bytes of disk, a hard limit; 0: 500 MB */
 	uint64_t block_size;
-	/* Readers wait for a disk that is slower than the place. Else a block that was read to its end may go unkept. */
+	/*
+	 * Write every block to disk, even if readers must wait. Otherwise a slow disk skips some.
+	 */
 	bool keep_all;
 	const struct clock *clock; /* NULL: the system's */
 };
@@ -134,25 +134,24 @@ struct block_cache_status {
 	uint64_t read_ahead; /* blocks fetched before they were asked for */
 };
 
-/* BELOW is borrowed: freed after the cache. Survives a damaged directory: it begins empty then. */
+/* BELOW is borrowed and must outlive the cache. Corrupt cache files are discarded. */
 MUST_CHECK int block_cache_open(const struct block_cache_options *options,
 				struct block_store *below, struct reterr *err,
 				struct block_cache **ret);
 /*
- * Writes what it has to; accepts NULL. No other call may be running. With KEEP_ALL: why not all that was read
- * is on the disk, -ENOSPC mostly; else 0.
+ * Writes pending blocks and frees the cache; accepts NULL. No other call may be running. With
+ * KEEP_ALL, returns the first error that kept a block off the disk.
  */
 int block_cache_close(struct block_cache *cache);
 
 /*
- * Bytes of the object KEY, verified; fewer than SIZE only at its end. One fetch at a time for each
- * key, whoever asks. Errors: those of block_store get. RET_HEAD may be NULL. A full disk is no
- * error: the block is then read without being kept.
+ * Reads verified bytes of object KEY; the read is short only at its end. Concurrent readers share
+ * one fetch. Errors as block_store get; a full disk is no error. RET_HEAD may be NULL.
  */
 MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
 				uint64_t offset, size_t *ret, struct block_head *ret_head,
 				struct reterr *err);
-/* Fetches KEY in the background, if it is not there and there is room for one more fetch. */
+/* Prefetches KEY, unless it is cached or the queue is full. */
 void block_cache_want(struct block_cache *cache, const char *key);
 void block_cache_stop(struct block_cache *cache);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
@@ -163,9 +162,9 @@ struct restore_segment {
 	struct uuid uuid;
 	uint8_t class;            /* enum engine_class of its store */
 	bool ended;               /* nothing follows LENGTH, ever */
-	uint64_t length;          /* that can be had: the objects cover it without a gap */
-	uint64_t length_manifest; /* that the newest manifest says: never more than LENGTH */
-	uint64_t lost;            /* that it says, too, behind LENGTH: an object there is missing */
+	uint64_t length;          /* covered by objects without a gap */
+	uint64_t length_manifest; /* listed by the manifests; at most LENGTH */
+	uint64_t lost;            /* listed bytes past LENGTH, after a missing object */
 	bool summed;              /* SUM is known */
 	/* Of [0, LENGTH_MANIFEST): XXH3-128 of the XXH3-128s of each SOURCE_SUM_SIZE, the last one short. */
 	struct hash sum;
@@ -185,17 +184,15 @@ struct restore_point {
 };
 
 /*
- * Finds the newest manifest, follows the chain of hashes back to a full list, and lists the objects
- * of each segment. CHECK_TAILS: also asks for the head of each object beyond what the manifest says.
- * -ENOENT there is no manifest; -EBADMSG the chain is broken, an object that the manifest counts is
- * missing or has another size (ERR names it), or the place holds something else; -E2BIG more than
- * can be: the bucket is hostile.
+ * Reads the manifest chain and lists each segment's objects. CHECK_TAILS also sends a HEAD for each
+ * object beyond the listed length. -ENOENT no manifest; -EBADMSG the chain is broken, or a listed
+ * object is missing or has the wrong size (ERR names it); -E2BIG beyond the limits.
  */
 MUST_CHECK int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
 				  struct restore_point *ret);
 /*
- * The same with CHECK_TAILS, of a place that has lost objects: a segment ends where the first one is missing, and
- * LOST says how much is behind that. The root may be in what is lost.
+ * As restore_point_find() with CHECK_TAILS, but a segment ends at its first missing object, and
+ * LOST counts the rest. The root may point into lost bytes.
  */
 MUST_CHECK int restore_point_find_left(struct block_store *store, struct reterr *err,
 				       struct restore_point *ret);
@@ -205,11 +202,10 @@ void restore_point_done(struct restore_point *point); /* accepts a zeroed one */
 
 struct cloud_reader_options {
 	uint64_t block_size;
-	uint64_t read_ahead_blocks; /* at once, of a sequential reader; 0: 8 */
+	uint64_t read_ahead_blocks; /* read-ahead window; 0: 8 */
 	/*
-	 * How many bytes a segment has at most: nothing behind them is asked for ahead, as it would
-	 * cost a request to learn that it is not there. UINT64_MAX: nobody knows. Any thread, no lock
-	 * held. NULL: nobody knows of any.
+	 * Optional. Returns a segment's length, or UINT64_MAX if unknown, so that read-ahead wastes
+	 * no request past the end. Called from any thread with no lock held.
 	 */
 	uint64_t (*length)(void *arg, const struct uuid *segment);
 	void *length_arg;
@@ -231,12 +227,12 @@ struct uploader;
 /* Each takes a thread, a connection and a block of memory. */
 #define CLOUD_TRANSFERS_MAX 64
 
-/* Of a store that is the writer of a cluster. The members take turns at one place, each in its term: see docs/internals/replication.md. */
+/* Set if the store is a cluster's leader. Successive leaders share one remote. */
 struct uploader_member {
 	struct uuid cluster;
 	uint64_t term;
-	bool alone; /* the only member: an empty place is no sign that it is the wrong one */
-	/* Only what a majority has is uploaded, so every later writer has all that is in the place. Borrowed. NULL: no member. */
+	bool alone; /* the only member, so an empty remote is not suspicious */
+	/* Limits uploads to what a majority has, so every later leader has it too. Borrowed. */
 	struct remote_keeper *majority;
 };
 
@@ -247,97 +243,96 @@ struct uploader_options {
 	uint64_t bandwidth;          /* bytes a second; 0: no limit */
 	uint64_t disk_max;           /* the source's parts are evicted above it; 0: never */
 	uint64_t keep_ms; /* objects of removed segments stay for so long, for older clones; 0: a day */
-	struct uuid store; /* who owns what is uploaded */
-	const char *host;  /* shown to whoever collides with us */
+	struct uuid store; /* the owner recorded in manifests */
+	const char *host;  /* shown to a store that this one fences */
 	/*
-	 * Names the place. A store that another owner has shut out of one is not shut out of the next. NULL: of all. Both are
-	 * borrowed for the call.
+	 * Identifies the remote, so that being fenced from one does not affect another. NULL:
+	 * fencing applies to any remote. This and HOST are borrowed for the call.
 	 */
 	const char *place;
 	/*
-	 * Another store's manifests are continued, once: a store that wrote there itself and was fenced
-	 * since stays so, and says how to go on. With TAKE_BACK it goes on nevertheless.
+	 * TAKE_OVER continues another store's manifests. A former owner that was fenced stays
+	 * fenced unless TAKE_BACK is set.
 	 */
 	bool take_over, take_back;
 	struct uploader_member member;
 	const struct clock *clock; /* NULL: the system's */
-	/* Told once of each failure and when it is over; any thread, no lock held. May be NULL. */
+	/* Optional. Called once when a failure begins and ends; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
 };
 
 enum uploader_state {
-	UPLOADER_IDLE, /* all is up there */
+	UPLOADER_IDLE, /* everything is uploaded */
 	UPLOADER_BUSY,
-	UPLOADER_WAITING, /* the place is away: it goes on by itself */
-	UPLOADER_PAUSED,  /* the place refuses: credentials, bucket. Tried again now and then */
-	UPLOADER_FENCED,  /* another owner writes there: never again */
-	UPLOADER_FAILED,  /* what is here cannot be read, or its journal is damaged */
+	UPLOADER_WAITING, /* the remote is unreachable; retrying */
+	UPLOADER_PAUSED,  /* credentials or bucket refused; retrying slowly */
+	UPLOADER_FENCED,  /* another store owns the remote; permanent */
+	UPLOADER_FAILED,  /* local data or the journal cannot be read */
 };
 
 struct uploader_status {
 	enum uploader_state state;
-	uint64_t bytes_behind;   /* durable here and not yet there */
+	uint64_t bytes_behind;   /* durable locally but not uploaded */
 	uint64_t ms_behind;      /* age of the oldest of them */
 	uint64_t bytes_uploaded; /* bodies since start */
 	uint64_t blocks_uploaded, deltas_uploaded, manifests;
 	uint64_t manifest;      /* number of the newest; 0 none */
-	uint64_t root_seq;      /* the newest root that is there */
+	uint64_t root_seq;      /* the newest uploaded root */
 	uint64_t in_flight;     /* transfers now */
 	uint64_t removed;       /* segments that wait for their deletion there ... */
 	uint64_t bytes_removed; /* ... and their bytes; not all are known after a lost journal */
 	uint64_t retry_ms;      /* from now to the next attempt, while WAITING or PAUSED */
-	bool conditional;       /* the place refuses second writers by itself */
-	bool held_up; /* nothing at all goes there now: a segment that is damaged here holds up no other */
-	struct reterr error; /* why it is WAITING, PAUSED, FENCED or FAILED */
+	bool conditional;       /* the remote supports conditional writes */
+	bool held_up;           /* the whole upload is blocked, not just one corrupt segment */
+	struct reterr error;    /* why it is WAITING, PAUSED, FENCED or FAILED */
 };
 
 /*
- * Begins to upload what SOURCE has and STORE lacks, both borrowed. Reads the journal, speaks to
- * nobody yet. -EBADMSG the journal is damaged, or the place's block size is another.
+ * Starts uploading what SOURCE has and STORE lacks; both are borrowed. Only the journal is read
+ * before returning. -EBADMSG the journal is corrupt, or the block size differs.
  */
 MUST_CHECK int uploader_start(struct segment_source *source, struct block_store *store,
 			      const struct uploader_options *options, struct reterr *err,
 			      struct uploader **ret);
 /*
- * Ends its threads; what is on its way is given up and repeated by the next start. Accepts NULL.
- * Stop the store first, or it waits for the transfers.
+ * Joins the threads; the next start repeats unfinished transfers. Accepts NULL. Stop the block
+ * store first, or this waits for the transfers.
  */
 void uploader_free(struct uploader *uploader);
 void uploader_status(struct uploader *uploader, struct uploader_status *ret);
 /*
- * Returns when all that was durable at the call, and its root, is in the place. -ETIMEDOUT after
- * TIMEOUT_MS (UINT64_MAX: never); -EROFS fenced, or bytes of a segment are damaged here: all others are there,
- * the root is not; -ECANCELED stopped. With a CALLER (NULL: nobody) also -EINTR when he is gone, and -ECANCELED when
- * the keeper was stopped.
+ * Waits until everything that was durable at the call, and its root, is uploaded. -ETIMEDOUT after
+ * TIMEOUT_MS (UINT64_MAX: never); -EROFS fenced, or a segment is corrupt locally, in which case the
+ * others are uploaded but the root is not; -ECANCELED stopped. With a CALLER, also -EINTR when it
+ * is interrupted and -ECANCELED when the barrier is stopped.
  */
 MUST_CHECK int uploader_flush(struct uploader *uploader, uint64_t timeout_ms,
 			      const struct remote_caller *caller, struct reterr *err);
 /*
- * The place is empty, which PAUSED says with -ENOMEDIUM, and all is to be uploaded there anew. -ENOENT: it does not say
- * so.
+ * Confirms that the empty remote (PAUSED with -ENOMEDIUM) is the right one, and uploads everything
+ * again. -ENOENT the uploader is not in that state.
  */
 MUST_CHECK int uploader_accept_empty(struct uploader *uploader, struct reterr *err);
 /*
- * A check has found that objects of SEGMENT are missing in the place: they are put again. Until then not all is there; and
- * never, if this disk does not have them either. Does not wait. -ENOENT: nothing was put of it, or it is gone.
+ * Schedules the re-upload of objects of SEGMENT that a check found missing. No flush succeeds until
+ * they are back. Does not block. -ENOENT the segment was never uploaded, or is removed.
  */
 MUST_CHECK int uploader_note_gaps(struct uploader *uploader, const struct uuid *segment,
 				  struct reterr *err);
 /*
- * Whether bytes of SEGMENT are in the place, or on their way: nothing there is ever overwritten, so that another
- * segment of that UUID can never be kept there.
+ * Whether any of SEGMENT is uploaded or in flight. Objects are never overwritten, so its UUID then
+ * cannot be reused for other contents.
  */
 bool uploader_knows(struct uploader *uploader, const struct uuid *segment);
-/* Lives as long as the uploader. */
+/* The durability barrier for durability=cloud. It lives as long as the uploader. */
 struct remote_keeper *uploader_keeper(struct uploader *uploader);
 
 /*
- * Tells FN of each segment of which the uploader's journal says that the bytes below LENGTH were put, or
- * were about to be: they were durable in SOURCE. Nothing is told of those that were given up
- * (upload_give_up), nor by a journal that another owner has fenced. Speaks to nobody, changes nothing.
- * -EBADMSG the journal is damaged, and FN was told what it says before that; FN's negative return ends it. RET_ROOT (may be NULL) is the newest root
- * of which it says that a manifest has it; seq 0: none.
+ * Calls FN for each segment with the LENGTH that the journal proves was once durable in SOURCE.
+ * Segments whose loss was allowed are skipped, as is everything if the store is fenced. Sends no
+ * request and changes nothing. RET_ROOT (may be NULL) is the newest uploaded root; seq 0: none.
+ * -EBADMSG the journal is corrupt, after FN saw its valid prefix; or FN's negative return.
  */
 typedef int upload_witness_fn(void *arg, const struct uuid *segment, uint64_t length);
 MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *store,
@@ -345,9 +340,9 @@ MUST_CHECK int upload_witness(struct segment_source *source, const struct uuid *
 			      struct source_root *ret_root, struct reterr *err);
 
 /*
- * Before that, for a journal of which a repair has cut the end: it knows of fewer bytes than were put. What the place has
- * of segments that are shorter in SOURCE is noted there. PLACE_OF is asked for the place only then. -EBADMSG the
- * journal, or what lies in the place, is damaged; the errors of PLACE_OF, the place and the journal.
+ * Call before upload_witness(). If a repair truncated the journal, this adds the remote's lengths
+ * of segments that are shorter in SOURCE; only then is the remote opened. -EBADMSG the journal or
+ * the remote is corrupt; or their errors.
  */
 typedef int upload_place_fn(void *arg, struct reterr *err, struct block_store **ret);
 MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct uuid *store,
@@ -355,24 +350,25 @@ MUST_CHECK int upload_witness_learn(struct segment_source *source, const struct 
 				    struct reterr *err);
 
 /*
- * What a store has lost of these segments is lost for good: the journal is no witness of it any more, and nothing of them
- * is uploaded to this place. Of SOURCE only the journal is used; no uploader may run. Errors: as above, and the journal's.
+ * Records that the operator allowed the loss of these segments' tails. The journal no longer
+ * vouches for them, and they are not uploaded again. No uploader may be running.
  */
 struct upload_lost {
 	struct uuid segment;
-	uint64_t length; /* that it has now; 0 if it is gone */
+	uint64_t length; /* remaining; 0 if the segment is gone */
 	uint64_t created_ns;
-	bool there; /* the place has lost the rest, too: the next manifest says all anew, and counts no more than LENGTH */
+	/* the remote lost the tail too: the next manifest is full, and lists only LENGTH */
+	bool there;
 };
 MUST_CHECK int upload_give_up(struct segment_source *source, const struct uuid *store,
 			      uint64_t block_size, const struct upload_lost *lost, size_t count,
 			      struct reterr *err);
 
-/* ---- Checking what is there ----------------------------------------------------------------- */
+/* ---- Checking the remote ---- */
 
 /*
- * Whether PLACE, which something was put to, can be that place. -ENOMEDIUM: it is an empty bucket, perhaps another
- * server's, and ERR says what to do; the errors of the place.
+ * Checks a remote that should hold objects. -ENOMEDIUM it is an empty bucket, perhaps on the wrong
+ * server; or the remote's errors.
  */
 MUST_CHECK int cloud_check_place(struct block_store *place, struct reterr *err);
 
@@ -383,20 +379,21 @@ struct cloud_check_options {
 	bool deep;   /* get every object and compare its bytes; else sizes and recorded sums */
 	bool repair; /* put what is missing, from SOURCE */
 	/*
-	 * Of SOURCE. With REPAIR a damaged object is deleted and put anew, if this store owns the place: its
-	 * journal knows the newest manifest there as its own, and nobody has fenced it. NULL: never, and
-	 * SOURCE has no journal. A segment that the journal calls lost stays as it is there.
+	 * SOURCE's UUID; NULL if it has no journal. REPAIR replaces corrupt objects only if the
+	 * journal shows that this store wrote the newest manifest and is not fenced.
 	 */
 	const struct uuid *owner;
-	bool copied; /* SOURCE is a copy of the owner, which may be alive: nothing is deleted */
-	bool clone; /* ... that has not taken over: what the owner has removed since is no damage */
-	bool in_cloud; /* something of SOURCE was put there, or may have been; for one without a journal */
-	/* Told of each finding; FIXED if repair mended it. */
+	bool copied;   /* SOURCE is a copy of the owner, which may be alive: nothing is deleted */
+	bool clone;    /* SOURCE is a read-only clone: the owner may have removed its segments */
+	bool in_cloud; /* without a journal: SOURCE may have been uploaded before */
+	/* Called for each finding. FIXED: it was repaired. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
-	/* Told once of each segment of SOURCE that the place has lost objects of, if they are not mended. May be NULL. */
+	/* Optional. Called once for each segment whose missing objects were not repaired. */
 	void (*gaps)(void *arg, const struct uuid *segment);
 	void (*progress)(void *arg, uint64_t done, uint64_t total); /* bytes; may be NULL */
-	/* Told of bytes from FROM on that are neither there nor on this disk. May be NULL. */
+	/*
+	 * Optional. Called for bytes from FROM on that are neither in the remote nor on this disk.
+	 */
 	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
 	void *arg;
 };
@@ -413,24 +410,23 @@ struct cloud_check_result {
 };
 
 /*
- * Compares every object of every segment with SOURCE, and looks for all that SOURCE has. Problems are no
- * error. What was not uploaded yet is none.
+ * Compares every object with SOURCE, and looks for missing ones. Findings do not make it fail, and
+ * bytes that await upload are not a finding.
  */
 MUST_CHECK int cloud_check(struct segment_source *source, struct block_store *store,
 			   uint64_t block_size, const struct cloud_check_options *options,
 			   struct cloud_check_result *ret, struct reterr *err);
 
 /*
- * Whether a reader can follow the manifests of the place, and the newest one that the journal of SOURCE, which is STORE, knows
- * is there. 1: not, FINDING says why. 0 also where the place is another store's.
+ * Returns 1, with FINDING, if the manifest chain is broken or lacks the newest manifest in SOURCE's
+ * journal. Returns 0 if it is intact or belongs to a store other than STORE.
  */
 MUST_CHECK int cloud_chain_check(struct segment_source *source, struct block_store *place,
 				 const struct uuid *store, uint64_t block_size,
 				 struct reterr *finding, struct reterr *err);
 /*
- * Notes in the journal that the uploader's next manifest has to be a full one; it puts that when it starts,
- * whatever else there is to upload. No uploader may run. -EROFS the place is another store's; -E2BIG more segments than one
- * manifest can list.
+ * Records in the journal that the uploader must write a full manifest when it starts. No uploader
+ * may be running. -EROFS another store owns the remote; -E2BIG too many segments.
  */
 MUST_CHECK int cloud_chain_renew(struct segment_source *source, struct block_store *place,
 				 const struct uuid *store, uint64_t block_size, struct reterr *err);

@@ -1,18 +1,17 @@
 /*
- * Whether a place holds what its manifests count, and what the store has. One listing of all
- * objects; a head, or the whole object, for each of them.
+ * Checks a remote against its manifests and the local store, for `fsck --cloud` and `scrub
+ * --cloud`. It costs one listing, and a HEAD (with DEEP, a GET) per object.
  *
- * What has to be there is what a manifest counts, what the journal knows to be there, and what is not on
- * this disk. The rest of a segment is not uploaded yet, which is no problem.
+ * The remote must hold the bytes that a manifest lists, that the journal records as uploaded, or
+ * that are not on this disk. Any other bytes are merely not uploaded yet.
  *
- * A damaged object cannot be mended in place, since nothing is ever overwritten. Repair deletes it and puts it
- * anew, from bytes that verify here, and only for the store that owns the place: for any other the object that
- * differs may be the right one. Where it stops in between, the object is missing, which the next repair mends. So only
- * bytes on this disk will do: what was evicted or inherited could be read here too, but from that very object, or
- * from a cache that may lose it.
+ * Objects are never overwritten, so repair deletes a corrupt object and uploads it again; a crash
+ * in between leaves it missing, which the next repair fixes. Only the owner of the remote may
+ * repair, and only from bytes on this disk: evicted or inherited bytes would come from that very
+ * object.
  *
- * Of a segment that the journal calls lost, the place has bytes that were acknowledged here once, and this disk
- * others in their place. Nothing of it is put nor deleted.
+ * If the journal marks a segment as lost, the remote has acknowledged bytes that this disk no
+ * longer has. Its objects are left untouched.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,7 +25,7 @@
 #include "cloud/upload/source.h"
 
 enum {
-	MISSING_TOLD_MAX = 100,        /* blocks of one gap that are told one by one */
+	MISSING_TOLD_MAX = 100,        /* blocks of one gap reported individually */
 	MANIFESTS_LISTED_MAX = 100000, /* without DEEP */
 };
 
@@ -40,21 +39,21 @@ struct check {
 	uint64_t newest; /* manifest; 0: there is none */
 	struct manifest_chain chain;
 	bool *visited;
-	bool *seen; /* by number: segments of the source that the listing came by */
+	bool *seen; /* by number: local segments found in the listing */
 	uint32_t last_number;
-	struct upload_plan plan; /* as SOURCE's journal has it; without segments if nobody knows */
-	bool owns;               /* the place is this store's: what differs there is damage */
+	struct upload_plan plan; /* loaded from SOURCE's journal, if any */
+	bool owns;               /* this store owns the remote: a difference is corruption */
 	uint8_t *mine, *theirs;  /* a block each */
 	uint64_t done, total;
 
-	/* The segment under way. */
+	/* The current segment. */
 	bool any;
 	struct uuid uuid;
 	bool here; /* the source has it */
-	bool lost; /* ... but other bytes of it than were put */
+	bool lost; /* ... with bytes that differ from those uploaded */
 	struct source_segment segment;
-	uint64_t away;      /* up to here bytes are not on this disk */
-	uint64_t listed;    /* bytes that have to be there */
+	uint64_t away;      /* bytes below this offset are not on this disk */
+	uint64_t listed;    /* bytes that the remote must hold */
 	bool ended;         /* ... and nothing follows */
 	bool removed;       /* the manifests say that it is gone */
 	uint64_t covered;   /* by the objects so far, without a gap */
@@ -92,8 +91,8 @@ static int leave_lost(struct reterr *why)
 }
 
 /*
- * Puts what covers FROM, up to TO: the whole block, where there is or will be one; else a delta.
- * Returns the end of what it put; 0: it cannot be had from here.
+ * Uploads the object that covers FROM: the block if it is complete, otherwise a delta up to TO.
+ * Returns the object's end, or 0 on failure.
  */
 static uint64_t put_missing(struct check *c, uint64_t from, uint64_t to, struct reterr *why)
 {
@@ -123,7 +122,7 @@ static uint64_t put_missing(struct check *c, uint64_t from, uint64_t to, struct 
 		return 0;
 	int r = upload_put(c->source, &c->uuid, start, end, c->mine, c->store,
 			   block_key_format(&key, text), why);
-	if (r == -EEXIST) { /* what is in the way may be damaged itself */
+	if (r == -EEXIST) { /* the existing object may be corrupt */
 		struct block_head head;
 		r = block_store_head(c->store, text, &head, why);
 		r = r == 0 && head.size != end - start ? -EEXIST : r;
@@ -131,14 +130,14 @@ static uint64_t put_missing(struct check *c, uint64_t from, uint64_t to, struct 
 	return r == 0 ? end : 0;
 }
 
-/* A block came in the place of deltas while they were listed. */
+/* Whether a block replaced its deltas during the listing. */
 static bool came(struct check *c, const char *text, uint64_t position, uint64_t end)
 {
 	struct block_head head;
 	return block_store_head(c->store, text, &head, NULL) == 0 && position + head.size >= end;
 }
 
-/* Whether [FROM, TO), which the place does not have, is not on this disk either. A mount does not tell. */
+/* Whether the missing range is not on this disk either. Unknown (false) for a mounted store. */
 static bool is_gone(const struct check *c, uint64_t from, uint64_t to)
 {
 	if (!c->options->owner || !c->here || from >= c->segment.durable)
@@ -147,7 +146,7 @@ static bool is_gone(const struct check *c, uint64_t from, uint64_t to)
 	return c->segment.inherited || !c->source->ops->here(c->source, &c->uuid, from, to);
 }
 
-/* No object holds [FROM, TO), and it was not put there: WHY not, if that was tried. TEXT is the block's key. */
+/* Reports the missing range [FROM, TO) of block TEXT. WHY is the error of a failed repair. */
 static void tell_missing(struct check *c, const char *text, uint64_t from, uint64_t to, bool fixed,
 			 const struct reterr *why)
 {
@@ -172,8 +171,8 @@ static void tell_missing(struct check *c, const char *text, uint64_t from, uint6
 }
 
 /*
- * No object holds [FROM, TO), which has to be there. Returns the end of what is there now. The rest of a long gap
- * is told at once: a hostile one may claim terabytes of each segment.
+ * Reports or repairs the missing range [FROM, TO), and returns the end of what was handled. The
+ * tail of a long gap is one finding, since a corrupt manifest may claim terabytes.
  */
 static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 {
@@ -199,9 +198,9 @@ static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 	return from;
 }
 
-/* ---- One object ----------------------------------------------------------------------------- */
+/* ---- One object ---- */
 
-/* The bytes that the object KEY should have: [ret FROM, ret TO) of the segment. False: they are not here. */
+/* Finds the byte range that object KEY should hold. False if the local segment lacks it. */
 static bool should_have(const struct check *c, const struct block_key *key, uint64_t *ret_from,
 			uint64_t *ret_to)
 {
@@ -216,7 +215,7 @@ static bool should_have(const struct check *c, const struct block_key *key, uint
 	return c->here && possible && *ret_from < *ret_to && *ret_to <= durable;
 }
 
-/* Deletes the object and puts what it should have been. 0, or WHY it stays as it is. */
+/* Deletes the object and uploads it again. On failure WHY says why it was left. */
 static int replace(struct check *c, const char *text, struct reterr *why)
 {
 	struct block_key key;
@@ -245,7 +244,7 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 	return upload_put(c->source, &c->uuid, from, to, c->mine, c->store, text, why);
 }
 
-/* Whether it is mended. */
+/* Reports a corrupt object, and returns whether it was repaired. */
 static bool damaged(struct check *c, const char *text, const char *what)
 {
 	struct reterr finding, why = {0};
@@ -267,7 +266,7 @@ static void orphan(struct check *c)
 	c->result.orphans++;
 }
 
-/* The object's sum: as recorded, or of the bytes themselves. */
+/* Gets the object's checksum: from its metadata or, with DEEP, from its bytes. */
 static int sum_of(struct check *c, const char *text, uint64_t size, struct block_head *head)
 {
 	if (!c->options->deep)
@@ -280,14 +279,14 @@ static int sum_of(struct check *c, const char *text, uint64_t size, struct block
 	return head->recorded && !hash_equal(&recorded, &head->hash) ? -EBADMSG : 0;
 }
 
-/* Compares the object that holds [FROM, FROM + SIZE) with what is here. */
+/* Compares the object for [FROM, FROM + SIZE) with the local segment. */
 static int compare(struct check *c, const char *text, uint64_t from, uint64_t size)
 {
 	struct block_head head;
 	int r = sum_of(c, text, size, &head);
 	progress(c, size);
 	if (r == -ENOENT)
-		return 0; /* a delta whose block came */
+		return 0; /* a delta that its block has replaced */
 	if (r == -EBADMSG)
 		return told(c, text, "is damaged: its bytes are not those of its checksum");
 	if (r < 0)
@@ -296,7 +295,7 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 		return told(c, text, "changed its size");
 	if (!c->here || from + size > c->segment.durable)
 		return 0; /* only the place has these bytes */
-	/* They would come from there, to be compared with themselves or, at best, with the sums of an evicted part. */
+	/* Reading bytes that are not on this disk would download the object. */
 	if (!c->options->deep && head.recorded &&
 	    !c->source->ops->here(c->source, &c->uuid, from, from + size))
 		return 0;
@@ -313,14 +312,14 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	return 0;
 }
 
-/* Nothing covers the bytes up to TO. */
+/* Handles the gap between the objects seen so far and TO. */
 static void pass_gap(struct check *c, uint64_t to)
 {
 	if (c->covered < c->listed)
 		c->covered = missing(c, c->covered, to < c->listed ? to : c->listed);
 	if (c->covered >= to)
 		return;
-	/* What was lost here stops the upload of its segment, which the mount tells. */
+	/* A lost segment is not uploaded any further, which the mount reports. */
 	if (c->here && !c->lost) {
 		c->result.behind += to - c->covered;
 		c->result.segments_behind += !c->behind;
@@ -341,7 +340,7 @@ static int check_object(struct check *c, const struct block_object *object)
 		if (!damaged(c, text, "has a size or a position that none can have") ||
 		    !should_have(c, key, &from, &to))
 			return 0;
-		size = to - from; /* that it has now */
+		size = to - from; /* after the repair */
 	}
 	if ((delta && from + size <= c->block_end) || from >= known ||
 	    (c->ended && from >= c->listed)) {
@@ -365,7 +364,7 @@ static int check_object(struct check *c, const struct block_object *object)
 	return compare(c, text, from, size);
 }
 
-/* ---- All of them ---------------------------------------------------------------------------- */
+/* ---- All segments ---- */
 
 static void leave(struct check *c)
 {
@@ -382,7 +381,7 @@ static void leave(struct check *c)
 		c->options->gaps(c->options->arg, &c->uuid);
 }
 
-/* Up to where bytes of the segment are not on this disk. */
+/* Returns the offset from which all of the segment is on this disk. */
 static uint64_t away_to(const struct check *c)
 {
 	uint64_t low = 0, high = c->segment.durable; /* all from HIGH on are here */
@@ -417,7 +416,7 @@ static void enter(struct check *c, const struct uuid *uuid)
 	c->listed = larger(said ? said->segment.length : 0, c->away);
 	if (c->here && known && !c->lost && c->plan.trouble.state != UPLOADER_FENCED)
 		c->listed = larger(c->listed, upload_covered(known));
-	/* What was given up is missed no more; what is there stays. */
+	/* Bytes whose loss the operator allowed are no longer expected. */
 	if (c->lost && known->lost && c->listed > known->lost_at && known->lost_at > 0)
 		c->listed = known->lost_at;
 	c->ended = said && said->segment.ended;
@@ -452,7 +451,7 @@ static int take_object(void *arg, const struct block_object *object)
 	return check_object(c, object);
 }
 
-/* What the store has, and neither the listing nor a manifest came by. */
+/* Checks the local segments that appear in neither the listing nor a manifest. */
 static void check_unseen(struct check *c)
 {
 	struct source_segment segment;
@@ -491,7 +490,7 @@ static int make_lists(struct check *c)
 	return c->visited && c->seen ? 0 : reterr_set(c->err, -ENOMEM, "no memory for a list");
 }
 
-/* A chain that is broken is a finding: what it counts cannot be known. */
+/* A broken manifest chain is a finding, not an error. */
 static int read_chain(struct check *c)
 {
 	struct reterr why = {0};
@@ -516,7 +515,7 @@ static int read_chain(struct check *c)
 	return 0;
 }
 
-/* The newest that the journal knows of is there, or a later one. */
+/* The remote must have the newest manifest that the journal records, or a later one. */
 static void check_newest(struct check *c)
 {
 	struct reterr finding;
@@ -536,10 +535,7 @@ static void check_newest(struct check *c)
 	found(c, &finding, false);
 }
 
-/*
- * What the journal knows: which segments are lost, and whether the newest manifest there is the one that it
- * calls this store's own.
- */
+/* Loads the journal, for the lost segments and to learn whether this store owns the remote. */
 static int read_journal(struct check *c)
 {
 	const struct uuid *owner = c->options->owner;
@@ -556,7 +552,7 @@ static int read_journal(struct check *c)
 	c->result.fenced = plan->trouble.state == UPLOADER_FENCED;
 	if (r == 0)
 		check_newest(c);
-	/* A damaged journal knows nothing. */
+	/* A corrupt journal is treated as empty. */
 	return r == -ENOMEM ? reterr_set(c->err, r, "no memory for the uploader's journal") : 0;
 }
 
@@ -568,8 +564,8 @@ struct manifests {
 };
 
 /*
- * No reader needs them. But a copy of this store that knows the one before the gap finds the next number free, as if nobody had
- * gone on since.
+ * No reader needs the manifests FROM to TO. But a stale copy of this store would find their numbers
+ * free, and so escape fencing.
  */
 static void fill_gap(struct check *c, uint64_t from, uint64_t to)
 {
@@ -601,8 +597,8 @@ static int take_manifest(void *arg, const struct block_object *manifest)
 }
 
 /*
- * Only of a chain that can be read: what is missing of another one is told. There may be millions. The uploader deletes old ones
- * from the first on, which leaves no gap.
+ * Looks for gaps in the numbers of a readable chain. The uploader deletes old manifests from the
+ * first one on, which leaves no gap.
  */
 static int check_gaps(struct check *c)
 {
@@ -629,7 +625,7 @@ int cloud_check(struct segment_source *source, struct block_store *store, uint64
 			: reterr_set(err, -ENOMEM, "no memory for two blocks");
 	if (r == 0)
 		r = read_journal(&c);
-	/* Nothing is put into an empty bucket that may be another one. */
+	/* Never repair into an empty bucket that may be the wrong one. */
 	if (r == 0 && options->repair && c.newest == 0 &&
 	    (c.plan.chain.n > 0 || c.plan.remembered.count > 0))
 		r = cloud_check_place(store, err);

@@ -1,8 +1,8 @@
 /*
- * The chain of manifests, when the place has lost one: whether a reader can follow it, and how it begins anew.
+ * Detects a broken manifest chain, and restarts it.
  *
- * Nothing that lies there is changed: the journal says that no list leads back to a full one, so the
- * uploader's next manifest is full, and is put as every other one, by a session that looks first who is there.
+ * The restart only records in the journal that the next manifest must be a full one. The uploader
+ * then writes that manifest by the normal protocol, including the ownership check.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -29,7 +29,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 
 	*finding = (struct reterr){0};
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
-	/* Of a place that is another store's, or that nothing is known of, nothing can be said anew. */
+	/* Only the owner of a remote can restart its chain. */
 	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
 	if (r < 0 || mine == 0)
@@ -62,7 +62,7 @@ bool cloud_is_removed(struct block_store *place, const struct uuid *segment)
 	return removed;
 }
 
-/* ---- Beginning anew ------------------------------------------------------------------------- */
+/* ---- Restarting the chain ---- */
 
 static int not_ours(uint64_t n, struct reterr *err)
 {
@@ -70,8 +70,9 @@ static int not_ours(uint64_t n, struct reterr *err)
 }
 
 /*
- * The object of the newest manifest that the journal knows has other bytes than were put. Nothing is overwritten there, so it is
- * another store's, if it is a manifest at all; else it is damage, which every later session would take for another store.
+ * Manifest N differs from what the journal records. Objects are never overwritten, so a valid
+ * manifest belongs to another store. An invalid one is corrupt and is deleted, since it would fence
+ * every later session.
  */
 static int remove_damaged(struct block_store *place, uint64_t n, struct reterr *err)
 {
@@ -86,7 +87,7 @@ static int remove_damaged(struct block_store *place, uint64_t n, struct reterr *
 	return r == -EBADMSG ? block_store_delete(place, block_key_of_manifest(n, key), err) : r;
 }
 
-/* The last ones are gone: the next one takes the number behind N, as that of any other store would. */
+/* The manifests after N are missing: continue the chain from N. */
 static int step_back(struct upload_plan *plan, struct block_store *place, uint64_t n,
 		     const struct hash *hash, struct reterr *err)
 {
@@ -105,8 +106,8 @@ static int step_back(struct upload_plan *plan, struct block_store *place, uint64
 }
 
 /*
- * An empty place is for the uploader, which puts all anew. If it had the only copy of something, somebody may still have one of
- * the place, which does not go with what would be put now.
+ * The uploader refills an empty remote by itself. Refuse if the remote held the only copy of some
+ * bytes: the operator may have a copy of it, which new uploads would conflict with.
  */
 static int check_only_copies(struct segment_source *source, struct reterr *err)
 {
@@ -124,7 +125,7 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 	return 0;
 }
 
-/* Where the place ends now, as the journal is to have it. */
+/* Adjusts PLAN to the newest manifest that the remote has. */
 static int find_end(struct upload_plan *plan, struct segment_source *source,
 		    struct block_store *place, struct reterr *err)
 {
@@ -137,7 +138,7 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	r = block_store_head(place, block_key_of_manifest(n, key), &head, err);
 	if (r < 0)
 		return r;
-	/* It was put, and the journal did not hear of it. */
+	/* The draft was uploaded, but its confirmation did not reach the journal. */
 	if (plan->draft.state >= DRAFT_PRINTED && n == plan->draft.manifest.n &&
 	    hash_equal(&head.hash, &plan->draft.hash)) {
 		upload_draft_confirmed(plan, 0);
@@ -153,7 +154,7 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	return r < 0 ? r : find_end(plan, source, place, err);
 }
 
-/* One list has to hold all of them. */
+/* A full manifest must be able to list every segment. */
 static int check_room(const struct upload_plan *plan, struct reterr *err)
 {
 	size_t count = UPLOAD_CHANGES_MAX;

@@ -1,10 +1,10 @@
 /*
- * From a URL to a stack of block stores:
+ * Builds the stack of block stores for a URL, from the top:
  *
- *	verifying  compares what comes with what was put
- *	retrying   tries again what may work later
- *	counting   counts every attempt
- *	the place  s3://bucket[/prefix], file:///dir, mem:
+ *    verifying  checks each GET against the object's checksum
+ *    retrying   retries transient errors
+ *    counting   counts every attempt
+ *    backend    s3://bucket[/prefix], file:///dir or mem:
  */
 #include <errno.h>
 #include <stdio.h>
@@ -61,7 +61,7 @@ static int make_dirs(const char *dir, struct reterr *err)
 	return r;
 }
 
-/* With roots/, by which whoever awaits the place knows it, though nothing may have been put there yet. */
+/* Also creates roots/, which distinguishes an empty remote from an unmounted mount point. */
 static int make_place(const char *dir, struct reterr *err)
 {
 	char *roots = NULL;
@@ -86,7 +86,7 @@ static int open_directory(const char *dir, const struct cloud_options *options, 
 	return r < 0 ? r : block_store_dir_open(dir, err, ret);
 }
 
-/* ---- s3://bucket/prefix: the S3 client judges the names ---- */
+/* ---- s3://bucket/prefix; the S3 client validates the names ---- */
 
 static int open_s3(const char *url, const char *rest, const struct cloud_options *options,
 		   struct reterr *err, struct block_store **ret)

@@ -1,3 +1,4 @@
+/* Builds the directory tree of an atom's values from its JSON text. */
 #include "codec/atom_tree.h"
 
 #include <errno.h>
@@ -38,10 +39,10 @@ static const char *text_at(const struct atom_tree *tree, uint32_t at)
 
 /* ---- Parsing -------------------------------------------------------------------------------- */
 
-/* What the map that is being read has so far of a reference to another atom. */
+/* Tracks whether the current map is a reference to another atom. */
 struct reference {
 	bool has_segment, has_offset;
-	bool has_more; /* so it is none */
+	bool has_more; /* it has other keys, so it is not a reference */
 	char segment[UUID_TEXT_LENGTH + 1];
 	uint64_t offset;
 };
@@ -201,7 +202,7 @@ static int on_array(void *arg)
 	return open_directory(arg, true);
 }
 
-/* The directory that was read last names an atom: it and what is in it become one link. */
+/* Replaces the directory just parsed, which is a reference, with a symbolic link. */
 MUST_CHECK static int make_link(struct atom_tree *tree, uint32_t number,
 				const struct reference *reference)
 {
@@ -267,7 +268,7 @@ static int compare_names(const void *a, const void *b, void *arg)
 	return first < second ? -1 : 1;
 }
 
-/* By name, so that one can be found; of equal names the last one stays. */
+/* Sorts by name for lookup. Of duplicate names the last one wins. */
 static void sort_entries(struct atom_tree *tree, struct value *directory)
 {
 	uint32_t *entries = tree->entries + directory->first, kept = 0;
@@ -321,7 +322,7 @@ void atom_tree_free(struct atom_tree *tree)
 	free(tree);
 }
 
-/* With <offset>.d itself, and the name that a single value has. */
+/* Adds the top directory, and the name "value" for a scalar atom. */
 MUST_CHECK static int builder_begin(struct builder *b)
 {
 	static const char single[] = "value";

@@ -1,3 +1,4 @@
+/* Writes and parses .sum files, the per-MiB checksums of a segment. */
 #include "codec/checksum_file.h"
 
 #include <ctype.h>
@@ -46,7 +47,7 @@ static bool is_blank(uint8_t c)
 	return c == ' ' || c == '\t' || c == '\r';
 }
 
-/* The next line without its end and the blanks around it: editors and other systems add some. */
+/* Takes the next line, without its line end and surrounding blanks. */
 static struct slice take_line(struct slice *in)
 {
 	const uint8_t *end = memchr(in->data, '\n', in->size);
@@ -95,7 +96,7 @@ MUST_CHECK static int parse_line(struct slice line, struct engine_sum *ret)
 	return hash_parse(text, &ret->hash) < 0 ? -EBADMSG : 0;
 }
 
-/* The lines must follow each other without a gap, each of a whole MiB but for the last. */
+/* Lines must be contiguous, and each but the last must cover a whole MiB. */
 MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_sum *sum,
 			       size_t line, struct reterr *err)
 {
@@ -116,7 +117,7 @@ MUST_CHECK static int add_line(struct checksum_file *file, const struct engine_s
 	return 0;
 }
 
-/* FILE has room for LINES_MAX. */
+/* FILE has capacity for LINES_MAX. */
 MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct checksum_file *file,
 				  struct reterr *err)
 {
@@ -141,7 +142,7 @@ MUST_CHECK static int parse_lines(struct slice text, size_t lines_max, struct ch
 
 int checksum_file_parse(struct slice text, struct checksum_file *ret, struct reterr *err)
 {
-	/* "0 1 ", 32 digits and a newline are the shortest line: the size of the array is earned. */
+	/* The shortest line is "0 1 ", 32 digits and a newline, which bounds the allocation. */
 	size_t lines_max = (text.size + 1) / (4 + HASH_TEXT_LENGTH + 1);
 	if (lines_max > CHECKSUM_FILE_LINES_MAX)
 		lines_max = CHECKSUM_FILE_LINES_MAX;

@@ -1,3 +1,4 @@
+/* Streaming validators for JSON and MessagePack, in constant memory. */
 #include "codec/format_check.h"
 
 #include <errno.h>
@@ -15,13 +16,13 @@
 
 enum {
 	WINDOW_SIZE = 64 << 10,
-	WORD_MAX = 1 << 20, /* of a number: yajl reads what came of it again with each piece */
+	WORD_MAX = 1 << 20, /* of a number, which yajl rescans with each piece */
 	MARK_SIZE = 3,
 };
 
 /*
- * yajl judges the structure. It would keep all of a string that comes in pieces, and read it again with each
- * of them; so strings are judged here, and yajl sees their quotes only.
+ * yajl validates the structure. It would buffer and rescan a string that arrives in pieces, so
+ * strings are validated here, and yajl sees only their quotes.
  */
 struct json {
 	yajl_handle yajl;
@@ -37,7 +38,7 @@ struct msgpack {
 	unsigned depth;
 	uint64_t data; /* bytes to come of a string or the like */
 	uint8_t header[MSGPACK_HEADER_MAX];
-	size_t header_size; /* of one that came in pieces */
+	size_t header_size; /* bytes buffered of a header split across pieces */
 };
 
 struct format_check {
@@ -56,7 +57,7 @@ static int refuse_json(uint64_t at, const char *why, struct reterr *err)
 	return reterr_set(err, -EBADMSG, "invalid JSON at byte %" PRIu64 ": %s", at, why);
 }
 
-/* In yajl's words, without what it puts around them. */
+/* Reports yajl's message, without its prefix and newline. */
 static int refuse_structure(struct json *json, uint64_t at, struct reterr *err)
 {
 	static const char prefix[] = "parse error: ";
@@ -73,7 +74,7 @@ static int refuse_structure(struct json *json, uint64_t at, struct reterr *err)
 	return r;
 }
 
-/* False: BYTE cannot be in a string, or not here. */
+/* Returns false if BYTE is invalid at this point of a string. */
 static bool step_string(struct json *json, uint8_t byte)
 {
 	switch (json->string) {
@@ -111,7 +112,7 @@ static const char *why_no_string(uint8_t byte)
 			  : "no such escape, or a character that is cut off";
 }
 
-/* What is outside of strings. */
+/* Handles a byte outside strings. */
 static int step_structure(struct json *json, uint8_t byte, uint64_t at, struct reterr *err)
 {
 	if (byte == 0 || byte >= 0xfe)
@@ -136,7 +137,7 @@ static int step_structure(struct json *json, uint8_t byte, uint64_t at, struct r
 	return 0;
 }
 
-/* Tells yajl of the SIZE bytes at DATA, which begin at byte AT. */
+/* Passes SIZE bytes, which start at offset AT, to yajl. */
 static int feed_yajl(struct json *json, const uint8_t *data, size_t size, uint64_t at,
 		     struct reterr *err)
 {
@@ -172,7 +173,7 @@ static int feed_json(struct format_check *check, struct slice piece, struct rete
 		int r = step_structure(json, byte, at, &why);
 		if (r == 0 && json->string == OUTSIDE)
 			continue;
-		/* What yajl finds before this byte comes first. */
+		/* An earlier syntax error takes precedence. */
 		int before = feed_yajl(json, piece.data + from, i + (r == 0) - from,
 				       check->at + from, err);
 		if (before < 0 || r < 0)
@@ -313,7 +314,7 @@ int format_check_end(struct format_check *check, struct reterr *err)
 						      : end_json(check, err);
 }
 
-/* What MessagePack says is data needs no look. */
+/* MessagePack string and binary contents need not be read. */
 static uint64_t skip_data(struct format_check *check, uint64_t rest)
 {
 	if (check->format != ENGINE_FORMAT_MSGPACK)

@@ -1,3 +1,4 @@
+/* Decodes MessagePack item headers without allocating. */
 #include "codec/msgpack_reader.h"
 
 #include <endian.h>

@@ -36,7 +36,7 @@ struct msgpack_item {
 	float float32;
 	double float64;
 	uint64_t data_size; /* of strings, binaries and ext: bytes that follow the header */
-	struct slice data;  /* they, if msgpack_take() took them */
+	struct slice data;  /* those bytes; set by msgpack_take() */
 	int8_t ext_type;
 	uint32_t count;
 };
@@ -50,7 +50,7 @@ enum { MSGPACK_HEADER_MAX = 9 };
  */
 MUST_CHECK int msgpack_take_header(struct slice *in, struct msgpack_item *ret);
 
-/* The same with the data, which must be there. */
+/* As msgpack_take_header(), and also takes the item's data. */
 MUST_CHECK int msgpack_take(struct slice *in, struct msgpack_item *ret);
 
 #endif

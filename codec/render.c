@@ -1,3 +1,4 @@
+/* Renders an atom of any format as indented JSON. */
 #include "codec/render.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* Between render.c and its two parsers. */
+/* The per-format renderers behind render_atom(). */
 #ifndef PROTOFS_CODEC_RENDER_IMPL_H
 #define PROTOFS_CODEC_RENDER_IMPL_H
 

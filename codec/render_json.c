@@ -119,7 +119,7 @@ static const yajl_callbacks callbacks = {
 	.yajl_end_array = on_array_end,
 };
 
-/* yajl's own words, without its "parse error: " and newline. */
+/* Reports yajl's message, without its "parse error: " prefix and newline. */
 static int syntax_error(struct indenter *in, size_t at, struct reterr *err)
 {
 	static const char prefix[] = "parse error: ";
@@ -186,7 +186,7 @@ MUST_CHECK static int parse(struct indenter *in, struct reterr *err)
 		return in->result;
 	if (status != yajl_status_ok)
 		return syntax_error(in, in->text.size, err);
-	/* yajl overlooks a string that begins behind the value and does not end. */
+	/* yajl overlooks an unterminated string after the value. */
 	return end < in->text.size && memchr(in->text.data + end, '"', in->text.size - end)
 		       ? reterr_set(err, -EBADMSG, "byte %zu: trailing garbage", end)
 		       : 0;

@@ -1,3 +1,4 @@
+/* Renders MessagePack as JSON. render.h specifies the mapping. */
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -16,7 +17,7 @@ struct decoder {
 	struct reterr *err;
 };
 
-/* Both call each other, never deeper than JSON_DEPTH_MAX: the writers count. */
+/* Mutually recursive. The JSON writer bounds the depth. */
 MUST_CHECK static int decode_value(struct decoder *d, struct json_writer *w);
 MUST_CHECK static int decode_key(struct decoder *d, struct json_writer *w);
 
@@ -30,7 +31,7 @@ MUST_CHECK static int take_item(struct decoder *d, struct msgpack_item *ret)
 	if (r < 0)
 		return reterr_set(d->err, r, "byte %zu: no MessagePack value begins with 0xc1", at);
 
-	/* Each value has a byte at least: a hostile count is refused before anything is written. */
+	/* Each value takes at least a byte, so an impossible count is refused early. */
 	bool map = ret->kind == MSGPACK_KIND_MAP;
 	if ((uint64_t)ret->count * (map ? 2 : 1) > d->rest.size)
 		return reterr_set(d->err, -EBADMSG,
@@ -153,8 +154,8 @@ static int decode_value(struct decoder *d, struct json_writer *w)
 }
 
 /*
- * A container as a key is written apart, without spaces, and its text becomes the key. It counts as
- * a level of the map around it, so that keys within keys end where all nesting ends.
+ * A container used as a key is rendered compactly into a string. It inherits the map's depth, which
+ * bounds keys nested within keys.
  */
 static int decode_key(struct decoder *d, struct json_writer *w)
 {

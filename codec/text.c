@@ -1,3 +1,4 @@
+/* Parses and formats atom pointers and times. */
 #include "codec/text.h"
 
 #include <errno.h>
@@ -32,7 +33,7 @@ int text_parse_time(const char *text, uint64_t *ret_ns)
 	return 0;
 }
 
-/* Behind the last "atoms/" of a path, or the "../" of a link. */
+/* Skips through the last "atoms/" of a path, or the "../" of a link. */
 static const char *skip_path(const char *text)
 {
 	static const char atoms[] = "atoms/";

@@ -1,6 +1,6 @@
 /*
- * What users and other programs type and read: pointers and times. value.h reads numbers with units.
- * Parsers take the whole text or nothing: -EINVAL what it is not, -ERANGE what does not fit.
+ * Atom pointers and times as text. A parser consumes the whole string, or returns -EINVAL
+ * (malformed) or -ERANGE.
  */
 #ifndef PROTOFS_CODEC_TEXT_H
 #define PROTOFS_CODEC_TEXT_H
@@ -17,8 +17,8 @@ struct engine_pointer;
 MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
 
 /*
- * <uuid>/<offset>, the UUID as uuid_parse_typed() takes it. A copied path or link may bring along what is before it,
- * up to "atoms/", and ".json" or ".frame".
+ * Parses <uuid>/<offset>. A pasted path is accepted too: a prefix up to "atoms/" and a suffix
+ * ".json" or ".frame" are ignored.
  */
 MUST_CHECK int text_parse_pointer(const char *text, struct engine_pointer *ret);
 

@@ -1,3 +1,4 @@
+/* Escapes the map keys of an atom into file names. */
 #include "codec/value_name.h"
 
 #include <inttypes.h>

@@ -1,3 +1,4 @@
+/* Parses and formats object keys. Each key has exactly one valid spelling. */
 #include "cloud/backend/block_key.h"
 
 #include <errno.h>
@@ -8,7 +9,7 @@
 #include "base/digits.h"
 #include "base/invariant.h"
 
-/* Moves TEXT behind EXPECTED, or leaves it. */
+/* If TEXT starts with EXPECTED, advances past it. */
 static bool skip(const char **text, const char *expected)
 {
 	size_t length = strlen(expected);

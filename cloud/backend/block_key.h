@@ -1,6 +1,6 @@
 /*
- * Keys of blocks: the only place that makes or judges them. Nothing that is not one of these forms,
- * in its only spelling, ever becomes a path or a URL.
+ * Object keys. This is the only code that builds or validates them, so no other string ever becomes
+ * a path or a URL.
  */
 #ifndef PROTOFS_CLOUD_BACKEND_BLOCK_KEY_H
 #define PROTOFS_CLOUD_BACKEND_BLOCK_KEY_H
@@ -12,7 +12,7 @@
 #include "base/attr.h"
 #include "base/uuid.h"
 
-/* What the keys of blocks and deltas begin with, and those of manifests. */
+/* Key prefixes: of blocks and deltas, and of manifests. */
 #define BLOCK_KEY_SEGMENTS "wal/"
 #define BLOCK_KEY_MANIFESTS "roots/"
 
@@ -29,13 +29,13 @@ enum {
 	BLOCK_KEY_DEPTH_MAX = 3, /* components between slashes */
 };
 
-/* Larger positions and numbers are nobody's. */
+/* The largest valid position or manifest number. */
 #define BLOCK_KEY_POSITION_MAX ((uint64_t)1 << 62)
 
 struct block_key {
 	enum block_key_kind kind;
 	struct uuid segment;
-	uint64_t position; /* of a block or delta; of a root its number */
+	uint64_t position; /* offset in the segment, or manifest number */
 	/* Of a delta, relative to position: from < to <= BLOCK_STORE_SIZE_MAX. block_key_parse makes them 0 for other kinds. */
 	uint64_t from, to;
 };
@@ -51,9 +51,9 @@ char *block_key_of_block(const struct uuid *segment, uint64_t position,
 			 char text[static BLOCK_KEY_MAX + 1]);
 char *block_key_of_manifest(uint64_t n, char text[static BLOCK_KEY_MAX + 1]);
 
-/* What every place refuses, in the same words. -EINVAL KEY is no key. */
+/* Argument checks shared by all backends. -EINVAL KEY is malformed. */
 MUST_CHECK int block_check_key(const char *key, struct reterr *err);
-/* -EFBIG no block has SIZE bytes. */
+/* -EFBIG SIZE exceeds the largest block. */
 MUST_CHECK int block_check_size(const char *key, size_t size, struct reterr *err);
 
 #endif

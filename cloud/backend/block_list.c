@@ -1,3 +1,4 @@
+/* Listings that hand parsed keys to their callback. */
 #include "cloud/backend/block_list.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /*
- * Walks over the objects of a place. Each key is parsed here, and FN never sees a key that it has not asked for. Otherwise these
- * behave as the method LIST of a block store: a segment's objects come in the order of their first bytes, blocks before deltas.
+ * Lists the objects of a remote with their keys parsed. FN sees only valid keys with the requested
+ * prefix. A segment's objects come in order of their first byte, blocks before deltas.
  */
 #ifndef PROTOFS_CLOUD_BACKEND_BLOCK_LIST_H
 #define PROTOFS_CLOUD_BACKEND_BLOCK_LIST_H
@@ -11,7 +11,7 @@ struct block_object {
 	const char *text; /* its key */
 	struct block_key key;
 	uint64_t size;     /* as the listing says */
-	uint64_t from, to; /* a block or a delta of that size holds these bytes of its segment */
+	uint64_t from, to; /* the byte range that it holds of its segment */
 };
 
 /* A negative return ends the listing with that value. */
@@ -24,7 +24,7 @@ MUST_CHECK int block_list_segment(struct block_store *store, const struct uuid *
 MUST_CHECK int block_list_manifests(struct block_store *store, const char *after, block_list_fn *fn,
 				    void *arg, struct reterr *err);
 
-/* Whether a store with blocks of BLOCK_SIZE can have put a block or a delta of this position and size. */
+/* Whether the object's position and size are valid for BLOCK_SIZE. */
 bool block_object_is_possible(const struct block_object *object, uint64_t block_size);
 
 #endif

@@ -1,3 +1,4 @@
+/* Packs each block store method into a struct block_call, and unpacks it for the store below. */
 #include "cloud/backend/block_wrapper.h"
 
 #include <errno.h>
@@ -36,7 +37,7 @@ int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call, s
 	case BLOCK_HEAD:
 		return block_store_head(below, call->key, call->ret_head, err);
 	case BLOCK_LIST:
-		memcpy(after, call->after, sizeof(after)); /* tell() changes that of the call */
+		memcpy(after, call->after, sizeof(after)); /* the callback updates call->after */
 		return block_store_list(below, call->key, after, tell, call, err);
 	case BLOCK_DELETE:
 		return block_store_delete(below, call->key, err);

@@ -1,8 +1,8 @@
 /*
- * What the block stores share that wrap another one: counting, retrying and verifying.
+ * The base of block store decorators such as counting, retrying and verifying.
  *
- * A wrapper does the same around every kind of call. So each method of a block store is turned into a struct block_call,
- * and the wrapper has one function, AROUND, which passes the call down as often as it likes.
+ * Every method call is packed into a struct block_call, so a wrapper implements one function,
+ * AROUND, which may pass the call down any number of times.
  */
 #ifndef PROTOFS_CLOUD_BACKEND_BLOCK_WRAPPER_H
 #define PROTOFS_CLOUD_BACKEND_BLOCK_WRAPPER_H
@@ -34,14 +34,14 @@ struct block_call {
 
 	block_store_list_fn *fn;
 	void *arg;
-	/* The last key that FN was told. If the listing is passed down again, it goes on behind that key. */
+	/* The last key passed to FN. A retried listing resumes after it. */
 	char after[BLOCK_KEY_MAX + 1];
-	bool ended; /* FN has ended the listing, so its result is no failure of the place */
+	bool ended; /* FN ended the listing; the remote did not fail */
 };
 
 struct block_wrapper;
 
-/* All but AROUND may be NULL. The store below gets status, stop and free without their help. */
+/* Only AROUND is required. Status, stop and free reach the store below automatically. */
 struct block_wrapper_ops {
 	int (*around)(struct block_wrapper *wrapper, struct block_call *call, struct reterr *err);
 	/* Adds to the STATUS of the store below. */

@@ -1,9 +1,9 @@
 /*
- * Counts what is asked of the store below, for status. Requests cost money, so it stands right above
- * the place, where each attempt passes. A place that makes several requests of one call (pages of
- * a listing) counts them itself; the greater count is told.
+ * A wrapper that counts requests, bytes and failures for the status. It sits directly above the
+ * backend, because every attempt is billed. A backend that makes several requests per call (pages
+ * of a listing) counts them too, and the greater count is reported.
  *
- * The counters are atomics; the lock guards what is known of the last failure.
+ * The counters are atomic; the lock guards the record of the last failure.
  */
 #include <errno.h>
 #include <pthread.h>
@@ -18,12 +18,12 @@ struct counting {
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
 	_Atomic uint64_t failures;
-	_Atomic uint64_t running;  /* calls */
-	_Atomic uint64_t moved_ms; /* when the first of them began, or one ended since */
+	_Atomic uint64_t running;  /* calls in progress */
+	_Atomic uint64_t moved_ms; /* when a call last ended, or the first began */
 	pthread_mutex_t lock;
-	struct reterr last_error;  /* the lock */
-	uint64_t failing_since_ms; /* the lock */
-	atomic_bool failed;        /* whether there is one */
+	struct reterr last_error;  /* guarded by LOCK */
+	uint64_t failing_since_ms; /* guarded by LOCK */
+	atomic_bool failed;        /* LAST_ERROR is set */
 };
 
 static struct counting *counting_of(struct block_wrapper *wrapper)
@@ -31,7 +31,7 @@ static struct counting *counting_of(struct block_wrapper *wrapper)
 	return (struct counting *)wrapper;
 }
 
-/* An answer is no failure, nor is what never left the machine. */
+/* Expected replies such as "not found", and local errors, are not failures of the remote. */
 static bool is_failure(int r)
 {
 	return r < 0 && r != -ENOENT && r != -EEXIST && r != -ECANCELED && r != -EINVAL &&
@@ -58,7 +58,7 @@ static void count_request(struct counting *counting, const struct block_call *ca
 									  : *call->ret_size);
 }
 
-/* A call has returned R, with DETAILS. The place had been silent since SINCE_MS, so a failure counts from then on. */
+/* Records result R. A failure is dated SINCE_MS, when the remote last showed progress. */
 static void note_outcome(struct counting *counting, int r, const struct reterr *details,
 			 uint64_t since_ms)
 {

@@ -1,16 +1,15 @@
 /*
- * Blocks as files of a directory: DIR/<key>, the bytes of the block and nothing else, so that `cat`
- * restores.
+ * The file:// backend. Each object is the file DIR/<key> and holds only the block's bytes, so `cat`
+ * can restore a segment.
  *
- * A put writes a file without a name, flushes it, and links it to its name: the link is the commit
- * point, and fails if the name is taken, so that of two puts one wins. Then every directory on the
- * way is flushed, also when the name was taken: whoever is told of a block may rely on it. The hash
- * that the writer gave lies in the extended attribute user.protofs.xxh3, the place of its first frame
- * in user.protofs.first_frame, both set before the link. Where a file without a name cannot be made, one in DIR named .tmp-* stands in; its writer holds a lock
- * on it, so that open can tell what a crash left behind.
+ * A put writes an O_TMPFILE, sets the extended attributes user.protofs.xxh3 and
+ * user.protofs.first_frame, flushes it and links it. The link is the commit point; it fails if the
+ * name exists, so one of two concurrent puts wins. The parent directories are flushed even then,
+ * since the caller may rely on the existing object. Without O_TMPFILE a locked file .tmp-* is used,
+ * and open removes the unlocked ones that a crash left.
  *
- * No path is made from a key that block_key_parse refuses; no symlink is followed. There is no lock
- * in memory: everything is left to the kernel, and several processes may use one directory.
+ * Keys are validated and symlinks are never followed. The kernel provides all synchronization, so
+ * several processes may share a directory.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -43,7 +42,7 @@ enum {
 	CHUNK_SIZE = 64 << 10,
 };
 
-/* What a caller can do about it, not what the system calls it. */
+/* Maps an errno to the errors of the block store interface. */
 static int code_of(int error)
 {
 	switch (error) {
@@ -78,12 +77,12 @@ static int fail(struct dir_store *store, struct reterr *err, int r, const char *
 	return reterr_set(err, code, "cannot %s %s: %s", what, key, strerror(-r));
 }
 
-/* ---- The directories on the way to a block ---- */
+/* ---- The parent directories of an object ---- */
 
 struct way {
 	int fds[BLOCK_KEY_DEPTH_MAX]; /* [0] is the store's own, borrowed */
 	unsigned count;
-	const char *name; /* in the last one; points into the key */
+	const char *name; /* the file name; points into the key */
 };
 
 static void way_done(struct way *way)
@@ -118,7 +117,7 @@ static int way_open(const struct dir_store *store, const char *key, bool create,
 	return 0;
 }
 
-/* From the innermost on, so that a name is never durable before what it names. */
+/* Flushes innermost first, so that an entry is never durable before its target. */
 static int way_sync(const struct way *way)
 {
 	for (unsigned i = way->count; i-- > 0;) {
@@ -148,9 +147,7 @@ static int temporary_named(struct dir_store *store, struct temporary *ret)
 		return r;
 	}
 	ret->fd = fd;
-	/*
-	 * If somebody took it for a leftover before this, the rename below finds nothing: -EAGAIN.
-	 */
+	/* If another process removed it as a leftover before the lock, the rename gives -EAGAIN. */
 	return flock(fd, LOCK_EX | LOCK_NB) < 0 ? -EAGAIN : 0;
 }
 
@@ -283,7 +280,7 @@ static int open_block(struct dir_store *store, const char *key, int *ret_fd, str
 	if (r < 0)
 		return fail(store, err, r, "open", key);
 
-	/* Not blocking: a fifo of that name must not hang us. */
+	/* O_NONBLOCK, so that a FIFO of that name cannot hang the open. */
 	const int flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
 	CLEANUP(fd_close) int fd = openat(way.fds[way.count - 1], way.name, flags);
 	if (fd < 0 || fstat(fd, ret_st) < 0)
@@ -329,7 +326,7 @@ static int hash_file(int fd, struct hash *ret)
 	return r;
 }
 
-/* All of the head that can be had without reading the bytes; without RECORDED the hash is not. */
+/* Reads the object's metadata. The hash is valid only if RECORDED is set. */
 static struct block_head head_of(int fd, const struct stat *st)
 {
 	char text[HASH_TEXT_LENGTH + 1] = "";
@@ -391,7 +388,7 @@ static int dir_head(struct block_store *base, const char *key, struct block_head
 	return 0;
 }
 
-/* The directory of a segment whose last object has gone. What is put there at the same time makes it anew. */
+/* Removes a segment's directory once it is empty. A concurrent put recreates it. */
 static void remove_empty(const struct way *way, const char *key)
 {
 	char name[BLOCK_KEY_MAX + 1];
@@ -456,7 +453,7 @@ static const struct block_store_ops dir_ops = {
 	.free = dir_free,
 };
 
-/* Unlinks what a crashed writer left; a living one holds the lock. */
+/* Unlinks the temporary file of a crashed process. A live process holds its lock. */
 static void remove_leftover(int dir_fd, const char *name)
 {
 	CLEANUP(fd_close)
@@ -465,7 +462,7 @@ static void remove_leftover(int dir_fd, const char *name)
 		(void)unlinkat(dir_fd, name, 0);
 }
 
-/* Only tidies up: nothing depends on it. */
+/* Best effort: correctness does not depend on it. */
 static void remove_leftovers(int dir_fd)
 {
 	CLEANUP(io_close_dir) DIR *dir = io_open_dir(dir_fd, ".");
@@ -479,9 +476,9 @@ static void remove_leftovers(int dir_fd)
 }
 
 /*
- * A mountpoint without its filesystem is an empty directory, or none. Whoever took that for the place would find
- * everything lost, and put it anew to the disk that it is to be safe from. Once found, the descriptor
- * keeps the filesystem from going; if it dies all the same, the one that is mounted later takes its place.
+ * Looks for a directory that is known to hold objects. An unmounted mount point looks like an empty
+ * remote, and the uploader would then copy everything to the very disk that it should protect. Once
+ * found, the descriptor keeps the filesystem busy; if that fails anyway, a later mount replaces it.
  */
 static int find_awaited(struct dir_store *store, struct reterr *err)
 {
@@ -503,7 +500,7 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 	int found = fd_take(&fd);
 	if (atomic_compare_exchange_strong(&store->dir_fd, &none, found))
 		return 0;
-	/* Calls that are under way keep the number, which NONE is now. */
+	/* dup3() keeps the descriptor number valid for calls in progress. */
 	r = dup3(found, none, O_CLOEXEC) < 0 ? -errno : 0;
 	(void)close(found);
 	return r < 0 ? fail(store, err, r, "open the directory", store->awaited) : 0;

@@ -1,4 +1,4 @@
-/* What the two files of the directory store share. */
+/* Internals of the file:// backend, shared by dir.c and dir_list.c. */
 #ifndef PROTOFS_CLOUD_BACKEND_DIR_H
 #define PROTOFS_CLOUD_BACKEND_DIR_H
 
@@ -12,13 +12,13 @@
 struct dir_store {
 	struct block_store base;
 	/*
-	 * Set once, before any use: by open, or, of a place that is awaited, by the first call that finds it. Then
-	 * the number stays, and what it stands for is replaced if the filesystem went away and came back.
+	 * Set by open or, for an awaited directory, by the first call that finds it. The number
+	 * never changes; dup3() replaces its file after the filesystem was mounted again.
 	 */
 	atomic_int dir_fd;
-	char *awaited;      /* its path; NULL: it was there */
-	atomic_bool failed; /* a call found that it does not work: the next one looks for it again */
-	atomic_ulong temporaries; /* made so far, for their names */
+	char *awaited;            /* path to look for; NULL: opened at once */
+	atomic_bool failed;       /* the next call must reopen the directory */
+	atomic_ulong temporaries; /* counter for temporary file names */
 	atomic_bool stopped;
 	bool named_only; /* set before the first use */
 };
@@ -28,7 +28,7 @@ static inline struct dir_store *block_dir_of(struct block_store *base)
 	return (struct dir_store *)base;
 }
 
-/* Whether a call may begin: -ECANCELED; -EINVAL KEY, if not NULL, is none; -EIO the place is awaited. */
+/* Checks that a call may start. -ECANCELED; -EINVAL malformed KEY; -EIO not mounted yet. */
 MUST_CHECK int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err);
 
 /* Opens the directory NAME of PARENT_FD for reading, no symlink: a descriptor or -errno. */

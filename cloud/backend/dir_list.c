@@ -1,9 +1,6 @@
 /*
- * Listing a directory store in the order of its keys.
- *
- * The tree is walked as the keys are spelled: owner, roots, wal and its segments. The names of one
- * directory are read and sorted at a time; whatever is no key (leftovers, a user's own files,
- * symlinks) is passed over.
+ * Lists the file:// backend in key order: owner, roots/, then wal/ and its segments. One directory
+ * is read and sorted at a time. Names that are not keys, and symlinks, are skipped.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -20,7 +17,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/backend/dir.h"
 
-/* In one directory, behind the key that a listing begins at: a segment of 64 GiB has 2^20 of the smallest blocks, and deltas. */
+/* Per directory: a 64 GiB segment has 2^20 of the smallest blocks, plus deltas. */
 enum { NAMES_MAX = 1 << 21 };
 
 /* The sorted names of a directory. */
@@ -58,7 +55,7 @@ static int compare_names(const void *a, const void *b)
 	return strcmp(*left, *right);
 }
 
-/* Of those that sort behind AFTER. FD is borrowed. */
+/* Reads the names that sort after AFTER. FD is borrowed. */
 static int names_read(int fd, const char *after, struct names *ret)
 {
 	CLEANUP(io_close_dir) DIR *dir = io_open_dir(fd, ".");
@@ -90,7 +87,7 @@ struct listing {
 	void *arg;
 };
 
-/* Whether a key below PATH (which ends with a slash) can be asked for. */
+/* Whether any key below PATH, which ends with a slash, can match the listing. */
 static bool wants_tree(const struct listing *l, const char *path)
 {
 	size_t length = strlen(path), prefix_length = strlen(l->prefix);
@@ -98,7 +95,7 @@ static bool wants_tree(const struct listing *l, const char *path)
 	return strncmp(path, l->prefix, common) == 0 && strncmp(l->after, path, length) <= 0;
 }
 
-/* The file NAME in the directory PATH, if it is a block that is asked for. */
+/* Reports the file NAME in PATH, if it is an object that matches the listing. */
 static int tell(const struct listing *l, int fd, const char *path, const char *name)
 {
 	char key[BLOCK_KEY_MAX + 1];

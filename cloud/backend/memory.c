@@ -1,7 +1,6 @@
 /*
- * Blocks in memory, for `mem:` and for tests. An array sorted by key; the lock guards all of it.
- * Blocks never change, but can be deleted: what a caller gets is copied under the lock, which is
- * memory to memory, no I/O.
+ * The mem: backend: an array of objects sorted by key, under one lock. Objects can be deleted at
+ * any time, so reads copy them while holding the lock.
  */
 #include <errno.h>
 #include <pthread.h>
@@ -96,7 +95,7 @@ static int insert(struct memory_store *store, const struct entry *entry)
 	return 0;
 }
 
-/* ENTRY becomes what the store does not need. The lock is held. */
+/* Replaces OLD, and leaves its data in ENTRY for the caller to free. The lock is held. */
 static int swap(struct memory_store *store, struct entry *old, struct entry *entry)
 {
 	uint64_t rest = store->size - old->head.size;
@@ -233,7 +232,7 @@ static int memory_head(struct block_store *base, const char *key, struct block_h
 	return entry ? 0 : no_block(err, key);
 }
 
-/* The first key from FROM on, or behind it. False if there is none. */
+/* Finds the first key at FROM or, with BEHIND, after it. False if there is none. */
 static bool next_key(struct memory_store *store, const char *from, bool behind,
 		     char key[static BLOCK_KEY_MAX + 1], uint64_t *ret_size)
 {

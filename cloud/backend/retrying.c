@@ -1,18 +1,15 @@
 /*
- * Tries again what failed with -EAGAIN.
+ * A wrapper that retries -EAGAIN with exponential backoff.
  *
- * Before attempt n + 1 a call waits rand(0, 1) x min(2^(n-1) s, DELAY_MAX): full jitter, so that those
- * who failed together do not come back together. What the place itself asked for (retry_after_ms)
- * comes on top. The wait that would end behind the deadline is not begun.
+ * Before attempt n + 1, a call waits rand(0, 1) x min(2^(n-1) s, DELAY_MAX) (full jitter), plus the
+ * server's Retry-After. It fails instead if the wait would pass its deadline.
  *
- * All calls share a quota of tokens. A retry takes some; the call that then succeeds gives back what it took
- * last, one that succeeds at once gives one. While there are none, the place is down rather than
- * busy: calls do not fail for that, but wait the longest delay, so that however many there are, what
- * knocks at a place in trouble is a few requests a second.
+ * All calls share a token bucket. A retry takes tokens, and a success returns some. An empty bucket
+ * means that the remote is down rather than busy: calls then wait the maximum delay, which limits
+ * the load on it to a few requests per second.
  *
- * A put that was answered by silence may have taken effect. If a later attempt finds the key taken,
- * the head tells whether by the same bytes, and then it is done: nobody else puts other bytes that
- * have this size and sum.
+ * A put that got no reply may have taken effect. If a later attempt finds the key present with the
+ * same size and checksum, the put has succeeded.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -33,7 +30,7 @@ enum {
 	TOKENS_RETRY = 5,
 };
 
-/* A call that sleeps; on its stack, in the list while the lock is not held. */
+/* A call in backoff. It lives on the caller's stack, and is listed while the caller sleeps. */
 struct sleeper {
 	struct sleeper *next;
 	uint64_t until_ms;
@@ -44,7 +41,7 @@ struct retrying {
 	struct retry_options options;
 	atomic_bool stopped;
 	_Atomic uint64_t retries;
-	pthread_cond_t wake;  /* CLOCK_MONOTONIC; STOPPED */
+	pthread_cond_t wake;  /* signalled on stop; CLOCK_MONOTONIC */
 	pthread_mutex_t lock; /* guards the rest */
 	uint64_t random;
 	unsigned tokens;
@@ -67,7 +64,7 @@ static uint64_t next_random(struct retrying *retrying)
 	return z ^ (z >> 31);
 }
 
-/* How long to wait after the ATTEMPTS-th has failed (1 is the first), and the tokens that it takes. */
+/* Returns the backoff after ATTEMPTS failed attempts, and takes the retry's tokens. */
 static uint64_t delay_ms(struct retrying *retrying, unsigned attempts, uint64_t retry_after_ms,
 			 unsigned *ret_taken)
 {
@@ -98,7 +95,7 @@ static void give_back(struct retrying *retrying, unsigned taken)
 	pthread_mutex_unlock(&retrying->lock);
 }
 
-/* Until TIME, or until it is stopped. The lock is held, and given up meanwhile. */
+/* Sleeps for MS, or until stopped. The lock is held, and released while sleeping. */
 static void wait_ms(struct retrying *retrying, uint64_t ms)
 {
 	const struct timespec until = cond_deadline(ms);
@@ -144,7 +141,7 @@ static int give_up(struct reterr *err, const struct reterr *cause, unsigned atte
 	return r;
 }
 
-/* A put has found its key taken, perhaps by an earlier attempt of its own. ERR keeps that answer if the bytes are others. */
+/* A put got -EEXIST, perhaps from its own earlier attempt. Succeeds if the bytes are equal. */
 static int compare(struct block_store *below, const struct block_call *put, struct reterr *err)
 {
 	struct block_head head;
@@ -179,7 +176,7 @@ static int retrying_around(struct block_wrapper *wrapper, struct block_call *cal
 		if (r != -EAGAIN || call->ended) {
 			if (r == 0)
 				give_back(retrying, taken);
-			/* Why FN ended a listing only FN knows, which may have said so in ERR. */
+			/* If FN ended the listing, ERR holds FN's own explanation. */
 			if (r < 0 && err && !call->ended)
 				*err = details;
 			return r;
@@ -194,7 +191,7 @@ static int retrying_around(struct block_wrapper *wrapper, struct block_call *cal
 	}
 }
 
-/* ---- The rest ---- */
+/* ---- Status and lifecycle ---- */
 
 static void retrying_status(struct block_wrapper *wrapper, struct block_store_status *status)
 {

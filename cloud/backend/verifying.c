@@ -1,7 +1,7 @@
 /*
- * Compares what comes with what was put: XXH3-128 and size of the head. Bytes that differ are got
- * once more, since a network can damage what the place still has; then they are damage. Where the
- * place has lost the sum, that of the bytes is told, as with every head that is not RECORDED.
+ * A wrapper that checks each GET against the object's size and XXH3-128. A mismatch is retried
+ * once, since it may have happened in transit; a second one is corruption. An object without
+ * checksum metadata gets the checksum of its bytes: see cloud/read/manifest_verifier.c.
  */
 #include <errno.h>
 #include <inttypes.h>

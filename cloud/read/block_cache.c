@@ -1,4 +1,4 @@
-/* The cache of blocks: opening, reading, status. */
+/* The on-disk cache of remote objects: opening, the read path, and status. */
 #include "cloud/read/block_cache.h"
 
 #include <errno.h>
@@ -29,18 +29,18 @@ struct request {
 	struct block_head *ret_head;
 };
 
-/* Whether what failed with R lies in the file itself, rather than in the machine. */
+/* Whether R means a corrupt cache file rather than a failure of the system. */
 static bool is_damage(int r)
 {
 	return r == -EBADMSG || r == -ENOENT || r == -EIO || r == -EINVAL || r == -EUCLEAN;
 }
 
-/* The first use since the start. With the lock, which it gives up. 0, or ENTRY is gone: -EAGAIN. */
+/* Verifies a file on first use. -EAGAIN it was dropped. Temporarily releases the lock. */
 static int verify(struct block_cache *cache, struct cache_entry *entry)
 {
 	entry->busy = true;
 	pthread_mutex_unlock(&cache->lock);
-	if (!entry->sums) /* BUSY's own */
+	if (!entry->sums) /* owned by the thread that set BUSY */
 		entry->sums = calloc(cache_file_pages(entry->file.head.size), sizeof(*entry->sums));
 	int r = cache_file_verify(cache_dir_of(cache, entry), &entry->file, entry->sums);
 	pthread_mutex_lock(&cache->lock);
@@ -54,7 +54,7 @@ static int verify(struct block_cache *cache, struct cache_entry *entry)
 	return -EAGAIN;
 }
 
-/* With the lock, which it gives up. -EAGAIN: look again. */
+/* Temporarily releases the lock. -EAGAIN repeat the lookup. */
 static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 		      const struct request *request)
 {
@@ -91,7 +91,7 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 	return -EAGAIN;
 }
 
-/* The flight has landed, and the caller holds a reference: without the lock. */
+/* Copies from a completed fetch. The caller holds a reference, but not the lock. */
 static int read_flight(const struct flight *flight, const struct request *request,
 		       struct reterr *err)
 {
@@ -137,14 +137,14 @@ static int join_flight(struct block_cache *cache, struct flight *flight,
 	return r;
 }
 
-/* With the lock, which it gives up. -EAGAIN: look again, the others are answers. */
+/* One lookup. Temporarily releases the lock. -EAGAIN repeat it; other results are final. */
 static int attempt(struct block_cache *cache, const struct request *request, bool *again,
 		   struct reterr *err)
 {
 	*again = false;
 	if (cache->stopped)
 		return stopped(err);
-	/* A flight first: while it is being kept, its bytes are in memory. */
+	/* Prefer a fetch: its bytes are in memory while they are written to disk. */
 	struct flight *flight = cache_flight_find(cache, &request->id);
 	if (!flight) {
 		struct cache_entry *entry = cache_table_find(&cache->table, &request->id);
@@ -214,7 +214,7 @@ void block_cache_want(struct block_cache *cache, const char *key)
 	pthread_mutex_unlock(&cache->lock);
 }
 
-/* ---- What is there ---- */
+/* ---- Queries ---- */
 
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret)
 {

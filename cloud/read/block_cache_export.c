@@ -89,7 +89,7 @@ void cache_export(struct block_cache *cache)
 	struct mappings mappings;
 	int r = snapshot(cache, &mappings);
 	if (r < 0)
-		return; /* the next one comes */
+		return; /* the next export will catch up */
 	r = write_file(cache->dir_fd, temporary, &mappings);
 	if (r == 0 && renameat(cache->dir_fd, temporary, cache->dir_fd, CACHE_MAPPINGS) < 0)
 		r = -errno;

@@ -1,14 +1,12 @@
 /*
- * What is on its way into the cache: one fetch for each key, buffers, and the threads that fetch what is
- * not asked for yet.
+ * Fetches into the block cache: one fetch per key, the buffer pool, and the prefetch workers.
  *
- * Memory: at most BUFFERS_MAX buffers of a block exist, and each flight has one from its request until
- * the last of those who wait for it has copied its bytes. There are at least two threads fewer than
- * buffers, so that reading ahead never stands in the way of what is asked for.
+ * A fetch holds one of BUFFERS_MAX buffers until its last reader has copied the bytes. There are at
+ * least two more buffers than workers, so prefetching never starves a demand read.
  *
- * Nobody who reads waits for the cache's disk as long as there are buffers: a large block that has landed is parked, and a
- * thread writes it. When buffers run out, because the disk is slower than the place, blocks that were read to their end go
- * unkept; who needs a buffer and finds none of those writes one himself.
+ * Readers do not wait for the cache's disk: a large block is parked in memory while a worker writes
+ * it. If buffers run out, blocks that were read to their end are dropped unwritten. Failing that,
+ * the thread that needs a buffer writes one out itself.
  */
 #include <errno.h>
 #include <signal.h>
@@ -22,7 +20,7 @@
 #include "base/invariant.h"
 #include "cloud/read/block_cache.h"
 
-enum { IDLE_BUFFERS = 2 }; /* kept while nothing is on its way */
+enum { IDLE_BUFFERS = 2 }; /* kept while no fetch is in flight */
 
 static bool unpark(struct block_cache *cache);
 static bool keep_parked(struct block_cache *cache, bool all);
@@ -65,7 +63,7 @@ static void buffer_give(struct block_cache *cache, void *buffer)
 	(void)pthread_cond_broadcast(&cache->changed);
 }
 
-/* ---- Flights ---- */
+/* ---- Fetches ---- */
 
 struct flight *cache_flight_find(struct block_cache *cache, const struct hash *id)
 {
@@ -93,7 +91,8 @@ void cache_flight_unref(struct block_cache *cache, struct flight *flight)
 {
 	if (--flight->refs > 0) {
 		if (flight->refs == 1)
-			(void)pthread_cond_broadcast(&cache->changed); /* a parked one may go now */
+			/* a parked fetch may be released now */
+			(void)pthread_cond_broadcast(&cache->changed);
 		return;
 	}
 	if (flight->buffer)
@@ -101,7 +100,7 @@ void cache_flight_unref(struct block_cache *cache, struct flight *flight)
 	free(flight);
 }
 
-/* With the lock. Nobody finds it any more. */
+/* Unlinks the fetch. The lock is held. */
 static void end(struct block_cache *cache, struct flight *flight)
 {
 	struct flight **at = &cache->flights;
@@ -111,13 +110,13 @@ static void end(struct block_cache *cache, struct flight *flight)
 	cache_flight_unref(cache, flight);
 }
 
-/* With the lock. Whether it can go: nobody uses it, and it is on the disk or need not be. */
+/* Whether it is unused, and on disk or not worth writing. The lock is held. */
 static bool is_spent(const struct block_cache *cache, const struct flight *flight)
 {
 	return flight->refs == 1 && (!flight->unkept || (flight->passed && !cache->keep_all));
 }
 
-/* With the lock: the oldest parked flight that can go ends. False: there is none. */
+/* Releases the oldest spent fetch; false if there is none. The lock is held. */
 static bool unpark(struct block_cache *cache)
 {
 	unsigned i = 0;
@@ -134,16 +133,16 @@ static bool unpark(struct block_cache *cache)
 	return true;
 }
 
-/* With the lock. It has a buffer, so that there is room. */
+/* The lock is held. PARKED has a slot for every buffer. */
 static void park(struct block_cache *cache, struct flight *flight)
 {
 	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
 	cache->parked[cache->parked_count++] = flight;
 	cache->parked_ms = clock_now_ms();
-	cache_wake(cache); /* who else lets go of it? */
+	cache_wake(cache); /* a worker must release it later */
 }
 
-/* With the lock. Whether a place on the disk would be of use. */
+/* Whether the admission policy wants it on disk. The lock is held. */
 static bool is_worth(const struct block_cache *cache, const struct flight *flight)
 {
 	uint64_t disk = cache_file_disk(flight->file.head.size);
@@ -162,8 +161,8 @@ static struct flight *find_unkept(const struct block_cache *cache, bool all)
 }
 
 /*
- * With the lock, which it gives up: the oldest parked flight that is not on the disk is written there. ALL: also
- * one that is not worth it, so that its bytes are somewhere.
+ * Writes the oldest unwritten parked fetch to disk; with ALL, whatever the admission policy says.
+ * Temporarily releases the lock.
  */
 static bool keep_parked(struct block_cache *cache, bool all)
 {
@@ -173,7 +172,7 @@ static bool keep_parked(struct block_cache *cache, bool all)
 	flight->unkept = false;
 	flight->refs++;
 	cache->keepers++;
-	(void)!cache_keep(cache, flight); /* where there is no room it is read all the same */
+	(void)!cache_keep(cache, flight); /* a full disk does not fail the read */
 	cache->keepers--;
 	cache_flight_unref(cache, flight);
 	(void)pthread_cond_broadcast(&cache->changed); /* it can go now */
@@ -274,7 +273,7 @@ static void wait_for_work(struct block_cache *cache, uint64_t due_ms)
 	cache->threads_idle--;
 }
 
-/* With the lock, which it gives up. One thing that a thread does. */
+/* One step of a worker. Temporarily releases the lock. */
 static void work_once(struct block_cache *cache)
 {
 	uint64_t export_ms = export_due_ms(cache);
@@ -291,7 +290,7 @@ static void work_once(struct block_cache *cache)
 		export_now(cache);
 	} else if (unpark_ms <= clock_now_ms()) {
 		if (!unpark(cache) && !keep_parked(cache, true))
-			cache->parked_ms = clock_now_ms(); /* somebody uses all of them */
+			cache->parked_ms = clock_now_ms(); /* all are in use */
 	} else {
 		wait_for_work(cache, export_ms < unpark_ms ? export_ms : unpark_ms);
 	}
@@ -315,7 +314,7 @@ void cache_wake(struct block_cache *cache)
 	}
 	if (cache->thread_count == cache->threads_max || cache->closing)
 		return;
-	/* Signals are the program's affair. Without a thread nothing is read ahead, no more. */
+	/* Workers block all signals. If none can be started, only prefetching is lost. */
 	sigset_t all, before;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &before);

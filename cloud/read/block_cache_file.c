@@ -1,3 +1,4 @@
+/* Writes, validates and reads the files of the block cache. The header describes their format. */
 #include "cloud/read/block_cache_file.h"
 
 #include <errno.h>
@@ -129,7 +130,7 @@ static int write_all(int fd, struct iovec *parts, int count)
 	return 0;
 }
 
-/* -EINVAL, among others: the filesystem takes nothing past the page cache. */
+/* Writes with O_DIRECT. -EINVAL the filesystem does not support it. */
 static int write_direct(int fd, uint8_t *header, uint8_t *data, size_t size)
 {
 	size_t whole = (size_t)pages_of(size);
@@ -191,7 +192,7 @@ int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file,
 
 static int open_file(int dir_fd, const char *name, int *ret_fd)
 {
-	/* Not blocking: a fifo of that name must not hang us. */
+	/* O_NONBLOCK, so that a FIFO of that name cannot hang the open. */
 	int fd = openat(dir_fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 	if (fd < 0)
 		return errno == ELOOP ? -EINVAL : -errno;
@@ -279,7 +280,7 @@ int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
 	int r = open_file(dir_fd, cache_file_name(file->key, name), &fd);
 	if (r == 0)
 		r = load(fd, name, &found, &used_ns);
-	/* SUMS has room for what is expected. */
+	/* SUMS was sized for the expected length. */
 	if (r == 0 && found.head.size != file->head.size)
 		r = -EBADMSG;
 	if (r == 0)
@@ -305,7 +306,7 @@ static int read_page(int fd, const struct cache_file *file, uint64_t sum, uint64
 		       : -EBADMSG;
 }
 
-/* A page at a time: whole ones where they go, those at the ends by a page of memory. */
+/* Reads whole pages directly into DATA, and partial ones through a bounce buffer. */
 static int read_pages(int fd, const struct cache_file *file, const uint64_t *sums, uint8_t *data,
 		      size_t size, uint64_t offset)
 {

@@ -41,7 +41,7 @@ enum {
 };
 
 #define CACHE_FILE_TEMPORARY ".tmp-"
-/* The smallest object that goes past the page cache. */
+/* The smallest object that is written with O_DIRECT. */
 #define CACHE_FILE_DIRECT_MIN ((uint64_t)1 << 20)
 
 struct cache_file {
@@ -59,31 +59,27 @@ char *cache_file_name(const char *key, char name[static CACHE_FILE_NAME_SIZE]);
 uint64_t cache_file_disk(uint64_t size);
 
 /*
- * Writes DATA of FILE->head.size bytes under a temporary name made of NUMBER, and renames it. DATA has
- * room for CAPACITY bytes. A large object in memory that begins and may end at a page goes past the
- * page cache: whoever wants it soon has it from the flight, and a copy less is a third of the work. What
- * is behind it in its last page is overwritten with zeros then.
+ * Writes the object under a temporary name made from NUMBER, then renames it. A large object in a
+ * page-aligned buffer of CAPACITY bytes is written with O_DIRECT, which saves a copy; the rest of
+ * its last page in DATA is then zeroed.
  */
 MUST_CHECK int cache_file_write(int dir_fd, uint64_t number, const struct cache_file *file,
 				void *data, size_t capacity);
-/*
- * What the header says. -EBADMSG header, name or length are not valid; -EINVAL no regular file:
- * not ours.
- */
+/* Reads the header. -EBADMSG invalid header, name or length; -EINVAL not a regular file. */
 MUST_CHECK int cache_file_load(int dir_fd, const char *name, struct cache_file *ret,
 			       uint64_t *ret_used_ns);
 /*
- * XXH3-64 of each page of 64 KiB of an object that was verified: what is read of its file later is compared with
- * them, as a disk may lose what it has shown before. They are in memory only.
+ * Once a file is verified, an XXH3-64 of each chunk of this size is kept in memory. Later reads are
+ * checked against these, since a disk can corrupt data at any time.
  */
 #define CACHE_FILE_PAGE ((uint64_t)64 << 10)
 size_t cache_file_pages(uint64_t size);
 
-/* The whole rule; fills SUMS (may be NULL). -EBADMSG; -ENOMEM. */
+/* Validates the whole file, and fills SUMS (may be NULL). -EBADMSG; -ENOMEM. */
 MUST_CHECK int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums);
 /*
- * Bytes of the object; fewer only at its end. -EBADMSG the file is shorter than it, or a page is not as SUMS (NULL:
- * nobody knows) has it; -ENOMEM.
+ * Reads from the object; the read is short only at its end. -EBADMSG the file is truncated, or a
+ * chunk does not match SUMS (may be NULL); -ENOMEM.
  */
 MUST_CHECK int cache_file_read(int dir_fd, const struct cache_file *file, const uint64_t *sums,
 			       void *data, size_t size, uint64_t offset, size_t *ret);

@@ -1,9 +1,8 @@
 /*
- * What the cache has on the disk: its directory, what is kept, what goes.
+ * The block cache's directory: loading it, adding files and evicting them.
  *
- * The limit holds at every moment: USED counts a file until it is unlinked, RESERVED one from before
- * it is made. So `used + reserved <= size_max`, whatever races with whatever. It bounds the number of files, and
- * so the table, too: none takes less than a header.
+ * `used + reserved <= size_max` always holds: RESERVED counts a file before it is created, and USED
+ * until it is unlinked. Every file has a header, so this also bounds the table.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -21,9 +20,9 @@
 #include "base/io.h"
 #include "cloud/read/block_cache.h"
 
-/* ---- Going and coming ---- */
+/* ---- Eviction and insertion ---- */
 
-/* With the lock, which it gives up. ENTRY is busy and not pinned: nobody else touches it. */
+/* ENTRY is busy and unpinned, so the caller owns it. Temporarily releases the lock. */
 static void unlink_entry(struct block_cache *cache, struct cache_entry *entry, bool remember)
 {
 	char name[CACHE_FILE_NAME_SIZE];
@@ -48,7 +47,7 @@ void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 	unlink_entry(cache, entry, false);
 }
 
-/* With the lock, which it gives up. Reserves NEED bytes. False: they cannot be had. */
+/* Evicts until NEED bytes can be reserved, or returns false. Temporarily releases the lock. */
 static bool make_room(struct block_cache *cache, uint64_t need)
 {
 	if (need > cache->table.size_max)
@@ -116,7 +115,7 @@ bool cache_keep(struct block_cache *cache, const struct flight *flight)
 
 /* ---- The directory ---- */
 
-/* Opens NAME below PARENT_FD, and makes it if it is not there. What is no directory makes way. */
+/* Opens or creates the directory NAME. A file of that name is replaced. */
 static int enter(int parent_fd, const char *name)
 {
 	const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
@@ -150,7 +149,7 @@ static int open_dir(const char *dir, uint32_t server)
 	return fd;
 }
 
-/* ---- What an earlier process left ---- */
+/* ---- Loading existing files ---- */
 
 struct found {
 	struct cache_entry *entry;
@@ -186,7 +185,7 @@ static int add_finding(struct findings *findings, const struct cache_file *file,
 	return 0;
 }
 
-/* One name of the directory. What is not ours stays where it is. */
+/* Examines one directory entry. Foreign files are left alone. */
 static int look_at(struct block_cache *cache, struct findings *findings, const char *name)
 {
 	struct hash id;
@@ -227,7 +226,7 @@ static int compare_age(const void *a, const void *b)
 	return left->used_ns < right->used_ns ? -1 : left->used_ns > right->used_ns;
 }
 
-/* Back to the limit, which may have been another one then. Only tidies, but for memory. */
+/* Inserts the files, and evicts down to the limit, which may have been lowered. */
 static void fill_table(struct block_cache *cache, struct findings *findings)
 {
 	if (findings->count)
@@ -236,7 +235,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 	for (size_t i = 0; i < findings->count; i++) {
 		struct cache_entry *entry = findings->found[i].entry;
 		if (cache_table_find(&cache->table, &entry->id))
-			cache_entry_free(entry); /* our own file does, too */
+			cache_entry_free(entry); /* this cache has its own copy */
 		else
 			add_entry(cache, entry);
 	}
@@ -246,7 +245,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 	pthread_mutex_unlock(&cache->lock);
 }
 
-/* What cannot be read of it is fetched: as if it were not there. */
+/* Errors are ignored: what the second cache cannot supply is fetched. */
 static void load_lent(struct block_cache *cache, const char *dir)
 {
 	char path[PATH_MAX];

@@ -1,3 +1,4 @@
+/* The block cache's index and its 2Q replacement policy. */
 #include "cloud/read/block_cache_table.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 enum {
 	BUCKETS = 1 << 14,
 	AGAIN_MS = 5000,     /* longer than one reader takes from a block's beginning to its end */
-	SCAN_MS = 60 * 1000, /* whose blocks come that fast one after the other is a scan */
+	SCAN_MS = 60 * 1000, /* entries replaced faster than this indicate a scan */
 	GONE_MIN = 32,
 	GONE_MAX = 4096,
 };
@@ -51,7 +52,7 @@ static void list_take(struct cache_list *list, struct cache_entry *entry)
 	list->bytes -= entry->disk;
 }
 
-/* ---- The names of what went ---- */
+/* ---- The ghost list of evicted ids ---- */
 
 static bool was_here(const struct cache_table *table, const struct hash *id)
 {

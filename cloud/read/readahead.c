@@ -1,17 +1,16 @@
 /*
- * Reading ahead. Who reads a segment onward, densely, gets the next blocks fetched before he asks: two, and
- * twice as many with each block that he reaches, up to the limit. Who jumps gets nothing.
+ * Read-ahead for sequential readers. The window starts at two blocks, and doubles with each block
+ * reached. Random reads prefetch nothing.
  *
- * A few streams are told apart by where each will go on; those who read at one time in several threads
- * come a little out of order. A jump takes the place of a stream that never was sequential, if there is
- * one, so that random reads do not wipe out the streams.
+ * Streams are recognised by their next offset, with slack for multi-threaded readers. A new stream
+ * replaces a non-sequential one if possible, so that random reads do not evict sequential ones.
  */
 #include "cloud/read/reader.h"
 
 enum { WINDOW_FIRST = 2 };
 
-#define SLACK ((uint64_t)2 << 20)       /* how far out of order is still in order */
-#define DENSE_MIN ((uint64_t)256 << 10) /* read onward before anything is fetched */
+#define SLACK ((uint64_t)2 << 20)       /* reordering that still counts as sequential */
+#define DENSE_MIN ((uint64_t)256 << 10) /* bytes read before prefetching starts */
 
 static bool goes_on(const struct stream *stream, const struct uuid *segment, uint64_t offset)
 {
@@ -19,7 +18,7 @@ static bool goes_on(const struct stream *stream, const struct uuid *segment, uin
 	       uuid_equal(&stream->segment, segment);
 }
 
-/* Who gives way: whoever was never sequential before all others, and of them who is unused longest. */
+/* Picks the stream to replace: non-sequential ones first, then the least recently used. */
 static struct stream *least(struct cloud_reader *reader)
 {
 	struct stream *least = &reader->streams[0];
@@ -51,7 +50,7 @@ static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *
 	return stream;
 }
 
-/* Blocks from here on are deltas yet, as far as we know. The lock is held. */
+/* Returns the first block known to consist of deltas. The lock is held. */
 static uint64_t tail_block(const struct cloud_reader *reader, const struct uuid *segment)
 {
 	uint64_t block = UINT64_MAX;
@@ -87,7 +86,7 @@ static uint64_t end_block(const struct cloud_reader *reader, uint64_t length)
 	return length / reader->block_size + (length % reader->block_size != 0);
 }
 
-/* The lock is held. END is the first block that is not there. */
+/* Returns the blocks to prefetch, all below END. The lock is held. */
 static struct blocks advance(struct cloud_reader *reader, struct stream *stream, uint64_t offset,
 			     size_t size, uint64_t end)
 {
@@ -121,7 +120,7 @@ static struct blocks advance(struct cloud_reader *reader, struct stream *stream,
 	return blocks;
 }
 
-/* Whether the cache has as deltas what the segment of LENGTH has of the block at PLACE. */
+/* Whether the block is the segment's incomplete last one, and its deltas are cached. */
 static bool is_cached_tail(struct cloud_reader *reader, const struct place *place, uint64_t length)
 {
 	if (length == UINT64_MAX || place->position + reader->block_size <= length)

@@ -1,10 +1,9 @@
 /*
- * Reads segments back: bytes of a segment from the block that holds them, or, where it is not there
- * yet, from the deltas that stand in for it.
+ * Reads segment bytes from the remote: from their block or, until that is complete, its deltas.
  *
- * The uploader puts a block and then deletes its deltas. So whoever finds no block lists the deltas,
- * and whoever finds a delta gone looks for the block again. What is neither there nor there though it
- * must be is damage, and never zeros.
+ * The uploader writes a block before it deletes the deltas. So a reader that finds no block lists
+ * the deltas, and one that finds a delta deleted looks for the block again. Bytes found in neither
+ * are an error, never zeros.
  */
 #include "cloud/read/reader.h"
 
@@ -14,7 +13,7 @@
 
 #include "cloud/read/block_cache.h"
 
-/* Looks at a block, then its deltas, so often: each time something changed in between. */
+/* Attempts before a race with the uploader is taken for a missing object. */
 enum { ROUNDS = 4 };
 
 static struct cloud_reader *reader_of(struct remote_reader *base)
@@ -60,7 +59,7 @@ static int nowhere(const struct place *place, struct reterr *err)
 			  block_key_of_block(place->segment, place->position, key), place->offset);
 }
 
-/* Bytes from PLACE on within its block; fewer only where nothing further is known. */
+/* Reads within one block. The read is short only at the end of the uploaded bytes. */
 static int read_place(struct cloud_reader *reader, const struct place *place, void *data,
 		      size_t size, size_t *ret, struct reterr *err)
 {
@@ -83,7 +82,7 @@ static int read_place(struct cloud_reader *reader, const struct place *place, vo
 				return r;
 		}
 		r = tail_read(reader, tail, place, data, size, ret, err);
-		/* Some of the deltas may have been gone already, for a block that we did not see. */
+		/* A short read may mean that a new block has just replaced some of the deltas. */
 		bool enough = r == 0 && (*ret == size || (fresh && *ret == before));
 		before = r == 0 ? *ret : 0;
 		if (!enough)
@@ -134,7 +133,7 @@ static int reader_read(struct remote_reader *base, const struct uuid *segment, v
 
 /* ---- Frames ---- */
 
-/* The head of a block: from the cache, or asked for. */
+/* Gets a block's metadata from the cache, or by a HEAD. */
 static int block_head(struct cloud_reader *reader, const struct place *place,
 		      struct block_head *ret, struct reterr *err)
 {
@@ -146,7 +145,7 @@ static int block_head(struct cloud_reader *reader, const struct place *place,
 	return r < 0 ? reader_fail(err, r) : 0;
 }
 
-/* A frame at or before PLACE by deltas that are here. */
+/* Finds a frame at or before the position, using only cached deltas. */
 static bool frame_in_cached(struct cloud_reader *reader, const struct place *place, uint64_t *ret)
 {
 	const struct place begin = {.segment = place->segment, .position = place->position};
@@ -158,7 +157,7 @@ static bool frame_in_cached(struct cloud_reader *reader, const struct place *pla
 	return found;
 }
 
-/* By what a whole block says of itself: as frame_in_place. */
+/* Finds the frame from a whole block's metadata. Results as below. */
 static int frame_in_block(const struct block_head *head, const struct place *place, uint64_t *ret)
 {
 	*ret = head->first_frame;
@@ -167,7 +166,7 @@ static int frame_in_block(const struct block_head *head, const struct place *pla
 	return head->first_frame < head->size && head->first_frame <= place->offset ? 0 : -ENODATA;
 }
 
-/* In one block or its deltas. 0; -ENODATA no frame begins there, at or before PLACE; 1 nobody can tell any more. */
+/* Finds a frame at or before the position in its block. -ENODATA none; 1 the metadata is lost. */
 static int frame_in_place(struct cloud_reader *reader, const struct place *place, uint64_t *ret,
 			  struct reterr *err)
 {
@@ -222,7 +221,7 @@ static int reader_frame_before(struct remote_reader *base, const struct uuid *se
 	return 0;
 }
 
-/* ---- The rest ---- */
+/* ---- Lifecycle ---- */
 
 static void reader_stop(struct remote_reader *base)
 {
@@ -237,7 +236,7 @@ static const struct remote_reader_ops reader_ops = {
 	.stop = reader_stop,
 };
 
-/* What is read ahead must not push out of the cache what was read ahead before it. */
+/* Limits read-ahead so that it does not evict its own blocks from the cache. */
 static uint64_t ahead_max(struct block_cache *cache, const struct cloud_reader_options *options)
 {
 	struct block_cache_status status;

@@ -1,4 +1,4 @@
-/* What the files of the reader share: bytes of segments, from blocks and deltas. */
+/* Internals of the cloud reader, which maps segment offsets to blocks and deltas. */
 #ifndef PROTOFS_CLOUD_READ_READER_H
 #define PROTOFS_CLOUD_READ_READER_H
 
@@ -20,12 +20,12 @@ enum {
 	READER_AHEAD_MAX = 32,
 };
 
-/* Bytes [from, to) of the block that is not there yet. */
+/* Bytes [from, to) of an incomplete block. */
 struct delta {
 	uint32_t from, to;
 };
 
-/* The deltas of one position, as a listing found them. Constant, and counted. */
+/* The listed deltas of one block. Immutable and reference-counted. */
 struct tail {
 	unsigned refs; /* the reader's lock */
 	struct uuid segment;
@@ -34,14 +34,14 @@ struct tail {
 	size_t count;
 };
 
-/* Somebody who reads a segment from some place on. */
+/* The read-ahead state of one sequential reader. */
 struct stream {
 	struct uuid segment;
-	uint64_t start, next; /* read from, and up to */
+	uint64_t start, next; /* the range read so far */
 	uint64_t served;      /* bytes */
-	uint64_t ahead;       /* blocks below this one were wanted */
-	uint64_t window;      /* blocks to want beyond NEXT; 0 nobody knows that it is sequential */
-	uint64_t used;        /* the reader's USES then; 0: free */
+	uint64_t ahead;       /* blocks below this one are prefetched */
+	uint64_t window;      /* blocks to prefetch; 0: not known to be sequential */
+	uint64_t used;        /* LRU stamp; 0: free slot */
 };
 
 struct cloud_reader {
@@ -50,24 +50,24 @@ struct cloud_reader {
 	struct block_store *store;
 	uint64_t block_size;
 	uint64_t ahead_max;
-	uint64_t (*length)(void *arg, const struct uuid *segment); /* NULL: nobody knows */
+	uint64_t (*length)(void *arg, const struct uuid *segment); /* optional */
 	void *length_arg;
 	atomic_bool stopped;
 	pthread_mutex_t lock; /* guards the rest */
 	uint64_t uses;
 	struct stream streams[READER_STREAMS_MAX];
 	struct tail *tails[READER_TAILS_MAX];
-	unsigned tail_next; /* the one that gives way to another */
+	unsigned tail_next; /* the next slot to replace */
 };
 
-/* A place in a segment, within one block. */
+/* A segment offset, split into block and offset. */
 struct place {
 	const struct uuid *segment;
 	uint64_t position; /* of the block */
 	uint64_t offset;   /* in it */
 };
 
-/* The error R of a store as a remote_reader says it; ERR has the details. */
+/* Maps a block store error to those of remote_reader. */
 MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
 {
 	if (r == -EAGAIN)
@@ -80,45 +80,44 @@ MUST_CHECK static inline int reader_fail(struct reterr *err, int r)
 }
 
 /*
- * The place has lost what it knew of an object besides its bytes, and mostly of all others, too. To ask for their
- * heads is to have it read them for their hashes.
+ * Whether the object has lost its metadata. The other objects then probably have too, and each HEAD
+ * would read a whole object to hash it.
  */
 static inline bool reader_is_lost(const struct block_head *head)
 {
 	return !head->recorded && head->first_frame == BLOCK_NO_FRAME;
 }
 
-/* ---- cloud_reader_tail.c ---- */
+/* ---- reader_tail.c. Each returned tail holds a reference ---- */
 
-/* NULL: none is known. With a reference. */
+/* Returns the remembered tail of the block, or NULL. */
 struct tail *tail_find(struct cloud_reader *reader, const struct place *place);
-/* Lists the deltas at PLACE and remembers them, if there are any. With a reference. */
+/* Lists the block's deltas, and remembers them if there are any. */
 MUST_CHECK int tail_list(struct cloud_reader *reader, const struct place *place, struct tail **ret,
 			 struct reterr *err);
 /*
- * The deltas at PLACE that the cache holds, if they cover SIZE bytes from there on: whatever became of them in
- * the place, their bytes are the segment's. Remembered, with a reference. NULL: they do not, or a block
- * that is whole is in their place. Asks nobody.
+ * Builds and remembers a tail from cached deltas, which stay valid after the remote deletes them.
+ * NULL if they do not cover SIZE bytes or the whole block is cached. Sends no request.
  */
 struct tail *tail_cached(struct cloud_reader *reader, const struct place *place, uint64_t size);
 void tail_unref(struct cloud_reader *reader, struct tail *tail);
-/* Whoever asks from now on lists again. */
+/* Makes the next reader list the deltas again. */
 void tail_forget(struct cloud_reader *reader, const struct tail *tail);
 void tail_forget_all(struct cloud_reader *reader);
-/* Bytes from PLACE on, as far as deltas cover them. -ENOENT: not that byte, or a delta is gone. */
+/* Reads as far as the deltas reach. -ENOENT they lack the first byte, or one was deleted. */
 MUST_CHECK int tail_read(struct cloud_reader *reader, const struct tail *tail,
 			 const struct place *place, void *data, size_t size, size_t *ret,
 			 struct reterr *err);
 /*
- * The last known frame at or before PLACE. -ENOENT: none, or a delta is gone; -ENODATA: none begins there; 1: nobody
- * can tell any more.
+ * Finds the last known frame at or before the position. -ENOENT no deltas, or one was deleted;
+ * -ENODATA no frame starts there; 1 the metadata is lost.
  */
 MUST_CHECK int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
 				 const struct place *place, uint64_t *ret, struct reterr *err);
 
-/* ---- cloud_reader_ahead.c ---- */
+/* ---- readahead.c ---- */
 
-/* Somebody reads there: what he will want next is fetched. */
+/* Records a read, and prefetches if it continues a sequential stream. */
 void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint64_t offset,
 		  size_t size);
 

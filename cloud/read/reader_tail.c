@@ -1,9 +1,9 @@
 /*
- * The tail of a segment that still grows: deltas, of which each holds bytes [from, to) of a block that is
- * not there yet. They may overlap, and then must be equal there; what disagrees is damage.
+ * Reads the tail of a growing segment from deltas, each of which holds a range of the incomplete
+ * block. Overlapping deltas must be equal; a difference is corruption.
  *
- * What a listing found is remembered for a few tails. It may be out of date at any time: a delta that is
- * gone makes the reader forget it, look for the block, and list again.
+ * A few listings are cached, and may be stale. If a delta has been deleted, the reader drops the
+ * listing, looks for the block, and lists again.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -17,10 +17,10 @@
 
 enum {
 	COMPARE_SIZE = 64 << 10,
-	CROWDED = 4096, /* from so many deltas on, those that another one contains are not read */
+	CROWDED = 4096, /* from this count on, deltas contained in another are dropped */
 };
 
-/* ---- What is remembered ---- */
+/* ---- Cached listings ---- */
 
 static bool is_at(const struct tail *tail, const struct place *place)
 {
@@ -112,7 +112,7 @@ static int compare_deltas(const void *a, const void *b)
 	return (left->to > right->to) - (left->to < right->to);
 }
 
-/* A place that refuses to delete keeps all that a later one has taken the place of. A cache tells them in no order. */
+/* Drops superseded deltas, which pile up in a remote that refuses deletes. */
 static void drop_contained(struct tail *tail)
 {
 	size_t kept = 0;
@@ -149,7 +149,7 @@ static int add(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
-/* A tail at PLACE without deltas, with one reference, or NULL. PREFIX is what the keys of its deltas begin with. */
+/* Allocates an empty tail with one reference, and writes the key prefix of its deltas. */
 static struct tail *tail_new(const struct place *place, char prefix[static BLOCK_KEY_MAX + 1])
 {
 	size_t length = strlen(block_key_of_block(place->segment, place->position, prefix));
@@ -182,7 +182,7 @@ int tail_list(struct cloud_reader *reader, const struct place *place, struct tai
 	return 0;
 }
 
-/* ---- What the cache has ---- */
+/* ---- Deltas in the block cache ---- */
 
 static bool covers(const struct tail *tail, uint64_t from, uint64_t to)
 {
@@ -196,8 +196,7 @@ static bool covers(const struct tail *tail, uint64_t from, uint64_t to)
 }
 
 /*
- * Only the last block of a segment can be without the block itself. Looking for its deltas costs a walk
- * through the table, a hundredth of a request; it is remembered what came of it.
+ * Only a segment's last block can consist of deltas. This avoids scanning the cache for the others.
  */
 static bool may_be_deltas(struct cloud_reader *reader, const struct place *place)
 {
@@ -261,7 +260,7 @@ static int read_delta(struct cloud_reader *reader, const struct tail *tail,
 	return 0;
 }
 
-/* Bytes [from, to) of DELTA must be those at HAVE, which came from others. */
+/* Checks bytes [from, to) of DELTA against HAVE, which came from overlapping deltas. */
 static int compare(struct cloud_reader *reader, const struct tail *tail, const struct delta *delta,
 		   const uint8_t *have, uint64_t from, uint64_t to, struct reterr *err)
 {
@@ -282,7 +281,7 @@ static int compare(struct cloud_reader *reader, const struct tail *tail, const s
 	return r;
 }
 
-/* All that will be read next, at once: each is one request. */
+/* Prefetches the deltas of [FROM, TO) in parallel. */
 static void want(struct cloud_reader *reader, const struct tail *tail, uint64_t from, uint64_t to)
 {
 	for (size_t i = 0; i < tail->count; i++) {

@@ -1,11 +1,10 @@
 /*
- * Blocks as S3 objects: <prefix>/<key>, the bytes of the block and nothing else. Its hash and its first
- * frame are the object's metadata (x-amz-meta-xxh3, x-amz-meta-first-frame).
+ * The S3 backend. A block is the object <prefix>/<key>, with its checksum and first frame in
+ * x-amz-meta-xxh3 and x-amz-meta-first-frame.
  *
- * A put carries If-None-Match: *, so that S3 itself lets one of two writers win. A server that answers
- * 501 to that, or ignores it, is remembered: from then on a put looks first and then writes, and
- * status says that this is no protection. One attempt a call; blocks are at most 64 MiB, so nothing is
- * ever uploaded in parts.
+ * A put sends If-None-Match: *, so the server lets one of two stores win. If the server rejects or
+ * ignores that header, each put is preceded by a HEAD, and the status reports the weaker fencing. A
+ * call makes one attempt. Blocks are at most 64 MiB, so multipart uploads are not needed.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -90,7 +89,7 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 		(void)snprintf(frame_text, sizeof(frame_text), "%" PRIu64, first_frame);
 		headers[count++] = (struct sigv4_pair){META_FIRST_FRAME, frame_text};
 	}
-	/* A bucket with Object Lock takes nothing without it. The newer x-amz-checksum-* are refused by some servers. */
+	/* Object Lock requires a checksum, and some servers refuse the newer x-amz-checksum-*. */
 	if (sigv4_md5(size ? data : "", size, md5_text))
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
 	if (conditional && !mutated(MUTATE_PUT_UNCONDITIONAL))
@@ -104,7 +103,7 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	return r < 0 ? r : s3_request_check(&request, err);
 }
 
-/* For servers that cannot refuse: looks, and then writes. */
+/* For servers without conditional writes: HEAD, then PUT. */
 static int put_after_look(struct s3_store *store, const char *key, const void *data, size_t size,
 			  uint64_t first_frame, struct reterr *err)
 {
@@ -120,9 +119,9 @@ static int put_after_look(struct s3_store *store, const char *key, const void *d
 }
 
 /*
- * A server that does not know the condition may not say so but ignore it, and then everybody wins. The
- * first manifest of each process is put again, byte for byte: who takes it cannot refuse. A server that is too busy
- * to tell, as Cloudflare's R2 is for a second after each write of a key, is asked ever more seldom.
+ * Detects a server that silently ignores If-None-Match, by putting the first manifest of each
+ * process twice. A server that is too busy to answer, as Cloudflare R2 is for a second after each
+ * write of a key, is probed again with backoff.
  */
 static void prove_condition(struct s3_store *store, const char *key, const void *data, size_t size,
 			    uint64_t first_frame)
@@ -140,7 +139,7 @@ static void prove_condition(struct s3_store *store, const char *key, const void 
 	int r = put_object(store, key, data, size, first_frame, true, &error, NULL);
 	if (r == 0)
 		atomic_store(&store->conditional, false);
-	else if (r != -EEXIST) { /* nothing was learnt */
+	else if (r != -EEXIST) { /* inconclusive */
 		store->proof_in = store->proof_pause;
 		if (store->proof_pause < PROOF_PAUSE_MAX)
 			store->proof_pause = 2 * store->proof_pause + 1;
@@ -165,7 +164,7 @@ static int s3_put(struct block_store *base, const char *key, const void *data, s
 	if (error.status != 501)
 		return r;
 	r = put_after_look(store, key, data, size, first_frame, err);
-	/* Without the condition it works: so that was it. */
+	/* It succeeded without the condition, so the server does not support that. */
 	if (r == 0 || r == -EEXIST)
 		atomic_store(&store->conditional, false);
 	return r;
@@ -184,7 +183,7 @@ static int s3_replace(struct block_store *base, const char *key, const void *dat
 				  err);
 }
 
-/* ---- The rest ---- */
+/* ---- Status and lifecycle ---- */
 
 static void s3_status(struct block_store *base, struct block_store_status *ret)
 {
@@ -267,7 +266,7 @@ int block_store_s3_open(const struct s3_options *options, struct reterr *err,
 		return r;
 	const struct http_curl_options curl = {
 		.ca_bundle = settings.ca_bundle[0] ? settings.ca_bundle : NULL,
-		/* A proxy is never the way to this machine itself. */
+		/* Never use a proxy for loopback. */
 		.no_proxy = settings.endpoint.loopback,
 		.connect_timeout_ms = options->connect_timeout_ms ? options->connect_timeout_ms
 								  : CONNECT_TIMEOUT_MS,

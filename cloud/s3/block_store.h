@@ -1,4 +1,4 @@
-/* What the files of the S3 store share, and what tests need of it. */
+/* Internals of the S3 backend, shared by its files and its tests. */
 #ifndef PROTOFS_CLOUD_S3_BLOCK_STORE_H
 #define PROTOFS_CLOUD_S3_BLOCK_STORE_H
 
@@ -16,10 +16,10 @@ struct s3_store {
 	struct s3_client client;
 	/* Whether If-None-Match works there: true until the server says 501, or ignores it. */
 	atomic_bool conditional;
-	atomic_bool one_by_one; /* the server does not delete several objects in one request */
-	atomic_bool versions;   /* the bucket keeps old versions of what was deleted */
-	atomic_bool proved; /* the server was seen to refuse a second put, or is asked just now */
-	/* Whoever has set PROVED guards these: manifests until it is asked again, and after the next failure. */
+	atomic_bool one_by_one; /* the server lacks DeleteObjects */
+	atomic_bool versions;   /* the bucket has versioning enabled */
+	atomic_bool proved;     /* conditional writes are confirmed, or being probed */
+	/* Owned by the thread that set PROVED: manifests until the next probe, and the backoff. */
 	unsigned proof_in, proof_pause;
 };
 
@@ -36,7 +36,7 @@ struct s3_request {
 	struct s3_error error;
 };
 
-/* -EINVAL: KEY is none. REQUEST must stay where it is. */
+/* -EINVAL KEY is malformed. REQUEST must not be moved afterwards. */
 MUST_CHECK int s3_request_init(struct s3_request *request, struct s3_store *store,
 			       enum block_request kind, const char *method, const char *key,
 			       struct reterr *err);
@@ -45,9 +45,9 @@ MUST_CHECK int s3_request_do(struct s3_request *request, struct s3_store *store,
 			     struct reterr *err);
 /* Sets ERR to what is wrong with a reply that came, and returns R. */
 int s3_request_refuse(const struct s3_request *request, int r, const char *why, struct reterr *err);
-/* -EIO: any web server can say 200. What S3 has, it has an ETag of. */
+/* -EIO the reply has no ETag, so it comes from some other web server. */
 MUST_CHECK int s3_request_check(const struct s3_request *request, struct reterr *err);
-/* What was refused turned out to be no failure. */
+/* Clears ERR after an error reply that turned out to be expected. */
 void s3_forget(struct reterr *err);
 
 MUST_CHECK int s3_store_get(struct block_store *base, const char *key, void *data, size_t size_max,

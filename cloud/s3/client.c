@@ -1,3 +1,4 @@
+/* Signs and sends one S3 request, and corrects clock skew, region and expired credentials. */
 #include "cloud/s3/client.h"
 
 #include <errno.h>
@@ -13,12 +14,12 @@ enum {
 	URL_MAX = 16 << 10,
 	HEADER_TEXT_MAX = 16 << 10, /* of the signed headers: a session token is the longest */
 	AUTHORIZATION_MAX = 4096,
-	RELOAD_MS = 5000, /* between two looks at the credentials' file */
-	SKEW_MIN_S = 300, /* less than this is no reason to refuse */
+	RELOAD_MS = 5000, /* between reloads of the credentials file */
+	SKEW_MIN_S = 300, /* a smaller skew does not explain a refusal */
 	CLOCK_LIMIT_S = 1 << 30,
 };
 
-/* What a call may mend once. */
+/* Corrections that a call may each make once. */
 enum correction {
 	CORRECT_CLOCK = 1,
 	CORRECT_REGION = 2,
@@ -26,7 +27,7 @@ enum correction {
 	CORRECT_CLOCK_AGAIN = 8, /* a clock may be set in the middle of a call */
 };
 
-/* One attempt: what it was made with, and what came of it. */
+/* One attempt: its inputs and its reply. */
 struct attempt {
 	const struct s3_call *call;
 	struct s3_client *client;
@@ -39,7 +40,7 @@ struct attempt {
 	struct s3_headers headers;
 	uint64_t received; /* bytes of the body */
 	int taken;         /* what TAKE returned last */
-	struct buf error;  /* body of a reply that is no success */
+	struct buf error;  /* body of an error reply */
 };
 
 int s3_client_init(struct s3_client *client, struct s3_settings *settings,
@@ -90,7 +91,7 @@ static int on_body(void *arg, const void *data, size_t size)
 		attempt->taken = call->take(call->arg, &attempt->headers, data, size);
 		return attempt->taken;
 	}
-	/* An error page is never data, and what is too long to be one is not read. */
+	/* An error page never reaches the caller, and an oversized one is truncated. */
 	if (buf_append(&attempt->error, data, size) == 0)
 		return 0;
 	return attempt->error.size + size > attempt->error.max ? 1 : -ENOMEM;
@@ -203,7 +204,7 @@ static int make_lines(struct message *message)
 	size_t at[SIGV4_PAIRS_MAX];
 	int r = 0;
 	invariant(message->pair_count < HTTP_HEADERS_MAX);
-	/* All of the room at once: a buffer that grew would leave a copy of the token behind. */
+	/* Reserve everything now: realloc() would leave a copy of the token in freed memory. */
 	r = buf_reserve(&message->headers, message->headers.max);
 	for (size_t i = 0; i < message->pair_count && r == 0; i++) {
 		at[i] = message->headers.size;
@@ -303,7 +304,7 @@ static int perform(struct attempt *attempt, struct reterr *err)
 	return check_length(attempt, err);
 }
 
-/* ---- What can be mended at once ---- */
+/* ---- Corrections ---- */
 
 static bool correct_clock(const struct attempt *attempt, const struct s3_error *error)
 {
@@ -349,7 +350,7 @@ static bool credentials_refused(const struct s3_error *error)
 	       (error->status == 400 || error->status == 401 || error->status == 403);
 }
 
-/* Whether it is time for another look at the file; if so, it is ours. */
+/* Whether a reload of the credentials is due. If so, the caller must do it. */
 static bool reload_due(struct s3_client *client)
 {
 	uint64_t now_ms = client->clock->now_ms(client->clock);
@@ -367,7 +368,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 	struct s3_credentials *fresh = NULL;
 	if (!client->settings.source.again || !credentials_refused(error))
 		return false;
-	/* A file that cannot be read just now changes nothing: the old keys go on. */
+	/* If the file is unreadable, keep the old keys. */
 	if (reload_due(client) && s3_source_read(&client->settings.source, NULL, &fresh) < 0)
 		fresh = NULL;
 
@@ -378,7 +379,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 		client->settings.credentials = fresh;
 		fresh = NULL;
 	}
-	/* Somebody else may have read them since this attempt began. */
+	/* Another thread may have reloaded them since this attempt began. */
 	bool changed = client->settings.credentials != attempt->credentials;
 	pthread_mutex_unlock(&client->lock);
 	s3_credentials_unref(old);
@@ -386,7 +387,7 @@ static bool correct_credentials(const struct attempt *attempt, const struct s3_e
 	return changed;
 }
 
-/* The correction that was made, or 0. DONE are those that this call has had. */
+/* Returns the correction that was applied, or 0. DONE are those already tried. */
 static unsigned correct(const struct attempt *attempt, const struct s3_error *error, unsigned done)
 {
 	if (!(done & CORRECT_CLOCK) && correct_clock(attempt, error))
@@ -402,7 +403,7 @@ static unsigned correct(const struct attempt *attempt, const struct s3_error *er
 
 /* ---- A call ---- */
 
-/* A server that quotes the token in its message does not get it into ours. */
+/* Removes the session token from a server's error message. */
 static void redact(const struct attempt *attempt, struct s3_error *error)
 {
 	char start[16] = "";
@@ -431,7 +432,7 @@ static void bucket_seen(struct s3_client *client)
 	atomic_store(&client->bucket_seen_ms, client->clock->now_ms(client->clock));
 }
 
-/* One attempt. 0 success; 1 it was refused, and ERROR says why; else what it failed with. */
+/* Returns 0 on success, 1 for an error reply (see ERROR), or -errno. */
 static int try_once(struct attempt *attempt, struct s3_error *error, struct reterr *err)
 {
 	const struct s3_call *call = attempt->call;

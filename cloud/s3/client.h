@@ -1,10 +1,9 @@
 /*
- * One signed request to S3, and what came of it. A call is one attempt, but for three mistakes that
- * the server itself tells how to mend and that are mended at once, each at most once a call and then
- * remembered: a clock that is off (twice: it may be set meanwhile), another region, credentials that
- * somebody has renewed.
+ * Sends signed S3 requests. A call is one attempt, except that three errors are corrected at once
+ * and remembered: clock skew (twice, as the clock may be stepped), a wrong region, and credentials
+ * that were renewed in their file.
  *
- * Threads: any number of calls at once.
+ * Calls may run concurrently.
  */
 #ifndef PROTOFS_CLOUD_S3_CLIENT_H
 #define PROTOFS_CLOUD_S3_CLIENT_H
@@ -27,11 +26,11 @@
 enum { S3_OBJECT_SIZE = S3_PREFIX_SIZE + BLOCK_KEY_MAX + 1 };
 
 struct s3_client {
-	struct s3_settings settings;      /* but for region and credentials, never changed */
+	struct s3_settings settings;      /* constant except for region and credentials */
 	struct http_transport *transport; /* owned */
 	const struct clock *clock;
 	_Atomic int64_t skew_s;          /* the server's clock minus ours */
-	_Atomic uint64_t bucket_seen_ms; /* when it proved to be there; 0 never */
+	_Atomic uint64_t bucket_seen_ms; /* when the bucket last existed; 0: never seen */
 	_Atomic uint64_t requests[BLOCK_REQUESTS];
 	_Atomic uint64_t bytes_sent, bytes_received;
 	pthread_mutex_t lock; /* guards settings.region, settings.credentials and the next */
@@ -42,8 +41,8 @@ struct s3_call {
 	enum block_request kind;
 	const char *method;
 	const char *object; /* its name, prefix included; "" the bucket itself */
-	const char *what;   /* to be shown */
-	const char *verb;   /* to be shown before it; NULL: METHOD */
+	const char *what;   /* names the object in messages */
+	const char *verb;   /* names the action in messages; NULL: METHOD */
 	const struct sigv4_pair *query;
 	size_t query_count;
 	const struct sigv4_pair *headers; /* beside those that every request has; signed */
@@ -65,9 +64,8 @@ MUST_CHECK int s3_client_init(struct s3_client *client, struct s3_settings *sett
 void s3_client_done(struct s3_client *client);
 
 /*
- * 0: status 200 to 299, and the whole body was taken. Otherwise what s3_error_render says, what the
- * transport says, or TAKE's error. HEADERS are those of the last reply; ERROR is what the server said,
- * with status 0 if it said nothing that it could be made of.
+ * Returns 0 for a 2xx reply whose body was consumed; otherwise the error of s3_error_render(), the
+ * transport or TAKE. HEADERS and ERROR describe the last reply; status 0 means none.
  */
 MUST_CHECK int s3_client_call(struct s3_client *client, const struct s3_call *call,
 			      struct s3_headers *ret_headers, struct s3_error *ret_error,

@@ -1,3 +1,4 @@
+/* Reads keys and profile settings from AWS credentials and config files. */
 #include "cloud/s3/credentials.h"
 
 #include <errno.h>
@@ -73,7 +74,7 @@ static int copy_value(struct slice value, char *to, size_t size)
 	return 0;
 }
 
-/* What stands below "s3 =", in a profile or in a section of services. */
+/* Takes a property nested under "s3 =". */
 static int take_nested(struct s3_profile *profile, const struct s3_ini_property *property)
 {
 	if (s3_ini_is(property->name, "addressing_style"))
@@ -145,7 +146,7 @@ static int take_value(struct parse *parse, const struct s3_ini_property *propert
 	return 0;
 }
 
-/* [services NAME], which the profile points to; it may stand before that. Its endpoint counts more than the profile's. */
+/* Reads the [services NAME] section that the profile refers to. Its endpoint has priority. */
 static int take_services(struct slice text, struct s3_profile *profile, unsigned *ret_line)
 {
 	struct s3_ini ini = {.rest = text};
@@ -173,7 +174,7 @@ int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 	unsigned bad_line = 0;
 	int r;
 	while ((r = s3_ini_next(&ini, &property)) != 0) {
-		/* Other tools' files may hold what only they understand. */
+		/* Files shared with other tools may contain syntax that only those understand. */
 		if (r < 0 && kind != S3_INI_PRIVATE)
 			continue;
 		if (r > 0 && is_ours(&ini, kind, name)) {
@@ -191,7 +192,7 @@ int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 
 /* ---- Reading ---- */
 
-/* Whoever can write it can make us send our data elsewhere; whoever can read it can be us. */
+/* Read access leaks the keys, and write access lets another user redirect uploads. */
 static int check_private(int fd, const char *path, struct reterr *err)
 {
 	struct stat st;
@@ -249,7 +250,7 @@ int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 	if (!text)
 		return reterr_set(err, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
 	r = read_all(fd, path, text, S3_INI_SIZE_MAX, &size, err);
-	/* As Windows saves what it calls Unicode. */
+	/* Probably UTF-16, which Windows calls "Unicode". */
 	if (r == 0 && size > 0 && memchr(text, '\0', size))
 		r = reterr_set(err, -EINVAL, "%s is no plain text: save it as UTF-8", path);
 	if (r == 0) {

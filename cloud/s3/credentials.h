@@ -1,6 +1,6 @@
 /*
- * Credentials, and what else the files of AWS's tools say. The text of a file that is read lives in secret memory,
- * and so do credentials; neither ever gets into a message.
+ * Credentials and profiles from AWS configuration files. File contents and keys are kept in secret
+ * memory (secret.h), and never appear in messages.
  */
 #ifndef PROTOFS_CLOUD_S3_CREDENTIALS_H
 #define PROTOFS_CLOUD_S3_CREDENTIALS_H
@@ -24,7 +24,7 @@ enum {
 	S3_INI_SIZE_MAX = 256 << 10,
 };
 
-/* Never changed once others see it. Shared: the last unref wipes it. */
+/* Immutable once shared, and reference-counted. The last unref wipes it. */
 struct s3_credentials {
 	atomic_uint refs;
 	char key_id[S3_KEY_ID_SIZE];
@@ -38,7 +38,7 @@ struct s3_credentials *s3_credentials_ref(struct s3_credentials *credentials);
 void s3_credentials_unref(struct s3_credentials *credentials); /* accepts NULL */
 bool s3_credentials_equal(const struct s3_credentials *a, const struct s3_credentials *b);
 
-/* When AWS's tools try a way to get credentials that we do not know. */
+/* The priority that AWS's tools give to a credential provider that protofs does not support. */
 enum s3_provider_turn {
 	S3_PROVIDER_NONE,
 	S3_PROVIDER_LAST,          /* where there are no keys */
@@ -46,17 +46,17 @@ enum s3_provider_turn {
 	S3_PROVIDER_FIRST,         /* before keys in any file */
 };
 
-/* What a profile says beside its keys; "" where it says nothing. */
+/* A profile's settings other than its keys; "" if unset. */
 struct s3_profile {
 	bool found;
 	bool virtual_host; /* s3 = addressing_style = virtual */
 	char region[S3_REGION_SIZE];
 	char endpoint[S3_ENDPOINT_SIZE];
-	char s3_endpoint[S3_ENDPOINT_SIZE]; /* of S3 alone, which counts more */
-	char services[S3_PROFILE_SIZE];     /* the section [services ...] that may say that */
+	char s3_endpoint[S3_ENDPOINT_SIZE]; /* specific to S3; has priority */
+	char services[S3_PROFILE_SIZE];     /* name of its [services] section */
 	bool services_found;
 	char ca_bundle[S3_PATH_SIZE];
-	char fips[8], dual_stack[8], ignore_endpoints[8]; /* true or false, as it stands there */
+	char fips[8], dual_stack[8], ignore_endpoints[8]; /* "true" or "false", unparsed */
 	enum s3_provider_turn turn;
 	char provider[32]; /* "role_arn", "sso_session", ... */
 };
@@ -69,17 +69,16 @@ enum s3_ini_kind {
 };
 
 /*
- * Reads the section of profile NAME. What it does not say stays as it is in CREDENTIALS and RET.
- * -EINVAL: a line that makes no sense (in a private file) or a value that is too long; RET_LINE is
- * its number.
+ * Reads profile NAME. Fields that it does not set keep their values. -EINVAL a malformed line in a
+ * private file, or an overlong value; RET_LINE is its number.
  */
 MUST_CHECK int s3_ini_parse(struct slice text, enum s3_ini_kind kind, const char *name,
 			    struct s3_credentials *credentials, struct s3_profile *ret,
 			    unsigned *ret_line);
 
 /*
- * The same of a file. A private one must belong to us or to root and be closed to others. 0, also if
- * one that is not private is not there; -EACCES; -EINVAL; -ENOMEM.
+ * Reads profile NAME from a file. A private file must exist, belong to this user or root, and be
+ * inaccessible to others. -EACCES; -EINVAL; -ENOMEM.
  */
 MUST_CHECK int s3_ini_read(const char *path, enum s3_ini_kind kind, const char *name,
 			   struct s3_credentials *credentials, struct s3_profile *ret,

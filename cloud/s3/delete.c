@@ -1,6 +1,6 @@
 /*
- * Deleting, one by one or up to 1000 objects in a request (DeleteObjects). A server that does not know that request is
- * remembered.
+ * Deletes S3 objects, up to 1000 per DeleteObjects request. On a server without that request, they
+ * are deleted one by one.
  */
 #include <errno.h>
 #include <string.h>
@@ -79,7 +79,7 @@ static int take_reply(void *arg, const struct s3_headers *headers, const void *d
 	return buf_append(arg, data, size);
 }
 
-/* The server has tried each of them, and says which ones are still there. */
+/* Checks the reply, which lists the objects that could not be deleted. */
 static int judge(struct s3_store *store, const struct buf *reply, const char *what,
 		 struct reterr *err)
 {
@@ -145,7 +145,7 @@ int s3_store_delete_all(struct block_store *base, const char *const *keys, size_
 	for (size_t i = 0; i < count && r == 0; i++) {
 		s3_forget(err);
 		r = s3_store_delete(base, keys[i], err);
-		/* That works: so it was the other request. */
+		/* Single deletes work, so the server lacks DeleteObjects. */
 		if (r == 0 && count > 1)
 			atomic_store(&store->one_by_one, true);
 	}

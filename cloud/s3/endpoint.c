@@ -1,3 +1,4 @@
+/* Parses S3 endpoint URLs, and builds the host name for a bucket and region. */
 #include "cloud/s3/endpoint.h"
 
 #include <arpa/inet.h>
@@ -18,7 +19,7 @@ bool s3_bucket_valid(const char *bucket)
 	       strchr(".-_", bucket[0]) == NULL && !strstr(bucket, "..");
 }
 
-/* One label of a host name: a dot would leave what a wildcard certificate covers. */
+/* Whether BUCKET is a single DNS label. A wildcard certificate does not cover more. */
 static bool bucket_is_label(const char *bucket)
 {
 	size_t length = strspn(bucket, LOWER "-");
@@ -86,7 +87,7 @@ static bool is_loopback(const char *host)
 
 static int bad(struct reterr *err, const char *url, const char *why)
 {
-	/* A name and a password may stand before it. */
+	/* The URL may contain a user and password, which must not be shown. */
 	const char *at = strrchr(url, '@');
 	return reterr_set(err, -EINVAL, "endpoint \"%s%.200s\": %s", at ? "..." : "", at ? at : url,
 			  why);
@@ -118,7 +119,7 @@ static int parse_url(const char *url, struct s3_endpoint *ret, struct reterr *er
 	if (!split_host(text, host, &port) || !(is_v6(host) || is_v4(host) || is_name(host)))
 		return bad(err, url, "no host that can be used, or no port");
 
-	/* The header Host leaves out the port that goes without saying. */
+	/* The Host header omits the default port. */
 	bool plain = port == 0 || port == (ret->tls ? 443 : 80);
 	(void)snprintf(ret->host, sizeof(ret->host), plain ? "%.270s" : "%.270s:%u", host, port);
 	ret->loopback = is_loopback(host);
@@ -156,7 +157,7 @@ int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bo
 	return 0;
 }
 
-/* AWS is several clouds apart from each other, and a region's name tells which one it is in. */
+/* The region's name determines the AWS partition, and so the domain. */
 static const char *suffix_of(const char *region)
 {
 	static const struct {

@@ -1,6 +1,4 @@
-/*
- * Where an S3 server is, and how a bucket's name gets into its address.
- */
+/* The address of an S3 server, in path style or virtual-host style. */
 #ifndef PROTOFS_CLOUD_S3_ENDPOINT_H
 #define PROTOFS_CLOUD_S3_ENDPOINT_H
 
@@ -16,7 +14,7 @@ struct s3_endpoint {
 	bool aws; /* AWS's own: the host follows from the region */
 	bool tls;
 	bool loopback;
-	bool fips, dual_stack;   /* of AWS: which of its hosts */
+	bool fips, dual_stack;   /* AWS endpoint variants */
 	bool virtual_host;       /* bucket.host/key, not host/bucket/key */
 	char host[S3_HOST_SIZE]; /* host[:port], as the header Host has it; of AWS "" */
 };
@@ -25,8 +23,8 @@ struct s3_endpoint {
 bool s3_bucket_valid(const char *bucket);
 
 /*
- * URL is http[s]://host[:port], or NULL for AWS. ALLOW_HTTP: also where bytes leave the machine.
- * VIRTUAL_HOST is taken where the bucket's name and the host allow it. -EINVAL.
+ * URL is http[s]://host[:port], or NULL for AWS. ALLOW_HTTP permits plain HTTP beyond loopback.
+ * VIRTUAL_HOST applies if the bucket name and host allow it. -EINVAL.
  */
 MUST_CHECK int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host,
 				 bool allow_http, struct reterr *err, struct s3_endpoint *ret);

@@ -1,3 +1,4 @@
+/* Maps S3 error replies to an errno, a message and advice. */
 #include "cloud/s3/error.h"
 
 #include <errno.h>
@@ -9,10 +10,10 @@
 enum { TOO_MANY_WAIT_MS = 1000 };
 
 struct meaning {
-	const char *code; /* S3's; NULL: of a status */
+	const char *code; /* S3 error code; NULL: match by status */
 	unsigned status;
 	int error;
-	const char *advice; /* what to do; "" nothing that would be new to the user */
+	const char *advice; /* what to do; may be "" */
 };
 
 #define ADVICE_KEYS "check the access key and its secret"
@@ -25,7 +26,7 @@ struct meaning {
 #define ADVICE_BUSY ""
 #define ADVICE_SPACE "make room there, or raise the quota"
 
-/* By S3's own codes first: one status has many meanings. Similar servers' codes are among them. */
+/* Error codes are matched before statuses, which are ambiguous. Includes compatible servers. */
 static const struct meaning by_code[] = {
 	{"NoSuchKey", 0, -ENOENT, ""},
 	{"NoSuchBucket", 0, -EACCES, ADVICE_BUCKET},
@@ -35,7 +36,7 @@ static const struct meaning by_code[] = {
 	{"InvalidAccessKeyId", 0, -EACCES, ADVICE_KEYS},
 	{"SignatureDoesNotMatch", 0, -EACCES, ADVICE_KEYS},
 	{"InvalidToken", 0, -EACCES, ADVICE_RENEW},
-	/* Somebody renews them, or nobody does: the file is read again. */
+	/* Retrying reloads the credentials file, which may have been renewed. */
 	{"ExpiredToken", 0, -EAGAIN, ADVICE_RENEW},
 	{"TokenRefreshRequired", 0, -EAGAIN, ADVICE_RENEW},
 	{"RequestTimeTooSkewed", 0, -EACCES, ADVICE_CLOCK},
@@ -86,7 +87,7 @@ static const struct meaning by_status[] = {
 	{NULL, 511, -EACCES, "this network wants somebody to log in first"},
 };
 
-/* Other servers stand before S3, and have codes of their own, such as Cloudflare's 520 to 524. */
+/* Proxies in front of S3 have their own statuses, such as Cloudflare's 520 to 524. */
 static const struct meaning passing = {NULL, 0, -EAGAIN, ADVICE_BUSY};
 static const struct meaning refused = {NULL, 0, -EACCES, ""};
 static const struct meaning outlived = {
@@ -159,7 +160,7 @@ int s3_error_from(const struct s3_headers *headers, const void *body, size_t siz
 	return 0;
 }
 
-/* Whatever a terminal or a log could take for more than text. */
+/* Replaces control characters, which a terminal or log could interpret. */
 static void make_printable(char *text)
 {
 	for (; *text; text++) {

@@ -1,7 +1,4 @@
-/*
- * What went wrong with a request to S3: what the server said, what that means to the caller (-errno),
- * and what the user is told and can do.
- */
+/* An S3 error reply, and its translation into an errno and a message with advice. */
 #ifndef PROTOFS_CLOUD_S3_ERROR_H
 #define PROTOFS_CLOUD_S3_ERROR_H
 
@@ -19,13 +16,13 @@ struct s3_error {
 	char message[S3_MESSAGE_SIZE];
 	char request_id[S3_REQUEST_ID_SIZE];
 	char region[S3_REGION_SIZE];     /* where the bucket is, if it says so */
-	char location[S3_LOCATION_SIZE]; /* where else to go, to be shown */
+	char location[S3_LOCATION_SIZE]; /* redirect target, for messages */
 	uint64_t retry_after_ms;
 	bool foreign;    /* there was a body, and it was not S3's */
-	bool fixed_keys; /* the keys are the environment's: nobody renews them. Set by the caller */
+	bool fixed_keys; /* set by the caller: keys from the environment, which cannot be renewed */
 };
 
-/* From a reply that is no success: its header, and its body (bounded by the caller). -ENOMEM. */
+/* Parses an error reply. The caller bounds the body. -ENOMEM. */
 MUST_CHECK int s3_error_from(const struct s3_headers *headers, const void *body, size_t size,
 			     uint64_t now_s, struct s3_error *ret);
 

@@ -1,3 +1,4 @@
+/* Parses the header lines of S3 replies. */
 #include "cloud/s3/headers.h"
 
 #include <stdio.h>
@@ -60,7 +61,7 @@ static void take_etag(struct s3_headers *headers, const char *value)
 		value++;
 		length -= 2;
 	}
-	/* One that does not fit is none: half of it would be another. */
+	/* Ignore an overlong ETag rather than truncate it. */
 	if (length >= sizeof(headers->etag))
 		return;
 	memcpy(headers->etag, value, length);
@@ -140,7 +141,7 @@ void s3_headers_line(struct s3_headers *headers, const char *line, size_t size)
 
 	while (size > 0 && strchr("\r\n \t", line[size - 1]))
 		size--;
-	/* Neither a line that is longer than any of ours nor one with a NUL in it says anything. */
+	/* Ignore overlong lines and lines that contain a NUL. */
 	if (size == 0 || size >= sizeof(text) || memchr(line, '\0', size))
 		return;
 	memcpy(text, line, size);

@@ -1,7 +1,6 @@
 /*
- * What an S3 reply's header says, as far as we want to know it. Lines come as the transport hands them
- * over, from whoever answers: hostile input. A line that makes no sense is passed over; what needs it
- * then misses it.
+ * The fields of an S3 reply header that protofs uses. The input is untrusted: a malformed line is
+ * skipped, which leaves its field unset.
  */
 #ifndef PROTOFS_CLOUD_S3_HEADERS_H
 #define PROTOFS_CLOUD_S3_HEADERS_H
@@ -18,7 +17,7 @@ enum {
 	S3_REGION_SIZE = 40,
 	S3_REQUEST_ID_SIZE = 96,
 	S3_LOCATION_SIZE = 128,
-	S3_RETRY_AFTER_MAX_S = 300, /* longer wishes are this long */
+	S3_RETRY_AFTER_MAX_S = 300, /* cap on Retry-After */
 };
 
 struct s3_headers {
@@ -26,8 +25,8 @@ struct s3_headers {
 	bool has_length, chunked, has_range;
 	uint64_t length;                  /* Content-Length */
 	uint64_t range_first, range_last; /* Content-Range */
-	uint64_t range_total;             /* UINT64_MAX: not said */
-	uint64_t date_s;                  /* since 1970; 0: not said, as below */
+	uint64_t range_total;             /* UINT64_MAX: absent */
+	uint64_t date_s;                  /* Unix time; 0: absent, as below */
 	uint64_t modified_s;
 	uint64_t retry_after_s; /* Retry-After as a number */
 	uint64_t retry_at_s;    /* or as a date */
@@ -35,9 +34,9 @@ struct s3_headers {
 	struct hash hash;
 	uint64_t first_frame;        /* x-amz-meta-first-frame, or BLOCK_NO_FRAME */
 	char etag[BLOCK_ETAG_SIZE];  /* without quotes */
-	bool etag_opaque;            /* encrypted so that the ETag is no sum of the bytes */
+	bool etag_opaque;            /* server-side encryption: the ETag is no MD5 */
 	bool delete_marker;          /* what was deleted stays as an old version */
-	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if it can be one */
+	char region[S3_REGION_SIZE]; /* x-amz-bucket-region, if valid */
 	char request_id[S3_REQUEST_ID_SIZE];
 	char location[S3_LOCATION_SIZE]; /* where a redirect points, to be shown */
 };
@@ -45,12 +44,12 @@ struct s3_headers {
 void s3_headers_init(struct s3_headers *headers);
 
 /*
- * One line, with or without its line end. A status line begins anew: what came before belonged to an
- * interim reply.
+ * Parses one line, with or without its line end. A status line resets HEADERS, since earlier lines
+ * belonged to an interim reply.
  */
 void s3_headers_line(struct s3_headers *headers, const char *line, size_t size);
 
-/* What Retry-After asks for, from now on; 0 nothing. NOW_S counts if the reply has no date. */
+/* Returns the delay that Retry-After requests, or 0. NOW_S is used if the reply has no Date. */
 uint64_t s3_headers_retry_after_ms(const struct s3_headers *headers, uint64_t now_s);
 
 /* Whether the ETag is the MD5 of the bytes, in hex, as far as the header tells. */

@@ -1,4 +1,4 @@
-/* HTTP over libcurl: what a request is sent with, and what came of it. Connections are http_lanes.c's. */
+/* The HTTP transport over libcurl. http_pool.c keeps the connections. */
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -14,24 +14,24 @@
 #include "cloud/s3/http_transport.h"
 
 enum {
-	/* curl makes them anew for each object: larger ones would cost a page fault for each of their pages. */
+	/* curl allocates these for each transfer, so larger ones would cost page faults. */
 	UPLOAD_BUFFER_SIZE = 128 << 10,
 	RECEIVE_BUFFER_SIZE = 64 << 10,
 	POLL_MS = 1000,
-	/* Fewer bytes a second than this, for as long as a stall may take, are a stall. */
+	/* A rate below this many bytes per second counts as a stall. */
 	STALL_BYTES = 128,
-	/* A smaller body is sent at once, where the last one arrived: asking costs a round trip. */
+	/* Smaller bodies are sent without Expect: 100-continue, which costs a round trip. */
 	ASK_FIRST_SIZE = 64 << 10,
 };
 
 /*
- * Whether a server is asked (Expect: 100-continue) before a body is sent. One that refuses at once and closes
- * the connection is else not heard: the body breaks off, and the answer is lost with the connection.
+ * When to send Expect: 100-continue. Without it, the error reply of a server that refuses early and
+ * closes the connection is lost.
  */
 enum asking {
 	ASK_LARGE,  /* before large bodies */
-	ASK_ALWAYS, /* the last body broke off */
-	ASK_NEVER,  /* the server does not answer that question */
+	ASK_ALWAYS, /* the last body was cut off */
+	ASK_NEVER,  /* the server does not support it */
 };
 
 struct http_curl {
@@ -44,17 +44,17 @@ struct http_curl {
 	struct http_lanes lanes;
 };
 
-/* One request on its way. */
+/* One request in flight. */
 struct exchange {
 	const struct http_request *request;
 	const struct http_sink *sink;
 	struct http_curl *curl;
-	bool asks;           /* before it sends the body ... */
-	bool told_to_go_on;  /* ... and the server said yes */
+	bool asks;           /* sends Expect: 100-continue */
+	bool told_to_go_on;  /* received 100 Continue */
 	unsigned status;     /* of the newest status line */
 	size_t sent;         /* bytes of the body that curl has taken */
 	size_t header_bytes; /* of the reply */
-	int result;          /* what the sink made of the body: 1 enough, or an error */
+	int result;          /* from the sink: 1 to stop, or an error */
 };
 
 static struct http_curl *curl_of(struct http_transport *base)
@@ -62,7 +62,7 @@ static struct http_curl *curl_of(struct http_transport *base)
 	return (struct http_curl *)base;
 }
 
-/* ---- What curl calls ---- */
+/* ---- libcurl callbacks ---- */
 
 static void moved(const struct exchange *exchange)
 {
@@ -124,8 +124,8 @@ static size_t on_read(char *data, size_t size, size_t count, void *arg)
 }
 
 /*
- * A kept connection ended without a reply, and curl would begin again on a fresh one. But the body was
- * sent, and may have taken effect: whoever calls must know that this attempt has failed.
+ * Prevents curl from silently resending a body after a reused connection died. The first attempt
+ * may have taken effect, which the caller must know.
  */
 static int on_seek(void *arg, curl_off_t offset, int origin)
 {
@@ -134,7 +134,7 @@ static int on_seek(void *arg, curl_off_t offset, int origin)
 	return untouched ? CURL_SEEKFUNC_OK : CURL_SEEKFUNC_FAIL;
 }
 
-/* ---- Options: the first that fails is remembered, so that one look at the end is enough ---- */
+/* ---- Options. The first error is sticky, and checked at the end ---- */
 
 struct setup {
 	CURL *easy;
@@ -182,7 +182,7 @@ static void set_method(struct setup *setup, struct exchange *exchange)
 	if (exchange->request->body_size > 0 || strcmp(method, "PUT") == 0)
 		set_upload(setup, exchange);
 	if (strcmp(method, "PUT") == 0)
-		return; /* that is what an upload is */
+		return; /* implied by CURLOPT_UPLOAD */
 	if (strcmp(method, "HEAD") == 0)
 		set_long(setup, CURLOPT_NOBODY, 1);
 	else if (strcmp(method, "GET") == 0)
@@ -206,7 +206,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_text(setup, CURLOPT_PROTOCOLS_STR, "http,https");
 #endif
 #if LIBCURL_VERSION_NUM >= 0x075700
-	/* A name that is still being resolved does not hold up the end. */
+	/* Do not wait for pending name resolution on cleanup. */
 	set_long(setup, CURLOPT_QUICK_EXIT, 1);
 #endif
 	if (curl->no_proxy)
@@ -219,7 +219,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_long(setup, CURLOPT_SSL_VERIFYHOST, 2);
 	if (curl->ca_bundle) {
 		set_text(setup, CURLOPT_CAINFO, curl->ca_bundle);
-		/* Else the system's directory of authorities is trusted beside the bundle. */
+		/* Otherwise the system's CA directory is trusted as well. */
 		set_text(setup, CURLOPT_CAPATH, NULL);
 	}
 }
@@ -251,7 +251,7 @@ static int lane_setup(const struct http_curl *curl, struct http_lane *lane,
 
 /* ---- A request ---- */
 
-/* Until the transfer has ended, or stop. */
+/* Runs until the transfer ends or the transport is stopped. */
 static int lane_run(struct http_curl *curl, struct http_lane *lane, CURLcode *ret)
 {
 	if (curl_multi_add_handle(lane->multi, lane->easy) != CURLM_OK)
@@ -275,7 +275,7 @@ static int lane_run(struct http_curl *curl, struct http_lane *lane, CURLcode *re
 	return r;
 }
 
-/* What a caller can do about it. */
+/* Maps a curl error to those of http_transport. */
 static int error_of(CURLcode code)
 {
 	switch ((int)code) {
@@ -306,7 +306,7 @@ static int error_of(CURLcode code)
 	}
 }
 
-/* What a proxy said to CONNECT, which is no reply of the server's. 0: there is no proxy, or it connected us. */
+/* Returns an error if a proxy refused CONNECT, otherwise 0. */
 static int judge_proxy(const struct http_lane *lane, struct reterr *err)
 {
 	long status = 0;
@@ -326,7 +326,7 @@ static bool refuses_question(const struct exchange *exchange)
 	return exchange->asks && exchange->status == 417;
 }
 
-/* Whether the next body is sent without asking. */
+/* Adapts the use of Expect: 100-continue to this exchange. */
 static void learn(struct http_curl *curl, const struct exchange *exchange, CURLcode code)
 {
 	const bool arrived = exchange->status >= 200 && exchange->status < 300;
@@ -378,7 +378,7 @@ static bool asks_first(struct http_curl *curl, const struct http_request *reques
 
 static int make_headers(const struct http_request *request, bool asks, struct curl_slist **ret)
 {
-	/* Without either curl decides by itself, and each version otherwise. */
+	/* Always set Expect: curl's default differs between versions. */
 	*ret = curl_slist_append(NULL, asks ? "Expect: 100-continue" : "Expect:");
 	if (!*ret)
 		return -ENOMEM;
@@ -413,7 +413,7 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 	else
 		r = judge(&exchange, lane, code, err);
 	learn(curl, &exchange, code);
-	/* It must not keep pointers to what is ours for this call. */
+	/* The handle must not keep pointers into this stack frame. */
 	curl_easy_reset(lane->easy);
 	/*
 	 * curl_easy_reset() does not clear all that a failed transfer leaves. In libcurl 8.14 a pending

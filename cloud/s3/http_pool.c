@@ -1,3 +1,4 @@
+/* The pool of libcurl connections. */
 #include "cloud/s3/http_pool.h"
 
 #include <errno.h>
@@ -43,7 +44,7 @@ static void push_lane(struct http_lane **list, struct http_lane *lane)
 	*list = lane;
 }
 
-/* An idle lane, or leave to make one (RET NULL), or waits for either. */
+/* Waits for an idle connection, or for a free slot (RET is then NULL). */
 static int lane_reserve(struct http_lanes *lanes, struct http_lane **ret)
 {
 	int r = 0;

@@ -1,10 +1,8 @@
 /*
- * One HTTP request and its reply: the seam between what S3 means and how bytes travel. libcurl is
- * behind it, and a script in tests. A transport makes one attempt and judges nothing: a reply with
- * status 500 is a success of the transport.
+ * The HTTP interface below the S3 client, implemented by libcurl and by scripts in tests. A
+ * transport makes one attempt and does not interpret the reply: status 500 is a success.
  *
- * Threads: perform may be called by any number of threads at once, up to the connections that the
- * transport has; more wait for their turn.
+ * Any number of threads may call perform; they wait if all connections are busy.
  */
 #ifndef PROTOFS_CLOUD_S3_HTTP_TRANSPORT_H
 #define PROTOFS_CLOUD_S3_HTTP_TRANSPORT_H
@@ -34,15 +32,12 @@ struct http_request {
 	size_t body_size;
 };
 
-/* Who takes the reply. Both are called by perform, in its thread. */
+/* Receives the reply, in the thread that called perform. */
 struct http_sink {
 	void *arg;
 	/* Each line of the header as it comes, a status line first; interim replies too. */
 	void (*line)(void *arg, const char *line, size_t size);
-	/*
-	 * The next bytes of the body, behind all lines. 0; 1 that is enough: the rest is not fetched
-	 * and perform succeeds; a negative errno ends the request with it.
-	 */
+	/* Receives body bytes. Returns 0 to continue, 1 to stop with success, or -errno to fail. */
 	int (*body)(void *arg, const void *data, size_t size);
 };
 
@@ -50,16 +45,14 @@ struct http_transport;
 
 struct http_transport_ops {
 	/*
-	 * 0: a reply came, whole as far as its header tells how long it is. -EAGAIN: name
-	 * resolution, connection, a stall, a reply cut short (the request may have taken effect);
-	 * -EACCES: the peer's certificate is not to be trusted, or a proxy refuses; -ECANCELED:
-	 * stopped; -ENOMEM;
-	 * -EIO: what answers does not speak HTTP, or can not be asked; what the sink returned.
-	 * ERR says why, without naming the request.
+	 * Returns 0 for a complete reply. -EAGAIN DNS, connection, stall or truncated reply (the
+	 * request may have taken effect); -EACCES untrusted certificate, or a proxy refused;
+	 * -ECANCELED stopped; -EIO the peer does not speak HTTP; -ENOMEM; or the sink's error. ERR
+	 * does not name the request.
 	 */
 	int (*perform)(struct http_transport *transport, const struct http_request *request,
 		       const struct http_sink *sink, struct reterr *err);
-	/* When a byte went or came last, by the system's clock; 0: never. Never waits. */
+	/* When a byte was last sent or received; 0: never. Does not block. */
 	uint64_t (*moved_ms)(struct http_transport *transport);
 	/* Ends all calls, running or to come, with -ECANCELED. */
 	void (*stop)(struct http_transport *transport);
@@ -72,7 +65,7 @@ struct http_transport {
 };
 
 struct http_curl_options {
-	const char *ca_bundle; /* these authorities and no others; NULL: the system's */
+	const char *ca_bundle; /* trust only these CAs; NULL: the system's */
 	bool no_proxy;         /* never through a proxy, whatever the environment says */
 	uint64_t connect_timeout_ms;
 	uint64_t stall_timeout_ms;

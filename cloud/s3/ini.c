@@ -1,3 +1,4 @@
+/* A zero-copy tokenizer for AWS config and credentials files. */
 #include "cloud/s3/ini.h"
 
 #include <errno.h>
@@ -24,7 +25,7 @@ static struct slice trim(struct slice text)
 	return part(text, from, to);
 }
 
-/* Where one of the bytes of ANY is, or the end. */
+/* Returns the index of the first byte that is in ANY, or the size. */
 static size_t find(struct slice text, const char *any)
 {
 	size_t at = 0;
@@ -33,7 +34,7 @@ static size_t find(struct slice text, const char *any)
 	return at;
 }
 
-/* Without the quotes around all of it. */
+/* Strips enclosing quotes. */
 static struct slice unquote(struct slice text)
 {
 	if (text.size < 2 || !strchr("\"'", text.data[0]) ||
@@ -42,7 +43,7 @@ static struct slice unquote(struct slice text)
 	return trim(part(text, 1, text.size - 1));
 }
 
-/* Where a comment begins at or behind FROM, or the end. There is a space before it: a secret may have a "#" in it. */
+/* Finds a comment from FROM on. It must follow a space, since a secret may contain "#". */
 static size_t find_comment(struct slice text, size_t from)
 {
 	for (size_t at = from > 0 ? from : 1; at < text.size; at++) {
@@ -111,7 +112,7 @@ static int take_property(struct s3_ini *ini, struct slice text, size_t indent,
 	if (at == text.size || name.size == 0)
 		return -EINVAL;
 	const struct slice value = value_of(part(text, at + 1, text.size));
-	/* Where a whole section is about services, people forget to indent. */
+	/* Tolerate missing indentation in a [services] section. */
 	const bool services = ini->section.size > 8 &&
 			      memcmp(ini->section.data, "services", 8) == 0;
 	const bool nested = ini->parent.size > 0 &&

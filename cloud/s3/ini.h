@@ -20,7 +20,7 @@
 #include "base/attr.h"
 #include "base/slice.h"
 
-/* Where a text is read: begin with {.rest = text}. */
+/* The parser's state. Initialize as {.rest = text}. */
 struct s3_ini {
 	struct slice rest;
 	unsigned line;        /* number of the last one that was read */
@@ -34,7 +34,7 @@ struct s3_ini_property {
 	struct slice name, value;
 };
 
-/* 1: RET is the next property; 0: there are no more; -EINVAL: this line makes no sense, the next call goes on behind it. */
+/* Returns 1 with the next property, or 0 at the end. -EINVAL a malformed line, which is skipped. */
 MUST_CHECK int s3_ini_next(struct s3_ini *ini, struct s3_ini_property *ret);
 
 /* Whether the section is [KIND NAME], or [NAME] where KIND is "". */

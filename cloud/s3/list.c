@@ -1,8 +1,7 @@
 /*
- * Listing S3: ListObjectsV2, page by page. What a page tells is kept until it is whole, so that no
- * connection is held while the caller's function runs. Names that are no keys of blocks are passed
- * over. S3 promises order of bytes, which callers rely on: a server that breaks it is refused, as is
- * one that gives the same continuation again.
+ * Lists S3 objects with ListObjectsV2. Each page is buffered, so no connection is held while the
+ * callback runs. Foreign keys are skipped. Callers rely on byte order, so a server that breaks it,
+ * or repeats a continuation token, is an error.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -35,10 +34,7 @@ struct listing {
 	struct entry entries[S3_PAGE_MAX];
 };
 
-/*
- * TEXT behind PREFIX, or NULL if that is not how it begins. Servers write a space of the prefix as a
- * plus when they encode.
- */
+/* Returns TEXT after PREFIX, or NULL. Servers may encode a space in the prefix as a plus. */
 static const char *behind_prefix(const char *text, const char *prefix)
 {
 	for (; *prefix; prefix++, text++) {
@@ -98,7 +94,7 @@ static int request_page(struct listing *listing, struct reterr *err)
 	struct s3_headers headers;
 	struct s3_error error;
 	int r = s3_client_call(&listing->store->client, &call, &headers, &error, err);
-	/* A bucket answers; there is no object that could be missing. */
+	/* A listing names no object, so "not found" must not read as a missing one. */
 	if (r == -ENOENT)
 		return reterr_set(err, -EACCES,
 				  "LIST %.160s: no such bucket: create it, or correct its name",

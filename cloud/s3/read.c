@@ -1,7 +1,4 @@
-/*
- * Reading S3 objects: whole, in part, and what is known of them. The bytes of a reply go straight into
- * the caller's memory, and only as many as there is room for.
- */
+/* GET, ranged GET and HEAD of S3 objects. Bodies go directly into the caller's bounded buffer. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +12,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 
-/* For so long a bucket that was there is taken to be there still. */
+/* How long a bucket is assumed to exist after it was last seen. */
 enum { BUCKET_TRUSTED_MS = 60000 };
 
 /* ---- get ---- */
@@ -26,8 +23,8 @@ struct body {
 	size_t size_max;
 	size_t size;         /* so far */
 	uint64_t offset;     /* of get_range: where the first of them lies in the block */
-	uint64_t skipped;    /* of a whole block that came instead of the range */
-	const char *refused; /* why no more is taken */
+	uint64_t skipped;    /* bytes discarded because the server ignored the range */
+	const char *refused; /* why the body was rejected */
 };
 
 static void begin_body(void *arg)
@@ -68,7 +65,7 @@ static void fill_head(const struct s3_headers *headers, uint64_t size, struct bl
 		ret->hash = headers->hash;
 }
 
-/* Whether the bytes are not those that the ETag is the MD5 of. Unknown is no. */
+/* Whether the ETag is not the MD5 of DATA. False if MD5 is unavailable. */
 static bool md5_differs(const char *etag, const void *data, size_t size)
 {
 	uint8_t sum[EVP_MAX_MD_SIZE];
@@ -105,7 +102,7 @@ int s3_store_get(struct block_store *base, const char *key, void *data, size_t s
 	fill_head(&request.headers, body.size, ret);
 	if (ret->recorded)
 		return 0;
-	/* Somebody copied it without its metadata: S3's own sum is the only other witness. */
+	/* The object was copied without its metadata, so only the ETag can be checked. */
 	ret->hash = hash_of(data, body.size);
 	if (s3_headers_etag_is_md5(&request.headers) &&
 	    md5_differs(request.headers.etag, data, body.size))
@@ -114,7 +111,7 @@ int s3_store_get(struct block_store *base, const char *key, void *data, size_t s
 	return 0;
 }
 
-/* The bytes of body.size_max from body.offset, out of a reply that may begin earlier. */
+/* Extracts the requested range from a reply that may start earlier. */
 static int take_part(void *arg, const struct s3_headers *headers, const void *data, size_t size)
 {
 	struct body *body = arg;
@@ -144,7 +141,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 	return whole && body->size == body->size_max ? 1 : 0;
 }
 
-/* Fewer bytes than were asked for are right at the end of the block only. */
+/* A short read is valid only at the end of the object. */
 static const char *judge_part(const struct s3_headers *headers, const struct body *body)
 {
 	if (headers->status == 200)
@@ -188,7 +185,7 @@ int s3_store_get_range(struct block_store *base, const char *key, void *data, si
 	r = s3_request_do(&request, store, err);
 	if (body.refused)
 		return s3_request_refuse(&request, r, body.refused, err);
-	/* Behind the end. A block that is not there is 404. */
+	/* The range starts past the end. A missing object would be 404. */
 	if (request.error.status == 416) {
 		s3_forget(err);
 		*ret = 0;
@@ -208,8 +205,8 @@ int s3_store_get_range(struct block_store *base, const char *key, void *data, si
 /* ---- head ---- */
 
 /*
- * A reply to HEAD has no body, so that a 404 does not say what is missing. Unless the bucket was there
- * a moment ago, a GET of one byte asks for the name of the error.
+ * A 404 to a HEAD has no body that says whether the object or the bucket is missing. Unless the
+ * bucket was seen recently, a one-byte GET finds out.
  */
 static int confirm_absence(struct s3_store *store, const char *key, struct reterr *err)
 {
@@ -238,13 +235,13 @@ static void begin_hash(void *arg)
 	hash_stream_reset(arg);
 }
 
-/* The hash of an object that has lost its own, from its bytes. */
+/* Downloads and hashes an object that has no checksum metadata. */
 static int read_hash(struct s3_store *store, const char *key, struct block_head *head,
 		     struct reterr *err)
 {
 	struct s3_request request;
 	struct hash_stream *stream = NULL;
-	/* None of ours is so large. */
+	/* protofs writes no object this large. */
 	if (head->size > BLOCK_STORE_SIZE_MAX)
 		return 0;
 	int r = s3_request_init(&request, store, BLOCK_REQUEST_GET, "GET", key, err);

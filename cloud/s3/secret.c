@@ -1,3 +1,4 @@
+/* Allocates and wipes memory for secrets. */
 #include "cloud/s3/secret.h"
 
 #include <string.h>

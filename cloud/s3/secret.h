@@ -1,7 +1,4 @@
-/*
- * Memory for secrets: pages of their own that no core dump holds and, where the limit of locked memory
- * allows, that are not swapped out. Wiped when they are freed.
- */
+/* Memory for secrets: excluded from core dumps, locked if the limit allows, and wiped on free. */
 #ifndef PROTOFS_CLOUD_S3_SECRET_H
 #define PROTOFS_CLOUD_S3_SECRET_H
 

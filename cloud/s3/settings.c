@@ -1,3 +1,4 @@
+/* Resolves the S3 settings and keys from options, the environment and AWS profiles. */
 #include "cloud/s3/settings.h"
 
 #include <ctype.h>
@@ -9,17 +10,17 @@
 #include <strings.h>
 #include <unistd.h>
 
-/* While it is being put together. */
+/* State of s3_settings_load(). */
 struct loading {
 	const struct s3_options *options;
 	struct s3_settings *settings;
-	struct s3_profile profile; /* of all files together, the first that says something counts */
+	struct s3_profile profile; /* merged from all files; the first value wins */
 	struct reterr *err;
 	char name[S3_PROFILE_SIZE];
 	char files[2][S3_PATH_SIZE]; /* credentials and config of ~/.aws; "" none */
 };
 
-/* An empty variable is none. */
+/* An empty variable counts as unset. */
 static const char *environment(const char *name)
 {
 	const char *value = secure_getenv(name);
@@ -31,7 +32,7 @@ static const char *given(const char *text)
 	return text && *text ? text : NULL;
 }
 
-/* COPY into TO, or -EINVAL with WHAT it is that is too long. */
+/* Copies TEXT, or returns -EINVAL with a message that WHAT is too long. */
 static int copy_text(struct reterr *err, char *to, size_t size, const char *text, const char *what)
 {
 	size_t length = strlen(text);
@@ -43,7 +44,7 @@ static int copy_text(struct reterr *err, char *to, size_t size, const char *text
 
 /* ---- Bucket and prefix ---- */
 
-/* No component that a URL could lose, nothing that a listing could not give back. */
+/* Rejects components that a URL would normalize, and bytes that a listing cannot return. */
 static bool prefix_valid(const char *prefix)
 {
 	for (const char *at = prefix; *at; at++) {
@@ -93,7 +94,7 @@ static bool have_keys(const struct s3_credentials *credentials)
 	return credentials->key_id[0] && credentials->secret[0];
 }
 
-/* Half a pair is a mistake that must not be passed over. */
+/* A key id without its secret, or the reverse, is an error. */
 static int check_pair(struct reterr *err, const struct s3_credentials *credentials,
 		      const char *place)
 {
@@ -129,8 +130,8 @@ static int keys_of_environment(struct loading *loading)
 }
 
 /*
- * Keys that lie beside a role in one profile are those that the role is taken with: AWS's tools do not use them by
- * themselves, and nor does anybody who expects what they do.
+ * Keys beside a role in a profile serve only to assume that role. AWS's tools never use them
+ * directly, so neither does protofs.
  */
 static int refuse_provider(const struct loading *loading, const char *name)
 {
@@ -142,7 +143,7 @@ static int refuse_provider(const struct loading *loading, const char *name)
 		loading->name, name);
 }
 
-/* Adds what PROFILE says to what was said before it. */
+/* Fills the unset fields of SUM from PROFILE. */
 static void add_profile(struct s3_profile *sum, const struct s3_profile *profile)
 {
 	const struct {
@@ -172,7 +173,7 @@ static void add_profile(struct s3_profile *sum, const struct s3_profile *profile
 	}
 }
 
-/* What the file at PATH says, and remembers it as the source if it has keys. */
+/* Reads the file at PATH and, if it has keys, records it as their source. */
 static int keys_of_file(struct loading *loading, const char *path, enum s3_ini_kind kind)
 {
 	struct s3_settings *settings = loading->settings;
@@ -198,10 +199,7 @@ static int keys_of_file(struct loading *loading, const char *path, enum s3_ini_k
 			       loading->name);
 	}
 	s3_credentials_unref(into);
-	/*
-	 * Who has keys does not need other tools' files. But a config that is there and makes no sense may say where to
-	 * send what is stored.
-	 */
+	/* With keys in hand the file is optional. But a malformed config may hide an endpoint. */
 	if (r < 0 && r != -ENOMEM && had_keys && kind != S3_INI_PRIVATE &&
 	    !(r == -EINVAL && kind == S3_INI_CONFIG))
 		return 0;
@@ -215,7 +213,7 @@ static int find_file(struct loading *loading, const char *variable, const char *
 		     char path[static S3_PATH_SIZE])
 {
 	const char *from = environment(variable);
-	/* No shell has seen what stands in a unit file. */
+	/* Expand "~/" here, since no shell does so in a systemd unit. */
 	const bool at_home = from && strncmp(from, "~/", 2) == 0;
 	if (from && !at_home)
 		return copy_text(loading->err, path, S3_PATH_SIZE, from, variable);
@@ -251,7 +249,7 @@ static int no_keys(const struct loading *loading)
 		loading->files[0][0] ? loading->files[0] : "~/.aws/credentials", loading->name);
 }
 
-/* A daemon changes its directory: what is read again later needs the whole path. */
+/* The daemon changes its directory, so a file that is reloaded needs an absolute path. */
 static int absolute(struct loading *loading, const char *path, char to[static S3_PATH_SIZE])
 {
 	char here[S3_PATH_SIZE] = "";
@@ -273,7 +271,7 @@ static int check_keys(const struct loading *loading)
 	return 0;
 }
 
-/* What a profile with a mistyped name would say, its endpoint above all, must not be passed over. */
+/* A mistyped profile name must fail, or its endpoint would be silently ignored. */
 static int check_profile(const struct loading *loading)
 {
 	const struct s3_profile *profile = &loading->profile;
@@ -303,7 +301,7 @@ static int take_keys(struct loading *loading)
 		return r < 0 ? r : check_keys(loading);
 	}
 	r = given(options->profile) ? 0 : keys_of_environment(loading);
-	/* As Kubernetes gives a role to a pod. */
+	/* Web identity, which Kubernetes uses to give a pod a role. */
 	if (r == 0 && !given(options->profile) && !have_keys(loading->settings->credentials) &&
 	    environment("AWS_WEB_IDENTITY_TOKEN_FILE") && environment("AWS_ROLE_ARN"))
 		r = reterr_set(
@@ -323,7 +321,7 @@ static int take_keys(struct loading *loading)
 	return r < 0 ? r : check_keys(loading);
 }
 
-/* ---- The rest ---- */
+/* ---- Region and endpoint ---- */
 
 static const char *first_of(const char *a, const char *b, const char *c, const char *d)
 {
@@ -346,7 +344,7 @@ static int take_region(struct loading *loading)
 	return r;
 }
 
-/* A setting of AWS's tools that is true or false: what the variable says, else the profile. */
+/* Reads a boolean from VARIABLE, or else from the profile. */
 static int take_switch(const struct loading *loading, const char *variable, const char *profile,
 		       bool *ret)
 {

@@ -1,11 +1,10 @@
 /*
- * What the options, the environment and the files of AWS's tools say together. In this order, for each
- * setting by itself: option, environment, the profile in the credentials file if one is named, else in ~/.aws.
+ * The effective S3 settings. Each comes from the first of: option, environment, profile (in the
+ * named credentials file, or else in ~/.aws).
  *
- * Keys come from one place only: the credentials file if one is named; else the environment, unless
- * a profile was asked for by option; else the profile in ~/.aws/credentials, then ~/.aws/config. Where AWS's tools
- * would take a role, or ask a program, before they look there, nothing is opened: with other keys than those tools'
- * somebody else would own what is stored.
+ * Keys come from a single source: the named credentials file; else the environment, unless an
+ * option names a profile; else ~/.aws/credentials, then ~/.aws/config. If AWS's tools would assume
+ * a role or run a program first, loading fails rather than upload under another identity.
  */
 #ifndef PROTOFS_CLOUD_S3_SETTINGS_H
 #define PROTOFS_CLOUD_S3_SETTINGS_H
@@ -41,7 +40,7 @@ MUST_CHECK int s3_settings_load(const struct s3_options *options, struct reterr 
 				struct s3_settings *ret);
 void s3_settings_done(struct s3_settings *settings); /* accepts a zeroed one */
 
-/* The keys that are there now. -EACCES, -EINVAL, -ENOMEM. */
+/* Reloads the keys. -EACCES, -EINVAL, -ENOMEM. */
 MUST_CHECK int s3_source_read(const struct s3_source *source, struct reterr *err,
 			      struct s3_credentials **ret);
 

@@ -1,3 +1,4 @@
+/* AWS Signature Version 4: encoding, the canonical request, and the signature. */
 #include "cloud/s3/sigv4.h"
 
 #include <errno.h>
@@ -37,7 +38,7 @@ int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4_SHA256_TEX
 bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZE])
 {
 	uint8_t sum[MD5_SIZE];
-	/* Also where OpenSSL is told to offer what FIPS 140 allows by itself. */
+	/* "-fips" also finds MD5 where OpenSSL defaults to FIPS algorithms. */
 	EVP_MD *md5 = EVP_MD_fetch(NULL, "MD5", "-fips");
 	bool done = md5 && EVP_Digest(data, size, sum, NULL, md5, NULL) == 1;
 	EVP_MD_free(md5);
@@ -153,7 +154,7 @@ static int append_lower(struct buf *text, const char *name)
 	return buf_append_zeros(text, 1);
 }
 
-/* Without blanks at its ends, runs of them as one. */
+/* Trims VALUE, and collapses runs of blanks. */
 static int append_trimmed(struct buf *text, const char *value)
 {
 	bool gap = false;

@@ -45,18 +45,15 @@ MUST_CHECK int sigv4_sha256(const void *data, size_t size, char ret[static SIGV4
 
 enum { SIGV4_MD5_TEXT_SIZE = 25 }; /* 24 characters of Base64 and a NUL */
 
-/*
- * For the header Content-MD5, which guards against accidents and not against enemies. False: this machine's OpenSSL
- * has no MD5.
- */
+/* Computes Content-MD5, an integrity check only. False if this OpenSSL has no MD5. */
 MUST_CHECK bool sigv4_md5(const void *data, size_t size, char ret[static SIGV4_MD5_TEXT_SIZE]);
 
 /* TIME_S since 1970 as x-amz-date takes it. -EINVAL beyond the year 9999. */
 MUST_CHECK int sigv4_date(uint64_t time_s, char ret[static SIGV4_DATE_SIZE]);
 
 /*
- * All that append to RET: -ENOMEM; -EFBIG beyond its max; -E2BIG more than SIGV4_PAIRS_MAX pairs.
- * What RET holds after a failure is not to be used.
+ * The functions below append to RET, which is undefined after an error: -ENOMEM; -EFBIG beyond its
+ * max; -E2BIG more than SIGV4_PAIRS_MAX pairs.
  */
 
 /* TEXT with all but A-Z a-z 0-9 - _ . ~ as %XX; slashes too unless KEEP_SLASHES. */
@@ -64,7 +61,7 @@ MUST_CHECK int sigv4_encode(struct buf *ret, const char *text, bool keep_slashes
 /* The encoded pairs, sorted: the part of a URL behind its question mark. */
 MUST_CHECK int sigv4_query(struct buf *ret, const struct sigv4_pair *pairs, size_t count);
 
-/* The three steps of signing, apart so that each can be held against what AWS publishes. */
+/* The three steps of signing, exposed so that tests can check each against AWS's examples. */
 MUST_CHECK int sigv4_canonical_request(const struct sigv4_request *request, struct buf *ret);
 MUST_CHECK int sigv4_string_to_sign(const struct sigv4_request *request,
 				    const struct sigv4_identity *identity, const char *date,

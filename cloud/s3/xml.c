@@ -1,3 +1,4 @@
+/* Streaming parsers, on Expat, for S3 errors, listings and DeleteObjects replies. */
 #include "cloud/s3/xml.h"
 
 #include <errno.h>
@@ -37,7 +38,7 @@ static void xml_free(void *data)
 
 static const XML_Memory_Handling_Suite memory = {xml_malloc, xml_realloc, xml_free};
 
-/* ---- The part that both documents share: where we are, and the text of the innermost element ---- */
+/* ---- Shared by all documents: the element stack and the current text ---- */
 
 struct reader;
 typedef int element_fn(struct reader *reader, const char *text);
@@ -80,7 +81,7 @@ static void on_start(void *arg, const XML_Char *name, const XML_Char **attribute
 	reader->text_size = 0;
 }
 
-/* Too much text is cut: it is a message to be shown, or else its meaning is checked. */
+/* Overlong text is truncated. Callers that need all of it check the length. */
 static void on_text(void *arg, const XML_Char *text, int length)
 {
 	struct reader *reader = arg;
@@ -234,7 +235,7 @@ struct deleted_reader {
 static void end_failure(struct deleted_reader *deleted)
 {
 	struct s3_xml_deleted *ret = deleted->ret;
-	/* What was not there is as good as deleted. */
+	/* An object that did not exist counts as deleted. */
 	if (strcmp(deleted->error.code, "NoSuchKey") != 0 && ret->failed++ == 0)
 		ret->first = deleted->error;
 	deleted->error = (struct s3_xml_error){.code = ""};
@@ -312,7 +313,7 @@ static int list_entry(struct s3_xml_list *list)
 	list->has_key = list->has_size = false;
 	if (!whole || ++list->entries > S3_PAGE_MAX)
 		return -EBADMSG;
-	/* A server that does not encode, and somebody else's key: ours have no percent sign. */
+	/* A foreign key from a server that does not encode. Our keys have no percent sign. */
 	if (!decode(list->key))
 		return 0;
 	return list->fn(list->arg, list->key, list->size);
@@ -321,7 +322,7 @@ static int list_entry(struct s3_xml_list *list)
 static int entry_element(struct s3_xml_list *list, const char *text)
 {
 	if (is_name(&list->reader, 3, "Key")) {
-		/* One that was cut is some other key: too long to be S3's. */
+		/* A truncated key exceeds S3's own limit. */
 		if (list->reader.text_size == TEXT_SIZE - 1)
 			return -EBADMSG;
 		copy_text(list->key, sizeof(list->key), text);

@@ -1,8 +1,7 @@
 /*
- * The XML documents of S3 that we read: an error, a page of a listing, and what was deleted. They come from whoever
- * answers: a document type is refused (so no entity is ever defined, let alone expanded), and depth,
- * texts, entries and the bytes of a document are bounded. A document is parsed as it arrives and never
- * kept.
+ * Parses S3's XML replies as they arrive: errors, listings and DeleteObjects results. The input is
+ * untrusted. A DOCTYPE is refused, so no entity is expanded, and depth, text length, entry count
+ * and document size are bounded.
  */
 #ifndef PROTOFS_CLOUD_S3_XML_H
 #define PROTOFS_CLOUD_S3_XML_H
@@ -37,8 +36,8 @@ MUST_CHECK int s3_xml_error_parse(const void *data, size_t size, struct s3_xml_e
 
 /* Of the reply to a request that deletes several objects. */
 struct s3_xml_deleted {
-	size_t failed;             /* so many are still there ... */
-	struct s3_xml_error first; /* ... and why the first of them is: code and message */
+	size_t failed;             /* objects that were not deleted */
+	struct s3_xml_error first; /* the error of the first one */
 	bool versions;             /* old versions of what was deleted stay */
 };
 
@@ -51,9 +50,8 @@ struct s3_xml_page {
 };
 
 /*
- * Told of each entry as it is read. KEY is URL-decoded, whether or not the server says that it encoded
- * (what it says may come behind the keys), except that a plus stays one: it may stand for a space. A
- * negative return ends the parse with it.
+ * Called for each entry. KEY is always URL-decoded, since the encoding may be declared after the
+ * keys; a plus is kept, and may stand for a space. A negative return ends the parse.
  */
 typedef int s3_xml_entry_fn(void *arg, const char *key, uint64_t size);
 
@@ -66,7 +64,7 @@ void s3_xml_list_free(struct s3_xml_list *list); /* accepts NULL */
  * After an error, nothing more is parsed and the same error comes again.
  */
 MUST_CHECK int s3_xml_list_feed(struct s3_xml_list *list, const void *data, size_t size);
-/* Behind the last byte. Errors as above. */
+/* Call after the last byte. Errors as above. */
 MUST_CHECK int s3_xml_list_end(struct s3_xml_list *list, struct s3_xml_page *ret);
 
 #endif
