@@ -1,7 +1,7 @@
 cmake_minimum_required(VERSION 3.25)
 
 project(protofs
-	VERSION 0.1.0
+	VERSION 0.3.0
 	DESCRIPTION "A FUSE filesystem over a log of immutable atoms"
 	LANGUAGES C)
 
@@ -48,6 +48,10 @@ add_subdirectory(admin)
 add_subdirectory(cmd)
 add_subdirectory(bench)
 include(ProtofsInstall)
+
+# Only these files are recompiled when the version changes.
+set_property(SOURCE cloud/s3/http_curl.c cluster/members.c cmd/version.c DIRECTORY cloud cluster cmd
+	APPEND PROPERTY COMPILE_DEFINITIONS PROTOFS_VERSION="${PROJECT_VERSION}")
 
 if(BUILD_TESTING)
 	enable_testing()

@@ -28,8 +28,7 @@ add_library(protofs_options INTERFACE)
 target_link_libraries(protofs_options INTERFACE protofs_warnings Threads::Threads)
 target_compile_definitions(protofs_options INTERFACE
 	_GNU_SOURCE
-	_FILE_OFFSET_BITS=64
-	PROTOFS_VERSION="${PROJECT_VERSION}")
+	_FILE_OFFSET_BITS=64)
 
 if(PROTOFS_MUTATIONS)
 	target_compile_definitions(protofs_options INTERFACE PROTOFS_MUTATIONS)
