@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
-#include "engine/meta/superblock.h"
+#include "engine/disk/path.h"
 
 void disk_free(struct disk *disk)
 {

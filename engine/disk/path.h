@@ -6,6 +6,10 @@
 
 #include "engine/disk.h"
 
+/* Every store has this file, so reading it tests whether the device responds at all. */
+#define SUPERBLOCK_PATH "superblock"
+enum { SUPERBLOCK_COPY_SIZE = 4096 };
+
 /*
  * -EINVAL for a path that is absolute, or has an empty component, "." or ".."; -ENAMETOOLONG beyond
  * DISK_PATH_MAX bytes. "" is the store's own directory.

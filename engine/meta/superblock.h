@@ -15,13 +15,11 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
-#include "engine/disk.h"
+#include "engine/disk/path.h"
 
-#define SUPERBLOCK_PATH "superblock"
 #define SUPERBLOCK_CONF_PATH "protofs.conf"
 
 enum {
-	SUPERBLOCK_COPY_SIZE = 4096,
 	SUPERBLOCK_COPY_COUNT = 2,
 	SUPERBLOCK_SEED_SIZE = 16,
 	SUPERBLOCK_VERSION = 1, /* the one that this program writes, and the newest that it reads */
