@@ -12,6 +12,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/hash_table.h"
 #include "base/invariant.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -118,7 +119,7 @@ struct engine_segment {
 	size_t part_count, part_capacity;
 
 	/* Under engine.lock: */
-	struct engine_segment *hash_next;
+	struct hash_link by_uuid;
 	/* The list of segments with unsealed parts. OPEN_PREV is NULL for its first one, and for all that are not in it. */
 	struct engine_segment *open_prev, *open_next;
 };
@@ -152,9 +153,8 @@ struct engine {
 	pthread_mutex_t lock; /* of the tables and lists of segments */
 	_Atomic(struct segment_leaf *) leaves[SEGMENT_LEAVES]; /* by number; read without a lock */
 	atomic_uint number_last;
-	uint32_t number_found;        /* the last one at open; immutable since */
-	struct engine_segment **hash; /* by UUID */
-	size_t hash_size, hash_count;
+	uint32_t number_found; /* the last one at open; immutable since */
+	struct hash_table by_uuid;
 	struct engine_segment *open_list;
 	unsigned open_count;
 	_Atomic(struct engine_segment *) current[OWN_CLASSES]; /* where atoms go */

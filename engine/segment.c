@@ -9,50 +9,22 @@
 #include "base/mutation.h"
 #include "engine/core.h"
 
-enum { HASH_SIZE_FIRST = 256 };
-
 /* ---- Tables --------------------------------------------------------------------------------- */
 
-static struct engine_segment **bucket_of(struct engine *e, const struct uuid *uuid)
+/* Iterates over the segments with UUID, from AFTER = NULL. Removed ones stay in the table, and a UUID may be reused. */
+static struct engine_segment *with_uuid(struct engine *e, const struct uuid *uuid,
+					const struct engine_segment *after)
 {
-	/* Clients choose UUIDs: the store's secret seed keeps them from choosing buckets. */
-	uint8_t keyed[SUPERBLOCK_SEED_SIZE + sizeof(uuid->bytes)];
-	memcpy(keyed, e->superblock.seed, SUPERBLOCK_SEED_SIZE);
-	memcpy(keyed + SUPERBLOCK_SEED_SIZE, uuid->bytes, sizeof(uuid->bytes));
-	return &e->hash[hash64_of(keyed, sizeof(keyed)) % e->hash_size];
+	struct hash_link *link = after ? hash_table_find_next(&after->by_uuid)
+				       : hash_table_find(&e->by_uuid, uuid, sizeof(*uuid));
+	return HASH_ENTRY(link, struct engine_segment, by_uuid);
 }
 
-static int hash_grow(struct engine *e)
-{
-	size_t old_size = e->hash_size;
-	struct engine_segment **old = e->hash;
-	size_t size = old_size ? old_size * 2 : HASH_SIZE_FIRST;
-	struct engine_segment **hash = calloc(size, sizeof(struct engine_segment *));
-	if (!hash)
-		return -ENOMEM;
-
-	e->hash = hash;
-	e->hash_size = size;
-	for (size_t i = 0; i < old_size; i++) {
-		for (struct engine_segment *s = old[i], *next; s; s = next) {
-			next = s->hash_next;
-			struct engine_segment **bucket = bucket_of(e, &s->uuid);
-			s->hash_next = *bucket;
-			*bucket = s;
-		}
-	}
-	free(old);
-	return 0;
-}
-
-/* The newest one: removed segments stay in their buckets, and their UUIDs may be used again. */
 static struct engine_segment *find_locked(struct engine *e, const struct uuid *uuid)
 {
-	if (!e->hash_size)
-		return NULL;
 	struct engine_segment *newest = NULL;
-	for (struct engine_segment *s = *bucket_of(e, uuid); s; s = s->hash_next)
-		if (uuid_equal(&s->uuid, uuid) && (!newest || s->number > newest->number))
+	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+		if (!newest || s->number > newest->number)
 			newest = s;
 	return newest;
 }
@@ -121,17 +93,12 @@ static int add_locked(struct engine *e, const struct uuid *uuid, uint32_t number
 
 	_Atomic(struct engine_segment *) *slot;
 	int r = leaf_for(e, number, &slot);
-	if (r == 0 && e->hash_count >= e->hash_size)
-		r = hash_grow(e);
 	if (r < 0)
 		return r;
 	segment = segment_new(e, uuid, number, class);
 	if (!segment)
 		return -ENOMEM;
-	struct engine_segment **bucket = bucket_of(e, uuid);
-	segment->hash_next = *bucket;
-	*bucket = segment;
-	e->hash_count++;
+	hash_table_insert(&e->by_uuid, &segment->by_uuid, &segment->uuid, sizeof(*uuid));
 	atomic_store(slot, segment);
 	if (number > atomic_load(&e->number_last))
 		atomic_store(&e->number_last, number);
@@ -203,7 +170,7 @@ void segment_free_all(struct engine *e)
 		}
 		free(leaf);
 	}
-	free(e->hash);
+	hash_table_done(&e->by_uuid);
 }
 
 void segment_list_open(struct engine_segment *segment)
@@ -533,9 +500,7 @@ static struct engine_segment *lock_leftover(struct engine *e, const struct uuid 
 	struct engine_segment *s;
 
 	(void)pthread_mutex_lock(&e->lock);
-	for (s = *bucket_of(e, uuid); s; s = s->hash_next) {
-		if (!uuid_equal(&s->uuid, uuid))
-			continue;
+	for (s = NULL; (s = with_uuid(e, uuid, s));) {
 		segment_lock(s);
 		if (has_leftovers(s))
 			break;
@@ -551,9 +516,8 @@ static bool was_made_before(struct engine_segment *segment)
 	bool found = false;
 
 	(void)pthread_mutex_lock(&e->lock);
-	for (struct engine_segment *s = *bucket_of(e, &segment->uuid); s && !found;
-	     s = s->hash_next)
-		found = s != segment && uuid_equal(&s->uuid, &segment->uuid);
+	for (struct engine_segment *s = NULL; !found && (s = with_uuid(e, &segment->uuid, s));)
+		found = s != segment;
 	(void)pthread_mutex_unlock(&e->lock);
 	return found;
 }

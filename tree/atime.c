@@ -8,11 +8,11 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/hash_table.h"
 #include "tree/core.h"
 
 enum {
-	BUCKETS = 1 << 10,
-	BUCKET_SIZE = 8,
+	PENDING_MAX = 1 << 13,
 	WRITTEN_AT_ONCE = 512, /* a change has room for so many inodes */
 };
 
@@ -21,18 +21,14 @@ enum {
 struct access {
 	uint64_t inode;
 	int64_t time_ns;
-};
-
-struct bucket {
-	struct access accesses[BUCKET_SIZE];
-	unsigned count;
+	struct hash_link link;
 };
 
 struct atimes {
 	pthread_mutex_t lock; /* a leaf */
 	atomic_uint count;
 	atomic_ullong settled; /* the last change when all accesses went to the log */
-	struct bucket buckets[BUCKETS];
+	struct hash_table by_inode;
 };
 
 int atimes_new(struct atimes **ret)
@@ -49,18 +45,21 @@ void atimes_free(struct atimes *atimes)
 {
 	if (!atimes)
 		return;
+	for (struct hash_link *at = hash_table_next(&atimes->by_inode, NULL), *next; at;
+	     at = next) {
+		next = hash_table_next(&atimes->by_inode, at);
+		free(HASH_ENTRY(at, struct access, link));
+	}
+	hash_table_done(&atimes->by_inode);
 	(void)pthread_mutex_destroy(&atimes->lock);
 	free(atimes);
 }
 
 /* L: NULL: there is none. */
-static struct access *find(struct bucket *bucket, uint64_t inode)
+static struct access *find(struct atimes *atimes, uint64_t inode)
 {
-	for (unsigned i = 0; i < bucket->count; i++) {
-		if (bucket->accesses[i].inode == inode)
-			return &bucket->accesses[i];
-	}
-	return NULL;
+	return HASH_ENTRY(hash_table_find(&atimes->by_inode, &inode, sizeof(inode)), struct access,
+			  link);
 }
 
 bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
@@ -70,7 +69,7 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
 	if (atomic_load(&atimes->count) == 0)
 		return false;
 	(void)pthread_mutex_lock(&atimes->lock);
-	const struct access *access = find(&atimes->buckets[inode % BUCKETS], inode);
+	const struct access *access = find(atimes, inode);
 	if (access)
 		*ret = access->time_ns;
 	(void)pthread_mutex_unlock(&atimes->lock);
@@ -80,12 +79,11 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
 /* What was written of ACCESS is in the log. If INODE was read again meanwhile, its entry stays. */
 static void drop(struct atimes *atimes, const struct access *access)
 {
-	struct bucket *bucket = &atimes->buckets[access->inode % BUCKETS];
-
 	(void)pthread_mutex_lock(&atimes->lock);
-	struct access *there = find(bucket, access->inode);
+	struct access *there = find(atimes, access->inode);
 	if (there && there->time_ns == access->time_ns) {
-		*there = bucket->accesses[--bucket->count];
+		hash_table_remove(&atimes->by_inode, &there->link);
+		free(there);
 		atomic_fetch_sub(&atimes->count, 1);
 	}
 	(void)pthread_mutex_unlock(&atimes->lock);
@@ -100,17 +98,15 @@ void atimes_forget(struct change *change, uint64_t inode)
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
-/* Some accesses from the bucket *NEXT on; their number. */
-static size_t take(struct atimes *atimes, unsigned *next, struct access *ret)
+/* Copies a batch of pending accesses to RET, and returns its size. */
+static size_t take(struct atimes *atimes, struct access *ret)
 {
 	size_t count = 0;
 
 	(void)pthread_mutex_lock(&atimes->lock);
-	for (; *next < BUCKETS && count + BUCKET_SIZE <= WRITTEN_AT_ONCE; ++*next) {
-		const struct bucket *bucket = &atimes->buckets[*next];
-		for (unsigned i = 0; i < bucket->count; i++)
-			ret[count++] = bucket->accesses[i];
-	}
+	for (struct hash_link *at = NULL;
+	     count < WRITTEN_AT_ONCE && (at = hash_table_next(&atimes->by_inode, at));)
+		ret[count++] = *HASH_ENTRY(at, struct access, link);
 	(void)pthread_mutex_unlock(&atimes->lock);
 	return count;
 }
@@ -118,16 +114,16 @@ static size_t take(struct atimes *atimes, unsigned *next, struct access *ret)
 MUST_CHECK static int write_all(struct tree *tree)
 {
 	struct access accesses[WRITTEN_AT_ONCE];
-	unsigned next = 0;
+	unsigned batches = PENDING_MAX / WRITTEN_AT_ONCE; /* readers may keep refilling the table */
 	int r = 0;
 
-	while (r == 0 && next < BUCKETS && atomic_load(&tree->atimes->count) > 0) {
+	while (r == 0 && batches-- > 0 && atomic_load(&tree->atimes->count) > 0) {
 		struct change change;
 		struct inode inode;
 		r = change_begin(tree, &change);
 		if (r < 0)
 			return r;
-		size_t count = take(tree->atimes, &next, accesses);
+		size_t count = take(tree->atimes, accesses);
 		for (size_t i = 0; r == 0 && i < count; i++) {
 			r = items_inode(tree, accesses[i].inode, &inode);
 			inode.atime_ns = accesses[i].time_ns;
@@ -172,14 +168,15 @@ bool tree_access_counts(struct tree *tree, uint64_t inode)
 void tree_accessed(struct tree *tree, uint64_t inode)
 {
 	struct atimes *atimes = tree->atimes;
-	struct bucket *bucket = &atimes->buckets[inode % BUCKETS];
 
 	for (int tries = 0; tries < 2; tries++) {
 		(void)pthread_mutex_lock(&atimes->lock);
-		struct access *access = find(bucket, inode);
-		if (!access && bucket->count < BUCKET_SIZE) {
-			access = &bucket->accesses[bucket->count++];
+		struct access *access = find(atimes, inode);
+		if (!access && atimes->by_inode.count < PENDING_MAX &&
+		    (access = malloc(sizeof(*access)))) {
 			access->inode = inode;
+			hash_table_insert(&atimes->by_inode, &access->link, &access->inode,
+					  sizeof(inode));
 			atomic_fetch_add(&atimes->count, 1);
 		}
 		if (access)

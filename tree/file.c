@@ -7,11 +7,9 @@
 
 #include "base/invariant.h"
 
-enum { FILE_CHAINS = 1 << 12 };
-
 struct files {
 	pthread_mutex_t lock; /* a leaf */
-	struct file *chains[FILE_CHAINS];
+	struct hash_table by_inode;
 	struct file *dirty, **dirty_end; /* with pages, the oldest first */
 	size_t dirty_count;
 	atomic_size_t size; /* of pages and chunks */
@@ -48,13 +46,11 @@ void files_free(struct files *files)
 {
 	if (!files)
 		return;
-	for (size_t i = 0; i < FILE_CHAINS; i++) {
-		while (files->chains[i]) {
-			struct file *file = files->chains[i];
-			files->chains[i] = file->hash_next;
-			file_free(file);
-		}
+	for (struct hash_link *at = hash_table_next(&files->by_inode, NULL), *next; at; at = next) {
+		next = hash_table_next(&files->by_inode, at);
+		file_free(HASH_ENTRY(at, struct file, link));
 	}
+	hash_table_done(&files->by_inode);
 	(void)pthread_mutex_destroy(&files->lock);
 	free(files);
 }
@@ -67,12 +63,10 @@ size_t files_size(const struct files *files)
 /* ---- The table ------------------------------------------------------------------------------ */
 
 /* L */
-static struct file **find(struct files *files, uint64_t inode)
+static struct file *find(struct files *files, uint64_t inode)
 {
-	struct file **link = &files->chains[inode % FILE_CHAINS];
-	while (*link && (*link)->inode != inode)
-		link = &(*link)->hash_next;
-	return link;
+	return HASH_ENTRY(hash_table_find(&files->by_inode, &inode, sizeof(inode)), struct file,
+			  link);
 }
 
 struct file *file_find(struct tree *tree, uint64_t inode)
@@ -80,7 +74,7 @@ struct file *file_find(struct tree *tree, uint64_t inode)
 	struct files *files = tree->files;
 
 	(void)pthread_mutex_lock(&files->lock);
-	struct file *file = *find(files, inode);
+	struct file *file = find(files, inode);
 	if (file)
 		file->users++;
 	(void)pthread_mutex_unlock(&files->lock);
@@ -99,12 +93,13 @@ int file_get(struct tree *tree, uint64_t inode, struct file **ret)
 		made->inode = inode;
 		(void)pthread_rwlock_init(&made->lock, NULL);
 		(void)pthread_mutex_lock(&files->lock);
-		struct file **link = find(files, inode);
-		if (!*link) {
-			*link = made;
+		file = find(files, inode);
+		if (!file) {
+			hash_table_insert(&files->by_inode, &made->link, &made->inode,
+					  sizeof(inode));
+			file = made;
 			made = NULL;
 		}
-		file = *link;
 		file->users++;
 		(void)pthread_mutex_unlock(&files->lock);
 		if (made)
@@ -124,7 +119,7 @@ void file_put(struct tree *tree, struct file *file)
 	(void)pthread_mutex_lock(&files->lock);
 	last = --file->users == 0 && file->holders == 0 && !file->dirty;
 	if (last)
-		*find(files, file->inode) = file->hash_next;
+		hash_table_remove(&files->by_inode, &file->link);
 	(void)pthread_mutex_unlock(&files->lock);
 	if (last)
 		file_free(file);
@@ -135,7 +130,7 @@ bool file_is_held(struct tree *tree, uint64_t inode)
 	struct files *files = tree->files;
 
 	(void)pthread_mutex_lock(&files->lock);
-	const struct file *file = *find(files, inode);
+	const struct file *file = find(files, inode);
 	bool held = file && file->holders > 0;
 	(void)pthread_mutex_unlock(&files->lock);
 	return held;

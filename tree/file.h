@@ -11,6 +11,7 @@
 #ifndef PROTOFS_TREE_FILE_H
 #define PROTOFS_TREE_FILE_H
 
+#include "base/hash_table.h"
 #include "tree/core.h"
 
 struct page {
@@ -31,7 +32,7 @@ struct file {
 	uint64_t inode;
 
 	/* Under files.lock: */
-	struct file *hash_next;
+	struct hash_link link;
 	struct file *dirty_next; /* in the list of those with pages, the oldest first */
 	unsigned users;          /* operations that have it now */
 	unsigned holders;        /* tree_hold() */

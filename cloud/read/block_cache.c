@@ -254,7 +254,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 		.misses = cache->misses,
 		.evictions = cache->evictions,
 		.damaged = cache->damaged,
-		.blocks = cache->table.count,
+		.blocks = cache->table.by_id.count,
 		.bytes = cache->used + cache->reserved,
 		.size_max = cache->table.size_max,
 		.read_ahead = cache->read_ahead,

@@ -31,7 +31,7 @@ struct mappings {
 static int snapshot(struct block_cache *cache, struct mappings *ret)
 {
 	pthread_mutex_lock(&cache->lock);
-	size_t count = cache->table.count;
+	size_t count = cache->table.by_id.count;
 	struct mapping *mappings = count ? calloc(count, sizeof(*mappings)) : NULL;
 	size_t n = 0;
 	const struct cache_entry *entry = NULL;

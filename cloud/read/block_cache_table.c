@@ -5,20 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/le.h"
-
 enum {
-	BUCKETS = 1 << 14,
 	AGAIN_MS = 5000,     /* longer than one reader takes from a block's beginning to its end */
 	SCAN_MS = 60 * 1000, /* entries replaced faster than this indicate a scan */
 	GONE_MIN = 32,
 	GONE_MAX = 4096,
 };
-
-static struct cache_entry **bucket_of(const struct cache_table *table, const struct hash *id)
-{
-	return &table->buckets[load_le64(id->bytes) % BUCKETS];
-}
 
 /* ---- The two lists ---- */
 
@@ -79,14 +71,10 @@ int cache_table_init(struct cache_table *table, uint64_t size_max, uint64_t bloc
 	gone = gone < GONE_MIN ? GONE_MIN : gone > GONE_MAX ? GONE_MAX : gone;
 	*table = (struct cache_table){
 		.size_max = size_max,
-		.buckets = calloc(BUCKETS, sizeof(struct cache_entry *)),
 		.gone = calloc(gone, sizeof(struct hash)),
 		.gone_max = (size_t)gone,
 	};
-	if (table->buckets && table->gone)
-		return 0;
-	cache_table_done(table);
-	return -ENOMEM;
+	return table->gone ? 0 : -ENOMEM;
 }
 
 void cache_entry_free(struct cache_entry *entry)
@@ -109,29 +97,24 @@ void cache_table_done(struct cache_table *table)
 {
 	free_list(&table->probation);
 	free_list(&table->main);
-	free((void *)table->buckets);
+	hash_table_done(&table->by_id);
 	free(table->gone);
 	*table = (struct cache_table){0};
 }
 
 struct cache_entry *cache_table_find(const struct cache_table *table, const struct hash *id)
 {
-	struct cache_entry *entry = *bucket_of(table, id);
-	while (entry && !hash_equal(&entry->id, id))
-		entry = entry->chain;
-	return entry;
+	return HASH_ENTRY(hash_table_find(&table->by_id, id, sizeof(*id)), struct cache_entry,
+			  link);
 }
 
 void cache_table_insert(struct cache_table *table, struct cache_entry *entry, uint64_t now_ms)
 {
-	struct cache_entry **bucket = bucket_of(table, &entry->id);
 	entry->main = was_here(table, &entry->id);
 	entry->admitted_ms = now_ms;
 	entry->served = 0;
-	entry->chain = *bucket;
-	*bucket = entry;
 	list_push(list_of(table, entry), entry);
-	table->count++;
+	hash_table_insert(&table->by_id, &entry->link, &entry->id, sizeof(entry->id));
 }
 
 void cache_table_touch(struct cache_table *table, struct cache_entry *entry, uint64_t size,
@@ -179,12 +162,8 @@ void cache_table_pass(struct cache_table *table, const struct hash *id)
 
 void cache_table_remove(struct cache_table *table, struct cache_entry *entry, bool remember)
 {
-	struct cache_entry **at = bucket_of(table, &entry->id);
-	while (*at != entry)
-		at = &(*at)->chain;
-	*at = entry->chain;
+	hash_table_remove(&table->by_id, &entry->link);
 	list_take(list_of(table, entry), entry);
-	table->count--;
 	if (remember && !entry->main)
 		remember_name(table, &entry->id);
 }

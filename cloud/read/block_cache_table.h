@@ -16,6 +16,7 @@
 
 #include "base/attr.h"
 #include "base/hash.h"
+#include "base/hash_table.h"
 #include "cloud/read/block_cache_file.h"
 
 struct cache_entry {
@@ -32,7 +33,7 @@ struct cache_entry {
 	uint64_t admitted_ms;
 	uint64_t served; /* bytes read of it while on probation */
 	struct cache_entry *older, *newer;
-	struct cache_entry *chain;
+	struct hash_link link;
 };
 
 struct cache_list {
@@ -42,8 +43,7 @@ struct cache_list {
 
 struct cache_table {
 	uint64_t size_max;
-	struct cache_entry **buckets;
-	size_t count;
+	struct hash_table by_id;
 	struct cache_list probation, main;
 	struct hash *gone; /* the ghost list, a ring */
 	size_t gone_max, gone_count, gone_next;

@@ -14,53 +14,41 @@ void upload_table_init(struct upload_table *table, uint64_t block_size)
 void upload_table_done(struct upload_table *table)
 {
 	free(table->segments);
-	free(table->slots);
+	free(table->links);
+	hash_table_done(&table->by_uuid);
 	free(table->active);
 	upload_table_init(table, table->block_size);
 }
 
-/* The slot of UUID, or the free one where it belongs. There is always a free one. */
-static uint32_t *slot_of(const struct upload_table *table, const struct uuid *uuid)
+static void link_entry(struct upload_table *table, size_t i)
 {
-	size_t i = hash64_of(uuid->bytes, sizeof(uuid->bytes)) & (table->slot_count - 1);
-	while (table->slots[i] != 0 &&
-	       !uuid_equal(&table->segments[table->slots[i] - 1].uuid, uuid))
-		i = (i + 1) & (table->slot_count - 1);
-	return &table->slots[i];
+	hash_table_insert(&table->by_uuid, &table->links[i], &table->segments[i].uuid,
+			  sizeof(struct uuid));
 }
 
 struct upload_segment *upload_table_find(const struct upload_table *table, const struct uuid *uuid)
 {
-	if (table->slot_count == 0)
-		return NULL;
-	uint32_t slot = *slot_of(table, uuid);
-	return slot > 0 ? &table->segments[slot - 1] : NULL;
+	const struct hash_link *link = hash_table_find(&table->by_uuid, uuid, sizeof(*uuid));
+	return link ? &table->segments[link - table->links] : NULL;
 }
 
-/* Room for twice as many; half of the slots stay free. */
+/* Doubles a table that has no vacant entry. Links and keys move, so they are indexed again even after a failure. */
 static int grow(struct upload_table *table)
 {
 	size_t capacity = table->capacity > 0 ? 2 * table->capacity : 16;
-	struct upload_segment *segments =
-		realloc(table->segments, capacity * sizeof(*table->segments));
-	if (!segments)
-		return -ENOMEM;
-	table->segments = segments;
-	uint32_t *active = realloc(table->active, capacity * sizeof(*table->active));
-	if (!active)
-		return -ENOMEM;
-	table->active = active;
-	uint32_t *slots = calloc(2 * capacity, sizeof(*slots));
-	if (!slots)
-		return -ENOMEM;
+	struct upload_segment *segments = realloc(table->segments, capacity * sizeof(*segments));
+	table->segments = segments ? segments : table->segments;
+	uint32_t *active = realloc(table->active, capacity * sizeof(*active));
+	table->active = active ? active : table->active;
+	struct hash_link *links = realloc(table->links, capacity * sizeof(*links));
+	table->links = links ? links : table->links;
 
-	free(table->slots);
-	table->slots = slots;
-	table->slot_count = 2 * capacity;
-	table->capacity = capacity;
+	hash_table_done(&table->by_uuid);
 	for (size_t i = 0; i < table->count; i++)
-		if (!table->segments[i].vacant)
-			*slot_of(table, &table->segments[i].uuid) = (uint32_t)(i + 1);
+		link_entry(table, i);
+	if (!segments || !active || !links)
+		return -ENOMEM;
+	table->capacity = capacity;
 	return 0;
 }
 
@@ -91,7 +79,7 @@ int upload_table_add(struct upload_table *table, const struct uuid *uuid,
 			return r;
 		*segment = (struct upload_segment){
 			.uuid = *uuid, .trash = UPLOAD_NONE, .trash_sent = UPLOAD_NONE};
-		*slot_of(table, uuid) = (uint32_t)(segment - table->segments + 1);
+		link_entry(table, (size_t)(segment - table->segments));
 	}
 	*ret = segment;
 	return 0;
@@ -99,22 +87,9 @@ int upload_table_add(struct upload_table *table, const struct uuid *uuid,
 
 void upload_table_forget(struct upload_table *table, struct upload_segment *segment)
 {
-	const size_t mask = table->slot_count - 1;
-	size_t hole = (size_t)(slot_of(table, &segment->uuid) - table->slots);
-	invariant(!segment->active && table->slots[hole] != 0);
-	table->slots[hole] = 0;
-	/* Whoever was put behind it for want of its slot moves up. */
-	for (size_t i = (hole + 1) & mask; table->slots[i] != 0; i = (i + 1) & mask) {
-		const uint32_t slot = table->slots[i];
-		const struct uuid *uuid = &table->segments[slot - 1].uuid;
-		const size_t home = hash64_of(uuid->bytes, sizeof(uuid->bytes)) & mask;
-		if (((i - home) & mask) < ((i - hole) & mask))
-			continue;
-		table->slots[hole] = slot;
-		table->slots[i] = 0;
-		hole = i;
-	}
 	const size_t at = (size_t)(segment - table->segments);
+	invariant(!segment->active && !segment->vacant);
+	hash_table_remove(&table->by_uuid, &table->links[at]);
 	*segment = (struct upload_segment){
 		.vacant = true, .trash = UPLOAD_NONE, .trash_sent = UPLOAD_NONE};
 	if (table->vacant == 0 || at < table->vacant_at)

@@ -23,6 +23,7 @@
 
 #include "base/attr.h"
 #include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/uuid.h"
 
 enum {
@@ -123,9 +124,9 @@ struct upload_table {
 	size_t count, capacity;
 	size_t vacant; /* entries below COUNT that are free; VACANT_AT is at or before the first */
 	size_t vacant_at;
-	uint32_t *slots; /* by UUID: index + 1; open addressing, a power of two of them */
-	size_t slot_count;
-	uint32_t *active; /* indexes */
+	struct hash_table by_uuid;
+	struct hash_link *links; /* parallel to SEGMENTS, which callers copy by value */
+	uint32_t *active;        /* indexes */
 	size_t active_count;
 };
 

@@ -42,7 +42,7 @@ void core_done(struct core *core)
 	}
 	free(core->growing.items);
 	free(core->segments);
-	free(core->buckets);
+	hash_table_done(&core->by_uuid);
 	*core = (struct core){0};
 }
 

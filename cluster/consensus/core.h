@@ -33,6 +33,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/hash_table.h"
 #include "cluster/consensus/config.h"
 #include "cluster/consensus/message.h"
 #include "cluster/consensus/state.h"
@@ -125,10 +126,10 @@ struct segment_at {
 struct segment {
 	struct source_segment info;
 	uint64_t here; /* bytes that this member has; 0: it was removed, or only others have it */
-	uint64_t durable;                  /* of these, as the writer */
-	uint64_t wanted;                   /* somebody waits for these; at most HERE */
-	uint64_t safe;                     /* a majority has these */
-	uint32_t next;                     /* with the same hash; SEGMENT_NONE: the last one */
+	uint64_t durable; /* of these, as the writer */
+	uint64_t wanted;  /* somebody waits for these; at most HERE */
+	uint64_t safe;    /* a majority has these */
+	struct hash_link link;
 	uint32_t look;                     /* the newest look at the store that has found it */
 	struct segment_at at[MEMBERS_MAX]; /* by slot */
 };
@@ -169,7 +170,7 @@ struct core {
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;
-	uint32_t *buckets; /* of segment_capacity */
+	struct hash_table by_uuid;
 	uint32_t look;
 
 	/* GATHERS. */

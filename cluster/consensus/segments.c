@@ -11,33 +11,16 @@
 
 enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, GONE_MAX = 4096 };
 
-/* UUIDs are random, or begin with a time. */
-static uint32_t bucket_of(const struct core *core, const struct uuid *uuid)
-{
-	uint64_t first = load_le64(uuid->bytes), second = load_le64(uuid->bytes + 8);
-	uint64_t mixed = (first ^ second) * 0x9e3779b97f4a7c15;
-
-	return (uint32_t)(mixed >> 32) & (core->segment_capacity - 1);
-}
-
 struct segment *core_segment(struct core *core, const struct uuid *uuid)
 {
-	if (core->segment_capacity == 0)
-		return NULL;
-	for (uint32_t i = core->buckets[bucket_of(core, uuid)]; i != SEGMENT_NONE;
-	     i = core->segments[i].next)
-		if (uuid_equal(&core->segments[i].info.uuid, uuid))
-			return &core->segments[i];
-	return NULL;
+	return HASH_ENTRY(hash_table_find(&core->by_uuid, uuid, sizeof(*uuid)), struct segment,
+			  link);
 }
 
 static void link_segment(struct core *core, uint32_t number)
 {
 	struct segment *segment = &core->segments[number];
-	uint32_t *bucket = &core->buckets[bucket_of(core, &segment->info.uuid)];
-
-	segment->next = *bucket;
-	*bucket = number;
+	hash_table_insert(&core->by_uuid, &segment->link, &segment->info.uuid, sizeof(struct uuid));
 }
 
 static int grow(struct core *core)
@@ -51,12 +34,8 @@ static int grow(struct core *core)
 	if (!segments)
 		return -ENOMEM;
 	core->segments = segments;
-	uint32_t *buckets = realloc(core->buckets, capacity * sizeof(*buckets));
-	if (!buckets)
-		return -ENOMEM;
-	core->buckets = buckets;
 	core->segment_capacity = capacity;
-	memset(buckets, 0xff, capacity * sizeof(*buckets));
+	hash_table_done(&core->by_uuid);
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		link_segment(core, i);
 	return 0;
@@ -105,8 +84,7 @@ void core_forget_segments(struct core *core)
 	core->growing.count = 0;
 	core->last_number = 0;
 	core->looked_all_ms = 0;
-	if (core->segment_capacity > 0)
-		memset(core->buckets, 0xff, core->segment_capacity * sizeof(*core->buckets));
+	hash_table_done(&core->by_uuid);
 }
 
 /* ---- Work ------------------------------------------------------------------------------------ */

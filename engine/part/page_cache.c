@@ -4,7 +4,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
+#include "base/hash_table.h"
 #include "base/invariant.h"
 #include "engine/part/format.h"
 
@@ -16,17 +16,15 @@ struct slot {
 	struct page page; /* first: a pinned page's address leads back here */
 	unsigned pins;
 	bool used;
-	bool stale;    /* dropped while pinned: freed by the last unpin */
-	uint32_t next; /* in the bucket's chain; SLOT_NONE ends it */
+	bool stale; /* dropped while pinned: freed by the last unpin */
+	struct hash_link link;
 };
-
-#define SLOT_NONE UINT32_MAX
 
 struct page_cache {
 	pthread_mutex_t lock; /* of all below */
 	struct slot *slots;
-	uint32_t *buckets;
-	uint32_t slot_count; /* also the number of buckets */
+	struct hash_table by_key;
+	uint32_t slot_count;
 	uint32_t hand;
 	uint64_t hits, misses, bytes;
 };
@@ -39,15 +37,10 @@ int page_cache_new(uint64_t size_max, struct page_cache **ret)
 	uint64_t slots = size_max / PART_PAGE_SIZE;
 	cache->slot_count = slots < 16 ? 16 : slots > 1 << 20 ? 1 << 20 : (uint32_t)slots;
 	cache->slots = calloc(cache->slot_count, sizeof(*cache->slots));
-	cache->buckets = malloc(cache->slot_count * sizeof(*cache->buckets));
-	if (!cache->slots || !cache->buckets) {
-		free(cache->slots);
-		free(cache->buckets);
+	if (!cache->slots) {
 		free(cache);
 		return -ENOMEM;
 	}
-	for (uint32_t i = 0; i < cache->slot_count; i++)
-		cache->buckets[i] = SLOT_NONE;
 	(void)pthread_mutex_init(&cache->lock, NULL);
 	*ret = cache;
 	return 0;
@@ -63,27 +56,13 @@ void page_cache_free(struct page_cache *cache)
 	}
 	(void)pthread_mutex_destroy(&cache->lock);
 	free(cache->slots);
-	free(cache->buckets);
+	hash_table_done(&cache->by_key);
 	free(cache);
-}
-
-static bool key_equal(const struct page_key *a, const struct page_key *b)
-{
-	return a->segment == b->segment && a->index == b->index && a->start == b->start;
-}
-
-static uint32_t *bucket_of(struct page_cache *cache, const struct page_key *key)
-{
-	uint64_t words[2] = {(uint64_t)key->segment << 32 | key->index, key->start};
-	return &cache->buckets[hash64_of(words, sizeof(words)) % cache->slot_count];
 }
 
 static struct slot *find_locked(struct page_cache *cache, const struct page_key *key)
 {
-	for (uint32_t i = *bucket_of(cache, key); i != SLOT_NONE; i = cache->slots[i].next)
-		if (key_equal(&cache->slots[i].page.key, key))
-			return &cache->slots[i];
-	return NULL;
+	return HASH_ENTRY(hash_table_find(&cache->by_key, key, sizeof(*key)), struct slot, link);
 }
 
 const struct page *page_cache_find(struct page_cache *cache, const struct page_key *key)
@@ -99,16 +78,6 @@ const struct page *page_cache_find(struct page_cache *cache, const struct page_k
 	}
 	(void)pthread_mutex_unlock(&cache->lock);
 	return slot ? &slot->page : NULL;
-}
-
-/* Takes SLOT out of its bucket. Its memory stays. */
-static void unlink_locked(struct page_cache *cache, struct slot *slot)
-{
-	uint32_t index = (uint32_t)(slot - cache->slots);
-	uint32_t *link = bucket_of(cache, &slot->page.key);
-	while (*link != index)
-		link = &cache->slots[*link].next;
-	*link = slot->next;
 }
 
 static void release_locked(struct page_cache *cache, struct slot *slot)
@@ -132,7 +101,7 @@ static struct slot *make_room_locked(struct page_cache *cache)
 			slot->used = false;
 			continue;
 		}
-		unlink_locked(cache, slot);
+		hash_table_remove(&cache->by_key, &slot->link);
 		release_locked(cache, slot);
 		return slot;
 	}
@@ -153,10 +122,8 @@ int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t
 			free(data);
 			return -ENOMEM;
 		}
-		uint32_t *bucket = bucket_of(cache, key);
-		*slot = (struct slot){.page = {.key = *key, .size = size, .data = data},
-				      .next = *bucket};
-		*bucket = (uint32_t)(slot - cache->slots);
+		*slot = (struct slot){.page = {.key = *key, .size = size, .data = data}};
+		hash_table_insert(&cache->by_key, &slot->link, &slot->page.key, sizeof(*key));
 		cache->bytes += size;
 	}
 	slot->pins++;
@@ -192,7 +159,7 @@ void page_cache_drop(struct page_cache *cache, uint32_t segment)
 			continue;
 		if (slot->pins && !segment)
 			continue;
-		unlink_locked(cache, slot);
+		hash_table_remove(&cache->by_key, &slot->link);
 		if (slot->pins)
 			slot->stale = true;
 		else

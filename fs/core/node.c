@@ -7,16 +7,13 @@
 
 #include "base/invariant.h"
 
-enum { NODE_CHAINS = 1 << 15 };
-
 struct node_table {
 	/* Written before the mount only, then read without a lock. */
 	struct node *fixed[NODE_FIXED_MAX];
 
-	pthread_mutex_t lock;             /* a leaf */
-	struct node *chains[NODE_CHAINS]; /* by id; lock */
-	uint64_t next_id;                 /* lock */
-	size_t count;                     /* lock */
+	pthread_mutex_t lock;    /* a leaf */
+	struct hash_table by_id; /* lock */
+	uint64_t next_id;        /* lock */
 };
 
 uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset)
@@ -55,15 +52,14 @@ int node_table_new(struct node_table **ret)
 void node_table_clear(struct node_table *table)
 {
 	memset(table->fixed, 0, sizeof(table->fixed));
-	table->count = 0;
-	for (size_t i = 0; i < NODE_CHAINS; i++) {
-		while (table->chains[i]) {
-			struct node *node = table->chains[i];
-			table->chains[i] = node->next;
-			if (node->free)
-				node->free(node);
-		}
+	for (struct hash_link *at = hash_table_next(&table->by_id, NULL), *next; at; at = next) {
+		next = hash_table_next(&table->by_id, at);
+		struct node *node = HASH_ENTRY(at, struct node, link);
+		hash_table_remove(&table->by_id, at);
+		if (node->free)
+			node->free(node);
 	}
+	hash_table_done(&table->by_id);
 }
 
 void node_table_free(struct node_table *table)
@@ -91,15 +87,12 @@ int node_add(struct node_table *table, struct node *node, const struct view *vie
 	int r = -ENOSPC;
 
 	pthread_mutex_lock(&table->lock);
-	if (table->count < NODE_TABLE_MAX && table->next_id < NODE_OFFSET_MAX) {
+	if (table->by_id.count < NODE_TABLE_MAX && table->next_id < NODE_OFFSET_MAX) {
 		node->id = table->next_id++;
 		node->view = view;
 		node->free = free_node;
 		atomic_init(&node->refs, 1);
-		struct node **chain = &table->chains[node->id % NODE_CHAINS];
-		node->next = *chain;
-		*chain = node;
-		table->count++;
+		hash_table_insert(&table->by_id, &node->link, &node->id, sizeof(node->id));
 		r = 0;
 	}
 	pthread_mutex_unlock(&table->lock);
@@ -112,9 +105,8 @@ struct node *node_get(struct node_table *table, uint64_t id)
 		return table->fixed[id];
 
 	pthread_mutex_lock(&table->lock);
-	struct node *node = table->chains[id % NODE_CHAINS];
-	while (node && node->id != id)
-		node = node->next;
+	struct node *node =
+		HASH_ENTRY(hash_table_find(&table->by_id, &id, sizeof(id)), struct node, link);
 	if (node)
 		node_ref(node, 1);
 	pthread_mutex_unlock(&table->lock);
@@ -127,15 +119,6 @@ void node_ref(struct node *node, uint64_t count)
 		atomic_fetch_add(&node->refs, count);
 }
 
-static void table_remove(struct node_table *table, struct node *node)
-{
-	struct node **link = &table->chains[node->id % NODE_CHAINS];
-	while (*link != node)
-		link = &(*link)->next;
-	*link = node->next;
-	table->count--;
-}
-
 void node_unref(struct node_table *table, struct node *node, uint64_t count)
 {
 	if (node->id < NODE_FIXED_MAX)
@@ -146,7 +129,7 @@ void node_unref(struct node_table *table, struct node *node, uint64_t count)
 	uint64_t before = atomic_fetch_sub(&node->refs, count);
 	invariant(before >= count);
 	if (before == count)
-		table_remove(table, node);
+		hash_table_remove(&table->by_id, &node->link);
 	pthread_mutex_unlock(&table->lock);
 	if (before == count && node->free)
 		node->free(node);

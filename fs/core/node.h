@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/hash_table.h"
 
 struct view;
 
@@ -164,7 +165,7 @@ struct node {
 	const struct view *view;
 	atomic_uint_least64_t refs;
 	void (*free)(struct node *node); /* after the last reference; no lock held */
-	struct node *next;               /* of the same hash chain; the table's lock */
+	struct hash_link link;           /* the table's lock */
 };
 
 struct node_table;

@@ -2,9 +2,8 @@
 #ifndef PROTOFS_FS_STAGING_INTERNAL_H
 #define PROTOFS_FS_STAGING_INTERNAL_H
 
+#include "base/hash_table.h"
 #include "fs/staging/staging.h"
-
-enum { STAGING_CHAINS = 1 << 13 };
 
 /* Fields: the inbox's lock. */
 struct staging_name {
@@ -13,7 +12,7 @@ struct staging_name {
 	struct node *node; /* what it shows; one reference */
 	/* Whose name it is: NODE, or what NODE was made of. The file clears this when it goes. */
 	struct staging_file *file;
-	struct staging_name *chain;           /* of the same hash */
+	struct hash_link link;
 	struct staging_name *before, *behind; /* in the order of positions */
 };
 
@@ -26,7 +25,7 @@ struct staging {
 	atomic_uint_least64_t mtime_ns;
 
 	pthread_mutex_t lock; /* a leaf, but for the node table's */
-	struct staging_name *chains[STAGING_CHAINS];
+	struct hash_table by_text;
 	struct staging_name *first, *last;
 	struct staging_name *listed; /* where a listing was: the next look begins near it */
 	size_t count;

@@ -5,22 +5,14 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/hash.h"
 #include "fs/core/change.h"
 #include "fs/staging/internal.h"
-
-static size_t chain_of(const char *text)
-{
-	return (size_t)(hash64_of(text, strlen(text)) % STAGING_CHAINS);
-}
 
 /* With the lock held. */
 static struct staging_name *find(struct staging *box, const char *text)
 {
-	struct staging_name *name = box->chains[chain_of(text)];
-	while (name && strcmp(name->text, text) != 0)
-		name = name->chain;
-	return name;
+	return HASH_ENTRY(hash_table_find(&box->by_text, text, strlen(text)), struct staging_name,
+			  link);
 }
 
 /* Whether NAME shows what its file became. With the lock held. */
@@ -34,15 +26,11 @@ static void box_changed(struct staging *box)
 	atomic_store(&box->mtime_ns, clock_wall_ns());
 }
 
-/* Takes NAME off its chain and the list. With the lock held. */
+/* Takes NAME off the table and the list. With the lock held. */
 static void unlist(struct staging *box, struct staging_name *name)
 {
 	box_changed(box);
-	struct staging_name **link = &box->chains[chain_of(name->text)];
-	while (*link != name)
-		link = &(*link)->chain;
-	*link = name->chain;
-
+	hash_table_remove(&box->by_text, &name->link);
 	*(name->before ? &name->before->behind : &box->first) = name->behind;
 	*(name->behind ? &name->behind->before : &box->last) = name->before;
 	if (box->listed == name)
@@ -50,14 +38,11 @@ static void unlist(struct staging *box, struct staging_name *name)
 	box->count--;
 }
 
-/* Puts NAME on its chain, and on the list behind all others. With the lock held. */
+/* Puts NAME on the table, and on the list behind all others. With the lock held. */
 static void enlist(struct staging *box, struct staging_name *name)
 {
 	box_changed(box);
-	struct staging_name **chain = &box->chains[chain_of(name->text)];
-	name->chain = *chain;
-	*chain = name;
-
+	hash_table_insert(&box->by_text, &name->link, name->text, strlen(name->text));
 	name->position = ++box->next_position;
 	name->before = box->last;
 	name->behind = NULL;
@@ -108,6 +93,7 @@ void staging_free(struct staging *box)
 		node_unref(fs_nodes(box->fs), node, 1);
 		pthread_mutex_lock(&box->lock);
 	}
+	hash_table_done(&box->by_text);
 	pthread_mutex_unlock(&box->lock);
 	staging_unref(box);
 }

@@ -81,7 +81,7 @@ START_TEST(the_oldest_goes_first)
 		scan(i);
 	for (unsigned i = 0; i < 2 * ROOM; i++)
 		ck_assert(has(i) == (i >= ROOM));
-	ck_assert_uint_eq(table.count, ROOM);
+	ck_assert_uint_eq(table.by_id.count, ROOM);
 	ck_assert_uint_eq(table.main.bytes, 0);
 }
 END_TEST
@@ -169,7 +169,7 @@ START_TEST(what_is_pinned_or_busy_stays)
 		entry->pins = 1;
 		count++;
 	}
-	ck_assert_uint_eq(count, table.count);
+	ck_assert_uint_eq(count, table.by_id.count);
 	ck_assert_ptr_null(cache_table_victim(&table));
 }
 END_TEST
@@ -200,12 +200,10 @@ START_TEST(no_memory)
 	struct cache_table none;
 	if (!fault_alloc_available())
 		return;
-	for (unsigned n = 1; n <= 2; n++) {
-		fault_alloc_fail(n);
-		int r = cache_table_init(&none, 1 << 20, 1 << 16);
-		ck_assert(fault_alloc_stop());
-		ck_assert_int_lt(r, 0);
-	}
+	fault_alloc_fail(1);
+	int r = cache_table_init(&none, 1 << 20, 1 << 16);
+	ck_assert(fault_alloc_stop());
+	ck_assert_int_lt(r, 0);
 }
 END_TEST
 
