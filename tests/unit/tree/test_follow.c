@@ -15,6 +15,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tree/check/check.h"
 #include "tree/tree.h"
 
 enum { NAMES = 6, SIZE_MAX_ = 200000, STATES = 1 << 12, STEPS = 150 };
@@ -227,6 +228,10 @@ static void check_follower(struct history *history)
 		i++;
 	ck_assert_uint_lt(i, history->count);
 	history->shown = i;
+
+	uint64_t problems;
+	ck_assert_int_eq(tree_check(history->follower.tree, NULL, NULL, &problems), 0);
+	ck_assert_uint_eq(problems, 0);
 }
 
 static void catch_up(struct history *history)

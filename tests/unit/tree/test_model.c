@@ -18,6 +18,7 @@
 #include "engine/engine.h"
 #include "tests/lib/sim_disk.h"
 #include "tests/lib/thorough.h"
+#include "tree/check/check.h"
 #include "tree/tree.h"
 
 enum {
@@ -199,6 +200,12 @@ static void tell_event(void *arg, const struct reterr *event)
 	(void)printf("  the tree: %s\n", event->text);
 }
 
+static bool is_consistent(struct tree *tree)
+{
+	uint64_t problems;
+	return tree_check(tree, NULL, NULL, &problems) == 0 && problems == 0;
+}
+
 static void open_tree(struct model *model)
 {
 	const struct tree_options options = {
@@ -210,6 +217,8 @@ static void open_tree(struct model *model)
 	if (r < 0)
 		(void)printf("%s\n", err.text);
 	CHECK(model, r == 0);
+	if (r == 0)
+		CHECK(model, is_consistent(model->tree));
 }
 
 /* ---- Operations ----------------------------------------------------------------------------- */
