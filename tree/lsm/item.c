@@ -1,6 +1,7 @@
 #include "tree/lsm/item.h"
 
 #include <errno.h>
+#include <limits.h>
 
 enum { LENGTH_GONE = 0xffff };
 
@@ -19,6 +20,19 @@ int item_append(struct buf *out, const struct item *item)
 	return r;
 }
 
+/* Readers copy the names of entries and snapshots into fixed buffers, and rely on this check. */
+static bool has_valid_size(const struct item *item)
+{
+	enum { ENTRY_PREFIX_SIZE = 9, SNAPSHOT_PREFIX_SIZE = 8 };
+	const size_t size = item->value.size;
+
+	if (key_type(item->key) == ITEM_NAME)
+		return size >= ENTRY_PREFIX_SIZE && size <= ENTRY_PREFIX_SIZE + NAME_MAX;
+	if (key_type(item->key) == ITEM_SNAPSHOT)
+		return size >= SNAPSHOT_PREFIX_SIZE && size <= SNAPSHOT_PREFIX_SIZE + NAME_MAX;
+	return true;
+}
+
 int item_take(struct slice *in, struct item *ret)
 {
 	struct slice rest = *in, header, value = {0};
@@ -29,11 +43,14 @@ int item_take(struct slice *in, struct item *ret)
 	if (length != LENGTH_GONE &&
 	    (length > ITEM_VALUE_MAX || slice_take(&rest, length, &value) < 0))
 		return -EBADMSG;
-	*ret = (struct item){
+	const struct item item = {
 		.key = {.object = load_le64(header.data), .sub = load_le64(header.data + 8)},
 		.gone = length == LENGTH_GONE,
 		.value = value,
 	};
+	if (!item.gone && !has_valid_size(&item))
+		return -EBADMSG;
+	*ret = item;
 	*in = rest;
 	return 0;
 }
