@@ -99,6 +99,11 @@ static void flush_all(struct engine *e)
 		atomic_store(&e->dirty, true);
 }
 
+uint64_t engine_flush_interval_ms(const struct engine *e)
+{
+	return e->options.flush_interval_ms;
+}
+
 static void *flusher_main(void *arg)
 {
 	struct engine *e = arg;

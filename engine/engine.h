@@ -741,6 +741,8 @@ struct engine_stats {
 PROTOFS_API void engine_stats(struct engine *e, struct engine_stats *ret);
 /* Returns 0 if programs can write to the store, or -EROFS with the reason in ERR. Does no I/O. */
 PROTOFS_API MUST_CHECK int engine_check_writable(struct engine *e, struct reterr *err);
+/* The flush interval in effect: that of the options, or its default. */
+uint64_t engine_flush_interval_ms(const struct engine *e);
 /* Whether the store is read-only because a full disk has kept its recovery from ending. The next open goes on with it. */
 bool engine_needs_room(struct engine *e);
 

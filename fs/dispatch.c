@@ -188,7 +188,8 @@ static struct setting setting_of(const struct stat *attr, int flags)
 			setting.valid |= pairs[i].ours;
 	}
 	struct timespec now;
-	clock_gettime(CLOCK_REALTIME, &now);
+	/* The clock that stamps writes. A finer one would make later writes look older. */
+	clock_gettime(CLOCK_REALTIME_COARSE, &now);
 	if (flags & FUSE_SET_ATTR_ATIME_NOW)
 		setting.attr.st_atim = now;
 	if (flags & FUSE_SET_ATTR_MTIME_NOW)

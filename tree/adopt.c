@@ -117,15 +117,26 @@ MUST_CHECK static int put_directory(struct tree *tree)
 	return change_finish(&change, r);
 }
 
+/* change_lock */
+MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *files, size_t count)
+{
+	struct item_copy item;
+
+	/* A second import would bring deleted files back, so only a definite absence starts one. */
+	int r = items_get(tree, key_of(ITEM_INODE, TREE_SPACE, 0), &item);
+	if (r != -ENOENT)
+		return r;
+	r = mutated(MUTATE_IMPORT_ENDS_EARLY) ? put_directory(tree) : 0;
+	for (size_t i = 0; r == 0 && i < count; i++)
+		r = adopt_one(tree, &files[i]);
+	return r < 0 ? r : put_directory(tree);
+}
+
 int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count)
 {
 	(void)pthread_mutex_lock(&tree->sweep_lock);
 	(void)pthread_mutex_lock(&tree->change_lock);
-	int r = mutated(MUTATE_IMPORT_ENDS_EARLY) ? put_directory(tree) : 0;
-	for (size_t i = 0; r == 0 && i < count; i++)
-		r = adopt_one(tree, &files[i]);
-	if (r == 0)
-		r = put_directory(tree);
+	int r = adopt_all(tree, files, count);
 	(void)pthread_mutex_unlock(&tree->change_lock);
 	(void)pthread_mutex_unlock(&tree->sweep_lock);
 	return r;

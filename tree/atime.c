@@ -162,7 +162,7 @@ bool tree_access_counts(struct tree *tree, uint64_t inode)
 	if (tree->read_only || !tree_has_own_log(tree) || tree_attr(tree, inode, &attr) < 0)
 		return false;
 	return attr.atime_ns <= attr.mtime_ns || attr.atime_ns <= attr.ctime_ns ||
-	       tree_now_ns() - attr.atime_ns >= DAY_NS;
+	       attr.atime_ns <= tree_now_ns() - DAY_NS;
 }
 
 void tree_accessed(struct tree *tree, uint64_t inode)

@@ -90,6 +90,7 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 	int r = chunk ? data_map(copy->tree, copy->to->inode, chunk, &map) : 0;
 	if (r < 0)
 		return r;
+	const bool was_hole = map.count == 0;
 	inode->stored -= map_stored(&map);
 	map_clear(&map, at, pages);
 	const uint64_t left = map_stored(&map);
@@ -104,6 +105,8 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 		inode->map = map;
 		return 0;
 	}
+	if (was_hole && map.count == 0)
+		return 0;
 	return change_put(change, key_of(ITEM_MAP, copy->to->inode, chunk), value,
 			  map_store(&map, value));
 }

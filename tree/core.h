@@ -396,7 +396,8 @@ void atimes_forget(struct change *change, uint64_t inode);
 
 /* xattr.c */
 #define XATTR_CAPABILITY "security.capability" /* gone with the set-id bits */
-bool xattr_is_there(struct tree *tree, uint64_t inode, const char *name);
+/* Returns 0 if the attribute exists, and -ENODATA if not. */
+MUST_CHECK int xattr_probe(struct tree *tree, uint64_t inode, const char *name);
 /* 0 if there is none. INODE, that of NUMBER, is the caller's to put. */
 MUST_CHECK int xattr_drop(struct change *change, uint64_t number, struct inode *inode,
 			  const char *name);

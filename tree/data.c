@@ -389,7 +389,7 @@ MUST_CHECK static int map_some(struct tree *tree, struct file *file)
 	if (r < 0)
 		return r;
 	file_drop_mapped(tree, file, mapping.end);
-	file->written = mapping.full;
+	file_set_written(tree, file, mapping.full);
 	return 0;
 }
 
@@ -425,7 +425,7 @@ int data_flush(struct tree *tree, struct file *file)
 		return r;
 	/* It was removed meanwhile. */
 	file_drop_pages(tree, file, 0, every_page, NULL);
-	file->written = false;
+	file_set_written(tree, file, false);
 	return 0;
 }
 

@@ -264,16 +264,21 @@ int tree_link_over(struct tree *tree, uint64_t number, uint64_t directory, const
 
 /* ---- Renaming ------------------------------------------------------------------------------- */
 
-/* Whether DIRECTORY is NUMBER or lies below it. */
-static bool is_below(struct change *change, uint64_t directory, uint64_t number)
+/* Returns -EINVAL if moving ENTRY into DIRECTORY would make a directory its own ancestor. */
+MUST_CHECK static int check_loop(struct change *change, uint64_t directory,
+				 const struct name_entry *entry)
 {
 	struct inode inode;
-	while (directory != TREE_TOP && directory != number) {
-		if (change_inode(change, directory, &inode) < 0)
-			return false;
+
+	if (!S_ISDIR(entry->mode))
+		return 0;
+	while (directory != TREE_TOP && directory != TREE_SPACE && directory != entry->inode) {
+		int r = change_inode(change, directory, &inode);
+		if (r < 0)
+			return r == -ESTALE ? -ENOENT : r; /* an ancestor was removed */
 		directory = inode.parent;
 	}
-	return directory == number;
+	return directory == entry->inode ? -EINVAL : 0;
 }
 
 /* One of the two names of a rename. */
@@ -328,12 +333,11 @@ MUST_CHECK static int check_rename(struct change *change, const struct side *fro
 		return -EEXIST;
 	if (flags & RENAME_EXCHANGE && !to->there)
 		return -ENOENT;
-	if (S_ISDIR(from->entry.mode) && is_below(change, to->directory, from->entry.inode))
-		return -EINVAL;
+	int r = check_loop(change, to->directory, &from->entry);
+	if (r < 0)
+		return r;
 	if (flags & RENAME_EXCHANGE)
-		return S_ISDIR(to->entry.mode) && is_below(change, from->directory, to->entry.inode)
-			       ? -EINVAL
-			       : 0;
+		return check_loop(change, from->directory, &to->entry);
 	return to->there ? may_go(change->tree, &to->entry, from->entry.mode) : 0;
 }
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/invariant.h"
 
 struct files {
@@ -12,7 +13,10 @@ struct files {
 	struct hash_table by_inode;
 	struct file *dirty, **dirty_end; /* with pages, the oldest first */
 	size_t dirty_count;
-	atomic_size_t size; /* of pages and chunks */
+	TAILQ_HEAD(, file) written; /* oldest first; a file stays in it until its writeback ends */
+	size_t written_count;
+	atomic_size_t pages; /* NEW or PLACED */
+	atomic_size_t size;  /* of pages and chunks */
 };
 
 int files_new(struct files **ret)
@@ -22,6 +26,7 @@ int files_new(struct files **ret)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&files->lock, NULL);
 	files->dirty_end = &files->dirty;
+	TAILQ_INIT(&files->written);
 	*ret = files;
 	return 0;
 }
@@ -179,6 +184,39 @@ size_t files_dirty(struct tree *tree)
 	return count;
 }
 
+void file_set_written(struct tree *tree, struct file *file, bool written)
+{
+	struct files *files = tree->files;
+
+	if (file->written == written)
+		return;
+	file->written = written;
+	(void)pthread_mutex_lock(&files->lock);
+	if (written) {
+		file->written_ms = clock_now_ms();
+		TAILQ_INSERT_TAIL(&files->written, file, written_link);
+		files->written_count++;
+	} else {
+		TAILQ_REMOVE(&files->written, file, written_link);
+		files->written_count--;
+	}
+	(void)pthread_mutex_unlock(&files->lock);
+}
+
+void tree_dirty(struct tree *tree, struct tree_dirty *ret)
+{
+	struct files *files = tree->files;
+
+	(void)pthread_mutex_lock(&files->lock);
+	const struct file *oldest = TAILQ_FIRST(&files->written);
+	*ret = (struct tree_dirty){
+		.files = files->written_count,
+		.bytes = oldest ? (uint64_t)atomic_load(&files->pages) * PAGE_SIZE_ : 0,
+		.age_ms = oldest ? clock_now_ms() - oldest->written_ms : 0,
+	};
+	(void)pthread_mutex_unlock(&files->lock);
+}
+
 /* ---- Pages ---------------------------------------------------------------------------------- */
 
 /* L: where the chunk NUMBER is or would be. */
@@ -250,7 +288,10 @@ static void page_clear(struct tree *tree, struct file *file, struct chunk *chunk
 		data_unplace(tree, page->pointer, 1);
 		file->placed_pages--;
 	}
-	chunk->count -= is_there(page);
+	if (is_there(page)) {
+		chunk->count--;
+		atomic_fetch_sub(&tree->files->pages, 1);
+	}
 	free(page->bytes);
 	*page = (struct page){0};
 }
@@ -277,6 +318,7 @@ int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct p
 		page_discard(tree, file, chunk, found);
 		found->bytes = bytes;
 		chunk->count++;
+		atomic_fetch_add(&tree->files->pages, 1);
 		atomic_fetch_add(&tree->files->size, PAGE_SIZE_);
 	}
 	*ret = found;
@@ -302,6 +344,7 @@ void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64
 	page_discard(tree, file, chunk, found);
 	*found = (struct page){.pointer = pointer, .missing = missing};
 	chunk->count++;
+	atomic_fetch_add(&tree->files->pages, 1);
 	file->placed_pages++;
 }
 
@@ -422,5 +465,12 @@ void tree_release(struct tree *tree, uint64_t inode)
 	/* If it fails, the next mount removes it. */
 	if (last)
 		(void)!remove_orphan(tree, inode);
+	/*
+	 * The truncation is in the log, so the next commit would make an empty file durable. Like
+	 * ext4's auto_da_alloc, log the new contents at close. After a failure the file stays dirty,
+	 * and the flusher retries and reports.
+	 */
+	if (last ? atomic_exchange(&file->rewritten, false) : atomic_load(&file->rewritten))
+		(void)!data_flush_inode(tree, inode);
 	file_put(tree, file);
 }

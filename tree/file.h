@@ -11,6 +11,8 @@
 #ifndef PROTOFS_TREE_FILE_H
 #define PROTOFS_TREE_FILE_H
 
+#include <sys/queue.h>
+
 #include "base/hash_table.h"
 #include "tree/core.h"
 
@@ -33,10 +35,14 @@ struct file {
 
 	/* Under files.lock: */
 	struct hash_link link;
-	struct file *dirty_next; /* in the list of those with pages, the oldest first */
-	unsigned users;          /* operations that have it now */
-	unsigned holders;        /* tree_hold() */
-	bool dirty;              /* it is in that list, or the flusher has it */
+	struct file *dirty_next;        /* in the list of those with pages, the oldest first */
+	unsigned users;                 /* operations that have it now */
+	unsigned holders;               /* tree_hold() */
+	bool dirty;                     /* it is in that list, or the flusher has it */
+	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
+	uint64_t written_ms;            /* when it was set */
+
+	atomic_bool rewritten; /* truncated to zero since it was opened: see tree_release() */
 
 	pthread_rwlock_t lock; /* of all below; it is held while the disk is read or written */
 	uint64_t size;
@@ -49,6 +55,9 @@ struct file {
 
 /* FILE has something that the log does not know: the flusher will see to it. */
 void file_note_dirty(struct tree *tree, struct file *file);
+
+/* L: sets file.written, and keeps the accounts of tree_dirty(). */
+void file_set_written(struct tree *tree, struct file *file, bool written);
 
 /* L: NULL: it is not in memory. */
 struct page *file_page(const struct file *file, uint64_t page);

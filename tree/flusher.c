@@ -10,7 +10,7 @@
 #include "base/cond.h"
 #include "tree/file.h"
 
-enum { PAUSE_S = 60 };
+enum { PAUSE_S = 60, ROUND_MS = 1000 };
 
 struct flusher {
 	struct tree *tree;
@@ -30,9 +30,9 @@ struct flusher {
 };
 
 /* L: false: the flusher is to end. */
-static bool wait_a_second(struct flusher *flusher)
+static bool wait_for_round(struct flusher *flusher, uint64_t period_ms)
 {
-	const struct timespec until = cond_deadline(1000);
+	const struct timespec until = cond_deadline(period_ms);
 	int r = 0;
 	while (!flusher->stop && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
@@ -114,10 +114,11 @@ void tree_await_sweep(struct tree *tree, const struct remote_caller *caller)
 		(void)nanosleep(&pause, NULL);
 }
 
-static void *run(struct flusher *flusher, void (*round)(struct flusher *flusher))
+static void *run(struct flusher *flusher, uint64_t period_ms,
+		 void (*round)(struct flusher *flusher))
 {
 	(void)pthread_mutex_lock(&flusher->lock);
-	while (wait_a_second(flusher)) {
+	while (wait_for_round(flusher, period_ms)) {
 		(void)pthread_mutex_unlock(&flusher->lock);
 		round(flusher);
 		(void)pthread_mutex_lock(&flusher->lock);
@@ -126,14 +127,18 @@ static void *run(struct flusher *flusher, void (*round)(struct flusher *flusher)
 	return NULL;
 }
 
+/* The engine commits within half of the flush interval. Writeback gets the other half. */
 static void *run_flushes(void *arg)
 {
-	return run(arg, flush_round);
+	struct flusher *flusher = arg;
+	const uint64_t half_ms = engine_flush_interval_ms(flusher->tree->engine) / 2 + 1;
+
+	return run(flusher, half_ms < ROUND_MS ? half_ms : ROUND_MS, flush_round);
 }
 
 static void *run_sweeps(void *arg)
 {
-	return run(arg, sweep_round);
+	return run(arg, ROUND_MS, sweep_round);
 }
 
 int flusher_start(struct tree *tree, struct flusher **ret)

@@ -67,9 +67,12 @@ int name_add(struct change *change, uint64_t directory, const char *name, uint64
 	if (bytes.size > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
 	uint64_t hash = hash_of_name(change->tree, name, bytes.size);
-	while (change_get(change, key_of(ITEM_NAME, directory, hash), &item) == 0 &&
+	int r;
+	while ((r = change_get(change, key_of(ITEM_NAME, directory, hash), &item)) == 0 &&
 	       load_le64(item.value.data) != 0)
 		hash++;
+	if (r < 0 && r != -ENOENT)
+		return r;
 	store_le64(value, inode);
 	value[8] = (uint8_t)((mode & S_IFMT) >> 12);
 	memcpy(value + NAME_HEADER_SIZE, bytes.data, bytes.size);
@@ -83,9 +86,10 @@ int name_remove(struct change *change, uint64_t directory, const struct name_ent
 	struct item_copy next;
 	struct key key = key_of(ITEM_NAME, directory, found->hash);
 
-	if (change_get(change, key_of(ITEM_NAME, directory, found->hash + 1), &next) == 0)
+	int r = change_get(change, key_of(ITEM_NAME, directory, found->hash + 1), &next);
+	if (r == 0)
 		return change_put(change, key, nobody, sizeof(nobody));
-	return change_drop(change, key);
+	return r == -ENOENT ? change_drop(change, key) : r;
 }
 
 /* ---- Listing -------------------------------------------------------------------------------- */

@@ -176,8 +176,11 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 	for (size_t i = 0; r == 0 && i < search.count; i++) {
 		const struct owner *owner = &search.owners[i];
 		CLEANUP(buf_done) struct buf path = {.max = ret->max};
-		if (tree_path(tree, owner->inode, &path) < 0)
+		int named = tree_path(tree, owner->inode, &path);
+		if (named == -ENOENT || named == -ESTALE)
 			continue; /* it has no name any more */
+		if (named < 0)
+			return named;
 		r = owner->xattr
 			    ? buf_printf(ret, "an extended attribute of '%.*s'", (int)path.size,
 					 (const char *)path.data)

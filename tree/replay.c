@@ -100,8 +100,8 @@ MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, st
 /* ---- Heads ---------------------------------------------------------------------------------- */
 
 /* 1; 0: the Head never became whole, and nothing behind it either; or the segment was removed a moment ago. */
-MUST_CHECK static int head_read(struct tree *tree, struct engine_segment *segment, struct head *ret,
-				struct reterr *err)
+MUST_CHECK static int head_read(struct tree *tree, struct engine_segment *segment, bool may_be_data,
+				struct head *ret, struct reterr *err)
 {
 	uint8_t bytes[ENGINE_FRAME_HEADER_SIZE + HEAD_SIZE_MAX];
 	size_t got;
@@ -115,7 +115,7 @@ MUST_CHECK static int head_read(struct tree *tree, struct engine_segment *segmen
 		return 0;
 	const struct slice head = {.data = bytes + ENGINE_FRAME_HEADER_SIZE, .size = (size_t)size};
 	if (size > HEAD_SIZE_MAX || bytes[8] != FORMAT_HEAD || head_parse(head, ret) < 0)
-		return reterr_set(err, -EBADMSG, "it does not begin with a Head");
+		return may_be_data ? 0 : reterr_set(err, -EBADMSG, "it does not begin with a Head");
 	ret->segment = segment;
 	ret->uuid = *engine_segment_uuid(segment);
 	return 1;
@@ -157,9 +157,7 @@ MUST_CHECK static int head_among(struct tree *tree, bool restored, const struct 
 	struct uuid last;
 
 	while ((segment = log_before(tree, restored, below, &info))) {
-		int r = head_read(tree, segment, ret, err);
-		if (r == -EBADMSG && restored)
-			r = 0; /* data, or something else */
+		int r = head_read(tree, segment, restored, ret, err);
 		/* Of a segment in the cloud the same error may mean a long wait for each other one. */
 		if (is_damage(r) && tree_is_damaged(tree) && info.remote == 0)
 			r = 0;
@@ -423,7 +421,7 @@ int chain_find(struct tree *tree, const struct head *newest, const struct uuid *
 		const bool enough = head.run_count > 0 && head.seq == newest->replay.seq &&
 				    !tree->options.follows;
 		if (segment)
-			r = head_read(tree, segment, &head, enough ? NULL : err);
+			r = head_read(tree, segment, false, &head, enough ? NULL : err);
 		if (enough && (r == 0 || is_damage(r)))
 			return 1;
 		if (r == 0) {
@@ -510,9 +508,16 @@ MUST_CHECK static int learn_segments(struct tree *tree)
 	return r;
 }
 
+struct snapshot_scan {
+	struct tree *tree;
+	int result;
+};
+
 static bool note_snapshot(void *arg, const struct item *item)
 {
-	return snapshot_note(arg, item) == 0;
+	struct snapshot_scan *scan = arg;
+	scan->result = snapshot_note(scan->tree, item);
+	return scan->result == 0;
 }
 
 int tree_begin_at(struct tree *tree, const struct head *newest, const struct chain *chain,
@@ -531,8 +536,11 @@ int tree_begin_at(struct tree *tree, const struct head *newest, const struct cha
 	tree->seq = tree->replay.seq;
 	/* A log that never had a checkpoint may have left something to sweep. */
 	atomic_store(&tree->changed, newest->replay.offset ? newest->changed : INT64_MAX);
+	struct snapshot_scan scan = {.tree = tree};
 	int r = learn_segments(tree);
-	return r < 0 ? r : items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), note_snapshot, tree);
+	if (r == 0)
+		r = items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), note_snapshot, &scan);
+	return r < 0 ? r : scan.result;
 }
 
 /*

@@ -235,6 +235,16 @@ MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64
 MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
 			 uint64_t *ret);
 
+/* Writes that have been acknowledged but are not in the log yet. */
+struct tree_dirty {
+	uint64_t files;  /* 0 if and only if the log has every write */
+	uint64_t bytes;  /* in whole pages */
+	uint64_t age_ms; /* of the oldest write */
+};
+
+/* Takes constant time, and never waits for I/O. Call it before asking the engine what is pending. */
+void tree_dirty(struct tree *tree, struct tree_dirty *ret);
+
 /* The engine has everything that was written, in memory or on disk. */
 MUST_CHECK int tree_flush(struct tree *tree);
 

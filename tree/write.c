@@ -114,7 +114,7 @@ static void note_written(struct tree *tree, struct file *file, uint64_t size)
 {
 	file->size = size;
 	file->mtime_ns = file->ctime_ns = tree_now_ns();
-	file->written = true;
+	file_set_written(tree, file, true);
 	file_note_dirty(tree, file);
 }
 
@@ -184,7 +184,8 @@ MUST_CHECK static int write_range(struct tree *tree, struct file *file, const st
 int data_drop_setid(struct tree *tree, uint64_t number, const struct inode *inode)
 {
 	struct tree_attr attr;
-	if (!(inode->mode & (S_ISUID | S_ISGID)) && !xattr_is_there(tree, number, XATTR_CAPABILITY))
+	if (!(inode->mode & (S_ISUID | S_ISGID)) &&
+	    xattr_probe(tree, number, XATTR_CAPABILITY) == -ENODATA)
 		return 0;
 	return tree_set(tree, number, TREE_DROP_SETID, &(struct tree_attr){0}, &attr);
 }
@@ -358,6 +359,8 @@ int data_truncate(struct tree *tree, struct file *file, uint64_t size)
 		r = items_inode(tree, file->inode, &logged);
 	if (r < 0)
 		return r;
+	if (size == 0 && inode.size > 0)
+		atomic_store(&file->rewritten, true);
 	if (file->written && size < inode.size) {
 		cut_pages(tree, file, size);
 		/* What the log has behind SIZE goes first, and then the file is shorter. */
@@ -375,6 +378,24 @@ int data_truncate(struct tree *tree, struct file *file, uint64_t size)
 
 /* ---- Holes ---------------------------------------------------------------------------------- */
 
+static bool note_first_chunk(void *arg, const struct item *item)
+{
+	uint64_t *chunk = arg;
+	*chunk = key_rest(item->key);
+	return false;
+}
+
+/* L: returns in RET the first page of the next chunk after CHUNK that has an extent map. */
+MUST_CHECK static int skip_hole(struct tree *tree, const struct file *file, uint64_t chunk,
+				uint64_t *ret)
+{
+	uint64_t next = CHUNKS_OF_XATTRS; /* beyond the end of any file */
+
+	int r = items_each(tree, key_of(ITEM_MAP, file->inode, chunk + 1), note_first_chunk, &next);
+	*ret = next * CHUNK_PAGES;
+	return r;
+}
+
 /* L: whole chunks or parts of them, from the page FIRST on, become a hole. RET is the first page that is left. */
 MUST_CHECK static int clear_pages(struct tree *tree, const struct file *file, uint64_t first,
 				  uint64_t end, uint64_t *ret)
@@ -388,6 +409,7 @@ MUST_CHECK static int clear_pages(struct tree *tree, const struct file *file, ui
 	struct inode inode;
 	struct item_copy item;
 	struct map map;
+	bool hole = false;
 
 	*ret = first + count;
 	int r = change_begin(tree, &change);
@@ -399,6 +421,7 @@ MUST_CHECK static int clear_pages(struct tree *tree, const struct file *file, ui
 		map = inode.map;
 	} else if (r == 0) {
 		r = items_get(tree, key, &item);
+		hole = r == -ENOENT;
 		if (r == 0)
 			r = map_parse(item.value, &map);
 	}
@@ -408,13 +431,15 @@ MUST_CHECK static int clear_pages(struct tree *tree, const struct file *file, ui
 		inode.stored += map_stored(&map);
 		if (chunk == 0)
 			inode.map = map;
+		else if (map.count == 0)
+			r = change_drop(&change, key);
 		else
 			r = change_put(&change, key, value, map_store(&map, value));
 	}
 	if (r == 0)
 		r = change_put_inode(&change, file->inode, &inode);
 	r = change_end(&change, r);
-	return r == -ENOENT ? 0 : r; /* there was nothing */
+	return hole ? skip_hole(tree, file, chunk, ret) : r;
 }
 
 /* L: RANGE reads as zeros; it ends within the file. */
@@ -496,6 +521,7 @@ struct seeking {
 	uint64_t page; /* the first one that may be it */
 	bool data;     /* data is looked for, else a hole */
 	bool found;
+	int result;
 };
 
 /* Goes on through the map of the chunk NUMBER, behind which nothing is known yet. */
@@ -522,8 +548,10 @@ static bool seek_item(void *arg, const struct item *item)
 	struct map map;
 	if (key_rest(item->key) >= CHUNKS_OF_XATTRS)
 		return false;
-	if (map_parse(item->value, &map) == 0)
-		seek_map(seeking, key_rest(item->key), &map);
+	seeking->result = map_parse(item->value, &map);
+	if (seeking->result < 0)
+		return false;
+	seek_map(seeking, key_rest(item->key), &map);
 	return !seeking->found;
 }
 
@@ -553,8 +581,8 @@ int tree_seek(struct tree *tree, uint64_t number, uint64_t offset, int whence, u
 			       seek_item, &seeking);
 	(void)pthread_rwlock_unlock(&file->lock);
 	file_put(tree, file);
-	if (r < 0)
-		return r;
+	if (r < 0 || seeking.result < 0)
+		return r < 0 ? r : seeking.result;
 	uint64_t found = seeking.page * PAGE_SIZE_;
 	if (!seeking.found) /* behind the last map there is a hole up to the end */
 		found = seeking.data ? inode.size : found;

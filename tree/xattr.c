@@ -56,6 +56,10 @@ static bool match(void *arg, const struct item *item)
 	struct attribute *attribute = arg;
 	struct stored stored = stored_of(item->value);
 
+	if (stored.name.size == 0) {
+		attribute->result = -EBADMSG;
+		return false;
+	}
 	if (stored.name.size != attribute->size ||
 	    memcmp(stored.name.data, attribute->name, attribute->size) != 0)
 		return true;
@@ -77,10 +81,10 @@ static struct attribute find(struct tree *tree, uint64_t inode, const char *name
 	return attribute;
 }
 
-bool xattr_is_there(struct tree *tree, uint64_t inode, const char *name)
+int xattr_probe(struct tree *tree, uint64_t inode, const char *name)
 {
 	const struct attribute attribute = find(tree, inode, name, NULL);
-	return attribute.found || attribute.result < 0; /* who changes it is told of the error */
+	return attribute.found || attribute.result < 0 ? attribute.result : -ENODATA;
 }
 
 /* ---- Values in pages ------------------------------------------------------------------------ */
@@ -173,8 +177,10 @@ int xattr_put(struct change *change, uint64_t number, struct inode *inode, const
 	invariant(attribute.size <= TREE_NAME_MAX && value.size <= TREE_XATTR_MAX);
 	if (!attribute.found) {
 		attribute.hash = hash64_of(name, attribute.size) & (CHUNKS_OF_XATTRS - 1);
-		while (change_get(change, key_of(ITEM_XATTR, number, attribute.hash), &there) == 0)
+		while ((r = change_get(change, key_of(ITEM_XATTR, number, attribute.hash),
+				       &there)) == 0)
 			attribute.hash++;
+		r = r == -ENOENT ? 0 : r;
 	}
 	if (attribute.in_pages)
 		r = pages_drop(change, number, inode, attribute.hash);
@@ -228,10 +234,11 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 		return r;
 	r = change_inode(&change, number, &inode);
 	if (r == 0 && flags & (XATTR_CREATE | XATTR_REPLACE)) {
-		bool there = xattr_is_there(tree, number, name);
-		r = there && flags & XATTR_CREATE     ? -EEXIST
-		    : !there && flags & XATTR_REPLACE ? -ENODATA
-						      : 0;
+		r = xattr_probe(tree, number, name);
+		if (r == 0 && flags & XATTR_CREATE)
+			r = -EEXIST;
+		else if (r == -ENODATA && !(flags & XATTR_REPLACE))
+			r = 0;
 	}
 	if (r == 0)
 		r = set(&change, number, &inode, name, (struct slice){.data = value, .size = size},
@@ -251,8 +258,8 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 	if (r < 0)
 		return r;
 	r = change_inode(&change, number, &inode);
-	if (r == 0 && !xattr_is_there(tree, number, name))
-		r = -ENODATA;
+	if (r == 0)
+		r = xattr_probe(tree, number, name);
 	if (r == 0)
 		r = xattr_drop(&change, number, &inode, name);
 	inode.ctime_ns = tree_now_ns();
@@ -305,7 +312,7 @@ static bool list_name(void *arg, const struct item *item)
 {
 	struct names *names = arg;
 	struct slice name = stored_of(item->value).name;
-	names->result = buf_append(names->out, name.data, name.size);
+	names->result = name.size ? buf_append(names->out, name.data, name.size) : -EBADMSG;
 	if (names->result == 0)
 		names->result = buf_append(names->out, "", 1);
 	return names->result == 0;

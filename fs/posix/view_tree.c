@@ -82,9 +82,15 @@ static struct timespec timespec_of(int64_t ns)
 	return time;
 }
 
+/* Clamps TIME to the range that an inode can store: the years 1677 to 2262. */
 static int64_t ns_of(const struct timespec *time)
 {
-	return (int64_t)time->tv_sec * 1000000000 + time->tv_nsec;
+	int64_t ns;
+
+	if (__builtin_mul_overflow(time->tv_sec, 1000000000, &ns) ||
+	    __builtin_add_overflow(ns, time->tv_nsec, &ns))
+		return time->tv_sec < 0 ? INT64_MIN : INT64_MAX;
+	return ns;
 }
 
 void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret)
@@ -480,6 +486,8 @@ static void tree_node_release(struct fs_request *request, uint64_t handle, int f
 	/* Mostly the kernel has asked for some bytes, and this is no news. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		note_access(request, flags, true);
+	else if (tree_write_waits(tree_of(request), 0))
+		request_block(request); /* a rewritten file is written back at close */
 	tree_release(tree_of(request), inode_of(request->id));
 }
 

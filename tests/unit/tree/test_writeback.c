@@ -1,0 +1,146 @@
+/* When written pages reach the log, and how they are accounted for until then. */
+#include <check.h>
+#include <linux/falloc.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/clock.h"
+#include "engine/engine.h"
+#include "tests/lib/sim_disk.h"
+#include "tree/tree.h"
+
+static const struct tree_options manual = {.no_flusher = true};
+static struct disk *disk;
+static struct engine *engine;
+static struct tree *tree;
+static uint64_t inode;
+
+static void setup(void)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "f", .mode = S_IFREG | 0600};
+	const struct engine_options options = {.flush_interval_ms = 20};
+	struct tree_attr attr;
+
+	disk = sim_disk_new(1);
+	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
+	ck_assert_int_eq(engine_open(disk, &options, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	inode = attr.inode;
+	ck_assert_int_eq(tree_write(tree, inode, "old", 3, 0, 0), 0);
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+}
+
+static void teardown(void)
+{
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(engine_close(engine, NULL), 0);
+	disk_free(disk);
+}
+
+static struct tree_dirty dirty(void)
+{
+	struct tree_dirty ret;
+	tree_dirty(tree, &ret);
+	return ret;
+}
+
+static void check_bytes(uint64_t offset, const char expected[3])
+{
+	char bytes[3];
+	size_t got;
+
+	ck_assert_int_eq(tree_read(tree, inode, bytes, sizeof(bytes), offset, &got), 0);
+	ck_assert_uint_eq(got, sizeof(bytes));
+	ck_assert_mem_eq(bytes, expected, sizeof(bytes));
+}
+
+START_TEST(a_rewritten_file_is_not_empty_after_a_crash)
+{
+	struct tree_attr attr = {.size = 0};
+
+	/* Two readers: one closes the file before the write, and one keeps it open. */
+	for (int i = 0; i < 3; i++)
+		ck_assert_int_eq(tree_hold(tree, inode), 0);
+	ck_assert_int_eq(tree_set(tree, inode, TREE_SET_SIZE, &attr, &attr), 0);
+	tree_release(tree, inode);
+	ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
+	tree_release(tree, inode);
+	ck_assert_int_eq(tree_sync(tree, TREE_TOP, NULL, NULL), 0);
+	struct disk *crashed = sim_disk_crash(disk, 1);
+	tree_release(tree, inode);
+	teardown();
+	disk = crashed;
+	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
+	ck_assert_int_eq(tree_open(engine, &manual, NULL, &tree), 0);
+	check_bytes(0, "new");
+}
+END_TEST
+
+START_TEST(dirty_pages_are_counted_until_they_are_logged)
+{
+	static const uint8_t data[1 << 20];
+
+	ck_assert_uint_eq(dirty().files, 0);
+	ck_assert_int_eq(tree_write(tree, inode, data, sizeof(data), 0, 0), 0);
+	clock_sleep_ms(5);
+	ck_assert_int_eq(tree_write(tree, inode, data, 2, sizeof(data) - 1, 0), 0);
+	ck_assert_uint_eq(dirty().files, 1);
+	ck_assert_uint_eq(dirty().bytes, sizeof(data) + 4096);
+	ck_assert_uint_gt(dirty().age_ms, 0);
+	ck_assert_int_eq(tree_sync(tree, inode, NULL, NULL), 0);
+	ck_assert_uint_eq(dirty().files + dirty().bytes + dirty().age_ms, 0);
+}
+END_TEST
+
+/* Each write follows a writeback, and so waits for a whole period. A busy machine only needs more tries. */
+START_TEST(writeback_follows_the_flush_interval)
+{
+	ck_assert_int_eq(tree_close(tree, NULL), 0);
+	ck_assert_int_eq(tree_open(engine, &(struct tree_options){0}, NULL, &tree), 0);
+	for (int tries = 0;; tries++) {
+		const uint64_t start_ms = clock_now_ms();
+		ck_assert_int_eq(tree_write(tree, inode, "new", 3, 0, 0), 0);
+		while (dirty().files > 0)
+			clock_sleep_ms(1);
+		if (clock_now_ms() - start_ms < 300)
+			break;
+		ck_assert_int_lt(tries, 30);
+	}
+}
+END_TEST
+
+/* Visiting every chunk of this range would take days. */
+START_TEST(punching_skips_holes)
+{
+	const uint64_t far = (uint64_t)1 << 60;
+
+	ck_assert_int_eq(tree_write(tree, inode, "mid", 3, far / 2, 0), 0);
+	ck_assert_int_eq(tree_write(tree, inode, "end", 3, far, 0), 0);
+	ck_assert_int_eq(tree_flush(tree), 0);
+	ck_assert_int_eq(
+		tree_allocate(tree, inode, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 3, far - 3),
+		0);
+	check_bytes(0, "old");
+	check_bytes(far / 2, "\0\0\0");
+	check_bytes(far, "end");
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("tree");
+	TCase *tcase = tcase_create("writeback");
+	tcase_set_timeout(tcase, 120);
+	tcase_add_checked_fixture(tcase, setup, teardown);
+	tcase_add_test(tcase, a_rewritten_file_is_not_empty_after_a_crash);
+	tcase_add_test(tcase, dirty_pages_are_counted_until_they_are_logged);
+	tcase_add_test(tcase, writeback_follows_the_flush_interval);
+	tcase_add_test(tcase, punching_skips_holes);
+	suite_add_tcase(suite, tcase);
+	SRunner *runner = srunner_create(suite);
+	srunner_run_all(runner, CK_ENV);
+	int failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed ? EXIT_FAILURE : EXIT_SUCCESS;
+}
