@@ -218,6 +218,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 		return -ENOMEM;
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
+	fs->modules = fs_modules;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
 

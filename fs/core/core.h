@@ -47,6 +47,7 @@ struct fs {
 	struct unlinked unlinked;
 
 	/* ---- Of the mount */
+	const struct module *const *modules; /* FS_MODULES of them */
 	uint64_t started_ns;
 	uint64_t errors_before; /* that the engines had met when they came here */
 	uid_t uid;              /* of all files */

@@ -332,6 +332,10 @@ struct module {
 	 * finds it in RET_STATE. Can be NULL.
 	 */
 	void (*suspend)(struct fs *fs, void *state);
+	/* Called after REQUEST has modified a file or directory of the tree. Can be NULL. */
+	void (*changed)(const struct fs_request *request);
+	/* Called by an fsync of the mountpoint, to commit what the module buffers. Can be NULL. */
+	int (*sync)(struct fs_request *request);
 };
 
 /* fs/modules.c lists them. */

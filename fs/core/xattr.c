@@ -8,7 +8,7 @@
 
 #include "codec/render.h"
 #include "engine/engine.h"
-#include "fs/posix/view_tree.h"
+#include "tree/tree.h"
 
 #define PREFIX "user.protofs."
 
@@ -166,26 +166,17 @@ MUST_CHECK static int segment_hash(struct fs_request *request, struct engine_seg
 	return r < 0 ? r : put_hash(&hash, ret);
 }
 
-/* 1: NAME is PREFIX "files.FROM-TO", and RET has the files that have bytes there. */
-MUST_CHECK static int segment_files(struct fs_request *request, struct engine_segment *segment,
-				    const char *name, struct buf *ret)
+int xattr_segment(struct fs_request *request, struct engine_segment *segment, const char *name,
+		  struct buf *ret)
 {
 	uint64_t from, to;
 	char end;
 
-	if (sscanf(name, PREFIX "files.%" SCNu64 "-%" SCNu64 "%c", &from, &to, &end) != 2)
-		return 0;
-	request_block(request);
-	int r = view_tree_owners(request->fs, engine_segment_uuid(segment), from, to, ret);
-	return r < 0 ? r : 1;
-}
-
-int xattr_segment(struct fs_request *request, struct engine_segment *segment, const char *name,
-		  struct buf *ret)
-{
-	int r = segment_files(request, segment, name, ret);
-	if (r != 0)
-		return r < 0 ? r : 0;
+	if (sscanf(name, PREFIX "files.%" SCNu64 "-%" SCNu64 "%c", &from, &to, &end) == 2) {
+		request_block(request);
+		return tree_owners(fs_state(request->fs, FS_MODULE_TREE),
+				   engine_segment_uuid(segment), from, to, ret);
+	}
 	enum xattr which = xattr_of(name);
 	if (which == XATTR_OTHER)
 		return -ENODATA;

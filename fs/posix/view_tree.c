@@ -18,7 +18,6 @@
 #include "fs/core/core.h"
 #include "fs/core/xattr.h"
 #include "fs/posix/view_top.h"
-#include "fs/space/space.h"
 #include "status/members.h"
 #include "tree/tree.h"
 
@@ -138,8 +137,9 @@ static void entry_fill(const struct fs_request *request, const struct tree_attr 
 /* Passes R on. What was changed in space/ is durable before the next root. */
 static int noted(const struct fs_request *request, int r)
 {
-	if (r == 0 && node_is_small(request->id))
-		space_note_change(request);
+	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
+		if (request->fs->modules[i]->changed)
+			request->fs->modules[i]->changed(request);
 	return r;
 }
 
@@ -270,13 +270,7 @@ static bool note_entry(void *arg, const char *name, uint64_t inode, uint32_t mod
 	return batch->count < LIST_BATCH;
 }
 
-/* Of a listing: what comes before it is of names that are ours. */
-static uint64_t positions_begin(const struct fs_request *request)
-{
-	return node_is_small(request->id) ? SPACE_FILES_BEGIN : TOP_POSITIONS;
-}
-
-static bool list_batch(struct fs_request *request, const struct batch *batch,
+static bool list_batch(struct fs_request *request, const struct batch *batch, uint64_t base,
 		       struct listing *listing)
 {
 	for (size_t i = 0; i < batch->count; i++) {
@@ -289,24 +283,20 @@ static bool list_batch(struct fs_request *request, const struct batch *batch,
 				continue; /* removed meanwhile */
 			entry_fill(request, &attr, &entry);
 		}
-		if (!listing_add(listing, listed->name, &entry,
-				 positions_begin(request) + listed->position))
+		if (!listing_add(listing, listed->name, &entry, base + listed->position))
 			return false;
 	}
 	return true;
 }
 
-static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
-			     struct listing *listing)
+int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
+		   struct listing *listing)
 {
+	uint64_t after = offset > base ? offset - base : 0;
 	struct batch batch;
 	bool full = false;
 	int r = 0;
 
-	(void)handle;
-	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
-		r = top_list(request, offset, listing, &full);
-	uint64_t begin = positions_begin(request), after = offset > begin ? offset - begin : 0;
 	while (r == 0 && !full) {
 		batch.count = 0;
 		r = tree_list(tree_to_look_into(request), inode_of(request->id), after, note_entry,
@@ -314,9 +304,21 @@ static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64
 		if (batch.count == 0)
 			break;
 		after = batch.entries[batch.count - 1].position;
-		full = !list_batch(request, &batch, listing);
+		full = !list_batch(request, &batch, base, listing);
 	}
 	return r;
+}
+
+static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			     struct listing *listing)
+{
+	bool full = false;
+	int r = 0;
+
+	(void)handle;
+	if (request->id == NODE_TOP && offset < TOP_POSITIONS)
+		r = top_list(request, offset, listing, &full);
+	return r < 0 || full ? r : view_tree_list(request, TOP_POSITIONS, offset, listing);
 }
 
 static int tree_node_fsyncdir(struct fs_request *request)
@@ -328,8 +330,9 @@ static int tree_node_fsyncdir(struct fs_request *request)
 	const struct remote_caller caller = request_caller(request);
 	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
 	/* Whoever syncs the mountpoint means all that is below it, also in space/. */
-	if (r == 0 && request->id == NODE_TOP)
-		r = space_commit_files(request);
+	for (size_t i = 0; r == 0 && request->id == NODE_TOP && i < FS_MODULES; i++)
+		if (request->fs->modules[i]->sync)
+			r = request->fs->modules[i]->sync(request);
 	if (r == 0 && request->id == NODE_TOP)
 		r = engine_sync_for(request->engine, &caller, &request->err);
 	return r;
@@ -812,12 +815,6 @@ int view_tree_follow(struct fs *fs, struct reterr *err)
 {
 	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
 	return r == -EAGAIN ? 0 : r; /* nothing new counts yet */
-}
-
-int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from, uint64_t to,
-		     struct buf *ret)
-{
-	return tree_owners(fs_state(fs, FS_MODULE_TREE), segment, from, to, ret);
 }
 
 int view_tree_lost(struct fs_request *request, struct buf *ret)

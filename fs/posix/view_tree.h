@@ -37,9 +37,9 @@ MUST_CHECK int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 /* Shows what has been copied since from the member that writes. */
 MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 
-/* As tree_owners(). */
-MUST_CHECK int view_tree_owners(struct fs *fs, const struct uuid *segment, uint64_t from,
-				uint64_t to, struct buf *ret);
+/* READDIR for a view whose own names occupy the offsets up to BASE. */
+MUST_CHECK int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
+			      struct listing *listing);
 /* As tree_lost(): the text of .ctl/lost. */
 MUST_CHECK int view_tree_lost(struct fs_request *request, struct buf *ret);
 

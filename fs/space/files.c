@@ -70,7 +70,7 @@ int space_file_list(struct fs_request *request, uint64_t offset, struct listing 
 	/* Damage lasts, and ProtoBase must list its segments all the same. What is only away must not look deleted. */
 	if (r < 0)
 		return space_is_away(space_of(request)) ? r : 0;
-	return leave(request, view_tree.readdir(request, 0, offset, listing));
+	return leave(request, view_tree_list(request, SPACE_FILES_BEGIN, offset, listing));
 }
 
 int space_file_read(struct fs_request *request, const char *name, void *data, size_t size,

@@ -421,5 +421,14 @@ static void space_stop(struct fs *fs, void *state)
 	free(space);
 }
 
-const struct module module_space = {
-	.start = space_start, .finish = space_finish, .stop = space_stop};
+static void on_tree_change(const struct fs_request *request)
+{
+	if (node_is_small(request->id))
+		space_note_change(request);
+}
+
+const struct module module_space = {.start = space_start,
+				    .finish = space_finish,
+				    .stop = space_stop,
+				    .changed = on_tree_change,
+				    .sync = space_commit_files};
