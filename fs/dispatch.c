@@ -33,9 +33,9 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	request->umask = caller->umask;
 	request->err.code = 0;
 	request->req = req;
-	atomic_init(&request->wait.state, PARK_NONE);
+	atomic_init(&request->wait.state, INTERRUPT_NONE);
 	atomic_init(&request->wait.signalled, false);
-	request->untold = false;
+	request->reply_lost = false;
 
 	*ret = fs_view_of(fs, id, request->node);
 	if (*ret)
@@ -103,7 +103,7 @@ int dispatch_sync(struct fs_request *request)
 
 void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 {
-	if (!request->untold)
+	if (!request->reply_lost)
 		return;
 	/* It waits for reads that others have begun: not as a receiver. */
 	workers_drop_buffers();
@@ -113,7 +113,7 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
-	if (!request->untold)
+	if (!request->reply_lost)
 		return;
 	workers_leave();
 	fs_forget_entry(request->fs, parent, name);
@@ -125,7 +125,7 @@ void dispatch_close(const struct fs_request *request, uint64_t id, struct node *
 	/* Its request is gone: what waits must not arm it. */
 	struct fs_request closing = {
 		.fs = request->fs, .engine = request->engine, .id = id, .node = node};
-	atomic_init(&closing.wait.state, PARK_ANSWERED);
+	atomic_init(&closing.wait.state, INTERRUPT_ANSWERED);
 	const struct view *view = fs_view_of(request->fs, id, node);
 	if (view && view->release)
 		view->release(&closing, handle, flags);

@@ -177,7 +177,7 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	struct entry entry = {0};
 	struct opened opened = {0};
 	int r = change_begin(&request, view, view->create != NULL, "new files");
-	bool unnamed = strcmp(name, WIRE_NO_NAME) == 0;
+	bool unnamed = strcmp(name, PROTOCOL_NO_NAME) == 0;
 	if (r == 0 && unnamed && !view->unnamed)
 		r = -EOPNOTSUPP;
 	if (r == 0)

@@ -161,7 +161,7 @@ void dispatch_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info, 
 		return;
 	int r = flock_apply(&request, info->lock_owner, op);
 	reply_error(&request, r);
-	if (r == 0 && request.untold)
+	if (r == 0 && request.reply_lost)
 		flock_release(request.fs, id, info->lock_owner);
 }
 

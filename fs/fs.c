@@ -70,7 +70,7 @@ static void look_at_callers(void *arg)
 static bool look(void *arg)
 {
 	const struct fs *fs = arg;
-	return park_look(fs->watch);
+	return interrupt_poll(fs->watch);
 }
 
 static void caller_left(void *arg)
@@ -152,7 +152,7 @@ void fs_suspend(struct fs *fs)
 {
 	role_end(fs, true);
 	memset(fs->kinds, 0, sizeof(fs->kinds));
-	memset(fs->faces, 0, sizeof(fs->faces));
+	memset(fs->subtypes, 0, sizeof(fs->subtypes));
 	atomic_store(&fs->unlinked.count, 0);
 	atomic_store(&fs->has_asked, false);
 	fs->atoms_end = (struct remote_length){.length = 0};
@@ -182,13 +182,13 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 
 static int parts_new(struct fs *fs)
 {
-	const struct park_watch_options watch = {
+	const struct interrupt_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
 	const struct workers_options workers = {.receivers = fs->options.receivers,
 						.spin_us = fs->options.spin_us,
 						.ready = ready,
 						.look = look,
-						.look_ms = PARK_LOOK_MS,
+						.look_ms = INTERRUPT_POLL_MS,
 						.ending = stop_waiting,
 						.stuck = session_abort,
 						.arg = fs};
@@ -201,7 +201,7 @@ static int parts_new(struct fs *fs)
 	if (r == 0)
 		r = workers_new(&workers, &fs->workers);
 	if (r == 0)
-		r = park_watch_new(&watch, &fs->watch);
+		r = interrupt_watch_new(&watch, &fs->watch);
 	if (r == 0)
 		r = atime_mode_new(&fs->atime_mode);
 	if (r == 0 && fs->options.cluster)
@@ -250,7 +250,7 @@ void fs_free(struct fs *fs)
 	node_table_free(fs->nodes);
 	handle_list_free(fs->texts);
 	workers_free(fs->workers);
-	park_watch_free(fs->watch);
+	interrupt_watch_free(fs->watch);
 	atime_mode_free(fs->atime_mode);
 	error_ring_free(fs->errors);
 	flock_table_free(fs->flocks);

@@ -205,14 +205,14 @@ void session_abort(void *arg)
 static ssize_t read_request(int fd, void *data, size_t size, void *arg)
 {
 	struct fs *fs = arg;
-	return fs->opens ? wire_read_whole(&fs->wire, fd, data, size)
-			 : wire_read(&fs->wire, fd, data, size);
+	return fs->opens ? protocol_read_whole(&fs->protocol, fd, data, size)
+			 : protocol_read(&fs->protocol, fd, data, size);
 }
 
 static ssize_t write_reply(int fd, struct iovec *iov, int count, void *arg)
 {
 	struct fs *fs = arg;
-	return wire_write(&fs->wire, fd, iov, count);
+	return protocol_write(&fs->protocol, fd, iov, count);
 }
 
 int fs_mount(struct fs *fs, struct reterr *err)

@@ -20,7 +20,7 @@ struct workers;
 struct error_ring;
 struct flock_table;
 struct follower;
-struct park_watch;
+struct interrupt_watch;
 
 struct fs {
 	/* ---- Of one role. A mount outside of clusters has only one, unless that is provisional. */
@@ -31,7 +31,7 @@ struct fs {
 
 	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
-	const struct view *faces[NODE_SUBTYPES];
+	const struct view *subtypes[NODE_SUBTYPES];
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* cloud_back.c replaces that of the tree */
 
@@ -57,7 +57,7 @@ struct fs {
 	struct handle_list *texts;
 	struct error_ring *errors;
 	struct workers *workers;
-	struct park_watch *watch;
+	struct interrupt_watch *watch;
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
 	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
@@ -65,7 +65,7 @@ struct fs {
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */
-	struct wire wire;
+	struct protocol protocol;
 	bool mounted; /* the thread of fs_mount, fs_run and fs_unmount */
 	bool aborted; /* the same: we have ended the connection ourselves */
 	dev_t device; /* of the mount, from fs_mount on; 0: unknown */

@@ -94,7 +94,8 @@ static bool resumes(struct fs *fs, const struct open_file *file)
 
 	if (file->id < NODE_FIXED_MAX)
 		request.node = node_get(fs->nodes, file->id);
-	atomic_init(&request.wait.state, PARK_ANSWERED); /* there is no request that could wait */
+	atomic_init(&request.wait.state,
+		    INTERRUPT_ANSWERED); /* there is no request that could wait */
 	const struct view *view = fs_view_of(fs, file->id, request.node);
 	if (!view)
 		return false;

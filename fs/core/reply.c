@@ -43,10 +43,10 @@ static void call_done(struct fs_request *request)
 /* True: the request is ours to answer. */
 static bool call_finish(struct fs_request *request)
 {
-	request->untold = !park_claim(&request->wait);
-	if (request->untold)
+	request->reply_lost = !interrupt_claim(&request->wait);
+	if (request->reply_lost)
 		call_done(request);
-	return !request->untold;
+	return !request->reply_lost;
 }
 
 /* Whether the reply of result R arrived. ENOENT: the kernel has given up the request. */

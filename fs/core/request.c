@@ -11,25 +11,25 @@
 #include "fs/fuse/worker_pool.h"
 #include "status/members.h"
 
-static void leave(struct fs_request *request, enum park_mode mode)
+static void leave(struct fs_request *request, enum interrupt_mode mode)
 {
 	workers_leave();
-	park_arm(&request->wait, request->fs->watch, request->req, request->pid, mode);
+	interrupt_arm(&request->wait, request->fs->watch, request->req, request->pid, mode);
 }
 
 void request_block(struct fs_request *request)
 {
-	leave(request, PARK_WHO_DIES);
+	leave(request, INTERRUPT_KILLABLE);
 }
 
 void request_leave(struct fs_request *request)
 {
-	leave(request, PARK_ONLY_SEEN);
+	leave(request, INTERRUPT_IF_KILLED);
 }
 
 void request_wait(struct fs_request *request)
 {
-	leave(request, PARK_ANYBODY);
+	leave(request, INTERRUPT_ANY_SIGNAL);
 }
 
 void request_taken(struct fs_request *request)
@@ -64,7 +64,7 @@ struct remote_caller request_caller(struct fs_request *request)
 
 bool request_interrupted(const struct fs_request *request)
 {
-	return park_answered(&request->wait);
+	return interrupt_answered(&request->wait);
 }
 
 int request_process(const struct fs_request *request, pid_t *ret)
@@ -162,8 +162,8 @@ void fs_set_view(struct fs *fs, enum node_kind kind, const struct view *view)
 
 void fs_set_subtype(struct fs *fs, enum node_subtype subtype, const struct view *view)
 {
-	invariant(subtype < NODE_SUBTYPES && !fs->faces[subtype] && view->getattr);
-	fs->faces[subtype] = view;
+	invariant(subtype < NODE_SUBTYPES && !fs->subtypes[subtype] && view->getattr);
+	fs->subtypes[subtype] = view;
 }
 
 void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view)
@@ -178,8 +178,8 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 	if (kind == NODE_ALLOCATED)
 		return node ? node->view : NULL;
 	if (kind == NODE_SEGMENT)
-		return fs->faces[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
-								       : NODE_SUBTYPE_VALUES];
+		return fs->subtypes[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
+									  : NODE_SUBTYPE_VALUES];
 	if (kind == NODE_TREE && id != revoked_present_id(&fs->revoked, id))
 		return NULL;
 	return fs->kinds[kind];

@@ -55,13 +55,13 @@ struct fs_request {
 
 	/* The core's own. */
 	struct fuse_req *req;
-	struct park_wait wait;
-	bool untold; /* the caller got EINTR, so the kernel does not know the result */
+	struct interrupt_wait wait;
+	bool reply_lost; /* the caller got EINTR, so the kernel does not know the result */
 };
 
 /*
  * Call this before the operation may wait, and before it takes locks. This function and the next two differ in which callers a
- * signal interrupts (enum park_mode). If an operation calls several of them, the first one counts.
+ * signal interrupts (enum interrupt_mode). If an operation calls several of them, the first one counts.
  */
 void request_block(struct fs_request *request);
 

@@ -9,16 +9,16 @@
 #include "fs/fuse/process.h"
 #include "fs/fuse/version.h"
 
-struct park_watch {
-	struct park_watch_options options;
-	pthread_mutex_t lock;    /* a leaf; within it, /proc is looked at */
-	struct park_wait *first; /* lock */
-	pthread_cond_t less;     /* one was answered, and is not there any more */
+struct interrupt_watch {
+	struct interrupt_watch_options options;
+	pthread_mutex_t lock;         /* a leaf; within it, /proc is looked at */
+	struct interrupt_wait *first; /* lock */
+	pthread_cond_t less;          /* one was answered, and is not there any more */
 };
 
-int park_watch_new(const struct park_watch_options *options, struct park_watch **ret)
+int interrupt_watch_new(const struct interrupt_watch_options *options, struct interrupt_watch **ret)
 {
-	struct park_watch *watch = calloc(1, sizeof(*watch));
+	struct interrupt_watch *watch = calloc(1, sizeof(*watch));
 	if (!watch)
 		return -ENOMEM;
 	watch->options = *options;
@@ -28,7 +28,7 @@ int park_watch_new(const struct park_watch_options *options, struct park_watch *
 	return 0;
 }
 
-void park_watch_free(struct park_watch *watch)
+void interrupt_watch_free(struct interrupt_watch *watch)
 {
 	if (!watch)
 		return;
@@ -37,15 +37,16 @@ void park_watch_free(struct park_watch *watch)
 	free(watch);
 }
 
-static bool park_move(struct park_wait *wait, enum park_state from, enum park_state to)
+static bool interrupt_move(struct interrupt_wait *wait, enum interrupt_state from,
+			   enum interrupt_state to)
 {
 	return atomic_compare_exchange_strong(&wait->state, &from, to);
 }
 
 /* Whether the caller of WAIT, who got a signal WAITED_MS ago, is to be answered. */
-static bool is_to_go(const struct park_wait *wait, uint64_t waited_ms)
+static bool is_to_go(const struct interrupt_wait *wait, uint64_t waited_ms)
 {
-	if (wait->mode == PARK_ANYBODY)
+	if (wait->mode == INTERRUPT_ANY_SIGNAL)
 		return true;
 	switch (process_fate(wait->caller)) {
 	case PROCESS_LIVES:
@@ -55,10 +56,10 @@ static bool is_to_go(const struct park_wait *wait, uint64_t waited_ms)
 	case PROCESS_UNSEEN:
 		break;
 	}
-	return wait->mode == PARK_WHO_DIES && waited_ms >= PARK_UNSEEN_MS;
+	return wait->mode == INTERRUPT_KILLABLE && waited_ms >= INTERRUPT_UNSEEN_MS;
 }
 
-static void watch_add(struct park_watch *watch, struct park_wait *wait)
+static void watch_add(struct interrupt_watch *watch, struct interrupt_wait *wait)
 {
 	wait->signalled_ms = clock_now_ms();
 	pthread_mutex_lock(&watch->lock);
@@ -74,7 +75,7 @@ static void watch_add(struct park_watch *watch, struct park_wait *wait)
 }
 
 /* With the lock held. */
-static void watch_remove(struct park_wait *wait)
+static void watch_remove(struct interrupt_wait *wait)
 {
 	*wait->link = wait->next;
 	if (wait->next)
@@ -82,19 +83,19 @@ static void watch_remove(struct park_wait *wait)
 	wait->link = NULL;
 }
 
-bool park_look(struct park_watch *watch)
+bool interrupt_poll(struct interrupt_watch *watch)
 {
 	uint64_t now = clock_now_ms();
-	struct park_wait *next;
+	struct interrupt_wait *next;
 	bool any = false;
 
 	pthread_mutex_lock(&watch->lock);
-	for (struct park_wait *wait = watch->first; wait; wait = next) {
+	for (struct interrupt_wait *wait = watch->first; wait; wait = next) {
 		next = wait->next;
 		if (!is_to_go(wait, now - wait->signalled_ms) ||
-		    !park_move(wait, PARK_WAITING, PARK_ANSWERED))
+		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
-		/* Its owner waits until it is taken out: park_claim(). */
+		/* Its owner waits until it is taken out: interrupt_claim(). */
 		pthread_mutex_unlock(&watch->lock);
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 		(void)fuse_reply_err(wait->req, EINTR);
@@ -114,13 +115,13 @@ bool park_look(struct park_watch *watch)
 /*
  * Runs with libfuse's lock of REQ held, in the receiver that read the interrupt, or within
  * fuse_req_interrupt_func() if the interrupt came first. There it must not answer, for that frees
- * the lock: park_arm() does. Once WAIT is answered nothing of it is touched: its owner may be gone
+ * the lock: interrupt_arm() does. Once WAIT is answered nothing of it is touched: its owner may be gone
  * by then.
  */
-static void park_interrupt(fuse_req_t req, void *data)
+static void on_interrupt(fuse_req_t req, void *data)
 {
-	struct park_wait *wait = data;
-	struct park_watch *watch = wait->watch;
+	struct interrupt_wait *wait = data;
+	struct interrupt_watch *watch = wait->watch;
 
 	if (atomic_load(&wait->signalled))
 		return;
@@ -129,38 +130,38 @@ static void park_interrupt(fuse_req_t req, void *data)
 		watch_add(watch, wait);
 		return;
 	}
-	if (park_move(wait, PARK_ARMING, PARK_EARLY))
+	if (interrupt_move(wait, INTERRUPT_ARMING, INTERRUPT_EARLY))
 		return;
-	if (!park_move(wait, PARK_WAITING, PARK_ANSWERED))
+	if (!interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 		return;
 	(void)fuse_reply_err(req, EINTR);
 	watch->options.answered(watch->options.arg);
 }
 
-void park_arm(struct park_wait *wait, struct park_watch *watch, struct fuse_req *req, pid_t caller,
-	      enum park_mode mode)
+void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, struct fuse_req *req,
+		   pid_t caller, enum interrupt_mode mode)
 {
-	if (park_armed(wait))
+	if (interrupt_armed(wait))
 		return;
 	wait->req = req;
 	wait->watch = watch;
 	wait->caller = caller;
 	wait->mode = mode;
-	atomic_store(&wait->state, PARK_ARMING);
-	fuse_req_interrupt_func(req, park_interrupt, wait);
-	if (park_move(wait, PARK_ARMING, PARK_WAITING))
+	atomic_store(&wait->state, INTERRUPT_ARMING);
+	fuse_req_interrupt_func(req, on_interrupt, wait);
+	if (interrupt_move(wait, INTERRUPT_ARMING, INTERRUPT_WAITING))
 		return;
 
 	fuse_req_interrupt_func(req, NULL, NULL);
-	atomic_store(&wait->state, PARK_ANSWERED);
+	atomic_store(&wait->state, INTERRUPT_ANSWERED);
 	(void)fuse_reply_err(req, EINTR);
 }
 
-bool park_claim(struct park_wait *wait)
+bool interrupt_claim(struct interrupt_wait *wait)
 {
-	if (!park_armed(wait))
+	if (!interrupt_armed(wait))
 		return true;
-	bool ours = park_move(wait, PARK_WAITING, PARK_ANSWERED);
+	bool ours = interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED);
 	/* Waits for an interrupt that lost against us and still looks at WAIT. */
 	if (ours)
 		fuse_req_interrupt_func(wait->req, NULL, NULL);

@@ -8,7 +8,7 @@
  * The kernel reports only the first signal of a request. So a caller who survives it is watched from then on, since a
  * later signal may kill it.
  *
- * Two threads may want to answer a request: the one that runs the operation, and the one that sees the signal. park_claim()
+ * Two threads may want to answer a request: the one that runs the operation, and the one that sees the signal. interrupt_claim()
  * decides. The loser must not touch the request, which no longer exists.
  */
 #ifndef PROTOFS_FS_FUSE_INTERRUPT_H
@@ -27,79 +27,81 @@ struct fuse_req;
  * Which callers a signal interrupts. A caller in another container cannot be seen from here, so nobody can tell whether
  * the signal has killed it.
  */
-enum park_mode {
-	PARK_WHO_DIES, /* one that is killed; and one that cannot be seen, after PARK_UNSEEN_MS */
-	PARK_ONLY_SEEN, /* one that is seen to be killed: another one might repeat what must not be done twice */
-	PARK_ANYBODY, /* any */
+enum interrupt_mode {
+	INTERRUPT_KILLABLE, /* one that is killed; and one that cannot be seen, after INTERRUPT_UNSEEN_MS */
+	INTERRUPT_IF_KILLED, /* one that is seen to be killed: another one might repeat what must not be done twice */
+	INTERRUPT_ANY_SIGNAL, /* any */
 };
 
 enum {
-	PARK_UNSEEN_MS = 30000,
-	PARK_LOOK_MS = 200, /* how often park_look() is to be called */
+	INTERRUPT_UNSEEN_MS = 30000,
+	INTERRUPT_POLL_MS = 200, /* how often interrupt_poll() is to be called */
 };
 
 /* ---- The callers that are watched ------------------------------------------------------------- */
 
-struct park_watch_options {
-	/* The first caller is watched: from now on call park_look() every PARK_LOOK_MS. Must not wait. */
+struct interrupt_watch_options {
+	/* The first caller is watched: from now on call interrupt_poll() every INTERRUPT_POLL_MS. Must not wait. */
 	void (*begin)(void *arg);
 	/* A request was answered with EINTR: an operation that waits for the cloud on its behalf may stop. Must not wait. */
 	void (*answered)(void *arg);
 	void *arg;
 };
 
-struct park_watch;
-MUST_CHECK int park_watch_new(const struct park_watch_options *options, struct park_watch **ret);
-void park_watch_free(struct park_watch *watch); /* accepts NULL; no request may be waiting */
+struct interrupt_watch;
+MUST_CHECK int interrupt_watch_new(const struct interrupt_watch_options *options,
+				   struct interrupt_watch **ret);
+void interrupt_watch_free(
+	struct interrupt_watch *watch); /* accepts NULL; no request may be waiting */
 
 /* Answers the requests of callers that are being killed. Returns false when no caller is left to watch. */
-bool park_look(struct park_watch *watch);
+bool interrupt_poll(struct interrupt_watch *watch);
 
 /* ---- A request that waits --------------------------------------------------------------------- */
 
-enum park_state {
-	PARK_NONE = 0, /* not armed: an interrupt has no effect */
-	PARK_ARMING,
-	PARK_EARLY, /* interrupted while it was being armed */
-	PARK_WAITING,
-	PARK_ANSWERED,
+enum interrupt_state {
+	INTERRUPT_NONE = 0, /* not armed: an interrupt has no effect */
+	INTERRUPT_ARMING,
+	INTERRUPT_EARLY, /* interrupted while it was being armed */
+	INTERRUPT_WAITING,
+	INTERRUPT_ANSWERED,
 };
 
-/* Zeroed: PARK_NONE. */
-struct park_wait {
-	struct fuse_req *req; /* this and the next three: set by park_arm */
-	struct park_watch *watch;
-	enum park_mode mode;
+/* Zeroed: INTERRUPT_NONE. */
+struct interrupt_wait {
+	struct fuse_req *req; /* this and the next three: set by interrupt_arm */
+	struct interrupt_watch *watch;
+	enum interrupt_mode mode;
 	pid_t caller;
-	_Atomic enum park_state state;
+	_Atomic enum interrupt_state state;
 	atomic_bool signalled; /* the caller survived a signal, and is watched */
 
 	/* The list of those that are watched. Protected by the watch's lock. */
 	uint64_t signalled_ms;
-	struct park_wait *next, **link;
+	struct interrupt_wait *next, **link;
 };
 
 /*
  * From now on, a signal to the thread CALLER (0: unknown) answers REQ, if MODE says so. Only the first call for a wait
  * counts: an operation that must not be done twice keeps its mode.
  */
-void park_arm(struct park_wait *wait, struct park_watch *watch, struct fuse_req *req, pid_t caller,
-	      enum park_mode mode);
+void interrupt_arm(struct interrupt_wait *wait, struct interrupt_watch *watch, struct fuse_req *req,
+		   pid_t caller, enum interrupt_mode mode);
 
 /*
  * Returns true if the thread that calls this must answer the request, and false if it was answered with EINTR. WAIT can be
  * freed afterwards.
  */
-MUST_CHECK bool park_claim(struct park_wait *wait);
+MUST_CHECK bool interrupt_claim(struct interrupt_wait *wait);
 
-static inline bool park_armed(const struct park_wait *wait)
+static inline bool interrupt_armed(const struct interrupt_wait *wait)
 {
-	return atomic_load(&wait->state) != PARK_NONE;
+	return atomic_load(&wait->state) != INTERRUPT_NONE;
 }
 
-static inline bool park_answered(const struct park_wait *wait)
+static inline bool interrupt_answered(const struct interrupt_wait *wait)
 {
-	return atomic_load(&wait->state) == PARK_ANSWERED;
+	return atomic_load(&wait->state) == INTERRUPT_ANSWERED;
 }
 
 #endif

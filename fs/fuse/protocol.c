@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 /* A thread can be cancelled in read(2), and leaves this frame as it is. */
-__attribute__((no_sanitize("address"))) ssize_t wire_read(struct wire *wire, int fd, void *data,
-							  size_t size)
+__attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *protocol, int fd,
+							      void *data, size_t size)
 {
 	struct fuse_in_header *header = data;
 	ssize_t got = read(fd, data, size);
@@ -20,14 +20,14 @@ __attribute__((no_sanitize("address"))) ssize_t wire_read(struct wire *wire, int
 	} else if (header->opcode == FUSE_INIT &&
 		   got >= (ssize_t)(sizeof(*header) + sizeof(struct fuse_init_in))) {
 		const struct fuse_init_in *init = (const void *)(header + 1);
-		atomic_store(&wire->flags, init->flags);
-		atomic_store(&wire->init, header->unique);
+		atomic_store(&protocol->flags, init->flags);
+		atomic_store(&protocol->init, header->unique);
 	}
 	return got;
 }
 
-__attribute__((no_sanitize("address"))) ssize_t wire_read_whole(struct wire *wire, int fd,
-								void *data, size_t size)
+__attribute__((no_sanitize("address"))) ssize_t protocol_read_whole(struct protocol *protocol,
+								    int fd, void *data, size_t size)
 {
 	struct pollfd device = {.fd = fd, .events = POLLIN};
 	int state;
@@ -35,16 +35,16 @@ __attribute__((no_sanitize("address"))) ssize_t wire_read_whole(struct wire *wir
 	if (poll(&device, 1, -1) < 0)
 		return -1;
 	(void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
-	return wire_read(wire, fd, data, size); /* EAGAIN: another thread was faster */
+	return protocol_read(protocol, fd, data, size); /* EAGAIN: another thread was faster */
 }
 
-ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count)
+ssize_t protocol_write(struct protocol *protocol, int fd, struct iovec *iov, int count)
 {
 	const struct fuse_out_header *header = iov[0].iov_base;
 
-	if (header->unique && header->unique == atomic_load(&wire->init) && header->error == 0 &&
-	    count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE &&
-	    atomic_load(&wire->flags) & FUSE_HANDLE_KILLPRIV_V2) {
+	if (header->unique && header->unique == atomic_load(&protocol->init) &&
+	    header->error == 0 && count > 1 && iov[1].iov_len >= FUSE_COMPAT_22_INIT_OUT_SIZE &&
+	    atomic_load(&protocol->flags) & FUSE_HANDLE_KILLPRIV_V2) {
 		struct fuse_init_out *init = iov[1].iov_base;
 		init->flags &= ~(uint32_t)FUSE_HANDLE_KILLPRIV;
 		init->flags |= FUSE_HANDLE_KILLPRIV_V2;
@@ -52,7 +52,7 @@ ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count)
 	return writev(fd, iov, count);
 }
 
-size_t wire_repeatable(const void *request)
+size_t protocol_repeatable(const void *request)
 {
 	const struct fuse_in_header *header = request;
 	const struct fuse_open_in *open = (const void *)(header + 1);

@@ -1,7 +1,7 @@
 /*
  * What the kernel can do and libfuse 3.14 does not know. A mount's requests and replies pass through here:
  *
- *  - O_TMPFILE comes as a CREATE whose name is WIRE_NO_NAME.
+ *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - The kernel asks only once for security.capability, and not before each write (FUSE_HANDLE_KILLPRIV_V2).
  */
 #ifndef PROTOFS_FS_FUSE_PROTOCOL_H
@@ -13,23 +13,23 @@
 #include <sys/uio.h>
 
 /* No file can have it. */
-#define WIRE_NO_NAME "/"
+#define PROTOCOL_NO_NAME "/"
 
 /* Of a session; zeroed is new. */
-struct wire {
+struct protocol {
 	atomic_uint_least64_t init; /* the number of the request INIT */
 	atomic_uint flags;          /* that came with it */
 };
 
-ssize_t wire_read(struct wire *wire, int fd, void *data, size_t size);
+ssize_t protocol_read(struct protocol *protocol, int fd, void *data, size_t size);
 /*
  * The same for a mount that outlives its threads, whose FD has O_NONBLOCK. A thread that is cancelled in read(2) may have got a
  * request, and its caller would wait for ever. Here it can be cancelled only before; it must enable that again afterwards.
  */
-ssize_t wire_read_whole(struct wire *wire, int fd, void *data, size_t size);
-ssize_t wire_write(struct wire *wire, int fd, struct iovec *iov, int count);
+ssize_t protocol_read_whole(struct protocol *protocol, int fd, void *data, size_t size);
+ssize_t protocol_write(struct protocol *protocol, int fd, struct iovec *iov, int count);
 
 /* The size of REQUEST if it changes nothing, or only a lock, so that it can be served once more; else 0. */
-size_t wire_repeatable(const void *request);
+size_t protocol_repeatable(const void *request);
 
 #endif

@@ -500,7 +500,7 @@ bool workers_can_postpone(void)
 {
 	const struct hand *hand = hand_self;
 
-	if (!hand || !hand->served || wire_repeatable(hand->served) == 0)
+	if (!hand || !hand->served || protocol_repeatable(hand->served) == 0)
 		return false;
 	pthread_mutex_lock(&hand->workers->lock);
 	const bool leaving = hand->workers->leaving;
@@ -512,7 +512,7 @@ bool workers_can_postpone(void)
 int workers_postpone(void)
 {
 	struct workers *workers = hand_self->workers;
-	const size_t size = wire_repeatable(hand_self->served);
+	const size_t size = protocol_repeatable(hand_self->served);
 	struct postponed *request = malloc(sizeof(*request) + size);
 
 	if (!request)

@@ -184,7 +184,8 @@ static unsigned count_segments(enum engine_class class)
 
 static int accept_loss(struct reterr *ret)
 {
-	struct fs_request request = {.fs = fs, .engine = engine, .wait = {.state = PARK_ANSWERED}};
+	struct fs_request request = {
+		.fs = fs, .engine = engine, .wait = {.state = INTERRUPT_ANSWERED}};
 	int r = space_accept_loss(&request);
 	*ret = request.err;
 	return r;

@@ -67,7 +67,7 @@ START_TEST(a_root_is_published_though_its_old_name_stays)
 	sim_disk_set_space(disk, 0);
 	/* There is no request that an interrupt could answer. */
 	struct fs_request request = {
-		.fs = fs, .engine = engine, .id = NODE_SPACE, .wait.state = PARK_ANSWERED};
+		.fs = fs, .engine = engine, .id = NODE_SPACE, .wait.state = INTERRUPT_ANSWERED};
 	ck_assert_int_eq(fs->fixed[NODE_SPACE].view->rename(&request, from, "space_root", 0), 0);
 	ck_assert_int_eq(engine_root_current(engine, &root), 0);
 	ck_assert_uint_eq(root.seq, 1);
