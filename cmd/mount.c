@@ -11,7 +11,7 @@
 #include "daemon/hidden.h"
 #include "daemon/member.h"
 #include "daemon/remount.h"
-#include "daemon/serve.h"
+#include "daemon/standalone.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
@@ -234,7 +234,7 @@ static int run(struct mount *mount)
 	/* Who only wants to look at a member's store needs no cluster for that. */
 	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
 			 identity_exists(serve.store);
-	code = is_member ? member_run(&serve) : serve_run(&serve);
+	code = is_member ? member_run(&serve) : standalone_run(&serve);
 	daemon_fail(&daemon, code);
 	return code;
 }

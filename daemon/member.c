@@ -1,16 +1,7 @@
 /*
- * The life of a member's daemon:
- *
- *   the store is locked, the cluster opened
- *   wait a little for a writer
- *   again and again:
- *     open the engine for the role, attach, mount or resume, serve
- *     the role changes: suspend the mount, settle and hand over as a writer, detach, close the engine
- *   unmounted, or a signal: close the cluster, then the store
- *
- * A writer whose disk fails is opened anew. If that does not help, it ends, so that another member can be elected.
- *
- * Between two roles the mount stays, and its requests wait in the kernel.
+ * Connects a store to its cluster. The store lock and the cluster connections last as long as the
+ * daemon; the engine is reopened for each role (lifecycle.h). A leader also reopens its engine
+ * after a disk error. If errors persist, it exits so that another member can be elected.
  */
 #include "daemon/member.h"
 
@@ -24,8 +15,7 @@
 #include "cloud/cloud.h"
 #include "cluster/admin/membership.h"
 #include "cluster/cluster.h"
-#include "daemon/serve.h"
-#include "fs/fs.h"
+#include "daemon/notify.h"
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "status/members.h"
@@ -52,23 +42,8 @@ struct self {
 	_Atomic(struct engine *) writer; /* that engine, while this member writes */
 	atomic_bool disk_failed;         /* of this writer */
 	unsigned disk_failures;
-	bool skipped;         /* the last role has ended before anything was mounted */
 	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
 };
-
-/* ---- What the cluster tells ------------------------------------------------------------------- */
-
-static void role_changed(void *arg)
-{
-	(void)arg;
-	serve_change();
-}
-
-static void copied(void *arg)
-{
-	(void)arg;
-	serve_copied();
-}
 
 /* For the engine. */
 static void report(void *arg, const struct reterr *event)
@@ -76,11 +51,11 @@ static void report(void *arg, const struct reterr *event)
 	struct self *self = arg;
 	struct engine *writer = atomic_load(&self->writer);
 
-	serve_report(NULL, event);
+	notify_report(NULL, event);
 	if (!writer || (event->code != -EIO && engine_check_writable(writer, NULL) == 0))
 		return;
 	atomic_store(&self->disk_failed, true);
-	serve_change();
+	notify_reopen(NULL);
 }
 
 /* ---- What the mount shows --------------------------------------------------------------------- */
@@ -108,7 +83,7 @@ static void show_status(void *arg, struct members_status *ret)
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
 		/* One that was just elected has still to open its engine for it. */
-		.writes = status.role == CLUSTER_WRITES && !self->serve->follows,
+		.writes = status.role == CLUSTER_WRITES && self->serve->role == FS_ROLE_LEADER,
 		.node = self->identity.node,
 		.term = status.term,
 		.writer = status.writer,
@@ -158,7 +133,7 @@ static void stop_waiting(void *arg)
  * A single member elects itself at once, and others find their writer within seconds. So a follower is not mounted for a
  * moment only. False: a signal asks for the end.
  */
-static bool wait_for_role(const struct self *self)
+static void wait_for_role(const struct self *self)
 {
 	uint64_t start_ms = clock_now_ms();
 	struct cluster_status status;
@@ -166,15 +141,14 @@ static bool wait_for_role(const struct self *self)
 	do {
 		cluster_status(self->cluster, &status);
 		if (status.writer != 0 || status.gathers)
-			return true;
-	} while (serve_pause(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
-	if (!serve_pause(0))
-		return false;
+			return;
+	} while (notify_sleep(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
+	if (!notify_sleep(0))
+		return;
 	log_warning(
 		"'%s' can only be read, as its cluster has no writer: mount the stores of "
 		"the other members, or wait for their election. `protofs cluster status` says more",
 		self->serve->store);
-	return true;
 }
 
 /*
@@ -184,7 +158,7 @@ static bool wait_for_role(const struct self *self)
 static void settle(const struct self *self)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store tells */
-	if (!cluster_settle(self->cluster, !self->serve->kept, FS_MEMBER_CACHE_MS + TICK_MS))
+	if (!cluster_settle(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
 		log_warning("'%s' ends, and a majority of its cluster does not have all "
 			    "of it: if another member writes before this one is mounted "
 			    "again, what nobody has synced is lost",
@@ -207,9 +181,9 @@ static int begin_writing(struct self *self, struct reterr *err)
 					       .term = status.term,
 					       .alone = status.count == 1,
 					       .majority = cluster_keeper(self->cluster)};
-	serve_keep_events(); /* the uploader may fail before there is a .ctl/errors */
+	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
-					options->take_over || options->take_back, serve_report,
+					options->take_over || options->take_back, notify_report,
 					err);
 }
 
@@ -224,8 +198,8 @@ static bool skips_role(const struct self *self)
 
 	do
 		cluster_status(self->cluster, &status);
-	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && serve_pause(POLL_MS));
-	return status.role == CLUSTER_WRITES || !serve_pause(0);
+	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && notify_sleep(POLL_MS));
+	return status.role == CLUSTER_WRITES || !notify_sleep(0);
 }
 
 /* Mounts the engine, which is open, until that ends. As serve_engine(). */
@@ -251,9 +225,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (code == 0 && role == CLUSTER_WRITES)
 		cluster_serve(self->cluster, &requests.server);
 	serve->cluster = &shown;
-	serve->follows = role == CLUSTER_FOLLOWS;
-	self->skipped = role == CLUSTER_FOLLOWS && !serve->kept && skips_role(self);
-	if (code == 0 && !self->skipped)
+	serve->role = role == CLUSTER_WRITES ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
+	if (code == 0 && (role == CLUSTER_WRITES || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
 	cluster_serve(self->cluster, NULL);
@@ -307,15 +280,15 @@ static int check_whole(struct engine *engine, struct reterr *err)
 }
 
 /* The exit code. */
-static int run_role(struct self *self)
+static int run_role(void *arg)
 {
+	struct self *self = arg;
 	const char *store = self->serve->store;
 	struct engine_options options = serve_engine_options(self->serve);
 	struct reterr err = {0};
 
-	serve_unchanged(); /* from here on every change ends the role */
 	enum cluster_role role = cluster_role(self->cluster);
-	if (self->serve->kept)
+	if (self->serve->fs)
 		log_warning("'%s' is opened anew, as this member %s now", store,
 			    role == CLUSTER_WRITES ? "writes" : "follows");
 	options.member = role == CLUSTER_WRITES ? ENGINE_WRITER : ENGINE_FOLLOWER;
@@ -377,19 +350,6 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-static int run_roles(struct self *self)
-{
-	int code = EXIT_CODE_DONE;
-
-	for (bool goes_on = wait_for_role(self); goes_on;) {
-		code = run_role(self);
-		goes_on = code == EXIT_CODE_DONE && (self->serve->kept || self->skipped) &&
-			  serve_pause(0);
-	}
-	serve_end(self->serve);
-	return code;
-}
-
 /* What a store that joins is to remember: the cloud, and how it is reached. */
 static int print_settings(const struct settings *settings, struct buf *ret)
 {
@@ -437,9 +397,9 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.cloud = serve->options->settings.cloud,
 		.election_ms = serve->options->election_ms,
 		.settings = buf_slice(settings),
-		.role_changed = role_changed,
-		.copied = copied,
-		.report = serve_report,
+		.role_changed = notify_reopen,
+		.copied = notify_replicated,
+		.report = notify_report,
 		.arg = self,
 	};
 	if (r == 0)
@@ -463,17 +423,18 @@ int member_run(struct serve *serve)
 		return code;
 	int r = serve_open(serve, take_store, &self.store, &err);
 	if (r == 0) {
-		serve_keep_events();
+		notify_queue_reports();
 		r = open_cluster(&self, &settings, &err);
 		if (r < 0)
 			store_abandon(&self.store);
 	}
 	if (r < 0) {
-		serve_end(serve);
+		notify_set_fs(NULL);
 		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	code = run_roles(&self);
+	wait_for_role(&self);
+	code = serve_loop(serve, run_role, &self);
 	cluster_close(self.cluster);
 	if (code == EXIT_CODE_DONE)
 		lock_owner_closed(serve->store, "");

@@ -1,15 +1,13 @@
-/* A mounted member of a cluster: the store is opened and mounted once for each role that the member has. */
+/* The daemon of a cluster member. */
 #ifndef PROTOFS_DAEMON_MEMBER_H
 #define PROTOFS_DAEMON_MEMBER_H
 
-#include "base/attr.h"
+#include "daemon/serve.h"
 
-struct serve;
-
-/* As serve_run(), for a store that is a member of a cluster. */
+/* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
 MUST_CHECK int member_run(struct serve *serve);
 
-/* Says what to do about STORE, a member that is damaged. */
+/* Logs how to replace STORE, a corrupt cluster member. */
 void member_advise(const char *store);
 
 #endif

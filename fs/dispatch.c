@@ -68,7 +68,7 @@ bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_
 
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
-	if (request->fs->options.follows)
+	if (request->fs->options.role == FS_ROLE_FOLLOWER)
 		return view->any_member ? 0 : request_check_writer(request);
 	if (request->fs->options.read_only)
 		return reterr_set(&request->err, -EROFS,
@@ -95,7 +95,7 @@ int dispatch_refusal(struct fs_request *request, const struct view *view, const 
 
 int dispatch_sync(struct fs_request *request)
 {
-	if (request->fs->options.read_only && !request->fs->options.follows)
+	if (request->fs->options.read_only && request->fs->options.role != FS_ROLE_FOLLOWER)
 		return 0;
 	request_block(request);
 	return change_commit(request, NULL, 0);

@@ -26,7 +26,7 @@ static bool update(struct fs *fs)
 {
 	struct reterr err = {0};
 
-	/* cloud_back.c asks the cloud, and reports why it fails. What comes meanwhile is read afterwards. */
+	/* reload.c asks the cloud, and reports why it fails. What comes meanwhile is read afterwards. */
 	if (view_tree_check_readable(fs, NULL) < 0)
 		return false;
 	int r = view_tree_follow(fs, &err);

@@ -18,6 +18,7 @@
 #include "fs/fence.h"
 #include "fs/follow.h"
 #include "fs/fuse/worker_pool.h"
+#include "tree/tree.h"
 
 #define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
 
@@ -37,7 +38,7 @@ static unsigned receivers_default(void)
 static void options_fill(struct fs *fs, const struct fs_options *options)
 {
 	fs->options = *options;
-	fs->options.read_only |= options->follows;
+	fs->options.read_only |= options->role == FS_ROLE_FOLLOWER;
 	if (fs->options.receivers == 0)
 		fs->options.receivers = receivers_default();
 	if (sysconf(_SC_NPROCESSORS_ONLN) < 2)
@@ -85,7 +86,7 @@ static void ready(void *arg)
 	struct fs *fs = arg;
 
 	session_ready(fs);
-	if (!fs->was_writer)
+	if (!fs->had_role[FS_ROLE_LEADER])
 		return;
 	workers_leave();
 	open_table_forget_data(fs);
@@ -106,7 +107,7 @@ static int role_begin(struct fs *fs, struct engine *e, struct reterr *err)
 		r = fs_modules[i]->start(fs, err, &state);
 		fs->states[i] = state;
 	}
-	if (r == 0 && fs->options.follows)
+	if (r == 0 && fs->options.role == FS_ROLE_FOLLOWER)
 		r = follower_new(fs, &fs->follower);
 	return r;
 }
@@ -133,6 +134,9 @@ static void role_end(struct fs *fs, bool suspend)
 	(void)fs_finish(fs, NULL);
 	follower_free(fs->follower);
 	fs->follower = NULL;
+	if (fs->placeholder != fs->states[FS_MODULE_TREE])
+		(void)!tree_close(fs->placeholder, NULL); /* never modified */
+	fs->placeholder = NULL;
 	for (size_t i = FS_MODULES; i-- > 0;) {
 		const struct module *module = fs_modules[i];
 		if (fs->states[i] && suspend && module->suspend) {
@@ -163,8 +167,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	const bool wrote = !fs_only_reads(fs);
 
 	invariant(fs->opens && !fs->engine);
-	fs->was_writer |= wrote;
-	fs->was_follower |= fs->options.follows;
+	fs->had_role[fs->options.role] = true;
 	options_fill(fs, options);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
@@ -206,7 +209,7 @@ static int parts_new(struct fs *fs)
 		r = atime_mode_new(&fs->atime_mode);
 	if (r == 0 && fs->options.cluster)
 		r = flock_table_new(&fs->flocks);
-	if (r == 0 && (fs->options.cluster || fs->options.provisional))
+	if (r == 0 && fs->options.role != FS_ROLE_STANDALONE)
 		r = handle_list_new(open_table_free_file, &fs->opens);
 	return r;
 }

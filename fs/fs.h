@@ -87,6 +87,16 @@ struct fs_cluster {
 	void *arg;
 };
 
+/* What the engine was opened for. Every role but the first can be followed by fs_resume(). */
+enum fs_role {
+	FS_ROLE_STANDALONE,
+	FS_ROLE_DISK_FULL, /* read-only until recovery can finish; cached as on a follower */
+	FS_ROLE_LEADER,
+	/* Forwards atoms and roots, and refuses other changes. The kernel caches for at most 20 ms. */
+	FS_ROLE_FOLLOWER,
+	FS_ROLES,
+};
+
 struct fs_options {
 	/* All strings are borrowed until fs_free. */
 	const char *mountpoint; /* an existing directory */
@@ -118,13 +128,7 @@ struct fs_options {
 	bool appends_wait;                /* an append may wait for room on the disk */
 	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */
 	const struct fs_cluster *cluster; /* the same; NULL: the store belongs to none */
-	/*
-	 * Another member of the cluster writes, and the engine copies. Atoms and roots go to the writer, all other changes
-	 * are refused, and the kernel remembers nothing for more than 20 ms. Call fs_copied() when something has come.
-	 */
-	bool follows;
-	/* The engine is read-only until it is opened anew: fs_resume() follows. The kernel remembers as little as on a follower. */
-	bool provisional;
+	enum fs_role role;
 
 	/*
 	 * Told of each error that reaches .ctl/errors, from any thread, no lock held. May be NULL.
@@ -179,6 +183,11 @@ void fs_suspend(struct fs *fs);
  */
 MUST_CHECK int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 			 struct reterr *err);
+
+/* Whether the metadata is missing because the remote was unreachable when the role began. */
+bool fs_lacks_metadata(const struct fs *fs);
+/* Tries once to load it, and reports a failure. May run beside fs_run and fs_finish. */
+bool fs_reload_metadata(struct fs *fs);
 
 /* Accepts NULL and a filesystem that was never mounted. */
 void fs_free(struct fs *fs);

@@ -70,7 +70,7 @@ static int mount_options(const struct fs *fs, struct buf *out)
 	if (r == 0)
 		r = option_append(out, "fsname=", options->store ? options->store : "protofs");
 	/* The kernel would refuse changes by itself, and nobody would learn why. */
-	if (r == 0 && options->read_only && !options->follows)
+	if (r == 0 && options->read_only && options->role != FS_ROLE_FOLLOWER)
 		r = option_append(out, "ro", NULL);
 	if (r == 0 && options->allow_other)
 		r = option_append(out, "allow_other", NULL);

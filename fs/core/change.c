@@ -14,7 +14,7 @@
 
 static bool follows(const struct fs_request *request)
 {
-	return request->fs->options.follows;
+	return request->fs->options.role == FS_ROLE_FOLLOWER;
 }
 
 static int ask(struct fs_request *request, const struct request *forwarded, uint64_t *ret_seq)

@@ -23,17 +23,16 @@ struct follower;
 struct interrupt_watch;
 
 struct fs {
-	/* ---- Of one role. A mount outside of clusters has only one, unless that is provisional. */
+	/* ---- Of one role. A mount outside of clusters has only one, unless its disk was full. */
 	struct fs_options options; /* defaults filled in; immutable */
 	struct engine *engine;     /* NULL between two roles */
-	bool was_follower;         /* of a cluster, in an earlier role */
-	bool was_writer;           /* the same */
+	bool had_role[FS_ROLES]; /* earlier in this mount; the kernel may still cache their data */
 
 	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
 	const struct view *subtypes[NODE_SUBTYPES];
 	struct node fixed[NODE_FIXED_MAX];
-	_Atomic(void *) states[FS_MODULES]; /* cloud_back.c replaces that of the tree */
+	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
 	struct follower *follower; /* NULL: this mount does not follow */
 
@@ -42,7 +41,7 @@ struct fs {
 	pthread_mutex_t atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 
-	bool tree_was_away;        /* when the role began, so cloud_back.c may replace it */
+	struct tree *placeholder;  /* the role began with this empty tree (reload.c), or NULL */
 	atomic_bool tree_replaced; /* by that of restored segments, in this mount */
 	struct unlinked unlinked;
 

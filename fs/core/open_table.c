@@ -168,7 +168,7 @@ void open_table_resume(struct fs *fs, bool wrote)
 		if (wrote && file->state == OPEN_WHOLE)
 			file->state = OPEN_READS;
 	}
-	int r = wrote && fs->tree_was_away ? -EIO : retire_databases(fs);
+	int r = wrote && fs->placeholder ? -EIO : retire_databases(fs);
 	if (r < 0)
 		report_all_retired(fs, r);
 	if (r < 0 || (wrote && fs->options.fence_programs))

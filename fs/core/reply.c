@@ -113,7 +113,7 @@ static double timeout_of(const struct fs *fs, double timeout)
 {
 	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
 
-	return (fs->options.cluster || fs->options.provisional) && timeout > most ? most : timeout;
+	return fs->options.role != FS_ROLE_STANDALONE && timeout > most ? most : timeout;
 }
 
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
@@ -172,7 +172,7 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 			int flags, struct fuse_file_info *ret)
 {
 	/* The kernel may still have bytes of an earlier writer's that are lost. */
-	const bool keeps = !fs_only_reads(request->fs) && !request->fs->was_writer;
+	const bool keeps = !fs_only_reads(request->fs) && !request->fs->had_role[FS_ROLE_LEADER];
 
 	*ret = (struct fuse_file_info){
 		.flags = flags,

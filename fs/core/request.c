@@ -100,7 +100,7 @@ int request_check_writer(struct fs_request *request)
 	const struct fs_cluster *cluster = request->fs->options.cluster;
 	struct members_status status = {0};
 
-	if (!request->fs->options.follows)
+	if (request->fs->options.role != FS_ROLE_FOLLOWER)
 		return 0;
 	if (cluster)
 		cluster->status(cluster->arg, &status);
@@ -136,7 +136,7 @@ struct node_table *fs_nodes(const struct fs *fs)
 
 bool fs_only_reads(const struct fs *fs)
 {
-	return fs->options.follows || fs->options.provisional;
+	return fs->options.role == FS_ROLE_FOLLOWER || fs->options.role == FS_ROLE_DISK_FULL;
 }
 
 struct handle_list *fs_texts(const struct fs *fs)

@@ -307,7 +307,6 @@ enum fs_module {
 	FS_MODULE_VALUES,
 	FS_MODULE_ROOTS,
 	FS_MODULE_CTL,
-	FS_MODULE_CLOUD_BACK,
 	FS_MODULES,
 };
 
@@ -340,7 +339,7 @@ struct module {
 
 /* fs/modules.c lists them. */
 extern const struct module module_tree, module_snap, module_space, module_wal, module_wal_in,
-	module_atoms, module_atoms_in, module_values, module_roots, module_ctl, module_cloud_back;
+	module_atoms, module_atoms_in, module_values, module_roots, module_ctl;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

@@ -18,7 +18,8 @@ static int check_store(const struct fs *fs, struct reterr *err)
 	int r = view_tree_check_readable(fs, err);
 	if (r < 0)
 		return r;
-	if (stats.read_only && !fs_options(fs)->read_only && !fs_options(fs)->follows)
+	if (stats.read_only && !fs_options(fs)->read_only &&
+	    fs_options(fs)->role != FS_ROLE_FOLLOWER)
 		return reterr_set(err, -EROFS, "nothing can be written: %.400s",
 				  stats.read_only_reason);
 	if (stats.disk_max_stops)
@@ -41,7 +42,7 @@ int fs_health(const struct fs *fs, struct reterr *err)
 				err, -EAGAIN,
 				"the cluster has no writer: see `protofs cluster status`");
 		/* Elected as a follower, or the writer no more. */
-		if ((members.writer == members.node) == fs_options(fs)->follows)
+		if ((members.writer == members.node) != (fs_options(fs)->role == FS_ROLE_LEADER))
 			return reterr_set(err, -EAGAIN, "this member is about to change its role");
 		if (members_fills(&members))
 			return reterr_set(

@@ -64,7 +64,7 @@ static void stats_now(struct fs_request *request, struct engine_stats *ret)
 		(void)snprintf(ret->read_only_reason, sizeof(ret->read_only_reason), "%.200s",
 			       why.text);
 	}
-	if (fs_options(request->fs)->follows && !ret->read_only) {
+	if (fs_options(request->fs)->role == FS_ROLE_FOLLOWER && !ret->read_only) {
 		ret->read_only = true;
 		(void)snprintf(
 			ret->read_only_reason, sizeof(ret->read_only_reason),

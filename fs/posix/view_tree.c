@@ -119,7 +119,7 @@ static void entry_fill(const struct fs_request *request, const struct tree_attr 
 	view_tree_entry(attr, id_of(request, attr->inode), ret);
 	if (attr->inode == TREE_TOP)
 		ret->attr.st_nlink += top_count(request->fs);
-	if (attr->inode == TREE_TOP && request->fs->tree_was_away)
+	if (attr->inode == TREE_TOP && request->fs->placeholder)
 		ret->attr_timeout = FS_BRIEFLY;
 	if (may_be_replaced(request)) {
 		ret->entry_timeout = FS_NEVER;
@@ -226,7 +226,7 @@ static int tree_node_lookup(struct fs_request *request, const char *name, struct
 	return r;
 }
 
-/* The top directory is never removed. Nobody holds it, so that cloud_back.c can replace the tree while it is open. */
+/* The top directory is never removed. Nobody holds it, so that reload.c can replace the tree while it is open. */
 MUST_CHECK static int hold(const struct fs_request *request)
 {
 	return request->id == NODE_TOP ? 0 : tree_hold(tree_of(request), inode_of(request->id));
@@ -324,7 +324,7 @@ static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64
 static int tree_node_fsyncdir(struct fs_request *request)
 {
 	/* The caller may mean changes that this member took while it wrote, and those may be lost. */
-	if (request->fs->was_writer && request->fs->options.follows)
+	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
 		return request_check_writer(request);
 	request_block(request);
 	const struct remote_caller caller = request_caller(request);
@@ -585,7 +585,7 @@ static int tree_node_write(struct fs_request *request, uint64_t handle, int flag
 	struct tree *tree = tree_of(request);
 	(void)handle;
 	int r = flags & O_DIRECT ? drop_setid(request, request->id) : 0;
-	if (r == 0 && (flags & O_APPEND) && request->fs->was_follower)
+	if (r == 0 && (flags & O_APPEND) && request->fs->had_role[FS_ROLE_FOLLOWER])
 		r = end_of(request, &offset);
 	if (r < 0)
 		return r;
@@ -748,7 +748,7 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
 	const struct tree_options options = {.uid = fs->uid,
 					     .gid = fs->gid,
-					     .follows = fs->options.follows,
+					     .follows = fs->options.role == FS_ROLE_FOLLOWER,
 					     .member = fs->options.cluster != NULL,
 					     .only_copy = !fs->options.cluster &&
 							  !fs->options.cloud,
@@ -764,7 +764,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	int r = view_tree_open(fs, err, &tree);
 	if (r < 0)
 		return r;
-	fs->tree_was_away = tree_log_is_away(tree);
+	fs->placeholder = tree_log_is_away(tree) ? tree : NULL;
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;

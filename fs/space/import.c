@@ -255,7 +255,7 @@ int space_import(struct space *space, struct reterr *err)
 	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
 	if (tree_log_is_away(tree))
 		atomic_store(&space->import, SPACE_AWAY);
-	else if (tree_is_damaged(tree) && !fs_options(space->fs)->follows)
+	else if (tree_is_damaged(tree) && fs_options(space->fs)->role != FS_ROLE_FOLLOWER)
 		atomic_store(&space->import, SPACE_DAMAGED);
 	else if (tree_has_space(tree)) /* always on a follower: the member that writes imports */
 		atomic_store(&space->import, SPACE_COMPLETE);

@@ -305,7 +305,8 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(request);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
 	    publishes || fs_options(request->fs)->appends_wait ||
-	    fs_options(request->fs)->follows || (!anywhere && offset < info.length))
+	    fs_options(request->fs)->role == FS_ROLE_FOLLOWER ||
+	    (!anywhere && offset < info.length))
 		request_leave(request);
 	r = publishes ? space_commit_files(request) : 0;
 	if (r == 0)

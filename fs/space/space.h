@@ -76,7 +76,7 @@ struct space_copying {
 enum space_import {
 	SPACE_COMPLETE,
 	SPACE_DAMAGED, /* some could not: until that is accepted, no small file can be used */
-	SPACE_AWAY,    /* nor could the cloud be asked for them: cloud_back.c tries again */
+	SPACE_AWAY,    /* nor could the cloud be asked for them: reload.c tries again */
 };
 
 struct space {

@@ -386,7 +386,7 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	*ret_state = space;
 
 	/* What earlier mounts have changed is durable here, but may not be elsewhere yet. */
-	if (fs_commits_elsewhere(fs) && !fs_options(fs)->follows)
+	if (fs_commits_elsewhere(fs) && fs_options(fs)->role != FS_ROLE_FOLLOWER)
 		atomic_store(&space->changes, 1);
 	int r = space_import(space, err);
 	if (r == 0)

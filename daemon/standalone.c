@@ -1,0 +1,197 @@
+/*
+ * A standalone store normally has one engine. If a full disk prevents recovery from finishing, the
+ * store is served read-only, and its engine is reopened when the disk has gained free space.
+ */
+#include "daemon/standalone.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "codec/text.h"
+#include "daemon/notify.h"
+#include "daemon/retry.h"
+#include "process/exit_code.h"
+#include "process/log.h"
+#include "status/cloud.h"
+#include "store/cloud.h"
+#include "store/config/options.h"
+#include "store/lock_owner.h"
+#include "store/store.h"
+
+enum {
+	SPACE_POLL_MS = 1000,
+	SPACE_POLLS_MAX = 300, /* then reopen anyway: statvfs does not show a raised quota */
+	SPACE_GAIN_MIN = 1 << 20,
+};
+
+struct standalone {
+	struct serve *serve;
+	struct store store;
+	struct reterr *err;
+	uint64_t free_least; /* in bytes, since the engine was opened on a full disk */
+	unsigned polls;
+};
+
+static int open_engine(const struct serve *serve, struct store *store, struct reterr *err)
+{
+	const struct options *options = serve->options;
+	const struct engine_options engine_options = serve_engine_options(serve);
+
+	int r = store_open_with_cloud(store, serve->store, &options->settings, STORE_CLOUD_LOOK,
+				      &engine_options, err);
+	if (r == 0 && store->cloud) {
+		notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
+		r = store_cloud_start(store->cloud, store->engine, engine_options.take_over,
+				      options->take_back, err);
+	}
+	if (r == 0 && store->cloud && !options->read_only && !store_is_memory(serve->store))
+		r = settings_remember(serve->store, &options->settings, err);
+	return r;
+}
+
+static int open_once(const struct serve *serve, struct store *ret, struct reterr *err)
+{
+	const uint64_t memory_size = serve->options->memory_size;
+
+	int r = store_disk(serve->store, memory_size ? memory_size : STORE_MEMORY_SIZE_DEFAULT, err,
+			   ret);
+	if (r < 0)
+		return r;
+	r = open_engine(serve, ret, err);
+	if (r < 0)
+		store_abandon(ret);
+	return r;
+}
+
+/*
+ * What is on this disk only is worth a line: the machine may not come back. RET is for lock_owner_closed.
+ * What is accepted will be durable when the store is closed.
+ */
+static void tell_behind(const struct serve *serve, struct store *store,
+			char ret[static TEXT_SIZE_LENGTH])
+{
+	struct cloud_status status;
+	struct engine_stats stats;
+
+	ret[0] = '\0';
+	if (!store->cloud)
+		return;
+	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
+	cloud->status(cloud->arg, &status);
+	engine_stats(store->engine, &stats);
+	if (status.state == CLOUD_READING)
+		return;
+	if (status.bytes_behind + stats.bytes_pending > 0)
+		(void)text_size(status.bytes_behind + stats.bytes_pending, ret);
+	else if (status.root_seq < stats.roots_last)
+		(void)snprintf(ret, TEXT_SIZE_LENGTH, "the newest root");
+	else
+		return;
+	log_warning("'%s' ends, and %s of it is not in its cloud yet: the next mount uploads it "
+		    "(`protofs umount --flush` waits for it)",
+		    serve->store, ret);
+}
+
+static uint64_t free_space(const char *path)
+{
+	struct statvfs disk;
+
+	return statvfs(path, &disk) == 0 ? (uint64_t)disk.f_bfree * disk.f_frsize : 0;
+}
+
+static bool poll_free_space(void *arg)
+{
+	struct standalone *self = arg;
+	const uint64_t now = free_space(self->serve->store);
+
+	if (now < self->free_least)
+		self->free_least = now;
+	if (now < self->free_least + SPACE_GAIN_MIN && ++self->polls < SPACE_POLLS_MAX)
+		return false;
+	notify_reopen(NULL);
+	return true;
+}
+
+/* The store stays locked. If this fails, it has no engine. */
+static int reopen_engine(const struct serve *serve, struct store *store, struct reterr *err)
+{
+	const uint32_t number_last = engine_number_last(store->engine);
+	struct reterr cause = {0};
+
+	int r = store_shut(store, &cause);
+	if (r == 0)
+		r = open_engine(serve, store, &cause);
+	if (r < 0) {
+		(void)!store_shut(store, NULL);
+		return reterr_set(err, r, "it cannot be opened anew: %.400s", store_why(&cause, r));
+	}
+	engine_skip_numbers(store->engine, number_last);
+	if (engine_check_writable(store->engine, NULL) == 0)
+		log_warning("'%s' has finished its recovery, and is not read-only any more",
+			    serve->store);
+	return 0;
+}
+
+/* Returns as serve_engine(). The first engine was opened together with the store. */
+static int run_role(void *arg)
+{
+	struct standalone *self = arg;
+	struct serve *serve = self->serve;
+	struct retry poll = {.attempt = poll_free_space,
+			     .arg = self,
+			     .pause_ms = SPACE_POLL_MS,
+			     .pause_max_ms = SPACE_POLL_MS};
+
+	int r = serve->fs ? reopen_engine(serve, &self->store, self->err) : 0;
+	if (r < 0)
+		return r;
+	serve->role = engine_needs_room(self->store.engine) ? FS_ROLE_DISK_FULL
+							    : FS_ROLE_STANDALONE;
+	if (serve->role == FS_ROLE_DISK_FULL) {
+		self->free_least = free_space(serve->store);
+		self->polls = 0;
+		r = retry_start(&poll);
+	}
+	if (r < 0)
+		log_warning(
+			"cannot watch the disk of '%s' (%s): free some space, and mount it again",
+			serve->store, strerror(-r));
+	int code = serve_engine(serve, &self->store, self->err);
+	retry_stop(&poll);
+	return code;
+}
+
+int standalone_run(struct serve *serve)
+{
+	char behind[TEXT_SIZE_LENGTH];
+	struct reterr err = {0};
+	struct standalone self = {.serve = serve, .err = &err};
+
+	int r = serve_begin(serve);
+	if (r != EXIT_CODE_DONE)
+		return r;
+	r = serve_open(serve, open_once, &self.store, &err);
+	if (r < 0) {
+		notify_set_fs(NULL);
+		log_error("cannot mount '%s': %s", serve->store, store_why(&err, r));
+		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
+	}
+	int code = serve_loop(serve, run_role, &self);
+	tell_behind(serve, &self.store, behind);
+	r = store_finish(&self.store, code < 0 ? NULL : &err);
+	if (code < 0)
+		r = code;
+	if (r == 0 && !store_is_memory(serve->store))
+		lock_owner_closed(serve->store, behind);
+	int closed = store_close(&self.store, r == 0 ? &err : NULL);
+	if (r == 0)
+		r = closed;
+	if (r < 0) {
+		log_error("'%s' was not closed cleanly: %s", serve->store, store_why(&err, r));
+		return EXIT_CODE_FAILED;
+	}
+	log_info("'%s' is unmounted and closed", serve->store);
+	return code;
+}

@@ -1,0 +1,51 @@
+/*
+ * Loads the metadata into a running filesystem, if the remote was unreachable when the role began.
+ *
+ * Until then the tree is a placeholder: an empty top directory, which no request pins. The real
+ * tree can therefore replace it while requests are served. The placeholder is freed when the role
+ * ends, because requests in progress may still use it.
+ */
+#include <pthread.h>
+
+#include "fs/core/core.h"
+#include "fs/posix/view_tree.h"
+#include "fs/space/space.h"
+#include "tree/tree.h"
+
+static bool reload_tree(struct fs *fs)
+{
+	struct tree *tree;
+
+	if (!tree_log_is_away(fs_state(fs, FS_MODULE_TREE)))
+		return true;
+	if (view_tree_open(fs, NULL, &tree) < 0)
+		return false;
+	/* A bucket that is being copied back looks damaged, and an older state must not pass for the newest one. */
+	if (tree_is_damaged(tree)) {
+		(void)!tree_close(tree, NULL); /* it took no change */
+		return false;
+	}
+	atomic_store(&fs->states[FS_MODULE_TREE], tree);
+	/* The next root waits until the small files of this tree are wherever an fsync wants them. */
+	struct space *space = fs_state(fs, FS_MODULE_SPACE);
+	atomic_fetch_add(&space->changes, 1);
+	return true;
+}
+
+/* The tree and the import report each failure. No backup is restored meanwhile: the new tree might miss its segments. */
+bool fs_reload_metadata(struct fs *fs)
+{
+	struct space *space = fs_state(fs, FS_MODULE_SPACE);
+
+	(void)pthread_mutex_lock(&space->importing);
+	const bool done = reload_tree(fs) && space_import(space, NULL) == 0 &&
+			  !space_is_away(space);
+	(void)pthread_mutex_unlock(&space->importing);
+	return done;
+}
+
+bool fs_lacks_metadata(const struct fs *fs)
+{
+	/* The auxiliary files of space/ are unreachable whenever the tree is. */
+	return fs->options.cloud && space_is_away(fs_state(fs, FS_MODULE_SPACE));
+}
