@@ -1,3 +1,4 @@
+/* Capacity management for growable arrays. */
 #include "base/array.h"
 
 #include <errno.h>

@@ -1,3 +1,4 @@
+/* The system's monotonic and wall clocks. */
 #include "base/clock.h"
 
 #include <time.h>

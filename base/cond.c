@@ -1,3 +1,4 @@
+/* Condition variables with monotonic deadlines. */
 #include "base/cond.h"
 
 void cond_init_monotonic(pthread_cond_t *cond)

@@ -1,4 +1,4 @@
-/* Waits with a limit, by CLOCK_MONOTONIC: they do not change when somebody sets the time. */
+/* Timed condition waits on CLOCK_MONOTONIC, unaffected by changes of the wall clock. */
 #ifndef PROTOFS_BASE_COND_H
 #define PROTOFS_BASE_COND_H
 

@@ -1,3 +1,4 @@
+/* Parsing and formatting of canonical decimal numbers. */
 #include "base/decimal.h"
 
 #include <ctype.h>

@@ -1,3 +1,4 @@
+/* Unsigned decimal parsing with overflow checks. */
 #include "base/digits.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* Decimal numbers in text: no sign, no space, no prefix. -EINVAL the text is none; -ERANGE it has more than 64 bits. */
+/* Unsigned decimal parsing, without spaces or prefix. -EINVAL malformed; -ERANGE overflow. */
 #ifndef PROTOFS_BASE_DIGITS_H
 #define PROTOFS_BASE_DIGITS_H
 
@@ -6,7 +6,7 @@
 
 #include "base/attr.h"
 
-/* Takes all digits at *TEXT, one at least, and moves *TEXT behind them. After an error it has not moved. */
+/* Parses one or more digits at *TEXT, and advances it on success. */
 MUST_CHECK int digits_take(const char **text, uint64_t *ret);
 
 /* TEXT is digits and nothing else. */

@@ -1,3 +1,4 @@
+/* Complete reads and writes on file descriptors, and ownership of files that root creates. */
 #include "base/fd.h"
 
 #include <errno.h>
@@ -5,7 +6,7 @@
 #include <sys/types.h>
 #include <unistd.h>
 
-/* The kernel moves a little less than 2 GiB in one call; a whole number of its pages. */
+/* Linux transfers just under 2 GiB per call; stay below that, page-aligned. */
 enum { PIECE_MAX = 1 << 30 };
 
 void fd_close(int *fd)
@@ -66,14 +67,14 @@ int fd_give_to_owner(int fd, int dir_fd)
 		return 0;
 	if (fstat(dir_fd, &dir) < 0 || fstat(fd, &st) < 0)
 		return -errno;
-	/* One with a second name is not new: a link may have brought in what is not that user's. */
+	/* A file with a second link is not new, and may belong to another user. */
 	if (st.st_uid == dir.st_uid || (!S_ISDIR(st.st_mode) && st.st_nlink > 1))
 		return 0;
 	if (fchown(fd, dir.st_uid, dir.st_gid) == 0)
 		return 0;
 	/*
-	 * vfat, CIFS and NFS with root_squash choose the owner themselves; a container may lack the
-	 * right, or not know the user. Root could always write there, and nothing else would help.
+	 * Best effort: vfat, CIFS and NFS with root_squash fix the owner, and a container may lack
+	 * the capability or the uid mapping.
 	 */
 	return errno == EPERM || errno == EINVAL || errno == EOPNOTSUPP || errno == ENOSYS ? 0
 											   : -errno;

@@ -1,10 +1,11 @@
+/* XXH3 checksums, on top of libxxhash. */
 #include "base/hash.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <xxhash.h>
 #ifdef PROTOFS_XXHASH_DISPATCH
-/* The same sums by the widest registers that the processor has: 15 us a MiB instead of 51. */
+/* Selects SIMD code at run time: 15 us per MiB instead of 51. */
 #include <xxh_x86dispatch.h>
 #endif
 

@@ -1,7 +1,6 @@
 /*
- * XXH3, as the formats use it: guards against accidents, proves nothing against an enemy.
- * A 128-bit sum is stored and printed in xxHash's canonical (big-endian) form, which is what
- * `xxh128sum` prints.
+ * XXH3 checksums: they detect corruption, not tampering. A 128-bit checksum is stored and printed
+ * in xxHash's canonical (big-endian) form, as by `xxh128sum`.
  */
 #ifndef PROTOFS_BASE_HASH_H
 #define PROTOFS_BASE_HASH_H
@@ -22,7 +21,7 @@ struct hash {
 struct hash hash_of(const void *data, size_t size);
 uint64_t hash64_of(const void *data, size_t size);
 
-/* A running sum. Opaque; -ENOMEM. hash_stream_free() accepts NULL. */
+/* An incremental checksum. -ENOMEM; hash_stream_free() accepts NULL. */
 struct hash_stream;
 MUST_CHECK int hash_stream_new(struct hash_stream **ret);
 void hash_stream_free(struct hash_stream *stream);

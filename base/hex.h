@@ -8,7 +8,7 @@
 
 #include "base/attr.h"
 
-/* -1: it is none. */
+/* The digit's value, or -1. */
 static inline int hex_digit(char c)
 {
 	if (c >= '0' && c <= '9')
@@ -16,13 +16,13 @@ static inline int hex_digit(char c)
 	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* The same, also of a capital. */
+/* The same, accepting upper case. */
 static inline int hex_digit_any(char c)
 {
 	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : hex_digit(c);
 }
 
-/* The SIZE digits of TEXT, which need not end there. -EINVAL they are no bytes, or more than DATA_SIZE. */
+/* Decodes the first SIZE digits of TEXT. -EINVAL malformed, or more than DATA_SIZE bytes. */
 MUST_CHECK static inline int hex_parse(const char *text, size_t size, uint8_t *data,
 				       size_t data_size)
 {

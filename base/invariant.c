@@ -1,3 +1,4 @@
+/* Reports a failed invariant() and aborts. */
 #include "base/invariant.h"
 
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /*
- * invariant(): what must hold whatever the input. On in release builds too: a filesystem that has
- * lost track of itself must stop before it writes. Never used on input, which gets an error.
+ * invariant(): an assertion that stays on in release builds, because a filesystem with inconsistent
+ * state must stop before it writes. Never use it to validate input.
  */
 #ifndef PROTOFS_BASE_INVARIANT_H
 #define PROTOFS_BASE_INVARIANT_H

@@ -1,3 +1,4 @@
+/* Whole-file reads, atomic replacement, and directory syncs. */
 #include "base/io.h"
 
 #include <errno.h>
@@ -19,7 +20,7 @@ int io_read_file(int at, const char *name, struct buf *buf)
 	for (;;) {
 		size_t room = buf->max - buf->size < READ_CHUNK_SIZE ? buf->max - buf->size
 								     : READ_CHUNK_SIZE;
-		char extra; /* tells a full buffer from a file that is larger */
+		char extra; /* detects a file larger than the buffer */
 		int r = buf_reserve(buf, room);
 		if (r < 0)
 			return r;
@@ -62,11 +63,11 @@ int io_replace_file(int at, const char *name, const void *data, size_t size, mod
 
 int io_sync_dir(int at)
 {
-	/* AT may be a descriptor that only names (O_PATH): fsync wants one that reads. */
+	/* AT may be an O_PATH descriptor, which fsync rejects. */
 	CLEANUP(fd_close) int fd = openat(at, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (fd < 0)
 		return -errno;
-	/* Some filesystems have nothing to flush there, and say so. */
+	/* EINVAL: the filesystem does not sync directories. */
 	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
 }
 

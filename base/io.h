@@ -1,4 +1,4 @@
-/* Whole files, below a directory that is open: read, and replaced so that a crash leaves the old one or the new one. Errors: -errno. */
+/* Whole-file reads and crash-safe replacement, relative to a directory. Errors are -errno. */
 #ifndef PROTOFS_BASE_IO_H
 #define PROTOFS_BASE_IO_H
 
@@ -10,17 +10,14 @@
 
 struct buf;
 
-/*
- * The whole of NAME below the directory AT (AT_FDCWD too), after what BUF holds. -EFBIG beyond its
- * ceiling.
- */
+/* Appends the file NAME below AT (or AT_FDCWD) to BUF. -EFBIG beyond the buffer's limit. */
 MUST_CHECK int io_read_file(int at, const char *name, struct buf *buf);
 
 /* Replaces NAME below AT atomically and durably, by way of NAME.tmp, which is made with MODE. */
 MUST_CHECK int io_replace_file(int at, const char *name, const void *data, size_t size,
 			       mode_t mode);
 
-/* Makes the directory durable that AT is. */
+/* Syncs the directory AT. */
 MUST_CHECK int io_sync_dir(int at);
 
 /* Opens the directory NAME below AT for readdir(3). On failure returns NULL and sets errno. */

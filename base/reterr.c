@@ -1,3 +1,4 @@
+/* Formats the details of an error. */
 #include "base/reterr.h"
 
 #include <stdarg.h>

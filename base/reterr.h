@@ -1,7 +1,6 @@
 /*
- * Where the details of an error leave a function: the code that it returns says what the caller
- * can do, this says what happened, where, and what the user can do. Never global, never
- * thread-local. Every setter accepts NULL for a caller who does not care.
+ * Error details as an output parameter, never a global. The return code is for the caller; the text
+ * is for the user: what failed, where, and what to do. Setters accept NULL.
  */
 #ifndef PROTOFS_BASE_RETERR_H
 #define PROTOFS_BASE_RETERR_H
@@ -15,9 +14,9 @@ enum { RETERR_TEXT_SIZE = 480 };
 
 struct reterr {
 	int code; /* -errno, 0 when nothing was set */
-	/* How long whoever refused wants to be left alone; 0: it did not say. Set after the text. */
+	/* The server's Retry-After, or 0. Set it after reterr_set(). */
 	uint64_t retry_after_ms;
-	/* The other side was there, and TEXT has what it answered. Set after the text. */
+	/* The server was reachable, and TEXT has its reply. Set it after reterr_set(). */
 	bool answered;
 	char text[RETERR_TEXT_SIZE];
 };

@@ -1,3 +1,4 @@
+/* Per-thread wakeups, built on semaphores. */
 #include "base/sleeper.h"
 
 #include <errno.h>
@@ -31,7 +32,7 @@ bool sleeper_sleep_for(struct sleeper *sleeper, uint64_t wait_ms)
 
 	while ((r = sem_clockwait(&sleeper->woken, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
-#ifdef __SANITIZE_THREAD__ /* it does not know sem_clockwait() */
+#ifdef __SANITIZE_THREAD__ /* ThreadSanitizer does not intercept sem_clockwait() */
 	if (r == 0)
 		__tsan_acquire(&sleeper->woken);
 #endif

@@ -1,3 +1,4 @@
+/* Formats sizes with binary prefixes. */
 #include "base/text_size.h"
 
 #include <stdio.h>

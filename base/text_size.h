@@ -1,4 +1,4 @@
-/* Sizes for people: "1.5 MiB". */
+/* Human-readable sizes: "1.5 MiB". */
 #ifndef PROTOFS_BASE_TEXT_SIZE_H
 #define PROTOFS_BASE_TEXT_SIZE_H
 

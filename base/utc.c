@@ -1,3 +1,4 @@
+/* Formats RFC 3339 timestamps. */
 #include "base/utc.h"
 
 #include <stdio.h>

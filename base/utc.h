@@ -1,6 +1,4 @@
-/*
- * Times as people and jq read them: RFC 3339 in UTC, with all nine digits, so that nothing is lost.
- */
+/* Timestamps in RFC 3339, UTC, with nanoseconds. */
 #ifndef PROTOFS_BASE_UTC_H
 #define PROTOFS_BASE_UTC_H
 

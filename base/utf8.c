@@ -1,3 +1,4 @@
+/* Incremental UTF-8 validation. */
 #include "base/utf8.h"
 
 /* What may follow a lead byte: how many bytes, and the range of the first of them. */

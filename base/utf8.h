@@ -9,21 +9,19 @@
 
 #include "base/slice.h"
 
-/*
- * RET_AT (may be NULL) is where the first sequence that is none begins; TEXT's size if all is well.
- */
+/* RET_AT (may be NULL) receives the offset of the first invalid sequence, or TEXT's size. */
 bool utf8_valid(struct slice text, size_t *ret_at);
 
-/* What is missing of a character, for a text that comes in pieces; a zeroed one is between characters. */
+/* State of an incremental validator; all zero between characters. */
 struct utf8 {
 	uint8_t missing;
 	uint8_t min, max; /* of the next byte */
 };
 
-/* False: BYTE cannot come here. */
+/* False if BYTE is invalid in this state. */
 bool utf8_step(struct utf8 *state, uint8_t byte);
 
-/* Moves TEXT behind the byte-order mark that some editors begin a file with, if it has one. */
+/* Skips a leading byte-order mark, if any. */
 static inline void utf8_skip_mark(struct slice *text)
 {
 	if (text->size >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0) {

@@ -1,3 +1,4 @@
+/* Generation, parsing and formatting of UUIDs. */
 #include "base/uuid.h"
 
 #include <ctype.h>

@@ -18,12 +18,12 @@ struct uuid {
 PROTOFS_API MUST_CHECK int uuid_random(struct uuid *ret);
 
 /*
- * A version 7 UUID, of the time NOW_MS since 1970, which sorts behind LAST even if the clock was set back: byte by byte,
- * so in text, too. LAST may be zero. -errno of getrandom(2).
+ * A version 7 UUID for the Unix time NOW_MS. It sorts after LAST (may be zero), as bytes and as
+ * text, even if the clock was set back. -errno of getrandom(2).
  */
 PROTOFS_API MUST_CHECK int uuid_after(const struct uuid *last, uint64_t now_ms, struct uuid *ret);
 
-/* Whether uuid_after() made it, or somebody else did as it does. */
+/* Whether UUID is of version 7. */
 static inline bool uuid_is_ordered(const struct uuid *uuid)
 {
 	return uuid->bytes[6] >> 4 == 7;
@@ -32,10 +32,10 @@ static inline bool uuid_is_ordered(const struct uuid *uuid)
 /* TEXT must be exactly the canonical form, lower-case: anything else is -EINVAL. */
 PROTOFS_API MUST_CHECK int uuid_parse(const char *text, struct uuid *ret);
 
-/* The same at the beginning of *TEXT, which then points behind the UUID. Looks at 36 characters at most. */
+/* Parses a UUID at the start of *TEXT and advances it. Reads at most 36 characters. */
 MUST_CHECK int uuid_take(const char **text, struct uuid *ret);
 
-/* What people and other programs type: capitals are taken, too, and a UUID without its dashes. */
+/* Lenient parsing of user input: accepts upper case, and no dashes. */
 MUST_CHECK int uuid_parse_typed(const char *text, struct uuid *ret);
 
 /* Writes 36 characters and a NUL; returns TEXT. */

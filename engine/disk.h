@@ -1,18 +1,15 @@
 /*
- * The engine's one seam to the operating system: a directory tree that a store lives in.
+ * The engine's only interface to the operating system: the directory tree of a store.
  *
- * Implementations: disk_posix (a directory; io_uring, two-thread or buffered commits), disk_memory
- * (a `mem:` store), and the simulated disk of tests/lib, which loses power between any two sectors.
+ * Implementations: disk_posix (a directory), disk_memory (a `mem:` store), and the simulated disk
+ * of the tests, which loses power between any two sectors.
  *
- * Paths are relative to the store's directory, at most DISK_PATH_MAX bytes, without "..". All
- * methods may be called from any thread; calls on one file may run in parallel, but the caller never
- * has two writes to one block in flight. Methods return 0 or -errno of the operating system; none
- * ever retries a failed write or flush. The short forms (disk_open and the like) return -ENOSPC where a
- * quota is used up, too.
+ * Paths are relative, at most DISK_PATH_MAX bytes, without "..". Methods are thread-safe, also on
+ * one file, but the caller never has two writes to one block in flight. They return 0 or -errno,
+ * and never retry a failed write or flush. The wrappers (disk_open etc.) map -EDQUOT to -ENOSPC.
  *
- * What survives a power cut: a file's bytes and size after a successful flush of that file
- * (disk_commit, disk_flush); a name after a successful disk_sync_dir of its directory. Anything else may
- * be there, in part, or not at all, sector by sector.
+ * Crash model: a file's contents and size survive after a successful flush of the file, and a name
+ * after a successful disk_sync_dir of its directory. Anything else may be lost, sector by sector.
  */
 #ifndef PROTOFS_ENGINE_DISK_H
 #define PROTOFS_ENGINE_DISK_H
@@ -33,15 +30,12 @@ enum disk_open_flags {
 	DISK_WRITE = 1 << 0,
 	DISK_CREATE = 1 << 1, /* must not exist yet: -EEXIST */
 	DISK_DIRECT = 1 << 2, /* commits bypass the page cache where the disk can; reads never do */
-	DISK_REPLACE = 1 << 3, /* with DISK_CREATE: an existing file is emptied instead */
-	/*
-	 * For bytes that are read once: long reads of whole blocks into aligned memory bypass the page cache where the
-	 * disk can. All others are as without it.
-	 */
+	DISK_REPLACE = 1 << 3, /* with DISK_CREATE: truncate an existing file */
+	/* Large aligned reads bypass the page cache, where supported. */
 	DISK_READ_ONCE = 1 << 4,
-	/* Reads have the size that is wanted: each is one request to the disk, without read-ahead. */
+	/* Disables read-ahead. */
 	DISK_READ_EXACT = 1 << 5,
-	/* What memory holds of the file is dropped first, where it can be: the disk itself is asked. */
+	/* Drops the file's cached pages first, where supported, so that reads reach the device. */
 	DISK_READ_FRESH = 1 << 6,
 };
 
@@ -60,7 +54,7 @@ struct disk_job {
 	struct disk_file *file;
 	struct disk_write writes[DISK_WRITES_MAX];
 	unsigned write_count;
-	bool no_flush; /* paced background writes, flushed later by somebody */
+	bool no_flush; /* background writeback; a later commit flushes it */
 	int result;    /* set by disk_commit: 0 or -errno of the first failure in this job */
 };
 
@@ -69,12 +63,12 @@ struct disk_space {
 	uint64_t available; /* bytes that this user may still reserve */
 };
 
-/* Tells a store directory from a copy of it. All zero where the disk has no such thing. */
+/* Distinguishes a store directory from a copy. Unavailable fields are zero. */
 struct disk_identity {
 	uint64_t inode;
 	uint8_t machine[16];
-	uint8_t volume[16];   /* another one has a snapshot or a clone of the disk */
-	uint8_t hardware[16]; /* another one has a clone of a virtual machine */
+	uint8_t volume[16];   /* differs on a snapshot or clone of the volume */
+	uint8_t hardware[16]; /* differs on a clone of a virtual machine */
 };
 
 /* Called for every name but "." and ".."; a negative return ends the listing with that value. */
@@ -99,15 +93,12 @@ struct disk_ops {
 	int (*flush)(struct disk_file *file);
 
 	int (*size)(struct disk_file *file, uint64_t *ret);
-	/*
-	 * Where, from OFFSET on, the next byte lies that may not be zero: below it nothing was ever written. UINT64_MAX: nowhere. May be
-	 * NULL where nobody can tell.
-	 */
+	/* Optional. Like SEEK_DATA; UINT64_MAX if only a hole follows OFFSET. */
 	uint64_t (*next_data)(struct disk_file *file, uint64_t offset);
 	int (*truncate)(struct disk_file *file, uint64_t size);
 	/*
-	 * Takes space for the range, so that writes to it do not fail with ENOSPC, as far as the filesystem keeps such a promise. What
-	 * was never written reads as zeros. Nobody writes anything but zeros to the range meanwhile.
+	 * Preallocates the range, like fallocate(2); unwritten bytes read as zeros. Concurrent
+	 * writes to the range must be zeros.
 	 */
 	int (*reserve)(struct disk_file *file, uint64_t offset, uint64_t size);
 
@@ -121,14 +112,11 @@ struct disk_ops {
 	int (*space)(struct disk *disk, struct disk_space *ret);
 	int (*identity)(struct disk *disk, struct disk_identity *ret);
 	/*
-	 * The process of this machine that has the store open of which this one is a copy, made since; 0: none is known. After
-	 * LOCK. May be NULL.
+	 * Optional, after LOCK. If this store was copied from one that a local process still has
+	 * open, returns that pid; otherwise 0.
 	 */
 	long (*original_user)(struct disk *disk);
-	/*
-	 * Takes the store for this process until the disk is freed, by a lock on the file "lock"; shared for
-	 * readers. -EBUSY if another process holds it: ERR names its pid.
-	 */
+	/* Locks the file "lock" until the disk is freed. -EBUSY: ERR names the owner's pid. */
 	int (*lock)(struct disk *disk, bool exclusive, struct reterr *err);
 	void (*free)(struct disk *disk);
 };
@@ -150,8 +138,8 @@ enum disk_path {
 };
 
 /*
- * The directory DIR (an existing one; opened once, then used only by descriptor). Where O_DIRECT is refused
- * its commits are buffered. Freed by disk_free.
+ * Opens the existing directory DIR, which is then accessed only by descriptor. Falls back to
+ * buffered commits without O_DIRECT. Freed by disk_free.
  */
 PROTOFS_API MUST_CHECK int disk_posix_open(const char *dir, enum disk_path path, struct reterr *err,
 					   struct disk **ret);
@@ -162,22 +150,22 @@ PROTOFS_API MUST_CHECK int disk_memory_new(uint64_t size_max, struct disk **ret)
 /* Accepts NULL. All files must be closed. */
 PROTOFS_API void disk_free(struct disk *disk);
 
-/* Short forms of the methods, so that call sites read well. */
+/* Wrappers of the methods. Internal: the library does not export them. */
 MUST_CHECK int disk_open(struct disk *disk, const char *path, unsigned flags,
 			 struct disk_file **ret);
 void disk_close(struct disk_file *file); /* accepts NULL */
 MUST_CHECK int disk_read(struct disk_file *file, void *data, size_t size, uint64_t offset,
 			 size_t *ret);
-/* Exactly SIZE bytes: -ENODATA if the file ends before. An -EIO has come twice: the first may have passed. */
+/* Reads exactly SIZE bytes, or returns -ENODATA. Retries once after -EIO. */
 MUST_CHECK int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t offset);
 /*
- * disk_read for what is checked by its content, and of which one bad sector must not take all: where it fails with -EIO, each
- * block is asked for by itself, twice. One that the disk still refuses is filled with a byte that nothing of ours consists
- * of, so that it reads as damage, neither as zeros nor as an entry. -EIO if it gives nothing else either. RET_REFUSED, which may be NULL, is set then, never cleared.
+ * disk_read for checksummed data, tolerating bad sectors. After -EIO, each block is tried twice on
+ * its own. An unreadable block is filled with a poison byte, so that it decodes as corrupt, and
+ * *RET_REFUSED (may be NULL) is set, never cleared. -EIO if the whole device fails.
  */
 MUST_CHECK int disk_read_around(struct disk_file *file, void *data, size_t size, uint64_t offset,
 				size_t *ret, bool *ret_refused);
-/* Whether these bytes, some of a block of metadata, are what disk_read_around puts in the place of such a block. */
+/* Whether DATA, a piece of a metadata block, is the poison of disk_read_around. */
 bool disk_is_refused(const void *data, size_t size);
 MUST_CHECK int disk_commit(struct disk *disk, struct disk_job *jobs, size_t count);
 /* One write, and no flush, of a file that was not opened DISK_DIRECT. */
@@ -202,10 +190,7 @@ MUST_CHECK int disk_list(struct disk *disk, const char *path, disk_list_fn *fn, 
  */
 MUST_CHECK int disk_replace_file(struct disk *disk, const char *dir, const char *path,
 				 const void *data, size_t size);
-/*
- * Makes PATH, DISK_PATH_MAX bytes, one that nothing has: as it is, or with ".1", ".2" and so on behind. -EEXIST there are too many;
- * -ENAMETOOLONG; the disk's errors.
- */
+/* Appends ".1", ".2", ... to PATH until the name is unused. -EEXIST too many; -ENAMETOOLONG. */
 MUST_CHECK int disk_free_path(struct disk *disk, char path[static DISK_PATH_MAX]);
 /* The whole of PATH, at most SIZE_MAX bytes (-EFBIG), into malloc'ed memory of the caller. */
 MUST_CHECK int disk_read_file(struct disk *disk, const char *path, size_t size_max, void **ret_data,

@@ -1,23 +1,24 @@
 /*
  * protofs-engine: a log of immutable atoms with one root pointer.
  *
- * The only public header of the engine. docs/internals/architecture.md defines the words. Offsets, lengths and sizes are in bytes.
- * Times are in nanoseconds since 1970-01-01 UTC, unless a name says otherwise.
+ * A store holds segments: append-only byte streams named by UUID, each stored as a series of files
+ * (parts). An atom is the payload of one frame in a segment; a root is a published pointer to an
+ * atom. Offsets and sizes are in bytes, times in nanoseconds since the Unix epoch.
  *
- * Threads: every function can be called from any thread, except engine_close, which must be the last call. Functions block
- * while they wait for the disk. Callbacks are called without a lock, unless their comment says otherwise.
+ * Threads: all functions are thread-safe and may block on the disk; engine_close must be the last
+ * call. Callbacks run without locks held, unless stated otherwise.
  *
- * Errors are -errno. Those that every function can return:
- *   -EIO      the disk failed, and what was asked for is not durable or cannot be read
- *   -EBADMSG  stored bytes do not match their checksum: damage, never returned as data
- *   -EROFS    the engine is read-only: asked for, or after a failure (engine_stats has the reason)
- *   -ENOSPC   the disk or a quota is full, and nothing was done. After a commit that fails so, the
- *             bytes stay in memory, and become durable when there is room
- *   -ENOMEM
- * The comment of each function names further ones. ERR can be NULL everywhere.
+ * Errors are -errno, with details in ERR, which may be NULL. Any function can return -ENOMEM and:
+ *   -EIO      I/O error: the data is not durable, or cannot be read
+ *   -EBADMSG  checksum mismatch; corrupt bytes are never returned
+ *   -EROFS    the engine is read-only, by request or after a failure (see engine_stats)
+ *   -ENOSPC   the disk or a quota is full, and nothing changed. If a commit fails this way,
+ *             its bytes stay in memory and become durable once space is available
  *
- * Ownership: results are copies. A struct engine_segment belongs to the engine, and stays valid until engine_close, even if
- * the segment was removed.
+ * Ownership: results are copies. A struct engine_segment belongs to the engine and stays valid
+ * until engine_close, even after the segment is removed.
+ *
+ * ABI: zero-initialize input structs. Later versions add fields only in the space named `reserved`.
  */
 #ifndef PROTOFS_ENGINE_ENGINE_H
 #define PROTOFS_ENGINE_ENGINE_H
@@ -39,27 +40,27 @@ struct disk;
 struct engine;
 struct engine_segment;
 
-/* ---- Formats of frames ---------------------------------------------------------------------- */
+/* ---- Frame formats -------------------------------------------------------------------------- */
 
 enum {
 	ENGINE_FORMAT_RAW = 0,
 	ENGINE_FORMAT_JSON = 1,
 	ENGINE_FORMAT_MSGPACK = 2,
-	ENGINE_FORMAT_OURS_MIN = 0x80,   /* 0x80 and up are protofs's own */
-	ENGINE_FORMAT_SMALL_FILE = 0x87, /* an ordinary file of space/ */
+	ENGINE_FORMAT_OURS_MIN = 0x80,   /* 0x80 and up are reserved for protofs */
+	ENGINE_FORMAT_SMALL_FILE = 0x87, /* an auxiliary file in space/ */
 };
 
 enum {
 	ENGINE_FRAME_HEADER_SIZE = 9, /* u64 payload size, u8 format */
-	/* Reads are verified in such pages: long ones of whole pages are fastest. */
+	/* The checksum chunk: reads are verified in this unit, so aligned reads are fastest. */
 	ENGINE_PAGE_SIZE = 64 << 10,
 	ENGINE_ROOT_PAYLOAD_MAX = 512,
 	ENGINE_ROOT_BARRIER_MAX = 16,
 };
 
-#define ENGINE_FRAME_PAYLOAD_MAX ((uint64_t)64 << 30) /* larger is damage, not "wait for more" */
+#define ENGINE_FRAME_PAYLOAD_MAX ((uint64_t)64 << 30) /* a larger size means corruption */
 #define ENGINE_FOREIGN_LENGTH_MAX ((uint64_t)64 << 30)
-#define ENGINE_SUM_SIZE ((uint64_t)1 << 20) /* bytes of a segment that one sum covers */
+#define ENGINE_SUM_SIZE ((uint64_t)1 << 20) /* bytes covered by one engine_sum */
 
 struct engine_pointer {
 	struct uuid segment;
@@ -77,8 +78,8 @@ struct engine_format_options {
 	uint32_t node;       /* 0 is 1, the default */
 	struct uuid store;   /* zero: a random one */
 	/*
-	 * Called before the store exists, with its directory locked, to write files that it must have from the beginning. If it
-	 * fails, engine_format returns its error. Can be NULL.
+	 * Optional. Called with the directory locked, before the store exists, to write files that
+	 * it needs from the start. engine_format returns its error.
 	 */
 	int (*prepare)(void *arg, struct reterr *err);
 	void *arg;
@@ -92,102 +93,94 @@ PROTOFS_API MUST_CHECK int engine_format(struct disk *disk,
 					 const struct engine_format_options *options,
 					 struct reterr *err);
 
-/* What the store is in a cluster, whose members have copies of one store (docs/internals/replication.md). */
+/* The store's role in a cluster (docs/internals/replication.md). */
 enum engine_member {
-	ENGINE_ALONE, /* it belongs to no cluster */
+	ENGINE_ALONE, /* not in a cluster */
 	/*
-	 * This member writes. Segments that existed when the engine was opened take no bytes any more: other members may have
-	 * more of them than this one, and each byte has one content for ever.
+	 * The leader. Segments that predate this open accept no appends: other members may hold
+	 * more of them, and an offset must never have two contents.
 	 */
 	ENGINE_WRITER,
-	/*
-	 * Another member writes. Only the engine_copy functions change the store; engine_check_writable and all others that
-	 * write return -EROFS.
-	 */
+	/* Only the engine_copy functions modify the store; all other writes return -EROFS. */
 	ENGINE_FOLLOWER,
 };
 
 struct engine_options {
 	const struct clock *clock;  /* borrowed; NULL is the system's */
 	bool read_only;             /* writes nothing; recovery happens in memory */
-	bool strict_root;           /* refuse a root whose atom is not there yet (-ENODATA) */
-	uint64_t flush_interval_ms; /* when bytes become durable that nobody commits; 0 is 1000 */
-	uint64_t segment_size_max;  /* our own segments start a new one here; 0 is 1 GiB */
-	uint64_t idle_seal_ms; /* an open part without a writer is sealed after it; 0: a minute, a follower's an hour */
-	uint64_t cache_size_max; /* verified pages of sealed and durable bytes; 0 is 8 MiB */
+	bool strict_root;           /* reject a root whose atom is incomplete (-ENODATA) */
+	uint64_t flush_interval_ms; /* period of the background commit; 0 is 1000 */
+	uint64_t segment_size_max;  /* engine_append rolls over at this size; 0 is 1 GiB */
+	uint64_t idle_seal_ms;      /* seal idle parts after this; 0 is 1 min (follower: 1 h) */
+	uint64_t cache_size_max;    /* of the cache of verified chunks; 0 is 8 MiB */
 	/*
-	 * How much of the disk the store may take (engine_disk_used). When it is reached, appends return -ENOSPC until parts are
-	 * evicted. 0: no limit.
+	 * Limit on engine_disk_used, or 0. At the limit, appends return -ENOSPC until parts are
+	 * evicted.
 	 */
 	uint64_t disk_max;
 	/*
-	 * An append that finds the store above disk_max calls this. It waits until the store takes less, and returns 0; or it
-	 * returns -ENOSPC if that will not be soon. NULL: always -ENOSPC.
+	 * Called by an append that exceeds disk_max. Waits for eviction and returns 0, or -ENOSPC
+	 * if no space will be freed soon. NULL: always -ENOSPC.
 	 */
 	int (*wait_for_room)(void *arg);
 	void *room_arg;
 	/*
-	 * Called once for each event that no caller is told of: a failed write, a failed commit in the background, the store has
-	 * become read-only, something was repaired. From any thread. Can be NULL.
+	 * Optional; any thread. Called once per event that is returned to no caller: a failed
+	 * background write or commit, a switch to read-only, a repair.
 	 */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
 	/*
-	 * Reads the bytes that are not on this disk. Borrowed until engine_close. NULL: to read such bytes is -EIO, and ERR says
-	 * that the store's cloud is needed.
+	 * Fetches bytes that are not local. Borrowed until engine_close. If NULL, such reads fail
+	 * with -EIO.
 	 */
 	struct remote_reader *reader;
 	/*
-	 * The caller knows which bytes were durable before the crash. It calls engine_restore_tail for each segment, and then
-	 * engine_tails_restored. Until then, the engine keeps segments of which the crash has left nothing.
+	 * The caller knows which bytes were durable before the crash, and will call
+	 * engine_restore_tail for each segment, then engine_tails_restored. Until then, segments
+	 * that the crash left empty are kept.
 	 */
 	bool witnesses;
-	/*
-	 * With WITNESSES, for a repair: if bytes cannot be brought back, report them and go on, instead of making the engine
-	 * read-only.
-	 */
+	/* With WITNESSES: report unrecoverable bytes and continue, instead of turning read-only. */
 	bool repair;
 	/*
-	 * Makes a copied store writable, and a clone (engine_make_clone). Otherwise these are read-only, since the original may
-	 * still be in use.
+	 * Makes a copied store or a clone writable. Both are otherwise read-only, since the
+	 * original may still be in use.
 	 */
 	bool take_over;
 	enum engine_member member;
-	/* Reads the copies of other members. It is asked for damaged bytes, before READER is. Borrowed until engine_close; can be NULL. */
+	/* Optional, borrowed. Fetches corrupt ranges from other members; tried before READER. */
 	struct remote_reader *others;
 };
 
 /*
- * Opens the store on DISK (borrowed, used until engine_close) and recovers it. OPTIONS may be NULL.
- * -EBUSY   another process holds it (ERR names the pid)
+ * Opens and recovers the store on DISK, which is borrowed until engine_close. OPTIONS may be NULL.
+ * -EBUSY   another process holds the store (ERR names the pid)
  * -ENOENT  DISK holds no store
  * -ENOTSUP a newer format version, or an unknown incompat feature
- * Damage does not fail the open: the engine is then read-only, and engine_stats says which byte of
- * which segment and why. Only a damaged superblock is -EBADMSG.
+ * -EBADMSG the superblock is corrupt. Other corruption opens the engine read-only, and
+ *          engine_stats reports the segment, offset and cause
  */
 PROTOFS_API MUST_CHECK int engine_open(struct disk *disk, const struct engine_options *options,
 				       struct reterr *err, struct engine **ret);
 
 /*
- * Commits everything, seals all open parts, and frees E. Returns the first error, and says in ERR what is not durable; E is
- * freed in any case. Accepts NULL. No other call may be running.
+ * Commits, seals all open parts and frees E (accepts NULL), even on failure. Returns the first
+ * error; ERR says what is not durable. No other call may be running.
  */
 PROTOFS_API int engine_close(struct engine *e, struct reterr *err);
 
-/*
- * Frees E (accepts NULL) at once, as a crash would leave the store: for tests, and for a daemon
- * that must not write.
- */
+/* Frees E (accepts NULL) without writing, leaving the store as a crash would. */
 PROTOFS_API void engine_abandon(struct engine *e);
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
 enum engine_class {
-	ENGINE_CLASS_LOG = 0,      /* our own: atoms */
-	ENGINE_CLASS_META = 1,     /* our own: small files */
-	ENGINE_CLASS_FOREIGN = 2,  /* appended to byte by byte by clients of the mount */
-	ENGINE_CLASS_RESTORED = 3, /* copied in; read-only */
-	/* Those of the tree of files, which begins and ends them itself. 4 stands for something else in manifests. */
+	ENGINE_CLASS_LOG = 0,      /* engine_append: atoms */
+	ENGINE_CLASS_META = 1,     /* engine_append: auxiliary files */
+	ENGINE_CLASS_FOREIGN = 2,  /* client segment: appended to as a raw byte stream */
+	ENGINE_CLASS_RESTORED = 3, /* imported; read-only */
+	/* Managed by the file tree (engine_segment_begin). Manifests use 4 for another purpose. */
 	ENGINE_CLASS_TREE_LOG = 5,
 	ENGINE_CLASS_TREE_DATA = 6,
 	ENGINE_CLASS_TREE_RUN = 7,
@@ -199,38 +192,38 @@ static inline bool engine_class_is_tree(enum engine_class class)
 }
 
 enum engine_segment_state {
-	ENGINE_SEGMENT_VOLATILE, /* created, no byte yet: on no disk, gone at close */
+	ENGINE_SEGMENT_VOLATILE, /* empty and only in memory; dropped at close */
 	ENGINE_SEGMENT_OPEN,     /* its last part is open */
-	ENGINE_SEGMENT_SEALED,   /* all its parts are sealed (foreign ones may grow a new part) */
+	ENGINE_SEGMENT_SEALED,   /* all parts are sealed; a client segment may add one */
 	ENGINE_SEGMENT_DAMAGED,  /* read-only; what still verifies can be read */
 	ENGINE_SEGMENT_REMOVED,
 };
 
 struct engine_segment_info {
 	struct uuid uuid;
-	uint32_t number; /* 1..2^25-1; stable while the engine is open, and on disk from the first byte */
-	uint32_t node; /* the node that created it */
+	uint32_t number; /* 1..2^25-1; stable while open, persistent from the first byte */
+	uint32_t node;   /* id of the member that created it */
 	uint32_t epoch;
 	enum engine_class class;
 	enum engine_segment_state state;
-	uint64_t length;     /* of the stream, accepted bytes included */
-	uint64_t durable;    /* bytes from 0 that have reached this disk */
-	uint64_t sealed;     /* bytes from 0 in sealed parts: these never change again */
+	uint64_t length;     /* including bytes that are not durable yet */
+	uint64_t durable;    /* length of the locally durable prefix */
+	uint64_t sealed;     /* length of the prefix in sealed parts */
 	uint64_t frames_end; /* all frames before it are complete */
-	uint64_t physical;   /* bytes of disk that its parts take */
+	uint64_t physical;   /* disk space used by its parts */
 	uint64_t created_ns;
 	uint64_t modified_ns; /* of the last append */
-	uint64_t born_root; /* seq of the newest root when the first byte was written; 0: there was none */
-	bool frames_bad; /* the bytes at frames_end are no frame, so no atom behind them can be found */
-	bool final; /* sealed, and never appended to again: nothing about it changes any more */
+	uint64_t born_root;   /* seq of the newest root at the first append, or 0 */
+	bool frames_bad;      /* invalid header at frames_end: later atoms cannot be found */
+	bool final;           /* sealed and immutable */
 	/*
-	 * It came with a clone, and is never appended to here. All its bytes are in the cloud, and count as durable. frames_end
-	 * is its length.
+	 * Came with a clone: immutable, entirely remote, and counted as durable. frames_end equals
+	 * length.
 	 */
 	bool inherited;
-	uint64_t remote; /* how many of its bytes are not on this disk */
-	bool asks; /* some bytes on this disk are damaged, so that reads of them ask the cloud, and take longer */
-	/* It may hold small files of space/, which each mount reads. So its parts are the last to leave the disk. */
+	uint64_t remote; /* bytes that are not local */
+	bool asks;       /* has local corruption, so some reads go to the remote */
+	/* May hold auxiliary files, which every mount reads; its parts are evicted last. */
 	bool small_files;
 	unsigned writers; /* engine_writer_add */
 };
@@ -240,48 +233,48 @@ PROTOFS_API struct engine_segment *engine_segment_find(struct engine *e, const s
 PROTOFS_API struct engine_segment *engine_segment_at(struct engine *e, uint32_t number);
 /* The next segment after number AFTER that was not removed. Begin with 0. NULL at the end. */
 PROTOFS_API struct engine_segment *engine_segment_next(struct engine *e, uint32_t after);
-/* Whether bytes that are damaged on this disk were read from another member since the open. */
+/* Whether a locally corrupt range was read from another member since the open. */
 bool engine_has_asked_others(const struct engine *e);
-/* The greatest number that a segment has, or has had since the open. */
+/* The highest segment number in use since the open. */
 uint32_t engine_number_last(const struct engine *e);
-/* New segments get numbers above LAST, which somebody remembers from an earlier open. */
+/* Numbers new segments above LAST, which the caller kept from an earlier open. */
 void engine_skip_numbers(struct engine *e, uint32_t last);
 PROTOFS_API void engine_segment_info(struct engine *e, struct engine_segment *segment,
 				     struct engine_segment_info *ret);
-/* When a segment was last added or removed; 0: never. Segments without a byte do not count. Takes no lock. */
+/* When a non-empty segment was last added or removed, or 0. Lock-free. */
 PROTOFS_API uint64_t engine_segments_changed_ns(const struct engine *e);
-/* How many were removed since the engine was opened. Takes no lock. */
+/* The number of segments removed since the open. Lock-free. */
 PROTOFS_API uint64_t engine_segments_removed(const struct engine *e);
 /* Number and UUID of SEGMENT. These take no lock. */
 PROTOFS_API uint32_t engine_segment_number(const struct engine_segment *segment);
 PROTOFS_API const struct uuid *engine_segment_uuid(const struct engine_segment *segment);
 
 /*
- * Registers a foreign segment; it costs nothing on disk before its first byte. -EEXIST if there is
- * one of that UUID (RET is set to it), -EMFILE beyond 2^25 numbers. A follower can, too: its bytes then come as a copy.
+ * Registers a client segment, in memory only until its first byte. On a follower, the bytes arrive
+ * by replication. -EEXIST the UUID is taken (RET is that segment); -EMFILE beyond 2^25 segments.
  */
 PROTOFS_API MUST_CHECK int engine_segment_create(struct engine *e, const struct uuid *uuid,
 						 struct engine_segment **ret);
 
-/* Sets modified_ns until the next append, for copies that keep their time. */
+/* Overrides modified_ns until the next append, for copies that preserve times. */
 PROTOFS_API void engine_segment_set_time(struct engine *e, struct engine_segment *segment,
 					 uint64_t time_ns);
 
-/* Forgets SEGMENT if it has no byte. Otherwise it has no effect. */
+/* Drops SEGMENT if it is empty. */
 PROTOFS_API void engine_segment_forget(struct engine *e, struct engine_segment *segment);
 
 /*
- * Counts the open files through which SEGMENT can grow. While there is one, an idle part is not sealed. Appending without
- * one is allowed.
+ * Counts the open files that may append to SEGMENT. While there is one, an idle part is not sealed.
+ * Appending does not require it.
  */
 PROTOFS_API void engine_writer_add(struct engine *e, struct engine_segment *segment);
 PROTOFS_API void engine_writer_drop(struct engine *e, struct engine_segment *segment);
 
 /*
- * Appends bytes to a foreign segment. They begin at RET_OFFSET, which can be NULL. They can be read at once, and are durable
- * after engine_commit, or after flush_interval_ms. Up to 1 MiB is appended as a whole or not at all. More than that must be in
- * one iovec, and after an error, some MiB of it may have been appended: see the segment's length.
- * -EFBIG beyond 64 GiB; -EROFS for a segment to which engine_segment_check does not agree.
+ * Appends to a client segment; RET_OFFSET (may be NULL) receives the position. The bytes are
+ * readable at once, and durable after engine_commit or flush_interval_ms. Up to 1 MiB is atomic. A
+ * larger append must be a single iovec and may fail partway: check the segment's length.
+ * -EFBIG beyond 64 GiB; -EROFS if engine_segment_check fails.
  */
 PROTOFS_API MUST_CHECK int engine_segment_append(struct engine *e, struct engine_segment *segment,
 						 const struct iovec *iov, int iov_count,
@@ -292,32 +285,32 @@ PROTOFS_API MUST_CHECK int engine_segment_append_at(struct engine *e,
 						    const struct iovec *iov, int iov_count);
 
 /*
- * Whether clients can append to SEGMENT while the store is writable (engine_check_writable): 0, or -EROFS with the reason in
- * ERR. Does no I/O.
+ * Returns 0 if SEGMENT accepts client appends, given a writable store; otherwise -EROFS with the
+ * reason in ERR. Does no I/O.
  */
 PROTOFS_API MUST_CHECK int engine_segment_check(struct engine *e, struct engine_segment *segment,
 						struct reterr *err);
 
 /*
- * Removes a segment, durably. Readers get -ENOENT from then on. The caller must know that no root needs it.
- * -EBUSY there are writers (engine_writer_add). -ENOSPC the disk is full, and the segment is still there. -EIO the segment
- * may be there or not: the next open shows which, and the store is read-only until then.
+ * Removes a segment durably; later reads return -ENOENT. The caller guarantees that no root needs
+ * it. -EBUSY it has writers. -ENOSPC not removed. -EIO the outcome is unknown, and the store is
+ * read-only until the next open.
  */
 PROTOFS_API MUST_CHECK int engine_segment_remove(struct engine *e, struct engine_segment *segment);
 /*
- * The same, unless a root may need the segment: -EPERM a root was published after its first byte, or waits for its atom. No
- * root that points into it is published meanwhile.
+ * The same, but -EPERM if a root was published after the segment's first byte, or is dangling. No
+ * root that points into the segment is published meanwhile.
  */
 PROTOFS_API MUST_CHECK int engine_segment_remove_unneeded(struct engine *e,
 							  struct engine_segment *segment);
 
 /*
- * Reads bytes of a segment, and verifies them. RET is how many: fewer than SIZE only at the end of the segment.
+ * Reads and verifies a range. RET is less than SIZE only at the end of the segment.
  * -ENOENT   the segment was removed
- * -EBADMSG  the bytes do not match their checksum
- * -EIO      the disk cannot read them; or they are in the cloud, and there is no reader; or damage has cut the segment here
- * -ETIMEDOUT, -EACCES, -ECANCELED  from the reader, for bytes that are in the cloud
- * With ENGINE_READ_DISK in FLAGS, the bytes are read from the disk even if they are in memory.
+ * -EBADMSG  checksum mismatch
+ * -EIO      read error, remote bytes without a reader, or a segment truncated by corruption
+ * -ETIMEDOUT, -EACCES, -ECANCELED  from the remote reader
+ * ENGINE_READ_DISK in FLAGS bypasses the engine's memory.
  */
 enum { ENGINE_READ_DISK = 1 };
 PROTOFS_API MUST_CHECK int engine_read(struct engine *e, struct engine_segment *segment, void *data,
@@ -360,37 +353,34 @@ PROTOFS_API MUST_CHECK int engine_append(struct engine *e, enum engine_class cla
 					 struct engine_pointer *ret);
 
 /*
- * The tree's segments. One is begun under a UUID that nobody has used, costs nothing on disk before its first atom, and
- * takes atoms until engine_segment_end() or the end of this engine. Publishing a root does not wait for them.
- * -EEXIST, -EMFILE; -EINVAL the class is not one of the tree's.
+ * Starts a segment of the file tree under a new UUID, in memory only until its first atom. It
+ * accepts atoms until engine_segment_end or engine_close. Publishing a root does not commit it.
+ * -EEXIST; -EMFILE; -EINVAL not a tree class.
  */
 PROTOFS_API MUST_CHECK int engine_segment_begin(struct engine *e, enum engine_class class,
 						const struct uuid *uuid,
 						struct engine_segment **ret);
-/* Appends one atom of at most 1 MiB, header included, to SEGMENT. RET is its offset. -ESTALE SEGMENT takes no more. */
+/* Appends a frame of at most 1 MiB; RET is its offset. -ESTALE the segment has ended. */
 PROTOFS_API MUST_CHECK int engine_segment_atom(struct engine *e, struct engine_segment *segment,
 					       uint8_t format, const struct iovec *iov,
 					       int iov_count, uint64_t *ret);
 PROTOFS_API void engine_segment_end(struct engine *e, struct engine_segment *segment);
-/* Before the first of them: programs that do not know of trees refuse this store from now on. Durable. */
+/* Durably sets the incompat feature for file trees. Call it before the first tree segment. */
 PROTOFS_API MUST_CHECK int engine_require_tree(struct engine *e, struct reterr *err);
-/* The same before the first run, for programs that do not know of runs. */
+/* The same for sorted runs, before the first run. */
 PROTOFS_API MUST_CHECK int engine_require_runs(struct engine *e, struct reterr *err);
 
 /*
- * As engine_append(), for a payload of SIZE bytes that READ delivers piece by piece: it fills exactly SIZE
- * bytes at DATA, of the payload's OFFSET, or returns -errno, which ends the append with that error
- * (the segment is then ended and a new one begins; no atom of it is ever visible). READ is called
- * without locks held.
+ * Like engine_append, with a streamed payload. READ, called without locks, fills DATA with exactly
+ * SIZE bytes from the payload's OFFSET. If READ fails, its error is returned, the segment is ended,
+ * and the atom never becomes visible.
  */
 typedef int engine_source_fn(void *arg, void *data, size_t size, uint64_t offset);
 PROTOFS_API MUST_CHECK int engine_append_from(struct engine *e, enum engine_class class,
 					      uint8_t format, uint64_t size, engine_source_fn *read,
 					      void *arg, struct engine_pointer *ret);
 
-/*
- * The next append of CLASS (LOG or META) begins a new segment, unless the current one has no byte yet. Does no I/O.
- */
+/* Makes the next append to CLASS start a new segment, unless the current one is empty. No I/O. */
 PROTOFS_API void engine_roll(struct engine *e, enum engine_class class);
 
 struct engine_frame {
@@ -400,16 +390,16 @@ struct engine_frame {
 };
 
 /*
- * Finds the frame that begins at exactly OFFSET. -ENOENT no frame begins there, or it is not complete yet. -EBADMSG it is
- * damaged. -EIO damage has cut the segment before it. For an inherited segment, this and engine_frames may read from the
- * cloud, and return the reader's errors.
+ * Finds the frame at exactly OFFSET. -ENOENT no complete frame starts there; -EBADMSG corrupt; -EIO
+ * corruption truncated the segment before it. For an inherited segment, this and engine_frames may
+ * return the remote reader's errors.
  */
 PROTOFS_API MUST_CHECK int engine_frame_at(struct engine *e, struct engine_segment *segment,
 					   uint64_t offset, struct engine_frame *ret);
 
 /*
- * Returns up to COUNT complete frames that begin at or after FROM, in order, and their number in RET: 0 at the end. To go on,
- * pass the offset of the last one + 1. Their format is not set, since that would cost a read.
+ * Lists up to COUNT complete frames at or after FROM, in order; RET is 0 at the end. Continue from
+ * the last offset + 1. The format is left unset, since it would cost a read.
  */
 PROTOFS_API MUST_CHECK int engine_frames(struct engine *e, struct engine_segment *segment,
 					 uint64_t from, struct engine_frame *frames, size_t count,
@@ -419,30 +409,30 @@ PROTOFS_API MUST_CHECK int engine_frames(struct engine *e, struct engine_segment
 
 struct engine_position {
 	struct engine_segment *segment;
-	uint64_t length; /* bytes from 0 that must be durable; UINT64_MAX: all accepted so far */
+	uint64_t length; /* prefix to make durable; UINT64_MAX: all appended so far */
 };
 
 /*
- * Returns when all positions are durable. Concurrent callers share flushes. -EIO they are not, and may never be. -EINVAL a
- * length is beyond the end of its segment.
+ * Waits until all positions are durable; concurrent callers share flushes (group commit). -EIO they
+ * are not, and may never be. -EINVAL a length exceeds its segment.
  */
 PROTOFS_API MUST_CHECK int engine_commit(struct engine *e, const struct engine_position *positions,
 					 size_t count, struct reterr *err);
 
-/* The same on this disk only, without waiting for the cloud. */
+/* The same locally, without the durability barrier (engine_set_keeper). */
 PROTOFS_API MUST_CHECK int engine_commit_here(struct engine *e,
 					      const struct engine_position *positions, size_t count,
 					      struct reterr *err);
 
 /* Commits everything that was appended so far. */
 PROTOFS_API MUST_CHECK int engine_sync(struct engine *e, struct reterr *err);
-/* The same on this disk only, without waiting for the cloud. */
+/* The same locally, without the durability barrier. */
 PROTOFS_API MUST_CHECK int engine_sync_here(struct engine *e, struct reterr *err);
 
 /*
- * The same for CALLER, who can stop waiting for the cloud (see engine_set_keeper). To stop it, mark CALLER as gone, then call
- * engine_caller_left from any thread. The commit then returns -EINTR: the bytes are durable on this disk, and nobody knows
- * whether they are in the cloud. CALLER can be NULL.
+ * Interruptible variants; CALLER may be NULL. To interrupt the wait at the durability barrier, mark
+ * CALLER as gone and call engine_caller_left from any thread. The commit returns -EINTR: the bytes
+ * are durable locally, and their remote state is unknown.
  */
 struct remote_caller;
 PROTOFS_API MUST_CHECK int engine_commit_for(struct engine *e,
@@ -456,25 +446,24 @@ PROTOFS_API void engine_caller_left(struct engine *e);
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
 struct engine_root {
-	uint64_t seq; /* 1 is the first one. No gaps, never used again. 0 for a dangling root */
+	uint64_t seq; /* from 1, dense, never reused; 0 for a dangling root */
 	struct engine_pointer pointer;
-	uint64_t time_ns; /* of the publication; never earlier than that of the root before */
+	uint64_t time_ns; /* of publication; monotonic across roots */
 	uint32_t node;
 	uint32_t payload_size;
 	uint8_t payload[ENGINE_ROOT_PAYLOAD_MAX]; /* the publisher's own bytes, kept verbatim */
 };
 
 /*
- * Publishes POINTER as the new root, if the newest root is still EXPECTED: a seq, 0 for "no root yet", or
- * ENGINE_ROOT_EXPECT_ANY. Everything that was appended before the call is durable before anybody sees the root.
- * 0           published. RET, which can be NULL, is the new root
- * 1           the atom at POINTER is not complete yet. The engine holds the root as *dangling* (engine_root_dangling), and
- *             publishes it when the atom has come
- * -ESTALE     another root is the newest. RET is that one
- * -ENODATA    the atom is not complete, and strict_root is set
- * -EINVAL     there is no valid frame at POINTER, or PAYLOAD is too large
- * -EROFS, -ECANCELED, -EINTR  the cloud did not confirm it (engine_set_keeper). RET is then the root, or has seq 0 if it was
- *             not published here either. Zero RET before the call: a read-only engine does not set it
+ * Publishes POINTER by compare-and-swap. EXPECTED is the newest root's seq, 0 for none, or
+ * ENGINE_ROOT_EXPECT_ANY. All earlier appends are durable before the root becomes visible.
+ * 0         published; RET (may be NULL) is the new root
+ * 1         the atom is incomplete: the root is held as *dangling* until the atom arrives
+ * -ESTALE   the comparison failed; RET is the newest root
+ * -ENODATA  the atom is incomplete, and strict_root is set
+ * -EINVAL   no valid frame at POINTER, or PAYLOAD is too large
+ * -EROFS, -ECANCELED, -EINTR  the durability barrier failed. RET has seq 0 unless the root was
+ *           published locally. Zero RET first: a read-only engine does not set it
  */
 PROTOFS_API MUST_CHECK int engine_root_publish(struct engine *e, uint64_t expected,
 					       const struct engine_pointer *pointer,
@@ -489,15 +478,15 @@ PROTOFS_API MUST_CHECK int engine_root_publish_for(struct engine *e, uint64_t ex
 						   struct reterr *err);
 #define ENGINE_ROOT_EXPECT_ANY UINT64_MAX
 
-/* The newest published root. -ENOENT there is none. -EIO the disk cannot read it; an older one is not returned instead. */
+/* The newest root. -ENOENT none; -EIO unreadable (an older root is not substituted). */
 PROTOFS_API MUST_CHECK int engine_root_current(struct engine *e, struct engine_root *ret);
 /* The root that waits for its atom. -ENOENT there is none. */
 PROTOFS_API MUST_CHECK int engine_root_dangling(struct engine *e, struct engine_root *ret);
-/* Publishes the dangling root now, if its atom is there. Otherwise a thread of the engine does that soon. A failure is reported. */
+/* Publishes the dangling root now, not in the background, if it is complete. Reports failure. */
 PROTOFS_API void engine_root_try_dangling(struct engine *e);
 /*
- * Call this when no process is left that could write the atom at POINTER. The dangling root is dropped and reported, or
- * published if its atom is there after all. If another root is dangling by now, nothing happens.
+ * Call when no process can complete the atom at POINTER any more. A dangling root with that pointer
+ * is published if complete, and otherwise dropped and reported.
  */
 PROTOFS_API void engine_root_drop_dangling(struct engine *e, const struct engine_pointer *pointer);
 /* The root SEQ. -ENOENT there never was one, or it was pruned. */
@@ -515,24 +504,24 @@ PROTOFS_API MUST_CHECK int engine_root_since(struct engine *e, uint64_t time_ns,
 PROTOFS_API MUST_CHECK int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run,
 					     uint64_t *ret_dropped, struct reterr *err);
 
-/* ---- Copies, in the store of a follower ------------------------------------------------------ */
+/* ---- Replication to a follower -------------------------------------------------------------- */
 
 /*
- * What other members of the cluster have written, as it is there. One thread at a time calls these functions, of an engine that
- * was opened as ENGINE_FOLLOWER (all others: -EINVAL).
+ * The identity of a replicated segment. The engine_copy functions need ENGINE_FOLLOWER (-EINVAL),
+ * and one caller at a time.
  */
 struct engine_copied {
 	struct uuid uuid;
 	enum engine_class class;
-	bool fileless; /* a restored one in which no small file counts: see engine_segment_fileless */
+	bool fileless; /* see engine_segment_fileless */
 	uint32_t node;
 	uint64_t created_ns;
 };
 
 /*
- * Appends SIZE bytes, which are at OFFSET there. The first ones make the segment. They can be read at once, and are durable after
- * engine_sync_here. After an error, some MiB may have been appended: see the segment's length.
- * -ESTALE the segment does not end at OFFSET here, or another one has its UUID.
+ * Appends SIZE bytes at OFFSET, creating the segment if needed. They are readable at once, and
+ * durable after engine_sync_here. May fail partway: check the segment's length.
+ * -ESTALE the local segment does not end at OFFSET, or is a different one with the same UUID.
  */
 PROTOFS_API MUST_CHECK int engine_copy_append(struct engine *e, const struct engine_copied *segment,
 					      const void *data, size_t size, uint64_t offset,
@@ -541,49 +530,48 @@ PROTOFS_API MUST_CHECK int engine_copy_append(struct engine *e, const struct eng
 PROTOFS_API MUST_CHECK int engine_copy_remove(struct engine *e, const struct uuid *segment,
 					      struct reterr *err);
 /*
- * Publishes ROOT as it was published there. All copies are durable before it. A store without a root takes any; otherwise its seq
- * is one more than that of the newest one (-EINVAL). -ENODATA its segment ends before it here.
+ * Commits all replicated bytes, then publishes ROOT unchanged. Unless the store has no root, its
+ * seq must follow the newest (-EINVAL). -ENODATA its atom has not been replicated.
  */
 PROTOFS_API MUST_CHECK int engine_copy_root(struct engine *e, const struct engine_root *root,
 					    struct reterr *err);
-/* Takes all roots above SEQ away, durably; 0: all. After a crash, all of them are there or none. */
+/* Truncates the root log after SEQ (0: entirely), atomically and durably. */
 PROTOFS_API MUST_CHECK int engine_copy_cut_roots(struct engine *e, uint64_t seq,
 						 struct reterr *err);
 
-/* ---- What the cloud needs of a store -------------------------------------------------------- */
+/* ---- Upload, eviction and clones ------------------------------------------------------------ */
 
 /*
- * From now on, engine_commit, engine_sync and engine_root_publish also wait for KEEPER, which says when the cloud has the data.
- * For a root the order is: the bytes are durable here, the bytes are there, the root is published here, the root is there. If
- * they return -EROFS or -ECANCELED, the data is durable on this disk only. KEEPER is borrowed until engine_close. NULL ends
- * it.
+ * Installs a durability barrier (borrowed until engine_close; NULL removes it): commits and
+ * publications also wait for the remote. A publication commits the bytes locally, then remotely,
+ * then the root locally, then remotely. After -EROFS or -ECANCELED the data is only locally
+ * durable.
  */
 PROTOFS_API void engine_set_keeper(struct engine *e, struct remote_keeper *keeper);
 
 /*
- * FN is called soon after something became durable, a root was published, or a segment came or went. It is called from any thread,
- * and must return at once. NULL ends that: when engine_listen returns, no call of FN is running.
+ * FN is called from any thread soon after a commit, a publication, or a segment's creation or
+ * removal; it must not block. NULL unregisters it and waits for running calls.
  */
 typedef void engine_changed_fn(void *arg);
 PROTOFS_API void engine_listen(struct engine *e, engine_changed_fn *fn, void *arg);
-/* The same for one of several who listen. engine_listen is for ENGINE_LISTENER_CLOUD. */
+/* The same for a given listener slot. engine_listen uses ENGINE_LISTENER_CLOUD. */
 enum engine_listener { ENGINE_LISTENER_CLOUD, ENGINE_LISTENER_CLUSTER, ENGINE_LISTENERS };
 PROTOFS_API void engine_listen_as(struct engine *e, enum engine_listener who, engine_changed_fn *fn,
 				  void *arg);
 
 /*
- * Makes the engine read-only for good, because another store has taken over its cloud. REASON is what users are told. What was
- * appended before still becomes durable here.
+ * Makes the engine permanently read-only, because another store took over its remote. REASON is
+ * shown to users. Earlier appends still become locally durable.
  */
 PROTOFS_API void engine_fence(struct engine *e, const struct reterr *reason);
 
 /*
- * The journal: a log of small records in which the uploader remembers its work. One caller at a time.
- * LOAD calls FN for each record in order, and returns FN's error if it is negative. A torn last record is left out. An empty
- * record was written by a repair, and says that records were lost there.
- * APPEND is durable when it returns.
- * REPLACE puts COUNT records in the place of all others, atomically and durably.
- * -EBADMSG the journal is damaged. -EFBIG a record is larger than ENGINE_JOURNAL_RECORD_MAX.
+ * The upload journal: a log of opaque records. One caller at a time.
+ * LOAD calls FN for each record in order, and stops at its first error. A torn last record is
+ * skipped. An empty record marks a gap left by a repair.
+ * APPEND is durable on return. REPLACE replaces all records, atomically and durably.
+ * -EBADMSG the journal is corrupt; -EFBIG a record exceeds ENGINE_JOURNAL_RECORD_MAX.
  */
 #define ENGINE_JOURNAL_RECORD_MAX ((size_t)8 << 20)
 typedef int engine_journal_fn(void *arg, const void *record, size_t size);
@@ -595,67 +583,65 @@ PROTOFS_API MUST_CHECK int engine_journal_replace(struct engine *e, const void *
 						  const size_t *sizes, size_t count,
 						  struct reterr *err);
 
-/* A sealed part of which bytes can leave this disk. */
+/* A candidate for eviction. */
 struct engine_part {
 	struct engine_segment *segment;
 	uint64_t start, end;
-	uint64_t away;    /* the bytes before it can leave */
+	uint64_t away;    /* bytes below this offset can be evicted */
 	uint64_t size;    /* how much disk space that frees */
-	uint64_t used_ns; /* when it was last read since the engine was opened, or else sealed */
+	uint64_t used_ns; /* last read since the open, or else when it was sealed */
 };
 
 /*
- * Returns up to COUNT parts in PARTS, and their number. The longest unused come first. Parts with small files come last, with
- * used_ns UINT64_MAX, since each mount reads them.
+ * Fills PARTS with up to COUNT candidates in LRU order, and returns their number. Parts with
+ * auxiliary files come last (used_ns is UINT64_MAX), since every mount reads them.
  */
 PROTOFS_API size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count);
-/* Bytes of disk that parts, tables, indexes and logs take. */
+/* Disk space used by parts, tables, indexes and logs. */
 PROTOFS_API uint64_t engine_disk_used(struct engine *e);
 
-/* Notes durably that no mount has to look for small files in SEGMENT, which is a restored one. */
+/* Records durably that the imported SEGMENT need not be scanned for auxiliary files. */
 PROTOFS_API MUST_CHECK int engine_segment_fileless(struct engine *e, struct engine_segment *segment,
 						   struct reterr *err);
 
 /*
- * Removes the bytes before AWAY of the sealed part at START from this disk. The caller must know that the cloud has them. The
- * part's checksums and index stay, and verify what the reader fetches later.
- * -ENOENT there is no such part, or its bytes have left already. -EBUSY it is not sealed yet, or the segment can grow and needs
- * its last MiB here.
+ * Evicts the bytes below AWAY of the sealed part at START. The caller guarantees that the remote
+ * has them. Checksums and index stay local, to verify later fetches.
+ * -ENOENT no such local part; -EBUSY not sealed, or a growing segment needs its last MiB.
  */
 PROTOFS_API MUST_CHECK int engine_evict(struct engine *e, struct engine_segment *segment,
 					uint64_t start, uint64_t away, struct reterr *err);
-/* Seals large open parts, so that their bytes can leave the disk. Returns the first error. */
+/* Seals large open parts to make them evictable. Returns the first error. */
 PROTOFS_API MUST_CHECK int engine_seal_large(struct engine *e, struct reterr *err);
 
 /*
- * Tells the engine that LENGTH bytes of the segment UUID were durable here before. If the disk has lost some of them, the
- * reader brings back what it can, durably, and that is reported. Call it before anybody appends.
- * 0        the bytes are here now; or the segment was removed, or is inherited
- * -EBADMSG the cloud does not have the rest, or has other bytes there
- * -EROFS   the engine was read-only before, and nothing was written
- * Other errors: the bytes cannot be had now. After an error the engine is read-only (but see engine_options.repair), and ERR and
- * engine_stats say why. In a read-only engine, the segment is DAMAGED if bytes are missing.
+ * Declares, before any append, that LENGTH bytes of segment UUID were once durable here. Lost bytes
+ * are fetched through the reader, committed and reported.
+ * 0        the bytes are present, or the segment is removed or inherited
+ * -EBADMSG the remote lacks the rest, or has diverged
+ * -EROFS   the engine was already read-only; the segment is DAMAGED if bytes are missing
+ * Other errors are transient. Any error makes the engine read-only, unless engine_options.repair is
+ * set; ERR and engine_stats give the reason.
  */
 PROTOFS_API MUST_CHECK int engine_restore_tail(struct engine *e, const struct uuid *uuid,
 					       uint64_t length, struct reterr *err);
 /*
- * Tells the engine that ROOT was published here before. If the disk has lost it, but has its atom, it is published again as it was,
- * and that is reported. Roots that are missing before it are marked as lost. Returns 0 if this root or a later one is there now,
- * and also if it cannot be published. After an error the engine is read-only.
+ * Declares that ROOT was once published here. If it was lost but its atom survives, it is
+ * republished and reported, and missing predecessors are marked lost. Returns 0 even if it cannot
+ * be republished. An error makes the engine read-only.
  */
 PROTOFS_API MUST_CHECK int engine_restore_root(struct engine *e, const struct engine_root *root,
 					       struct reterr *err);
-/* Ends what engine_options.witnesses has begun: segments without a byte are removed, unless the engine is read-only. */
+/* Ends the phase of engine_options.witnesses: a writable engine removes empty segments. */
 PROTOFS_API MUST_CHECK int engine_tails_restored(struct engine *e, struct reterr *err);
 
 /*
- * Adds a segment of another store, for a clone. All its LENGTH bytes are in the cloud, and it never grows. Durable when it
- * returns. -EEXIST, -EINVAL.
+ * Durably adds to a clone an immutable segment whose LENGTH bytes are all remote. -EEXIST, -EINVAL.
  */
 struct engine_inherited {
 	struct uuid uuid;
 	enum engine_class class;
-	bool fileless; /* a restored one in which no small file counts: see engine_segment_fileless */
+	bool fileless; /* see engine_segment_fileless */
 	uint64_t length;
 	uint32_t node, epoch;
 };
@@ -664,9 +650,9 @@ PROTOFS_API MUST_CHECK int engine_inherit(struct engine *e,
 					  struct reterr *err);
 
 /*
- * Makes a clone of a store that has only inherited segments. After the next open it is read-only, until it is opened with
- * take_over. ROOT becomes its newest root, with its seq, time and payload. NULL: it has none. -ENOTEMPTY the store has a root
- * or segments of its own.
+ * Turns a store of inherited segments into a clone, which opens read-only until take_over. ROOT
+ * (may be NULL) becomes its newest root, unchanged. -ENOTEMPTY the store has roots or segments of
+ * its own.
  */
 PROTOFS_API MUST_CHECK int engine_make_clone(struct engine *e, const struct engine_root *root,
 					     struct reterr *err);
@@ -685,14 +671,14 @@ PROTOFS_API uint64_t engine_stage_size(const struct engine_stage *stage);
 PROTOFS_API void engine_stage_free(struct engine_stage *stage); /* accepts NULL */
 
 /*
- * Makes the restored segment UUID of the bytes in STAGE. It is durable, sealed and read-only. The caller still has to free
- * STAGE. -EEXIST there is such a segment. -EFBIG it is larger than 64 GiB. -EINVAL it is empty.
+ * Imports STAGE as the durable, sealed, read-only segment UUID. The caller still frees STAGE.
+ * -EEXIST; -EFBIG above 64 GiB; -EINVAL empty.
  */
 PROTOFS_API MUST_CHECK int engine_import(struct engine *e, const struct uuid *uuid,
 					 struct engine_stage *stage, struct reterr *err);
 /*
- * The same for SIZE bytes that READ delivers in order, as in engine_append_from. If READ fails, there is no segment, and its
- * error is returned.
+ * The same for SIZE bytes streamed by READ, as in engine_append_from. If READ fails, no segment is
+ * created.
  */
 PROTOFS_API MUST_CHECK int engine_import_from(struct engine *e, const struct uuid *uuid,
 					      uint64_t size, engine_source_fn *read, void *arg,
@@ -721,98 +707,95 @@ struct engine_stats {
 	uint64_t buffer_bytes; /* memory of bytes not yet durable */
 	uint64_t errors;
 	uint64_t disk_total, disk_available;
-	bool recovered; /* the last stop was not a clean one */
+	bool recovered; /* the last shutdown was unclean */
 	bool read_only;
-	bool damaged;           /* run `protofs fsck` */
-	bool files_first;       /* it was made when mounts had a tree of files already */
-	bool catalogue_damaged; /* segments may be missing from the list */
-	bool clone;             /* a clone that has not taken over */
-	bool copied; /* the store was copied from another directory or machine, and has uploaded there */
-	uint64_t bytes_remote;    /* that are not on this disk */
+	bool damaged;             /* run `protofs fsck` */
+	bool files_first;         /* formatted by a version that has the file tree */
+	bool catalogue_damaged;   /* segments may be missing from the list */
+	bool clone;               /* a clone that has not taken over */
+	bool copied;              /* copied from a store that has uploaded */
+	uint64_t bytes_remote;    /* bytes that are not local */
 	uint64_t segments_remote; /* segments with such bytes */
 	uint64_t parts_evicted;   /* since open */
 	char read_only_reason[RETERR_TEXT_SIZE];
-	uint64_t roots_dropped;             /* dangling ones, whose atoms never came; since open */
+	uint64_t roots_dropped;             /* dangling roots dropped since open */
 	struct engine_pointer root_dropped; /* the last of them */
-	uint64_t disk_max,
-		disk_used; /* disk_max is that of the options. If it is 0, disk_used is not counted */
-	bool disk_max_stops; /* appends return -ENOSPC because of disk_max */
+	uint64_t disk_max, disk_used;       /* computed only if the option disk_max is set */
+	bool disk_max_stops;                /* appends return -ENOSPC because of disk_max */
 };
 PROTOFS_API void engine_stats(struct engine *e, struct engine_stats *ret);
 /* Returns 0 if programs can write to the store, or -EROFS with the reason in ERR. Does no I/O. */
 PROTOFS_API MUST_CHECK int engine_check_writable(struct engine *e, struct reterr *err);
 /* The flush interval in effect: that of the options, or its default. */
 uint64_t engine_flush_interval_ms(const struct engine *e);
-/* Whether the store is read-only because a full disk has kept its recovery from ending. The next open goes on with it. */
+/* Whether the store is read-only because recovery ran out of space. The next open resumes it. */
 bool engine_needs_room(struct engine *e);
 
 /* ---- Check and repair ----------------------------------------------------------------------- */
 
 struct engine_fsck_options {
 	bool deep;   /* read and verify every byte, not only the structures */
-	bool repair; /* no other process may use the store. What is cut is kept in lost+found/ */
-	/* With REPAIR: keep the newest root, even if its bytes are missing here. They may be in the cloud. */
+	bool repair; /* needs exclusive access; truncated data goes to lost+found/ */
+	/*
+	 * With REPAIR: keep the newest root even if its bytes are missing; the remote may have
+	 * them.
+	 */
 	bool keep_root;
 	/* Called for each problem. FIXED: it was repaired. */
 	void (*found)(void *arg, const struct reterr *finding, bool fixed);
-	/* Called for bytes of a sealed part that are damaged and stay so. May be NULL. */
+	/* Optional. Called for each range of a sealed part that remains corrupt. */
 	void (*damaged)(void *arg, const struct uuid *segment, uint64_t from, uint64_t to);
 	/* Bytes done and to do. May be NULL. */
 	void (*progress)(void *arg, uint64_t done, uint64_t total);
-	/* With DEEP: reads the parts that are not on this disk, to verify them. Can be NULL. */
+	/* Optional. With DEEP: fetches evicted parts to verify them. */
 	struct remote_reader *reader;
 	/*
-	 * With REPAIR: readers of copies, in the order in which they are asked. They bring back what is damaged, missing or cut
-	 * off here. If there is a checksum here, the bytes must match it; if not, the copy must have the same bytes before them.
-	 * Damage inside sealed parts is found only with DEEP. If a reader cannot say whether it has the bytes, the repair ends
-	 * before anything is cut.
+	 * With REPAIR: sources of corrupt or missing bytes, in order of preference. Fetched bytes
+	 * must match the local checksum or, without one, follow an identical prefix. Only DEEP
+	 * finds corruption inside sealed parts. If a source is unreachable, the repair stops before
+	 * truncating anything.
 	 */
 	struct remote_reader *const *copies;
 	size_t copy_count;
 	void *arg;
 	/*
-	 * How many of COPIES, from the first one on, verify what they read. Only these are asked for bytes of which no checksum is
-	 * left here, and for bytes behind the end of a segment.
+	 * The number of leading COPIES that verify their own data. Only these supply bytes that
+	 * have no local checksum, or that extend a segment.
 	 */
 	size_t copies_verified;
-	/* Returns how many bytes of SEGMENT were durable here before; 0: unknown. Can be NULL. */
+	/* Optional. Returns the length of SEGMENT known to have been durable, or 0. */
 	uint64_t (*known)(void *arg, const struct uuid *segment);
 	/*
-	 * With REPAIR: returns the first byte of SEGMENT that only the cloud had, and that it has lost; UINT64_MAX: none. The segment
-	 * then ends before that byte, unless a copy has it. Can be NULL.
+	 * Optional, with REPAIR. Returns the first evicted offset of SEGMENT that the remote has
+	 * lost, or UINT64_MAX. Unless a copy has it, the segment is truncated there.
 	 */
 	uint64_t (*gone)(void *arg, const struct uuid *segment);
-	/*
-	 * With REPAIR: called if SEGMENT now ends at LENGTH, though KNOWN had returned more. CREATED_NS is when it was created. Can
-	 * be NULL.
-	 */
+	/* Optional, with REPAIR. Reports that SEGMENT now ends at LENGTH, short of KNOWN. */
 	void (*lost)(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns);
 };
 
 struct engine_fsck_result {
 	uint64_t segments, parts, frames, roots, bytes_verified;
-	/* What is not on this disk, which is no problem. */
+	/* Evicted or inherited data; not a problem. */
 	uint64_t parts_remote, bytes_remote, segments_remote;
-	uint64_t bytes_unverified; /* with DEEP: the part of bytes_remote that could not be verified */
+	uint64_t bytes_unverified; /* with DEEP: remote bytes that could not be verified */
 	uint64_t problems;
 	uint64_t fixed;         /* problems that were repaired */
-	uint64_t pages_damaged; /* problems that a copy can repair: up to 64 KiB of a sealed part each */
-	uint64_t unmended; /* problems that stay after the repair, though no later check can find them */
-	uint64_t roots_short; /* problems: roots that need bytes which are missing at the end of a segment */
-	uint64_t torn_bytes; /* bytes that a crash has left and nobody was told of, which is no problem */
+	uint64_t pages_damaged; /* corrupt chunks of sealed parts, repairable from a copy */
+	uint64_t unmended;      /* unrepaired problems that a later check cannot detect */
+	uint64_t roots_short;   /* roots that need the missing tail of a segment */
+	uint64_t torn_bytes;    /* unacknowledged bytes left by a crash; not a problem */
 };
 
 /*
- * Checks the store on DISK, and repairs it with REPAIR. Returns 0 also if there are problems.
- * -EBUSY a daemon has the store, and REPAIR is set. -ENOENT there is no store. -EAGAIN a copy that may have missing bytes cannot
- * be read now: nothing was cut, and no root was dropped.
+ * Checks, and optionally repairs, the store on DISK. Returns 0 even if problems are found.
+ * -EBUSY REPAIR of a store in use; -ENOENT no store; -EAGAIN a copy that may have missing bytes is
+ * unreachable, so nothing was discarded.
  */
 PROTOFS_API MUST_CHECK int engine_fsck(struct disk *disk, const struct engine_fsck_options *options,
 				       struct engine_fsck_result *ret, struct reterr *err);
 
-/*
- * Whether the store on DISK was copied or moved here. If it is also damaged, it was probably copied while it was in use.
- */
+/* Whether the store was copied or moved. If it is also corrupt, it was probably copied in use. */
 PROTOFS_API bool engine_was_moved(struct disk *disk);
 
 #endif

@@ -1,32 +1,26 @@
 /*
- * A place for immutable blocks, far away or not: what the uploader writes to and a restore reads
- * from.
+ * An object store for immutable blocks: the uploader's destination and a restore's source.
  *
- * A block is bytes under a key, stored once and never changed. Implementations: memory, a directory
- * and S3 (cloud/); decorators (counting, retrying, verifying, faulty) are block stores that own the
- * one below them.
+ * The backends in cloud/ are memory, a directory and S3. Decorators (counting, retrying, verifying,
+ * faulty) are block stores that own the store they wrap.
  *
- * Keys, below whatever prefix the implementation was opened with, are exactly these
- * (cloud/backend/block_key.h):
+ * The valid keys, below the backend's prefix (cloud/backend/block_key.h):
  *   wal/<uuid>/<position>              a block: position of its first byte, 20 digits
- *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) behind position, 10 digits each
+ *   wal/<uuid>/<position>+<from>-<to>  a delta: bytes [from, to) after position, 10 digits each
  *   roots/<n>                          a manifest: its number, 20 digits
- *   owner                              who writes to this place
- * Anything else is -EINVAL before it reaches a path or a URL, and is left out of listings: names
- * found in the place itself are hostile input.
+ *   owner                              the store that uploads here
+ * Other keys never reach a path or URL, and are omitted from listings: stored names are untrusted.
  *
- * Threads: all methods may be called from any thread, also in parallel on one key. They block; none
- * holds a lock while it does I/O or calls back. STOP ends their waits.
+ * Threads: methods are thread-safe, also on one key. They may block until STOP, and hold no lock
+ * during I/O or callbacks.
  *
- * Ownership: keys and data are borrowed for the call; results are copied into the caller's memory.
- * FREE takes the store and, in a decorator, what it stands on; no other call may be running.
+ * Ownership: arguments are borrowed, results copied. No other call may run during FREE.
  *
- * Errors of every method, details in ERR (may be NULL):
- *   -EINVAL  the key is none of the above
- *   -EAGAIN  failed now, may work later; a retrying decorator tries again, not before
- *            ERR->retry_after_ms. A put may nevertheless have taken effect, or yet take it.
- *   -EACCES  refused: credentials, permissions. Trying again does not help.
- *   -EIO     the place failed, and what was asked for is unknown (put) or cannot be read
+ * Errors of every method, with details in ERR (may be NULL):
+ *   -EINVAL     an invalid key
+ *   -EAGAIN     transient; retry after ERR->retry_after_ms. A put may still take effect
+ *   -EACCES     denied; retrying does not help
+ *   -EIO        the backend failed; the outcome of a put is unknown
  *   -ECANCELED  STOP was called
  *   -ENOMEM
  */
@@ -48,7 +42,7 @@ enum { BLOCK_KEY_MAX = 128 }; /* bytes of a key, without its NUL */
 
 struct block_store;
 
-/* No frame header begins in the block, or nobody knows. */
+/* No frame header is known to start in the block. */
 #define BLOCK_NO_FRAME UINT64_MAX
 
 enum { BLOCK_ETAG_SIZE = 72 };
@@ -57,28 +51,27 @@ enum { BLOCK_ETAG_SIZE = 72 };
 struct block_head {
 	uint64_t size;
 	/*
-	 * Where, behind the block's first byte, the first frame header begins, as its writer gave
-	 * it; BLOCK_NO_FRAME also where the place has lost it. With it a reader of a single atom
-	 * need not follow the frames from the segment's start.
+	 * Offset of the block's first frame header, as given to PUT, or BLOCK_NO_FRAME. It saves a
+	 * reader from scanning the segment from its start.
 	 */
 	uint64_t first_frame;
-	uint64_t modified_ns;       /* when it was stored, by the place's clock; 0 unknown */
-	char etag[BLOCK_ETAG_SIZE]; /* the place's own mark of these bytes; "" it has none */
+	uint64_t modified_ns;       /* by the backend's clock; 0 if unknown */
+	char etag[BLOCK_ETAG_SIZE]; /* the backend's entity tag, or "" */
 	/*
-	 * XXH3-128 of the whole block as its writer gave it. RECORDED is false where the place has
-	 * lost it (a directory copied without extended attributes): HASH is then that of the bytes
-	 * that lie there now.
+	 * XXH3-128 of the block at upload. RECORDED is false if the backend has lost this metadata
+	 * (a directory copied without extended attributes): HASH is then computed from the current
+	 * bytes.
 	 */
 	struct hash hash;
 	bool recorded;
 };
 
-/* What a place was asked for since it was opened. Requests cost money: each attempt counts. */
+/* Request counters since the open. Requests cost money, so each attempt counts. */
 enum block_request {
 	BLOCK_REQUEST_PUT,
 	BLOCK_REQUEST_GET,
 	BLOCK_REQUEST_HEAD,
-	BLOCK_REQUEST_LIST, /* one page of it */
+	BLOCK_REQUEST_LIST, /* per page of results */
 	BLOCK_REQUEST_DELETE,
 	BLOCK_REQUESTS,
 };
@@ -86,22 +79,22 @@ enum block_request {
 struct block_store_status {
 	const char *place; /* "s3", "directory", "memory": static */
 	/*
-	 * Whether the place itself refuses a second put of a key. False: put looks first and then
-	 * writes, which two writers at one time can both survive.
+	 * Whether the backend has conditional puts. Otherwise PUT checks and then writes, and two
+	 * racing puts can both succeed.
 	 */
 	bool conditional;
-	/* An empty one may be another place of the same name, as buckets of two servers are. */
+	/* The name is ambiguous: an empty bucket may be a namesake on another server. */
 	bool anonymous;
-	bool versions; /* what was deleted there stays as an old version, as far as the place has said so */
+	bool versions; /* the bucket is known to keep deleted objects as versions */
 	uint64_t requests[BLOCK_REQUESTS];
 	uint64_t bytes_sent, bytes_received; /* of bodies */
 	uint64_t retries;
 	uint64_t failures;      /* attempts that failed, but for -ENOENT and -EEXIST */
-	uint64_t retrying;      /* calls that wait for their next attempt now */
+	uint64_t retrying;      /* calls currently in backoff */
 	uint64_t next_retry_ms; /* the clock's time of the earliest of them; 0 none */
 	/*
-	 * By the system's clock: the newest sign of life, while calls are under way (0: none is, or none came yet),
-	 * and the first failure since anything succeeded (0: there was none).
+	 * By the system clock, or 0: the latest progress of a running call, and the first failure
+	 * since the last success.
 	 */
 	uint64_t moved_ms, failing_since_ms;
 	struct reterr last_error; /* of the last failure; code 0: none, or nothing failed since */
@@ -114,11 +107,9 @@ struct block_store_ops {
 	const char *name; /* "memory", "directory", ...: shown by status */
 
 	/*
-	 * Stores a block if there is none of that key; concurrent puts of one key: exactly one
-	 * wins (but see status: conditional). Durable and whole on return, never visible in part.
-	 * FIRST_FRAME is kept beside it.
-	 * 0; -EEXIST there is one (the caller compares by HEAD: equal bytes are as good as done);
-	 * -EFBIG larger than BLOCK_STORE_SIZE_MAX; -ENOSPC.
+	 * Stores a block, atomically and durably, unless the key exists. Of concurrent puts exactly
+	 * one wins (but see status.conditional). FIRST_FRAME is stored as metadata.
+	 * -EEXIST (the caller compares by HEAD); -EFBIG above BLOCK_STORE_SIZE_MAX; -ENOSPC.
 	 */
 	int (*put)(struct block_store *store, const char *key, const void *data, size_t size,
 		   uint64_t first_frame, struct reterr *err);
@@ -130,17 +121,16 @@ struct block_store_ops {
 		       struct reterr *err);
 
 	/*
-	 * The whole block, and its head, in one request.
-	 * 0; -ENOENT; -EFBIG it has more than SIZE_MAX bytes; -EBADMSG the place itself knows that
-	 * it is damaged, or fewer bytes came than it has; a verifying decorator compares the rest.
+	 * Fetches a block and its metadata in one request. -ENOENT; -EFBIG above SIZE_MAX; -EBADMSG
+	 * truncated, or reported corrupt by the backend. The verifying decorator checks the
+	 * checksum.
 	 */
 	int (*get)(struct block_store *store, const char *key, void *data, size_t size_max,
 		   struct block_head *ret, struct reterr *err);
 
 	/*
-	 * Reads up to SIZE bytes from OFFSET; fewer (RET) only at the end of the block, 0 behind
-	 * it. The bytes are as they lie there: a verifying decorator compares them.
-	 * 0; -ENOENT; -EBADMSG the place itself knows that they are damaged.
+	 * Reads up to SIZE bytes from OFFSET; RET is short only at the end of the block. Only the
+	 * verifying decorator checks them. -ENOENT; -EBADMSG reported corrupt by the backend.
 	 */
 	int (*get_range)(struct block_store *store, const char *key, void *data, size_t size,
 			 uint64_t offset, size_t *ret, struct reterr *err);
@@ -150,10 +140,9 @@ struct block_store_ops {
 		    struct reterr *err);
 
 	/*
-	 * Calls FN for each block whose key begins with PREFIX and is greater than AFTER (either
-	 * may be ""), in ascending order of bytes. Blocks that come or go meanwhile may be told or
-	 * not. FN may call the store. 0; FN's negative return; -E2BIG more names in one place than
-	 * the implementation takes.
+	 * Calls FN, in byte order, for each key with PREFIX that is greater than AFTER (either may
+	 * be ""). Concurrent changes may be missed. FN may call the store. Returns FN's error, or
+	 * -E2BIG if a directory has too many names.
 	 */
 	int (*list)(struct block_store *store, const char *prefix, const char *after,
 		    block_store_list_fn *fn, void *arg, struct reterr *err);
@@ -161,14 +150,14 @@ struct block_store_ops {
 	/* Removes a block, durably. 0, also if there was none. */
 	int (*delete)(struct block_store *store, const char *key, struct reterr *err);
 
-	/* The same for COUNT keys, 1000 at most: after an error some may be there. NULL: they are deleted one by one. */
+	/* Optional batch delete of at most 1000 keys; not atomic. */
 	int (*delete_all)(struct block_store *store, const char *const *keys, size_t count,
 			  struct reterr *err);
 
-	/* Never waits for the place. */
+	/* Non-blocking. */
 	void (*status)(struct block_store *store, struct block_store_status *ret);
 
-	/* All calls, running or to come, end soon with -ECANCELED. */
+	/* Cancels current and future calls with -ECANCELED. */
 	void (*stop)(struct block_store *store);
 
 	void (*free)(struct block_store *store);
@@ -179,7 +168,7 @@ struct block_store {
 	const struct block_store_ops *ops;
 };
 
-/* Short forms, so that call sites read well. */
+/* Wrappers of the methods. */
 MUST_CHECK static inline int block_store_put(struct block_store *store, const char *key,
 					     const void *data, size_t size, uint64_t first_frame,
 					     struct reterr *err)

@@ -1,9 +1,8 @@
 /*
- * Where the engine reads the bytes that are not on this disk, and whom it asks whether bytes are
- * safe elsewhere. Both are optional; implementations: cloud/, later cluster/, and models in tests.
+ * The engine's two optional hooks into remote storage: a reader for bytes that are not local, and a
+ * durability barrier (remote_keeper). Implemented by cloud/ and cluster/.
  *
- * Threads: all methods may be called from any thread, and block for as long as it takes; they are
- * called without any of the engine's locks. STOP ends their waits.
+ * Methods are thread-safe, are called without engine locks, and may block until STOP.
  */
 #ifndef PROTOFS_REMOTE_H
 #define PROTOFS_REMOTE_H
@@ -16,30 +15,24 @@
 #include "base/reterr.h"
 #include "base/uuid.h"
 
-/* ---- Reading what is elsewhere -------------------------------------------------------------- */
+/* ---- Remote reads --------------------------------------------------------------------------- */
 
 struct remote_reader;
 
 struct remote_reader_ops {
 	/*
-	 * Reads up to SIZE bytes of SEGMENT from OFFSET, verified as they were when they left; fewer
-	 * (RET) only where nothing further is known.
-	 * 0; -ENOENT nobody has the byte at OFFSET, though it must exist: damage, and ERR says what
-	 * was looked for; -EBADMSG what came is damaged; -ETIMEDOUT the place could not be reached
-	 * in time; -EACCES it refused; -EIO it failed, or the disk of what is kept of it; -ECANCELED
-	 * STOP was called; -ENOMEM.
+	 * Reads up to SIZE verified bytes; RET is short only at the known end of the segment.
+	 * -ENOENT the remote has lost the byte at OFFSET; -EBADMSG corrupt; -ETIMEDOUT unreachable;
+	 * -EACCES denied; -EIO the remote or the cache disk failed; -ECANCELED after STOP; -ENOMEM.
 	 */
 	int (*read)(struct remote_reader *reader, const struct uuid *segment, void *data,
 		    size_t size, uint64_t offset, size_t *ret, struct reterr *err);
 
-	/*
-	 * The last known place at or before OFFSET where a frame header begins. RET is 0 if nothing
-	 * better is known: a segment begins with a frame. The errors of read.
-	 */
+	/* The last known frame offset at or before OFFSET; 0 is always one. Errors as for READ. */
 	int (*frame_before)(struct remote_reader *reader, const struct uuid *segment,
 			    uint64_t offset, uint64_t *ret, struct reterr *err);
 
-	/* Every wait, running or to come, ends with -ECANCELED. */
+	/* Cancels current and future waits with -ECANCELED. */
 	void (*stop)(struct remote_reader *reader);
 };
 
@@ -47,17 +40,16 @@ struct remote_reader {
 	const struct remote_reader_ops *ops;
 };
 
-/* ---- Waiting until bytes are safe elsewhere --------------------------------------------------- */
+/* ---- Durability barrier --------------------------------------------------------------------- */
 
 struct remote_length {
 	struct uuid segment;
-	uint64_t length; /* bytes from 0 */
+	uint64_t length; /* of a prefix */
 };
 
 /*
- * For whom somebody waits. GONE tells whether he still does: never false again once it was true, from any
- * thread, under locks of the keeper's, at once. Whoever makes it true says CALLER_LEFT; who cannot know is asked
- * again each second.
+ * A cancellation token. GONE must not block, may run in any thread under the barrier's locks, and
+ * stays true once true. It is polled after CALLER_LEFT, and otherwise every second.
  */
 struct remote_caller {
 	bool (*gone)(void *arg);
@@ -67,29 +59,28 @@ struct remote_caller {
 struct remote_keeper;
 
 struct remote_keeper_ops {
-	const char *level; /* "cloud", later "quorum": shown by status */
+	const char *level; /* "cloud" or "quorum": shown by status */
 
 	/*
-	 * This disk is about to flush the bytes of all COUNT lengths, and WAIT_BYTES is asked for them next. They can be read
-	 * already, so whoever sends them can begin now. Never waits. Can be NULL.
+	 * Optional, non-blocking hint that WAIT_BYTES will follow. The bytes are already readable,
+	 * so sending can overlap the local flush.
 	 */
 	void (*expect)(struct remote_keeper *keeper, const struct remote_length *lengths,
 		       size_t count);
 	/*
-	 * Returns when the bytes of all COUNT lengths, which are durable here, are safe there too.
-	 * 0; -EROFS this store has lost its place to another owner, or what it waits for is damaged here, and they
-	 * never will be; -ECANCELED STOP was called, -EINTR CALLER (NULL: nobody) is gone: they may be or not. There is
-	 * no time limit: while the place is away, it waits.
+	 * Waits, without a timeout, until the locally durable LENGTHS are durable remotely.
+	 * -EROFS they never will be: the store is fenced, or the bytes are corrupt. -ECANCELED
+	 * after STOP, -EINTR CALLER (may be NULL) is gone: the outcome is unknown.
 	 */
 	int (*wait_bytes)(struct remote_keeper *keeper, const struct remote_length *lengths,
 			  size_t count, const struct remote_caller *caller, struct reterr *err);
-	/* The same for root SEQ, which is published here, and all that it relies on. */
+	/* The same for the locally published root SEQ and its dependencies. */
 	int (*wait_root)(struct remote_keeper *keeper, uint64_t seq,
 			 const struct remote_caller *caller, struct reterr *err);
-	/* Some caller is gone. From any thread; never waits. */
+	/* Makes waiters poll their cancellation tokens. Non-blocking. */
 	void (*caller_left)(struct remote_keeper *keeper);
 
-	/* How much of SEGMENT, and up to which root, is safe there. Never waits. */
+	/* The remotely durable length of SEGMENT, and the newest such root. Non-blocking. */
 	uint64_t (*safe_length)(struct remote_keeper *keeper, const struct uuid *segment);
 	uint64_t (*safe_root)(struct remote_keeper *keeper);
 

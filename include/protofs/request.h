@@ -1,6 +1,6 @@
 /*
- * What a member of a cluster asks of the writer on behalf of its own programs. fs/ makes the requests, cluster/ carries them, and
- * cmd/ serves them with the writer's engine.
+ * A request that a follower forwards to the leader on behalf of a local client. fs/ creates it,
+ * cluster/ transports it, and the leader's engine serves it.
  */
 #ifndef PROTOFS_REQUEST_H
 #define PROTOFS_REQUEST_H
@@ -14,10 +14,10 @@
 enum { REQUEST_DATA_MAX = 1 << 20 };
 
 enum request_kind {
-	/* DATA goes to the end of the segment, which is AT. The first bytes make the segment. No bytes: could it take some? */
+	/* Appends DATA at AT, creating the segment if needed. Empty DATA only tests writability. */
 	REQUEST_APPEND,
-	REQUEST_SYNC, /* the segment is made durable up to AT. No segment: all are */
-	REQUEST_PUBLISH, /* the atom AT becomes the root, with DATA as its payload, unless there is a newer root than BASE */
+	REQUEST_SYNC,    /* commits up to AT; with a zero UUID, all segments */
+	REQUEST_PUBLISH, /* publishes AT with payload DATA, if BASE is the newest root */
 	/* The cluster serves these itself. */
 	REQUEST_LOCK,
 	REQUEST_TRY_LOCK,
@@ -30,16 +30,15 @@ enum request_kind {
 struct request {
 	enum request_kind kind;
 	struct remote_length at;
-	uint64_t base_seq; /* 0: there is no root yet */
-	struct remote_length
-		base; /* its atom, if that is known: another writer may have given its number to another root */
+	uint64_t base_seq;         /* 0: there is no root yet */
+	struct remote_length base; /* the base root's pointer, if known: failover may reuse a seq */
 	struct slice data;
 };
 
 struct request_server {
 	/*
-	 * Any thread; takes as long as an fsync. RET_SEQ is set if a root was published. -ESTALE the segment does not end there, or
-	 * there is a newer root; otherwise the engine's errors.
+	 * Thread-safe; blocks like fsync. RET_SEQ is set if a root was published. -ESTALE the
+	 * segment does not end at AT, or the root has moved; otherwise the engine's errors.
 	 */
 	int (*serve)(struct request_server *server, const struct request *request,
 		     const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err);

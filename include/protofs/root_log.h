@@ -1,21 +1,14 @@
 /*
- * The newest root as all nodes of a cluster see it: read it, move it by compare-and-swap, wait for
- * it to move, and the lock that orders those who want to move it.
+ * DEPRECATED: protofs neither implements nor uses this interface. It remains installed so that
+ * existing sources compile, and has no attribute that would break -Werror. Use engine_root_publish.
  *
- * Named apart from the engine's own log of roots on one disk (engine/rootlog/root_log.h): this one holds
- * the newest root only, and agreement is its whole purpose. Implementations: memory, a file
- * (cluster/), later etcd.
+ * A shared register for the newest root, with compare-and-swap, a watch and a lock. Methods are
+ * thread-safe and copy their results. Call STOP, and let all calls return, before FREE.
  *
- * Threads: all methods may be called from any thread; watch and lock wait, the others only for I/O.
- * No lock is held while a method waits.
- *
- * Ownership: results are copied out. FREE takes the log; no other call may be running: call STOP
- * first, which ends all waits.
- *
- * Errors of every method, details in ERR (may be NULL):
- *   -EAGAIN    the place cannot be reached now; what was asked for did not happen
- *   -EIO       the place failed; for publish: read before you believe anything
- *   -EBADMSG   what lies there is damaged
+ * Errors of every method, with details in ERR (may be NULL):
+ *   -EAGAIN    the backend is unreachable; nothing changed
+ *   -EIO       the backend failed; the outcome of a publication is unknown
+ *   -EBADMSG   the stored root is corrupt
  *   -ECANCELED STOP was called
  */
 #ifndef PROTOFS_ROOT_LOG_H
@@ -41,9 +34,7 @@ struct shared_root {
 	uint64_t offset;
 	uint64_t time_ns;
 	uint32_t node; /* that published it */
-	/*
-	 * Chosen by the publisher: tells its own publication whose answer got lost from another's.
-	 */
+	/* Lets a publisher recognize its own publication after a lost reply. */
 	uint8_t nonce[SHARED_ROOT_NONCE_SIZE];
 	unsigned acked_count;
 	struct shared_root_acked acked[SHARED_ROOT_ACKED_MAX];
@@ -61,14 +52,12 @@ struct shared_root_log_ops {
 	int (*read)(struct shared_root_log *log, struct shared_root *ret, struct reterr *err);
 
 	/*
-	 * Makes NEXT the newest root, durably, if the newest one still is EXPECTED (its seq, 0 for
-	 * none). NEXT's seq must be EXPECTED + 1. EPOCH is the caller's lock (0: it holds none),
-	 * which must then still be its own. 0
-	 * -ESTALE  the root moved: RET (may be NULL) is the newest. If it has NEXT's nonce, an
-	 *          earlier attempt of this very publication succeeded.
+	 * Durably publishes NEXT, whose seq is EXPECTED + 1, if the newest seq is still EXPECTED
+	 * (0: none). EPOCH is the caller's lock, or 0.
+	 * -ESTALE  the root moved to RET (may be NULL); with NEXT's nonce, an earlier attempt won
 	 * -ENOLCK  EPOCH is not the current lock
-	 * -EPERM   EPOCH is 0 while somebody holds the lock
-	 * -EINVAL  the seq, or more than SHARED_ROOT_ACKED_MAX lengths
+	 * -EPERM   EPOCH is 0 while the lock is held
+	 * -EINVAL  a wrong seq, or more than SHARED_ROOT_ACKED_MAX lengths
 	 */
 	int (*publish)(struct shared_root_log *log, uint64_t expected,
 		       const struct shared_root *next, uint64_t epoch, struct shared_root *ret,
@@ -82,9 +71,8 @@ struct shared_root_log_ops {
 		     struct shared_root *ret, struct reterr *err);
 
 	/*
-	 * Takes the lock, waiting TIMEOUT_MS at most (0: not at all). RET_EPOCH grows with each
-	 * grant and is never given twice. Whoever holds it sees, from then on, the newest root by
-	 * read. 0; -ETIMEDOUT somebody else holds it.
+	 * Takes the lock within TIMEOUT_MS, or returns -ETIMEDOUT. RET_EPOCH grows with each grant.
+	 * The owner's READ returns the newest root.
 	 */
 	int (*lock)(struct shared_root_log *log, uint64_t timeout_ms, uint64_t *ret_epoch,
 		    struct reterr *err);

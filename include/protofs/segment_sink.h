@@ -1,12 +1,11 @@
 /*
- * A store as whoever brings segments and roots into it sees it: a member of a cluster, which copies what another member
- * writes. segment_source.h is the half that reads. The engine stands behind both (cmd/ makes one from the other), in tests
- * a model.
+ * The write side of a store as replication sees it: a follower applies the leader's segments and
+ * roots through it. segment_source.h is the read side. The engine backs both.
  *
- * Threads: one thread at a time calls these methods, but another one may call COMMIT meanwhile: a disk flushes while more
- * arrives. They block for the local disk only.
+ * One thread calls the methods, but a second may call COMMIT concurrently, so that flushing
+ * overlaps receiving. They block only on the local disk.
  *
- * Errors of every method, details in ERR (may be NULL): -EIO, -ENOSPC, -EROFS, -ENOMEM, and those that it names.
+ * Any method can return -EIO, -ENOSPC, -EROFS or -ENOMEM, with details in ERR (may be NULL).
  */
 #ifndef PROTOFS_SEGMENT_SINK_H
 #define PROTOFS_SEGMENT_SINK_H
@@ -17,9 +16,10 @@ struct segment_sink;
 
 struct segment_sink_ops {
 	/*
-	 * Appends SIZE bytes, which are at OFFSET in SEGMENT. The first ones make the segment; then uuid, class, node and
-	 * created_ns of SEGMENT count. The bytes can be read at once, and are durable after COMMIT.
-	 * -ESTALE the segment does not end at OFFSET here, or another one has its UUID.
+	 * Appends SIZE bytes at OFFSET; they are readable at once, and durable after COMMIT. The
+	 * first append creates the segment from the uuid, class, node and created_ns of SEGMENT.
+	 * -ESTALE the local segment does not end at OFFSET, or is a different one with the same
+	 * UUID.
 	 */
 	int (*append)(struct segment_sink *sink, const struct source_segment *segment,
 		      const void *data, size_t size, uint64_t offset, struct reterr *err);
@@ -29,12 +29,12 @@ struct segment_sink_ops {
 	int (*remove)(struct segment_sink *sink, const struct uuid *segment, struct reterr *err);
 
 	/*
-	 * Makes ROOT, which was published elsewhere, the newest one here, as it is and durably. Its bytes are here already. A
-	 * store without a root takes any; otherwise its seq is one more than that of the newest one (-EINVAL).
+	 * Durably appends ROOT, whose bytes are already replicated. Unless the store has no root,
+	 * its seq must follow the newest (-EINVAL).
 	 */
 	int (*root_put)(struct segment_sink *sink, const struct source_root *root,
 			struct reterr *err);
-	/* Drops all roots above SEQ, durably: the member that writes has others in their places. 0: all roots. */
+	/* Durably drops the roots above SEQ (0: all), which conflict with the leader's. */
 	int (*root_cut)(struct segment_sink *sink, uint64_t seq, struct reterr *err);
 };
 
