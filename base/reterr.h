@@ -19,6 +19,7 @@ struct reterr {
 	/* The server was reachable, and TEXT has its reply. Set it after reterr_set(). */
 	bool answered;
 	char text[RETERR_TEXT_SIZE];
+	uint64_t reserved[2];
 };
 
 /* Sets ERR and returns CODE, so that a failing function can end with `return reterr_set(...)`. */

@@ -1,4 +1,4 @@
-# What goes where at installation, and the packages. Four components, each a package:
+# Installation and packaging. Four components, each a package:
 #   protofs      the program and what belongs to it
 #   engine       libprotofs_engine.so, for programs that embed the engine
 #   engine-dev   its headers, static library and pkg-config file
@@ -29,7 +29,7 @@ if(TARGET protofs_base_objects AND TARGET protofs_engine_objects)
 	set_target_properties(protofs_engine_shared protofs_engine_static PROPERTIES
 		OUTPUT_NAME protofs_engine
 		LINKER_LANGUAGE C
-		VERSION ${PROJECT_VERSION}
+		VERSION ${PROTOFS_SOVERSION}.${PROJECT_VERSION}
 		SOVERSION ${PROTOFS_SOVERSION})
 
 	install(TARGETS protofs_engine_shared protofs_engine_static
@@ -47,14 +47,14 @@ if(TARGET protofs_base_objects AND TARGET protofs_engine_objects)
 	install(FILES ${base_headers} DESTINATION ${headers}/base COMPONENT engine-dev)
 	install(FILES ${interfaces} DESTINATION ${headers}/protofs COMPONENT engine-dev)
 
-	# The file finds its prefix from where it lies, so an installation may be moved.
+	# The file finds its prefix from its own path, so the installation is relocatable.
 	set(pkgconfig_dir "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
 	file(RELATIVE_PATH prefix_from_pkgconfig "/${pkgconfig_dir}" "/")
 	configure_file(packaging/protofs-engine.pc.in protofs-engine.pc @ONLY)
 	install(FILES "${CMAKE_BINARY_DIR}/protofs-engine.pc"
 		DESTINATION ${pkgconfig_dir} COMPONENT engine-dev)
 
-	# Elsewhere the dynamic linker does not look, so programs are told where the library is.
+	# Outside the dynamic linker's search path, programs need an rpath.
 	install(CODE "
 		if(NOT CMAKE_INSTALL_PREFIX MATCHES \"^/usr(/local)?/?$\")
 			set(pc \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}/${pkgconfig_dir}/protofs-engine.pc\")
@@ -73,7 +73,13 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(FILES packaging/protofs@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
-	install(FILES LICENSE CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
+	install(FILES LICENSE CHANGELOG.md README.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
+	install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
+	# The unit's stores. An installation below a private prefix must not touch /var.
+	install(CODE [[
+		if(CMAKE_INSTALL_PREFIX MATCHES "^(.*/_CPack_Packages/.*)?/usr(/local)?/?$")
+			file(INSTALL DESTINATION "${CMAKE_MATCH_1}/var/lib/protofs" TYPE DIRECTORY FILES "")
+		endif()]] COMPONENT protofs)
 	if(EXISTS "${CMAKE_SOURCE_DIR}/packaging/protofs.bash")
 		install(FILES packaging/protofs.bash RENAME protofs
 			DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions
@@ -116,7 +122,7 @@ endif()
 
 # --- packages: cpack -G DEB, or TGZ ---
 
-# Whoever builds a package answers for it. Debian's tools take the name and the address from the same places.
+# The maintainer is the person who builds the package, looked up as Debian's tools do.
 function(protofs_maintainer ret)
 	set(name "$ENV{DEBFULLNAME}")
 	set(email "$ENV{DEBEMAIL}")
@@ -152,6 +158,7 @@ set(CPACK_COMPONENTS_ALL protofs engine engine-dev python)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
 
 set(CPACK_DEBIAN_PROTOFS_PACKAGE_NAME protofs)
@@ -162,6 +169,7 @@ set(CPACK_COMPONENT_PROTOFS_DESCRIPTION
 	"It writes locally at the speed of the disk, publishes one root pointer by compare-and-swap,
 and never acknowledges a byte that is not durable.")
 
+# The package and all its files are named after the SONAME, so that two can be installed together.
 set(CPACK_DEBIAN_ENGINE_PACKAGE_NAME libprotofs-engine${PROTOFS_SOVERSION})
 set(CPACK_DEBIAN_ENGINE_PACKAGE_SECTION libs)
 set(CPACK_DEBIAN_ENGINE_DEBUGINFO_PACKAGE ON)
@@ -184,7 +192,7 @@ set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA
 set(CPACK_COMPONENT_PYTHON_DESCRIPTION
 	"Storage on protofs for ProtoBase (the Python package proto_db): every commit is durable")
 
-# CPack asks file(1) which files have shared libraries to depend on, and fails without it in words that do not name it.
+# CPack needs file(1) to find shared library dependencies, and fails obscurely without it.
 find_program(FILE_PROGRAM file)
 mark_as_advanced(FILE_PROGRAM)
 if(NOT FILE_PROGRAM)

@@ -69,6 +69,7 @@ struct disk_identity {
 	uint8_t machine[16];
 	uint8_t volume[16];   /* differs on a snapshot or clone of the volume */
 	uint8_t hardware[16]; /* differs on a clone of a virtual machine */
+	uint64_t reserved[4];
 };
 
 /* Called for every name but "." and ".."; a negative return ends the listing with that value. */
@@ -119,6 +120,7 @@ struct disk_ops {
 	/* Locks the file "lock" until the disk is freed. -EBUSY: ERR names the owner's pid. */
 	int (*lock)(struct disk *disk, bool exclusive, struct reterr *err);
 	void (*free)(struct disk *disk);
+	void (*reserved[16])(void);
 };
 
 /* Implementations put this first in their own struct. */

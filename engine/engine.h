@@ -83,6 +83,7 @@ struct engine_format_options {
 	 */
 	int (*prepare)(void *arg, struct reterr *err);
 	void *arg;
+	uint64_t reserved[16];
 };
 
 /*
@@ -151,6 +152,7 @@ struct engine_options {
 	enum engine_member member;
 	/* Optional, borrowed. Fetches corrupt ranges from other members; tried before READER. */
 	struct remote_reader *others;
+	uint64_t reserved[32];
 };
 
 /*
@@ -226,6 +228,7 @@ struct engine_segment_info {
 	/* May hold auxiliary files, which every mount reads; its parts are evicted last. */
 	bool small_files;
 	unsigned writers; /* engine_writer_add */
+	uint64_t reserved[8];
 };
 
 /* NULL if there is none, or if it was removed. */
@@ -516,6 +519,7 @@ struct engine_copied {
 	bool fileless; /* see engine_segment_fileless */
 	uint32_t node;
 	uint64_t created_ns;
+	uint64_t reserved[4];
 };
 
 /*
@@ -644,6 +648,7 @@ struct engine_inherited {
 	bool fileless; /* see engine_segment_fileless */
 	uint64_t length;
 	uint32_t node, epoch;
+	uint64_t reserved[4];
 };
 PROTOFS_API MUST_CHECK int engine_inherit(struct engine *e,
 					  const struct engine_inherited *inherited,
@@ -722,6 +727,7 @@ struct engine_stats {
 	struct engine_pointer root_dropped; /* the last of them */
 	uint64_t disk_max, disk_used;       /* computed only if the option disk_max is set */
 	bool disk_max_stops;                /* appends return -ENOSPC because of disk_max */
+	uint64_t reserved[64];
 };
 PROTOFS_API void engine_stats(struct engine *e, struct engine_stats *ret);
 /* Returns 0 if programs can write to the store, or -EROFS with the reason in ERR. Does no I/O. */
@@ -772,6 +778,7 @@ struct engine_fsck_options {
 	uint64_t (*gone)(void *arg, const struct uuid *segment);
 	/* Optional, with REPAIR. Reports that SEGMENT now ends at LENGTH, short of KNOWN. */
 	void (*lost)(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns);
+	uint64_t reserved[16];
 };
 
 struct engine_fsck_result {
@@ -785,6 +792,7 @@ struct engine_fsck_result {
 	uint64_t unmended;      /* unrepaired problems that a later check cannot detect */
 	uint64_t roots_short;   /* roots that need the missing tail of a segment */
 	uint64_t torn_bytes;    /* unacknowledged bytes left by a crash; not a problem */
+	uint64_t reserved[16];
 };
 
 /*

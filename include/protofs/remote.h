@@ -34,6 +34,7 @@ struct remote_reader_ops {
 
 	/* Cancels current and future waits with -ECANCELED. */
 	void (*stop)(struct remote_reader *reader);
+	void (*reserved[8])(void);
 };
 
 struct remote_reader {
@@ -85,6 +86,7 @@ struct remote_keeper_ops {
 	uint64_t (*safe_root)(struct remote_keeper *keeper);
 
 	void (*stop)(struct remote_keeper *keeper);
+	void (*reserved[8])(void);
 };
 
 struct remote_keeper {

@@ -9,7 +9,7 @@ cmake=$1
 build_dir=$2
 compiler=$3
 source=$(dirname "$0")/consumer.c
-page=$(dirname "$0")/../../docs/protofs-engine.3.scd
+page=$(dirname "$0")/../../docs/reference/protofs-engine.3.scd
 
 prefix=$(mktemp -d)
 trap 'rm -rf "$prefix"' EXIT
