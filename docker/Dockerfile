@@ -25,7 +25,7 @@ FROM debian:bookworm-slim
 RUN apt-get update \
 	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
 		ca-certificates fuse3 libcurl4 libexpat1 libfuse3-3 libinih1 libmicrohttpd12 libssl3 \
-		liburing2 libxxhash0 libyajl2 \
+		libmount1 liburing2 libxxhash0 libyajl2 \
 	&& rm -rf /var/lib/apt/lists/* \
 	&& mkdir -p /var/lib/protofs
 COPY --from=build /out/ /

@@ -1,1 +1,1 @@
-protofs_module(process MODULES codec base)
+protofs_module(process MODULES codec base LIBRARIES PkgConfig::MOUNT)

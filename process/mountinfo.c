@@ -1,19 +1,21 @@
+/*
+ * Queries of the mount table, which libmount parses. Entries are compared as strings here:
+ * libmount's own searches may canonicalize paths, which blocks on a hung mount.
+ */
 #include "process/mountinfo.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
+#include <libmount.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include "base/digits.h"
 #include "process/spawn.h"
 
 void mountinfo_done(struct mountinfo *mount)
@@ -23,184 +25,123 @@ void mountinfo_done(struct mountinfo *mount)
 	*mount = (struct mountinfo){0};
 }
 
-static bool is_octal(char c)
+/* The kernel or fusermount3 sets user_id; an ordinary user cannot choose it. */
+static uid_t user_of(struct libmnt_fs *entry)
 {
-	return c >= '0' && c <= '7';
+	const char *options = mnt_fs_get_fs_options(entry);
+	char *value = NULL;
+
+	if (!options || mnt_optstr_get_option(options, "user_id", &value, NULL) != 0 || !value)
+		return MOUNTINFO_NOBODY;
+	return (uid_t)strtoul(value, NULL, 10);
 }
 
-/* The kernel writes space, tab, newline and backslash as \ooo. */
-static void unescape(char *text)
-{
-	char *to = text;
-	for (const char *from = text; *from; to++) {
-		if (from[0] == '\\' && is_octal(from[1]) && is_octal(from[2]) &&
-		    is_octal(from[3])) {
-			*to = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
-			from += 4;
-		} else {
-			*to = *from++;
-		}
-	}
-	*to = '\0';
-}
-
-/* From the options that the kernel lists; an ordinary user cannot choose this one. */
-static uid_t user_of(char *options)
-{
-	static const char name[] = "user_id=";
-	char *rest = NULL;
-	char *option = options ? strtok_r(options, ",", &rest) : NULL;
-	uint64_t user;
-
-	for (; option; option = strtok_r(NULL, ",", &rest))
-		if (strncmp(option, name, strlen(name)) == 0 &&
-		    digits_parse(option + strlen(name), &user) == 0 && user < MOUNTINFO_NOBODY)
-			return (uid_t)user;
-	return MOUNTINFO_NOBODY;
-}
-
-static dev_t device_of(const char *text)
-{
-	unsigned major = 0, minor = 0;
-	return sscanf(text, "%u:%u", &major, &minor) == 2 ? makedev(major, minor) : 0;
-}
-
-/* id parent major:minor root MOUNTPOINT options [optional...] - TYPE SOURCE superoptions */
-int mountinfo_parse_line(char *line, struct mountinfo *ret)
-{
-	enum { FIELD_DEVICE = 2, FIELD_MOUNTPOINT = 4, FIELDS_BEFORE_DASH = 6 };
-	char *rest = NULL;
-	char *mountpoint = NULL;
-	dev_t device = 0;
-	char *field = strtok_r(line, " \n", &rest);
-
-	for (int i = 0; field; i++, field = strtok_r(NULL, " \n", &rest)) {
-		if (i == FIELD_DEVICE)
-			device = device_of(field);
-		if (i == FIELD_MOUNTPOINT)
-			mountpoint = field;
-		if (i >= FIELDS_BEFORE_DASH && strcmp(field, "-") == 0)
-			break;
-	}
-	char *type = field ? strtok_r(NULL, " \n", &rest) : NULL;
-	char *source = type ? strtok_r(NULL, " \n", &rest) : NULL;
-	if (!source || !mountpoint)
-		return -EINVAL;
-	if (strcmp(type, MOUNTINFO_TYPE) != 0)
-		return -ENOENT;
-	unescape(mountpoint);
-	unescape(source);
-	*ret = (struct mountinfo){
-		.mountpoint = mountpoint,
-		.source = source,
-		.user = user_of(strtok_r(NULL, " \n", &rest)),
-		.device = device,
-	};
-	return 0;
-}
-
-static bool may_speak_for(uid_t user, const char *source)
+static bool is_trusted(uid_t user, const char *source)
 {
 	struct stat st;
 	return user == 0 || user == geteuid() || (stat(source, &st) == 0 && user == st.st_uid);
 }
 
-/* True if WANTED is the mountpoint, the source, or (HOLDING) something below the mountpoint. */
-enum match { MATCH_AT, MATCH_OF, MATCH_HOLDING };
-
-static bool matches(const struct mountinfo *mount, enum match how, const char *wanted)
+static bool is_below(const char *path, const char *directory)
 {
-	size_t length = strlen(mount->mountpoint);
-	switch (how) {
-	case MATCH_AT:
-		return strcmp(mount->mountpoint, wanted) == 0;
-	case MATCH_OF:
-		return strcmp(mount->source, wanted) == 0 && may_speak_for(mount->user, wanted);
-	case MATCH_HOLDING:
-		return strncmp(mount->mountpoint, wanted, length) == 0 &&
-		       (wanted[length] == '/' || wanted[length] == '\0');
-	}
-	return false;
+	const size_t length = strlen(directory);
+	return strncmp(directory, path, length) == 0 &&
+	       (path[length] == '/' || path[length] == '\0');
 }
 
-static int find(enum match how, const char *wanted, struct mountinfo *ret)
+static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query)
 {
-	struct mountinfo found = {0};
-	char *line = NULL;
-	size_t capacity = 0;
-	int r = -ENOENT;
+	const char *target = mnt_fs_get_target(entry), *type = mnt_fs_get_fstype(entry);
+	const char *source = mnt_fs_get_source(entry);
 
-	FILE *file = fopen("/proc/self/mountinfo", "re");
+	if (!target || !type || !source || (query->source && strcmp(source, query->source) != 0))
+		return false;
+	if (query->device)
+		return mnt_fs_get_devno(entry) == query->device;
+	return strcmp(type, MOUNTINFO_TYPE) == 0 &&
+	       (!query->mountpoint || strcmp(target, query->mountpoint) == 0) &&
+	       (!query->holding || is_below(query->holding, target)) &&
+	       (!query->source || is_trusted(user_of(entry), source));
+}
+
+static int describe(struct libmnt_fs *entry, struct mountinfo *ret)
+{
+	struct mountinfo mount = {.mountpoint = strdup(mnt_fs_get_target(entry)),
+				  .source = strdup(mnt_fs_get_source(entry)),
+				  .user = user_of(entry),
+				  .device = mnt_fs_get_devno(entry)};
+
+	if (!mount.mountpoint || !mount.source) {
+		mountinfo_done(&mount);
+		return -ENOMEM;
+	}
+	(void)mnt_optstr_get_flags(mnt_fs_get_vfs_options(entry), &mount.flags,
+				   mnt_get_builtin_optmap(MNT_LINUX_MAP));
+	*ret = mount;
+	return 0;
+}
+
+int mountinfo_search(FILE *file, const struct mountinfo_query *query, struct mountinfo *ret)
+{
+	struct libmnt_table *table = mnt_new_table();
+	struct libmnt_iter *iter =
+		mnt_new_iter(query->device ? MNT_ITER_FORWARD : MNT_ITER_BACKWARD);
+	struct libmnt_fs *entry = NULL;
+
+	int r = table && iter ? mnt_table_parse_stream(table, file, "mountinfo") : -ENOMEM;
+	/* libmount also accepts the format of fstab, whose entries have no root. */
+	if (r >= 0)
+		r = mnt_table_first_fs(table, &entry) == 0 && mnt_fs_get_root(entry) ? -ENOENT
+										     : -EINVAL;
+	while (r == -ENOENT && mnt_table_next_fs(table, iter, &entry) == 0)
+		if (matches(entry, query))
+			r = ret ? describe(entry, ret) : 0;
+	mnt_free_iter(iter);
+	mnt_unref_table(table);
+	return r;
+}
+
+int mountinfo_find(pid_t pid, const struct mountinfo_query *query, struct mountinfo *ret)
+{
+	char path[32] = "/proc/self/mountinfo";
+
+	if (pid != 0)
+		(void)snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)pid);
+	FILE *file = fopen(path, "re");
 	if (!file)
 		return -errno;
-	while (getline(&line, &capacity, file) > 0) {
-		struct mountinfo mount;
-		if (mountinfo_parse_line(line, &mount) < 0 || !matches(&mount, how, wanted))
-			continue;
-		mountinfo_done(&found); /* a later line lies on top of it */
-		found.mountpoint = strdup(mount.mountpoint);
-		found.source = strdup(mount.source);
-		found.user = mount.user;
-		found.device = mount.device;
-		r = found.mountpoint && found.source ? 0 : -ENOMEM;
-		if (r < 0)
-			break;
-	}
-	free(line);
+	int r = mountinfo_search(file, query, ret);
 	(void)fclose(file);
-	if (r < 0)
-		mountinfo_done(&found);
-	else
-		*ret = found;
 	return r;
 }
 
 int mountinfo_at(const char *path, struct mountinfo *ret)
 {
-	return find(MATCH_AT, path, ret);
+	return mountinfo_find(0, &(struct mountinfo_query){.mountpoint = path}, ret);
 }
 
 int mountinfo_of(const char *source, struct mountinfo *ret)
 {
-	return find(MATCH_OF, source, ret);
+	return mountinfo_find(0, &(struct mountinfo_query){.source = source}, ret);
 }
 
 int mountinfo_holding(const char *path, struct mountinfo *ret)
 {
-	return find(MATCH_HOLDING, path, ret);
-}
-
-static bool process_has(const char *pid, const struct mountinfo *mount)
-{
-	char path[64];
-	char *line = NULL;
-	size_t capacity = 0;
-	bool found = false;
-
-	(void)snprintf(path, sizeof(path), "/proc/%.20s/mountinfo", pid);
-	FILE *file = fopen(path, "re");
-	if (!file)
-		return false;
-	while (!found && getline(&line, &capacity, file) > 0) {
-		struct mountinfo there;
-		found = mountinfo_parse_line(line, &there) == 0 && there.device == mount->device &&
-			strcmp(there.source, mount->source) == 0;
-	}
-	free(line);
-	(void)fclose(file);
-	return found;
+	return mountinfo_find(0, &(struct mountinfo_query){.holding = path}, ret);
 }
 
 pid_t mountinfo_elsewhere(const struct mountinfo *mount)
 {
+	const struct mountinfo_query query = {.source = mount->source, .device = mount->device};
 	DIR *proc = opendir("/proc");
 	const struct dirent *entry;
 	pid_t pid = 0;
 
-	while (proc && pid == 0 && (entry = readdir(proc)))
-		if (*entry->d_name >= '1' && *entry->d_name <= '9' &&
-		    process_has(entry->d_name, mount))
-			pid = (pid_t)strtol(entry->d_name, NULL, 10);
+	while (proc && pid == 0 && (entry = readdir(proc))) {
+		const pid_t next = (pid_t)strtol(entry->d_name, NULL, 10);
+		if (next > 0 && mountinfo_find(next, &query, NULL) == 0)
+			pid = next;
+	}
 	if (proc)
 		(void)closedir(proc);
 	return pid;

@@ -6,6 +6,7 @@
 #define PROTOFS_PROCESS_MOUNTINFO_H
 
 #include <stdbool.h>
+#include <stdio.h>
 #include <sys/types.h>
 
 #include "base/attr.h"
@@ -16,31 +17,37 @@
 
 struct mountinfo {
 	char *mountpoint;
-	char *source; /* the store's path as it was mounted, or "mem:" */
-	uid_t user;   /* who mounted it; MOUNTINFO_NOBODY: the line does not say */
-	dev_t device; /* its own, in all mount namespaces */
+	char *source;        /* the store's path as it was mounted, or "mem:" */
+	uid_t user;          /* who mounted it; MOUNTINFO_NOBODY: the line does not say */
+	dev_t device;        /* its own, in all mount namespaces */
+	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
 };
 
 void mountinfo_done(struct mountinfo *mount);
 
 /*
- * Parses one LINE, in place: RET points into it (no mountinfo_done). -ENOENT a mount of another
- * type, -EINVAL no such line.
+ * Selects the topmost protofs mount that matches every field that is set. Paths are canonical.
+ * Any user can forge the type and source of a FUSE mount, so SOURCE matches only mounts made by
+ * root, by the current user or by the store's owner.
  */
-MUST_CHECK int mountinfo_parse_line(char *line, struct mountinfo *ret);
+struct mountinfo_query {
+	const char *mountpoint, *source;
+	const char *holding; /* a path at or below the mountpoint */
+	dev_t device;        /* instead selects the device's first mount, of any type and user */
+};
 
 /*
- * The protofs mount whose mountpoint is exactly PATH, or whose source is exactly PATH (absolute,
- * without symlinks). The newest one if several are stacked. -ENOENT if there is none; -errno of
- * reading mountinfo.
- *
- * Anybody may mount a program of his own and give it our type and any source: mountinfo_of believes
- * root, the user that we are, and the one who owns the store.
+ * Searches the table in FILE, or that of the process PID (0: this one). RET may be NULL.
+ * -ENOENT: no match; -EINVAL: not a mount table; or the error of reading it.
  */
+MUST_CHECK int mountinfo_search(FILE *file, const struct mountinfo_query *query,
+				struct mountinfo *ret);
+MUST_CHECK int mountinfo_find(pid_t pid, const struct mountinfo_query *query,
+			      struct mountinfo *ret);
+
+/* Shorthands for a query by one field in this process. */
 MUST_CHECK int mountinfo_at(const char *path, struct mountinfo *ret);
 MUST_CHECK int mountinfo_of(const char *source, struct mountinfo *ret);
-
-/* The protofs mount that PATH is the root of or lies in. -ENOENT if there is none. */
 MUST_CHECK int mountinfo_holding(const char *path, struct mountinfo *ret);
 
 /*

@@ -2,13 +2,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <mntent.h>
 #include <poll.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <sys/sysmacros.h>
+#include <sys/mount.h>
 #include <unistd.h>
+
+#include "process/mountinfo.h"
 
 struct atime_mode {
 	pthread_mutex_t lock; /* a leaf; of all below */
@@ -37,40 +37,14 @@ void atime_mode_free(struct atime_mode *mode)
 	free(mode);
 }
 
-/* LINE: "ID PARENT MAJOR:MINOR ROOT MOUNTPOINT OPTIONS ...". False: it is of another mount. */
-static bool take_line(struct atime_mode *mode, const char *line, dev_t device)
+/* The caller holds the lock. */
+static void read_flags(struct atime_mode *mode, dev_t device)
 {
-	unsigned major_, minor_;
-	char options[512];
+	CLEANUP(mountinfo_done) struct mountinfo mount = {0};
+	int r = mountinfo_find(0, &(struct mountinfo_query){.device = device}, &mount);
 
-	if (sscanf(line, "%*u %*u %u:%u %*s %*s %511s", &major_, &minor_, options) != 3 ||
-	    makedev(major_, minor_) != device)
-		return false;
-	const struct mntent entry = {.mnt_opts = options};
-	mode->kept = !hasmntopt(&entry, "noatime") && !hasmntopt(&entry, "ro");
-	return true;
-}
-
-/* L */
-static void look(struct atime_mode *mode, dev_t device)
-{
-	char *line = NULL;
-	size_t size = 0;
-	int fd = dup(mode->mounts);
-	FILE *file = fd < 0 ? NULL : fdopen(fd, "r");
-
-	mode->kept = false;
-	if (!file) {
-		if (fd >= 0)
-			close(fd);
-		return;
-	}
-	rewind(file);
-	while (getline(&line, &size, file) > 0 && !take_line(mode, line, device))
-		;
-	free(line);
-	(void)fclose(file);
-	mode->known = true;
+	mode->kept = r == 0 && !(mount.flags & (MS_NOATIME | MS_RDONLY));
+	mode->known = r == 0 || r == -ENOENT;
 }
 
 bool atime_is_kept(struct atime_mode *mode, dev_t device)
@@ -81,7 +55,7 @@ bool atime_is_kept(struct atime_mode *mode, dev_t device)
 		return false;
 	(void)pthread_mutex_lock(&mode->lock);
 	if (!mode->known || poll(&changed, 1, 0) != 0)
-		look(mode, device);
+		read_flags(mode, device);
 	bool kept = mode->kept;
 	(void)pthread_mutex_unlock(&mode->lock);
 	return kept;

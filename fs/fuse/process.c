@@ -14,6 +14,8 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "process/mountinfo.h"
+
 enum { STATUS_SIZE = 2048 };
 
 /* /proc/<tid>/status as text; -ESRCH. */
@@ -105,32 +107,14 @@ int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode)
 	return 0;
 }
 
-static bool has_mount_of(pid_t tid, dev_t device)
-{
-	char path[32], *line = NULL;
-	size_t size = 0;
-	bool has = false;
-
-	snprintf(path, sizeof(path), "/proc/%d/mountinfo", (int)tid);
-	FILE *mounts = fopen(path, "re");
-	while (mounts && !has && getline(&line, &size, mounts) > 0) {
-		unsigned major, minor;
-		has = sscanf(line, "%*u %*u %u:%u", &major, &minor) == 2 &&
-		      makedev(major, minor) == device;
-	}
-	free(line);
-	if (mounts)
-		(void)fclose(mounts);
-	return has;
-}
-
 bool process_directory_is_dead(pid_t tid, dev_t device)
 {
 	struct statfs unused;
 	char path[32];
 
 	snprintf(path, sizeof(path), "/proc/%d/cwd", (int)tid);
-	return !has_mount_of(tid, device) && statfs(path, &unused) < 0 && errno == ENOTCONN;
+	return mountinfo_find(tid, &(struct mountinfo_query){.device = device}, NULL) < 0 &&
+	       statfs(path, &unused) < 0 && errno == ENOTCONN;
 }
 
 bool process_sees_all(void)

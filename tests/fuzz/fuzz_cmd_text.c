@@ -63,10 +63,14 @@ static void try_options(const char *text)
 static void try_mountinfo(char *text, size_t size)
 {
 	struct mountinfo mount;
-	if (mountinfo_parse_line(text, &mount) < 0)
-		return;
-	invariant(mount.mountpoint >= text && mount.mountpoint <= text + size);
-	invariant(mount.source >= text && mount.source <= text + size);
+	FILE *file = fmemopen(text, size, "r");
+
+	invariant(file);
+	if (mountinfo_search(file, &(struct mountinfo_query){0}, &mount) == 0) {
+		invariant(strlen(mount.mountpoint) + strlen(mount.source) <= size);
+		mountinfo_done(&mount);
+	}
+	(void)fclose(file);
 }
 
 static void try_root(struct slice text)

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/sysmacros.h>
 
 #include "base/attr.h"
@@ -34,12 +35,45 @@ static const struct {
 	{"", -EINVAL, NULL, NULL, 0},
 };
 
+static int search(char *table, struct mountinfo_query query, struct mountinfo *ret)
+{
+	FILE *file = fmemopen(table, strlen(table), "r");
+
+	ck_assert_ptr_nonnull(file);
+	int r = mountinfo_search(file, &query, ret);
+	(void)fclose(file);
+	return r;
+}
+
+START_TEST(a_path_finds_the_topmost_mount_and_a_device_its_first)
+{
+	char table[] = "1 0 0:39 / /tmp rw - tmpfs  rw\n"
+		       "2 1 0:40 / /mnt ro,noatime - fuse.protofs /a rw\n"
+		       "not a mount\n"
+		       "3 2 0:41 / /mnt rw - fuse.protofs /b rw\n"
+		       "4 1 0:40 / /bound rw - fuse.protofs /a rw\n";
+	struct mountinfo mount;
+
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.holding = "/mnt/x"}, &mount), 0);
+	ck_assert_str_eq(mount.source, "/b");
+	mountinfo_done(&mount);
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.holding = "/mntx"}, NULL),
+			 -ENOENT);
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.device = makedev(0, 39)}, NULL),
+			 0);
+	ck_assert_int_eq(search(table, (struct mountinfo_query){.device = makedev(0, 40)}, &mount),
+			 0);
+	ck_assert_uint_eq(mount.flags, MS_RDONLY | MS_NOATIME);
+	mountinfo_done(&mount);
+}
+END_TEST
+
 START_TEST(lines_are_taken_apart)
 {
 	struct mountinfo mount = {0};
 	char *line = strdup(lines[_i].line);
 
-	ck_assert_int_eq(mountinfo_parse_line(line, &mount), lines[_i].result);
+	ck_assert_int_eq(search(line, (struct mountinfo_query){0}, &mount), lines[_i].result);
 	if (lines[_i].result == 0) {
 		ck_assert_str_eq(mount.mountpoint, lines[_i].mountpoint);
 		ck_assert_str_eq(mount.source, lines[_i].source);
@@ -48,6 +82,7 @@ START_TEST(lines_are_taken_apart)
 	} else {
 		ck_assert_ptr_null(mount.mountpoint);
 	}
+	mountinfo_done(&mount);
 	free(line);
 }
 END_TEST
@@ -55,14 +90,13 @@ END_TEST
 START_TEST(every_prefix_of_a_line_is_refused_or_whole)
 {
 	static const char whole[] = "36 35 0:40 / /mnt rw shared:1 - fuse.protofs /srv/store rw";
-	size_t known = (size_t)(strstr(whole, " /srv") + 2 - whole); /* one byte of the source */
+	size_t known = strlen(whole) - 1; /* one byte of the last field */
 
 	for (size_t length = 0; length < sizeof(whole); length++) {
 		char line[sizeof(whole)];
-		struct mountinfo mount;
 		memcpy(line, whole, length);
 		line[length] = '\0';
-		int r = mountinfo_parse_line(line, &mount);
+		int r = search(line, (struct mountinfo_query){0}, NULL);
 		ck_assert_msg(length >= known ? r == 0 : r < 0, "%zu bytes: %d", length, r);
 	}
 }
@@ -93,6 +127,7 @@ int main(void)
 	TCase *tcase = tcase_create("mountinfo");
 	tcase_add_loop_test(tcase, lines_are_taken_apart, 0, (int)ARRAY_SIZE(lines));
 	tcase_add_test(tcase, every_prefix_of_a_line_is_refused_or_whole);
+	tcase_add_test(tcase, a_path_finds_the_topmost_mount_and_a_device_its_first);
 	tcase_add_test(tcase, paths_are_made_absolute);
 	tcase_add_test(tcase, nothing_is_mounted_where_nothing_can_be);
 	Suite *suite = suite_create("cmd/mountinfo");
