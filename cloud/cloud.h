@@ -158,6 +158,16 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 
 /* ---- Restore points ------------------------------------------------------------------------- */
 
+/*
+ * The settings that decide what the loss of a machine can cost. Every manifest records those of
+ * its uploader, so that a clone inherits them. A zero field means the default.
+ */
+struct cloud_policy {
+	bool synchronous;     /* fsync waits for the upload: durability=cloud */
+	uint64_t interval_ms; /* upload_interval */
+	uint64_t keep_ms;     /* bucket_keep */
+};
+
 struct restore_segment {
 	struct uuid uuid;
 	uint8_t class;            /* enum engine_class of its store */
@@ -177,6 +187,7 @@ struct restore_point {
 	char owner_name[65]; /* its host */
 	uint64_t epoch;
 	uint64_t block_size;
+	struct cloud_policy policy;
 	struct source_root root;          /* seq 0: none was published */
 	struct restore_segment *segments; /* by UUID */
 	size_t segment_count;
@@ -256,7 +267,8 @@ struct uploader_options {
 	 */
 	bool take_over, take_back;
 	struct uploader_member member;
-	const struct clock *clock; /* NULL: the system's */
+	struct cloud_policy policy; /* only recorded in the manifests */
+	const struct clock *clock;  /* NULL: the system's */
 	/* Optional. Called once when a failure begins and ends; any thread, no lock held. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *report_arg;
@@ -363,6 +375,16 @@ struct upload_lost {
 MUST_CHECK int upload_give_up(struct segment_source *source, const struct uuid *store,
 			      uint64_t block_size, const struct upload_lost *lost, size_t count,
 			      struct reterr *err);
+
+/* What a store has not uploaded, according to its journal. */
+struct upload_backlog {
+	uint64_t bytes;              /* durable in the source, and not counted by any manifest */
+	uint64_t manifest, root_seq; /* the newest in the remote; 0: none */
+	struct reterr fenced;        /* why the store will never upload again; code 0: it will */
+};
+/* For a store without a running uploader. Sends no request. -EBADMSG the journal is corrupt. */
+MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *store,
+			      uint64_t block_size, struct upload_backlog *ret, struct reterr *err);
 
 /* ---- Checking the remote ---- */
 

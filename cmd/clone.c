@@ -247,6 +247,8 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r == 0)
 		r = find_point(clone, err);
 	if (r == 0)
+		r = settings_inherit(&clone->settings, &clone->point.policy, err);
+	if (r == 0)
 		r = build(clone, err);
 	if (r < 0)
 		return r;

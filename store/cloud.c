@@ -629,6 +629,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.take_over = take_over,
 		.take_back = take_back,
 		.member = cloud->member,
+		.policy = settings_policy(settings),
 		.report = cloud->options.report,
 		.report_arg = cloud->options.report_arg,
 	};

@@ -55,6 +55,16 @@ static void put_session(struct json_writer *w, uint64_t session)
 	put_hex(w, "session", bytes, sizeof(bytes));
 }
 
+static void put_policy(struct json_writer *w, const struct cloud_policy *policy)
+{
+	if (policy->synchronous)
+		json_name_bool(w, "synchronous", true);
+	if (policy->interval_ms > 0)
+		json_name_uint(w, "interval_ms", policy->interval_ms);
+	if (policy->keep_ms > 0)
+		json_name_uint(w, "keep_ms", policy->keep_ms);
+}
+
 static bool has_gone(const struct manifest *m)
 {
 	for (size_t i = 0; i < m->segment_count; i++)
@@ -91,6 +101,7 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 		json_name_uint(w, "term", m->term);
 	}
 	json_name_uint(w, "block_size", m->block_size);
+	put_policy(w, &m->policy);
 	if (m->since == 0) {
 		json_name_bool(w, "full", true);
 	} else if (m->since != m->n - 1) {

@@ -24,6 +24,7 @@
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
+#include "cloud/cloud.h"
 
 enum {
 	MANIFEST_HOST_MAX = 64,        /* bytes of a host's name, without its NUL */
@@ -56,6 +57,7 @@ struct manifest {
 	struct uuid cluster; /* of which the owner is the writer; zero: none */
 	uint64_t term;       /* in which it was elected */
 	uint64_t block_size;
+	struct cloud_policy policy;
 	struct source_root root;           /* seq 0: none yet */
 	struct manifest_segment *segments; /* by UUID, each once */
 	size_t segment_count;

@@ -28,6 +28,9 @@ enum member {
 	MEMBER_CLUSTER,
 	MEMBER_TERM,
 	MEMBER_BLOCK_SIZE,
+	MEMBER_SYNCHRONOUS,
+	MEMBER_INTERVAL,
+	MEMBER_KEEP,
 	MEMBER_FULL,
 	MEMBER_SINCE,
 	MEMBER_SINCE_HASH,
@@ -48,6 +51,8 @@ enum member {
 	MEMBER_UNKNOWN,
 };
 
+_Static_assert(MEMBER_UNKNOWN <= 32, "struct parse has a bit for each member");
+
 struct member_rule {
 	const char *name;
 	enum where where;
@@ -67,6 +72,9 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_CLUSTER] = {"cluster", AT_TOP, KIND_STRING, 0, false},
 	[MEMBER_TERM] = {"term", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_BLOCK_SIZE] = {"block_size", AT_TOP, KIND_NUMBER, BLOCK_STORE_SIZE_MAX, true},
+	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
+	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_SINCE_HASH] = {"since_hash", AT_TOP, KIND_STRING, 0, false},
@@ -152,6 +160,8 @@ static int on_boolean(void *arg, int value)
 		p->seen &= ~(UINT32_C(1) << p->member); /* as if it were not there */
 	else if (p->member == MEMBER_SEGMENT_ENDED)
 		last_segment(p)->ended = true;
+	else if (p->member == MEMBER_SYNCHRONOUS)
+		p->m->policy.synchronous = true;
 	return 1;
 }
 
@@ -167,6 +177,10 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->term;
 	case MEMBER_BLOCK_SIZE:
 		return &m->block_size;
+	case MEMBER_INTERVAL:
+		return &m->policy.interval_ms;
+	case MEMBER_KEEP:
+		return &m->policy.keep_ms;
 	case MEMBER_SINCE:
 		return &m->since;
 	case MEMBER_ROOT_SEQ:

@@ -286,6 +286,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 		.owner = chain->newest.owner,
 		.epoch = chain->newest.epoch,
 		.block_size = chain->newest.block_size,
+		.policy = chain->newest.policy,
 		.root = chain->newest.root,
 		.segments = segments,
 		.segment_count = chain->count,

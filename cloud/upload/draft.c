@@ -206,6 +206,7 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 		.cluster = plan->member.cluster,
 		.term = plan->member.term,
 		.block_size = plan->table.block_size,
+		.policy = plan->policy,
 		.root = chain->root,
 	};
 	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));

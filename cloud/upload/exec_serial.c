@@ -56,7 +56,8 @@ static int tell_taken(const struct manifest *newest, struct upload_result *ret)
 		&ret->err, -EROFS,
 		"this place belongs to another store, %s on host %s, which has put %" PRIu64
 		" manifests there. Nothing of this one is there or anywhere else: unmount "
-		"it, and mount it with an empty place of its own (-o cloud=URL)",
+		"it, and mount it with an empty place of its own (-o cloud=URL). To use the other "
+		"store here, run `protofs clone URL STORE`",
 		uuid_format(&newest->owner, uuid), newest->host, newest->n);
 }
 

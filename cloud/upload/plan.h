@@ -73,6 +73,7 @@ struct upload_plan {
 	uint64_t interval_ms, session;
 	bool take_over, take_back, conditional, believe_cut;
 	struct uploader_member member;
+	struct cloud_policy policy;
 
 	/* The session. upload_plan.c and upload_outcome.c own this, and the steps and counters at the end. */
 	enum upload_phase phase;
@@ -128,6 +129,7 @@ struct upload_plan_options {
 	bool believe_cut; /* a journal that a repair has cut counts as far as it goes */
 	bool anonymous;   /* the place: see struct block_store_status */
 	struct uploader_member member;
+	struct cloud_policy policy;
 };
 
 static inline bool upload_is_member(const struct upload_plan *plan)

@@ -236,6 +236,7 @@ static int make_plan(struct uploader *u, const struct uploader_options *options)
 		.take_over = options->take_over,
 		.take_back = options->take_back,
 		.member = options->member,
+		.policy = options->policy,
 	};
 	if (options->place)
 		plan.place = hash_of(options->place, strlen(options->place));

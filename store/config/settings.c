@@ -1,8 +1,12 @@
 #include "store/config/settings.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "cloud/cloud.h"
 
 void settings_done(struct settings *settings)
 {
@@ -31,6 +35,38 @@ int settings_override(struct settings *settings, const struct settings *over)
 	if (over->upload_interval_ms)
 		settings->unit_missing = over->unit_missing;
 	return 0;
+}
+
+struct cloud_policy settings_policy(const struct settings *settings)
+{
+	return (struct cloud_policy){
+		.synchronous = settings->durability == DURABILITY_CLOUD,
+		.interval_ms = settings->upload_interval_ms,
+		.keep_ms = settings->bucket_keep_ms,
+	};
+}
+
+/* Goes through the parser for its range check. */
+static int set_ms(struct settings *settings, const char *name, uint64_t ms, struct reterr *err)
+{
+	char text[32];
+
+	(void)snprintf(text, sizeof(text), "%" PRIu64 "ms", ms);
+	return settings_set(settings, name, text, err);
+}
+
+int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
+		     struct reterr *err)
+{
+	int r = 0;
+
+	if (policy->synchronous && settings->durability == DURABILITY_UNSET)
+		settings->durability = DURABILITY_CLOUD;
+	if (policy->interval_ms && !settings->upload_interval_ms)
+		r = set_ms(settings, "upload_interval", policy->interval_ms, err);
+	if (r == 0 && policy->keep_ms && !settings->bucket_keep_ms)
+		r = set_ms(settings, "bucket_keep", policy->keep_ms, err);
+	return r;
 }
 
 bool settings_any(const struct settings *settings)

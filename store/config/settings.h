@@ -16,6 +16,7 @@
 #include "store/config/option_table.h"
 
 struct buf;
+struct cloud_policy;
 
 #define SETTINGS_FILE "cloud.conf"
 
@@ -54,6 +55,12 @@ MUST_CHECK int settings_set(struct settings *settings, const char *name, const c
 
 /* What OVER sets takes the place of what SETTINGS has. -ENOMEM. */
 MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
+
+/* The settings that travel with the store, in its manifests. */
+struct cloud_policy settings_policy(const struct settings *settings);
+/* Fills those that are unset from POLICY, which is untrusted. -EINVAL a value is out of range. */
+MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_policy *policy,
+				struct reterr *err);
 
 /* Whether anything is set. */
 bool settings_any(const struct settings *settings);
