@@ -11,8 +11,10 @@
 static error_t parse_common(int key, char *arg, struct argp_state *state)
 {
 	(void)arg;
-	(void)state;
 	switch (key) {
+	case 'h':
+		argp_state_help(state, state->out_stream, ARGP_HELP_STD_HELP);
+		return 0;
 	case 'v':
 		log_adjust(1);
 		return 0;
@@ -25,6 +27,7 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 }
 
 static const struct argp_option common_options[] = {
+	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
 	{"verbose", 'v', NULL, 0, "Say what is done", -1},
 	{"quiet", 'q', NULL, 0, "Only errors, no progress", -1},
 	{0},

@@ -43,7 +43,10 @@ def help_is_everywhere():
         check_in(f"Usage: protofs {verb}", own, f"{verb} --help")
         check_in("--verbose", own, f"{verb} --help")
         check_eq(protofs("help", verb).out, own, f"protofs help {verb}")
+        check_eq(protofs(verb, "-h").out, own, f"{verb} -h")
     check_eq(protofs("help").out, text, "protofs help")
+    check_eq(protofs("-h").out, text, "protofs -h")
+    check_eq(protofs("cluster", "join", "-h").out, protofs("cluster", "join", "--help").out, "cluster join -h")
 
 
 @test
