@@ -139,7 +139,7 @@ int subcommand_ls(int argc, char **argv)
 		return code;
 	print_begin(&ls.print);
 	int r = list(&ls, target, &err);
-	print_end(&ls.print);
+	print_end(&ls.print, r);
 	if (r < 0)
 		log_error("cannot list '%s': %s", target->path, store_why(&err, r));
 	target_close(target);

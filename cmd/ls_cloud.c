@@ -104,7 +104,7 @@ static int list(const char *path, const struct settings *settings, struct listin
 		return r;
 	print_begin(listing->print);
 	r = block_store_list(listing->place, "", "", on_object, listing, &listing->err);
-	print_end(listing->print);
+	print_end(listing->print, r);
 	block_store_free(listing->place);
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&listing->err, r)) : 0;
 }

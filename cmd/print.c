@@ -19,9 +19,9 @@ void print_begin(struct print *print)
 		(void)fputs("[", stdout);
 }
 
-void print_end(struct print *print)
+void print_end(struct print *print, int result)
 {
-	if (print->json)
+	if (print->json && result >= 0)
 		(void)fputs(print->any ? "\n]\n" : "]\n", stdout);
 }
 

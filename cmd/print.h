@@ -16,7 +16,8 @@ struct print {
 };
 
 void print_begin(struct print *print);
-void print_end(struct print *print);
+/* If RESULT is an error, the array stays open, so that no parser takes it for the whole list. */
+void print_end(struct print *print, int result);
 
 /* What stands before the next object of the JSON array, for those who print one themselves. */
 void print_next(struct print *print);

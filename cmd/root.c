@@ -133,7 +133,7 @@ static int list(struct target *target, const struct root_verb *subcommand, struc
 		else if (r == -ENOENT)
 			r = 0; /* pruned meanwhile, or written off by a repair */
 	}
-	print_end(&print);
+	print_end(&print, r);
 	return r;
 }
 

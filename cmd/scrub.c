@@ -91,9 +91,10 @@ static void name_files(const struct scrub *scrub, struct target *target, const s
 {
 	CLEANUP(buf_done) struct buf files = {.max = 256 << 10};
 
-	if (target->ops->files(target, segment, from, to, &files) < 0)
-		return; /* that the segment is damaged was told */
-	for (size_t at = 0; at < files.size;) {
+	int r = target->ops->files(target, segment, from, to, &files);
+	if (r < 0 && r != -ENODATA)
+		log_error("'%s': cannot list all affected files: %s", scrub->path, strerror(-r));
+	for (size_t at = 0; r >= 0 && at < files.size;) {
 		const char *file = (const char *)files.data + at;
 		log_error("'%s': damaged: %s", scrub->path, file);
 		at += strlen(file) + 1;
