@@ -21,11 +21,16 @@
 #include "store/config/settings.h"
 #include "store/store.h"
 
+/* What may be discarded. Each older spelling of --allow-data-loss keeps its narrower scope. */
+enum loss { LOSS_LOG = 1, LOSS_CLOUD = 2, LOSS_ANY = LOSS_LOG | LOSS_CLOUD };
+
+enum { OPTION_ALLOW_DATA_LOSS = 256 };
+
 struct fsck {
 	struct fsck_session_options options;
 	bool cloud;
-	bool give_up;
-	bool accept;
+	bool deep_cloud;  /* download every object; --allow-data-loss alone does not ask for that */
+	unsigned allowed; /* enum loss */
 	bool json;
 };
 
@@ -41,14 +46,12 @@ static const struct argp_option fsck_options[] = {
 	 "With --repair: read every byte, and write those that are damaged anew from a copy in DIR, "
 	 "which is a backup or another mount. The store's cloud is asked, too",
 	 0},
-	{"give-up", 'g', NULL, 0,
-	 "With --cloud --repair: go on without bytes that only the cloud had, if it has lost them for "
-	 "good; roots are uploaded again then",
+	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
+	 "List what no copy can restore and, with --repair, discard it for good: the changes after "
+	 "a corruption in the metadata log and, with --cloud, data that only the cloud had",
 	 0},
-	{"accept", 'a', NULL, 0,
-	 "With --repair: if the log of the ordinary files is damaged and no copy mends it, go on with the files "
-	 "that a mount shows. All later changes are lost for good",
-	 0},
+	{"accept", 'a', NULL, OPTION_HIDDEN, NULL, 0},
+	{"give-up", 'g', NULL, OPTION_HIDDEN, NULL, 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -71,20 +74,24 @@ static error_t parse_fsck(int key, char *arg, struct argp_state *state)
 		fsck->options.deep = true;
 		return 0;
 	case 'g':
-		fsck->give_up = true;
+		fsck->allowed |= LOSS_CLOUD;
 		return 0;
 	case 'a':
-		fsck->accept = fsck->options.deep = true;
+	case OPTION_ALLOW_DATA_LOSS:
+		fsck->allowed |= key == 'a' ? LOSS_LOG : LOSS_ANY;
+		fsck->options.deep |= key == 'a';
 		return 0;
 	case 'j':
 		fsck->json = true;
 		return 0;
 	case ARGP_KEY_END:
+		fsck->deep_cloud = fsck->options.deep;
+		fsck->options.deep |= fsck->allowed == LOSS_ANY;
 		if (fsck->options.from && !fsck->options.repair)
 			argp_error(state, "--from is for --repair");
-		if (fsck->accept && !fsck->options.repair)
+		if (fsck->allowed == LOSS_LOG && !fsck->options.repair)
 			argp_error(state, "--accept is for --repair");
-		if (fsck->give_up && !(fsck->cloud && fsck->options.repair))
+		if (fsck->allowed == LOSS_CLOUD && !(fsck->cloud && fsck->options.repair))
 			argp_error(state, "--give-up is for --cloud --repair");
 		return args_positional(state, key, arg, &fsck->options.store, 1);
 	default:
@@ -131,15 +138,17 @@ static void print_result(const struct fsck *fsck, const struct engine_fsck_resul
 static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *result)
 {
 	struct settings settings = {0};
-	struct reterr finding;
+	struct reterr finding = {0};
 
-	/* Settings that cannot be read are for the mount to refuse. */
-	bool unknown = result->segments_remote &&
-		       settings_load(fsck->options.store, &settings, NULL) == 0 && !settings.cloud;
-	settings_done(&settings);
-	if (!unknown)
+	if (result->segments_remote == 0)
 		return false;
-	store_cloud_unknown(result->segments_remote, result->bytes_remote, &finding);
+	int r = settings_load(fsck->options.store, &settings, &finding);
+	const bool known = r == 0 && settings.cloud;
+	settings_done(&settings);
+	if (known)
+		return false;
+	if (r == 0)
+		store_cloud_unknown(result->segments_remote, result->bytes_remote, &finding);
 	log_error("'%s': %s", fsck->options.store, finding.text);
 	result->problems++;
 	return true;
@@ -212,7 +221,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 {
 	struct cloud_fsck options = {
 		.store = fsck->options.store,
-		.deep = fsck->options.deep,
+		.deep = fsck->deep_cloud,
 		.repair = fsck->options.repair,
 		.json = fsck->json,
 	};
@@ -220,7 +229,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 	struct reterr err = {0};
 	uint64_t left = 0;
 
-	int r = fsck->give_up ? fsck_session_give_up(session, &given_up, &err) : 0;
+	int r = fsck->allowed & LOSS_CLOUD ? fsck_session_give_up(session, &given_up, &err) : 0;
 	if (r == 0)
 		r = cloud_fsck(&options, &session->store, &left, &err);
 	if (r < 0) {
@@ -236,7 +245,7 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		log_error(
 			"'%s': what is neither in its cloud nor on this disk keeps roots from being "
 			"uploaded: put a copy of the cloud back; if there is none, `protofs fsck "
-			"--cloud --repair --give-up` goes on without it",
+			"--cloud --repair --allow-data-loss` goes on without it",
 			fsck->options.store);
 	return left || given_up.problems > given_up.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
@@ -273,40 +282,65 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 				? "what a root needs is fetched from its cloud, if it has one, "
 				  "by the next mount; "
 				: "");
-	fsck_session_name_files(session);
+	fsck_files_name(&session->store, fsck->options.store, false, &session->damaged, "damaged");
+	if (session->damaged_unlisted)
+		log_error("'%s': cannot list all affected files: %" PRIu64
+			  " more ranges are corrupt",
+			  fsck->options.store, session->damaged_unlisted);
 	if (result->pages_damaged)
 		log_error(
 			"'%s': damaged bytes of a sealed part are mended from a copy: `protofs fsck "
 			"--deep --repair` asks its cloud, if it has one, and with `--from DIR` a "
-			"backup. Without a copy, `echo 1 > MNT/.ctl/sweep` may drop them if no file needs them. If the files are read-only, see `--repair --accept`",
+			"backup. Without a copy, `echo 1 > MNT/.ctl/sweep` may drop them if no file needs them. If the files are read-only, see `--repair --allow-data-loss`",
 			fsck->options.store);
 }
 
-/* The store, then, if nothing is wrong with it, its cloud: what is damaged here says nothing about what is there. */
+/* Checks the segments. A corrupt metadata log is truncated only after copies had their chance. */
+static int check_segments(const struct fsck *fsck, struct fsck_session *session,
+			  struct engine_fsck_result *result, struct reterr *err)
+{
+	int r = fsck_session_check(session, result, err);
+	if (r < 0 || !(fsck->allowed & LOSS_LOG))
+		return r;
+	r = fsck_files_truncate_log(&session->store, fsck->options.store, fsck->options.repair,
+				    err);
+	if (r == -EREMOTE && fsck->cloud && fsck->allowed & LOSS_CLOUD)
+		return 0; /* the check of the cloud decides */
+	return r == 0 && fsck->options.repair ? fsck_session_check(session, result, err) : r;
+}
+
+/* Segments, then files, then the cloud. Each stage relies on a clean result of the one before. */
 static int check_all(struct fsck *fsck, struct fsck_session *session)
 {
+	const char *path = fsck->options.store;
 	struct engine_fsck_result result = {0};
+	enum fsck_files files = FSCK_FILES_CLEAN;
 	struct reterr err = {0};
 
-	int r = fsck_session_check(session, &result, &err);
-	if (r == 0 && fsck->accept)
-		r = fsck_session_accept(session, &err);
-	if (r == 0 && fsck->accept)
-		r = fsck_session_check(session, &result, &err);
+	int r = check_segments(fsck, session, &result, &err);
 	if (r < 0) {
-		log_error("cannot check '%s': %s", fsck->options.store, store_why(&err, r));
+		log_error("cannot check '%s': %s", path, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
-	bool unknown = cloud_is_unknown(fsck, &result);
-	const bool files_lost = result.problems == result.fixed &&
-				!fsck_session_tree_is_whole(session);
-	result.problems += files_lost;
+	const bool segments_bad = result.problems > result.fixed;
+	if (!cloud_is_unknown(fsck, &result) && !segments_bad)
+		files = fsck_files_check(&session->store, path, false);
+	result.problems += files == FSCK_FILES_BAD;
 	print_result(fsck, &result);
-	if (result.problems > result.fixed + unknown + files_lost)
+	if (segments_bad)
 		advise(fsck, session, &result);
 	if (result.problems > result.fixed)
 		return EXIT_CODE_FAILED;
-	return fsck->cloud ? check_cloud(fsck, session) : EXIT_CODE_DONE;
+
+	int code = fsck->cloud ? check_cloud(fsck, session) : EXIT_CODE_DONE;
+	if (files == FSCK_FILES_UNCHECKED && !fsck->cloud)
+		log_warning(
+			"'%s': the files were not checked, because their metadata is in the cloud; "
+			"`protofs fsck --cloud` checks them",
+			path);
+	else if (code == EXIT_CODE_DONE && (files == FSCK_FILES_UNCHECKED || session->gone.size))
+		files = fsck_files_check(&session->store, path, true);
+	return files == FSCK_FILES_BAD ? EXIT_CODE_FAILED : code;
 }
 
 int subcommand_fsck(int argc, char **argv)

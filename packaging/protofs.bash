@@ -21,7 +21,7 @@ _protofs_options() {
 	scrub) echo "$common --cloud --quick --json" ;;
 	root) echo "$common --json --count= --expect=" ;;
 	status) echo "$common --json --watch --count=" ;;
-	fsck) echo "$common --cloud --deep --repair --from= --give-up --accept --json" ;;
+	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common --accept --json" ;;
 	cluster) echo "$common --listen= --address= --leave --mount= --timeout= --for= --json" ;;

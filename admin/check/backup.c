@@ -15,6 +15,7 @@ struct backup_reader {
 struct fsck_backup {
 	struct backup_reader verified, raw;
 	struct backup_dir dir;
+	struct reterr error; /* see fsck_backup_error() */
 
 	/* The segment that was read last: its sums, none if it has no .sum, its file, and one verified MiB of it. */
 	struct uuid segment;
@@ -47,7 +48,7 @@ static int enter(struct fsck_backup *backup, const struct uuid *segment, struct 
 	if (backup->file < 0)
 		return backup->file;
 	int r = backup_dir_read_sums(&backup->dir, segment, &backup->sums, &why);
-	if (r == -ENOMEM)
+	if (r < 0 && r != -ENOENT && r != -EBADMSG)
 		return reterr_set(err, r, "%s", why.text);
 	if (r < 0)
 		backup->sums = (struct checksum_file){0};
@@ -57,7 +58,18 @@ static int enter(struct fsck_backup *backup, const struct uuid *segment, struct 
 
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment)
 {
-	return enter(backup, segment, NULL) == 0 ? backup->sums.length : 0;
+	struct reterr why = {0};
+
+	int r = enter(backup, segment, &why);
+	if (r < 0 && r != -ENOENT)
+		(void)reterr_set(&backup->error, r, "the backup cannot be read: %.400s", why.text);
+	return r == 0 ? backup->sums.length : 0;
+}
+
+int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err)
+{
+	return backup->error.code ? reterr_set(err, backup->error.code, "%s", backup->error.text)
+				  : 0;
 }
 
 /* ---- Readers -------------------------------------------------------------------------------- */

@@ -26,5 +26,7 @@ struct remote_reader *fsck_backup_raw(struct fsck_backup *backup);
 
 /* How many bytes of SEGMENT the backup has sums of; 0 also if there are none. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);
+/* Fails if fsck_backup_length() has returned 0 because of an I/O error. */
+MUST_CHECK int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);
 
 #endif

@@ -1,30 +1,18 @@
 #include "admin/check/session.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/check/backup.h"
 #include "admin/check/cloud.h"
-#include "base/slice.h"
 #include "cloud/cloud.h"
-#include "cluster/transport/identity.h"
-#include "daemon/member.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
 #include "engine/meta/superblock.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "tree/tree.h"
-
-struct gone {
-	struct uuid segment;
-	uint64_t from;
-};
-
-struct damage {
-	struct uuid segment;
-	uint64_t from, to;
-};
 
 /* So many places are named by their files; the others by their segments alone. */
 enum { DAMAGE_MAX = 4096 };
@@ -76,7 +64,7 @@ int fsck_session_begin(const struct fsck_session_options *options, struct fsck_s
 		.options = options,
 		.lost.max = SIZE_MAX,
 		.gone.max = SIZE_MAX,
-		.damaged.max = DAMAGE_MAX * sizeof(struct damage),
+		.damaged.max = DAMAGE_MAX * sizeof(struct fsck_range),
 	};
 	int r = store_disk(options->store, 0, err, &session->store);
 	if (r < 0)
@@ -100,10 +88,11 @@ static uint64_t on_known(void *arg, const struct uuid *segment)
 static uint64_t on_gone(void *arg, const struct uuid *segment)
 {
 	const struct fsck_session *session = arg;
-	const struct gone *gone = session->gone.size ? bsearch(segment, session->gone.data,
-							       session->gone.size / sizeof(*gone),
-							       sizeof(*gone), by_uuid)
-						     : NULL;
+	const struct fsck_range *gone = session->gone.size
+						? bsearch(segment, session->gone.data,
+							  session->gone.size / sizeof(*gone),
+							  sizeof(*gone), by_uuid)
+						: NULL;
 	return gone ? gone->from : UINT64_MAX;
 }
 
@@ -120,7 +109,7 @@ static void on_lost(void *arg, const struct uuid *segment, uint64_t length, uint
 
 	if (fsck_journal_length(&session->copies.journal, segment) > length &&
 	    buf_append(&session->lost, &lost, sizeof(lost)) < 0)
-		log_warning("no memory to note what is lost: the next mount asks for it again");
+		session->error = -ENOMEM;
 }
 
 /*
@@ -153,130 +142,8 @@ static void on_found(void *arg, const struct reterr *finding, bool fixed)
 static void on_damaged(void *arg, const struct uuid *segment, uint64_t from, uint64_t to)
 {
 	struct fsck_session *session = arg;
-	const struct damage damage = {.segment = *segment, .from = from, .to = to};
-	(void)!buf_append(&session->damaged, &damage, sizeof(damage));
-}
-
-static void name_files(const struct fsck_session *session, struct tree *tree,
-		       const struct damage *damage)
-{
-	CLEANUP(buf_done) struct buf files = {.max = 256 << 10};
-
-	if (tree_owners(tree, &damage->segment, damage->from, damage->to, &files) < 0)
-		return;
-	for (size_t at = 0; at < files.size;) {
-		const char *file = (const char *)files.data + at;
-		log_error("'%s': damaged: %s", session->options->store, file);
-		at += strlen(file) + 1;
-	}
-}
-
-void fsck_session_name_files(struct fsck_session *session)
-{
-	static const struct engine_options options = {.read_only = true};
-	static const struct tree_options tree_options = {.no_flusher = true};
-	const struct damage *damages = (const struct damage *)session->damaged.data;
-	struct tree *tree;
-
-	/* Where the store or its tree cannot be opened, the check has said what is wrong. */
-	if (session->damaged.size == 0 || store_open(&session->store, &options, NULL) < 0)
-		return;
-	if (tree_open(session->store.engine, &tree_options, NULL, &tree) == 0) {
-		for (size_t i = 0; i < session->damaged.size / sizeof(*damages); i++)
-			name_files(session, tree, &damages[i]);
-		(void)!tree_close(tree, NULL); /* nothing was changed in it */
-	}
-	(void)!store_shut(&session->store, NULL);
-}
-
-/* What a look at the ordinary files has found. */
-struct tree_findings {
-	struct reterr damage; /* of their log */
-	bool needs_cloud;     /* only the cloud has that log */
-	struct buf lost;      /* the lines of tree_lost() */
-};
-
-static void on_tree_event(void *arg, const struct reterr *event)
-{
-	struct tree_findings *found = arg;
-
-	if (event->code == -EBADMSG)
-		found->damage = *event;
-}
-
-/* An error means that nobody knows whether files have lost bytes. */
-static int look_at_tree(struct engine *engine, bool member, struct tree_findings *found)
-{
-	const struct tree_options options = {
-		.no_flusher = true, .member = member, .report = on_tree_event, .arg = found};
-	struct tree *tree = NULL;
-
-	int r = tree_open(engine, &options, NULL, &tree);
-	found->needs_cloud = r == 0 && tree_log_is_away(tree);
-	if (r == 0 && found->damage.code == 0 && !found->needs_cloud)
-		r = tree_lost(tree, &found->lost);
-	(void)!tree_close(tree, NULL); /* nothing was changed in it */
-	return r;
-}
-
-bool fsck_session_tree_is_whole(struct fsck_session *session)
-{
-	static const struct engine_options options = {.read_only = true};
-	const char *store = session->options->store;
-	const bool member = identity_exists(store);
-	struct tree_findings found = {.lost = {.max = 256 << 10}};
-	struct slice line;
-
-	int r = store_open(&session->store, &options, NULL);
-	if (r == 0) {
-		r = look_at_tree(session->store.engine, member, &found);
-		(void)!store_shut(&session->store, NULL);
-	}
-	if (r < 0)
-		log_error("'%s': cannot check whether files have lost bytes: %s", store,
-			  strerror(-r));
-	if (found.needs_cloud)
-		log_warning(
-			"'%s': the ordinary files were not checked, since their log cannot be read from this disk alone. "
-			"Mount it while its cloud is there: MNT/.ctl/lost names the files that have lost bytes",
-			store);
-	for (struct slice rest = buf_slice(&found.lost); slice_line(&rest, &line);)
-		log_error("'%s': %.*s", store, (int)line.size, (const char *)line.data);
-	if (found.damage.code != 0 && member) {
-		log_error("'%s': %s", store, found.damage.text);
-		member_advise(store);
-	} else if (found.damage.code != 0) {
-		log_error(
-			"'%s': %s. If you have a backup, `protofs fsck --deep --repair --from DIR` may mend that. "
-			"Otherwise restore the backup or clone the cloud, or mount "
-			"the store and copy its files to a new one, as far as it shows them. `protofs fsck --repair --accept` goes on with these files, and gives up the rest for good",
-			store, found.damage.text);
-	}
-	const bool whole = r == 0 && found.damage.code == 0 && found.lost.size == 0;
-	buf_done(&found.lost);
-	return whole;
-}
-
-int fsck_session_accept(struct fsck_session *session, struct reterr *err)
-{
-	static const struct engine_options options = {.report = log_event};
-	static const struct tree_options tree_options = {.no_flusher = true, .report = log_event};
-	struct tree *tree = NULL;
-
-	int r = store_open(&session->store, &options, err);
-	if (r == 0)
-		r = tree_open(session->store.engine, &tree_options, err, &tree);
-	if (r == 0)
-		r = tree_accept_loss(tree, err);
-	if (r == 1)
-		log_error(
-			"'%s': the changes of files behind the damage are GIVEN UP, also those that were synced. "
-			"The files can be changed again. Look through them: some may be old, short or missing",
-			session->options->store);
-	(void)!tree_close(tree, NULL); /* no file was written to */
-	int closed = store_shut(&session->store, r < 0 ? NULL : err);
-	buf_clear(&session->damaged);
-	return r < 0 ? r : closed;
+	const struct fsck_range damage = {.segment = *segment, .from = from, .to = to};
+	session->damaged_unlisted += buf_append(&session->damaged, &damage, sizeof(damage)) < 0;
 }
 
 static void on_progress(void *arg, uint64_t done, uint64_t total)
@@ -305,11 +172,17 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 	};
 	struct reterr cause = {0};
 
+	buf_clear(&session->damaged);
+	session->damaged_unlisted = 0;
 	progress_begin("checking", 0);
 	int r = engine_fsck(session->store.disk, &options, result, &cause);
 	progress_end();
 	if (r == 0)
-		return note_lost(session, err);
+		r = note_lost(session, &cause);
+	if (r == 0 && session->copies.backup)
+		r = fsck_backup_error(session->copies.backup, &cause);
+	if (r == 0)
+		return session->error;
 	if (r == -EAGAIN && session->copies.geometry.in_cloud)
 		return reterr_set(
 			err, r,
@@ -325,13 +198,27 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 static void note_gone(void *arg, const struct uuid *segment, uint64_t from)
 {
 	struct fsck_session *session = arg;
-	const struct gone gone = {.segment = *segment, .from = from};
-	const struct gone *last = (const struct gone *)(session->gone.data + session->gone.size);
+	const struct fsck_range gone = {.segment = *segment, .from = from, .to = UINT64_MAX};
+	const struct fsck_range *last =
+		(const struct fsck_range *)(session->gone.data + session->gone.size);
 
 	if (session->gone.size > 0 && uuid_equal(&last[-1].segment, segment))
 		return;
 	if (buf_append(&session->gone, &gone, sizeof(gone)) < 0)
-		log_warning("no memory to note what is gone: run it again");
+		session->error = -ENOMEM;
+}
+
+static void list_gone(struct fsck_session *session)
+{
+	const struct fsck_range *gone = (const struct fsck_range *)session->gone.data;
+	const char *path = session->options->store;
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	for (size_t i = 0; i < session->gone.size / sizeof(*gone); i++)
+		log_error("'%s': data loss: segment %s from byte %" PRIu64 " on%s", path,
+			  uuid_format(&gone[i].segment, uuid), gone[i].from,
+			  session->options->from ? ", unless the backup has it" : "");
+	fsck_files_name(&session->store, path, true, &session->gone, "data loss");
 }
 
 int fsck_session_give_up(struct fsck_session *session, struct engine_fsck_result *result,
@@ -343,9 +230,12 @@ int fsck_session_give_up(struct fsck_session *session, struct engine_fsck_result
 
 	*result = (struct engine_fsck_result){0};
 	int r = cloud_fsck(&look, &session->store, &left, err);
+	if (r == 0)
+		r = session->error;
 	if (r < 0 || session->gone.size == 0)
 		return r;
-	qsort(session->gone.data, session->gone.size / sizeof(struct gone), sizeof(struct gone),
-	      by_uuid);
-	return fsck_session_check(session, result, err);
+	qsort(session->gone.data, session->gone.size / sizeof(struct fsck_range),
+	      sizeof(struct fsck_range), by_uuid);
+	list_gone(session);
+	return session->options->repair ? fsck_session_check(session, result, err) : 0;
 }

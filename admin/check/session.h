@@ -16,6 +16,7 @@
 #include <stdbool.h>
 
 #include "admin/check/copies.h"
+#include "admin/check/files.h"
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/reterr.h"
@@ -35,8 +36,10 @@ struct fsck_session {
 	struct store store;                         /* its disk; no engine between the passes */
 	struct fsck_copies copies;
 	struct buf lost; /* of struct upload_lost: what the journal knows, and nobody has any more */
-	struct buf gone;    /* what only the cloud had, and has lost */
-	struct buf damaged; /* of struct damage: pages that nobody could mend */
+	struct buf gone;           /* what only the cloud had, and has lost */
+	struct buf damaged;        /* of struct damage: pages that nobody could mend */
+	uint64_t damaged_unlisted; /* further ranges, for which DAMAGED had no space */
+	int error;                 /* of a callback that cannot return one */
 };
 
 /* -ENOENT it is no store; -EBUSY somebody has it; -EINVAL the backup, or what the store remembers of its cloud, is no good. */
@@ -47,12 +50,6 @@ void fsck_session_end(struct fsck_session *session);
 /* Logs what it finds. Problems are no error; -EAGAIN nothing was repaired, since who may have lost bytes cannot be asked now. */
 MUST_CHECK int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *result,
 				  struct reterr *err);
-/* After a check that has left no problem: whether the log of the ordinary files can be read to its end, and no file has lost bytes. If not, or if it cannot tell, that is logged. */
-bool fsck_session_tree_is_whole(struct fsck_session *session);
-/* After a deep repair: tree_accept_loss(). Another check must follow. */
-MUST_CHECK int fsck_session_accept(struct fsck_session *session, struct reterr *err);
-/* Logs which files the check has found damaged. */
-void fsck_session_name_files(struct fsck_session *session);
 /* For a store that is to be repaired. RESULT is zeroed if nothing is gone. */
 MUST_CHECK int fsck_session_give_up(struct fsck_session *session, struct engine_fsck_result *result,
 				    struct reterr *err);

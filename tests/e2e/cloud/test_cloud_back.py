@@ -73,7 +73,7 @@ def nothing_looks_deleted():
 @test
 def fsck_says_what_it_cannot_know_and_gives_nothing_up():
     with clone_without_its_bucket("--take-over") as (clone, bucket, away):
-        check_in("the ordinary files were not checked", clone.fsck().err, "what fsck says of a clone")
+        check_in("the files were not checked", clone.fsck().err, "what fsck says of a clone")
         refused("fsck", "--repair", "--accept", clone, says=["gives nothing up", "while the cloud is there"])
         os.rename(away, bucket)
         with clone.mount() as mnt:

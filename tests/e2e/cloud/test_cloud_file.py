@@ -1983,7 +1983,7 @@ def what_a_cloud_has_lost_for_good_can_be_given_up():
         """Without the option nothing is given up; with it the store is whole again, and another place gets a new root."""
         where.umount()
         told = where.store.fsck("--cloud", "--repair", ok=(0, 1))
-        check_in("--give-up", told.err, "what fsck says of bytes that are nowhere")
+        check_in("--allow-data-loss", told.err, "what fsck says of bytes that are nowhere")
         told = where.store.fsck("--cloud", "--repair", "--give-up")
         check_in("which only the cloud had, are lost there, and given up", told.err, "fsck --give-up")
         check_in("cloud: clean", where.store.fsck("--cloud", "--deep").out, "fsck after that")

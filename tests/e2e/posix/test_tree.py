@@ -645,13 +645,13 @@ def a_repair_that_accepts_the_loss_makes_the_files_writable_again():
                 write_and_crash(store, name, name.encode())
             protofs("backup", store, f"{there}/backup")
             rot(store.parts(store.segments()[damaged])[0], 0)
-            check_in("--accept", store.fsck("--repair", ok=1).err, "what a repair advises")
+            check_in("--allow-data-loss", store.fsck("--repair", ok=1).err, "what a repair advises")
             store.fsck("--accept", ok=2)
             shutil.copytree(store.dir, f"{there}/mended")
             said = protofs("fsck", f"{there}/mended", "--repair", "--accept", "--from", f"{there}/backup").err
-            check("GIVEN UP" not in said, f"it gives up what the backup has: {said}")
+            check("DISCARDED" not in said, f"it gives up what the backup has: {said}")
 
-            check_in("GIVEN UP", store.fsck("--repair", "--accept").err, "what the repair says")
+            check_in("DISCARDED", store.fsck("--repair", "--accept").err, "what the repair says")
             store.fsck("--deep")
             write_and_crash(store, "d", b"d")
             protofs("backup", store, f"{there}/backup")
@@ -674,7 +674,7 @@ def an_accepted_loss_reaches_the_cloud():
             write_and_crash(store, name, name.encode())
         os.rename(f"{there}/cloud.conf", store / "cloud.conf")
         rot(store.parts(store.segments()[1])[0], 0)
-        check_in("GIVEN UP", store.fsck("--repair", "--accept").err, "what the repair says")
+        check_in("DISCARDED", store.fsck("--repair", "--accept").err, "what the repair says")
         with store.mount() as mnt:
             write(mnt / "d", b"d")
             write(mnt / ".ctl/flush", b"1")
