@@ -6,6 +6,7 @@ import termios
 
 from cluster_lib import free_port
 from lib import *
+from s3_lib import FaultServer, clean_environment
 
 README = f"{CHECKOUT}/README.md"
 MARK = "=== the next command ==="
@@ -13,8 +14,7 @@ MARK = "=== the next command ==="
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 CHANGING = (
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"), "TIME"),
-    (re.compile(r"[\d.]+ ([KMGT]i)?B\b"), "SIZE"),
-    (re.compile(r"manifest \d+"), "manifest N"),
+    (re.compile(r".*\r\x1b\[K"), ""),  # a progress bar, which erases itself
 )
 
 
@@ -31,14 +31,14 @@ def tour():
     return steps
 
 
-def typed(commands, cwd, home):
+def typed(commands, cwd, home, environment):
     """What a shell prints in a terminal of 80 columns for each of the commands."""
     master, terminal = pty.openpty()
     termios.tcsetwinsize(terminal, (24, 80))
     settings = termios.tcgetattr(terminal)
     settings[1] &= ~termios.OPOST  # no carriage returns
     termios.tcsetattr(terminal, termios.TCSANOW, settings)
-    env = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "LS_", "PROTOFS"))}
+    env = {name: value for name, value in environment.items() if not name.startswith(("XDG_", "LS_", "PROTOFS"))}
     script = "".join(f"{command}\necho '{MARK}'\n" for command in commands)
     shell_process = subprocess.Popen(["bash", "--norc", "-c", script], cwd=cwd, stdin=terminal, stdout=terminal, stderr=terminal,
                                      env=env | {"HOME": home, "TERM": "dumb", "LC_ALL": "C.UTF-8"})
@@ -59,9 +59,7 @@ def comparable(text, numbers):
     return text
 
 
-@test
-def it_prints_what_it_shows():
-    steps = tour()
+def check_tour(steps, environment):
     check(len(steps) > 10, f"a tour of {len(steps)} commands")
     with temporary_dir() as base:
         home, checkout = f"{base}/home", f"{base}/protofs"
@@ -69,7 +67,7 @@ def it_prints_what_it_shows():
         os.mkdir(home)
         shutil.copy(PROTOFS, f"{checkout}/build/release/bin/protofs")
         try:
-            printed = typed([command for command, _ in steps], checkout, home)
+            printed = typed([command for command, _ in steps], checkout, home, environment)
             check_eq(mounted_below(base), [], "mounts after the tour")
         finally:
             for mountpoint in mounted_below(base):
@@ -79,6 +77,19 @@ def it_prints_what_it_shows():
     for (command, lines), output in zip(steps, printed):
         want = "".join(f"{line}\n" for line in lines)
         check_eq(comparable(output, got), comparable(want, shown), f"what `{command}` prints")
+
+
+@test
+def it_prints_what_it_shows():
+    with FaultServer(seed=SEED) as server:
+        server.make_bucket("my-bucket")
+        check_tour(tour(), clean_environment(**server.environment()))
+
+
+@test
+def it_works_without_a_bucket():
+    directory = re.search(r"`(url=file:.*?)`", read_text(README))[1]
+    check_tour([(directory if command.startswith("url=") else command, lines) for command, lines in tour()], os.environ)
 
 
 @test
@@ -92,8 +103,8 @@ def five_commands_make_a_cluster():
             for machine, command in commands:
                 os.makedirs(f"{base}/{machine}", exist_ok=True)
                 printed = shell(" ".join(meant.get(word, word) for word in command.split()), cwd=f"{base}/{machine}").out
-                if word := re.search(r"\S+/[0-9a-f]{64}", printed):
-                    meant["WORD"] = word[0]
+                if token := re.search(r"\S+/[0-9a-f]{64}", printed):
+                    meant["TOKEN"] = token[0]
         finally:
             for mountpoint in reversed(mounted_below(base)):
                 protofs("umount", mountpoint)
