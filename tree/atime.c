@@ -139,14 +139,6 @@ MUST_CHECK static int write_all(struct tree *tree)
 	return r;
 }
 
-static uint64_t last_change(struct tree *tree)
-{
-	(void)pthread_mutex_lock(&tree->change_lock);
-	uint64_t seq = tree->seq;
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	return seq;
-}
-
 void atimes_settle(struct tree *tree)
 {
 	if (last_change(tree) != atomic_load(&tree->atimes->settled) && write_all(tree) == 0)

@@ -130,6 +130,22 @@ int change_put_inode(struct change *change, uint64_t number, const struct inode 
 	return change_put(change, key_of(ITEM_INODE, number, 0), value, size);
 }
 
+int change_put_map(struct change *change, uint64_t number, struct inode *inode, uint64_t chunk,
+		   uint64_t stored_before, const struct map *map)
+{
+	const struct key key = key_of(ITEM_MAP, number, chunk);
+	uint8_t value[MAP_SIZE_MAX];
+
+	inode->stored = inode->stored - stored_before + map_stored(map);
+	if (chunk == 0) {
+		inode->map = *map;
+		return 0;
+	}
+	if (map->count == 0)
+		return stored_before ? change_drop(change, key) : 0;
+	return change_put(change, key, value, map_store(map, value));
+}
+
 int change_embed(struct change *change, const void *data, size_t size, uint64_t *ret)
 {
 	if (change->items.size + change->data.size + size > CHANGE_SIZE_MAX - CHANGE_HEADER_SIZE)

@@ -272,20 +272,6 @@ static bool is_run_of(const struct view *view, const struct uuid *uuid)
 	return false;
 }
 
-/* The search begins at the number *AT, where the last one has ended: the engine mostly lists segments in the same order. */
-static struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid *uuid,
-					    uint32_t *at)
-{
-	const uint32_t count = segments_count(tree);
-
-	for (uint32_t i = 0; i < count; i++, *at = (*at + 1) % count) {
-		struct tree_segment *segment = segment_by_number(tree, *at);
-		if (segment && uuid_equal(&segment->uuid, uuid))
-			return segment;
-	}
-	return NULL;
-}
-
 /* change_lock, after count_needed(): whether a mount would need the segment, of which the tree knows KNOWN; NULL: nothing. */
 static bool is_needed(const struct tree *tree, const struct engine_segment_info *info,
 		      const struct tree_segment *known)

@@ -84,14 +84,12 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 {
 	uint64_t chunk = first / CHUNK_PAGES;
 	unsigned at = (unsigned)(first % CHUNK_PAGES), pages = (unsigned)(end - first);
-	uint8_t value[MAP_SIZE_MAX];
 	struct map map = inode->map;
 
 	int r = chunk ? data_map(copy->tree, copy->to->inode, chunk, &map) : 0;
 	if (r < 0)
 		return r;
-	const bool was_hole = map.count == 0;
-	inode->stored -= map_stored(&map);
+	const uint64_t stored = map_stored(&map);
 	map_clear(&map, at, pages);
 	const uint64_t left = map_stored(&map);
 	r = share_extents(copy,
@@ -99,16 +97,8 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 			  pages, at, &map);
 	if (r < 0)
 		return r;
-	inode->stored += map_stored(&map);
 	change->brought += map_stored(&map) - left;
-	if (chunk == 0) {
-		inode->map = map;
-		return 0;
-	}
-	if (was_hole && map.count == 0)
-		return 0;
-	return change_put(change, key_of(ITEM_MAP, copy->to->inode, chunk), value,
-			  map_store(&map, value));
+	return change_put_map(change, copy->to->inode, inode, chunk, stored, &map);
 }
 
 /* L: shares the pages from *FIRST up to END, as many as one change takes. */

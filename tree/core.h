@@ -144,6 +144,7 @@ MUST_CHECK int segment_learn(struct tree *tree, uint32_t number, const struct uu
 			     enum engine_class class);
 /* NULL: there is none. */
 struct tree_segment *segment_by_number(struct tree *tree, uint32_t number);
+struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid *uuid, uint32_t *at);
 /* Numbers are below it. */
 uint32_t segments_count(struct tree *tree);
 void segments_free(struct tree *tree);
@@ -209,6 +210,9 @@ MUST_CHECK int change_drop(struct change *change, struct key key);
 MUST_CHECK int change_get(struct change *change, struct key key, struct item_copy *ret);
 MUST_CHECK int change_inode(struct change *change, uint64_t number, struct inode *ret);
 MUST_CHECK int change_put_inode(struct change *change, uint64_t number, const struct inode *inode);
+/* Replaces the extent map of a chunk, and adjusts INODE, which the caller puts. */
+MUST_CHECK int change_put_map(struct change *change, uint64_t number, struct inode *inode,
+			      uint64_t chunk, uint64_t stored_before, const struct map *map);
 /* The pointer to bytes that are appended to the change itself. */
 MUST_CHECK int change_embed(struct change *change, const void *data, size_t size, uint64_t *ret);
 
@@ -232,6 +236,7 @@ MUST_CHECK int log_adopted(struct tree *tree);
 
 /* change.c. items_lock: ITEM says that there is a snapshot, or not any more. */
 MUST_CHECK int snapshot_note(struct tree *tree, const struct item *item);
+uint64_t last_change(struct tree *tree);
 /* A change of SIZE bytes with HEADER is in the log. */
 void log_count(struct tree *tree, uint64_t size, const uint8_t *header);
 /* change_lock: whether the segment UUID, which has CLASS, is a piece of the log that a mount would read. */
@@ -369,8 +374,6 @@ enum { PLACE_PAGES_MAX = 2 * CHUNK_PAGES };
 MUST_CHECK int data_place(struct tree *tree, const struct iovec *iov, int count, size_t pages,
 			  uint64_t *ret_pointer);
 void data_unplace(struct tree *tree, uint64_t pointer, size_t pages);
-/* Appends SIZE bytes, at most CHUNK_SIZE, to the segment where pages go. */
-MUST_CHECK int data_append(struct tree *tree, const void *data, size_t size, uint64_t *ret_pointer);
 
 /* write.c. Programs that run as somebody else lose that when they are written to. INODE was NUMBER's before that. */
 MUST_CHECK int data_drop_setid(struct tree *tree, uint64_t number, const struct inode *inode);

@@ -183,12 +183,6 @@ void data_unplace(struct tree *tree, uint64_t pointer, size_t pages)
 	atomic_fetch_sub(&segment_by_number(tree, pointer_segment(pointer))->placed, pages);
 }
 
-int data_append(struct tree *tree, const void *data, size_t size, uint64_t *ret_pointer)
-{
-	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
-	return data_place(tree, &iov, 1, 0, ret_pointer);
-}
-
 /* New pages that follow each other in the file, up to an atom of them. */
 struct placing {
 	struct tree *tree;
@@ -215,15 +209,6 @@ static int place_atom(struct placing *placing)
 				(uint16_t)(PAGE_SIZE_ - placing->iov[i].iov_len));
 	placing->count = 0;
 	return 0;
-}
-
-/* Bytes of the page NUMBER that a file of SIZE has. */
-static size_t page_used(uint64_t number, uint64_t size)
-{
-	uint64_t begin = number * PAGE_SIZE_;
-	if (begin >= size)
-		return 0;
-	return size - begin < PAGE_SIZE_ ? (size_t)(size - begin) : PAGE_SIZE_;
 }
 
 static bool place_page(void *arg, uint64_t number, struct page *page)
@@ -259,6 +244,7 @@ struct mapping {
 	struct inode inode;
 	struct map map; /* of CHUNK, as the change will have it */
 	uint64_t chunk;
+	uint64_t stored;      /* bytes that MAP covered before */
 	bool open;            /* MAP is being changed */
 	struct extent extent; /* the last pages, which may go on; none: pages is 0 */
 	uint64_t end;         /* all pages before it are in the change */
@@ -275,20 +261,12 @@ static void extent_end(struct mapping *mapping)
 
 static int chunk_end(struct mapping *mapping)
 {
-	uint8_t value[MAP_SIZE_MAX];
-
 	extent_end(mapping);
 	if (!mapping->open)
 		return 0;
 	mapping->open = false;
-	mapping->inode.stored += map_stored(&mapping->map);
-	if (mapping->chunk == 0) {
-		mapping->inode.map = mapping->map;
-		return 0;
-	}
-	size_t size = map_store(&mapping->map, value);
-	return change_put(mapping->change, key_of(ITEM_MAP, mapping->file->inode, mapping->chunk),
-			  value, size);
+	return change_put_map(mapping->change, mapping->file->inode, &mapping->inode,
+			      mapping->chunk, mapping->stored, &mapping->map);
 }
 
 /* Whether another chunk still fits beside the last one and the inode, with the names of the segments into which all three point. */
@@ -304,8 +282,6 @@ static bool has_room(const struct change *change)
 
 static int chunk_begin(struct mapping *mapping, uint64_t chunk)
 {
-	struct tree *tree = mapping->change->tree;
-
 	int r = chunk_end(mapping);
 	if (r < 0)
 		return r;
@@ -313,10 +289,10 @@ static int chunk_begin(struct mapping *mapping, uint64_t chunk)
 	if (chunk == 0)
 		mapping->map = mapping->inode.map;
 	else
-		r = data_map(tree, mapping->file->inode, chunk, &mapping->map);
+		r = data_map(mapping->change->tree, mapping->file->inode, chunk, &mapping->map);
 	mapping->open = r == 0;
 	if (r == 0)
-		mapping->inode.stored -= map_stored(&mapping->map);
+		mapping->stored = map_stored(&mapping->map);
 	return r;
 }
 

@@ -23,6 +23,15 @@ struct page {
 	bool unfilled;    /* a write has made it, and may still fail */
 };
 
+/* Bytes of the page NUMBER that a file of SIZE has. */
+static inline size_t page_used(uint64_t number, uint64_t size)
+{
+	uint64_t begin = number * PAGE_SIZE_;
+	if (begin >= size)
+		return 0;
+	return size - begin < PAGE_SIZE_ ? (size_t)(size - begin) : PAGE_SIZE_;
+}
+
 /* 64 pages of a file, of which at least one is in memory. */
 struct chunk {
 	uint64_t number;

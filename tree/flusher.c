@@ -42,17 +42,10 @@ static bool wait_for_round(struct flusher *flusher, uint64_t period_ms)
 /* Access times go along when the log has grown anyway. */
 static void write_atimes(struct flusher *flusher)
 {
-	struct tree *tree = flusher->tree;
-
-	(void)pthread_mutex_lock(&tree->change_lock);
-	bool grown = tree->seq != flusher->seq;
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	if (!grown)
+	if (last_change(flusher->tree) == flusher->seq)
 		return;
-	atimes_settle(tree);
-	(void)pthread_mutex_lock(&tree->change_lock);
-	flusher->seq = tree->seq;
-	(void)pthread_mutex_unlock(&tree->change_lock);
+	atimes_settle(flusher->tree);
+	flusher->seq = last_change(flusher->tree);
 }
 
 /* Tells once that WHAT fails, which is tried again. */

@@ -206,6 +206,14 @@ int log_commit(struct tree *tree, bool all_data, const struct remote_caller *cal
 	return r;
 }
 
+uint64_t last_change(struct tree *tree)
+{
+	(void)pthread_mutex_lock(&tree->change_lock);
+	uint64_t seq = tree->seq;
+	(void)pthread_mutex_unlock(&tree->change_lock);
+	return seq;
+}
+
 bool log_is_replayed(const struct tree *tree, enum engine_class class, const struct uuid *uuid)
 {
 	return class == ENGINE_CLASS_TREE_LOG &&

@@ -103,7 +103,8 @@ MUST_CHECK static int copy_extent(struct moves *moves, struct extent *extent)
 
 	if (data_read_pointer(moves->tree, extent->pointer, moves->bytes, size) < 0)
 		return 0;
-	int r = data_append(moves->tree, moves->bytes, size, &to);
+	const struct iovec iov = {.iov_base = moves->bytes, .iov_len = size};
+	int r = data_place(moves->tree, &iov, 1, 0, &to);
 	if (r == 0)
 		r = note_pages(moves, extent, to);
 	if (r == 0)

@@ -166,11 +166,8 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 	struct search search = {.from = from, .to = to};
 	int r = 0;
 
-	for (uint32_t i = 1; i < segments_count(tree) && search.segment == 0; i++) {
-		const struct tree_segment *known = segment_by_number(tree, i);
-		if (known && uuid_equal(&known->uuid, segment))
-			search.segment = i;
-	}
+	const struct tree_segment *known = segment_by_uuid(tree, segment, &(uint32_t){0});
+	search.segment = known ? known->number : 0;
 	if (search.segment)
 		r = items_all(tree, match_owner, &search);
 	for (size_t i = 0; r == 0 && i < search.count; i++) {

@@ -113,6 +113,18 @@ uint32_t segments_count(struct tree *tree)
 	return (uint32_t)count;
 }
 
+struct tree_segment *segment_by_uuid(struct tree *tree, const struct uuid *uuid, uint32_t *at)
+{
+	const uint32_t count = segments_count(tree);
+
+	for (uint32_t i = 0; i < count; i++, *at = (*at + 1) % count) {
+		struct tree_segment *segment = segment_by_number(tree, *at);
+		if (segment && uuid_equal(&segment->uuid, uuid))
+			return segment;
+	}
+	return NULL;
+}
+
 void segments_free(struct tree *tree)
 {
 	for (size_t i = 0; i < tree->segment_count; i++)

@@ -29,13 +29,10 @@ static uint64_t range_end(const struct range *range)
 MUST_CHECK static int page_load(struct tree *tree, const struct file *file, uint64_t number,
 				uint64_t size, uint8_t *bytes)
 {
-	uint64_t begin = number * PAGE_SIZE_;
-	size_t used = begin >= size               ? 0
-		      : size - begin < PAGE_SIZE_ ? (size_t)(size - begin)
-						  : PAGE_SIZE_;
+	const size_t used = page_used(number, size);
 
 	memset(bytes + used, 0, PAGE_SIZE_ - used);
-	return used ? data_read(tree, file, bytes, used, begin) : 0;
+	return used ? data_read(tree, file, bytes, used, number * PAGE_SIZE_) : 0;
 }
 
 static bool is_in(void *arg, uint64_t number, struct page *page)
@@ -273,15 +270,11 @@ MUST_CHECK static int cut_maps(struct tree *tree, const struct file *file, uint6
 	r = change_inode(&change, file->inode, &inode);
 	for (size_t i = 0; r == 0 && i < count; i++) {
 		uint64_t number = chunks->numbers[i];
-		struct key key = key_of(ITEM_MAP, file->inode, number);
-		struct item_copy item;
 		struct map map;
-		r = items_get(tree, key, &item);
-		if (r == 0)
-			r = map_parse(item.value, &map);
+		r = data_map(tree, file->inode, number, &map);
 		if (r == 0) {
 			inode.stored -= map_stored(&map);
-			r = change_drop(&change, key);
+			r = change_drop(&change, key_of(ITEM_MAP, file->inode, number));
 		}
 		if (number * CHUNK_SIZE < inode.size)
 			inode.size = number * CHUNK_SIZE;
@@ -297,9 +290,7 @@ MUST_CHECK static int cut_maps(struct tree *tree, const struct file *file, uint6
 MUST_CHECK static int set_end(struct tree *tree, const struct file *file, uint64_t size)
 {
 	uint64_t chunk = size / CHUNK_SIZE;
-	uint8_t value[MAP_SIZE_MAX];
 	struct change change;
-	struct item_copy item;
 	struct inode inode;
 	struct map map;
 
@@ -307,23 +298,13 @@ MUST_CHECK static int set_end(struct tree *tree, const struct file *file, uint64
 	if (r < 0)
 		return r;
 	r = change_inode(&change, file->inode, &inode);
-	if (r == 0 && size < inode.size && chunk == 0) {
-		inode.stored -= map_stored(&inode.map);
-		map_cut(&inode.map, size);
-		inode.stored += map_stored(&inode.map);
-	} else if (r == 0 && size < inode.size) {
-		struct key key = key_of(ITEM_MAP, file->inode, chunk);
-		r = items_get(tree, key, &item);
-		if (r == 0)
-			r = map_parse(item.value, &map);
-		if (r == 0) {
-			inode.stored -= map_stored(&map);
-			map_cut(&map, size % CHUNK_SIZE);
-			inode.stored += map_stored(&map);
-			r = change_put(&change, key, value, map_store(&map, value));
-		}
-		if (r == -ENOENT)
-			r = 0;
+	const bool shrinks = r == 0 && size < inode.size;
+	if (shrinks)
+		r = data_map(tree, file->inode, chunk, &map);
+	if (shrinks && r == 0) {
+		const uint64_t stored = map_stored(&map);
+		map_cut(&map, size % CHUNK_SIZE);
+		r = change_put_map(&change, file->inode, &inode, chunk, stored, &map);
 	}
 	if (r == 0) {
 		inode.size = size;
@@ -404,42 +385,27 @@ MUST_CHECK static int clear_pages(struct tree *tree, const struct file *file, ui
 	unsigned from = (unsigned)(first % CHUNK_PAGES);
 	unsigned count = end - first < CHUNK_PAGES - from ? (unsigned)(end - first)
 							  : CHUNK_PAGES - from;
-	uint8_t value[MAP_SIZE_MAX];
 	struct change change;
 	struct inode inode;
-	struct item_copy item;
 	struct map map;
-	bool hole = false;
 
 	*ret = first + count;
 	int r = change_begin(tree, &change);
 	if (r < 0)
 		return r;
 	r = change_inode(&change, file->inode, &inode);
-	struct key key = key_of(ITEM_MAP, file->inode, chunk);
-	if (r == 0 && chunk == 0) {
-		map = inode.map;
-	} else if (r == 0) {
-		r = items_get(tree, key, &item);
-		hole = r == -ENOENT;
-		if (r == 0)
-			r = map_parse(item.value, &map);
+	if (r == 0)
+		r = data_map(tree, file->inode, chunk, &map);
+	if (r < 0 || map.count == 0) {
+		r = change_end(&change, r);
+		return r < 0 ? r : skip_hole(tree, file, chunk, ret);
 	}
-	if (r == 0) {
-		inode.stored -= map_stored(&map);
-		map_clear(&map, from, count);
-		inode.stored += map_stored(&map);
-		if (chunk == 0)
-			inode.map = map;
-		else if (map.count == 0)
-			r = change_drop(&change, key);
-		else
-			r = change_put(&change, key, value, map_store(&map, value));
-	}
+	const uint64_t stored = map_stored(&map);
+	map_clear(&map, from, count);
+	r = change_put_map(&change, file->inode, &inode, chunk, stored, &map);
 	if (r == 0)
 		r = change_put_inode(&change, file->inode, &inode);
-	r = change_end(&change, r);
-	return hole ? skip_hole(tree, file, chunk, ret) : r;
+	return change_end(&change, r);
 }
 
 /* L: RANGE reads as zeros; it ends within the file. */

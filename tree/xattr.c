@@ -139,17 +139,13 @@ MUST_CHECK static int pages_put(struct change *change, uint64_t number, struct i
 {
 	size_t pages = (value.size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	struct map map = {.count = 1};
-	uint8_t item[MAP_SIZE_MAX];
 
 	map.extents[0] = (struct extent){
 		.pages = (uint8_t)pages,
 		.missing = (uint16_t)(pages * PAGE_SIZE_ - value.size),
 	};
 	int r = change_embed(change, value.data, value.size, &map.extents[0].pointer);
-	if (r < 0)
-		return r;
-	inode->stored += value.size;
-	return change_put(change, pages_key(number, hash), item, map_store(&map, item));
+	return r < 0 ? r : change_put_map(change, number, inode, CHUNKS_OF_XATTRS | hash, 0, &map);
 }
 
 /* ---- Changing them -------------------------------------------------------------------------- */
