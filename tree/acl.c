@@ -8,7 +8,6 @@
 enum {
 	HEADER_SIZE = sizeof(struct posix_acl_xattr_header),
 	ENTRY_SIZE = sizeof(struct posix_acl_xattr_entry),
-	ACL_SIZE_MAX = 64 << 10,
 	PERMISSIONS = 0777,
 };
 
@@ -58,13 +57,6 @@ static uint32_t permissions_of(const struct classes *classes)
 			  (load_le16(classes->other) & 7));
 }
 
-static void set_permissions(const struct classes *classes, uint32_t mode)
-{
-	store_le16(classes->owner, (uint16_t)(mode >> 6 & 7));
-	store_le16(group_class(classes), (uint16_t)(mode >> 3 & 7));
-	store_le16(classes->other, (uint16_t)(mode & 7));
-}
-
 int acl_to_mode(struct slice acl, uint32_t *mode)
 {
 	struct classes classes;
@@ -75,44 +67,14 @@ int acl_to_mode(struct slice acl, uint32_t *mode)
 	return classes.mask || classes.others;
 }
 
-int acl_follow_mode(struct change *change, uint64_t number, struct inode *inode)
+int acl_from_mode(struct buf *acl, uint32_t mode)
 {
-	CLEANUP(buf_done) struct buf acl = {.max = ACL_SIZE_MAX};
 	struct classes classes;
-
-	int r = tree_getxattr(change->tree, number, ACL_ACCESS, &acl);
-	if (r < 0)
-		return r == -ENODATA ? 0 : r;
-	r = classes_of(acl.data, acl.size, &classes);
+	int r = classes_of(acl->data, acl->size, &classes);
 	if (r < 0)
 		return r;
-	set_permissions(&classes, inode->mode);
-	return xattr_put(change, number, inode, ACL_ACCESS, buf_slice(&acl));
-}
-
-int acl_inherit(struct change *change, uint64_t parent, uint32_t umask, uint64_t number,
-		struct inode *inode)
-{
-	CLEANUP(buf_done) struct buf acl = {.max = ACL_SIZE_MAX};
-	struct classes classes;
-
-	if (S_ISLNK(inode->mode))
-		return 0;
-	int r = tree_getxattr(change->tree, parent, ACL_DEFAULT, &acl);
-	if (r == -ENODATA)
-		inode->mode &= ~(umask & PERMISSIONS);
-	if (r < 0)
-		return r == -ENODATA ? 0 : r;
-	const struct slice value = buf_slice(&acl);
-	if (S_ISDIR(inode->mode))
-		r = xattr_put(change, number, inode, ACL_DEFAULT, value);
-	if (r == 0)
-		r = classes_of(acl.data, acl.size, &classes);
-	if (r < 0)
-		return r;
-	/* Nobody gets more than the program has asked for. */
-	inode->mode &= permissions_of(&classes) | ~(uint32_t)PERMISSIONS;
-	set_permissions(&classes, inode->mode);
-	return classes.mask || classes.others ? xattr_put(change, number, inode, ACL_ACCESS, value)
-					      : 0;
+	store_le16(classes.owner, (uint16_t)(mode >> 6 & 7));
+	store_le16(group_class(&classes), (uint16_t)(mode >> 3 & 7));
+	store_le16(classes.other, (uint16_t)(mode & 7));
+	return classes.mask || classes.others;
 }

@@ -6,7 +6,8 @@
 #ifndef PROTOFS_TREE_ACL_H
 #define PROTOFS_TREE_ACL_H
 
-#include "tree/core.h"
+#include "base/buf.h"
+#include "base/slice.h"
 
 #define ACL_ACCESS "system.posix_acl_access"
 #define ACL_DEFAULT "system.posix_acl_default"
@@ -14,14 +15,7 @@
 /* Sets the permissions in MODE to what ACL says of them. 1: ACL says more than a mode can; 0; -EINVAL it is none. */
 MUST_CHECK int acl_to_mode(struct slice acl, uint32_t *mode);
 
-/* INODE got another mode, so its ACL gets the same permissions. */
-MUST_CHECK int acl_follow_mode(struct change *change, uint64_t number, struct inode *inode);
-
-/*
- * INODE is new in the directory PARENT. It gets the ACLs that PARENT has for it. Without any, UMASK takes permissions from its
- * mode.
- */
-MUST_CHECK int acl_inherit(struct change *change, uint64_t parent, uint32_t umask, uint64_t number,
-			   struct inode *inode);
+/* The reverse: copies the permission bits of MODE into ACL. Returns the same values. */
+MUST_CHECK int acl_from_mode(struct buf *acl, uint32_t mode);
 
 #endif

@@ -10,33 +10,32 @@
 
 bool tree_has_space(struct tree *tree)
 {
-	struct item_copy item;
-	return tree->options.follows ||
-	       items_get(tree, key_of(ITEM_INODE, TREE_SPACE, 0), &item) == 0;
+	return tree->options.follows || index_has_space(tree->index);
 }
 
-/* change_lock: the tree's own number for SEGMENT, which it may not have met yet. */
-MUST_CHECK static int number_of(struct tree *tree, struct engine_segment *segment, uint32_t *ret)
+/* log.lock: the tree's own number for SEGMENT, which it may not have met yet. */
+MUST_CHECK static int number_of(struct tree_index *index, struct engine_segment *segment,
+				uint32_t *ret)
 {
 	const struct uuid *uuid = engine_segment_uuid(segment);
 	struct engine_segment_info info;
-	uint32_t count = segments_count(tree);
+	uint32_t count = segments_count(index);
 
 	for (*ret = 1; *ret < count; ++*ret) {
-		const struct tree_segment *known = segment_by_number(tree, *ret);
+		const struct tree_segment *known = segment_by_number(index, *ret);
 		if (known && uuid_equal(&known->uuid, uuid))
 			return 0;
 	}
-	engine_segment_info(tree->engine, segment, &info);
-	int r = segment_learn(tree, *ret, uuid, info.class);
+	engine_segment_info(index->engine, segment, &info);
+	int r = segment_register(index, *ret, uuid, info.class);
 	if (r == 0)
-		segment_by_number(tree, *ret)->named = false;
+		segment_by_number(index, *ret)->declared = false;
 	return r;
 }
 
 /* The map of the chunk NUMBER of FILE, whose bytes begin at POINTER. */
 static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_t number,
-		      struct map *ret)
+		      struct extent_map *ret)
 {
 	uint64_t begin = number * CHUNK_SIZE;
 	uint64_t size = file->size - begin < CHUNK_SIZE ? file->size - begin : CHUNK_SIZE;
@@ -50,32 +49,31 @@ static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_
 	};
 }
 
-MUST_CHECK static int put_bytes(struct change *change, const struct tree_adopted *file,
-				uint64_t inode, struct map *ret_first)
+MUST_CHECK static int put_bytes(struct transaction *txn, const struct tree_adopted *file,
+				uint64_t inode, struct extent_map *ret_first)
 {
 	uint8_t value[MAP_SIZE_MAX];
-	struct map map;
+	struct extent_map map;
 	uint32_t number;
 
 	ret_first->count = 0;
 	if (file->size == 0)
 		return 0;
-	int r = number_of(change->tree, file->segment, &number);
+	int r = number_of(txn->log->index, file->segment, &number);
 	const uint64_t pointer = pointer_make(number, file->offset);
 	map_chunk(file, pointer, 0, ret_first);
 	for (uint64_t chunk = 1; r == 0 && chunk * CHUNK_SIZE < file->size; chunk++) {
 		map_chunk(file, pointer, chunk, &map);
-		r = change_put(change, key_of(ITEM_MAP, inode, chunk), value,
-			       map_store(&map, value));
+		r = txn_put(txn, key_of(ITEM_MAP, inode, chunk), value, map_store(&map, value));
 	}
 	return r;
 }
 
-/* change_lock */
+/* log.lock */
 MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *file)
 {
-	struct name_entry there;
-	struct change change;
+	struct dir_entry there;
+	struct transaction txn;
 	struct inode inode = {
 		.mode = S_IFREG | file->mode,
 		.links = 1,
@@ -85,45 +83,45 @@ MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *fi
 		.stored = file->size,
 		.atime_ns = file->mtime_ns,
 		.mtime_ns = file->mtime_ns,
-		.ctime_ns = tree->opened_ns,
+		.ctime_ns = tree->index->opened_ns,
 		.birth_ns = file->mtime_ns,
 	};
 
-	int r = name_find(tree, NULL, TREE_SPACE, file->name, &there);
+	int r = dirent_find(tree->index, NULL, TREE_SPACE, file->name, &there);
 	if (r != -ENOENT)
 		return r; /* from an attempt that a crash has ended */
-	uint64_t number = ++tree->inode_last;
-	change_start(tree, &change);
-	change.adopts = true;
-	r = put_bytes(&change, file, number, &inode.map);
+	uint64_t number = ++tree->log->inode_last;
+	txn_start(tree->log, &txn);
+	txn.adopts = true;
+	r = put_bytes(&txn, file, number, &inode.map);
 	if (r == 0)
-		r = name_add(&change, TREE_SPACE, file->name, number, inode.mode);
+		r = dirent_add(&txn, TREE_SPACE, file->name, number, inode.mode);
 	if (r == 0)
-		r = change_put_inode(&change, number, &inode);
-	return change_finish(&change, r);
+		r = txn_put_inode(&txn, number, &inode);
+	return txn_finish(&txn, r);
 }
 
-/* change_lock: the last change of an adoption. Without it in the log, the next mount goes on. */
+/* log.lock: the last change of an adoption. Without it in the log, the next mount goes on. */
 MUST_CHECK static int put_directory(struct tree *tree)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode directory;
 
-	change_start(tree, &change);
-	change.adopts = true;
-	int r = change_inode(&change, TREE_SPACE, &directory);
+	txn_start(tree->log, &txn);
+	txn.adopts = true;
+	int r = txn_inode(&txn, TREE_SPACE, &directory);
 	if (r == 0)
-		r = change_put_inode(&change, TREE_SPACE, &directory);
-	return change_finish(&change, r);
+		r = txn_put_inode(&txn, TREE_SPACE, &directory);
+	return txn_finish(&txn, r);
 }
 
-/* change_lock */
+/* log.lock */
 MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *files, size_t count)
 {
 	struct item_copy item;
 
 	/* A second import would bring deleted files back, so only a definite absence starts one. */
-	int r = items_get(tree, key_of(ITEM_INODE, TREE_SPACE, 0), &item);
+	int r = index_get(tree->index, key_of(ITEM_INODE, TREE_SPACE, 0), &item);
 	if (r != -ENOENT)
 		return r;
 	r = mutated(MUTATE_IMPORT_ENDS_EARLY) ? put_directory(tree) : 0;
@@ -134,18 +132,18 @@ MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *fi
 
 int tree_adopt(struct tree *tree, const struct tree_adopted *files, size_t count)
 {
-	(void)pthread_mutex_lock(&tree->sweep_lock);
-	(void)pthread_mutex_lock(&tree->change_lock);
+	(void)pthread_mutex_lock(&tree->gc->lock);
+	(void)pthread_mutex_lock(&tree->log->lock);
 	int r = adopt_all(tree, files, count);
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	(void)pthread_mutex_unlock(&tree->sweep_lock);
+	(void)pthread_mutex_unlock(&tree->log->lock);
+	(void)pthread_mutex_unlock(&tree->gc->lock);
 	return r;
 }
 
 int tree_log_adopted(struct tree *tree)
 {
-	struct change change;
+	struct transaction txn;
 
-	int r = change_begin(tree, &change);
-	return r < 0 ? r : change_end(&change, log_adopted(tree));
+	int r = txn_begin(tree->log, &txn);
+	return r < 0 ? r : txn_end(&txn, log_append_adopted(tree->log));
 }

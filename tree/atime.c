@@ -3,7 +3,7 @@
  * goes to the log when something else has changed as well, when too many of them wait, or at the end of the mount. A crash
  * may take the last ones back.
  *
- * An entry leaves the table only under change_lock: then the inode in the log has its time, or a newer one.
+ * An entry leaves the table only under log.lock: then the inode in the log has its time, or a newer one.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,8 +15,6 @@ enum {
 	PENDING_MAX = 1 << 13,
 	WRITTEN_AT_ONCE = 512, /* a change has room for so many inodes */
 };
-
-#define DAY_NS ((int64_t)24 * 60 * 60 * 1000000000)
 
 struct access {
 	uint64_t inode;
@@ -89,11 +87,11 @@ static void drop(struct atimes *atimes, const struct access *access)
 	(void)pthread_mutex_unlock(&atimes->lock);
 }
 
-void atimes_forget(struct change *change, uint64_t inode)
+void atimes_forget(struct tree *tree, uint64_t inode)
 {
 	struct access access = {.inode = inode};
-	if (atimes_get(change->tree, inode, &access.time_ns))
-		drop(change->tree->atimes, &access);
+	if (atimes_get(tree, inode, &access.time_ns))
+		drop(tree->atimes, &access);
 }
 
 /* ---- Writing -------------------------------------------------------------------------------- */
@@ -118,44 +116,34 @@ MUST_CHECK static int write_all(struct tree *tree)
 	int r = 0;
 
 	while (r == 0 && batches-- > 0 && atomic_load(&tree->atimes->count) > 0) {
-		struct change change;
+		struct transaction txn;
 		struct inode inode;
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 		if (r < 0)
 			return r;
 		size_t count = take(tree->atimes, accesses);
 		for (size_t i = 0; r == 0 && i < count; i++) {
-			r = items_inode(tree, accesses[i].inode, &inode);
+			r = index_inode(tree->index, accesses[i].inode, &inode);
 			inode.atime_ns = accesses[i].time_ns;
-			r = r == 0         ? change_put_inode(&change, accesses[i].inode, &inode)
+			r = r == 0         ? txn_put_inode(&txn, accesses[i].inode, &inode)
 			    : r == -ESTALE ? 0
 					   : r; /* it was removed */
 		}
-		r = change_finish(&change, r);
+		r = txn_finish(&txn, r);
 		for (size_t i = 0; r == 0 && i < count; i++)
 			drop(tree->atimes, &accesses[i]);
-		(void)pthread_mutex_unlock(&tree->change_lock);
+		(void)pthread_mutex_unlock(&tree->log->lock);
 	}
 	return r;
 }
 
-void atimes_settle(struct tree *tree)
+void atimes_flush(struct tree *tree)
 {
-	if (last_change(tree) != atomic_load(&tree->atimes->settled) && write_all(tree) == 0)
-		atomic_store(&tree->atimes->settled, last_change(tree));
+	if (log_last_seq(tree->log) != atomic_load(&tree->atimes->settled) && write_all(tree) == 0)
+		atomic_store(&tree->atimes->settled, log_last_seq(tree->log));
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
-
-bool tree_access_counts(struct tree *tree, uint64_t inode)
-{
-	struct tree_attr attr;
-
-	if (tree->read_only || !tree_has_own_log(tree) || tree_attr(tree, inode, &attr) < 0)
-		return false;
-	return attr.atime_ns <= attr.mtime_ns || attr.atime_ns <= attr.ctime_ns ||
-	       attr.atime_ns <= tree_now_ns() - DAY_NS;
-}
 
 void tree_accessed(struct tree *tree, uint64_t inode)
 {
@@ -172,7 +160,7 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 			atomic_fetch_add(&atimes->count, 1);
 		}
 		if (access)
-			access->time_ns = tree_now_ns();
+			access->time_ns = inode_now_ns();
 		(void)pthread_mutex_unlock(&atimes->lock);
 		if (access)
 			return;

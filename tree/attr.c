@@ -1,18 +1,9 @@
 /* Attributes: times, owners and modes, and the size, which is the file's own business. */
 #include <errno.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "tree/acl.h"
-#include "tree/file.h"
-
-/* As ext4 does it: a time that is some ms old costs no system call. */
-int64_t tree_now_ns(void)
-{
-	struct timespec now;
-	(void)clock_gettime(CLOCK_REALTIME_COARSE, &now);
-	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-}
+#include "tree/core.h"
 
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret)
 {
@@ -38,7 +29,7 @@ int tree_attr(struct tree *tree, uint64_t number, struct tree_attr *ret)
 	struct inode inode;
 	int64_t atime_ns;
 	bool settled, accessed = atimes_get(tree, number, &atime_ns);
-	int r = data_attr(tree, number, &inode, &settled);
+	int r = file_attr(tree->files, number, &inode, &settled);
 	if (r < 0)
 		return r;
 	attr_of(number, &inode, ret);
@@ -48,10 +39,23 @@ int tree_attr(struct tree *tree, uint64_t number, struct tree_attr *ret)
 	return 0;
 }
 
+#define DAY_NS ((int64_t)24 * 60 * 60 * 1000000000)
+
+bool tree_access_counts(struct tree *tree, uint64_t inode)
+{
+	struct tree_attr attr;
+
+	if (tree->log->read_only || !atomic_load(&tree->log->owned) ||
+	    tree_attr(tree, inode, &attr) < 0)
+		return false;
+	return attr.atime_ns <= attr.mtime_ns || attr.atime_ns <= attr.ctime_ns ||
+	       attr.atime_ns <= inode_now_ns() - DAY_NS;
+}
+
 int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret)
 {
 	struct inode inode;
-	int r = items_inode(tree, directory, &inode);
+	int r = index_inode(tree->index, directory, &inode);
 	if (r == 0 && !S_ISDIR(inode.mode))
 		r = -ENOTDIR;
 	if (r == 0)
@@ -82,39 +86,39 @@ static void apply(unsigned set, const struct tree_attr *wanted, struct inode *in
 		inode->mtime_ns = wanted->mtime_ns;
 	if (set & TREE_DROP_SETID)
 		inode->mode = without_setid(inode->mode);
-	inode->ctime_ns = tree_now_ns();
+	inode->ctime_ns = inode_now_ns();
 }
 
 /* L */
 static int set(struct tree *tree, struct file *file, unsigned flags, const struct tree_attr *wanted)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode inode;
 	int r = 0;
 
 	if (flags & TREE_SET_SIZE) {
-		r = data_inode(tree, file, &inode);
+		r = file_inode(tree->files, file, &inode);
 		if (r == 0)
-			r = data_truncate(tree, file, wanted->size);
+			r = file_truncate(tree->files, file, wanted->size);
 	}
 	if (r < 0 || !(flags & ~(unsigned)TREE_SET_SIZE))
 		return r;
-	r = change_begin(tree, &change);
+	r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = change_inode(&change, file->inode, &inode);
+	r = txn_inode(&txn, file->inode, &inode);
 	if (r == 0) {
 		apply(flags, wanted, &inode);
 		if (flags & TREE_SET_ATIME)
-			atimes_forget(&change, file->inode);
+			atimes_forget(tree, file->inode);
 		if (flags & TREE_SET_MODE)
-			r = acl_follow_mode(&change, file->inode, &inode);
+			r = acl_follow_mode(&txn, file->inode, &inode);
 	}
 	if (r == 0 && flags & TREE_DROP_SETID)
-		r = xattr_drop(&change, file->inode, &inode, XATTR_CAPABILITY);
+		r = xattr_drop(&txn, file->inode, &inode, XATTR_CAPABILITY);
 	if (r == 0)
-		r = change_put_inode(&change, file->inode, &inode);
-	r = change_end(&change, r);
+		r = txn_put_inode(&txn, file->inode, &inode);
+	r = txn_end(&txn, r);
 	/* The last write may not be in the log yet, and its time is older. */
 	if (r == 0 && flags & TREE_SET_MTIME)
 		file->mtime_ns = wanted->mtime_ns;
@@ -125,12 +129,12 @@ int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tr
 	     struct tree_attr *ret)
 {
 	struct file *file;
-	int r = file_get(tree, number, &file);
+	int r = file_get(tree->files, number, &file);
 	if (r < 0)
 		return r;
 	(void)pthread_rwlock_wrlock(&file->lock);
 	r = set(tree, file, flags, wanted);
 	(void)pthread_rwlock_unlock(&file->lock);
-	file_put(tree, file);
+	file_put(tree->files, file);
 	return r < 0 ? r : tree_attr(tree, number, ret);
 }

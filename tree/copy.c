@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "tree/file.h"
+#include "tree/core.h"
 
 enum {
 	CHUNKS_AT_ONCE = 512,  /* of which a change has the maps */
@@ -51,16 +51,17 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 	return size - size % PAGE_SIZE_;
 }
 
-/* change_lock: of PAGES pages from the page FROM of the copied file on, what is stored goes to MAP from page TO on. */
+/* log.lock: of PAGES pages from the page FROM of the copied file on, what is stored goes to MAP from page TO on. */
 MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsigned pages,
-				    unsigned to, struct map *map)
+				    unsigned to, struct extent_map *map)
 {
-	struct map source;
+	struct extent_map source;
 
 	while (pages > 0) {
 		unsigned first = (unsigned)(from % CHUNK_PAGES), count = CHUNK_PAGES - first;
 		count = count < pages ? count : pages;
-		int r = data_map(copy->tree, copy->from->inode, from / CHUNK_PAGES, &source);
+		int r = index_extent_map(copy->tree->index, copy->from->inode, from / CHUNK_PAGES,
+					 &source);
 		if (r < 0)
 			return r;
 		/* Only what is to be shared is left. */
@@ -78,15 +79,15 @@ MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsi
 	return 0;
 }
 
-/* change_lock: the pages FIRST to END of one chunk of the file that is written to. */
-MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy, uint64_t first,
+/* log.lock: the pages FIRST to END of one chunk of the file that is written to. */
+MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *copy, uint64_t first,
 				  uint64_t end, struct inode *inode)
 {
 	uint64_t chunk = first / CHUNK_PAGES;
 	unsigned at = (unsigned)(first % CHUNK_PAGES), pages = (unsigned)(end - first);
-	struct map map = inode->map;
+	struct extent_map map = inode->map;
 
-	int r = chunk ? data_map(copy->tree, copy->to->inode, chunk, &map) : 0;
+	int r = chunk ? index_extent_map(copy->tree->index, copy->to->inode, chunk, &map) : 0;
 	if (r < 0)
 		return r;
 	const uint64_t stored = map_stored(&map);
@@ -97,25 +98,25 @@ MUST_CHECK static int share_chunk(struct change *change, const struct copy *copy
 			  pages, at, &map);
 	if (r < 0)
 		return r;
-	change->brought += map_stored(&map) - left;
-	return change_put_map(change, copy->to->inode, inode, chunk, stored, &map);
+	txn->added += map_stored(&map) - left;
+	return txn_put_map(txn, copy->to->inode, inode, chunk, stored, &map);
 }
 
 /* L: shares the pages from *FIRST up to END, as many as one change takes. */
 MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint64_t end)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode inode;
 	uint64_t next = *first;
 
-	int r = change_begin(copy->tree, &change);
+	int r = txn_begin(copy->tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = items_inode(copy->tree, copy->to->inode, &inode);
+	r = index_inode(copy->tree->index, copy->to->inode, &inode);
 	for (int i = 0; r == 0 && i < CHUNKS_AT_ONCE && next < end; i++) {
 		uint64_t chunk_end = (next / CHUNK_PAGES + 1) * CHUNK_PAGES;
 		uint64_t piece_end = chunk_end < end ? chunk_end : end;
-		r = share_chunk(&change, copy, next, piece_end, &inode);
+		r = share_chunk(&txn, copy, next, piece_end, &inode);
 		next = piece_end;
 	}
 	uint64_t size = next * PAGE_SIZE_;
@@ -123,10 +124,10 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 		size = copy->to_offset + copy->size;
 	if (size > inode.size)
 		inode.size = size;
-	inode.mtime_ns = inode.ctime_ns = tree_now_ns();
+	inode.mtime_ns = inode.ctime_ns = inode_now_ns();
 	if (r == 0)
-		r = change_put_inode(&change, copy->to->inode, &inode);
-	r = change_end(&change, r);
+		r = txn_put_inode(&txn, copy->to->inode, &inode);
+	r = txn_end(&txn, r);
 	if (r == 0)
 		*first = next;
 	return r;
@@ -139,9 +140,9 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	struct inode from, to;
 
 	*ret = 0;
-	int r = data_inode(tree, copy->from, &from);
+	int r = file_inode(tree->files, copy->from, &from);
 	if (r == 0)
-		r = data_inode(tree, copy->to, &to);
+		r = file_inode(tree->files, copy->to, &to);
 	if (r < 0)
 		return r;
 	if (copy->from_offset >= from.size)
@@ -151,9 +152,9 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	uint64_t size = shareable(copy, from.size, to.size);
 	if (size == 0)
 		return 0;
-	r = data_flush(tree, copy->from);
+	r = writeback_file(tree->files, copy->from);
 	if (r == 0)
-		r = data_flush(tree, copy->to);
+		r = writeback_file(tree->files, copy->to);
 	uint64_t first = copy->to_offset / PAGE_SIZE_;
 	uint64_t end = (copy->to_offset + size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	while (r == 0 && first < end)
@@ -186,24 +187,24 @@ int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t t
 
 	if (size > FILE_SIZE_MAX || to_offset > FILE_SIZE_MAX - size)
 		return -EFBIG;
-	int r = room_take(tree, ITEM_VALUE_MAX);
+	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
 	if (r == 0)
-		r = file_get(tree, from, &copy.from);
+		r = file_get(tree->files, from, &copy.from);
 	if (r < 0)
 		return r;
-	r = file_get(tree, to, &copy.to);
+	r = file_get(tree->files, to, &copy.to);
 	if (r == 0) {
 		lock_both(&copy);
 		r = share(&copy, ret);
 		if (r == 0)
-			r = items_inode(tree, to, &inode);
+			r = index_inode(tree->index, to, &inode);
 		unlock_both(&copy);
 		if (r == 0 && *ret > 0 && !(flags & TREE_KEEP_SETID))
-			r = data_drop_setid(tree, to, &inode);
+			r = drop_setid_after_write(tree, to, &inode);
 		if (r == 0 && *ret == 0 && copy.size > 0)
 			r = copy_bytes(&copy, flags, ret);
-		file_put(tree, copy.to);
+		file_put(tree->files, copy.to);
 	}
-	file_put(tree, copy.from);
+	file_put(tree->files, copy.from);
 	return r;
 }

@@ -5,30 +5,30 @@
 #include <sys/stat.h>
 
 #include "tree/acl.h"
-#include "tree/file.h"
+#include "tree/core.h"
 
 enum { LINKS_MAX = 65000 };
 
 int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct tree_attr *ret)
 {
-	struct name_entry entry;
+	struct dir_entry entry;
 	int r = tree_check_names(tree, directory);
 	if (r == 0)
-		r = name_find(tree, NULL, directory, name, &entry);
+		r = dirent_find(tree->index, NULL, directory, name, &entry);
 	return r < 0 ? r : tree_attr(tree, entry.inode, ret);
 }
 
 /* The directory NUMBER, to which something is done now. */
-MUST_CHECK static int parent_get(struct change *change, uint64_t number, struct inode *ret)
+MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struct inode *ret)
 {
-	int r = change_inode(change, number, ret);
+	int r = txn_inode(txn, number, ret);
 	if (r < 0)
 		return r;
 	if (!S_ISDIR(ret->mode))
 		return -ENOTDIR;
 	if (ret->links == 0)
 		return -ENOENT; /* it was removed, and somebody is still in it */
-	ret->mtime_ns = ret->ctime_ns = tree_now_ns();
+	ret->mtime_ns = ret->ctime_ns = inode_now_ns();
 	return 0;
 }
 
@@ -36,7 +36,7 @@ MUST_CHECK static int parent_get(struct change *change, uint64_t number, struct 
 
 static struct inode inode_new(const struct tree_new *wanted, const struct inode *parent)
 {
-	int64_t now = tree_now_ns();
+	int64_t now = inode_now_ns();
 	struct inode inode = {
 		.mode = wanted->mode,
 		.links = S_ISDIR(wanted->mode) ? 2 : 1,
@@ -59,66 +59,65 @@ static struct inode inode_new(const struct tree_new *wanted, const struct inode 
 }
 
 /* A file without a name is one that has lost its last one. */
-MUST_CHECK static int add_orphan(struct change *change, uint64_t number, struct inode *inode)
+MUST_CHECK static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
 {
 	inode->links = 0;
-	return change_put(change, key_of(ITEM_ORPHAN, 0, number), "", 0);
+	return txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
 }
 
-MUST_CHECK static int add_name(struct change *change, const struct tree_new *wanted,
+MUST_CHECK static int add_name(struct transaction *txn, const struct tree_new *wanted,
 			       uint64_t number, struct inode *parent)
 {
-	struct name_entry entry;
+	struct dir_entry entry;
 
-	int r = name_find(change->tree, change, wanted->parent, wanted->name, &entry);
+	int r = dirent_find(txn->log->index, txn, wanted->parent, wanted->name, &entry);
 	if (r == 0)
 		return -EEXIST;
 	if (r != -ENOENT)
 		return r;
 	parent->links += S_ISDIR(wanted->mode) ? 1 : 0;
-	r = name_add(change, wanted->parent, wanted->name, number, wanted->mode);
-	return r < 0 ? r : change_put_inode(change, wanted->parent, parent);
+	r = dirent_add(txn, wanted->parent, wanted->name, number, wanted->mode);
+	return r < 0 ? r : txn_put_inode(txn, wanted->parent, parent);
 }
 
-MUST_CHECK static int make(struct change *change, const struct tree_new *wanted, uint64_t number,
+MUST_CHECK static int make(struct transaction *txn, const struct tree_new *wanted, uint64_t number,
 			   struct inode *ret)
 {
 	struct inode parent;
 
-	int r = parent_get(change, wanted->parent, &parent);
+	int r = parent_get(txn, wanted->parent, &parent);
 	if (r < 0)
 		return r;
 	*ret = inode_new(wanted, &parent);
-	r = wanted->name ? add_name(change, wanted, number, &parent)
-			 : add_orphan(change, number, ret);
+	r = wanted->name ? add_name(txn, wanted, number, &parent) : add_orphan(txn, number, ret);
 	if (r == 0)
-		r = acl_inherit(change, wanted->parent, wanted->umask, number, ret);
+		r = acl_inherit(txn, wanted->parent, wanted->umask, number, ret);
 	if (r == 0)
-		r = change_put_inode(change, number, ret);
+		r = txn_put_inode(txn, number, ret);
 	if (r == 0 && wanted->target)
-		r = change_put(change, key_of(ITEM_TARGET, number, 0), wanted->target,
-			       strlen(wanted->target));
+		r = txn_put(txn, key_of(ITEM_TARGET, number, 0), wanted->target,
+			    strlen(wanted->target));
 	return r;
 }
 
 int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr *ret)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode inode;
 
 	if (wanted->target && strlen(wanted->target) >= ITEM_VALUE_MAX)
 		return -ENAMETOOLONG;
-	int r = room_take(tree, ITEM_VALUE_MAX);
+	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
 	if (r == 0)
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	uint64_t number = tree->inode_last + 1;
-	r = number < TREE_SPACE ? make(&change, wanted, number, &inode) : -ENOSPC;
+	uint64_t number = tree->log->inode_last + 1;
+	r = number < TREE_SPACE ? make(&txn, wanted, number, &inode) : -ENOSPC;
 	if (r == 0)
-		tree->inode_last =
+		tree->log->inode_last =
 			number; /* a number is not used again, even if the change fails */
-	r = change_end(&change, r);
+	r = txn_end(&txn, r);
 	if (r == 0)
 		attr_of(number, &inode, ret);
 	return r;
@@ -127,7 +126,7 @@ int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr
 int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 {
 	struct item_copy target;
-	int r = items_get(tree, key_of(ITEM_TARGET, inode, 0), &target);
+	int r = index_get(tree->index, key_of(ITEM_TARGET, inode, 0), &target);
 	if (r < 0)
 		return r == -ENOENT ? -EINVAL : r;
 	return buf_append(ret, target.value.data, target.value.size);
@@ -136,56 +135,57 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 /* ---- Removing ------------------------------------------------------------------------------- */
 
 /* The inode NUMBER has one name less. Without any it goes, as soon as nobody holds it. */
-MUST_CHECK static int drop_link(struct change *change, uint64_t number)
+MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 {
 	struct inode inode;
-	int r = change_inode(change, number, &inode);
+	int r = txn_inode(txn, number, &inode);
 	if (r < 0)
 		return r;
 	inode.links = S_ISDIR(inode.mode) ? 0 : inode.links - 1;
-	inode.ctime_ns = tree_now_ns();
-	if (inode.links == 0 && !file_is_held(change->tree, number))
-		return change_drop(change, key_of(ITEM_INODE, number, 0));
-	r = change_put_inode(change, number, &inode);
+	inode.ctime_ns = inode_now_ns();
+	if (inode.links == 0 && !file_is_held(tree->files, number))
+		return txn_delete(txn, key_of(ITEM_INODE, number, 0));
+	r = txn_put_inode(txn, number, &inode);
 	if (r == 0 && inode.links == 0)
-		r = change_put(change, key_of(ITEM_ORPHAN, 0, number), "", 0);
+		r = txn_put(txn, key_of(ITEM_ORPHAN, 0, number), "", 0);
 	return r;
 }
 
 /* What NAME may be, if it is to be removed, or replaced by something of MODE. */
-MUST_CHECK static int may_go(struct tree *tree, const struct name_entry *entry, uint32_t mode)
+MUST_CHECK static int check_removable(struct tree_index *index, const struct dir_entry *entry,
+				      uint32_t mode)
 {
 	if (S_ISDIR(entry->mode) && !S_ISDIR(mode))
 		return -EISDIR;
 	if (!S_ISDIR(entry->mode) && S_ISDIR(mode))
 		return -ENOTDIR;
-	int empty = S_ISDIR(mode) ? directory_is_empty(tree, entry->inode) : 1;
+	int empty = S_ISDIR(mode) ? directory_is_empty(index, entry->inode) : 1;
 	return empty == 0 ? -ENOTEMPTY : empty < 0 ? empty : 0;
 }
 
 static int remove_name(struct tree *tree, uint64_t directory, const char *name, uint32_t mode)
 {
-	struct name_entry entry;
-	struct change change;
+	struct dir_entry entry;
+	struct transaction txn;
 	struct inode parent;
 
-	int r = change_begin(tree, &change);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = parent_get(&change, directory, &parent);
+	r = parent_get(&txn, directory, &parent);
 	if (r == 0)
-		r = name_find(tree, &change, directory, name, &entry);
+		r = dirent_find(tree->index, &txn, directory, name, &entry);
 	if (r == 0)
-		r = may_go(tree, &entry, mode);
+		r = check_removable(tree->index, &entry, mode);
 	if (r == 0)
-		r = name_remove(&change, directory, &entry);
+		r = dirent_remove(&txn, directory, &entry);
 	if (r == 0)
-		r = drop_link(&change, entry.inode);
+		r = drop_link(tree, &txn, entry.inode);
 	if (r == 0) {
 		parent.links -= S_ISDIR(mode) ? 1 : 0;
-		r = change_put_inode(&change, directory, &parent);
+		r = txn_put_inode(&txn, directory, &parent);
 	}
-	return change_end(&change, r);
+	return txn_end(&txn, r);
 }
 
 int tree_unlink(struct tree *tree, uint64_t parent, const char *name)
@@ -201,53 +201,53 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 /* ---- Linking -------------------------------------------------------------------------------- */
 
 /* NAME is free afterwards. If it is taken: -EEXIST, unless the link REPLACES what is there. */
-MUST_CHECK static int free_name(struct change *change, uint64_t directory, const char *name,
-				bool replaces)
+MUST_CHECK static int free_name(struct tree *tree, struct transaction *txn, uint64_t directory,
+				const char *name, bool replaces)
 {
-	struct name_entry entry;
+	struct dir_entry entry;
 
-	int r = name_find(change->tree, change, directory, name, &entry);
+	int r = dirent_find(txn->log->index, txn, directory, name, &entry);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	r = replaces ? may_go(change->tree, &entry, S_IFREG) : -EEXIST;
+	r = replaces ? check_removable(txn->log->index, &entry, S_IFREG) : -EEXIST;
 	if (r == 0)
-		r = name_remove(change, directory, &entry);
-	return r < 0 ? r : drop_link(change, entry.inode);
+		r = dirent_remove(txn, directory, &entry);
+	return r < 0 ? r : drop_link(tree, txn, entry.inode);
 }
 
 MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t directory,
 			       const char *name, bool replaces)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode parent, inode;
 
-	int r = data_flush_inode(tree, number);
+	int r = writeback_inode(tree->files, number);
 	if (r == 0)
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = change_inode(&change, number, &inode);
+	r = txn_inode(&txn, number, &inode);
 	if (r == 0 && S_ISDIR(inode.mode))
 		r = -EPERM;
 	if (r == 0 && inode.links >= LINKS_MAX)
 		r = -EMLINK;
 	/* It was made without a name, and somebody holds it. */
 	if (r == 0 && inode.links == 0)
-		r = change_drop(&change, key_of(ITEM_ORPHAN, 0, number));
+		r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, number));
 	if (r == 0)
-		r = parent_get(&change, directory, &parent);
+		r = parent_get(&txn, directory, &parent);
 	if (r == 0)
-		r = free_name(&change, directory, name, replaces);
+		r = free_name(tree, &txn, directory, name, replaces);
 	if (r == 0) {
 		inode.links++;
-		inode.ctime_ns = tree_now_ns();
-		r = name_add(&change, directory, name, number, inode.mode);
+		inode.ctime_ns = inode_now_ns();
+		r = dirent_add(&txn, directory, name, number, inode.mode);
 	}
 	if (r == 0)
-		r = change_put_inode(&change, directory, &parent);
+		r = txn_put_inode(&txn, directory, &parent);
 	if (r == 0)
-		r = change_put_inode(&change, number, &inode);
-	return change_end(&change, r);
+		r = txn_put_inode(&txn, number, &inode);
+	return txn_end(&txn, r);
 }
 
 int tree_link(struct tree *tree, uint64_t number, uint64_t directory, const char *name,
@@ -265,15 +265,15 @@ int tree_link_over(struct tree *tree, uint64_t number, uint64_t directory, const
 /* ---- Renaming ------------------------------------------------------------------------------- */
 
 /* Returns -EINVAL if moving ENTRY into DIRECTORY would make a directory its own ancestor. */
-MUST_CHECK static int check_loop(struct change *change, uint64_t directory,
-				 const struct name_entry *entry)
+MUST_CHECK static int check_loop(struct transaction *txn, uint64_t directory,
+				 const struct dir_entry *entry)
 {
 	struct inode inode;
 
 	if (!S_ISDIR(entry->mode))
 		return 0;
 	while (directory != TREE_TOP && directory != TREE_SPACE && directory != entry->inode) {
-		int r = change_inode(change, directory, &inode);
+		int r = txn_inode(txn, directory, &inode);
 		if (r < 0)
 			return r == -ESTALE ? -ENOENT : r; /* an ancestor was removed */
 		directory = inode.parent;
@@ -285,89 +285,91 @@ MUST_CHECK static int check_loop(struct change *change, uint64_t directory,
 struct side {
 	uint64_t directory;
 	const char *name;
-	struct name_entry entry;
+	struct dir_entry entry;
 	bool there;
 };
 
 /* What was at OLD is at NEW_ from now on. */
-MUST_CHECK static int moved(struct change *change, const struct side *old, const struct side *new_)
+MUST_CHECK static int moved(struct transaction *txn, const struct side *old,
+			    const struct side *new_)
 {
 	struct inode inode;
-	int r = change_inode(change, old->entry.inode, &inode);
+	int r = txn_inode(txn, old->entry.inode, &inode);
 	if (r < 0)
 		return r;
-	inode.ctime_ns = tree_now_ns();
+	inode.ctime_ns = inode_now_ns();
 	if (S_ISDIR(inode.mode))
 		inode.parent = new_->directory;
-	r = change_put_inode(change, old->entry.inode, &inode);
+	r = txn_put_inode(txn, old->entry.inode, &inode);
 	return r < 0 ? r
-		     : name_add(change, new_->directory, new_->name, old->entry.inode, inode.mode);
+		     : dirent_add(txn, new_->directory, new_->name, old->entry.inode, inode.mode);
 }
 
 /* What overlayfs takes for a name that was removed: a character device with the number 0. */
-MUST_CHECK static int leave_whiteout(struct change *change, const struct side *from)
+MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
 	const struct inode inode = inode_new(&wanted, &(struct inode){0});
-	uint64_t number = ++change->tree->inode_last;
+	uint64_t number = ++txn->log->inode_last;
 
-	int r = name_add(change, from->directory, from->name, number, inode.mode);
-	return r < 0 ? r : change_put_inode(change, number, &inode);
+	int r = dirent_add(txn, from->directory, from->name, number, inode.mode);
+	return r < 0 ? r : txn_put_inode(txn, number, &inode);
 }
 
 /* Directories have times, and a link for each directory in them. */
-MUST_CHECK static int touch_directory(struct change *change, uint64_t directory, int subdirectories)
+MUST_CHECK static int touch_directory(struct transaction *txn, uint64_t directory,
+				      int subdirectories)
 {
 	struct inode inode;
-	int r = parent_get(change, directory, &inode);
+	int r = parent_get(txn, directory, &inode);
 	if (r < 0)
 		return r;
 	inode.links = (uint32_t)((int)inode.links + subdirectories);
-	return change_put_inode(change, directory, &inode);
+	return txn_put_inode(txn, directory, &inode);
 }
 
-MUST_CHECK static int check_rename(struct change *change, const struct side *from,
+MUST_CHECK static int check_rename(struct transaction *txn, const struct side *from,
 				   const struct side *to, unsigned flags)
 {
 	if (flags & RENAME_NOREPLACE && to->there)
 		return -EEXIST;
 	if (flags & RENAME_EXCHANGE && !to->there)
 		return -ENOENT;
-	int r = check_loop(change, to->directory, &from->entry);
+	int r = check_loop(txn, to->directory, &from->entry);
 	if (r < 0)
 		return r;
 	if (flags & RENAME_EXCHANGE)
-		return check_loop(change, from->directory, &to->entry);
-	return to->there ? may_go(change->tree, &to->entry, from->entry.mode) : 0;
+		return check_loop(txn, from->directory, &to->entry);
+	return to->there ? check_removable(txn->log->index, &to->entry, from->entry.mode) : 0;
 }
 
-MUST_CHECK static int do_rename(struct change *change, struct side *from, struct side *to,
-				unsigned flags)
+MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, struct side *from,
+				struct side *to, unsigned flags)
 {
 	bool exchange = flags & RENAME_EXCHANGE;
 	int came = S_ISDIR(from->entry.mode) ? 1 : 0,
 	    went = to->there && S_ISDIR(to->entry.mode) ? 1 : 0;
 
-	int r = check_rename(change, from, to, flags);
+	int r = check_rename(txn, from, to, flags);
 	if (r == 0)
-		r = name_remove(change, from->directory, &from->entry);
+		r = dirent_remove(txn, from->directory, &from->entry);
 	/* The names may share a place in the table: what is found now counts. */
 	if (r == 0 && to->there)
-		r = name_find(change->tree, change, to->directory, to->name, &to->entry);
+		r = dirent_find(txn->log->index, txn, to->directory, to->name, &to->entry);
 	if (r == 0 && to->there)
-		r = name_remove(change, to->directory, &to->entry);
+		r = dirent_remove(txn, to->directory, &to->entry);
 	if (r == 0 && to->there && !exchange)
-		r = drop_link(change, to->entry.inode);
+		r = drop_link(tree, txn, to->entry.inode);
 	if (r == 0)
-		r = moved(change, from, to);
+		r = moved(txn, from, to);
 	if (r == 0 && exchange)
-		r = moved(change, to, from);
+		r = moved(txn, to, from);
 	if (r == 0 && flags & RENAME_WHITEOUT)
-		r = leave_whiteout(change, from);
+		r = leave_whiteout(txn, from);
 	if (r == 0)
-		r = touch_directory(change, from->directory, (exchange ? went : 0) - came);
+		r = touch_directory(txn, from->directory, (exchange ? went : 0) - came);
 	if (r == 0)
-		r = touch_directory(change, to->directory, came - went);
+		r = touch_directory(txn, to->directory, came - went);
 	return r;
 }
 
@@ -376,26 +378,26 @@ int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, 
 {
 	struct side from = {.directory = from_parent, .name = from_name};
 	struct side to = {.directory = to_parent, .name = to_name};
-	struct change change;
+	struct transaction txn;
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT))
 		return -EINVAL;
 	/* Its bytes are in the log before its new name: after a crash the old contents are there, or the new ones. */
-	int r = name_find(tree, NULL, from_parent, from_name, &from.entry);
+	int r = dirent_find(tree->index, NULL, from_parent, from_name, &from.entry);
 	if (r == 0 && S_ISREG(from.entry.mode))
-		r = data_flush_inode(tree, from.entry.inode);
+		r = writeback_inode(tree->files, from.entry.inode);
 	if (r == 0)
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = name_find(tree, &change, from_parent, from_name, &from.entry);
+	r = dirent_find(tree->index, &txn, from_parent, from_name, &from.entry);
 	if (r == 0) {
-		r = name_find(tree, &change, to_parent, to_name, &to.entry);
+		r = dirent_find(tree->index, &txn, to_parent, to_name, &to.entry);
 		to.there = r == 0;
 		r = r == -ENOENT ? 0 : r;
 	}
 	/* Two names of one file: nothing is to be done. */
 	if (r == 0 && !(to.there && to.entry.inode == from.entry.inode))
-		r = do_rename(&change, &from, &to, flags);
-	return change_end(&change, r);
+		r = do_rename(tree, &txn, &from, &to, flags);
+	return txn_end(&txn, r);
 }

@@ -38,50 +38,50 @@ static void copy_name(const struct item *item, char ret[TREE_NAME_MAX + 1])
 
 static bool match_name(void *arg, const struct item *item)
 {
-	struct found_name *place = arg;
+	struct found_name *entry = arg;
 
-	if (inode_named(item) != place->inode)
+	if (inode_named(item) != entry->inode)
 		return true;
-	copy_name(item, place->name);
-	place->parent = item->key.object;
-	place->found = true;
+	copy_name(item, entry->name);
+	entry->parent = item->key.object;
+	entry->found = true;
 	return false;
 }
 
 /* A directory says what it is in. For files all names are looked through. */
-MUST_CHECK static int find_place(struct tree *tree, uint64_t number, struct found_name *ret)
+MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
 {
 	struct inode inode;
 
 	*ret = (struct found_name){.inode = number};
-	int r = items_inode(tree, number, &inode);
+	int r = index_inode(tree->index, number, &inode);
 	if (r < 0)
 		return r;
 	if (S_ISDIR(inode.mode))
-		r = items_each(tree, key_of(ITEM_NAME, inode.parent, 0), match_name, ret);
+		r = index_each(tree->index, key_of(ITEM_NAME, inode.parent, 0), match_name, ret);
 	else
-		r = items_all(tree, match_name, ret);
+		r = index_all(tree->index, match_name, ret);
 	return r < 0 ? r : ret->found ? 0 : -ENOENT;
 }
 
 int tree_path(struct tree *tree, uint64_t inode, struct buf *ret)
 {
 	CLEANUP(buf_done) struct buf path = {.max = ret->max}, longer = {.max = ret->max};
-	struct found_name place;
+	struct found_name entry;
 	int r = 0;
 
 	for (int depth = 0; r == 0 && inode != TREE_TOP && depth < DEPTH_MAX; depth++) {
-		r = find_place(tree, inode, &place);
+		r = find_entry(tree, inode, &entry);
 		if (r < 0)
 			return r;
 		buf_clear(&longer);
-		r = buf_printf(&longer, "%s%s", place.name, path.size ? "/" : "");
+		r = buf_printf(&longer, "%s%s", entry.name, path.size ? "/" : "");
 		if (r == 0)
 			r = buf_append(&longer, path.data, path.size);
 		const struct buf shorter = path;
 		path = longer;
 		longer = shorter;
-		inode = place.parent;
+		inode = entry.parent;
 	}
 	return r < 0 ? r : buf_append(ret, path.data, path.size);
 }
@@ -107,7 +107,7 @@ int tree_all_names(struct tree *tree, tree_name_fn *fn, void *arg)
 {
 	struct name_visitor visitor = {.fn = fn, .arg = arg};
 
-	return items_all(tree, visit_name, &visitor);
+	return index_all(tree->index, visit_name, &visitor);
 }
 
 /* ---- Owners --------------------------------------------------------------------------------- */
@@ -137,7 +137,7 @@ static bool match_owner(void *arg, const struct item *item)
 {
 	struct search *search = arg;
 	uint64_t chunk = key_type(item->key) == ITEM_MAP ? key_rest(item->key) : 0;
-	struct map map;
+	struct extent_map map;
 
 	if (!item_map(item, &map))
 		return true;
@@ -166,10 +166,10 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 	struct search search = {.from = from, .to = to};
 	int r = 0;
 
-	const struct tree_segment *known = segment_by_uuid(tree, segment, &(uint32_t){0});
+	const struct tree_segment *known = segment_by_uuid(tree->index, segment, &(uint32_t){0});
 	search.segment = known ? known->number : 0;
 	if (search.segment)
-		r = items_all(tree, match_owner, &search);
+		r = index_all(tree->index, match_owner, &search);
 	for (size_t i = 0; r == 0 && i < search.count; i++) {
 		const struct owner *owner = &search.owners[i];
 		CLEANUP(buf_done) struct buf path = {.max = ret->max};
@@ -219,11 +219,12 @@ int tree_lost(struct tree *tree, struct buf *ret)
 
 	if (tree->damage.code == -EBADMSG)
 		return buf_printf(ret, "%s\n", tree->damage.text);
-	if (tree_is_damaged(tree))
-		return tree_log_is_away(tree) ? -EIO : tree->damage.code;
+	if (log_is_damaged(tree->log))
+		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
 	/* A follower takes no run before it has all bytes to which the run points. */
-	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree); i++) {
-		const struct tree_segment *segment = segment_by_number(tree, i);
+	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
+	     i++) {
+		const struct tree_segment *segment = segment_by_number(tree->index, i);
 		struct engine_segment *there = segment ? segment->engine : NULL;
 		struct engine_segment_info info = {.length = 0};
 
@@ -235,7 +236,7 @@ int tree_lost(struct tree *tree, struct buf *ret)
 	return ret->size > 0 ? 0 : r;
 }
 
-void owners_tell_missing(struct tree *tree)
+void owners_report_lost(struct tree *tree)
 {
 	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
 	struct reterr event;
@@ -244,6 +245,6 @@ void owners_tell_missing(struct tree *tree)
 	(void)!tree_lost(tree, &lost);
 	for (struct slice rest = buf_slice(&lost); slice_line(&rest, &line);) {
 		(void)reterr_set(&event, -EBADMSG, "%.*s", (int)line.size, (const char *)line.data);
-		tree_report(tree, &event);
+		report_event(tree->log, &event);
 	}
 }

@@ -35,7 +35,7 @@ int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg)
 
 	if (tree_log_is_away(tree))
 		return -EIO;
-	return items_each(tree, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
+	return index_each(tree->index, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
 }
 
 struct finding {
@@ -57,18 +57,18 @@ int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot
 	struct finding finding = {.name = name};
 	uint8_t value[SNAPSHOT_HEADER_SIZE + TREE_NAME_MAX + 1];
 	size_t size = strlen(name);
-	struct change change;
+	struct transaction txn;
 
 	if (size > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
-	int r = room_take(tree, sizeof(value));
+	int r = free_space_take(tree->gc, sizeof(value));
 	if (r == 0)
 		r = tree_flush(tree);
 	if (r == 0)
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	*ret = (struct tree_snapshot){.number = change.seq, .time_ns = tree_now_ns()};
+	*ret = (struct tree_snapshot){.number = txn.seq, .time_ns = inode_now_ns()};
 	memcpy(ret->name, name, size);
 	store_le64(value, (uint64_t)ret->time_ns);
 	memcpy(value + SNAPSHOT_HEADER_SIZE, name, size + 1);
@@ -76,25 +76,25 @@ int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot
 	if (r == 0 && finding.number)
 		r = -EEXIST;
 	if (r == 0)
-		r = change_put(&change, key_of(ITEM_SNAPSHOT, 0, change.seq), value,
-			       SNAPSHOT_HEADER_SIZE + size);
-	return change_end(&change, r);
+		r = txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value,
+			    SNAPSHOT_HEADER_SIZE + size);
+	return txn_end(&txn, r);
 }
 
 int tree_snapshot_remove(struct tree *tree, const char *name)
 {
 	struct finding finding = {.name = name};
-	struct change change;
+	struct transaction txn;
 
-	int r = change_begin(tree, &change);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
 	r = tree_snapshots(tree, find, &finding);
 	if (r == 0 && finding.number == 0)
 		r = -ENOENT;
 	if (r == 0)
-		r = change_drop(&change, key_of(ITEM_SNAPSHOT, 0, finding.number));
-	return change_end(&change, r);
+		r = txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, finding.number));
+	return txn_end(&txn, r);
 }
 
 /* A follower can have seen a snapshot that no majority had. The next writer gives its number to another change. */
@@ -102,7 +102,7 @@ int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 {
 	struct item_copy item;
 
-	int r = items_get(tree, key_of(ITEM_SNAPSHOT, 0, snapshot->number), &item);
+	int r = index_get(tree->index, key_of(ITEM_SNAPSHOT, 0, snapshot->number), &item);
 	if (r == 0 && (item.value.size <= SNAPSHOT_HEADER_SIZE ||
 		       (int64_t)load_le64(item.value.data) != snapshot->time_ns))
 		r = -ENOENT;
@@ -114,10 +114,11 @@ int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, 
 	int r = tree_log_is_away(tree) ? -EIO : tree_blank(tree->engine, &tree->options, ret);
 	if (r < 0)
 		return r;
-	(*ret)->present = tree;
-	(*ret)->at = snapshot->number;
-	(*ret)->read_only = true;
-	atomic_store(&(*ret)->seed, atomic_load(&tree->seed));
-	(*ret)->opened_ns = tree->opened_ns;
+	(*ret)->log->present = tree->log;
+	(*ret)->index->present = tree->index;
+	(*ret)->index->at = snapshot->number;
+	(*ret)->log->read_only = true;
+	atomic_store(&(*ret)->index->seed, atomic_load(&tree->index->seed));
+	(*ret)->index->opened_ns = tree->index->opened_ns;
 	return 0;
 }

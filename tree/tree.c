@@ -6,102 +6,41 @@
 #include <sys/stat.h>
 
 #include "base/mutation.h"
-#include "tree/file.h"
-#include "tree/lsm/run.h"
-
-void tree_report(struct tree *tree, const struct reterr *event)
-{
-	if (tree->options.report)
-		tree->options.report(tree->options.arg, event);
-}
-
-void tree_tell(struct tree *tree, int r, const char *what, const char *then)
-{
-	struct reterr event;
-
-	if (r >= 0)
-		return;
-	reterr_set(&event, r, "%s: %s. %s", what, strerror(-r), then);
-	tree_report(tree, &event);
-}
+#include "tree/core.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
-
-static void init_locks(struct tree *tree)
-{
-	pthread_rwlockattr_t attr;
-
-	(void)pthread_mutex_init(&tree->change_lock, NULL);
-	(void)pthread_mutex_init(&tree->data_lock, NULL);
-	(void)pthread_mutex_init(&tree->segments_lock, NULL);
-	(void)pthread_mutex_init(&tree->sweep_lock, NULL);
-	(void)pthread_mutex_init(&tree->flush_lock, NULL);
-	(void)pthread_rwlock_init(&tree->items_lock, NULL);
-	/* Readers that never pause would keep a follower from going on. */
-	(void)pthread_rwlockattr_init(&attr);
-	(void)pthread_rwlockattr_setkind_np(&attr, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
-	(void)pthread_rwlock_init(&tree->shown, &attr);
-	(void)pthread_rwlockattr_destroy(&attr);
-}
 
 void tree_free(struct tree *tree)
 {
 	if (!tree)
 		return;
-	memtable_free(tree->items);
-	memtable_free(tree->frozen);
-	view_put(tree->view);
-	block_cache_free(tree->blocks);
-	free(tree->snapshots);
-	free(tree->frozen_views);
-	buf_done(&tree->adopted);
-	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers); i++)
-		free(atomic_load(&tree->span_buffers[i]));
 	atimes_free(tree->atimes);
+	gc_free(tree->gc);
 	files_free(tree->files);
-	segments_free(tree);
-	(void)pthread_mutex_destroy(&tree->change_lock);
-	(void)pthread_mutex_destroy(&tree->data_lock);
-	(void)pthread_mutex_destroy(&tree->segments_lock);
-	(void)pthread_mutex_destroy(&tree->sweep_lock);
-	(void)pthread_mutex_destroy(&tree->flush_lock);
-	(void)pthread_rwlock_destroy(&tree->items_lock);
-	(void)pthread_rwlock_destroy(&tree->shown);
+	log_free(tree->log);
 	free(tree);
 }
 
 int tree_blank(struct engine *e, const struct tree_options *options, struct tree **ret)
 {
 	struct tree *tree = calloc(1, sizeof(*tree));
-	uint64_t seed;
 
 	if (!tree)
 		return -ENOMEM;
-	tree->present = tree;
-	tree->at = UINT64_MAX;
 	tree->engine = e;
 	tree->options = *options;
-	tree->opened_ns = tree_now_ns();
-	tree->inode_last = TREE_TOP;
-	tree->adopted.max = SIZE_MAX;
-	init_locks(tree);
-	int r = memtable_new(&tree->items);
+	int r = log_new(e, &tree->options, &tree->log);
 	if (r == 0)
-		r = view_new(NULL, NULL, 0, &tree->view);
+		r = files_new(tree->log, &tree->files);
 	if (r == 0)
-		r = block_cache_new(&tree->blocks);
-	if (r == 0)
-		r = files_new(&tree->files);
+		r = gc_new(tree->files, &tree->gc);
 	if (r == 0)
 		r = atimes_new(&tree->atimes);
-	if (r == 0)
-		r = uuid_random(&tree->uuid);
 	if (r < 0) {
 		tree_free(tree);
 		return r;
 	}
-	memcpy(&seed, tree->uuid.bytes, sizeof(seed));
-	atomic_store(&tree->seed, seed);
+	tree->index = tree->log->index;
 	*ret = tree;
 	return 0;
 }
@@ -121,22 +60,22 @@ static bool note_orphan(void *arg, const struct item *item)
 /* Files without a name that were open when the last mount ended. */
 MUST_CHECK static int remove_orphans(struct tree *tree)
 {
-	struct change change;
+	struct transaction txn;
 
 	for (;;) {
 		struct orphans orphans = {.count = 0};
-		int r = items_each(tree, key_of(ITEM_ORPHAN, 0, 0), note_orphan, &orphans);
+		int r = index_each(tree->index, key_of(ITEM_ORPHAN, 0, 0), note_orphan, &orphans);
 		if (r < 0 || orphans.count == 0)
 			return r;
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 		if (r < 0)
 			return r;
 		for (size_t i = 0; r == 0 && i < orphans.count; i++) {
-			r = change_drop(&change, key_of(ITEM_INODE, orphans.inodes[i], 0));
+			r = txn_delete(&txn, key_of(ITEM_INODE, orphans.inodes[i], 0));
 			if (r == 0)
-				r = change_drop(&change, key_of(ITEM_ORPHAN, 0, orphans.inodes[i]));
+				r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, orphans.inodes[i]));
 		}
-		r = change_end(&change, r);
+		r = txn_end(&txn, r);
 		if (r < 0)
 			return r;
 	}
@@ -145,33 +84,33 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 /* Of a tree whose log gave the error R. */
 static enum tree_state state_after(struct tree *tree, int r)
 {
-	if (r != -EBADMSG && log_may_be_remote(tree))
-		return TREE_AWAY;
+	if (r != -EBADMSG && log_may_be_remote(tree->log))
+		return TREE_UNREACHABLE;
 	if (tree->options.follows) /* it goes on when more is copied */
-		return TREE_OLDER;
-	return directory_is_empty(tree, TREE_TOP) == 1 ? TREE_NAMELESS : TREE_OLDER;
+		return TREE_PARTIAL;
+	return directory_is_empty(tree->index, TREE_TOP) == 1 ? TREE_NAMELESS : TREE_PARTIAL;
 }
 
 /* A tree that cannot be read is shown as far as it goes, and takes no change. */
 static void turn_read_only(struct tree *tree, int r, const char *why)
 {
-	tree->read_only = true;
-	tree->state = state_after(tree, r);
+	tree->log->read_only = true;
+	tree->log->state = state_after(tree, r);
 	reterr_set(
 		&tree->damage, r, "%s: %s",
-		tree->state == TREE_AWAY
+		tree->log->state == TREE_UNREACHABLE
 			? "no file can be read until the cloud gives their names"
 			: "the files of this store are read-only, and may be older than they were, or missing",
 		why);
-	tree_report(tree, &tree->damage);
+	report_event(tree->log, &tree->damage);
 }
 
 /* What the log says. A follower shows nothing until enough of it has come. */
 MUST_CHECK static int tree_read_log(struct tree *tree, struct reterr *err)
 {
 	if (!tree->options.follows)
-		return log_replay(tree, err);
-	tree->read_only = true;
+		return log_replay(tree->log, err);
+	tree->log->read_only = true;
 	int r = tree_follow(tree, err);
 	return r == -EAGAIN ? 0 : r;
 }
@@ -185,41 +124,43 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return r;
 	if (r < 0)
 		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
-	if (tree->restored || engine_check_writable(tree->engine, NULL) < 0)
-		tree->read_only = true;
-	if (tree->read_only)
+	if (tree->log->restored || engine_check_writable(tree->engine, NULL) < 0)
+		tree->log->read_only = true;
+	if (tree->log->read_only)
 		return 0;
-	if (segments_count(tree) > 1)
-		log_note_ended(tree, 1);
-	owners_tell_missing(tree);
-	(void)count_needed(tree);
+	if (segments_count(tree->index) > 1)
+		log_note_ended(tree->log, 1);
+	owners_report_lost(tree);
+	(void)gc_count_live(tree->gc);
 	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
 	if (r < 0 || tree->options.no_flusher)
 		return r;
 	return flusher_start(tree, &tree->flusher);
 }
 
+int tree_follow(struct tree *tree, struct reterr *err)
+{
+	return log_follow(tree->log, err);
+}
+
+bool tree_may_wait_for_cloud(struct tree *tree)
+{
+	return index_is_remote(tree->index);
+}
+
 bool tree_is_damaged(const struct tree *tree)
 {
-	return tree->state != TREE_WHOLE;
+	return tree->log->state != TREE_INTACT;
 }
 
 bool tree_log_is_away(const struct tree *tree)
 {
-	return tree->state == TREE_AWAY;
-}
-
-/* A copy that is kept by `rsync --delete` would be emptied just when it is needed. */
-int tree_check_names(const struct tree *tree, uint64_t directory)
-{
-	if (tree->state == TREE_NAMELESS && directory == TREE_TOP)
-		return -EIO;
-	return tree->state == TREE_AWAY ? -EIO : 0;
+	return tree->log->state == TREE_UNREACHABLE;
 }
 
 bool tree_has_own_log(const struct tree *tree)
 {
-	return atomic_load(&tree->own_log);
+	return atomic_load(&tree->log->owned);
 }
 
 /*
@@ -230,24 +171,26 @@ static void skip_inodes(struct tree *tree)
 {
 	const uint64_t gap = (uint64_t)1 << 24, end = TREE_INODE_MAX / 2;
 
-	if (tree->inode_last < end)
-		tree->inode_last += gap;
-	if (tree->options.term < end / gap && tree->inode_last < tree->options.term * gap)
-		tree->inode_last = tree->options.term * gap;
+	if (tree->log->inode_last < end)
+		tree->log->inode_last += gap;
+	if (tree->options.term < end / gap && tree->log->inode_last < tree->options.term * gap)
+		tree->log->inode_last = tree->options.term * gap;
 }
 
 /*
  * A member that comes back may have changes that never reached this writer, and shows them until a Head says where the log ends.
  * If that fails here, the first change says it.
  */
-static void begin_as_writer(struct tree *tree)
+static void begin_as_leader(struct tree *tree)
 {
-	(void)pthread_mutex_lock(&tree->change_lock);
+	(void)pthread_mutex_lock(&tree->log->lock);
 	skip_inodes(tree);
-	int r = !tree->read_only && !tree->log && tree_has_own_log(tree) ? log_turn(tree) : 0;
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	tree_tell(tree, r, "this writer cannot begin its log of files",
-		  "Until a file is changed, other members may show changes that do not count");
+	int r = !tree->log->read_only && !tree->log->segment && tree_has_own_log(tree)
+			? log_rotate(tree->log)
+			: 0;
+	(void)pthread_mutex_unlock(&tree->log->lock);
+	report_failure(tree->log, r, "this writer cannot begin its log of files",
+		       "Until a file is changed, other members may show changes that do not count");
 }
 
 /* A part of the log may have come before the cloud went away. Nobody is to read or hold a file of that older state. */
@@ -258,10 +201,10 @@ MUST_CHECK static int forget_files(struct tree **tree)
 	int r = tree_blank((*tree)->engine, &(*tree)->options, &blank);
 	if (r < 0)
 		return r;
-	blank->state = TREE_AWAY;
+	blank->log->state = TREE_UNREACHABLE;
 	blank->damage = (*tree)->damage;
-	blank->read_only = true;
-	atomic_store(&blank->own_log, tree_has_own_log(*tree));
+	blank->log->read_only = true;
+	atomic_store(&blank->log->owned, tree_has_own_log(*tree));
 	tree_free(*tree);
 	*tree = blank;
 	return 0;
@@ -277,7 +220,7 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	if (r == 0 && tree_log_is_away(tree))
 		r = forget_files(&tree);
 	if (r == 0 && options->member && !options->follows)
-		begin_as_writer(tree);
+		begin_as_leader(tree);
 	if (r < 0) {
 		tree_free(tree);
 		return reterr_set(err, r, "the tree of files cannot be opened: %s", strerror(-r));
@@ -306,9 +249,9 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	if (r < 0)
 		return r;
 	/* A new log begins, whose first Head names one run with all that is shown. Until that Head is durable, the old log counts. */
-	tree->read_only = false;
-	tree->log_before = (struct uuid){0};
-	tree->log_before_end = 0;
+	tree->log->read_only = false;
+	tree->log->previous = (struct uuid){0};
+	tree->log->previous_end = 0;
 	skip_inodes(tree);
 	r = tree_sweep(tree, true);
 	return r < 0 ? reterr_set(err, r, "the names of its files cannot be written anew: %s",
@@ -324,19 +267,50 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 	int r = tree_blank(tree->engine, &options, &restored);
 	if (r < 0)
 		return r;
-	restored->restored = true;
+	restored->log->restored = true;
 	r = tree_fill(restored);
 	if (r < 0) {
 		tree_free(restored);
 		return r;
 	}
 	/* If it takes TREE's place, a file that it adopts must not be taken for one that somebody has open. */
-	(void)pthread_mutex_lock(&tree->change_lock);
-	if (restored->inode_last < tree->inode_last)
-		restored->inode_last = tree->inode_last;
-	(void)pthread_mutex_unlock(&tree->change_lock);
+	(void)pthread_mutex_lock(&tree->log->lock);
+	if (restored->log->inode_last < tree->log->inode_last)
+		restored->log->inode_last = tree->log->inode_last;
+	(void)pthread_mutex_unlock(&tree->log->lock);
 	*ret = restored;
 	return 0;
+}
+
+/* gc.lock, log.lock */
+static void take_restored(struct tree *tree, struct tree *restored)
+{
+	const struct buf adopted = tree->log->adopted;
+
+	log_swap(tree->log, restored->log);
+	segments_retire(tree->index, restored->index);
+	tree->log->adopted = restored->log->adopted;
+	tree->log->adopted_count = restored->log->adopted_count;
+	restored->log->adopted = adopted;
+	atomic_store(&tree->index->memtable_size, atomic_load(&restored->index->memtable_size));
+	atomic_store(&tree->log->replay_size, atomic_load(&restored->log->replay_size));
+	atomic_store(&tree->log->garbage, atomic_load(&restored->log->garbage));
+	log_note_ended(tree->log, 1);
+	(void)gc_count_live(tree->gc);
+}
+
+int tree_replace(struct tree *tree, struct tree *restored)
+{
+	(void)pthread_mutex_lock(&tree->gc->lock);
+	(void)pthread_mutex_lock(&tree->log->lock);
+	bool busy = tree->log->read_only || tree_has_own_log(tree) || files_size(tree->files) > 0;
+	bool same = !busy && uuid_equal(&tree->log->uuid, &restored->log->uuid) &&
+		    tree->log->seq == restored->log->seq && tree->log->adopted_count == 0;
+	if (!busy && !same)
+		take_restored(tree, restored);
+	(void)pthread_mutex_unlock(&tree->log->lock);
+	(void)pthread_mutex_unlock(&tree->gc->lock);
+	return busy ? -EBUSY : 0;
 }
 
 /* ---- Making it durable ---------------------------------------------------------------------- */
@@ -345,13 +319,14 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
 			     struct reterr *err)
 {
-	return mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED) ? 0 : log_commit(tree, false, caller, err);
+	return mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED) ? 0
+							: log_commit(tree->log, false, caller, err);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,
 	      struct reterr *err)
 {
-	int r = data_flush_inode(tree, inode);
+	int r = writeback_inode(tree->files, inode);
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
@@ -382,31 +357,33 @@ int tree_sync_files(struct tree *tree, uint64_t directory, const struct remote_c
 		names.count = 0;
 		r = tree_list(tree, directory, names.position, note_inode, &names);
 		for (size_t i = 0; r == 0 && i < names.count; i++)
-			r = data_flush_inode(tree, names.inodes[i]);
+			r = writeback_inode(tree->files, names.inodes[i]);
 	} while (r == 0 && names.count > 0);
 	return r < 0 ? r : commit(tree, caller, err);
 }
 
 int tree_flush(struct tree *tree)
 {
-	int r = data_flush_all(tree, false);
+	int r = writeback_all(tree->files, false);
 
-	atimes_settle(tree);
+	atimes_flush(tree);
 	return r;
 }
 
 /* After it, no name depends on a page of the log. If this mount has logged nothing, or the disk is nearly full, there is none. */
 MUST_CHECK static int last_checkpoint(struct tree *tree)
 {
-	if (!tree->options.only_copy || !tree->log || atomic_load(&tree->logged) == 0 ||
+	if (!tree->options.only_copy || !tree->log->segment ||
+	    atomic_load(&tree->log->replay_size) == 0 ||
 	    engine_check_writable(tree->engine, NULL) < 0 ||
-	    room_look(tree, 2 * atomic_load(&tree->items_size)) < 0)
+	    free_space_check(tree->gc, 2 * atomic_load(&tree->index->memtable_size)) < 0)
 		return 0;
-	(void)pthread_mutex_lock(&tree->sweep_lock);
-	int r = log_commit(tree, true, NULL, NULL); /* the daemon may be killed during the rest */
+	(void)pthread_mutex_lock(&tree->gc->lock);
+	int r = log_commit(tree->log, true, NULL,
+			   NULL); /* the daemon may be killed during the rest */
 	if (r == 0)
-		r = checkpoint(tree, MERGE_SMALL, NULL);
-	(void)pthread_mutex_unlock(&tree->sweep_lock);
+		r = checkpoint(tree->gc, COMPACT_SMALL, NULL);
+	(void)pthread_mutex_unlock(&tree->gc->lock);
 	return r;
 }
 
@@ -415,12 +392,13 @@ int tree_close(struct tree *tree, struct reterr *err)
 	if (!tree)
 		return 0;
 	flusher_stop(tree->flusher);
-	int r = tree->read_only ? 0 : tree_flush(tree);
+	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)
 		reterr_set(err, r, "files that were written could not be kept: %s", strerror(-r));
 	else
-		tree_tell(tree, last_checkpoint(tree), "names of files cannot be written in order",
-			  "The next mount reads them from the log");
+		report_failure(tree->log, last_checkpoint(tree),
+			       "names of files cannot be written in order",
+			       "The next mount reads them from the log");
 	tree_free(tree);
 	return r;
 }

@@ -14,11 +14,11 @@
 #include "base/hash.h"
 #include "base/invariant.h"
 #include "tree/acl.h"
-#include "tree/file.h"
+#include "tree/core.h"
 
 enum {
 	INLINE_MAX = 1024,  /* bytes of a value that stands in its item */
-	SWEPT_AWAY_MAX = 8, /* times that a sweep may move bytes from under a reader */
+	READ_TRIES_MAX = 8, /* times that a sweep may move bytes from under a reader */
 };
 
 /* ---- Items ---------------------------------------------------------------------------------- */
@@ -72,18 +72,19 @@ static bool match(void *arg, const struct item *item)
 	return false;
 }
 
-static struct attribute find(struct tree *tree, uint64_t inode, const char *name, struct buf *value)
+static struct attribute find(struct tree_index *index, uint64_t inode, const char *name,
+			     struct buf *value)
 {
 	struct attribute attribute = {.name = name, .size = strlen(name), .value = value};
-	int r = items_each(tree, key_of(ITEM_XATTR, inode, 0), match, &attribute);
+	int r = index_each(index, key_of(ITEM_XATTR, inode, 0), match, &attribute);
 	if (r < 0)
 		attribute.result = r;
 	return attribute;
 }
 
-int xattr_probe(struct tree *tree, uint64_t inode, const char *name)
+int xattr_probe(struct tree_index *index, uint64_t inode, const char *name)
 {
-	const struct attribute attribute = find(tree, inode, name, NULL);
+	const struct attribute attribute = find(index, inode, name, NULL);
 	return attribute.found || attribute.result < 0 ? attribute.result : -ENODATA;
 }
 
@@ -95,26 +96,27 @@ static struct key pages_key(uint64_t inode, uint64_t hash)
 }
 
 /* -ENOENT: there are none. */
-MUST_CHECK static int pages_map(struct tree *tree, struct key key, struct map *ret)
+MUST_CHECK static int pages_map(struct tree_index *index, struct key key, struct extent_map *ret)
 {
 	struct item_copy item;
-	int r = items_get(tree, key, &item);
+	int r = index_get(index, key, &item);
 	return r < 0 ? r : map_parse(item.value, ret);
 }
 
 /* -ENOENT: they have changed, or a sweep has moved them. */
-MUST_CHECK static int pages_read(struct tree *tree, uint64_t inode, uint64_t hash, struct buf *ret)
+MUST_CHECK static int pages_read(struct tree_index *index, uint64_t inode, uint64_t hash,
+				 struct buf *ret)
 {
-	struct map map;
+	struct extent_map map;
 	size_t size = ret->size;
 
-	int r = pages_map(tree, pages_key(inode, hash), &map);
+	int r = pages_map(index, pages_key(inode, hash), &map);
 	if (r == 0)
 		r = buf_reserve(ret, (size_t)map_stored(&map));
 	for (unsigned i = 0; r == 0 && i < map.count; i++) {
 		const struct extent *extent = &map.extents[i];
-		r = data_read_pointer(tree, extent->pointer, ret->data + size,
-				      (size_t)extent_stored(extent));
+		r = segment_read_pointer(index, extent->pointer, ret->data + size,
+					 (size_t)extent_stored(extent));
 		size += (size_t)extent_stored(extent);
 	}
 	if (r == 0)
@@ -122,48 +124,48 @@ MUST_CHECK static int pages_read(struct tree *tree, uint64_t inode, uint64_t has
 	return r;
 }
 
-MUST_CHECK static int pages_drop(struct change *change, uint64_t number, struct inode *inode,
+MUST_CHECK static int pages_drop(struct transaction *txn, uint64_t number, struct inode *inode,
 				 uint64_t hash)
 {
-	struct map map;
-	int r = pages_map(change->tree, pages_key(number, hash), &map);
+	struct extent_map map;
+	int r = pages_map(txn->log->index, pages_key(number, hash), &map);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	inode->stored -= map_stored(&map);
-	return change_drop(change, pages_key(number, hash));
+	return txn_delete(txn, pages_key(number, hash));
 }
 
 /* The bytes go into the change itself. */
-MUST_CHECK static int pages_put(struct change *change, uint64_t number, struct inode *inode,
+MUST_CHECK static int pages_put(struct transaction *txn, uint64_t number, struct inode *inode,
 				uint64_t hash, struct slice value)
 {
 	size_t pages = (value.size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
-	struct map map = {.count = 1};
+	struct extent_map map = {.count = 1};
 
 	map.extents[0] = (struct extent){
 		.pages = (uint8_t)pages,
 		.missing = (uint16_t)(pages * PAGE_SIZE_ - value.size),
 	};
-	int r = change_embed(change, value.data, value.size, &map.extents[0].pointer);
-	return r < 0 ? r : change_put_map(change, number, inode, CHUNKS_OF_XATTRS | hash, 0, &map);
+	int r = txn_embed(txn, value.data, value.size, &map.extents[0].pointer);
+	return r < 0 ? r : txn_put_map(txn, number, inode, CHUNKS_OF_XATTRS | hash, 0, &map);
 }
 
 /* ---- Changing them -------------------------------------------------------------------------- */
 
-int xattr_drop(struct change *change, uint64_t number, struct inode *inode, const char *name)
+int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, const char *name)
 {
-	struct attribute attribute = find(change->tree, number, name, NULL);
+	struct attribute attribute = find(txn->log->index, number, name, NULL);
 	if (!attribute.found)
 		return attribute.result;
-	int r = attribute.in_pages ? pages_drop(change, number, inode, attribute.hash) : 0;
-	return r < 0 ? r : change_drop(change, key_of(ITEM_XATTR, number, attribute.hash));
+	int r = attribute.in_pages ? pages_drop(txn, number, inode, attribute.hash) : 0;
+	return r < 0 ? r : txn_delete(txn, key_of(ITEM_XATTR, number, attribute.hash));
 }
 
-int xattr_put(struct change *change, uint64_t number, struct inode *inode, const char *name,
+MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, const char *name,
 	      struct slice value)
 {
 	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
-	struct attribute attribute = find(change->tree, number, name, NULL);
+	struct attribute attribute = find(txn->log->index, number, name, NULL);
 	struct item_copy there;
 	size_t size = 0;
 	int r = attribute.result;
@@ -173,15 +175,14 @@ int xattr_put(struct change *change, uint64_t number, struct inode *inode, const
 	invariant(attribute.size <= TREE_NAME_MAX && value.size <= TREE_XATTR_MAX);
 	if (!attribute.found) {
 		attribute.hash = hash64_of(name, attribute.size) & (CHUNKS_OF_XATTRS - 1);
-		while ((r = change_get(change, key_of(ITEM_XATTR, number, attribute.hash),
-				       &there)) == 0)
+		while ((r = txn_get(txn, key_of(ITEM_XATTR, number, attribute.hash), &there)) == 0)
 			attribute.hash++;
 		r = r == -ENOENT ? 0 : r;
 	}
 	if (attribute.in_pages)
-		r = pages_drop(change, number, inode, attribute.hash);
+		r = pages_drop(txn, number, inode, attribute.hash);
 	if (r == 0 && value.size > INLINE_MAX)
-		r = pages_put(change, number, inode, attribute.hash, value);
+		r = pages_put(txn, number, inode, attribute.hash, value);
 	if (r < 0)
 		return r;
 	if (value.size > INLINE_MAX)
@@ -193,11 +194,11 @@ int xattr_put(struct change *change, uint64_t number, struct inode *inode, const
 		memcpy(item + size, value.data, value.size);
 		size += value.size;
 	}
-	return change_put(change, key_of(ITEM_XATTR, number, attribute.hash), item, size);
+	return txn_put(txn, key_of(ITEM_XATTR, number, attribute.hash), item, size);
 }
 
 /* An ACL sets the mode, too. If the mode says all of it, that is enough. */
-MUST_CHECK static int set(struct change *change, uint64_t number, struct inode *inode,
+MUST_CHECK static int set(struct transaction *txn, uint64_t number, struct inode *inode,
 			  const char *name, struct slice value, int flags)
 {
 	if (strcmp(name, ACL_DEFAULT) == 0 && !S_ISDIR(inode->mode))
@@ -207,96 +208,104 @@ MUST_CHECK static int set(struct change *change, uint64_t number, struct inode *
 		if (flags & TREE_XATTR_DROP_SETGID)
 			inode->mode &= ~(uint32_t)S_ISGID;
 		if (r <= 0)
-			return r < 0 ? r : xattr_drop(change, number, inode, name);
+			return r < 0 ? r : xattr_drop(txn, number, inode, name);
 	}
-	return xattr_put(change, number, inode, name, value);
+	return xattr_put(txn, number, inode, name, value);
 }
 
 int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const void *value,
 		  size_t size, int flags)
 {
 	size_t name_size = strlen(name);
-	struct change change;
+	struct transaction txn;
 	struct inode inode;
 
 	if (name_size > TREE_NAME_MAX || name_size == 0)
 		return -ERANGE;
 	if (size > TREE_XATTR_MAX)
 		return -E2BIG;
-	int r = room_take(tree, size);
+	int r = free_space_take(tree->gc, size);
 	if (r == 0)
-		r = change_begin(tree, &change);
+		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = change_inode(&change, number, &inode);
+	r = txn_inode(&txn, number, &inode);
 	if (r == 0 && flags & (XATTR_CREATE | XATTR_REPLACE)) {
-		r = xattr_probe(tree, number, name);
+		r = xattr_probe(tree->index, number, name);
 		if (r == 0 && flags & XATTR_CREATE)
 			r = -EEXIST;
 		else if (r == -ENODATA && !(flags & XATTR_REPLACE))
 			r = 0;
 	}
 	if (r == 0)
-		r = set(&change, number, &inode, name, (struct slice){.data = value, .size = size},
+		r = set(&txn, number, &inode, name, (struct slice){.data = value, .size = size},
 			flags);
-	inode.ctime_ns = tree_now_ns();
+	inode.ctime_ns = inode_now_ns();
 	if (r == 0)
-		r = change_put_inode(&change, number, &inode);
-	return change_end(&change, r);
+		r = txn_put_inode(&txn, number, &inode);
+	return txn_end(&txn, r);
 }
 
 int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 {
-	struct change change;
+	struct transaction txn;
 	struct inode inode;
 
-	int r = change_begin(tree, &change);
+	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = change_inode(&change, number, &inode);
+	r = txn_inode(&txn, number, &inode);
 	if (r == 0)
-		r = xattr_probe(tree, number, name);
+		r = xattr_probe(tree->index, number, name);
 	if (r == 0)
-		r = xattr_drop(&change, number, &inode, name);
-	inode.ctime_ns = tree_now_ns();
+		r = xattr_drop(&txn, number, &inode, name);
+	inode.ctime_ns = inode_now_ns();
 	if (r == 0)
-		r = change_put_inode(&change, number, &inode);
-	return change_end(&change, r);
+		r = txn_put_inode(&txn, number, &inode);
+	return txn_end(&txn, r);
 }
 
 /* ---- Reading them --------------------------------------------------------------------------- */
 
 /* -ENOENT: its pages are not where they were. */
-MUST_CHECK static int get(struct tree *tree, uint64_t inode, const char *name, struct buf *ret)
+MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *name,
+			  struct buf *ret)
 {
-	struct attribute attribute = find(tree, inode, name, ret);
+	struct attribute attribute = find(index, inode, name, ret);
 	if (!attribute.found)
 		return attribute.result < 0 ? attribute.result : -ENODATA;
-	return attribute.in_pages ? pages_read(tree, inode, attribute.hash, ret) : attribute.result;
+	return attribute.in_pages ? pages_read(index, inode, attribute.hash, ret)
+				  : attribute.result;
 }
 
 /* As for reads of files: what a follower shows stays the same meanwhile, and then it looks where the bytes are now. */
-MUST_CHECK static int get_followed(struct tree *tree, uint64_t inode, const char *name,
+MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const char *name,
 				   struct buf *ret)
 {
-	(void)pthread_rwlock_rdlock(&tree->present->shown);
-	int r = get(tree, inode, name, ret);
-	(void)pthread_rwlock_unlock(&tree->present->shown);
+	(void)pthread_rwlock_rdlock(&log->present->apply_lock);
+	int r = get(log->index, inode, name, ret);
+	(void)pthread_rwlock_unlock(&log->present->apply_lock);
 	if (r != -ENOENT && r != -EREMCHG)
 		return r;
-	r = tree_follow(tree->present, NULL);
+	r = log_follow(log->present, NULL);
 	return r == 0 || r == -EAGAIN ? -ENOENT : r;
 }
 
-int tree_getxattr(struct tree *tree, uint64_t inode, const char *name, struct buf *ret)
+MUST_CHECK static int xattr_get(struct tree_log *log, uint64_t inode, const char *name,
+				struct buf *ret)
 {
-	for (int tries = 0; tries < SWEPT_AWAY_MAX; tries++) {
-		int r = tree->options.follows ? get_followed(tree, inode, name, ret)
-					      : get(tree, inode, name, ret);
+	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
+		int r = log->options->follows ? get_followed(log, inode, name, ret)
+					      : get(log->index, inode, name, ret);
 		if (r != -ENOENT)
 			return r;
 	}
 	return -EIO;
+}
+
+int tree_getxattr(struct tree *tree, uint64_t inode, const char *name, struct buf *ret)
+{
+	return xattr_get(tree->log, inode, name, ret);
 }
 
 struct names {
@@ -317,6 +326,44 @@ static bool list_name(void *arg, const struct item *item)
 int tree_listxattr(struct tree *tree, uint64_t inode, struct buf *ret)
 {
 	struct names names = {.out = ret};
-	int r = items_each(tree, key_of(ITEM_XATTR, inode, 0), list_name, &names);
+	int r = index_each(tree->index, key_of(ITEM_XATTR, inode, 0), list_name, &names);
 	return r < 0 ? r : names.result;
+}
+
+/* ---- ACLs ----------------------------------------------------------------------------------- */
+
+int acl_follow_mode(struct transaction *txn, uint64_t number, struct inode *inode)
+{
+	CLEANUP(buf_done) struct buf acl = {.max = TREE_XATTR_MAX};
+
+	int r = xattr_get(txn->log, number, ACL_ACCESS, &acl);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	r = acl_from_mode(&acl, inode->mode);
+	return r < 0 ? r : xattr_put(txn, number, inode, ACL_ACCESS, buf_slice(&acl));
+}
+
+int acl_inherit(struct transaction *txn, uint64_t parent, uint32_t umask, uint64_t number,
+		struct inode *inode)
+{
+	CLEANUP(buf_done) struct buf acl = {.max = TREE_XATTR_MAX};
+
+	if (S_ISLNK(inode->mode))
+		return 0;
+	int r = xattr_get(txn->log, parent, ACL_DEFAULT, &acl);
+	if (r == -ENODATA)
+		inode->mode &= ~(umask & ACCESSPERMS);
+	if (r < 0)
+		return r == -ENODATA ? 0 : r;
+	const struct slice value = buf_slice(&acl);
+	if (S_ISDIR(inode->mode))
+		r = xattr_put(txn, number, inode, ACL_DEFAULT, value);
+	uint32_t granted = inode->mode;
+	if (r == 0)
+		r = acl_to_mode(value, &granted);
+	if (r < 0)
+		return r;
+	inode->mode &= granted; /* never more than the creator asked for */
+	r = acl_from_mode(&acl, inode->mode);
+	return r <= 0 ? r : xattr_put(txn, number, inode, ACL_ACCESS, value);
 }

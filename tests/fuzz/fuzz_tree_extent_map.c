@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t again[MAP_SIZE_MAX];
-	struct map map;
+	struct extent_map map;
 
 	if (size == 0 || map_parse((struct slice){data, size}, &map) < 0)
 		return 0;

@@ -9,12 +9,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	enum { PADDING_OFFSET = 62, PADDING_SIZE = 2 };
-	uint8_t again[HEAD_SIZE_MAX];
-	struct head header;
+	uint8_t again[LOG_HEADER_SIZE_MAX];
+	struct log_header header;
 
-	if (head_parse((struct slice){data, size}, &header) < 0)
+	if (log_header_parse((struct slice){data, size}, &header) < 0)
 		return 0;
-	const size_t length = head_store(&header, again);
+	const size_t length = log_header_store(&header, again);
 	memcpy(again + PADDING_OFFSET, data + PADDING_OFFSET, PADDING_SIZE);
 	invariant(length <= size && memcmp(again, data, length) == 0);
 	return 0;

@@ -12,8 +12,8 @@ static bool has_high_segment_number(struct slice in, size_t tail)
 		return false;
 	while (slice_take(&in, ENGINE_FRAME_HEADER_SIZE, &header) == 0 &&
 	       slice_take(&in, (size_t)load_le64(header.data), &payload) == 0)
-		while (header.data[8] == FORMAT_NEEDS &&
-		       slice_take(&payload, NEED_SIZE, &entry) == 0)
+		while (header.data[8] == FORMAT_REFERENCES &&
+		       slice_take(&payload, REFERENCE_SIZE, &entry) == 0)
 			if (load_le32(entry.data + 16) > FORGED_SEGMENT_NUMBER_MAX)
 				return true;
 	return false;

@@ -60,9 +60,9 @@ static inline bool read_entry(void *tree, const char *name, uint64_t inode)
  */
 static inline void mount_forged(struct slice run, uint64_t tail, struct slice transaction)
 {
-	struct head header = {.number = 1, .inode_next = TREE_TOP + 1};
+	struct log_header header = {.number = 1, .inode_next = TREE_TOP + 1};
 	struct disk *disk = sim_disk_new(1);
-	uint8_t bytes[HEAD_SIZE_MAX];
+	uint8_t bytes[LOG_HEADER_SIZE_MAX];
 	uint64_t problems;
 	struct engine *e;
 	struct tree *tree;
@@ -80,9 +80,10 @@ static inline void mount_forged(struct slice run, uint64_t tail, struct slice tr
 	}
 	struct engine_segment *log =
 		forge_segment(e, ENGINE_CLASS_TREE_LOG, &header.replay.segment);
-	forge_frame(e, log, FORMAT_HEAD, (struct slice){bytes, head_store(&header, bytes)});
+	forge_frame(e, log, FORMAT_LOG_HEADER,
+		    (struct slice){bytes, log_header_store(&header, bytes)});
 	if (transaction.size > 0)
-		forge_frame(e, log, FORMAT_CHANGE, transaction);
+		forge_frame(e, log, FORMAT_TRANSACTION, transaction);
 	engine_fence(e, &(struct reterr){.code = -EROFS, .text = "read-only, as in fsck"});
 	if (tree_open(e, &(struct tree_options){.no_flusher = true}, NULL, &tree) == 0) {
 		(void)!tree_check(tree, NULL, NULL, &problems);

@@ -15,12 +15,12 @@ struct entry_scan {
 MUST_CHECK static int check_name(const struct entry_scan *scan, const char *name, uint64_t position)
 {
 	const uint64_t directory = scan->directory->number;
-	struct name_entry found;
+	struct dir_entry found;
 
 	if (!name[0] || strchr(name, '/') || strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
 		check_report(scan->check, directory, "has an entry with the invalid name '%s'",
 			     name);
-	int r = name_find(scan->check->tree, NULL, directory, name, &found);
+	int r = dirent_find(scan->check->tree->index, NULL, directory, name, &found);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	/* A listing position is the hash of the entry plus one. */
@@ -42,7 +42,7 @@ MUST_CHECK static int add_subdirectory(const struct entry_scan *scan, struct che
 		return 0;
 	}
 	child->parent = scan->directory->number;
-	int r = items_inode(scan->check->tree, child->number, &inode);
+	int r = index_inode(scan->check->tree->index, child->number, &inode);
 	if (r == 0 && inode.parent != child->parent)
 		check_report(scan->check, child->number,
 			     "records the parent %" PRIu64 ", but its entry is in inode %" PRIu64,

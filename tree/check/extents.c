@@ -18,7 +18,7 @@ struct extent_scan {
 static bool is_within_segment(struct tree *tree, const struct extent *extent)
 {
 	const struct tree_segment *segment =
-		segment_by_number(tree, pointer_segment(extent->pointer));
+		segment_by_number(tree->index, pointer_segment(extent->pointer));
 	struct engine_segment_info info;
 
 	if (!segment || !segment->engine)
@@ -41,7 +41,7 @@ static bool is_within_file(const struct inode *inode, uint64_t chunk, const stru
 static const char *add_extents(struct extent_scan *scan, const struct item *item)
 {
 	const uint64_t chunk = key_rest(item->key);
-	struct map map;
+	struct extent_map map;
 
 	/* The map of chunk 0 is embedded in the inode. */
 	if (!item_map(item, &map) || (chunk == 0 && key_type(item->key) == ITEM_MAP))
@@ -92,7 +92,7 @@ int check_extents(struct check *check)
 {
 	struct extent_scan scan = {.check = check};
 
-	int r = items_all(check->tree, visit_map, &scan);
+	int r = index_all(check->tree->index, visit_map, &scan);
 	if (r == 0)
 		finish_inode(&scan);
 	return r;

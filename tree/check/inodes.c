@@ -35,7 +35,7 @@ MUST_CHECK static int check_symlink(struct check *check, uint64_t number, uint64
 {
 	struct item_copy target;
 
-	int r = items_get(check->tree, key_of(ITEM_TARGET, number, 0), &target);
+	int r = index_get(check->tree->index, key_of(ITEM_TARGET, number, 0), &target);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	if (r < 0 || target.value.size != size)
@@ -66,7 +66,7 @@ MUST_CHECK static int add_root(struct check *check, uint64_t number)
 {
 	struct inode inode;
 
-	int r = items_inode(check->tree, number, &inode);
+	int r = index_inode(check->tree->index, number, &inode);
 	return r == 0 || r == -EBADMSG ? add_inode(check, number, r == 0 ? &inode : NULL) : r;
 }
 
@@ -92,6 +92,6 @@ int check_inodes(struct check *check)
 	check->inode_count = 0;
 	int r = add_root(check, TREE_TOP);
 	if (r == 0)
-		r = items_all(check->tree, visit_inode, check);
+		r = index_all(check->tree->index, visit_inode, check);
 	return r < 0 ? r : add_root(check, TREE_SPACE);
 }

@@ -52,7 +52,7 @@ static bool visit_orphan(void *arg, const struct item *item)
 
 int check_orphans(struct check *check)
 {
-	int r = items_each(check->tree, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
+	int r = index_each(check->tree->index, key_of(ITEM_ORPHAN, 0, 0), visit_orphan, check);
 
 	for (size_t i = 0; r == 0 && i < check->inode_count; i++) {
 		const struct check_inode *row = &check->inodes[i];

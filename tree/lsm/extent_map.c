@@ -5,7 +5,7 @@
 
 #include "base/invariant.h"
 
-int map_parse(struct slice in, struct map *ret)
+int map_parse(struct slice in, struct extent_map *ret)
 {
 	unsigned next = 0;
 
@@ -28,7 +28,7 @@ int map_parse(struct slice in, struct map *ret)
 	return 0;
 }
 
-size_t map_store(const struct map *map, uint8_t *out)
+size_t map_store(const struct extent_map *map, uint8_t *out)
 {
 	for (unsigned i = 0; i < map->count; i++, out += EXTENT_SIZE) {
 		const struct extent *extent = &map->extents[i];
@@ -40,7 +40,7 @@ size_t map_store(const struct map *map, uint8_t *out)
 	return map->count * (size_t)EXTENT_SIZE;
 }
 
-static void insert(struct map *map, unsigned at, const struct extent *extent)
+static void insert(struct extent_map *map, unsigned at, const struct extent *extent)
 {
 	invariant(map->count < CHUNK_PAGES);
 	memmove(&map->extents[at + 1], &map->extents[at], (map->count - at) * sizeof(*extent));
@@ -74,9 +74,9 @@ struct extent extent_part(const struct extent *extent, unsigned skip, unsigned c
 	return head_of(&tail, count);
 }
 
-void map_clear(struct map *map, unsigned first, unsigned pages)
+void map_clear(struct extent_map *map, unsigned first, unsigned pages)
 {
-	struct map old = *map;
+	struct extent_map old = *map;
 	unsigned end = first + pages;
 
 	map->count = 0;
@@ -94,7 +94,7 @@ void map_clear(struct map *map, unsigned first, unsigned pages)
 	}
 }
 
-void map_set(struct map *map, const struct extent *extent)
+void map_set(struct extent_map *map, const struct extent *extent)
 {
 	unsigned at = 0;
 
@@ -104,7 +104,7 @@ void map_set(struct map *map, const struct extent *extent)
 	insert(map, at, extent);
 }
 
-void map_cut(struct map *map, uint64_t size)
+void map_cut(struct extent_map *map, uint64_t size)
 {
 	unsigned pages = (unsigned)((size + PAGE_SIZE_ - 1) / PAGE_SIZE_);
 	uint16_t beyond = (uint16_t)(pages * (uint64_t)PAGE_SIZE_ - size);
@@ -116,7 +116,7 @@ void map_cut(struct map *map, uint64_t size)
 		last->missing = beyond;
 }
 
-uint64_t map_stored(const struct map *map)
+uint64_t map_stored(const struct extent_map *map)
 {
 	uint64_t stored = 0;
 	for (unsigned i = 0; i < map->count; i++)
@@ -124,7 +124,7 @@ uint64_t map_stored(const struct map *map)
 	return stored;
 }
 
-const struct extent *map_find(const struct map *map, unsigned page)
+const struct extent *map_find(const struct extent_map *map, unsigned page)
 {
 	for (unsigned i = 0; i < map->count; i++) {
 		const struct extent *extent = &map->extents[i];

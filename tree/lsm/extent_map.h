@@ -53,7 +53,7 @@ struct extent {
 	uint8_t pages; /* 1 to CHUNK_PAGES */
 };
 
-struct map {
+struct extent_map {
 	unsigned count;
 	struct extent extents[CHUNK_PAGES];
 };
@@ -68,19 +68,19 @@ static inline uint64_t extent_stored(const struct extent *extent)
 struct extent extent_part(const struct extent *extent, unsigned skip, unsigned count);
 
 /* -EBADMSG IN is no map. */
-MUST_CHECK int map_parse(struct slice in, struct map *ret);
+MUST_CHECK int map_parse(struct slice in, struct extent_map *ret);
 /* Writes at most MAP_SIZE_MAX bytes to OUT; their number. */
-size_t map_store(const struct map *map, uint8_t *out);
+size_t map_store(const struct extent_map *map, uint8_t *out);
 
 /* EXTENT takes the place of what was there. */
-void map_set(struct map *map, const struct extent *extent);
+void map_set(struct extent_map *map, const struct extent *extent);
 /* Pages FIRST to FIRST + PAGES - 1 become a hole. */
-void map_clear(struct map *map, unsigned first, unsigned pages);
+void map_clear(struct extent_map *map, unsigned first, unsigned pages);
 /* Bytes from SIZE on, counted from the chunk's begin, read as zeros. */
-void map_cut(struct map *map, uint64_t size);
+void map_cut(struct extent_map *map, uint64_t size);
 /* Of all its extents. */
-uint64_t map_stored(const struct map *map);
+uint64_t map_stored(const struct extent_map *map);
 /* The extent that has PAGE, or NULL. */
-const struct extent *map_find(const struct map *map, unsigned page);
+const struct extent *map_find(const struct extent_map *map, unsigned page);
 
 #endif

@@ -1,5 +1,14 @@
 #include "tree/lsm/inode.h"
 
+#include <time.h>
+
+int64_t inode_now_ns(void)
+{
+	struct timespec now;
+	(void)clock_gettime(CLOCK_REALTIME_COARSE, &now);
+	return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
 size_t inode_store(const struct inode *inode, uint8_t *out)
 {
 	store_le32(out, inode->mode);
@@ -46,12 +55,13 @@ int inode_parse(struct slice in, struct inode *ret)
 	return map_parse(in, &ret->map);
 }
 
-bool item_map(const struct item *item, struct map *ret)
+bool item_map(const struct item *item, struct extent_map *ret)
 {
 	struct slice value = item->value, header;
 	bool is_inode = key_type(item->key) == ITEM_INODE;
 
-	if (item->gone || item->key.object == 0 || (!is_inode && key_type(item->key) != ITEM_MAP))
+	if (item->tombstone || item->key.object == 0 ||
+	    (!is_inode && key_type(item->key) != ITEM_MAP))
 		return false;
 	if (is_inode && slice_take(&value, INODE_HEADER_SIZE, &header) < 0)
 		return false;

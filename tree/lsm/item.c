@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <limits.h>
 
-enum { LENGTH_GONE = 0xffff };
+enum { LENGTH_TOMBSTONE = 0xffff };
 
 int item_append(struct buf *out, const struct item *item)
 {
@@ -11,11 +11,11 @@ int item_append(struct buf *out, const struct item *item)
 
 	store_le64(header, item->key.object);
 	store_le64(header + 8, item->key.sub);
-	store_le16(header + 16, item->gone ? LENGTH_GONE : (uint16_t)item->value.size);
+	store_le16(header + 16, item->tombstone ? LENGTH_TOMBSTONE : (uint16_t)item->value.size);
 	int r = buf_reserve(out, sizeof(header) + item->value.size);
 	if (r == 0)
 		r = buf_append(out, header, sizeof(header));
-	if (r == 0 && !item->gone)
+	if (r == 0 && !item->tombstone)
 		r = buf_append(out, item->value.data, item->value.size);
 	return r;
 }
@@ -40,15 +40,15 @@ int item_take(struct slice *in, struct item *ret)
 	if (slice_take(&rest, ITEM_HEADER_SIZE, &header) < 0)
 		return -EBADMSG;
 	uint16_t length = load_le16(header.data + 16);
-	if (length != LENGTH_GONE &&
+	if (length != LENGTH_TOMBSTONE &&
 	    (length > ITEM_VALUE_MAX || slice_take(&rest, length, &value) < 0))
 		return -EBADMSG;
 	const struct item item = {
 		.key = {.object = load_le64(header.data), .sub = load_le64(header.data + 8)},
-		.gone = length == LENGTH_GONE,
+		.tombstone = length == LENGTH_TOMBSTONE,
 		.value = value,
 	};
-	if (!item.gone && !has_valid_size(&item))
+	if (!item.tombstone && !has_valid_size(&item))
 		return -EBADMSG;
 	*ret = item;
 	*in = rest;

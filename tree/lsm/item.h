@@ -85,12 +85,12 @@ static inline struct key key_after(struct key key)
 }
 
 /* What versions are sorted by: the key, then the newest change first. */
-struct place {
+struct version_key {
 	struct key key;
 	uint64_t seq;
 };
 
-static inline int place_compare(const struct place *a, const struct place *b)
+static inline int version_key_compare(const struct version_key *a, const struct version_key *b)
 {
 	int order = key_compare(a->key, b->key);
 	if (order != 0)
@@ -100,7 +100,7 @@ static inline int place_compare(const struct place *a, const struct place *b)
 
 struct item {
 	struct key key;
-	bool gone;
+	bool tombstone;
 	struct slice value;
 };
 

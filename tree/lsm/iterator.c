@@ -5,17 +5,17 @@
 
 /* ---- Sources -------------------------------------------------------------------------------- */
 
-static int next_of_memtable(struct source *source, struct version *ret)
+static int next_of_memtable(struct iterator *iter, struct version *ret)
 {
-	struct memtable_source *of = (struct memtable_source *)source;
+	struct memtable_iterator *of = (struct memtable_iterator *)iter;
 	return memtable_next(&of->cursor, ret);
 }
 
-void memtable_source_start(struct memtable_source *source, const struct memtable *table,
-			   struct key from)
+void memtable_iterator_start(struct memtable_iterator *iter, const struct memtable *table,
+			     struct key from)
 {
-	source->source = (struct source){.next = next_of_memtable};
-	memtable_seek(table, from, &source->cursor);
+	iter->base = (struct iterator){.next = next_of_memtable};
+	memtable_seek(table, from, &iter->cursor);
 }
 
 int version_append(struct buf *out, const struct version *version)
@@ -36,26 +36,26 @@ int version_take(struct slice *in, struct version *ret)
 	return item_take(in, &ret->item);
 }
 
-static int next_of_bytes(struct source *source, struct version *ret)
+static int next_of_bytes(struct iterator *iter, struct version *ret)
 {
-	struct bytes_source *of = (struct bytes_source *)source;
+	struct bytes_iterator *of = (struct bytes_iterator *)iter;
 	if (of->rest.size == 0)
 		return 0;
 	int r = version_take(&of->rest, ret);
 	return r < 0 ? r : 1;
 }
 
-void bytes_source_start(struct bytes_source *source, struct slice bytes)
+void bytes_iterator_start(struct bytes_iterator *iter, struct slice bytes)
 {
-	*source = (struct bytes_source){.source = {.next = next_of_bytes}, .rest = bytes};
+	*iter = (struct bytes_iterator){.base = {.next = next_of_bytes}, .rest = bytes};
 }
 
 /* ---- Merging -------------------------------------------------------------------------------- */
 
-static int advance(struct source *source)
+static int advance(struct iterator *iter)
 {
-	int r = source->next(source, &source->now);
-	source->some = r == 1;
+	int r = iter->next(iter, &iter->now);
+	iter->valid = r == 1;
 	return r < 0 ? r : 0;
 }
 
@@ -65,19 +65,19 @@ int merge_start(struct merge *merge)
 
 	merge->last = NULL;
 	for (unsigned i = 0; r == 0 && i < merge->count; i++)
-		r = advance(merge->sources[i]);
+		r = advance(merge->inputs[i]);
 	return r;
 }
 
 static int version_compare(const struct version *a, const struct version *b)
 {
-	return place_compare(&(struct place){.key = a->item.key, .seq = a->seq},
-			     &(struct place){.key = b->item.key, .seq = b->seq});
+	return version_key_compare(&(struct version_key){.key = a->item.key, .seq = a->seq},
+				   &(struct version_key){.key = b->item.key, .seq = b->seq});
 }
 
 int merge_next(struct merge *merge, struct version *ret)
 {
-	struct source *first = NULL;
+	struct iterator *first = NULL;
 
 	if (merge->last) {
 		int r = advance(merge->last);
@@ -85,9 +85,9 @@ int merge_next(struct merge *merge, struct version *ret)
 			return r;
 	}
 	for (unsigned i = 0; i < merge->count; i++) {
-		struct source *source = merge->sources[i];
-		if (source->some && (!first || version_compare(&source->now, &first->now) < 0))
-			first = source;
+		struct iterator *iter = merge->inputs[i];
+		if (iter->valid && (!first || version_compare(&iter->now, &first->now) < 0))
+			first = iter;
 	}
 	merge->last = first;
 	if (first)
@@ -97,14 +97,15 @@ int merge_next(struct merge *merge, struct version *ret)
 
 /* ---- What is kept --------------------------------------------------------------------------- */
 
-int filter_start(struct filter *filter, const uint64_t *views, size_t view_count, bool all)
+int filter_start(struct filter *filter, const uint64_t *read_points, size_t read_point_count,
+		 bool all)
 {
 	*filter = (struct filter){
-		.views = views,
-		.view_count = view_count,
+		.read_points = read_points,
+		.read_point_count = read_point_count,
 		.all = all,
 		.key = {.object = UINT64_MAX, .sub = UINT64_MAX},
-		.dead = calloc(view_count, sizeof(bool)),
+		.dead = calloc(read_point_count, sizeof(bool)),
 	};
 	return filter->dead ? 0 : -ENOMEM;
 }
@@ -118,38 +119,39 @@ void filter_done(struct filter *filter)
 static void begin_key(struct filter *filter, struct key key)
 {
 	if (key.object != filter->key.object)
-		memset(filter->dead, 0, filter->view_count * sizeof(bool));
+		memset(filter->dead, 0, filter->read_point_count * sizeof(bool));
 	filter->key = key;
 	filter->served = 0;
-	filter->gone = false;
+	filter->tombstone = false;
 }
 
-bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_mark)
+bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone)
 {
 	const struct item *item = &version->item;
 	bool is_inode = item->key.object != 0 && key_type(item->key) == ITEM_INODE;
 	bool seen = false;
 
-	*ret_mark = false;
+	*ret_tombstone = false;
 	if (key_compare(item->key, filter->key) != 0)
 		begin_key(filter, item->key);
 	/* Runs say themselves which segments they need. */
 	if (item->key.object == 0 && key_type(item->key) == ITEM_SEGMENT)
 		return false;
-	for (; filter->served < filter->view_count && filter->views[filter->served] >= version->seq;
+	for (; filter->served < filter->read_point_count &&
+	       filter->read_points[filter->served] >= version->seq;
 	     filter->served++) {
 		if (is_inode)
-			filter->dead[filter->served] = item->gone;
+			filter->dead[filter->served] = item->tombstone;
 		seen = seen || is_inode || !filter->dead[filter->served];
 	}
 	if (!seen)
 		return false;
-	if (item->gone && filter->all) {
-		filter->gone = true;
-		filter->gone_seq = version->seq;
+	if (item->tombstone && filter->all) {
+		filter->tombstone = true;
+		filter->tombstone_seq = version->seq;
 		return false;
 	}
-	*ret_mark = filter->gone;
-	filter->gone = false;
+	*ret_tombstone = filter->tombstone;
+	filter->tombstone = false;
 	return true;
 }

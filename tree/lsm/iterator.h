@@ -9,40 +9,40 @@
 #include "tree/lsm/memtable.h"
 
 /* Implementations put this first in their own struct. */
-struct source {
+struct iterator {
 	/* The next version; 1. 0: there is none. RET is good until the next call. */
-	int (*next)(struct source *source, struct version *ret);
+	int (*next)(struct iterator *iter, struct version *ret);
 	struct version now; /* of a merge: the one that is to come */
-	bool some;
+	bool valid;
 };
 
 /* A table that does not change meanwhile. */
-struct memtable_source {
-	struct source source;
+struct memtable_iterator {
+	struct iterator base;
 	struct memtable_cursor cursor;
 };
-void memtable_source_start(struct memtable_source *source, const struct memtable *table,
-			   struct key from);
+void memtable_iterator_start(struct memtable_iterator *iter, const struct memtable *table,
+			     struct key from);
 
 /* Versions as bytes, as in a block of a run. */
 MUST_CHECK int version_append(struct buf *out, const struct version *version);
 /* -EBADMSG. */
 MUST_CHECK int version_take(struct slice *in, struct version *ret);
 
-struct bytes_source {
-	struct source source;
+struct bytes_iterator {
+	struct iterator base;
 	struct slice rest;
 };
-void bytes_source_start(struct bytes_source *source, struct slice bytes);
+void bytes_iterator_start(struct bytes_iterator *iter, struct slice bytes);
 
 /* ---- Merging -------------------------------------------------------------------------------- */
 
-enum { SOURCES_MAX = HEAD_RUNS_MAX + 2 };
+enum { ITERATORS_MAX = RUNS_MAX + 2 };
 
 struct merge {
-	struct source *sources[SOURCES_MAX]; /* the newest first */
+	struct iterator *inputs[ITERATORS_MAX]; /* the newest first */
 	unsigned count;
-	struct source *last; /* whose version was returned */
+	struct iterator *last; /* whose version was returned */
 };
 
 /* After COUNT and SOURCES were set: the first version of each. */
@@ -55,22 +55,22 @@ MUST_CHECK int merge_next(struct merge *merge, struct version *ret);
  * view sees it. If an inode is gone, so is everything that belongs to it.
  */
 struct filter {
-	const uint64_t *views; /* the greatest first, which is UINT64_MAX: the present */
-	size_t view_count;
+	const uint64_t *read_points; /* the greatest first, which is UINT64_MAX: the present */
+	size_t read_point_count;
 	bool all; /* there are no older versions elsewhere: what is gone needs no mark */
 
 	struct key key;
-	size_t served; /* views that see a version of KEY which has been met */
-	bool *dead;    /* for each view: the inode of KEY is gone */
-	bool gone;     /* a mark of KEY waits for an older version */
-	uint64_t gone_seq;
+	size_t served;  /* views that see a version of KEY which has been met */
+	bool *dead;     /* for each view: the inode of KEY is gone */
+	bool tombstone; /* a mark of KEY waits for an older version */
+	uint64_t tombstone_seq;
 };
 
 /* VIEWS is borrowed. -ENOMEM. */
-MUST_CHECK int filter_start(struct filter *filter, const uint64_t *views, size_t view_count,
-			    bool all);
+MUST_CHECK int filter_start(struct filter *filter, const uint64_t *read_points,
+			    size_t read_point_count, bool all);
 void filter_done(struct filter *filter);
 /* Whether VERSION is kept. RET_MARK: a mark with the number GONE_SEQ comes before it. */
-bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_mark);
+bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone);
 
 #endif

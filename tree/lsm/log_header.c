@@ -5,57 +5,57 @@
 
 static const char magic[8] = "PFTREE1";
 
-size_t head_store(const struct head *head, uint8_t out[static HEAD_SIZE_MAX])
+size_t log_header_store(const struct log_header *header, uint8_t out[static LOG_HEADER_SIZE_MAX])
 {
-	uint8_t *at = out + HEAD_SIZE;
+	uint8_t *at = out + LOG_HEADER_SIZE;
 
-	memset(out, 0, HEAD_SIZE_MAX);
+	memset(out, 0, LOG_HEADER_SIZE_MAX);
 	memcpy(out, magic, sizeof(magic));
-	memcpy(out + 8, head->tree.bytes, sizeof(head->tree.bytes));
-	store_le64(out + 24, head->seq);
-	memcpy(out + 32, head->before.bytes, sizeof(head->before.bytes));
-	store_le64(out + 48, head->before_end);
-	store_le32(out + 56, head->number);
-	store_le16(out + 60, head->run_count);
-	memcpy(out + 64, head->replay.segment.bytes, sizeof(head->replay.segment.bytes));
-	store_le64(out + 80, head->replay.offset);
-	store_le64(out + 88, head->replay.seq);
-	store_le64(out + 96, head->inode_next);
-	store_le64(out + 104, head->seed);
-	store_le64(out + 112, head->changed);
-	for (unsigned i = 0; i < head->run_count; i++, at += HEAD_RUN_SIZE) {
-		memcpy(at, head->runs[i].uuid.bytes, sizeof(head->runs[i].uuid.bytes));
-		store_le64(at + 16, head->runs[i].length);
-		store_le64(at + 24, head->runs[i].tail);
+	memcpy(out + 8, header->tree.bytes, sizeof(header->tree.bytes));
+	store_le64(out + 24, header->seq);
+	memcpy(out + 32, header->previous.bytes, sizeof(header->previous.bytes));
+	store_le64(out + 48, header->previous_end);
+	store_le32(out + 56, header->number);
+	store_le16(out + 60, header->run_count);
+	memcpy(out + 64, header->replay.segment.bytes, sizeof(header->replay.segment.bytes));
+	store_le64(out + 80, header->replay.offset);
+	store_le64(out + 88, header->replay.seq);
+	store_le64(out + 96, header->inode_next);
+	store_le64(out + 104, header->seed);
+	store_le64(out + 112, header->garbage);
+	for (unsigned i = 0; i < header->run_count; i++, at += RUN_HANDLE_SIZE) {
+		memcpy(at, header->runs[i].uuid.bytes, sizeof(header->runs[i].uuid.bytes));
+		store_le64(at + 16, header->runs[i].length);
+		store_le64(at + 24, header->runs[i].tail);
 	}
 	return (size_t)(at - out);
 }
 
-int head_parse(struct slice in, struct head *ret)
+int log_header_parse(struct slice in, struct log_header *ret)
 {
-	struct slice header, run;
+	struct slice prefix, run;
 
-	if (slice_take(&in, HEAD_SIZE, &header) < 0 ||
-	    memcmp(header.data, magic, sizeof(magic)) != 0)
+	if (slice_take(&in, LOG_HEADER_SIZE, &prefix) < 0 ||
+	    memcmp(prefix.data, magic, sizeof(magic)) != 0)
 		return -EBADMSG;
-	const uint8_t *at = header.data;
-	*ret = (struct head){
+	const uint8_t *at = prefix.data;
+	*ret = (struct log_header){
 		.replay = {.offset = load_le64(at + 80), .seq = load_le64(at + 88)},
 		.seq = load_le64(at + 24),
-		.before_end = load_le64(at + 48),
+		.previous_end = load_le64(at + 48),
 		.number = load_le32(at + 56),
 		.run_count = load_le16(at + 60),
 		.inode_next = load_le64(at + 96),
 		.seed = load_le64(at + 104),
-		.changed = load_le64(at + 112),
+		.garbage = load_le64(at + 112),
 	};
 	memcpy(ret->tree.bytes, at + 8, sizeof(ret->tree.bytes));
-	memcpy(ret->before.bytes, at + 32, sizeof(ret->before.bytes));
+	memcpy(ret->previous.bytes, at + 32, sizeof(ret->previous.bytes));
 	memcpy(ret->replay.segment.bytes, at + 64, sizeof(ret->replay.segment.bytes));
-	if (ret->run_count > HEAD_RUNS_MAX)
+	if (ret->run_count > RUNS_MAX)
 		return -EBADMSG;
 	for (unsigned i = 0; i < ret->run_count; i++) {
-		if (slice_take(&in, HEAD_RUN_SIZE, &run) < 0)
+		if (slice_take(&in, RUN_HANDLE_SIZE, &run) < 0)
 			return -EBADMSG;
 		memcpy(ret->runs[i].uuid.bytes, run.data, sizeof(ret->runs[i].uuid.bytes));
 		ret->runs[i].length = load_le64(run.data + 16);

@@ -9,10 +9,10 @@
 enum { NODE_ENTRIES = 40, BLOCK_SIZE = 1 << 20, HEIGHT_MAX = 16 };
 
 struct entry {
-	struct place place;
+	struct version_key position;
 	uint8_t *value;
 	uint16_t size, capacity;
-	bool gone;
+	bool tombstone;
 };
 
 struct memtable_leaf {
@@ -24,7 +24,7 @@ struct memtable_leaf {
 /* FIRST[i] is the first place below CHILDREN[i]; that of the first child counts as below everything. */
 struct inner {
 	unsigned count;
-	struct place first[NODE_ENTRIES];
+	struct version_key first[NODE_ENTRIES];
 	void *children[NODE_ENTRIES];
 };
 
@@ -126,12 +126,12 @@ size_t memtable_size(const struct memtable *table)
 /* ---- Search --------------------------------------------------------------------------------- */
 
 /* The first entry at PLACE or behind it. */
-static unsigned leaf_search(const struct memtable_leaf *leaf, const struct place *place)
+static unsigned leaf_search(const struct memtable_leaf *leaf, const struct version_key *position)
 {
 	unsigned low = 0, high = leaf->count;
 	while (low < high) {
 		unsigned middle = (low + high) / 2;
-		if (place_compare(&leaf->entries[middle].place, place) < 0)
+		if (version_key_compare(&leaf->entries[middle].position, position) < 0)
 			low = middle + 1;
 		else
 			high = middle;
@@ -140,12 +140,12 @@ static unsigned leaf_search(const struct memtable_leaf *leaf, const struct place
 }
 
 /* The child below which PLACE belongs. */
-static unsigned inner_search(const struct inner *inner, const struct place *place)
+static unsigned inner_search(const struct inner *inner, const struct version_key *position)
 {
 	unsigned low = 1, high = inner->count;
 	while (low < high) {
 		unsigned middle = (low + high) / 2;
-		if (place_compare(&inner->first[middle], place) <= 0)
+		if (version_key_compare(&inner->first[middle], position) <= 0)
 			low = middle + 1;
 		else
 			high = middle;
@@ -153,16 +153,16 @@ static unsigned inner_search(const struct inner *inner, const struct place *plac
 	return low - 1;
 }
 
-static void seek(const struct memtable *table, const struct place *place,
+static void seek(const struct memtable *table, const struct version_key *position,
 		 struct memtable_cursor *ret)
 {
 	const void *node = table->root;
 	for (unsigned height = table->height; height > 0; height--) {
 		const struct inner *inner = node;
-		node = inner->children[inner_search(inner, place)];
+		node = inner->children[inner_search(inner, position)];
 	}
 	ret->leaf = node;
-	ret->at = leaf_search(ret->leaf, place);
+	ret->at = leaf_search(ret->leaf, position);
 }
 
 static const struct entry *entry_at(struct memtable_cursor *cursor)
@@ -176,7 +176,7 @@ static const struct entry *entry_at(struct memtable_cursor *cursor)
 
 void memtable_seek(const struct memtable *table, struct key key, struct memtable_cursor *ret)
 {
-	seek(table, &(struct place){.key = key, .seq = UINT64_MAX}, ret);
+	seek(table, &(struct version_key){.key = key, .seq = UINT64_MAX}, ret);
 }
 
 static void version_of(const struct entry *entry, struct version *ret)
@@ -184,11 +184,11 @@ static void version_of(const struct entry *entry, struct version *ret)
 	static const uint8_t no_value[1]; /* readers may add to the address, which must not be NULL */
 
 	*ret = (struct version){
-		.item = {.key = entry->place.key,
-			 .gone = entry->gone,
+		.item = {.key = entry->position.key,
+			 .tombstone = entry->tombstone,
 			 .value = {.data = entry->size ? entry->value : no_value,
 				   .size = entry->size}},
-		.seq = entry->place.seq,
+		.seq = entry->position.seq,
 	};
 }
 
@@ -205,9 +205,9 @@ bool memtable_next(struct memtable_cursor *cursor, struct version *ret)
 bool memtable_get(const struct memtable *table, struct key key, uint64_t at, struct version *ret)
 {
 	struct memtable_cursor cursor;
-	seek(table, &(struct place){.key = key, .seq = at}, &cursor);
+	seek(table, &(struct version_key){.key = key, .seq = at}, &cursor);
 	const struct entry *entry = entry_at(&cursor);
-	if (!entry || key_compare(entry->place.key, key) != 0)
+	if (!entry || key_compare(entry->position.key, key) != 0)
 		return false;
 	version_of(entry, ret);
 	return true;
@@ -242,7 +242,7 @@ static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable
 					 const struct entry *entry)
 {
 	struct memtable_leaf *right = NULL;
-	unsigned at = leaf_search(leaf, &entry->place);
+	unsigned at = leaf_search(leaf, &entry->position);
 
 	if (leaf->count == NODE_ENTRIES) {
 		unsigned cut = cut_of(at);
@@ -261,7 +261,7 @@ static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable
 
 /* CHILD, which begins at FIRST, becomes a child of INNER at AT. The new node to its right, if it had to be split. */
 static struct inner *inner_insert(struct memtable *table, struct inner *inner, unsigned at,
-				  const struct place *first, void *child)
+				  const struct version_key *first, void *child)
 {
 	struct inner *right = NULL;
 
@@ -286,11 +286,11 @@ static struct inner *inner_insert(struct memtable *table, struct inner *inner, u
 	return right;
 }
 
-static void grow_root(struct memtable *table, const struct place *first, void *right)
+static void grow_root(struct memtable *table, const struct version_key *first, void *right)
 {
 	struct inner *root = allocate(table, sizeof(*root));
 	root->count = 2;
-	root->first[0] = (struct place){.seq = UINT64_MAX};
+	root->first[0] = (struct version_key){.seq = UINT64_MAX};
 	root->children[0] = table->root;
 	root->first[1] = *first;
 	root->children[1] = right;
@@ -307,13 +307,13 @@ static void insert(struct memtable *table, const struct entry *entry)
 
 	for (unsigned i = 0; i < table->height; i++) {
 		path[i] = node;
-		taken[i] = inner_search(path[i], &entry->place);
+		taken[i] = inner_search(path[i], &entry->position);
 		node = path[i]->children[taken[i]];
 	}
 	struct memtable_leaf *leaf = leaf_insert(table, node, entry);
 	if (!leaf)
 		return;
-	struct place first = leaf->entries[0].place;
+	struct version_key first = leaf->entries[0].position;
 	void *right = leaf;
 	for (unsigned i = table->height; i-- > 0;) {
 		struct inner *inner = inner_insert(table, path[i], taken[i] + 1, &first, right);
@@ -327,7 +327,7 @@ static void insert(struct memtable *table, const struct entry *entry)
 
 static void entry_set(struct memtable *table, struct entry *entry, const struct item *item)
 {
-	entry->gone = item->gone;
+	entry->tombstone = item->tombstone;
 	entry->size = (uint16_t)item->value.size;
 	if (entry->size > entry->capacity) {
 		entry->value = allocate(table, entry->size);
@@ -344,11 +344,12 @@ void memtable_put(struct memtable *table, const struct item *item, uint64_t seq,
 	memtable_seek(table, item->key, &cursor);
 	/* The cursor is our own: nobody else sees it as constant. */
 	struct entry *newest = (struct entry *)(uintptr_t)entry_at(&cursor);
-	if (newest && key_compare(newest->place.key, item->key) == 0 && newest->place.seq > floor) {
+	if (newest && key_compare(newest->position.key, item->key) == 0 &&
+	    newest->position.seq > floor) {
 		entry_set(table, newest, item);
 		return;
 	}
-	struct entry entry = {.place = {.key = item->key, .seq = seq}};
+	struct entry entry = {.position = {.key = item->key, .seq = seq}};
 	entry_set(table, &entry, item);
 	insert(table, &entry);
 }

@@ -5,10 +5,23 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "tree/core.h"
 #include "tree/lsm/run_format.h"
 
 _Static_assert((int)GAP_SIZE >= (int)ENGINE_PAGE_SIZE, "one damaged page leaves one copy");
+
+int segment_read(struct engine *e, struct engine_segment *segment, void *data, size_t size,
+		 uint64_t offset)
+{
+	size_t got = 0;
+
+	int r = engine_read(e, segment, data, size, offset, 0, &got, NULL);
+	if (r == 0 && got == size)
+		return 0;
+	/* Files that go while they are read look like damage. */
+	if (engine_segment_find(e, engine_segment_uuid(segment)) != segment)
+		return -ENOENT;
+	return r < 0 ? r : -EIO;
+}
 
 /* SIZE bytes of RUN: from its first copy, or else from the second one, which runs of earlier versions do not have. */
 MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
@@ -27,7 +40,7 @@ MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, si
 	if ((r == -EIO && info.remote > 0) ||
 	    segment_read(e, run->segment, data, size, second + offset) < 0)
 		return r;
-	if (run->report && !atomic_exchange(&run->damage_told, true)) {
+	if (run->report && !atomic_exchange(&run->damage_reported, true)) {
 		(void)reterr_set(
 			&event, -EBADMSG,
 			"segment %s, which has names of files, is damaged at byte %" PRIu64
@@ -50,33 +63,32 @@ MUST_CHECK static int parse_index(struct run *run, struct slice in)
 		return -ENOMEM;
 	run->blocks = blocks;
 	for (size_t i = 0; i < count; i++, in.data += INDEX_ENTRY_SIZE) {
-		uint64_t place = load_le64(in.data + 24);
+		uint64_t position = load_le64(in.data + 24);
 		blocks[run->block_count++] = (struct run_block){
 			.first = {.key = {.object = load_le64(in.data),
 					  .sub = load_le64(in.data + 8)},
 				  .seq = load_le64(in.data + 16)},
-			.offset = place >> BLOCK_SIZE_BITS,
-			.size = place & BLOCK_SIZE_MAX,
+			.offset = position >> BLOCK_SIZE_BITS,
+			.size = position & BLOCK_SIZE_MAX,
 		};
 	}
 	return 0;
 }
 
-MUST_CHECK static int parse_needs(struct run *run, struct slice in)
+MUST_CHECK static int parse_refs(struct run *run, struct slice in)
 {
-	size_t count = in.size / NEED_SIZE;
-	struct run_need *needs =
-		realloc(run->needs, (run->need_count + count + 1) * sizeof(*needs));
-	if (!needs)
+	size_t count = in.size / REFERENCE_SIZE;
+	struct segment_ref *refs = realloc(run->refs, (run->ref_count + count + 1) * sizeof(*refs));
+	if (!refs)
 		return -ENOMEM;
-	run->needs = needs;
-	for (size_t i = 0; i < count; i++, in.data += NEED_SIZE) {
-		struct run_need *need = &needs[run->need_count++];
-		memcpy(need->uuid.bytes, in.data, sizeof(need->uuid.bytes));
-		need->number = load_le32(in.data + 16);
-		need->class = (enum engine_class)load_le32(in.data + 20);
-		need->bytes = load_le64(in.data + 24);
-		need->end = load_le64(in.data + 32);
+	run->refs = refs;
+	for (size_t i = 0; i < count; i++, in.data += REFERENCE_SIZE) {
+		struct segment_ref *ref = &refs[run->ref_count++];
+		memcpy(ref->uuid.bytes, in.data, sizeof(ref->uuid.bytes));
+		ref->number = load_le32(in.data + 16);
+		ref->class = (enum engine_class)load_le32(in.data + 20);
+		ref->bytes = load_le64(in.data + 24);
+		ref->end = load_le64(in.data + 32);
 	}
 	return 0;
 }
@@ -94,17 +106,17 @@ MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
 			return -EBADMSG;
 		if (header.data[8] == FORMAT_INDEX)
 			r = parse_index(run, payload);
-		else if (header.data[8] == FORMAT_NEEDS)
-			r = parse_needs(run, payload);
+		else if (header.data[8] == FORMAT_REFERENCES)
+			r = parse_refs(run, payload);
 		else
 			r = -EBADMSG;
 	}
 	return r;
 }
 
-int run_open(struct tree *tree, const struct head_run *name, struct run **ret, struct reterr *err)
+int run_open(struct engine *e, run_report_fn *report, void *arg, const struct run_handle *name,
+	     struct run **ret, struct reterr *err)
 {
-	struct engine *e = tree->engine;
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_SIZE_MAX};
 	struct engine_segment *segment = engine_segment_find(e, &name->uuid);
 	struct engine_segment_info info;
@@ -124,8 +136,8 @@ int run_open(struct tree *tree, const struct head_run *name, struct run **ret, s
 	atomic_store(&run->users, 1);
 	run->segment = segment;
 	run->name = *name;
-	run->report = tree->options.report;
-	run->report_arg = tree->options.arg;
+	run->report = report;
+	run->report_arg = arg;
 	size_t size = (size_t)(name->length - name->tail);
 	int r = buf_reserve(&tail, size);
 	if (r == 0)
@@ -156,91 +168,92 @@ void run_put(struct run *run)
 	if (!run || atomic_fetch_sub(&run->users, 1) > 1)
 		return;
 	free(run->blocks);
-	free(run->needs);
+	free(run->refs);
 	free(run);
 }
 
 /* ---- Views ---------------------------------------------------------------------------------- */
 
-int view_new(struct run *first, const struct view *old, unsigned skipped, struct view **ret)
+int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
+		struct run_set **ret)
 {
-	struct view *view = calloc(1, sizeof(*view));
-	if (!view)
+	struct run_set *set = calloc(1, sizeof(*set));
+	if (!set)
 		return -ENOMEM;
-	atomic_store(&view->users, 1);
+	atomic_store(&set->users, 1);
 	if (first)
-		view->runs[view->count++] = run_get(first);
+		set->runs[set->count++] = run_get(first);
 	for (unsigned i = skipped; old && i < old->count; i++) {
-		invariant(view->count < HEAD_RUNS_MAX);
-		view->runs[view->count++] = run_get(old->runs[i]);
+		invariant(set->count < RUNS_MAX);
+		set->runs[set->count++] = run_get(old->runs[i]);
 	}
-	*ret = view;
+	*ret = set;
 	return 0;
 }
 
-struct view *view_get(struct view *view)
+struct run_set *run_set_get(struct run_set *set)
 {
-	atomic_fetch_add(&view->users, 1);
-	return view;
+	atomic_fetch_add(&set->users, 1);
+	return set;
 }
 
-void view_put(struct view *view)
+void run_set_put(struct run_set *set)
 {
-	if (!view || atomic_fetch_sub(&view->users, 1) > 1)
+	if (!set || atomic_fetch_sub(&set->users, 1) > 1)
 		return;
-	for (unsigned i = 0; i < view->count; i++)
-		run_put(view->runs[i]);
-	free(view);
+	for (unsigned i = 0; i < set->count; i++)
+		run_put(set->runs[i]);
+	free(set);
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
 /* The block NUMBER, from the cache or the disk. */
-MUST_CHECK static int block_read(const struct run_source *source, size_t number, struct block **ret)
+MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number, struct block **ret)
 {
-	const struct run_block *place = &source->run->blocks[number];
-	uint32_t run = engine_segment_number(source->run->segment);
+	const struct run_block *position = &iter->run->blocks[number];
+	uint32_t run = engine_segment_number(iter->run->segment);
 
-	*ret = source->cache ? block_cache_get(source->cache, run, (uint32_t)number) : NULL;
+	*ret = iter->cache ? block_cache_get(iter->cache, run, (uint32_t)number) : NULL;
 	if (*ret)
 		return 0;
-	struct block *block = malloc(sizeof(*block) + (size_t)place->size);
+	struct block *block = malloc(sizeof(*block) + (size_t)position->size);
 	if (!block)
 		return -ENOMEM;
 	atomic_init(&block->users, 1);
 	block->run = run;
 	block->number = (uint32_t)number;
-	block->size = (size_t)place->size;
-	int r = run_read(source->engine, source->run, block->bytes, block->size, place->offset);
+	block->size = (size_t)position->size;
+	int r = run_read(iter->engine, iter->run, block->bytes, block->size, position->offset);
 	if (r < 0) {
 		free(block);
 		return r == -ENOENT ? -EREMCHG : r;
 	}
-	if (source->cache)
-		block_cache_add(source->cache, block);
+	if (iter->cache)
+		block_cache_add(iter->cache, block);
 	*ret = block;
 	return 0;
 }
 
 /* 1; 0: there is no further block. */
-MUST_CHECK static int next_block(struct run_source *source)
+MUST_CHECK static int next_block(struct run_iterator *iter)
 {
-	block_put(source->block);
-	source->block = NULL;
-	source->rest = (struct slice){0};
-	if (source->next == source->run->block_count)
+	block_put(iter->block);
+	iter->block = NULL;
+	iter->rest = (struct slice){0};
+	if (iter->next == iter->run->block_count)
 		return 0;
-	int r = block_read(source, source->next, &source->block);
+	int r = block_read(iter, iter->next, &iter->block);
 	if (r < 0)
 		return r;
-	source->next++;
-	source->rest = (struct slice){.data = source->block->bytes, .size = source->block->size};
+	iter->next++;
+	iter->rest = (struct slice){.data = iter->block->bytes, .size = iter->block->size};
 	return 1;
 }
 
-static int next_of_run(struct source *source, struct version *ret)
+static int next_of_run(struct iterator *iter, struct version *ret)
 {
-	struct run_source *of = (struct run_source *)source;
+	struct run_iterator *of = (struct run_iterator *)iter;
 
 	if (of->rest.size == 0) {
 		int r = next_block(of);
@@ -252,12 +265,12 @@ static int next_of_run(struct source *source, struct version *ret)
 }
 
 /* The last block that does not begin behind PLACE; the first one if all do. */
-static size_t block_of(const struct run *run, const struct place *place)
+static size_t block_of(const struct run *run, const struct version_key *position)
 {
 	size_t low = 0, high = run->block_count;
 	while (low < high) {
 		size_t middle = (low + high) / 2;
-		if (place_compare(&run->blocks[middle].first, place) <= 0)
+		if (version_key_compare(&run->blocks[middle].first, position) <= 0)
 			low = middle + 1;
 		else
 			high = middle;
@@ -265,33 +278,33 @@ static size_t block_of(const struct run *run, const struct place *place)
 	return low ? low - 1 : 0;
 }
 
-int run_source_start(struct run_source *source, struct engine *e, struct block_cache *cache,
-		     struct run *run, const struct place *place)
+int run_iterator_start(struct run_iterator *iter, struct engine *e, struct block_cache *cache,
+		       struct run *run, const struct version_key *position)
 {
 	struct version version;
 
-	*source = (struct run_source){
-		.source = {.next = next_of_run},
+	*iter = (struct run_iterator){
+		.base = {.next = next_of_run},
 		.engine = e,
 		.cache = cache,
 		.run = run,
-		.next = block_of(run, place),
+		.next = block_of(run, position),
 	};
-	int r = next_block(source);
-	struct slice rest = source->rest;
+	int r = next_block(iter);
+	struct slice rest = iter->rest;
 	while (r == 1 && rest.size > 0) {
 		if (version_take(&rest, &version) < 0)
 			return -EBADMSG;
-		const struct place at = {.key = version.item.key, .seq = version.seq};
-		if (place_compare(&at, place) >= 0)
+		const struct version_key at = {.key = version.item.key, .seq = version.seq};
+		if (version_key_compare(&at, position) >= 0)
 			break;
-		source->rest = rest;
+		iter->rest = rest;
 	}
 	return r < 0 ? r : 0;
 }
 
-void run_source_done(struct run_source *source)
+void run_iterator_done(struct run_iterator *iter)
 {
-	block_put(source->block);
-	source->block = NULL;
+	block_put(iter->block);
+	iter->block = NULL;
 }

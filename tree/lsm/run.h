@@ -15,17 +15,21 @@
 #include "tree/lsm/iterator.h"
 #include "tree/lsm/log_header.h"
 
-struct tree;
+typedef void run_report_fn(void *arg, const struct reterr *event);
+
+/* Reads exactly SIZE bytes. -ENOENT: the segment was removed, possibly during the read. */
+MUST_CHECK int segment_read(struct engine *e, struct engine_segment *segment, void *data,
+			    size_t size, uint64_t offset);
 
 /* Where a block is, and what it begins with. */
 struct run_block {
-	struct place first;
+	struct version_key first;
 	uint64_t offset;
 	uint64_t size;
 };
 
 /* What a run needs of the segment NUMBER. */
-struct run_need {
+struct segment_ref {
 	struct uuid uuid;
 	uint32_t number;
 	enum engine_class class;
@@ -36,16 +40,15 @@ struct run_need {
 struct run {
 	atomic_uint users;
 	struct engine_segment *segment;
-	struct head_run name;
+	struct run_handle name;
 	struct run_block *blocks;
 	size_t block_count;
 	struct key last; /* of its items */
-	struct run_need *needs;
-	size_t need_count;
-	/* Of the tree's options. A run can outlive the tree that has opened it. */
-	void (*report)(void *arg, const struct reterr *event);
+	struct segment_ref *refs;
+	size_t ref_count;
+	run_report_fn *report; /* receives the first corruption found; may be NULL */
 	void *report_arg;
-	atomic_bool damage_told;
+	atomic_bool damage_reported;
 };
 
 /* Whether RUN may have an item from FROM to TO. */
@@ -55,26 +58,26 @@ static inline bool run_reaches(const struct run *run, struct key from, struct ke
 }
 
 /* Reads what describes the run. -ENOENT it is not there, or not whole. -EBADMSG. */
-MUST_CHECK int run_open(struct tree *tree, const struct head_run *name, struct run **ret,
-			struct reterr *err);
+MUST_CHECK int run_open(struct engine *e, run_report_fn *report, void *arg,
+			const struct run_handle *name, struct run **ret, struct reterr *err);
 struct run *run_get(struct run *run);
 void run_put(struct run *run); /* accepts NULL */
 
-struct view {
+struct run_set {
 	atomic_uint users;
 	unsigned count;
-	struct run *runs[HEAD_RUNS_MAX];
+	struct run *runs[RUNS_MAX];
 };
 
 /* Takes FIRST (may be NULL) and the runs of OLD behind the first SKIPPED ones. OLD may be NULL. */
-MUST_CHECK int view_new(struct run *first, const struct view *old, unsigned skipped,
-			struct view **ret);
-struct view *view_get(struct view *view);
-void view_put(struct view *view); /* accepts NULL */
+MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
+			   struct run_set **ret);
+struct run_set *run_set_get(struct run_set *set);
+void run_set_put(struct run_set *set); /* accepts NULL */
 
 /* The versions of a run, in order. */
-struct run_source {
-	struct source source;
+struct run_iterator {
+	struct iterator base;
 	struct engine *engine;
 	struct block_cache *cache; /* NULL: what is read is not kept */
 	struct run *run;
@@ -83,30 +86,10 @@ struct run_source {
 	size_t next;       /* block */
 };
 
-/* From PLACE on. RUN is borrowed. Then run_source_done(), also after an error. */
-MUST_CHECK int run_source_start(struct run_source *source, struct engine *e,
-				struct block_cache *cache, struct run *run,
-				const struct place *place);
-void run_source_done(struct run_source *source);
-
-/* ---- Writing -------------------------------------------------------------------------------- */
-
-struct run_writer {
-	struct tree *tree;
-	struct engine_segment *segment;
-	struct head_run name;
-	struct buf block, index;
-	struct key last;
-	struct run_need *needs; /* by number */
-	size_t need_capacity;
-};
-
-MUST_CHECK int run_write_start(struct run_writer *writer, struct tree *tree);
-/* Versions come in order. */
-MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
-/* RET is durable, or NULL if nothing was written. What it points to need not be durable. */
-MUST_CHECK int run_write_end(struct run_writer *writer, struct run **ret);
-/* In any case. Without run_write_end() what was written is removed. */
-void run_write_done(struct run_writer *writer);
+/* From PLACE on. RUN is borrowed. Then run_iterator_done(), also after an error. */
+MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
+				  struct block_cache *cache, struct run *run,
+				  const struct version_key *position);
+void run_iterator_done(struct run_iterator *iter);
 
 #endif

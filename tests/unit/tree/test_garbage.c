@@ -56,8 +56,8 @@ static uint64_t new_file(const char *name)
 static void check_garbage(uint64_t size)
 {
 	ck_assert_int_eq(tree_flush(tree), 0);
-	ck_assert_uint_ge(atomic_load(&tree->changed), size);
-	ck_assert_uint_lt(atomic_load(&tree->changed), size + SLACK);
+	ck_assert_uint_ge(atomic_load(&tree->log->garbage), size);
+	ck_assert_uint_lt(atomic_load(&tree->log->garbage), size + SLACK);
 }
 
 START_TEST(only_what_is_overwritten_or_deleted_counts)

@@ -248,7 +248,7 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	struct disk *disk = sim_disk_new(1);
 	struct engine *engine;
 	struct tree_attr attr;
-	struct moves *moves;
+	struct relocation *moves;
 	uint32_t word;
 	size_t size;
 
@@ -260,18 +260,18 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	for (unsigned page = 0; page < CHUNK_PAGES; page++)
 		ck_assert_int_eq(write_page(&o, page, page), 0);
 	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
-	o.tree->data->victim = true;
-	ck_assert_int_eq(data_end(o.tree), 0);
+	o.tree->log->data->victim = true;
+	ck_assert_int_eq(data_segment_end(o.tree->log), 0);
 
 	/* A checkpoint that fails leaves its table frozen, so the next change is behind it. */
 	sim_disk_fail_own(disk, SIM_MKDIR, 1, -ENOSPC);
-	ck_assert_int_lt(checkpoint(o.tree, true, NULL), 0);
-	ck_assert_ptr_nonnull(o.tree->frozen);
+	ck_assert_int_lt(checkpoint(o.tree->gc, true, NULL), 0);
+	ck_assert_ptr_nonnull(o.tree->index->frozen);
 	ck_assert_int_eq(write_page(&o, 1, 1000), 0);
 	ck_assert_int_eq(tree_sync(o.tree, o.inode, NULL, NULL), 0);
-	ck_assert_int_eq(moves_new(o.tree, &moves), 0);
-	ck_assert_int_eq(checkpoint(o.tree, true, moves), 0);
-	moves_free(moves);
+	ck_assert_int_eq(relocation_new(o.tree->gc, &moves), 0);
+	ck_assert_int_eq(checkpoint(o.tree->gc, true, moves), 0);
+	relocation_free(moves);
 
 	struct disk *crashed = sim_disk_crash(disk, 1);
 	ck_assert_int_eq(tree_close(o.tree, NULL), 0);

@@ -147,7 +147,7 @@ END_TEST
 START_TEST(one_sweep_removes_a_victim_whose_map_changes)
 {
 	make_store();
-	const struct uuid victim = store.tree->data->uuid;
+	const struct uuid victim = store.tree->log->data->uuid;
 	const uint32_t writes = store.writes;
 	ck_assert_int_eq(sweep(), 0);
 	ck_assert_uint_gt(store.writes, writes);
@@ -160,7 +160,7 @@ END_TEST
 START_TEST(a_checkpoint_keeps_a_segment_that_only_its_run_needs)
 {
 	make_store();
-	ck_assert_int_eq(data_end(store.tree), 0);
+	ck_assert_int_eq(data_segment_end(store.tree->log), 0);
 	ck_assert_int_eq(tree_checkpoint(store.tree, true), 0);
 	check_after_cut(1);
 	free_store();

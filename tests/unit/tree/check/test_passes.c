@@ -93,29 +93,29 @@ static void expect(uint64_t count, const char *pass, const char *text)
 
 /* ---- Forgeries ------------------------------------------------------------------------------ */
 
-static struct change change;
+static struct transaction change;
 
 /* Applies an assignment to a field of inode NUMBER. */
 #define EDIT(number, assignment)                                                                   \
 	do {                                                                                       \
 		struct inode inode;                                                                \
-		OK(change_inode(&change, number, &inode));                                         \
+		OK(txn_inode(&change, number, &inode));                                            \
 		inode.assignment;                                                                  \
-		OK(change_put_inode(&change, number, &inode));                                     \
+		OK(txn_put_inode(&change, number, &inode));                                        \
 	} while (0)
 
 static uint64_t remove_entry(uint64_t directory, const char *name)
 {
-	struct name_entry entry;
+	struct dir_entry entry;
 
-	OK(name_find(tree, &change, directory, name, &entry));
-	OK(name_remove(&change, directory, &entry));
+	OK(dirent_find(tree->index, &change, directory, name, &entry));
+	OK(dirent_remove(&change, directory, &entry));
 	return entry.hash;
 }
 
 static void short_inode(void)
 {
-	OK(change_put(&change, key_of(ITEM_INODE, file, 0), "x", 1));
+	OK(txn_put(&change, key_of(ITEM_INODE, file, 0), "x", 1));
 }
 
 static void unknown_type(void)
@@ -125,12 +125,12 @@ static void unknown_type(void)
 
 static void missing_target(void)
 {
-	OK(change_drop(&change, key_of(ITEM_TARGET, symlink_, 0)));
+	OK(txn_delete(&change, key_of(ITEM_TARGET, symlink_, 0)));
 }
 
 static void short_map(void)
 {
-	OK(change_put(&change, key_of(ITEM_MAP, file, 1), "x", 1));
+	OK(txn_put(&change, key_of(ITEM_MAP, file, 1), "x", 1));
 }
 
 static void extent_beyond_file(void)
@@ -145,23 +145,23 @@ static void extent_beyond_segment(void)
 
 static void lost_map(void)
 {
-	OK(change_drop(&change, key_of(ITEM_MAP, file, 1)));
+	OK(txn_delete(&change, key_of(ITEM_MAP, file, 1)));
 }
 
 static void dangling_entry(void)
 {
-	OK(name_add(&change, inner, "ghost", NO_INODE, S_IFREG));
+	OK(dirent_add(&change, inner, "ghost", NO_INODE, S_IFREG));
 }
 
 static void invalid_name(void)
 {
-	OK(name_add(&change, inner, "a/b", file, S_IFREG));
+	OK(dirent_add(&change, inner, "a/b", file, S_IFREG));
 	EDIT(file, links++);
 }
 
 static void duplicate_name(void)
 {
-	OK(name_add(&change, outer, "file", file, S_IFREG));
+	OK(dirent_add(&change, outer, "file", file, S_IFREG));
 	EDIT(file, links++);
 }
 
@@ -170,9 +170,8 @@ static void wrong_hash(void)
 	struct item_copy item;
 
 	const uint64_t hash = remove_entry(outer, "file");
-	OK(items_get(tree, key_of(ITEM_NAME, outer, hash), &item));
-	OK(change_put(&change, key_of(ITEM_NAME, outer, hash + 2), item.value.data,
-		      item.value.size));
+	OK(index_get(tree->index, key_of(ITEM_NAME, outer, hash), &item));
+	OK(txn_put(&change, key_of(ITEM_NAME, outer, hash + 2), item.value.data, item.value.size));
 }
 
 static void wrong_type(void)
@@ -187,7 +186,7 @@ static void wrong_parent(void)
 
 static void linked_directory(void)
 {
-	OK(name_add(&change, inner, "up", outer, S_IFDIR));
+	OK(dirent_add(&change, inner, "up", outer, S_IFDIR));
 	EDIT(inner, links++);
 }
 
@@ -206,17 +205,17 @@ static void lost_entry(void)
 
 static void leaked_orphan(void)
 {
-	OK(change_drop(&change, key_of(ITEM_ORPHAN, 0, unlinked)));
+	OK(txn_delete(&change, key_of(ITEM_ORPHAN, 0, unlinked)));
 }
 
 static void linked_orphan(void)
 {
-	OK(change_put(&change, key_of(ITEM_ORPHAN, 0, file), "", 0));
+	OK(txn_put(&change, key_of(ITEM_ORPHAN, 0, file), "", 0));
 }
 
 static void stale_orphan(void)
 {
-	OK(change_drop(&change, key_of(ITEM_INODE, unlinked, 0)));
+	OK(txn_delete(&change, key_of(ITEM_INODE, unlinked, 0)));
 }
 
 static void low_file_count(void)
@@ -258,9 +257,9 @@ static const struct {
 
 static void commit(void (*forge)(void))
 {
-	OK(change_begin(tree, &change));
+	OK(txn_begin(tree->log, &change));
 	forge();
-	OK(change_end(&change, 0));
+	OK(txn_end(&change, 0));
 }
 
 /* ---- Cases ---------------------------------------------------------------------------------- */

@@ -4,18 +4,17 @@
 
 #include "base/invariant.h"
 #include "base/mutation.h"
-#include "tree/core.h"
-#include "tree/lsm/run.h"
+#include "tree/index/index.h"
 #include "tree/lsm/run_format.h"
 
-int run_write_start(struct run_writer *writer, struct tree *tree)
+int run_write_start(struct run_writer *writer, struct tree_index *index)
 {
 	*writer = (struct run_writer){
-		.tree = tree,
+		.index = index,
 		.block = {.max = BLOCK_SIZE_MAX},
-		.index = {.max = TAIL_SIZE_MAX},
+		.block_index = {.max = TAIL_SIZE_MAX},
 	};
-	return segment_begin_run(tree, &writer->name.uuid, &writer->segment);
+	return segment_begin_run(index, &writer->name.uuid, &writer->segment);
 }
 
 MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const void *data,
@@ -24,7 +23,7 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
 	uint64_t offset;
 
-	int r = engine_segment_atom(writer->tree->engine, writer->segment, format, &iov, 1,
+	int r = engine_segment_atom(writer->index->engine, writer->segment, format, &iov, 1,
 				    &offset);
 	if (r < 0)
 		return r;
@@ -43,7 +42,7 @@ MUST_CHECK static int end_block(struct run_writer *writer)
 	int r = append(writer, FORMAT_BLOCK, writer->block.data, writer->block.size, &offset);
 	if (r < 0)
 		return r;
-	store_le64(writer->index.data + writer->index.size - 8,
+	store_le64(writer->block_index.data + writer->block_index.size - 8,
 		   offset << BLOCK_SIZE_BITS | writer->block.size);
 	writer->name.tail = writer->name.length;
 	buf_clear(&writer->block);
@@ -58,28 +57,28 @@ MUST_CHECK static int note_block(struct run_writer *writer, struct key key, uint
 	store_le64(entry, key.object);
 	store_le64(entry + 8, key.sub);
 	store_le64(entry + 16, seq);
-	return buf_append(&writer->index, entry, sizeof(entry));
+	return buf_append(&writer->block_index, entry, sizeof(entry));
 }
 
-MUST_CHECK static int need(struct run_writer *writer, const struct extent *extent)
+MUST_CHECK static int add_reference(struct run_writer *writer, const struct extent *extent)
 {
 	struct tree_segment *segment =
-		segment_by_number(writer->tree, pointer_segment(extent->pointer));
+		segment_by_number(writer->index, pointer_segment(extent->pointer));
 	uint64_t end = pointer_offset(extent->pointer) + extent_stored(extent);
 
 	if (!segment)
 		return -EBADMSG;
-	if (segment->number >= writer->need_capacity) {
+	if (segment->number >= writer->ref_capacity) {
 		size_t capacity = 2 * (size_t)segment->number + 16;
-		struct run_need *needs = realloc(writer->needs, capacity * sizeof(*needs));
-		if (!needs)
+		struct segment_ref *refs = realloc(writer->refs, capacity * sizeof(*refs));
+		if (!refs)
 			return -ENOMEM;
-		memset(needs + writer->need_capacity, 0,
-		       (capacity - writer->need_capacity) * sizeof(*needs));
-		writer->needs = needs;
-		writer->need_capacity = capacity;
+		memset(refs + writer->ref_capacity, 0,
+		       (capacity - writer->ref_capacity) * sizeof(*refs));
+		writer->refs = refs;
+		writer->ref_capacity = capacity;
 	}
-	struct run_need *found = &writer->needs[segment->number];
+	struct segment_ref *found = &writer->refs[segment->number];
 	found->uuid = segment->uuid;
 	found->number = segment->number;
 	found->class = segment->class;
@@ -90,12 +89,12 @@ MUST_CHECK static int need(struct run_writer *writer, const struct extent *exten
 
 int run_write(struct run_writer *writer, const struct version *version)
 {
-	struct map map;
+	struct extent_map map;
 	int r = 0;
 
 	if (item_map(&version->item, &map)) {
 		for (unsigned i = 0; r == 0 && i < map.count; i++)
-			r = need(writer, &map.extents[i]);
+			r = add_reference(writer, &map.extents[i]);
 	}
 	if (r == 0 && writer->block.size >= BLOCK_SIZE_WANTED)
 		r = end_block(writer);
@@ -120,31 +119,31 @@ MUST_CHECK static int append_all(struct run_writer *writer, uint8_t format, size
 	return r;
 }
 
-MUST_CHECK static int append_needs(struct run_writer *writer)
+MUST_CHECK static int append_refs(struct run_writer *writer)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = TAIL_SIZE_MAX};
 	int r = 0;
 
-	for (size_t i = 0; r == 0 && i < writer->need_capacity; i++) {
-		const struct run_need *need = &writer->needs[i];
-		uint8_t entry[NEED_SIZE];
-		if (need->bytes == 0)
+	for (size_t i = 0; r == 0 && i < writer->ref_capacity; i++) {
+		const struct segment_ref *ref = &writer->refs[i];
+		uint8_t entry[REFERENCE_SIZE];
+		if (ref->bytes == 0)
 			continue;
-		memcpy(entry, need->uuid.bytes, sizeof(need->uuid.bytes));
-		store_le32(entry + 16, need->number);
-		store_le32(entry + 20, (uint32_t)need->class);
-		store_le64(entry + 24, need->bytes);
-		store_le64(entry + 32, need->end);
+		memcpy(entry, ref->uuid.bytes, sizeof(ref->uuid.bytes));
+		store_le32(entry + 16, ref->number);
+		store_le32(entry + 20, (uint32_t)ref->class);
+		store_le64(entry + 24, ref->bytes);
+		store_le64(entry + 32, ref->end);
 		r = buf_append(&bytes, entry, sizeof(entry));
 	}
-	return r < 0 ? r : append_all(writer, FORMAT_NEEDS, NEED_SIZE, &bytes);
+	return r < 0 ? r : append_all(writer, FORMAT_REFERENCES, REFERENCE_SIZE, &bytes);
 }
 
 /* The frame at *OFFSET is appended once more, and OFFSET goes behind it. PAYLOAD has room for the largest one. */
 MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *payload,
 				   uint64_t *offset)
 {
-	struct engine *e = writer->tree->engine;
+	struct engine *e = writer->index->engine;
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 	uint64_t unused;
 
@@ -167,7 +166,7 @@ MUST_CHECK static int append_second_copy(const struct run_writer *writer)
 
 	if (!payload)
 		return -ENOMEM;
-	int r = engine_segment_atom(writer->tree->engine, writer->segment, FORMAT_GAP, &gap, 1,
+	int r = engine_segment_atom(writer->index->engine, writer->segment, FORMAT_GAP, &gap, 1,
 				    &unused);
 	for (uint64_t offset = 0; r == 0 && offset < writer->name.length;)
 		r = repeat_frame(writer, payload, &offset);
@@ -177,25 +176,26 @@ MUST_CHECK static int append_second_copy(const struct run_writer *writer)
 
 int run_write_end(struct run_writer *writer, struct run **ret)
 {
-	struct engine *e = writer->tree->engine;
+	struct engine *e = writer->index->engine;
 	const struct engine_position all = {.segment = writer->segment, .length = UINT64_MAX};
 
 	*ret = NULL;
-	if (writer->index.size == 0)
+	if (writer->block_index.size == 0)
 		return 0;
 	int r = end_block(writer);
 	if (r == 0)
 		r = note_block(writer, writer->last, 0);
 	if (r == 0)
-		r = append_all(writer, FORMAT_INDEX, INDEX_ENTRY_SIZE, &writer->index);
+		r = append_all(writer, FORMAT_INDEX, INDEX_ENTRY_SIZE, &writer->block_index);
 	if (r == 0)
-		r = append_needs(writer);
+		r = append_refs(writer);
 	if (r == 0)
 		r = append_second_copy(writer);
 	if (r == 0 && !mutated(MUTATE_TREE_RUN_NOT_FLUSHED))
 		r = engine_commit(e, &all, 1, NULL);
 	if (r == 0)
-		r = run_open(writer->tree, &writer->name, ret, NULL);
+		r = run_open(writer->index->engine, writer->index->options->report,
+			     writer->index->options->arg, &writer->name, ret, NULL);
 	if (r == 0) {
 		engine_segment_end(e, writer->segment);
 		writer->segment = NULL;
@@ -206,13 +206,13 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 void run_write_done(struct run_writer *writer)
 {
 	if (writer->segment && writer->name.length == 0) {
-		engine_segment_forget(writer->tree->engine, writer->segment);
+		engine_segment_forget(writer->index->engine, writer->segment);
 	} else if (writer->segment) {
-		engine_segment_end(writer->tree->engine, writer->segment);
+		engine_segment_end(writer->index->engine, writer->segment);
 		/* If it stays, the next checkpoint removes it. */
-		(void)!engine_segment_remove(writer->tree->engine, writer->segment);
+		(void)!engine_segment_remove(writer->index->engine, writer->segment);
 	}
 	buf_done(&writer->block);
-	buf_done(&writer->index);
-	free(writer->needs);
+	buf_done(&writer->block_index);
+	free(writer->refs);
 }

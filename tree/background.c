@@ -8,7 +8,7 @@
 #include <time.h>
 
 #include "base/cond.h"
-#include "tree/file.h"
+#include "tree/core.h"
 
 enum { PAUSE_S = 60, ROUND_MS = 1000 };
 
@@ -24,10 +24,20 @@ struct flusher {
 	uint64_t seq; /* of the last change when the last round ended */
 	/* Of the thread that sweeps: */
 	bool checkpoint_failed;
-	int pause;          /* rounds without a checkpoint */
-	atomic_bool sweeps; /* it is in a round */
-	atomic_uint rounds; /* that it has ended */
+	int pause;              /* rounds without a checkpoint */
+	atomic_bool collecting; /* it is in a round */
+	atomic_uint rounds;     /* that it has ended */
 };
+
+int tree_checkpoint(struct tree *tree, bool always)
+{
+	return checkpoint_run(tree->gc, always);
+}
+
+int tree_sweep(struct tree *tree, bool always)
+{
+	return gc_run(tree->gc, always);
+}
 
 /* L: false: the flusher is to end. */
 static bool wait_for_round(struct flusher *flusher, uint64_t period_ms)
@@ -42,45 +52,48 @@ static bool wait_for_round(struct flusher *flusher, uint64_t period_ms)
 /* Access times go along when the log has grown anyway. */
 static void write_atimes(struct flusher *flusher)
 {
-	if (last_change(flusher->tree) == flusher->seq)
+	if (log_last_seq(flusher->tree->log) == flusher->seq)
 		return;
-	atimes_settle(flusher->tree);
-	flusher->seq = last_change(flusher->tree);
+	atimes_flush(flusher->tree);
+	flusher->seq = log_last_seq(flusher->tree->log);
 }
 
 /* Tells once that WHAT fails, which is tried again. */
-static void tell(struct flusher *flusher, int r, bool *told, const char *what, const char *then)
+static void report_once(struct flusher *flusher, int r, bool *reported, const char *what,
+			const char *then)
 {
-	if (!*told)
-		tree_tell(flusher->tree, r, what, then);
-	*told = r < 0;
+	if (!*reported)
+		report_failure(flusher->tree->log, r, what, then);
+	*reported = r < 0;
 }
 
 static void flush_round(struct flusher *flusher)
 {
-	int r = data_flush_all(flusher->tree, true);
-	tell(flusher, r, &flusher->failed, "files that were written cannot be kept",
-	     "They stay in memory, and are tried again");
+	int r = writeback_all(flusher->tree->files, true);
+	report_once(flusher, r, &flusher->failed, "files that were written cannot be kept",
+		    "They stay in memory, and are tried again");
 	write_atimes(flusher);
 }
 
-static void sweep_if_due(struct flusher *flusher)
+static void gc_if_due(struct flusher *flusher)
 {
-	if (!tree_has_own_log(flusher->tree) || flusher->pause-- > 0)
+	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
 	int r = tree_checkpoint(flusher->tree, false);
-	tell(flusher, r, &flusher->checkpoint_failed, "names of files cannot be written in order",
-	     "They are safe, but take memory, and mounts take longer. It is tried again each minute");
+	report_once(
+		flusher, r, &flusher->checkpoint_failed,
+		"names of files cannot be written in order",
+		"They are safe, but take memory, and mounts take longer. It is tried again each minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
-	if (r == 0 && sweep_is_due(flusher->tree))
+	if (r == 0 && gc_is_due(flusher->tree->gc))
 		(void)!tree_sweep(flusher->tree, false); /* tried again when more has changed */
 }
 
-static void sweep_round(struct flusher *flusher)
+static void gc_round(struct flusher *flusher)
 {
-	atomic_store(&flusher->sweeps, true);
-	sweep_if_due(flusher);
-	atomic_store(&flusher->sweeps, false);
+	atomic_store(&flusher->collecting, true);
+	gc_if_due(flusher);
+	atomic_store(&flusher->collecting, false);
 	atomic_fetch_add(&flusher->rounds, 1);
 }
 
@@ -89,8 +102,9 @@ static bool has_work(struct flusher *flusher)
 {
 	struct tree *tree = flusher->tree;
 
-	return (tree_has_own_log(tree) && (checkpoint_is_due(tree) || sweep_is_due(tree))) ||
-	       atomic_load(&flusher->sweeps);
+	return (atomic_load(&tree->log->owned) &&
+		(checkpoint_is_due(tree->gc) || gc_is_due(tree->gc))) ||
+	       atomic_load(&flusher->collecting);
 }
 
 void tree_await_sweep(struct tree *tree, const struct remote_caller *caller)
@@ -129,19 +143,19 @@ static void *run_flushes(void *arg)
 	return run(flusher, half_ms < ROUND_MS ? half_ms : ROUND_MS, flush_round);
 }
 
-static void *run_sweeps(void *arg)
+static void *run_gc(void *arg)
 {
-	return run(arg, ROUND_MS, sweep_round);
+	return run(arg, ROUND_MS, gc_round);
 }
 
 int flusher_start(struct tree *tree, struct flusher **ret)
 {
-	void *(*const mains[])(void *) = {run_flushes, run_sweeps};
+	void *(*const mains[])(void *) = {run_flushes, run_gc};
 	struct flusher *flusher = calloc(1, sizeof(*flusher));
 	if (!flusher)
 		return -ENOMEM;
 	flusher->tree = tree;
-	flusher->seq = tree->seq;
+	flusher->seq = tree->log->seq;
 	(void)pthread_mutex_init(&flusher->lock, NULL);
 	cond_init_monotonic(&flusher->wake);
 	for (; flusher->thread_count < ARRAY_SIZE(mains); flusher->thread_count++) {

@@ -1,5 +1,5 @@
 /* The table of files in memory, and their pages. */
-#include "tree/file.h"
+#include "tree/files/files.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -8,23 +8,15 @@
 #include "base/clock.h"
 #include "base/invariant.h"
 
-struct files {
-	pthread_mutex_t lock; /* a leaf */
-	struct hash_table by_inode;
-	struct file *dirty, **dirty_end; /* with pages, the oldest first */
-	size_t dirty_count;
-	TAILQ_HEAD(, file) written; /* oldest first; a file stays in it until its writeback ends */
-	size_t written_count;
-	atomic_size_t pages; /* NEW or PLACED */
-	atomic_size_t size;  /* of pages and chunks */
-};
-
-int files_new(struct files **ret)
+int files_new(struct tree_log *log, struct file_table **ret)
 {
-	struct files *files = calloc(1, sizeof(*files));
+	struct file_table *files = calloc(1, sizeof(*files));
 	if (!files)
 		return -ENOMEM;
+	files->log = log;
+	files->index = log->index;
 	(void)pthread_mutex_init(&files->lock, NULL);
+	(void)pthread_mutex_init(&files->writeback_lock, NULL);
 	files->dirty_end = &files->dirty;
 	TAILQ_INIT(&files->written);
 	*ret = files;
@@ -47,7 +39,7 @@ static void file_free(struct file *file)
 	free(file);
 }
 
-void files_free(struct files *files)
+void files_free(struct file_table *files)
 {
 	if (!files)
 		return;
@@ -57,10 +49,11 @@ void files_free(struct files *files)
 	}
 	hash_table_done(&files->by_inode);
 	(void)pthread_mutex_destroy(&files->lock);
+	(void)pthread_mutex_destroy(&files->writeback_lock);
 	free(files);
 }
 
-size_t files_size(const struct files *files)
+size_t files_size(const struct file_table *files)
 {
 	return atomic_load(&files->size);
 }
@@ -68,16 +61,14 @@ size_t files_size(const struct files *files)
 /* ---- The table ------------------------------------------------------------------------------ */
 
 /* L */
-static struct file *find(struct files *files, uint64_t inode)
+static struct file *find(struct file_table *files, uint64_t inode)
 {
 	return HASH_ENTRY(hash_table_find(&files->by_inode, &inode, sizeof(inode)), struct file,
 			  link);
 }
 
-struct file *file_find(struct tree *tree, uint64_t inode)
+struct file *file_find(struct file_table *files, uint64_t inode)
 {
-	struct files *files = tree->files;
-
 	(void)pthread_mutex_lock(&files->lock);
 	struct file *file = find(files, inode);
 	if (file)
@@ -86,10 +77,9 @@ struct file *file_find(struct tree *tree, uint64_t inode)
 	return file;
 }
 
-int file_get(struct tree *tree, uint64_t inode, struct file **ret)
+int file_get(struct file_table *files, uint64_t inode, struct file **ret)
 {
-	struct files *files = tree->files;
-	struct file *file = file_find(tree, inode);
+	struct file *file = file_find(files, inode);
 
 	if (!file) {
 		struct file *made = calloc(1, sizeof(*made));
@@ -114,9 +104,8 @@ int file_get(struct tree *tree, uint64_t inode, struct file **ret)
 	return 0;
 }
 
-void file_put(struct tree *tree, struct file *file)
+void file_put(struct file_table *files, struct file *file)
 {
-	struct files *files = tree->files;
 	bool last;
 
 	if (!file)
@@ -130,10 +119,24 @@ void file_put(struct tree *tree, struct file *file)
 		file_free(file);
 }
 
-bool file_is_held(struct tree *tree, uint64_t inode)
+void file_hold(struct file_table *files, struct file *file)
 {
-	struct files *files = tree->files;
+	(void)pthread_mutex_lock(&files->lock);
+	file->holders++;
+	(void)pthread_mutex_unlock(&files->lock);
+}
 
+bool file_unhold(struct file_table *files, struct file *file)
+{
+	(void)pthread_mutex_lock(&files->lock);
+	invariant(file->holders > 0);
+	const bool last = --file->holders == 0;
+	(void)pthread_mutex_unlock(&files->lock);
+	return last;
+}
+
+bool file_is_held(struct file_table *files, uint64_t inode)
+{
 	(void)pthread_mutex_lock(&files->lock);
 	const struct file *file = find(files, inode);
 	bool held = file && file->holders > 0;
@@ -143,10 +146,8 @@ bool file_is_held(struct tree *tree, uint64_t inode)
 
 /* ---- Which have pages ----------------------------------------------------------------------- */
 
-void file_note_dirty(struct tree *tree, struct file *file)
+void file_note_dirty(struct file_table *files, struct file *file)
 {
-	struct files *files = tree->files;
-
 	(void)pthread_mutex_lock(&files->lock);
 	if (!file->dirty) {
 		file->dirty = true;
@@ -158,10 +159,8 @@ void file_note_dirty(struct tree *tree, struct file *file)
 	(void)pthread_mutex_unlock(&files->lock);
 }
 
-struct file *files_oldest(struct tree *tree)
+struct file *files_oldest(struct file_table *files)
 {
-	struct files *files = tree->files;
-
 	(void)pthread_mutex_lock(&files->lock);
 	struct file *file = files->dirty;
 	if (file) {
@@ -176,18 +175,16 @@ struct file *files_oldest(struct tree *tree)
 	return file;
 }
 
-size_t files_dirty(struct tree *tree)
+size_t files_dirty(struct file_table *files)
 {
-	(void)pthread_mutex_lock(&tree->files->lock);
-	size_t count = tree->files->dirty_count;
-	(void)pthread_mutex_unlock(&tree->files->lock);
+	(void)pthread_mutex_lock(&files->lock);
+	size_t count = files->dirty_count;
+	(void)pthread_mutex_unlock(&files->lock);
 	return count;
 }
 
-void file_set_written(struct tree *tree, struct file *file, bool written)
+void file_set_written(struct file_table *files, struct file *file, bool written)
 {
-	struct files *files = tree->files;
-
 	if (file->written == written)
 		return;
 	file->written = written;
@@ -203,10 +200,8 @@ void file_set_written(struct tree *tree, struct file *file, bool written)
 	(void)pthread_mutex_unlock(&files->lock);
 }
 
-void tree_dirty(struct tree *tree, struct tree_dirty *ret)
+void files_account(struct file_table *files, struct tree_dirty *ret)
 {
-	struct files *files = tree->files;
-
 	(void)pthread_mutex_lock(&files->lock);
 	const struct file *oldest = TAILQ_FIRST(&files->written);
 	*ret = (struct tree_dirty){
@@ -253,7 +248,7 @@ struct page *file_page(const struct file *file, uint64_t page)
 }
 
 /* L: a chunk without a page goes with the next page that is dropped. */
-static int chunk_make(struct tree *tree, struct file *file, uint64_t number)
+static int chunk_make(struct file_table *files, struct file *file, uint64_t number)
 {
 	size_t at = chunk_at(file, number);
 
@@ -275,39 +270,40 @@ static int chunk_make(struct tree *tree, struct file *file, uint64_t number)
 		(file->chunk_count - at) * sizeof(struct chunk *));
 	file->chunks[at] = chunk;
 	file->chunk_count++;
-	atomic_fetch_add(&tree->files->size, sizeof(*chunk));
+	atomic_fetch_add(&files->size, sizeof(*chunk));
 	return 0;
 }
 
 /* L: PAGE of CHUNK is not in memory any more. */
-static void page_clear(struct tree *tree, struct file *file, struct chunk *chunk, struct page *page)
+static void page_clear(struct file_table *files, struct file *file, struct chunk *chunk,
+		       struct page *page)
 {
 	if (page->bytes)
-		atomic_fetch_sub(&tree->files->size, PAGE_SIZE_);
+		atomic_fetch_sub(&files->size, PAGE_SIZE_);
 	if (page->pointer) {
-		data_unplace(tree, page->pointer, 1);
-		file->placed_pages--;
+		data_unstage(files->log, page->pointer, 1);
+		file->staged_pages--;
 	}
 	if (is_there(page)) {
 		chunk->count--;
-		atomic_fetch_sub(&tree->files->pages, 1);
+		atomic_fetch_sub(&files->pages, 1);
 	}
 	free(page->bytes);
 	*page = (struct page){0};
 }
 
 /* L: the same for a page that no map will have. If it was placed, these bytes are garbage. */
-static void page_discard(struct tree *tree, struct file *file, struct chunk *chunk,
+static void page_discard(struct file_table *files, struct file *file, struct chunk *chunk,
 			 struct page *page)
 {
 	if (page->pointer)
-		atomic_fetch_add(&tree->changed, PAGE_SIZE_);
-	page_clear(tree, file, chunk, page);
+		atomic_fetch_add(&files->log->garbage, PAGE_SIZE_);
+	page_clear(files, file, chunk, page);
 }
 
-int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct page **ret)
+int file_page_make(struct file_table *files, struct file *file, uint64_t page, struct page **ret)
 {
-	if (chunk_make(tree, file, page / CHUNK_PAGES) < 0)
+	if (chunk_make(files, file, page / CHUNK_PAGES) < 0)
 		return -ENOMEM;
 	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
 	struct page *found = &chunk->pages[page % CHUNK_PAGES];
@@ -315,37 +311,37 @@ int file_page_make(struct tree *tree, struct file *file, uint64_t page, struct p
 		uint8_t *bytes = malloc(PAGE_SIZE_);
 		if (!bytes)
 			return -ENOMEM;
-		page_discard(tree, file, chunk, found);
+		page_discard(files, file, chunk, found);
 		found->bytes = bytes;
 		chunk->count++;
-		atomic_fetch_add(&tree->files->pages, 1);
-		atomic_fetch_add(&tree->files->size, PAGE_SIZE_);
+		atomic_fetch_add(&files->pages, 1);
+		atomic_fetch_add(&files->size, PAGE_SIZE_);
 	}
 	*ret = found;
 	return 0;
 }
 
-int file_pages_reserve(struct tree *tree, struct file *file, uint64_t first, uint64_t count)
+int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first, uint64_t count)
 {
 	int r = 0;
 
 	for (uint64_t number = first / CHUNK_PAGES; r == 0 && number * CHUNK_PAGES < first + count;
 	     number++)
-		r = chunk_make(tree, file, number);
+		r = chunk_make(files, file, number);
 	return r;
 }
 
-void file_page_place(struct tree *tree, struct file *file, uint64_t page, uint64_t pointer,
+void file_page_stage(struct file_table *files, struct file *file, uint64_t page, uint64_t pointer,
 		     uint16_t missing)
 {
 	struct chunk *chunk = file->chunks[chunk_at(file, page / CHUNK_PAGES)];
 	struct page *found = &chunk->pages[page % CHUNK_PAGES];
 
-	page_discard(tree, file, chunk, found);
+	page_discard(files, file, chunk, found);
 	*found = (struct page){.pointer = pointer, .missing = missing};
 	chunk->count++;
-	atomic_fetch_add(&tree->files->pages, 1);
-	file->placed_pages++;
+	atomic_fetch_add(&files->pages, 1);
+	file->staged_pages++;
 }
 
 void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg)
@@ -361,11 +357,11 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 	}
 }
 
-typedef void page_end_fn(struct tree *tree, struct file *file, struct chunk *chunk,
+typedef void page_end_fn(struct file_table *files, struct file *file, struct chunk *chunk,
 			 struct page *page);
 
-static void drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
-		       void *arg, page_end_fn *end)
+static void drop_pages(struct file_table *files, struct file *file, uint64_t first,
+		       file_page_fn *fn, void *arg, page_end_fn *end)
 {
 	size_t kept = chunk_at(file, first / CHUNK_PAGES);
 
@@ -375,22 +371,22 @@ static void drop_pages(struct tree *tree, struct file *file, uint64_t first, fil
 			struct page *page = &chunk->pages[j];
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
 			if (is_there(page) && number >= first && fn(arg, number, page))
-				end(tree, file, chunk, page);
+				end(files, file, chunk, page);
 		}
 		if (chunk->count) {
 			file->chunks[kept++] = chunk;
 			continue;
 		}
 		free(chunk);
-		atomic_fetch_sub(&tree->files->size, sizeof(*chunk));
+		atomic_fetch_sub(&files->size, sizeof(*chunk));
 	}
 	file->chunk_count = kept;
 }
 
-void file_drop_pages(struct tree *tree, struct file *file, uint64_t first, file_page_fn *fn,
+void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
 		     void *arg)
 {
-	drop_pages(tree, file, first, fn, arg, page_discard);
+	drop_pages(files, file, first, fn, arg, page_discard);
 }
 
 static bool is_before(void *arg, uint64_t number, struct page *page)
@@ -400,77 +396,7 @@ static bool is_before(void *arg, uint64_t number, struct page *page)
 	return number < *end;
 }
 
-void file_drop_mapped(struct tree *tree, struct file *file, uint64_t end)
+void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end)
 {
-	drop_pages(tree, file, 0, is_before, &end, page_clear);
-}
-
-/* ---- Who holds a file ----------------------------------------------------------------------- */
-
-int tree_hold(struct tree *tree, uint64_t inode)
-{
-	struct inode there;
-	struct file *file;
-
-	int r = file_get(tree, inode, &file);
-	if (r < 0)
-		return r;
-	(void)pthread_mutex_lock(&tree->files->lock);
-	file->holders++;
-	(void)pthread_mutex_unlock(&tree->files->lock);
-	/* Whoever removes its last name looks at the holders under this lock: he has done so by now, or sees this one. */
-	(void)pthread_mutex_lock(&tree->change_lock);
-	r = items_inode(tree, inode, &there);
-	(void)pthread_mutex_unlock(&tree->change_lock);
-	if (r < 0) {
-		(void)pthread_mutex_lock(&tree->files->lock);
-		file->holders--;
-		(void)pthread_mutex_unlock(&tree->files->lock);
-	}
-	file_put(tree, file);
-	return r;
-}
-
-/* An inode without a name goes with its last holder. */
-static int remove_orphan(struct tree *tree, uint64_t number)
-{
-	struct change change;
-	struct inode inode;
-
-	int r = items_inode(tree, number, &inode);
-	if (r < 0 || inode.links > 0)
-		return r == -ESTALE ? 0 : r;
-	r = change_begin(tree, &change);
-	if (r < 0)
-		return r;
-	r = change_inode(&change, number, &inode);
-	/* Somebody has opened it, or given it a name. */
-	if (r < 0 || inode.links > 0 || file_is_held(tree, number))
-		return change_end(&change, 0);
-	r = change_drop(&change, key_of(ITEM_INODE, number, 0));
-	if (r == 0)
-		r = change_drop(&change, key_of(ITEM_ORPHAN, 0, number));
-	return change_end(&change, r);
-}
-
-void tree_release(struct tree *tree, uint64_t inode)
-{
-	struct file *file = file_find(tree, inode);
-
-	invariant(file != NULL);
-	(void)pthread_mutex_lock(&tree->files->lock);
-	invariant(file->holders > 0);
-	bool last = --file->holders == 0;
-	(void)pthread_mutex_unlock(&tree->files->lock);
-	/* If it fails, the next mount removes it. */
-	if (last)
-		(void)!remove_orphan(tree, inode);
-	/*
-	 * The truncation is in the log, so the next commit would make an empty file durable. Like
-	 * ext4's auto_da_alloc, log the new contents at close. After a failure the file stays dirty,
-	 * and the flusher retries and reports.
-	 */
-	if (last ? atomic_exchange(&file->rewritten, false) : atomic_load(&file->rewritten))
-		(void)!data_flush_inode(tree, inode);
-	file_put(tree, file);
+	drop_pages(files, file, 0, is_before, &end, page_clear);
 }

@@ -3,24 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tree/file.h"
+#include "tree/files/files.h"
 
-enum { SWEPT_AWAY_MAX = 8 }; /* times that a sweep may move bytes from under a reader */
+enum { READ_TRIES_MAX = 8 }; /* times that a sweep may move bytes from under a reader */
 
 enum {
 	SPAN_PIECES_MAX = 16,
 	SPAN_SIZE_MIN = 256 << 10,
 	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the longest read of a mount, and its headers */
 };
-
-int data_read_pointer(struct tree *tree, uint64_t pointer, void *data, size_t size)
-{
-	struct tree_segment *segment = segment_by_number(tree, pointer_segment(pointer));
-	struct engine_segment *engine = segment ? segment->engine : NULL;
-
-	return engine ? segment_read(tree->engine, engine, data, size, pointer_offset(pointer))
-		      : -ENOENT;
-}
 
 /* The bytes FROM to TO of a file lie at POINTER. */
 struct piece {
@@ -37,7 +28,7 @@ static uint64_t piece_end(const struct piece *piece)
  * of an atom between them, are a span, and are read together.
  */
 struct reading {
-	struct tree *tree;
+	struct file_table *files;
 	uint8_t *data;
 	uint64_t offset, end;
 	struct piece span[SPAN_PIECES_MAX]; /* still to be read */
@@ -45,7 +36,7 @@ struct reading {
 	int result;
 };
 
-static uint8_t *place_of(const struct reading *reading, const struct piece *piece)
+static uint8_t *destination_of(const struct reading *reading, const struct piece *piece)
 {
 	return reading->data + (piece->from - reading->offset);
 }
@@ -54,28 +45,28 @@ static uint8_t *place_of(const struct reading *reading, const struct piece *piec
  * Whether the bytes before END are sealed, and on this disk. Open parts gain more from the kernel's read-ahead. What is elsewhere has
  * a cache of its own, and an error there must not be waited for twice.
  */
-static bool is_sealed_here(struct tree *tree, struct engine_segment *segment, uint64_t end)
+static bool is_sealed_here(struct file_table *files, struct engine_segment *segment, uint64_t end)
 {
 	struct engine_segment_info info;
 
-	engine_segment_info(tree->engine, segment, &info);
+	engine_segment_info(files->log->engine, segment, &info);
 	return end <= info.sealed && info.remote == 0 && !info.asks;
 }
 
 /* A fresh buffer costs a page fault for each 4 KiB, so some are kept. NULL: no memory. */
-static uint8_t *buffer_take(struct tree *tree)
+static uint8_t *buffer_take(struct tree_log *log)
 {
 	uint8_t *buffer = NULL;
 
-	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers) && !buffer; i++)
-		buffer = atomic_exchange(&tree->span_buffers[i], NULL);
+	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers) && !buffer; i++)
+		buffer = atomic_exchange(&log->span_buffers[i], NULL);
 	return buffer ? buffer : aligned_alloc(PAGE_SIZE_, SPAN_SIZE_MAX + 2 * ENGINE_PAGE_SIZE);
 }
 
-static void buffer_give(struct tree *tree, uint8_t *buffer)
+static void buffer_give(struct tree_log *log, uint8_t *buffer)
 {
-	for (size_t i = 0; i < ARRAY_SIZE(tree->span_buffers) && buffer; i++)
-		buffer = atomic_exchange(&tree->span_buffers[i], buffer);
+	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers) && buffer; i++)
+		buffer = atomic_exchange(&log->span_buffers[i], buffer);
 	free(buffer);
 }
 
@@ -90,27 +81,28 @@ static bool read_span(const struct reading *reading)
 	const uint64_t size = piece_end(&reading->span[reading->count - 1]) - first;
 	const uint64_t skip = pointer_offset(first) % ENGINE_PAGE_SIZE;
 	const uint64_t pages = (skip + size + ENGINE_PAGE_SIZE - 1) / ENGINE_PAGE_SIZE;
-	struct tree *tree = reading->tree;
+	struct file_table *files = reading->files;
 	size_t got = 0;
 
 	if (size < SPAN_SIZE_MIN || size > SPAN_SIZE_MAX)
 		return false;
-	const struct tree_segment *segment = segment_by_number(tree, pointer_segment(first));
+	const struct tree_segment *segment =
+		segment_by_number(files->index, pointer_segment(first));
 	struct engine_segment *engine = segment ? segment->engine : NULL;
-	if (!engine || !is_sealed_here(tree, engine, pointer_offset(first) + size))
+	if (!engine || !is_sealed_here(files, engine, pointer_offset(first) + size))
 		return false;
-	uint8_t *buffer = buffer_take(tree->present);
+	uint8_t *buffer = buffer_take(files->log->present);
 	const bool done = buffer &&
-			  engine_read(tree->engine, engine, buffer,
+			  engine_read(files->log->engine, engine, buffer,
 				      (size_t)pages * ENGINE_PAGE_SIZE,
 				      pointer_offset(first) - skip, 0, &got, NULL) == 0 &&
 			  got >= skip + size;
 	for (unsigned i = 0; done && i < reading->count; i++) {
 		const struct piece *piece = &reading->span[i];
-		memcpy(place_of(reading, piece), buffer + skip + (piece->pointer - first),
+		memcpy(destination_of(reading, piece), buffer + skip + (piece->pointer - first),
 		       (size_t)(piece->to - piece->from));
 	}
-	buffer_give(tree->present, buffer);
+	buffer_give(files->log->present, buffer);
 	return done;
 }
 
@@ -121,8 +113,9 @@ MUST_CHECK static int read_pending(struct reading *reading)
 
 	for (unsigned i = 0; !done && r == 0 && i < reading->count; i++) {
 		const struct piece *piece = &reading->span[i];
-		r = data_read_pointer(reading->tree, piece->pointer, place_of(reading, piece),
-				      (size_t)(piece->to - piece->from));
+		r = segment_read_pointer(reading->files->index, piece->pointer,
+					 destination_of(reading, piece),
+					 (size_t)(piece->to - piece->from));
 	}
 	reading->count = 0;
 	return r;
@@ -166,13 +159,13 @@ static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to
 MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
 {
 	uint64_t known = reading->offset;
-	struct map map;
+	struct extent_map map;
 	int r = 0;
 
 	reading->count = 0;
 	for (uint64_t chunk = known / CHUNK_SIZE; r == 0 && chunk * CHUNK_SIZE < reading->end;
 	     chunk++) {
-		r = data_map(reading->tree, inode, chunk, &map);
+		r = index_extent_map(reading->files->index, inode, chunk, &map);
 		for (unsigned i = 0; r == 0 && i < map.count; i++) {
 			const struct extent *extent = &map.extents[i];
 			uint64_t begin = chunk * CHUNK_SIZE + extent->first * (uint64_t)PAGE_SIZE_;
@@ -204,34 +197,34 @@ static bool read_page(void *arg, uint64_t number, struct page *page)
 	return reading->result == 0;
 }
 
-int data_read(struct tree *tree, const struct file *file, uint8_t *data, size_t size,
+int file_read(struct file_table *files, const struct file *file, uint8_t *data, size_t size,
 	      uint64_t offset)
 {
-	struct reading reading = {.tree = tree, .offset = offset, .end = offset + size};
+	struct reading reading = {.files = files, .offset = offset, .end = offset + size};
 	int r, tries = 0;
 
 	reading.data = data;
 	do
 		r = read_stored(&reading, file->inode);
-	while (r == -ENOENT && !tree->options.follows && ++tries < SWEPT_AWAY_MAX);
+	while (r == -ENOENT && !files->log->options->follows && ++tries < READ_TRIES_MAX);
 	if (r == 0) {
 		file_each_page(file, offset / PAGE_SIZE_, read_page, &reading);
 		r = reading.result < 0 ? reading.result : read_pending(&reading);
 	}
-	return r == -ENOENT && !tree->options.follows ? -EIO : r;
+	return r == -ENOENT && !files->log->options->follows ? -EIO : r;
 }
 
 /* L */
-MUST_CHECK static int read_file(struct tree *tree, const struct file *file, void *data, size_t size,
-				uint64_t offset, size_t *ret)
+MUST_CHECK static int read_file(struct file_table *files, const struct file *file, void *data,
+				size_t size, uint64_t offset, size_t *ret)
 {
 	struct inode there;
-	int r = data_inode(tree, file, &there);
+	int r = file_inode(files, file, &there);
 
 	if (r == 0 && offset < there.size) {
 		if (size > there.size - offset)
 			size = (size_t)(there.size - offset);
-		r = data_read(tree, file, data, size, offset);
+		r = file_read(files, file, data, size, offset);
 		if (r == 0)
 			*ret = size;
 	}
@@ -239,35 +232,35 @@ MUST_CHECK static int read_file(struct tree *tree, const struct file *file, void
 }
 
 /* L: what is shown stays the same meanwhile. If the writer has removed a segment, its changes say where the bytes are now. */
-MUST_CHECK static int read_followed(struct tree *tree, const struct file *file, void *data,
+MUST_CHECK static int read_followed(struct file_table *files, const struct file *file, void *data,
 				    size_t size, uint64_t offset, size_t *ret)
 {
-	for (int tries = 0; tries < SWEPT_AWAY_MAX; tries++) {
-		(void)pthread_rwlock_rdlock(&tree->present->shown);
-		int r = read_file(tree, file, data, size, offset, ret);
-		(void)pthread_rwlock_unlock(&tree->present->shown);
+	for (int tries = 0; tries < READ_TRIES_MAX; tries++) {
+		(void)pthread_rwlock_rdlock(&files->log->present->apply_lock);
+		int r = read_file(files, file, data, size, offset, ret);
+		(void)pthread_rwlock_unlock(&files->log->present->apply_lock);
 		if (r != -ENOENT && r != -EREMCHG)
 			return r;
-		r = tree_follow(tree->present, NULL);
+		r = log_follow(files->log->present, NULL);
 		if (r < 0 && r != -EAGAIN)
 			return r;
 	}
 	return -EIO;
 }
 
-int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
-	      size_t *ret)
+int files_read(struct file_table *files, uint64_t inode, void *data, size_t size, uint64_t offset,
+	       size_t *ret)
 {
 	struct file *file;
 
 	*ret = 0;
-	int r = file_get(tree, inode, &file);
+	int r = file_get(files, inode, &file);
 	if (r < 0)
 		return r;
 	(void)pthread_rwlock_rdlock(&file->lock);
-	r = tree->options.follows ? read_followed(tree, file, data, size, offset, ret)
-				  : read_file(tree, file, data, size, offset, ret);
+	r = files->log->options->follows ? read_followed(files, file, data, size, offset, ret)
+					 : read_file(files, file, data, size, offset, ret);
 	(void)pthread_rwlock_unlock(&file->lock);
-	file_put(tree, file);
+	file_put(files, file);
 	return r;
 }

@@ -13,39 +13,40 @@
 
 enum { NAME_HEADER_SIZE = 9, HASH_BITS = 55 };
 
-static uint64_t hash_of_name(const struct tree *tree, const char *name, size_t size)
+static uint64_t hash_of_name(const struct tree_index *index, const char *name, size_t size)
 {
 	uint8_t keyed[sizeof(uint64_t) + TREE_NAME_MAX];
-	store_le64(keyed, atomic_load(&tree->seed));
+	store_le64(keyed, atomic_load(&index->seed));
 	memcpy(keyed + sizeof(uint64_t), name, size);
 	return hash64_of(keyed, sizeof(uint64_t) + size) & (((uint64_t)1 << HASH_BITS) - 1);
 }
 
-static int get(struct tree *tree, struct change *change, struct key key, struct item_copy *ret)
+static int get(struct tree_index *index, struct transaction *txn, struct key key,
+	       struct item_copy *ret)
 {
-	return change ? change_get(change, key, ret) : items_get(tree, key, ret);
+	return txn ? txn_get(txn, key, ret) : index_get(index, key, ret);
 }
 
 /* What the item at HASH says. */
-static void entry_of(const struct item_copy *item, uint64_t hash, struct name_entry *ret)
+static void entry_of(const struct item_copy *item, uint64_t hash, struct dir_entry *ret)
 {
-	*ret = (struct name_entry){
+	*ret = (struct dir_entry){
 		.hash = hash,
 		.inode = load_le64(item->value.data),
 		.mode = (uint32_t)item->value.data[8] << 12,
 	};
 }
 
-int name_find(struct tree *tree, struct change *change, uint64_t directory, const char *name,
-	      struct name_entry *ret)
+int dirent_find(struct tree_index *index, struct transaction *txn, uint64_t directory,
+		const char *name, struct dir_entry *ret)
 {
 	size_t size = strlen(name);
 	struct item_copy item;
 
 	if (size > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
-	for (uint64_t hash = hash_of_name(tree, name, size);; hash++) {
-		int r = get(tree, change, key_of(ITEM_NAME, directory, hash), &item);
+	for (uint64_t hash = hash_of_name(index, name, size);; hash++) {
+		int r = get(index, txn, key_of(ITEM_NAME, directory, hash), &item);
 		if (r < 0)
 			return r;
 		if (item.value.size < NAME_HEADER_SIZE)
@@ -57,8 +58,8 @@ int name_find(struct tree *tree, struct change *change, uint64_t directory, cons
 	}
 }
 
-int name_add(struct change *change, uint64_t directory, const char *name, uint64_t inode,
-	     uint32_t mode)
+int dirent_add(struct transaction *txn, uint64_t directory, const char *name, uint64_t inode,
+	       uint32_t mode)
 {
 	uint8_t value[NAME_HEADER_SIZE + TREE_NAME_MAX];
 	const struct slice bytes = {.data = (const uint8_t *)name, .size = strlen(name)};
@@ -66,9 +67,9 @@ int name_add(struct change *change, uint64_t directory, const char *name, uint64
 
 	if (bytes.size > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
-	uint64_t hash = hash_of_name(change->tree, name, bytes.size);
+	uint64_t hash = hash_of_name(txn->log->index, name, bytes.size);
 	int r;
-	while ((r = change_get(change, key_of(ITEM_NAME, directory, hash), &item)) == 0 &&
+	while ((r = txn_get(txn, key_of(ITEM_NAME, directory, hash), &item)) == 0 &&
 	       load_le64(item.value.data) != 0)
 		hash++;
 	if (r < 0 && r != -ENOENT)
@@ -76,20 +77,20 @@ int name_add(struct change *change, uint64_t directory, const char *name, uint64
 	store_le64(value, inode);
 	value[8] = (uint8_t)((mode & S_IFMT) >> 12);
 	memcpy(value + NAME_HEADER_SIZE, bytes.data, bytes.size);
-	return change_put(change, key_of(ITEM_NAME, directory, hash), value,
-			  NAME_HEADER_SIZE + bytes.size);
+	return txn_put(txn, key_of(ITEM_NAME, directory, hash), value,
+		       NAME_HEADER_SIZE + bytes.size);
 }
 
-int name_remove(struct change *change, uint64_t directory, const struct name_entry *found)
+int dirent_remove(struct transaction *txn, uint64_t directory, const struct dir_entry *found)
 {
-	static const uint8_t nobody[NAME_HEADER_SIZE];
+	static const uint8_t placeholder[NAME_HEADER_SIZE];
 	struct item_copy next;
 	struct key key = key_of(ITEM_NAME, directory, found->hash);
 
-	int r = change_get(change, key_of(ITEM_NAME, directory, found->hash + 1), &next);
+	int r = txn_get(txn, key_of(ITEM_NAME, directory, found->hash + 1), &next);
 	if (r == 0)
-		return change_put(change, key, nobody, sizeof(nobody));
-	return r == -ENOENT ? change_drop(change, key) : r;
+		return txn_put(txn, key, placeholder, sizeof(placeholder));
+	return r == -ENOENT ? txn_delete(txn, key) : r;
 }
 
 /* ---- Listing -------------------------------------------------------------------------------- */
@@ -113,6 +114,14 @@ static bool list_one(void *arg, const struct item *item)
 			   (uint32_t)item->value.data[8] << 12, key_rest(item->key) + 1);
 }
 
+/* A copy that is kept by `rsync --delete` would be emptied just when it is needed. */
+int tree_check_names(const struct tree *tree, uint64_t directory)
+{
+	if (tree->log->state == TREE_NAMELESS && directory == TREE_TOP)
+		return -EIO;
+	return tree->log->state == TREE_UNREACHABLE ? -EIO : 0;
+}
+
 int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_fn *fn, void *arg)
 {
 	struct listing_names listing = {.fn = fn, .arg = arg};
@@ -120,14 +129,14 @@ int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_f
 
 	int r = tree_check_names(tree, directory);
 	if (r == 0)
-		r = items_inode(tree, directory, &inode);
+		r = index_inode(tree->index, directory, &inode);
 	if (r < 0)
 		return r;
 	if (!S_ISDIR(inode.mode))
 		return -ENOTDIR;
 	if (after > ITEM_REST_MAX)
 		return 0;
-	return items_each(tree, key_of(ITEM_NAME, directory, after), list_one, &listing);
+	return index_each(tree->index, key_of(ITEM_NAME, directory, after), list_one, &listing);
 }
 
 static bool note_name(void *arg, const struct item *item)
@@ -137,9 +146,9 @@ static bool note_name(void *arg, const struct item *item)
 	return !*any;
 }
 
-int directory_is_empty(struct tree *tree, uint64_t directory)
+int directory_is_empty(struct tree_index *index, uint64_t directory)
 {
 	bool any = false;
-	int r = items_each(tree, key_of(ITEM_NAME, directory, 0), note_name, &any);
+	int r = index_each(index, key_of(ITEM_NAME, directory, 0), note_name, &any);
 	return r < 0 ? r : !any;
 }

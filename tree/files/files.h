@@ -1,0 +1,157 @@
+/*
+ * Open files and their dirty pages. A file is in the table while it is held open, has unlogged
+ * writes, or is used by an operation. A dirty page is NEW (only in memory) or STAGED (only in a
+ * data segment, which it pins). It is dropped as soon as a logged extent map covers it.
+ *
+ *   short write -> NEW -> STAGED -> mapped            long write -> STAGED
+ *   NEW -> mapped, embedded in the transaction        short write to a STAGED page -> NEW
+ *
+ * In this folder, a function that is passed a file requires file.lock unless it says otherwise.
+ */
+#ifndef PROTOFS_TREE_FILES_FILES_H
+#define PROTOFS_TREE_FILES_FILES_H
+
+#include <sys/queue.h>
+
+#include "base/hash_table.h"
+#include "tree/log/log.h"
+
+#define FILE_SIZE_MAX ((uint64_t)1 << 62)
+
+/* A write of this many whole pages is staged at once, which saves a copy in memory. */
+enum { LONG_PAGES_MIN = 32, LONG_PAGES_MAX = 2 * STAGE_PAGES_MAX };
+
+struct page {
+	uint8_t *bytes;   /* if NEW: PAGE_SIZE_ bytes */
+	uint64_t pointer; /* if STAGED. A page with neither is clean */
+	uint16_t missing; /* if STAGED: bytes at its end that were not stored */
+	bool unfilled;    /* allocated by a write that may still fail */
+};
+
+/* Bytes of page NUMBER that lie within a file of SIZE bytes. */
+static inline size_t page_used(uint64_t number, uint64_t size)
+{
+	const uint64_t begin = number * PAGE_SIZE_, rest = begin < size ? size - begin : 0;
+	return rest < PAGE_SIZE_ ? (size_t)rest : PAGE_SIZE_;
+}
+
+struct chunk {
+	uint64_t number;
+	unsigned count; /* dirty pages */
+	struct page pages[CHUNK_PAGES];
+};
+
+struct file {
+	uint64_t inode;
+	atomic_bool rewritten; /* truncated to zero since it was opened: see tree_release() */
+
+	/* Protected by file_table.lock: */
+	struct hash_link link;
+	struct file *dirty_next;
+	unsigned users;                 /* operations in progress */
+	unsigned holders;               /* open handles */
+	bool dirty;                     /* queued for writeback */
+	TAILQ_ENTRY(file) written_link; /* while WRITTEN is set */
+	uint64_t written_ms;            /* when it was set */
+
+	pthread_rwlock_t lock; /* protects the rest; held during I/O */
+	bool written;          /* SIZE and the times are valid, and not logged yet */
+	uint64_t size;
+	int64_t mtime_ns, ctime_ns;
+	struct chunk **chunks; /* sorted by number */
+	size_t chunk_count, chunk_capacity;
+	size_t staged_pages;
+};
+
+struct file_table {
+	struct tree_log *log;
+	struct tree_index *index;
+	atomic_size_t pages; /* NEW or STAGED */
+	atomic_size_t size;  /* memory used by pages and chunks */
+	/* Held from dequeuing a file until it is logged, so that a flush cannot miss the file. */
+	pthread_mutex_t writeback_lock;
+
+	pthread_mutex_t lock; /* protects the rest; a leaf */
+	struct hash_table by_inode;
+	struct file *dirty, **dirty_end; /* the writeback queue, oldest first */
+	TAILQ_HEAD(, file) written; /* oldest first; a file stays in it until its writeback ends */
+	size_t dirty_count, written_count;
+};
+
+/* ---- The table (table.c): file.lock is not required ------------------------------------------ */
+
+MUST_CHECK int files_new(struct tree_log *log, struct file_table **ret);
+void files_free(struct file_table *files); /* accepts NULL */
+/* Each returns a reference for file_put(). Only the first creates one; the others may be NULL. */
+MUST_CHECK int file_get(struct file_table *files, uint64_t inode, struct file **ret);
+struct file *file_find(struct file_table *files, uint64_t inode);
+struct file *files_oldest(struct file_table *files); /* dequeues it for writeback */
+void file_put(struct file_table *files, struct file *file);
+void file_hold(struct file_table *files, struct file *file);
+bool file_unhold(struct file_table *files, struct file *file);     /* true for the last handle */
+bool file_is_held(struct file_table *files, uint64_t inode);       /* requires log.lock */
+void file_note_dirty(struct file_table *files, struct file *file); /* queues it for writeback */
+size_t files_dirty(struct file_table *files);                      /* length of that queue */
+size_t files_size(const struct file_table *files);
+void files_account(struct file_table *files, struct tree_dirty *ret);
+
+/* ---- Dirty pages (table.c) ------------------------------------------------------------------- */
+
+void file_set_written(struct file_table *files, struct file *file, bool written);
+struct page *file_page(const struct file *file, uint64_t page); /* NULL if clean */
+/* Makes the page NEW. Unless it was NEW already, its contents are undefined. */
+MUST_CHECK int file_page_make(struct file_table *files, struct file *file, uint64_t page,
+			      struct page **ret);
+/* Preallocates what file_page_stage() needs for COUNT pages. */
+MUST_CHECK int file_pages_reserve(struct file_table *files, struct file *file, uint64_t first,
+				  uint64_t count);
+/* Makes the page STAGED at POINTER, and takes over its pin from data_stage(). */
+void file_page_stage(struct file_table *files, struct file *file, uint64_t page, uint64_t pointer,
+		     uint16_t missing);
+typedef bool file_page_fn(void *arg, uint64_t number, struct page *page);
+/* Visits the dirty pages from FIRST on, in order, until FN returns false. */
+void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, void *arg);
+/* Drops the pages before END, which extent maps now cover. */
+void file_drop_mapped(struct file_table *files, struct file *file, uint64_t end);
+/* Discards the pages for which FN returns true. */
+void file_drop_pages(struct file_table *files, struct file *file, uint64_t first, file_page_fn *fn,
+		     void *arg);
+
+/* ---- Writeback (writeback.c) ----------------------------------------------------------------- */
+
+/* Logs the pages, size and times of a file. */
+MUST_CHECK int writeback_file(struct file_table *files, struct file *file);
+MUST_CHECK int writeback_inode(struct file_table *files, uint64_t inode);
+/*
+ * Writes back the oldest dirty file, and requeues it on failure. Returns 1 if there is none. With
+ * BACKGROUND, flushes staged pages first, so that an fsync of another file need not wait for them.
+ */
+MUST_CHECK int writeback_oldest(struct file_table *files, bool background);
+/* Likewise for every file that was written before the call. */
+MUST_CHECK int writeback_all(struct file_table *files, bool background);
+/* The logged inode with unlogged writes applied. -EISDIR, -EINVAL: not a regular file. */
+MUST_CHECK int file_inode(struct file_table *files, const struct file *file, struct inode *ret);
+/* Likewise for any inode. Takes file.lock, or a concurrent writeback would yield a stale size. */
+MUST_CHECK int file_attr(struct file_table *files, uint64_t number, struct inode *ret,
+			 bool *ret_settled);
+
+/* ---- Contents (read.c, write.c) -------------------------------------------------------------- */
+
+struct range {
+	uint64_t offset, size;
+};
+
+/* Implements tree_read(). */
+MUST_CHECK int files_read(struct file_table *files, uint64_t inode, void *data, size_t size,
+			  uint64_t offset, size_t *ret);
+/* The range must lie within the file. */
+MUST_CHECK int file_read(struct file_table *files, const struct file *file, uint8_t *data,
+			 size_t size, uint64_t offset);
+/* Writes all of RANGE or nothing; zeros if DATA is NULL. INODE comes from file_inode(). */
+MUST_CHECK int file_write(struct file_table *files, struct file *file, const struct inode *inode,
+			  const struct range *range, const uint8_t *data);
+MUST_CHECK int file_truncate(struct file_table *files, struct file *file, uint64_t size);
+MUST_CHECK int file_allocate(struct file_table *files, struct file *file, int mode,
+			     const struct range *range);
+
+#endif

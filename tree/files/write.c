@@ -1,0 +1,394 @@
+/* What changes the bytes of a file: writing, cutting, holes. */
+#include <errno.h>
+#include <linux/falloc.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tree/files/files.h"
+
+/* ---- Writing -------------------------------------------------------------------------------- */
+
+static uint64_t range_end(const struct range *range)
+{
+	return range->offset + range->size;
+}
+
+/* L: the bytes that the page NUMBER has now, zeros behind the end of the file. */
+MUST_CHECK static int page_load(struct file_table *files, const struct file *file, uint64_t number,
+				uint64_t size, uint8_t *bytes)
+{
+	const size_t used = page_used(number, size);
+
+	memset(bytes + used, 0, PAGE_SIZE_ - used);
+	return used ? file_read(files, file, bytes, used, number * PAGE_SIZE_) : 0;
+}
+
+static bool is_in(void *arg, uint64_t number, struct page *page)
+{
+	const struct range *pages = arg;
+	(void)page;
+	return number >= pages->offset && number < range_end(pages);
+}
+
+static bool is_unfilled(void *arg, uint64_t number, struct page *page)
+{
+	(void)arg;
+	(void)number;
+	return page->unfilled;
+}
+
+/* L: the page NUMBER is NEW. What is in RANGE is still to be written. */
+MUST_CHECK static int page_make(struct file_table *files, struct file *file, uint64_t number,
+				uint64_t size, const struct range *range)
+{
+	uint64_t begin = number * PAGE_SIZE_;
+	uint8_t old[PAGE_SIZE_];
+	struct page *page;
+	int r = 0;
+
+	const struct page *there = file_page(file, number);
+	if (there && there->bytes)
+		return 0;
+	/* A placed page keeps its bytes, in case the write fails. */
+	bool whole = !there && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
+	if (!whole)
+		r = page_load(files, file, number, size, old);
+	if (r == 0)
+		r = file_page_make(files, file, number, &page);
+	if (r < 0)
+		return r;
+	page->unfilled = !there;
+	if (!whole)
+		memcpy(page->bytes, old, PAGE_SIZE_);
+	return 0;
+}
+
+/* L: all pages of RANGE are. After an error, the caller drops those that are unfilled. */
+MUST_CHECK static int pages_make(struct file_table *files, struct file *file, uint64_t size,
+				 const struct range *range)
+{
+	uint64_t first = range->offset / PAGE_SIZE_;
+	uint64_t end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	int r = 0;
+
+	for (uint64_t number = first; r == 0 && range->size > 0 && number < end; number++)
+		r = page_make(files, file, number, size, range);
+	return r;
+}
+
+/* L: DATA goes to RANGE, whose pages are in memory. */
+static void pages_fill(struct file *file, const struct range *range, const uint8_t *data)
+{
+	for (uint64_t done = 0; done < range->size;) {
+		uint64_t at = range->offset + done, inside = at % PAGE_SIZE_;
+		uint64_t piece = range->size - done;
+		if (piece > PAGE_SIZE_ - inside)
+			piece = PAGE_SIZE_ - inside;
+		struct page *page = file_page(file, at / PAGE_SIZE_);
+		if (data)
+			memcpy(page->bytes + inside, data + done, (size_t)piece);
+		else
+			memset(page->bytes + inside, 0, (size_t)piece);
+		page->unfilled = false;
+		done += piece;
+	}
+}
+
+/* L: the file is changed now, and ends at SIZE. */
+static void note_written(struct file_table *files, struct file *file, uint64_t size)
+{
+	file->size = size;
+	file->mtime_ns = file->ctime_ns = inode_now_ns();
+	file_set_written(files, file, true);
+	file_note_dirty(files, file);
+}
+
+/* L: the COUNT pages from FIRST on are placed, with the bytes of DATA; or none of them is. */
+MUST_CHECK static int pages_stage(struct file_table *files, struct file *file, uint64_t first,
+				  size_t count, const uint8_t *data)
+{
+	uint64_t pointers[LONG_PAGES_MAX / STAGE_PAGES_MAX];
+	size_t done = 0;
+
+	int r = file_pages_reserve(files, file, first, count);
+	while (r == 0 && done < count) {
+		size_t pages = count - done < STAGE_PAGES_MAX ? count - done : STAGE_PAGES_MAX;
+		const struct iovec iov = {.iov_base = (void *)(uintptr_t)(data + done * PAGE_SIZE_),
+					  .iov_len = pages * PAGE_SIZE_};
+		r = data_stage(files->log, &iov, 1, pages, &pointers[done / STAGE_PAGES_MAX]);
+		done += r == 0 ? pages : 0;
+	}
+	for (size_t i = 0; i < done; i++) {
+		uint64_t pointer = pointers[i / STAGE_PAGES_MAX] + i % STAGE_PAGES_MAX * PAGE_SIZE_;
+		if (r == 0)
+			file_page_stage(files, file, first + i, pointer, 0);
+		else
+			data_unstage(files->log, pointer, 1);
+	}
+	return r;
+}
+
+/* The whole pages of RANGE, if they are placed at once; else none. */
+static struct range long_part(const struct range *range)
+{
+	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	uint64_t end = range_end(range) / PAGE_SIZE_;
+
+	if (end < first + LONG_PAGES_MIN || end > first + LONG_PAGES_MAX)
+		return (struct range){.offset = range_end(range)};
+	return (struct range){.offset = first * PAGE_SIZE_, .size = (end - first) * PAGE_SIZE_};
+}
+
+int file_write(struct file_table *files, struct file *file, const struct inode *inode,
+	       const struct range *range, const uint8_t *data)
+{
+	const struct range middle = data ? long_part(range)
+					 : (struct range){.offset = range_end(range)};
+	const struct range head = {.offset = range->offset, .size = middle.offset - range->offset};
+	const struct range tail = {.offset = range_end(&middle),
+				   .size = range_end(range) - range_end(&middle)};
+
+	int r = pages_make(files, file, inode->size, &head);
+	if (r == 0)
+		r = pages_make(files, file, inode->size, &tail);
+	if (r == 0 && middle.size > 0)
+		r = pages_stage(files, file, middle.offset / PAGE_SIZE_,
+				(size_t)(middle.size / PAGE_SIZE_), data + head.size);
+	if (r < 0) {
+		file_drop_pages(files, file, range->offset / PAGE_SIZE_, is_unfilled, NULL);
+		return r;
+	}
+	pages_fill(file, &head, data);
+	if (tail.size > 0)
+		pages_fill(file, &tail, data + head.size + middle.size);
+	note_written(files, file, range_end(range) > inode->size ? range_end(range) : inode->size);
+	return 0;
+}
+
+/* ---- Cutting -------------------------------------------------------------------------------- */
+
+/* The chunks behind a given one that have maps: the last of them, as many as one change drops. */
+struct chunks {
+	uint64_t numbers[TXN_ITEMS_MAX / 2];
+	size_t count; /* of all; the array is a ring */
+};
+
+static bool note_chunk(void *arg, const struct item *item)
+{
+	struct chunks *chunks = arg;
+	if (key_rest(item->key) >= CHUNKS_OF_XATTRS)
+		return false;
+	chunks->numbers[chunks->count++ % ARRAY_SIZE(chunks->numbers)] = key_rest(item->key);
+	return true;
+}
+
+/* L: drops maps from the end on, as many as a change takes, and ends the file before them. 1: there may be more. */
+MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file,
+			       uint64_t first_gone)
+{
+	struct chunks *chunks = calloc(1, sizeof(*chunks));
+	struct transaction txn;
+	struct inode inode;
+
+	if (!chunks)
+		return -ENOMEM;
+	int r = index_each(files->index, key_of(ITEM_MAP, file->inode, first_gone), note_chunk,
+			   chunks);
+	size_t count = chunks->count < ARRAY_SIZE(chunks->numbers) ? chunks->count
+								   : ARRAY_SIZE(chunks->numbers);
+	if (r == 0)
+		r = count ? txn_begin(files->log, &txn) : -ENOENT;
+	if (r < 0) {
+		free(chunks);
+		return r == -ENOENT ? 0 : r;
+	}
+	r = txn_inode(&txn, file->inode, &inode);
+	for (size_t i = 0; r == 0 && i < count; i++) {
+		uint64_t number = chunks->numbers[i];
+		struct extent_map map;
+		r = index_extent_map(files->index, file->inode, number, &map);
+		if (r == 0) {
+			inode.stored -= map_stored(&map);
+			r = txn_delete(&txn, key_of(ITEM_MAP, file->inode, number));
+		}
+		if (number * CHUNK_SIZE < inode.size)
+			inode.size = number * CHUNK_SIZE;
+	}
+	if (r == 0)
+		r = txn_put_inode(&txn, file->inode, &inode);
+	free(chunks);
+	r = txn_end(&txn, r);
+	return r < 0 ? r : 1;
+}
+
+/* L: the last change of a cut: the chunk in which the file ends, and its size. */
+MUST_CHECK static int set_end(struct file_table *files, const struct file *file, uint64_t size)
+{
+	uint64_t chunk = size / CHUNK_SIZE;
+	struct transaction txn;
+	struct inode inode;
+	struct extent_map map;
+
+	int r = txn_begin(files->log, &txn);
+	if (r < 0)
+		return r;
+	r = txn_inode(&txn, file->inode, &inode);
+	const bool shrinks = r == 0 && size < inode.size;
+	if (shrinks)
+		r = index_extent_map(files->index, file->inode, chunk, &map);
+	if (shrinks && r == 0) {
+		const uint64_t stored = map_stored(&map);
+		map_cut(&map, size % CHUNK_SIZE);
+		r = txn_put_map(&txn, file->inode, &inode, chunk, stored, &map);
+	}
+	if (r == 0) {
+		inode.size = size;
+		inode.mtime_ns = inode.ctime_ns = inode_now_ns();
+		r = txn_put_inode(&txn, file->inode, &inode);
+	}
+	return txn_end(&txn, r);
+}
+
+/* L: pages behind SIZE are not needed any more, nor is the end of the last one. */
+static void cut_pages(struct file_table *files, struct file *file, uint64_t size)
+{
+	uint64_t first = (size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	struct range gone = {.offset = first, .size = UINT64_MAX - first};
+	struct page *last = size % PAGE_SIZE_ ? file_page(file, size / PAGE_SIZE_) : NULL;
+
+	file_drop_pages(files, file, first, is_in, &gone);
+	const uint16_t cut = (uint16_t)(PAGE_SIZE_ - size % PAGE_SIZE_);
+	if (last && last->bytes)
+		memset(last->bytes + size % PAGE_SIZE_, 0, cut);
+	else if (last && last->missing < cut)
+		last->missing = cut;
+}
+
+int file_truncate(struct file_table *files, struct file *file, uint64_t size)
+{
+	struct inode inode, logged;
+
+	if (size > FILE_SIZE_MAX)
+		return -EFBIG;
+	int r = file_inode(files, file, &inode);
+	if (r == 0)
+		r = index_inode(files->index, file->inode, &logged);
+	if (r < 0)
+		return r;
+	if (size == 0 && inode.size > 0)
+		atomic_store(&file->rewritten, true);
+	if (file->written && size < inode.size) {
+		cut_pages(files, file, size);
+		/* What the log has behind SIZE goes first, and then the file is shorter. */
+		file->size = logged.size > size ? logged.size : size;
+	}
+	r = writeback_file(files, file);
+	if (size < inode.size) {
+		uint64_t first_gone = (size + CHUNK_SIZE - 1) / CHUNK_SIZE;
+		do
+			r = r < 0 ? r : cut_maps(files, file, first_gone ? first_gone : 1);
+		while (r == 1);
+	}
+	return r < 0 ? r : set_end(files, file, size);
+}
+
+/* ---- Holes ---------------------------------------------------------------------------------- */
+
+static bool note_first_chunk(void *arg, const struct item *item)
+{
+	uint64_t *chunk = arg;
+	*chunk = key_rest(item->key);
+	return false;
+}
+
+/* L: returns in RET the first page of the next chunk after CHUNK that has an extent map. */
+MUST_CHECK static int skip_hole(struct file_table *files, const struct file *file, uint64_t chunk,
+				uint64_t *ret)
+{
+	uint64_t next = CHUNKS_OF_XATTRS; /* beyond the end of any file */
+
+	int r = index_each(files->index, key_of(ITEM_MAP, file->inode, chunk + 1), note_first_chunk,
+			   &next);
+	*ret = next * CHUNK_PAGES;
+	return r;
+}
+
+/* L: whole chunks or parts of them, from the page FIRST on, become a hole. RET is the first page that is left. */
+MUST_CHECK static int clear_pages(struct file_table *files, const struct file *file, uint64_t first,
+				  uint64_t end, uint64_t *ret)
+{
+	uint64_t chunk = first / CHUNK_PAGES;
+	unsigned from = (unsigned)(first % CHUNK_PAGES);
+	unsigned count = end - first < CHUNK_PAGES - from ? (unsigned)(end - first)
+							  : CHUNK_PAGES - from;
+	struct transaction txn;
+	struct inode inode;
+	struct extent_map map;
+
+	*ret = first + count;
+	int r = txn_begin(files->log, &txn);
+	if (r < 0)
+		return r;
+	r = txn_inode(&txn, file->inode, &inode);
+	if (r == 0)
+		r = index_extent_map(files->index, file->inode, chunk, &map);
+	if (r < 0 || map.count == 0) {
+		r = txn_end(&txn, r);
+		return r < 0 ? r : skip_hole(files, file, chunk, ret);
+	}
+	const uint64_t stored = map_stored(&map);
+	map_clear(&map, from, count);
+	r = txn_put_map(&txn, file->inode, &inode, chunk, stored, &map);
+	if (r == 0)
+		r = txn_put_inode(&txn, file->inode, &inode);
+	return txn_end(&txn, r);
+}
+
+/* L: RANGE reads as zeros; it ends within the file. */
+MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
+				 const struct inode *inode, const struct range *range)
+{
+	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
+		 end = range_end(range) / PAGE_SIZE_;
+	/* The last page may be cut by the end of the file. */
+	if (range_end(range) == inode->size)
+		end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
+	if (first >= end)
+		return file_write(files, file, inode, range, NULL);
+
+	struct range head = {.offset = range->offset, .size = first * PAGE_SIZE_ - range->offset};
+	struct range tail = {.offset = end * PAGE_SIZE_,
+			     .size = range_end(range) > end * PAGE_SIZE_
+					     ? range_end(range) - end * PAGE_SIZE_
+					     : 0};
+	struct range whole = {.offset = first, .size = end - first};
+	int r = head.size ? file_write(files, file, inode, &head, NULL) : 0;
+	if (r == 0 && tail.size)
+		r = file_write(files, file, inode, &tail, NULL);
+	if (r < 0)
+		return r;
+	file_drop_pages(files, file, first, is_in, &whole);
+	note_written(files, file, inode->size);
+	r = writeback_file(files, file);
+	while (r == 0 && first < end)
+		r = clear_pages(files, file, first, end, &first);
+	return r;
+}
+
+int file_allocate(struct file_table *files, struct file *file, int mode, const struct range *range)
+{
+	struct range inside = *range;
+	struct inode inode;
+
+	int r = file_inode(files, file, &inode);
+	if (r < 0)
+		return r;
+	if (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE) && range->offset < inode.size) {
+		if (range_end(range) > inode.size)
+			inside.size = inode.size - range->offset;
+		r = zero_range(files, file, &inode, &inside);
+	}
+	if (r == 0 && !(mode & FALLOC_FL_KEEP_SIZE) && range_end(range) > inode.size)
+		r = file_truncate(files, file, range_end(range));
+	return r;
+}

@@ -1,0 +1,348 @@
+/*
+ * The bytes of files, from the pages in memory to the segments of the engine.
+ *
+ * Pages take one of two ways to the log. A few go into a change itself, so that an fsync has one segment to flush. More
+ * of them are placed first, that is, appended to a segment of the class TREE_DATA, and then a change says where they are.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/invariant.h"
+#include "tree/files/files.h"
+
+enum {
+	EMBED_SIZE_MAX = 64 << 10,
+	COMMIT_FIRST_PAGES = 256, /* placed pages of a file that are worth a flush of their own */
+};
+
+/* ---- What the log says ---------------------------------------------------------------------- */
+
+static void overlay(const struct file *file, struct inode *inode)
+{
+	if (!file->written)
+		return;
+	inode->size = file->size;
+	inode->mtime_ns = file->mtime_ns;
+	if (file->ctime_ns > inode->ctime_ns)
+		inode->ctime_ns = file->ctime_ns;
+}
+
+static bool count_page(void *arg, uint64_t number, struct page *page)
+{
+	uint64_t *stored = arg;
+	(void)number;
+	(void)page;
+	*stored += PAGE_SIZE_;
+	return true;
+}
+
+int file_attr(struct file_table *files, uint64_t number, struct inode *ret, bool *ret_settled)
+{
+	*ret_settled = true;
+	struct file *file = file_find(files, number);
+	if (!file)
+		return index_inode(files->index, number, ret);
+	(void)pthread_rwlock_rdlock(&file->lock);
+	int r = index_inode(files->index, number, ret);
+	if (r == 0 && S_ISREG(ret->mode) && file->written) {
+		bool is_new = ret->stored == 0;
+		overlay(file, ret);
+		/* Tools take a file with less than its size for one with holes. */
+		file_each_page(file, 0, count_page, &ret->stored);
+		/* A new file without holes: the log will say the same of it. The kernel need not ask again. */
+		*ret_settled = is_new && ret->stored >= ret->size;
+		if (*ret_settled)
+			ret->stored = ret->size;
+	}
+	(void)pthread_rwlock_unlock(&file->lock);
+	file_put(files, file);
+	return r;
+}
+
+int file_inode(struct file_table *files, const struct file *file, struct inode *ret)
+{
+	int r = index_inode(files->index, file->inode, ret);
+	if (r < 0)
+		return r;
+	if (!S_ISREG(ret->mode))
+		return S_ISDIR(ret->mode) ? -EISDIR : -EINVAL;
+	overlay(file, ret);
+	return 0;
+}
+
+/* ---- Placing -------------------------------------------------------------------------------- */
+
+/* New pages that follow each other in the file, up to an atom of them. */
+struct staging {
+	struct file_table *files;
+	struct file *file;
+	struct iovec iov[STAGE_PAGES_MAX];
+	int count;
+	uint64_t next; /* the page behind them */
+	int result;
+};
+
+static int stage_atom(struct staging *staging)
+{
+	const size_t count = (size_t)staging->count;
+	uint64_t pointer;
+
+	if (count == 0)
+		return 0;
+	int r = data_stage(staging->files->log, staging->iov, staging->count, count, &pointer);
+	if (r < 0)
+		return r;
+	for (size_t i = 0; i < count; i++)
+		file_page_stage(staging->files, staging->file, staging->next - count + i,
+				pointer + i * PAGE_SIZE_,
+				(uint16_t)(PAGE_SIZE_ - staging->iov[i].iov_len));
+	staging->count = 0;
+	return 0;
+}
+
+static bool stage_page(void *arg, uint64_t number, struct page *page)
+{
+	struct staging *staging = arg;
+
+	if (page->pointer != 0)
+		return true;
+	if (staging->count == STAGE_PAGES_MAX || (staging->count && number != staging->next))
+		staging->result = stage_atom(staging);
+	if (staging->result < 0)
+		return false;
+	staging->iov[staging->count++] = (struct iovec){
+		.iov_base = page->bytes, .iov_len = page_used(number, staging->file->size)};
+	staging->next = number + 1;
+	return true;
+}
+
+/* L: every page gets its place in a DATA segment. */
+MUST_CHECK static int stage_all(struct file_table *files, struct file *file)
+{
+	struct staging staging = {.files = files, .file = file};
+	file_each_page(file, 0, stage_page, &staging);
+	return staging.result < 0 ? staging.result : stage_atom(&staging);
+}
+
+/* ---- Mapping -------------------------------------------------------------------------------- */
+
+/* What a change says of the pages that it takes. */
+struct mapping {
+	struct transaction *txn;
+	struct file *file;
+	struct inode inode;
+	struct extent_map map; /* of CHUNK, as the change will have it */
+	uint64_t chunk;
+	uint64_t stored;      /* bytes that MAP covered before */
+	bool open;            /* MAP is being changed */
+	struct extent extent; /* the last pages, which may go on; none: pages is 0 */
+	uint64_t end;         /* all pages before it are in the change */
+	bool full;            /* which takes no more */
+	int result;
+};
+
+static void extent_end(struct mapping *mapping)
+{
+	if (mapping->extent.pages > 0)
+		map_set(&mapping->map, &mapping->extent);
+	mapping->extent.pages = 0;
+}
+
+static int chunk_end(struct mapping *mapping)
+{
+	extent_end(mapping);
+	if (!mapping->open)
+		return 0;
+	mapping->open = false;
+	return txn_put_map(mapping->txn, mapping->file->inode, &mapping->inode, mapping->chunk,
+			   mapping->stored, &mapping->map);
+}
+
+/* Whether another chunk still fits beside the last one and the inode, with the names of the segments into which all three point. */
+static bool fits_another_chunk(const struct transaction *txn)
+{
+	enum { NAMES_SIZE = 3 * CHUNK_PAGES * (ITEM_HEADER_SIZE + sizeof(struct uuid) + 1) };
+
+	return txn->count + 8 < TXN_ITEMS_MAX &&
+	       txn->items.size + txn->data.size + 4 * ITEM_VALUE_MAX + PAGE_SIZE_ + NAMES_SIZE <
+		       TXN_SIZE_MAX;
+}
+
+static int chunk_begin(struct mapping *mapping, uint64_t chunk)
+{
+	int r = chunk_end(mapping);
+	if (r < 0)
+		return r;
+	mapping->chunk = chunk;
+	if (chunk == 0)
+		mapping->map = mapping->inode.map;
+	else
+		r = index_extent_map(mapping->txn->log->index, mapping->file->inode, chunk,
+				     &mapping->map);
+	mapping->open = r == 0;
+	if (r == 0)
+		mapping->stored = map_stored(&mapping->map);
+	return r;
+}
+
+static bool map_page(void *arg, uint64_t number, struct page *page)
+{
+	struct mapping *mapping = arg;
+	struct extent *extent = &mapping->extent;
+	size_t used = page_used(number, mapping->file->size);
+	struct extent one = {.pointer = page->pointer,
+			     .missing = page->missing,
+			     .first = (uint8_t)(number % CHUNK_PAGES),
+			     .pages = 1};
+
+	if (!mapping->open || number / CHUNK_PAGES != mapping->chunk) {
+		if (!fits_another_chunk(mapping->txn)) {
+			mapping->full = true;
+			return false;
+		}
+		mapping->result = chunk_begin(mapping, number / CHUNK_PAGES);
+	}
+	if (mapping->result == 0 && page->pointer == 0) {
+		if (!fits_another_chunk(mapping->txn)) {
+			mapping->full = true;
+			return false;
+		}
+		mapping->result = txn_embed(mapping->txn, page->bytes, used, &one.pointer);
+		one.missing = (uint16_t)(PAGE_SIZE_ - used);
+	}
+	if (mapping->result < 0)
+		return false;
+	if (page->pointer != 0)
+		mapping->txn->added += extent_stored(&one);
+	mapping->end = number + 1;
+	if (extent->pages && extent->missing == 0 && extent->first + extent->pages == one.first &&
+	    extent->pointer + (uint64_t)extent->pages * PAGE_SIZE_ == one.pointer) {
+		extent->pages++;
+		extent->missing = one.missing;
+		return true;
+	}
+	extent_end(mapping);
+	*extent = one;
+	return true;
+}
+
+/* L: one change for as many pages as it takes. When it had all of them, FILE is not WRITTEN any more. */
+MUST_CHECK static int map_some(struct file_table *files, struct file *file)
+{
+	struct transaction txn;
+	struct mapping mapping = {.txn = &txn, .file = file};
+
+	int r = txn_begin(files->log, &txn);
+	if (r < 0)
+		return r;
+	r = index_inode(files->index, file->inode, &mapping.inode);
+	if (r == 0) {
+		file_each_page(file, 0, map_page, &mapping);
+		r = mapping.result;
+	}
+	if (r == 0)
+		r = chunk_end(&mapping);
+	if (r == 0) {
+		uint64_t size = mapping.inode.size, end = mapping.end * PAGE_SIZE_;
+		overlay(file, &mapping.inode);
+		/* Behind the last page of this change the others are still to come. */
+		if (mapping.full)
+			mapping.inode.size = end > size ? end : size;
+		r = txn_put_inode(&txn, file->inode, &mapping.inode);
+	}
+	r = txn_end(&txn, r);
+	if (r < 0)
+		return r;
+	file_drop_mapped(files, file, mapping.end);
+	file_set_written(files, file, mapping.full);
+	return 0;
+}
+
+static bool count_new(void *arg, uint64_t number, struct page *page)
+{
+	size_t *size = arg;
+	(void)number;
+	*size += page->pointer == 0 ? PAGE_SIZE_ : 0;
+	return *size <= EMBED_SIZE_MAX;
+}
+
+static bool every_page(void *arg, uint64_t number, struct page *page)
+{
+	(void)arg;
+	(void)number;
+	(void)page;
+	return true;
+}
+
+int writeback_file(struct file_table *files, struct file *file)
+{
+	size_t size = 0;
+	int r = 0;
+
+	if (!file->written)
+		return 0;
+	file_each_page(file, 0, count_new, &size);
+	if (size > EMBED_SIZE_MAX)
+		r = stage_all(files, file);
+	while (r == 0 && file->written)
+		r = map_some(files, file);
+	if (r != -ESTALE)
+		return r;
+	/* It was removed meanwhile. */
+	file_drop_pages(files, file, 0, every_page, NULL);
+	file_set_written(files, file, false);
+	return 0;
+}
+
+int writeback_inode(struct file_table *files, uint64_t inode)
+{
+	struct file *file = file_find(files, inode);
+	if (!file)
+		return 0;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	int r = writeback_file(files, file);
+	(void)pthread_rwlock_unlock(&file->lock);
+	file_put(files, file);
+	return r;
+}
+
+/* writeback_lock */
+MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
+{
+	struct file *file = files_oldest(files);
+
+	if (!file)
+		return 1;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	if (background && file->staged_pages >= COMMIT_FIRST_PAGES)
+		data_commit_local(files->log);
+	int r = writeback_file(files, file);
+	(void)pthread_rwlock_unlock(&file->lock);
+	if (r < 0)
+		file_note_dirty(files, file);
+	file_put(files, file);
+	return r;
+}
+
+int writeback_oldest(struct file_table *files, bool background)
+{
+	(void)pthread_mutex_lock(&files->writeback_lock);
+	int r = flush_oldest(files, background);
+	(void)pthread_mutex_unlock(&files->writeback_lock);
+	return r;
+}
+
+int writeback_all(struct file_table *files, bool background)
+{
+	int result = 0;
+
+	(void)pthread_mutex_lock(&files->writeback_lock);
+	size_t left = files_dirty(files);
+	(void)pthread_mutex_unlock(&files->writeback_lock);
+	for (; left > 0; left--) {
+		int r = writeback_oldest(files, background);
+		result = r < 0 ? r : result;
+	}
+	return result;
+}

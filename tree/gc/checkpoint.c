@@ -1,0 +1,352 @@
+/*
+ * Checkpoints. Items in memory are written to a run, so that a mount need not replay the changes that made them.
+ *
+ *  1. The table in memory is frozen, and changes go to another one. Replay will begin behind the last change in it.
+ *  2. It is merged with the newest runs, as long as these are not larger than what came before, into a new run. So there are
+ *     few runs, and each item is written a few times only.
+ *  3. When the new run is durable, and all to which its items point, the log goes on in a new segment, whose Head names the
+ *     runs that count now. At once it goes on in another one, so that two Heads name them, of which one may be damaged.
+ *  4. When that Head is durable, every segment goes that it does not need. It needs its runs, the log behind its replay point,
+ *     and every segment into which one of these points.
+ *
+ * The rule in 4 counts changes, not items: a change that is replayed needs the bytes to which it points, even if a later one
+ * has taken its place.
+ *
+ * If something fails, the frozen table stays, and the next checkpoint goes on with it.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutation.h"
+#include "tree/gc/collector.h"
+
+/* One is due when so much is in memory, or would be replayed. */
+enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20 };
+
+bool checkpoint_is_due(const struct collector *gc)
+{
+	return atomic_load(&gc->index->memtable_size) > ITEMS_SIZE ||
+	       atomic_load(&gc->log->replay_size) > LOG_SIZE;
+}
+
+/* ---- Freezing ------------------------------------------------------------------------------- */
+
+/* log.lock: what a merge has to keep: the present, and what each snapshot of this moment sees. */
+MUST_CHECK static int collect_read_points(struct collector *gc)
+{
+	uint64_t *read_points = malloc((gc->index->snapshot_count + 1) * sizeof(*read_points));
+	if (!read_points)
+		return -ENOMEM;
+	read_points[0] = UINT64_MAX;
+	for (size_t i = 0; i < gc->index->snapshot_count; i++)
+		read_points[i + 1] = gc->index->snapshots[i];
+	free(gc->read_points);
+	gc->read_points = read_points;
+	gc->read_point_count = gc->index->snapshot_count + 1;
+	return 0;
+}
+
+/* log.lock: changes name segments again from now on, since a mount will not see what named them before. */
+static void reset_declarations(struct collector *gc)
+{
+	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
+		struct tree_segment *segment = segment_by_number(gc->index, i);
+		if (segment)
+			segment->declared = uuid_equal(&segment->uuid, &gc->frozen_at.segment);
+	}
+}
+
+/* log.lock: FRESH takes the place of the table in memory. */
+MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
+{
+	int r = collect_read_points(gc);
+	if (r < 0)
+		return r;
+	gc->frozen_at = (struct replay_point){
+		.segment = gc->log->segment ? gc->log->segment->uuid : gc->log->previous,
+		.offset = gc->log->segment ? gc->log->end : gc->log->previous_end,
+		.seq = gc->log->seq,
+	};
+	reset_declarations(gc);
+	index_freeze(gc->index, fresh);
+	atomic_store(&gc->log->replay_size, 0);
+	return 0;
+}
+
+/* gc.lock: 1: there is a frozen table; 0: the tree has no log yet. */
+MUST_CHECK static int begin(struct collector *gc)
+{
+	struct memtable *fresh;
+
+	if (gc->index->frozen)
+		return 1;
+	int r = memtable_new(&fresh);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&gc->log->lock);
+	r = log_append_adopted(gc->log);
+	/* A damaged tree comes here only from tree_accept_loss(). */
+	bool has_log = gc->log->segment || !uuid_is_zero(&gc->log->previous) ||
+		       log_is_damaged(gc->log);
+	if (r == 0 && has_log)
+		r = freeze(gc, fresh);
+	(void)pthread_mutex_unlock(&gc->log->lock);
+	if (r < 0 || !has_log)
+		memtable_free(fresh);
+	return r < 0 ? r : has_log;
+}
+
+/* ---- Merging -------------------------------------------------------------------------------- */
+
+/* gc.lock: how many of the newest runs are merged with the frozen table. */
+static unsigned runs_to_compact(const struct collector *gc, enum compaction compaction)
+{
+	const struct run_set *set = gc->index->run_set;
+	uint64_t size = memtable_size(gc->index->frozen) / 2; /* what it takes as a run, about */
+	const uint64_t size_max = compaction == COMPACT_SMALL ? ITEMS_SIZE : UINT64_MAX;
+	unsigned count = 0;
+
+	while (count < set->count && ((set->runs[count]->name.length <= size && size <= size_max) ||
+				      set->count - count >= RUNS_MAX))
+		size += set->runs[count++]->name.length;
+	return count;
+}
+
+MUST_CHECK static int write_version(struct run_writer *writer, struct filter *filter,
+				    struct relocation *relocation, struct version *version)
+{
+	uint8_t value[INODE_SIZE_MAX];
+	bool tombstone;
+	int r = 0;
+
+	if (!filter_keeps(filter, version, &tombstone))
+		return 0;
+	if (tombstone)
+		r = run_write(writer, &(struct version){
+					      .item = {.key = version->item.key, .tombstone = true},
+					      .seq = filter->tombstone_seq});
+	if (r == 0 && relocation)
+		r = relocate_item(relocation, &version->item, value);
+	return r < 0 ? r : run_write(writer, version);
+}
+
+MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, bool all,
+				   struct relocation *relocation, struct run **ret)
+{
+	struct run_writer writer;
+	struct version version;
+	struct filter filter;
+
+	int r = filter_start(&filter, gc->read_points, gc->read_point_count, all);
+	if (r < 0)
+		return r;
+	r = run_write_start(&writer, gc->index);
+	if (r == 0)
+		r = merge_start(merge);
+	while (r == 0 && (r = merge_next(merge, &version)) == 1)
+		r = write_version(&writer, &filter, relocation, &version);
+	if (r == 0)
+		r = run_write_end(&writer, ret);
+	run_write_done(&writer);
+	filter_done(&filter);
+	return r;
+}
+
+/* gc.lock: the frozen table and the newest COUNT runs as one run; NULL if nothing is left of them. */
+MUST_CHECK static int compact(struct collector *gc, unsigned count, struct relocation *relocation,
+			      struct run **ret)
+{
+	const struct version_key first = {.seq = UINT64_MAX};
+	struct memtable_iterator frozen;
+	struct run_iterator runs[RUNS_MAX];
+	struct merge merge = {.inputs = {&frozen.base}, .count = 1};
+	unsigned started = 0;
+	int r = 0;
+
+	*ret = NULL;
+	memtable_iterator_start(&frozen, gc->index->frozen, (struct key){0});
+	for (; r == 0 && started < count; started++) {
+		r = run_iterator_start(&runs[started], gc->engine, NULL,
+				       gc->index->run_set->runs[started], &first);
+		merge.inputs[merge.count++] = &runs[started].base;
+	}
+	if (r == 0)
+		r = write_merged(gc, &merge, count == gc->index->run_set->count, relocation, ret);
+	while (started > 0)
+		run_iterator_done(&runs[--started]);
+	return r;
+}
+
+/* ---- The new Head --------------------------------------------------------------------------- */
+
+/* gc.lock: RUN (may be NULL) takes the place of the frozen table and of the newest COUNT runs. Its Head is durable. */
+MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned count)
+{
+	struct memtable *frozen = NULL;
+	struct run_set *set;
+
+	int r = log_commit(gc->log, true, NULL, NULL); /* with the bytes that RUN points to */
+	if (r == 0)
+		r = run_set_new(run, gc->index->run_set, count, &set);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&gc->log->lock);
+	r = log_commit_local(gc->log);
+	if (r == 0) {
+		frozen = index_install(gc->index, &set);
+		gc->log->replay = gc->frozen_at;
+		r = log_rotate(gc->log);
+	}
+	/* A disk that has no room for the second Head must get its space back all the same. */
+	const bool flushes = r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED);
+	int second = flushes ? log_commit_local(gc->log) : 0;
+	if (flushes && second == 0)
+		second = log_rotate(gc->log);
+	(void)pthread_mutex_unlock(&gc->log->lock);
+	memtable_free(frozen);
+	run_set_put(set);
+	if (flushes)
+		r = log_commit(gc->log, true, NULL, NULL);
+	if (r == 0)
+		report_failure(
+			gc->log, second, "the second record of a checkpoint cannot be written",
+			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` writes both anew");
+	return r;
+}
+
+/* ---- Removing ------------------------------------------------------------------------------- */
+
+uint64_t gc_count_live(struct collector *gc)
+{
+	const struct run_set *set = gc->index->run_set;
+	uint64_t sum = 0, size = 0;
+
+	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
+		struct tree_segment *segment = segment_by_number(gc->index, i);
+		if (segment) {
+			segment->live = 0;
+			segment->runs_end = 0;
+		}
+	}
+	for (unsigned i = 0; i < set->count; i++) {
+		const struct run *run = set->runs[i];
+		size += 2 * run->name.length; /* with its second copy */
+		for (size_t j = 0; j < run->ref_count; j++) {
+			const struct segment_ref *ref = &run->refs[j];
+			struct tree_segment *segment = segment_by_number(gc->index, ref->number);
+			segment->live += ref->bytes;
+			if (ref->end > segment->runs_end)
+				segment->runs_end = ref->end;
+			sum += ref->bytes;
+		}
+	}
+	atomic_store(&gc->runs_size, size);
+	atomic_store(&gc->live, sum + size);
+	return sum + size;
+}
+
+static bool is_run_of(const struct run_set *set, const struct uuid *uuid)
+{
+	for (unsigned i = 0; i < set->count; i++) {
+		if (uuid_equal(&set->runs[i]->name.uuid, uuid))
+			return true;
+	}
+	return false;
+}
+
+/* log.lock, after gc_count_live(): whether a mount would need the segment, of which the tree knows KNOWN; NULL: nothing. */
+static bool is_live(const struct collector *gc, const struct engine_segment_info *info,
+		    const struct tree_segment *known)
+{
+	if (info->inherited)
+		return true;
+	if (info->class == ENGINE_CLASS_TREE_RUN)
+		return is_run_of(gc->index->run_set, &info->uuid);
+	if (log_is_replayed(gc->log, info->class, &info->uuid))
+		return true;
+	if (!known)
+		return false;
+	if (known == gc->log->data)
+		return true;
+	if (atomic_load(&known->staged) > 0 && !mutated(MUTATE_TREE_REMOVES_PLACED))
+		return true;
+	if (known->live > 0 && !mutated(MUTATE_TREE_REMOVES_RUNS_NEEDS))
+		return true;
+	return known->last_reference > gc->log->replay.seq && !mutated(MUTATE_TREE_REMOVES_POINTED);
+}
+
+/* Whether the segment may go, of which the tree knows KNOWN. Nobody reads it from then on. */
+static bool detach_if_dead(struct collector *gc, const struct engine_segment_info *info,
+			   struct tree_segment *known)
+{
+	(void)pthread_mutex_lock(&gc->log->lock);
+	bool live = is_live(gc, info, known);
+	(void)pthread_mutex_unlock(&gc->log->lock);
+	if (live) /* mostly, and then no writer has to wait */
+		return false;
+	/* A segment of data that somebody has just begun is tree->data when he gives this lock back. */
+	(void)pthread_mutex_lock(&gc->log->data_lock);
+	(void)pthread_mutex_lock(&gc->log->lock);
+	live = is_live(gc, info, known);
+	if (!live && known)
+		known->engine = NULL;
+	(void)pthread_mutex_unlock(&gc->log->lock);
+	(void)pthread_mutex_unlock(&gc->log->data_lock);
+	return !live;
+}
+
+/* gc.lock */
+static void remove_dead_segments(struct collector *gc)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment;
+	uint32_t number = 0, at = 0;
+
+	(void)gc_count_live(gc);
+	while ((segment = engine_segment_next(gc->engine, number))) {
+		number = engine_segment_number(segment);
+		engine_segment_info(gc->engine, segment, &info);
+		/* Small files of an earlier version are the tree's once it has adopted them. */
+		bool ours = engine_class_is_tree(info.class) ||
+			    (info.class == ENGINE_CLASS_META && index_has_space(gc->index));
+		/* If it stays, the next checkpoint removes it. */
+		if (ours && detach_if_dead(gc, &info, segment_by_uuid(gc->index, &info.uuid, &at)))
+			(void)!engine_segment_remove(gc->engine, segment);
+	}
+}
+
+/* ---- All of it ------------------------------------------------------------------------------ */
+
+int checkpoint(struct collector *gc, enum compaction compaction, struct relocation *relocation)
+{
+	struct run *run = NULL;
+
+	int r = begin(gc);
+	if (r <= 0)
+		return r;
+	unsigned count = compaction == COMPACT_ALL ? gc->index->run_set->count
+						   : runs_to_compact(gc, compaction);
+	r = engine_require_runs(gc->engine, NULL);
+	if (r == 0)
+		r = compact(gc, count, relocation, &run);
+	if (r == 0)
+		r = publish(gc, run, count);
+	if (r == 0)
+		remove_dead_segments(gc);
+	/* A run that came to nothing takes space, and the disk may be full. */
+	else if (run && !is_run_of(gc->index->run_set, &run->name.uuid))
+		(void)!engine_segment_remove(gc->engine, run->segment);
+	run_put(run);
+	return r;
+}
+
+int checkpoint_run(struct collector *gc, bool always)
+{
+	if (gc->log->read_only)
+		return -EROFS;
+	(void)pthread_mutex_lock(&gc->lock);
+	int r = always || checkpoint_is_due(gc) ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}

@@ -1,0 +1,137 @@
+/* Creates the index, and makes all changes to it: inserts, and switches of memtables and runs. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tree/index/index.h"
+
+int index_new(struct engine *e, const struct tree_options *options, struct tree_index **ret)
+{
+	struct tree_index *index = *ret = calloc(1, sizeof(*index));
+
+	if (!index)
+		return -ENOMEM;
+	index->present = index;
+	index->at = UINT64_MAX;
+	index->engine = e;
+	index->options = options;
+	index->opened_ns = inode_now_ns();
+	(void)pthread_rwlock_init(&index->lock, NULL);
+	(void)pthread_mutex_init(&index->segments_lock, NULL);
+	int r = memtable_new(&index->memtable);
+	if (r == 0)
+		r = run_set_new(NULL, NULL, 0, &index->run_set);
+	return r < 0 ? r : block_cache_new(&index->blocks);
+}
+
+void index_free(struct tree_index *index)
+{
+	if (!index)
+		return;
+	memtable_free(index->memtable);
+	memtable_free(index->frozen);
+	run_set_put(index->run_set);
+	block_cache_free(index->blocks);
+	free(index->snapshots);
+	segments_free(index);
+	(void)pthread_rwlock_destroy(&index->lock);
+	(void)pthread_mutex_destroy(&index->segments_lock);
+	free(index);
+}
+
+int index_note_snapshot(struct tree_index *index, const struct item *item)
+{
+	uint64_t seq = key_rest(item->key);
+	size_t at = 0;
+
+	while (at < index->snapshot_count && index->snapshots[at] > seq)
+		at++;
+	bool there = at < index->snapshot_count && index->snapshots[at] == seq;
+	if (there == !item->tombstone)
+		return 0;
+	if (there) {
+		index->snapshot_count--;
+		memmove(&index->snapshots[at], &index->snapshots[at + 1],
+			(index->snapshot_count - at) * sizeof(seq));
+		return 0;
+	}
+	uint64_t *snapshots = realloc(index->snapshots, (index->snapshot_count + 1) * sizeof(seq));
+	if (!snapshots)
+		return -ENOMEM;
+	memmove(&snapshots[at + 1], &snapshots[at], (index->snapshot_count - at) * sizeof(seq));
+	snapshots[at] = seq;
+	index->snapshots = snapshots;
+	index->snapshot_count++;
+	return 0;
+}
+
+int index_reserve(struct tree_index *index, size_t count, size_t size)
+{
+	(void)pthread_rwlock_wrlock(&index->lock);
+	int r = memtable_reserve(index->memtable, count, size);
+	(void)pthread_rwlock_unlock(&index->lock);
+	return r;
+}
+
+int index_insert(struct tree_index *index, struct slice items, size_t count, uint64_t seq)
+{
+	struct item item;
+
+	(void)pthread_rwlock_wrlock(&index->lock);
+	int r = memtable_reserve(index->memtable, count, items.size);
+	while (r == 0 && items.size > 0 && (r = item_take(&items, &item)) == 0) {
+		memtable_put(index->memtable, &item, seq,
+			     index->snapshot_count ? index->snapshots[0] : 0);
+		if (item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
+			r = index_note_snapshot(index, &item);
+	}
+	atomic_store(&index->memtable_size, memtable_size(index->memtable));
+	(void)pthread_rwlock_unlock(&index->lock);
+	return r;
+}
+
+void index_freeze(struct tree_index *index, struct memtable *fresh)
+{
+	(void)pthread_rwlock_wrlock(&index->lock);
+	index->frozen = index->memtable;
+	index->memtable = fresh;
+	atomic_store(&index->memtable_size, 0);
+	(void)pthread_rwlock_unlock(&index->lock);
+}
+
+struct memtable *index_install(struct tree_index *index, struct run_set **set)
+{
+	struct memtable *frozen = index->frozen;
+	struct run_set *old = index->run_set;
+
+	(void)pthread_rwlock_wrlock(&index->lock);
+	index->run_set = *set;
+	index->frozen = NULL;
+	(void)pthread_rwlock_unlock(&index->lock);
+	*set = old;
+	return frozen;
+}
+
+void index_swap(struct tree_index *index, struct tree_index *fresh)
+{
+	const struct tree_index new_ = *fresh;
+
+	(void)pthread_rwlock_wrlock(&index->lock);
+	(void)pthread_mutex_lock(&index->segments_lock);
+	fresh->memtable = index->memtable;
+	fresh->run_set = index->run_set;
+	fresh->snapshots = index->snapshots;
+	fresh->segments = index->segments;
+	fresh->segment_count = index->segment_count;
+	index->memtable = new_.memtable;
+	index->run_set = new_.run_set;
+	index->snapshots = new_.snapshots;
+	index->snapshot_count = new_.snapshot_count;
+	index->segments = new_.segments;
+	index->segment_count = new_.segment_count;
+	index->segment_capacity = new_.segment_capacity;
+	index->uuid_last = new_.uuid_last;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	(void)pthread_rwlock_unlock(&index->lock);
+	atomic_store(&index->seed, atomic_load(&fresh->seed));
+}

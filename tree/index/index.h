@@ -1,0 +1,145 @@
+/*
+ * The index: an LSM tree that holds every item, and the table of the segments to which extents
+ * point. It knows nothing of the log. Any thread may read it; callers serialize its changes.
+ */
+#ifndef PROTOFS_TREE_INDEX_INDEX_H
+#define PROTOFS_TREE_INDEX_INDEX_H
+
+#include <pthread.h>
+
+#include "tree/lsm/inode.h"
+#include "tree/lsm/run.h"
+#include "tree/tree.h"
+
+/* An engine segment to which extents point. Pointers identify it by NUMBER. */
+struct tree_segment {
+	struct uuid uuid;
+	uint32_t number;
+	enum engine_class class;
+	_Atomic(struct engine_segment *) engine; /* NULL if removed or missing */
+	bool declared;           /* replay would learn its number from the log; log.lock */
+	uint64_t last_reference; /* the last transaction that points into it; log.lock */
+	atomic_size_t staged;    /* file pages in it that no extent map covers yet */
+	atomic_ullong runs_end;  /* end of the bytes to which runs point */
+	uint64_t live;           /* bytes to which runs point; gc.lock */
+	bool victim;             /* its live bytes are being relocated; gc.lock */
+	struct tree_segment *next_retired;
+};
+
+struct tree_index {
+	/* Reads see PRESENT as of transaction AT. Except in a snapshot: itself, and UINT64_MAX. */
+	struct tree_index *present;
+	uint64_t at;
+	struct engine *engine;
+	const struct tree_options *options;
+	atomic_uint_least64_t seed; /* for name hashes; a follower may learn it after opening */
+	int64_t opened_ns; /* timestamps of the built-in directories until they are changed */
+	struct block_cache *blocks;
+	atomic_size_t memtable_size;
+
+	pthread_rwlock_t lock; /* protects this group */
+	struct memtable *memtable;
+	struct memtable *frozen; /* being written by a checkpoint, or NULL */
+	struct run_set *run_set;
+	uint64_t *snapshots; /* their sequence numbers, newest first */
+	size_t snapshot_count;
+
+	pthread_mutex_t segments_lock;  /* protects this group */
+	struct tree_segment **segments; /* by number; [0] is NULL */
+	size_t segment_count, segment_capacity;
+	struct uuid uuid_last;        /* the greatest so far */
+	struct tree_segment *retired; /* see segments_retire() */
+};
+
+/* ---- Changes (index.c) ----------------------------------------------------------------------- */
+
+/* Borrows OPTIONS. The caller frees RET, also after a failure. */
+MUST_CHECK int index_new(struct engine *e, const struct tree_options *options,
+			 struct tree_index **ret);
+void index_free(struct tree_index *index); /* accepts NULL */
+/* Preallocates the memtable for COUNT items that take SIZE bytes in all. */
+MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size);
+/* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */
+MUST_CHECK int index_insert(struct tree_index *index, struct slice items, size_t count,
+			    uint64_t seq);
+/* Updates the snapshot list from a SNAPSHOT item or its tombstone. Requires exclusive access. */
+MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
+/* Freezes the memtable, and directs inserts to FRESH. */
+void index_freeze(struct tree_index *index, struct memtable *fresh);
+/* Swaps the run set with *SET, and returns the frozen memtable, which the new runs contain. */
+struct memtable *index_install(struct tree_index *index, struct run_set **set);
+/* Takes over the contents of FRESH, which receives the old ones and can only be freed. */
+void index_swap(struct tree_index *index, struct tree_index *fresh);
+
+/* ---- Lookups (lookup.c) ---------------------------------------------------------------------- */
+
+struct item_copy {
+	struct slice value; /* points into BYTES */
+	uint8_t bytes[ITEM_VALUE_MAX];
+};
+
+/* Only -ENOENT means that KEY is absent. After any other error that is unknown. */
+MUST_CHECK int index_get(struct tree_index *index, struct key key, struct item_copy *ret);
+/* Called without a lock. Returns false to end the scan. */
+typedef bool item_fn(void *arg, const struct item *item);
+/* Scans the items that share the object and type of FROM, starting at FROM. */
+MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
+/* Scans all items, except those of deleted inodes. */
+MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
+/* -ESTALE: the inode does not exist. */
+MUST_CHECK int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
+/* Like index_inode(), given the results R and ITEM of a lookup. */
+MUST_CHECK int index_decode_inode(const struct tree_index *index, uint64_t number, int r,
+				  const struct item_copy *item, struct inode *ret);
+/* Returns the extent map of chunk NUMBER, which is empty for a hole. */
+MUST_CHECK int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
+				struct extent_map *ret);
+/* Lists up to MAX keys of memtable items with extents, starting at FROM. Returns the count. */
+size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret);
+bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
+bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
+
+/* ---- Segments (segments.c) ------------------------------------------------------------------- */
+
+/* Creates an empty segment whose UUID is greater than all earlier ones. */
+MUST_CHECK int segment_begin(struct tree_index *index, enum engine_class class,
+			     struct tree_segment **ret);
+/* Likewise for a run. No extent points into a run, so it gets no number. */
+MUST_CHECK int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid,
+				 struct engine_segment **ret);
+/* Enters an existing segment. -EBADMSG: NUMBER belongs to another UUID. */
+MUST_CHECK int segment_register(struct tree_index *index, uint32_t number, const struct uuid *uuid,
+				enum engine_class class);
+/* Both return NULL for an unknown segment. The search by UUID starts at *AT, and updates it. */
+struct tree_segment *segment_by_number(struct tree_index *index, uint32_t number);
+struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
+				     uint32_t *at);
+uint32_t segments_count(struct tree_index *index); /* exceeds every segment number */
+/* Keeps the segments of OLD allocated as long as INDEX, because readers may still use them. */
+void segments_retire(struct tree_index *index, struct tree_index *old);
+void segments_free(struct tree_index *index);
+/* -ENOENT: garbage collection has removed the segment. Look the extent up again. */
+MUST_CHECK int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data,
+				    size_t size);
+
+/* ---- Writing a run (run_writer.c) ------------------------------------------------------------ */
+
+struct run_writer {
+	struct tree_index *index;
+	struct engine_segment *segment;
+	struct run_handle name;
+	struct buf block, block_index;
+	struct key last;
+	struct segment_ref *refs; /* by segment number */
+	size_t ref_capacity;
+};
+
+MUST_CHECK int run_write_start(struct run_writer *writer, struct tree_index *index);
+/* Versions must arrive in sorted order. */
+MUST_CHECK int run_write(struct run_writer *writer, const struct version *version);
+/* Makes the run durable, but not the data to which it points. RET is NULL for an empty run. */
+MUST_CHECK int run_write_end(struct run_writer *writer, struct run **ret);
+/* Must always be called. Removes the segment unless run_write_end() has returned a run. */
+void run_write_done(struct run_writer *writer);
+
+#endif

@@ -1,0 +1,365 @@
+/*
+ * Reading items: from the table in memory, from the one that a checkpoint is writing, and from runs. The first one that has
+ * the item has its newest version.
+ *
+ * Tables are read under index.lock, runs without any lock. A checkpoint may remove a run meanwhile: then the view of that
+ * moment has the same items.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "tree/index/index.h"
+
+enum {
+	READ_TRIES_MAX = 8, /* times that a checkpoint may remove a run from under a reader */
+	VERSIONS_SIZE_MAX = 1 << 20, /* all versions of one key in a memtable */
+	BATCH_SIZE = 16 << 10        /* bytes of items that are copied from a table at once */
+};
+
+/*
+ * After a run was removed from under a reader for the TRIES-th time: 0, the view of this moment is worth a look. To a follower the
+ * newer runs come by tree_follow(), which another thread calls. It cannot while this one reads a file: -EREMCHG, begin anew.
+ */
+MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tries)
+{
+	const struct timespec pause = {.tv_nsec = 1000000L << tries};
+
+	if (tries == READ_TRIES_MAX)
+		return index->options->follows ? -EREMCHG : -EIO;
+	if (index->options->follows)
+		(void)nanosleep(&pause, NULL);
+	return 0;
+}
+
+/* Also if the item is gone: -ENOENT. */
+static int copy_item(const struct version *version, struct item_copy *ret)
+{
+	const struct slice *value = &version->item.value;
+
+	if (version->item.tombstone)
+		return -ENOENT;
+	memcpy(ret->bytes, value->data, value->size);
+	ret->value = (struct slice){.data = ret->bytes, .size = value->size};
+	return 0;
+}
+
+/* 1: RUN has a version of KEY up to the change AT, and RET the result of reading it; 0: none. */
+MUST_CHECK static int get_from_run(struct tree_index *index, struct run *run, struct key key,
+				   uint64_t at, struct item_copy *copy, int *ret)
+{
+	const struct version_key position = {.key = key, .seq = at};
+	struct run_iterator iter;
+	struct version version;
+
+	if (!run_reaches(run, key, key))
+		return 0;
+	int r = run_iterator_start(&iter, index->engine, index->blocks, run, &position);
+	if (r == 0)
+		r = iter.base.next(&iter.base, &version);
+	if (r == 1 && key_compare(version.item.key, key) == 0)
+		*ret = copy_item(&version, copy);
+	else if (r == 1)
+		r = 0;
+	run_iterator_done(&iter);
+	return r;
+}
+
+MUST_CHECK static int get_from_runs(struct tree_index *index, const struct run_set *set,
+				    struct key key, uint64_t at, struct item_copy *ret)
+{
+	int result = -ENOENT, r = 0;
+	for (unsigned i = 0; r == 0 && i < set->count; i++)
+		r = get_from_run(index, set->runs[i], key, at, ret, &result);
+	return r < 0 ? r : result;
+}
+
+/* index.lock: whether a table has it. */
+static bool get_from_memtables(const struct tree_index *index, struct key key, uint64_t at,
+			       struct version *ret)
+{
+	return memtable_get(index->memtable, key, at, ret) ||
+	       (index->frozen && memtable_get(index->frozen, key, at, ret));
+}
+
+int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
+{
+	struct tree_index *index = of->present;
+	struct version version;
+	unsigned tries = 0;
+	uint64_t at = of->at;
+	int r = 0;
+
+	do {
+		struct run_set *set = NULL;
+		(void)pthread_rwlock_rdlock(&index->lock);
+		if (get_from_memtables(index, key, at, &version))
+			r = copy_item(&version, ret);
+		else if (index->run_set->count == 0)
+			r = -ENOENT;
+		else
+			set = run_set_get(index->run_set);
+		(void)pthread_rwlock_unlock(&index->lock);
+		if (set)
+			r = get_from_runs(index, set, key, at, ret);
+		run_set_put(set);
+	} while (r == -EREMCHG && (r = prepare_retry(index, ++tries)) == 0);
+	return r;
+}
+
+/* ---- Many at once --------------------------------------------------------------------------- */
+
+/* The next items of a range, from all places. */
+struct batch {
+	struct tree_index *index;
+	struct key from, to; /* TO is the last one of this batch */
+	uint64_t at;
+	struct buf items, frozen; /* copies from the tables */
+	struct run_set *set;
+};
+
+/* index.lock: copies what TABLE has up to batch->to, and ends the batch earlier if that is much. */
+MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *table, struct buf *ret)
+{
+	struct memtable_cursor cursor;
+	struct version version;
+	struct key last = batch->from;
+	int r = 0;
+
+	memtable_seek(table, batch->from, &cursor);
+	while (r == 0 && memtable_next(&cursor, &version) &&
+	       key_compare(version.item.key, batch->to) <= 0) {
+		/* All versions of an item are in one batch. */
+		if (ret->size >= BATCH_SIZE && key_compare(version.item.key, last) != 0) {
+			batch->to = last;
+			break;
+		}
+		last = version.item.key;
+		r = version_append(ret, &version);
+	}
+	return r;
+}
+
+MUST_CHECK static int copy_tables(struct batch *batch)
+{
+	struct tree_index *index = batch->index;
+
+	buf_clear(&batch->items);
+	buf_clear(&batch->frozen);
+	(void)pthread_rwlock_rdlock(&index->lock);
+	int r = copy_range(batch, index->memtable, &batch->items);
+	if (r == 0 && index->frozen)
+		r = copy_range(batch, index->frozen, &batch->frozen);
+	batch->set = run_set_get(index->run_set);
+	(void)pthread_rwlock_unlock(&index->lock);
+	return r;
+}
+
+/* Calls FN for the newest version of each item up to the change AT; 1: it said that this is enough. */
+MUST_CHECK static int each_merged(const struct batch *batch, struct merge *merge, struct key *next,
+				  item_fn *fn, void *arg)
+{
+	struct version version;
+	int r = merge_start(merge);
+
+	while (r == 0 && (r = merge_next(merge, &version)) == 1) {
+		struct key key = version.item.key;
+		r = 0;
+		if (key_compare(key, batch->to) > 0)
+			break;
+		if (version.seq > batch->at || key_compare(key, *next) < 0)
+			continue; /* the second: an older version */
+		*next = key_after(key);
+		if (!version.item.tombstone && !fn(arg, &version.item))
+			return 1;
+	}
+	return r;
+}
+
+MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_fn *fn, void *arg)
+{
+	const struct version_key from = {.key = batch->from, .seq = UINT64_MAX};
+	struct run_iterator runs[RUNS_MAX];
+	struct bytes_iterator items, frozen;
+	struct merge merge = {.inputs = {&items.base, &frozen.base}, .count = 2};
+	unsigned count = 0;
+	int r = 0;
+
+	bytes_iterator_start(&items, (struct slice){batch->items.data, batch->items.size});
+	bytes_iterator_start(&frozen, (struct slice){batch->frozen.data, batch->frozen.size});
+	for (unsigned i = 0; r == 0 && i < batch->set->count; i++) {
+		struct run *run = batch->set->runs[i];
+		if (!run_reaches(run, batch->from, batch->to))
+			continue;
+		r = run_iterator_start(&runs[count], batch->index->engine, batch->index->blocks,
+				       run, &from);
+		merge.inputs[merge.count++] = &runs[count++].base;
+	}
+	if (r == 0)
+		r = each_merged(batch, &merge, next, fn, arg);
+	while (count > 0)
+		run_iterator_done(&runs[--count]);
+	return r;
+}
+
+/* TO is the last one. */
+MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
+				    item_fn *fn, void *arg)
+{
+	struct batch batch = {
+		.index = index->present,
+		.from = from,
+		.at = index->at,
+		.items = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
+		.frozen = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
+	};
+	unsigned tries = 0;
+	int r = 0;
+
+	while (r == 0 && key_compare(batch.from, to) <= 0) {
+		struct key next = batch.from;
+		batch.to = to;
+		r = copy_tables(&batch);
+		if (r == 0)
+			r = each_of_batch(&batch, &next, fn, arg);
+		run_set_put(batch.set);
+		if (r == 0)
+			next = key_after(batch.to);
+		/* A checkpoint has removed a run: on from where we are. */
+		else if (r == -EREMCHG)
+			r = prepare_retry(index, ++tries);
+		batch.from = next;
+	}
+	buf_done(&batch.items);
+	buf_done(&batch.frozen);
+	return r < 0 ? r : 0;
+}
+
+int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg)
+{
+	const struct key to = {.object = from.object, .sub = from.sub | ITEM_REST_MAX};
+	return each_of_range(index, from, to, fn, arg);
+}
+
+struct all {
+	item_fn *fn;
+	void *arg;
+	uint64_t inode; /* the last one that is there */
+};
+
+/* An inode comes before what belongs to it. */
+static bool is_there(void *arg, const struct item *item)
+{
+	struct all *all = arg;
+	uint64_t object = item->key.object;
+
+	if (object != 0 && key_type(item->key) == ITEM_INODE)
+		all->inode = object;
+	if (object != 0 && object != TREE_TOP && object != TREE_SPACE && object != all->inode)
+		return true;
+	return all->fn(all->arg, item);
+}
+
+int index_all(struct tree_index *index, item_fn *fn, void *arg)
+{
+	struct all all = {.fn = fn, .arg = arg};
+	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
+	return each_of_range(index, (struct key){0}, last, is_there, &all);
+}
+
+/* ---- Inodes --------------------------------------------------------------------------------- */
+
+/* TREE_TOP and TREE_SPACE are there before anything was changed. */
+static struct inode first_directory(const struct tree_index *index)
+{
+	return (struct inode){
+		.mode = S_IFDIR | 0755,
+		.links = 2,
+		.uid = index->options->uid,
+		.gid = index->options->gid,
+		.atime_ns = index->opened_ns,
+		.mtime_ns = index->opened_ns,
+		.ctime_ns = index->opened_ns,
+		.birth_ns = index->opened_ns,
+	};
+}
+
+int index_decode_inode(const struct tree_index *index, uint64_t number, int r,
+		       const struct item_copy *item, struct inode *ret)
+{
+	if (r == 0)
+		return inode_parse(item->value, ret);
+	if (r != -ENOENT)
+		return r;
+	if (number != TREE_TOP && number != TREE_SPACE)
+		return -ESTALE;
+	*ret = first_directory(index);
+	return 0;
+}
+
+int index_inode(struct tree_index *index, uint64_t number, struct inode *ret)
+{
+	struct item_copy item;
+	int r = index_get(index, key_of(ITEM_INODE, number, 0), &item);
+	return index_decode_inode(index, number, r, &item, ret);
+}
+
+bool index_is_remote(struct tree_index *index)
+{
+	struct engine_segment_info info;
+	bool remote = false;
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	struct run_set *set = run_set_get(index->run_set);
+	(void)pthread_rwlock_unlock(&index->lock);
+	for (unsigned i = 0; i < set->count && !remote; i++) {
+		engine_segment_info(index->engine, set->runs[i]->segment, &info);
+		remote = info.remote > 0;
+	}
+	run_set_put(set);
+	return remote;
+}
+
+int index_extent_map(struct tree_index *index, uint64_t inode, uint64_t number,
+		     struct extent_map *ret)
+{
+	struct item_copy item;
+	struct inode there;
+	int r;
+
+	if (number == 0) {
+		r = index_inode(index, inode, &there);
+		*ret = there.map;
+		return r;
+	}
+	r = index_get(index, key_of(ITEM_MAP, inode, number), &item);
+	ret->count = 0;
+	if (r == -ENOENT)
+		return 0;
+	return r < 0 ? r : map_parse(item.value, ret);
+}
+
+bool index_has_space(struct tree_index *index)
+{
+	struct item_copy item;
+	return index_get(index, key_of(ITEM_INODE, TREE_SPACE, 0), &item) == 0;
+}
+
+size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret)
+{
+	struct memtable_cursor cursor;
+	struct version version;
+	struct extent_map map;
+	size_t count = 0;
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	memtable_seek(index->memtable, from, &cursor);
+	while (count < max && memtable_next(&cursor, &version)) {
+		bool again = count > 0 && key_compare(ret[count - 1], version.item.key) == 0;
+		if (!again && item_map(&version.item, &map) && map.count > 0)
+			ret[count++] = version.item.key;
+	}
+	(void)pthread_rwlock_unlock(&index->lock);
+	return count;
+}

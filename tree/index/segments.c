@@ -1,0 +1,161 @@
+/* The segments of the engine that the tree has, by the numbers that stand in its pointers. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/invariant.h"
+#include "tree/index/index.h"
+
+/* L (segments_lock): SEGMENT gets its place. */
+static int enter(struct tree_index *index, struct tree_segment *segment)
+{
+	if (segment->number >= index->segment_capacity) {
+		size_t capacity = index->segment_capacity ? index->segment_capacity : 64;
+		while (capacity <= segment->number)
+			capacity *= 2;
+		struct tree_segment **segments =
+			realloc(index->segments, capacity * sizeof(struct tree_segment *));
+		if (!segments)
+			return -ENOMEM;
+		for (size_t i = index->segment_capacity; i < capacity; i++)
+			segments[i] = NULL;
+		index->segments = segments;
+		index->segment_capacity = capacity;
+	}
+	index->segments[segment->number] = segment;
+	if (segment->number >= index->segment_count)
+		index->segment_count = segment->number + (size_t)1;
+	/* Segments of earlier versions have random UUIDs. */
+	if (uuid_is_ordered(&segment->uuid) &&
+	    memcmp(&segment->uuid, &index->uuid_last, sizeof(segment->uuid)) > 0)
+		index->uuid_last = segment->uuid;
+	return 0;
+}
+
+int segment_begin(struct tree_index *index, enum engine_class class, struct tree_segment **ret)
+{
+	struct tree_segment *segment = calloc(1, sizeof(*segment));
+	struct engine_segment *engine;
+	if (!segment)
+		return -ENOMEM;
+	segment->class = class;
+
+	(void)pthread_mutex_lock(&index->segments_lock);
+	int r = uuid_after(&index->uuid_last, (uint64_t)inode_now_ns() / 1000000, &segment->uuid);
+	segment->number = index->segment_count ? (uint32_t)index->segment_count : 1;
+	if (r == 0)
+		r = engine_segment_begin(index->engine, class, &segment->uuid, &engine);
+	if (r == 0) {
+		segment->engine = engine;
+		r = enter(index, segment);
+	}
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	if (r < 0)
+		free(segment);
+	else
+		*ret = segment;
+	return r;
+}
+
+int segment_begin_run(struct tree_index *index, struct uuid *ret_uuid, struct engine_segment **ret)
+{
+	(void)pthread_mutex_lock(&index->segments_lock);
+	int r = uuid_after(&index->uuid_last, (uint64_t)inode_now_ns() / 1000000, ret_uuid);
+	if (r == 0)
+		r = engine_segment_begin(index->engine, ENGINE_CLASS_TREE_RUN, ret_uuid, ret);
+	if (r == 0)
+		index->uuid_last = *ret_uuid;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return r;
+}
+
+int segment_register(struct tree_index *index, uint32_t number, const struct uuid *uuid,
+		     enum engine_class class)
+{
+	struct tree_segment *segment = segment_by_number(index, number);
+	if (segment)
+		return uuid_equal(&segment->uuid, uuid) ? 0 : -EBADMSG;
+	if (number == 0 || number > UINT32_MAX >> (32 - (64 - POINTER_OFFSET_BITS)))
+		return -EBADMSG;
+
+	segment = calloc(1, sizeof(*segment));
+	if (!segment)
+		return -ENOMEM;
+	*segment = (struct tree_segment){
+		.uuid = *uuid,
+		.number = number,
+		.class = class,
+		.engine = engine_segment_find(index->engine, uuid),
+		.declared = true,
+	};
+	(void)pthread_mutex_lock(&index->segments_lock);
+	int r = enter(index, segment);
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	if (r < 0)
+		free(segment);
+	return r;
+}
+
+struct tree_segment *segment_by_number(struct tree_index *of, uint32_t number)
+{
+	struct tree_index *index = of->present;
+	(void)pthread_mutex_lock(&index->segments_lock);
+	struct tree_segment *segment = number < index->segment_count ? index->segments[number]
+								     : NULL;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return segment;
+}
+
+uint32_t segments_count(struct tree_index *index)
+{
+	(void)pthread_mutex_lock(&index->segments_lock);
+	size_t count = index->segment_count;
+	(void)pthread_mutex_unlock(&index->segments_lock);
+	return (uint32_t)count;
+}
+
+struct tree_segment *segment_by_uuid(struct tree_index *index, const struct uuid *uuid,
+				     uint32_t *at)
+{
+	const uint32_t count = segments_count(index);
+
+	for (uint32_t i = 0; i < count; i++, *at = (*at + 1) % count) {
+		struct tree_segment *segment = segment_by_number(index, *at);
+		if (segment && uuid_equal(&segment->uuid, uuid))
+			return segment;
+	}
+	return NULL;
+}
+
+void segments_free(struct tree_index *index)
+{
+	for (size_t i = 0; i < index->segment_count; i++)
+		free(index->segments[i]);
+	free(index->segments);
+	while (index->retired) {
+		struct tree_segment *segment = index->retired;
+		index->retired = segment->next_retired;
+		free(segment);
+	}
+}
+
+void segments_retire(struct tree_index *index, struct tree_index *old)
+{
+	for (size_t i = 0; i < old->segment_count; i++) {
+		struct tree_segment *segment = old->segments[i];
+		if (!segment)
+			continue;
+		segment->next_retired = index->retired;
+		index->retired = segment;
+	}
+	old->segment_count = 0;
+}
+
+int segment_read_pointer(struct tree_index *index, uint64_t pointer, void *data, size_t size)
+{
+	struct tree_segment *segment = segment_by_number(index, pointer_segment(pointer));
+	struct engine_segment *engine = segment ? segment->engine : NULL;
+
+	return engine ? segment_read(index->engine, engine, data, size, pointer_offset(pointer))
+		      : -ENOENT;
+}

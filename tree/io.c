@@ -1,0 +1,238 @@
+/* Operations on the contents of a file: open, close, read, write, fallocate and lseek. */
+#include <errno.h>
+#include <linux/falloc.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/invariant.h"
+#include "tree/core.h"
+
+/* Limit on the dirty pages of all files. Above it, a write first writes back the oldest files. */
+enum { MEMORY_MAX = 64 << 20 };
+
+int tree_hold(struct tree *tree, uint64_t inode)
+{
+	struct inode there;
+	struct file *file;
+
+	int r = file_get(tree->files, inode, &file);
+	if (r < 0)
+		return r;
+	file_hold(tree->files, file);
+	/* Whoever removes its last name looks at the holders under this lock: he has done so by now, or sees this one. */
+	(void)pthread_mutex_lock(&tree->log->lock);
+	r = index_inode(tree->index, inode, &there);
+	(void)pthread_mutex_unlock(&tree->log->lock);
+	if (r < 0)
+		(void)file_unhold(tree->files, file);
+	file_put(tree->files, file);
+	return r;
+}
+
+/* An inode without a name goes with its last holder. */
+static int remove_orphan(struct tree *tree, uint64_t number)
+{
+	struct transaction txn;
+	struct inode inode;
+
+	int r = index_inode(tree->index, number, &inode);
+	if (r < 0 || inode.links > 0)
+		return r == -ESTALE ? 0 : r;
+	r = txn_begin(tree->log, &txn);
+	if (r < 0)
+		return r;
+	r = txn_inode(&txn, number, &inode);
+	/* Somebody has opened it, or given it a name. */
+	if (r < 0 || inode.links > 0 || file_is_held(tree->files, number))
+		return txn_end(&txn, 0);
+	r = txn_delete(&txn, key_of(ITEM_INODE, number, 0));
+	if (r == 0)
+		r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, number));
+	return txn_end(&txn, r);
+}
+
+void tree_release(struct tree *tree, uint64_t inode)
+{
+	struct file *file = file_find(tree->files, inode);
+
+	invariant(file != NULL);
+	const bool last = file_unhold(tree->files, file);
+	/* If it fails, the next mount removes it. */
+	if (last)
+		(void)!remove_orphan(tree, inode);
+	/*
+	 * The truncation is in the log, so the next commit would make an empty file durable. Like
+	 * ext4's auto_da_alloc, log the new contents at close. After a failure the file stays dirty,
+	 * and the flusher retries and reports.
+	 */
+	if (last ? atomic_exchange(&file->rewritten, false) : atomic_load(&file->rewritten))
+		(void)!writeback_inode(tree->files, inode);
+	file_put(tree->files, file);
+}
+
+int tree_read(struct tree *tree, uint64_t inode, void *data, size_t size, uint64_t offset,
+	      size_t *ret)
+{
+	return files_read(tree->files, inode, data, size, offset, ret);
+}
+
+void tree_dirty(struct tree *tree, struct tree_dirty *ret)
+{
+	files_account(tree->files, ret);
+}
+
+int drop_setid_after_write(struct tree *tree, uint64_t number, const struct inode *inode)
+{
+	struct tree_attr attr;
+	if (!(inode->mode & (S_ISUID | S_ISGID)) &&
+	    xattr_probe(tree->index, number, XATTR_CAPABILITY) == -ENODATA)
+		return 0;
+	return tree_set(tree, number, TREE_DROP_SETID, &(struct tree_attr){0}, &attr);
+}
+
+/* Files that were written to longest ago give their pages to the log, until all fit into memory. */
+MUST_CHECK static int limit_dirty_memory(struct tree *tree)
+{
+	int r = 0;
+
+	while (r == 0 && files_size(tree->files) > MEMORY_MAX)
+		r = writeback_oldest(tree->files, false);
+	return r < 0 ? r : 0;
+}
+
+bool tree_write_waits(const struct tree *tree, size_t size)
+{
+	return size >= (size_t)LONG_PAGES_MIN * PAGE_SIZE_ ||
+	       files_size(tree->files) > MEMORY_MAX / 2;
+}
+
+int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
+	       unsigned flags)
+{
+	struct range range = {.offset = offset, .size = size};
+	struct inode inode;
+	struct file *file;
+
+	int r = tree->log->read_only ? -EROFS : engine_check_writable(tree->engine, NULL);
+	if (r == 0)
+		r = limit_dirty_memory(tree);
+	if (r == 0)
+		r = free_space_take(tree->gc, size);
+	if (r == 0)
+		r = file_get(tree->files, number, &file);
+	if (r < 0)
+		return r;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	r = file_inode(tree->files, file, &inode);
+	if (r == 0 && size > FILE_SIZE_MAX - range.offset)
+		r = -EFBIG;
+	if (r == 0 && size > 0)
+		r = file_write(tree->files, file, &inode, &range, data);
+	(void)pthread_rwlock_unlock(&file->lock);
+	if (r == 0 && !(flags & TREE_KEEP_SETID))
+		r = drop_setid_after_write(tree, number, &inode);
+	file_put(tree->files, file);
+	return r;
+}
+
+int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset, uint64_t size)
+{
+	const struct range range = {.offset = offset, .size = size};
+	struct file *file;
+
+	if (mode & ~(FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
+		return -EOPNOTSUPP;
+	if (size == 0 || size > FILE_SIZE_MAX || offset > FILE_SIZE_MAX - size)
+		return size == 0 ? -EINVAL : -EFBIG;
+	/* Nothing is set aside, but what cannot fit is refused, as programs count on it. */
+	int r = mode & FALLOC_FL_PUNCH_HOLE ? 0 : free_space_take(tree->gc, size);
+	if (r == 0)
+		r = file_get(tree->files, number, &file);
+	if (r < 0)
+		return r;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	r = file_allocate(tree->files, file, mode, &range);
+	(void)pthread_rwlock_unlock(&file->lock);
+	file_put(tree->files, file);
+	return r;
+}
+
+/* ---- Where data is -------------------------------------------------------------------------- */
+
+struct seeking {
+	uint64_t page; /* the first one that may be it */
+	bool data;     /* data is looked for, else a hole */
+	bool found;
+	int result;
+};
+
+/* Goes on through the map of the chunk NUMBER, behind which nothing is known yet. */
+static void seek_map(struct seeking *seeking, uint64_t number, const struct extent_map *map)
+{
+	uint64_t begin = number * CHUNK_PAGES;
+
+	if (seeking->page < begin) { /* there are no maps in between */
+		seeking->found = !seeking->data;
+		if (seeking->found)
+			return;
+		seeking->page = begin;
+	}
+	while (!seeking->found && seeking->page < begin + CHUNK_PAGES) {
+		bool data = map_find(map, (unsigned)(seeking->page - begin)) != NULL;
+		seeking->found = data == seeking->data;
+		seeking->page += seeking->found ? 0 : 1;
+	}
+}
+
+static bool seek_item(void *arg, const struct item *item)
+{
+	struct seeking *seeking = arg;
+	struct extent_map map;
+	if (key_rest(item->key) >= CHUNKS_OF_XATTRS)
+		return false;
+	seeking->result = map_parse(item->value, &map);
+	if (seeking->result < 0)
+		return false;
+	seek_map(seeking, key_rest(item->key), &map);
+	return !seeking->found;
+}
+
+int tree_seek(struct tree *tree, uint64_t number, uint64_t offset, int whence, uint64_t *ret)
+{
+	struct seeking seeking = {.page = offset / PAGE_SIZE_, .data = whence == SEEK_DATA};
+	struct inode inode;
+	struct file *file;
+
+	if (whence != SEEK_DATA && whence != SEEK_HOLE)
+		return -EINVAL;
+	int r = file_get(tree->files, number, &file);
+	if (r < 0)
+		return r;
+	(void)pthread_rwlock_wrlock(&file->lock);
+	r = file_inode(tree->files, file, &inode);
+	if (r == 0 && offset >= inode.size)
+		r = -ENXIO;
+	if (r == 0)
+		r = writeback_file(tree->files, file);
+	if (r == 0)
+		r = index_inode(tree->index, number, &inode);
+	if (r == 0 && seeking.page < CHUNK_PAGES)
+		seek_map(&seeking, 0, &inode.map);
+	if (r == 0 && !seeking.found)
+		r = index_each(tree->index, key_of(ITEM_MAP, number, seeking.page / CHUNK_PAGES),
+			       seek_item, &seeking);
+	(void)pthread_rwlock_unlock(&file->lock);
+	file_put(tree->files, file);
+	if (r < 0 || seeking.result < 0)
+		return r < 0 ? r : seeking.result;
+	uint64_t found = seeking.page * PAGE_SIZE_;
+	if (!seeking.found) /* behind the last map there is a hole up to the end */
+		found = seeking.data ? inode.size : found;
+	if (found >= inode.size) {
+		if (seeking.data)
+			return -ENXIO;
+		found = inode.size;
+	}
+	*ret = found > offset ? found : offset;
+	return 0;
+}

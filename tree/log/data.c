@@ -1,0 +1,104 @@
+/* Appends file pages to the open data segment, and starts a new segment when that one is full. */
+#include "tree/log/log.h"
+
+/* Of a data segment: a share of the disk, since space comes back as whole segments. */
+#define DATA_SIZE_MIN ((uint64_t)16 << 20)
+#define DATA_SIZE_MAX ((uint64_t)1 << 30)
+enum { DATA_DISK_SHARE = 64 };
+
+uint64_t data_segment_max(uint64_t disk_total)
+{
+	uint64_t size = disk_total / DATA_DISK_SHARE;
+	return size < DATA_SIZE_MIN ? DATA_SIZE_MIN : size > DATA_SIZE_MAX ? DATA_SIZE_MAX : size;
+}
+
+/* data_lock */
+MUST_CHECK static int end_segment(struct tree_log *log)
+{
+	if (!log->data)
+		return 0;
+	const struct engine_position all = {.segment = log->data->engine, .length = UINT64_MAX};
+	int r = engine_commit_here(log->engine, &all, 1, NULL);
+	if (r < 0)
+		return r;
+	engine_segment_end(log->engine, log->data->engine);
+	(void)pthread_mutex_lock(&log->lock);
+	log_note_ended(log, log->data->number);
+	log->data = NULL;
+	log->data_referenced = 0;
+	(void)pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+int data_segment_end(struct tree_log *log)
+{
+	(void)pthread_mutex_lock(&log->data_lock);
+	int r = end_segment(log);
+	(void)pthread_mutex_unlock(&log->data_lock);
+	return r;
+}
+
+/* data_lock: the segment for SIZE more bytes. */
+MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct tree_segment **ret)
+{
+	struct engine_segment_info info;
+	struct engine_stats stats;
+
+	if (log->data) {
+		engine_segment_info(log->engine, log->data->engine, &info);
+		if (info.length + size <= log->data_max) {
+			*ret = log->data;
+			return 0;
+		}
+	}
+	engine_stats(log->engine, &stats);
+	int r = end_segment(log);
+	if (r == 0)
+		r = segment_begin(log->index, ENGINE_CLASS_TREE_DATA, ret);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&log->lock);
+	log->data = *ret;
+	log->data_max = log->options->data_size ? log->options->data_size
+						: data_segment_max(stats.disk_total);
+	log->data_referenced = 0;
+	(void)pthread_mutex_unlock(&log->lock);
+	return 0;
+}
+
+int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
+	       uint64_t *ret)
+{
+	struct tree_segment *segment;
+	uint64_t offset, size = ENGINE_FRAME_HEADER_SIZE;
+
+	for (int i = 0; i < count; i++)
+		size += iov[i].iov_len;
+	(void)pthread_mutex_lock(&log->data_lock);
+	int r = data_segment(log, size, &segment);
+	if (r == 0)
+		r = engine_segment_atom(log->engine, segment->engine, FORMAT_DATA, iov, count,
+					&offset);
+	if (r == 0)
+		atomic_fetch_add(&segment->staged, pages);
+	(void)pthread_mutex_unlock(&log->data_lock);
+	if (r < 0)
+		return r;
+	*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
+	return 0;
+}
+
+void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages)
+{
+	atomic_fetch_sub(&segment_by_number(log->index, pointer_segment(pointer))->staged, pages);
+}
+
+void data_commit_local(struct tree_log *log)
+{
+	(void)pthread_mutex_lock(&log->lock);
+	const struct engine_position all = {.segment = log->data ? log->data->engine : NULL,
+					    .length = UINT64_MAX};
+	(void)pthread_mutex_unlock(&log->lock);
+	if (all.segment)
+		(void)!engine_commit_here(log->engine, &all, 1, NULL);
+}

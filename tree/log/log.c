@@ -1,0 +1,292 @@
+/*
+ * The log of changes: a chain of segments of the class TREE_LOG. docs/internals/metadata.md has the bytes.
+ *
+ * Each segment begins with a Head, which names the one before and says up to where that one counts. What lies behind is
+ * void. A change counts if the change before it counts and all bytes are there to which it points. Nobody appends to a
+ * segment of an earlier mount: the first change of a mount begins a new one.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+#include "tree/log/log.h"
+
+int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret)
+{
+	struct tree_log *log = *ret = calloc(1, sizeof(*log));
+	pthread_rwlockattr_t attr;
+
+	if (!log)
+		return -ENOMEM;
+	log->present = log;
+	log->engine = e;
+	log->options = options;
+	log->inode_last = TREE_TOP;
+	log->adopted.max = SIZE_MAX;
+	(void)pthread_mutex_init(&log->lock, NULL);
+	(void)pthread_mutex_init(&log->data_lock, NULL);
+	(void)pthread_mutex_init(&log->follow_lock, NULL);
+	/* A steady stream of readers must not starve a follower's replay. */
+	(void)pthread_rwlockattr_init(&attr);
+	(void)pthread_rwlockattr_setkind_np(&attr, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
+	(void)pthread_rwlock_init(&log->apply_lock, &attr);
+	(void)pthread_rwlockattr_destroy(&attr);
+	int r = index_new(e, options, &log->index);
+	if (r == 0)
+		r = uuid_random(&log->uuid);
+	if (r == 0)
+		atomic_store(&log->index->seed, load_le64(log->uuid.bytes));
+	return r;
+}
+
+void log_free(struct tree_log *log)
+{
+	if (!log)
+		return;
+	index_free(log->index);
+	buf_done(&log->adopted);
+	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers); i++)
+		free(atomic_load(&log->span_buffers[i]));
+	(void)pthread_mutex_destroy(&log->lock);
+	(void)pthread_mutex_destroy(&log->data_lock);
+	(void)pthread_mutex_destroy(&log->follow_lock);
+	(void)pthread_rwlock_destroy(&log->apply_lock);
+	free(log);
+}
+
+void report_event(struct tree_log *log, const struct reterr *event)
+{
+	if (log->options->report)
+		log->options->report(log->options->arg, event);
+}
+
+void report_failure(struct tree_log *log, int r, const char *what, const char *then)
+{
+	struct reterr event;
+
+	if (r >= 0)
+		return;
+	reterr_set(&event, r, "%s: %s. %s", what, strerror(-r), then);
+	report_event(log, &event);
+}
+
+/* ---- Writing -------------------------------------------------------------------------------- */
+
+/* log.lock, which also keeps tree->view as it is */
+MUST_CHECK static int log_begin(struct tree_log *log)
+{
+	uint8_t bytes[LOG_HEADER_SIZE_MAX];
+	struct tree_segment *segment;
+	uint64_t offset;
+
+	int r = engine_require_tree(log->engine, NULL);
+	if (r == 0)
+		r = segment_begin(log->index, ENGINE_CLASS_TREE_LOG, &segment);
+	if (r < 0)
+		return r;
+	struct log_header header = {
+		.tree = log->uuid,
+		.previous = log->previous,
+		.replay = log->replay,
+		.seq = log->seq - log->adopted_count,
+		.previous_end = log->previous_end,
+		.inode_next = log->inode_last + 1,
+		.seed = log->index->seed,
+		.garbage = atomic_load(&log->garbage),
+		.number = segment->number,
+		.run_count = (uint16_t)log->index->run_set->count,
+	};
+	if (uuid_is_zero(&header.replay.segment))
+		header.replay.segment = segment->uuid;
+	for (unsigned i = 0; i < log->index->run_set->count; i++)
+		header.runs[i] = log->index->run_set->runs[i]->name;
+	const struct iovec iov = {.iov_base = bytes, .iov_len = log_header_store(&header, bytes)};
+	r = engine_segment_atom(log->engine, segment->engine, FORMAT_LOG_HEADER, &iov, 1, &offset);
+	if (r < 0)
+		return r;
+	log->replay = header.replay;
+	segment->declared = true;
+	log->segment = segment;
+	atomic_store(&log->owned, true);
+	log->end = offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len;
+	return 0;
+}
+
+/* As many as a change's header has room for. */
+static uint32_t pages_of(uint64_t bytes)
+{
+	uint64_t pages = bytes >> PAGE_SHIFT;
+	return pages < UINT32_MAX ? (uint32_t)pages : UINT32_MAX;
+}
+
+void log_account(struct tree_log *log, uint64_t size, const uint8_t *header)
+{
+	uint64_t freed = (uint64_t)load_le32(header + 12) << PAGE_SHIFT;
+	atomic_fetch_add(&log->replay_size, size);
+	atomic_fetch_add(&log->garbage, size + freed);
+}
+
+MUST_CHECK static int append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
+{
+	uint8_t header[TXN_HEADER_SIZE] = {0};
+
+	int r = log->segment ? 0 : log_begin(log);
+	if (r < 0)
+		return r;
+	store_le64(header, txn->seq);
+	store_le32(header + 8, (uint32_t)txn->data.size);
+	store_le32(header + 12, pages_of(txn->freed));
+	const struct iovec iov[] = {
+		{.iov_base = header, .iov_len = sizeof(header)},
+		{.iov_base = txn->data.data, .iov_len = txn->data.size},
+		{.iov_base = txn->items.data, .iov_len = txn->items.size},
+	};
+	r = engine_segment_atom(log->engine, log->segment->engine, FORMAT_TRANSACTION, iov,
+				ARRAY_SIZE(iov), ret);
+	if (r == 0)
+		log_account(log, txn->data.size + txn->items.size, header);
+	if (r == 0)
+		log->end = *ret + ENGINE_FRAME_HEADER_SIZE + sizeof(header) + txn->data.size +
+			   txn->items.size;
+	return r;
+}
+
+int log_append_adopted(struct tree_log *log)
+{
+	struct buf *adopted = &log->adopted;
+	size_t done = 0;
+	int r = 0;
+
+	while (r == 0 && log->adopted_count > 0) {
+		const size_t size = load_le32(adopted->data + done);
+		const struct transaction txn = {
+			.items = {.data = adopted->data + done + 4, .size = size},
+			.seq = log->seq - log->adopted_count + 1};
+		uint64_t offset;
+		r = append(log, &txn, &offset);
+		if (r == 0) {
+			done += 4 + size;
+			log->adopted_count--;
+		}
+	}
+	if (done > 0) {
+		adopted->size -= done;
+		memmove(adopted->data, adopted->data + done, adopted->size);
+	}
+	return r;
+}
+
+int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
+{
+	int r = log_append_adopted(log);
+	return r < 0 ? r : append(log, txn, ret);
+}
+
+/* ---- Making it durable ---------------------------------------------------------------------- */
+
+enum { OPEN_SEGMENTS_MAX = 2 };
+
+/* log.lock: the log, and DATA_LENGTH bytes of tree->data. Returns how many positions that are. */
+static size_t open_positions(const struct tree_log *log, uint64_t data_length,
+			     struct engine_position ret[static OPEN_SEGMENTS_MAX])
+{
+	size_t count = 0;
+
+	if (log->segment)
+		ret[count++] = (struct engine_position){.segment = log->segment->engine,
+							.length = log->end};
+	if (log->data && data_length)
+		ret[count++] = (struct engine_position){.segment = log->data->engine,
+							.length = data_length};
+	return count;
+}
+
+int log_commit_local(struct tree_log *log)
+{
+	struct engine_position positions[OPEN_SEGMENTS_MAX];
+
+	int r = log_append_adopted(log);
+	if (r < 0)
+		return r;
+	const size_t count = open_positions(log, UINT64_MAX, positions);
+	return count ? engine_commit_here(log->engine, positions, count, NULL) : 0;
+}
+
+void log_note_ended(struct tree_log *log, uint32_t number)
+{
+	if (log->unconfirmed_first == 0 || number < log->unconfirmed_first)
+		log->unconfirmed_first = number;
+	log->ended_count++;
+}
+
+/* log.lock: every ended segment that the keeper may lack. Returns how many there are. */
+static size_t ended_positions(struct tree_log *log, uint32_t end, struct engine_position *ret)
+{
+	size_t count = 0;
+
+	for (uint32_t i = log->unconfirmed_first; i < end; i++) {
+		const struct tree_segment *segment = segment_by_number(log->index, i);
+		if (segment && segment->engine && segment != log->segment && segment != log->data)
+			ret[count++] = (struct engine_position){.segment = segment->engine,
+								.length = UINT64_MAX};
+	}
+	return count;
+}
+
+int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
+	       struct reterr *err)
+{
+	struct engine_position few[OPEN_SEGMENTS_MAX];
+
+	(void)pthread_mutex_lock(&log->lock);
+	const uint64_t ended_count = log->ended_count;
+	const uint32_t end = log->unconfirmed_first ? segments_count(log->index) : 0;
+	struct engine_position *positions =
+		end ? calloc(end + OPEN_SEGMENTS_MAX, sizeof(*positions)) : few;
+	size_t count = 0;
+	if (positions) {
+		count = open_positions(log, all_data ? UINT64_MAX : log->data_referenced,
+				       positions);
+		count += ended_positions(log, end, positions + count);
+	}
+	(void)pthread_mutex_unlock(&log->lock);
+	if (!positions)
+		return -ENOMEM;
+	int r = count ? engine_commit_for(log->engine, positions, count, caller, err) : 0;
+	if (positions == few)
+		return r;
+	free(positions);
+	(void)pthread_mutex_lock(&log->lock);
+	if (r == 0 && log->ended_count == ended_count)
+		log->unconfirmed_first = 0;
+	(void)pthread_mutex_unlock(&log->lock);
+	return r;
+}
+
+uint64_t log_last_seq(struct tree_log *log)
+{
+	(void)pthread_mutex_lock(&log->lock);
+	uint64_t seq = log->seq;
+	(void)pthread_mutex_unlock(&log->lock);
+	return seq;
+}
+
+bool log_is_replayed(const struct tree_log *log, enum engine_class class, const struct uuid *uuid)
+{
+	return class == ENGINE_CLASS_TREE_LOG &&
+	       memcmp(uuid, &log->replay.segment, sizeof(*uuid)) >= 0;
+}
+
+int log_rotate(struct tree_log *log)
+{
+	if (log->segment) {
+		log->previous = log->segment->uuid;
+		log->previous_end = log->end;
+		log_note_ended(log, log->segment->number);
+		engine_segment_end(log->engine, log->segment->engine);
+		log->segment = NULL;
+	}
+	return log_begin(log);
+}

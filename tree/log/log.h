@@ -1,0 +1,161 @@
+/*
+ * The tree's write-ahead log, and the data segments to which it points. A transaction is appended
+ * to the log and then inserted into the index; replay rebuilds the index from the log.
+ */
+#ifndef PROTOFS_TREE_LOG_LOG_H
+#define PROTOFS_TREE_LOG_LOG_H
+
+#include "tree/index/index.h"
+
+/* How much of the log was readable when the tree was opened. */
+enum tree_state {
+	TREE_INTACT,
+	TREE_PARTIAL,     /* the log is corrupt; the tree has the state before the corruption */
+	TREE_NAMELESS,    /* likewise, and the top directory has no entry left */
+	TREE_UNREACHABLE, /* the log is on a remote that did not respond */
+};
+
+struct tree_log {
+	/* Immutable once the tree is open: */
+	struct tree_log *present; /* itself; in a snapshot, the log of the live tree */
+	struct tree_index *index; /* owned */
+	struct engine *engine;
+	const struct tree_options *options;
+	bool restored; /* replay only segments that were restored from a backup */
+	enum tree_state state;
+	bool read_only;
+
+	/* This store has written a log. Until then a restore may be running, so the tree is idle. */
+	atomic_bool owned;
+	atomic_ullong replay_size; /* bytes that the next mount would replay */
+	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
+	_Atomic(uint8_t *) span_buffers[8]; /* idle buffers for long reads of data segments */
+
+	pthread_mutex_t follow_lock; /* serializes log_follow() */
+	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */
+
+	pthread_mutex_t lock; /* serializes transactions, and protects this group */
+	struct uuid uuid;     /* identifies the tree */
+	uint64_t seq;         /* sequence number of the last transaction */
+	uint64_t inode_last;
+	struct tree_segment *segment; /* the open log segment; NULL until one is needed */
+	uint64_t end;                 /* of its last transaction */
+	struct uuid previous;         /* the preceding log segment */
+	uint64_t previous_end;        /* its valid length */
+	/* Ended segments from this number on may be durable only locally. 0: there are none. */
+	uint32_t unconfirmed_first;
+	uint64_t ended_count;       /* calls of log_note_ended() */
+	struct replay_point replay; /* zero until the first log segment exists */
+	struct buf adopted; /* unlogged transactions of tree_adopt(): {u32 size, items} each */
+	uint64_t adopted_count;
+	uint64_t data_referenced; /* transactions point into DATA up to this offset */
+
+	pthread_mutex_t data_lock; /* serializes appends to DATA */
+	struct tree_segment *data; /* the open data segment; changed under both locks */
+	uint64_t data_max;         /* its size limit */
+};
+
+static inline bool log_is_damaged(const struct tree_log *log)
+{
+	return log->state != TREE_INTACT;
+}
+
+/* ---- Transactions (transaction.c) ------------------------------------------------------------ */
+
+enum {
+	TXN_ITEMS_MAX = 2048,
+	TXN_SIZE_MAX = (1 << 20) - 4096, /* the engine appends a frame of this size atomically */
+	TXN_HEADER_SIZE = 16,
+};
+
+struct transaction {
+	struct tree_log *log;
+	struct buf items;
+	size_t count, declarations; /* all items, and the SEGMENT items among them */
+	struct buf data;            /* embedded file pages */
+	uint64_t data_referenced;   /* the new value of log.data_referenced */
+	uint64_t added;             /* bytes of other segments that it maps into a file */
+	uint64_t freed;             /* bytes that it unmaps */
+	uint64_t seq;
+	bool adopts; /* deferred in log.adopted until the next ordinary transaction */
+};
+
+/* Takes log.lock. -EROFS: the tree is read-only. */
+MUST_CHECK int txn_begin(struct tree_log *log, struct transaction *ret);
+/* Logs and applies all items atomically if R is 0; otherwise aborts and returns R. Unlocks. */
+MUST_CHECK int txn_end(struct transaction *txn, int r);
+/* The same pair for a caller that holds log.lock and keeps it. */
+void txn_start(struct tree_log *log, struct transaction *ret);
+MUST_CHECK int txn_finish(struct transaction *txn, int r);
+
+/* Copies VALUE. -EFBIG: the transaction is full. */
+MUST_CHECK int txn_put(struct transaction *txn, struct key key, const void *value, size_t size);
+MUST_CHECK int txn_put_inode(struct transaction *txn, uint64_t number, const struct inode *inode);
+/* Replaces the map of CHUNK, which covered STORED_BEFORE bytes. The caller then puts INODE. */
+MUST_CHECK int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode,
+			   uint64_t chunk, uint64_t stored_before, const struct extent_map *map);
+MUST_CHECK int txn_delete(struct transaction *txn, struct key key);
+/* Like index_get() and index_inode(), but the transaction sees its own writes. */
+MUST_CHECK int txn_get(struct transaction *txn, struct key key, struct item_copy *ret);
+MUST_CHECK int txn_inode(struct transaction *txn, uint64_t number, struct inode *ret);
+/* Stores DATA in the transaction itself, and returns a relative pointer to it. */
+MUST_CHECK int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret);
+/* Makes the pointers of ITEMS, logged in SEGMENT at OFFSET, absolute, and inserts the items. */
+MUST_CHECK int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
+			 uint64_t offset);
+
+/* ---- Appending and committing (log.c) -------------------------------------------------------- */
+
+/* Creates an empty log and index. Borrows OPTIONS. The caller frees RET, also after a failure. */
+MUST_CHECK int log_new(struct engine *e, const struct tree_options *options, struct tree_log **ret);
+void log_free(struct tree_log *log); /* accepts NULL */
+void report_event(struct tree_log *log, const struct reterr *event);
+/* If R is an error, reports "WHAT: cause. THEN". */
+void report_failure(struct tree_log *log, int r, const char *what, const char *then);
+uint64_t log_last_seq(struct tree_log *log);
+/* Adds a transaction of SIZE bytes to log.replay_size and log.garbage. */
+void log_account(struct tree_log *log, uint64_t size, const uint8_t *header);
+/*
+ * Makes the log and the data to which it points durable at the configured level; with ALL_DATA,
+ * staged pages too. Waiting for a majority or an upload is unbounded, so it holds no lock.
+ */
+MUST_CHECK int log_commit(struct tree_log *log, bool all_data, const struct remote_caller *caller,
+			  struct reterr *err);
+
+/* The rest of this section requires log.lock. RET is the offset of the appended frame. */
+MUST_CHECK int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret);
+MUST_CHECK int log_append_adopted(struct tree_log *log);
+/* Makes the log and all data durable on the local disk. */
+MUST_CHECK int log_commit_local(struct tree_log *log);
+/* After a commit: starts a log segment whose header records log.replay and the current runs. */
+MUST_CHECK int log_rotate(struct tree_log *log);
+/* Segment NUMBER is complete and locally durable. The next log_commit() includes it. */
+void log_note_ended(struct tree_log *log, uint32_t number);
+/* Whether the next mount would replay this segment. */
+bool log_is_replayed(const struct tree_log *log, enum engine_class class, const struct uuid *uuid);
+
+/* ---- Data segments (data.c) ------------------------------------------------------------------ */
+
+enum { STAGE_PAGES_MAX = 2 * CHUNK_PAGES }; /* in one frame */
+/* Appends a frame, and pins its segment until data_unstage() was called for PAGES pages. */
+MUST_CHECK int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
+			  uint64_t *ret_pointer);
+void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
+/* Flushes the open data segment. A failure surfaces in the next fsync of its bytes. */
+void data_commit_local(struct tree_log *log);
+/* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
+MUST_CHECK int data_segment_end(struct tree_log *log);
+uint64_t data_segment_max(uint64_t disk_total);
+
+/* ---- Replay (replay.c, follow.c) ------------------------------------------------------------- */
+
+/* Finds the newest log header, opens its runs and applies all valid transactions. */
+MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
+/* Whether part of the log or of a run may exist only on the remote. */
+bool log_may_be_remote(struct tree_log *log);
+/* Implements tree_follow(). */
+MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
+/* Takes over the replayed state of FRESH, which can then only be freed. */
+void log_swap(struct tree_log *log, struct tree_log *fresh);
+
+#endif

@@ -1,0 +1,294 @@
+/* Changes: what becomes true at once, is appended to the log and then put into the table of items. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/invariant.h"
+#include "base/mutation.h"
+#include "tree/log/log.h"
+
+/* ---- Building ------------------------------------------------------------------------------- */
+
+void txn_start(struct tree_log *log, struct transaction *ret)
+{
+	*ret = (struct transaction){
+		.log = log,
+		.items = {.max = TXN_SIZE_MAX},
+		.data = {.max = TXN_SIZE_MAX},
+		.seq = log->seq + 1,
+		.data_referenced = log->data_referenced,
+	};
+}
+
+int txn_begin(struct tree_log *log, struct transaction *ret)
+{
+	int r = log->read_only ? -EROFS : engine_check_writable(log->engine, NULL);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&log->lock);
+	txn_start(log, ret);
+	return 0;
+}
+
+static int add_item(struct transaction *txn, const struct item *item)
+{
+	if (txn->count - txn->declarations == TXN_ITEMS_MAX ||
+	    txn->items.size + txn->data.size + item->value.size + ITEM_HEADER_SIZE >
+		    TXN_SIZE_MAX - TXN_HEADER_SIZE)
+		return -EFBIG;
+	txn->count++;
+	return item_append(&txn->items, item);
+}
+
+int txn_delete(struct transaction *txn, struct key key)
+{
+	return add_item(txn, &(struct item){.key = key, .tombstone = true});
+}
+
+/* What the change itself has put for KEY. */
+static bool own_item(const struct transaction *txn, struct key key, struct item *ret)
+{
+	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
+	struct item item;
+	bool any = false;
+
+	while (rest.size > 0) {
+		int r = item_take(&rest, &item);
+		invariant(r == 0); /* we have written it */
+		if (key_compare(item.key, key) == 0) {
+			*ret = item;
+			any = true;
+		}
+	}
+	return any;
+}
+
+/* SEGMENT, to which an item points up to the byte END, has its number in the log. */
+static int declare_segment(struct transaction *txn, struct tree_segment *segment, uint64_t end)
+{
+	uint8_t value[sizeof(segment->uuid.bytes) + 1];
+	struct item item = {.key = key_of(ITEM_SEGMENT, 0, segment->number),
+			    .value = {.data = value, .size = sizeof(value)}};
+	struct item there;
+
+	if (segment == txn->log->data && end > txn->data_referenced)
+		txn->data_referenced = end;
+	if (segment->declared || own_item(txn, item.key, &there) ||
+	    (mutated(MUTATE_TREE_VICTIM_UNNAMED) && segment->victim))
+		return 0;
+	memcpy(value, segment->uuid.bytes, sizeof(segment->uuid.bytes));
+	value[sizeof(segment->uuid.bytes)] = (uint8_t)segment->class;
+	int r = add_item(txn, &item);
+	txn->declarations += r == 0;
+	return r;
+}
+
+/* Also what a map only keeps must be named: the run that is being written may have moved it, and then names it no more. */
+int txn_put(struct transaction *txn, struct key key, const void *value, size_t size)
+{
+	const struct item item = {.key = key, .value = {.data = value, .size = size}};
+	struct extent_map map;
+	int r = 0;
+
+	invariant(size <= ITEM_VALUE_MAX);
+	const unsigned count = item_map(&item, &map) ? map.count : 0;
+	for (unsigned i = 0; r == 0 && i < count; i++) {
+		const struct extent *extent = &map.extents[i];
+		struct tree_segment *segment =
+			segment_by_number(txn->log->index, pointer_segment(extent->pointer));
+		if (segment) /* else the bytes are in the change itself */
+			r = declare_segment(txn, segment,
+					    pointer_offset(extent->pointer) +
+						    extent_stored(extent));
+	}
+	return r < 0 ? r : add_item(txn, &item);
+}
+
+int txn_get(struct transaction *txn, struct key key, struct item_copy *ret)
+{
+	struct item found;
+
+	if (!own_item(txn, key, &found))
+		return index_get(txn->log->index, key, ret);
+	if (found.tombstone)
+		return -ENOENT;
+	memcpy(ret->bytes, found.value.data, found.value.size);
+	ret->value = (struct slice){.data = ret->bytes, .size = found.value.size};
+	return 0;
+}
+
+int txn_inode(struct transaction *txn, uint64_t number, struct inode *ret)
+{
+	struct item_copy item;
+	int r = txn_get(txn, key_of(ITEM_INODE, number, 0), &item);
+	return index_decode_inode(txn->log->index, number, r, &item, ret);
+}
+
+int txn_put_inode(struct transaction *txn, uint64_t number, const struct inode *inode)
+{
+	uint8_t value[INODE_SIZE_MAX];
+	size_t size = inode_store(inode, value);
+	return txn_put(txn, key_of(ITEM_INODE, number, 0), value, size);
+}
+
+int txn_put_map(struct transaction *txn, uint64_t number, struct inode *inode, uint64_t chunk,
+		uint64_t stored_before, const struct extent_map *map)
+{
+	const struct key key = key_of(ITEM_MAP, number, chunk);
+	uint8_t value[MAP_SIZE_MAX];
+
+	inode->stored = inode->stored - stored_before + map_stored(map);
+	if (chunk == 0) {
+		inode->map = *map;
+		return 0;
+	}
+	if (map->count == 0)
+		return stored_before ? txn_delete(txn, key) : 0;
+	return txn_put(txn, key, value, map_store(map, value));
+}
+
+int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *ret)
+{
+	if (txn->items.size + txn->data.size + size > TXN_SIZE_MAX - TXN_HEADER_SIZE)
+		return -EFBIG;
+	*ret = pointer_make(0, ENGINE_FRAME_HEADER_SIZE + TXN_HEADER_SIZE + txn->data.size);
+	return buf_append(&txn->data, data, size);
+}
+
+/* ---- Making it true ------------------------------------------------------------------------- */
+
+/*
+ * Pointers into the change itself become absolute, and each segment learns that change SEQ points into it. MAP is that
+ * of an item, at its very place in memory.
+ */
+static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, uint64_t seq,
+			     uint64_t self)
+{
+	for (size_t at = 0; at + EXTENT_SIZE <= size; at += EXTENT_SIZE) {
+		uint64_t pointer = load_le64(map + at + 4);
+		if (pointer_segment(pointer) == 0) {
+			pointer += self;
+			store_le64(map + at + 4, pointer);
+		}
+		struct tree_segment *segment =
+			segment_by_number(log->index, pointer_segment(pointer));
+		if (segment)
+			segment->last_reference = seq;
+	}
+}
+
+/* More than any store has. */
+#define SNAPSHOT_BYTES ((uint64_t)1 << 43)
+
+/*
+ * Bytes that the inodes of CHANGE have now, and will not have any more. Their items were read a moment ago. A change that brings
+ * pages has one inode: those by which it does not grow take the place of others.
+ */
+static uint64_t freed_bytes(const struct transaction *txn)
+{
+	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
+	struct item_copy before;
+	struct item item;
+	uint64_t bytes = 0;
+
+	while (rest.size > 0 && item_take(&rest, &item) == 0) {
+		/* Nobody knows what only a snapshot has: a sweep looks. */
+		if (item.tombstone && item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
+			bytes += SNAPSHOT_BYTES;
+		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE ||
+		    index_get(txn->log->index, item.key, &before) < 0)
+			continue;
+		uint64_t had = inode_stored(before.value) + txn->added;
+		uint64_t has = item.tombstone ? 0 : inode_stored(item.value);
+		bytes += had > has ? had - has : 0;
+	}
+	return bytes;
+}
+
+int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment, uint64_t offset)
+{
+	struct slice rest = buf_slice(items);
+	struct item item;
+	size_t count = 0;
+
+	while (rest.size > 0) {
+		if (item_take(&rest, &item) < 0)
+			return -EBADMSG;
+		count++;
+		if (item.tombstone)
+			continue;
+		uint8_t *value = items->data + (item.value.data - items->data);
+		if (key_type(item.key) == ITEM_MAP)
+			resolve_pointers(log, value, item.value.size, seq,
+					 pointer_make(segment, offset));
+		else if (key_type(item.key) == ITEM_INODE && item.value.size > INODE_HEADER_SIZE)
+			resolve_pointers(log, value + INODE_HEADER_SIZE,
+					 item.value.size - INODE_HEADER_SIZE, seq,
+					 pointer_make(segment, offset));
+	}
+	return index_insert(log->index, buf_slice(items), count, seq);
+}
+
+static int defer_adopted(const struct transaction *txn)
+{
+	struct tree_log *log = txn->log;
+	uint8_t size[4];
+
+	store_le32(size, (uint32_t)txn->items.size);
+	int r = buf_reserve(&log->adopted, sizeof(size) + txn->items.size);
+	if (r == 0)
+		r = buf_append(&log->adopted, size, sizeof(size));
+	if (r == 0)
+		r = buf_append(&log->adopted, txn->items.data, txn->items.size);
+	log->adopted_count += r == 0;
+	return r;
+}
+
+/* Logged, and then put into the table. Memory for that is there before the log says it. */
+static int log_and_apply(struct transaction *txn)
+{
+	struct tree_log *log = txn->log;
+	uint64_t offset = 0;
+
+	int r = index_reserve(log->index, txn->count, txn->items.size);
+	txn->freed = freed_bytes(txn);
+	if (r == 0)
+		r = txn->adopts ? defer_adopted(txn) : log_append(log, txn, &offset);
+	if (r < 0)
+		return r;
+	r = txn_apply(log, &txn->items, txn->seq, log->segment ? log->segment->number : 0, offset);
+	invariant(r == 0);
+	log->seq = txn->seq;
+	log->data_referenced = txn->data_referenced;
+	return 0;
+}
+
+/* Segments that this change was the first to name. */
+static void note_segments(struct transaction *txn)
+{
+	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
+	struct item item;
+	while (rest.size > 0 && item_take(&rest, &item) == 0) {
+		if (item.key.object == 0 && key_type(item.key) == ITEM_SEGMENT)
+			segment_by_number(txn->log->index, (uint32_t)key_rest(item.key))->declared =
+				true;
+	}
+}
+
+int txn_finish(struct transaction *txn, int r)
+{
+	if (r == 0 && txn->count > 0)
+		r = log_and_apply(txn);
+	if (r == 0)
+		note_segments(txn);
+	buf_done(&txn->items);
+	buf_done(&txn->data);
+	return r;
+}
+
+int txn_end(struct transaction *txn, int r)
+{
+	r = txn_finish(txn, r);
+	(void)pthread_mutex_unlock(&txn->log->lock);
+	return r;
+}
