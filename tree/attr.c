@@ -125,6 +125,29 @@ static int set(struct tree *tree, struct file *file, unsigned flags, const struc
 	return r;
 }
 
+MUST_CHECK static int drop_capabilities(struct tree *tree, struct file *file)
+{
+	/* Set before the lookup, so that it cannot hide a concurrent setxattr. */
+	if (atomic_exchange(&file->unprivileged, true))
+		return 0;
+	int r = xattr_probe(tree->index, file->inode, XATTR_CAPABILITY);
+	if (r == 0)
+		r = tree_removexattr(tree, file->inode, XATTR_CAPABILITY);
+	if (r == 0 || r == -ENODATA)
+		return 0;
+	atomic_store(&file->unprivileged, false);
+	return r;
+}
+
+int drop_privileges(struct tree *tree, struct file *file, uint32_t mode)
+{
+	struct tree_attr attr = {0};
+
+	if (!(mode & (S_ISUID | S_ISGID)))
+		return drop_capabilities(tree, file);
+	return tree_set(tree, file->inode, TREE_DROP_SETID, &attr, &attr);
+}
+
 int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tree_attr *wanted,
 	     struct tree_attr *ret)
 {
@@ -135,6 +158,8 @@ int tree_set(struct tree *tree, uint64_t number, unsigned flags, const struct tr
 	(void)pthread_rwlock_wrlock(&file->lock);
 	r = set(tree, file, flags, wanted);
 	(void)pthread_rwlock_unlock(&file->lock);
+	if (r == 0 && flags & TREE_SET_SIZE)
+		r = drop_capabilities(tree, file);
 	file_put(tree->files, file);
 	return r < 0 ? r : tree_attr(tree, number, ret);
 }

@@ -10,7 +10,7 @@
 #include "base/cond.h"
 #include "tree/core.h"
 
-enum { PAUSE_S = 60, ROUND_MS = 1000 };
+enum { PAUSE_S = 60, ROUND_MS = 1000, FULL_DISK_GARBAGE_MIN = 1 << 20 };
 
 struct flusher {
 	struct tree *tree;
@@ -18,7 +18,8 @@ struct flusher {
 	unsigned thread_count;
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
-	bool stop; /* lock */
+	bool stop;           /* lock */
+	atomic_bool compact; /* a full compaction was requested; set under LOCK */
 	/* Of the thread that flushes: */
 	bool failed;  /* the last time, which was reported */
 	uint64_t seq; /* of the last change when the last round ended */
@@ -34,17 +35,22 @@ int tree_checkpoint(struct tree *tree, bool always)
 	return checkpoint_run(tree->gc, always);
 }
 
+bool tree_is_full(struct tree *tree)
+{
+	return free_space_is_exhausted(tree->gc);
+}
+
 int tree_sweep(struct tree *tree, bool always)
 {
 	return gc_run(tree->gc, always);
 }
 
 /* L: false: the flusher is to end. */
-static bool wait_for_round(struct flusher *flusher, uint64_t period_ms)
+static bool wait_for_round(struct flusher *flusher, uint64_t period_ms, bool compacts)
 {
 	const struct timespec until = cond_deadline(period_ms);
 	int r = 0;
-	while (!flusher->stop && r != ETIMEDOUT)
+	while (!flusher->stop && !(compacts && atomic_load(&flusher->compact)) && r != ETIMEDOUT)
 		r = pthread_cond_timedwait(&flusher->wake, &flusher->lock, &until);
 	return !flusher->stop;
 }
@@ -75,18 +81,42 @@ static void flush_round(struct flusher *flusher)
 	write_atimes(flusher);
 }
 
+void flusher_request_compaction(struct flusher *flusher)
+{
+	(void)pthread_mutex_lock(&flusher->lock);
+	atomic_store(&flusher->compact, true);
+	(void)pthread_cond_broadcast(&flusher->wake);
+	(void)pthread_mutex_unlock(&flusher->lock);
+}
+
+MUST_CHECK static int compact_all(struct collector *gc)
+{
+	(void)pthread_mutex_lock(&gc->lock);
+	int r = checkpoint(gc, COMPACT_ALL, NULL);
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
 static void gc_if_due(struct flusher *flusher)
 {
+	struct collector *gc = flusher->tree->gc;
+	const bool compact = atomic_exchange(&flusher->compact, false) &&
+			     engine_check_writable(gc->engine, NULL) == 0 &&
+			     !free_space_is_exhausted(gc);
+
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
-	int r = tree_checkpoint(flusher->tree, false);
+	int r = compact ? compact_all(gc) : checkpoint_run(gc, false);
 	report_once(
 		flusher, r, &flusher->checkpoint_failed,
 		"names of files cannot be written in order",
 		"They are safe, but take memory, and mounts take longer. It is tried again each minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
-	if (r == 0 && gc_is_due(flusher->tree->gc))
-		(void)!tree_sweep(flusher->tree, false); /* tried again when more has changed */
+	/* On a full disk, deleted files must free their space even if no further write arrives. */
+	const bool urgent = atomic_load(&gc->log->garbage) >= FULL_DISK_GARBAGE_MIN &&
+			    free_space_is_exhausted(gc);
+	if (r == 0 && (urgent || gc_is_due(gc)))
+		(void)!gc_run(gc, urgent); /* tried again when more has changed */
 }
 
 static void gc_round(struct flusher *flusher)
@@ -125,7 +155,7 @@ static void *run(struct flusher *flusher, uint64_t period_ms,
 		 void (*round)(struct flusher *flusher))
 {
 	(void)pthread_mutex_lock(&flusher->lock);
-	while (wait_for_round(flusher, period_ms)) {
+	while (wait_for_round(flusher, period_ms, round == gc_round)) {
 		(void)pthread_mutex_unlock(&flusher->lock);
 		round(flusher);
 		(void)pthread_mutex_lock(&flusher->lock);

@@ -199,8 +199,9 @@ int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t t
 		if (r == 0)
 			r = index_inode(tree->index, to, &inode);
 		unlock_both(&copy);
-		if (r == 0 && *ret > 0 && !(flags & TREE_KEEP_SETID))
-			r = drop_setid_after_write(tree, to, &inode);
+		if (r == 0 && *ret > 0)
+			r = drop_privileges(tree, copy.to,
+					    flags & TREE_KEEP_SETID ? 0 : inode.mode);
 		if (r == 0 && *ret == 0 && copy.size > 0)
 			r = copy_bytes(&copy, flags, ret);
 		file_put(tree->files, copy.to);

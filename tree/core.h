@@ -65,13 +65,13 @@ void atimes_forget(struct tree *tree, uint64_t inode);
 
 /* attr.c */
 void attr_of(uint64_t number, const struct inode *inode, struct tree_attr *ret);
-/* io.c. Clears set-id bits and capabilities. INODE is the state before the write. */
-MUST_CHECK int drop_setid_after_write(struct tree *tree, uint64_t number,
-				      const struct inode *inode);
+/* After a change of contents: clears capabilities, and the set-id bits if MODE has any. */
+MUST_CHECK int drop_privileges(struct tree *tree, struct file *file, uint32_t mode);
 /* owners.c. Reports each line of tree_lost(). */
 void owners_report_lost(struct tree *tree);
 /* background.c */
 MUST_CHECK int flusher_start(struct tree *tree, struct flusher **ret);
+void flusher_request_compaction(struct flusher *flusher);
 void flusher_stop(struct flusher *flusher); /* accepts NULL */
 
 #endif

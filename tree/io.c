@@ -1,7 +1,6 @@
 /* Operations on the contents of a file: open, close, read, write, fallocate and lseek. */
 #include <errno.h>
 #include <linux/falloc.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/invariant.h"
@@ -81,15 +80,6 @@ void tree_dirty(struct tree *tree, struct tree_dirty *ret)
 	files_account(tree->files, ret);
 }
 
-int drop_setid_after_write(struct tree *tree, uint64_t number, const struct inode *inode)
-{
-	struct tree_attr attr;
-	if (!(inode->mode & (S_ISUID | S_ISGID)) &&
-	    xattr_probe(tree->index, number, XATTR_CAPABILITY) == -ENODATA)
-		return 0;
-	return tree_set(tree, number, TREE_DROP_SETID, &(struct tree_attr){0}, &attr);
-}
-
 /* Files that were written to longest ago give their pages to the log, until all fit into memory. */
 MUST_CHECK static int limit_dirty_memory(struct tree *tree)
 {
@@ -129,8 +119,8 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	if (r == 0 && size > 0)
 		r = file_write(tree->files, file, &inode, &range, data);
 	(void)pthread_rwlock_unlock(&file->lock);
-	if (r == 0 && !(flags & TREE_KEEP_SETID))
-		r = drop_setid_after_write(tree, number, &inode);
+	if (r == 0)
+		r = drop_privileges(tree, file, flags & TREE_KEEP_SETID ? 0 : inode.mode);
 	file_put(tree->files, file);
 	return r;
 }
@@ -153,6 +143,8 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 	(void)pthread_rwlock_wrlock(&file->lock);
 	r = file_allocate(tree->files, file, mode, &range);
 	(void)pthread_rwlock_unlock(&file->lock);
+	if (r == 0)
+		r = drop_privileges(tree, file, 0);
 	file_put(tree->files, file);
 	return r;
 }

@@ -235,6 +235,9 @@ MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64
 MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
 			 uint64_t *ret);
 
+/* Whether a write of 1 MiB would fail for lack of space. Collects no garbage. */
+bool tree_is_full(struct tree *tree);
+
 /* Writes that have been acknowledged but are not in the log yet. */
 struct tree_dirty {
 	uint64_t files;  /* 0 if and only if the log has every write */

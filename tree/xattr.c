@@ -161,8 +161,8 @@ int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, co
 	return r < 0 ? r : txn_delete(txn, key_of(ITEM_XATTR, number, attribute.hash));
 }
 
-MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode, const char *name,
-	      struct slice value)
+MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct inode *inode,
+				const char *name, struct slice value)
 {
 	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
 	struct attribute attribute = find(txn->log->index, number, name, NULL);
@@ -243,7 +243,12 @@ int tree_setxattr(struct tree *tree, uint64_t number, const char *name, const vo
 	inode.ctime_ns = inode_now_ns();
 	if (r == 0)
 		r = txn_put_inode(&txn, number, &inode);
-	return txn_end(&txn, r);
+	r = txn_end(&txn, r);
+	struct file *file = file_find(tree->files, number);
+	if (file)
+		atomic_store(&file->unprivileged, false);
+	file_put(tree->files, file);
+	return r;
 }
 
 int tree_removexattr(struct tree *tree, uint64_t number, const char *name)

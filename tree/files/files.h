@@ -43,7 +43,8 @@ struct chunk {
 
 struct file {
 	uint64_t inode;
-	atomic_bool rewritten; /* truncated to zero since it was opened: see tree_release() */
+	atomic_bool rewritten;    /* truncated to zero since it was opened: see tree_release() */
+	atomic_bool unprivileged; /* known to have no capabilities, which saves writes a lookup */
 
 	/* Protected by file_table.lock: */
 	struct hash_link link;

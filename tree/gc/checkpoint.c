@@ -30,6 +30,20 @@ bool checkpoint_is_due(const struct collector *gc)
 	       atomic_load(&gc->log->replay_size) > LOG_SIZE;
 }
 
+/* Like LevelDB's seek compaction. A snapshot can pin tombstones, so each one needs new deletions. */
+bool compaction_claim(struct collector *gc)
+{
+	enum { BYTES_PER_SKIP = 64, SKIPS_MIN = 1 << 16 };
+	struct tree_index *index = gc->index;
+	const uint64_t size = atomic_load(&gc->runs_size) + atomic_load(&index->memtable_size);
+
+	if (atomic_load(&index->skipped) < SKIPS_MIN + size / BYTES_PER_SKIP)
+		return false;
+	atomic_store(&index->skipped, 0);
+	return atomic_load(&index->deletions) >= TOMBSTONES_MANY &&
+	       atomic_exchange(&index->deletions, 0) > 0;
+}
+
 /* ---- Freezing ------------------------------------------------------------------------------- */
 
 /* log.lock: what a merge has to keep: the present, and what each snapshot of this moment sees. */

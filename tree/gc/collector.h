@@ -43,6 +43,8 @@ MUST_CHECK int checkpoint(struct collector *gc, enum compaction compaction,
 /* Implements tree_checkpoint(). */
 MUST_CHECK int checkpoint_run(struct collector *gc, bool always);
 bool checkpoint_is_due(const struct collector *gc);
+/* Returns true, once, when scans have wasted more work on tombstones than a full compaction costs. */
+bool compaction_claim(struct collector *gc);
 /* Recomputes the live bytes of each segment, and returns gc.live. Requires gc.lock. */
 uint64_t gc_count_live(struct collector *gc);
 
@@ -50,5 +52,6 @@ uint64_t gc_count_live(struct collector *gc);
 MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
 /* Likewise, but always checks the disk and never collects garbage. Both may return -ENOSPC. */
 MUST_CHECK int free_space_check(struct collector *gc, uint64_t size);
+bool free_space_is_exhausted(struct collector *gc);
 
 #endif

@@ -18,17 +18,32 @@ static uint64_t reserved_size(struct collector *gc, uint64_t total)
 	return 2 * data_segment_max(total) + atomic_load(&gc->runs_size);
 }
 
-int free_space_check(struct collector *gc, uint64_t size)
+/* Returns false if SIZE more bytes do not fit. Otherwise RET is the space that would remain. */
+static bool fits(struct collector *gc, uint64_t size, uint64_t *ret)
 {
 	struct engine_stats stats;
 
 	engine_stats(gc->engine, &stats);
 	uint64_t wanted = size + files_size(gc->files) + reserved_size(gc, stats.disk_total);
-	if (wanted > stats.disk_available) {
+	*ret = stats.disk_available - wanted;
+	return wanted <= stats.disk_available;
+}
+
+bool free_space_is_exhausted(struct collector *gc)
+{
+	uint64_t spare;
+	return !fits(gc, 1 << 20, &spare);
+}
+
+int free_space_check(struct collector *gc, uint64_t size)
+{
+	uint64_t spare;
+
+	if (!fits(gc, size, &spare)) {
 		atomic_store(&gc->credit, 0);
 		return -ENOSPC;
 	}
-	uint64_t more = (stats.disk_available - wanted) / 2;
+	uint64_t more = spare / 2;
 	atomic_store(&gc->credit, more < (uint64_t)CREDIT_MAX ? (int64_t)more : CREDIT_MAX);
 	return 0;
 }

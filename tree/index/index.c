@@ -14,6 +14,7 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	index->present = index;
 	index->at = UINT64_MAX;
 	index->engine = e;
+	index->deletions = TOMBSTONES_MANY; /* those of earlier mounts are unknown */
 	index->options = options;
 	index->opened_ns = inode_now_ns();
 	(void)pthread_rwlock_init(&index->lock, NULL);
@@ -82,6 +83,8 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 	while (r == 0 && items.size > 0 && (r = item_take(&items, &item)) == 0) {
 		memtable_put(index->memtable, &item, seq,
 			     index->snapshot_count ? index->snapshots[0] : 0);
+		if (item.tombstone && key_type(item.key) == ITEM_NAME)
+			atomic_fetch_add(&index->deletions, 1);
 		if (item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
 			r = index_note_snapshot(index, &item);
 	}

@@ -26,6 +26,8 @@ struct tree_segment {
 	struct tree_segment *next_retired;
 };
 
+enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */
+
 struct tree_index {
 	/* Reads see PRESENT as of transaction AT. Except in a snapshot: itself, and UINT64_MAX. */
 	struct tree_index *present;
@@ -36,6 +38,8 @@ struct tree_index {
 	int64_t opened_ns; /* timestamps of the built-in directories until they are changed */
 	struct block_cache *blocks;
 	atomic_size_t memtable_size;
+	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */
+	atomic_ullong deletions; /* of directory entries, since such a compaction */
 
 	pthread_rwlock_t lock; /* protects this group */
 	struct memtable *memtable;

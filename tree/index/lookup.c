@@ -115,6 +115,7 @@ struct batch {
 	struct tree_index *index;
 	struct key from, to; /* TO is the last one of this batch */
 	uint64_t at;
+	uint64_t skipped;         /* tombstones, in all batches so far */
 	struct buf items, frozen; /* copies from the tables */
 	struct run_set *set;
 };
@@ -157,7 +158,7 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 }
 
 /* Calls FN for the newest version of each item up to the change AT; 1: it said that this is enough. */
-MUST_CHECK static int each_merged(const struct batch *batch, struct merge *merge, struct key *next,
+MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
 				  item_fn *fn, void *arg)
 {
 	struct version version;
@@ -171,6 +172,7 @@ MUST_CHECK static int each_merged(const struct batch *batch, struct merge *merge
 		if (version.seq > batch->at || key_compare(key, *next) < 0)
 			continue; /* the second: an older version */
 		*next = key_after(key);
+		batch->skipped += version.item.tombstone;
 		if (!version.item.tombstone && !fn(arg, &version.item))
 			return 1;
 	}
@@ -231,6 +233,8 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 			r = prepare_retry(index, ++tries);
 		batch.from = next;
 	}
+	if (batch.skipped >= TOMBSTONES_MANY)
+		atomic_fetch_add(&index->skipped, batch.skipped);
 	buf_done(&batch.items);
 	buf_done(&batch.frozen);
 	return r < 0 ? r : 0;

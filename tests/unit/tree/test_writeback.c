@@ -1,5 +1,6 @@
 /* When written pages reach the log, and how they are accounted for until then. */
 #include <check.h>
+#include <errno.h>
 #include <linux/falloc.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -127,6 +128,27 @@ START_TEST(punching_skips_holes)
 }
 END_TEST
 
+START_TEST(every_change_of_contents_drops_capabilities)
+{
+	const char *name = "security.capability";
+	struct tree_attr attr = {.size = 3};
+	uint64_t copied;
+
+	ck_assert_int_eq(tree_hold(tree, inode), 0);
+	for (int i = 0; i < 4; i++) {
+		ck_assert_int_eq(tree_setxattr(tree, inode, name, "x", 1, 0), 0);
+		int r = i == 0   ? tree_write(tree, inode, "new", 3, 0, TREE_KEEP_SETID)
+			: i == 1 ? tree_set(tree, inode, TREE_SET_SIZE, &attr, &attr)
+			: i == 2 ? tree_allocate(tree, inode, 0, 0, 4096)
+				 : tree_copy(tree, inode, 0, inode, 4096, 4096, TREE_KEEP_SETID,
+					     &copied);
+		ck_assert_int_eq(r, 0);
+		ck_assert_int_eq(tree_removexattr(tree, inode, name), -ENODATA);
+	}
+	tree_release(tree, inode);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("tree");
@@ -137,6 +159,7 @@ int main(void)
 	tcase_add_test(tcase, dirty_pages_are_counted_until_they_are_logged);
 	tcase_add_test(tcase, writeback_follows_the_flush_interval);
 	tcase_add_test(tcase, punching_skips_holes);
+	tcase_add_test(tcase, every_change_of_contents_drops_capabilities);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
