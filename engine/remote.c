@@ -3,48 +3,14 @@
  * left; where a table of sums is here, read.c verifies them once more by it.
  */
 #include <errno.h>
-#include <inttypes.h>
 
 #include "engine/core.h"
-
-/* Not -ENOENT: the bytes exist, and whoever is told otherwise may go on without them. */
-static int refused(const char *segment, uint64_t offset, struct reterr *err)
-{
-	return reterr_set(err, -EIO,
-			  "segment %s: the bytes at %" PRIu64
-			  " are only in the store's cloud, and it has no word of where that is: "
-			  "put its cloud.conf back, or mount it with --cloud URL",
-			  segment, offset);
-}
+#include "engine/fetch.h"
 
 int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data, size_t size,
 		uint64_t offset, struct reterr *err)
 {
-	char text[UUID_TEXT_LENGTH + 1];
-	uint8_t *to = data;
-
-	(void)uuid_format(segment, text);
-	if (!reader)
-		return refused(text, offset, err);
-	for (size_t done = 0; done < size;) {
-		struct reterr why = {0};
-		size_t got = 0;
-		int r = reader->ops->read(reader, segment, to + done, size - done, offset + done,
-					  &got, &why);
-		if (r == 0 && got > size - done)
-			r = -EBADMSG;
-		if (r == 0 && got == 0)
-			r = -ENOENT;
-		/* What must exist and does not is damage; -ENOENT would say: no such segment. */
-		if (r < 0)
-			return reterr_set(err, r == -ENOENT ? -EBADMSG : r,
-					  "segment %s: the bytes at %" PRIu64
-					  ", which are not on this disk: %.300s",
-					  text, offset + done,
-					  why.code ? why.text : "nothing came");
-		done += got;
-	}
-	return 0;
+	return fetch_bytes(&(struct fetch){&reader, 1, segment, NULL}, data, size, offset, err);
 }
 
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset)

@@ -12,13 +12,9 @@
 #include <string.h>
 
 #include "engine/core.h"
+#include "engine/fetch.h"
 
-enum {
-	COMPARE_SIZE = 64 << 10,
-	/* Read at once: what the place holds in a few requests. */
-	PIECE_SIZE = APPEND_PIECE_MAX,
-	SMALLER = 16, /* a piece that cannot be had whole is asked for in so many */
-};
+enum { COMPARE_SIZE = 64 << 10 };
 
 void segment_set_emptied(struct engine_segment *segment)
 {
@@ -49,36 +45,32 @@ static int compare(struct engine_segment *segment, uint64_t from, size_t size, u
 	return r;
 }
 
-/* The first and the last of what is here: all of it may be much. */
-static int compare_ends(struct engine_segment *segment, uint64_t here, uint8_t *buffer,
+/* Verifies that the cloud has the same segment. To bound the cost, only both ends are compared. */
+static int compare_ends(struct engine_segment *segment, uint64_t here, uint64_t length,
 			struct reterr *err)
 {
 	size_t size = here < COMPARE_SIZE ? (size_t)here : COMPARE_SIZE;
 
+	if (length > ENGINE_FOREIGN_LENGTH_MAX)
+		return reterr_set(err, -EBADMSG, "no segment has so many");
 	if (size == 0)
 		return 0;
-	int r = compare(segment, 0, size, buffer, err);
+	uint8_t *buffer = malloc(2 * size);
+	int r = buffer ? compare(segment, 0, size, buffer, err)
+		       : reterr_set(err, -ENOMEM, "out of memory");
 	if (r == 0 && here > size)
 		r = compare(segment, here - size, size, buffer, err);
+	free(buffer);
 	return r;
 }
 
 int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct reterr *err)
 {
-	uint8_t *buffer = malloc(PIECE_SIZE);
-	int r = buffer ? 0 : reterr_set(err, -ENOMEM, "no memory");
+	const struct fetch cloud = {&segment->engine->options.reader, 1, &segment->uuid, NULL};
+	uint64_t at = segment->durable;
 
-	if (r == 0 && length > ENGINE_FOREIGN_LENGTH_MAX)
-		r = reterr_set(err, -EBADMSG, "no segment has so many");
-	if (r == 0)
-		r = compare_ends(segment, segment->durable, buffer, err);
-	for (uint64_t at = segment->durable; r == 0 && at < length; at += PIECE_SIZE) {
-		size_t size = length - at < PIECE_SIZE ? (size_t)(length - at) : PIECE_SIZE;
-		r = remote_read(segment->engine->options.reader, &segment->uuid, buffer, size, at,
-				err);
-	}
-	free(buffer);
-	return r;
+	int r = compare_ends(segment, at, length, err);
+	return r < 0 ? r : fetch_range(&cloud, &at, length, NULL, NULL, err);
 }
 
 /* What came is durable, and as recovery leaves it: sealed. A full disk has that wait for room. */
@@ -93,28 +85,28 @@ static int settle(struct engine_segment *segment, uint64_t length, struct reterr
 	return r == -ENOSPC ? 0 : r;
 }
 
-/* As much as can be had: RET_AT is how far it came. -EBADMSG: what follows cannot. */
-static int bring_back(struct engine_segment *segment, uint64_t from, uint64_t to, uint8_t *buffer,
-		      uint64_t *ret_at, struct reterr *err)
-{
-	struct reterr failure = {0};
-	size_t size = PIECE_SIZE;
-	uint64_t at = from;
-	int r = 0, written = 0;
+struct tail {
+	struct engine_segment *segment;
+	int error; /* of the last append */
+};
 
-	while (r == 0 && written == 0 && at < to) {
-		size = to - at < size ? (size_t)(to - at) : size;
-		r = remote_read(segment->engine->options.reader, &segment->uuid, buffer, size, at,
-				err);
-		if (r == 0)
-			written = segment_append_owned(segment, buffer, size);
-		if (r == 0 && written == 0)
-			at += size;
-		if (r == -EBADMSG && size > 1) {
-			size = (size + SMALLER - 1) / SMALLER;
-			r = 0;
-		}
-	}
+static int append_piece(void *arg, struct slice bytes)
+{
+	struct tail *tail = arg;
+	return tail->error = segment_append_owned(tail->segment, bytes.data, bytes.size);
+}
+
+/* Appends what the cloud has of [FROM, TO), up to RET_AT. -EBADMSG the cloud lacks the rest. */
+static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t to, uint64_t *ret_at,
+		       struct reterr *err)
+{
+	const struct fetch cloud = {&segment->engine->options.reader, 1, &segment->uuid, NULL};
+	struct tail tail = {.segment = segment};
+	struct reterr failure = {0};
+	uint64_t at = from;
+
+	int r = fetch_range(&cloud, &at, to, append_piece, &tail, err);
+	int written = tail.error;
 	if (written == 0 && at > from)
 		written = settle(segment, at, &failure);
 	/* Where the disk fails, nothing is said about what is there. */
@@ -199,21 +191,15 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 	}
 
 	uint64_t at = info.durable;
-	uint8_t *buffer = malloc(PIECE_SIZE);
-	r = buffer ? 0 : reterr_set(&why, -ENOMEM, "no memory");
-	if (r == 0 && length > ENGINE_FOREIGN_LENGTH_MAX)
-		r = reterr_set(&why, -EBADMSG, "no segment has so many");
-	if (r == 0)
-		r = compare_ends(segment, at, buffer, &why);
+	r = compare_ends(segment, at, length, &why);
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_RESTORING);
 	segment_unlock(segment);
 	if (r == 0)
-		r = bring_back(segment, at, length, buffer, &at, &why);
+		r = append_tail(segment, at, length, &at, &why);
 	segment_lock(segment);
 	segment_give(segment, SEGMENT_RESTORING);
 	segment_unlock(segment);
-	free(buffer);
 	if (at > info.durable)
 		tell(segment, info.durable, at);
 	return r < 0 ? refuse(segment, at, length, r, &why, err) : 0;

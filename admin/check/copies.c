@@ -5,26 +5,6 @@
 #include "admin/check/backup.h"
 #include "store/cloud.h"
 
-/* ---- The cloud ------------------------------------------------------------------------------ */
-
-/* What is there may still be had: so nothing is given up. */
-static int unknown_read(struct remote_reader *reader, const struct uuid *segment, void *data,
-			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
-{
-	(void)reader;
-	(void)segment;
-	(void)data;
-	(void)size;
-	(void)offset;
-	(void)ret;
-	return reterr_set(
-		err, -EIO,
-		"the cloud cannot be asked, since the store has no word of where that is: "
-		"put its " SETTINGS_FILE " back");
-}
-
-static const struct remote_reader_ops unknown_ops = {.read = unknown_read};
-
 static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
 {
 	const struct store_geometry *store = &copies->geometry;
@@ -34,9 +14,8 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 		return r;
 	if (!copies->settings.cloud) {
 		/* Whoever has taken the cloud out of the settings goes on without it; who has lost them does not. */
-		copies->unknown.ops = &unknown_ops;
 		if (!settings_are_there(path))
-			copies->readers[copies->count++] = &copies->unknown;
+			copies->readers[copies->count++] = NULL;
 		return 0;
 	}
 	const struct store_cloud_options options = {
@@ -52,8 +31,6 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 		copies->readers[copies->count++] = store_cloud_reader(copies->cloud);
 	return r;
 }
-
-/* ---- All of them ---------------------------------------------------------------------------- */
 
 int fsck_copies_open(const struct store *store, const char *path, bool repair, const char *backup,
 		     struct fsck_copies *ret, struct reterr *err)

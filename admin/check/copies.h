@@ -28,8 +28,7 @@ struct fsck_copies {
 	struct fsck_journal journal;
 	struct fsck_backup *backup;
 	struct store_cloud *cloud;
-	struct settings settings;     /* of CLOUD */
-	struct remote_reader unknown; /* in the place of a cloud of which the store has no word */
+	struct settings settings; /* of CLOUD */
 };
 
 /*

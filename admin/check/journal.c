@@ -6,6 +6,7 @@
 
 #include <protofs/segment_source.h>
 
+#include "base/array.h"
 #include "cloud/cloud.h"
 #include "engine/meta/journal.h"
 #include "store/store.h"
@@ -45,15 +46,10 @@ static int note(void *arg, const struct uuid *segment, uint64_t length)
 {
 	struct fsck_journal *journal = arg;
 
-	if (journal->count == journal->capacity) {
-		size_t capacity = journal->capacity ? 2 * journal->capacity : 64;
-		void *segments =
-			reallocarray(journal->segments, capacity, sizeof(*journal->segments));
-		if (!segments)
-			return -ENOMEM;
-		journal->segments = segments;
-		journal->capacity = capacity;
-	}
+	int r = array_reserve(&journal->segments, &journal->capacity, journal->count + 1,
+			      sizeof(*journal->segments));
+	if (r < 0)
+		return r;
 	journal->segments[journal->count++] =
 		(struct fsck_journal_segment){.segment = *segment, .length = length};
 	return 0;

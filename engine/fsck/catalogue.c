@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/list.h"
 
@@ -16,14 +17,10 @@
 
 static int add_segment(struct fsck *f, struct fsck_segment **ret)
 {
-	if (f->segment_count == f->segment_capacity) {
-		size_t capacity = f->segment_capacity ? f->segment_capacity * 2 : 64;
-		struct fsck_segment *segments = realloc(f->segments, capacity * sizeof(*segments));
-		if (!segments)
-			return -ENOMEM;
-		f->segments = segments;
-		f->segment_capacity = capacity;
-	}
+	int r = array_reserve(&f->segments, &f->segment_capacity, f->segment_count + 1,
+			      sizeof(*f->segments));
+	if (r < 0)
+		return r;
 	*ret = &f->segments[f->segment_count++];
 	**ret = (struct fsck_segment){0};
 	return 0;
@@ -31,17 +28,11 @@ static int add_segment(struct fsck *f, struct fsck_segment **ret)
 
 static int add_removed(struct fsck *f, const struct catalogue_record *record)
 {
-	if (f->removed_count == f->removed_capacity) {
-		size_t capacity = f->removed_capacity ? f->removed_capacity * 2 : 64;
-		struct catalogue_record *removed =
-			reallocarray(f->removed, capacity, sizeof(*removed));
-		if (!removed)
-			return -ENOMEM;
-		f->removed = removed;
-		f->removed_capacity = capacity;
-	}
-	f->removed[f->removed_count++] = *record;
-	return 0;
+	int r = array_reserve(&f->removed, &f->removed_capacity, f->removed_count + 1,
+			      sizeof(*record));
+	if (r == 0)
+		f->removed[f->removed_count++] = *record;
+	return r;
 }
 
 /* Both begin with a UUID. */

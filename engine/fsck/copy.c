@@ -15,83 +15,37 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
 #include "engine/meta/lost_found.h"
 #include "engine/part/scan.h"
 
-enum {
-	PIECE_SIZE = 1 << 20,
-	COMPARE_SIZE = 64 << 10,
-};
+enum { COMPARE_SIZE = 64 << 10 };
 
 #define NEW_PART_PATH "staging/part"
 
 /* ---- Asking --------------------------------------------------------------------------------- */
 
-int fsck_read_elsewhere(struct remote_reader *reader, const struct uuid *segment, uint8_t *data,
-			size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+/* Maps the result of a fetch to 1 (fetched), 0 (no copy has it) or -EAGAIN (unreachable). */
+static int fetched(struct fsck *f, int r, const struct reterr *why)
 {
-	*ret = 0;
-	while (*ret < size) {
-		size_t got = 0;
-		int r = reader->ops->read(reader, segment, data + *ret, size - *ret, offset + *ret,
-					  &got, err);
-		if (r < 0 || got == 0 || got > size - *ret)
-			return r < 0 ? r : -ENOENT;
-		*ret += got;
-	}
-	return 0;
+	if (r == 0 || r == -EBADMSG)
+		return r == 0;
+	if (r == -ENOMEM)
+		return r;
+	f->away = *why;
+	return -EAGAIN;
 }
 
-/* R is a reader's: he may have the bytes, but cannot be asked now. */
-static bool is_away(int r)
-{
-	return r < 0 && r != -ENOENT && r != -EBADMSG;
-}
-
-/* With the sum WANTED, from whoever has them. 1, 0; -EAGAIN as above. */
+/* Without a checksum, only copies that verify their own data are read. Returns as fetched(). */
 static int read_known(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
-		      uint64_t offset, const struct hash *wanted)
+		      uint64_t offset, const struct hash *checksum)
 {
-	struct reterr away = {0};
+	const size_t count = checksum ? f->options.copy_count : f->options.copies_verified;
+	const struct fetch copies = {f->options.copies, count, segment, checksum};
+	struct reterr why = {0};
 
-	for (size_t i = 0; i < f->options.copy_count; i++) {
-		struct reterr why = {0};
-		size_t got;
-		int r = fsck_read_elsewhere(f->options.copies[i], segment, data, size, offset, &got,
-					    &why);
-		struct hash sum = hash_of(data, got);
-		if (r == 0 && hash_equal(&sum, wanted))
-			return 1;
-		if (is_away(r))
-			(void)reterr_set(&away, r, "%s", why.code ? why.text : strerror(-r));
-	}
-	if (!away.code)
-		return 0;
-	f->away = away;
-	return -EAGAIN;
-}
-
-/* As many as anybody has: each copy goes on where the one before ended. -EAGAIN as above, if they are not all. */
-static int read_some(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
-		     uint64_t offset, size_t *ret)
-{
-	struct reterr away = {0};
-
-	*ret = 0;
-	for (size_t i = 0; i < f->options.copies_verified && *ret < size; i++) {
-		struct reterr why = {0};
-		size_t got;
-		int r = fsck_read_elsewhere(f->options.copies[i], segment, data + *ret, size - *ret,
-					    offset + *ret, &got, &why);
-		*ret += got;
-		if (is_away(r))
-			(void)reterr_set(&away, r, "%s", why.code ? why.text : strerror(-r));
-	}
-	if (*ret == size || !away.code)
-		return 0;
-	f->away = away;
-	return -EAGAIN;
+	return fetched(f, fetch_bytes(&copies, data, size, offset, &why), &why);
 }
 
 static bool has_copies(const struct fsck *f)
@@ -290,7 +244,7 @@ static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
 {
 	uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
 	uint64_t from = segment->length - size;
-	size_t here = 0, there = 0;
+	size_t here = 0;
 	uint8_t *bytes = malloc(2 * COMPARE_SIZE + 1);
 
 	int r = bytes ? part_list_read(f->disk, &segment->record.uuid, from, bytes, (size_t)size,
@@ -298,32 +252,39 @@ static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
 		      : -ENOMEM;
 	/* One more: it has to go on there. */
 	if (r == 0)
-		r = read_some(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
-			      from, &there);
+		r = read_known(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
+			       from, NULL);
 	/* What was given up on purpose is not here: only the end of it. */
-	bool same = r == 0 && there == size + 1 &&
-		    (here < size || memcmp(bytes, bytes + COMPARE_SIZE, size) == 0);
+	bool same = r == 1 && (here < size || memcmp(bytes, bytes + COMPARE_SIZE, size) == 0);
 	free(bytes);
 	return r < 0 ? r : same;
 }
 
-/* Bytes [START, TO) of SEGMENT into FILE; RET is how many came. */
+struct new_part {
+	struct disk_file *file;
+	uint64_t start, end; /* in the segment */
+	int error;           /* of the last write */
+};
+
+static int write_piece(void *arg, struct slice bytes)
+{
+	struct new_part *part = arg;
+	return part->error =
+		       disk_write(part->file, bytes.data, bytes.size, part->end - part->start);
+}
+
+/* Writes what the copies have of [START, TO) to FILE, and stores its size in RET. */
 static int copy_in(struct fsck *f, const struct uuid *segment, struct disk_file *file,
 		   uint64_t start, uint64_t to, uint64_t *ret)
 {
-	uint8_t *piece = malloc(PIECE_SIZE);
-	size_t got = 1;
-	int r = piece ? 0 : -ENOMEM;
+	const struct fetch copies = {f->options.copies, f->options.copies_verified, segment, NULL};
+	struct new_part part = {.file = file, .start = start, .end = start};
+	struct reterr why = {0};
 
-	for (*ret = 0; r == 0 && got > 0 && start + *ret < to; *ret += got) {
-		uint64_t left = to - start - *ret;
-		r = read_some(f, segment, piece, left < PIECE_SIZE ? (size_t)left : PIECE_SIZE,
-			      start + *ret, &got);
-		if (r == 0 && got > 0)
-			r = disk_write(file, piece, got, *ret);
-	}
-	free(piece);
-	return r;
+	int r = fetch_range(&copies, &part.end, to, write_piece, &part, &why);
+	r = part.error ? part.error : fetched(f, r, &why);
+	*ret = part.end - start;
+	return r < 0 ? r : 0;
 }
 
 /* The part takes its name when it is whole. */

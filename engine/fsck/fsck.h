@@ -103,10 +103,6 @@ void fsck_reopen(struct catalogue_record *record);
 
 /* Each does nothing without REPAIR and copies. -EAGAIN: somebody may have the bytes, and F->away says why he cannot be asked now. */
 
-/* SIZE bytes of a segment from whoever has them; fewer, RET, with his error. */
-MUST_CHECK int fsck_read_elsewhere(struct remote_reader *reader, const struct uuid *segment,
-				   uint8_t *data, size_t size, uint64_t offset, size_t *ret,
-				   struct reterr *err);
 /* How many bytes of SEGMENT were here once, as somebody outside knows. */
 uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment);
 /*

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/fetch.h"
 #include "engine/fsck/fsck.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
@@ -14,7 +15,7 @@ static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, u
 		     size_t size)
 {
 	const struct sealed_header *h = &sealed->header;
-	size_t got;
+	const struct fetch cloud = {&f->options.reader, 1, &h->segment, NULL};
 	int r;
 
 	if (sealed->data)
@@ -22,8 +23,7 @@ static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, u
 	else if (at >= sealed->local_from)
 		r = disk_read_full(sealed->note, page, size, at - sealed->local_from);
 	else if (f->options.reader)
-		r = fsck_read_elsewhere(f->options.reader, &h->segment, page, size, h->start + at,
-					&got, NULL);
+		r = fetch_bytes(&cloud, page, size, h->start + at, NULL);
 	else
 		return 0;
 	return r < 0 ? r : 1;

@@ -982,7 +982,7 @@ def fsck_gives_up_only_what_cannot_be_had():
 
 @test
 def fsck_goes_on_without_a_cloud_that_was_taken_out():
-    for begin, says in (uploaded_tail, "the cloud cannot be asked"), (root_below_the_tail, "put its cloud.conf back"):
+    for begin, says in (uploaded_tail, "cloud is not configured"), (root_below_the_tail, "put its cloud.conf back"):
         with clouded() as store, store.mount() as mnt:
             name, data, *_ = begin(store, mnt)
             tear(store, name, 35000)

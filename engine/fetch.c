@@ -1,0 +1,76 @@
+/* Fetches bytes that this disk lacks, trying each copy in turn. */
+#include "engine/fetch.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "engine/core.h"
+
+enum { SHRINK_FACTOR = 16 };
+
+/* Continues a read of which *DONE bytes have arrived. */
+static int read_copy(struct remote_reader *copy, const struct uuid *segment, uint8_t *data,
+		     size_t size, uint64_t offset, size_t *done, struct reterr *err)
+{
+	for (size_t got = 0; *done < size; *done += got) {
+		int r = copy ? copy->ops->read(copy, segment, data + *done, size - *done,
+					       offset + *done, &got, err)
+			     : reterr_set(
+				       err, -EIO,
+				       "the store's cloud is not configured: put its cloud.conf back, or mount it with --cloud URL");
+		/* Callers would take -ENOENT for a removed segment. */
+		if (r < 0 || got == 0 || got > size - *done)
+			return r < 0 && r != -ENOENT ? r : -EBADMSG;
+	}
+	return 0;
+}
+
+int fetch_bytes(const struct fetch *fetch, void *data, size_t size, uint64_t offset,
+		struct reterr *err)
+{
+	struct reterr cause = {.code = -EBADMSG};
+	char text[UUID_TEXT_LENGTH + 1];
+	size_t done = 0;
+
+	for (size_t i = 0; i < fetch->count; i++) {
+		struct reterr why = {0};
+		int r = read_copy(fetch->copies[i], fetch->segment, data, size, offset, &done,
+				  &why);
+		if (fetch->checksum) {
+			const struct hash actual = hash_of(data, done);
+			r = r == 0 && !hash_equal(&actual, fetch->checksum) ? -EBADMSG : r;
+			done = 0;
+		}
+		if (r == 0)
+			return 0;
+		if (cause.code == -EBADMSG)
+			(void)reterr_set(&cause, r, "%s", why.code ? why.text : "no data received");
+	}
+	return reterr_set(err, cause.code,
+			  "segment %s: the bytes at %" PRIu64
+			  ", which are not on this disk: %.300s",
+			  uuid_format(fetch->segment, text), offset + done, cause.text);
+}
+
+int fetch_range(const struct fetch *fetch, uint64_t *at, uint64_t end, fetch_sink_fn *sink,
+		void *arg, struct reterr *err)
+{
+	size_t size = APPEND_PIECE_MAX;
+	uint8_t *piece = malloc(size);
+	int r = piece ? 0 : reterr_set(err, -ENOMEM, "out of memory");
+
+	while (r == 0 && *at < end) {
+		size = end - *at < size ? (size_t)(end - *at) : size;
+		r = fetch_bytes(fetch, piece, size, *at, err);
+		if (r == -EBADMSG && sink && size > 1) { /* the copies may have a prefix */
+			size = (size + SHRINK_FACTOR - 1) / SHRINK_FACTOR;
+			r = 0;
+		} else if (r == 0) {
+			r = sink ? sink(arg, (struct slice){piece, size}) : 0;
+			*at += r == 0 ? size : 0;
+		}
+	}
+	free(piece);
+	return r;
+}
