@@ -191,7 +191,7 @@ int json_key(struct json_writer *w, const char *name)
 int json_name_string(struct json_writer *w, const char *name, const char *value)
 {
 	json_key(w, name);
-	return json_string(w, slice_of_text(value), false);
+	return value ? json_string(w, slice_of_text(value), false) : json_text(w, "null");
 }
 
 int json_name_uint(struct json_writer *w, const char *name, uint64_t value)

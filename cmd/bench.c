@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/json_writer.h"
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -223,13 +224,16 @@ static void print_result(struct bench *bench, const char *disk_path)
 		median[way] = bench->samples[way][bench->counts[way] / 2];
 	}
 	if (bench->json) {
-		(void)printf("{\"write_size\": %d, \"disk_path\": \"%s\", \"writes\": %zu",
-			     WRITE_SIZE, disk_path, bench->counts[WAY_RAW] * BATCH);
-		(void)printf(", \"limit_us\": %.2f, \"file_us\": %.2f, \"engine_us\": %.2f"
-			     ", \"engine_to_limit\": %.3f, \"engine_to_file\": %.3f}\n",
-			     median[WAY_RAW], median[WAY_FILE], median[WAY_ENGINE],
-			     median[WAY_RAW] / median[WAY_ENGINE],
-			     median[WAY_FILE] / median[WAY_ENGINE]);
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "write_size", WRITE_SIZE);
+		json_name_string(&w, "disk_path", disk_path);
+		json_name_uint(&w, "writes", bench->counts[WAY_RAW] * BATCH);
+		json_name_double(&w, "limit_us", median[WAY_RAW], 2);
+		json_name_double(&w, "file_us", median[WAY_FILE], 2);
+		json_name_double(&w, "engine_us", median[WAY_ENGINE], 2);
+		json_name_double(&w, "engine_to_limit", median[WAY_RAW] / median[WAY_ENGINE], 3);
+		json_name_double(&w, "engine_to_file", median[WAY_FILE] / median[WAY_ENGINE], 3);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("durable writes of 4 KiB, one after the other (%s, %zu writes each)\n",

@@ -10,6 +10,7 @@
 
 #include "admin/check/cloud.h"
 #include "admin/check/session.h"
+#include "base/json_writer.h"
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
@@ -104,14 +105,17 @@ static void print_result(const struct fsck *fsck, const struct engine_fsck_resul
 	char verified[TEXT_SIZE_LENGTH], unverified[TEXT_SIZE_LENGTH];
 
 	if (fsck->json) {
-		(void)printf("{\"segments\": %" PRIu64 ", \"parts\": %" PRIu64
-			     ", \"frames\": %" PRIu64 ", \"roots\": %" PRIu64
-			     ", \"bytes_verified\": %" PRIu64 ", \"bytes_unverified\": %" PRIu64
-			     ", \"problems\": %" PRIu64 ", \"fixed\": %" PRIu64
-			     ", \"torn_bytes\": %" PRIu64 "}\n",
-			     result->segments, result->parts, result->frames, result->roots,
-			     result->bytes_verified, result->bytes_unverified, result->problems,
-			     result->fixed, result->torn_bytes);
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", result->segments);
+		json_name_uint(&w, "parts", result->parts);
+		json_name_uint(&w, "frames", result->frames);
+		json_name_uint(&w, "roots", result->roots);
+		json_name_uint(&w, "bytes_verified", result->bytes_verified);
+		json_name_uint(&w, "bytes_unverified", result->bytes_unverified);
+		json_name_uint(&w, "problems", result->problems);
+		json_name_uint(&w, "fixed", result->fixed);
+		json_name_uint(&w, "torn_bytes", result->torn_bytes);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("%" PRIu64 " segments, %" PRIu64 " parts, %" PRIu64 " frames, %" PRIu64

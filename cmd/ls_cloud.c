@@ -50,14 +50,15 @@ static void print_object(struct listing *listing, const char *key, const struct 
 			     cached ? "cached" : "-", key);
 		return;
 	}
-	print_next(listing->print);
-	(void)printf("{\"key\": \"%s\", \"size\": %" PRIu64, key, head->size);
-	print_member("etag", head->etag[0] ? head->etag : NULL);
-	print_member("last_modified", time[0] ? time : NULL);
-	print_member("xxh3", hash[0] ? hash : NULL);
-	(void)printf(", \"cached\": %s", cached ? "true" : "false");
-	print_member("cache_path", cached ? path : NULL);
-	(void)fputs("}", stdout);
+	struct json_writer w = print_next(listing->print);
+	json_name_string(&w, "key", key);
+	json_name_uint(&w, "size", head->size);
+	json_name_string(&w, "etag", head->etag[0] ? head->etag : NULL);
+	json_name_string(&w, "last_modified", time[0] ? time : NULL);
+	json_name_string(&w, "xxh3", hash[0] ? hash : NULL);
+	json_name_bool(&w, "cached", cached);
+	json_name_string(&w, "cache_path", cached ? path : NULL);
+	json_close(&w, JSON_MAP);
 }
 
 /* One that goes between the listing and the question was a delta whose block has come. */

@@ -4,14 +4,11 @@
 #include <stdio.h>
 
 #include "admin/target/target.h"
-#include "base/buf.h"
 #include "base/json_writer.h"
 #include "base/utc.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
-
-enum { MEMBER_SIZE_MAX = 64 << 10 };
 
 void print_begin(struct print *print)
 {
@@ -25,22 +22,11 @@ void print_end(struct print *print, int result)
 		(void)fputs(print->any ? "\n]\n" : "]\n", stdout);
 }
 
-void print_next(struct print *print)
+struct json_writer print_next(struct print *print)
 {
 	(void)fputs(print->any ? ",\n" : "\n", stdout);
 	print->any = true;
-}
-
-void print_member(const char *name, const char *value)
-{
-	CLEANUP(buf_done) struct buf text = {.max = MEMBER_SIZE_MAX};
-	struct json_writer w = {.out = &text};
-
-	(void)printf(", \"%s\": ", name);
-	if (!value || json_string(&w, slice_of_text(value), false) < 0)
-		(void)fputs("null", stdout);
-	else
-		(void)fwrite(text.data, 1, text.size, stdout);
+	return json_line_begin(stdout);
 }
 
 void print_segment(struct print *print, const struct target_segment *segment)
@@ -54,10 +40,13 @@ void print_segment(struct print *print, const struct target_segment *segment)
 			     segment->length, segment->durable, time);
 		return;
 	}
-	print_next(print);
-	(void)printf("{\"segment\": \"%s\", \"state\": \"%s\", \"length\": %" PRIu64
-		     ", \"durable\": %" PRIu64 ", \"modified\": \"%s\"}",
-		     uuid, segment->state, segment->length, segment->durable, time);
+	struct json_writer w = print_next(print);
+	json_name_string(&w, "segment", uuid);
+	json_name_string(&w, "state", segment->state);
+	json_name_uint(&w, "length", segment->length);
+	json_name_uint(&w, "durable", segment->durable);
+	json_name_string(&w, "modified", time);
+	json_close(&w, JSON_MAP);
 }
 
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size)
@@ -70,19 +59,11 @@ void print_atom(struct print *print, const struct uuid *segment, uint64_t offset
 		(void)printf("%-50s %" PRIu64 "\n", text, size);
 		return;
 	}
-	print_next(print);
-	(void)printf("{\"pointer\": \"%s\", \"offset\": %" PRIu64 ", \"size\": %" PRIu64 "}", text,
-		     offset, size);
-}
-
-/* As roots/<seq> of a mount, but for the newline. */
-static void print_root_object(const struct engine_root *root)
-{
-	CLEANUP(buf_done) struct buf text = {.max = ROOT_TEXT_MAX};
-	if (root_text_print(root, &text) < 0)
-		(void)fputs("null", stdout);
-	else
-		(void)fwrite(text.data, 1, text.size - 1, stdout);
+	struct json_writer w = print_next(print);
+	json_name_string(&w, "pointer", text);
+	json_name_uint(&w, "offset", offset);
+	json_name_uint(&w, "size", size);
+	json_close(&w, JSON_MAP);
 }
 
 void print_root(struct print *print, const struct engine_root *root)
@@ -90,8 +71,9 @@ void print_root(struct print *print, const struct engine_root *root)
 	char time[UTC_TEXT_SIZE], pointer[TEXT_POINTER_LENGTH];
 
 	if (print->json) {
-		print_next(print);
-		print_root_object(root);
+		struct json_writer w = print_next(print);
+		root_json_members(&w, root);
+		json_close(&w, JSON_MAP);
 		return;
 	}
 	(void)printf("%8" PRIu64 "  %s  %-50s  node %" PRIu32 "\n", root->seq,
@@ -104,8 +86,9 @@ void print_root_alone(const struct engine_root *root, bool json)
 	char time[UTC_TEXT_SIZE], pointer[TEXT_POINTER_LENGTH];
 
 	if (json) {
-		print_root_object(root);
-		(void)putchar('\n');
+		struct json_writer w = json_line_begin(stdout);
+		root_json_members(&w, root);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("root     %" PRIu64 "\npointer  %s\ntime     %s\nnode     %" PRIu32 "\n",

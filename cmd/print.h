@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/json_writer.h"
 #include "base/uuid.h"
 
 struct engine_root;
@@ -19,10 +20,8 @@ void print_begin(struct print *print);
 /* If RESULT is an error, the array stays open, so that no parser takes it for the whole list. */
 void print_end(struct print *print, int result);
 
-/* What stands before the next object of the JSON array, for those who print one themselves. */
-void print_next(struct print *print);
-/* `, "NAME": VALUE` with VALUE as a string, null if it is NULL. */
-void print_member(const char *name, const char *value);
+/* Opens the next object of the JSON array. The caller writes its members and closes it. */
+struct json_writer print_next(struct print *print);
 
 void print_segment(struct print *print, const struct target_segment *segment);
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);

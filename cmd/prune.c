@@ -7,6 +7,7 @@
 #include "admin/target/target.h"
 #include "base/clock.h"
 #include "base/digits.h"
+#include "base/json_writer.h"
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "process/log.h"
@@ -154,12 +155,16 @@ static int drop(struct target *target, const struct prune *prune, struct reterr 
 		r = target->ops->prune(target, kept.from, !prune->yes, &dropped, err);
 	if (r < 0)
 		return r;
-	if (prune->json)
-		(void)printf("{\"dropped\": %" PRIu64 ", \"kept\": %" PRIu64 ", \"done\": %s}\n",
-			     dropped, kept.count, prune->yes ? "true" : "false");
-	else
+	if (prune->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "dropped", dropped);
+		json_name_uint(&w, "kept", kept.count);
+		json_name_bool(&w, "done", prune->yes);
+		json_line_end(&w);
+	} else {
 		(void)printf("%" PRIu64 " roots %s, %" PRIu64 " kept\n", dropped,
 			     prune->yes ? "dropped" : "would be dropped", kept.count);
+	}
 	if (!prune->yes && dropped)
 		log_info("--yes drops them");
 	return 0;

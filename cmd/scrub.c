@@ -12,6 +12,7 @@
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
 #include "base/slice.h"
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
@@ -223,13 +224,16 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 	progress_end();
 	if (scrub->problems == 0)
 		scrub_files(scrub, target);
-	if (scrub->json)
-		(void)printf("{\"segments\": %zu, \"bytes\": %" PRIu64 ", \"problems\": %" PRIu64
-			     "}\n",
-			     segments.count, scrub->bytes, scrub->problems);
-	else
+	if (scrub->json) {
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", segments.count);
+		json_name_uint(&w, "bytes", scrub->bytes);
+		json_name_uint(&w, "problems", scrub->problems);
+		json_line_end(&w);
+	} else {
 		(void)printf("%zu segments, %s read and verified, %" PRIu64 " problems\n",
 			     segments.count, text_size(scrub->bytes, bytes), scrub->problems);
+	}
 	segments_done(&segments);
 	return 0;
 }

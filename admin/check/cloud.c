@@ -8,6 +8,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/target/segment_source.h"
+#include "base/json_writer.h"
 #include "cloud/cloud.h"
 #include "codec/text.h"
 #include "engine/engine.h"
@@ -61,14 +62,17 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 	char bytes[TEXT_SIZE_LENGTH];
 
 	if (fsck->json) {
-		(void)printf("{\"objects\": %" PRIu64 ", \"bytes\": %" PRIu64
-			     ", \"problems\": %" PRIu64 ", \"fixed\": %" PRIu64
-			     ", \"orphans\": %" PRIu64 ", \"bytes_behind\": %" PRIu64
-			     ", \"bytes_gone\": %" PRIu64 ", \"removed\": %" PRIu64
-			     ", \"outdated\": %" PRIu64 "}\n",
-			     result->objects, result->bytes, result->problems, result->fixed,
-			     result->orphans, result->behind, result->gone, result->removed,
-			     result->outdated);
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "objects", result->objects);
+		json_name_uint(&w, "bytes", result->bytes);
+		json_name_uint(&w, "problems", result->problems);
+		json_name_uint(&w, "fixed", result->fixed);
+		json_name_uint(&w, "orphans", result->orphans);
+		json_name_uint(&w, "bytes_behind", result->behind);
+		json_name_uint(&w, "bytes_gone", result->gone);
+		json_name_uint(&w, "removed", result->removed);
+		json_name_uint(&w, "outdated", result->outdated);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("cloud: %" PRIu64 " objects, %s%s\n", result->objects,
