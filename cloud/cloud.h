@@ -394,11 +394,11 @@ MUST_CHECK int upload_backlog(struct segment_source *source, const struct uuid *
  */
 MUST_CHECK int cloud_check_place(struct block_store *place, struct reterr *err);
 
-/* Whether SEGMENT was removed by the store that uploads to PLACE: its objects may be deleted. */
+/* Whether SEGMENT was removed by the store that uploads to REMOTE: its objects may be deleted. */
 bool cloud_is_removed(struct block_store *place, const struct uuid *segment);
 
 struct cloud_check_options {
-	bool deep;   /* get every object and compare its bytes; else sizes and recorded sums */
+	bool deep;   /* get every object and compare its bytes; else sizes and recorded checksums */
 	bool repair; /* put what is missing, from SOURCE */
 	/*
 	 * SOURCE's UUID; NULL if it has no journal. REPAIR replaces corrupt objects only if the
@@ -427,7 +427,7 @@ struct cloud_check_result {
 	uint64_t outdated; /* segments of a CLONE that were removed there since, and may be deleted */
 	uint64_t behind,
 		segments_behind; /* bytes, of so many segments, that are not uploaded yet */
-	bool fenced;             /* ... nor ever: another store owns the place */
+	bool fenced;             /* ... nor ever: another store owns the remote */
 	uint64_t gone;           /* bytes that are neither there nor on this disk: of PROBLEMS */
 };
 

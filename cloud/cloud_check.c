@@ -25,7 +25,7 @@
 #include "cloud/upload/source.h"
 
 enum {
-	MISSING_TOLD_MAX = 100,        /* blocks of one gap reported individually */
+	MISSING_REPORTED_MAX = 100,    /* blocks of one gap reported individually */
 	MANIFESTS_LISTED_MAX = 100000, /* without DEEP */
 };
 
@@ -52,15 +52,15 @@ struct check {
 	bool here; /* the source has it */
 	bool lost; /* ... with bytes that differ from those uploaded */
 	struct source_segment segment;
-	uint64_t away;      /* bytes below this offset are not on this disk */
-	uint64_t listed;    /* bytes that the remote must hold */
-	bool ended;         /* ... and nothing follows */
-	bool removed;       /* the manifests say that it is gone */
-	uint64_t covered;   /* by the objects so far, without a gap */
-	uint64_t block_end; /* of the last block */
-	bool behind;        /* not all of it is uploaded yet */
-	bool gaps;          /* objects of it are missing, and were not put again */
-	bool outdated;      /* the owner has removed it since this clone was made */
+	uint64_t local_start; /* bytes below this offset are not on this disk */
+	uint64_t listed;      /* bytes that the remote must hold */
+	bool ended;           /* ... and nothing follows */
+	bool removed;         /* the manifests say that it is gone */
+	uint64_t covered;     /* by the objects so far, without a gap */
+	uint64_t block_end;   /* of the last block */
+	bool behind;          /* not all of it is uploaded yet */
+	bool gaps;            /* objects of it are missing, and were not put again */
+	bool outdated;        /* the owner has removed it since this clone was made */
 };
 
 static void found(struct check *c, const struct reterr *finding, bool fixed)
@@ -147,8 +147,8 @@ static bool is_gone(const struct check *c, uint64_t from, uint64_t to)
 }
 
 /* Reports the missing range [FROM, TO) of block TEXT. WHY is the error of a failed repair. */
-static void tell_missing(struct check *c, const char *text, uint64_t from, uint64_t to, bool fixed,
-			 const struct reterr *why)
+static void report_missing(struct check *c, const char *text, uint64_t from, uint64_t to,
+			   bool fixed, const struct reterr *why)
 {
 	struct reterr finding;
 	bool gone = !fixed && is_gone(c, from, to);
@@ -162,7 +162,7 @@ static void tell_missing(struct check *c, const char *text, uint64_t from, uint6
 			      : "",
 			 why->code ? ", and cannot be put: " : "", why->code ? why->text : "");
 	if (gone) {
-		c->result.gone += (to < c->away ? to : c->away) - from;
+		c->result.gone += (to < c->local_start ? to : c->local_start) - from;
 		if (c->options->gone)
 			c->options->gone(c->options->arg, &c->uuid, from);
 	}
@@ -176,13 +176,13 @@ static void tell_missing(struct check *c, const char *text, uint64_t from, uint6
  */
 static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 {
-	for (unsigned told = 0; from < to;) {
+	for (unsigned reported = 0; from < to;) {
 		char text[BLOCK_KEY_MAX + 1];
 		struct reterr why = {0};
 		const uint64_t position = from - from % c->block_size;
 		const uint64_t block_end = position + c->block_size;
 		bool can_be_put = c->options->repair && c->here && from < c->segment.durable;
-		bool rest = told == MISSING_TOLD_MAX && !can_be_put;
+		bool rest = reported == MISSING_REPORTED_MAX && !can_be_put;
 		uint64_t end = to < block_end || rest ? to : block_end;
 		(void)block_key_of_block(&c->uuid, position, text);
 		if (!rest && came(c, text, position, end)) {
@@ -190,8 +190,8 @@ static uint64_t missing(struct check *c, uint64_t from, uint64_t to)
 			continue;
 		}
 		uint64_t fixed = can_be_put ? put_missing(c, from, end, &why) : 0;
-		told += told < MISSING_TOLD_MAX;
-		tell_missing(c, text, from, end, fixed > 0, &why);
+		reported += reported < MISSING_REPORTED_MAX;
+		report_missing(c, text, from, end, fixed > 0, &why);
 		progress(c, end - from);
 		from = fixed > end ? fixed : end;
 	}
@@ -255,7 +255,7 @@ static bool damaged(struct check *c, const char *text, const char *what)
 	return r == 0;
 }
 
-static int told(struct check *c, const char *text, const char *what)
+static int reported(struct check *c, const char *text, const char *what)
 {
 	(void)damaged(c, text, what);
 	return 0;
@@ -288,13 +288,13 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	if (r == -ENOENT)
 		return 0; /* a delta that its block has replaced */
 	if (r == -EBADMSG)
-		return told(c, text, "is damaged: its bytes are not those of its checksum");
+		return reported(c, text, "is damaged: its bytes are not those of its checksum");
 	if (r < 0)
 		return r;
 	if (head.size != size)
-		return told(c, text, "changed its size");
+		return reported(c, text, "changed its size");
 	if (!c->here || from + size > c->segment.durable)
-		return 0; /* only the place has these bytes */
+		return 0; /* only the remote has these bytes */
 	/* Reading bytes that are not on this disk would download the object. */
 	if (!c->options->deep && head.recorded &&
 	    !c->source->ops->here(c->source, &c->uuid, from, from + size))
@@ -303,12 +303,13 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	r = upload_read(c->source, &c->uuid, from, from + size, c->mine, &why);
 	if (r < 0) {
 		(void)reterr_set(c->err, r, "%.400s", why.text);
-		return r == -ENOMEM ? r
-				    : told(c, text, "cannot be compared: it cannot be read here");
+		return r == -ENOMEM
+			       ? r
+			       : reported(c, text, "cannot be compared: it cannot be read here");
 	}
 	struct hash mine = hash_of(c->mine, (size_t)size);
 	if (!hash_equal(&mine, &head.hash))
-		return told(c, text, "holds other bytes than this store");
+		return reported(c, text, "holds other bytes than this store");
 	return 0;
 }
 
@@ -382,7 +383,7 @@ static void leave(struct check *c)
 }
 
 /* Returns the offset from which all of the segment is on this disk. */
-static uint64_t away_to(const struct check *c)
+static uint64_t local_from(const struct check *c)
 {
 	uint64_t low = 0, high = c->segment.durable; /* all from HIGH on are here */
 	if (!c->options->owner || !c->here)
@@ -412,9 +413,9 @@ static void enter(struct check *c, const struct uuid *uuid)
 	c->here = c->source->ops->find(c->source, uuid, &c->segment);
 	const struct upload_segment *known = upload_table_find(&c->plan.table, uuid);
 	c->lost = known && (known->lost || (c->here && upload_is_another(known, &c->segment)));
-	c->away = away_to(c);
-	c->listed = larger(said ? said->segment.length : 0, c->away);
-	if (c->here && known && !c->lost && c->plan.trouble.state != UPLOADER_FENCED)
+	c->local_start = local_from(c);
+	c->listed = larger(said ? said->segment.length : 0, c->local_start);
+	if (c->here && known && !c->lost && c->plan.backoff.state != UPLOADER_FENCED)
 		c->listed = larger(c->listed, upload_covered(known));
 	/* Bytes whose loss the operator allowed are no longer expected. */
 	if (c->lost && known->lost && c->listed > known->lost_at && known->lost_at > 0)
@@ -527,7 +528,7 @@ static void check_newest(struct check *c)
 			"`protofs fsck --cloud` tells what is missing, when it is not mounted");
 		found(c, &finding, false);
 	}
-	if (c->plan.trouble.state == UPLOADER_FENCED || c->newest >= mine)
+	if (c->plan.backoff.state == UPLOADER_FENCED || c->newest >= mine)
 		return;
 	(void)reterr_set(&finding, -ENOENT,
 			 "manifest %" PRIu64 ", the newest of this store, is missing; %s", mine,
@@ -545,11 +546,11 @@ static int read_journal(struct check *c)
 		return 0;
 	}
 	int r = upload_open_journal(c->source, owner, c->block_size, plan, false, NULL);
-	c->owns = r == 0 && !c->options->copied && plan->trouble.state != UPLOADER_FENCED &&
+	c->owns = r == 0 && !c->options->copied && plan->backoff.state != UPLOADER_FENCED &&
 		  plan->chain.n > 0 && uuid_equal(&plan->chain.owner, owner) &&
 		  plan->chain.n == c->chain.newest.n &&
 		  hash_equal(&plan->chain.hash, &c->chain.hash);
-	c->result.fenced = plan->trouble.state == UPLOADER_FENCED;
+	c->result.fenced = plan->backoff.state == UPLOADER_FENCED;
 	if (r == 0)
 		check_newest(c);
 	/* A corrupt journal is treated as empty. */

@@ -12,15 +12,15 @@
 #include "cloud/manifest/chain.h"
 #include "cloud/upload/source.h"
 
-static int find_newest(struct block_store *place, struct reterr *err, uint64_t *ret)
+static int find_newest(struct block_store *remote, struct reterr *err, uint64_t *ret)
 {
-	int r = manifest_find_newest(place, err, ret);
+	int r = manifest_find_newest(remote, err, ret);
 	if (r == -ENOENT)
 		*ret = 0;
 	return r == -ENOENT ? 0 : r;
 }
 
-int cloud_chain_check(struct segment_source *source, struct block_store *place,
+int cloud_chain_check(struct segment_source *source, struct block_store *remote,
 		      const struct uuid *store, uint64_t block_size, struct reterr *finding,
 		      struct reterr *err)
 {
@@ -30,12 +30,12 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	*finding = (struct reterr){0};
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	/* Only the owner of a remote can restart its chain. */
-	const uint64_t mine = r == 0 && plan.trouble.state != UPLOADER_FENCED ? plan.chain.n : 0;
+	const uint64_t mine = r == 0 && plan.backoff.state != UPLOADER_FENCED ? plan.chain.n : 0;
 	upload_plan_done(&plan);
 	if (r < 0 || mine == 0)
 		return r == -EBADMSG ? 0 : r;
 
-	r = manifest_chain_read(place, finding, &chain);
+	r = manifest_chain_read(remote, finding, &chain);
 	const uint64_t newest = chain.newest.n;
 	manifest_chain_done(&chain);
 	if (r == -EBADMSG)
@@ -43,7 +43,7 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	if (r < 0 && r != -ENOENT)
 		return reterr_set(err, r, "%s", finding->text);
 	if (r == -ENOENT)
-		r = cloud_check_place(place, err);
+		r = cloud_check_place(remote, err);
 	if (r < 0)
 		return r;
 	if (newest >= mine)
@@ -53,10 +53,10 @@ int cloud_chain_check(struct segment_source *source, struct block_store *place,
 	return 1;
 }
 
-bool cloud_is_removed(struct block_store *place, const struct uuid *segment)
+bool cloud_is_removed(struct block_store *remote, const struct uuid *segment)
 {
 	struct manifest_chain chain = {.count = 0};
-	const bool removed = manifest_chain_read(place, NULL, &chain) == 0 &&
+	const bool removed = manifest_chain_read(remote, NULL, &chain) == 0 &&
 			     manifest_chain_is_gone(&chain, segment);
 	manifest_chain_done(&chain);
 	return removed;
@@ -74,26 +74,26 @@ static int not_ours(uint64_t n, struct reterr *err)
  * manifest belongs to another store. An invalid one is corrupt and is deleted, since it would fence
  * every later session.
  */
-static int remove_damaged(struct block_store *place, uint64_t n, struct reterr *err)
+static int remove_damaged(struct block_store *remote, uint64_t n, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct manifest manifest;
 	struct hash hash;
-	int r = manifest_get(place, n, err, &manifest, &hash, NULL);
+	int r = manifest_get(remote, n, err, &manifest, &hash, NULL);
 	if (r == 0) {
 		manifest_done(&manifest);
 		return not_ours(n, err);
 	}
-	return r == -EBADMSG ? block_store_delete(place, block_key_of_manifest(n, key), err) : r;
+	return r == -EBADMSG ? block_store_delete(remote, block_key_of_manifest(n, key), err) : r;
 }
 
 /* The manifests after N are missing: continue the chain from N. */
-static int step_back(struct upload_plan *plan, struct block_store *place, uint64_t n,
+static int step_back(struct upload_plan *plan, struct block_store *remote, uint64_t n,
 		     const struct hash *hash, struct reterr *err)
 {
 	struct manifest manifest;
 	struct hash read;
-	int r = manifest_get(place, n, err, &manifest, &read, NULL);
+	int r = manifest_get(remote, n, err, &manifest, &read, NULL);
 	if (r < 0 && r != -EBADMSG)
 		return r;
 	bool ours = r < 0 || uuid_equal(&manifest.owner, &plan->store);
@@ -127,15 +127,15 @@ static int check_only_copies(struct segment_source *source, struct reterr *err)
 
 /* Adjusts PLAN to the newest manifest that the remote has. */
 static int find_end(struct upload_plan *plan, struct segment_source *source,
-		    struct block_store *place, struct reterr *err)
+		    struct block_store *remote, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	uint64_t n;
-	int r = find_newest(place, err, &n);
+	int r = find_newest(remote, err, &n);
 	if (r < 0 || n == 0)
 		return r < 0 ? r : check_only_copies(source, err);
-	r = block_store_head(place, block_key_of_manifest(n, key), &head, err);
+	r = block_store_head(remote, block_key_of_manifest(n, key), &head, err);
 	if (r < 0)
 		return r;
 	/* The draft was uploaded, but its confirmation did not reach the journal. */
@@ -147,15 +147,15 @@ static int find_end(struct upload_plan *plan, struct segment_source *source,
 	if (n > plan->chain.n)
 		return not_ours(n, err);
 	if (n < plan->chain.n)
-		return step_back(plan, place, n, &head.hash, err);
+		return step_back(plan, remote, n, &head.hash, err);
 	if (hash_equal(&head.hash, &plan->chain.hash))
 		return 0;
-	r = remove_damaged(place, n, err);
-	return r < 0 ? r : find_end(plan, source, place, err);
+	r = remove_damaged(remote, n, err);
+	return r < 0 ? r : find_end(plan, source, remote, err);
 }
 
 /* A full manifest must be able to list every segment. */
-static int check_room(const struct upload_plan *plan, struct reterr *err)
+static int check_capacity(const struct upload_plan *plan, struct reterr *err)
 {
 	size_t count = UPLOAD_CHANGES_MAX;
 	for (size_t i = 0; i < plan->table.count; i++)
@@ -177,18 +177,18 @@ static int replace_journal(struct segment_source *source, struct upload_plan *pl
 		     : upload_replace_journal(source, plan, err);
 }
 
-int cloud_chain_renew(struct segment_source *source, struct block_store *place,
+int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 		      const struct uuid *store, uint64_t block_size, struct reterr *err)
 {
 	struct upload_plan plan = {0};
 
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
-	if (r == 0 && (plan.trouble.state == UPLOADER_FENCED || plan.chain.n == 0))
+	if (r == 0 && (plan.backoff.state == UPLOADER_FENCED || plan.chain.n == 0))
 		r = reterr_set(err, -EROFS, "this store does not own the place");
 	if (r == 0)
-		r = find_end(&plan, source, place, err);
+		r = find_end(&plan, source, remote, err);
 	if (r == 0)
-		r = check_room(&plan, err);
+		r = check_capacity(&plan, err);
 	if (r == 0)
 		r = replace_journal(source, &plan, err);
 	upload_plan_done(&plan);

@@ -17,7 +17,7 @@
 #define MEMORY_SIZE_DEFAULT ((uint64_t)1 << 30)
 #define FORMS "s3://bucket/prefix, file:///directory or mem:"
 
-/* The rest of URL behind SCHEME, or NULL. */
+/* The rest of URL after SCHEME, or NULL. */
 static const char *behind(const char *url, const char *scheme)
 {
 	size_t length = strlen(scheme);
@@ -62,7 +62,7 @@ static int make_dirs(const char *dir, struct reterr *err)
 }
 
 /* Also creates roots/, which distinguishes an empty remote from an unmounted mount point. */
-static int make_place(const char *dir, struct reterr *err)
+static int make_remote(const char *dir, struct reterr *err)
 {
 	char *roots = NULL;
 	if (asprintf(&roots, "%s/roots", dir) < 0)
@@ -82,7 +82,7 @@ static int open_directory(const char *dir, const struct cloud_options *options, 
 				  dir);
 	if (options->await)
 		return block_store_dir_await(dir, err, ret);
-	int r = options->make ? make_place(dir, err) : 0;
+	int r = options->make ? make_remote(dir, err) : 0;
 	return r < 0 ? r : block_store_dir_open(dir, err, ret);
 }
 
@@ -126,8 +126,8 @@ static int open_s3(const char *url, const char *rest, const struct cloud_options
 
 /* ---- The stack ---- */
 
-static int open_place(const char *url, const struct cloud_options *options, struct reterr *err,
-		      struct block_store **ret)
+static int open_remote(const char *url, const struct cloud_options *options, struct reterr *err,
+		       struct block_store **ret)
 {
 	const char *rest = behind(url, "s3://");
 	if (rest)
@@ -150,7 +150,7 @@ int cloud_open(const char *url, const struct cloud_options *options, struct rete
 	       struct block_store **ret)
 {
 	struct block_store *store;
-	int r = open_place(url, options, err, &store);
+	int r = open_remote(url, options, err, &store);
 	if (r < 0)
 		return r;
 	r = block_store_counting_new(store, &store);

@@ -63,7 +63,7 @@ static struct slice take_line(struct slice *in)
 	return line;
 }
 
-/* 1 to DIGITS_MAX decimal digits and the blanks behind them. */
+/* 1 to DIGITS_MAX decimal digits and the blanks after them. */
 MUST_CHECK static int take_number(struct slice *line, size_t digits_max, uint64_t *ret)
 {
 	uint64_t value = 0;

@@ -41,7 +41,7 @@ void checksum_file_line(const struct engine_sum *sum, char *line);
 struct checksum_file {
 	struct engine_sum *sums;
 	size_t count;
-	uint64_t length; /* of the bytes that the sums cover, from 0 */
+	uint64_t length; /* of the bytes that the checksums cover, from 0 */
 };
 
 /*

@@ -1,5 +1,5 @@
 /*
- * JSON, indented. yajl judges the syntax; the tokens are copied from the payload, not from what
+ * JSON, indented. yajl validates the syntax; the tokens are copied from the payload, not from what
  * yajl decoded: "\u00e9", 1.10 and 1E400 stay what their author wrote.
  *
  * yajl parses the payload in one piece, so that at each callback its count of consumed bytes is

@@ -13,7 +13,7 @@
 
 struct engine_pointer;
 
-/* What utc_format() of base/utc.h writes, with 0 to 9 digits behind the second. */
+/* What utc_format() of base/utc.h writes, with 0 to 9 digits after the second. */
 MUST_CHECK int text_parse_time(const char *text, uint64_t *ret_ns);
 
 /*

@@ -10,7 +10,7 @@ struct walk {
 	void *arg;
 };
 
-static int tell(void *arg, const char *text, uint64_t size)
+static int emit(void *arg, const char *text, uint64_t size)
 {
 	const struct walk *walk = arg;
 	struct block_object object = {.text = text, .size = size};
@@ -32,14 +32,14 @@ int block_list_segment(struct block_store *store, const struct uuid *segment, co
 	if (segment)
 		(void)snprintf(prefix, sizeof(prefix), BLOCK_KEY_SEGMENTS "%s/",
 			       uuid_format(segment, uuid));
-	return block_store_list(store, prefix, after, tell, &walk, err);
+	return block_store_list(store, prefix, after, emit, &walk, err);
 }
 
 int block_list_manifests(struct block_store *store, const char *after, block_list_fn *fn, void *arg,
 			 struct reterr *err)
 {
 	struct walk walk = {.prefix = BLOCK_KEY_MANIFESTS, .fn = fn, .arg = arg};
-	return block_store_list(store, walk.prefix, after, tell, &walk, err);
+	return block_store_list(store, walk.prefix, after, emit, &walk, err);
 }
 
 bool block_object_is_possible(const struct block_object *object, uint64_t block_size)

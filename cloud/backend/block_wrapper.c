@@ -8,7 +8,7 @@
 
 /* ---- From a call to the method of the store below ---- */
 
-static int tell(void *arg, const char *key, uint64_t size)
+static int emit(void *arg, const char *key, uint64_t size)
 {
 	struct block_call *call = arg;
 	int r = call->fn(call->arg, key, size);
@@ -38,7 +38,7 @@ int block_wrapper_pass(struct block_wrapper *wrapper, struct block_call *call, s
 		return block_store_head(below, call->key, call->ret_head, err);
 	case BLOCK_LIST:
 		memcpy(after, call->after, sizeof(after)); /* the callback updates call->after */
-		return block_store_list(below, call->key, after, tell, call, err);
+		return block_store_list(below, call->key, after, emit, call, err);
 	case BLOCK_DELETE:
 		return block_store_delete(below, call->key, err);
 	case BLOCK_DELETE_ALL:

@@ -96,7 +96,7 @@ static bool wants_tree(const struct listing *l, const char *path)
 }
 
 /* Reports the file NAME in PATH, if it is an object that matches the listing. */
-static int tell(const struct listing *l, int fd, const char *path, const char *name)
+static int emit(const struct listing *l, int fd, const char *path, const char *name)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct stat st;
@@ -120,7 +120,7 @@ static int list_files(const struct listing *l, int fd, const char *path)
 	bool below = strncmp(l->after, path, length) == 0;
 	int r = names_read(fd, below ? l->after + length : "", &names);
 	for (size_t i = 0; i < names.count && r >= 0; i++)
-		r = tell(l, fd, path, names.names[i]);
+		r = emit(l, fd, path, names.names[i]);
 	return r < 0 ? r : 0;
 }
 
@@ -165,7 +165,7 @@ int block_dir_list(struct block_store *base, const char *prefix, const char *aft
 	if (r < 0)
 		return r;
 	int fd = store->dir_fd;
-	r = tell(&l, fd, "", "owner");
+	r = emit(&l, fd, "", "owner");
 	if (r >= 0)
 		r = list_below(&l, fd, "roots", "roots/", list_files);
 	if (r >= 0)

@@ -260,7 +260,7 @@ static int memory_list(struct block_store *base, const char *prefix, const char 
 	if (r < 0)
 		return r;
 
-	/* No lock is held while FN runs, so each step searches anew. */
+	/* No lock is held while FN runs, so each step searches again. */
 	bool behind = strcmp(after, prefix) >= 0;
 	const char *from = behind ? after : prefix;
 	while (next_key(store, from, behind, keys[current], &size)) {

@@ -1,3 +1,4 @@
+/* Searches for the newest manifest, and merges the chain's lists into one state. */
 #include "cloud/manifest/chain.h"
 
 #include <errno.h>
@@ -29,7 +30,7 @@ static int note_first(void *arg, const struct block_object *manifest)
 	return -EEXIST; /* one is enough */
 }
 
-/* The first number behind N; 0: there is none. */
+/* Finds the first manifest after N; 0 if there is none. */
 static int first_behind(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -42,7 +43,7 @@ static int first_behind(struct block_store *store, uint64_t n, struct reterr *er
 	return 0;
 }
 
-/* Numbers are dense, mostly: doubles until one is missing, then halves. LOW is there. */
+/* Exponential, then binary search for the end of consecutive numbers. LOW exists. */
 static int search(struct block_store *store, uint64_t low, struct reterr *err, uint64_t *ret)
 {
 	uint64_t high = low, step = 1;
@@ -69,7 +70,7 @@ static int search(struct block_store *store, uint64_t low, struct reterr *err, u
 	return 0;
 }
 
-/* The same where some are missing: a listing tells whether any is behind a number. */
+/* The same search across gaps, using listings instead of HEADs. */
 static int search_behind(struct block_store *store, uint64_t low, struct reterr *err, uint64_t *ret)
 {
 	uint64_t high = BLOCK_KEY_POSITION_MAX, step = 1, next;
@@ -95,9 +96,9 @@ static int search_behind(struct block_store *store, uint64_t low, struct reterr 
 int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t *ret)
 {
 	uint64_t n = 0, next = 0;
-	/* There may be millions: the first is found by its name, and only what is behind the last is listed. */
+	/* There may be millions, so probe by name, and list only past the last one found. */
 	int first = exists(store, 1, err);
-	/* Why S3 refuses it says only where an answer has a body: the listing's. */
+	/* A refused HEAD has no body. Let the listing produce the explanation. */
 	if (first < 0 && first != -EACCES)
 		return first;
 	if (first > 0) {
@@ -105,7 +106,7 @@ int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t
 		if (r < 0)
 			return r;
 	}
-	/* While somebody writes, there is always one more: any of them will do. */
+	/* With an active uploader there is always a newer one, so bound the search. */
 	for (unsigned round = 0; round < FIND_ROUNDS_MAX; round++) {
 		int r = first_behind(store, n, err, &next);
 		if (r < 0)
@@ -114,7 +115,7 @@ int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t
 			return reterr_set(err, -ENOENT, "there is no manifest");
 		if (next == 0)
 			break;
-		/* Old ones were deleted: from the first that is left on, there are no gaps either. */
+		/* Old manifests may have expired; the remaining ones are consecutive. */
 		r = n == 0 || next == n + 1 ? search(store, next, err, &n)
 					    : search_behind(store, next, err, &n);
 		if (r < 0)
@@ -188,7 +189,7 @@ int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
 	int r = manifest_get(store, n - 1, err, &manifest, &before, NULL);
 	if (r < 0)
 		return r;
-	manifest_done(&manifest); /* the head of it stays */
+	manifest_done(&manifest); /* frees only the list */
 	manifest.n = n;
 	manifest.previous = before;
 	manifest.since = n - 1;
@@ -200,7 +201,7 @@ int manifest_repeat(struct block_store *store, uint64_t n, struct reterr *err)
 			       BLOCK_NO_FRAME, err);
 }
 
-/* ---- All of them ---------------------------------------------------------------------------- */
+/* ---- Reading the chain ---- */
 
 void manifest_chain_done(struct manifest_chain *chain)
 {
@@ -218,7 +219,7 @@ static int compare(const void *a, const void *b)
 	return x->n > y->n ? -1 : x->n < y->n;
 }
 
-/* Sorts them; of each segment only what the newest manifest says stays. */
+/* Sorts the entries, and keeps the newest of each segment. */
 static void unite(struct manifest_chain *chain)
 {
 	size_t kept = 0;
@@ -268,7 +269,7 @@ static int absorb(struct manifest_chain *chain, const struct manifest *m, const 
 	return 0;
 }
 
-/* One step back: reads N, which must have the bytes that WANTED is the hash of. */
+/* Reads manifest N, whose hash must be WANTED, into the chain. */
 static int step(struct block_store *store, struct manifest_chain *chain, uint64_t n,
 		const struct hash *wanted, struct reterr *err, struct manifest *ret)
 {
@@ -287,7 +288,7 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 		r = reterr_set(err, -EBADMSG, "manifest %" PRIu64 " has another block size", n);
 	else
 		r = absorb(chain, ret, &hash, err);
-	manifest_done(ret); /* the head of it stays */
+	manifest_done(ret); /* frees only the list */
 	return r;
 }
 

@@ -1,3 +1,4 @@
+/* Writes a manifest as JSON. */
 #include "cloud/manifest/manifest.h"
 
 #include <errno.h>

@@ -1,13 +1,13 @@
 /*
- * Manifests: what a place holds and who says so, roots/<n>. JSON, so that a person with any S3 tool
- * can read it; docs/internals/formats.md has the members.
+ * Manifests (roots/<n>) list a remote's segments, root and owner. They are JSON, so any S3 tool can
+ * read them; see docs/internals/formats.md.
  *
- * Manifest n names the hash of n-1: they form one chain. Its list tells of the segments that changed
- * since another manifest: SINCE, usually n-1; 0: the list is full. The newest state of every segment
- * is thus found by going from the newest manifest to its SINCE, to that one's, until one is full.
+ * Manifest n contains the hash of n-1, which forms a chain. It lists the segments that changed
+ * after manifest SINCE, usually n-1; SINCE 0 marks a full list. A reader follows SINCE from the
+ * newest manifest back to a full one.
  *
- * A segment that was removed is listed as gone: whoever begins from this manifest does not need it, and its objects are
- * deleted later. Programs that do not know this would bring it back, so such a manifest has version 2.
+ * A removed segment is listed as gone, and its objects are deleted later. Older readers would
+ * resurrect it, so such a manifest has version 2.
  */
 #ifndef PROTOFS_CLOUD_MANIFEST_MANIFEST_H
 #define PROTOFS_CLOUD_MANIFEST_MANIFEST_H
@@ -39,7 +39,7 @@ struct manifest_segment {
 	struct uuid uuid;
 	uint64_t length;
 	uint8_t class;   /* enum engine_class of its store */
-	bool gone;       /* it was removed: nothing else is said of it */
+	bool gone;       /* removed; the other fields are unset */
 	bool ended;      /* nothing follows LENGTH, ever */
 	bool summed;     /* SUM is known */
 	struct hash sum; /* XXH3-128 of the XXH3-128s of each of its MiB, the last one short */
@@ -53,8 +53,8 @@ struct manifest {
 	struct uuid owner;      /* the store that wrote it */
 	char host[MANIFEST_HOST_MAX + 1];
 	uint64_t epoch;      /* grows with each session that writes here */
-	uint64_t session;    /* random: tells two of one store apart */
-	struct uuid cluster; /* of which the owner is the writer; zero: none */
+	uint64_t session;    /* random; distinguishes copies of one store */
+	struct uuid cluster; /* which the owner leads; zero: none */
 	uint64_t term;       /* in which it was elected */
 	uint64_t block_size;
 	struct cloud_policy policy;
@@ -67,8 +67,8 @@ struct manifest {
 MUST_CHECK int manifest_print(const struct manifest *manifest, struct buf *ret);
 
 /*
- * TEXT is hostile. 0: RET owns its list. -EBADMSG it is no manifest, ERR says why; -EPROTONOSUPPORT a newer protofs wrote
- * it; -ENOMEM. Unknown members are passed over; known ones must be right, and be there once.
+ * Parses untrusted TEXT; RET then owns its list. Unknown members are ignored. -EBADMSG invalid;
+ * -EPROTONOSUPPORT written by a newer protofs; -ENOMEM.
  */
 MUST_CHECK int manifest_parse(struct slice text, struct manifest *ret, struct reterr *err);
 

@@ -1,3 +1,4 @@
+/* A strict streaming parser for manifests, driven by a table of members. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -10,7 +11,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/manifest/manifest.h"
 
-/* Where in the text the parser is. Whatever lies in an unknown member is passed over by depth. */
+/* The parser's position. Unknown members are skipped by counting depth. */
 enum where { AT_START, AT_TOP, AT_ROOT, AT_LIST, AT_SEGMENT, AT_GONE, AT_END };
 
 enum { VERSION_MAX = 2 };
@@ -102,10 +103,10 @@ struct parse {
 	enum member member; /* whose value comes next */
 	unsigned skipping;  /* open maps and lists of an unknown member */
 	uint32_t seen;      /* bits of enum member */
-	size_t capacity;    /* of m->segments; its last one is under way */
+	size_t capacity;    /* of m->segments */
 };
 
-/* Ends the parse, as yajl wants it. */
+/* Records PROBLEM, and returns 0 to stop yajl. */
 static int bad(struct parse *p, const char *problem)
 {
 	p->error = reterr_set(p->err, -EBADMSG, "it is no manifest: %s", problem);
@@ -124,7 +125,7 @@ static struct manifest_segment *last_segment(struct parse *p)
 	return &p->m->segments[p->m->segment_count - 1];
 }
 
-/* Whether a value of KIND is to be taken now: 1 take it, 0 pass over it, negative: the parse ends. */
+/* Returns 1 to take a value of KIND, 0 to skip it, or a negative value to stop. */
 static int expect(struct parse *p, enum kind kind)
 {
 	if (p->skipping > 0)
@@ -168,7 +169,7 @@ static int on_boolean(void *arg, int value)
 static uint64_t *number_of(struct parse *p, uint64_t *other)
 {
 	struct manifest *m = p->m;
-	switch ((int)p->member) { /* the rest are no numbers of 64 bits */
+	switch ((int)p->member) { /* the other members are not 64-bit numbers */
 	case MEMBER_N:
 		return &m->n;
 	case MEMBER_EPOCH:
@@ -257,7 +258,7 @@ static bool take_session(const unsigned char *text, size_t size, uint64_t *ret)
 	return true;
 }
 
-/* It reaches messages and terminals: nothing but text stays of it. */
+/* The host name appears in messages, so only printable characters are kept. */
 static bool take_host(const unsigned char *text, size_t size, char *host)
 {
 	if (size > MANIFEST_HOST_MAX)
@@ -277,7 +278,7 @@ static bool take_payload(const unsigned char *text, size_t size, struct source_r
 static bool take_string(struct parse *p, const unsigned char *text, size_t size)
 {
 	struct manifest *m = p->m;
-	switch ((int)p->member) { /* the rest are no strings */
+	switch ((int)p->member) { /* the other members are not strings */
 	case MEMBER_PREVIOUS:
 		return take_hash(text, size, &m->previous);
 	case MEMBER_OWNER:
@@ -356,7 +357,7 @@ static int on_key(void *arg, const unsigned char *text, size_t size)
 	return 1;
 }
 
-/* Every member that WHERE needs was there. They are forgotten, for the next of its kind. */
+/* Checks that the object had all required members, and resets them for the next one. */
 static int complete(struct parse *p, enum where where)
 {
 	for (unsigned i = 0; i < MEMBER_UNKNOWN; i++) {
@@ -460,7 +461,7 @@ static int compare(const void *a, const void *b)
 	return memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
 }
 
-/* Each of the two lists is in order. Together they are one, in which no segment is twice. */
+/* Merges the sorted lists of live and removed segments, which must be disjoint. */
 static int unite_lists(struct parse *p)
 {
 	struct manifest_segment *all = p->m->segments;
@@ -476,7 +477,7 @@ static int unite_lists(struct parse *p)
 	return 1;
 }
 
-/* What no single member can tell. */
+/* Checks the constraints between members. */
 static int judge(struct parse *p)
 {
 	struct manifest *m = p->m;

@@ -1,3 +1,4 @@
+/* Finds the newest restorable state of a remote, by matching its objects with its manifests. */
 #include "cloud/manifest/restore_point.h"
 
 #include <errno.h>
@@ -10,7 +11,7 @@
 #include "cloud/cloud.h"
 
 enum {
-	LOOKS_MAX = 3, /* at a segment whose objects come and go while they are listed */
+	LOOKS_MAX = 3, /* listings of a segment that races with the uploader */
 	COMPARE_SIZE = 1 << 20,
 };
 
@@ -22,7 +23,7 @@ struct cover {
 	const struct manifest_segment *said;
 	bool check_tails;
 	struct restore_coverage coverage;
-	struct block_key delta; /* the last one that reached further; to 0: none */
+	struct block_key delta; /* the last delta that extended the coverage; to 0: none */
 };
 
 /* ---- What overlaps must be equal --------------------------------------------------- */
@@ -51,7 +52,7 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 		from += size;
 	}
 	free(bytes);
-	/* A block took their place meanwhile. */
+	/* A block replaced them meanwhile. */
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -65,8 +66,8 @@ static int check_overlap(struct cover *c, const struct block_key *key)
 }
 
 /*
- * A block that no manifest counts as a whole may be of an owner who lost: then what the other one put of it
- * says so. Where one is counted, deltas that were never deleted tell nothing new.
+ * A block that no manifest fully lists may come from a fenced owner, so compare it with the deltas
+ * below it. Under a listed block, leftover deltas are ignored.
  */
 static int check_under_block(struct cover *c, const struct block_key *key)
 {
@@ -86,7 +87,7 @@ static int check_head(struct cover *c, const char *text, uint64_t size)
 	struct block_head head;
 	int r = block_store_head(c->store, text, &head, c->err);
 	if (r == -ENOENT)
-		return 0; /* a delta whose block came */
+		return 0; /* a delta that its block has replaced */
 	if (r == 0 && head.size != size)
 		return reterr_set(c->err, -EBADMSG,
 				  "%s has %" PRIu64 " bytes, and %" PRIu64 " in the listing", text,
@@ -108,7 +109,7 @@ static int take_delta(struct cover *c, const struct block_object *delta)
 	if (key->position < c->coverage.deltas)
 		c->coverage.deltas = key->position;
 	int r = key->position < c->coverage.blocks ? check_under_block(c, key) : 0;
-	/* A block that covers all of it has the last word. */
+	/* A block that covers the delta takes precedence. */
 	if (r < 0 || delta->to <= c->coverage.blocks)
 		return r;
 	r = check_overlap(c, key);
@@ -135,14 +136,14 @@ static int take_object(void *arg, const struct block_object *object)
 		take_block(c, object);
 	else
 		r = take_delta(c, object);
-	/* What no manifest counts is believed only as far as the place says the same twice. */
+	/* An unlisted object counts only if HEAD and listing agree. */
 	if (r == 0 && c->check_tails && c->coverage.length > before &&
 	    c->coverage.length > c->said->length)
 		r = check_head(c, object->text, object->size);
 	return r;
 }
 
-/* Says what; 1. */
+/* Describes the missing object in ERR, and returns 1. */
 static int missing(const struct cover *c)
 {
 	char text[BLOCK_KEY_MAX + 1];
@@ -155,10 +156,10 @@ static int missing(const struct cover *c)
 	return 1;
 }
 
-/* In COVERAGE what there is; 1: less than what was said. */
+/* Fills COVERAGE. Returns 1 if it is less than the listed length. */
 static int cover_segment(struct cover *c)
 {
-	/* While it is listed, a block may come in the place of deltas that go. */
+	/* A block may replace deltas during the listing. */
 	for (unsigned look = 0; look < LOOKS_MAX; look++) {
 		c->coverage = (struct restore_coverage){.deltas = UINT64_MAX};
 		c->delta = (struct block_key){.to = 0};
@@ -177,7 +178,7 @@ struct walk {
 	const struct manifest_chain *chain;
 	struct restore_coverage *coverage;
 	struct cover cover;
-	size_t current; /* in the chain; its count: none */
+	size_t current; /* index in the chain; its count: none */
 };
 
 static void leave(struct walk *w)
@@ -208,9 +209,8 @@ static int walk_object(void *arg, const struct block_object *object)
 }
 
 /*
- * One listing of all keys costs a request for a thousand objects, one of each segment at least one
- * for each. Only those that fall short, for objects come and go, are looked at alone. 1: one of them is
- * short for good, and ACCEPT was not said.
+ * Lists all segments at once, which costs one request per thousand objects. Only segments that fall
+ * short are listed again. Returns 1 if one stays short and the loss is not allowed.
  */
 static int cover_all(struct block_store *store, const struct manifest_chain *chain,
 		     bool check_tails, bool accept, struct reterr *err,
@@ -257,7 +257,7 @@ int restore_cover(struct block_store *store, const struct manifest_chain *chain,
 	return r > 0 ? -EBADMSG : r;
 }
 
-/* ---- The public face ------------------------------------------------------------------------ */
+/* ---- Restore points ---- */
 
 static int fill(const struct manifest_chain *chain, const struct restore_coverage *coverage,
 		struct reterr *err, struct restore_point *ret)
@@ -273,7 +273,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 			.uuid = said->uuid,
 			.class = said->class,
 			.ended = said->ended,
-			/* What another owner put behind the end is no part of it. */
+			/* Ignore what another owner uploaded past the segment's end. */
 			.length = said->ended && !lost ? said->length : there,
 			.length_manifest = said->length - lost,
 			.lost = lost,
@@ -298,7 +298,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 	return 0;
 }
 
-/* The root's atom is in what was put there. */
+/* The root must point into listed bytes. */
 static int check_root(const struct restore_point *point, struct reterr *err)
 {
 	const struct source_root *root = &point->root;
@@ -315,7 +315,7 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 			  point->manifest, uuid_format(&root->segment, uuid), root->offset);
 }
 
-/* Whoever has the bytes can put them, and a manifest, again. MISSING_OBJECT: that is all that is wrong. */
+/* Appends repair advice. MISSING_OBJECT: the chain itself is intact. */
 static void add_advice(struct reterr *err, bool missing_object)
 {
 	const struct reterr why = *err;

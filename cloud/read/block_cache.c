@@ -92,20 +92,19 @@ static int read_entry(struct block_cache *cache, struct cache_entry *entry,
 }
 
 /* Copies from a completed fetch. The caller holds a reference, but not the lock. */
-static int read_flight(const struct flight *flight, const struct request *request,
-		       struct reterr *err)
+static int read_fetch(const struct fetch *fetch, const struct request *request, struct reterr *err)
 {
-	if (flight->r < 0) {
+	if (fetch->r < 0) {
 		if (err)
-			*err = flight->err;
-		return flight->r;
+			*err = fetch->err;
+		return fetch->r;
 	}
-	const struct block_head *head = &flight->file.head;
+	const struct block_head *head = &fetch->file.head;
 	size_t size = 0;
 	if (request->offset < head->size) {
 		uint64_t rest = head->size - request->offset;
 		size = request->size < rest ? request->size : (size_t)rest;
-		memcpy(request->data, (const uint8_t *)flight->buffer + request->offset, size);
+		memcpy(request->data, (const uint8_t *)fetch->buffer + request->offset, size);
 	}
 	*request->ret = size;
 	if (request->ret_head)
@@ -113,27 +112,27 @@ static int read_flight(const struct flight *flight, const struct request *reques
 	return 0;
 }
 
-/* With the lock, which it gives up. */
-static int join_flight(struct block_cache *cache, struct flight *flight,
-		       const struct request *request, struct reterr *err)
+/* Temporarily releases the lock. */
+static int join_fetch(struct block_cache *cache, struct fetch *fetch, const struct request *request,
+		      struct reterr *err)
 {
-	flight->refs++;
-	if (flight->state == FLIGHT_QUEUED) {
-		cache_flight_take(cache, flight);
-		cache_flight_run(cache, flight);
+	fetch->refs++;
+	if (fetch->state == FETCH_QUEUED) {
+		cache_fetch_take(cache, fetch);
+		cache_fetch_run(cache, fetch);
 	}
-	while (flight->state != FLIGHT_LANDED && !cache->stopped)
+	while (fetch->state != FETCH_DONE && !cache->stopped)
 		(void)pthread_cond_wait(&cache->changed, &cache->lock);
 	int r;
-	if (flight->state == FLIGHT_LANDED) {
-		cache_flight_touch(cache, flight, request->offset, request->size);
+	if (fetch->state == FETCH_DONE) {
+		cache_fetch_touch(cache, fetch, request->offset, request->size);
 		pthread_mutex_unlock(&cache->lock);
-		r = read_flight(flight, request, err);
+		r = read_fetch(fetch, request, err);
 		pthread_mutex_lock(&cache->lock);
 	} else {
 		r = stopped(err);
 	}
-	cache_flight_unref(cache, flight);
+	cache_fetch_unref(cache, fetch);
 	return r;
 }
 
@@ -145,8 +144,8 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 	if (cache->stopped)
 		return stopped(err);
 	/* Prefer a fetch: its bytes are in memory while they are written to disk. */
-	struct flight *flight = cache_flight_find(cache, &request->id);
-	if (!flight) {
+	struct fetch *fetch = cache_fetch_find(cache, &request->id);
+	if (!fetch) {
 		struct cache_entry *entry = cache_table_find(&cache->table, &request->id);
 		if (entry) {
 			int r = read_entry(cache, entry, request);
@@ -157,19 +156,19 @@ static int attempt(struct block_cache *cache, const struct request *request, boo
 						    request->key, strerror(-r))
 				       : r;
 		}
-		flight = cache_flight_new(cache, &request->id, request->key);
-		if (!flight)
+		fetch = cache_fetch_new(cache, &request->id, request->key);
+		if (!fetch)
 			return reterr_set(err, -ENOMEM, "no memory to fetch %s", request->key);
 		cache->misses++;
-		flight->refs++;
-		cache_flight_run(cache, flight);
-		int r = join_flight(cache, flight, request, err);
-		cache_flight_unref(cache, flight);
+		fetch->refs++;
+		cache_fetch_run(cache, fetch);
+		int r = join_fetch(cache, fetch, request, err);
+		cache_fetch_unref(cache, fetch);
 		return r;
 	}
-	cache->misses += flight->state == FLIGHT_QUEUED;
-	cache->hits += flight->state != FLIGHT_QUEUED;
-	return join_flight(cache, flight, request, err);
+	cache->misses += fetch->state == FETCH_QUEUED;
+	cache->hits += fetch->state != FETCH_QUEUED;
+	return join_fetch(cache, fetch, request, err);
 }
 
 int block_cache_read(struct block_cache *cache, const char *key, void *data, size_t size,
@@ -203,12 +202,12 @@ void block_cache_want(struct block_cache *cache, const char *key)
 	pthread_mutex_lock(&cache->lock);
 	bool room = !cache->stopped && cache->threads_max > 0 &&
 		    cache->queue_count < CACHE_QUEUE_MAX && !cache_table_find(&cache->table, &id) &&
-		    !cache_flight_find(cache, &id);
-	struct flight *flight = room ? cache_flight_new(cache, &id, key) : NULL;
-	if (flight) {
-		flight->state = FLIGHT_QUEUED;
-		flight->ahead = true;
-		cache->queue[cache->queue_count++] = flight;
+		    !cache_fetch_find(cache, &id);
+	struct fetch *fetch = room ? cache_fetch_new(cache, &id, key) : NULL;
+	if (fetch) {
+		fetch->state = FETCH_QUEUED;
+		fetch->ahead = true;
+		cache->queue[cache->queue_count++] = fetch;
 		cache_wake(cache);
 	}
 	pthread_mutex_unlock(&cache->lock);
@@ -221,12 +220,12 @@ bool block_cache_head(struct block_cache *cache, const char *key, struct block_h
 	struct hash id = hash_of(key, strlen(key));
 	pthread_mutex_lock(&cache->lock);
 	const struct cache_entry *entry = cache_table_find(&cache->table, &id);
-	const struct flight *flight = entry ? NULL : cache_flight_find(cache, &id);
-	bool landed = flight && flight->state == FLIGHT_LANDED && flight->r == 0;
+	const struct fetch *fetch = entry ? NULL : cache_fetch_find(cache, &id);
+	bool landed = fetch && fetch->state == FETCH_DONE && fetch->r == 0;
 	if (entry)
 		*ret = entry->file.head;
 	else if (landed)
-		*ret = flight->file.head;
+		*ret = fetch->file.head;
 	pthread_mutex_unlock(&cache->lock);
 	return entry || landed;
 }
@@ -333,10 +332,10 @@ int block_cache_close(struct block_cache *cache)
 	if (!cache)
 		return 0;
 	block_cache_stop(cache);
-	cache_flights_done(cache);
+	cache_fetches_done(cache);
 	if (cache->dirty)
 		cache_export(cache);
-	int r = cache->unkept < 0 ? cache->unkept : cache->evictions > 0 ? -ENOSPC : 0;
+	int r = cache->unwritten < 0 ? cache->unwritten : cache->evictions > 0 ? -ENOSPC : 0;
 	r = cache->keep_all ? r : 0;
 	cache_free(cache);
 	return r;

@@ -20,8 +20,8 @@
 #include "cloud/read/block_cache_table.h"
 
 enum {
-	CACHE_THREADS_MAX = 10, /* workers, which prefetch and write to disk */
-	CACHE_KEEPERS_MAX = 2,  /* workers that may write while fetches are queued */
+	CACHE_THREADS_MAX = 10,     /* workers, which prefetch and write to disk */
+	CACHE_DISK_WRITERS_MAX = 2, /* workers that may write while fetches are queued */
 	CACHE_BUFFERS_MIN = 4,
 	CACHE_BUFFERS_MAX = 16,
 	CACHE_BUFFERS_ASKED = 2, /* buffers reserved for demand reads */
@@ -35,19 +35,19 @@ enum {
 #define CACHE_MAPPINGS "cache_mappings.json"
 
 enum flight_state {
-	FLIGHT_QUEUED,  /* waits for a worker or the first reader */
-	FLIGHT_RUNNING, /* the GET is in progress */
-	FLIGHT_LANDED,  /* R, ERR, FILE and BUFFER do not change any more */
+	FETCH_QUEUED,  /* waits for a worker or the first reader */
+	FETCH_RUNNING, /* the GET is in progress */
+	FETCH_DONE,    /* R, ERR, FILE and BUFFER do not change any more */
 };
 
-struct flight {
-	struct flight *next; /* in the list of live fetches */
+struct fetch {
+	struct fetch *next; /* in the list of live fetches */
 	struct hash id;
 	struct cache_file file; /* the object's metadata, once done */
 	enum flight_state state;
-	bool ahead;  /* a prefetch that no reader has joined */
-	bool unkept; /* done, and waiting to be written to disk */
-	bool passed; /* a reader has reached its end */
+	bool ahead;     /* a prefetch that no reader has joined */
+	bool unwritten; /* done, and waiting to be written to disk */
+	bool passed;    /* a reader has reached its end */
 	unsigned refs;
 	void *buffer; /* of the cache's; NULL if it failed */
 	int r;
@@ -74,8 +74,8 @@ struct block_cache {
 	uint64_t reserved; /* of those that are being written */
 	uint64_t files;    /* written so far, for temporary names */
 
-	struct flight *flights;
-	struct flight *queue[CACHE_QUEUE_MAX]; /* the oldest first */
+	struct fetch *fetches;
+	struct fetch *queue[CACHE_QUEUE_MAX]; /* the oldest first */
 	size_t queue_count;
 
 	void *idle[CACHE_BUFFERS_MAX]; /* free buffers */
@@ -87,20 +87,20 @@ struct block_cache {
 	 * after CACHE_PARKED_MS without use. So a full disk does not turn every small read into a
 	 * GET.
 	 */
-	struct flight *parked[CACHE_BUFFERS_MAX];
+	struct fetch *parked[CACHE_BUFFERS_MAX];
 	unsigned parked_count;
 	uint64_t parked_ms; /* when one was used last, of CLOCK_MONOTONIC */
 
 	pthread_t threads[CACHE_THREADS_MAX];
 	unsigned thread_count, threads_max, threads_idle;
-	unsigned keepers; /* workers that are writing to disk */
+	unsigned disk_writers; /* workers that are writing to disk */
 
 	bool dirty; /* the mappings have changed since their export */
 	bool exporting;
 	uint64_t exported_ms; /* of CLOCK_MONOTONIC; 0 never */
 
 	uint64_t hits, misses, evictions, damaged, read_ahead;
-	int unkept; /* the first error that kept a block off the disk */
+	int unwritten; /* the first error that kept a block off the disk */
 };
 
 /* ---- block_cache_store.c: the files ---- */
@@ -112,7 +112,7 @@ struct block_cache {
 MUST_CHECK int cache_load(struct block_cache *cache, const char *dir, const char *lent,
 			  struct reterr *err);
 /* Writes the fetched object to disk; false if there is no space. Temporarily releases the lock. */
-bool cache_keep(struct block_cache *cache, const struct flight *flight);
+bool cache_keep(struct block_cache *cache, const struct fetch *fetch);
 /* Removes a corrupt ENTRY that the caller has not pinned. Temporarily releases the lock. */
 void cache_drop(struct block_cache *cache, struct cache_entry *entry);
 
@@ -125,22 +125,22 @@ static inline int cache_dir_of(const struct block_cache *cache, const struct cac
 /* ---- block_cache_fetch.c: fetches in flight ---- */
 
 /* The lock is held. NULL if the key is not being fetched. */
-struct flight *cache_flight_find(struct block_cache *cache, const struct hash *id);
+struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id);
 /* The lock is held. Creates a RUNNING fetch that the caller must run. NULL: out of memory. */
-struct flight *cache_flight_new(struct block_cache *cache, const struct hash *id, const char *key);
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key);
 /* The lock is held. Dequeues a QUEUED fetch, which the caller must run. */
-void cache_flight_take(struct block_cache *cache, struct flight *flight);
+void cache_fetch_take(struct block_cache *cache, struct fetch *fetch);
 /* Performs the GET, and writes a small object to disk. Temporarily releases the lock. */
-void cache_flight_run(struct block_cache *cache, struct flight *flight);
-/* With the lock. */
-void cache_flight_unref(struct block_cache *cache, struct flight *flight);
+void cache_fetch_run(struct block_cache *cache, struct fetch *fetch);
+/* The lock is held. */
+void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch);
 /* The lock is held. Records a read of a completed fetch. */
-void cache_flight_touch(struct block_cache *cache, struct flight *flight, uint64_t offset,
-			size_t size);
+void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t offset,
+		       size_t size);
 /* The lock is held. Wakes an idle worker, or starts one within the limit. */
 void cache_wake(struct block_cache *cache);
 /* Joins the workers, writes completed fetches to disk, and drops queued ones. */
-void cache_flights_done(struct block_cache *cache);
+void cache_fetches_done(struct block_cache *cache);
 
 /* ---- block_cache_export.c ---- */
 

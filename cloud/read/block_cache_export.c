@@ -1,11 +1,11 @@
 /*
  * cache_mappings.json: which bytes of which segment lie in the cache, for people and for clients that
- * know ProtoDB's. An export, replaced as a whole; nothing ever reads it back.
+ * know ProtoBase's. An export, replaced as a whole; nothing ever reads it back.
  *
  *	{"wal/<uuid>/<position>": {"transaction_id": "<uuid>", "offset": 0, "size": 5242880,
  *	                           "file": "<name beside this file>"}, ...}
  *
- * ProtoDB's transaction_id is our segment.
+ * ProtoBase's transaction_id is our segment.
  */
 #include <errno.h>
 #include <fcntl.h>

@@ -32,7 +32,7 @@ static void buffer_unmap(struct block_cache *cache, void *buffer)
 	(void)munmap(buffer, (size_t)cache->block_size);
 }
 
-/* With the lock, which it gives up. NULL: stopped, or no memory. */
+/* Temporarily releases the lock. NULL: stopped, or no memory. */
 static void *buffer_take(struct block_cache *cache)
 {
 	while (cache->buffers_used >= cache->buffers_max && !cache->stopped) {
@@ -52,7 +52,7 @@ static void *buffer_take(struct block_cache *cache)
 	return NULL;
 }
 
-/* With the lock. */
+/* The lock is held. */
 static void buffer_give(struct block_cache *cache, void *buffer)
 {
 	invariant(cache->idle_count < CACHE_BUFFERS_MAX);
@@ -65,55 +65,55 @@ static void buffer_give(struct block_cache *cache, void *buffer)
 
 /* ---- Fetches ---- */
 
-struct flight *cache_flight_find(struct block_cache *cache, const struct hash *id)
+struct fetch *cache_fetch_find(struct block_cache *cache, const struct hash *id)
 {
-	struct flight *flight = cache->flights;
-	while (flight && !hash_equal(&flight->id, id))
-		flight = flight->next;
-	return flight;
+	struct fetch *fetch = cache->fetches;
+	while (fetch && !hash_equal(&fetch->id, id))
+		fetch = fetch->next;
+	return fetch;
 }
 
-struct flight *cache_flight_new(struct block_cache *cache, const struct hash *id, const char *key)
+struct fetch *cache_fetch_new(struct block_cache *cache, const struct hash *id, const char *key)
 {
-	struct flight *flight = calloc(1, sizeof(*flight));
-	if (!flight)
+	struct fetch *fetch = calloc(1, sizeof(*fetch));
+	if (!fetch)
 		return NULL;
-	flight->id = *id;
-	flight->state = FLIGHT_RUNNING;
-	flight->refs = 1; /* the list's */
-	(void)snprintf(flight->file.key, sizeof(flight->file.key), "%s", key);
-	flight->next = cache->flights;
-	cache->flights = flight;
-	return flight;
+	fetch->id = *id;
+	fetch->state = FETCH_RUNNING;
+	fetch->refs = 1; /* the list's */
+	(void)snprintf(fetch->file.key, sizeof(fetch->file.key), "%s", key);
+	fetch->next = cache->fetches;
+	cache->fetches = fetch;
+	return fetch;
 }
 
-void cache_flight_unref(struct block_cache *cache, struct flight *flight)
+void cache_fetch_unref(struct block_cache *cache, struct fetch *fetch)
 {
-	if (--flight->refs > 0) {
-		if (flight->refs == 1)
+	if (--fetch->refs > 0) {
+		if (fetch->refs == 1)
 			/* a parked fetch may be released now */
 			(void)pthread_cond_broadcast(&cache->changed);
 		return;
 	}
-	if (flight->buffer)
-		buffer_give(cache, flight->buffer);
-	free(flight);
+	if (fetch->buffer)
+		buffer_give(cache, fetch->buffer);
+	free(fetch);
 }
 
 /* Unlinks the fetch. The lock is held. */
-static void end(struct block_cache *cache, struct flight *flight)
+static void end(struct block_cache *cache, struct fetch *fetch)
 {
-	struct flight **at = &cache->flights;
-	while (*at != flight)
+	struct fetch **at = &cache->fetches;
+	while (*at != fetch)
 		at = &(*at)->next;
-	*at = flight->next;
-	cache_flight_unref(cache, flight);
+	*at = fetch->next;
+	cache_fetch_unref(cache, fetch);
 }
 
 /* Whether it is unused, and on disk or not worth writing. The lock is held. */
-static bool is_spent(const struct block_cache *cache, const struct flight *flight)
+static bool is_spent(const struct block_cache *cache, const struct fetch *fetch)
 {
-	return flight->refs == 1 && (!flight->unkept || (flight->passed && !cache->keep_all));
+	return fetch->refs == 1 && (!fetch->unwritten || (fetch->passed && !cache->keep_all));
 }
 
 /* Releases the oldest spent fetch; false if there is none. The lock is held. */
@@ -124,38 +124,38 @@ static bool unpark(struct block_cache *cache)
 		i++;
 	if (i == cache->parked_count)
 		return false;
-	struct flight *flight = cache->parked[i];
+	struct fetch *fetch = cache->parked[i];
 	memmove((void *)(cache->parked + i), (void *)(cache->parked + i + 1),
-		(--cache->parked_count - i) * sizeof(struct flight *));
-	if (flight->unkept)
-		cache_table_pass(&cache->table, &flight->id);
-	end(cache, flight);
+		(--cache->parked_count - i) * sizeof(struct fetch *));
+	if (fetch->unwritten)
+		cache_table_pass(&cache->table, &fetch->id);
+	end(cache, fetch);
 	return true;
 }
 
 /* The lock is held. PARKED has a slot for every buffer. */
-static void park(struct block_cache *cache, struct flight *flight)
+static void park(struct block_cache *cache, struct fetch *fetch)
 {
 	invariant(cache->parked_count < CACHE_BUFFERS_MAX);
-	cache->parked[cache->parked_count++] = flight;
+	cache->parked[cache->parked_count++] = fetch;
 	cache->parked_ms = clock_now_ms();
 	cache_wake(cache); /* a worker must release it later */
 }
 
 /* Whether the admission policy wants it on disk. The lock is held. */
-static bool is_worth(const struct block_cache *cache, const struct flight *flight)
+static bool is_worth(const struct block_cache *cache, const struct fetch *fetch)
 {
-	uint64_t disk = cache_file_disk(flight->file.head.size);
+	uint64_t disk = cache_file_disk(fetch->file.head.size);
 	return cache->keep_all || cache->used + cache->reserved + disk <= cache->table.size_max ||
-	       cache_table_is_worth(&cache->table, &flight->id, cache->clock->now_ms(cache->clock));
+	       cache_table_is_worth(&cache->table, &fetch->id, cache->clock->now_ms(cache->clock));
 }
 
-static struct flight *find_unkept(const struct block_cache *cache, bool all)
+static struct fetch *find_unkept(const struct block_cache *cache, bool all)
 {
 	for (unsigned i = 0; i < cache->parked_count; i++) {
-		struct flight *flight = cache->parked[i];
-		if (flight->unkept && (all || is_worth(cache, flight)))
-			return flight;
+		struct fetch *fetch = cache->parked[i];
+		if (fetch->unwritten && (all || is_worth(cache, fetch)))
+			return fetch;
 	}
 	return NULL;
 }
@@ -166,80 +166,79 @@ static struct flight *find_unkept(const struct block_cache *cache, bool all)
  */
 static bool keep_parked(struct block_cache *cache, bool all)
 {
-	struct flight *flight = find_unkept(cache, all);
-	if (!flight)
+	struct fetch *fetch = find_unkept(cache, all);
+	if (!fetch)
 		return false;
-	flight->unkept = false;
-	flight->refs++;
-	cache->keepers++;
-	(void)!cache_keep(cache, flight); /* a full disk does not fail the read */
-	cache->keepers--;
-	cache_flight_unref(cache, flight);
+	fetch->unwritten = false;
+	fetch->refs++;
+	cache->disk_writers++;
+	(void)!cache_keep(cache, fetch); /* a full disk does not fail the read */
+	cache->disk_writers--;
+	cache_fetch_unref(cache, fetch);
 	(void)pthread_cond_broadcast(&cache->changed); /* it can go now */
 	return true;
 }
 
-void cache_flight_touch(struct block_cache *cache, struct flight *flight, uint64_t offset,
-			size_t size)
+void cache_fetch_touch(struct block_cache *cache, struct fetch *fetch, uint64_t offset, size_t size)
 {
-	flight->passed |= offset + size >= flight->file.head.size;
-	struct cache_entry *entry = cache_table_find(&cache->table, &flight->id);
+	fetch->passed |= offset + size >= fetch->file.head.size;
+	struct cache_entry *entry = cache_table_find(&cache->table, &fetch->id);
 	if (entry)
 		cache_table_touch(&cache->table, entry, size, cache->clock->now_ms(cache->clock));
 	if (cache->parked_count)
 		cache->parked_ms = clock_now_ms();
 }
 
-void cache_flight_take(struct block_cache *cache, struct flight *flight)
+void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
 {
 	size_t i = 0;
-	while (cache->queue[i] != flight)
+	while (cache->queue[i] != fetch)
 		i++;
 	memmove((void *)(cache->queue + i), (void *)(cache->queue + i + 1),
-		(--cache->queue_count - i) * sizeof(struct flight *));
-	flight->state = FLIGHT_RUNNING;
-	flight->ahead = false;
+		(--cache->queue_count - i) * sizeof(struct fetch *));
+	fetch->state = FETCH_RUNNING;
+	fetch->ahead = false;
 }
 
-static int fetch(struct block_cache *cache, struct flight *flight, void *buffer)
+static int download(struct block_cache *cache, struct fetch *fetch, void *buffer)
 {
-	struct block_head *head = &flight->file.head;
-	int r = block_store_get(cache->below, flight->file.key, buffer, (size_t)cache->block_size,
-				head, &flight->err);
+	struct block_head *head = &fetch->file.head;
+	int r = block_store_get(cache->below, fetch->file.key, buffer, (size_t)cache->block_size,
+				head, &fetch->err);
 	if (r == 0 && head->first_frame >= head->size)
 		head->first_frame = BLOCK_NO_FRAME;
 	return r;
 }
 
-void cache_flight_run(struct block_cache *cache, struct flight *flight)
+void cache_fetch_run(struct block_cache *cache, struct fetch *fetch)
 {
-	bool ahead = flight->ahead;
+	bool ahead = fetch->ahead;
 	void *buffer = buffer_take(cache);
 	int r;
 	if (buffer) {
 		pthread_mutex_unlock(&cache->lock);
-		r = fetch(cache, flight, buffer);
+		r = download(cache, fetch, buffer);
 		pthread_mutex_lock(&cache->lock);
-		flight->buffer = buffer;
+		fetch->buffer = buffer;
 	} else {
-		r = reterr_set(&flight->err, cache->stopped ? -ECANCELED : -ENOMEM,
+		r = reterr_set(&fetch->err, cache->stopped ? -ECANCELED : -ENOMEM,
 			       cache->stopped ? "the cache was stopped"
 					      : "no memory to fetch a block");
 	}
-	flight->r = r;
-	flight->state = FLIGHT_LANDED;
+	fetch->r = r;
+	fetch->state = FETCH_DONE;
 	cache->read_ahead += ahead && r == 0;
 	(void)pthread_cond_broadcast(&cache->changed);
-	flight->unkept = r == 0 && flight->file.head.size >= CACHE_FILE_DIRECT_MIN;
-	if (flight->unkept || (r == 0 && !cache_keep(cache, flight)))
-		park(cache, flight);
+	fetch->unwritten = r == 0 && fetch->file.head.size >= CACHE_FILE_DIRECT_MIN;
+	if (fetch->unwritten || (r == 0 && !cache_keep(cache, fetch)))
+		park(cache, fetch);
 	else
-		end(cache, flight);
+		end(cache, fetch);
 }
 
 /* ---- Threads ---- */
 
-/* With the lock. 0: now. UINT64_MAX: there is nothing to export. */
+/* The lock is held. 0: now. UINT64_MAX: there is nothing to export. */
 static uint64_t export_due_ms(const struct block_cache *cache)
 {
 	if (!cache->dirty || cache->exporting)
@@ -247,7 +246,7 @@ static uint64_t export_due_ms(const struct block_cache *cache)
 	return cache->exported_ms + CACHE_EXPORT_MS;
 }
 
-/* With the lock, which it gives up. */
+/* Temporarily releases the lock. */
 static void export_now(struct block_cache *cache)
 {
 	cache->dirty = false;
@@ -259,7 +258,7 @@ static void export_now(struct block_cache *cache)
 	cache->exported_ms = clock_now_ms();
 }
 
-/* With the lock, which it gives up. */
+/* Temporarily releases the lock. */
 static void wait_for_work(struct block_cache *cache, uint64_t due_ms)
 {
 	cache->threads_idle++;
@@ -278,14 +277,14 @@ static void work_once(struct block_cache *cache)
 {
 	uint64_t export_ms = export_due_ms(cache);
 	uint64_t unpark_ms = cache->parked_count ? cache->parked_ms + CACHE_PARKED_MS : UINT64_MAX;
-	if ((cache->keepers < CACHE_KEEPERS_MAX || cache->queue_count == 0) &&
+	if ((cache->disk_writers < CACHE_DISK_WRITERS_MAX || cache->queue_count == 0) &&
 	    keep_parked(cache, false))
 		return;
 	if (cache->queue_count > 0) {
-		struct flight *flight = cache->queue[0];
-		cache_flight_take(cache, flight);
-		flight->ahead = true;
-		cache_flight_run(cache, flight);
+		struct fetch *fetch = cache->queue[0];
+		cache_fetch_take(cache, fetch);
+		fetch->ahead = true;
+		cache_fetch_run(cache, fetch);
 	} else if (export_ms <= clock_now_ms()) {
 		export_now(cache);
 	} else if (unpark_ms <= clock_now_ms()) {
@@ -323,7 +322,7 @@ void cache_wake(struct block_cache *cache)
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
-void cache_flights_done(struct block_cache *cache)
+void cache_fetches_done(struct block_cache *cache)
 {
 	pthread_mutex_lock(&cache->lock);
 	cache->closing = true;
@@ -335,17 +334,17 @@ void cache_flights_done(struct block_cache *cache)
 
 	pthread_mutex_lock(&cache->lock);
 	while (cache->queue_count > 0) {
-		struct flight *flight = cache->queue[0];
-		cache_flight_take(cache, flight);
-		end(cache, flight);
+		struct fetch *fetch = cache->queue[0];
+		cache_fetch_take(cache, fetch);
+		end(cache, fetch);
 	}
 	while (keep_parked(cache, false))
 		;
 	for (unsigned i = 0; i < cache->parked_count; i++)
-		cache->parked[i]->unkept = false;
+		cache->parked[i]->unwritten = false;
 	while (unpark(cache))
 		;
-	invariant(!cache->flights && cache->buffers_used == 0);
+	invariant(!cache->fetches && cache->buffers_used == 0);
 	while (cache->idle_count > 0)
 		buffer_unmap(cache, cache->idle[--cache->idle_count]);
 	pthread_mutex_unlock(&cache->lock);

@@ -4,21 +4,21 @@
  *
  *    0  8    "protoblk"
  *    8  u32  version, 1
- *   12  u32  flags: 1 the place knew the sum (RECORDED)
+ *   12  u32  flags: 1 the remote knew the checksum (RECORDED)
  *   16  u64  size of the object
  *   24  u64  its first frame, 2^64-1 none or unknown
- *   32  u64  when it was stored, by the place's clock; 0 unknown
+ *   32  u64  when it was stored, by the remote's clock; 0 unknown
  *   40  16   XXH3-128 of the object
  *   56  u32  length of the key
- *   60  72   the place's mark of the bytes (etag), NUL-padded; the last byte is NUL
+ *   60  72   the remote's mark of the bytes (etag), NUL-padded; the last byte is NUL
  *  132  128  the key, NUL-padded
  *  260       zeros
  * 4080  16   XXH3-128 of [0, 4080)
  * 4096       the object
  *
- * It is valid if and only if magic, version and the header's sum match, the key is one, is this name's
- * and this length, the file has 4096 + size bytes, and their sum matches. Nothing is flushed: what is
- * there is judged by this rule at its first use since it was written, and since a start; what fails it is
+ * It is valid if and only if magic, version and the header's checksum match, the key is one, is this name's
+ * and this length, the file has 4096 + size bytes, and their checksum matches. Nothing is flushed: what is
+ * there is validated by this rule at its first use since it was written, and since a start; what fails it is
  * dropped, since it can be fetched again.
  *
  * All functions work in DIR_FD, follow no symlink, and return -errno of the system besides what they name.

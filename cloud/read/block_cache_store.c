@@ -48,7 +48,7 @@ void cache_drop(struct block_cache *cache, struct cache_entry *entry)
 }
 
 /* Evicts until NEED bytes can be reserved, or returns false. Temporarily releases the lock. */
-static bool make_room(struct block_cache *cache, uint64_t need)
+static bool reserve_space(struct block_cache *cache, uint64_t need)
 {
 	if (need > cache->table.size_max)
 		return false;
@@ -64,7 +64,7 @@ static bool make_room(struct block_cache *cache, uint64_t need)
 	return true;
 }
 
-/* With the lock. */
+/* The lock is held. */
 static void add_entry(struct block_cache *cache, struct cache_entry *entry)
 {
 	invariant(!cache_table_find(&cache->table, &entry->id));
@@ -84,25 +84,25 @@ static struct cache_entry *entry_new(const struct cache_file *file)
 	return entry;
 }
 
-/* With the lock. */
+/* The lock is held. */
 static bool not_kept(struct block_cache *cache, struct cache_entry *entry, int why)
 {
 	cache_entry_free(entry);
-	if (cache->unkept == 0)
-		cache->unkept = why;
+	if (cache->unwritten == 0)
+		cache->unwritten = why;
 	return false;
 }
 
-bool cache_keep(struct block_cache *cache, const struct flight *flight)
+bool cache_keep(struct block_cache *cache, const struct fetch *fetch)
 {
-	struct cache_entry *entry = entry_new(&flight->file);
+	struct cache_entry *entry = entry_new(&fetch->file);
 	if (!entry)
 		return not_kept(cache, NULL, -ENOMEM);
-	if (!make_room(cache, entry->disk))
+	if (!reserve_space(cache, entry->disk))
 		return not_kept(cache, entry, -ENOSPC);
 	uint64_t number = cache->files++;
 	pthread_mutex_unlock(&cache->lock);
-	int r = cache_file_write(cache->dir_fd, number, &flight->file, flight->buffer,
+	int r = cache_file_write(cache->dir_fd, number, &fetch->file, fetch->buffer,
 				 (size_t)cache->block_size);
 	pthread_mutex_lock(&cache->lock);
 	cache->reserved -= entry->disk;
@@ -240,7 +240,7 @@ static void fill_table(struct block_cache *cache, struct findings *findings)
 			add_entry(cache, entry);
 	}
 	findings->count = 0;
-	(void)make_room(cache, 0);
+	(void)reserve_space(cache, 0);
 	cache->evictions = 0;
 	pthread_mutex_unlock(&cache->lock);
 }

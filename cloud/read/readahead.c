@@ -12,7 +12,7 @@ enum { WINDOW_FIRST = 2 };
 #define SLACK ((uint64_t)2 << 20)       /* reordering that still counts as sequential */
 #define DENSE_MIN ((uint64_t)256 << 10) /* bytes read before prefetching starts */
 
-static bool goes_on(const struct stream *stream, const struct uuid *segment, uint64_t offset)
+static bool continues(const struct stream *stream, const struct uuid *segment, uint64_t offset)
 {
 	return stream->used && offset <= stream->next + SLACK && offset + SLACK >= stream->next &&
 	       uuid_equal(&stream->segment, segment);
@@ -39,7 +39,7 @@ static struct stream *stream_at(struct cloud_reader *reader, const struct uuid *
 {
 	struct stream *stream = NULL;
 	for (size_t i = 0; i < READER_STREAMS_MAX && !stream; i++) {
-		if (goes_on(&reader->streams[i], segment, offset))
+		if (continues(&reader->streams[i], segment, offset))
 			stream = &reader->streams[i];
 	}
 	if (!stream) {
@@ -121,11 +121,12 @@ static struct blocks advance(struct cloud_reader *reader, struct stream *stream,
 }
 
 /* Whether the block is the segment's incomplete last one, and its deltas are cached. */
-static bool is_cached_tail(struct cloud_reader *reader, const struct place *place, uint64_t length)
+static bool is_cached_tail(struct cloud_reader *reader, const struct location *location,
+			   uint64_t length)
 {
-	if (length == UINT64_MAX || place->position + reader->block_size <= length)
+	if (length == UINT64_MAX || location->position + reader->block_size <= length)
 		return false;
-	struct tail *tail = tail_cached(reader, place, length - place->position);
+	struct tail *tail = tail_cached(reader, location, length - location->position);
 	if (tail)
 		tail_unref(reader, tail);
 	return tail != NULL;
@@ -143,10 +144,10 @@ void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 	pthread_mutex_unlock(&reader->lock);
 	for (uint64_t block = blocks.from; block < blocks.to; block++) {
 		char key[BLOCK_KEY_MAX + 1];
-		const struct place place = {.segment = segment,
-					    .position = block * reader->block_size};
-		if (!is_cached_tail(reader, &place, length))
-			block_cache_want(reader->cache,
-					 block_key_of_block(place.segment, place.position, key));
+		const struct location location = {.segment = segment,
+						  .position = block * reader->block_size};
+		if (!is_cached_tail(reader, &location, length))
+			block_cache_want(reader->cache, block_key_of_block(location.segment,
+									   location.position, key));
 	}
 }

@@ -31,37 +31,39 @@ static int reader_stopped(const struct cloud_reader *reader, struct reterr *err)
 /* ---- One block ---- */
 
 /* -ENOENT: there is no block, or it ends before OFFSET; ERR says which. */
-static int read_block(struct cloud_reader *reader, const struct place *place, void *data,
+static int read_block(struct cloud_reader *reader, const struct location *location, void *data,
 		      size_t size, bool *ret_there, size_t *ret, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
 	size_t got;
-	(void)block_key_of_block(place->segment, place->position, key);
-	int r = block_cache_read(reader->cache, key, data, size, place->offset, &got, &head, err);
+	(void)block_key_of_block(location->segment, location->position, key);
+	int r = block_cache_read(reader->cache, key, data, size, location->offset, &got, &head,
+				 err);
 	*ret_there = r == 0;
 	if (r < 0)
 		return reader_fail(err, r);
 	if (got == 0)
 		return reterr_set(err, -ENOENT,
 				  "%s ends at byte %" PRIu64 ", byte %" PRIu64 " is nowhere", key,
-				  head.size, place->offset);
+				  head.size, location->offset);
 	*ret = got;
 	return 0;
 }
 
-static int nowhere(const struct place *place, struct reterr *err)
+static int report_missing(const struct location *location, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	return reterr_set(err, -ENOENT,
 			  "damage: there is neither a block %s nor a delta of it that holds byte "
 			  "%" PRIu64,
-			  block_key_of_block(place->segment, place->position, key), place->offset);
+			  block_key_of_block(location->segment, location->position, key),
+			  location->offset);
 }
 
 /* Reads within one block. The read is short only at the end of the uploaded bytes. */
-static int read_place(struct cloud_reader *reader, const struct place *place, void *data,
-		      size_t size, size_t *ret, struct reterr *err)
+static int read_location(struct cloud_reader *reader, const struct location *location, void *data,
+			 size_t size, size_t *ret, struct reterr *err)
 {
 	size_t before = 0;
 	int r = -ENOENT;
@@ -69,19 +71,19 @@ static int read_place(struct cloud_reader *reader, const struct place *place, vo
 		r = reader_stopped(reader, err);
 		if (r < 0)
 			return r;
-		struct tail *tail = tail_find(reader, place);
+		struct tail *tail = tail_find(reader, location);
 		if (!tail && round == 0)
-			tail = tail_cached(reader, place, size);
+			tail = tail_cached(reader, location, size);
 		bool fresh = !tail, there = false;
 		if (!tail) {
-			r = read_block(reader, place, data, size, &there, ret, err);
+			r = read_block(reader, location, data, size, &there, ret, err);
 			if (r != -ENOENT || there)
 				return r;
-			r = tail_list(reader, place, &tail, err);
+			r = tail_list(reader, location, &tail, err);
 			if (r < 0)
 				return r;
 		}
-		r = tail_read(reader, tail, place, data, size, ret, err);
+		r = tail_read(reader, tail, location, data, size, ret, err);
 		/* A short read may mean that a new block has just replaced some of the deltas. */
 		bool enough = r == 0 && (*ret == size || (fresh && *ret == before));
 		before = r == 0 ? *ret : 0;
@@ -91,13 +93,13 @@ static int read_place(struct cloud_reader *reader, const struct place *place, vo
 		if (enough || (r < 0 && r != -ENOENT))
 			return r;
 	}
-	return r == -ENOENT ? nowhere(place, err) : r;
+	return r == -ENOENT ? report_missing(location, err) : r;
 }
 
-static struct place place_of(const struct cloud_reader *reader, const struct uuid *segment,
-			     uint64_t offset)
+static struct location location_of(const struct cloud_reader *reader, const struct uuid *segment,
+				   uint64_t offset)
 {
-	return (struct place){
+	return (struct location){
 		.segment = segment,
 		.position = offset - offset % reader->block_size,
 		.offset = offset % reader->block_size,
@@ -114,11 +116,11 @@ static int reader_read(struct remote_reader *base, const struct uuid *segment, v
 
 	reader_ahead(reader, segment, offset, size);
 	while (done < size) {
-		const struct place place = place_of(reader, segment, offset + done);
-		uint64_t rest = reader->block_size - place.offset;
+		const struct location location = location_of(reader, segment, offset + done);
+		uint64_t rest = reader->block_size - location.offset;
 		size_t want = size - done < rest ? size - done : (size_t)rest;
 		size_t got = 0;
-		int r = read_place(reader, &place, (uint8_t *)data + done, want, &got, err);
+		int r = read_location(reader, &location, (uint8_t *)data + done, want, &got, err);
 		if (r == -ENOENT && done > 0)
 			break;
 		if (r < 0)
@@ -134,11 +136,11 @@ static int reader_read(struct remote_reader *base, const struct uuid *segment, v
 /* ---- Frames ---- */
 
 /* Gets a block's metadata from the cache, or by a HEAD. */
-static int block_head(struct cloud_reader *reader, const struct place *place,
+static int block_head(struct cloud_reader *reader, const struct location *location,
 		      struct block_head *ret, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
-	(void)block_key_of_block(place->segment, place->position, key);
+	(void)block_key_of_block(location->segment, location->position, key);
 	if (block_cache_head(reader->cache, key, ret))
 		return 0;
 	int r = block_store_head(reader->store, key, ret, err);
@@ -146,56 +148,60 @@ static int block_head(struct cloud_reader *reader, const struct place *place,
 }
 
 /* Finds a frame at or before the position, using only cached deltas. */
-static bool frame_in_cached(struct cloud_reader *reader, const struct place *place, uint64_t *ret)
+static bool frame_in_cached(struct cloud_reader *reader, const struct location *location,
+			    uint64_t *ret)
 {
-	const struct place begin = {.segment = place->segment, .position = place->position};
-	struct tail *tail = tail_cached(reader, &begin, place->offset + 1);
+	const struct location begin = {.segment = location->segment,
+				       .position = location->position};
+	struct tail *tail = tail_cached(reader, &begin, location->offset + 1);
 	if (!tail)
 		return false;
-	bool found = tail_frame_before(reader, tail, place, ret, NULL) == 0;
+	bool found = tail_frame_before(reader, tail, location, ret, NULL) == 0;
 	tail_unref(reader, tail);
 	return found;
 }
 
 /* Finds the frame from a whole block's metadata. Results as below. */
-static int frame_in_block(const struct block_head *head, const struct place *place, uint64_t *ret)
+static int frame_in_block(const struct block_head *head, const struct location *location,
+			  uint64_t *ret)
 {
 	*ret = head->first_frame;
 	if (reader_is_lost(head))
 		return 1;
-	return head->first_frame < head->size && head->first_frame <= place->offset ? 0 : -ENODATA;
+	return head->first_frame < head->size && head->first_frame <= location->offset ? 0
+										       : -ENODATA;
 }
 
 /* Finds a frame at or before the position in its block. -ENODATA none; 1 the metadata is lost. */
-static int frame_in_place(struct cloud_reader *reader, const struct place *place, uint64_t *ret,
-			  struct reterr *err)
+static int frame_in_location(struct cloud_reader *reader, const struct location *location,
+			     uint64_t *ret, struct reterr *err)
 {
 	for (unsigned round = 0; round < ROUNDS; round++) {
 		struct block_head head;
 		int r = reader_stopped(reader, err);
-		if (r == 0 && round == 0 && frame_in_cached(reader, place, ret))
+		if (r == 0 && round == 0 && frame_in_cached(reader, location, ret))
 			return 0;
 		if (r == 0)
-			r = block_head(reader, place, &head, err);
+			r = block_head(reader, location, &head, err);
 		if (r == 0)
-			return frame_in_block(&head, place, ret);
+			return frame_in_block(&head, location, ret);
 		if (r != -ENOENT)
 			return r;
-		struct tail *tail = tail_find(reader, place);
+		struct tail *tail = tail_find(reader, location);
 		if (!tail)
-			r = tail_list(reader, place, &tail, err);
+			r = tail_list(reader, location, &tail, err);
 		else
 			r = 0;
 		if (r < 0)
 			return r;
-		r = tail_frame_before(reader, tail, place, ret, err);
+		r = tail_frame_before(reader, tail, location, ret, err);
 		if (r == -ENOENT)
 			tail_forget(reader, tail);
 		tail_unref(reader, tail);
 		if (r != -ENOENT)
 			return r;
 	}
-	return nowhere(place, err);
+	return report_missing(location, err);
 }
 
 static int reader_frame_before(struct remote_reader *base, const struct uuid *segment,
@@ -204,18 +210,18 @@ static int reader_frame_before(struct remote_reader *base, const struct uuid *se
 	struct cloud_reader *reader = reader_of(base);
 	if (offset > BLOCK_KEY_POSITION_MAX)
 		return reterr_set(err, -ENOENT, "no segment has a byte %" PRIu64, offset);
-	struct place place = place_of(reader, segment, offset);
+	struct location location = location_of(reader, segment, offset);
 	for (;;) {
 		uint64_t frame = 0;
-		int r = frame_in_place(reader, &place, &frame, err);
+		int r = frame_in_location(reader, &location, &frame, err);
 		if (r == 0)
-			*ret = place.position + frame;
+			*ret = location.position + frame;
 		if (r <= 0 && r != -ENODATA)
 			return r;
-		if (r > 0 || place.position == 0)
+		if (r > 0 || location.position == 0)
 			break;
-		place.position -= reader->block_size;
-		place.offset = reader->block_size - 1;
+		location.position -= reader->block_size;
+		location.offset = reader->block_size - 1;
 	}
 	*ret = 0; /* a segment begins with a frame */
 	return 0;

@@ -61,7 +61,7 @@ struct cloud_reader {
 };
 
 /* A segment offset, split into block and offset. */
-struct place {
+struct location {
 	const struct uuid *segment;
 	uint64_t position; /* of the block */
 	uint64_t offset;   /* in it */
@@ -91,29 +91,31 @@ static inline bool reader_is_lost(const struct block_head *head)
 /* ---- reader_tail.c. Each returned tail holds a reference ---- */
 
 /* Returns the remembered tail of the block, or NULL. */
-struct tail *tail_find(struct cloud_reader *reader, const struct place *place);
+struct tail *tail_find(struct cloud_reader *reader, const struct location *location);
 /* Lists the block's deltas, and remembers them if there are any. */
-MUST_CHECK int tail_list(struct cloud_reader *reader, const struct place *place, struct tail **ret,
-			 struct reterr *err);
+MUST_CHECK int tail_list(struct cloud_reader *reader, const struct location *location,
+			 struct tail **ret, struct reterr *err);
 /*
  * Builds and remembers a tail from cached deltas, which stay valid after the remote deletes them.
  * NULL if they do not cover SIZE bytes or the whole block is cached. Sends no request.
  */
-struct tail *tail_cached(struct cloud_reader *reader, const struct place *place, uint64_t size);
+struct tail *tail_cached(struct cloud_reader *reader, const struct location *location,
+			 uint64_t size);
 void tail_unref(struct cloud_reader *reader, struct tail *tail);
 /* Makes the next reader list the deltas again. */
 void tail_forget(struct cloud_reader *reader, const struct tail *tail);
 void tail_forget_all(struct cloud_reader *reader);
 /* Reads as far as the deltas reach. -ENOENT they lack the first byte, or one was deleted. */
 MUST_CHECK int tail_read(struct cloud_reader *reader, const struct tail *tail,
-			 const struct place *place, void *data, size_t size, size_t *ret,
+			 const struct location *location, void *data, size_t size, size_t *ret,
 			 struct reterr *err);
 /*
  * Finds the last known frame at or before the position. -ENOENT no deltas, or one was deleted;
  * -ENODATA no frame starts there; 1 the metadata is lost.
  */
 MUST_CHECK int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
-				 const struct place *place, uint64_t *ret, struct reterr *err);
+				 const struct location *location, uint64_t *ret,
+				 struct reterr *err);
 
 /* ---- readahead.c ---- */
 

@@ -22,17 +22,18 @@ enum {
 
 /* ---- Cached listings ---- */
 
-static bool is_at(const struct tail *tail, const struct place *place)
+static bool is_at(const struct tail *tail, const struct location *location)
 {
-	return tail->position == place->position && uuid_equal(&tail->segment, place->segment);
+	return tail->position == location->position &&
+	       uuid_equal(&tail->segment, location->segment);
 }
 
-struct tail *tail_find(struct cloud_reader *reader, const struct place *place)
+struct tail *tail_find(struct cloud_reader *reader, const struct location *location)
 {
 	struct tail *found = NULL;
 	pthread_mutex_lock(&reader->lock);
 	for (size_t i = 0; i < READER_TAILS_MAX && !found; i++) {
-		if (reader->tails[i] && is_at(reader->tails[i], place))
+		if (reader->tails[i] && is_at(reader->tails[i], location))
 			found = reader->tails[i];
 	}
 	if (found)
@@ -78,11 +79,11 @@ void tail_forget_all(struct cloud_reader *reader)
 
 static void remember(struct cloud_reader *reader, struct tail *tail)
 {
-	const struct place place = {.segment = &tail->segment, .position = tail->position};
+	const struct location location = {.segment = &tail->segment, .position = tail->position};
 	pthread_mutex_lock(&reader->lock);
 	size_t at = READER_TAILS_MAX;
 	for (size_t i = 0; i < READER_TAILS_MAX; i++) {
-		if (reader->tails[i] && is_at(reader->tails[i], &place))
+		if (reader->tails[i] && is_at(reader->tails[i], &location))
 			at = i;
 	}
 	if (at == READER_TAILS_MAX)
@@ -150,23 +151,23 @@ static int add(void *arg, const char *text, uint64_t size)
 }
 
 /* Allocates an empty tail with one reference, and writes the key prefix of its deltas. */
-static struct tail *tail_new(const struct place *place, char prefix[static BLOCK_KEY_MAX + 1])
+static struct tail *tail_new(const struct location *location, char prefix[static BLOCK_KEY_MAX + 1])
 {
-	size_t length = strlen(block_key_of_block(place->segment, place->position, prefix));
+	size_t length = strlen(block_key_of_block(location->segment, location->position, prefix));
 	(void)snprintf(prefix + length, BLOCK_KEY_MAX + 1 - length, "+");
 
 	struct tail *tail = calloc(1, sizeof(*tail));
 	if (tail)
 		*tail = (struct tail){
-			.refs = 1, .segment = *place->segment, .position = place->position};
+			.refs = 1, .segment = *location->segment, .position = location->position};
 	return tail;
 }
 
-int tail_list(struct cloud_reader *reader, const struct place *place, struct tail **ret,
+int tail_list(struct cloud_reader *reader, const struct location *location, struct tail **ret,
 	      struct reterr *err)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
-	struct tail *tail = tail_new(place, prefix);
+	struct tail *tail = tail_new(location, prefix);
 	if (!tail)
 		return reterr_set(err, -ENOMEM, "no memory to list deltas");
 
@@ -198,29 +199,31 @@ static bool covers(const struct tail *tail, uint64_t from, uint64_t to)
 /*
  * Only a segment's last block can consist of deltas. This avoids scanning the cache for the others.
  */
-static bool may_be_deltas(struct cloud_reader *reader, const struct place *place)
+static bool may_be_deltas(struct cloud_reader *reader, const struct location *location)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
-	uint64_t length = reader->length ? reader->length(reader->length_arg, place->segment)
+	uint64_t length = reader->length ? reader->length(reader->length_arg, location->segment)
 					 : UINT64_MAX;
-	bool last = length == UINT64_MAX || place->position + reader->block_size > length;
+	bool last = length == UINT64_MAX || location->position + reader->block_size > length;
 	return last &&
 	       !block_cache_head(reader->cache,
-				 block_key_of_block(place->segment, place->position, key), &head);
+				 block_key_of_block(location->segment, location->position, key),
+				 &head);
 }
 
-struct tail *tail_cached(struct cloud_reader *reader, const struct place *place, uint64_t size)
+struct tail *tail_cached(struct cloud_reader *reader, const struct location *location,
+			 uint64_t size)
 {
 	char prefix[BLOCK_KEY_MAX + 1];
-	struct tail *tail = may_be_deltas(reader, place) ? tail_new(place, prefix) : NULL;
+	struct tail *tail = may_be_deltas(reader, location) ? tail_new(location, prefix) : NULL;
 	if (!tail)
 		return NULL;
 	struct listing listing = {.tail = tail, .block_size = reader->block_size};
 	int r = block_cache_keys(reader->cache, prefix, add, &listing);
 	if (r == 0 && tail->count)
 		qsort(tail->deltas, tail->count, sizeof(*tail->deltas), compare_deltas);
-	if (r < 0 || !covers(tail, place->offset, place->offset + size) || size == 0) {
+	if (r < 0 || !covers(tail, location->offset, location->offset + size) || size == 0) {
 		tail_unref(reader, tail);
 		return NULL;
 	}
@@ -294,11 +297,11 @@ static void want(struct cloud_reader *reader, const struct tail *tail, uint64_t 
 	}
 }
 
-int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct place *place,
+int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct location *location,
 	      void *data, size_t size, size_t *ret, struct reterr *err)
 {
 	uint8_t *bytes = data;
-	uint64_t begin = place->offset, end = begin + size, covered = begin;
+	uint64_t begin = location->offset, end = begin + size, covered = begin;
 	want(reader, tail, begin, end);
 	for (size_t i = 0; i < tail->count; i++) {
 		const struct delta *delta = &tail->deltas[i];
@@ -329,7 +332,7 @@ int tail_read(struct cloud_reader *reader, const struct tail *tail, const struct
 /* ---- Frames ---- */
 
 int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
-		      const struct place *place, uint64_t *ret, struct reterr *err)
+		      const struct location *location, uint64_t *ret, struct reterr *err)
 {
 	if (!tail->count)
 		return -ENOENT;
@@ -337,7 +340,7 @@ int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
 		const struct delta *delta = &tail->deltas[i];
 		char key[BLOCK_KEY_MAX + 1];
 		struct block_head head;
-		if (delta->from > place->offset)
+		if (delta->from > location->offset)
 			continue;
 		(void)delta_key(tail, delta, key);
 		int r = 0;
@@ -350,7 +353,7 @@ int tail_frame_before(struct cloud_reader *reader, const struct tail *tail,
 		if (head.first_frame >= head.size || head.first_frame >= delta->to - delta->from)
 			continue;
 		uint64_t frame = delta->from + head.first_frame;
-		if (frame <= place->offset) {
+		if (frame <= location->offset) {
 			*ret = frame;
 			return 0;
 		}

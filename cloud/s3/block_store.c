@@ -104,8 +104,8 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 }
 
 /* For servers without conditional writes: HEAD, then PUT. */
-static int put_after_look(struct s3_store *store, const char *key, const void *data, size_t size,
-			  uint64_t first_frame, struct reterr *err)
+static int put_if_absent(struct s3_store *store, const char *key, const void *data, size_t size,
+			 uint64_t first_frame, struct reterr *err)
 {
 	struct block_head head;
 	struct s3_error error;
@@ -156,14 +156,14 @@ static int s3_put(struct block_store *base, const char *key, const void *data, s
 	if (r < 0)
 		return r;
 	if (!atomic_load(&store->conditional))
-		return put_after_look(store, key, data, size, first_frame, err);
+		return put_if_absent(store, key, data, size, first_frame, err);
 
 	r = put_object(store, key, data, size, first_frame, true, &error, err);
 	if (r == 0)
 		prove_condition(store, key, data, size, first_frame);
 	if (error.status != 501)
 		return r;
-	r = put_after_look(store, key, data, size, first_frame, err);
+	r = put_if_absent(store, key, data, size, first_frame, err);
 	/* It succeeded without the condition, so the server does not support that. */
 	if (r == 0 || r == -EEXIST)
 		atomic_store(&store->conditional, false);

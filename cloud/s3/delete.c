@@ -80,8 +80,8 @@ static int take_reply(void *arg, const struct s3_headers *headers, const void *d
 }
 
 /* Checks the reply, which lists the objects that could not be deleted. */
-static int judge(struct s3_store *store, const struct buf *reply, const char *what,
-		 struct reterr *err)
+static int check_reply(struct s3_store *store, const struct buf *reply, const char *what,
+		       struct reterr *err)
 {
 	struct s3_xml_deleted deleted;
 	int r = s3_xml_deleted_parse(reply->data, reply->size, &deleted);
@@ -129,7 +129,7 @@ static int delete_at_once(struct s3_store *store, const char *const *keys, size_
 		.arg = &reply,
 	};
 	r = s3_client_call(&store->client, &call, &headers, &error, err);
-	return r < 0 ? r : judge(store, &reply, keys[0], err);
+	return r < 0 ? r : check_reply(store, &reply, keys[0], err);
 }
 
 int s3_store_delete_all(struct block_store *base, const char *const *keys, size_t count,

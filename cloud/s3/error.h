@@ -31,7 +31,7 @@ bool s3_error_is(const struct s3_error *error, const char *code);
 
 /*
  * Sets ERR to "PUT wal/...: 403 AccessDenied: message (request id ...); what to do", without anything
- * that is not printable, and returns the code. WHAT names the object, or the place. ERR may be NULL.
+ * that is not printable, and returns the code. WHAT names the object, or the remote. ERR may be NULL.
  *
  * The code is -ENOENT no such object, -EEXIST there is one already, -EACCES, -EAGAIN, -ENOSPC, -EFBIG, else -EIO. A bucket that is
  * not there is -EACCES: it never looks like a missing object.

@@ -28,10 +28,10 @@ enum {
  * When to send Expect: 100-continue. Without it, the error reply of a server that refuses early and
  * closes the connection is lost.
  */
-enum asking {
-	ASK_LARGE,  /* before large bodies */
-	ASK_ALWAYS, /* the last body was cut off */
-	ASK_NEVER,  /* the server does not support it */
+enum expect_policy {
+	EXPECT_LARGE,  /* before large bodies */
+	EXPECT_ALWAYS, /* the last body was cut off */
+	EXPECT_NEVER,  /* the server does not support it */
 };
 
 struct http_curl {
@@ -39,9 +39,9 @@ struct http_curl {
 	char *ca_bundle;
 	bool no_proxy;
 	long connect_timeout_ms, stall_timeout_s;
-	_Atomic enum asking asking;
+	_Atomic enum expect_policy expect_policy;
 	_Atomic uint64_t moved_ms;
-	struct http_lanes lanes;
+	struct http_pool pool;
 };
 
 /* One request in flight. */
@@ -50,7 +50,7 @@ struct exchange {
 	const struct http_sink *sink;
 	struct http_curl *curl;
 	bool asks;           /* sends Expect: 100-continue */
-	bool told_to_go_on;  /* received 100 Continue */
+	bool got_continue;   /* received 100 Continue */
 	unsigned status;     /* of the newest status line */
 	size_t sent;         /* bytes of the body that curl has taken */
 	size_t header_bytes; /* of the reply */
@@ -79,7 +79,7 @@ static void note_status(struct exchange *exchange, const char *line, size_t size
 	for (size_t i = AT; i < AT + DIGITS; i++)
 		exchange->status = 10 * exchange->status + (unsigned)(line[i] - '0');
 	if (exchange->status == 100)
-		exchange->told_to_go_on = true;
+		exchange->got_continue = true;
 }
 
 static size_t on_header(char *data, size_t size, size_t count, void *arg)
@@ -224,13 +224,13 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	}
 }
 
-static int lane_setup(const struct http_curl *curl, struct http_lane *lane,
-		      struct exchange *exchange, struct curl_slist *headers)
+static int connection_setup(const struct http_curl *curl, struct http_connection *connection,
+			    struct exchange *exchange, struct curl_slist *headers)
 {
-	curl_easy_reset(lane->easy); /* the connection stays */
-	lane->error[0] = '\0';
-	struct setup setup = {.easy = lane->easy};
-	set_data(&setup, CURLOPT_ERRORBUFFER, lane->error);
+	curl_easy_reset(connection->easy); /* the connection stays */
+	connection->error[0] = '\0';
+	struct setup setup = {.easy = connection->easy};
+	set_data(&setup, CURLOPT_ERRORBUFFER, connection->error);
 	set_text(&setup, CURLOPT_URL, exchange->request->url);
 	/* What was signed is what is sent: a path with dots in it stays as it is. */
 	set_long(&setup, CURLOPT_PATH_AS_IS, 1);
@@ -241,10 +241,10 @@ static int lane_setup(const struct http_curl *curl, struct http_lane *lane,
 	set_data(&setup, CURLOPT_HEADERDATA, exchange);
 	set_data(&setup, CURLOPT_WRITEDATA, exchange);
 	if (setup.code == CURLE_OK)
-		setup.code = curl_easy_setopt(lane->easy, CURLOPT_HEADERFUNCTION,
+		setup.code = curl_easy_setopt(connection->easy, CURLOPT_HEADERFUNCTION,
 					      (curl_write_callback)on_header);
 	if (setup.code == CURLE_OK)
-		setup.code = curl_easy_setopt(lane->easy, CURLOPT_WRITEFUNCTION,
+		setup.code = curl_easy_setopt(connection->easy, CURLOPT_WRITEFUNCTION,
 					      (curl_write_callback)on_body);
 	return setup.code == CURLE_OK ? 0 : -ENOMEM;
 }
@@ -252,18 +252,18 @@ static int lane_setup(const struct http_curl *curl, struct http_lane *lane,
 /* ---- A request ---- */
 
 /* Runs until the transfer ends or the transport is stopped. */
-static int lane_run(struct http_curl *curl, struct http_lane *lane, CURLcode *ret)
+static int connection_run(struct http_curl *curl, struct http_connection *connection, CURLcode *ret)
 {
-	if (curl_multi_add_handle(lane->multi, lane->easy) != CURLM_OK)
+	if (curl_multi_add_handle(connection->multi, connection->easy) != CURLM_OK)
 		return -ENOMEM;
 	int running = 1, left;
-	CURLMcode code = curl_multi_perform(lane->multi, &running);
-	while (code == CURLM_OK && running && !atomic_load(&curl->lanes.stopped)) {
-		code = curl_multi_poll(lane->multi, NULL, 0, POLL_MS, NULL);
+	CURLMcode code = curl_multi_perform(connection->multi, &running);
+	while (code == CURLM_OK && running && !atomic_load(&curl->pool.stopped)) {
+		code = curl_multi_poll(connection->multi, NULL, 0, POLL_MS, NULL);
 		if (code == CURLM_OK)
-			code = curl_multi_perform(lane->multi, &running);
+			code = curl_multi_perform(connection->multi, &running);
 	}
-	const CURLMsg *message = curl_multi_info_read(lane->multi, &left);
+	const CURLMsg *message = curl_multi_info_read(connection->multi, &left);
 	int r = 0;
 	if (code != CURLM_OK)
 		r = -ENOMEM;
@@ -271,7 +271,7 @@ static int lane_run(struct http_curl *curl, struct http_lane *lane, CURLcode *re
 		r = -ECANCELED;
 	else
 		*ret = message ? message->data.result : CURLE_RECV_ERROR;
-	(void)curl_multi_remove_handle(lane->multi, lane->easy);
+	(void)curl_multi_remove_handle(connection->multi, connection->easy);
 	return r;
 }
 
@@ -307,10 +307,10 @@ static int error_of(CURLcode code)
 }
 
 /* Returns an error if a proxy refused CONNECT, otherwise 0. */
-static int judge_proxy(const struct http_lane *lane, struct reterr *err)
+static int check_proxy(const struct http_connection *connection, struct reterr *err)
 {
 	long status = 0;
-	if (curl_easy_getinfo(lane->easy, CURLINFO_HTTP_CONNECTCODE, &status) != CURLE_OK ||
+	if (curl_easy_getinfo(connection->easy, CURLINFO_HTTP_CONNECTCODE, &status) != CURLE_OK ||
 	    status < 300)
 		return 0;
 	int r = reterr_set(err, status >= 500 ? -EAGAIN : -EACCES,
@@ -330,18 +330,19 @@ static bool refuses_question(const struct exchange *exchange)
 static void learn(struct http_curl *curl, const struct exchange *exchange, CURLcode code)
 {
 	const bool arrived = exchange->status >= 200 && exchange->status < 300;
-	if (exchange->request->body_size == 0 || atomic_load(&curl->asking) == ASK_NEVER)
+	if (exchange->request->body_size == 0 || atomic_load(&curl->expect_policy) == EXPECT_NEVER)
 		return;
-	if (refuses_question(exchange) || (arrived && exchange->asks && !exchange->told_to_go_on))
-		atomic_store(&curl->asking, ASK_NEVER); /* curl would wait a second for each */
+	if (refuses_question(exchange) || (arrived && exchange->asks && !exchange->got_continue))
+		atomic_store(&curl->expect_policy,
+			     EXPECT_NEVER); /* curl would wait a second for each */
 	else if (arrived)
-		atomic_store(&curl->asking, ASK_LARGE);
+		atomic_store(&curl->expect_policy, EXPECT_LARGE);
 	else if (code != CURLE_OK && exchange->sent > 0 && exchange->status < 200)
-		atomic_store(&curl->asking, ASK_ALWAYS);
+		atomic_store(&curl->expect_policy, EXPECT_ALWAYS);
 }
 
-static int judge(const struct exchange *exchange, const struct http_lane *lane, CURLcode code,
-		 struct reterr *err)
+static int check_reply(const struct exchange *exchange, const struct http_connection *connection,
+		       CURLcode code, struct reterr *err)
 {
 	if (refuses_question(exchange))
 		return reterr_set(err, -EAGAIN, "the server does not want to be asked first");
@@ -349,11 +350,11 @@ static int judge(const struct exchange *exchange, const struct http_lane *lane, 
 		return 0;
 	if (exchange->result < 0)
 		return reterr_set(err, exchange->result, "the reply was refused");
-	int r = code == CURLE_OK ? 0 : judge_proxy(lane, err);
+	int r = code == CURLE_OK ? 0 : check_proxy(connection, err);
 	if (r < 0 || code == CURLE_OK)
 		return r;
 	r = error_of(code);
-	const char *text = lane->error[0] ? lane->error : curl_easy_strerror(code);
+	const char *text = connection->error[0] ? connection->error : curl_easy_strerror(code);
 	if (r == -EACCES)
 		return reterr_set(
 			err, r, "%s; check the CA bundle, and that this is the right server", text);
@@ -370,10 +371,10 @@ static void free_headers(struct curl_slist **headers)
 
 static bool asks_first(struct http_curl *curl, const struct http_request *request)
 {
-	enum asking asking = atomic_load(&curl->asking);
+	enum expect_policy expect_policy = atomic_load(&curl->expect_policy);
 	return request->body_size > 0 &&
-	       (asking == ASK_ALWAYS ||
-		(asking == ASK_LARGE && request->body_size >= ASK_FIRST_SIZE));
+	       (expect_policy == EXPECT_ALWAYS ||
+		(expect_policy == EXPECT_LARGE && request->body_size >= ASK_FIRST_SIZE));
 }
 
 static int make_headers(const struct http_request *request, bool asks, struct curl_slist **ret)
@@ -396,30 +397,30 @@ static int curl_perform(struct http_transport *base, const struct http_request *
 	CLEANUP(free_headers) struct curl_slist *headers = NULL;
 	struct exchange exchange = {
 		.request = request, .sink = sink, .curl = curl, .asks = asks_first(curl, request)};
-	struct http_lane *lane = NULL;
+	struct http_connection *connection = NULL;
 	CURLcode code = CURLE_OK;
 
 	invariant(request->header_count <= HTTP_HEADERS_MAX);
 	int r = make_headers(request, exchange.asks, &headers);
 	if (r == 0)
-		r = http_lane_take(&curl->lanes, &lane);
+		r = http_pool_take(&curl->pool, &connection);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));
-	r = lane_setup(curl, lane, &exchange, headers);
+	r = connection_setup(curl, connection, &exchange, headers);
 	if (r == 0)
-		r = lane_run(curl, lane, &code);
+		r = connection_run(curl, connection, &code);
 	if (r < 0)
 		(void)reterr_set(err, r, "%s", strerror(-r));
 	else
-		r = judge(&exchange, lane, code, err);
+		r = check_reply(&exchange, connection, code, err);
 	learn(curl, &exchange, code);
 	/* The handle must not keep pointers into this stack frame. */
-	curl_easy_reset(lane->easy);
+	curl_easy_reset(connection->easy);
 	/*
 	 * curl_easy_reset() does not clear all that a failed transfer leaves. In libcurl 8.14 a pending
 	 * rewind survives it, and every later request without a body then tries to seek in stdin.
 	 */
-	http_lane_give_back(&curl->lanes, lane, r == 0 && code == CURLE_OK);
+	http_pool_release(&curl->pool, connection, r == 0 && code == CURLE_OK);
 	return r;
 }
 
@@ -430,13 +431,13 @@ static uint64_t curl_moved_ms(struct http_transport *base)
 
 static void curl_stop(struct http_transport *base)
 {
-	http_lanes_stop(&curl_of(base)->lanes);
+	http_pool_stop(&curl_of(base)->pool);
 }
 
 static void curl_free_transport(struct http_transport *base)
 {
 	struct http_curl *curl = curl_of(base);
-	http_lanes_done(&curl->lanes);
+	http_pool_done(&curl->pool);
 	free(curl->ca_bundle);
 	free(curl);
 }
@@ -475,7 +476,7 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 		free(curl);
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
 	}
-	http_lanes_init(&curl->lanes, options->connections_max);
+	http_pool_init(&curl->pool, options->connections_max);
 	*ret = &curl->base;
 	return 0;
 }

@@ -6,123 +6,124 @@
 
 #include "base/invariant.h"
 
-static void lane_free(struct http_lane *lane)
+static void connection_free(struct http_connection *connection)
 {
-	if (!lane)
+	if (!connection)
 		return;
-	if (lane->easy)
-		curl_easy_cleanup(lane->easy);
-	if (lane->multi)
-		(void)curl_multi_cleanup(lane->multi);
-	free(lane);
+	if (connection->easy)
+		curl_easy_cleanup(connection->easy);
+	if (connection->multi)
+		(void)curl_multi_cleanup(connection->multi);
+	free(connection);
 }
 
-static struct http_lane *lane_new(void)
+static struct http_connection *connection_new(void)
 {
-	struct http_lane *lane = calloc(1, sizeof(*lane));
-	if (!lane)
+	struct http_connection *connection = calloc(1, sizeof(*connection));
+	if (!connection)
 		return NULL;
-	lane->easy = curl_easy_init();
-	lane->multi = curl_multi_init();
-	if (!lane->easy || !lane->multi) {
-		lane_free(lane);
+	connection->easy = curl_easy_init();
+	connection->multi = curl_multi_init();
+	if (!connection->easy || !connection->multi) {
+		connection_free(connection);
 		return NULL;
 	}
-	return lane;
+	return connection;
 }
 
-static void unlink_lane(struct http_lane **list, struct http_lane *lane)
+static void unlink_connection(struct http_connection **list, struct http_connection *connection)
 {
-	while (*list != lane)
+	while (*list != connection)
 		list = &(*list)->next;
-	*list = lane->next;
+	*list = connection->next;
 }
 
-static void push_lane(struct http_lane **list, struct http_lane *lane)
+static void push_connection(struct http_connection **list, struct http_connection *connection)
 {
-	lane->next = *list;
-	*list = lane;
+	connection->next = *list;
+	*list = connection;
 }
 
 /* Waits for an idle connection, or for a free slot (RET is then NULL). */
-static int lane_reserve(struct http_lanes *lanes, struct http_lane **ret)
+static int connection_reserve(struct http_pool *pool, struct http_connection **ret)
 {
 	int r = 0;
 	*ret = NULL;
-	pthread_mutex_lock(&lanes->lock);
-	while (!lanes->idle && lanes->count == lanes->max && !atomic_load(&lanes->stopped))
-		(void)pthread_cond_wait(&lanes->given_back, &lanes->lock);
-	if (atomic_load(&lanes->stopped)) {
+	pthread_mutex_lock(&pool->lock);
+	while (!pool->idle && pool->count == pool->max && !atomic_load(&pool->stopped))
+		(void)pthread_cond_wait(&pool->given_back, &pool->lock);
+	if (atomic_load(&pool->stopped)) {
 		r = -ECANCELED;
-	} else if (lanes->idle) {
-		*ret = lanes->idle;
-		unlink_lane(&lanes->idle, *ret);
-		push_lane(&lanes->busy, *ret);
+	} else if (pool->idle) {
+		*ret = pool->idle;
+		unlink_connection(&pool->idle, *ret);
+		push_connection(&pool->busy, *ret);
 	} else {
-		lanes->count++;
+		pool->count++;
 	}
-	pthread_mutex_unlock(&lanes->lock);
+	pthread_mutex_unlock(&pool->lock);
 	return r;
 }
 
-int http_lane_take(struct http_lanes *lanes, struct http_lane **ret)
+int http_pool_take(struct http_pool *pool, struct http_connection **ret)
 {
-	int r = lane_reserve(lanes, ret);
+	int r = connection_reserve(pool, ret);
 	if (r < 0 || *ret)
 		return r;
 
-	struct http_lane *lane = lane_new();
-	pthread_mutex_lock(&lanes->lock);
-	if (lane) {
-		push_lane(&lanes->busy, lane);
+	struct http_connection *connection = connection_new();
+	pthread_mutex_lock(&pool->lock);
+	if (connection) {
+		push_connection(&pool->busy, connection);
 	} else {
-		lanes->count--;
-		(void)pthread_cond_signal(&lanes->given_back);
+		pool->count--;
+		(void)pthread_cond_signal(&pool->given_back);
 	}
-	pthread_mutex_unlock(&lanes->lock);
-	*ret = lane;
-	return lane ? 0 : -ENOMEM;
+	pthread_mutex_unlock(&pool->lock);
+	*ret = connection;
+	return connection ? 0 : -ENOMEM;
 }
 
-void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane, bool reuse)
+void http_pool_release(struct http_pool *pool, struct http_connection *connection, bool reuse)
 {
-	pthread_mutex_lock(&lanes->lock);
-	unlink_lane(&lanes->busy, lane);
+	pthread_mutex_lock(&pool->lock);
+	unlink_connection(&pool->busy, connection);
 	if (reuse)
-		push_lane(&lanes->idle, lane);
+		push_connection(&pool->idle, connection);
 	else
-		lanes->count--;
-	(void)pthread_cond_signal(&lanes->given_back);
-	pthread_mutex_unlock(&lanes->lock);
+		pool->count--;
+	(void)pthread_cond_signal(&pool->given_back);
+	pthread_mutex_unlock(&pool->lock);
 	if (!reuse)
-		lane_free(lane);
+		connection_free(connection);
 }
 
-void http_lanes_stop(struct http_lanes *lanes)
+void http_pool_stop(struct http_pool *pool)
 {
-	atomic_store(&lanes->stopped, true);
-	pthread_mutex_lock(&lanes->lock);
-	for (struct http_lane *lane = lanes->busy; lane; lane = lane->next)
-		(void)curl_multi_wakeup(lane->multi);
-	(void)pthread_cond_broadcast(&lanes->given_back);
-	pthread_mutex_unlock(&lanes->lock);
+	atomic_store(&pool->stopped, true);
+	pthread_mutex_lock(&pool->lock);
+	for (struct http_connection *connection = pool->busy; connection;
+	     connection = connection->next)
+		(void)curl_multi_wakeup(connection->multi);
+	(void)pthread_cond_broadcast(&pool->given_back);
+	pthread_mutex_unlock(&pool->lock);
 }
 
-void http_lanes_init(struct http_lanes *lanes, unsigned max)
+void http_pool_init(struct http_pool *pool, unsigned max)
 {
-	lanes->max = max;
-	(void)pthread_mutex_init(&lanes->lock, NULL);
-	(void)pthread_cond_init(&lanes->given_back, NULL);
+	pool->max = max;
+	(void)pthread_mutex_init(&pool->lock, NULL);
+	(void)pthread_cond_init(&pool->given_back, NULL);
 }
 
-void http_lanes_done(struct http_lanes *lanes)
+void http_pool_done(struct http_pool *pool)
 {
-	invariant(!lanes->busy);
-	while (lanes->idle) {
-		struct http_lane *lane = lanes->idle;
-		unlink_lane(&lanes->idle, lane);
-		lane_free(lane);
+	invariant(!pool->busy);
+	while (pool->idle) {
+		struct http_connection *connection = pool->idle;
+		unlink_connection(&pool->idle, connection);
+		connection_free(connection);
 	}
-	(void)pthread_cond_destroy(&lanes->given_back);
-	(void)pthread_mutex_destroy(&lanes->lock);
+	(void)pthread_cond_destroy(&pool->given_back);
+	(void)pthread_mutex_destroy(&pool->lock);
 }

@@ -16,33 +16,33 @@
 
 #include "base/attr.h"
 
-struct http_lane {
-	struct http_lane *next;
+struct http_connection {
+	struct http_connection *next;
 	CURL *easy;
 	CURLM *multi;
 	char error[CURL_ERROR_SIZE];
 };
 
-struct http_lanes {
+struct http_pool {
 	unsigned max;
 	atomic_bool stopped;
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t given_back;
-	struct http_lane *idle; /* most recently used first */
-	struct http_lane *busy;
+	struct http_connection *idle; /* most recently used first */
+	struct http_connection *busy;
 	unsigned count;
 };
 
-void http_lanes_init(struct http_lanes *lanes, unsigned max);
+void http_pool_init(struct http_pool *pool, unsigned max);
 /* No connection may be in use. */
-void http_lanes_done(struct http_lanes *lanes);
+void http_pool_done(struct http_pool *pool);
 
 /* Waits while MAX of them are taken. -ECANCELED stopped; -ENOMEM. */
-MUST_CHECK int http_lane_take(struct http_lanes *lanes, struct http_lane **ret);
+MUST_CHECK int http_pool_take(struct http_pool *pool, struct http_connection **ret);
 /* Without REUSE, the connection is closed and its handles are freed. */
-void http_lane_give_back(struct http_lanes *lanes, struct http_lane *lane, bool reuse);
+void http_pool_release(struct http_pool *pool, struct http_connection *connection, bool reuse);
 
 /* Wakes every thread that waits or polls. */
-void http_lanes_stop(struct http_lanes *lanes);
+void http_pool_stop(struct http_pool *pool);
 
 #endif

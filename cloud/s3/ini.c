@@ -53,7 +53,7 @@ static size_t find_comment(struct slice text, size_t from)
 	return text.size;
 }
 
-/* TEXT is all behind the "=". */
+/* TEXT is all after the "=". */
 static struct slice value_of(struct slice text)
 {
 	const struct slice value = trim(text);

@@ -3,7 +3,7 @@
  * are none: how far a line is indented says what it belongs to.
  *
  *	[profile "two words"]       quotes are no part of a name
- *	region = eu-west-1 # why    nor is a comment behind a space
+ *	region = eu-west-1 # why    nor is a comment after a space
  *	s3 =                        what is indented below a property without a value ...
  *	  addressing_style = path   ... is part of it
  *	[services private]

@@ -154,7 +154,7 @@ int s3_store_list(struct block_store *base, const char *prefix, const char *afte
 {
 	struct s3_store *store = s3_store_of(base);
 	const char *ours = store->client.settings.prefix;
-	/* No key is longer than that, so none begins with it, or comes behind it with such a start. */
+	/* No key is longer than that, so none begins with it, or comes after it with such a start. */
 	if (strlen(prefix) > BLOCK_KEY_MAX || strlen(after) > BLOCK_KEY_MAX)
 		return reterr_set(err, -EINVAL, "LIST %.100s: longer than a key", prefix);
 

@@ -142,7 +142,7 @@ static int take_part(void *arg, const struct s3_headers *headers, const void *da
 }
 
 /* A short read is valid only at the end of the object. */
-static const char *judge_part(const struct s3_headers *headers, const struct body *body)
+static const char *check_part(const struct s3_headers *headers, const struct body *body)
 {
 	if (headers->status == 200)
 		return NULL;
@@ -195,7 +195,7 @@ int s3_store_get_range(struct block_store *base, const char *key, void *data, si
 		r = s3_request_check(&request, err);
 	if (r < 0)
 		return r;
-	const char *why = judge_part(&request.headers, &body);
+	const char *why = check_part(&request.headers, &body);
 	if (why)
 		return s3_request_refuse(&request, -EIO, why, err);
 	*ret = body.size;

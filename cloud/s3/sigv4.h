@@ -58,7 +58,7 @@ MUST_CHECK int sigv4_date(uint64_t time_s, char ret[static SIGV4_DATE_SIZE]);
 
 /* TEXT with all but A-Z a-z 0-9 - _ . ~ as %XX; slashes too unless KEEP_SLASHES. */
 MUST_CHECK int sigv4_encode(struct buf *ret, const char *text, bool keep_slashes);
-/* The encoded pairs, sorted: the part of a URL behind its question mark. */
+/* The encoded pairs, sorted: the part of a URL after its question mark. */
 MUST_CHECK int sigv4_query(struct buf *ret, const struct sigv4_pair *pairs, size_t count);
 
 /* The three steps of signing, exposed so that tests can check each against AWS's examples. */

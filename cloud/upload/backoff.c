@@ -1,3 +1,4 @@
+/* Classifies failed steps, schedules their retries, and queues the reports for the user. */
 #include "cloud/upload/backoff.h"
 
 #include <errno.h>
@@ -8,9 +9,9 @@
 
 #include "cloud/manifest/chain.h"
 
-bool upload_in_trouble(const struct upload_trouble *trouble)
+bool upload_in_backoff(const struct upload_backoff *backoff)
 {
-	return trouble->retry_ms > 0;
+	return backoff->retry_ms > 0;
 }
 
 int upload_explain(struct reterr *err, int r)
@@ -24,23 +25,23 @@ int upload_explain(struct reterr *err, int r)
 	return reterr_set(err, r, "%s", strerror(-r));
 }
 
-static void set_trouble(struct upload_trouble *trouble, enum uploader_state state,
+static void set_trouble(struct upload_backoff *backoff, enum uploader_state state,
 			const struct upload_result *result)
 {
-	/* Texts name requests, and differ each time. */
-	if (trouble->state != state || trouble->error.code != result->err.code)
-		trouble->news = true;
-	trouble->state = state;
-	trouble->error = result->err;
-	if (trouble->error.code == 0)
-		(void)upload_explain(&trouble->error, result->r);
+	/* Compare codes only: the texts name requests, and differ each time. */
+	if (backoff->state != state || backoff->error.code != result->err.code)
+		backoff->news = true;
+	backoff->state = state;
+	backoff->error = result->err;
+	if (backoff->error.code == 0)
+		(void)upload_explain(&backoff->error, result->r);
 }
 
-void upload_retry_later(struct upload_trouble *trouble, uint64_t now_ms,
+void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 			const struct upload_result *result)
 {
-	/* Those that set out before the trouble began say nothing new. */
-	if (upload_in_trouble(trouble) && now_ms < trouble->retry_ms)
+	/* Requests that started before the backoff do not extend it. */
+	if (upload_in_backoff(backoff) && now_ms < backoff->retry_ms)
 		return;
 	bool refused = result->r == -EACCES || result->r == -ENOENT || result->r == -EPERM ||
 		       result->r == -ENOSPC || result->r == -ENOMEDIUM;
@@ -51,77 +52,77 @@ void upload_retry_later(struct upload_trouble *trouble, uint64_t now_ms,
 		state = UPLOADER_FAILED;
 	else if (refused && !result->local)
 		state = UPLOADER_PAUSED;
-	set_trouble(trouble, state, result);
+	set_trouble(backoff, state, result);
 
 	uint64_t delay_ms = UPLOAD_PROBE_MS;
-	/* Whoever refuses is asked seldom; but room may be made at any time. */
-	if ((state == UPLOADER_WAITING || result->r == -ENOSPC) && trouble->failures < 6)
-		delay_ms = (uint64_t)UPLOAD_BACKOFF_MS << trouble->failures;
+	/* Retry a refusal slowly, but a full remote quickly: space may be freed at any time. */
+	if ((state == UPLOADER_WAITING || result->r == -ENOSPC) && backoff->failures < 6)
+		delay_ms = (uint64_t)UPLOAD_BACKOFF_MS << backoff->failures;
 	if (delay_ms > UPLOAD_PROBE_MS)
 		delay_ms = UPLOAD_PROBE_MS;
 	if (result->err.retry_after_ms > delay_ms)
 		delay_ms = result->err.retry_after_ms;
-	trouble->failures++;
-	trouble->retry_ms = now_ms + delay_ms;
-	trouble->local = result->local;
+	backoff->failures++;
+	backoff->retry_ms = now_ms + delay_ms;
+	backoff->local = result->local;
 }
 
-void upload_trouble_over(struct upload_trouble *trouble, enum upload_kind kind)
+void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind)
 {
-	/* A place that is full or refuses what is put can be looked at nevertheless. */
+	/* A successful read does not prove that the remote accepts writes. */
 	if (kind != UPLOAD_VERIFY)
-		trouble->failures = 0;
-	if (!upload_in_trouble(trouble))
+		backoff->failures = 0;
+	if (!upload_in_backoff(backoff))
 		return;
-	trouble->retry_ms = 0;
-	trouble->state = UPLOADER_IDLE;
-	trouble->error = (struct reterr){.code = 0};
-	trouble->news = true;
+	backoff->retry_ms = 0;
+	backoff->state = UPLOADER_IDLE;
+	backoff->error = (struct reterr){.code = 0};
+	backoff->news = true;
 }
 
-void upload_stop_for_good(struct upload_trouble *trouble, const struct upload_result *result)
+void upload_set_fenced(struct upload_backoff *backoff, const struct upload_result *result)
 {
-	set_trouble(trouble, UPLOADER_FENCED, result);
+	set_trouble(backoff, UPLOADER_FENCED, result);
 }
 
-int upload_retry_empty(struct upload_trouble *trouble, uint64_t now_ms)
+int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms)
 {
-	if (!upload_in_trouble(trouble) || trouble->error.code != -ENOMEDIUM)
+	if (!upload_in_backoff(backoff) || backoff->error.code != -ENOMEDIUM)
 		return -ENOENT;
-	trouble->retry_ms = now_ms > 0 ? now_ms : 1;
+	backoff->retry_ms = now_ms > 0 ? now_ms : 1;
 	return 0;
 }
 
-void upload_notify(struct upload_trouble *trouble, int code, const char *format, ...)
+void upload_notify(struct upload_backoff *backoff, int code, const char *format, ...)
 {
 	va_list args;
-	trouble->notice = (struct reterr){.code = code};
+	backoff->notice = (struct reterr){.code = code};
 	va_start(args, format);
-	(void)vsnprintf(trouble->notice.text, sizeof(trouble->notice.text), format, args);
+	(void)vsnprintf(backoff->notice.text, sizeof(backoff->notice.text), format, args);
 	va_end(args);
 }
 
-bool upload_take_notice(struct upload_trouble *trouble, struct reterr *ret)
+bool upload_take_notice(struct upload_backoff *backoff, struct reterr *ret)
 {
-	*ret = trouble->notice;
-	trouble->notice.code = 0;
+	*ret = backoff->notice;
+	backoff->notice.code = 0;
 	return ret->code != 0;
 }
 
-bool upload_take_news(struct upload_trouble *trouble, struct reterr *ret)
+bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret)
 {
-	if (!trouble->news)
+	if (!backoff->news)
 		return false;
-	trouble->news = false;
-	*ret = trouble->error;
+	backoff->news = false;
+	*ret = backoff->error;
 	if (ret->code == 0)
 		(void)reterr_set(ret, 0, "uploading again");
 	return true;
 }
 
 /*
- * A wrong endpoint leads to a bucket of the same name, which is empty or not there. All data would go to somebody else's
- * server, and the journal forget where it is.
+ * A wrong endpoint can lead to an empty bucket of the same name. Filling it would send all data to
+ * a foreign server, and the journal would forget the real one.
  */
 int upload_refuse_empty(struct reterr *err)
 {
@@ -156,71 +157,71 @@ int cloud_check_place(struct block_store *place, struct reterr *err)
 	return r == -ENOENT ? upload_refuse_empty(err) : r;
 }
 
-void upload_set_gaps(struct upload_trouble *trouble, struct upload_segment *s,
+void upload_set_gaps(struct upload_backoff *backoff, struct upload_segment *s,
 		     enum upload_gaps state)
 {
-	trouble->damage.gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
-	trouble->damage.gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
+	backoff->damage.gaps += (state != GAPS_UNKNOWN) - (size_t)(s->gaps != GAPS_UNKNOWN);
+	backoff->damage.gaps_left += (state == GAPS_LEFT) - (size_t)(s->gaps == GAPS_LEFT);
 	s->gaps = state;
 }
 
-void upload_note_gaps_left(struct upload_trouble *trouble, struct upload_segment *s,
+void upload_note_gaps_left(struct upload_backoff *backoff, struct upload_segment *s,
 			   const struct reterr *why)
 {
-	upload_set_gaps(trouble, s, GAPS_LEFT);
-	trouble->damage.gaps_why = trouble->notice = *why;
+	upload_set_gaps(backoff, s, GAPS_LEFT);
+	backoff->damage.gaps_why = backoff->notice = *why;
 }
 
-void upload_damage_forget(struct upload_trouble *trouble)
+void upload_damage_forget(struct upload_backoff *backoff)
 {
-	trouble->news = trouble->news || trouble->damage.broken > 0;
-	trouble->damage.broken = trouble->damage.gaps = trouble->damage.gaps_left = 0;
+	backoff->news = backoff->news || backoff->damage.broken > 0;
+	backoff->damage.broken = backoff->damage.gaps = backoff->damage.gaps_left = 0;
 }
 
-void upload_note_broken(struct upload_trouble *trouble, struct upload_segment *s, uint64_t now_ms,
+void upload_note_broken(struct upload_backoff *backoff, struct upload_segment *s, uint64_t now_ms,
 			const struct reterr *why)
 {
-	struct upload_damage *damage = &trouble->damage;
+	struct upload_damage *damage = &backoff->damage;
 	damage->broken += !s->broken;
 	s->broken = true;
 	s->broken_until_ms = now_ms + UPLOAD_PROBE_MS;
 	if (damage->broken_why.code != why->code || strcmp(damage->broken_why.text, why->text) != 0)
-		trouble->notice = *why;
+		backoff->notice = *why;
 	damage->broken_why = *why;
 }
 
-void upload_note_mended(struct upload_trouble *trouble, struct upload_segment *s)
+void upload_note_repaired(struct upload_backoff *backoff, struct upload_segment *s)
 {
 	if (!s->broken)
 		return;
 	s->broken = false;
-	if (--trouble->damage.broken == 0)
-		trouble->news = true;
+	if (--backoff->damage.broken == 0)
+		backoff->news = true;
 }
 
-void upload_note_lost(struct upload_trouble *trouble, struct upload_segment *s)
+void upload_note_lost(struct upload_backoff *backoff, struct upload_segment *s)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	if (s->broken && s->broken_until_ms == UINT64_MAX)
 		return;
-	trouble->damage.broken += !s->broken;
+	backoff->damage.broken += !s->broken;
 	s->broken = true;
 	s->broken_until_ms = UINT64_MAX;
 	uint64_t there = upload_covered(s) > s->listed ? upload_covered(s) : s->listed;
-	(void)reterr_set(&trouble->damage.broken_why, -EBADMSG,
+	(void)reterr_set(&backoff->damage.broken_why, -EBADMSG,
 			 "segment %s: this disk has lost bytes of it from byte %" PRIu64
 			 " on, the cloud has %" PRIu64
 			 ": nothing of it is uploaded any more; remove it, or upload to another, "
 			 "empty place",
 			 uuid_format(&s->uuid, uuid), s->lost_at, there);
-	trouble->notice = trouble->damage.broken_why;
+	backoff->notice = backoff->damage.broken_why;
 }
 
-void upload_note_weak(struct upload_trouble *trouble)
+void upload_note_weak(struct upload_backoff *backoff)
 {
 	upload_notify(
-		trouble, -EOPNOTSUPP,
+		backoff, -EOPNOTSUPP,
 		"the place does not refuse a second writer by itself: an object \"owner\" "
 		"is looked at before each round, but two stores that write at the same moment "
 		"can still overwrite each other's bytes there. Never let two write to it");

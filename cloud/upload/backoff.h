@@ -1,8 +1,8 @@
 /*
- * What failed, what it means for the user, and when to try again. Pure, and knows nothing of the plan.
+ * The uploader's failure state and retry backoff. Pure, and independent of the plan.
  *
- * STATE is uploader_state's: IDLE, there is no trouble; WAITING, PAUSED and FAILED, one step at a time is tried from
- * RETRY_MS on; FENCED, never again.
+ * STATE is IDLE without a failure. In WAITING, PAUSED and FAILED, one step at a time is retried
+ * from RETRY_MS on. FENCED is permanent.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_BACKOFF_H
 #define PROTOFS_CLOUD_UPLOAD_BACKOFF_H
@@ -17,67 +17,67 @@
 #include "cloud/upload/table.h"
 
 enum {
-	UPLOAD_PROBE_MS = 60000, /* between attempts, at most */
+	UPLOAD_PROBE_MS = 60000, /* longest backoff */
 	UPLOAD_BACKOFF_MS = 1000,
 };
 
-/* Segments that stay behind, while all others go on. */
+/* Segments that cannot be uploaded. They do not hold up the others. */
 struct upload_damage {
-	size_t broken; /* they cannot be read here; BROKEN_WHY is of the last one */
+	size_t broken; /* unreadable locally; BROKEN_WHY is the latest cause */
 	struct reterr broken_why;
-	size_t gaps;      /* the place has lost objects of so many ... */
+	size_t gaps;      /* with objects missing from the remote ... */
 	size_t gaps_left; /* ... which are not on this disk either; GAPS_WHY is of the last one */
 	struct reterr gaps_why;
 };
 
-struct upload_trouble {
+struct upload_backoff {
 	enum uploader_state state;
 	unsigned failures;
-	uint64_t retry_ms; /* 0: nothing is to be tried again */
+	uint64_t retry_ms; /* 0: no retry is scheduled */
 	struct reterr error;
-	bool local;           /* it is the journal or the memory of this machine */
+	bool local;           /* the journal or memory failed, not the remote */
 	bool news;            /* state or error changed: to be reported */
 	struct reterr notice; /* to be reported once; code 0: none */
 	struct upload_damage damage;
 };
 
-bool upload_in_trouble(const struct upload_trouble *trouble);
-/* For a failure that nobody has put into words. Returns R. */
+bool upload_in_backoff(const struct upload_backoff *backoff);
+/* Gives ERR a default message if it has none. Returns R. */
 int upload_explain(struct reterr *err, int r);
-void upload_retry_later(struct upload_trouble *trouble, uint64_t now_ms,
+void upload_retry_later(struct upload_backoff *backoff, uint64_t now_ms,
 			const struct upload_result *result);
 /* A step of KIND succeeded. */
-void upload_trouble_over(struct upload_trouble *trouble, enum upload_kind kind);
-void upload_stop_for_good(struct upload_trouble *trouble, const struct upload_result *result);
-/* Somebody has accepted the empty place: it is tried again at once. -ENOENT: an empty place is not the trouble. */
-MUST_CHECK int upload_retry_empty(struct upload_trouble *trouble, uint64_t now_ms);
-/* The place is empty, and may be another one. Returns -ENOMEDIUM. */
+void upload_backoff_over(struct upload_backoff *backoff, enum upload_kind kind);
+void upload_set_fenced(struct upload_backoff *backoff, const struct upload_result *result);
+/* Retries at once, after the operator confirmed the empty remote. -ENOENT not paused for that. */
+MUST_CHECK int upload_retry_empty(struct upload_backoff *backoff, uint64_t now_ms);
+/* Explains that the remote is empty and may be the wrong one. Returns -ENOMEDIUM. */
 int upload_refuse_empty(struct reterr *err);
 int upload_refuse_empty_member(struct reterr *err);
-/* The place turned out not to refuse second puts. */
-void upload_note_weak(struct upload_trouble *trouble);
+/* Warns that the remote lacks conditional writes. */
+void upload_note_weak(struct upload_backoff *backoff);
 
-/* The user is to hear this once. It replaces a notice that nobody has taken yet. */
-void upload_notify(struct upload_trouble *trouble, int code, const char *format, ...)
+/* Queues a one-time notice, replacing any that is not yet reported. */
+void upload_notify(struct upload_backoff *backoff, int code, const char *format, ...)
 	PRINTF_LIKE(3, 4);
-/* True: RET is the notice, or the new state of the uploader. The caller reports it. */
-bool upload_take_notice(struct upload_trouble *trouble, struct reterr *ret);
-bool upload_take_news(struct upload_trouble *trouble, struct reterr *ret);
+/* Take the pending notice, or state change, for the caller to report. False: there is none. */
+bool upload_take_notice(struct upload_backoff *backoff, struct reterr *ret);
+bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret);
 
-/* Of SEGMENT, in STATE from now on. */
-void upload_set_gaps(struct upload_trouble *trouble, struct upload_segment *segment,
+/* Sets SEGMENT's gap state, and updates the counts. */
+void upload_set_gaps(struct upload_backoff *backoff, struct upload_segment *segment,
 		     enum upload_gaps state);
-/* What the place has lost of SEGMENT is not on this disk either. */
-void upload_note_gaps_left(struct upload_trouble *trouble, struct upload_segment *segment,
+/* What the remote has lost of SEGMENT is not on this disk either. */
+void upload_note_gaps_left(struct upload_backoff *backoff, struct upload_segment *segment,
 			   const struct reterr *why);
 /* SEGMENT cannot be read here, and is left alone for a while. */
-void upload_note_broken(struct upload_trouble *trouble, struct upload_segment *segment,
+void upload_note_broken(struct upload_backoff *backoff, struct upload_segment *segment,
 			uint64_t now_ms, const struct reterr *why);
-/* Nothing of SEGMENT is put any more, while it is here. Told once. */
-void upload_note_lost(struct upload_trouble *trouble, struct upload_segment *segment);
+/* Reports once that SEGMENT conflicts with the remote and is no longer uploaded. */
+void upload_note_lost(struct upload_backoff *backoff, struct upload_segment *segment);
 /* It can be read here again, or is gone. */
-void upload_note_mended(struct upload_trouble *trouble, struct upload_segment *segment);
-/* The table was cleared. */
-void upload_damage_forget(struct upload_trouble *trouble);
+void upload_note_repaired(struct upload_backoff *backoff, struct upload_segment *segment);
+/* Resets the counts after the table was cleared. */
+void upload_damage_forget(struct upload_backoff *backoff);
 
 #endif

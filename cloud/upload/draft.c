@@ -1,4 +1,4 @@
-/* The next manifest: what it lists, and what follows when it is there. */
+/* Builds the next manifest, and applies it to the table once it is confirmed. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,7 +6,7 @@
 #include "base/mutation.h"
 #include "cloud/upload/plan.h"
 
-/* From so many on, as many runs are united as one list can hold. */
+/* From this many runs on, as many are merged as one list can hold. */
 enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
 
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
@@ -18,7 +18,7 @@ bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 	if (now_ms < plan->draft.confirmed_ms + plan->interval_ms ||
 	    now_ms < plan->round.tick_ms + plan->interval_ms)
 		return false;
-	/* A long round: what is there already counts before it ends. */
+	/* During a long round, list the progress so far. */
 	for (size_t i = 0; i < plan->table.active_count; i++)
 		if (upload_unlisted(&plan->table.segments[plan->table.active[i]]))
 			return true;
@@ -69,11 +69,10 @@ static bool full_due(const struct upload_chain *chain, uint64_t entries, const u
 }
 
 /*
- * From which manifest on the list reaches: how many runs stay. Lists that reach far are made rarely, and an
- * older one is only written anew together with one that is at least half as long, so that all of this
- * costs each segment a logarithm. What counts of a run are the segments of which nothing newer was said: where the
- * same ones grow again and again, the older runs hold nothing any more. Now and then, if one list has room for all of them,
- * it is a full one: what is older than that can be deleted. -E2BIG no further run can be.
+ * Chooses how many runs stay; the new list replaces the others. As in size-tiered compaction, a run
+ * is merged only with newer ones of at least half its size, so each segment is rewritten O(log n)
+ * times. A run's size counts only entries that are not superseded. Occasionally the list is full,
+ * so that older manifests can be deleted. -E2BIG too many runs.
  */
 static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
 {
@@ -114,10 +113,10 @@ static int compare(const void *a, const void *b)
 	return memcmp(x->uuid.bytes, y->uuid.bytes, sizeof(x->uuid.bytes));
 }
 
-/* What is said of S now, or again. */
+/* The manifest entry for S: changed, or repeated. */
 static struct manifest_segment entry_of(const struct upload_segment *s, bool change)
 {
-	/* Of one that is there a manifest counts at least a byte. */
+	/* A live segment is always listed with at least one byte. */
 	if (!change && s->listed == 0)
 		return (struct manifest_segment){.uuid = s->uuid, .gone = true};
 	struct manifest_segment entry = {
@@ -137,7 +136,7 @@ static struct manifest_segment entry_of(const struct upload_segment *s, bool cha
 	return entry;
 }
 
-/* Whether a list of what changed after SINCE repeats what was said of S. A full one need not tell of what is not there. */
+/* Whether a list of changes after SINCE must repeat S. A full list omits deleted segments. */
 static bool is_repeated(const struct upload_segment *s, uint64_t since)
 {
 	if (s->listed_n <= since)
@@ -145,7 +144,7 @@ static bool is_repeated(const struct upload_segment *s, uint64_t since)
 	return since > 0 || s->gone == GONE_NOT || s->gone == GONE_LISTED || s->gone == GONE_DUE;
 }
 
-/* Lists what changed, what goes, and what changed since SINCE. */
+/* Lists this round's changes and removals, and repeats those made after SINCE. */
 static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, size_t going_max)
 {
 	struct upload_table *table = &plan->table;
@@ -285,7 +284,10 @@ static void push_run(struct upload_plan *plan)
 	const struct manifest *draft = &plan->draft.manifest;
 	while (chain->run_count > 0 && chain->runs[chain->run_count - 1].n > draft->since)
 		chain->run_count--;
-	/* One too many can only be there already. Without the last one the next list is longer, no more. */
+	/*
+	 * Only a chain read from the remote can be full. Dropping a run just lengthens the next
+	 * list.
+	 */
 	if (chain->run_count == MANIFEST_RUNS_MAX)
 		chain->run_count--;
 	chain->runs[chain->run_count++] = (struct manifest_run){
@@ -293,12 +295,12 @@ static void push_run(struct upload_plan *plan)
 	plan->since_run = 0;
 }
 
-/* Its objects stay for a while, and are then deleted: until then nothing is done with them. */
+/* Marks the segment as removed. Its objects are left alone until they are deleted. */
 static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 {
 	const bool first = s->listed_n <= newest_run(&plan->chain);
 	if (s->gone != GONE_NOT)
-		return false; /* it was said before */
+		return false; /* already marked */
 	s->listed = 0;
 	s->listed_ended = s->summed = false;
 	s->listed_n = plan->draft.manifest.n;
@@ -310,7 +312,7 @@ static bool note_gone(struct upload_plan *plan, struct upload_segment *s)
 	return first;
 }
 
-/* True: no manifest behind the newest run has said anything of it before. */
+/* Applies one entry. Returns true if it is the segment's first since the newest run. */
 static bool note_listed(struct upload_plan *plan, const struct manifest_segment *entry)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
@@ -324,7 +326,7 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	s->sum = entry->sum;
 	if (!change)
 		return false;
-	/* Of what is still missing, the oldest came after the target was set, if that is reached. */
+	/* If the target was reached, the remaining bytes are no older than the target. */
 	if (plan->round.open && entry->length >= s->target)
 		s->behind_ms = plan->round.aimed_ms;
 	if (entry->length >= s->durable)
@@ -345,7 +347,7 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	struct upload_chain *chain = &plan->chain;
 	const struct manifest *draft = &plan->draft.manifest;
 	if (chain->n >= draft->n)
-		return; /* only its record was missing, for want of memory */
+		return; /* only its journal record was missing */
 	const bool waited = upload_removals_wait(plan);
 	for (size_t i = 0; i < draft->segment_count; i++)
 		plan->since_run += note_listed(plan, &draft->segments[i]);
@@ -357,8 +359,8 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->root = draft->root;
 	chain->owner = draft->owner;
 	plan->draft.confirmed_ms = now_ms;
-	upload_room_wanted(&plan->room);
-	upload_snapshot_listed(plan, plan->draft.closes);
+	upload_eviction_wanted(&plan->eviction);
+	upload_round_listed(plan, plan->draft.closes);
 	upload_removals_listed(plan, now_ms, waited);
 	if (draft->since == 0)
 		upload_forget_gone(plan);
@@ -373,7 +375,7 @@ void upload_draft_done(struct upload_draft *draft)
 	draft->closes = false;
 }
 
-/* ---- The chain, when it does not grow by a manifest ----------------------------------------- */
+/* ---- Loading and resetting the chain ---- */
 
 void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain)
 {

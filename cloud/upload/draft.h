@@ -1,11 +1,11 @@
 /*
- * The next manifest, from what it lists to its confirmation, and the chain that it continues.
+ * The draft of the next manifest, and the chain that it extends. A draft's states, in order:
  *
- *   NONE     none is under way
- *   LISTED   MANIFEST has its list; the sums in it are being made
- *   SUMMED   ... and are there
- *   PRINTED  TEXT is what will be put; the journal is to know it first
- *   SAVED    the journal does: only this text is put under this number, whatever happens
+ *    NONE     no draft
+ *    LISTED   the segment list is chosen; checksums are being computed
+ *    SUMMED   the checksums are done
+ *    PRINTED  TEXT is final, and must be journaled before it is uploaded
+ *    SAVED    journaled: only this text is ever uploaded under this number
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_DRAFT_H
 #define PROTOFS_CLOUD_UPLOAD_DRAFT_H
@@ -24,9 +24,8 @@ struct upload_plan;
 
 enum {
 	UPLOAD_CHANGES_MAX = 8192, /* segments that one round's manifest lists */
-	UPLOAD_RUN_EVERY = 64,     /* manifests from one longer list to the next */
-	UPLOAD_FULL_EVERY =
-		1024, /* ... from one full list to the next, at least: older ones can go then */
+	UPLOAD_RUN_EVERY = 64,     /* manifests between cumulative lists (runs) */
+	UPLOAD_FULL_EVERY = 1024,  /* least distance between full lists */
 };
 
 enum upload_draft_state { DRAFT_NONE, DRAFT_LISTED, DRAFT_SUMMED, DRAFT_PRINTED, DRAFT_SAVED };
@@ -34,38 +33,38 @@ enum upload_draft_state { DRAFT_NONE, DRAFT_LISTED, DRAFT_SUMMED, DRAFT_PRINTED,
 struct upload_draft {
 	enum upload_draft_state state;
 	struct manifest manifest;
-	bool *sum;   /* its i-th sum is to be made */
+	bool *sum;   /* per entry: its checksum must be computed */
 	bool closes; /* it completes the round */
 	struct buf text;
 	struct hash hash;      /* of TEXT */
-	uint64_t confirmed_ms; /* when the last one was */
+	uint64_t confirmed_ms; /* when the last manifest was confirmed */
 };
 
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms);
 /* False: the round has brought nothing new, and needs no manifest. */
 bool upload_has_news(const struct upload_plan *plan);
-/* -ENOMEM; -E2BIG the segments that change are too many for the lists that a restore reads. */
+/* Chooses the draft's entries. -ENOMEM; -E2BIG more segments than a chain can list. */
 MUST_CHECK int upload_draft_prepare(struct upload_plan *plan, bool claim);
-/* The step that it waited for is done: the sums of a LISTED one, or the record of a PRINTED one. */
+/* Moves LISTED to SUMMED, or PRINTED to SAVED. */
 void upload_draft_advance(struct upload_draft *draft);
 /* Makes the text, and RECORD for the journal. */
 MUST_CHECK int upload_draft_print(struct upload_draft *draft, struct buf *record);
-/* The journal has TEXT as manifest N. If it still counts when all records are loaded, it is parsed. */
+/* The journal holds TEXT as manifest N. It is parsed after replay, unless superseded. */
 MUST_CHECK int upload_draft_loaded(struct upload_draft *draft, uint64_t n, struct slice text);
 MUST_CHECK int upload_draft_parse(struct upload_draft *draft, struct reterr *err);
-/* The manifest is there: the chain ends with it, and the table notes what it says. */
+/* The upload succeeded: extends the chain, and updates the table. */
 void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms);
 void upload_draft_done(struct upload_draft *draft);
 
-/* The journal has CHAIN. A draft that it includes is over. */
+/* Replays a journaled CHAIN, and drops a draft that it includes. */
 void upload_chain_loaded(struct upload_plan *plan, const struct upload_chain *chain);
-/* The table is complete. The chain goes on behind READ, which is from the place; NULL: as it was loaded. */
+/* Continues the chain READ from the remote or, if NULL, the journaled one. The table is loaded. */
 void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *read);
-/* Nothing is known of the place any more: there is no manifest, and no draft. */
+/* Resets the chain and the draft. */
 void upload_chain_forget(struct upload_plan *plan);
-/* A repair has found that the place ends with manifest N. */
+/* A repair has found that the remote ends with manifest N. */
 void upload_chain_step_back(struct upload_plan *plan, uint64_t n, const struct hash *hash);
-/* A repair has found that readers cannot rely on the lists so far: the next manifest has a full one. */
+/* Forces the next manifest to be full, after a repair found the chain broken. */
 void upload_chain_want_full(struct upload_chain *chain);
 
 #endif

@@ -1,21 +1,23 @@
+/* The state machine that chooses parts for eviction. exec_evict.c does the I/O. */
 #include "cloud/upload/eviction.h"
 
 #include "base/mutation.h"
 
-void upload_room_wanted(struct upload_room *room)
+void upload_eviction_wanted(struct upload_eviction *eviction)
 {
-	if (room->state == ROOM_GIVE)
-		room->again = true;
-	else if (room->disk_max > 0)
-		room->state = ROOM_LOOK;
+	if (eviction->state == EVICTION_EVICT)
+		eviction->again = true;
+	else if (eviction->disk_max > 0)
+		eviction->state = EVICTION_LIST;
 }
 
 static bool may_go(const struct upload_table *table, const struct source_part *part)
 {
 	const struct upload_segment *s = upload_table_find(table, &part->segment);
 	/*
-	 * Every block that overlaps what leaves is whole or final, and in a manifest. So is the rest, which stays: whoever
-	 * lists its bytes again needs the sums of those before.
+	 * Every block that overlaps the evicted range must be complete and in a manifest. So must
+	 * the part's remainder, since listing it again would need the checksums of the evicted
+	 * bytes.
 	 */
 	bool same = s && s->here && s->number == part->number;
 	bool there = same && !s->lost && s->listed_n > 0 && part->away <= s->full &&
@@ -23,38 +25,39 @@ static bool may_go(const struct upload_table *table, const struct source_part *p
 	return there || mutated(MUTATE_EVICT_UNLISTED);
 }
 
-void upload_room_listed(struct upload_room *room, const struct upload_table *table, bool away,
-			uint64_t now_ms)
+void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,
+			    bool unreachable, uint64_t now_ms)
 {
 	size_t kept = 0;
-	/* What is sealed later is looked for again, while there is too much. */
-	room->again = room->part_count > 0 || room->over;
-	room->after_ms = now_ms + UPLOAD_EVICT_MS;
-	if (away)
-		room->part_count = 0;
-	for (size_t i = 0; i < room->part_count; i++)
-		if (may_go(table, &room->parts[i]))
-			room->parts[kept++] = room->parts[i];
-	room->part_count = kept;
-	if (kept > 0 || room->over != room->over_told)
-		room->state = ROOM_GIVE;
+	/* While above the limit, search again for parts that are sealed later. */
+	eviction->again = eviction->part_count > 0 || eviction->over;
+	eviction->after_ms = now_ms + UPLOAD_EVICT_MS;
+	if (unreachable)
+		eviction->part_count = 0;
+	for (size_t i = 0; i < eviction->part_count; i++)
+		if (may_go(table, &eviction->parts[i]))
+			eviction->parts[kept++] = eviction->parts[i];
+	eviction->part_count = kept;
+	if (kept > 0 || eviction->over != eviction->over_reported)
+		eviction->state = EVICTION_EVICT;
 	else
-		room->state = room->again ? ROOM_LOOK : ROOM_ENOUGH;
+		eviction->state = eviction->again ? EVICTION_LIST : EVICTION_IDLE;
 }
 
-bool upload_room_given(struct upload_room *room, uint64_t now_ms)
+bool upload_eviction_done(struct upload_eviction *eviction, uint64_t now_ms)
 {
-	const bool news = (room->over && !room->over_told) || (room->stuck && !room->stuck_told);
-	upload_room_failed(room);
-	if (room->slowly)
-		room->after_ms = now_ms + UPLOAD_EVICT_SLOW_MS;
-	room->over_told = room->over;
-	room->stuck_told = room->stuck;
+	const bool news = (eviction->over && !eviction->over_reported) ||
+			  (eviction->stuck && !eviction->stuck_reported);
+	upload_eviction_failed(eviction);
+	if (eviction->slowly)
+		eviction->after_ms = now_ms + UPLOAD_EVICT_SLOW_MS;
+	eviction->over_reported = eviction->over;
+	eviction->stuck_reported = eviction->stuck;
 	return news;
 }
 
-void upload_room_failed(struct upload_room *room)
+void upload_eviction_failed(struct upload_eviction *eviction)
 {
-	if (room->state == ROOM_GIVE)
-		room->state = room->again ? ROOM_LOOK : ROOM_ENOUGH;
+	if (eviction->state == EVICTION_EVICT)
+		eviction->state = eviction->again ? EVICTION_LIST : EVICTION_IDLE;
 }

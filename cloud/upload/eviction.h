@@ -1,9 +1,9 @@
 /*
- * Which parts may leave this disk, when it has to have room. Pure, and knows nothing of the plan.
+ * Decides which uploaded parts to evict from the local disk. Pure, and independent of the plan.
  *
- *   ENOUGH  nobody knows of too much
- *   LOOK    the source is asked for parts, from AFTER_MS on
- *   GIVE    those in PARTS are given up, if the place still has them. Then LOOK, if there was anything to go, or ENOUGH
+ *    IDLE   no eviction is known to be needed
+ *    LIST   list the source's parts, from AFTER_MS on
+ *    EVICT  evict those in PARTS that the remote still has; then LIST again, or IDLE
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_EVICTION_H
 #define PROTOFS_CLOUD_UPLOAD_EVICTION_H
@@ -18,34 +18,34 @@
 
 enum {
 	UPLOAD_PARTS_MAX = 1024,
-	UPLOAD_EVICT_MS = 1000, /* between looks for parts that may go */
+	UPLOAD_EVICT_MS = 1000, /* between searches for candidates */
 	UPLOAD_EVICT_SLOW_MS = 10000,
 };
 
-enum upload_room_state { ROOM_ENOUGH, ROOM_LOOK, ROOM_GIVE };
+enum upload_eviction_state { EVICTION_IDLE, EVICTION_LIST, EVICTION_EVICT };
 
-struct upload_room {
-	uint64_t disk_max; /* 0: there is no limit, and the state stays ENOUGH */
-	enum upload_room_state state;
-	bool again; /* of GIVE: LOOK follows */
+struct upload_eviction {
+	uint64_t disk_max; /* 0: no limit; always IDLE */
+	enum upload_eviction_state state;
+	bool again; /* LIST follows EVICT */
 	uint64_t after_ms;
-	bool slowly; /* the place lacks what is in a part, or does not say */
-	bool over;   /* the store takes more than disk_max, and nothing more can go */
-	bool over_told;
-	bool stuck; /* a part should have gone, and cannot */
-	bool stuck_told;
+	bool slowly; /* the remote lacks a part's blocks, or is unreachable */
+	bool over;   /* above disk_max with nothing left to evict */
+	bool over_reported;
+	bool stuck; /* an eviction failed */
+	bool stuck_reported;
 	struct source_part parts[UPLOAD_PARTS_MAX];
 	size_t part_count;
 };
 
-/* More is in the place than before, or more is here. */
-void upload_room_wanted(struct upload_room *room);
-/* The source told of PARTS: those stay in the list that may go. AWAY: the place answers nobody. */
-void upload_room_listed(struct upload_room *room, const struct upload_table *table, bool away,
-			uint64_t now_ms);
-/* That is done. True: WHY is news. */
-bool upload_room_given(struct upload_room *room, uint64_t now_ms);
-/* That, or the list, failed. */
-void upload_room_failed(struct upload_room *room);
+/* Schedules a search, after more was written or uploaded. */
+void upload_eviction_wanted(struct upload_eviction *eviction);
+/* Reduces PARTS to those that may be evicted. */
+void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,
+			    bool unreachable, uint64_t now_ms);
+/* The eviction step is done. Returns true if its error has not been reported before. */
+bool upload_eviction_done(struct upload_eviction *eviction, uint64_t now_ms);
+/* The listing or the eviction failed. */
+void upload_eviction_failed(struct upload_eviction *eviction);
 
 #endif

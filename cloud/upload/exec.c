@@ -1,4 +1,4 @@
-/* Transfers: blocks, deltas, the deltas that blocks made superfluous, and what is there already. */
+/* Executes transfers: uploads, deletions, re-uploads of lost objects, and comparisons. */
 #include "cloud/upload/exec.h"
 
 #include <errno.h>
@@ -46,15 +46,15 @@ static void leave(struct upload_gate *gate)
 }
 
 /*
- * [FROM, TO) could not be read. What lies in the place alone may fail as the place does, for a while; unless the place
- * has no such bytes, or keeps them to itself.
+ * Attributes a failed read of [FROM, TO) to this disk or to the remote. Reading evicted bytes can
+ * fail transiently, unless the remote lacks them or denies access.
  */
 static void blame(struct upload_io *io, const struct uuid *segment, uint64_t from, uint64_t to,
 		  int r, struct upload_result *ret)
 {
-	ret->afar = r != -EBADMSG && r != -EACCES && r != -ENOENT && r != -ENOMEM &&
-		    !io->source->ops->here(io->source, segment, from, to);
-	ret->local = !ret->afar;
+	ret->remote_read = r != -EBADMSG && r != -EACCES && r != -ENOENT && r != -ENOMEM &&
+			   !io->source->ops->here(io->source, segment, from, to);
+	ret->local = !ret->remote_read;
 }
 
 /* The bytes of STEP's object, into the buffer. */
@@ -72,7 +72,7 @@ static int read_object(struct upload_io *io, const struct upload_step *step, str
 	return r;
 }
 
-/* Whether the object KEY begins with the SIZE bytes at DATA. Negative: nobody knows. */
+/* Whether object KEY starts with the SIZE bytes at DATA: 1, 0, or -errno. */
 static int begins_with(struct block_store *store, const char *key, const uint8_t *data, size_t size,
 		       struct reterr *err)
 {
@@ -89,7 +89,7 @@ static int begins_with(struct block_store *store, const char *key, const uint8_t
 	return r;
 }
 
-/* Whether what is there will do: 1 yes, 0 no: it holds something else. */
+/* Whether the existing object holds this step's bytes: 1, 0, or -errno. */
 static int is_ours(struct upload_io *io, const struct upload_step *step, const char *key,
 		   const struct block_head *head, struct reterr *err)
 {
@@ -100,7 +100,7 @@ static int is_ours(struct upload_io *io, const struct upload_step *step, const c
 		struct hash hash = hash_of(io->buffer, size);
 		return hash_equal(&hash, &head->hash);
 	}
-	/* Of a segment that ended here, but went on in a copy of this store that lost the place. */
+	/* The segment ended here, but a copy of this store extended it before it was fenced. */
 	if (step->last && head->size > size)
 		return begins_with(io->store, key, io->buffer, size, err);
 	return 0;
@@ -111,10 +111,10 @@ static void collision(struct upload_io *io, const struct upload_step *step, cons
 {
 	char what[200];
 	(void)snprintf(what, sizeof(what), "%s holds %" PRIu64 " other bytes", key, head->size);
-	ret->r = upload_tell_owner(io, step->n + 1, what, ret);
+	ret->r = upload_report_owner(io, step->n + 1, what, ret);
 }
 
-/* Puts the buffer; what is there already is as good if it is the same. */
+/* Uploads the buffer. An identical existing object counts as success. */
 static void put(struct upload_io *io, const struct upload_step *step, const char *key,
 		struct upload_result *ret)
 {
@@ -190,7 +190,7 @@ static void upload(struct upload_io *io, const struct upload_step *step, struct 
 /* ---- Deleting ------------------------------------------------------------------------------- */
 
 struct victims {
-	bool all;    /* else deltas alone, which end at or below TO */
+	bool all;    /* otherwise only deltas that end at or below TO */
 	uint64_t to; /* all begin before it */
 	size_t count;
 	const char *names[UPLOAD_REMOVE_MAX];
@@ -251,8 +251,8 @@ static void delete_deltas(struct upload_io *io, const struct upload_step *step,
 }
 
 /*
- * Objects of a removed segment, or manifests before TO. Another owner may have taken over since, and need them: he
- * says so in the next manifest.
+ * Deletes objects of a removed segment, or manifests before TO. It first checks for a newer
+ * manifest, since a store that has taken over may need them.
  */
 static void remove_objects(struct upload_io *io, const struct upload_step *step,
 			   struct upload_result *ret)
@@ -279,21 +279,22 @@ static void remove_objects(struct upload_io *io, const struct upload_step *step,
 	ret->versions = status.versions;
 }
 
-/* ---- Mending -------------------------------------------------------------------------------- */
+/* ---- Repair ---- */
 
-struct mending {
+struct repair {
 	struct upload_io *io;
 	const struct upload_step *step;
 	struct upload_result *result;
 	uint64_t covered; /* by the objects so far */
 };
 
-/* The bytes of SUB are neither in the place nor here. */
-static void tell_left(struct mending *m, const struct upload_step *sub)
+/* Reports that the bytes of SUB are neither in the remote nor on this disk. */
+static void report_left(struct repair *m, const struct upload_step *sub)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct upload_result *result = m->result;
-	if ((result->r != -ENOENT && result->r != -EBADMSG) || !(result->local || result->afar))
+	if ((result->r != -ENOENT && result->r != -EBADMSG) ||
+	    !(result->local || result->remote_read))
 		return;
 	result->local = true;
 	result->r =
@@ -305,7 +306,7 @@ static void tell_left(struct mending *m, const struct upload_step *sub)
 }
 
 /* Puts what covers the bytes up to TO: whole blocks where there were blocks, else a delta for each. */
-static int fill_gap(struct mending *m, uint64_t to)
+static int fill_gap(struct repair *m, uint64_t to)
 {
 	const uint64_t size = m->io->block_size;
 	while (m->result->r == 0 && !m->result->fenced && m->covered < to) {
@@ -321,26 +322,27 @@ static int fill_gap(struct mending *m, uint64_t to)
 		const uint64_t sent = m->result->bytes;
 		upload(m->io, &sub, m->result);
 		m->result->bytes += sent;
-		tell_left(m, &sub);
+		report_left(m, &sub);
 		m->covered = sub.to;
 	}
 	return m->result->fenced ? -EROFS : m->result->r;
 }
 
-static int mend_before(void *arg, const struct block_object *object)
+static int repair_before(void *arg, const struct block_object *object)
 {
-	struct mending *m = arg;
+	struct repair *m = arg;
 	int r = fill_gap(m, object->from < m->step->to ? object->from : m->step->to);
 	if (r == 0 && object->to > m->covered)
 		m->covered = object->to;
 	return r;
 }
 
-static void mend(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
+static void repair_segment(struct upload_io *io, const struct upload_step *step,
+			   struct upload_result *ret)
 {
-	struct mending m = {.io = io, .step = step, .result = ret};
+	struct repair m = {.io = io, .step = step, .result = ret};
 	struct reterr err = {0};
-	int r = block_list_segment(io->store, &step->segment, "", mend_before, &m, &err);
+	int r = block_list_segment(io->store, &step->segment, "", repair_before, &m, &err);
 	if (r == 0)
 		r = fill_gap(&m, step->to);
 	if (ret->r == 0 && !ret->fenced && r < 0) {
@@ -357,7 +359,7 @@ struct comparison {
 	struct upload_result *result;
 };
 
-/* An object of the segment must be what would be put there. */
+/* Each object must equal what would be uploaded now. */
 static int compare_object(void *arg, const struct block_object *object)
 {
 	struct comparison *c = arg;
@@ -373,7 +375,7 @@ static int compare_object(void *arg, const struct block_object *object)
 	if (same) {
 		int r = block_store_head(c->io->store, object->text, &head, err);
 		if (r == -ENOENT)
-			return err->code = 0; /* a delta that was superfluous */
+			return err->code = 0; /* a superseded delta was deleted */
 		if (r < 0)
 			return r;
 		r = upload_read(c->io->source, &c->step->segment, from, object->to, c->io->buffer,
@@ -420,8 +422,8 @@ void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct up
 		remove_objects(io, step, ret);
 	else if (step->kind == UPLOAD_COMPARE)
 		compare(io, step, ret);
-	else if (step->kind == UPLOAD_MEND)
-		mend(io, step, ret);
+	else if (step->kind == UPLOAD_REPAIR)
+		repair_segment(io, step, ret);
 	else
 		upload_exec_serial(io, plan, step, ret);
 	if (ret->r < 0 && ret->err.code == 0)

@@ -1,6 +1,4 @@
-/*
- * Doing the uploader's steps: all of its I/O. Blocks for as long as that takes; takes no lock.
- */
+/* Executes the uploader's steps. All of its I/O happens here, blocking and without its lock. */
 #ifndef PROTOFS_CLOUD_UPLOAD_EXEC_H
 #define PROTOFS_CLOUD_UPLOAD_EXEC_H
 
@@ -13,19 +11,21 @@
 
 #include "cloud/upload/source.h"
 
-/* Lets so many threads through at once. */
+/* A counting semaphore. */
 struct upload_gate {
-	pthread_mutex_t lock; /* guards FREE; not held by those who are through */
+	pthread_mutex_t lock; /* guards FREE */
 	pthread_cond_t left;
 	unsigned free;
 };
 
-/* What whoever is fenced can do. A second take_over is none: two could take from each other for ever. */
+/*
+ * Advice for a fenced store. take_over does not work twice, or two stores could alternate forever.
+ */
 #define UPLOAD_FENCED_ADVICE                                                                       \
 	"This store uploads nothing more and is read-only; if the other one is not in use any "    \
 	"more, mount this one once with take_back"
 
-/* What one thread works with. */
+/* The I/O context of one thread. */
 struct upload_io {
 	struct segment_source *source;
 	struct block_store *store;
@@ -33,36 +33,34 @@ struct upload_io {
 	struct uuid owner; /* the source's store */
 
 	/*
-	 * Shared by all threads; NULL: there is only one. One thread at a time reads the source, a piece at a
-	 * time, so that a commit on the same disk never stands behind more than a piece. As many send as
-	 * connections are wished for, while others already read what comes next.
+	 * Shared by all threads; NULL if there is only one. One thread at a time reads the source,
+	 * in pieces, so a commit never queues behind more than one piece. SENDING limits the
+	 * concurrent requests, while further threads read ahead.
 	 */
 	struct upload_gate *reading, *sending;
 
-	uint8_t *buffer; /* of one block, made by the first step that needs it; aligned for direct I/O */
+	uint8_t *buffer; /* one block, allocated on first use; aligned for O_DIRECT */
 };
 
-/* Serial steps use PLAN's fields that belong to whoever has the serial step; transfers do not. */
+/* A serial step may use the fields of PLAN that plan.h reserves for it; a transfer uses none. */
 void upload_exec(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		 struct upload_result *ret);
 void upload_io_done(struct upload_io *io);
 
-/* upload_exec_serial.c */
+/* exec_serial.c */
 void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 			const struct upload_step *step, struct upload_result *ret);
-/*
- * RET is fenced, and says who has the place: the owner of manifest N, if it can be read, and WHAT collided.
- * Returns -EROFS.
- */
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what,
-		      struct upload_result *ret);
+/* Marks RET as fenced, naming WHAT collided and the owner of manifest N. Returns -EROFS. */
+int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
+			struct upload_result *ret);
 
-/* upload_owner.c. CLAIMING: an older session of this store, or with take_over any owner, gives way to this one. */
+/* owner.c. CLAIMING replaces an older session of this store or, with take_over, any owner. */
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,
 			struct upload_result *ret);
 
-/* upload_evict.c: the parts that may go, if any has to; and giving them up. */
-void upload_list_parts(struct upload_io *io, struct upload_room *room);
-void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret);
+/* exec_evict.c */
+void upload_list_parts(struct upload_io *io, struct upload_eviction *eviction);
+void upload_evict(struct upload_io *io, struct upload_eviction *eviction,
+		  struct upload_result *ret);
 
 #endif

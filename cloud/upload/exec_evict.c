@@ -1,7 +1,7 @@
 /*
- * Parts that leave this disk. The journal says what was put and listed once, but not that it is still there: somebody
- * may have deleted it since, and this disk have the last copy. So the place is asked before a part goes; what it has
- * lost is put again first.
+ * Evicts parts from the local disk. The journal proves that a block was uploaded, not that it still
+ * exists, and this disk may have the last copy. So the remote is listed before each eviction, and
+ * missing blocks are uploaded again first.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -12,9 +12,9 @@
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/exec.h"
 
-enum { LOOK_BLOCKS = 1000 }; /* S3 tells of so many in one answer */
+enum { LOOK_BLOCKS = 1000 }; /* one page of an S3 listing */
 
-/* Which blocks of a segment the place has, from BEGIN on. */
+/* Which blocks of a segment the remote has, from BEGIN on. */
 struct look {
 	bool done;
 	struct uuid segment;
@@ -22,24 +22,24 @@ struct look {
 	uint64_t sizes[LOOK_BLOCKS]; /* 0: it is not there */
 };
 
-/* Room is made before it is needed: who writes waits at DISK_MAX. */
-static uint64_t room_begins(const struct upload_room *room)
+/* Eviction starts early, because appends block at DISK_MAX. */
+static uint64_t eviction_threshold(const struct upload_eviction *eviction)
 {
-	return room->disk_max - room->disk_max / 8;
+	return eviction->disk_max - eviction->disk_max / 8;
 }
 
-/* What is used is asked for once a round: that walks through all segments. */
-void upload_list_parts(struct upload_io *io, struct upload_room *room)
+/* Disk usage is computed once per round, since that walks all segments. */
+void upload_list_parts(struct upload_io *io, struct upload_eviction *eviction)
 {
 	uint64_t used = io->source->ops->disk_used(io->source);
-	room->part_count = 0;
-	if (used > room_begins(room))
-		room->part_count =
-			io->source->ops->parts(io->source, room->parts, ARRAY_SIZE(room->parts));
-	room->over = used > room->disk_max;
+	eviction->part_count = 0;
+	if (used > eviction_threshold(eviction))
+		eviction->part_count = io->source->ops->parts(io->source, eviction->parts,
+							      ARRAY_SIZE(eviction->parts));
+	eviction->over = used > eviction->disk_max;
 }
 
-/* ---- Asking the place ----------------------------------------------------------------------- */
+/* ---- Asking the remote ----------------------------------------------------------------------- */
 
 static int take_block(void *arg, const struct block_object *object)
 {
@@ -55,7 +55,7 @@ static int take_block(void *arg, const struct block_object *object)
 	return 0;
 }
 
-/* RET: bytes of the block at POSITION there. One listing answers for the blocks behind it, too. */
+/* Gets the remote size of the block at POSITION. One listing also covers the following blocks. */
 static int size_there(struct upload_io *io, const struct uuid *segment, uint64_t position,
 		      struct look *look, uint64_t *ret, struct reterr *err)
 {
@@ -74,7 +74,7 @@ static int size_there(struct upload_io *io, const struct uuid *segment, uint64_t
 	return look->done ? 0 : r;
 }
 
-/* Puts the block at FROM, which the place has lost, from this disk: what comes from afar may be gone soon. */
+/* Uploads the missing block at FROM again, from local bytes only. */
 static int put_again(struct upload_io *io, const struct source_part *part, uint64_t from,
 		     struct reterr *err)
 {
@@ -102,19 +102,19 @@ static int put_again(struct upload_io *io, const struct source_part *part, uint6
 
 enum answer {
 	ALL_THERE,
-	PUT_AGAIN,    /* now it is; whether it stays is seen when the part's turn comes again */
-	NOT_THERE,    /* and cannot be put */
-	DOES_NOT_SAY, /* the place is away */
+	PUT_AGAIN,   /* uploaded again; rechecked in the next round */
+	NOT_THERE,   /* and cannot be uploaded */
+	UNREACHABLE, /* the remote is unreachable */
 };
 
-/* Why a part stays, unless it is that all ends. */
+/* Explains why a part stays, except during shutdown. */
 static void explain(struct reterr *why, const char *what, int r, const struct reterr *err)
 {
 	(void)reterr_set(why, r == -ECANCELED ? r : -ENODATA, "%s: %.200s", what,
 			 err->code ? err->text : strerror(-r));
 }
 
-/* Whether the place has all of PART that would leave; else WHY it stays. */
+/* Checks that the remote has all that would be evicted of PART; otherwise sets WHY. */
 static enum answer ask_for(struct upload_io *io, const struct source_part *part, struct look *look,
 			   struct reterr *why)
 {
@@ -127,7 +127,7 @@ static enum answer ask_for(struct upload_io *io, const struct source_part *part,
 		int r = size_there(io, &part->segment, at, look, &there, &err);
 		if (r < 0) {
 			explain(why, "the cloud does not say whether it has its bytes", r, &err);
-			return DOES_NOT_SAY;
+			return UNREACHABLE;
 		}
 		if (at + there >= end)
 			continue;
@@ -148,11 +148,11 @@ static enum answer ask_for(struct upload_io *io, const struct source_part *part,
 	return PUT_AGAIN;
 }
 
-/* ---- Giving up ------------------------------------------------------------------------------ */
+/* ---- Evicting ---- */
 
-/* Of the first one in a round. */
-static void tell_part(const struct source_part *part, int r, const struct reterr *why,
-		      struct reterr *ret)
+/* Records only the first failure of a round. */
+static void report_part(const struct source_part *part, int r, const struct reterr *why,
+			struct reterr *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	if (ret->code == 0)
@@ -164,20 +164,20 @@ static void tell_part(const struct source_part *part, int r, const struct reterr
 }
 
 /*
- * Gives up parts until USED is small enough. One that is in use or gone is passed over: others are there, and
- * it comes again. One that fails is too, and RET_WHY tells of the first. The round ends with a place that does not
- * answer, and with a part that was put again: manifests wait meanwhile.
+ * Evicts parts until USED is low enough. Busy, removed and failing parts are skipped; RET_WHY has
+ * the first failure. Manifests wait for this step, so it ends early if the remote is unreachable or
+ * a block was uploaded again.
  */
-static void evict_parts(struct upload_io *io, struct upload_room *room, uint64_t used,
+static void evict_parts(struct upload_io *io, struct upload_eviction *eviction, uint64_t used,
 			struct reterr *ret_why)
 {
 	struct look look = {.done = false};
 	enum answer answer = ALL_THERE;
-	room->slowly = false;
-	for (size_t i = 0; i < room->part_count && used > room_begins(room) &&
-			   answer != DOES_NOT_SAY && answer != PUT_AGAIN;
+	eviction->slowly = false;
+	for (size_t i = 0; i < eviction->part_count && used > eviction_threshold(eviction) &&
+			   answer != UNREACHABLE && answer != PUT_AGAIN;
 	     i++) {
-		const struct source_part *part = &room->parts[i];
+		const struct source_part *part = &eviction->parts[i];
 		struct reterr why = {0};
 		answer = mutated(MUTATE_EVICT_UNASKED) ? ALL_THERE : ask_for(io, part, &look, &why);
 		int r = answer == ALL_THERE ? io->source->ops->evict(io->source, part, &why)
@@ -185,26 +185,26 @@ static void evict_parts(struct upload_io *io, struct upload_room *room, uint64_t
 		if (r == 0)
 			used -= part->size < used ? part->size : used;
 		else if (r != -EBUSY && r != -ENOENT && r != -ECANCELED)
-			tell_part(part, r, &why, ret_why);
-		if (answer == NOT_THERE || answer == DOES_NOT_SAY)
-			room->slowly = true;
+			report_part(part, r, &why, ret_why);
+		if (answer == NOT_THERE || answer == UNREACHABLE)
+			eviction->slowly = true;
 	}
 }
 
-void upload_evict(struct upload_io *io, struct upload_room *room, struct upload_result *ret)
+void upload_evict(struct upload_io *io, struct upload_eviction *eviction, struct upload_result *ret)
 {
 	struct reterr why = {0};
-	evict_parts(io, room, io->source->ops->disk_used(io->source), &why);
+	evict_parts(io, eviction, io->source->ops->disk_used(io->source), &why);
 	uint64_t used = io->source->ops->disk_used(io->source);
-	room->over = used > room->disk_max;
-	room->stuck = why.code != 0;
-	if (room->over)
+	eviction->over = used > eviction->disk_max;
+	eviction->stuck = why.code != 0;
+	if (eviction->over)
 		(void)reterr_set(
 			&ret->err, -ENOSPC,
 			"the store takes %" PRIu64 " bytes of disk, more than disk_max (%" PRIu64
 			"): what could go is gone, the rest is still open or not known to be in "
 			"the cloud%s%.300s",
-			used, room->disk_max, why.code ? "; " : "", why.text);
-	else if (room->stuck)
+			used, eviction->disk_max, why.code ? "; " : "", why.text);
+	else if (eviction->stuck)
 		ret->err = why;
 }

@@ -1,4 +1,4 @@
-/* The steps that come one at a time: journal, chain, owner, manifests, eviction. */
+/* Executes the serial steps: scans, journal writes, manifests, and recovery from the remote. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "cloud/backend/block_key.h"
 #include "cloud/upload/exec.h"
 
-/* ---- Who is there --------------------------------------------------------------------------- */
+/* ---- Naming the owner ---- */
 
 static void format_time(uint64_t ns, char *text, size_t size)
 {
@@ -22,7 +22,8 @@ static void format_time(uint64_t ns, char *text, size_t size)
 		(void)snprintf(text, size, "at an unknown time");
 }
 
-int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct upload_result *ret)
+int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
+			struct upload_result *ret)
 {
 	struct manifest manifest;
 	struct block_head head;
@@ -48,7 +49,7 @@ int upload_tell_owner(struct upload_io *io, uint64_t n, const char *what, struct
 			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
 }
 
-static int tell_taken(const struct manifest *newest, struct upload_result *ret)
+static int report_taken(const struct manifest *newest, struct upload_result *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	ret->fenced = true;
@@ -63,7 +64,7 @@ static int tell_taken(const struct manifest *newest, struct upload_result *ret)
 
 /* ---- The chain ------------------------------------------------------------------------------ */
 
-/* 1 it is there and is HASH; 0 it is not there; -EEXIST it is another one. */
+/* Returns 1 if the manifest exists with HASH, 0 if it is absent, -EEXIST if it differs. */
 static int look_at(struct block_store *store, uint64_t n, const struct hash *hash,
 		   struct reterr *err)
 {
@@ -78,10 +79,11 @@ static int look_at(struct block_store *store, uint64_t n, const struct hash *has
 }
 
 /*
- * Manifest N, which was there, is not: -ENOENT nothing else is either; -EBADMSG the place is an older copy; -EROFS this
- * store is, since others than the NEXT one, which may be ours, are there: the old ones were deleted.
+ * Explains why confirmed manifest N is missing. -ENOENT the remote is empty; -EBADMSG the remote
+ * was rolled back; -EROFS this store is stale: there are manifests beyond NEXT, and N has expired.
  */
-static int tell_missing(struct upload_io *io, uint64_t n, uint64_t next, struct upload_result *ret)
+static int report_missing(struct upload_io *io, uint64_t n, uint64_t next,
+			  struct upload_result *ret)
 {
 	uint64_t newest;
 	int r = manifest_find_newest(io->store, &ret->err, &newest);
@@ -90,7 +92,7 @@ static int tell_missing(struct upload_io *io, uint64_t n, uint64_t next, struct 
 	if (r < 0)
 		return r;
 	if (newest > next)
-		return upload_tell_owner(io, newest, "it came after ours", ret);
+		return upload_report_owner(io, newest, "it came after ours", ret);
 	return reterr_set(
 		&ret->err, -EBADMSG,
 		"the place was rolled back to an older copy: manifest %" PRIu64
@@ -103,11 +105,11 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 {
 	int r = step->n > 0 ? look_at(io->store, step->n, &step->hash, &ret->err) : 1;
 	if (r == -EEXIST) {
-		ret->r = upload_tell_owner(io, step->n, "it is not ours", ret);
+		ret->r = upload_report_owner(io, step->n, "it is not ours", ret);
 		return;
 	}
 	if (r == 0) {
-		r = tell_missing(io, step->n, step->n + step->has_pending, ret);
+		r = report_missing(io, step->n, step->n + step->has_pending, ret);
 		ret->empty = r == -ENOENT;
 		ret->r = ret->empty ? 0 : r;
 		return;
@@ -116,22 +118,22 @@ static void verify(struct upload_io *io, const struct upload_step *step, struct 
 		r = look_at(io->store, step->n + 1, step->has_pending ? &step->pending : NULL,
 			    &ret->err);
 	if (r == -EEXIST)
-		r = upload_tell_owner(io, step->n + 1, "it was not there before", ret);
+		r = upload_report_owner(io, step->n + 1, "it was not there before", ret);
 	ret->r = r < 0 ? r : 0;
 }
 
 /*
- * Whoever restores goes back from one manifest to the one before: none is put where that is missing. The look that
- * follows a failure finds out what is to be done.
+ * Readers walk the chain backwards, so a manifest is not uploaded if its predecessor is missing.
+ * The verification after the failure decides what to do.
  */
 static bool continues(struct upload_io *io, const struct upload_plan *plan, uint64_t n,
 		      struct upload_result *ret)
 {
 	int r = n > 0 ? look_at(io->store, n, &plan->draft.manifest.previous, &ret->err) : 1;
 	if (r == 0)
-		r = tell_missing(io, n, n + 1, ret);
+		r = report_missing(io, n, n + 1, ret);
 	if (r == -EEXIST)
-		r = upload_tell_owner(io, n, "it is not ours", ret);
+		r = upload_report_owner(io, n, "it is not ours", ret);
 	ret->r = r == -ENOENT ? -EAGAIN : r;
 	return r > 0;
 }
@@ -152,12 +154,12 @@ static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 			    ? 1
 			    : look_at(io->store, step->n, &plan->draft.hash, &ret->err);
 		if (r == 0)
-			r = -EAGAIN; /* it went away again: whoever did that may be done now */
+			r = -EAGAIN; /* deleted again meanwhile */
 	}
 	if (r == -EEXIST)
-		r = upload_tell_owner(io, step->n, "ours came later", ret);
+		r = upload_report_owner(io, step->n, "ours came later", ret);
 	ret->r = r < 0 ? r : 0;
-	/* Some places answer it only when they are asked to. */
+	/* Some servers reveal a lack of conditional writes only now. */
 	struct block_store_status status;
 	block_store_status(io->store, &status);
 	ret->weak = !status.conditional;
@@ -168,12 +170,12 @@ static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 struct age {
 	struct upload_io *io;
 	struct reterr *err;
-	uint64_t now_ns; /* by the clock of the place */
+	uint64_t now_ns; /* by the clock of the remote */
 	uint64_t keep_ns;
-	uint64_t young_ns; /* how long the one that was asked for last is not old enough */
+	uint64_t young_ns; /* time until the last manifest examined is old enough */
 };
 
-/* 1 manifest N was put so long ago, or is gone already; 0 it was not, or nobody knows. */
+/* Returns 1 if manifest N is old enough or already deleted; 0 if it is younger or undated. */
 static int is_old(struct age *age, uint64_t n)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -216,7 +218,7 @@ static void find_old(struct upload_io *io, const struct upload_step *step,
 	ret->r = r < 0 ? r : 0;
 }
 
-/* ---- Learning without a journal ------------------------------------------------------------- */
+/* ---- Recovery without a journal ---- */
 
 static int refuse(struct upload_result *ret, const char *format, const struct uuid *segment,
 		  uint64_t there, uint64_t here)
@@ -228,7 +230,7 @@ static int refuse(struct upload_result *ret, const char *format, const struct uu
 			  uuid_format(segment, uuid), there, here, format);
 }
 
-/* The bytes that a manifest counts are those that are here. */
+/* Checks the local segment against the checksum in its manifest entry. */
 static int same_bytes(struct upload_io *io, const struct manifest_segment *entry,
 		      struct upload_result *ret)
 {
@@ -248,8 +250,8 @@ static int same_bytes(struct upload_io *io, const struct manifest_segment *entry
 }
 
 /*
- * A journal that a repair has cut does not tell what else that disk lost. The place is this store's own all the same:
- * a segment that does not go with it stops alone, and one whose bytes are others, or cannot be read, is compared.
+ * After a repair truncated the journal, the disk may have lost more. The store still owns the
+ * remote: a conflicting segment stops alone, and a differing or unreadable one is compared later.
  */
 static int compare_after_gap(struct upload_io *io, const struct manifest_segment *entry,
 			     const struct source_segment *here, struct restore_coverage *coverage)
@@ -273,8 +275,8 @@ static bool is_of_cluster(const struct upload_plan *plan)
 }
 
 /*
- * A segment of ours that is there and not here was removed here, and the place keeps it; unless this store has never known
- * of it: it came after this directory was copied.
+ * A segment that only the remote has was removed here, provided that this store ever knew it.
+ * Otherwise this directory is a stale copy.
  */
 static bool was_removed(const struct upload_plan *plan, const struct uuid *segment)
 {
@@ -290,7 +292,10 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	struct source_segment here;
 	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
 		if (mine && was_removed(plan, &entry->uuid)) {
-			/* Or this disk has lost it, as it has lost records of the journal: then the place keeps it. */
+			/*
+			 * The disk may have lost it along with journal records. The remote then
+			 * keeps it.
+			 */
 			coverage->lost = plan->journal.gap && !upload_is_member(plan);
 			return 0;
 		}
@@ -320,7 +325,7 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	return 0;
 }
 
-/* A clone counts on segments that were removed there since, and that may be deleted. */
+/* Refuses a clone that inherited segments which the owner has since removed. */
 static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 		       struct upload_result *ret)
 {
@@ -335,13 +340,13 @@ static int refuse_gone(struct upload_io *io, const struct manifest_chain *chain,
 	return 0;
 }
 
-/* Whether this store may go on with the chain that lies there. */
+/* Decides whether this store may continue the remote's chain. */
 static int compare_chain(struct upload_io *io, const struct upload_plan *plan, bool take_over,
 			 struct upload_result *ret)
 {
 	const struct manifest_chain *chain = &plan->chain_read;
 	const struct manifest *newest = &chain->newest;
-	/* Members have copies of the owner's bytes, and no clone of them. */
+	/* Cluster members hold replicas of the owner's segments, not inherited ones. */
 	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
 		    (upload_is_member(plan) && take_over);
 	struct source_root root;
@@ -355,8 +360,9 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 	}
 	if (!mine && !take_over)
 		return plan->journal.newcomer
-			       ? tell_taken(newest, ret)
-			       : upload_tell_owner(io, newest->n, "it belongs to that store", ret);
+			       ? report_taken(newest, ret)
+			       : upload_report_owner(io, newest->n, "it belongs to that store",
+						     ret);
 	if (newest->block_size != io->block_size)
 		return reterr_set(&ret->err, -EBADMSG,
 				  "the place has blocks of %" PRIu64
@@ -380,7 +386,7 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 	return r;
 }
 
-/* What a clone was made with lies in a place, and nowhere else. */
+/* Inherited bytes exist only in the remote that the clone was made from. */
 static bool has_inherited(struct segment_source *source)
 {
 	struct source_segment segment;
@@ -395,7 +401,7 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 {
 	int r = manifest_chain_read(io->store, &ret->err, &plan->chain_read);
 	if (r == -ENOENT) {
-		ret->r = 0; /* nobody wrote here yet */
+		ret->r = 0; /* the remote is unused */
 		ret->empty = plan->remembered.count > 0 || has_inherited(io->source) ||
 			     (upload_is_member(plan) && !plan->member.alone);
 		return;
@@ -413,7 +419,7 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 
 /* ---- The source ----------------------------------------------------------------------------- */
 
-/* Room for one more new segment. */
+/* Reserves space for one more segment. */
 static int grow_scan(struct upload_scan *scan)
 {
 	if (scan->count < scan->capacity)
@@ -425,8 +431,8 @@ static int grow_scan(struct upload_scan *scan)
 }
 
 /*
- * Only what a majority has. No segment ends: a member that was the writer can have more of it, and brings that along when it is
- * elected again.
+ * Limits the scan to what a majority has. No segment is marked as ended: a former leader may hold
+ * more of it, and contributes that if it is elected again.
  */
 static void hold_back(struct remote_keeper *majority, struct upload_scan *scan)
 {
@@ -460,7 +466,7 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 	struct source_segment segment;
 	uint32_t after = scan->after;
 	scan->removals = source->ops->removals(source);
-	/* The root first: what it relies on is in the lengths that follow. */
+	/* Read the root first, so that the lengths cover everything it references. */
 	source->ops->root(source, &scan->root);
 	if (upload_is_member(plan))
 		hold_back_root(source, plan->member.majority, scan);
@@ -485,7 +491,7 @@ static void run_scan(struct upload_io *io, struct upload_plan *plan, struct uplo
 		hold_back(plan->member.majority, scan);
 }
 
-/* Where one cannot be had, the manifest goes without it: bytes that cannot be read are told of later. */
+/* A checksum that cannot be computed is omitted. The read error is reported by a later step. */
 static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
 {
 	if (!io->buffer)
@@ -550,10 +556,10 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 		find_old(io, step, ret);
 		break;
 	case UPLOAD_PARTS:
-		upload_list_parts(io, &plan->room);
+		upload_list_parts(io, &plan->eviction);
 		break;
 	case UPLOAD_EVICT:
-		upload_evict(io, &plan->room, ret);
+		upload_evict(io, &plan->eviction, ret);
 		break;
 	default:
 		invariant(false);

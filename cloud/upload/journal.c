@@ -1,3 +1,4 @@
+/* Encodes and decodes the uploader's journal records. */
 #include "cloud/upload/journal.h"
 
 #include <errno.h>
@@ -23,7 +24,7 @@ enum {
 	FLAG_SUMMED = 2,
 	FLAG_LOST = 4,
 	FLAG_GONE = 8,     /* a manifest lists it as gone */
-	FLAG_DELETED = 16, /* ... and nothing of it is left in the place */
+	FLAG_DELETED = 16, /* ... and nothing of it is left in the remote */
 	NUMBER_SIZE = 6,
 };
 
@@ -46,7 +47,7 @@ static void put_number(struct buf *buf, uint64_t value, size_t size)
 	put_bytes(buf, bytes, size);
 }
 
-/* Appends VALUE, and reserves MORE bytes behind it. */
+/* Appends VALUE, and reserves MORE bytes after it. */
 static int append_number(struct buf *buf, uint64_t value, size_t size, size_t more)
 {
 	int r = buf_reserve(buf, size + more);
@@ -115,7 +116,7 @@ static uint8_t flags_of(const struct upload_segment *s)
 
 int upload_record_segment(struct buf *record, const struct upload_segment *s)
 {
-	/* What is being deleted may be left if we are killed now. */
+	/* A deletion in flight may not complete before a crash. */
 	uint64_t trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 	const uint64_t values[] = {s->full,      s->tail_at, s->tail_to, s->intent_from,
 				   s->intent_to, trash,      s->listed,  s->listed_n};
@@ -152,13 +153,13 @@ int upload_record_manifest(struct buf *record, uint64_t n, struct slice text)
 	return r < 0 ? r : buf_append(record, text.data, text.size);
 }
 
-int upload_record_fenced(struct buf *record, const char *why, const struct hash *place)
+int upload_record_fenced(struct buf *record, const char *why, const struct hash *remote)
 {
 	size_t size = strlen(why) + 1;
 	int r = begin_item(record, ITEM_FENCED, size + HASH_SIZE);
 	if (r == 0)
 		put_bytes(record, why, size);
-	return r < 0 ? r : buf_append(record, place->bytes, HASH_SIZE);
+	return r < 0 ? r : buf_append(record, remote->bytes, HASH_SIZE);
 }
 
 int upload_record_newer(struct buf *record)
@@ -227,7 +228,7 @@ static int take_chain(struct slice *in, struct upload_chain *chain)
 	return r == 0 && chain->n > BLOCK_KEY_POSITION_MAX ? -EBADMSG : r;
 }
 
-/* What no arithmetic may rely on is refused here, however it came into the journal. */
+/* Rejects values that would break the table's arithmetic. */
 static bool possible(const struct upload_segment *s)
 {
 	const uint64_t max = BLOCK_KEY_POSITION_MAX;
@@ -288,15 +289,15 @@ static int visit_fenced(struct slice in, const struct upload_record_visitor *vis
 {
 	const uint8_t *end = in.size > 0 ? memchr(in.data, 0, in.size) : NULL;
 	struct slice why = {.data = in.data, .size = end ? (size_t)(end - in.data) : in.size};
-	struct hash place = {{0}};
+	struct hash remote = {{0}};
 
 	if (end && in.size - why.size != 1 + HASH_SIZE)
 		return -EBADMSG;
 	if (why.size == sizeof(newer_text) - 1 && memcmp(why.data, newer_text, why.size) == 0)
 		return 0;
 	if (end)
-		memcpy(place.bytes, end + 1, HASH_SIZE);
-	return visitor->fenced(visitor->arg, why, &place);
+		memcpy(remote.bytes, end + 1, HASH_SIZE);
+	return visitor->fenced(visitor->arg, why, &remote);
 }
 
 static int visit(uint32_t item, struct slice in, const struct upload_record_visitor *visitor)
@@ -314,7 +315,7 @@ static int visit(uint32_t item, struct slice in, const struct upload_record_visi
 	case ITEM_FENCED:
 		return visit_fenced(in, visitor);
 	default:
-		return -EBADMSG; /* a later program's: to pass over it would be a guess */
+		return -EBADMSG; /* written by a newer version: skipping it is unsafe */
 	}
 }
 

@@ -1,9 +1,8 @@
 /*
- * The uploader's own records in the store's journal: what it must remember beyond a kill -9. Their
- * bytes are in docs/internals/formats.md.
+ * The records in which the uploader persists its state; see docs/internals/formats.md.
  *
- * A record is valid if and only if its sum matches and its items fill it. It is a list of items that
- * become true together; of the items about one thing the last one counts.
+ * A record is valid if and only if its checksum matches and its items fill it. Its items take
+ * effect atomically, and a later item supersedes an earlier one about the same thing.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_JOURNAL_H
 #define PROTOFS_CLOUD_UPLOAD_JOURNAL_H
@@ -21,7 +20,7 @@
 #include "cloud/manifest/chain.h"
 #include "cloud/upload/table.h"
 
-/* Our end of the chain of manifests. */
+/* This store's view of the manifest chain. */
 struct upload_chain {
 	struct uuid owner;
 	uint64_t block_size;
@@ -30,36 +29,36 @@ struct upload_chain {
 	uint64_t epoch;
 	struct source_root root;
 	unsigned run_count;
-	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones behind it */
+	struct manifest_run runs[MANIFEST_RUNS_MAX]; /* the full one first, newer ones after it */
 };
 
 /* Building a record: begin, items, end. All: 0; -ENOMEM; -EFBIG. RECORD's max is set by begin. */
 MUST_CHECK int upload_record_begin(struct buf *record);
 MUST_CHECK int upload_record_chain(struct buf *record, const struct upload_chain *chain);
 MUST_CHECK int upload_record_segment(struct buf *record, const struct upload_segment *segment);
-/* The same, and notes in SEGMENT what the journal will know of it when it has the record. */
+/* As above, and notes in SEGMENT what will be durable once the record is written. */
 MUST_CHECK int upload_record_note(struct buf *record, struct upload_segment *segment);
 MUST_CHECK int upload_record_manifest(struct buf *record, uint64_t n, struct slice text);
-/* PLACE is the sum of the place's name; all zero: nobody has told it. */
-MUST_CHECK int upload_record_fenced(struct buf *record, const char *why, const struct hash *place);
+/* The hash identifies the remote; all zero: unknown. */
+MUST_CHECK int upload_record_fenced(struct buf *record, const char *why, const struct hash *remote);
 /*
- * Before the first removed segment in a journal: earlier programs, which would list it again, take this for another owner's
- * claim, and tell the user to use a newer protofs. We pass over it.
+ * A marker that precedes the first removed segment. Older versions, which would resurrect that
+ * segment, read it as a fence whose message asks for a newer protofs. This version ignores it.
  */
 MUST_CHECK int upload_record_newer(struct buf *record);
 MUST_CHECK int upload_record_end(struct buf *record);
 
-/* Told of the items of a record in their order. Negative returns end the reading. */
+/* Called for each item in order. A negative return ends the walk. */
 struct upload_record_visitor {
 	int (*chain)(void *arg, const struct upload_chain *chain);
 	/* Only what a record keeps is set in SEGMENT. */
 	int (*segment)(void *arg, const struct upload_segment *segment);
 	int (*manifest)(void *arg, uint64_t n, struct slice text);
-	int (*fenced)(void *arg, struct slice why, const struct hash *place);
+	int (*fenced)(void *arg, struct slice why, const struct hash *remote);
 	void *arg;
 };
 
-/* -EBADMSG it is no record. The visitor is called only for a record whose sum matches. */
+/* -EBADMSG invalid record. The visitor runs only after the checksum has matched. */
 MUST_CHECK int upload_record_read(struct slice record, const struct upload_record_visitor *visitor);
 
 #endif

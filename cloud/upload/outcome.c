@@ -1,4 +1,4 @@
-/* What follows from the result of a step, and from what others have found out. */
+/* Applies step results and external events to the upload plan. */
 #include <errno.h>
 
 #include "base/invariant.h"
@@ -10,16 +10,18 @@
 static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 			 const struct upload_result *result)
 {
-	/* What is on its way is of segments that would be forgotten: once more when it is over. */
+	/*
+	 * Transfers in flight refer to the table, which would be cleared: verify again after them.
+	 */
 	plan->verify_alone = result->empty && plan->transfers_out > 0;
 	if (plan->verify_alone)
 		return;
 	if (result->empty && plan->chain.n > 0) {
-		upload_notify(&plan->trouble, -ENOENT, "%s: all is uploaded anew",
+		upload_notify(&plan->backoff, -ENOENT, "%s: all is uploaded anew",
 			      plan->emptiness == EMPTY_IS_MEANT ? "the empty place was accepted"
 								: "the place has lost everything");
-		upload_forget_place(plan);
-		plan->place_empty = true;
+		upload_forget_remote(plan);
+		plan->remote_empty = true;
 		plan->phase = PHASE_CLAIM;
 	}
 	plan->verified_ms = now_ms;
@@ -37,7 +39,7 @@ static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 		plan->owner_fresh = false;
 	}
 	upload_draft_confirmed(plan, now_ms);
-	int r = upload_save_prepare(plan, SAVING_CONFIRM); /* without memory it is made again */
+	int r = upload_save_prepare(plan, SAVING_CONFIRM); /* retried after -ENOMEM */
 	if (r < 0)
 		return r;
 	upload_draft_done(&plan->draft);
@@ -48,11 +50,11 @@ static int manifest_there(struct upload_plan *plan, uint64_t now_ms)
 	return 0;
 }
 
-/* It is not asked for nothing, which takes a minute. One that is full answers. */
-static bool place_is_away(const struct upload_plan *plan)
+/* Avoids a request that would only time out. A full remote is still reachable. */
+static bool remote_is_unreachable(const struct upload_plan *plan)
 {
-	return upload_in_trouble(&plan->trouble) && !plan->trouble.local &&
-	       plan->trouble.error.code != -ENOSPC && plan->trouble.error.code != -EDQUOT;
+	return upload_in_backoff(&plan->backoff) && !plan->backoff.local &&
+	       plan->backoff.error.code != -ENOSPC && plan->backoff.error.code != -EDQUOT;
 }
 
 static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
@@ -75,7 +77,7 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		plan->look = false;
 		if (r < 0)
 			break;
-		plan->place_empty = plan->chain.n == 0;
+		plan->remote_empty = plan->chain.n == 0;
 		plan->recovered = true;
 		plan->phase = PHASE_CLAIM;
 		break;
@@ -92,14 +94,15 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 		r = manifest_there(plan, now_ms);
 		break;
 	case UPLOAD_AGE:
-		upload_age_told(plan, now_ms, result);
+		upload_age_done(plan, now_ms, result);
 		break;
 	case UPLOAD_PARTS:
-		upload_room_listed(&plan->room, &plan->table, place_is_away(plan), now_ms);
+		upload_eviction_listed(&plan->eviction, &plan->table, remote_is_unreachable(plan),
+				       now_ms);
 		break;
 	case UPLOAD_EVICT:
-		if (upload_room_given(&plan->room, now_ms))
-			upload_notify(&plan->trouble, result->err.code, "%s", result->err.text);
+		if (upload_eviction_done(&plan->eviction, now_ms))
+			upload_notify(&plan->backoff, result->err.code, "%s", result->err.text);
 		break;
 	default:
 		invariant(false);
@@ -115,7 +118,7 @@ static void serial_failed(struct upload_plan *plan, const struct upload_step *st
 	if (step->kind == UPLOAD_COMPACT)
 		upload_records_done(&plan->journal);
 	if (step->kind == UPLOAD_PARTS || step->kind == UPLOAD_EVICT)
-		upload_room_failed(&plan->room);
+		upload_eviction_failed(&plan->eviction);
 }
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
@@ -129,8 +132,8 @@ static void transfer_back(struct upload_plan *plan, const struct upload_step *st
 		s->intent_sent = false;
 	else if (step->kind == UPLOAD_COMPARE)
 		s->compare_sent = false;
-	else if (step->kind == UPLOAD_MEND)
-		upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
+	else if (step->kind == UPLOAD_REPAIR)
+		upload_set_gaps(&plan->backoff, s, GAPS_REPORTED);
 	else {
 		s->trash = s->trash < s->trash_sent ? s->trash : s->trash_sent;
 		s->trash_sent = UPLOAD_NONE;
@@ -150,10 +153,10 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 		s->compare_sent = false;
 		s->lost = step->n != s->number; /* it has been replaced again */
 		s->unsaved = true;
-	} else if (step->kind == UPLOAD_MEND) {
-		/* What was told meanwhile is looked for again. */
-		if (s->gaps == GAPS_SOUGHT)
-			upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
+	} else if (step->kind == UPLOAD_REPAIR) {
+		/* Gaps reported meanwhile trigger another repair. */
+		if (s->gaps == GAPS_REPAIRING)
+			upload_set_gaps(&plan->backoff, s, GAPS_UNKNOWN);
 	} else {
 		s->trash_sent = UPLOAD_NONE;
 		s->unsaved = true;
@@ -161,43 +164,45 @@ static void transfer_done(struct upload_plan *plan, const struct upload_step *st
 	upload_note_progress(&plan->round, s);
 }
 
-/* What is here cannot be read: the others go on without it. */
+/* The segment is unreadable locally; the others continue. */
 static void transfer_broken(struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s,
 			    const struct upload_result *result)
 {
 	if (result->r == -ENOENT || !s->here) {
-		upload_note_away(plan, s);
+		upload_note_unreadable(plan, s);
 		return;
 	}
 	if (s->lost && s->lost_at > 0)
 		return;
-	upload_note_broken(&plan->trouble, s, now_ms, &result->err);
-	upload_snapshot_without(&plan->round, s);
+	upload_note_broken(&plan->backoff, s, now_ms, &result->err);
+	upload_round_without(&plan->round, s);
 }
 
-/* Counts that the place did not give bytes of S that it alone has. Whether to go on without S. */
+/* Counts a failed read of evicted bytes of S. Returns whether to continue without S. */
 static bool gives_up(const struct upload_plan *plan, uint64_t now_ms, struct upload_segment *s)
 {
-	/* Those that set out together fail together, and count once. */
-	if (!upload_in_trouble(&plan->trouble) || now_ms >= plan->trouble.retry_ms)
-		s->afar_failures++;
-	return s->afar_failures > UPLOAD_AFAR_TRIES;
+	/* Concurrent failures count once. */
+	if (!upload_in_backoff(&plan->backoff) || now_ms >= plan->backoff.retry_ms)
+		s->remote_read_failures++;
+	return s->remote_read_failures > UPLOAD_REMOTE_READ_TRIES;
 }
 
 static void try_later(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result)
 {
-	/* What comes back may be another place, as when two disks take turns at one mountpoint. */
+	/* Verify afterwards: another disk may have been mounted at the same path. */
 	if (!result->local)
 		plan->verified_ms = 0;
-	upload_retry_later(&plan->trouble, now_ms, result);
+	upload_retry_later(&plan->backoff, now_ms, result);
 }
 
-/* What follows from it; the step itself is out of the way. S is the segment of a transfer, else NULL. */
+/* Handles a failed step that is no longer in flight. S is a transfer's segment, or NULL. */
 static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 			     const struct upload_step *step, struct upload_segment *s,
 			     const struct upload_result *result)
 {
-	/* The writer before may not know yet that it is deposed. The terms in the manifests decide who goes on. */
+	/*
+	 * The previous leader may not know that it is deposed. The terms in the manifests decide.
+	 */
 	if (result->fenced && upload_is_member(plan) && !s && step->kind != UPLOAD_RECOVER) {
 		struct upload_result again = {.r = -EAGAIN};
 		(void)reterr_set(&again.err, again.r,
@@ -205,36 +210,36 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 		plan->overtaken = true;
 		try_later(plan, now_ms, &again);
 	} else if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
-		upload_stop_for_good(&plan->trouble, result);
+		upload_set_fenced(&plan->backoff, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
-	else if (step->kind == UPLOAD_MEND && result->local && result->r != -ENOMEM)
-		upload_note_gaps_left(&plan->trouble, s, &result->err);
+	else if (step->kind == UPLOAD_REPAIR && result->local && result->r != -ENOMEM)
+		upload_note_gaps_left(&plan->backoff, s, &result->err);
 	else if (s && result->r != -ENOMEM &&
-		 (result->local || (result->afar && gives_up(plan, now_ms, s))))
+		 (result->local || (result->remote_read && gives_up(plan, now_ms, s))))
 		transfer_broken(plan, now_ms, s, result);
-	else if (plan->trouble.state != UPLOADER_FENCED)
+	else if (plan->backoff.state != UPLOADER_FENCED)
 		try_later(plan, now_ms, result);
 }
 
-/* What a step has found out about the place itself. */
-static void judge_place(struct upload_plan *plan, struct upload_result *result)
+/* What a step has found out about the remote itself. */
+static void judge_remote(struct upload_plan *plan, struct upload_result *result)
 {
 	if (result->r == 0 && result->empty && plan->emptiness == EMPTY_IS_ASKED)
 		result->r = upload_is_member(plan) ? upload_refuse_empty_member(&result->err)
 						   : upload_refuse_empty(&result->err);
 	if (result->weak && plan->conditional) {
 		plan->conditional = false;
-		upload_note_weak(&plan->trouble);
+		upload_note_weak(&plan->backoff);
 	}
 }
 
-/* The place has answered, or it was this machine that had failed. */
-static bool ends_trouble(const struct upload_plan *plan, enum upload_kind kind)
+/* Whether this success shows that the failed component works again. */
+static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
 	const bool speaks = kind >= UPLOAD_BLOCK ||
 			    (kind >= UPLOAD_RECOVER && kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
-	return speaks || (plan->trouble.local && kind != UPLOAD_SCAN);
+	return speaks || (plan->backoff.local && kind != UPLOAD_SCAN);
 }
 
 void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
@@ -253,23 +258,23 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 
 	if (step->kind == UPLOAD_BLOCK && !result.fenced && mutated(MUTATE_BLOCK_DONE_UNCONFIRMED))
 		result.r = 0;
-	judge_place(plan, &result);
+	judge_remote(plan, &result);
 	plan->bytes_uploaded += result.bytes;
 	if (transfer)
 		plan->transfers_out--;
 	else
 		plan->serial_out = false;
-	if (plan->trouble.state == UPLOADER_FENCED)
+	if (plan->backoff.state == UPLOADER_FENCED)
 		return;
 	if (result.r == 0 || transfer)
 		plan->no_transfer = false;
-	if (result.r == 0 && ends_trouble(plan, step->kind))
-		upload_trouble_over(&plan->trouble, step->kind);
+	if (result.r == 0 && ends_backoff(plan, step->kind))
+		upload_backoff_over(&plan->backoff, step->kind);
 	if (result.r == 0 && transfer) {
 		transfer_done(plan, step, s);
-		s->afar_failures = 0;
+		s->remote_read_failures = 0;
 		if (!s->lost)
-			upload_note_mended(&plan->trouble, s);
+			upload_note_repaired(&plan->backoff, s);
 	} else if (result.r == 0)
 		serial_done(plan, now_ms, step, &result);
 	else if (transfer)
@@ -283,11 +288,11 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 		consider_failure(plan, now_ms, step, s, &result);
 }
 
-/* ---- What others have found out ------------------------------------------------------------- */
+/* ---- External events ---- */
 
 int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms)
 {
-	int r = upload_retry_empty(&plan->trouble, now_ms);
+	int r = upload_retry_empty(&plan->backoff, now_ms);
 	if (r == 0)
 		plan->emptiness = EMPTY_IS_MEANT;
 	return r;
@@ -303,7 +308,7 @@ int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment)
 	struct upload_segment *s = upload_table_find(&plan->table, segment);
 	if (!s || !s->here || upload_covered(s) == 0)
 		return -ENOENT;
-	upload_set_gaps(&plan->trouble, s, GAPS_TOLD);
+	upload_set_gaps(&plan->backoff, s, GAPS_REPORTED);
 	upload_table_wake(&plan->table, s);
 	plan->no_transfer = false;
 	return 0;

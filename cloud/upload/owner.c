@@ -1,6 +1,6 @@
 /*
- * The object "owner": who writes to a place that does not refuse second puts by itself. It is
- * looked at before each round; two writers can still pass each other between a look and a put.
+ * Best-effort fencing for remotes without conditional writes. The object "owner" names the current
+ * session, and is checked before each round. Two stores can still race between check and upload.
  */
 #include <errno.h>
 #include <string.h>
@@ -77,7 +77,7 @@ void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bo
 		return;
 	}
 	r = write_owner(io->store, plan, &ret->err);
-	/* Whoever wrote at the same time reads the same: one of us. */
+	/* Read it back, so that concurrent claimants agree on the winner. */
 	if (r == 0)
 		r = read_owner(io->store, &owner, &ret->err);
 	ret->r = r;

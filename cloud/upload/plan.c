@@ -1,3 +1,4 @@
+/* Chooses the uploader's next step. plan.h describes the protocol. */
 #include "cloud/upload/plan.h"
 
 #include <errno.h>
@@ -12,7 +13,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.place = options->place,
 		.interval_ms = options->interval_ms,
 		.session = options->session,
-		.room.disk_max = options->disk_max,
+		.eviction.disk_max = options->disk_max,
 		.removals.keep_ms = options->keep_ms,
 		.take_over = options->take_over || options->take_back,
 		.take_back = options->take_back,
@@ -30,7 +31,7 @@ int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options 
 		.chain = {.owner = options->store, .block_size = options->block_size},
 	};
 	if (!plan->conditional)
-		upload_note_weak(&plan->trouble);
+		upload_note_weak(&plan->backoff);
 	const char *host = options->host ? options->host : "?";
 	for (size_t i = 0; i < MANIFEST_HOST_MAX && host[i] != '\0'; i++)
 		plan->host[i] = host[i] > 32 && host[i] < 127 ? host[i] : '?';
@@ -57,26 +58,26 @@ void upload_plan_done(struct upload_plan *plan)
 
 int upload_plan_loaded(struct upload_plan *plan, struct reterr *err)
 {
-	/* If the manifests that the journal knows of are this store's own, it has had its turn. */
+	/* A store that has owned the remote before cannot take over again. */
 	if (plan->chain.n > 0 && uuid_equal(&plan->chain.owner, &plan->store) && !plan->take_back &&
 	    !upload_is_member(plan))
 		plan->take_over = false;
-	int r = upload_memory_loaded(plan, err);
+	int r = upload_state_loaded(plan, err);
 	plan->phase = r > 0 ? PHASE_VERIFY : PHASE_RECOVER;
 	return r < 0 ? r : 0;
 }
 
-/* While there is trouble, one step at a time speaks to the place. */
-static bool may_speak(const struct upload_plan *plan, uint64_t now_ms)
+/* During backoff, only one request at a time is sent. */
+static bool may_send(const struct upload_plan *plan, uint64_t now_ms)
 {
-	if (!upload_in_trouble(&plan->trouble))
+	if (!upload_in_backoff(&plan->backoff))
 		return true;
-	return now_ms >= plan->trouble.retry_ms && !plan->serial_out && plan->transfers_out == 0;
+	return now_ms >= plan->backoff.retry_ms && !plan->serial_out && plan->transfers_out == 0;
 }
 
 /* ---- Serial steps --------------------------------------------------------------------------- */
 
-/* PREPARED: of a step that needed memory. */
+/* Issues a serial step. PREPARED is the result of allocating for it. */
 static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum upload_kind kind,
 		struct upload_step *ret)
 {
@@ -88,7 +89,7 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 				? "more segments change all the time than the manifests of one "
 				  "place can list: upload to another, empty place"
 				: "the uploader has no memory");
-		upload_retry_later(&plan->trouble, now_ms, &failed);
+		upload_retry_later(&plan->backoff, now_ms, &failed);
 		return false;
 	}
 	*ret = (struct upload_step){.kind = kind};
@@ -134,7 +135,7 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 		if (upload_has_news(plan))
 			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
 				   ret);
-		upload_snapshot_close(&plan->round);
+		upload_round_close(&plan->round);
 	}
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
@@ -144,8 +145,8 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 	return true;
 }
 
-/* The steps that speak to the place, and those that lead to them. */
-static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
+/* Chooses among the steps that send requests or prepare them. */
+static bool next_request(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	if (plan->phase == PHASE_RECOVER) {
 		bool done = out(plan, now_ms, 0, UPLOAD_RECOVER, ret);
@@ -161,7 +162,7 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	if (begins && plan->phase == PHASE_RUN)
 		return next_run(plan, now_ms, ret);
 	if (!work && plan->phase != PHASE_RUN) {
-		upload_snapshot_needless(&plan->round, &plan->source);
+		upload_round_needless(&plan->round, &plan->source);
 		return false;
 	}
 	if (!plan->conditional && !plan->owner_fresh && work) {
@@ -181,12 +182,12 @@ static bool next_speaking(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	return next_run(plan, now_ms, ret);
 }
 
-/* False: not yet. Transfers that are out name their segments by the table that is forgotten. */
-static bool begin_anew(struct upload_plan *plan)
+/* Restarts the session. Returns false while transfers still refer to the table. */
+static bool restart_session(struct upload_plan *plan)
 {
 	if (plan->transfers_out > 0 || plan->journal.saving != SAVING_NOTHING)
 		return false;
-	upload_forget_place(plan);
+	upload_forget_remote(plan);
 	plan->phase = PHASE_RECOVER;
 	plan->overtaken = plan->owner_fresh = plan->owner_mine = false;
 	return true;
@@ -196,25 +197,25 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	if (plan->serial_out)
 		return false;
-	if (plan->trouble.state == UPLOADER_FENCED)
+	if (plan->backoff.state == UPLOADER_FENCED)
 		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
 		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
-	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->trouble.retry_ms)
+	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
 		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
-	if (plan->overtaken && !begin_anew(plan))
+	if (plan->overtaken && !restart_session(plan))
 		return false;
-	if (plan->room.state == ROOM_GIVE)
+	if (plan->eviction.state == EVICTION_EVICT)
 		return out(plan, now_ms, 0, UPLOAD_EVICT, ret);
 	if (plan->source.changed && now_ms >= plan->source.after_ms)
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	if (plan->journal.losses < plan->source.losses && plan->phase != PHASE_RECOVER &&
-	    now_ms >= plan->trouble.retry_ms)
+	    now_ms >= plan->backoff.retry_ms)
 		return save(plan, now_ms, SAVING_SOME, ret);
-	/* Only what this session knows to be in the place may go. */
-	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN &&
-	    now_ms >= plan->room.after_ms)
+	/* Evict only after this session has verified the remote. */
+	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN &&
+	    now_ms >= plan->eviction.after_ms)
 		return out(plan, now_ms, 0, UPLOAD_PARTS, ret);
-	if (!may_speak(plan, now_ms))
+	if (!may_send(plan, now_ms))
 		return false;
 	if (plan->draft.state < DRAFT_SUMMED && plan->phase != PHASE_RECOVER &&
 	    upload_compact_due(plan))
@@ -222,7 +223,7 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 	/* Nothing is known of the source yet. */
 	if (plan->source.scans == 0 && plan->phase != PHASE_RECOVER)
 		return false;
-	return next_speaking(plan, now_ms, ret);
+	return next_request(plan, now_ms, ret);
 }
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
@@ -243,11 +244,11 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		s->compare_sent = true;
 		return true;
 	}
-	if (s->gaps == GAPS_TOLD) {
-		ret->kind = UPLOAD_MEND;
+	if (s->gaps == GAPS_REPORTED) {
+		ret->kind = UPLOAD_REPAIR;
 		ret->to = upload_covered(s);
 		ret->full = s->full;
-		upload_set_gaps(&plan->trouble, s, GAPS_SOUGHT);
+		upload_set_gaps(&plan->backoff, s, GAPS_REPAIRING);
 		return true;
 	}
 	if (upload_next_delta(table, s)) {
@@ -300,13 +301,12 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 
 bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (plan->trouble.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
+	if (plan->backoff.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
 	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
 		return false;
-	bool found = !plan->no_transfer && may_speak(plan, now_ms) &&
-		     next_upload(plan, now_ms, ret);
-	/* While a full place takes nothing, room is made there. */
-	if (!found && (!upload_in_trouble(&plan->trouble) || plan->trouble.error.code == -ENOSPC))
+	bool found = !plan->no_transfer && may_send(plan, now_ms) && next_upload(plan, now_ms, ret);
+	/* Deletions continue while the remote is full, since they free space. */
+	if (!found && (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC))
 		found = upload_next_removal(plan, now_ms, ret);
 	plan->transfers_out += found;
 	return found;
@@ -314,7 +314,7 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 
 /* ---- Time ----------------------------------------------------------------------------------- */
 
-/* What lies behind us waits for an event. */
+/* Timers in the past are ignored: their work waits for an event. */
 static void earlier(uint64_t *wake_ms, uint64_t now_ms, uint64_t at_ms)
 {
 	if (at_ms > now_ms && at_ms < *wake_ms)
@@ -324,14 +324,14 @@ static void earlier(uint64_t *wake_ms, uint64_t now_ms, uint64_t at_ms)
 uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
 {
 	uint64_t wake_ms = UINT64_MAX;
-	if (plan->trouble.state == UPLOADER_FENCED)
+	if (plan->backoff.state == UPLOADER_FENCED)
 		return wake_ms;
 	if (plan->source.changed)
 		earlier(&wake_ms, now_ms, plan->source.after_ms);
-	if (plan->room.state == ROOM_LOOK && plan->phase == PHASE_RUN)
-		earlier(&wake_ms, now_ms, plan->room.after_ms);
-	earlier(&wake_ms, now_ms, plan->trouble.retry_ms);
-	if (plan->trouble.retry_ms > now_ms || plan->phase != PHASE_RUN)
+	if (plan->eviction.state == EVICTION_LIST && plan->phase == PHASE_RUN)
+		earlier(&wake_ms, now_ms, plan->eviction.after_ms);
+	earlier(&wake_ms, now_ms, plan->backoff.retry_ms);
+	if (plan->backoff.retry_ms > now_ms || plan->phase != PHASE_RUN)
 		return wake_ms;
 	earlier(&wake_ms, now_ms, upload_removals_wake_ms(plan));
 	if (plan->round.open) {
@@ -342,7 +342,7 @@ uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms)
 				plan->interval_ms);
 	} else if (upload_dirty(plan))
 		earlier(&wake_ms, now_ms, plan->round.tick_ms + plan->interval_ms);
-	for (size_t i = 0; plan->trouble.damage.broken > 0 && i < plan->table.active_count; i++)
+	for (size_t i = 0; plan->backoff.damage.broken > 0 && i < plan->table.active_count; i++)
 		earlier(&wake_ms, now_ms,
 			plan->table.segments[plan->table.active[i]].broken_until_ms);
 	return wake_ms;

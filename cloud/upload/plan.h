@@ -1,32 +1,17 @@
 /*
- * The uploader's protocol as a step machine: what is known -> what to do next -> what came of it.
- * Pure: it does no I/O, reads no clock and takes no lock. Whoever drives it (uploader.c with
- * threads, a simulation with two of them and a seed) asks for steps, has them done by upload_exec,
- * and tells the results; it guards the plan by one lock and calls without I/O in between.
+ * The upload protocol as a pure state machine, without I/O, clock or lock. Its driver (uploader.c,
+ * or a seeded simulation) asks for a step, runs it with upload_exec(), and reports the result. The
+ * driver guards the plan with one lock, which it releases for I/O.
  *
- * Serial steps come one at a time: the owner of the one under way alone touches source.scan, draft, journal.record,
- * journal.records, chain_read, coverage and room. Transfers come as many at a time as there are threads.
+ * Transfers run in parallel. Serial steps run one at a time, and the running one has exclusive use
+ * of source.scan, draft, journal.record, journal.records, chain_read, coverage and eviction. Every
+ * other field is written by one file, named in cloud/README.md.
  *
- * Each part of the plan has an owner, which alone writes its fields; README.md has the table. Others read the fields,
- * and tell the owner what has happened. Each file calls only those above it in this list:
- *   upload_step      what is asked for, and told
- *   upload_table     what is known of each segment
- *   upload_trouble   failures, and when to try again
- *   upload_room      parts that leave this disk
- *   upload_remove    what leaves the place
- *   upload_snapshot  the source, and the round under way
- *   upload_draft     the next manifest, and the chain that it continues
- *   upload_memory    the journal, and recovery without it
- *   upload_outcome   what follows from the result of a step
- *   upload_plan      the next step
- *
- * A session, which is the time from start to stop or kill:
- *   RECOVER  no journal, or other members of a cluster have had their turn: learn from the place who we are there
- *   VERIFY   the place still ends with the manifest that the journal says
- *   CLAIM    put a manifest of this session before any object: another session of the same store,
- *            which may run in a copy of it, cannot put its next one
- *   RUN      blocks as they fill up; each interval deltas up to the newest lengths, and a manifest of what
- *            is there; when all of a snapshot is (root, then lengths), its root goes with that
+ * A session lasts from start to stop or crash, and has these phases:
+ *    RECOVER  read the state from the remote: the journal is missing, or another leader has written
+ *    VERIFY   check that the remote still ends with the journaled manifest
+ *    CLAIM    upload a manifest before any other object, which fences copies of this store
+ *    RUN      upload blocks as they fill; each interval, upload deltas and then a manifest
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_PLAN_H
 #define PROTOFS_CLOUD_UPLOAD_PLAN_H
@@ -46,23 +31,23 @@
 #include "cloud/upload/eviction.h"
 #include "cloud/upload/journal.h"
 #include "cloud/upload/remove.h"
-#include "cloud/upload/snapshot.h"
+#include "cloud/upload/round.h"
 #include "cloud/upload/state.h"
 #include "cloud/upload/step.h"
 #include "cloud/upload/table.h"
 
 enum {
-	UPLOAD_VERIFY_MS = 30000, /* without a manifest so long, the place is looked at first */
-	UPLOAD_AFAR_TRIES = 5,    /* for bytes that only the place has; then the others go on */
+	UPLOAD_VERIFY_MS = 30000,     /* idle time after which the chain is verified again */
+	UPLOAD_REMOTE_READ_TRIES = 5, /* reads of evicted bytes before a segment is skipped */
 };
 
 enum upload_phase { PHASE_RECOVER, PHASE_VERIFY, PHASE_CLAIM, PHASE_RUN };
 
-/* What it means that nothing at all is in the place, though something was put there. */
+/* How to treat a remote that is unexpectedly empty. */
 enum upload_emptiness {
-	EMPTY_IS_LOST, /* what was there: all goes up anew */
-	EMPTY_IS_ASKED, /* perhaps that it is another place: nothing goes there before somebody says so */
-	EMPTY_IS_MEANT, /* somebody has; until this store has put its first manifest there */
+	EMPTY_IS_LOST,  /* upload everything again */
+	EMPTY_IS_ASKED, /* it may be the wrong one: wait for the operator */
+	EMPTY_IS_MEANT, /* the operator confirmed; lasts until the first manifest */
 };
 
 struct upload_plan {
@@ -75,37 +60,37 @@ struct upload_plan {
 	struct uploader_member member;
 	struct cloud_policy policy;
 
-	/* The session. upload_plan.c and upload_outcome.c own this, and the steps and counters at the end. */
+	/* The session. plan.c and outcome.c own this, and the steps and counters at the end. */
 	enum upload_phase phase;
 	enum upload_emptiness emptiness;
 	uint64_t verified_ms; /* when the chain was last seen to end with ours */
-	bool look; /* that is to be seen now, whatever there is to put: a session begins, or somebody asks */
-	bool verify_alone; /* the place seems empty: to be looked at without transfers */
-	bool place_empty;  /* there was nothing in it when this session began */
-	bool recovered;    /* this session began without a journal */
-	bool overtaken; /* another member has put a manifest: the session begins anew when no transfer is out */
-	bool owner_fresh; /* the owner object was ours after the last manifest */
-	bool owner_mine;  /* ... and of this session */
+	bool look;            /* verify now, even with nothing to upload */
+	bool verify_alone;    /* the remote seems empty: verify with no transfer in flight */
+	bool remote_empty;    /* there was nothing in it when this session began */
+	bool recovered;       /* this session began without a journal */
+	bool overtaken;       /* another member wrote a manifest: restart once transfers end */
+	bool owner_fresh;     /* the owner object was ours after the last manifest */
+	bool owner_mine;      /* ... and of this session */
 
 	/* What is known. */
 	struct upload_table table;
-	/* Until the place has been read, what the journal said before that: segments that were put there, or lost, long ago. */
+	/* The journal's old table, kept until RECOVER has read the remote. */
 	struct upload_table remembered;
 	struct upload_chain chain;
-	uint64_t since_run; /* segments that the manifests behind the newest run list */
+	uint64_t since_run; /* segments listed since the newest run */
 
-	/* What is under way. */
+	/* What is in progress. */
 	struct upload_source source;
 	struct upload_round round;
 	struct upload_draft draft;
-	struct upload_memory journal;
-	struct upload_room room;
+	struct upload_state journal;
+	struct upload_eviction eviction;
 	struct upload_removals removals;
-	struct upload_trouble trouble;
+	struct upload_backoff backoff;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct restore_coverage *coverage;
 
-	/* Steps that are out. */
+	/* Steps in flight. */
 	bool serial_out;
 	unsigned transfers_out;
 	size_t cursor;
@@ -116,18 +101,17 @@ struct upload_plan {
 
 struct upload_plan_options {
 	struct uuid store;
-	struct hash place; /* sum of its name; all zero: unknown */
+	struct hash place; /* hash of the remote's name; all zero: unknown */
 	const char *host;
 	uint64_t block_size, interval_ms, session, disk_max;
-	uint64_t keep_ms; /* what was removed stays in the place for so long */
+	uint64_t keep_ms; /* retention of removed segments */
 	/*
-	 * TAKE_OVER continues another store's manifests, unless this store wrote here before: then it was
-	 * done, and whoever has taken over from it since is not robbed by an option that stands in a table of
-	 * mounts. TAKE_BACK does that as well.
+	 * TAKE_OVER continues another store's manifests, unless this store has owned the remote
+	 * before; so an option left in fstab cannot depose a later owner. TAKE_BACK overrides that.
 	 */
 	bool take_over, take_back, conditional;
-	bool believe_cut; /* a journal that a repair has cut counts as far as it goes */
-	bool anonymous;   /* the place: see struct block_store_status */
+	bool believe_cut; /* trust the remaining records of a truncated journal */
+	bool anonymous;   /* the remote: see struct block_store_status */
 	struct uploader_member member;
 	struct cloud_policy policy;
 };
@@ -143,34 +127,34 @@ MUST_CHECK int upload_plan_init(struct upload_plan *plan,
 void upload_plan_done(struct upload_plan *plan);
 
 /*
- * Takes a record of the journal, in order; then LOADED once. -EBADMSG it is none, or of another
- * store or block size.
+ * Replay: pass each journal record in order, then call upload_plan_loaded(). -EBADMSG an invalid
+ * record, or one of another store or block size.
  */
 MUST_CHECK int upload_plan_load(struct upload_plan *plan, struct slice record, struct reterr *err);
 MUST_CHECK int upload_plan_loaded(struct upload_plan *plan, struct reterr *err);
 
 /* The source changed. */
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms);
-/* The number of a snapshot that has all that is durable now; done when plan->round.closed reaches it. */
+/* Requests a round for all that is durable now. It is done when round.closed reaches the result. */
 uint64_t upload_plan_want(struct upload_plan *plan, uint64_t now_ms);
 
-/* What was put may be gone: the place is looked at, even if there is nothing to put. */
+/* Forces a verification of the remote. */
 void upload_plan_doubt(struct upload_plan *plan);
 
-/* An empty place is to be filled. -ENOENT: nobody has asked whether it is. */
+/* Confirms that the empty remote may be filled. -ENOENT no confirmation is pending. */
 MUST_CHECK int upload_plan_accept_empty(struct upload_plan *plan, uint64_t now_ms);
 
-/* The place has lost objects of SEGMENT. -ENOENT: nothing was put of it, or it is not here. */
+/* The remote has lost objects of SEGMENT. -ENOENT: nothing was put of it, or it is not here. */
 MUST_CHECK int upload_plan_note_gaps(struct upload_plan *plan, const struct uuid *segment);
 
-/* True: RET is to be done, and told. False: nothing to do before upload_plan_wake_ms or an event. */
+/* True: execute RET and report its result. False: idle until an event or upload_plan_wake_ms(). */
 bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);
 bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);
 void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 			   const struct upload_step *step, const struct upload_result *result);
 /*
- * When to ask again without an event; UINT64_MAX never. NOW_MS is the one that the plan was last asked with: a
- * later one would pass over what was due in between.
+ * Returns the next timer, or UINT64_MAX. Pass the NOW_MS of the last call: a later time would skip
+ * timers that expired in between.
  */
 uint64_t upload_plan_wake_ms(const struct upload_plan *plan, uint64_t now_ms);
 

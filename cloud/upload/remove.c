@@ -1,3 +1,4 @@
+/* Schedules the deletion of removed segments and obsolete manifests. remove.h has the rules. */
 #include "cloud/upload/remove.h"
 
 #include <errno.h>
@@ -38,13 +39,13 @@ bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
 	return !plan->round.lacks && !plan->round.missed && s->left_in < plan->round.scan;
 }
 
-/* The oldest manifest that a reader of the newest one reads: its list is full. */
+/* The newest full manifest. Readers need none before it. */
 static uint64_t first_needed(const struct upload_plan *plan)
 {
 	return plan->chain.run_count > 0 ? plan->chain.runs[0].n : 0;
 }
 
-/* No list that a reader sees has it as a segment that is there. */
+/* Whether no needed manifest lists the segment as live. */
 static bool is_forgotten(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	return s->gone == GONE_DELETED && !s->active && !s->unsaved &&
@@ -89,7 +90,7 @@ bool upload_removals_wait(const struct upload_plan *plan)
 	return plan->removals.waiting > 0 || has_old_manifests(plan);
 }
 
-/* Something waits of which nobody knows that it is old enough. */
+/* Whether a pending deletion is not yet known to be old enough. */
 static bool is_young(const struct upload_plan *plan)
 {
 	return plan->removals.waiting > plan->removals.due ||
@@ -108,7 +109,7 @@ bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms)
 
 bool upload_removals_due(const struct upload_plan *plan, uint64_t now_ms)
 {
-	/* Who has not put a manifest yet cannot tell the time of the place. */
+	/* The remote's time is known only from a manifest of this session. */
 	if (plan->phase != PHASE_RUN)
 		return plan->removals.waiting > 0;
 	return upload_age_due(plan, now_ms) || (has_due(plan) && now_ms >= plan->removals.after_ms);
@@ -129,7 +130,7 @@ void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool wait
 		plan->removals.look_ms = now_ms + plan->removals.keep_ms;
 }
 
-/* From the oldest one that something waits for to the newest, of which it is known when it was put. */
+/* Searches from the oldest manifest that a deletion waits for to the newest, whose age is known. */
 void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step)
 {
 	const struct upload_table *table = &plan->table;
@@ -143,7 +144,7 @@ void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct uplo
 	step->keep_ms = plan->removals.keep_ms;
 }
 
-void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result)
+void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result)
 {
 	struct upload_removals *removals = &plan->removals;
 	const uint64_t pause_ms = removals->keep_ms / UPLOAD_REMOVE_LOOKS + 1;
@@ -163,7 +164,7 @@ void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upl
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
 	struct upload_removals *removals = &plan->removals;
-	/* A manifest on its way would look like another owner's. */
+	/* Our own manifest in flight would be mistaken for another owner's. */
 	if (!has_due(plan) || now_ms < removals->after_ms || plan->draft.state >= DRAFT_PRINTED)
 		return false;
 	*ret = (struct upload_step){
@@ -183,7 +184,7 @@ bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct uploa
 	return true;
 }
 
-/* Uploading goes on: what stays costs space, and nothing else. */
+/* A failed deletion only costs space, so uploads continue. */
 static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 			   const struct upload_result *result)
 {
@@ -191,7 +192,7 @@ static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 	const bool refused = result->r == -EACCES;
 	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
 	if (refused && !removals->told)
-		upload_notify(&plan->trouble, result->r,
+		upload_notify(&plan->backoff, result->r,
 			      "what was removed here stays in the place, which refuses to "
 			      "delete: %.300s",
 			      result->err.text);
@@ -203,7 +204,7 @@ static void note_versions(struct upload_plan *plan, const struct upload_result *
 	if (!result->versions || plan->removals.told)
 		return;
 	plan->removals.told = true;
-	upload_notify(&plan->trouble, -EOPNOTSUPP,
+	upload_notify(&plan->backoff, -EOPNOTSUPP,
 		      "the bucket keeps old versions of what is deleted there: it shrinks only if "
 		      "a lifecycle rule of the bucket removes noncurrent versions");
 }
@@ -239,7 +240,7 @@ void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 {
 	if (plan->removals.deltas_after_ms == 0)
 		upload_notify(
-			&plan->trouble, result->r,
+			&plan->backoff, result->r,
 			"superfluous deltas stay in the place, which refuses to delete: %.300s",
 			result->err.text);
 	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;

@@ -1,14 +1,12 @@
 /*
- * What leaves the place: the objects of removed segments, and manifests from which no reader begins any more.
+ * Garbage collection in the remote: objects of removed segments, and obsolete manifests.
  *
- * A manifest lists a removed segment as gone if it closes a round that began after the removal, and if nothing was removed
- * that this round should have brought. Then what took the segment's place is there. Its objects stay for KEEP_MS more, so that
- * clones of earlier manifests remain whole. The same holds for manifests before the last full list.
+ * A manifest marks a segment as gone only if it closes a round that began after the removal and
+ * missed nothing, so the segment's replacement is uploaded. The objects stay for KEEP_MS more, for
+ * clones of earlier manifests. So do the manifests before the last full list.
  *
- * How old a manifest is tells the place itself, by the times of two of its objects. So neither a restart, nor a lost
- * journal, nor this machine's clock makes anything go too early.
- *
- * Removal is never in the way: one request at a time, if nothing is to be uploaded. If it fails, it waits.
+ * Ages come from the remote's own timestamps, so no restart, lost journal or wrong local clock
+ * causes an early deletion. Deletions run one at a time, when there is nothing to upload.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_REMOVE_H
 #define PROTOFS_CLOUD_UPLOAD_REMOVE_H
@@ -27,7 +25,7 @@ enum {
 	UPLOAD_REMOVE_MAX = 1000,       /* objects in one step; S3 deletes so many in one request */
 	UPLOAD_DELETE_MS = 600000,      /* until deletions that were refused are tried again */
 	UPLOAD_REMOVE_PAUSE_MS = 60000, /* after a failure */
-	UPLOAD_REMOVE_LOOKS = 16,       /* at the age of manifests, while KEEP_MS goes by */
+	UPLOAD_REMOVE_LOOKS = 16,       /* age checks per KEEP_MS */
 };
 
 /* The index of a step that removes manifests, not a segment. */
@@ -39,46 +37,46 @@ struct upload_removals {
 	size_t due;        /* ... of them DUE */
 	uint64_t bytes;    /* of those that wait, as far as the journal knows */
 	uint64_t old_n;    /* manifests up to this one are older than KEEP_MS */
-	uint64_t first;    /* no manifest before this one is left; 0: nobody has looked */
+	uint64_t first;    /* the oldest remaining manifest; 0: unknown */
 	uint64_t look_ms;  /* when to ask again how old they are */
 	uint64_t after_ms; /* nothing is removed before that */
 	size_t cursor;     /* in the table: no segment before it is DUE */
-	bool out;          /* a step is */
-	/* The place refused to delete superfluous deltas. It is asked again at the first scan after this time. */
+	bool out;          /* a deletion is in flight */
+	/* The remote refused to delete superseded deltas. It is asked again at the first scan after this time. */
 	uint64_t deltas_after_ms;
-	bool told; /* that the place refuses, or keeps old versions */
+	bool told; /* refused deletes or versioning were reported */
 };
 
-/* Moves SEGMENT to STATE: nobody else does. */
+/* The only function that changes a segment's removal state. */
 void upload_set_gone(struct upload_plan *plan, struct upload_segment *segment,
 		     enum upload_gone state);
-/* The manifest that closes the snapshot says that SEGMENT is gone. */
+/* Whether the manifest that closes this round marks SEGMENT as gone. */
 bool upload_goes(const struct upload_plan *plan, const struct upload_segment *segment);
-/* Takes those out of the table that no reader hears of any more. */
+/* Drops the segments that no needed manifest mentions. */
 void upload_forget_gone(struct upload_plan *plan);
-/* The table was loaded or cleared: begins anew, and counts the removed segments that are still in the place. */
+/* Recounts the pending deletions after the table was loaded or cleared. */
 void upload_removals_restart(struct upload_plan *plan);
-/* A manifest was confirmed. WAITED: something had waited for its removal before. */
+/* A manifest was confirmed. WAITED: deletions were already pending. */
 void upload_removals_listed(struct upload_plan *plan, uint64_t now_ms, bool waited);
 
-/* Something waits for its removal, or may. */
+/* Whether deletions may be pending. */
 bool upload_removals_wait(const struct upload_plan *plan);
-/* There is something to do for it now. */
+/* Whether a deletion or age check is due. */
 bool upload_removals_due(const struct upload_plan *plan, uint64_t now_ms);
-/* When there will be; UINT64_MAX: never, without an event. */
+/* When the next one is due; UINT64_MAX: only after an event. */
 uint64_t upload_removals_wake_ms(const struct upload_plan *plan);
 
-/* Asking how old manifests are: the question, and what follows from the answer. */
+/* The age check: whether it is due, its step, and its result. */
 bool upload_age_due(const struct upload_plan *plan, uint64_t now_ms);
 void upload_age_ask(const struct upload_plan *plan, uint64_t now_ms, struct upload_step *step);
-void upload_age_told(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result);
+void upload_age_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_result *result);
 
 /* The next removal; false: none now. */
 bool upload_next_removal(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret);
 void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct upload_step *step,
 			 const struct upload_result *result);
 
-/* The place refuses to delete superfluous deltas. They cost space, and nothing else: uploading goes on. */
+/* The remote refuses to delete superseded deltas. That only costs space, so uploads continue. */
 void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 			   const struct upload_result *result);
 /* That refusal still holds. */

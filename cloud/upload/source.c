@@ -1,3 +1,4 @@
+/* Reads and checksums local segments for upload, and loads and replaces the journal. */
 #include "cloud/upload/source.h"
 
 #include <errno.h>
@@ -31,13 +32,13 @@ int upload_read(struct segment_source *source, const struct uuid *segment, uint6
 }
 
 int upload_put(struct segment_source *source, const struct uuid *segment, uint64_t from,
-	       uint64_t to, const uint8_t *bytes, struct block_store *place, const char *key,
+	       uint64_t to, const uint8_t *bytes, struct block_store *remote, const char *key,
 	       struct reterr *err)
 {
 	uint64_t frame;
 	const bool has_frame = source->ops->first_frame(source, segment, from, to, &frame) == 0 &&
 			       frame >= from && frame < to;
-	return block_store_put(place, key, bytes, (size_t)(to - from),
+	return block_store_put(remote, key, bytes, (size_t)(to - from),
 			       has_frame ? frame - from : BLOCK_NO_FRAME, err);
 }
 
@@ -64,7 +65,7 @@ static int sum_range(struct segment_source *source, const struct uuid *segment, 
 	return r;
 }
 
-/* Feeds STREAM with the sums of the whole MiB below WHOLE. */
+/* Feeds STREAM with the checksums of the whole MiB below WHOLE. */
 static int feed_sums(struct segment_source *source, const struct uuid *segment, uint64_t whole,
 		     struct hash_stream *stream)
 {

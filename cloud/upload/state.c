@@ -1,4 +1,4 @@
-/* What the uploader remembers: its journal, and what it learns from the place when that is lost. */
+/* Replays, appends to and compacts the uploader's journal, and rebuilds it from the remote. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -51,7 +51,7 @@ static int load_manifest(void *arg, uint64_t n, struct slice text)
 	return upload_draft_loaded(&load->plan->draft, n, text);
 }
 
-/* At a place that this store does not upload to any more, or never should have: who is here now is to be seen. */
+/* Whether the fence belongs to a remote other than the configured one. */
 static bool is_elsewhere(const struct upload_plan *plan, const struct hash *place)
 {
 	static const struct hash unknown;
@@ -64,7 +64,7 @@ static int load_fenced(void *arg, struct slice why, const struct hash *place)
 	struct load *load = arg;
 	struct upload_plan *plan = load->plan;
 	if (is_elsewhere(plan, place)) {
-		plan->journal.compact = true; /* without it */
+		plan->journal.compact = true; /* drops the record */
 		return 0;
 	}
 	int length = why.size < RETERR_TEXT_SIZE ? (int)why.size : RETERR_TEXT_SIZE - 1;
@@ -98,13 +98,13 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 	return r;
 }
 
-/* What was lost here is lost, whatever the place says. The caller gets the table as it was. */
+/* Clears the table except for local losses, which the remote cannot undo. Returns the old table. */
 static int forget_but_lost(struct upload_plan *plan, struct upload_table *ret_old)
 {
 	const struct upload_table old = plan->table;
 	int r = 0;
 	upload_table_init(&plan->table, old.block_size);
-	upload_forget_place(plan);
+	upload_forget_remote(plan);
 	for (size_t i = 0; i < old.count && r == 0; i++) {
 		struct upload_segment *s;
 		if (!old.segments[i].lost)
@@ -120,20 +120,20 @@ static int forget_but_lost(struct upload_plan *plan, struct upload_table *ret_ol
 	return r;
 }
 
-int upload_memory_loaded(struct upload_plan *plan, struct reterr *err)
+int upload_state_loaded(struct upload_plan *plan, struct reterr *err)
 {
 	struct upload_table *table = &plan->table;
-	struct upload_memory *journal = &plan->journal;
+	struct upload_state *journal = &plan->journal;
 	const bool fenced = journal->fence.code != 0, gap = journal->gap && !plan->believe_cut;
-	/* What the journal says of another owner holds, until this store takes over from him. */
+	/* A journaled fence holds until this store takes over. */
 	journal->fence_noted = fenced && !plan->take_over && !upload_is_member(plan);
 	if (journal->fence_noted)
-		upload_stop_for_good(&plan->trouble,
-				     &(struct upload_result){.err = journal->fence});
+		upload_set_fenced(&plan->backoff, &(struct upload_result){.err = journal->fence});
 	journal->newcomer = journal->bytes == 0 && !gap;
 	/*
-	 * Nothing is known yet, it is old, or it was another store's chain that was being taken over. (Who takes a place back may
-	 * not know yet that he has lost it. Other members of a cluster may have gone on there.)
+	 * RECOVER is needed if the journal is empty or stale, or a take-over was interrupted. A
+	 * store that takes back, or a cluster member, may also have missed another owner's
+	 * manifests.
 	 */
 	if (!journal->has_chain || (fenced && plan->take_over) || plan->take_back ||
 	    upload_is_member(plan) || !uuid_equal(&plan->chain.owner, &plan->store) || gap)
@@ -215,8 +215,8 @@ int upload_save_prepare(struct upload_plan *plan, enum upload_saving saving)
 }
 
 /*
- * So that the next start knows it without asking anybody. If that fails, it asks; and so does who has never put anything
- * anywhere, and was given the place of another store by mistake: he may be given the right one.
+ * Journals the fence, so that the next start knows it without a request. A store that has never
+ * uploaded does not: it was probably given the wrong URL, which can be corrected.
  */
 bool upload_fence_prepare(struct upload_plan *plan)
 {
@@ -225,7 +225,7 @@ bool upload_fence_prepare(struct upload_plan *plan)
 	if (plan->journal.newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
 		return false;
 	return upload_record_begin(record) == 0 &&
-	       upload_record_fenced(record, plan->trouble.error.text, &plan->place) == 0 &&
+	       upload_record_fenced(record, plan->backoff.error.text, &plan->place) == 0 &&
 	       upload_record_end(record) == 0;
 }
 
@@ -275,7 +275,7 @@ static bool has_gone(const struct upload_table *table)
 	return false;
 }
 
-void upload_records_done(struct upload_memory *journal)
+void upload_records_done(struct upload_state *journal)
 {
 	for (size_t i = 0; i < journal->record_count; i++)
 		buf_done(&journal->records[i]);
@@ -296,7 +296,7 @@ int upload_compact_prepare(struct upload_plan *plan)
 {
 	size_t count = plan->table.count / COMPACT_SEGMENTS_MAX + 1, next = 0;
 	int r = 0;
-	upload_records_done(&plan->journal); /* of an attempt that found no memory */
+	upload_records_done(&plan->journal); /* left by an attempt that ran out of memory */
 	plan->journal.records = calloc(count, sizeof(*plan->journal.records));
 	if (!plan->journal.records)
 		return -ENOMEM;
@@ -317,16 +317,16 @@ int upload_compact_prepare(struct upload_plan *plan)
 	return r;
 }
 
-/* ---- Learning from the place ---------------------------------------------------------------- */
+/* ---- Recovery from the remote ---- */
 
-void upload_forget_place(struct upload_plan *plan)
+void upload_forget_remote(struct upload_plan *plan)
 {
 	upload_table_done(&plan->table);
-	upload_damage_forget(&plan->trouble);
+	upload_damage_forget(&plan->backoff);
 	upload_chain_forget(plan);
 	upload_removals_restart(plan);
-	upload_snapshot_forget(&plan->round, &plan->source);
-	plan->journal.compact = true; /* as soon as the place is known again */
+	upload_round_forget(&plan->round, &plan->source);
+	plan->journal.compact = true; /* as soon as the remote is known again */
 }
 
 static int learn(struct upload_plan *plan, const struct chain_segment *listed,
@@ -338,7 +338,7 @@ static int learn(struct upload_plan *plan, const struct chain_segment *listed,
 	int r = upload_table_add(&plan->table, &entry->uuid, &s);
 	if (r < 0)
 		return r;
-	/* Objects beyond what the manifest says are looked at before they are believed. */
+	/* Objects beyond the listed length are checked before they count. */
 	s->full = coverage->blocks < entry->length ? coverage->blocks : entry->length;
 	if (s->full % size != 0 && !entry->ended)
 		s->full -= s->full % size;
@@ -348,14 +348,14 @@ static int learn(struct upload_plan *plan, const struct chain_segment *listed,
 	}
 	s->doubt = coverage->length + size;
 	s->trash = coverage->deltas;
-	s->known = true; /* it will, before anything is put */
+	s->known = true; /* it is journaled before any upload */
 	s->class = entry->class;
 	s->listed = entry->length;
 	s->listed_n = listed->n;
 	s->listed_ended = entry->ended;
 	s->summed = entry->summed;
 	s->sum = entry->sum;
-	/* One that was lost was not looked at, and keeps its own. */
+	/* A lost segment was not compared, and keeps its creation time. */
 	if (coverage->created_ns > 0)
 		s->created_ns = coverage->created_ns;
 	if (coverage->lost) {
@@ -393,7 +393,7 @@ int upload_recovered(struct upload_plan *plan)
 	if (read->newest.n > 0)
 		r = forget_but_lost(plan, &old);
 	else
-		upload_forget_place(plan);
+		upload_forget_remote(plan);
 	upload_table_done(&old);
 	for (size_t i = 0; i < read->count && r == 0; i++)
 		r = learn(plan, &read->segments[i], &plan->coverage[i]);

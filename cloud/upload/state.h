@@ -1,4 +1,4 @@
-/* What the uploader remembers in its journal, and what it learns from the place when that is lost. */
+/* Persists the upload state in the journal, and rebuilds it from the remote if that is lost. */
 #ifndef PROTOFS_CLOUD_UPLOAD_STATE_H
 #define PROTOFS_CLOUD_UPLOAD_STATE_H
 
@@ -12,27 +12,30 @@
 
 struct upload_plan;
 
-/* What becomes true when the record is in the journal. */
+/* What the record being written makes durable. */
 enum upload_saving { SAVING_NOTHING, SAVING_INTENTS, SAVING_DRAFT, SAVING_CONFIRM, SAVING_SOME };
 
-struct upload_memory {
-	struct buf record; /* under way */
+struct upload_state {
+	struct buf record; /* being written */
 	enum upload_saving saving;
-	bool has_chain;      /* a record that was loaded tells of the place */
-	bool gap;            /* records are missing: what it says of the place is old */
-	struct reterr fence; /* why it says that this store is fenced; code 0: it does not */
-	bool fence_noted; /* the uploader is FENCED, and no record about that is to be made any more */
-	bool newcomer;    /* there is none yet: nothing of this store was put to any place */
-	/* Of the source's losses, so many are in a record. It has to know of one before what comes instead can be taken for the rest. */
+	bool has_chain;      /* replay found a manifest chain */
+	bool gap;            /* records are missing, so the state is stale */
+	struct reterr fence; /* the journaled reason for fencing; code 0: none */
+	bool fence_noted;    /* FENCED, and needs no further record */
+	bool newcomer;       /* no journal: this store has never uploaded */
+	/*
+	 * Losses journaled so far. Each must be, before new bytes can be mistaken for the lost
+	 * ones.
+	 */
 	uint64_t losses;
-	bool compact;   /* that is to be done */
-	uint64_t bytes; /* appended since it was compact */
+	bool compact;   /* compaction is required */
+	uint64_t bytes; /* appended since the last compaction */
 	struct buf *records;
 	size_t record_count;
 };
 
-/* All records are loaded. 1: the session goes on from what they say; 0: it has to read the place. */
-MUST_CHECK int upload_memory_loaded(struct upload_plan *plan, struct reterr *err);
+/* Ends replay. Returns 1 if the session can resume from the journal, 0 if it must RECOVER. */
+MUST_CHECK int upload_state_loaded(struct upload_plan *plan, struct reterr *err);
 
 bool upload_some_due(const struct upload_plan *plan);
 /* Makes the record for SAVING. 1: it is to be appended; 0: there are no intents; -ENOMEM, -EFBIG. */
@@ -45,12 +48,12 @@ bool upload_compact_due(const struct upload_plan *plan);
 MUST_CHECK int upload_compact_prepare(struct upload_plan *plan);
 /* RECORDS have replaced the journal. If that fails, they are only freed. */
 void upload_compacted(struct upload_plan *plan);
-void upload_records_done(struct upload_memory *journal);
+void upload_records_done(struct upload_state *journal);
 
-/* RECOVER has read the place: what follows from that. Then it is not needed any more. */
+/* Applies what RECOVER read from the remote; upload_read_done() frees it. */
 MUST_CHECK int upload_recovered(struct upload_plan *plan);
 void upload_read_done(struct upload_plan *plan);
-/* Every part forgets what it knew of the place. The caller decides on the next phase. */
-void upload_forget_place(struct upload_plan *plan);
+/* Every part forgets what it knew of the remote. The caller decides on the next phase. */
+void upload_forget_remote(struct upload_plan *plan);
 
 #endif

@@ -1,3 +1,4 @@
+/* The table of segments, and the arithmetic of blocks and deltas. table.h has the invariants. */
 #include "cloud/upload/table.h"
 
 #include <errno.h>
@@ -119,8 +120,8 @@ bool upload_leaves(const struct upload_segment *s)
 static bool at_rest(const struct upload_segment *s)
 {
 	if (s->trash != UPLOAD_NONE || s->trash_sent != UPLOAD_NONE || s->unsaved ||
-	    s->intent_sent || s->sent_mask != 0 || s->compare_sent || s->gaps == GAPS_TOLD ||
-	    s->gaps == GAPS_SOUGHT || s->removal_sent || upload_leaves(s))
+	    s->intent_sent || s->sent_mask != 0 || s->compare_sent || s->gaps == GAPS_REPORTED ||
+	    s->gaps == GAPS_REPAIRING || s->removal_sent || upload_leaves(s))
 		return false;
 	return !s->here || (s->listed_ended && upload_progress(s) == s->durable &&
 			    upload_ended(s) && !upload_unlisted(s));
@@ -143,7 +144,7 @@ void upload_table_settle(struct upload_table *table)
 void upload_segment_see(struct upload_segment *s, const struct source_segment *seen,
 			uint64_t now_ms)
 {
-	/* Later small files may have been copied out of it: the place need not have the copy yet. */
+	/* Auxiliary files may have been copied out of it, and the copy may not be uploaded yet. */
 	if (!s->here && s->listed == 0)
 		s->class = seen->class;
 	s->here = true;
@@ -185,7 +186,7 @@ void upload_segment_returned(struct upload_segment *s)
 	s->unsaved = true;
 }
 
-/* The journal knows that it has to be, and what set out before it was removed has arrived. */
+/* Compare only once that need is journaled and earlier transfers have ended. */
 bool upload_next_compare(const struct upload_segment *s)
 {
 	return s->here && s->lost && s->lost_at == 0 && s->durable > 0 && !s->unsaved &&
@@ -197,7 +198,7 @@ uint64_t upload_covered(const struct upload_segment *s)
 	return s->tail_at <= s->full && s->tail_to > s->full ? s->tail_to : s->full;
 }
 
-/* Its last block goes up short: it ended, and is not foreign. */
+/* Whether its last block is uploaded short: it has ended, and is no client segment. */
 static bool upload_ends_short(const struct upload_segment *s)
 {
 	return s->here && s->final && !s->foreign;
@@ -276,7 +277,7 @@ void upload_block_back(const struct upload_table *table, struct upload_segment *
 	s->sent_mask &= ~bit_of(table, s, position);
 }
 
-/* Deltas of the block at POSITION may be left, and a whole block takes or will take their place. */
+/* Schedules the deltas of the block at POSITION for deletion. */
 static void discard(struct upload_segment *s, uint64_t position)
 {
 	if (s->trash == UPLOAD_NONE || s->trash > position)
@@ -293,7 +294,7 @@ void upload_block_done(const struct upload_table *table, struct upload_segment *
 		s->full = end_of_block(table, s, at);
 		s->done_mask >>= 1;
 		s->sent_mask >>= 1;
-		/* Its deltas are superfluous from now on. */
+		/* Its deltas are superseded from now on. */
 		if (s->tail_to > 0 && s->tail_at <= at) {
 			discard(s, s->tail_at);
 			s->tail_at = s->full;
@@ -317,7 +318,7 @@ bool upload_intend(const struct upload_table *table, struct upload_segment *s)
 	    upload_progress(s) >= s->target)
 		return false;
 	uint64_t from = delta_from(s, position);
-	/* A block that is full by now goes up as one. */
+	/* A block that has filled meanwhile is uploaded whole. */
 	if (s->full < position || from >= s->target || position + table->block_size <= s->durable)
 		return false;
 	s->intent_from = from;
@@ -367,7 +368,7 @@ void upload_delta_done(const struct upload_table *table, struct upload_segment *
 	s->tail_to = s->intent_to;
 	s->intent_to = 0;
 	s->intent_sent = false;
-	/* The block came first, out of a window that was under way. */
+	/* The block was confirmed before this delta. */
 	if (s->tail_at < s->full) {
 		discard(s, s->tail_at);
 		s->tail_to = 0;

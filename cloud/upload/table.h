@@ -1,16 +1,15 @@
 /*
- * What the uploader knows of each segment, and the arithmetic of which object comes next. Pure: no
- * I/O, no clock, no lock of its own (the plan's).
+ * The upload state of each segment, and the choice of its next object. Pure; guarded by the plan's
+ * lock.
  *
  * Invariants
- *  1. Objects cover [0, upload_covered()) without a gap, and all of them were confirmed by the place.
- *  2. FULL is a multiple of the block size, or the length of a segment that ended.
- *  3. Deltas are of one chain: each begins where the one before ends, or after UPLOAD_DELTAS_MAX of them with the
- *     block, and takes their place; only of the block at TAIL_AT, and only when all blocks before it are
- *     confirmed.
- *  4. A block is handed out only within UPLOAD_AHEAD blocks behind SAVED, the FULL that the journal
- *     knows: what may be in the place without the journal knowing it is bounded.
- *  5. LISTED never exceeds upload_covered(), and never shrinks.
+ *   1. Confirmed objects cover [0, upload_covered()) without a gap.
+ *   2. FULL is a multiple of the block size, or the length of an ended segment.
+ *   3. Deltas belong to the block at TAIL_AT, and all earlier blocks are confirmed. Each starts
+ *      where the last one ended; after UPLOAD_DELTAS_MAX, one delta replaces them all.
+ *   4. No block is sent more than UPLOAD_AHEAD blocks past SAVED, which bounds what the remote
+ *      can hold without a journal record.
+ *   5. LISTED never exceeds upload_covered(), and never shrinks.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_TABLE_H
 #define PROTOFS_CLOUD_UPLOAD_TABLE_H
@@ -27,65 +26,62 @@
 #include "base/uuid.h"
 
 enum {
-	UPLOAD_WINDOW = 64, /* blocks of a segment that may be on their way at once */
+	UPLOAD_WINDOW = 64, /* blocks of a segment that may be in flight at once */
 	UPLOAD_AHEAD = 128,
-	UPLOAD_DELTAS_MAX = 2000, /* of a block: a reader asks for each of them */
+	UPLOAD_DELTAS_MAX = 2000, /* per block; each costs a reader a request */
 };
 
-/* More are not carried: a restore has to know them all. */
+/* A restore must hold all of them in memory. */
 #define UPLOAD_SEGMENTS_MAX ((size_t)1 << 19)
 #define UPLOAD_NONE UINT64_MAX
 
-/* Whether the place has lost objects of a segment, whatever the journal says. */
+/* Whether confirmed objects of a segment are missing from the remote. */
 enum upload_gaps {
-	GAPS_UNKNOWN, /* nobody has said so */
-	GAPS_TOLD,    /* a check has: they are to be looked for, and put again */
-	GAPS_SOUGHT,  /* that is under way */
-	GAPS_LEFT,    /* they are not on this disk either */
+	GAPS_UNKNOWN,   /* none reported */
+	GAPS_REPORTED,  /* reported by a check; repair is pending */
+	GAPS_REPAIRING, /* repair is running */
+	GAPS_LEFT,      /* they are not on this disk either */
 };
 
-/*
- * What became of a removed segment in the place. A manifest lists it as gone after a round that began after the removal and
- * brought all that was here then: what took its place is there.
- */
+/* The life cycle of a removed segment in the remote. remove.h has the rules. */
 enum upload_gone {
-	GONE_NOT,     /* no manifest says so */
-	GONE_LISTED,  /* one does. Clones of earlier ones may still read its objects */
-	GONE_DUE,     /* that was long ago: they are being deleted */
+	GONE_NOT,     /* not marked as gone */
+	GONE_LISTED,  /* marked in a manifest; older clones may still read it */
+	GONE_DUE,     /* past its retention; being deleted */
 	GONE_DELETED, /* nothing is left of it */
-	GONE_BACK,    /* it is here again, and will be listed as a segment that is there */
+	GONE_BACK,    /* imported again; to be listed as live */
 };
 
 struct upload_segment {
-	/* As the source said last. HERE is false for what only the place has. */
+	/* From the last scan. HERE is false if only the remote has the segment. */
 	struct uuid uuid;
 	uint32_t number;
 	uint8_t class;
 	bool here, foreign, final, inherited;
 	uint64_t durable;
-	/* The journal knows it. 0: it was never here; UPLOAD_NONE: an older program did not note it. */
+	/* Journaled. 0: never on this disk; UPLOAD_NONE: not recorded by an older version. */
 	uint64_t created_ns;
 
 	/* Objects. */
-	uint64_t full;       /* whole blocks cover [0, full) */
-	uint64_t done_mask;  /* bit i: the block at full + i * block size is there */
-	uint64_t sent_mask;  /* ... is there or on its way */
-	uint64_t tail_at;    /* the block that the deltas are of */
-	uint64_t tail_to;    /* they cover [tail_at, tail_to); 0: there are none */
-	uint64_t tail_count; /* so many; the journal knows */
-	uint64_t joined_to;  /* the last one that took the place of others ends here; 0: none */
-	uint64_t intent_from, intent_to; /* the delta that the journal knows; to 0: none */
-	bool intent_saved;               /* it does know it */
-	bool intent_sent;                /* it is on its way */
-	bool intent_tried;               /* it may be in the place, whatever became of it */
+	uint64_t full;                   /* whole blocks cover [0, full) */
+	uint64_t done_mask;              /* bit i: the block at full + i * block size is there */
+	uint64_t sent_mask;              /* ... is there or in flight */
+	uint64_t tail_at;                /* the block that the deltas are of */
+	uint64_t tail_to;                /* they cover [tail_at, tail_to); 0: there are none */
+	uint64_t tail_count;             /* their number; journaled */
+	uint64_t joined_to;              /* end of the last delta that replaced others; 0: none */
+	uint64_t intent_from, intent_to; /* the next delta; to 0: none */
+	bool intent_saved;               /* it is journaled */
+	bool intent_sent;                /* it is in flight */
+	bool intent_tried;               /* it was attempted, and may exist */
 	uint64_t saved;                  /* FULL as the journal has it */
-	uint64_t saved_next;             /* ... as it has it when the record under way is there */
-	uint64_t doubt; /* objects that begin below it may be there already: look first */
-	uint64_t trash; /* superfluous deltas may be left of blocks from here on; UPLOAD_NONE: none */
+	uint64_t saved_next;             /* SAVED after the pending record */
+	uint64_t doubt;                  /* objects below this may exist: HEAD first */
+	uint64_t trash; /* superseded deltas may be left of blocks from here on; UPLOAD_NONE: none */
 	uint64_t trash_sent; /* ... from here are being deleted; UPLOAD_NONE: none */
-	bool unsaved;        /* the journal is to know more of it */
-	bool recorded;       /* it is in the record under way */
-	bool known; /* the journal knows it: objects of it may be in the place, and none was put before */
+	bool unsaved;        /* changed since its last record */
+	bool recorded;       /* it is in the record in progress */
+	bool known;          /* journaled, which precedes its first upload */
 
 	/* What the newest confirmed manifest says, and which manifest said it. */
 	uint64_t listed, listed_n;
@@ -94,24 +90,24 @@ struct upload_segment {
 
 	uint64_t target; /* how far the next delta reaches */
 
-	/* The snapshot under way. */
-	uint64_t goal; /* what it needs of this one */
-	bool pending;  /* it is not there yet */
+	/* The open round. */
+	uint64_t goal; /* the length that the round needs */
+	bool pending;  /* GOAL is not reached */
 
-	uint64_t behind_ms;       /* since when bytes are not listed; 0: all are */
-	bool broken;              /* it could not be read here, and is left alone ... */
-	uint64_t broken_until_ms; /* ... until then */
-	unsigned afar_failures;   /* so often in a row the place did not give what is only there */
+	uint64_t behind_ms;            /* time of the oldest unlisted byte; 0: none */
+	bool broken;                   /* it could not be read here, and is left alone ... */
+	uint64_t broken_until_ms;      /* ... until then */
+	unsigned remote_read_failures; /* consecutive failures to read evicted bytes */
 	/*
-	 * The place has more of it than there was here: what follows here from LOST_AT on does not go with
-	 * what is there, and nothing of it is put any more. The journal knows. LOST_AT 0: it was removed and
-	 * came back, perhaps with other bytes; it is compared before anything else is done with it.
+	 * The remote has bytes that this disk lost. Local bytes from LOST_AT on may conflict with
+	 * them, so the segment is no longer uploaded. LOST_AT 0: it was removed and imported again,
+	 * and must be compared first. Journaled.
 	 */
 	bool lost;
 	uint64_t lost_at;
-	bool compare_sent; /* that is under way */
+	bool compare_sent; /* the comparison is running */
 	enum upload_gaps gaps;
-	uint64_t left_in; /* the scan in which it was seen to be removed; 0: it is here, or never was in this session */
+	uint64_t left_in; /* the scan that saw its removal; 0: none in this session */
 	enum upload_gone gone;
 	bool removal_sent; /* objects of it are being deleted */
 	bool vacant;       /* there is no such segment: the entry is free */
@@ -136,45 +132,43 @@ void upload_table_done(struct upload_table *table);
 
 /* NULL: there is none. Pointers live until the next upload_table_add. */
 struct upload_segment *upload_table_find(const struct upload_table *table, const struct uuid *uuid);
-/* -ENOMEM; -E2BIG more than UPLOAD_SEGMENTS_MAX. One that is there is returned as it is. */
+/* Finds or adds an entry. -ENOMEM; -E2BIG more than UPLOAD_SEGMENTS_MAX. */
 MUST_CHECK int upload_table_add(struct upload_table *table, const struct uuid *uuid,
 				struct upload_segment **ret);
 /* Puts it on the list of active ones. */
 void upload_table_wake(struct upload_table *table, struct upload_segment *segment);
-/* Takes those off the list that have nothing left to do, ever; and forgets removed ones of which nothing was put. */
+/* Deactivates finished segments, and drops removed ones that were never uploaded. */
 void upload_table_settle(struct upload_table *table);
-/* Nobody has to know of SEGMENT any more. It is not active. */
+/* Frees the entry of an inactive SEGMENT. */
 void upload_table_forget(struct upload_table *table, struct upload_segment *segment);
 
-/* Takes over what the source says, at NOW_MS. Sets LOST if it says less than was put. */
+/* Applies a scan result. Sets LOST if the segment is shorter than what was uploaded. */
 void upload_segment_see(struct upload_segment *segment, const struct source_segment *seen,
 			uint64_t now_ms);
 
 /* Bytes from 0 that objects cover. */
 uint64_t upload_covered(const struct upload_segment *segment);
-/*
- * It ended, and all of it is there: as blocks, but for one that another store ended or clients wrote.
- */
+/* Whether it has ended and is fully uploaded. Inherited and client segments may end in deltas. */
 bool upload_ended(const struct upload_segment *segment);
 /* How far it got towards TARGET and GOAL. */
 uint64_t upload_progress(const struct upload_segment *segment);
 /* Bytes from 0 that are here, and that the newest manifest has. */
 uint64_t upload_safe(const struct upload_segment *segment);
-/* A manifest has something new to say of it. */
+/* Whether its manifest entry is outdated. */
 bool upload_unlisted(const struct upload_segment *segment);
 
 /* SEEN was created at another time than the one that the journal knows under this name. */
 bool upload_is_another(const struct upload_segment *segment, const struct source_segment *seen);
 /*
- * It is gone, or another one of its name may have taken its place: what the place has of it is to be compared. If that was
- * to be deleted, some of it may be missing: it is put anew.
+ * The segment may have been replaced under the same UUID, so its objects must be compared. If they
+ * were being deleted, it is uploaded again.
  */
 void upload_segment_returned(struct upload_segment *segment);
-/* It was removed, which the next manifest that can is to say. */
+/* Whether it was removed and no manifest says so yet. */
 bool upload_leaves(const struct upload_segment *segment);
-/* Nothing of it is on its way to the place, or being done there. */
+/* Whether no step for it is in flight. */
 bool upload_is_quiet(const struct upload_segment *segment);
-/* That is its next step. */
+/* Whether a comparison is its next step. */
 bool upload_next_compare(const struct upload_segment *segment);
 
 /* The next block to put; false: none now. */
@@ -182,22 +176,22 @@ bool upload_next_block(const struct upload_table *table, const struct upload_seg
 		       uint64_t *ret_position, uint64_t *ret_end);
 void upload_block_sent(const struct upload_table *table, struct upload_segment *segment,
 		       uint64_t position);
-/* It failed. */
+/* Requeues a block whose upload failed. */
 void upload_block_back(const struct upload_table *table, struct upload_segment *segment,
 		       uint64_t position);
 void upload_block_done(const struct upload_table *table, struct upload_segment *segment,
 		       uint64_t position);
 
 /*
- * Deltas from TRASH on that end at or below it are superfluous: a block or a later delta has their bytes. They may go
+ * Deltas from TRASH on that end at or below it are superseded: a block or a later delta has their bytes. They may go
  * when a manifest lists that.
  */
 uint64_t upload_superfluous(const struct upload_segment *segment);
 bool upload_may_delete(const struct upload_segment *segment);
 
-/* Sets the intent of the delta that its target needs; false: none is needed, or one is under way. */
+/* Sets the intent of the delta that its target needs; false: none is needed, or one is in progress. */
 bool upload_intend(const struct upload_table *table, struct upload_segment *segment);
-/* The intended delta may be put now. Drops an intent that a block has made superfluous. */
+/* The intended delta may be put now. Drops an intent that a block has made superseded. */
 bool upload_next_delta(const struct upload_table *table, struct upload_segment *segment);
 void upload_delta_done(const struct upload_table *table, struct upload_segment *segment);
 

@@ -1,7 +1,7 @@
 /*
- * The uploader with threads: a planner, which does the serial steps of the plan and reports, and
- * transfer threads, each of which holds at most one block in memory. Nothing is queued: whoever is
- * free asks the plan what is next. See upload_plan.h for the protocol.
+ * The uploader's threads. A planner runs the serial steps and reports events; each transfer thread
+ * holds at most one block. There is no queue: an idle thread asks the plan (plan.h) for its next
+ * step.
  *
  * One lock guards the plan. It is never held across I/O or a callback.
  */
@@ -21,9 +21,9 @@ enum {
 	KEEP_DEFAULT_MS = 86400000,
 	DELETE_SIZE = 128, /* of the request that deletes an object */
 	TRANSFER_NICE = 10,
-	SCAN_PAUSE_MS = 10,   /* between looks at the source, at least ... */
-	SCAN_SHARE = 20,      /* ... and so many times what one takes */
-	STRANGE_CLOCK_MS = 2, /* how often a clock that is not the system's is looked at */
+	SCAN_PAUSE_MS = 10,   /* minimum pause between scans */
+	SCAN_SHARE = 20,      /* the pause as a multiple of a scan's duration */
+	STRANGE_CLOCK_MS = 2, /* polling interval for a test's fake clock */
 };
 
 /* ---- Time ----------------------------------------------------------------------------------- */
@@ -43,7 +43,7 @@ void uploader_wait(struct uploader *u, pthread_cond_t *cond, uint64_t at_ms)
 	if (at_ms <= now_ms)
 		return;
 	uint64_t wait_ms = at_ms - now_ms;
-	/* Nobody wakes us when a test moves its clock. */
+	/* A fake clock advances without a signal, so poll. */
 	if (u->clock != clock_system() && wait_ms > STRANGE_CLOCK_MS)
 		wait_ms = STRANGE_CLOCK_MS;
 	const struct timespec until = cond_deadline(wait_ms);
@@ -60,23 +60,24 @@ static void report(struct uploader *u, const struct reterr *event)
 	pthread_mutex_lock(&u->lock);
 }
 
-/* What changed is told once. The lock is held, and given up meanwhile. */
-static void tell(struct uploader *u)
+/* Reports each state change once. Temporarily releases the lock. */
+static void report_news(struct uploader *u)
 {
 	struct upload_plan *plan = &u->plan;
 	struct reterr event;
-	/* The journal learns it first: a source that is fenced takes no record. */
-	if (plan->trouble.state == UPLOADER_FENCED && plan->journal.fence_noted && !u->fence_told) {
-		event = plan->trouble.error;
+	/* Journal the fence first: a fenced source accepts no record. */
+	if (plan->backoff.state == UPLOADER_FENCED && plan->journal.fence_noted &&
+	    !u->fence_reported) {
+		event = plan->backoff.error;
 		pthread_mutex_unlock(&u->lock);
-		if (!upload_is_member(plan)) /* its cluster decides who writes */
+		if (!upload_is_member(plan)) /* in a cluster, only an election deposes */
 			u->io.source->ops->fence(u->io.source, &event);
 		pthread_mutex_lock(&u->lock);
-		u->fence_told = true;
+		u->fence_reported = true;
 	}
-	if (upload_take_notice(&plan->trouble, &event))
+	if (upload_take_notice(&plan->backoff, &event))
 		report(u, &event);
-	if (upload_take_news(&plan->trouble, &event))
+	if (upload_take_news(&plan->backoff, &event))
 		report(u, &event);
 }
 
@@ -85,7 +86,7 @@ static void planner_step(struct uploader *u, struct upload_io *io, const struct 
 	struct upload_result result;
 	uint64_t began_ms = uploader_now_ms(u);
 	if (step->kind == UPLOAD_SCAN)
-		atomic_store(&u->changed, false); /* before it looks */
+		atomic_store(&u->changed, false); /* before the scan, so that no change is missed */
 	pthread_mutex_unlock(&u->lock);
 	upload_exec(io, &u->plan, step, &result);
 	pthread_mutex_lock(&u->lock);
@@ -108,15 +109,15 @@ static void *planner(void *arg)
 	uint64_t wake_ms = UINT64_MAX;
 	pthread_mutex_lock(&u->lock);
 	while (!u->stopping) {
-		tell(u);
+		report_news(u);
 		if (u->stopping)
 			break;
 		/*
-		 * One look at the clock a turn: whatever is due at some time finds it behind NOW_MS, and is seen
-		 * by this turn, or before it, and is waited for. None passes in between.
+		 * Read the clock once per iteration, so that each timer is either handled now or
+		 * waited for.
 		 */
 		const uint64_t now_ms = uploader_now_ms(u);
-		/* The others wait for times here, too. */
+		/* The planner also keeps the timers of the transfer threads. */
 		if (wake_ms <= now_ms)
 			(void)pthread_cond_broadcast(&u->work);
 		const uint64_t closed = u->plan.round.closed, ended = u->plan.round.ended;
@@ -128,10 +129,10 @@ static void *planner(void *arg)
 			continue;
 		if (closed != u->plan.round.closed || ended != u->plan.round.ended) {
 			(void)pthread_cond_broadcast(&u->done);
-			continue; /* somebody may wait for the round after that one */
+			continue; /* a caller may be waiting for the next round */
 		}
-		if (u->plan.trouble.news || u->plan.trouble.notice.code != 0 ||
-		    (u->plan.trouble.state == UPLOADER_FENCED && !u->fence_told))
+		if (u->plan.backoff.news || u->plan.backoff.notice.code != 0 ||
+		    (u->plan.backoff.state == UPLOADER_FENCED && !u->fence_reported))
 			continue;
 		uploader_wait(u, &u->planner_work, wake_ms);
 	}
@@ -140,7 +141,7 @@ static void *planner(void *arg)
 	return NULL;
 }
 
-/* Returns when SIZE more bytes may go. */
+/* Reserves bandwidth for SIZE bytes, and returns when they may be sent. */
 static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 {
 	uint64_t now_us = 1000 * uploader_now_ms(u);
@@ -150,7 +151,7 @@ static uint64_t take_bandwidth(struct uploader *u, uint64_t size)
 	return at_us;
 }
 
-/* Waits until then. The lock is held, and given up meanwhile. */
+/* Sleeps until the reserved time. Temporarily releases the lock. */
 static void wait_bandwidth(struct uploader *u, uint64_t size)
 {
 	const uint64_t at_us = take_bandwidth(u, size);
@@ -163,7 +164,7 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	struct upload_result result = {.r = -ECANCELED};
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
-	else if (step->kind == UPLOAD_REMOVE) /* how much it takes is known when it is done */
+	else if (step->kind == UPLOAD_REMOVE) /* charged afterwards, when its size is known */
 		wait_bandwidth(u, 0);
 	if (!u->stopping) {
 		pthread_mutex_unlock(&u->lock);
@@ -174,11 +175,11 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	upload_plan_done_step(&u->plan, uploader_now_ms(u), step, &result);
 	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->work);
-	if (step->kind == UPLOAD_MEND)
+	if (step->kind == UPLOAD_REPAIR)
 		(void)pthread_cond_broadcast(&u->done);
 }
 
-/* Whoever has nothing to send keeps no buffer. The lock is held, and given up meanwhile. */
+/* Frees the buffer of an idle thread, and waits. Temporarily releases the lock. */
 static void await_work(struct uploader *u, struct upload_io *io)
 {
 	upload_io_done(io);
@@ -191,8 +192,8 @@ static void *transferrer(void *arg)
 	struct upload_io io = u->io;
 	struct upload_step step;
 	/*
-	 * Commits go first where processors are scarce. Not the idle class: who holds a lock that a commit
-	 * waits for must get on. On Linux this is the thread's own, and lowering it is always allowed.
+	 * Yield the CPU to commits. SCHED_IDLE would risk priority inversion on the engine's locks.
+	 * On Linux the nice value is per thread, and raising it needs no privilege.
 	 */
 	(void)setpriority(PRIO_PROCESS, (id_t)gettid(), TRANSFER_NICE);
 	pthread_mutex_lock(&u->lock);
@@ -210,7 +211,7 @@ static void *transferrer(void *arg)
 static void source_changed(void *arg)
 {
 	struct uploader *u = arg;
-	/* By each commit: those who make them do not wait for each other here. */
+	/* Called by every commit, so avoid contending for the lock. */
 	if (atomic_exchange(&u->changed, true))
 		return;
 	pthread_mutex_lock(&u->lock);
@@ -261,7 +262,7 @@ static void stop_threads(struct uploader *u)
 	for (unsigned i = 0; i < u->thread_count; i++)
 		(void)pthread_join(u->threads[i], NULL);
 	u->thread_count = 0;
-	/* Those who wait for us are on their way out. */
+	/* Wait for cancelled callers to return. */
 	pthread_mutex_lock(&u->lock);
 	while (u->waiting > 0)
 		(void)pthread_cond_wait(&u->left, &u->lock);

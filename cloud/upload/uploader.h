@@ -1,4 +1,4 @@
-/* The uploader's insides, shared by its threads (uploader.c) and those who ask it (uploader_ask.c). */
+/* The uploader's state, shared by its threads (uploader.c) and its callers (uploader_status.c). */
 #ifndef PROTOFS_CLOUD_UPLOAD_UPLOADER_H
 #define PROTOFS_CLOUD_UPLOAD_UPLOADER_H
 
@@ -16,7 +16,7 @@ enum {
 };
 
 struct uploader {
-	struct remote_keeper keeper; /* first: it is cast back */
+	struct remote_keeper keeper; /* must be first */
 
 	/* Fixed. */
 	struct upload_io io; /* each thread has a copy, with a buffer of its own */
@@ -28,27 +28,27 @@ struct uploader {
 	pthread_t threads[1 + CLOUD_TRANSFERS_MAX + UPLOADER_AHEAD];
 	unsigned thread_count;
 
-	/* The source changed, and nobody has begun to look at it since: whoever says so again is not needed. */
+	/* A change awaits the next scan, so further notifications can skip the lock. */
 	atomic_bool changed;
 
 	pthread_mutex_t lock;        /* guards the rest */
 	pthread_cond_t work;         /* for the transfer threads */
 	pthread_cond_t planner_work; /* for the planner */
-	pthread_cond_t done;         /* for those who wait until something is in the place */
-	pthread_cond_t left;         /* the last of those is gone */
+	pthread_cond_t done;         /* for callers that wait for an upload */
+	pthread_cond_t left;         /* the last such caller has returned */
 	bool stopping;
 	bool keeper_stopped;
-	bool fence_told;
-	unsigned waiting; /* of those on DONE */
-	uint64_t free_us; /* when the bandwidth has room again */
+	bool fence_reported;
+	unsigned waiting; /* callers waiting on DONE */
+	uint64_t free_us; /* when the rate limit allows the next transfer */
 	struct upload_plan plan;
 };
 
 uint64_t uploader_now_ms(const struct uploader *uploader);
-/* Waits for COND until AT_MS (UINT64_MAX: for ever). The lock is held; wakes for no reason, too. */
+/* Waits on COND until AT_MS (UINT64_MAX: no limit). The lock is held. May wake spuriously. */
 void uploader_wait(struct uploader *uploader, pthread_cond_t *cond, uint64_t at_ms);
 
-/* uploader_ask.c */
+/* uploader_status.c */
 void uploader_keeper_init(struct uploader *uploader);
 
 #endif

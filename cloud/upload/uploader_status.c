@@ -1,4 +1,4 @@
-/* What others ask of the uploader: status, flush, and whether bytes are safe. */
+/* The uploader as its callers see it: flush, the durability barrier, and status. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -16,7 +16,7 @@ struct waiter {
 	uint64_t until_ms;
 	bool keeper;
 	const struct remote_caller *caller;
-	uint64_t ticket; /* of the snapshot that he waits for; 0: none yet */
+	uint64_t ticket; /* the awaited round; 0: none yet */
 };
 
 static bool is_over(const struct uploader *u, const struct waiter *w)
@@ -29,34 +29,33 @@ static bool is_there(const struct uploader *u, const struct waiter *w)
 	return w->ticket > 0 && u->plan.round.closed >= w->ticket;
 }
 
-/* -EAGAIN: he has to wait on. */
+/* Returns the wait's result, or -EAGAIN to keep waiting. */
 static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 {
 	const struct upload_plan *plan = &u->plan;
-	if (w->safe(u, w->what) || (is_there(u, w) && plan->trouble.damage.gaps == 0))
+	if (w->safe(u, w->what) || (is_there(u, w) && plan->backoff.damage.gaps == 0))
 		return 0;
-	if (plan->trouble.state == UPLOADER_FENCED) {
+	if (plan->backoff.state == UPLOADER_FENCED) {
 		if (err)
-			*err = plan->trouble.error;
+			*err = plan->backoff.error;
 		return -EROFS;
 	}
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
 		return reterr_set(err, -EINTR, "whoever waited for the cloud is gone");
-	if (is_over(u, w) && plan->trouble.damage.broken > 0)
-		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.broken_why.text);
-	if (is_there(u, w) && plan->trouble.damage.gaps_left > 0)
-		return reterr_set(err, -EROFS, "%s", plan->trouble.damage.gaps_why.text);
+	if (is_over(u, w) && plan->backoff.damage.broken > 0)
+		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.broken_why.text);
+	if (is_there(u, w) && plan->backoff.damage.gaps_left > 0)
+		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.gaps_why.text);
 	if (uploader_now_ms(u) >= w->until_ms)
 		return reterr_set(err, -ETIMEDOUT, "not all is uploaded yet");
 	return -EAGAIN;
 }
 
 /*
- * Until SAFE, or until a snapshot that began after the call is in the place: then all that was
- * durable at the call is. A waiter makes the next round begin at once. If that snapshot is over and lacks what is
- * broken here, he would wait for ever.
+ * Waits until SAFE holds, or a round that began after the call is complete. A waiter starts the
+ * next round at once. If that round ends without an unreadable segment, the wait fails.
  */
 static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 {
@@ -64,14 +63,17 @@ static int wait_for(struct uploader *u, struct waiter w, struct reterr *err)
 	pthread_mutex_lock(&u->lock);
 	u->waiting++;
 	while ((r = judge(u, &w, err)) == -EAGAIN) {
-		/* What that snapshot lacked is mended or gone by now: the next one has all. */
+		/*
+		 * The segment that the round lacked is repaired or removed: wait for the next
+		 * round.
+		 */
 		if (is_over(u, &w) && !is_there(u, &w))
 			w.ticket = 0;
 		if (w.ticket == 0) {
 			w.ticket = upload_plan_want(&u->plan, uploader_now_ms(u));
 			(void)pthread_cond_signal(&u->planner_work);
 		}
-		/* Not everything that makes a caller go is told. */
+		/* Poll, since not every interruption is signalled. */
 		uint64_t look_ms = uploader_now_ms(u) + CALLER_LOOK_MS;
 		uploader_wait(u, &u->done, w.caller && look_ms < w.until_ms ? look_ms : w.until_ms);
 	}
@@ -130,7 +132,7 @@ bool uploader_knows(struct uploader *u, const struct uuid *segment)
 	return known;
 }
 
-/* ---- The keeper ----------------------------------------------------------------------------- */
+/* ---- The durability barrier ---- */
 
 struct lengths {
 	const struct remote_length *lengths;
@@ -180,7 +182,7 @@ static int keeper_wait_root(struct remote_keeper *keeper, uint64_t seq,
 	return keeper_wait(keeper, root_safe, &seq, caller, err);
 }
 
-/* All look at their callers: there are few, and it happens when somebody is killed. */
+/* Wakes all waiters to check their callers. This is rare, and they are few. */
 static void keeper_caller_left(struct remote_keeper *keeper)
 {
 	struct uploader *u = (struct uploader *)keeper;
@@ -251,7 +253,7 @@ struct behinds {
 	uint32_t after;
 };
 
-/* What was known when the source was last looked at; it is asked again, so that the answer is of now. */
+/* Copies the table's view, which the caller then compares with the source's current lengths. */
 static void copy_behind(struct uploader *u, struct behinds *ret)
 {
 	const struct upload_table *table = &u->plan.table;
@@ -288,7 +290,7 @@ static bool is_among(const struct behinds *behinds, const struct uuid *segment)
 	return false;
 }
 
-/* What the place lacks of SEGMENT, unless BEHINDS have it. The planner may have found it since they were copied. */
+/* Returns SEGMENT's backlog unless BEHINDS covers it. The planner may have added it since. */
 static uint64_t behind_besides(struct uploader *u, const struct behinds *behinds,
 			       const struct source_segment *segment)
 {
@@ -325,9 +327,9 @@ static void measure(struct uploader *u, const struct behinds *behinds, uint64_t 
 
 static enum uploader_state state_of(const struct upload_plan *plan)
 {
-	if (plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0)
-		return plan->trouble.state;
-	if (plan->trouble.damage.broken > 0 || plan->trouble.damage.gaps_left > 0)
+	if (plan->backoff.state == UPLOADER_FENCED || plan->backoff.retry_ms > 0)
+		return plan->backoff.state;
+	if (plan->backoff.damage.broken > 0 || plan->backoff.damage.gaps_left > 0)
 		return UPLOADER_FAILED;
 	bool busy = plan->transfers_out > 0 || plan->draft.state >= DRAFT_PRINTED || plan->look ||
 		    upload_dirty(plan);
@@ -337,7 +339,7 @@ static enum uploader_state state_of(const struct upload_plan *plan)
 void uploader_status(struct uploader *u, struct uploader_status *ret)
 {
 	const struct upload_plan *plan = &u->plan;
-	const struct upload_damage *damage = &plan->trouble.damage;
+	const struct upload_damage *damage = &plan->backoff.damage;
 	struct behinds behinds;
 	pthread_mutex_lock(&u->lock);
 	uint64_t now_ms = uploader_now_ms(u);
@@ -353,19 +355,19 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		.in_flight = plan->transfers_out,
 		.removed = plan->removals.waiting,
 		.bytes_removed = plan->removals.bytes,
-		.retry_ms = plan->trouble.retry_ms > now_ms ? plan->trouble.retry_ms - now_ms : 0,
+		.retry_ms = plan->backoff.retry_ms > now_ms ? plan->backoff.retry_ms - now_ms : 0,
 		.conditional = plan->conditional,
-		.held_up = plan->trouble.state == UPLOADER_FENCED || plan->trouble.retry_ms > 0,
+		.held_up = plan->backoff.state == UPLOADER_FENCED || plan->backoff.retry_ms > 0,
 	};
 	if (ret->held_up)
-		ret->error = plan->trouble.error;
+		ret->error = plan->backoff.error;
 	else if (damage->broken > 0 || damage->gaps_left > 0)
 		ret->error = damage->broken > 0 ? damage->broken_why : damage->gaps_why;
 	if (plan->source.root_behind_ms > 0 && now_ms > plan->source.root_behind_ms)
 		ret->ms_behind = now_ms - plan->source.root_behind_ms;
 	copy_behind(u, &behinds);
-	/* Who reads that it is fenced may rely on the source being so. */
-	if (plan->trouble.state == UPLOADER_FENCED && !u->fence_told) {
+	/* Report FENCED only once the source is read-only. */
+	if (plan->backoff.state == UPLOADER_FENCED && !u->fence_reported) {
 		ret->state = UPLOADER_BUSY;
 		ret->error = (struct reterr){.code = 0};
 	}

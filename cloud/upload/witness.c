@@ -22,19 +22,19 @@ static uint64_t known_length(const struct upload_segment *s)
 	return larger(larger(upload_covered(s), s->listed), s->intent_to);
 }
 
-static int tell_all(const struct upload_plan *plan, upload_witness_fn *fn, void *arg)
+static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, void *arg)
 {
 	int r = 0;
 
 	/* Of another owner's chain nothing was ever here. */
-	if (plan->trouble.state == UPLOADER_FENCED || mutated(MUTATE_UPLOAD_WITNESS_IGNORED))
+	if (plan->backoff.state == UPLOADER_FENCED || mutated(MUTATE_UPLOAD_WITNESS_IGNORED))
 		return 0;
 	for (size_t i = 0; i < plan->table.count && r == 0; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];
 		if (!s->lost && s->gone == GONE_NOT && known_length(s) > 0)
 			r = fn(arg, &s->uuid, known_length(s));
 	}
-	/* A manifest on its way may list blocks of which no record tells yet. */
+	/* A manifest in flight may list blocks of which no record tells yet. */
 	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
 		const struct manifest_segment *entry = &plan->draft.manifest.segments[i];
 		const struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
@@ -45,12 +45,12 @@ static int tell_all(const struct upload_plan *plan, upload_witness_fn *fn, void 
 }
 
 /*
- * The newest root that was published here, as far as the journal knows. That of a manifest on its way, too: it may be in the place
+ * The newest root that was published here, as far as the journal knows. That of a manifest in flight, too: it may be in the remote
  * though no record says so yet, and only what was published is ever listed.
  */
 static struct source_root newest_root(const struct upload_plan *plan)
 {
-	if (plan->trouble.state == UPLOADER_FENCED)
+	if (plan->backoff.state == UPLOADER_FENCED)
 		return (struct source_root){.seq = 0};
 	bool on_its_way = plan->draft.state >= DRAFT_PRINTED &&
 			  plan->draft.manifest.root.seq > plan->chain.root.seq;
@@ -65,7 +65,7 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);
 	/* What it says before its damage was durable as well. */
-	int told = r == 0 || r == -EBADMSG ? tell_all(&plan, fn, arg) : 0;
+	int told = r == 0 || r == -EBADMSG ? report_all(&plan, fn, arg) : 0;
 	if (r == 0 && ret_root)
 		*ret_root = newest_root(&plan);
 	upload_plan_done(&plan);
@@ -174,7 +174,7 @@ int upload_witness_learn(struct segment_source *source, const struct uuid *store
 	struct block_store *place;
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);
-	if (r == 0 && plan.journal.gap && plan.trouble.state != UPLOADER_FENCED) {
+	if (r == 0 && plan.journal.gap && plan.backoff.state != UPLOADER_FENCED) {
 		r = place_of(arg, err, &place);
 		if (r == 0)
 			r = learn_all(source, &plan, place, err);

@@ -431,7 +431,7 @@ static bool drive(struct sim_cloud *cloud)
 		upload_plan_changed(cloud->plan, cloud->now_ms);
 		while (steps < ROUND_STEPS_MAX && one_step(cloud, &random))
 			steps++;
-		if (steps == ROUND_STEPS_MAX || cloud->plan->trouble.state == UPLOADER_FENCED)
+		if (steps == ROUND_STEPS_MAX || cloud->plan->backoff.state == UPLOADER_FENCED)
 			break;
 		if (rounds > 1 && !upload_dirty(cloud->plan) && cloud->plan->phase == PHASE_RUN &&
 		    cloud->plan->draft.state < DRAFT_PRINTED && !upload_removals_wait(cloud->plan))
@@ -502,7 +502,7 @@ void sim_cloud_settle(struct sim_cloud *cloud, struct disk *disk)
 		model_problem(cloud->model, "it is read-only");
 	else if (!drive(cloud))
 		model_problem(cloud->model, "the uploader does not come to rest: %s",
-			      cloud->plan->trouble.error.text);
+			      cloud->plan->backoff.error.text);
 	else
 		check_whole(cloud);
 	check_place(cloud);

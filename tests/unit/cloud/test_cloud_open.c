@@ -88,7 +88,7 @@ START_TEST(a_directory)
 }
 END_TEST
 
-/* A filesystem that is mounted after us: a directory that is empty, or not there, is not the place. */
+/* A filesystem that is mounted after us: a directory that is empty, or not there, is not the remote. */
 START_TEST(a_directory_that_is_awaited)
 {
 	char url[256], path[256];
@@ -114,7 +114,7 @@ START_TEST(a_directory_that_is_awaited)
 			(void)snprintf(path, sizeof(path), "%s/nas/bucket", dir);
 		(void)mkdir(path, 0700);
 	}
-	/* Nothing was put to it, but it was made to be the place. */
+	/* Nothing was put to it, but it was made to be the remote. */
 	struct block_store *other;
 	ck_assert_int_eq(cloud_open(url, &make, &err, &other), 0);
 	block_store_free(other);

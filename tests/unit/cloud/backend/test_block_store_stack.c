@@ -1,4 +1,4 @@
-/* What stands on a place for blocks: counting, retrying, verifying; and the faulty one of tests/lib. */
+/* What stands on a remote for blocks: counting, retrying, verifying; and the faulty one of tests/lib. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
@@ -15,7 +15,7 @@
 
 #define KEY "wal/01234567-89ab-cdef-0123-456789abcdef/00000000000000000000"
 
-/* ---- A place that answers as a script says ---- */
+/* ---- A remote that answers as a script says ---- */
 
 enum { SCRIPT_MAX = 64 };
 
@@ -312,7 +312,7 @@ END_TEST
 
 START_TEST(the_put_of_another_is_not_ours)
 {
-	static const char *const others[] = {"yours", "mind"}; /* another size; another sum */
+	static const char *const others[] = {"yours", "mind"}; /* another size; another checksum */
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++) {
 		struct reterr err = {0};
 		setup_retrying(1, 0);
@@ -510,7 +510,7 @@ START_TEST(requests_are_counted)
 	ck_assert_int_eq(s.last_error.code, -EACCES);
 	ck_assert_str_eq(s.last_error.text, "the script says -13");
 	ck_assert_uint_gt(s.failing_since_ms, 0);
-	ck_assert_uint_eq(s.moved_ms, 0); /* nothing is under way */
+	ck_assert_uint_eq(s.moved_ms, 0); /* nothing is in progress */
 	ck_assert_int_eq(put("x", NULL), 0);
 	block_store_status(store, &s);
 	ck_assert_uint_eq(s.failures, 2);
@@ -553,7 +553,7 @@ END_TEST
 
 START_TEST(what_was_damaged_on_the_way_is_got_again)
 {
-	/* One in four comes damaged or cut: both attempts of a get are rarely so. */
+	/* One in four comes corrupt or cut: both attempts of a get are rarely so. */
 	const struct faulty_options options = {.seed = 5, .corrupt = 125, .cut = 125};
 	unsigned failed = 0;
 	setup_verifying(&options);

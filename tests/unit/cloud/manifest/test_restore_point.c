@@ -1,4 +1,4 @@
-/* Restore points out of places that are whole, damaged and hostile. */
+/* Restore points out of places that are whole, corrupt and hostile. */
 #include <inttypes.h>
 
 #include "tests/unit/cloud/upload/upload_driver.h"
@@ -171,7 +171,7 @@ START_TEST(test_missing)
 }
 END_TEST
 
-/* What is before the gap counts, what is behind it does not, and the sum is of more than there is. */
+/* What is before the gap counts, what is after it does not, and the checksum is of more than there is. */
 static void check_left(uint64_t length, uint64_t lost)
 {
 	struct restore_point point;
@@ -273,7 +273,7 @@ START_TEST(test_gaps)
 	ck_assert_int_eq(restore_point_find(stack, true, NULL, &point), 0);
 	ck_assert_uint_eq(point.manifest, last);
 	restore_point_done(&point);
-	/* One that it does name is; whoever has the bytes can say it anew. */
+	/* One that it does name is; whoever has the bytes can say it again. */
 	delete_manifest(950);
 	ck_assert_int_eq(find("manifest 950 is missing"), -EBADMSG);
 	ck_assert_int_eq(find("`protofs fsck --cloud --repair`"), -EBADMSG);

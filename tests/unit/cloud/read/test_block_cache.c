@@ -1,4 +1,4 @@
-/* The cache of blocks: what is read is what was put, whatever the disk, the place and other threads do. */
+/* The cache of blocks: what is read is what was put, whatever the disk, the remote and other threads do. */
 #include <check.h>
 #include <dirent.h>
 #include <errno.h>
@@ -25,7 +25,7 @@
 enum { BLOCK = 64 << 10, DISK = BLOCK + 4096 };
 
 static char dir[TEMP_DIR_SIZE];
-static struct block_store *memory, *store; /* the place, and what the cache sees of it */
+static struct block_store *memory, *store; /* the remote, and what the cache sees of it */
 static struct block_cache *cache;
 static struct faulty_options faults;
 
@@ -391,7 +391,7 @@ START_TEST(damage_that_comes_while_it_runs_is_noticed)
 }
 END_TEST
 
-/* Whose cache is lent finds every file in it again, the damaged one, too. */
+/* Whose cache is lent finds every file in it again, the corrupt one, too. */
 START_TEST(what_is_lent_is_only_read)
 {
 	char own[TEMP_DIR_SIZE], spoiled[512], gone[512];
@@ -929,23 +929,23 @@ START_TEST(any_number_is_kept)
 END_TEST
 
 /* The block is in memory, and stays there until it is let go, as if somebody were reading it. */
-static struct flight *hold_large(unsigned number)
+static struct fetch *hold_large(unsigned number)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	(void)key_of(1000 + number, key);
 	const struct hash id = hash_of(key, strlen(key));
 	pthread_mutex_lock(&cache->lock);
-	struct flight *flight = cache_flight_find(cache, &id);
-	ck_assert_ptr_nonnull(flight);
-	flight->refs++;
+	struct fetch *fetch = cache_fetch_find(cache, &id);
+	ck_assert_ptr_nonnull(fetch);
+	fetch->refs++;
 	pthread_mutex_unlock(&cache->lock);
-	return flight;
+	return fetch;
 }
 
-static void let_go(struct flight *flight)
+static void let_go(struct fetch *fetch)
 {
 	pthread_mutex_lock(&cache->lock);
-	cache_flight_unref(cache, flight);
+	cache_fetch_unref(cache, fetch);
 	pthread_mutex_unlock(&cache->lock);
 }
 
@@ -962,11 +962,11 @@ START_TEST(large_blocks)
 	}
 	/* From memory, whatever happens to the file; and the memory is given back by itself. */
 	check_large(30);
-	struct flight *flight = hold_large(30); /* The disk may take longer than CACHE_PARKED_MS. */
+	struct fetch *fetch = hold_large(30); /* The disk may take longer than CACHE_PARKED_MS. */
 	wait_for(the_last_is_kept);
 	ck_assert_int_eq(unlink(path_of(1030, path)), 0);
 	check_large(30);
-	let_go(flight);
+	let_go(fetch);
 	wait_for(no_buffer_is_used);
 	ck_assert_uint_eq(status_now().damaged, 0);
 	check_large(30);
@@ -1072,7 +1072,7 @@ static char *hanging_file(unsigned number, char path[static 512])
 static bool nobody_writes(void)
 {
 	pthread_mutex_lock(&cache->lock);
-	bool quiet = cache->keepers == 0;
+	bool quiet = cache->disk_writers == 0;
 	pthread_mutex_unlock(&cache->lock);
 	return quiet;
 }

@@ -89,7 +89,7 @@ static void sign(uint8_t bytes[static CACHE_FILE_HEADER_SIZE])
 	memcpy(bytes + 4080, sum.bytes, HASH_SIZE);
 }
 
-/* A right sum proves nothing: the values are judged, too. */
+/* A right checksum proves nothing: the values are validated, too. */
 START_TEST(a_hostile_header_is_refused)
 {
 	static const struct {
@@ -116,7 +116,7 @@ START_TEST(a_hostile_header_is_refused)
 		struct cache_file file = sample("0123456789", 10), back;
 		cache_file_encode(&file, bytes);
 		bool tail = changes[i].offset ==
-			    132 + 127; /* zeros behind the key are not judged */
+			    132 + 127; /* zeros behind the key are not validated */
 		memcpy(bytes + changes[i].offset, changes[i].bytes, changes[i].size);
 		sign(bytes);
 		int r = cache_file_decode((struct slice){bytes, sizeof(bytes)}, &back);

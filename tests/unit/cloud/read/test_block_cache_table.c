@@ -36,7 +36,7 @@ static bool has(unsigned number)
 	return cache_table_find(&table, &id) != NULL;
 }
 
-static void make_room(void)
+static void reserve_space(void)
 {
 	while (used + DISK > table.size_max) {
 		struct cache_entry *victim = cache_table_victim(&table);
@@ -55,7 +55,7 @@ static void use(unsigned number, uint64_t size)
 	hits += entry != NULL;
 	misses += entry == NULL;
 	if (!entry) {
-		make_room();
+		reserve_space();
 		entry = calloc(1, sizeof(*entry));
 		entry->id = id;
 		entry->disk = DISK;

@@ -602,7 +602,7 @@ END_TEST
 enum { THREADS = 4 };
 
 /*
- * The place may fail two times in a row, which is one more than is mended below: then the reader is
+ * The remote may fail two times in a row, which is one more than is mended below: then the reader is
  * told so, and asks again. What comes is right, or nothing.
  */
 static size_t read_stubbornly(uint64_t offset, uint8_t *data, size_t size)
@@ -628,7 +628,7 @@ static void *read_all(void *arg)
 	return NULL;
 }
 
-/* A cache much smaller than the segment, a place that fails, many readers. */
+/* A cache much smaller than the segment, a remote that fails, many readers. */
 START_TEST(many_readers)
 {
 	pthread_t threads[THREADS];

@@ -327,7 +327,7 @@ START_TEST(a_get_without_metadata)
 	ck_assert_uint_eq(head.first_frame, BLOCK_NO_FRAME);
 	ck_assert_int_eq(block_store_get(store, KEY, data, 5, &head, &err), -EBADMSG);
 	ck_text("ETag");
-	/* No sum of the bytes: no judgement. */
+	/* No checksum of the bytes: no judgement. */
 	ck_assert_int_eq(block_store_get(store, KEY, data, 5, &head, &err), 0);
 	ck_assert_int_eq(block_store_get(store, KEY, data, 5, &head, &err), 0);
 	done();

@@ -61,7 +61,7 @@ static void stop(void)
 	uploader = NULL;
 }
 
-/* stop() has stopped the way to the place for good. */
+/* stop() has stopped the way to the remote for good. */
 static void restart_net(void)
 {
 	const struct faulty_options none = {.seed = 1};
@@ -447,7 +447,7 @@ static void count_puts(void *arg, enum block_request kind, const char *key, bool
 		;
 }
 
-/* While the place is stalled nothing is queued: each thread has one block, and stop is prompt. */
+/* While the remote is stalled nothing is queued: each thread has one block, and stop is prompt. */
 START_TEST(test_stalled)
 {
 	struct uploader_status status;
@@ -561,7 +561,7 @@ static void start_again_with(struct uploader_options options)
 	stop();
 	restart_net();
 	start_with(options);
-	/* Nothing leaves before the place is known to be ours. */
+	/* Nothing leaves before the remote is known to be ours. */
 	struct uuid uuid = source_model_uuid(2);
 	source_model_append(&source, source_model_add(&source, &uuid, 2, false), 1);
 }
@@ -747,7 +747,7 @@ START_TEST(test_idle)
 }
 END_TEST
 
-/* A place that cannot refuse a second put: the owner object, and a warning. */
+/* A remote that cannot refuse a second put: the owner object, and a warning. */
 START_TEST(test_unconditional)
 {
 	const struct faulty_options weak = {.seed = 1, .unconditional = true};
@@ -910,7 +910,7 @@ START_TEST(test_gaps)
 	ck_assert_uint_eq(check(true, false).problems, 0);
 	(void)wait_state(UPLOADER_IDLE);
 
-	/* While the place does not take them, not all is there. */
+	/* While the remote does not take them, not all is there. */
 	struct uploader_status status;
 	delete_block(&mine, BLOCK);
 	faulty_store_set_down(net, -EAGAIN);
@@ -931,7 +931,7 @@ static void put_wrong(const char *key, size_t size)
 	ck_assert_int_eq(block_store_put(below, key, wrong, size, BLOCK_NO_FRAME, NULL), 0);
 }
 
-/* Deleted and put anew, by the owner alone. */
+/* Deleted and put again, by the owner alone. */
 START_TEST(test_check_replaces)
 {
 	const struct uuid me = source_model_uuid(9), stranger = source_model_uuid(1);
@@ -986,7 +986,7 @@ START_TEST(test_check_replaces)
 	ck_assert_uint_eq(findings, 0);
 	source.segments[0].unreadable = false;
 	source.segments[0].evicted = 0;
-	/* Somebody else put a manifest: the place is not ours any more. */
+	/* Somebody else put a manifest: the remote is not ours any more. */
 	struct uploader_status status = {0};
 	start();
 	uploader_status(uploader, &status);

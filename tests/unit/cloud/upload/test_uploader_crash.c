@@ -1,6 +1,6 @@
 /*
  * kill -9 of the uploader at every write of its journal and at every request: what it put is never
- * put twice, and in the end the place holds the segments byte for byte.
+ * put twice, and in the end the remote holds the segments byte for byte.
  */
 #include "tests/unit/cloud/upload/upload_driver.h"
 
@@ -138,7 +138,7 @@ static void live_on(struct story *s, bool journal_lost)
 		s->log = source_model_add(&s->source, &uuid, 50, false);
 		source_model_append(&s->source, s->log, 10);
 	}
-	/* A delta that was on its way is not the one that would be made now. */
+	/* A delta that was in flight is not the one that would be made now. */
 	if (s->foreign > 0)
 		source_model_append(&s->source, s->foreign, 33);
 	writer_start(w, &s->source, s->net, s->store, ++s->session, false);
@@ -176,7 +176,7 @@ static bool die_after(uint64_t n, bool journal, uint64_t seed)
 	writer_kill(w);
 	free(w);
 	live_on(&s, false);
-	/* Only what was on its way is sent again; what an answer came for never is. */
+	/* Only what was in flight is sent again; what an answer came for never is. */
 	ck_assert_uint_le(s.place->put_again, 1);
 	story_end(&s);
 	return died;
@@ -210,7 +210,7 @@ START_TEST(test_requests)
 }
 END_TEST
 
-/* The journal is lost, the store is not: it goes on where the place says. */
+/* The journal is lost, the store is not: it goes on where the remote says. */
 START_TEST(test_journal_lost)
 {
 	for (uint64_t seed = 1; seed <= 40; seed++) {

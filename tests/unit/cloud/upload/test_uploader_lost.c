@@ -143,7 +143,7 @@ START_TEST(the_journal_tells_what_was_put)
 }
 END_TEST
 
-/* A delta that may be there, of which the place has not said yes. */
+/* A delta that may be there, of which the remote has not said yes. */
 START_TEST(the_journal_tells_what_was_about_to_be_put)
 {
 	source_model_append(&source, foreign_number, 1000);
@@ -372,7 +372,7 @@ START_TEST(one_that_came_back_unnoted_is_compared)
 }
 END_TEST
 
-/* The same when the journal is lost, too: the place says what it has. */
+/* The same when the journal is lost, too: the remote says what it has. */
 START_TEST(what_only_the_place_knows_is_not_overwritten)
 {
 	source_model_append(&source, log_number, 5 * BLOCK);
@@ -439,7 +439,7 @@ START_TEST(a_journal_that_was_cut_makes_no_stranger)
 }
 END_TEST
 
-/* Nobody noted the loss before the journal was cut: the place shows it, and that segment alone stops. */
+/* Nobody noted the loss before the journal was cut: the remote shows it, and that segment alone stops. */
 START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
 {
 	source_model_append(&source, foreign_number, 40045);
@@ -486,7 +486,7 @@ static unsigned learn(void)
 	return asked;
 }
 
-/* What it has of a lost tail can come back, unless others came behind it or it was given up. */
+/* What it has of a lost tail can come back, unless others came after it or it was given up. */
 START_TEST(a_journal_that_was_cut_learns_from_the_place)
 {
 	source_model_append(&source, log_number, 100);
@@ -521,7 +521,7 @@ START_TEST(a_journal_that_was_cut_learns_from_the_place)
 }
 END_TEST
 
-/* What was given up goes up to a place that has nothing of it. */
+/* What was given up goes up to a remote that has nothing of it. */
 START_TEST(an_empty_place_gets_all_of_it)
 {
 	source_model_append(&source, foreign_number, 40045);
@@ -562,7 +562,7 @@ static void repair_place(void)
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
-/* The place has the only copy of what was acknowledged. */
+/* The remote has the only copy of what was acknowledged. */
 START_TEST(a_repair_leaves_the_place_what_was_lost_here)
 {
 	static uint8_t before[BLOCK], after[BLOCK];
@@ -714,7 +714,7 @@ START_TEST(a_lost_manifest_is_said_anew)
 }
 END_TEST
 
-/* Nobody says anything anew behind what another session has put: here the original's, in a copy of its store. */
+/* Nobody says anything again behind what another session has put: here the original's, in a copy of its store. */
 START_TEST(a_place_that_went_on_is_left_alone)
 {
 	struct source_model copy;

@@ -1,6 +1,6 @@
 /*
  * The members of a cluster take turns at one place, by seed. A writer is deposed without knowing it and goes on uploading; the
- * next one has what a majority had, and perhaps more; requests fail, or take effect much later. The place never holds a byte
+ * next one has what a majority had, and perhaps more; requests fail, or take effect much later. The remote never holds a byte
  * or a root that no majority has, the terms of its manifests never fall, and in the end it holds all that the last writer has.
  */
 #include "tests/lib/thorough.h"
@@ -174,7 +174,7 @@ static void elect(struct member *member)
 		.session = world.seed << 16 | world.term,
 		.member = {.cluster = source_model_uuid(99),
 			   .term = world.term,
-			   .alone = true /* nobody is there to accept an empty place */,
+			   .alone = true /* nobody is there to accept an empty remote */,
 			   .majority = &member->majority},
 	};
 	writer_start_with(&member->writer, &member->source, member->net, options);
@@ -201,7 +201,7 @@ static void act(void)
 
 /* ---- What must hold -------------------------------------------------------------------------- */
 
-/* With ALL, the place has what a majority has. Else it has no more than that. */
+/* With ALL, the remote has what a majority has. Else it has no more than that. */
 static void check_place(bool all)
 {
 	const struct source_model *m = &world.writer->source;
@@ -270,7 +270,7 @@ static void finish(void)
 	}
 	ck_assert_msg(!writer_fenced(&world.writer->writer), "seed %llu: %s",
 		      (unsigned long long)world.seed,
-		      world.writer->writer.plan->trouble.error.text);
+		      world.writer->writer.plan->backoff.error.text);
 }
 
 static void run_world(uint64_t seed)

@@ -131,14 +131,14 @@ START_TEST(test_too_many_segments)
 	ck_assert(upload_plan_serial(rig.writer.plan, now_ms, &step));
 	ck_assert_int_eq(step.kind, UPLOAD_SCAN);
 	upload_plan_done_step(rig.writer.plan, now_ms, &step, &result);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_FAILED);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_FAILED);
 	ck_assert_ptr_nonnull(
-		strstr(rig.writer.plan->trouble.error.text, "more than 524288 segments"));
+		strstr(rig.writer.plan->backoff.error.text, "more than 524288 segments"));
 	rig_down(&rig);
 }
 END_TEST
 
-/* Fewer and fewer attempts while the place is away; then all goes on. */
+/* Fewer and fewer attempts while the remote is unreachable; then all goes on. */
 START_TEST(test_away)
 {
 	struct rig rig;
@@ -149,13 +149,13 @@ START_TEST(test_away)
 		now_ms += 1000;
 		run(&rig);
 	}
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_WAITING);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_WAITING);
 	uint64_t before = faulty_store_faults(rig.net);
 	ck_assert_uint_le(before, 20);
 	faulty_store_set_down(rig.net, 0);
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_IDLE);
-	ck_assert_int_eq(rig.writer.plan->trouble.error.code, 0);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
+	ck_assert_int_eq(rig.writer.plan->backoff.error.code, 0);
 	check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid, 10 * BLOCK);
 	rig_down(&rig);
 }
@@ -174,7 +174,7 @@ START_TEST(test_back_again)
 	source_model_append(&rig.source, rig.log, 3 * BLOCK);
 	faulty_store_set_down(rig.net, -EIO);
 	run(&rig);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_WAITING);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_WAITING);
 	faulty_store_set_down(rig.net, 0);
 	now_ms += UPLOAD_BACKOFF_MS;
 	uint64_t bytes = rig.place->bytes;
@@ -186,7 +186,7 @@ START_TEST(test_back_again)
 		upload_plan_done_step(rig.writer.plan, now_ms, &step, &result);
 	} while (step.kind != UPLOAD_VERIFY);
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_IDLE);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
 	rig_down(&rig);
 }
 END_TEST
@@ -201,16 +201,16 @@ START_TEST(test_refused)
 		now_ms += 1000;
 		run(&rig);
 	}
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_PAUSED);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_PAUSED);
 	ck_assert_uint_le(faulty_store_faults(rig.net), 12);
 	faulty_store_set_down(rig.net, 0);
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_IDLE);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
 	rig_down(&rig);
 }
 END_TEST
 
-/* One step, while the place takes nothing but can be looked at. Whether it was to put something. */
+/* One step, while the remote takes nothing but can be looked at. Whether it was to put something. */
 static bool step_into_full(struct rig *rig, bool *ret_put)
 {
 	struct upload_step step;
@@ -242,7 +242,7 @@ START_TEST(test_full_place)
 	for (unsigned i = 0; i < 600; i++, now_ms += 1000)
 		while (step_into_full(&rig, &put)) {
 			puts += put;
-			ck_assert(!put || rig.writer.plan->trouble.state == UPLOADER_PAUSED);
+			ck_assert(!put || rig.writer.plan->backoff.state == UPLOADER_PAUSED);
 		}
 	ck_assert_uint_ge(puts, 5);
 	ck_assert_uint_le(puts, 20);
@@ -270,14 +270,14 @@ START_TEST(test_full_place_without_work)
 	for (unsigned i = 0; i < 10; i++, now_ms += 1000)
 		while (step_into_full(&rig, &put))
 			;
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_PAUSED);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_PAUSED);
 	rig.source.segments[other - 1].removed = true;
 	rig.writer.plan->look = true; /* a flush */
 	upload_plan_changed(rig.writer.plan, now_ms);
 	for (unsigned i = 0; i < 200; i++, now_ms += 1000)
 		while (step_into_full(&rig, &put))
 			;
-	ck_assert(!upload_in_trouble(&rig.writer.plan->trouble));
+	ck_assert(!upload_in_backoff(&rig.writer.plan->backoff));
 	rig_down(&rig);
 }
 END_TEST
@@ -293,11 +293,11 @@ START_TEST(test_journal_full)
 		now_ms += 1000;
 		run(&rig);
 	}
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_WAITING);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_WAITING);
 	ck_assert_uint_eq(rig.place->bytes, 0);
 	rig.source.journal_error = 0;
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_int_eq(rig.writer.plan->trouble.state, UPLOADER_IDLE);
+	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
 	ck_assert_uint_eq(rig.writer.plan->table.segments[0].listed, 100);
 	rig_down(&rig);
 }
@@ -317,7 +317,7 @@ START_TEST(test_unreadable)
 	const struct upload_table *table = &rig.writer.plan->table;
 	ck_assert_uint_eq(upload_table_find(table, &uuid)->listed, 2 * BLOCK);
 	ck_assert_uint_eq(table->segments[0].listed, 0);
-	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 1);
+	ck_assert_uint_eq(rig.writer.plan->backoff.damage.broken, 1);
 	/* Nor what others get later, however little; but no root, which may need what is not there. */
 	source_model_append(&rig.source, other, 10);
 	source_model_publish(&rig.source, other);
@@ -327,7 +327,7 @@ START_TEST(test_unreadable)
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_PROBE_MS;
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 0);
+	ck_assert_uint_eq(rig.writer.plan->backoff.damage.broken, 0);
 	ck_assert_uint_eq(table->segments[0].listed, 2 * BLOCK);
 	ck_assert_uint_eq(rig.writer.plan->chain.root.seq, 1);
 
@@ -335,15 +335,15 @@ START_TEST(test_unreadable)
 	source_model_append(&rig.source, rig.log, BLOCK);
 	rig.source.segments[0].unreadable = true;
 	run(&rig);
-	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 1);
+	ck_assert_uint_eq(rig.writer.plan->backoff.damage.broken, 1);
 	rig.source.segments[0].removed = true;
 	run(&rig);
-	ck_assert_uint_eq(rig.writer.plan->trouble.damage.broken, 0);
+	ck_assert_uint_eq(rig.writer.plan->backoff.damage.broken, 0);
 	rig_down(&rig);
 }
 END_TEST
 
-/* Bytes to upload that only the place has, as of a clone that took over: it may fail to give them, for a while. */
+/* Bytes to upload that only the remote has, as of a clone that took over: it may fail to give them, for a while. */
 START_TEST(test_unreadable_afar)
 {
 	struct rig rig;
@@ -355,8 +355,8 @@ START_TEST(test_unreadable_afar)
 	rig.source.segments[0].evicted = 2 * BLOCK;
 	run(&rig);
 	const struct upload_plan *plan = rig.writer.plan;
-	ck_assert_uint_eq(plan->trouble.damage.broken, 0);
-	ck_assert_int_eq(plan->trouble.state, UPLOADER_WAITING);
+	ck_assert_uint_eq(plan->backoff.damage.broken, 0);
+	ck_assert_int_eq(plan->backoff.state, UPLOADER_WAITING);
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_BACKOFF_MS;
 	run(&rig);
@@ -367,17 +367,17 @@ START_TEST(test_unreadable_afar)
 	rig.source.segments[0].unreadable = true;
 	rig.source.segments[0].evicted = 3 * BLOCK;
 	source_model_append(&rig.source, other, 2 * BLOCK);
-	for (unsigned i = 0; i <= UPLOAD_AFAR_TRIES; i++) {
+	for (unsigned i = 0; i <= UPLOAD_REMOTE_READ_TRIES; i++) {
 		run(&rig);
 		now_ms += UPLOAD_PROBE_MS;
 	}
 	run(&rig);
 	ck_assert_uint_eq(upload_table_find(&plan->table, &uuid)->listed, 2 * BLOCK);
-	ck_assert_uint_eq(plan->trouble.damage.broken, 1);
+	ck_assert_uint_eq(plan->backoff.damage.broken, 1);
 	rig.source.segments[0].unreadable = false;
 	now_ms += UPLOAD_PROBE_MS;
 	writer_settle(&rig.writer, &rig.random);
-	ck_assert_uint_eq(plan->trouble.damage.broken, 0);
+	ck_assert_uint_eq(plan->backoff.damage.broken, 0);
 	ck_assert_uint_eq(plan->table.segments[0].listed, 3 * BLOCK);
 	rig_down(&rig);
 }
@@ -526,11 +526,11 @@ START_TEST(test_parts_that_may_go)
 		s->lost = i & 4;
 		s->here = !(i & 8);
 		s->number = i & 16 ? 1 : 2; /* another one of this UUID was there before */
-		plan->room.parts[0] = (struct source_part){
+		plan->eviction.parts[0] = (struct source_part){
 			.segment = uuid, .number = 2, .end = BLOCK, .away = BLOCK};
-		plan->room.part_count = 1;
-		upload_room_listed(&plan->room, &plan->table, false, now_ms);
-		ck_assert_uint_eq(plan->room.part_count, i == 3);
+		plan->eviction.part_count = 1;
+		upload_eviction_listed(&plan->eviction, &plan->table, false, now_ms);
+		ck_assert_uint_eq(plan->eviction.part_count, i == 3);
 	}
 	rig_down(&rig);
 }
@@ -671,7 +671,7 @@ static void add_runs(struct upload_plan *plan, unsigned count)
 	plan->chain.run_count = count;
 }
 
-/* The next manifest, as if it were in the place; false: there can be none. */
+/* The next manifest, as if it were in the remote; false: there can be none. */
 static bool next_manifest(struct upload_plan *plan)
 {
 	int r = upload_draft_prepare(plan, false);
@@ -738,7 +738,7 @@ START_TEST(test_runs_have_a_limit)
 }
 END_TEST
 
-/* Who learns the chain from the place knows how long the next list gets, as the journal would have told. */
+/* Who learns the chain from the remote knows how long the next list gets, as the journal would have told. */
 START_TEST(test_since_run_without_a_journal)
 {
 	struct rig rig;
@@ -765,7 +765,7 @@ START_TEST(test_since_run_without_a_journal)
 }
 END_TEST
 
-/* A place that lets nobody delete: uploading goes on, and idle is idle. */
+/* A remote that lets nobody delete: uploading goes on, and idle is idle. */
 START_TEST(test_no_deletion)
 {
 	struct rig rig;
@@ -798,7 +798,7 @@ START_TEST(test_no_deletion)
 }
 END_TEST
 
-/* Whichever allocation fails, it is tried again, and all comes to the place. */
+/* Whichever allocation fails, it is tried again, and all comes to the remote. */
 START_TEST(test_no_memory)
 {
 	bool failed = true;
@@ -822,7 +822,7 @@ START_TEST(test_no_memory)
 }
 END_TEST
 
-/* What a scan found and there was no memory for is not in the place, whoever asks. */
+/* What a scan found and there was no memory for is not in the remote, whoever asks. */
 START_TEST(test_scan_without_memory)
 {
 	enum { ROOM = 16 }; /* of a table before it grows */
@@ -843,7 +843,7 @@ START_TEST(test_scan_without_memory)
 	writer_kill(&rig.writer);
 	writer_start(&rig.writer, &rig.source, rig.net, source_model_uuid(9), 2, false);
 	struct upload_plan *plan = rig.writer.plan;
-	run(&rig); /* nothing to upload: the place is looked at, no more */
+	run(&rig); /* nothing to upload: the remote is looked at, no more */
 	ck_assert_int_eq(plan->phase, PHASE_CLAIM);
 	ck_assert_uint_eq(plan->manifests, 0);
 

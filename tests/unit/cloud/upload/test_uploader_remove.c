@@ -10,7 +10,7 @@ enum { HEADS_MAX = 128, NEEDS_MAX = 64, SEGMENTS_MAX = SOURCE_MODEL_SEGMENTS_MAX
 
 enum kind { STEADY, KILLED, FAULTY, RETURNING, KINDS };
 
-/* Valid if the place has these bytes of each. */
+/* Valid if the remote has these bytes of each. */
 struct head {
 	size_t count;
 	uint32_t numbers[NEEDS_MAX];
@@ -196,7 +196,7 @@ static int check_needed(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
-/* All that was removed leaves the place, and then nobody asks for anything. */
+/* All that was removed leaves the remote, and then nobody asks for anything. */
 static void finish(void)
 {
 	const struct faulty_options none = {.seed = 1};
@@ -346,8 +346,8 @@ START_TEST(test_old_manifests)
 	source_model_append(&copy, number, 1);
 	writer_settle(&rolled_back, &world.random);
 	ck_assert(writer_fenced(&rolled_back));
-	ck_assert_msg(strstr(rolled_back.plan->trouble.error.text, "came after ours"), "%s",
-		      rolled_back.plan->trouble.error.text);
+	ck_assert_msg(strstr(rolled_back.plan->backoff.error.text, "came after ours"), "%s",
+		      rolled_back.plan->backoff.error.text);
 	writer_kill(&rolled_back);
 	source_model_done(&copy);
 	end();
@@ -386,7 +386,7 @@ START_TEST(test_journal_lost)
 }
 END_TEST
 
-/* Of a damaged segment the source tells nothing. The place may have the only good copy. */
+/* Of a corrupt segment the source tells nothing. The remote may have the only good copy. */
 START_TEST(test_damaged)
 {
 	struct uuid damaged = source_model_uuid(7), other = source_model_uuid(8);
@@ -421,12 +421,12 @@ START_TEST(test_refused)
 	world.place->refuse_deletes = true;
 	for (unsigned i = 0; i < 10 * KEEP_MS / INTERVAL_MS; i++) {
 		run_rounds(number + 1, 1);
-		told += world.writer.plan->trouble.notice.code == -EACCES;
-		world.writer.plan->trouble.notice.code = 0;
+		told += world.writer.plan->backoff.notice.code == -EACCES;
+		world.writer.plan->backoff.notice.code = 0;
 	}
 	ck_assert_uint_eq(told, 1);
 	ck_assert_uint_le(world.place->deletes, 3);
-	ck_assert(!upload_in_trouble(&world.writer.plan->trouble));
+	ck_assert(!upload_in_backoff(&world.writer.plan->backoff));
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 1);
 	world.place->refuse_deletes = false;
 	run_rounds(number + 1, 2 * UPLOAD_DELETE_MS / INTERVAL_MS);

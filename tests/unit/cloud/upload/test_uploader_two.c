@@ -7,7 +7,7 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-/* FORK: a copy whose clients go on with a segment of both. WEAK: the place refuses no second put. */
+/* FORK: a copy whose clients go on with a segment of both. WEAK: the remote refuses no second put. */
 enum kind { COPY, TAKE_OVER, STRANGER, FORK, WEAK, KINDS };
 
 struct side {
@@ -81,7 +81,7 @@ static void side_connect(struct side *side, unsigned trouble)
 static void side_start(struct side *side)
 {
 	struct source_model *m = &side->source;
-	/* A start ends what the last run wrote, and begins anew. */
+	/* A start ends what the last run wrote, and begins again. */
 	for (unsigned i = 0; i < m->count; i++)
 		if (!m->segments[i].info.foreign)
 			m->segments[i].info.final = true;
@@ -181,7 +181,7 @@ static void check_restore(void)
 	for (size_t i = 0; i < point.segment_count; i++) {
 		const struct restore_segment *s = &point.segments[i];
 		const struct source_model *m = model_of_segment(&s->uuid);
-		/* Of the segment that both went on with, the place has one or the other. */
+		/* Of the segment that both went on with, the remote has one or the other. */
 		if (world.kind != FORK || i != shared)
 			check_bytes(&world.place->base, m, &s->uuid, s->length);
 	}
@@ -308,11 +308,11 @@ static void judge(void)
 	if (world.kind != FORK && world.kind != WEAK)
 		ck_assert_msg(!fenced[0] || !fenced[1], "seed %llu: both stopped: %s | %s",
 			      (unsigned long long)world.seed,
-			      world.sides[0].writer.plan->trouble.error.text,
-			      world.sides[1].writer.plan->trouble.error.text);
+			      world.sides[0].writer.plan->backoff.error.text,
+			      world.sides[1].writer.plan->backoff.error.text);
 	for (unsigned i = 0; i < 2; i++)
 		if (fenced[i])
-			ck_assert_int_eq(world.sides[i].writer.plan->trouble.error.code, -EROFS);
+			ck_assert_int_eq(world.sides[i].writer.plan->backoff.error.code, -EROFS);
 	check_restore();
 	for (unsigned i = 0; i < 2; i++) {
 		side_kill(&world.sides[i]);

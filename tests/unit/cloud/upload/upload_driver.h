@@ -1,6 +1,6 @@
 /*
  * Drives the uploader's plan without threads: one step at a time, by seed, on a clock that is a
- * number. A writer is one run of the program; what survives it is its source and the place.
+ * number. A writer is one run of the program; what survives it is its source and the remote.
  *
  * What runs while allocations are made to fail uses invariant(): check itself allocates.
  */
@@ -34,7 +34,7 @@ static inline uint64_t next_random(uint64_t *state)
 	return x ^ x >> 31;
 }
 
-/* ---- A place that notices everything --------------------------------------------------------- */
+/* ---- A remote that notices everything --------------------------------------------------------- */
 
 struct watched {
 	char key[BLOCK_KEY_MAX + 1];
@@ -122,7 +122,7 @@ static int watch_head(struct block_store *base, const char *key, struct block_he
 	int r = block_store_head(w->below, key, ret, err);
 	const struct watched *known = watched_of(w, key);
 	if (r == 0 && known)
-		ret->modified_ns = known->put_ms * 1000000; /* the place has the same clock */
+		ret->modified_ns = known->put_ms * 1000000; /* the remote has the same clock */
 	return r;
 }
 
@@ -191,12 +191,12 @@ static inline struct watch_store *watch_new(void)
 
 struct writer {
 	struct source_model *source;
-	struct block_store *net; /* what it sees of the place; not its own */
+	struct block_store *net; /* what it sees of the remote; not its own */
 	struct uuid store;
 	struct upload_plan *plan;
 	struct upload_io io;
 	bool busy; /* in a step */
-	/* What it was told to be in the place. */
+	/* What it was told to be in the remote. */
 	uint64_t confirmed[4096];
 	struct hash confirmed_hash[4096];
 	size_t confirmed_count;
@@ -250,7 +250,7 @@ static inline void writer_start(struct writer *w, struct source_model *source,
 	writer_start_as(w, source, net, store, session, take_over, BLOCK);
 }
 
-/* As a kill -9: only the source and the place stay. */
+/* As a kill -9: only the source and the remote stay. */
 static inline void writer_kill(struct writer *w)
 {
 	upload_plan_done(w->plan);
@@ -261,7 +261,7 @@ static inline void writer_kill(struct writer *w)
 
 static inline bool writer_fenced(const struct writer *w)
 {
-	return w->plan->trouble.state == UPLOADER_FENCED;
+	return w->plan->backoff.state == UPLOADER_FENCED;
 }
 
 static inline void note_confirmed(struct writer *w)
@@ -311,10 +311,10 @@ static inline void writer_settle(struct writer *w, uint64_t *random)
 			return;
 		now_ms += INTERVAL_MS;
 	}
-	ck_abort_msg("it does not come to rest: %s", w->plan->trouble.error.text);
+	ck_abort_msg("it does not come to rest: %s", w->plan->backoff.error.text);
 }
 
-/* ---- What the place must hold ---------------------------------------------------------------- */
+/* ---- What the remote must hold ---------------------------------------------------------------- */
 
 struct assembly {
 	struct uuid uuid;
@@ -364,7 +364,7 @@ static inline struct assembly assemble(struct block_store *store, const struct u
 	return a;
 }
 
-/* Bytes [0, LENGTH) of the segment in the place are those of the model. */
+/* Bytes [0, LENGTH) of the segment in the remote are those of the model. */
 static inline void check_bytes(struct block_store *store, const struct source_model *model,
 			       const struct uuid *uuid, uint64_t length)
 {

@@ -1,4 +1,4 @@
-/* Looking at the source, and what a round has to bring to the place. */
+/* Applies scans of the local store to the table, and opens and closes upload rounds. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -70,8 +70,8 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 }
 
 /*
- * SEEN may be another one than S was when it was last here. At the first look only the time of creation tells: a
- * kill may have kept the journal from learning that it came back, and numbers are used again after a restart.
+ * Whether SEEN may be a new segment under S's UUID. In a session's first scan only the creation
+ * time can show that: numbers are reused after a restart, and a crash may have preceded the record.
  */
 static bool came_back(const struct upload_plan *plan, const struct upload_segment *s,
 		      const struct source_segment *seen)
@@ -81,31 +81,30 @@ static bool came_back(const struct upload_plan *plan, const struct upload_segmen
 	return plan->source.looked || s->gone != GONE_NOT || upload_is_another(s, seen);
 }
 
-void upload_note_away(struct upload_plan *plan, struct upload_segment *s)
+void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *s)
 {
 	plan->round.missed |= s->pending;
 	s->here = false;
 	s->intent_to = s->intent_sent ? s->intent_to : 0;
 	s->target = s->goal = 0;
 	upload_note_progress(&plan->round, s);
-	upload_note_mended(&plan->trouble, s);
-	upload_set_gaps(&plan->trouble, s, GAPS_UNKNOWN);
+	upload_note_repaired(&plan->backoff, s);
+	upload_set_gaps(&plan->backoff, s, GAPS_UNKNOWN);
 }
 
-/* It was removed. */
+/* Records that the segment was removed locally. */
 static void upload_note_left(struct upload_plan *plan, struct upload_segment *s)
 {
-	/* Of one that this disk has lost, the place has the only copy. */
+	/* Of one that this disk has lost, the remote has the only copy. */
 	if (!s->here && s->lost)
 		return;
 	if (s->left_in == 0)
 		s->left_in = plan->source.scans;
-	if (s->gone ==
-	    GONE_BACK) /* what is under way may need it: it is listed, and goes once more */
+	if (s->gone == GONE_BACK) /* the open round may need it: list it, then remove it again */
 		upload_set_gone(plan, s, GONE_NOT);
 	if (s->lost_at == 0)
-		s->lost = false; /* it was to be compared, no more */
-	upload_note_away(plan, s);
+		s->lost = false; /* it only awaited a comparison */
+	upload_note_unreadable(plan, s);
 	upload_table_wake(&plan->table, s);
 }
 
@@ -113,7 +112,7 @@ static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
 		       struct upload_segment **ret)
 {
 	int r = upload_table_add(&plan->table, uuid, ret);
-	if (r < 0 || plan->source.scan.after != 0 || plan->place_empty)
+	if (r < 0 || plan->source.scan.after != 0 || plan->remote_empty)
 		return r;
 	/* What an earlier session put may be there, though the journal was lost. */
 	(*ret)->doubt = UPLOAD_AHEAD * plan->table.block_size;
@@ -131,16 +130,16 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 		if (how == SEEN_REMOVED)
 			upload_note_left(plan, s);
 		else
-			upload_note_away(plan, s);
+			upload_note_unreadable(plan, s);
 		return 0;
 	}
-	/* A majority had what is in the place, even if this writer has not heard that from it yet. */
+	/* Uploaded bytes were on a majority, even if this leader has not learned that yet. */
 	if (s && upload_is_member(plan) && seen->durable < upload_covered(s))
 		seen->durable = upload_covered(s);
 	if (seen->durable == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
 	if (s && !seen->inherited && came_back(plan, s, seen)) {
-		upload_note_mended(&plan->trouble, s);
+		upload_note_repaired(&plan->backoff, s);
 		if (s->gone != GONE_NOT)
 			upload_set_gone(plan, s, GONE_BACK);
 		upload_segment_returned(s);
@@ -151,17 +150,14 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	upload_segment_see(s, seen, now_ms);
 	plan->source.losses += s->lost && s->unsaved;
 	if (s->lost && s->lost_at > 0) {
-		upload_note_lost(&plan->trouble, s);
-		upload_snapshot_without(&plan->round, s);
+		upload_note_lost(&plan->backoff, s);
+		upload_round_without(&plan->round, s);
 	}
 	upload_table_wake(&plan->table, s);
 	return 0;
 }
 
-/*
- * A segment that has no byte yet is not kept, so that the next scan has to begin before it. RET:
- * whether all below it is known.
- */
+/* Returns where the next scan must start: before the first empty segment, which has no entry. */
 static uint32_t known_up_to(const struct upload_scan *scan)
 {
 	uint32_t after = scan->after;
@@ -206,7 +202,7 @@ static void open_snapshot(struct upload_plan *plan, uint64_t now_ms)
 		s->pending = s->here && upload_progress(s) < s->goal;
 		plan->round.left += s->pending;
 		if (s->broken)
-			upload_snapshot_without(&plan->round, s);
+			upload_round_without(&plan->round, s);
 	}
 }
 
@@ -223,36 +219,36 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	if (r < 0)
 		return r;
 	scan->after = known_up_to(scan);
-	/* Those that have nothing left to do are asked for only if some segment was removed. */
+	/* Finished segments are rescanned only after a removal. */
 	plan->source.ask_all = !scan->all && scan->removals != plan->source.removals_seen;
 	if (plan->source.ask_all)
 		upload_plan_changed(plan, now_ms);
 	else
 		plan->source.removals_seen = scan->removals;
-	if (scan->held_back) /* nobody tells when a majority has it */
+	if (scan->held_back) /* poll: there is no event for reaching a majority */
 		upload_plan_changed(plan, now_ms);
 	plan->source.looked = true;
 	upload_table_settle(&plan->table);
-	upload_room_wanted(&plan->room);
+	upload_eviction_wanted(&plan->eviction);
 	plan->source.taken_ms = now_ms;
 	if (upload_tick_due(plan, now_ms))
 		open_snapshot(plan, now_ms);
 	return 0;
 }
 
-/* ---- Snapshots ------------------------------------------------------------------------------ */
+/* ---- Rounds ---- */
 
 bool upload_dirty(const struct upload_plan *plan)
 {
 	if (plan->source.root.seq > plan->chain.root.seq ||
-	    plan->trouble.damage.gaps > plan->trouble.damage.gaps_left)
+	    plan->backoff.damage.gaps > plan->backoff.damage.gaps_left)
 		return true;
-	/* That another store is the owner from now on has to be said, though nothing else has. */
+	/* A change of owner needs a manifest even if nothing else has changed. */
 	if (plan->phase == PHASE_CLAIM &&
 	    (upload_is_member(plan) ||
 	     (plan->chain.n > 0 && !uuid_equal(&plan->chain.owner, &plan->store))))
 		return true;
-	/* A repair has found that a reader cannot go back to a full list: the next one is. */
+	/* A repair found the chain broken, so a full manifest is due. */
 	if (plan->chain.n > 0 && plan->chain.run_count == 0)
 		return true;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
@@ -285,7 +281,7 @@ void upload_note_progress(struct upload_round *round, struct upload_segment *s)
 	round->intents = round->open;
 }
 
-void upload_snapshot_without(struct upload_round *round, struct upload_segment *s)
+void upload_round_without(struct upload_round *round, struct upload_segment *s)
 {
 	if (!s->pending)
 		return;
@@ -294,7 +290,7 @@ void upload_snapshot_without(struct upload_round *round, struct upload_segment *
 	round->lacks = true;
 }
 
-void upload_snapshot_close(struct upload_round *round)
+void upload_round_close(struct upload_round *round)
 {
 	round->open = false;
 	round->ended = round->scan;
@@ -302,23 +298,23 @@ void upload_snapshot_close(struct upload_round *round)
 		round->closed = round->scan;
 }
 
-void upload_snapshot_listed(struct upload_plan *plan, bool closes)
+void upload_round_listed(struct upload_plan *plan, bool closes)
 {
 	if (plan->source.root.seq <= plan->chain.root.seq)
 		plan->source.root_behind_ms = 0;
 	else if (closes)
 		plan->source.root_behind_ms = plan->round.began_ms;
 	if (closes)
-		upload_snapshot_close(&plan->round);
+		upload_round_close(&plan->round);
 }
 
-void upload_snapshot_needless(struct upload_round *round, const struct upload_source *source)
+void upload_round_needless(struct upload_round *round, const struct upload_source *source)
 {
 	if (!source->changed)
 		round->closed = round->ended = source->scans;
 }
 
-void upload_snapshot_forget(struct upload_round *round, struct upload_source *source)
+void upload_round_forget(struct upload_round *round, struct upload_source *source)
 {
 	source->scan.after = 0;
 	source->looked = false;

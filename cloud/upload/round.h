@@ -1,11 +1,12 @@
 /*
- * What is known of the source, and the round under way: what has to be in the place before its root may be listed.
+ * Scans of the local store, and upload rounds.
  *
- * A round begins with a scan, each segment's goal being what was durable then. It is open until a manifest closes it, or
+ * A round starts with a scan, which sets each segment's goal to its durable length. The scan's root
+ * may be listed only when all goals are reached. The round is open until a manifest closes it, or
  * until it turns out to have nothing new.
  */
-#ifndef PROTOFS_CLOUD_UPLOAD_SNAPSHOT_H
-#define PROTOFS_CLOUD_UPLOAD_SNAPSHOT_H
+#ifndef PROTOFS_CLOUD_UPLOAD_ROUND_H
+#define PROTOFS_CLOUD_UPLOAD_ROUND_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -23,21 +24,21 @@ enum { UPLOAD_INTENTS_MAX = 4096 /* deltas in one record */ };
 
 enum upload_seen {
 	SEEN_HERE,
-	SEEN_NOT, /* nothing can be read of it, perhaps for ever */
+	SEEN_NOT, /* unreadable, perhaps permanently */
 	SEEN_REMOVED,
 };
 
 struct upload_scan {
 	struct source_root root;
 	uint32_t after;                  /* segments above it are new */
-	struct source_segment *segments; /* those asked for; then those new */
+	struct source_segment *segments; /* first the requested ones, then new ones */
 	enum upload_seen *seen;          /* of those asked for */
 	size_t asked, count, capacity;
 	bool all;          /* all that are known were asked for */
 	bool held_back;    /* the source has more, which no majority has yet */
-	uint64_t removals; /* that the source had told of when it began */
+	uint64_t removals; /* the source's removal count at the start */
 	uint64_t began_ms;
-	uint64_t since_ms; /* what is new came at this time at the earliest */
+	uint64_t since_ms; /* lower bound for the time of the new bytes */
 };
 
 struct upload_source {
@@ -45,60 +46,60 @@ struct upload_source {
 	uint64_t changed_ms; /* when it first did */
 	uint64_t after_ms;   /* the next scan begins */
 	uint64_t scans;      /* begun so far */
-	bool looked;         /* one was taken over: what is not here now, and comes, is copied in */
-	uint64_t taken_ms;   /* when the last one was */
+	bool looked;         /* a scan was applied: a segment that appears later was imported */
+	uint64_t taken_ms;   /* when the last scan was applied */
 	struct upload_scan scan;
-	uint64_t removals_seen;  /* after so many, all that are known were asked for */
-	bool ask_all;            /* that has to be done again */
-	uint64_t losses;         /* how often a scan has met a loss that the journal did not know */
+	uint64_t removals_seen;  /* removal count at the last full scan */
+	bool ask_all;            /* a full scan is needed */
+	uint64_t losses;         /* losses found that the journal did not record */
 	struct source_root root; /* the newest known */
 	uint64_t root_behind_ms; /* since when it is newer than the chain's; 0: it is not */
 };
 
 struct upload_round {
 	bool open;
-	uint64_t scan; /* that it is of */
+	uint64_t scan; /* the scan that started it */
 	uint64_t began_ms;
 	struct source_root root;
 	size_t left;       /* segments that have not reached their goal */
-	bool intents;      /* deltas are to be looked for */
-	bool lacks;        /* bytes of a broken segment, and so the root, stay here */
-	bool missed;       /* one was removed before all was there that the round needs of it */
+	bool intents;      /* deltas remain to be planned */
+	bool lacks;        /* a segment is unreadable, so the root is withheld */
+	bool missed;       /* a segment was removed before it reached its goal */
 	uint64_t ended;    /* the newest scan whose round is over */
 	uint64_t closed;   /* the newest one whose round is in a manifest, all of it */
-	uint64_t wanted;   /* the scan whose round somebody waits for */
-	uint64_t tick_ms;  /* when the last one began */
-	uint64_t aimed_ms; /* targets are what was durable then */
+	uint64_t wanted;   /* the scan whose round a caller waits for */
+	uint64_t tick_ms;  /* when the last round began */
+	uint64_t aimed_ms; /* when the targets were set */
 };
 
 bool upload_dirty(const struct upload_plan *plan);
 bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_take(struct upload_plan *plan, uint64_t now_ms);
-/* What a scan did not bring is not known: nobody may be told that all is in the place before the next one. */
+/* After a failed scan, nothing may be reported as fully uploaded until the next one. */
 void upload_scan_failed(struct upload_source *source);
 /* No scan begins before UNTIL_MS, unless a round is due. */
 void upload_scan_pause(struct upload_source *source, uint64_t until_ms);
 
 /* A transfer of SEGMENT has succeeded, or its goal has changed. */
 void upload_note_progress(struct upload_round *round, struct upload_segment *segment);
-/* SEGMENT cannot get there: others do not wait for it, but the root, which may rely on it, stays here. */
-void upload_snapshot_without(struct upload_round *round, struct upload_segment *segment);
-void upload_snapshot_close(struct upload_round *round);
+/* Lets the round end without SEGMENT. The root may reference it, and is withheld. */
+void upload_round_without(struct upload_round *round, struct upload_segment *segment);
+void upload_round_close(struct upload_round *round);
 /* The chain has a new manifest. CLOSES: that completes the round. */
-void upload_snapshot_listed(struct upload_plan *plan, bool closes);
-/* All that the last scan saw is in the place, so it needs no round. */
-void upload_snapshot_needless(struct upload_round *round, const struct upload_source *source);
+void upload_round_listed(struct upload_plan *plan, bool closes);
+/* All that the last scan saw is in the remote, so it needs no round. */
+void upload_round_needless(struct upload_round *round, const struct upload_source *source);
 /* The table was cleared: the round ends, and the next scan begins with the first segment. */
-void upload_snapshot_forget(struct upload_round *round, struct upload_source *source);
+void upload_round_forget(struct upload_round *round, struct upload_source *source);
 /* SEGMENT cannot be read here any more. If it was removed, the next scan tells. */
-void upload_note_away(struct upload_plan *plan, struct upload_segment *segment);
+void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *segment);
 /*
- * What came since a long snapshot began goes up once an interval, too, and is listed: only the root waits for the
- * end of it.
+ * During a long round, raises the targets once per interval, so that newer bytes are uploaded and
+ * listed too. Only the root waits for the round's end.
  */
 void upload_aim_again(struct upload_plan *plan, uint64_t now_ms);
-/* Marks intents and makes RECORD of them. 0: there are none; 1. */
+/* Plans the next deltas and writes their journal RECORD. Returns 1, or 0 if there are none. */
 MUST_CHECK int upload_intents_prepare(struct upload_plan *plan, struct buf *record);
 
 #endif
