@@ -40,7 +40,7 @@ static struct node top = {
 	.attr = {.st_ino = FUSE_ROOT_ID, .st_mode = S_IFDIR | 0755, .st_nlink = 2}};
 static void *names; /* of tsearch(3) */
 static int synced;
-static struct wire wire;
+static struct protocol protocol;
 
 static struct node *node_of(fuse_ino_t id)
 {
@@ -273,13 +273,13 @@ static void do_init(void *arg, struct fuse_conn_info *conn)
 static ssize_t read_request(int fd, void *data, size_t size, void *arg)
 {
 	(void)arg;
-	return wire_read(&wire, fd, data, size);
+	return protocol_read(&protocol, fd, data, size);
 }
 
 static ssize_t write_reply(int fd, struct iovec *iov, int count, void *arg)
 {
 	(void)arg;
-	return wire_write(&wire, fd, iov, count);
+	return protocol_write(&protocol, fd, iov, count);
 }
 
 int main(int argc, char **argv)

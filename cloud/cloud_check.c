@@ -223,12 +223,13 @@ static int replace(struct check *c, const char *text, struct reterr *why)
 	if (c->lost)
 		return leave_lost(why);
 	if (!c->options->repair)
-		return reterr_set(why, -EBADMSG, "`protofs fsck --cloud --repair` puts it anew");
+		return reterr_set(why, -EBADMSG,
+				  "`protofs fsck --cloud --repair` uploads it again");
 	if (!c->owns)
 		return reterr_set(
 			why, -EPERM,
-			"it is put anew only by the store that owns the place, when it is "
-			"not mounted");
+			"it is uploaded again only by the store that owns the remote, when "
+			"it is not mounted");
 	if (block_key_parse(text, &key) < 0 || !should_have(c, &key, &from, &to))
 		return reterr_set(why, -ENODATA, "its bytes are not here");
 	if (!c->source->ops->here(c->source, &c->uuid, from, to))
@@ -288,7 +289,7 @@ static int compare(struct check *c, const char *text, uint64_t from, uint64_t si
 	if (r == -ENOENT)
 		return 0; /* a delta that its block has replaced */
 	if (r == -EBADMSG)
-		return reported(c, text, "is damaged: its bytes are not those of its checksum");
+		return reported(c, text, "is corrupt: its bytes are not those of its checksum");
 	if (r < 0)
 		return r;
 	if (head.size != size)
@@ -508,7 +509,7 @@ static int read_chain(struct check *c)
 		return reterr_set(c->err, r, "%s", why.text);
 	if (c->chain.newest.block_size != c->block_size)
 		return reterr_set(c->err, -EINVAL,
-				  "the place has blocks of %" PRIu64
+				  "the remote has blocks of %" PRIu64
 				  " bytes, this store of %" PRIu64,
 				  c->chain.newest.block_size, c->block_size);
 	for (size_t i = 0; i < c->chain.count; i++)
@@ -522,10 +523,10 @@ static void check_newest(struct check *c)
 	struct reterr finding;
 	const uint64_t mine = c->plan.chain.n;
 	if (c->options->in_cloud && c->newest == 0) {
-		(void)reterr_set(
-			&finding, -ENOENT,
-			"there is no manifest, though something of this store was there: "
-			"`protofs fsck --cloud` tells what is missing, when it is not mounted");
+		(void)reterr_set(&finding, -ENOENT,
+				 "there is no manifest, though something of this store was there: "
+				 "`protofs fsck --cloud` lists what is missing, when it is not "
+				 "mounted");
 		found(c, &finding, false);
 	}
 	if (c->plan.backoff.state == UPLOADER_FENCED || c->newest >= mine)
@@ -577,13 +578,12 @@ static void fill_gap(struct check *c, uint64_t from, uint64_t to)
 		r = manifest_repeat(c->store, n, &why);
 	if (from < to)
 		(void)snprintf(last, sizeof(last), " to %" PRIu64, to);
-	(void)reterr_set(
-		&finding, -ENOENT,
-		"missing: manifest %" PRIu64
-		"%s, which no reader needs; but an old copy of the store that put it could "
-		"go on there%s%.200s",
-		from, last, r < 0 && why.code ? "; it cannot be put: " : "",
-		r < 0 && why.code ? why.text : "");
+	(void)reterr_set(&finding, -ENOENT,
+			 "missing: manifest %" PRIu64
+			 "%s, which no reader needs; but an old copy of the store that put "
+			 "it would not be fenced%s%.200s",
+			 from, last, r < 0 && why.code ? "; it cannot be put: " : "",
+			 r < 0 && why.code ? why.text : "");
 	found(c, &finding, r == 0);
 }
 

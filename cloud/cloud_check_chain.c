@@ -165,7 +165,7 @@ static int check_capacity(const struct upload_plan *plan, struct reterr *err)
 		       : reterr_set(
 				 err, -E2BIG,
 				 "one manifest cannot list all segments of this store: upload to "
-				 "another, empty place");
+				 "another, empty remote");
 }
 
 static int replace_journal(struct segment_source *source, struct upload_plan *plan,
@@ -184,7 +184,7 @@ int cloud_chain_renew(struct segment_source *source, struct block_store *remote,
 
 	int r = upload_open_journal(source, store, block_size, &plan, false, err);
 	if (r == 0 && (plan.backoff.state == UPLOADER_FENCED || plan.chain.n == 0))
-		r = reterr_set(err, -EROFS, "this store does not own the place");
+		r = reterr_set(err, -EROFS, "this store does not own the remote");
 	if (r == 0)
 		r = find_end(&plan, source, remote, err);
 	if (r == 0)

@@ -68,7 +68,7 @@ static int refuse_structure(struct json *json, uint64_t at, struct reterr *err)
 		text += strlen(prefix);
 	if (text)
 		text[strcspn(text, "\n")] = '\0';
-	int r = refuse_json(at, text ? text : "it is none", err);
+	int r = refuse_json(at, text ? text : "syntax error", err);
 	if (message)
 		yajl_free_error(json->yajl, message);
 	return r;
@@ -118,8 +118,8 @@ static int step_structure(struct json *json, uint8_t byte, uint64_t at, struct r
 	if (byte == 0 || byte >= 0xfe)
 		return refuse_json(
 			at,
-			"it is no UTF-8; if it is UTF-16, as Windows calls Unicode, save "
-			"it anew",
+			"it is no UTF-8; if it is UTF-16, as Windows calls Unicode, save it "
+			"as UTF-8",
 			err);
 	if (byte == '"')
 		json->string = INSIDE;

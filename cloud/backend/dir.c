@@ -489,10 +489,11 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 	if (r == -ENOENT)
 		return reterr_set(
 			err, -EIO,
-			"nothing that was put to %.200s is there: is its filesystem mounted? Mount "
-			"it, or bring back what was there, and this goes on. Only if that is lost "
-			"for good, and this store writes to it, make the directory \"roots\" in it: "
-			"all that is on this disk goes there anew",
+			"nothing that was put to %.200s is there: is its filesystem "
+			"mounted? Mount it, or restore its contents, and the upload "
+			"resumes. Only if that is permanently lost and this store owns it, "
+			"create the directory \"roots\" in it: everything on this disk is "
+			"then uploaded again",
 			store->awaited);
 	if (r < 0)
 		return fail(store, err, r, "open the directory", store->awaited);
@@ -509,7 +510,7 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err)
 {
 	if (atomic_load(&store->stopped))
-		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
+		return reterr_set(err, -ECANCELED, "the cloud was stopped");
 	if (key && block_check_key(key, err) < 0)
 		return -EINVAL;
 	if (!store->awaited || (atomic_load(&store->dir_fd) >= 0 && !atomic_load(&store->failed)))

@@ -69,7 +69,7 @@ static struct entry *find(struct memory_store *store, const char *key)
 static int admit(const struct memory_store *store, const char *key, struct reterr *err)
 {
 	if (atomic_load(&store->stopped))
-		return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
+		return reterr_set(err, -ECANCELED, "the cloud was stopped");
 	return key ? block_check_key(key, err) : 0;
 }
 

@@ -128,14 +128,14 @@ static void sleep_ms(struct retrying *retrying, uint64_t now_ms, uint64_t ms)
 
 static int stopped(struct reterr *err)
 {
-	return reterr_set(err, -ECANCELED, "the place for blocks was stopped");
+	return reterr_set(err, -ECANCELED, "the cloud was stopped");
 }
 
 static int give_up(struct reterr *err, const struct reterr *cause, unsigned attempts, uint64_t ms)
 {
 	int r = reterr_set(err, -ETIMEDOUT, "%s (attempts: %u, in %" PRIu64 ".%" PRIu64 " s)",
-			   cause->text[0] ? cause->text : "the place for blocks does not answer",
-			   attempts, ms / 1000, ms % 1000 / 100);
+			   cause->text[0] ? cause->text : "the cloud does not answer", attempts,
+			   ms / 1000, ms % 1000 / 100);
 	if (err)
 		err->answered = cause->answered;
 	return r;

@@ -28,7 +28,7 @@ static int verify(const char *key, const void *data, size_t size_max, struct blo
 		return 0;
 	char want[HASH_TEXT_LENGTH + 1], have[HASH_TEXT_LENGTH + 1];
 	return reterr_set(err, -EBADMSG,
-			  "%s is damaged: XXH3-128 of its %" PRIu64 " bytes is %s, that of the "
+			  "%s is corrupt: XXH3-128 of its %" PRIu64 " bytes is %s, that of the "
 			  "bytes that were stored was %s",
 			  key, head->size, hash_format(&hash, have),
 			  hash_format(&head->hash, want));

@@ -165,7 +165,7 @@ int manifest_get(struct block_store *store, uint64_t n, struct reterr *err, stru
 	struct slice text = {.data = buffer.data, .size = (size_t)head.size};
 	*ret_hash = hash_of(text.data, text.size);
 	if (head.recorded && !hash_equal(&head.hash, ret_hash))
-		return reterr_set(err, -EBADMSG, "%s is damaged: its checksum does not match", key);
+		return reterr_set(err, -EBADMSG, "%s is corrupt: its checksum does not match", key);
 
 	r = manifest_parse(text, ret, &why);
 	if (r < 0)

@@ -319,15 +319,15 @@ static int check_root(const struct restore_point *point, struct reterr *err)
 static void add_advice(struct reterr *err, bool missing_object)
 {
 	const struct reterr why = *err;
-	(void)reterr_set(
-		err, why.code,
-		"%.280s; `protofs fsck --cloud --repair` of the store that uploads there mends "
-		"what it has%s",
-		why.text,
-		missing_object
-			? "; if that store is gone, `protofs clone URL STORE --accept` takes "
-			  "what is left, or `protofs restore DIR STORE --accept` of a copy of it"
-			: "");
+	(void)reterr_set(err, why.code,
+			 "%.280s; `protofs fsck --cloud --repair` of the store that uploads "
+			 "there repairs what it has%s",
+			 why.text,
+			 missing_object
+				 ? "; if that store is gone, `protofs clone URL STORE "
+				   "--allow-data-loss` takes what is left, or `protofs restore DIR "
+				   "STORE --allow-data-loss` of a copy of it"
+				 : "");
 }
 
 static int find(struct block_store *store, bool check_tails, bool accept, struct reterr *err,

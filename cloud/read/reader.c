@@ -55,8 +55,8 @@ static int report_missing(const struct location *location, struct reterr *err)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	return reterr_set(err, -ENOENT,
-			  "damage: there is neither a block %s nor a delta of it that holds byte "
-			  "%" PRIu64,
+			  "missing data: there is neither a block %s nor a delta of it that "
+			  "holds byte %" PRIu64,
 			  block_key_of_block(location->segment, location->position, key),
 			  location->offset);
 }

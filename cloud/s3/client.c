@@ -265,9 +265,7 @@ static int check_length(const struct attempt *attempt, struct reterr *err)
 		return attempt->received == headers->length ? 0 : cut_short(attempt, err);
 	if (headers->chunked)
 		return 0;
-	return reterr_set(
-		err, -EIO,
-		"the reply does not say how long it is, so nobody can tell if it is whole");
+	return reterr_set(err, -EIO, "the reply has no length, so it may be truncated");
 }
 
 static int perform(struct attempt *attempt, struct reterr *err)

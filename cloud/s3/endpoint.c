@@ -143,8 +143,9 @@ int s3_endpoint_parse(const char *url, const char *bucket, bool virtual_host, bo
 		return r;
 	if (!endpoint.tls && !endpoint.loopback && !allow_http)
 		return bad(err, url,
-			   "without TLS everybody on the way can read and change what is stored: "
-			   "use https, or set PROTOFS_S3_ALLOW_HTTP=1 if that is acceptable");
+			   "without TLS anyone on the network can read and change what is "
+			   "stored: use https, or set PROTOFS_S3_ALLOW_HTTP=1 if that is "
+			   "acceptable");
 	(void)split_host(endpoint.host, host, &port);
 	if (virtual_host && (!is_name(host) || is_v4(host)))
 		return bad(err, url, "an address cannot have the bucket's name in front of it");

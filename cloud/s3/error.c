@@ -24,7 +24,7 @@ struct meaning {
 #define ADVICE_CLOCK "set this machine's clock"
 #define ADVICE_BUCKET "create the bucket, or correct its name"
 #define ADVICE_BUSY ""
-#define ADVICE_SPACE "make room there, or raise the quota"
+#define ADVICE_SPACE "free space there, or raise the quota"
 
 /* Error codes are matched before statuses, which are ambiguous. Includes compatible servers. */
 static const struct meaning by_code[] = {
@@ -84,7 +84,7 @@ static const struct meaning by_status[] = {
 	{NULL, 501, -EIO, ""},
 	{NULL, 505, -EIO, ""},
 	{NULL, 507, -ENOSPC, ADVICE_SPACE},
-	{NULL, 511, -EACCES, "this network wants somebody to log in first"},
+	{NULL, 511, -EACCES, "this network requires a login"},
 };
 
 /* Proxies in front of S3 have their own statuses, such as Cloudflare's 520 to 524. */

@@ -106,8 +106,8 @@ int s3_store_get(struct block_store *base, const char *key, void *data, size_t s
 	ret->hash = hash_of(data, body.size);
 	if (s3_headers_etag_is_md5(&request.headers) &&
 	    md5_differs(request.headers.etag, data, body.size))
-		return s3_request_refuse(&request, -EBADMSG,
-					 "the bytes are not those that the ETag sums up", err);
+		return s3_request_refuse(&request, -EBADMSG, "the bytes do not match the ETag",
+					 err);
 	return 0;
 }
 

@@ -126,12 +126,12 @@ bool upload_take_news(struct upload_backoff *backoff, struct reterr *ret)
  */
 int upload_refuse_empty(struct reterr *err)
 {
-	int r = reterr_set(
-		err, -ENOMEDIUM,
-		"the bucket is empty, though this store was uploaded: it may be one of the same name on "
-		"another server. Correct the endpoint, the region or the profile, or bring back what was "
-		"there, and this goes on. Only if all is to be uploaded there anew: `echo cloud > "
-		"MOUNTPOINT/.ctl/accept`");
+	int r = reterr_set(err, -ENOMEDIUM,
+			   "the bucket is empty, though this store was uploaded: it may be one "
+			   "of the same name on another server. Correct the endpoint, the "
+			   "region or the profile, or restore its contents, and the upload "
+			   "resumes. Only if all is to be uploaded there again: `echo cloud > "
+			   "MOUNTPOINT/.ctl/accept`");
 	if (err)
 		err->answered = true;
 	return r;
@@ -139,11 +139,11 @@ int upload_refuse_empty(struct reterr *err)
 
 int upload_refuse_empty_member(struct reterr *err)
 {
-	int r = reterr_set(
-		err, -ENOMEDIUM,
-		"the cloud is empty, though members of this cluster may have uploaded: see that all of them "
-		"name the same one, and can reach it. If it is new, or all is to be uploaded there anew: "
-		"`echo cloud > MOUNTPOINT/.ctl/accept`");
+	int r = reterr_set(err, -ENOMEDIUM,
+			   "the cloud is empty, though members of this cluster may have "
+			   "uploaded: see that all of them name the same one, and can reach "
+			   "it. If it is new, or all is to be uploaded there again: `echo "
+			   "cloud > MOUNTPOINT/.ctl/accept`");
 	err->answered = true;
 	return r;
 }
@@ -212,17 +212,17 @@ void upload_note_lost(struct upload_backoff *backoff, struct upload_segment *s)
 	(void)reterr_set(&backoff->damage.broken_why, -EBADMSG,
 			 "segment %s: this disk has lost bytes of it from byte %" PRIu64
 			 " on, the cloud has %" PRIu64
-			 ": nothing of it is uploaded any more; remove it, or upload to another, "
-			 "empty place",
+			 ": nothing of it is uploaded any more; remove it, or upload to "
+			 "another, empty remote",
 			 uuid_format(&s->uuid, uuid), s->lost_at, there);
 	backoff->notice = backoff->damage.broken_why;
 }
 
 void upload_note_weak(struct upload_backoff *backoff)
 {
-	upload_notify(
-		backoff, -EOPNOTSUPP,
-		"the place does not refuse a second writer by itself: an object \"owner\" "
-		"is looked at before each round, but two stores that write at the same moment "
-		"can still overwrite each other's bytes there. Never let two write to it");
+	upload_notify(backoff, -EOPNOTSUPP,
+		      "the remote does not support conditional writes: an object "
+		      "\"owner\" is checked before each round, but two stores that write "
+		      "at the same moment can still overwrite each other's bytes there. "
+		      "Never let two write to it");
 }

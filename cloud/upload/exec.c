@@ -390,12 +390,11 @@ static int compare_object(void *arg, const struct block_object *object)
 	if (same)
 		return 0;
 	c->result->local = true;
-	return reterr_set(
-		err, -EBADMSG,
-		"segment %s: it has other bytes here than the cloud has "
-		"of it (%s), where nothing is overwritten: nothing of it is uploaded; remove "
-		"it, or upload to another, empty place",
-		uuid_format(&c->step->segment, uuid), object->text);
+	return reterr_set(err, -EBADMSG,
+			  "segment %s: it has other bytes here than the cloud has of it (%s), "
+			  "where nothing is overwritten: nothing of it is uploaded; remove "
+			  "it, or upload to another, empty remote",
+			  uuid_format(&c->step->segment, uuid), object->text);
 }
 
 static void compare(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)

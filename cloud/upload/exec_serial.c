@@ -33,19 +33,20 @@ int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
 	int r = manifest_get(io->store, n, NULL, &manifest, &hash, &head);
 	if (r < 0)
 		return reterr_set(&ret->err, -EROFS,
-				  "another owner writes to this place: %s. " UPLOAD_FENCED_ADVICE,
+				  "another owner writes to this remote: %s. " UPLOAD_FENCED_ADVICE,
 				  what);
 	format_time(head.modified_ns, when, sizeof(when));
 	manifest_done(&manifest);
 	if (uuid_equal(&manifest.owner, &io->owner))
-		return reterr_set(&ret->err, -EROFS,
-				  "this place or this store's directory was rolled back to an "
-				  "older copy, or a copy of it writes there: the store itself put "
-				  "manifest %" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
-				  n, manifest.host, when, what);
+		return reterr_set(
+			&ret->err, -EROFS,
+			"this remote or this store's directory was rolled back to an older "
+			"copy, or a copy of it writes there: the store itself put manifest "
+			"%" PRIu64 " on host %s %s (%s). " UPLOAD_FENCED_ADVICE,
+			n, manifest.host, when, what);
 	return reterr_set(&ret->err, -EROFS,
-			  "another owner writes to this place: store %s on host %s put manifest "
-			  "%" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
+			  "another owner writes to this remote: store %s on host %s put "
+			  "manifest %" PRIu64 " %s (%s). " UPLOAD_FENCED_ADVICE,
 			  uuid_format(&manifest.owner, uuid), manifest.host, n, when, what);
 }
 
@@ -53,13 +54,14 @@ static int report_taken(const struct manifest *newest, struct upload_result *ret
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	ret->fenced = true;
-	return reterr_set(
-		&ret->err, -EROFS,
-		"this place belongs to another store, %s on host %s, which has put %" PRIu64
-		" manifests there. Nothing of this one is there or anywhere else: unmount "
-		"it, and mount it with an empty place of its own (-o cloud=URL). To use the other "
-		"store here, run `protofs clone URL STORE`",
-		uuid_format(&newest->owner, uuid), newest->host, newest->n);
+	return reterr_set(&ret->err, -EROFS,
+			  "this remote belongs to another store, %s on host %s, which has put "
+			  "%" PRIu64
+			  " manifests there. Nothing of this one is there or anywhere else: "
+			  "unmount it, and mount it with an empty remote of its own (-o "
+			  "cloud=URL). To use the other store here, run `protofs clone URL "
+			  "STORE`",
+			  uuid_format(&newest->owner, uuid), newest->host, newest->n);
 }
 
 /* ---- The chain ------------------------------------------------------------------------------ */
@@ -88,17 +90,16 @@ static int report_missing(struct upload_io *io, uint64_t n, uint64_t next,
 	uint64_t newest;
 	int r = manifest_find_newest(io->store, &ret->err, &newest);
 	if (r == -ENOENT)
-		return reterr_set(&ret->err, r, "the place has lost everything");
+		return reterr_set(&ret->err, r, "the remote has lost everything");
 	if (r < 0)
 		return r;
 	if (newest > next)
 		return upload_report_owner(io, newest, "it came after ours", ret);
-	return reterr_set(
-		&ret->err, -EBADMSG,
-		"the place was rolled back to an older copy: manifest %" PRIu64
-		", the newest of this store, is missing there. Bring it back, or upload to "
-		"another, empty place (`cloud =` in cloud.conf)",
-		n);
+	return reterr_set(&ret->err, -EBADMSG,
+			  "the remote was rolled back to an older copy: manifest %" PRIu64
+			  ", the newest of this store, is missing there. Bring it back, or "
+			  "upload to another, empty remote (`cloud =` in cloud.conf)",
+			  n);
 }
 
 static void verify(struct upload_io *io, const struct upload_step *step, struct upload_result *ret)
@@ -226,7 +227,7 @@ static int refuse(struct upload_result *ret, const char *format, const struct uu
 	char uuid[UUID_TEXT_LENGTH + 1];
 	ret->fenced = true;
 	return reterr_set(&ret->err, -EROFS,
-			  "segment %s has %" PRIu64 " bytes in the place and %" PRIu64 " here: %s",
+			  "segment %s has %" PRIu64 " bytes in the remote and %" PRIu64 " here: %s",
 			  uuid_format(segment, uuid), there, here, format);
 }
 
@@ -245,7 +246,7 @@ static int same_bytes(struct upload_io *io, const struct manifest_segment *entry
 	}
 	if (hash_equal(&sum, &entry->sum))
 		return 0;
-	return refuse(ret, "they differ. The place is of another history of this store",
+	return refuse(ret, "they differ. The remote is of another history of this store",
 		      &entry->uuid, entry->length, entry->length);
 }
 
@@ -299,25 +300,27 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 			coverage->lost = plan->journal.gap && !upload_is_member(plan);
 			return 0;
 		}
-		return refuse(ret,
-			      mine ? "this directory is an older copy of the store. Clone the place"
-				   : "it came after this clone was made. Clone again",
-			      &entry->uuid, entry->length, 0);
+		return refuse(
+			ret,
+			mine ? "this directory is an older copy of the store. Clone the remote"
+			     : "it came after this clone was made. Clone again",
+			&entry->uuid, entry->length, 0);
 	}
 	coverage->created_ns = here.created_ns;
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
 	if (here.durable < entry->length)
-		return refuse(ret,
-			      mine ? "this directory is an older copy of the store. Clone the place"
-				   : "it went on after this clone was made. Clone again",
-			      &entry->uuid, entry->length, here.durable);
+		return refuse(
+			ret,
+			mine ? "this directory is an older copy of the store. Clone the remote"
+			     : "it went on after this clone was made. Clone again",
+			&entry->uuid, entry->length, here.durable);
 	if (mine)
 		return here.inherited ? 0 : same_bytes(io, entry, ret);
 
 	if (here.durable > coverage->length)
 		return reterr_set(&ret->err, -EBADMSG,
-				  "segment %s: the place has lost bytes that this clone counts on",
+				  "segment %s: the remote has lost bytes that this clone counts on",
 				  uuid_format(&entry->uuid, (char[UUID_TEXT_LENGTH + 1]){0}));
 	coverage->length = here.durable;
 	if (coverage->blocks > here.durable)
@@ -353,10 +356,11 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 	if (is_of_cluster(plan) && newest->term > plan->member.term &&
 	    !mutated(MUTATE_DEPOSED_WRITER_UPLOADS)) {
 		ret->fenced = true;
-		return reterr_set(&ret->err, -EROFS,
-				  "this member uploads no more: the one on host %s was elected "
-				  "after it, and goes on",
-				  newest->host);
+		return reterr_set(
+			&ret->err, -EROFS,
+			"this member uploads no more: the one on host %s was elected after "
+			"it, and is the leader",
+			newest->host);
 	}
 	if (!mine && !take_over)
 		return plan->journal.newcomer
@@ -365,15 +369,15 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 						     ret);
 	if (newest->block_size != io->block_size)
 		return reterr_set(&ret->err, -EBADMSG,
-				  "the place has blocks of %" PRIu64
+				  "the remote has blocks of %" PRIu64
 				  " bytes, this store of %" PRIu64,
 				  newest->block_size, io->block_size);
 	io->source->ops->root(io->source, &root);
 	if (newest->root.seq > root.seq) {
 		ret->fenced = true;
 		return reterr_set(&ret->err, -EROFS,
-				  "the place has root %" PRIu64 ", this store only %" PRIu64
-				  ": it is an older copy. Clone the place",
+				  "the remote has root %" PRIu64 ", this store only %" PRIu64
+				  ": it is an older copy. Clone the remote",
 				  newest->root.seq, root.seq);
 	}
 	int r = mine ? 0 : refuse_gone(io, chain, ret);

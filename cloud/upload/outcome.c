@@ -17,9 +17,9 @@ static void verified_now(struct upload_plan *plan, uint64_t now_ms,
 	if (plan->verify_alone)
 		return;
 	if (result->empty && plan->chain.n > 0) {
-		upload_notify(&plan->backoff, -ENOENT, "%s: all is uploaded anew",
-			      plan->emptiness == EMPTY_IS_MEANT ? "the empty place was accepted"
-								: "the place has lost everything");
+		upload_notify(&plan->backoff, -ENOENT, "%s: all is uploaded again",
+			      plan->emptiness == EMPTY_IS_MEANT ? "the empty remote was accepted"
+								: "the remote has lost everything");
 		upload_forget_remote(plan);
 		plan->remote_empty = true;
 		plan->phase = PHASE_CLAIM;

@@ -18,7 +18,7 @@ static int read_owner(struct block_store *store, struct manifest *ret, struct re
 	struct reterr why = {0};
 	int r = block_store_get(store, "owner", text, sizeof(text), &head, err);
 	if (r == -EFBIG)
-		return reterr_set(err, -EBADMSG, "the object \"owner\" is none of ours");
+		return reterr_set(err, -EBADMSG, "the object \"owner\" is not valid");
 	if (r < 0)
 		return r;
 	r = manifest_parse((struct slice){.data = text, .size = (size_t)head.size}, ret, &why);
@@ -49,11 +49,10 @@ static void refuse(const struct manifest *owner, struct upload_result *ret)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	ret->fenced = true;
-	ret->r = reterr_set(
-		&ret->err, -EROFS,
-		"another owner writes to this place: store %s on host %s, says its object "
-		"\"owner\". " UPLOAD_FENCED_ADVICE,
-		uuid_format(&owner->owner, uuid), owner->host);
+	ret->r = reterr_set(&ret->err, -EROFS,
+			    "another owner writes to this remote: store %s on host %s, says its "
+			    "object \"owner\". " UPLOAD_FENCED_ADVICE,
+			    uuid_format(&owner->owner, uuid), owner->host);
 }
 
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,

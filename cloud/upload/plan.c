@@ -86,8 +86,8 @@ static bool out(struct upload_plan *plan, uint64_t now_ms, int prepared, enum up
 		(void)reterr_set(
 			&failed.err, prepared,
 			prepared == -E2BIG
-				? "more segments change all the time than the manifests of one "
-				  "place can list: upload to another, empty place"
+				? "more segments change all the time than the manifests of one remote "
+				  "can list: upload to another, empty remote"
 				: "the uploader has no memory");
 		upload_retry_later(&plan->backoff, now_ms, &failed);
 		return false;

@@ -193,7 +193,7 @@ static void removal_failed(struct upload_plan *plan, uint64_t now_ms,
 	removals->after_ms = now_ms + (refused ? UPLOAD_DELETE_MS : UPLOAD_REMOVE_PAUSE_MS);
 	if (refused && !removals->told)
 		upload_notify(&plan->backoff, result->r,
-			      "what was removed here stays in the place, which refuses to "
+			      "what was removed here stays in the remote, which refuses to "
 			      "delete: %.300s",
 			      result->err.text);
 	removals->told |= refused;
@@ -239,10 +239,10 @@ void upload_deltas_refused(struct upload_plan *plan, uint64_t now_ms,
 			   const struct upload_result *result)
 {
 	if (plan->removals.deltas_after_ms == 0)
-		upload_notify(
-			&plan->backoff, result->r,
-			"superfluous deltas stay in the place, which refuses to delete: %.300s",
-			result->err.text);
+		upload_notify(&plan->backoff, result->r,
+			      "superfluous deltas stay in the remote, which refuses to delete: "
+			      "%.300s",
+			      result->err.text);
 	plan->removals.deltas_after_ms = now_ms + UPLOAD_DELETE_MS;
 }
 

@@ -103,7 +103,8 @@ int upload_sum(struct segment_source *source, const struct uuid *segment, uint64
 		*ret = hash_stream_sum(stream);
 	hash_stream_free(stream);
 	return r < 0 && err && err->code == 0
-		       ? reterr_set(err, r, "the sums of a segment cannot be had: %s", strerror(-r))
+		       ? reterr_set(err, r, "cannot compute the checksum of a segment: %s",
+				    strerror(-r))
 		       : r;
 }
 

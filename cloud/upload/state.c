@@ -92,7 +92,7 @@ int upload_plan_load(struct upload_plan *plan, struct slice record, struct reter
 	if (r < 0 && why.code == 0)
 		(void)reterr_set(&why, r,
 				 r == -ENOMEM ? "no memory for the uploader's journal"
-					      : "the uploader's journal is damaged");
+					      : "the uploader's journal is corrupt");
 	if (r < 0 && err)
 		*err = why;
 	return r;

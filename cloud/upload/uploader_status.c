@@ -43,7 +43,7 @@ static int judge(struct uploader *u, const struct waiter *w, struct reterr *err)
 	if (u->stopping || (w->keeper && u->keeper_stopped))
 		return reterr_set(err, -ECANCELED, "the uploader was stopped");
 	if (w->caller && w->caller->gone(w->caller->arg))
-		return reterr_set(err, -EINTR, "whoever waited for the cloud is gone");
+		return reterr_set(err, -EINTR, "the wait for the cloud was interrupted");
 	if (is_over(u, w) && plan->backoff.damage.broken > 0)
 		return reterr_set(err, -EROFS, "%s", plan->backoff.damage.broken_why.text);
 	if (is_there(u, w) && plan->backoff.damage.gaps_left > 0)

@@ -1925,7 +1925,7 @@ def fsck_cloud_finds_and_mends():
         check_in(pointer.segment, done.err, "fsck --cloud --deep of a damaged block")
         check_in("--repair", done.err, "fsck --cloud --deep of a damaged block")
         with cloned(store) as other:  # it is not the owner
-            check_in("owns the place", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
+            check_in("owns the remote", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
         check_in("mended", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
         store.fsck("--cloud", "--deep")
         check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the mended segment")
@@ -2194,7 +2194,7 @@ def a_bucket_that_has_lost_an_object_gives_back_the_rest():
         bucket, key = store.cloud.dir, f"wal/{name}/{BLOCK:020}"
         os.unlink(f"{bucket}/{key}")
         for verb in (("clone", store.cloud.url), ("restore", bucket)):
-            refused(*verb, f"{store.base}/new", says=[key, "fsck --cloud --repair", "restore DIR STORE --accept"])
+            refused(*verb, f"{store.base}/new", says=[key, "fsck --cloud --repair", "restore DIR STORE --allow-data-loss"])
         with Store(base=store.base, init=False) as other:
             done = protofs("restore", bucket, other.dir, "--accept")
             for word in (name, f"byte {BLOCK} is missing", f"the {len(segments[name]) - BLOCK} bytes"):

@@ -101,7 +101,7 @@ def rgw_over_tls():
 @test
 def swift_for_a_whole_life_with_a_warning():
     with S3Store(swift()) as store:
-        whole_life(store, says="noticed before each round, but not refused by the place", log_says="does not refuse a second writer")
+        whole_life(store, says="noticed before each round, but not refused by the place", log_says="does not support conditional writes")
         check_in(f"{PREFIX}/owner", [e.key for e in store.server.client().list(store.bucket)], "keys")
 
 

@@ -123,7 +123,7 @@ def one_that_is_left_goes_on_in_the_same_place_unless_the_cloud_has_more():
         before = store.objects()
         with behind.store.mount("take_over", env=store.env) as mnt:
             wait_for(state_is(mnt, "failed"), "the upload stops")
-            check_in("Clone the place", upload_text(mnt), "the advice")
+            check_in("Clone the remote", upload_text(mnt), "the advice")
         check_eq(store.objects(), before, "the bucket, after a member that is behind has tried")
         with level.store.mount("take_over", env=store.env) as mnt:
             save(mnt, files, "alone")

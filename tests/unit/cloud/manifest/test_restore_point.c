@@ -199,7 +199,7 @@ START_TEST(test_left)
 	put_object(P1 "+0000000000-0000000010", 10, 'b');
 	put_object(P1 "+0000000011-0000000020", 9, 'b');
 	check_left(BLOCK + 10, BLOCK);
-	ck_assert_int_eq(find("`protofs restore DIR STORE --accept`"), -EBADMSG);
+	ck_assert_int_eq(find("`protofs restore DIR STORE --allow-data-loss`"), -EBADMSG);
 	put_object(P1, BLOCK, 'b');
 	check_left(2 * BLOCK + 10, 0);
 	/* Nothing else that is wrong is taken. */

@@ -180,7 +180,7 @@ START_TEST(a_missing_block_is_damage)
 	put_block(2, BLOCK, 0);
 	ck_assert_int_eq(read_fails(BLOCK + 5), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(last.text, block_key(1, key)));
-	ck_assert_ptr_nonnull(strstr(last.text, "damage"));
+	ck_assert_ptr_nonnull(strstr(last.text, "missing data"));
 	/* What is before it is read; the hole is never zeros. */
 	ck_assert_uint_eq(check_read(BLOCK - 10, 100), 10);
 	ck_assert_uint_eq(check_read(2 * BLOCK, 100), 100);

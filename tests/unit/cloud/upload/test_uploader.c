@@ -874,7 +874,7 @@ START_TEST(test_check)
 	(void)check(false, true);
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_uint_eq(fixes, 0);
-	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the place"));
+	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the remote"));
 	/* What nobody needs. */
 	ck_assert_int_eq(block_store_put(below,
 					 "wal/00000000-0000-0000-0000-000000000001/"
