@@ -13,6 +13,7 @@
 #include "base/invariant.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
+#include "process/fusermount.h"
 
 enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 
@@ -231,6 +232,8 @@ int fs_mount(struct fs *fs, struct reterr *err)
 		r = errno != 0 ? -errno : -EPERM;
 		fuse_session_destroy(fs->session);
 		fs->session = NULL;
+		if (fusermount_diagnose(err) < 0)
+			return -EPERM;
 		const char *options = r == -EINVAL ? fs->options.fuse_options : NULL;
 		return reterr_set(err, r, "cannot mount at %s: %s%s%s", fs->options.mountpoint,
 				  strerror(-r),

@@ -1,0 +1,14 @@
+/* fusermount3, the setuid program through which libfuse mounts for users other than root. */
+#ifndef PROTOFS_PROCESS_FUSERMOUNT_H
+#define PROTOFS_PROCESS_FUSERMOUNT_H
+
+#include "base/attr.h"
+#include "base/reterr.h"
+
+/*
+ * Diagnoses a failed mount. -EPERM, with cause and remedy in ERR, if this process needs
+ * fusermount3 and the program cannot gain root privileges; otherwise 0.
+ */
+MUST_CHECK int fusermount_diagnose(struct reterr *err);
+
+#endif
