@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,12 +33,14 @@ static int set_directory(const char *store, struct identity *identity, struct re
 
 bool identity_exists(const char *store)
 {
-	struct identity identity = {.node = 0};
-	if (set_directory(store, &identity, NULL) < 0)
-		return false;
-	CLEANUP(fd_close)
-	int fd = open(identity.directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	return fd >= 0 && faccessat(fd, MEMBER_CONF, F_OK, 0) == 0;
+	char path[PATH_MAX];
+	struct stat st;
+
+	(void)snprintf(path, sizeof(path), "%s/" CLUSTER_DIRECTORY "/" MEMBER_CONF, store);
+	if (lstat(path, &st) == 0)
+		return true;
+	/* A store that cannot be entered at all fails with a better message when it is opened. */
+	return errno != ENOENT && errno != ENOTDIR && access(store, X_OK) == 0;
 }
 
 /* ---- Reading ---------------------------------------------------------------------------------- */

@@ -52,6 +52,18 @@ START_TEST(comes_back_as_it_was)
 }
 END_TEST
 
+START_TEST(a_failed_lookup_does_not_make_a_member_standalone)
+{
+	char path[TEMP_DIR_SIZE + 64];
+	struct identity found;
+
+	(void)snprintf(path, sizeof(path), "%s/cluster", top);
+	ck_assert_int_eq(symlink("cluster", path), 0); /* unlike EACCES, ELOOP also stops root */
+	ck_assert(identity_exists(top));
+	ck_assert_int_eq(identity_read(top, &found, NULL), -ELOOP);
+}
+END_TEST
+
 #define UUID "cluster = 01234567-89ab-4cde-8f01-23456789abcd\n"
 #define SIZE "block_size = 65536\n"
 
@@ -97,6 +109,7 @@ int main(void)
 	TCase *tcase = tcase_create("identity");
 	tcase_add_checked_fixture(tcase, begin, end);
 	tcase_add_test(tcase, comes_back_as_it_was);
+	tcase_add_test(tcase, a_failed_lookup_does_not_make_a_member_standalone);
 	tcase_add_loop_test(tcase, says_what_is_damaged, 0, (int)ARRAY_SIZE(files));
 	Suite *suite = suite_create("cluster/identity");
 	suite_add_tcase(suite, tcase);
