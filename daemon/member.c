@@ -43,6 +43,7 @@ struct self {
 	atomic_bool disk_failed;         /* of this writer */
 	unsigned disk_failures;
 	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
+	char backlog[TEXT_SIZE_LENGTH]; /* not uploaded when the leader was unmounted */
 };
 
 /* For the engine. */
@@ -232,6 +233,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	cluster_serve(self->cluster, NULL);
 	if (role == CLUSTER_WRITES)
 		settle(self);
+	if (role == CLUSTER_WRITES && !serve->fs)
+		serve_report_backlog(serve, &self->store, self->backlog);
 	cluster_detach(self->cluster);
 	return code;
 }
@@ -437,7 +440,7 @@ int member_run(struct serve *serve)
 	code = serve_loop(serve, run_role, &self);
 	cluster_close(self.cluster);
 	if (code == EXIT_CODE_DONE)
-		lock_owner_closed(serve->store, "");
+		lock_owner_closed(serve->store, self.backlog);
 	(void)store_close(&self.store, NULL); /* the disk and its lock: the engine is closed */
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;

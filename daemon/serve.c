@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <malloc.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -17,6 +18,7 @@
 #include "process/exit_code.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
+#include "status/cloud.h"
 #include "store/cloud.h"
 #include "store/config/options.h"
 #include "store/store.h"
@@ -282,6 +284,31 @@ int serve_loop(struct serve *serve, int (*run_role)(void *arg), void *arg)
 	fs_free(serve->fs);
 	serve->fs = NULL;
 	return code;
+}
+
+void serve_report_backlog(const struct serve *serve, struct store *store,
+			  char ret[static TEXT_SIZE_LENGTH])
+{
+	struct cloud_status status;
+	struct engine_stats stats;
+
+	ret[0] = '\0';
+	if (!store->cloud)
+		return;
+	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
+	cloud->status(cloud->arg, &status);
+	engine_stats(store->engine, &stats);
+	if (status.state == CLOUD_READING)
+		return;
+	if (status.bytes_behind + stats.bytes_pending > 0)
+		(void)text_size(status.bytes_behind + stats.bytes_pending, ret);
+	else if (status.root_seq < stats.roots_last)
+		(void)snprintf(ret, TEXT_SIZE_LENGTH, "the newest root");
+	else
+		return;
+	log_warning("'%s' ends, and %s of it is not in its cloud yet: the next mount uploads it "
+		    "(`protofs umount --flush` waits for it)",
+		    serve->store, ret);
 }
 
 int serve_begin(const struct serve *serve)

@@ -7,6 +7,7 @@
 
 #include "base/attr.h"
 #include "base/reterr.h"
+#include "codec/text.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 
@@ -48,5 +49,12 @@ MUST_CHECK int serve_loop(struct serve *serve, int (*run_role)(void *arg), void 
  * ends. Returns the exit code, or -errno if accepted writes could not be passed to the engine.
  */
 MUST_CHECK int serve_engine(struct serve *serve, struct store *store, struct reterr *err);
+
+/*
+ * Logs what has not been uploaded when STORE is about to be closed, including uncommitted data.
+ * RET is the amount as text, or "", for lock_owner_closed().
+ */
+void serve_report_backlog(const struct serve *serve, struct store *store,
+			  char ret[static TEXT_SIZE_LENGTH]);
 
 #endif

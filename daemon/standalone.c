@@ -5,16 +5,13 @@
 #include "daemon/standalone.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/statvfs.h>
 
-#include "codec/text.h"
 #include "daemon/notify.h"
 #include "daemon/retry.h"
 #include "process/exit_code.h"
 #include "process/log.h"
-#include "status/cloud.h"
 #include "store/cloud.h"
 #include "store/config/options.h"
 #include "store/lock_owner.h"
@@ -63,35 +60,6 @@ static int open_once(const struct serve *serve, struct store *ret, struct reterr
 	if (r < 0)
 		store_abandon(ret);
 	return r;
-}
-
-/*
- * What is on this disk only is worth a line: the machine may not come back. RET is for lock_owner_closed.
- * What is accepted will be durable when the store is closed.
- */
-static void tell_behind(const struct serve *serve, struct store *store,
-			char ret[static TEXT_SIZE_LENGTH])
-{
-	struct cloud_status status;
-	struct engine_stats stats;
-
-	ret[0] = '\0';
-	if (!store->cloud)
-		return;
-	const struct fs_cloud *cloud = store_cloud_fs(store->cloud);
-	cloud->status(cloud->arg, &status);
-	engine_stats(store->engine, &stats);
-	if (status.state == CLOUD_READING)
-		return;
-	if (status.bytes_behind + stats.bytes_pending > 0)
-		(void)text_size(status.bytes_behind + stats.bytes_pending, ret);
-	else if (status.root_seq < stats.roots_last)
-		(void)snprintf(ret, TEXT_SIZE_LENGTH, "the newest root");
-	else
-		return;
-	log_warning("'%s' ends, and %s of it is not in its cloud yet: the next mount uploads it "
-		    "(`protofs umount --flush` waits for it)",
-		    serve->store, ret);
 }
 
 static uint64_t free_space(const char *path)
@@ -179,7 +147,7 @@ int standalone_run(struct serve *serve)
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
 	int code = serve_loop(serve, run_role, &self);
-	tell_behind(serve, &self.store, behind);
+	serve_report_backlog(serve, &self.store, behind);
 	r = store_finish(&self.store, code < 0 ? NULL : &err);
 	if (code < 0)
 		r = code;

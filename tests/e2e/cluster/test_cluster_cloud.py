@@ -203,6 +203,17 @@ def a_member_whose_names_are_in_a_cloud_that_refuses_gives_errors_in_each_role()
 
 
 @test
+def an_unmounted_leader_reports_what_the_cloud_lacks():
+    with faulty() as (server, store), cluster_of(store, count=1) as cluster:
+        leader = cluster.writer()
+        flush(leader)
+        server.fault("status", status=403, code="AccessDenied", method="PUT", times=None)
+        save(leader, {}, "not uploaded")
+        leader.mount.umount()
+        check_in("not in its cloud yet", leader.mount.output(), "the daemon's log")
+
+
+@test
 def what_a_member_with_a_cloud_cannot_do():
     with faulty() as (_, store):
         with cluster_of(store, count=2) as cluster:
