@@ -1,3 +1,4 @@
+/* Wraps argp with the options and checks that all subcommands share. */
 #include "cmd/args.h"
 
 #include <stdlib.h>
@@ -28,7 +29,7 @@ static error_t parse_common(int key, char *arg, struct argp_state *state)
 
 static const struct argp_option common_options[] = {
 	{NULL, 'h', NULL, OPTION_HIDDEN, NULL, -1}, /* argp itself offers only -? */
-	{"verbose", 'v', NULL, 0, "Say what is done", -1},
+	{"verbose", 'v', NULL, 0, "Log each step", -1},
 	{"quiet", 'q', NULL, 0, "Only errors, no progress", -1},
 	{0},
 };

@@ -1,6 +1,6 @@
 /*
- * Arguments by glibc's argp, the same way in every verb: --help and --usage say all, -v and -q
- * adjust what is logged, and wrong use exits with 2 after a line that says what was wrong.
+ * Argument parsing with glibc's argp. Every subcommand gets -h, --help and --usage, and -v and -q
+ * for the verbosity. A usage error prints its cause and exits with 2.
  */
 #ifndef PROTOFS_CMD_ARGS_H
 #define PROTOFS_CMD_ARGS_H
@@ -12,24 +12,23 @@
 #include "store/config/value.h"
 
 /*
- * Parses ARGV into INPUT. Returns only if the arguments are right: --help has exited with 0, wrong
- * use with 2. ARGP's parser is told of each positional argument by ARGP_KEY_ARG; -v and -q never
- * reach it.
+ * Parses ARGV into INPUT. Does not return after --help or a usage error. ARGP's parser receives
+ * positional arguments as ARGP_KEY_ARG, and never sees the common options.
  */
 void args_parse(const struct argp *argp, int argc, char **argv, void *input);
 
-/* The COUNT positional arguments in SLOTS, in order: for parsers whose verb takes exactly these. */
+/* For a parser's default case: stores exactly COUNT positional arguments in SLOTS. */
 error_t args_positional(struct argp_state *state, int key, char *arg, const char **slots,
 			unsigned count);
 
-/* The value of the flag NAME; argp_error says what it takes instead of TEXT. */
+/* Parses TEXT as the value of the flag NAME. An invalid value is a usage error. */
 uint64_t args_value(struct argp_state *state, const char *name, enum value_unit unit,
 		    const char *text, uint64_t min, uint64_t max);
 
 struct option_row;
 
 enum {
-	ARGS_FLAG_FIRST = 512, /* + the flag's number: keys of argp */
+	ARGS_FLAG_FIRST = 512, /* argp key of the first generated flag */
 	ARGS_FLAGS_MAX = 64,
 	ARGS_FLAG_SIZE = 32,
 	ARGS_OWN_MAX = 8,
@@ -41,12 +40,12 @@ struct args_flags {
 };
 
 /*
- * A table for argp, which lies in FLAGS: the COUNT options OWN, then those from FIRST on, without
- * BUT; each of these with '-' between words, and once more, hidden, with '_'.
+ * Builds an argp table in FLAGS: the COUNT options OWN, then the rows from FIRST on, except BUT.
+ * Each row is spelled with '-', and has a hidden alias with '_'.
  */
 const struct argp_option *args_flags(struct args_flags *flags, const struct argp_option *own,
 				     size_t count, const struct option_row *first, const char *but);
-/* The one of them that has KEY; NULL: it is none. */
+/* Returns the row for the argp key KEY, or NULL. */
 const struct option_row *args_flag_of(const struct option_row *first, int key);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * protofs bench: how fast this disk makes 4 KiB durable, and how near the engine comes to it. The
- * ways take turns in short batches, so that whatever else the machine does hits all of them;
- * medians are compared.
+ * protofs bench: compares the latency of a durable 4 KiB write through the engine with the disk's
+ * limit. The methods alternate in short batches, so that background load affects them equally.
+ * Medians are reported.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -25,14 +25,14 @@
 #include "store/store.h"
 
 enum {
-	WRITE_SIZE = 4096, /* of a frame, too: header and payload */
+	WRITE_SIZE = 4096, /* for the engine, including the frame header */
 	BATCH = 32,
-	SAMPLES_MAX = 1 << 16, /* batches of each way */
+	SAMPLES_MAX = 1 << 16, /* batches per method */
 	RAW_FILE_SIZE = 64 << 20,
 	DURATION_DEFAULT_MS = 3000,
 };
 
-enum way { WAY_RAW, WAY_FILE, WAY_ENGINE, WAYS };
+enum method { METHOD_RAW, METHOD_FILE, METHOD_ENGINE, METHODS };
 
 struct bench {
 	const char *dir;
@@ -43,8 +43,8 @@ struct bench {
 	int raw_fd, file_fd;
 	uint64_t raw_offset;
 	struct engine *engine;
-	double *samples[WAYS]; /* microseconds a write */
-	size_t counts[WAYS];
+	double *samples[METHODS]; /* microseconds per write */
+	size_t counts[METHODS];
 };
 
 static const struct argp_option bench_options[] = {
@@ -73,9 +73,9 @@ static error_t parse_bench(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* ---- The three ways ------------------------------------------------------------------------- */
+/* ---- The three methods ----------------------------------------------------------------------- */
 
-/* The device's limit: the blocks are there already, nothing but the data has to reach the disk. */
+/* The device's limit: overwrites allocated blocks, so no metadata has to be flushed. */
 static int write_raw(struct bench *bench)
 {
 	ssize_t n = pwrite(bench->raw_fd, bench->data, WRITE_SIZE, (off_t)bench->raw_offset);
@@ -83,7 +83,7 @@ static int write_raw(struct bench *bench)
 	return n == WRITE_SIZE ? 0 : n < 0 ? -errno : -EIO;
 }
 
-/* What an application does by itself. */
+/* What an application would do without protofs. */
 static int write_file(struct bench *bench)
 {
 	int r = fd_write(bench->file_fd, bench->data, WRITE_SIZE);
@@ -111,10 +111,10 @@ static int write_engine(struct bench *bench)
 static const struct {
 	const char *name, *description;
 	int (*write)(struct bench *bench);
-} ways[WAYS] = {
-	[WAY_RAW] = {"limit", "O_DIRECT and O_DSYNC, in place", write_raw},
-	[WAY_FILE] = {"append+fdatasync", "a plain file", write_file},
-	[WAY_ENGINE] = {"protofs", "append and commit", write_engine},
+} methods[METHODS] = {
+	[METHOD_RAW] = {"limit", "O_DIRECT and O_DSYNC, in place", write_raw},
+	[METHOD_FILE] = {"append+fdatasync", "a plain file", write_file},
+	[METHOD_ENGINE] = {"protofs", "append and commit", write_engine},
 };
 
 static double now_us(void)
@@ -128,15 +128,17 @@ static int measure(struct bench *bench, struct reterr *err)
 {
 	double start_us = now_us(), end_us = start_us + (double)bench->duration_ms * 1e3;
 
-	while (now_us() < end_us && bench->counts[WAY_RAW] < SAMPLES_MAX) {
-		for (int way = 0; way < WAYS; way++) {
+	while (now_us() < end_us && bench->counts[METHOD_RAW] < SAMPLES_MAX) {
+		for (int method = 0; method < METHODS; method++) {
 			double before_us = now_us();
 			int r = 0;
 			for (int i = 0; r == 0 && i < BATCH; i++)
-				r = ways[way].write(bench);
+				r = methods[method].write(bench);
 			if (r < 0)
-				return reterr_set(err, r, "%s: %s", ways[way].name, strerror(-r));
-			bench->samples[way][bench->counts[way]++] = (now_us() - before_us) / BATCH;
+				return reterr_set(err, r, "%s: %s", methods[method].name,
+						  strerror(-r));
+			bench->samples[method][bench->counts[method]++] =
+				(now_us() - before_us) / BATCH;
 		}
 	}
 	return 0;
@@ -190,9 +192,9 @@ static int prepare(struct bench *bench, struct store *store, struct reterr *err)
 			open(path, O_WRONLY | O_CREAT | O_EXCL | O_APPEND | O_CLOEXEC, 0600);
 		r = bench->file_fd < 0 ? -errno : 0;
 	}
-	for (int way = 0; r == 0 && way < WAYS; way++) {
-		bench->samples[way] = calloc(SAMPLES_MAX, sizeof(double));
-		r = bench->samples[way] ? 0 : -ENOMEM;
+	for (int method = 0; r == 0 && method < METHODS; method++) {
+		bench->samples[method] = calloc(SAMPLES_MAX, sizeof(double));
+		r = bench->samples[method] ? 0 : -ENOMEM;
 	}
 	if (r == 0)
 		r = path_of(bench, "store", path);
@@ -217,31 +219,33 @@ static int compare(const void *a, const void *b)
 
 static void print_result(struct bench *bench, const char *disk_path)
 {
-	double median[WAYS];
+	double median[METHODS];
 
-	for (int way = 0; way < WAYS; way++) {
-		qsort(bench->samples[way], bench->counts[way], sizeof(double), compare);
-		median[way] = bench->samples[way][bench->counts[way] / 2];
+	for (int method = 0; method < METHODS; method++) {
+		qsort(bench->samples[method], bench->counts[method], sizeof(double), compare);
+		median[method] = bench->samples[method][bench->counts[method] / 2];
 	}
 	if (bench->json) {
 		struct json_writer w = json_line_begin(stdout);
 		json_name_uint(&w, "write_size", WRITE_SIZE);
 		json_name_string(&w, "disk_path", disk_path);
-		json_name_uint(&w, "writes", bench->counts[WAY_RAW] * BATCH);
-		json_name_double(&w, "limit_us", median[WAY_RAW], 2);
-		json_name_double(&w, "file_us", median[WAY_FILE], 2);
-		json_name_double(&w, "engine_us", median[WAY_ENGINE], 2);
-		json_name_double(&w, "engine_to_limit", median[WAY_RAW] / median[WAY_ENGINE], 3);
-		json_name_double(&w, "engine_to_file", median[WAY_FILE] / median[WAY_ENGINE], 3);
+		json_name_uint(&w, "writes", bench->counts[METHOD_RAW] * BATCH);
+		json_name_double(&w, "limit_us", median[METHOD_RAW], 2);
+		json_name_double(&w, "file_us", median[METHOD_FILE], 2);
+		json_name_double(&w, "engine_us", median[METHOD_ENGINE], 2);
+		json_name_double(&w, "engine_to_limit", median[METHOD_RAW] / median[METHOD_ENGINE],
+				 3);
+		json_name_double(&w, "engine_to_file", median[METHOD_FILE] / median[METHOD_ENGINE],
+				 3);
 		json_line_end(&w);
 		return;
 	}
 	(void)printf("durable writes of 4 KiB, one after the other (%s, %zu writes each)\n",
-		     disk_path, bench->counts[WAY_RAW] * BATCH);
+		     disk_path, bench->counts[METHOD_RAW] * BATCH);
 	(void)printf("%-18s %10s %10s   %s\n", "", "us", "of limit", "");
-	for (int way = 0; way < WAYS; way++)
-		(void)printf("%-18s %10.1f %10.2f   %s\n", ways[way].name, median[way],
-			     median[WAY_RAW] / median[way], ways[way].description);
+	for (int method = 0; method < METHODS; method++)
+		(void)printf("%-18s %10.1f %10.2f   %s\n", methods[method].name, median[method],
+			     median[METHOD_RAW] / median[method], methods[method].description);
 }
 
 static int run(struct bench *bench, struct reterr *err)
@@ -290,8 +294,8 @@ int subcommand_bench(int argc, char **argv)
 		log_error("cannot measure in '%s': %s", bench.dir, store_why(&err, r));
 	fd_close(&bench.raw_fd);
 	fd_close(&bench.file_fd);
-	for (int way = 0; way < WAYS; way++)
-		free(bench.samples[way]);
+	for (int method = 0; method < METHODS; method++)
+		free(bench.samples[method]);
 	free(bench.data);
 	return r < 0 ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

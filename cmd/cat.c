@@ -58,7 +58,7 @@ int subcommand_cat(int argc, char **argv)
 
 	args_parse(&argp, argc, argv, &cat);
 	if (text_parse_pointer(cat.slots[1], &pointer) < 0) {
-		log_error("'%s' is no pointer: <uuid>/<offset>", cat.slots[1]);
+		log_error("'%s' is not a pointer: <uuid>/<offset>", cat.slots[1]);
 		return EXIT_CODE_USAGE;
 	}
 	int code = target_open_for(cat.slots[0], TARGET_READ, &target);

@@ -37,15 +37,13 @@ struct fsck {
 
 static const struct argp_option fsck_options[] = {
 	{"cloud", 'c', NULL, 0,
-	 "Then compare what is in its cloud, too; with --deep byte by byte, with --repair what is "
-	 "missing there is uploaded again",
+	 "Also compare the store with its cloud: with --deep byte by byte; with --repair, upload what is missing",
 	 0},
 	{"deep", 'd', NULL, 0, "Read and verify every byte, not only the structures", 0},
 	{"repair", 'r', NULL, 0,
-	 "Mend what can be mended; what is cut off is kept in lost+found/ of the store", 0},
+	 "Repair the store; truncated data is kept in lost+found/ of the store", 0},
 	{"from", 'f', "DIR", 0,
-	 "With --repair: read every byte, and write those that are damaged anew from a copy in DIR, "
-	 "which is a backup or another mount. The store's cloud is asked, too",
+	 "With --repair: read every byte, and restore corrupt data from DIR, a backup or another mount, as well as from the cloud",
 	 0},
 	{"allow-data-loss", OPTION_ALLOW_DATA_LOSS, NULL, 0,
 	 "List what no copy can restore and, with --repair, discard it for good: the changes after "
@@ -138,7 +136,7 @@ static void print_result(const struct fsck *fsck, const struct engine_fsck_resul
 			     result->fixed);
 }
 
-/* What is only in a cloud is sound as long as somebody knows which. No repair can find that out. */
+/* Reports a store that has remote data but no usable cloud settings. No repair can fix that. */
 static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *result)
 {
 	struct settings settings = {0};
@@ -158,7 +156,7 @@ static bool cloud_is_unknown(struct fsck *fsck, struct engine_fsck_result *resul
 	return true;
 }
 
-/* A mountpoint is no store; the store that is mounted there can be checked when it is not. */
+/* Refuses a mountpoint, and names the store to check instead. */
 static int refuse_mountpoint(const char *path)
 {
 	struct mountinfo mount;
@@ -178,7 +176,7 @@ static int refuse_mountpoint(const char *path)
 	return EXIT_CODE_USAGE;
 }
 
-/* Whether ENTRY of the store belongs to somebody else than the store, and is closed to us. */
+/* Whether ENTRY is unreadable because it belongs to a user other than the store's owner. */
 static bool is_foreign(const FTSENT *entry, uid_t owner)
 {
 	bool is_dir = entry->fts_info == FTS_D || entry->fts_info == FTS_DNR;
@@ -189,7 +187,7 @@ static bool is_foreign(const FTSENT *entry, uid_t owner)
 	       eaccess(entry->fts_path, is_dir ? R_OK | X_OK : R_OK) < 0 && errno == EACCES;
 }
 
-/* What nobody but its owner can read is no damage, and a repair would take it for some. */
+/* Refuses a store with such files, because a repair would take them for corrupt. */
 static int refuse_foreign(const char *path)
 {
 	char *store = realpath(path, NULL);
@@ -203,10 +201,10 @@ static int refuse_foreign(const char *path)
 			    : NULL;
 	if (!tree) {
 		free(store);
-		return code; /* the check says why */
+		return code; /* the check reports the cause */
 	}
 	while (code == EXIT_CODE_DONE && (entry = fts_read(tree))) {
-		/* The one that mkfs makes is root's. */
+		/* If mkfs has created it, it belongs to root. */
 		if (entry->fts_level == 1 && strcmp(entry->fts_name, "lost+found") == 0)
 			(void)fts_set(tree, entry, FTS_SKIP);
 		else if (is_foreign(entry, top.st_uid))
@@ -229,11 +227,12 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		.repair = fsck->options.repair,
 		.json = fsck->json,
 	};
-	struct engine_fsck_result given_up = {0};
+	struct engine_fsck_result discarded = {0};
 	struct reterr err = {0};
 	uint64_t left = 0;
 
-	int r = fsck->allowed & LOSS_CLOUD ? fsck_session_give_up(session, &given_up, &err) : 0;
+	int r = fsck->allowed & LOSS_CLOUD ? fsck_session_discard_remote(session, &discarded, &err)
+					   : 0;
 	if (r == 0)
 		r = cloud_fsck(&options, &session->store, &left, &err);
 	if (r < 0) {
@@ -249,12 +248,12 @@ static int check_cloud(const struct fsck *fsck, struct fsck_session *session)
 		log_error(
 			"'%s': what is neither in its cloud nor on this disk keeps roots from being "
 			"uploaded: put a copy of the cloud back; if there is none, `protofs fsck "
-			"--cloud --repair --allow-data-loss` goes on without it",
+			"--cloud --repair --allow-data-loss` discards it",
 			fsck->options.store);
-	return left || given_up.problems > given_up.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
+	return left || discarded.problems > discarded.fixed ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-/* A repair may cut off what the member has acknowledged, and the others count on that. */
+/* A repair could drop data that the member has acknowledged to its cluster. */
 static int refuse_member(const char *store)
 {
 	if (!identity_exists(store))
@@ -264,7 +263,7 @@ static int refuse_member(const char *store)
 	return EXIT_CODE_FAILED;
 }
 
-/* What can still be done about problems that are left. */
+/* Suggests remedies for the remaining problems. */
 static void advise(const struct fsck *fsck, struct fsck_session *session,
 		   const struct engine_fsck_result *result)
 {
@@ -279,8 +278,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 	}
 	if (!fsck->options.repair && result->problems > result->pages_damaged)
 		log_error(
-			"'%s' has problems; %s`protofs fsck --repair` mends them and keeps a copy of "
-			"what it cuts off",
+			"'%s' has problems; %s`protofs fsck --repair` repairs them and keeps a copy of what it truncates",
 			fsck->options.store,
 			result->roots_short
 				? "what a root needs is fetched from its cloud, if it has one, "
@@ -293,7 +291,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 			  fsck->options.store, session->damaged_unlisted);
 	if (result->pages_damaged)
 		log_error(
-			"'%s': damaged bytes of a sealed part are mended from a copy: `protofs fsck "
+			"'%s': damaged bytes of a sealed part are repaired from a copy: `protofs fsck "
 			"--deep --repair` asks its cloud, if it has one, and with `--from DIR` a "
 			"backup. Without a copy, `echo 1 > MNT/.ctl/sweep` may drop them if no file needs them. If the files are read-only, see `--repair --allow-data-loss`",
 			fsck->options.store);
@@ -353,9 +351,8 @@ int subcommand_fsck(int argc, char **argv)
 		.options = fsck_options,
 		.parser = parse_fsck,
 		.args_doc = "STORE",
-		.doc = "Check the store in the directory STORE: its superblock, catalogue, root log, parts "
-		       "and their tables.\v"
-		       "Exit code 0: it is clean, or everything was mended; 1: problems are left.",
+		.doc = "Check the store in the directory STORE: its superblock, catalogue, root log and segments, and the namespace of its files and snapshots.\v"
+		       "Exit code 0: it is clean, or everything was repaired; 1: problems are left.",
 	};
 	struct fsck fsck = {0};
 	struct reterr err = {0};

@@ -21,23 +21,23 @@ struct ls {
 };
 
 static const struct argp_option ls_options[] = {
-	{"json", 'j', NULL, 0, "A JSON array, one object a line", 0},
+	{"json", 'j', NULL, 0, "A JSON array, one object per line", 0},
 	{0},
 };
 
-static void take_word(struct argp_state *state, const char *word)
+static void parse_kind(struct argp_state *state, const char *name)
 {
 	struct ls *ls = state->input;
-	if (strcmp(word, "segments") == 0)
+	if (strcmp(name, "segments") == 0)
 		ls->what = LIST_SEGMENTS;
-	else if (strcmp(word, "atoms") == 0)
+	else if (strcmp(name, "atoms") == 0)
 		ls->what = LIST_ATOMS;
-	else if (strcmp(word, "roots") == 0)
+	else if (strcmp(name, "roots") == 0)
 		ls->what = LIST_ROOTS;
-	else if (strcmp(word, "cloud") == 0)
+	else if (strcmp(name, "cloud") == 0)
 		ls->what = LIST_CLOUD;
 	else
-		argp_error(state, "segments, atoms, roots or cloud, not '%s'", word);
+		argp_error(state, "segments, atoms, roots or cloud, not '%s'", name);
 }
 
 static error_t parse_ls(int key, char *arg, struct argp_state *state)
@@ -51,11 +51,10 @@ static error_t parse_ls(int key, char *arg, struct argp_state *state)
 		if (state->arg_num == 0) {
 			ls->target = arg;
 		} else if (state->arg_num == 1) {
-			take_word(state, arg);
+			parse_kind(state, arg);
 		} else if (state->arg_num == 2 && ls->what == LIST_ATOMS) {
 			if (uuid_parse_typed(arg, &ls->segment) < 0)
-				argp_error(state, "'%s' is no segment: a UUID is the name of one",
-					   arg);
+				argp_error(state, "'%s' is not a segment UUID", arg);
 			ls->segment_set = true;
 		} else {
 			argp_error(state, "too many arguments: '%s'", arg);
@@ -96,7 +95,7 @@ static int list_roots(struct target *target, struct print *print, struct reterr 
 		if (r == 0)
 			print_root(print, &root);
 		else if (r == -ENOENT)
-			r = 0; /* pruned meanwhile, or written off by a repair */
+			r = 0; /* pruned meanwhile, or discarded by a repair */
 	}
 	return r;
 }
@@ -124,8 +123,8 @@ int subcommand_ls(int argc, char **argv)
 		.args_doc = "WHERE [segments | atoms SEGMENT | roots | cloud]",
 		.doc = "List the segments of a store (UUID, state, length, durable bytes, last change), "
 		       "the atoms of one (pointer, size), the roots that are kept, or the objects in its "
-		       "cloud (size, last change, mark, whether it is in the cache, key).\v"
-		       "`cloud` asks the cloud for each object: a request that costs money.",
+		       "cloud (size, last change, ETag, whether it is in the cache, key).\v"
+		       "`cloud` sends one billable request per object.",
 	};
 	struct ls ls = {0};
 	struct reterr err = {0};

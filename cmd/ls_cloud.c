@@ -1,3 +1,4 @@
+/* protofs ls WHERE cloud: lists the objects of a store's cloud, with one HEAD request each. */
 #include "cmd/ls_cloud.h"
 
 #include <errno.h>
@@ -22,12 +23,12 @@
 
 struct listing {
 	struct print *print;
-	struct block_store *place;
+	struct block_store *remote;
 	char cache[PATH_MAX]; /* the directory of the cache */
 	struct reterr err;
 };
 
-/* The path of KEY's file in the cache, if it is there. The name is a hash, never the key. */
+/* Whether KEY is in the block cache. Stores the path of its cache file in PATH. */
 static bool is_cached(const struct listing *listing, const char *key, char path[static PATH_MAX])
 {
 	char name[CACHE_FILE_NAME_SIZE];
@@ -61,14 +62,14 @@ static void print_object(struct listing *listing, const char *key, const struct 
 	json_close(&w, JSON_MAP);
 }
 
-/* One that goes between the listing and the question was a delta whose block has come. */
+/* An object may vanish after the listing: a delta is deleted when its block is complete. */
 static int on_object(void *arg, const char *key, uint64_t size)
 {
 	struct listing *listing = arg;
 	struct block_head head = {0};
 
 	(void)size;
-	int r = block_store_head(listing->place, key, &head, &listing->err);
+	int r = block_store_head(listing->remote, key, &head, &listing->err);
 	if (r == 0)
 		print_object(listing, key, &head);
 	return r == -ENOENT ? 0 : r;
@@ -100,13 +101,14 @@ static int list(const char *path, const struct settings *settings, struct listin
 {
 	int r = find_cache(path, settings, listing, err);
 	if (r == 0)
-		r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_THERE, err, &listing->place);
+		r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_THERE, err,
+					   &listing->remote);
 	if (r < 0)
 		return r;
 	print_begin(listing->print);
-	r = block_store_list(listing->place, "", "", on_object, listing, &listing->err);
+	r = block_store_list(listing->remote, "", "", on_object, listing, &listing->err);
 	print_end(listing->print, r);
-	block_store_free(listing->place);
+	block_store_free(listing->remote);
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&listing->err, r)) : 0;
 }
 

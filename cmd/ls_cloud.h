@@ -6,7 +6,7 @@
 
 struct print;
 
-/* Prints them in the order of their keys; returns an exit code, and has logged what went wrong. */
+/* Prints the objects in key order. Logs any error, and returns an exit code. */
 MUST_CHECK int ls_cloud(const char *where, struct print *print);
 
 #endif

@@ -1,4 +1,4 @@
-/* The protofs program: finds the verb and lets it run. */
+/* The entry point of protofs: finds the subcommand and runs it. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -21,33 +21,35 @@ struct subcommand {
 };
 
 static const struct subcommand subcommands[] = {
-	{"init", subcommand_init, "STORE", "make an empty store"},
+	{"init", subcommand_init, "STORE", "create an empty store"},
 	{"mount", subcommand_mount, "STORE MNT", "mount a store"},
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
 	{"put", subcommand_put, "WHERE FILE...", "append files as atoms, print their pointers"},
 	{"cat", subcommand_cat, "WHERE POINTER", "print an atom"},
 	{"ls", subcommand_ls, "WHERE [segments | atoms SEGMENT | roots | cloud]",
-	 "list what there is"},
+	 "list the contents of a store"},
 	{"root", subcommand_root, "WHERE show | log | set POINTER | rollback SEQ",
 	 "read and publish roots"},
 	{"status", subcommand_status, "WHERE", "print the state of a store"},
 	{"fsck", subcommand_fsck, "STORE", "check a store, and repair it"},
-	{"scrub", subcommand_scrub, "WHERE", "read every byte on the disk against its checksum"},
-	{"backup", subcommand_backup, "WHERE DIR", "copy a store, also while it is written to"},
-	{"restore", subcommand_restore, "DIR STORE", "make a store of such a copy"},
-	{"clone", subcommand_clone, "URL STORE", "make a store of what a cloud holds"},
+	{"scrub", subcommand_scrub, "WHERE", "verify every byte against its checksum"},
+	{"backup", subcommand_backup, "WHERE DIR", "back up a store, even while it is in use"},
+	{"restore", subcommand_restore, "DIR STORE", "create a store from a backup"},
+	{"clone", subcommand_clone, "URL STORE", "create a store from its bucket"},
 	{"cluster", subcommand_cluster, "create | invite | join | status | remove ...",
-	 "keep one store on several machines"},
+	 "replicate a store across several machines"},
 	{"prune", subcommand_prune, "WHERE", "drop old roots"},
-	{"bench", subcommand_bench, "[DIR]",
-	 "measure durable appends against the disk's own limit"},
+	{"bench", subcommand_bench, "[DIR]", "compare durable appends with the disk's limit"},
 	{"version", subcommand_version, "", "print versions"},
 };
 
 static void print_help(void)
 {
-	(void)puts("Usage: protofs VERB [ARGUMENT...]\n"
-		   "A filesystem over a log of immutable atoms with one root pointer.\n");
+	(void)puts(
+		"protofs is a filesystem with the fsync of a local disk, replicated to peers and\n"
+		"to S3. It stores files, instant snapshots of them (mkdir MNT/snap/NAME), and the\n"
+		"immutable records (atoms) of databases such as ProtoBase.\n\n"
+		"Usage: protofs COMMAND [ARGUMENT...]\n");
 	for (size_t i = 0; i < ARRAY_SIZE(subcommands); i++) {
 		char left[80];
 		(void)snprintf(left, sizeof(left), "%s %s", subcommands[i].name,
@@ -57,9 +59,9 @@ static void print_help(void)
 		else
 			(void)printf("  %-26s  %s\n", left, subcommands[i].summary);
 	}
-	(void)puts("\nWHERE is a store directory or a mountpoint. `protofs VERB --help` says more, "
-		   "protofs(1) all.\n"
-		   "Exit codes: 0 done, 1 the work failed, 2 wrong use.");
+	(void)puts("\nWHERE is a store directory or a mountpoint.\n"
+		   "See `protofs COMMAND --help` and protofs(1) for details.\n"
+		   "Exit codes: 0 success, 1 failure, 2 usage error.");
 }
 
 /* mount.fuse3 calls us as it calls every FUSE filesystem: protofs STORE MNT [-o OPTIONS]. */
@@ -75,7 +77,7 @@ static int run(const char *name, subcommand_fn *subcommand, int argc, char **arg
 {
 	char full[64];
 	(void)snprintf(full, sizeof(full), "protofs %s", name);
-	argv[0] = full; /* what --help and argp's messages begin with */
+	argv[0] = full; /* the prefix of argp's messages */
 	int code = subcommand(argc, argv);
 	if (fflush(stdout) != 0 || ferror(stdout)) {
 		log_error("cannot write to standard output");
@@ -84,7 +86,7 @@ static int run(const char *name, subcommand_fn *subcommand, int argc, char **arg
 	return code;
 }
 
-static const struct subcommand *find_verb(const char *name)
+static const struct subcommand *find_subcommand(const char *name)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(subcommands); i++)
 		if (strcmp(name, subcommands[i].name) == 0)
@@ -93,16 +95,15 @@ static const struct subcommand *find_verb(const char *name)
 }
 
 /*
- * A standard descriptor that the caller has closed would be given to the next file that is opened,
- * the store's lock for one, and messages would go there. The null device takes its place, opened for
- * the other direction: to use it stays an error.
+ * If a standard descriptor is closed, the next file opened, such as the store's lock, would receive
+ * our messages. Open /dev/null there, in the wrong direction so that using it still fails.
  */
 static int fill_standard_descriptors(void)
 {
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
 		if (fcntl(fd, F_GETFD) >= 0)
 			continue;
-		/* The lowest one that is free: this one. Programs that we start inherit it. */
+		/* open() returns the lowest free descriptor, FD. Children must inherit it. */
 		if (open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY) < 0)
 			return -errno;
 	}
@@ -111,8 +112,8 @@ static int fill_standard_descriptors(void)
 
 int main(int argc, char **argv)
 {
-	const char *word = argc > 1 ? argv[1] : "";
-	bool help = strcmp(word, "help") == 0;
+	const char *name = argc > 1 ? argv[1] : "";
+	bool help = strcmp(name, "help") == 0;
 	static char help_option[] = "--help";
 
 	int r = fill_standard_descriptors();
@@ -122,13 +123,13 @@ int main(int argc, char **argv)
 		return EXIT_CODE_FAILED;
 	}
 	inherited_signals();
-	if (strcmp(word, "--version") == 0 || strcmp(word, "-V") == 0)
+	if (strcmp(name, "--version") == 0 || strcmp(name, "-V") == 0)
 		return run("version", subcommand_version, 1, argv);
-	if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || (help && argc == 2)) {
+	if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || (help && argc == 2)) {
 		print_help();
 		return EXIT_CODE_DONE;
 	}
-	const struct subcommand *subcommand = find_verb(help ? argv[2] : word);
+	const struct subcommand *subcommand = find_subcommand(help ? argv[2] : name);
 	if (subcommand && help)
 		argv[2] = help_option;
 	if (subcommand)
@@ -136,9 +137,9 @@ int main(int argc, char **argv)
 	if (!help && is_bare_mount(argc, argv))
 		return run("mount", subcommand_mount, argc, argv);
 	if (argc < 2)
-		log_error("a verb is missing; `protofs --help` lists them");
+		log_error("a command is missing; `protofs --help` lists them");
 	else
-		log_error("there is no verb '%s'; `protofs --help` lists them",
-			  help ? argv[2] : word);
+		log_error("there is no command '%s'; `protofs --help` lists them",
+			  help ? argv[2] : name);
 	return EXIT_CODE_USAGE;
 }

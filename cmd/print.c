@@ -1,3 +1,4 @@
+/* Prints segments, atoms and roots as text or JSON. */
 #include "cmd/print.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* Lists on stdout: aligned text, or with --json one array with an object a line. */
+/* Lists on stdout: aligned text or, with --json, an array with one object per line. */
 #ifndef PROTOFS_CMD_PRINT_H
 #define PROTOFS_CMD_PRINT_H
 
@@ -27,7 +27,7 @@ void print_segment(struct print *print, const struct target_segment *segment);
 void print_atom(struct print *print, const struct uuid *segment, uint64_t offset, uint64_t size);
 void print_root(struct print *print, const struct engine_root *root);
 
-/* One root by itself: as roots/<seq> shows it, or in words. */
+/* Prints a single root, as text or in the JSON format of roots/<seq>. */
 void print_root_alone(const struct engine_root *root, bool json);
 
 #endif

@@ -31,7 +31,7 @@ static const struct argp_option prune_options[] = {
 };
 
 /* "m" means months to other tools. */
-static void tell_minutes(const char *age)
+static void warn_about_minutes(const char *age)
 {
 	size_t digits = strspn(age, "0123456789. ");
 	if (strcmp(age + digits, "m") == 0)
@@ -54,7 +54,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 		} else {
 			prune->keep_age_ms =
 				args_value(state, "--keep-roots", VALUE_AGE, arg, 0, UINT64_MAX);
-			tell_minutes(arg);
+			warn_about_minutes(arg);
 		}
 		return 0;
 	case 'y':
@@ -72,7 +72,7 @@ static error_t parse_prune(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* The first root from SEQ on and below END; a repair may have written some off. -ENOENT none. */
+/* Finds the first root in [SEQ, END), skipping those that a repair discarded. -ENOENT if none. */
 static int next_kept(struct target *target, uint64_t seq, uint64_t end, struct engine_root *ret,
 		     struct reterr *err)
 {
@@ -82,10 +82,7 @@ static int next_kept(struct target *target, uint64_t seq, uint64_t end, struct e
 	return r;
 }
 
-/*
- * The oldest root that was published at or after TIME_NS, else the newest one: times never go
- * back.
- */
+/* Bisects for the oldest root at or after TIME_NS, or else the newest. Root times are monotonic. */
 static int first_since(struct target *target, uint64_t time_ns, uint64_t first, uint64_t last,
 		       uint64_t *ret, struct reterr *err)
 {
@@ -105,13 +102,13 @@ static int first_since(struct target *target, uint64_t time_ns, uint64_t first, 
 }
 
 struct kept {
-	uint64_t from; /* the oldest one's seq */
-	uint64_t count; /* by age with numbers that were written off: to look at each takes too long */
+	uint64_t from;  /* the oldest one's seq */
+	uint64_t count; /* by age, includes discarded roots: reading each is too slow */
 };
 
 /*
- * The newest COUNT roots. Numbers whose root was written off are none: before one that came back from
- * the cloud there may be hundreds.
+ * Selects the newest COUNT roots. Gaps in the numbering do not count: hundreds of numbers may be
+ * missing before a root that was restored from the cloud.
  */
 static int keep_newest(struct target *target, uint64_t count, uint64_t first, uint64_t last,
 		       struct kept *ret, struct reterr *err)

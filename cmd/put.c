@@ -14,7 +14,7 @@
 #include "process/progress.h"
 #include "store/store.h"
 
-enum { BATCH_MAX = 1024 }; /* atoms that one commit makes durable, and whose pointers wait for it */
+enum { BATCH_MAX = 1024 }; /* atoms per commit */
 
 struct put {
 	const char *target;
@@ -88,7 +88,7 @@ static int put_file(struct target *target, const char *name, uint8_t format,
 	return r;
 }
 
-/* The pointers are printed when they can be relied upon, not before. */
+/* Commits the batch. Pointers are printed only once their atoms are durable. */
 static int finish_batch(struct target *target, const struct engine_pointer *pointers, int count)
 {
 	char text[TEXT_POINTER_LENGTH];
@@ -135,7 +135,7 @@ int subcommand_put(int argc, char **argv)
 		.parser = parse_put,
 		.args_doc = "WHERE FILE...",
 		.doc = "Append each FILE ('-' is standard input) as an atom to the store WHERE, and print "
-		       "its pointer, <uuid>/<offset>, one a line, once it is durable.\v"
+		       "its pointer, <uuid>/<offset>, one per line, once it is durable.\v"
 		       "It stops at the first FILE that fails.",
 	};
 	struct put put = {.files = calloc((size_t)argc, sizeof(*put.files))};

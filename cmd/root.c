@@ -14,10 +14,10 @@
 
 enum action { ACTION_NONE, ACTION_SHOW, ACTION_LOG, ACTION_SET, ACTION_ROLLBACK };
 
-struct root_verb {
+struct root_args {
 	const char *target;
 	enum action action;
-	const char *argument; /* of set and rollback; of show, perhaps */
+	const char *argument; /* required by set and rollback, optional for show */
 	struct engine_pointer pointer;
 	uint64_t seq;
 	uint64_t count;    /* of log */
@@ -33,32 +33,32 @@ static const struct argp_option root_options[] = {
 	{0},
 };
 
-static enum action action_of(const char *word)
+static enum action action_of(const char *name)
 {
-	static const char *const words[] = {
+	static const char *const names[] = {
 		[ACTION_NONE] = "",   [ACTION_SHOW] = "show",         [ACTION_LOG] = "log",
 		[ACTION_SET] = "set", [ACTION_ROLLBACK] = "rollback",
 	};
-	for (size_t i = ACTION_SHOW; i < ARRAY_SIZE(words); i++)
-		if (strcmp(word, words[i]) == 0)
+	for (size_t i = ACTION_SHOW; i < ARRAY_SIZE(names); i++)
+		if (strcmp(name, names[i]) == 0)
 			return (enum action)i;
 	return ACTION_NONE;
 }
 
 static void take_argument(struct argp_state *state, char *arg)
 {
-	struct root_verb *root = state->input;
+	struct root_args *root = state->input;
 
 	root->argument = arg;
 	switch (root->action) {
 	case ACTION_SET:
 		if (text_parse_pointer(arg, &root->pointer) < 0)
-			argp_error(state, "'%s' is no pointer: <uuid>/<offset>", arg);
+			argp_error(state, "'%s' is not a pointer: <uuid>/<offset>", arg);
 		return;
 	case ACTION_SHOW:
 	case ACTION_ROLLBACK:
 		if (digits_parse(arg, &root->seq) < 0 || root->seq == 0)
-			argp_error(state, "'%s' is no number of a root: they begin with 1", arg);
+			argp_error(state, "'%s' is not a root number: they begin with 1", arg);
 		return;
 	case ACTION_NONE:
 	case ACTION_LOG:
@@ -69,7 +69,7 @@ static void take_argument(struct argp_state *state, char *arg)
 
 static error_t parse_root(int key, char *arg, struct argp_state *state)
 {
-	struct root_verb *root = state->input;
+	struct root_args *root = state->input;
 	switch (key) {
 	case 'j':
 		root->json = true;
@@ -80,7 +80,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 	case 'e':
 		if (digits_parse(arg, &root->expected) < 0 ||
 		    root->expected == ENGINE_ROOT_EXPECT_ANY)
-			argp_error(state, "'%s' is no number of a root", arg);
+			argp_error(state, "'%s' is not a root number", arg);
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num == 0)
@@ -102,7 +102,7 @@ static error_t parse_root(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int show(struct target *target, const struct root_verb *subcommand, struct reterr *err)
+static int show(struct target *target, const struct root_args *subcommand, struct reterr *err)
 {
 	struct engine_root root;
 	int r = subcommand->argument ? target->ops->root(target, subcommand->seq, &root, err)
@@ -114,8 +114,8 @@ static int show(struct target *target, const struct root_verb *subcommand, struc
 	return r;
 }
 
-/* The newest first: that is the one looked for. */
-static int list(struct target *target, const struct root_verb *subcommand, struct reterr *err)
+/* Lists the roots, newest first. */
+static int list(struct target *target, const struct root_args *subcommand, struct reterr *err)
 {
 	struct print print = {.json = subcommand->json};
 	struct engine_root root;
@@ -131,13 +131,13 @@ static int list(struct target *target, const struct root_verb *subcommand, struc
 		if (r == 0)
 			print_root(&print, &root);
 		else if (r == -ENOENT)
-			r = 0; /* pruned meanwhile, or written off by a repair */
+			r = 0; /* pruned meanwhile, or discarded by a repair */
 	}
 	print_end(&print, r);
 	return r;
 }
 
-static int publish(struct target *target, struct root_verb *subcommand, struct reterr *err)
+static int publish(struct target *target, struct root_args *subcommand, struct reterr *err)
 {
 	struct engine_root wanted = {.pointer = subcommand->pointer}, root;
 	int r = 0;
@@ -163,7 +163,7 @@ int subcommand_root(int argc, char **argv)
 		       "Publishing makes everything durable that was written before, and prints the new "
 		       "root.",
 	};
-	struct root_verb subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
+	struct root_args subcommand = {.count = UINT64_MAX, .expected = ENGINE_ROOT_EXPECT_ANY};
 	struct reterr err = {0};
 	struct target *target;
 

@@ -1,7 +1,4 @@
-/*
- * protofs scrub: reads every durable byte from the disk against the sum that was recorded when it
- * was written.
- */
+/* protofs scrub: verifies every durable byte against the checksum recorded when it was written. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,15 +31,15 @@ struct scrub {
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
 	uint64_t bytes;
 	uint64_t problems;
-	bool away;       /* its cloud has not answered */
-	uint64_t unread; /* of them: it was not to be had, which a cloud that is away explains, too */
+	bool unreachable; /* the cloud has not answered */
+	uint64_t unread;  /* problems that an unreachable cloud could explain */
 };
 
 static const struct argp_option scrub_options[] = {
 	{"cloud", 'c', NULL, 0,
-	 "Then get every object of its cloud, too, and compare it: it costs a request for each", 0},
+	 "Also download and compare every object of its cloud, at one request each", 0},
 	{"quick", OPTION_QUICK, NULL, 0,
-	 "With --cloud: compare sizes and recorded sums of its objects, and nothing else", 0},
+	 "With --cloud: compare only the sizes and recorded checksums of its objects", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -63,21 +60,21 @@ static error_t parse_scrub(int key, char *arg, struct argp_state *state)
 		return 0;
 	}
 	if (key == ARGP_KEY_END && scrub->quick && !scrub->cloud)
-		argp_error(state, "--quick is about the cloud: say --cloud, too");
+		argp_error(state, "--quick requires --cloud");
 	return args_positional(state, key, arg, &scrub->path, 1);
 }
 
 static void problem(struct scrub *scrub, const struct uuid *segment, uint64_t offset,
 		    const char *why)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], place[96];
+	char uuid[UUID_TEXT_LENGTH + 1], prefix[96];
 
 	scrub->problems++;
-	(void)snprintf(place, sizeof(place), "segment %s, byte %" PRIu64 ": ",
+	(void)snprintf(prefix, sizeof(prefix), "segment %s, byte %" PRIu64 ": ",
 		       uuid_format(segment, uuid), offset);
-	/* A mount names the place itself. */
-	log_error("'%s': %s%s", scrub->path, strncmp(why, place, strlen(place)) == 0 ? "" : place,
-		  why);
+	/* A mount's message has this prefix already. */
+	log_error("'%s': %s%s", scrub->path,
+		  strncmp(why, prefix, strlen(prefix)) == 0 ? "" : prefix, why);
 }
 
 static void cannot_read(struct scrub *scrub, const struct uuid *segment, uint64_t offset, int r,
@@ -102,7 +99,7 @@ static void name_files(const struct scrub *scrub, struct target *target, const s
 	}
 }
 
-/* The engine verifies 64 KiB at once. Files beside them can be read, and are not named. */
+/* Narrows a failed range down to 64 KiB checksum chunks, and names only the files in those. */
 static void name_damaged(const struct scrub *scrub, struct target *target,
 			 const struct uuid *segment, const struct engine_sum *sum)
 {
@@ -125,7 +122,7 @@ static void name_damaged(const struct scrub *scrub, struct target *target,
 		name_files(scrub, target, segment, begin, end);
 }
 
-/* One sum's bytes. Damage is counted, and the scrub goes on. False: the segment was removed. */
+/* Verifies the range of one checksum, and counts problems. False if the segment was removed. */
 static bool scrub_range(struct scrub *scrub, struct target *target, const struct uuid *segment,
 			const struct engine_sum *sum)
 {
@@ -140,11 +137,12 @@ static bool scrub_range(struct scrub *scrub, struct target *target, const struct
 		cannot_read(scrub, segment, sum->offset, r, &err);
 		name_damaged(scrub, target, segment, sum);
 	} else if (n < length) {
-		problem(scrub, segment, sum->offset + n, "it ends there, before its sums do");
+		problem(scrub, segment, sum->offset + n, "it ends there, before its checksums do");
 	} else {
 		struct hash hash = hash_of(scrub->chunk, length);
 		if (!hash_equal(&hash, &sum->hash)) {
-			problem(scrub, segment, sum->offset, "these bytes do not match their sum");
+			problem(scrub, segment, sum->offset,
+				"these bytes do not match their checksum");
 			name_files(scrub, target, segment, sum->offset, sum->offset + length);
 		}
 		scrub->bytes += length;
@@ -153,14 +151,14 @@ static bool scrub_range(struct scrub *scrub, struct target *target, const struct
 	return true;
 }
 
-/* Once it is known to be away, nobody waits for it again. */
+/* Probes the cloud until it fails once, so that the timeout is not repeated. */
 static bool cloud_is_missing(struct scrub *scrub)
 {
 	struct reterr why = {0};
 
-	if (!scrub->away)
-		scrub->away = cloud_is_away(scrub->path, &why);
-	return scrub->away;
+	if (!scrub->unreachable)
+		scrub->unreachable = cloud_is_away(scrub->path, &why);
+	return scrub->unreachable;
 }
 
 static void scrub_segment(struct scrub *scrub, struct target *target,
@@ -176,7 +174,9 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 		return; /* removed since it was listed */
 	if (r < 0) {
 		cannot_read(scrub, segment, 0, r, &err);
-		/* The last sum is made from the bytes. Each page has its own checksum all the same. */
+		/*
+		 * The last checksum is computed from the data. Single chunks can still be verified.
+		 */
 		if (r == -EBADMSG || (r == -EIO && !cloud_is_missing(scrub)))
 			name_damaged(scrub, target, segment,
 				     &(struct engine_sum){.length = found->length});
@@ -184,7 +184,8 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 	}
 	for (size_t i = 0; there && i < sums.count; i++) {
 		if (sums.sums[i].length > ENGINE_SUM_SIZE) {
-			problem(scrub, segment, sums.sums[i].offset, "its sum covers too much");
+			problem(scrub, segment, sums.sums[i].offset,
+				"its checksum covers too much");
 			break;
 		}
 		there = scrub_range(scrub, target, segment, &sums.sums[i]);
@@ -194,7 +195,7 @@ static void scrub_segment(struct scrub *scrub, struct target *target,
 		problem(scrub, segment, found->length, "it is damaged there, and cut off");
 }
 
-/* All bytes that are there may be right, while files need others. */
+/* Reports files that refer to truncated data, which no checksum reveals. */
 static void scrub_files(struct scrub *scrub, struct target *target)
 {
 	CLEANUP(buf_done) struct buf lost = {.max = 256 << 10};
@@ -238,17 +239,17 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 	return 0;
 }
 
-static void say_what_to_do(const struct scrub *scrub, const struct target *target)
+static void advise(const struct scrub *scrub, const struct target *target)
 {
 	struct reterr why = {0};
-	bool away = scrub->unread && cloud_is_away(scrub->path, &why);
+	bool unreachable = scrub->unread && cloud_is_away(scrub->path, &why);
 
-	if (away)
+	if (unreachable)
 		log_error(
-			"the cloud of '%s' is away, and what is only there cannot be read now: %s. "
-			"Scrub it again when the cloud is there: what cannot be read then is damaged",
+			"the cloud of '%s' is unreachable, and what is only there cannot be read now: %s. "
+			"Scrub it again when the cloud is reachable: what cannot be read then is damaged",
 			target->path, why.text);
-	if (away && scrub->unread >= scrub->problems)
+	if (unreachable && scrub->unread >= scrub->problems)
 		return;
 	char *store = NULL;
 	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
@@ -261,7 +262,7 @@ static void say_what_to_do(const struct scrub *scrub, const struct target *targe
 	if (!member && target->ops->mounted)
 		log_warning(
 			"before you unmount it, copy what you cannot do without, and write 1 to its .ctl/sweep: "
-			"the daemon may know more than the disk");
+			"the daemon may still hold metadata that the disk has lost");
 	free(store);
 }
 
@@ -281,10 +282,10 @@ static int scrub_cloud(const struct scrub *scrub, struct target *target)
 		log_error("cannot scrub the cloud of '%s': %s", scrub->path, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
-	if (left && fsck.told)
+	if (left && fsck.requeued)
 		log_error(
 			"the cloud of '%s' has problems; the mount uploads again what is missing: see "
-			".ctl/upload. `protofs fsck --cloud --repair` of the unmounted store mends more",
+			".ctl/upload. `protofs fsck --cloud --repair` of the unmounted store repairs more",
 			scrub->path);
 	else if (left)
 		log_error("the cloud of '%s' has problems; `protofs fsck --cloud --repair` uploads "
@@ -299,7 +300,7 @@ int subcommand_scrub(int argc, char **argv)
 		.options = scrub_options,
 		.parser = parse_scrub,
 		.args_doc = "WHERE",
-		.doc = "Read every durable byte of a store from the disk and compare it with the sum that "
+		.doc = "Read every durable byte of a store from the disk and compare it with the checksum that "
 		       "was recorded when it was written. The store may be mounted and in use.\v"
 		       "Exit code 1: something did not match.",
 	};
@@ -318,7 +319,7 @@ int subcommand_scrub(int argc, char **argv)
 	if (r < 0)
 		log_error("cannot scrub '%s': %s", target->path, store_why(&err, r));
 	else if (scrub.problems)
-		say_what_to_do(&scrub, target);
+		advise(&scrub, target);
 	free(scrub.chunk);
 	code = r < 0 || scrub.problems ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 	if (scrub.cloud && code == EXIT_CODE_DONE)

@@ -1,3 +1,4 @@
+/* Parses a cloud setting that is given as a flag. */
 #include "cmd/settings_args.h"
 
 #include "cmd/args.h"

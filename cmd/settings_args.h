@@ -1,4 +1,4 @@
-/* The settings of a cloud as flags of verbs other than mount: --cloud URL, --upload-interval 5s. */
+/* Cloud settings as flags of subcommands other than mount: --cloud URL, --upload-interval 5s. */
 #ifndef PROTOFS_CMD_SETTINGS_ARGS_H
 #define PROTOFS_CMD_SETTINGS_ARGS_H
 
@@ -7,9 +7,8 @@
 #include "store/config/settings.h"
 
 /*
- * For the parser of args_flags() with option_table_cloud(): 0, or ARGP_ERR_UNKNOWN if KEY is none of these.
- * Wrong values end in argp_error, and so does a time without a unit: these verbs make new stores, for which nothing has
- * to keep the meaning that it had.
+ * Parses a flag that args_flags() generated from option_table_cloud(); ARGP_ERR_UNKNOWN for another
+ * KEY. An invalid value is a usage error.
  */
 error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings);

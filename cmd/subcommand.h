@@ -1,8 +1,8 @@
 /*
- * The verbs of the program, and what each answers the shell with.
+ * The subcommands of protofs.
  *
- * A verb parses its own arguments (--help included) and returns an exit code; argv[0] is "protofs
- * VERB". It logs what went wrong once, with what to do about it, and prints its result to stdout.
+ * Each parses its own arguments and returns an exit code; argv[0] is "protofs NAME". It prints its
+ * result to stdout, and logs an error once, with the remedy.
  */
 #ifndef PROTOFS_CMD_SUBCOMMAND_H
 #define PROTOFS_CMD_SUBCOMMAND_H

@@ -1,4 +1,4 @@
-/* protofs version: what runs here. */
+/* protofs version: prints the versions of the program, its libraries and the kernel. */
 #include <stdio.h>
 #include <sys/utsname.h>
 

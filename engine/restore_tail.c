@@ -1,10 +1,9 @@
 /*
- * Bytes that were durable here and are gone: a torn tail is dropped silently, as nobody had been told
- * of it; a witness says that somebody had. What it knows of comes back from elsewhere and is appended
- * as it was, in a part of its own, which is sealed.
+ * Restores the lost tail of a segment from the cloud when a store is opened. Recovery drops a torn
+ * tail as unacknowledged, but a root or the upload journal can prove that it was durable. The tail
+ * is then appended again, in a new part that is sealed.
  *
- * A crash in the middle leaves a beginning of what was lost; the witness, which is asked at every start,
- * has the rest brought back then.
+ * A crash leaves a prefix of the tail, and the next open restores the rest.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -25,8 +24,8 @@ void segment_set_emptied(struct engine_segment *segment)
 }
 
 /*
- * Bytes [from, from + SIZE) are here and must be the same there: a segment that was removed and made
- * anew under its name has lost nothing. -EBADMSG they differ.
+ * Compares SIZE local bytes at FROM with the cloud. -EBADMSG they differ, for example because the
+ * segment was removed and its UUID reused.
  */
 static int compare(struct engine_segment *segment, uint64_t from, size_t size, uint8_t *buffer,
 		   struct reterr *err)
@@ -40,7 +39,7 @@ static int compare(struct engine_segment *segment, uint64_t from, size_t size, u
 	if (r == 0)
 		r = remote_read(e->options.reader, &segment->uuid, buffer + size, size, from, err);
 	if (r == 0 && memcmp(buffer, buffer + size, size) != 0)
-		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on are others there",
+		r = reterr_set(err, -EBADMSG, "the bytes from %" PRIu64 " on differ in the cloud",
 			       from);
 	return r;
 }
@@ -52,7 +51,7 @@ static int compare_ends(struct engine_segment *segment, uint64_t here, uint64_t 
 	size_t size = here < COMPARE_SIZE ? (size_t)here : COMPARE_SIZE;
 
 	if (length > ENGINE_FOREIGN_LENGTH_MAX)
-		return reterr_set(err, -EBADMSG, "no segment has so many");
+		return reterr_set(err, -EBADMSG, "the length exceeds the limit of a segment");
 	if (size == 0)
 		return 0;
 	uint8_t *buffer = malloc(2 * size);
@@ -73,8 +72,8 @@ int restore_tail_probe(struct engine_segment *segment, uint64_t length, struct r
 	return r < 0 ? r : fetch_range(&cloud, &at, length, NULL, NULL, err);
 }
 
-/* What came is durable, and as recovery leaves it: sealed. A full disk has that wait for room. */
-static int settle(struct engine_segment *segment, uint64_t length, struct reterr *err)
+/* Commits and seals the restored tail. On a full disk, sealing is deferred. */
+static int commit_and_seal(struct engine_segment *segment, uint64_t length, struct reterr *err)
 {
 	const struct engine_position position = {.segment = segment, .length = length};
 
@@ -108,8 +107,8 @@ static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t t
 	int r = fetch_range(&cloud, &at, to, append_piece, &tail, err);
 	int written = tail.error;
 	if (written == 0 && at > from)
-		written = settle(segment, at, &failure);
-	/* Where the disk fails, nothing is said about what is there. */
+		written = commit_and_seal(segment, at, &failure);
+	/* A local failure takes precedence: it says nothing about the cloud. */
 	if (written < 0)
 		return reterr_set(err, written, "they cannot be written: %.300s",
 				  failure.code ? failure.text : strerror(-written));
@@ -117,19 +116,19 @@ static int append_tail(struct engine_segment *segment, uint64_t from, uint64_t t
 	return r;
 }
 
-static void tell(struct engine_segment *segment, uint64_t from, uint64_t to)
+static void report_restored(struct engine_segment *segment, uint64_t from, uint64_t to)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
 	(void)reterr_set(&event, 0,
 			 "segment %s: %" PRIu64 " bytes from byte %" PRIu64
-			 " on, which this disk had lost, were brought back from the cloud",
+			 " on, which this disk had lost, were restored from the cloud",
 			 uuid_format(&segment->uuid, text), to - from, from);
 	engine_report(segment->engine, &event);
 }
 
-/* What is left of it must not look whole, nor an older content be taken for the newest. */
+/* Marks the segment as corrupt, so that its prefix is not taken for the whole. */
 static void set_short(struct engine_segment *segment)
 {
 	segment_lock(segment);
@@ -137,13 +136,13 @@ static void set_short(struct engine_segment *segment)
 	segment_unlock(segment);
 }
 
-/* What people can do about the error R, which is no damage. */
+/* Advice for an error R other than corruption. */
 static const char *remedy(int r)
 {
-	return r == -ENOSPC ? "make room on the disk" : "mount it again when that is mended";
+	return r == -ENOSPC ? "free space on the disk" : "mount it again when that is fixed";
 }
 
-/* The engine is read-only from now on, unless it is there to go on without them. */
+/* Reports an unrecoverable tail. The engine turns read-only, unless it was opened for repair. */
 static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, int r,
 		  const struct reterr *why, struct reterr *err)
 {
@@ -155,9 +154,9 @@ static int refuse(struct engine_segment *segment, uint64_t from, uint64_t to, in
 		&reason, r,
 		"segment %s: bytes %" PRIu64 " to %" PRIu64
 		" are missing on this disk, but were in the cloud or on their way there, and "
-		"cannot be brought back: %.250s; %s",
+		"cannot be restored: %.250s; %s",
 		uuid_format(&segment->uuid, text), from, to, why->text,
-		r == -EBADMSG ? "`protofs fsck --repair` goes on without them" : remedy(r));
+		r == -EBADMSG ? "`protofs fsck --repair` discards them" : remedy(r));
 	if (err)
 		*err = reason;
 	if (r == -EBADMSG && e->options.repair) {
@@ -201,7 +200,7 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 	segment_give(segment, SEGMENT_RESTORING);
 	segment_unlock(segment);
 	if (at > info.durable)
-		tell(segment, info.durable, at);
+		report_restored(segment, info.durable, at);
 	return r < 0 ? refuse(segment, at, length, r, &why, err) : 0;
 }
 
@@ -217,7 +216,7 @@ int engine_restore_root(struct engine *e, const struct engine_root *root, struct
 	if (r == 1)
 		(void)reterr_set(&event, 0,
 				 "root %" PRIu64
-				 ", which this disk had lost, was brought back from the cloud",
+				 ", which this disk had lost, was restored from the cloud",
 				 root->seq);
 	if (r == 1)
 		engine_report(e, &event);

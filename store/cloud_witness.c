@@ -1,3 +1,6 @@
+/*
+ * Compares a store with its upload journal when it is opened, and restores what the disk has lost.
+ */
 #include "store/cloud_witness.h"
 
 #include <errno.h>
@@ -17,7 +20,7 @@ struct restoring {
 	bool all;
 };
 
-/* One that does not come is told by the engine, and keeps no other from being tried, or known to be short. */
+/* The engine reports a failure. Continue, so that every short segment is restored or marked. */
 static int restore(void *arg, const struct uuid *segment, uint64_t length)
 {
 	struct restoring *restoring = arg;
@@ -47,13 +50,13 @@ int cloud_witness_restore(struct engine *engine, struct reterr *err)
 			       &root, err);
 	if (r == 0 && root.seq && engine_check_writable(engine, NULL) == 0)
 		r = restore_root(engine, &root, err);
-	/* A damaged journal is no witness; who uploads says what is to be done about it. */
+	/* A corrupt journal proves nothing. The uploader reports it. */
 	if (r == -EBADMSG || engine_check_writable(engine, NULL) < 0)
 		return 0;
 	return r == 0 && restoring.all ? engine_tails_restored(engine, err) : r;
 }
 
-static int place_of(void *arg, struct reterr *err, struct block_store **ret)
+static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
 {
 	return store_cloud_place(arg, err, ret);
 }
@@ -68,17 +71,17 @@ int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud, struct
 	if (stats.read_only)
 		return 0;
 	store_segments_init(&source, engine);
-	int r = upload_witness_learn(&source.source, &stats.store, stats.block_size, place_of,
+	int r = upload_witness_learn(&source.source, &stats.store, stats.block_size, remote_of,
 				     cloud, &why);
-	/* What is damaged is no witness; who uploads says what is to be done about it. */
+	/* Corrupt records prove nothing. The uploader reports them. */
 	if (r == 0 || r == -EBADMSG || r == -E2BIG)
 		return 0;
 	if (r == -ENOMEM)
-		return reterr_set(err, r, "no memory for what the cloud has");
+		return reterr_set(err, r, "out of memory for the cloud's manifests");
 	(void)reterr_set(
 		&reason, r,
 		"its journal was repaired, and what else this disk may have lost cannot be "
-		"learnt from the cloud: %.250s; mount it again when that is mended",
+		"learnt from the cloud: %.250s; mount it again when that is fixed",
 		why.code ? why.text : strerror(-r));
 	engine_fence(engine, &reason);
 	return 0;

@@ -1,4 +1,4 @@
-/* What the uploader's journal knows of a store's segments that its disk may have lost. */
+/* Detects lost local writes: the upload journal proves how much of each segment was durable. */
 #ifndef PROTOFS_STORE_CLOUD_WITNESS_H
 #define PROTOFS_STORE_CLOUD_WITNESS_H
 
@@ -12,15 +12,15 @@ struct engine;
 struct store_cloud;
 
 /*
- * For an engine that was opened with `witnesses`, before anybody appends: what a torn tail has lost comes
- * back from the cloud, which nobody speaks to if nothing is missing. What cannot be had leaves ENGINE
- * read-only, and is no error: engine_stats has the reason. Nor is a damaged journal.
+ * Restores lost tails and the newest root from the cloud, which is contacted only if data is
+ * missing. ENGINE must have been opened with `witnesses`, and not appended to. A failure leaves it
+ * read-only, with the reason in engine_stats(), and is not an error. Nor is a corrupt journal.
  */
 MUST_CHECK int cloud_witness_restore(struct engine *engine, struct reterr *err);
 
 /*
- * Before that, for an engine with a CLOUD: where a repair has cut the journal, the cloud is asked what it has. While it
- * cannot be, ENGINE is read-only: what is appended behind a lost tail keeps it from coming back.
+ * Call first. If a repair has truncated the journal, learns the uploaded lengths from CLOUD. If
+ * that fails, ENGINE turns read-only, because an append would prevent the restoring of a tail.
  */
 MUST_CHECK int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud,
 				   struct reterr *err);

@@ -1,3 +1,4 @@
+/* Presents a backup directory to fsck as a remote_reader. */
 #include "admin/check/backup.h"
 
 #include <errno.h>
@@ -17,17 +18,17 @@ struct fsck_backup {
 	struct backup_dir dir;
 	struct reterr error; /* see fsck_backup_error() */
 
-	/* The segment that was read last: its sums, none if it has no .sum, its file, and one verified MiB of it. */
+	/* The segment read last: its checksums (if any), its file, and one verified MiB. */
 	struct uuid segment;
 	struct checksum_file sums;
 	int file;
-	size_t line; /* of SUMS, whose bytes are in CHUNK; SIZE_MAX none */
+	size_t line; /* index in SUMS of the data in CHUNK; SIZE_MAX if none */
 	uint8_t *chunk;
 };
 
 /* ---- One segment ---------------------------------------------------------------------------- */
 
-static void leave(struct fsck_backup *backup)
+static void close_segment(struct fsck_backup *backup)
 {
 	fd_close(&backup->file);
 	checksum_file_done(&backup->sums);
@@ -36,14 +37,15 @@ static void leave(struct fsck_backup *backup)
 	backup->line = SIZE_MAX;
 }
 
-/* -ENOENT the backup has no such segment. Sums that are no good are none: the bytes may still help. */
-static int enter(struct fsck_backup *backup, const struct uuid *segment, struct reterr *err)
+/* Makes SEGMENT current; -ENOENT if absent. Missing or corrupt checksums still allow raw reads. */
+static int select_segment(struct fsck_backup *backup, const struct uuid *segment,
+			  struct reterr *err)
 {
 	struct reterr why = {0};
 
 	if (uuid_equal(segment, &backup->segment))
 		return 0;
-	leave(backup);
+	close_segment(backup);
 	backup->file = backup_dir_open_segment(&backup->dir, segment, false, err);
 	if (backup->file < 0)
 		return backup->file;
@@ -60,7 +62,7 @@ uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segme
 {
 	struct reterr why = {0};
 
-	int r = enter(backup, segment, &why);
+	int r = select_segment(backup, segment, &why);
 	if (r < 0 && r != -ENOENT)
 		(void)reterr_set(&backup->error, r, "the backup cannot be read: %.400s", why.text);
 	return r == 0 ? backup->sums.length : 0;
@@ -84,13 +86,13 @@ static int read_raw(struct remote_reader *reader, const struct uuid *segment, vo
 {
 	struct fsck_backup *backup = backup_of(reader);
 
-	int r = enter(backup, segment, err);
+	int r = select_segment(backup, segment, err);
 	if (r == 0)
 		r = fd_read_at(backup->file, data, size, offset, ret);
 	return r < 0 ? reterr_set(err, r, "the backup: %s", strerror(-r)) : 0;
 }
 
-/* The MiB with its own sum into CHUNK. */
+/* Reads into CHUNK and verifies the MiB that checksum LINE covers. */
 static int load_line(struct fsck_backup *backup, size_t line, struct reterr *err)
 {
 	const struct engine_sum *sum = &backup->sums.sums[line];
@@ -104,7 +106,7 @@ static int load_line(struct fsck_backup *backup, size_t line, struct reterr *err
 		return reterr_set(err, r, "the backup: %s", strerror(-r));
 	struct hash hash = hash_of(backup->chunk, got);
 	if (got < sum->length || !hash_equal(&hash, &sum->hash))
-		return reterr_set(err, -EBADMSG, "the backup: bytes do not match their sum");
+		return reterr_set(err, -EBADMSG, "the backup: bytes do not match their checksum");
 	backup->line = line;
 	return 0;
 }
@@ -114,11 +116,11 @@ static int read_verified(struct remote_reader *reader, const struct uuid *segmen
 {
 	struct fsck_backup *backup = backup_of(reader);
 
-	int r = enter(backup, segment, err);
+	int r = select_segment(backup, segment, err);
 	if (r < 0)
 		return r;
 	if (offset >= backup->sums.length)
-		return reterr_set(err, -ENOENT, "the backup has no sum of these bytes");
+		return reterr_set(err, -ENOENT, "the backup has no checksum for these bytes");
 	const size_t line = (size_t)(offset / ENGINE_SUM_SIZE);
 	r = load_line(backup, line, err);
 	if (r < 0)
@@ -143,7 +145,7 @@ struct remote_reader *fsck_backup_raw(struct fsck_backup *backup)
 	return &backup->raw.reader;
 }
 
-/* ---- Life ----------------------------------------------------------------------------------- */
+/* ---- Opening and closing --------------------------------------------------------------------- */
 
 int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err)
 {
@@ -170,7 +172,7 @@ void fsck_backup_close(struct fsck_backup *backup)
 {
 	if (!backup)
 		return;
-	leave(backup);
+	close_segment(backup);
 	backup_dir_close(&backup->dir);
 	free(backup->chunk);
 	free(backup);

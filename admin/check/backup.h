@@ -1,8 +1,8 @@
 /*
- * A backup as `fsck --repair --from` reads it: `protofs backup` has made it, or `cp`.
+ * A backup, made by `protofs backup` or by cp, as a source for `fsck --repair --from`.
  *
- * Two readers of the same files. VERIFIED gives what matches the backup's own sums, and may be asked where this store has no checksum
- * of the bytes any more. RAW gives them as they are: whoever asks has a checksum himself.
+ * The verified reader returns only data that matches the backup's checksums, so it can replace data
+ * whose local checksum is lost. The raw reader leaves verification to its caller.
  */
 #ifndef PROTOFS_ADMIN_CHECK_BACKUP_H
 #define PROTOFS_ADMIN_CHECK_BACKUP_H
@@ -17,14 +17,14 @@
 
 struct fsck_backup;
 
-/* -ENOENT there is no such directory, -EINVAL it is no backup, -ENOMEM. */
+/* -ENOENT no such directory; -EINVAL not a backup; -ENOMEM. */
 MUST_CHECK int fsck_backup_open(const char *path, struct fsck_backup **ret, struct reterr *err);
 void fsck_backup_close(struct fsck_backup *backup); /* accepts NULL */
 
 struct remote_reader *fsck_backup_verified(struct fsck_backup *backup);
 struct remote_reader *fsck_backup_raw(struct fsck_backup *backup);
 
-/* How many bytes of SEGMENT the backup has sums of; 0 also if there are none. */
+/* The number of bytes of SEGMENT that the backup's checksums cover. */
 uint64_t fsck_backup_length(struct fsck_backup *backup, const struct uuid *segment);
 /* Fails if fsck_backup_length() has returned 0 because of an I/O error. */
 MUST_CHECK int fsck_backup_error(const struct fsck_backup *backup, struct reterr *err);

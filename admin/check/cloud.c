@@ -1,3 +1,4 @@
+/* Runs cloud_check() on an unmounted store or through a mount, and prints the summary. */
 #include "admin/check/cloud.h"
 
 #include <errno.h>
@@ -24,7 +25,7 @@ static void on_finding(void *arg, const struct reterr *finding, bool fixed)
 	const struct cloud_fsck *fsck = arg;
 	if (!fsck->gone)
 		log_error("'%s', cloud: %s%s", fsck->store, finding->text,
-			  fixed ? " (mended)" : "");
+			  fixed ? " (repaired)" : "");
 }
 
 static void on_gaps(void *arg, const struct uuid *segment)
@@ -37,7 +38,7 @@ static void on_gaps(void *arg, const struct uuid *segment)
 		return;
 	int r = fsck->target->ops->note_gaps(fsck->target, segment, &why);
 	if (r == 0)
-		fsck->told++;
+		fsck->requeued++;
 	else
 		log_warning("the mount does not upload segment %s again: %s",
 			    uuid_format(segment, uuid), store_why(&why, r));
@@ -107,8 +108,8 @@ static void print_result(const struct cloud_fsck *fsck, const struct cloud_check
 			     result->fixed);
 }
 
-/* Compares, and prints what came of it. STATS: of SOURCE's engine; NULL: it is a mount, which has no journal. */
-static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *place,
+/* Compares SOURCE with the remote. STATS describes its engine, or is NULL for a mount. */
+static int check(struct cloud_fsck *fsck, struct segment_source *source, struct block_store *remote,
 		 uint64_t block_size, const struct engine_stats *stats, uint64_t *ret_left,
 		 struct reterr *err)
 {
@@ -128,7 +129,7 @@ static int check(struct cloud_fsck *fsck, struct segment_source *source, struct 
 	struct cloud_check_result result = {0};
 
 	progress_begin("checking the cloud", 0);
-	int r = cloud_check(source, place, block_size, &options, &result, err);
+	int r = cloud_check(source, remote, block_size, &options, &result, err);
 	progress_end();
 	if (r < 0)
 		return r;
@@ -152,20 +153,20 @@ static int load_settings(const char *store, struct settings *ret, struct reterr 
 
 /* ---- A store that is not mounted ------------------------------------------------------------ */
 
-/* What a check of STORE needs: its segments, what it is, and its place. */
+/* An open store and its remote. */
 struct opened {
 	struct store *store;
 	struct store_segments source;
 	struct engine_stats stats;
-	struct block_store *place;
+	struct block_store *remote;
 };
 
-/* The uploader's next manifest says all again; if this stops in between, the next mount puts it. */
+/* Makes the uploader put a full manifest. If this is interrupted, the next mount puts it. */
 static int renew_chain(struct opened *in, struct reterr *err)
 {
 	struct store_cloud *cloud = in->store->cloud;
 
-	int r = cloud_chain_renew(&in->source.source, in->place, &in->stats.store,
+	int r = cloud_chain_renew(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, err);
 	if (r == 0)
 		r = store_cloud_start(cloud, in->store->engine, false, false, err);
@@ -178,14 +179,14 @@ static int renew_chain(struct opened *in, struct reterr *err)
 	return r;
 }
 
-/* Before anything else: what the manifests count is what the rest is compared with. */
-static int mend_chain(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
+/* Repairs the manifest chain. Comes first, because the objects are compared with the manifests. */
+static int repair_chain(struct cloud_fsck *fsck, struct opened *in, struct reterr *err)
 {
 	struct reterr finding, why = {0};
 
 	if (!fsck->repair || in->stats.clone || in->stats.copied)
 		return 0;
-	int r = cloud_chain_check(&in->source.source, in->place, &in->stats.store,
+	int r = cloud_chain_check(&in->source.source, in->remote, &in->stats.store,
 				  in->stats.block_size, &finding, err);
 	if (r <= 0)
 		return r;
@@ -207,11 +208,11 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
-	int r = store_cloud_place(store->cloud, err, &in.place);
+	int r = store_cloud_place(store->cloud, err, &in.remote);
 	if (r == 0)
-		r = mend_chain(fsck, &in, err);
+		r = repair_chain(fsck, &in, err);
 	return r < 0 ? r
-		     : check(fsck, &in.source.source, in.place, in.stats.block_size, &in.stats,
+		     : check(fsck, &in.source.source, in.remote, in.stats.block_size, &in.stats,
 			     ret_left, err);
 }
 
@@ -247,12 +248,12 @@ static int geometry_of(const char *path, struct store_geometry *ret, struct rete
 	return r;
 }
 
-static int check_where(struct cloud_fsck *fsck, struct target *target,
-		       const struct settings *settings, uint64_t *ret_left, struct reterr *err)
+static int check_target(struct cloud_fsck *fsck, struct target *target,
+			const struct settings *settings, uint64_t *ret_left, struct reterr *err)
 {
 	struct store_geometry geometry;
 	struct target_source source;
-	struct block_store *place;
+	struct block_store *remote;
 
 	int r = geometry_of(fsck->store, &geometry, err);
 	if (r == 0)
@@ -264,10 +265,10 @@ static int check_where(struct cloud_fsck *fsck, struct target *target,
 	fsck->in_cloud = geometry.in_cloud;
 	fsck->clone = geometry.clone;
 	fsck->target = target;
-	r = store_cloud_open_place(settings, how, err, &place);
+	r = store_cloud_open_place(settings, how, err, &remote);
 	if (r == 0) {
-		r = check(fsck, &source.source, place, geometry.block_size, NULL, ret_left, err);
-		block_store_free(place);
+		r = check(fsck, &source.source, remote, geometry.block_size, NULL, ret_left, err);
+		block_store_free(remote);
 	}
 	target_source_done(&source);
 	return r;
@@ -280,7 +281,7 @@ int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *
 	int r = load_settings(fsck->store, &settings, err);
 
 	if (r == 0)
-		r = check_where(fsck, target, &settings, ret_left, err);
+		r = check_target(fsck, target, &settings, ret_left, err);
 	settings_done(&settings);
 	return r;
 }

@@ -1,7 +1,4 @@
-/*
- * What a store's cloud holds of it, compared with what is here: `protofs fsck --cloud`, `protofs
- * scrub --cloud`.
- */
+/* Compares a store with its cloud, for `protofs fsck --cloud` and `protofs scrub --cloud`. */
 #ifndef PROTOFS_ADMIN_CHECK_CLOUD_H
 #define PROTOFS_ADMIN_CHECK_CLOUD_H
 
@@ -19,32 +16,29 @@ struct target;
 
 struct cloud_fsck {
 	const char *store; /* the directory */
-	bool deep;         /* get every object, and compare its bytes */
-	bool repair;       /* put what is missing */
+	bool deep;         /* download and compare every object */
+	bool repair;       /* upload what is missing */
 	bool json;
-	/* Told of bytes from FROM on that are neither there nor on this disk, and nobody of anything else. May be NULL. */
+	/* If set, receives each gap that is neither remote nor local, and nothing is printed. */
 	void (*gone)(void *arg, const struct uuid *segment, uint64_t from);
 	void *gone_arg;
-	/* Set here. */
-	struct target *target; /* that is told of what its cloud lacks; NULL: nobody is */
-	uint64_t told;         /* segments that it uploads again */
-	uint64_t bytes_gone;   /* that are neither there nor on this disk */
-	uint64_t renewed;      /* chains of manifests that were mended */
-	bool in_cloud; /* something of a store without a journal was put there, or may have been */
-	bool clone;    /* the store is one that has not taken over */
+	/* The check sets the remaining fields. */
+	struct target *target; /* the mount to notify of gaps, or NULL */
+	uint64_t requeued;     /* segments that the mount uploads again */
+	uint64_t bytes_gone;   /* neither remote nor local */
+	uint64_t renewed;      /* manifest chains that were repaired */
+	bool in_cloud;         /* the store may have uploaded; used without a journal */
+	bool clone;            /* a clone that has not taken over */
 };
 
 /*
- * Of STORE, whose disk is open, and whose engine is opened here, once. Logs what it finds, prints a summary, and sets RET_LEFT to the problems that are left. -EINVAL the
- * store has no cloud; -EBUSY somebody has it.
+ * Opens the engine of STORE, whose disk is open. Logs findings, prints a summary, and stores the
+ * number of remaining problems in RET_LEFT. -EINVAL the store has no cloud; -EBUSY it is in use.
  */
 MUST_CHECK int cloud_fsck(struct cloud_fsck *fsck, struct store *store, uint64_t *ret_left,
 			  struct reterr *err);
 
-/*
- * The same for a store that is WHERE, perhaps mounted and in use: what is here is read through it.
- * Without repair.
- */
+/* The same without repair, reading the store through TARGET, which may be a mount in use. */
 MUST_CHECK int cloud_fsck_target(struct cloud_fsck *fsck, struct target *target, uint64_t *ret_left,
 				 struct reterr *err);
 

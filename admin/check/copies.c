@@ -1,3 +1,4 @@
+/* Opens the backup and the cloud from which a repair can fetch data. */
 #include "admin/check/copies.h"
 
 #include <errno.h>
@@ -13,7 +14,7 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 	if (r < 0)
 		return r;
 	if (!copies->settings.cloud) {
-		/* Whoever has taken the cloud out of the settings goes on without it; who has lost them does not. */
+		/* A removed setting opts out of the cloud. A lost file makes it unreachable. */
 		if (!settings_are_there(path))
 			copies->readers[copies->count++] = NULL;
 		return 0;
@@ -58,7 +59,7 @@ void fsck_copies_done(struct fsck_copies *copies)
 {
 	fsck_backup_close(copies->backup);
 	store_cloud_stop(copies->cloud);
-	(void)store_cloud_free(copies->cloud); /* nothing was to be kept */
+	(void)store_cloud_free(copies->cloud); /* read-only */
 	settings_done(&copies->settings);
 	fsck_journal_done(&copies->journal);
 	*copies = (struct fsck_copies){0};

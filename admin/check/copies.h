@@ -1,6 +1,6 @@
 /*
- * Who has what this disk may have lost: the cloud of a store, and a backup. How much there was, the uploader's journal tells, which is read
- * once, and the sums of the backup.
+ * The copies of a store's data, its cloud and a backup, and the segment lengths that the upload
+ * journal and the backup's checksums prove.
  */
 #ifndef PROTOFS_ADMIN_CHECK_COPIES_H
 #define PROTOFS_ADMIN_CHECK_COPIES_H
@@ -20,9 +20,9 @@ struct fsck_backup;
 struct store_cloud;
 
 struct fsck_copies {
-	struct remote_reader *readers[3]; /* in the order in which they are asked */
+	struct remote_reader *readers[3]; /* in the order of preference */
 	size_t count;
-	size_t verified; /* the first so many verify what they give */
+	size_t verified; /* number of leading readers that verify their data */
 
 	struct store_geometry geometry;
 	struct fsck_journal journal;
@@ -32,15 +32,15 @@ struct fsck_copies {
 };
 
 /*
- * For the STORE in the directory PATH, which this process has locked; with REPAIR also the readers, and BACKUP (NULL: none). Speaks
- * to no cloud yet. RET stays where it is until fsck_copies_done, which is due after an error, too. -EINVAL the backup, or what the store
- * remembers of its cloud, is no good.
+ * Prepares the copies of the locked STORE in directory PATH, without contacting the cloud. The
+ * cloud gets a reader only with REPAIR. BACKUP may be NULL. RET must not move, and needs
+ * fsck_copies_done() even after an error. -EINVAL invalid backup or cloud settings.
  */
 MUST_CHECK int fsck_copies_open(const struct store *store, const char *path, bool repair,
 				const char *backup, struct fsck_copies *ret, struct reterr *err);
 void fsck_copies_done(struct fsck_copies *copies); /* accepts a zeroed one */
 
-/* How many bytes of SEGMENT were here once; 0: nobody knows. */
+/* The length that SEGMENT once had; 0 if unknown. */
 uint64_t fsck_copies_known(struct fsck_copies *copies, const struct uuid *segment);
 
 #endif

@@ -1,3 +1,4 @@
+/* Reads and appends to the upload journal without an engine. */
 #include "admin/check/journal.h"
 
 #include <errno.h>
@@ -11,7 +12,7 @@
 #include "engine/meta/journal.h"
 #include "store/store.h"
 
-/* ---- A source that has a journal, and nothing else ------------------------------------------ */
+/* ---- A segment_source that offers only the journal ------------------------------------------- */
 
 struct journal_source {
 	struct segment_source source;
@@ -40,7 +41,7 @@ static const struct segment_source_ops journal_ops = {
 	.journal_append = source_append,
 };
 
-/* ---- What it knows -------------------------------------------------------------------------- */
+/* ---- Known lengths --------------------------------------------------------------------------- */
 
 static int note(void *arg, const struct uuid *segment, uint64_t length)
 {
@@ -60,7 +61,7 @@ static int by_uuid(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct uuid));
 }
 
-/* A manifest that was on its way may tell of a segment once more. */
+/* Sorts, and keeps the greatest length of each segment: an in-flight manifest can repeat one. */
 static void merge(struct fsck_journal *journal)
 {
 	struct fsck_journal_segment *all = journal->segments;
@@ -112,8 +113,8 @@ uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uu
 	return found ? found->length : 0;
 }
 
-int fsck_journal_give_up(struct disk *disk, const struct store_geometry *store,
-			 const struct upload_lost *lost, size_t count, struct reterr *err)
+int fsck_journal_record_loss(struct disk *disk, const struct store_geometry *store,
+			     const struct upload_lost *lost, size_t count, struct reterr *err)
 {
 	struct journal_source source = {.source.ops = &journal_ops};
 

@@ -1,4 +1,4 @@
-/* The uploader's journal of a store whose engine is not open: how much of each segment was once on this disk. */
+/* The segment lengths that the upload journal of a closed store proves were once durable. */
 #ifndef PROTOFS_ADMIN_CHECK_JOURNAL_H
 #define PROTOFS_ADMIN_CHECK_JOURNAL_H
 
@@ -21,17 +21,17 @@ struct fsck_journal {
 	size_t count, capacity;
 };
 
-/* Without one, or of a damaged one that says nothing before its damage, RET is empty. */
+/* Loads the valid prefix of the journal, if any. engine_fsck() reports its corruption. */
 MUST_CHECK int fsck_journal_load(struct disk *disk, const struct store_geometry *store,
 				 struct fsck_journal *ret, struct reterr *err);
 void fsck_journal_done(struct fsck_journal *journal); /* accepts a zeroed one */
 
-/* 0: it knows nothing of SEGMENT. */
+/* Returns 0 for an unknown segment. */
 uint64_t fsck_journal_length(const struct fsck_journal *journal, const struct uuid *segment);
 
-/* Notes in the journal what is lost for good: it tells of that no more, and nothing of these segments is uploaded. */
-MUST_CHECK int fsck_journal_give_up(struct disk *disk, const struct store_geometry *store,
-				    const struct upload_lost *lost, size_t count,
-				    struct reterr *err);
+/* Records permanent losses. The journal forgets these lengths, and the segments' upload stops. */
+MUST_CHECK int fsck_journal_record_loss(struct disk *disk, const struct store_geometry *store,
+					const struct upload_lost *lost, size_t count,
+					struct reterr *err);
 
 #endif

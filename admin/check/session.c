@@ -1,3 +1,6 @@
+/*
+ * Runs engine_fsck() with a store's copies, and records unrecoverable data in the upload journal.
+ */
 #include "admin/check/session.h"
 
 #include <errno.h>
@@ -14,7 +17,7 @@
 #include "process/log.h"
 #include "process/progress.h"
 
-/* So many places are named by their files; the others by their segments alone. */
+/* Corrupt ranges beyond this number are not mapped to files. */
 enum { DAMAGE_MAX = 4096 };
 
 static int by_uuid(const void *a, const void *b)
@@ -31,7 +34,7 @@ void fsck_session_end(struct fsck_session *session)
 	buf_done(&session->damaged);
 }
 
-/* Why a store cannot be checked. */
+/* Rephrases why a store cannot be checked. */
 static int explain(int r, const struct reterr *cause, struct reterr *err)
 {
 	const char *why = store_why(cause, r);
@@ -43,7 +46,7 @@ static int explain(int r, const struct reterr *cause, struct reterr *err)
 	return reterr_set(err, r, "%s", why);
 }
 
-/* Whoever has the store for a moment must not make its cloud pass for one that has nothing: so it is locked first. */
+/* Comes first: otherwise a briefly busy store would appear to have nothing in its cloud. */
 static int lock(struct disk *disk, bool repair, struct reterr *err)
 {
 	struct superblock superblock;
@@ -84,7 +87,7 @@ static uint64_t on_known(void *arg, const struct uuid *segment)
 	return fsck_copies_known(&session->copies, segment);
 }
 
-/* Empty until fsck_session_give_up has looked. */
+/* Finds nothing until fsck_session_discard_remote() has examined the cloud. */
 static uint64_t on_gone(void *arg, const struct uuid *segment)
 {
 	const struct fsck_session *session = arg;
@@ -96,7 +99,7 @@ static uint64_t on_gone(void *arg, const struct uuid *segment)
 	return gone ? gone->from : UINT64_MAX;
 }
 
-/* What only a backup knew of concerns no cloud. */
+/* Only losses of data that the upload journal knows need to be recorded there. */
 static void on_lost(void *arg, const struct uuid *segment, uint64_t length, uint64_t created_ns)
 {
 	struct fsck_session *session = arg;
@@ -113,8 +116,8 @@ static void on_lost(void *arg, const struct uuid *segment, uint64_t length, uint
 }
 
 /*
- * From now on nothing of it is uploaded to this place, and no mount waits for it. A cloud that has lost it for good is mostly replaced by an
- * empty one, to which all goes.
+ * Records the losses, so that no mount waits for the data. The segments are no longer uploaded to
+ * this remote; a new, empty remote receives them in full.
  */
 static int note_lost(struct fsck_session *session, struct reterr *err)
 {
@@ -124,8 +127,8 @@ static int note_lost(struct fsck_session *session, struct reterr *err)
 
 	if (count == 0)
 		return 0;
-	int r = fsck_journal_give_up(session->store.disk, &session->copies.geometry, lost, count,
-				     err);
+	int r = fsck_journal_record_loss(session->store.disk, &session->copies.geometry, lost,
+					 count, err);
 	for (size_t i = 0; i < count && r == 0 && session->gone.size == 0; i++)
 		log_error("'%s': segment %s: nothing of it is uploaded from now on",
 			  session->options->store, uuid_format(&lost[i].segment, text));
@@ -136,7 +139,7 @@ static int note_lost(struct fsck_session *session, struct reterr *err)
 static void on_found(void *arg, const struct reterr *finding, bool fixed)
 {
 	const struct fsck_session *session = arg;
-	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? " (mended)" : "");
+	log_error("'%s': %s%s", session->options->store, finding->text, fixed ? " (repaired)" : "");
 }
 
 static void on_damaged(void *arg, const struct uuid *segment, uint64_t from, uint64_t to)
@@ -186,15 +189,14 @@ int fsck_session_check(struct fsck_session *session, struct engine_fsck_result *
 	if (r == -EAGAIN && session->copies.geometry.in_cloud)
 		return reterr_set(
 			err, r,
-			"%.380s; to go on without what only the cloud may have, take `cloud` "
-			"out of its " SETTINGS_FILE,
+			"%.380s; to continue without data that only the cloud may have, remove `cloud` from its " SETTINGS_FILE,
 			store_why(&cause, r));
 	return explain(r, &cause, err);
 }
 
 /* ---- What the cloud has lost ---------------------------------------------------------------- */
 
-/* Told in the order of each segment: the first one counts. */
+/* Gaps arrive in ascending order for each segment. Only the first matters. */
 static void note_gone(void *arg, const struct uuid *segment, uint64_t from)
 {
 	struct fsck_session *session = arg;
@@ -221,8 +223,8 @@ static void list_gone(struct fsck_session *session)
 	fsck_files_name(&session->store, path, true, &session->gone, "data loss");
 }
 
-int fsck_session_give_up(struct fsck_session *session, struct engine_fsck_result *result,
-			 struct reterr *err)
+int fsck_session_discard_remote(struct fsck_session *session, struct engine_fsck_result *result,
+				struct reterr *err)
 {
 	struct cloud_fsck look = {
 		.store = session->options->store, .gone = note_gone, .gone_arg = session};

@@ -1,8 +1,8 @@
 /*
- * The catalogue, checked and mended: which segments are there?
+ * Checks and rebuilds the catalogue, the list of a store's segments.
  *
- * Damage takes records away, never adds any. So what is left may say less than is true: a segment has no record, or an old one; or
- * one that was removed, and another that has its UUID or its number by now, both have one. The files decide.
+ * Corruption removes records and never adds any. So a segment may have a stale record or none, and
+ * a removed segment may appear beside the one that reused its UUID or number. The files decide.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -35,7 +35,7 @@ static int add_removed(struct fsck *f, const struct catalogue_record *record)
 	return r;
 }
 
-/* Both begin with a UUID. */
+/* Compares structs that begin with a UUID. */
 static int by_uuid(const void *a, const void *b)
 {
 	return memcmp(a, b, sizeof(struct uuid));
@@ -66,7 +66,7 @@ static bool is_removed(const struct fsck *f, const struct uuid *uuid)
 	       bsearch(uuid, f->removed, f->removed_count, sizeof(*f->removed), by_uuid);
 }
 
-/* The catalogue may have lost records at its end, where they may as well be torn; not their files. */
+/* Lost records at the end look like a torn tail, but the files of their segments remain. */
 static int check_known(void *arg, const struct uuid *uuid)
 {
 	struct fsck *f = arg;
@@ -111,10 +111,10 @@ static int by_uuid_and_age(const void *a, const void *b)
 }
 
 /*
- * Of segments with one UUID the last one owns the files. That the others were removed may be among the lost records; and older
- * stores kept one that was forgotten when its first part could not be made.
+ * Keeps only the newest record for each UUID. The removal of the others may be among the lost
+ * records. Older stores also kept a record when the first part could not be created.
  */
-static void drop_made_again(struct fsck *f)
+static void drop_superseded(struct fsck *f)
 {
 	size_t kept = 0;
 
@@ -142,7 +142,7 @@ int fsck_check_catalogue(struct fsck *f)
 	catalogue_close(catalogue);
 	if (r == -EBADMSG || r == -ENOENT) {
 		f->catalogue_damaged = f->catalogue_unsound = true;
-		drop_made_again(f);
+		drop_superseded(f);
 		sort(f);
 		fsck_found(f, &finding);
 		return 0;
@@ -151,20 +151,21 @@ int fsck_check_catalogue(struct fsck *f)
 	return r < 0 ? r : part_list_segments(f->disk, check_known, f);
 }
 
-/* ---- Records that may be old ---------------------------------------------------------------- */
+/* ---- Stale records --------------------------------------------------------------------------- */
 
 void fsck_reopen(struct catalogue_record *record)
 {
 	record->state = CATALOGUE_OPEN;
 	record->part_start = record->length;
-	record->epoch++; /* tells a restored segment from an import that was cut short */
+	record->epoch++; /* distinguishes a restored segment from an interrupted import */
 }
 
 /*
- * Where the catalogue has lost records, the last one that is left of a segment may be an old one: the segment has grown since, in
- * a part that begins where it had ended, or its import was finished.
+ * If the catalogue has lost records, a segment's last record may be stale: the segment has grown by
+ * a new part since, or its import has finished.
  */
-void fsck_doubt_record(struct fsck *f, struct fsck_segment *segment, const struct part_list *list)
+void fsck_reopen_if_stale(struct fsck *f, struct fsck_segment *segment,
+			  const struct part_list *list)
 {
 	struct catalogue_record *record = &segment->record;
 	bool grown = (f->catalogue_damaged || f->catalogue_torn) &&
@@ -206,10 +207,10 @@ struct unknown {
 };
 
 /*
- * The UUID of a removed segment may have been used again, of which the record is lost. What is left of the removed one itself has
- * lost a part, since those go first.
+ * Whether the UUID of a removed segment was reused, and that record lost. Remains of the removed
+ * segment itself would lack a part, because parts are deleted first.
  */
-static int was_made_again(struct fsck *f, const struct uuid *uuid)
+static int uuid_was_reused(struct fsck *f, const struct uuid *uuid)
 {
 	struct part_list list;
 
@@ -223,7 +224,7 @@ static int was_made_again(struct fsck *f, const struct uuid *uuid)
 	return whole ? part_list_has_bytes(f->disk, &f->geometry, uuid) : 0;
 }
 
-/* A segment that has files, and which the catalogue does not know. Each has one directory: none comes twice. */
+/* Adds a record for a segment directory that has none. Called once per directory. */
 static int adopt_unknown(void *arg, const struct uuid *uuid)
 {
 	struct unknown *unknown = arg;
@@ -234,7 +235,7 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 	if (fsck_find_segment(f, uuid))
 		return 0;
 	bool removed = is_removed(f, uuid);
-	int r = removed ? was_made_again(f, uuid)
+	int r = removed ? uuid_was_reused(f, uuid)
 			: part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r <= 0)
 		return r;
@@ -248,25 +249,25 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 					  .epoch = 1,
 					  .class = (uint8_t)part_list_class(f->disk, uuid),
 					  .state = CATALOGUE_OPEN};
-	fsck_fixed(f, "segment %s: found %s, taken in as %s", uuid_format(uuid, text),
+	fsck_fixed(f, "segment %s: found %s, adopted as %s", uuid_format(uuid, text),
 		   removed ? "whole, though one of that name was removed" : "without a record",
-		   segment->record.class == ENGINE_CLASS_META ? "one of small files"
-							      : "a foreign one");
+		   segment->record.class == ENGINE_CLASS_META ? "a segment of auxiliary files"
+							      : "a client segment");
 	return 0;
 }
 
-static void tell_half_imports(struct fsck *f)
+static void report_half_imports(struct fsck *f)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
 	for (size_t i = 0; i < f->segment_count; i++)
 		if (f->segments[i].half_import)
-			fsck_fixed(f,
-				   "segment %s: is kept with %" PRIu64
-				   " bytes; its import may have been cut short, which only its "
-				   "source can tell",
-				   uuid_format(&f->segments[i].record.uuid, text),
-				   f->segments[i].length);
+			fsck_fixed(
+				f,
+				"segment %s: is kept with %" PRIu64
+				" bytes; its import may have been interrupted: compare it with its source",
+				uuid_format(&f->segments[i].record.uuid, text),
+				f->segments[i].length);
 }
 
 static bool has_evicted(const struct fsck *f)
@@ -285,8 +286,8 @@ static bool has_evicted(const struct fsck *f)
 }
 
 /*
- * Whether the store began as a clone. One that was made before the superblock said so, and has lost
- * all records that tell, has bytes elsewhere, but no part that says which.
+ * Whether the store began as a clone. An old clone without the superblock flag and without its
+ * records is recognised by having remote data but no evicted part.
  */
 static bool inherits(const struct fsck *f)
 {
@@ -298,14 +299,15 @@ static bool inherits(const struct fsck *f)
 	       (f->superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE && !has_evicted(f));
 }
 
-/* No file is here of an inherited segment: one whose record is lost cannot be found, nor missed later. */
-static void tell_inherited(struct fsck *f)
+/* An inherited segment has no local files, so the loss of its record cannot be detected. */
+static void report_inherited(struct fsck *f)
 {
 	if (!inherits(f))
 		return;
 	f->result.unmended++;
-	fsck_damage(f, "catalogue: segments that this store has from the one it is a clone of may "
-		       "be missing now, and only the cloud knows them: clone it anew");
+	fsck_damage(
+		f,
+		"catalogue: segments that this clone has inherited may be missing now, and only the cloud lists them: clone it again");
 }
 
 static int by_number(const void *a, const void *b)
@@ -324,7 +326,7 @@ static int rebuild_catalogue(struct fsck *f, struct reterr *err)
 		return -ENOMEM;
 	for (size_t i = 0; i < f->segment_count; i++)
 		records[count++] = f->segments[i].record;
-	/* The next open removes what is left of them, unless the files are another segment's by now. */
+	/* The next open deletes the files of removed segments, unless the UUID was reused. */
 	for (size_t i = 0; i < f->removed_count; i++)
 		if (!fsck_find_segment(f, &f->removed[i].uuid))
 			records[count++] = f->removed[i];
@@ -352,10 +354,10 @@ int fsck_repair_catalogue(struct fsck *f, struct reterr *err)
 	if (r == 0 && (f->catalogue_damaged || f->catalogue_changed))
 		r = rebuild_catalogue(f, err);
 	if (r == 0 && f->catalogue_damaged) {
-		fsck_fixed(f, "catalogue: made anew, with %zu segments", f->segment_count);
-		tell_inherited(f);
+		fsck_fixed(f, "catalogue: rebuilt with %zu segments", f->segment_count);
+		report_inherited(f);
 	}
 	if (r == 0)
-		tell_half_imports(f);
+		report_half_imports(f);
 	return r;
 }

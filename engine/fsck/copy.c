@@ -1,14 +1,13 @@
 /*
- * What a copy has of a segment, and this disk has not: a backup, or the cloud.
+ * Restores corrupt or missing data of a segment from its copies, a backup or the cloud.
  *
- *   bytes that are wrong         a page of a sealed part, or a commit of an open one, has its checksum here: bytes that match it
- *                                take their place
- *   a sealed part that is        its table is there: the pages that match it make the part anew. For a page that nobody has
- *   gone, or too short           there are zeros, which do not match
- *   a part and its checksums,    bytes of a copy that go on where the segment ends here. Its last bytes must be the same there:
- *   or the end of the segment    another segment may have had this UUID. They come as an open part, which recovery seals
+ *    corrupt chunk or commit      overwritten with bytes that match the local checksum
+ *    missing or short sealed part rebuilt from chunks that match its table; a chunk that no copy has
+ *                                 stays zero, and so fails its checksum
+ *    missing part and table,      appended as an open part, which recovery seals. The last local bytes
+ *    or missing tail              must match the copy, because the UUID may have been reused
  *
- * Whoever may have the bytes has to answer before anything is given up: -EAGAIN, if he cannot be asked now, ends the repair.
+ * Nothing is discarded before every copy has answered: -EAGAIN aborts the repair.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -24,7 +23,7 @@ enum { COMPARE_SIZE = 64 << 10 };
 
 #define NEW_PART_PATH "staging/part"
 
-/* ---- Asking --------------------------------------------------------------------------------- */
+/* ---- Fetching -------------------------------------------------------------------------------- */
 
 /* Maps the result of a fetch to 1 (fetched), 0 (no copy has it) or -EAGAIN (unreachable). */
 static int fetched(struct fsck *f, int r, const struct reterr *why)
@@ -33,13 +32,13 @@ static int fetched(struct fsck *f, int r, const struct reterr *why)
 		return r == 0;
 	if (r == -ENOMEM)
 		return r;
-	f->away = *why;
+	f->unreachable = *why;
 	return -EAGAIN;
 }
 
 /* Without a checksum, only copies that verify their own data are read. Returns as fetched(). */
-static int read_known(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
-		      uint64_t offset, const struct hash *checksum)
+static int read_copies(struct fsck *f, const struct uuid *segment, uint8_t *data, size_t size,
+		       uint64_t offset, const struct hash *checksum)
 {
 	const size_t count = checksum ? f->options.copy_count : f->options.copies_verified;
 	const struct fetch copies = {f->options.copies, count, segment, checksum};
@@ -53,7 +52,7 @@ static bool has_copies(const struct fsck *f)
 	return f->options.repair && f->options.copy_count > 0;
 }
 
-/* Also where no checksum is left. */
+/* Whether data without a local checksum can be restored. */
 static bool can_fill(const struct fsck *f)
 {
 	return f->options.repair && f->options.copies_verified > 0;
@@ -64,10 +63,10 @@ uint64_t fsck_known_length(const struct fsck *f, const struct uuid *segment)
 	return f->options.known ? f->options.known(f->options.arg, segment) : 0;
 }
 
-/* ---- Bytes that are wrong ------------------------------------------------------------------- */
+/* ---- Corrupt data ---------------------------------------------------------------------------- */
 
-static int write_anew(struct fsck *f, const struct uuid *segment, uint64_t start,
-		      const uint8_t *data, size_t size, uint64_t at)
+static int overwrite(struct fsck *f, const struct uuid *segment, uint64_t start,
+		     const uint8_t *data, size_t size, uint64_t at)
 {
 	struct disk_file *file;
 
@@ -79,21 +78,21 @@ static int write_anew(struct fsck *f, const struct uuid *segment, uint64_t start
 	return r;
 }
 
-int fsck_mend_page(struct fsck *f, const struct sealed_header *header, uint64_t at, uint8_t *page,
-		   size_t size, const struct hash *wanted)
+int fsck_restore_page(struct fsck *f, const struct sealed_header *header, uint64_t at,
+		      uint8_t *page, size_t size, const struct hash *wanted)
 {
 	if (!has_copies(f))
 		return 0;
-	int r = read_known(f, &header->segment, page, size, header->start + at, wanted);
-	/* A page that nobody can give now stays as it is: nothing is given up for it. */
-	f->away = (struct reterr){0};
+	int r = read_copies(f, &header->segment, page, size, header->start + at, wanted);
+	/* An unreachable copy does not abort the repair here: the chunk is left as it is. */
+	f->unreachable = (struct reterr){0};
 	if (r != 1)
 		return 0;
-	r = write_anew(f, &header->segment, header->start, page, size, at);
+	r = overwrite(f, &header->segment, header->start, page, size, at);
 	return r < 0 ? r : 1;
 }
 
-/* What the commit had instead is kept: nobody may need it, but it was acknowledged once. */
+/* Saves the corrupt commit in lost+found/, because it was once acknowledged. */
 static int keep_commit(struct fsck *f, const struct part_scan *scan, const struct part_entry *entry)
 {
 	char lost[DISK_PATH_MAX];
@@ -103,20 +102,20 @@ static int keep_commit(struct fsck *f, const struct part_scan *scan, const struc
 	return r < 0 ? r : lost_found_copy(f->disk, scan->file, at, at + entry->length, lost);
 }
 
-static int mend_commit(void *arg, const struct part_scan *scan, const struct part_entry *entry)
+static int restore_commit(void *arg, const struct part_scan *scan, const struct part_entry *entry)
 {
 	struct fsck *f = arg;
 	char text[UUID_TEXT_LENGTH + 1];
 	uint8_t *data = malloc(entry->length);
 
-	int r = data ? read_known(f, &scan->segment, data, entry->length, entry->offset,
-				  &entry->hash)
+	int r = data ? read_copies(f, &scan->segment, data, entry->length, entry->offset,
+				   &entry->hash)
 		     : -ENOMEM;
 	if (r == 1) {
 		r = keep_commit(f, scan, entry);
 		if (r == 0)
-			r = write_anew(f, &scan->segment, scan->start, data, entry->length,
-				       entry->offset - scan->start);
+			r = overwrite(f, &scan->segment, scan->start, data, entry->length,
+				      entry->offset - scan->start);
 		r = r < 0 ? r : 1;
 	}
 	free(data);
@@ -125,23 +124,23 @@ static int mend_commit(void *arg, const struct part_scan *scan, const struct par
 	f->result.problems++;
 	fsck_fixed(f,
 		   "segment %s: bytes %" PRIu64 " to %" PRIu64
-		   ", which did not match their checksum, were brought back from a copy",
+		   ", which did not match their checksum, were restored from a copy",
 		   uuid_format(&scan->segment, text), entry->offset, entry->offset + entry->length);
 	return 1;
 }
 
-int fsck_mend_open(struct fsck *f, struct part_scan *scan)
+int fsck_restore_open(struct fsck *f, struct part_scan *scan)
 {
 	if (!has_copies(f) || !scan->damaged)
 		return 0;
-	scan->mend = mend_commit;
+	scan->mend = restore_commit;
 	scan->mend_arg = f;
 	return part_scan(scan);
 }
 
-/* ---- A sealed part that is gone, or too short ----------------------------------------------- */
+/* ---- A missing or short sealed part ---------------------------------------------------------- */
 
-/* The directory of SEGMENT's parts, which may be gone with them. */
+/* Creates the directory of SEGMENT's parts, in case it was lost with them. */
 static int make_dir(struct fsck *f, const struct uuid *segment, char dir[static DISK_PATH_MAX])
 {
 	part_dir(PART_DATA, segment, dir);
@@ -149,7 +148,7 @@ static int make_dir(struct fsck *f, const struct uuid *segment, char dir[static 
 	return r == 0 || r == -EEXIST ? disk_sync_dir(f->disk, "segments") : r;
 }
 
-/* The part's file, made if it is gone. */
+/* Opens the part's file, creating it if it is missing. */
 static int open_short(struct fsck *f, const struct sealed_header *h, struct disk_file **ret)
 {
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
@@ -164,9 +163,9 @@ static int open_short(struct fsck *f, const struct sealed_header *h, struct disk
 	return r == 0 ? disk_sync_dir(f->disk, dir) : r;
 }
 
-/* The pages from the first one on that is not all there. RET_CAME and RET_LACKING count them. */
-static int bring_pages(struct fsck *f, const struct sealed_header *h, const uint8_t *sums,
-		       uint64_t have, uint64_t *ret_came, uint64_t *ret_lacking)
+/* Fetches the chunks beyond the first HAVE bytes. Counts the fetched and the unavailable ones. */
+static int fetch_chunks(struct fsck *f, const struct sealed_header *h, const uint8_t *sums,
+			uint64_t have, uint64_t *ret_received, uint64_t *ret_lacking)
 {
 	struct disk_file *file = NULL;
 	uint8_t *page = malloc(PART_PAGE_SIZE);
@@ -178,8 +177,8 @@ static int bring_pages(struct fsck *f, const struct sealed_header *h, const uint
 							      : PART_PAGE_SIZE;
 		struct hash wanted;
 		memcpy(wanted.bytes, sums + i * HASH_SIZE, HASH_SIZE);
-		r = read_known(f, &h->segment, page, size, h->start + at, &wanted);
-		*ret_came += r == 1;
+		r = read_copies(f, &h->segment, page, size, h->start + at, &wanted);
+		*ret_received += r == 1;
 		*ret_lacking += r == 0;
 		if (r == 1)
 			r = file ? 0 : open_short(f, h, &file);
@@ -197,7 +196,7 @@ static int bring_pages(struct fsck *f, const struct sealed_header *h, const uint
 	return r;
 }
 
-/* A part that is not to stay with gaps is elsewhere again. */
+/* Removes a partly restored part, so that it counts as evicted again. */
 static int drop_part(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
 	char path[DISK_PATH_MAX];
@@ -210,7 +209,7 @@ int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start,
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct sealed_header h;
-	uint64_t have = 0, came = 0, lacking = 0;
+	uint64_t have = 0, received = 0, lacking = 0;
 	void *table;
 
 	if (!has_copies(f) || sealed_load_table(f->disk, segment, start, NULL, &h, &table) < 0)
@@ -219,28 +218,28 @@ int fsck_fill_sealed(struct fsck *f, const struct uuid *segment, uint64_t start,
 	if (r == -ENOENT)
 		r = 0;
 	if (r == 0 && have < h.length)
-		r = bring_pages(f, &h, (const uint8_t *)table + SEALED_HEADER_SIZE, have, &came,
-				&lacking);
+		r = fetch_chunks(f, &h, (const uint8_t *)table + SEALED_HEADER_SIZE, have,
+				 &received, &lacking);
 	free(table);
-	if (r == 0 && came > 0 && lacking > 0 && whole)
+	if (r == 0 && received > 0 && lacking > 0 && whole)
 		return drop_part(f, segment, start);
-	if (r < 0 || came == 0)
+	if (r < 0 || received == 0)
 		return r;
 	f->result.problems++;
 	fsck_fixed(f,
 		   "segment %s: the part at byte %" PRIu64 ", which was missing or too short, was "
-		   "brought back from a copy%s",
+		   "restored from a copy%s",
 		   uuid_format(segment, text), start,
-		   lacking ? ", but for pages that no copy has: reading them fails" : "");
-	/* A deep check finds them by itself. */
+		   lacking ? ", except for chunks that no copy has: reading them fails" : "");
+	/* A deep check counts the missing chunks itself. */
 	f->result.unmended += lacking && !f->options.deep;
 	return 1;
 }
 
 /* ---- Parts without checksums, and the end of a segment -------------------------------------- */
 
-/* Whether the last bytes of SEGMENT that are here are in the copies, too. 1, 0; -EAGAIN as above. */
-static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
+/* Returns 1 if a copy matches the last local bytes of SEGMENT and is longer; else 0 or -EAGAIN. */
+static int copy_continues(struct fsck *f, const struct fsck_segment *segment)
 {
 	uint64_t size = segment->length < COMPARE_SIZE ? segment->length : COMPARE_SIZE;
 	uint64_t from = segment->length - size;
@@ -250,11 +249,11 @@ static int goes_on_there(struct fsck *f, const struct fsck_segment *segment)
 	int r = bytes ? part_list_read(f->disk, &segment->record.uuid, from, bytes, (size_t)size,
 				       &here)
 		      : -ENOMEM;
-	/* One more: it has to go on there. */
+	/* One extra byte proves that the copy is longer. */
 	if (r == 0)
-		r = read_known(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
-			       from, NULL);
-	/* What was given up on purpose is not here: only the end of it. */
+		r = read_copies(f, &segment->record.uuid, bytes + COMPARE_SIZE, (size_t)size + 1,
+				from, NULL);
+	/* Evicted bytes cannot be compared. */
 	bool same = r == 1 && (here < size || memcmp(bytes, bytes + COMPARE_SIZE, size) == 0);
 	free(bytes);
 	return r < 0 ? r : same;
@@ -287,7 +286,7 @@ static int copy_in(struct fsck *f, const struct uuid *segment, struct disk_file 
 	return r < 0 ? r : 0;
 }
 
-/* The part takes its name when it is whole. */
+/* Renames the complete part from the staging directory into its segment. */
 static int name_part(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
@@ -313,19 +312,19 @@ static int add_part(struct fsck *f, const struct uuid *segment, uint64_t start, 
 	disk_close(file);
 	if (r == 0 && *ret > 0)
 		r = name_part(f, segment, start);
-	(void)!disk_unlink(f->disk, NEW_PART_PATH); /* if it has no name by now */
+	(void)!disk_unlink(f->disk, NEW_PART_PATH); /* unless it was renamed */
 	return r;
 }
 
 int fsck_pass_damage(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
-	/* Behind a part that is gone others may follow, which nothing can be put before. */
+	/* Only an open part can be continued: later parts may follow a missing one. */
 	if (!can_fill(f) || !segment->damaged || !segment->open || segment->length >= to)
 		return 0;
-	int r = goes_on_there(f, segment);
+	int r = copy_continues(f, segment);
 	if (r <= 0)
 		return r;
-	r = fsck_cut_open_part(f, segment, true);
+	r = fsck_truncate_open_part(f, segment, true);
 	segment->damaged = r < 0;
 	segment->filled = true;
 	return r;
@@ -335,21 +334,21 @@ int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	const uint64_t from = segment->length;
-	uint64_t came = 1;
+	uint64_t received = 1;
 
 	if (!can_fill(f) || from >= to)
 		return 0;
 	int r = fsck_pass_damage(f, segment, to);
 	if (r == 0)
-		r = segment->damaged ? 0 : goes_on_there(f, segment);
+		r = segment->damaged ? 0 : copy_continues(f, segment);
 	if (r <= 0)
 		return r;
-	for (r = 0; r == 0 && came > 0 && segment->length < to;) {
-		uint64_t room = f->geometry.data_size, left = to - segment->length;
+	for (r = 0; r == 0 && received > 0 && segment->length < to;) {
+		uint64_t capacity = f->geometry.data_size, left = to - segment->length;
 		r = add_part(f, &segment->record.uuid, segment->length,
-			     segment->length + (left < room ? left : room), &came);
+			     segment->length + (left < capacity ? left : capacity), &received);
 		if (r == 0)
-			segment->length += came;
+			segment->length += received;
 	}
 	if (segment->length == from)
 		return r;
@@ -357,7 +356,7 @@ int fsck_fill(struct fsck *f, struct fsck_segment *segment, uint64_t to)
 	f->result.problems++;
 	fsck_fixed(f,
 		   "segment %s: bytes %" PRIu64 " to %" PRIu64
-		   ", which were missing here, were brought back from a copy",
+		   ", which were missing here, were restored from a copy",
 		   uuid_format(&segment->record.uuid, text), from, segment->length);
 	return r;
 }

@@ -1,30 +1,25 @@
 /*
- * The check of a whole store, structure by structure, without opening it as an engine: what an engine would refuse must still
- * be described. With REPAIR, bytes that a copy has are brought back on the way (fsck_copy.c).
+ * Checks and repairs a store's structures. It does not open an engine, because it must also
+ * describe a store that an engine would refuse. The check runs in this order:
  *
- *   superblock -> catalogue -> each segment: its parts, their tables and indexes, with DEEP every byte -> root log -> journal
+ *    superblock -> catalogue -> segments (with DEEP, every byte) -> root log -> upload journal
  *
- * The repair then mends just so much that the ordinary recovery can do the rest at the next open. It writes in an order that
- * bears a crash after each step; running it again goes on. The catalogue comes first, then the root log itself, the segments, and
- * the roots that need them.
+ * With REPAIR, the check restores what a copy has as it goes (copy.c). The repair then does the
+ * minimum that lets recovery finish at the next open: catalogue, root log, segments, roots. It
+ * survives a crash after any step, and a second run resumes it.
  *
- *   a damaged copy of the superblock       is written again from the good one
- *   an open part, damaged in the middle    what lies behind the damage is copied to lost+found/, and the entries of the
- *                                          commit table from there on are zeroed: the part ends at the damage
- *   its end torn off, below a root         the same
- *   a block of it that cannot be read      the same; in the copy it is filled with the byte 0xdb
- *   missing bytes                          the parts behind them move to lost+found/; the segment ends before them
- *   a damaged table or index of a sealed part  the part gets a commit table again (its bytes are verified by the table, if
- *                                          that is good) and becomes an open part, which recovery seals anew
- *                                          a table or index that cannot be read is a damaged one
- *   a root whose bytes are missing         the newest one that is whole is published again, on top (fsck_roots.c); if none is, or
- *                                          none can be read, the log of roots begins anew, and the old one is in lost+found/
- *   a damaged journal                      a copy goes to lost+found/; the records before the damage stay
- *   a damaged catalogue                    is made again from what verifies of it and from the directories of segments; what it
- *                                          says of one may be old, and recovery goes through those that have grown
- *
- * All this is for what no copy has: what one has was brought back while the segment was checked (fsck_copy.c). A page of a sealed part
- * that does not match its sum stays, is named, and reads of it fail.
+ *    corrupt or missing          repair
+ *    one superblock copy         rewritten from the other
+ *    a commit of an open part,   the rest is copied to lost+found/ (0xdb for unreadable blocks),
+ *    or a tail that a root needs and its entries in the commit table are zeroed
+ *    a part                      the segment ends there; later parts move to lost+found/
+ *    table or index of a part    the part is verified by its table, if that is intact, and becomes
+ *                                an open part, which recovery seals again
+ *    the data of a root          the newest intact root is published again; if there is none, the
+ *                                root log moves to lost+found/ and starts empty
+ *    the upload journal          copied to lost+found/, and truncated to its valid prefix
+ *    the catalogue               rebuilt from its valid records and the segment directories
+ *    a chunk of a sealed part    none: it is reported, and reading it fails
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -53,7 +48,7 @@ static int check_journal(struct fsck *f)
 	return 0;
 }
 
-/* Fills F from a zeroed one with DISK and OPTIONS set. Problems are no error. */
+/* F must be zeroed, except for DISK and OPTIONS. Findings are not errors. */
 static int fsck_check(struct fsck *f, struct reterr *err)
 {
 	int r = superblock_read(f->disk, &f->superblock, err);
@@ -62,7 +57,7 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 	f->geometry = part_geometry_of(f->superblock.block_size);
 	if (f->superblock.bad_copies)
 		fsck_damage(f,
-			    "superblock: one of its two copies is damaged; the other one serves");
+			    "superblock: one of its two copies is damaged; the other one is used");
 	r = fsck_check_catalogue(f);
 	for (size_t i = 0; i < f->segment_count && r == 0; i++)
 		r = fsck_check_segment(f, &f->segments[i]);
@@ -70,13 +65,13 @@ static int fsck_check(struct fsck *f, struct reterr *err)
 		r = fsck_check_roots(f);
 	if (r == 0)
 		r = check_journal(f);
-	if (f->away.code)
-		return reterr_set(err, -EAGAIN,
-				  "nothing was repaired: bytes are missing here, and who may have "
-				  "them cannot be asked now: %.300s",
-				  f->away.text);
+	if (f->unreachable.code)
+		return reterr_set(
+			err, -EAGAIN,
+			"nothing was repaired: bytes are missing here, and a copy that may have them is unreachable: %.400s",
+			f->unreachable.text);
 	if (r < 0)
-		return reterr_set(err, r, "the check cannot go on: %s", strerror(-r));
+		return reterr_set(err, r, "the check cannot continue: %s", strerror(-r));
 	return 0;
 }
 
@@ -96,12 +91,12 @@ static int repair_segment(struct fsck *f, struct fsck_segment *segment)
 	if (segment->bad_tables)
 		r = fsck_unseal_parts(f, segment, &changed);
 	if (r == 0 && segment->damaged) {
-		r = fsck_cut_open_part(f, segment, false);
+		r = fsck_truncate_open_part(f, segment, false);
 		if (r == 0)
 			r = fsck_move_parts(f, segment, segment->length);
 	}
 	if (changed) {
-		/* Recovery goes through its parts again and says what it ends up with. */
+		/* Recovery will scan the parts and determine the length. */
 		segment->record.flags &= (uint8_t)~CATALOGUE_BEGUN;
 		segment->record.length = 0;
 		segment->record.frames_next = 0;
@@ -127,13 +122,12 @@ static int repair_journal(struct fsck *f, struct reterr *err)
 		return 0;
 	int r = journal_repair(f->disk, &f->superblock.store, err);
 	if (r == 0)
-		fsck_fixed(
-			f,
-			"journal: holds what is before the damage; the whole of it is in " LOST_FOUND);
+		fsck_fixed(f,
+			   "journal: truncated at the corruption; the original is in " LOST_FOUND);
 	return r;
 }
 
-/* What comes next is mended by what the others have become, without telling anybody again. */
+/* Refreshes F after a step of the repair, without reporting the findings again. */
 static int check_again(struct fsck *f, struct reterr *err)
 {
 	struct fsck now = {.disk = f->disk};
@@ -164,7 +158,7 @@ static int fsck_repair(struct fsck *f, struct reterr *err)
 		r = repair_segment(f, &f->segments[i]);
 	if (r == 0)
 		r = fsck_repair_catalogue(f, err);
-	/* The repair of the log has called each root acknowledged. */
+	/* The log repair has marked every root as acknowledged, so remember the torn one. */
 	uint64_t torn_root = f->torn_root;
 	if (r == 0)
 		r = check_again(f, err);
@@ -174,14 +168,13 @@ static int fsck_repair(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = repair_journal(f, err);
 	if (r == -EAGAIN)
-		return reterr_set(err, r,
-				  "the disk reads now what it could not read before: run it again");
+		return reterr_set(err, r, "a read error was transient: run it again");
 	if (r < 0 && !(err && err->code))
-		(void)reterr_set(err, r, "the repair cannot go on: %s", strerror(-r));
+		(void)reterr_set(err, r, "the repair cannot continue: %s", strerror(-r));
 	return r;
 }
 
-/* What is left after the repair, counted without telling anybody again. */
+/* Counts the problems that remain after the repair, without reporting them. */
 static int count_left(struct disk *disk, bool deep, uint64_t *ret, struct reterr *err)
 {
 	struct fsck f = {.disk = disk, .options = {.deep = deep}};

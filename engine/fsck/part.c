@@ -1,4 +1,6 @@
-/* The check of one part of a segment: sealed, with its table, its index and, with DEEP, every page; or open, with its commits. */
+/*
+ * Checks one part: the table, index and (with DEEP) data of a sealed one, or an open one's commits.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -10,7 +12,7 @@
 #include "engine/part/sealed.h"
 #include "engine/part/wal.h"
 
-/* 1: read; 0: it is elsewhere, and nobody is there to bring it; or why it cannot be read. */
+/* Returns 1 if the chunk was read, 0 if it is evicted and there is no reader, or an error. */
 static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
 		     size_t size)
 {
@@ -29,7 +31,9 @@ static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, u
 	return r < 0 ? r : 1;
 }
 
-/* SIZE bytes at AT of a sealed part, which were READ, or not, and whose sum should be WANTED. PAGE has room for them. */
+/*
+ * Reports a corrupt or, without READ, unreadable chunk, and tries to restore it. PAGE is scratch.
+ */
 static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t at, uint8_t *page,
 			 size_t size, bool read, const struct hash *wanted)
 {
@@ -37,22 +41,22 @@ static void damaged_page(struct fsck *f, const struct sealed *sealed, uint64_t a
 	const uint64_t from = h->start + at;
 	char text[UUID_TEXT_LENGTH + 1];
 
-	int mended = sealed->data ? fsck_mend_page(f, h, at, page, size, wanted) : 0;
+	int restored = sealed->data ? fsck_restore_page(f, h, at, page, size, wanted) : 0;
 	fsck_damage(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " %s%s%s%s",
 		    uuid_format(&h->segment, text), from, from + size,
 		    read ? "do not match their checksum" : "cannot be read",
-		    sealed->data ? "" : " from elsewhere",
-		    mended < 0 ? "; a copy has them, but they cannot be written here: " : "",
-		    mended < 0 ? strerror(-mended) : "");
+		    sealed->data ? "" : " in the cloud",
+		    restored < 0 ? "; a copy has them, but they cannot be written here: " : "",
+		    restored < 0 ? strerror(-restored) : "");
 	f->result.pages_damaged += sealed->data != NULL;
-	if (mended <= 0 && sealed->data && f->options.damaged)
+	if (restored <= 0 && sealed->data && f->options.damaged)
 		f->options.damaged(f->options.arg, &h->segment, from, from + size);
-	if (mended > 0)
+	if (restored > 0)
 		fsck_fixed(f, "segment %s: bytes %" PRIu64 " to %" PRIu64 " were taken from a copy",
 			   text, from, from + size);
 }
 
-/* Every page of a sealed part against its sum. */
+/* Verifies every checksum chunk of a sealed part. */
 static int check_pages(struct fsck *f, const struct sealed *sealed)
 {
 	const struct sealed_header *h = &sealed->header;
@@ -92,7 +96,7 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
 	if (r == -ENOENT)
 		return 0;
 	if (r < 0)
-		return fsck_judge_sealed(f->disk, &segment->record.uuid, start, r);
+		return fsck_classify_error(f->disk, &segment->record.uuid, start, r);
 	f->result.parts++;
 	f->result.parts_remote += sealed->data == NULL;
 	f->result.bytes_remote += sealed->local_from;
@@ -105,8 +109,8 @@ int fsck_check_sealed(struct fsck *f, struct fsck_segment *segment, uint64_t sta
 }
 
 /*
- * Bytes that were written behind what was acknowledged: no entry need speak of them. Nobody writes
- * further ahead than that.
+ * Measures the unacknowledged data after the last commit. It need not have a table entry, but it
+ * lies within WAL_PENDING_MAX.
  */
 static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 {
@@ -124,7 +128,7 @@ static int torn_bytes(const struct part_scan *scan, uint64_t *ret)
 		if (r < 0 || got == 0)
 			break;
 		if (piece[0] == 0 && memcmp(piece, piece + 1, got - 1) == 0)
-			continue; /* zeros, as most of it */
+			continue; /* all zeros, the common case */
 		while (got && piece[got - 1] == 0)
 			got--;
 		if (got)
@@ -149,7 +153,7 @@ int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start
 	if (r == 0)
 		r = part_scan(&scan);
 	if (r == 0)
-		r = fsck_mend_open(f, &scan);
+		r = fsck_restore_open(f, &scan);
 	if (r == 0 && limit == UINT64_MAX && !scan.damaged)
 		r = torn_bytes(&scan, &torn);
 	disk_close(scan.file);
@@ -165,7 +169,7 @@ int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start
 	if (scan.copy_damaged)
 		fsck_damage(f,
 			    "segment %s: a copy of the commit table of the part at byte %" PRIu64
-			    " is damaged; the other one serves",
+			    " is damaged; the other one is used",
 			    uuid_format(&segment->record.uuid, text), start);
 	if (!scan.damaged)
 		return 0;

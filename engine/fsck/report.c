@@ -1,4 +1,4 @@
-/* How the check and the repair tell their caller what they find and do. */
+/* Passes findings, repairs and progress to the caller of engine_fsck(). */
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /*
- * A sealed part whose table or index is damaged or gone: how it is recognised, and its repair. It gets the commit table of an
- * open one, over its bytes, and recovery seals it anew.
+ * Detects and repairs a sealed part whose checksum table or frame index is corrupt or missing. The
+ * part gets a commit table, which makes it an open part, and recovery seals it again.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -31,14 +31,14 @@ static bool is_refused(struct disk *disk, enum part_file which, const struct uui
 	return refused;
 }
 
-int fsck_judge_sealed(struct disk *disk, const struct uuid *segment, uint64_t start, int r)
+int fsck_classify_error(struct disk *disk, const struct uuid *segment, uint64_t start, int r)
 {
 	bool damaged = r == -EIO && (is_refused(disk, PART_TABLE, segment, start) ||
 				     is_refused(disk, PART_INDEX, segment, start));
 	return damaged ? -EBADMSG : r;
 }
 
-/* The catalogue may not know yet, but the file is cut to its bytes when the table is there; that of an open part has room for all. */
+/* The catalogue may lag. But sealing trims the file to its data, and an open part is larger. */
 int fsck_was_sealed(struct fsck *f, const struct fsck_segment *segment, uint64_t start)
 {
 	uint64_t size;
@@ -58,14 +58,14 @@ struct reseal {
 	uint8_t *piece;
 };
 
-/* N bytes of the part into PIECE. -EBADMSG also where the disk refuses them: the part stays as it is. */
+/* Reads N bytes into PIECE. A read error becomes -EBADMSG, which leaves the part untouched. */
 static int read_sealed(struct reseal *reseal, size_t n, uint64_t at)
 {
 	int r = disk_read_full(reseal->file, reseal->piece, n, at);
 	return r == -EIO ? -EBADMSG : r;
 }
 
-/* Whether the part's own table is good, so that its bytes can be verified, and whether they do verify. */
+/* Verifies the data against the part's checksum table, if that table is intact. */
 static int verify_by_table(struct reseal *reseal, bool *ret_has_table)
 {
 	struct sealed_header h;
@@ -74,7 +74,7 @@ static int verify_by_table(struct reseal *reseal, bool *ret_has_table)
 	int r = sealed_load_table(reseal->f->disk, &reseal->segment, reseal->start, NULL, &h,
 				  &table);
 	*ret_has_table = r == 0;
-	r = fsck_judge_sealed(reseal->f->disk, &reseal->segment, reseal->start, r);
+	r = fsck_classify_error(reseal->f->disk, &reseal->segment, reseal->start, r);
 	if (r < 0)
 		return r == -ENOENT || r == -EBADMSG ? 0 : r;
 	reseal->length = h.length;
@@ -92,7 +92,7 @@ static int verify_by_table(struct reseal *reseal, bool *ret_has_table)
 	return r;
 }
 
-/* Gives the part the commit table of an open one, in both copies, over the bytes as they are. */
+/* Writes both copies of a commit table that covers the data as it is. */
 static int write_entries(struct reseal *reseal)
 {
 	const struct part_geometry *g = &reseal->f->geometry;
@@ -117,7 +117,7 @@ static int write_entries(struct reseal *reseal)
 	}
 	if (r == 0)
 		r = buf_append_zeros(&table, (size_t)g->table_size - table.size);
-	/* One after the other: where both are, the first one is whole. */
+	/* In sequence, so that the first copy is complete if the second exists. */
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES && r == 0; copy++) {
 		r = disk_write(reseal->file, table.data, table.size, part_table_offset(g, copy));
 		if (r == 0)
@@ -141,7 +141,7 @@ int fsck_write_entries(struct fsck *f, struct disk_file *file, const struct uuid
 	return r;
 }
 
-/* The table is dropped last: where it is gone, a repair that was interrupted may have written the entries. */
+/* Whether an interrupted repair has written the commit table already. */
 static int has_entries(struct reseal *reseal, bool *ret)
 {
 	uint64_t size;
@@ -164,7 +164,7 @@ static int drop_table(struct reseal *reseal)
 	return r == -ENOENT ? 0 : r;
 }
 
-/* RET is set if recovery is to seal the part anew, and left alone if nothing can be done for it. */
+/* Sets RET if recovery must seal the part again. Leaves it unchanged if no repair is possible. */
 static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 		       uint64_t length, bool table_is_gone, bool *ret)
 {
@@ -192,14 +192,14 @@ static int unseal_part(struct fsck *f, struct fsck_segment *segment, uint64_t st
 		fsck_fixed(
 			f,
 			"segment %s: the part at byte %" PRIu64
-			" is sealed anew at the next open%s",
+			" is sealed again at the next open%s",
 			uuid_format(&reseal.segment, text), start,
 			has_table || is_open
 				? ""
 				: "; its bytes could not be verified and were taken as they are");
 	free(reseal.piece);
 	disk_close(reseal.file);
-	/* A page that does not verify has been reported: its table is what still tells. */
+	/* The corrupt chunk was reported. Keep the table, which is what detects it. */
 	return r == -EBADMSG || r == -ENODATA ? 0 : r;
 }
 
@@ -218,7 +218,7 @@ int fsck_unseal_parts(struct fsck *f, struct fsck_segment *segment, bool *ret_an
 			sealed_open(f->disk, &segment->record.uuid, start, false, NULL, &sealed);
 		if (judged == 0)
 			sealed_close(sealed);
-		judged = fsck_judge_sealed(f->disk, &segment->record.uuid, start, judged);
+		judged = fsck_classify_error(f->disk, &segment->record.uuid, start, judged);
 		int gone = judged == -ENOENT ? fsck_was_sealed(f, segment, start) : 0;
 		if (gone < 0)
 			r = gone;

@@ -1,10 +1,9 @@
 /*
- * Roots, checked and mended: are the bytes there that were durable when a root was published?
+ * Checks that the data which was durable when a root was published still exists.
  *
- * After a crash recovery asks the newest ROOT_WITNESSES_MAX roots of one epoch, and refuses to write when bytes are missing
- * that one of them needs. Repair has looked at that, and cannot bring them back: it publishes the newest root that is
- * whole once more, with an epoch above the others', which are no witnesses from then on. They stay in the log. Where none is whole,
- * the store goes on without a root, and the log is kept in lost+found/.
+ * Recovery examines the newest ROOT_WITNESSES_MAX roots of one epoch, and stays read-only if one of
+ * them lacks data. If no copy has it, the repair publishes the newest intact root again in a higher
+ * epoch, so that recovery ignores the others. If no root is intact, the log moves to lost+found/.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -18,8 +17,8 @@
 #include "engine/rootlog/root_log.h"
 
 /*
- * The segment UUID that RECORD may rely on. One that the catalogue does not know, or that was born later, was removed
- * since, on purpose: it makes no root worse.
+ * Finds a segment that RECORD depends on. Returns NULL if it is unknown or younger than the root:
+ * the original was then removed on purpose, which is no corruption.
  */
 static struct fsck_segment *find_segment(struct fsck *f, const struct root_record *record,
 					 const struct uuid *uuid)
@@ -30,7 +29,7 @@ static struct fsck_segment *find_segment(struct fsck *f, const struct root_recor
 
 /* ---- The bytes that a root needs ------------------------------------------------------------ */
 
-/* Where the frame at POINTER ends: behind its header, if that cannot be read. */
+/* The end of the frame at POINTER, or of its header if that is unreadable. */
 static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 {
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
@@ -43,21 +42,21 @@ static uint64_t frame_end(struct fsck *f, const struct engine_pointer *pointer)
 	return size <= ENGINE_FRAME_PAYLOAD_MAX ? end + size : end;
 }
 
-/* Nothing is given up for bytes that the disk has only refused to give: the next read may get them. */
+/* Unreadable data counts as present, because the read error may be transient. */
 static bool has_bytes(const struct fsck_segment *segment, uint64_t needed)
 {
 	return segment->length >= needed || segment->unreadable;
 }
 
-/* What a root needs was there: somebody may have a copy of it, whoever else knows of it. */
-static bool bring_bytes(struct fsck *f, struct fsck_segment *segment, uint64_t needed)
+/* A root proves that the data existed, so the copies are tried even if no journal knows it. */
+static bool restore_bytes(struct fsck *f, struct fsck_segment *segment, uint64_t needed)
 {
 	if (!has_bytes(segment, needed) && f->stopped == 0)
 		f->stopped = fsck_fill(f, segment, needed);
 	return has_bytes(segment, needed);
 }
 
-/* Bytes that damage has taken may have been there: they make no publication a torn one, as in recovery (witness.c). */
+/* As in recovery, data lost to corruption does not make a publication count as torn. */
 static bool barrier_met(struct fsck *f, const struct root_record *record)
 {
 	for (unsigned i = 0; i < record->barrier_count; i++) {
@@ -77,20 +76,20 @@ static uint64_t needed_of(struct fsck *f, const struct root_record *record,
 	if (!segment)
 		return 0;
 	const uint64_t header_end = record->root.pointer.offset + ENGINE_FRAME_HEADER_SIZE;
-	if (segment->length < header_end && !bring_bytes(f, segment, header_end))
+	if (segment->length < header_end && !restore_bytes(f, segment, header_end))
 		return header_end;
 	return frame_end(f, &record->root.pointer);
 }
 
 /* ---- The check ------------------------------------------------------------------------------ */
 
-/* Whether the bytes of SEGMENT below NEEDED are there, which RECORD relies on. */
+/* Checks that SEGMENT has the NEEDED bytes on which RECORD depends. */
 static bool check_bytes(struct fsck *f, const struct root_record *record,
 			struct fsck_segment *segment, uint64_t needed)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (!segment || bring_bytes(f, segment, needed))
+	if (!segment || restore_bytes(f, segment, needed))
 		return true;
 	f->root_broken = true;
 	fsck_damage(f,
@@ -131,7 +130,7 @@ static void check_witnesses(struct fsck *f, struct root_log *log)
 
 	if (root_log_last(log, &newest) < 0)
 		return;
-	/* Recovery cuts a torn one. */
+	/* Recovery drops a torn root. */
 	if (!barrier_met(f, &newest) && !root_log_last_is_acknowledged(log))
 		f->torn_root = newest.root.seq;
 	else
@@ -176,7 +175,7 @@ int fsck_check_roots(struct fsck *f)
 	int opened = r;
 	const bool all = f->options.deep || opened == -EBADMSG;
 	r = root_log_check(log, all, root_finding, f, &checked);
-	/* Those that were not read are there, too. */
+	/* A shallow check also counts the roots that it did not read. */
 	f->result.roots = all ? checked.records : kept_roots(log);
 	if (opened == -EBADMSG && f->result.problems == before)
 		fsck_found(f, &finding);
@@ -189,8 +188,8 @@ int fsck_check_roots(struct fsck *f)
 /* ---- The repair ----------------------------------------------------------------------------- */
 
 /*
- * The newest root whose own bytes are there. -ENOENT. Its barrier is not asked: that names every segment that was being written, and
- * what is lost of those may have nothing to do with it.
+ * Finds the newest root whose atom exists; -ENOENT if none. The barrier is ignored, because it
+ * lists every segment that was being written, including unrelated ones.
  */
 static int find_whole(struct fsck *f, struct root_log *log, struct root_record *ret)
 {
@@ -228,7 +227,7 @@ static int publish_again(struct fsck *f, struct root_log *log, const struct root
 	if (r == 0)
 		fsck_fixed(f,
 			   "root %" PRIu64
-			   ", the newest one that is whole, is published again as root %" PRIu64,
+			   ", the newest intact one, is published again as root %" PRIu64,
 			   whole->root.seq, record.root.seq);
 	return r;
 }
@@ -238,9 +237,7 @@ static void root_fixed(void *arg, const struct reterr *event)
 	fsck_fixed(arg, "%s", event->text);
 }
 
-/*
- * Roots go on behind LAST: what was born later than that would count as born later than they, and as none of theirs.
- */
+/* Root numbers restart after LAST. No existing segment may appear younger than the new roots. */
 static void lower_births(struct fsck *f, uint64_t last)
 {
 	for (size_t i = 0; i < f->segment_count; i++) {
@@ -268,8 +265,8 @@ static int repair_damaged_log(struct fsck *f, struct reterr *err)
 }
 
 /*
- * A segment that is cut is short, but no longer damaged: without a note the next open would take a root whose barrier names it
- * for a torn one. One that is torn goes, as recovery does it.
+ * A truncated segment is short but not corrupt. Unless the newest root is marked as acknowledged,
+ * recovery would take it for torn. A root that really is torn is dropped.
  */
 int fsck_repair_root_log(struct fsck *f, struct reterr *err)
 {
@@ -283,12 +280,12 @@ int fsck_repair_root_log(struct fsck *f, struct reterr *err)
 	if (r == 0)
 		r = f->torn_root ? root_log_cut_last(log, err) : root_log_mark(log, err);
 	root_log_close(log);
-	/* It stays behind a root that was written off, and is passed over. */
+	/* A torn root after a discarded one cannot be dropped, and is skipped later. */
 	return r == -EBADMSG && f->torn_root ? 0 : r;
 }
 
-/* The segments first: until the roots are gone they are missed, and a repair that was interrupted goes on. */
-static int give_up_roots(struct fsck *f, struct reterr *err)
+/* Updates the catalogue first: while the roots exist, a second run resumes this repair. */
+static int discard_roots(struct fsck *f, struct reterr *err)
 {
 	lower_births(f, 0);
 	int r = fsck_repair_catalogue(f, err);
@@ -311,7 +308,7 @@ int fsck_repair_roots(struct fsck *f, struct reterr *err)
 		r = publish_again(f, log, &whole, &newest);
 	root_log_close(log);
 	if (r == -ENOENT)
-		return give_up_roots(f, err);
-	/* A log that cannot be written: said by the check, and still true. */
+		return discard_roots(f, err);
+	/* The check has reported an unwritable log already. */
 	return r == -EBADMSG || r == -EROFS ? 0 : r;
 }

@@ -1,6 +1,6 @@
 /*
- * The check of one segment: its parts follow each other without a gap, and hold all that is known to have been there. What a copy
- * has of the rest is brought back (fsck_copy.c) before the next part is looked at.
+ * Checks that the parts of a segment are contiguous, and reach the length that the segment is known
+ * to have had. A repair fills each gap from the copies (copy.c) before it checks the next part.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -23,8 +23,8 @@ static void length_finding(struct fsck *f, struct fsck_segment *segment, uint64_
 }
 
 /*
- * An open part that was cut loses its table, but not the zeros that are written ahead. Where somebody knows how much there was, they are
- * not taken for data.
+ * A truncated open part loses its commit table, but keeps its preallocated zeros. Reduces SIZE so
+ * that trailing zeros beyond the segment's known length do not count as data.
  */
 static int pass_zeros(struct fsck *f, const struct fsck_segment *segment,
 		      const struct part_scan *part, uint64_t *size)
@@ -48,8 +48,8 @@ static int pass_zeros(struct fsck *f, const struct fsck_segment *segment,
 }
 
 /*
- * Where a part ends that nothing follows, and whose table, index or size is not right: the catalogue knows if the segment was
- * sealed, else the table may. Without one it is the file that tells, whether or not it was cut to the part's length.
+ * Determines the end of a last part with a corrupt table, index or size. Asks the catalogue if the
+ * segment is sealed, then the table, and finally the size of the file.
  */
 static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint64_t start,
 			uint64_t *ret)
@@ -72,7 +72,7 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 		*ret = start + header.length;
 		return 0;
 	}
-	r = fsck_judge_sealed(f->disk, &segment->record.uuid, start, r);
+	r = fsck_classify_error(f->disk, &segment->record.uuid, start, r);
 	if (r != -ENOENT && r != -EBADMSG)
 		return r;
 	r = part_file_open(f->disk, PART_DATA, &segment->record.uuid, start, DISK_READ, &scan.file);
@@ -86,7 +86,7 @@ static int bad_part_end(struct fsck *f, const struct fsck_segment *segment, uint
 	return r;
 }
 
-/* Returns 1: sealed, up to *RET_END; 0: open; -EBADMSG: sealed once, and its table is gone or wrong, as FINDING says. */
+/* Returns 1 if sealed, 0 if open, and -EBADMSG with FINDING if its table is lost or corrupt. */
 static int check_table(struct fsck *f, struct fsck_segment *segment, uint64_t start,
 		       uint64_t *ret_end, struct reterr *finding)
 {
@@ -109,9 +109,7 @@ static int check_table(struct fsck *f, struct fsck_segment *segment, uint64_t st
 			  uuid_format(&segment->record.uuid, text), start);
 }
 
-/*
- * A sealed part that is not right: what follows it may be, unless nothing is left of it. LIMIT is where the next one begins.
- */
+/* Skips a corrupt sealed part, unless it is lost entirely. LIMIT is the start of the next part. */
 static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 			 const struct part_found *found, uint64_t limit)
 {
@@ -121,14 +119,14 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	segment->damaged = part_is_lost(f->disk, &segment->record.uuid, found);
 	if (segment->damaged)
 		return 0;
-	/* Without its bytes nobody can make a table for them. */
+	/* A table can be rebuilt only from local data. */
 	segment->bad_tables += found->data;
 	int r = part_file_size(f->disk, &segment->record.uuid, found->start, &size);
 	if (r == -ENOENT)
 		r = 0;
 	if (r < 0)
 		return r;
-	/* It was not cut yet, or a repair has made an open one of it: its commits tell. */
+	/* The file still has a commit table: sealing is unfinished, or a repair reopened it. */
 	if (size > f->geometry.data_size)
 		return fsck_check_open(f, segment, found->start, limit, &segment->length);
 	if (limit == UINT64_MAX)
@@ -142,7 +140,7 @@ static int pass_bad_part(struct fsck *f, struct fsck_segment *segment,
 	return r;
 }
 
-/* The first byte that nobody has any more of those that are not on this disk. */
+/* The first remote byte of SEGMENT that the cloud has lost, or UINT64_MAX. */
 static uint64_t gone_from(const struct fsck *f, const struct fsck_segment *segment)
 {
 	return f->options.repair && f->options.gone
@@ -150,35 +148,35 @@ static uint64_t gone_from(const struct fsck *f, const struct fsck_segment *segme
 		       : UINT64_MAX;
 }
 
-static void tell_gone(struct fsck *f, const struct fsck_segment *segment, uint64_t from)
+static void report_gone(struct fsck *f, const struct fsck_segment *segment, uint64_t from)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
 	f->result.problems++;
 	fsck_fixed(f,
 		   "segment %s: bytes from %" PRIu64
-		   " on, which only the cloud had, are lost there, and given up",
+		   " on, which only the cloud had, are lost there, and discarded",
 		   uuid_format(&segment->record.uuid, text), from);
 }
 
 /*
- * Bytes of the part at START, which is elsewhere, are lost. A backup may have all of it; else it goes, with what follows, which is
- * kept. What the cloud still has of it comes back behind that, as the end of the segment.
+ * The cloud has lost data of the evicted part at START. Unless a backup has the whole part, drops
+ * it and moves later parts to lost+found/. check_length() then fetches the prefix that survives.
  */
-static int give_up_part(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t gone)
+static int discard_part(struct fsck *f, struct fsck_segment *segment, uint64_t start, uint64_t gone)
 {
 	int r = fsck_fill_sealed(f, &segment->record.uuid, start, true);
 
 	if (r != 0)
 		return r < 0 ? r : 0;
-	tell_gone(f, segment, gone);
-	segment->filled = segment->given_up = true;
+	report_gone(f, segment, gone);
+	segment->filled = segment->discarded = true;
 	segment->open = false;
 	r = fsck_move_parts(f, segment, start);
 	return r < 0 ? r : 1;
 }
 
-/* One that is here, or may be. LIMIT is where the next one begins. */
+/* Checks a sealed or open part. LIMIT is the start of the next one. */
 static int check_part(struct fsck *f, struct fsck_segment *segment, const struct part_found *found,
 		      uint64_t limit)
 {
@@ -198,7 +196,7 @@ static int check_part(struct fsck *f, struct fsck_segment *segment, const struct
 	return r < 0 ? r : 0;
 }
 
-/* The parts in order. SEGMENT's length is what they hold without a gap. */
+/* Checks the parts in order, and sets SEGMENT's length to their contiguous prefix. */
 static int check_parts(struct fsck *f, struct fsck_segment *segment, const struct part_list *list)
 {
 	const bool sealed_state = segment->record.state == CATALOGUE_SEALED;
@@ -209,7 +207,7 @@ static int check_parts(struct fsck *f, struct fsck_segment *segment, const struc
 		const struct part_found *found = &list->items[i];
 		uint64_t limit = i + 1 < list->count ? list->items[i + 1].start : UINT64_MAX;
 
-		/* Behind the end of a sealed segment only a part that never held a byte can begin. */
+		/* A part beyond the end of a sealed segment has never held data. */
 		if (sealed_state && found->start >= segment->record.length)
 			break;
 		r = fsck_fill(f, segment, found->start);
@@ -217,22 +215,22 @@ static int check_parts(struct fsck *f, struct fsck_segment *segment, const struc
 		if (r == 0 && found->start != segment->length)
 			length_finding(f, segment, segment->length);
 		else if (r == 0 && gone < limit && part_is_remote(found))
-			r = give_up_part(f, segment, found->start, gone);
+			r = discard_part(f, segment, found->start, gone);
 		if (r == 0 && !segment->damaged)
 			r = check_part(f, segment, found, limit);
 	}
 	return r < 0 ? r : 0;
 }
 
-static void tell_lost(struct fsck *f, const struct fsck_segment *segment)
+static void report_lost(struct fsck *f, const struct fsck_segment *segment)
 {
 	if (f->options.lost)
 		f->options.lost(f->options.arg, &segment->record.uuid, segment->length,
 				segment->record.created_ns);
 }
 
-/* What somebody outside knows of, and nobody has any more, is given up; a mount may still get it. */
-static void tell_missing(struct fsck *f, struct fsck_segment *segment, uint64_t known)
+/* Reports that SEGMENT is shorter than KNOWN. In a repair the copies have failed, so it is lost. */
+static void report_missing(struct fsck *f, struct fsck_segment *segment, uint64_t known)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr finding;
@@ -241,48 +239,48 @@ static void tell_missing(struct fsck *f, struct fsck_segment *segment, uint64_t 
 			 "segment %s: bytes %" PRIu64 " to %" PRIu64
 			 ", which were in the cloud or on their way there, are missing here%s",
 			 uuid_format(&segment->record.uuid, text), segment->length, known,
-			 f->options.repair ? ", and cannot be had any more"
-					   : "; the next mount brings them back, if it can");
+			 f->options.repair ? ", and no copy has them"
+					   : "; the next mount tries to restore them");
 	f->result.problems++;
 	if (f->options.found)
 		f->options.found(f->options.arg, &finding, f->options.repair);
 	if (f->options.repair)
-		tell_lost(f, segment);
+		report_lost(f, segment);
 }
 
-/* Whether all is there that the catalogue and others know to have been. */
+/* Compares the length with the catalogue, the upload journal and the backup. */
 static int check_length(struct fsck *f, struct fsck_segment *segment)
 {
 	const bool sealed_state = segment->record.state == CATALOGUE_SEALED;
-	const uint64_t said = segment->record.length;
+	const uint64_t recorded = segment->record.length;
 	const uint64_t known = fsck_known_length(f, &segment->record.uuid);
 
-	int r = fsck_fill(f, segment, known > said ? known : said);
+	int r = fsck_fill(f, segment, known > recorded ? known : recorded);
 	if (r < 0)
 		return r;
-	if (segment->given_up) {
+	if (segment->discarded) {
 		if (segment->length < known)
-			tell_lost(f, segment);
+			report_lost(f, segment);
 		return 0;
 	}
-	/* A part does not grow once it is sealed: the record is of an older segment with this UUID. */
-	if (sealed_state && segment->length > said)
+	/* Sealed parts never grow, so the record is of an older segment with this UUID. */
+	if (sealed_state && segment->length > recorded)
 		fsck_reopen(&segment->record);
-	/* Open: so many bytes were there when the open part was begun, and then at least one more. */
+	/* CATALOGUE_BEGUN promises at least one byte beyond the recorded length. */
 	bool begun = !sealed_state && segment->record.flags & CATALOGUE_BEGUN;
-	if (!segment->damaged && segment->length < said + begun)
+	if (!segment->damaged && segment->length < recorded + begun)
 		length_finding(f, segment, segment->length);
 	if (segment->length < known && (f->options.repair || !segment->damaged))
-		tell_missing(f, segment, known);
+		report_missing(f, segment, known);
 	return 0;
 }
 
-/* One that came with a clone has no part here. */
-static void cut_inherited(struct fsck *f, struct fsck_segment *segment, uint64_t gone)
+/* Truncates a segment that came with a clone. It has no local parts. */
+static void truncate_inherited(struct fsck *f, struct fsck_segment *segment, uint64_t gone)
 {
 	struct catalogue_record *record = &segment->record;
 
-	tell_gone(f, segment, gone);
+	report_gone(f, segment, gone);
 	record->length = gone;
 	if (record->frames_next > gone)
 		record->frames_next = gone;
@@ -290,10 +288,10 @@ static void cut_inherited(struct fsck *f, struct fsck_segment *segment, uint64_t
 		record->state = CATALOGUE_REMOVED;
 	f->catalogue_changed = true;
 	segment->length = gone;
-	tell_lost(f, segment);
+	report_lost(f, segment);
 }
 
-/* What the disk refuses to give is a finding as well: the other segments are checked all the same. */
+/* A read error is a finding, so that the other segments are still checked. */
 int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -303,17 +301,17 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 	f->result.segments++;
 	if (segment->record.flags & CATALOGUE_INHERITED &&
 	    gone_from(f, segment) < segment->record.length)
-		cut_inherited(f, segment, gone_from(f, segment));
+		truncate_inherited(f, segment, gone_from(f, segment));
 	if (segment->record.flags & CATALOGUE_INHERITED) {
 		segment->length = segment->record.length;
 		f->result.segments_remote++;
 		f->result.bytes_remote += segment->length;
 		f->result.bytes_unverified += f->options.deep ? segment->length : 0;
-		return 0; /* who brings its bytes verifies them: nothing here could */
+		return 0; /* no local checksums: the cloud reader verifies it */
 	}
 	uint64_t parts_remote = f->result.parts_remote;
 	int r = part_list_load(f->disk, &segment->record.uuid, &list);
-	fsck_doubt_record(f, segment, r == 0 ? &list : NULL);
+	fsck_reopen_if_stale(f, segment, r == 0 ? &list : NULL);
 	if (r == 0) {
 		r = check_parts(f, segment, &list);
 		if (r == 0)
@@ -322,7 +320,7 @@ int fsck_check_segment(struct fsck *f, struct fsck_segment *segment)
 	}
 	f->result.segments_remote += f->result.parts_remote > parts_remote;
 	f->result.torn_bytes += segment->filled ? 0 : segment->torn;
-	if (r == 0 || r == -ENOMEM || f->away.code)
+	if (r == 0 || r == -ENOMEM || f->unreachable.code)
 		return r;
 	segment->unreadable = true;
 	(void)reterr_set(&finding, r, "segment %s: cannot be read at byte %" PRIu64 ": %s",

@@ -1,4 +1,4 @@
-/* A repair gives up the end of a segment: it cuts an open part, or moves parts away. What it takes is kept in lost+found/. */
+/* Truncates a segment during a repair. The removed data is kept in lost+found/. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -41,24 +41,24 @@ static int zero_entries(struct fsck *f, struct disk_file *file, uint32_t from_sl
 }
 
 /*
- * For the end of a message that tells of bytes of SEGMENT which are given up: what that may do to ordinary files. Only the tree
- * knows whether it still needs those bytes.
+ * The possible effect on files of truncating SEGMENT, as the end of a message. Only the tree knows
+ * whether the data was live.
  */
 static const char *consequence(const struct fsck_segment *segment)
 {
 	switch (segment->record.class) {
 	case ENGINE_CLASS_TREE_LOG:
-		return " and ordinary files may lack changes that were synced";
+		return " and files may lack changes that were synced";
 	case ENGINE_CLASS_TREE_DATA:
-		return " and ordinary files may lack changes that were synced, or have bytes that cannot be read";
+		return " and files may lack changes that were synced, or have bytes that cannot be read";
 	case ENGINE_CLASS_TREE_RUN:
-		return " and, if the list of ordinary files still needs that segment, they may be older than they were, or missing";
+		return " and, if the metadata still needs that segment, files may be older than they were, or missing";
 	default:
 		return "";
 	}
 }
 
-int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_goes_on)
+int fsck_truncate_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_goes_on)
 {
 	const char *harm = consequence(segment);
 	char lost[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
@@ -72,7 +72,7 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_g
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	r = part_scan(&scan);
-	/* What the check has found, of roots too, is no longer true: nothing is given up for it. */
+	/* The read error was transient, so the findings are void. Discard nothing. */
 	if (r == 0 && segment->refused && !scan.damaged)
 		r = -EAGAIN;
 	uint64_t at = scan.start + scan.length;
@@ -80,7 +80,7 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_g
 		uint64_t to = scan.later_end;
 		if (segment->needed > scan.start + to)
 			to = segment->needed - scan.start;
-		/* Where no entry tells, all of it. */
+		/* If no table entry gives the end, save the whole rest. */
 		if (to <= scan.length || to > f->geometry.data_size)
 			to = f->geometry.data_size;
 		r = fsck_lost_path(f, &segment->record.uuid, at, lost);
@@ -89,13 +89,11 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_g
 		if (r == 0)
 			r = zero_entries(f, scan.file, scan.entries);
 		if (r == 0)
-			fsck_fixed(f,
-				   "segment %s ends at byte %" PRIu64
-				   " now; what was behind is in %s%s%s",
-				   uuid_format(&segment->record.uuid, text), at, lost, harm,
-				   *harm && copy_goes_on
-					   ? ", unless a copy brings all those bytes back"
-					   : "");
+			fsck_fixed(
+				f, "segment %s ends at byte %" PRIu64 " now; the rest is in %s%s%s",
+				uuid_format(&segment->record.uuid, text), at, lost, harm,
+				*harm && copy_goes_on ? ", unless a copy restores all those bytes"
+						      : "");
 	}
 	disk_close(scan.file);
 	return r;
@@ -103,7 +101,7 @@ int fsck_cut_open_part(struct fsck *f, struct fsck_segment *segment, bool copy_g
 
 /* ---- Missing bytes -------------------------------------------------------------------------- */
 
-static int move_part_away(struct fsck *f, const struct uuid *segment, uint64_t start)
+static int move_to_lost_found(struct fsck *f, const struct uuid *segment, uint64_t start)
 {
 	char path[DISK_PATH_MAX], lost[DISK_PATH_MAX], dir[DISK_PATH_MAX];
 
@@ -140,12 +138,12 @@ int fsck_move_parts(struct fsck *f, struct fsck_segment *segment, uint64_t from)
 	for (size_t i = 0; i < list.count && r == 0; i++) {
 		if (list.items[i].start < from)
 			continue;
-		r = move_part_away(f, &segment->record.uuid, list.items[i].start);
+		r = move_to_lost_found(f, &segment->record.uuid, list.items[i].start);
 		if (r == 0)
 			fsck_fixed(f, "segment %s: the part at byte %" PRIu64 " %s%s",
 				   uuid_format(&segment->record.uuid, text), list.items[i].start,
 				   list.items[i].data ? "is in " LOST_FOUND " now"
-						      : "is given up: its file is not here",
+						      : "is discarded: its file is not here",
 				   consequence(segment));
 	}
 	part_list_done(&list);

@@ -51,7 +51,7 @@ def help_is_everywhere():
 
 @test
 def wrong_use_is_2():
-    refused(code=2, says=["a verb is missing"])
+    refused(code=2, says=["a command is missing"])
     refused("frobnicate", code=2, says=["frobnicate"])
     refused("help", "frobnicate", code=2, says=["frobnicate"])
     for verb in VERBS:
@@ -263,8 +263,8 @@ def pointers_that_lead_nowhere():
             refused("root", where, "rollback", "3", says=["3"])
             check_eq(ls(where, "roots"), [], "roots after what was refused")
             for name in (pointer.segment[1:], pointer.segment.replace("-", "", 1), "..", "in"):
-                refused("cat", where, f"{name}/0", code=2, says=["is no pointer"])
-                refused("ls", where, "atoms", name, code=2, says=["is no segment"])
+                refused("cat", where, f"{name}/0", code=2, says=["is not a pointer"])
+                refused("ls", where, "atoms", name, code=2, says=["is not a segment"])
             for name in (pointer.segment.upper(), pointer.segment.replace("-", "")):
                 check_eq(protofs("cat", where, f"{name}/0").out, "0123456789", "another spelling of its UUID")
 
@@ -799,7 +799,7 @@ def as_mount_fuse3_calls_it():
                 put(mountpoint, b"x")
             finally:
                 protofs("umount", mountpoint)
-        refused("no-such-store", mountpoint, code=2, says=["no verb 'no-such-store'"])
+        refused("no-such-store", mountpoint, code=2, says=["no command 'no-such-store'"])
         refused(f"{store.base}/none", mountpoint, says=["protofs init"])
 
 

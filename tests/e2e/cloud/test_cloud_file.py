@@ -813,7 +813,7 @@ def fsck_repair_fetches_what_a_root_needs_before_it_cuts():
         refused("fsck", store.dir, "--repair", says=["nothing was repaired", "cloud.conf"])
         os.unlink(store.cloud.dir)
         os.rename(f"{store.base}/away", store.cloud.dir)
-        check_in("brought back", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+        check_in("restored from", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
         check(not os.path.exists(store / "lost+found"), "something was cut")
         mnt.start()
         check_root_below(mnt, name, data, root)
@@ -829,7 +829,7 @@ def fsck_repair_goes_to_no_older_root_for_bytes_that_the_cloud_has():
             if journal == "damaged":
                 flip(store / "journal", 0)
             said = protofs("fsck", store.dir, "--repair").err
-            check_in("brought back", said, "what fsck --repair says")
+            check_in("restored from", said, "what fsck --repair says")
             check(os.listdir(store / "lost+found"), "nothing was kept of what was cut")
             mnt.start()
             check_root_below(mnt, name, data, root)
@@ -876,7 +876,7 @@ def fsck_repair_says_that_a_clone_must_be_made_anew_whatever_else_it_mends():
             with open(other / "catalogue", "r+b") as file:  # the record of an inherited segment
                 file.seek(4096 + 40)
                 file.write(b"\xff\xff\xff\xff")
-            refused("fsck", other.dir, "--repair", says=["clone it anew", "brought back"])
+            refused("fsck", other.dir, "--repair", says=["clone it again", "restored from"])
             there.start()
             check_eq(read(there / f"space/{name}"), data, "the segment after the repair")
 
@@ -898,7 +898,7 @@ def fsck_repair_goes_back_no_further_than_it_must():
             tear(store, name, 17000)
         shutil.rmtree(os.path.join(store.cloud.dir, "wal", gone))
         said = protofs("fsck", store.dir, "--repair").err
-        check_in("root 2, the newest one that is whole, is published again as root 4", said, "what fsck --repair says")
+        check_in("root 2, the newest intact one, is published again as root 4", said, "what fsck --repair says")
         mnt.start()
         check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
         check_eq(read(mnt / f"space/{there}"), data, "the segment that the cloud has")
@@ -910,7 +910,7 @@ def fsck_brings_a_lost_tail_back_or_gives_it_up():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         tear(store, name, 35000)
-        check_in("brought back", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
+        check_in("restored from", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
         protofs("fsck", store.dir, "--deep", "--cloud")
         mnt.start()
         check_eq(read(mnt / f"space/{name}"), data, "the segment after fsck --repair")
@@ -973,7 +973,7 @@ def fsck_gives_up_only_what_cannot_be_had():
             shutil.rmtree(os.path.join(store.cloud.dir, "wal", gone))
             said = protofs("fsck", store.dir, "--repair").err
             check_in(f"segment {gone}: bytes 16018 to 24027", said, "what fsck --repair says")
-            check_eq(said.count("cannot be had any more"), 1, "segments that were given up")
+            check_eq(said.count("no copy has them"), 1, "segments that were given up")
             mnt.start()
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
             check_eq(read(mnt / f"space/{gone}"), data[gone][:16018], "the segment that the cloud has lost, too")
@@ -1076,7 +1076,7 @@ def a_mountpoint_without_its_filesystem_is_not_taken_for_the_place():
             if empty:
                 os.mkdir(store.cloud.dir)
             tear(store, name, 35000)
-            refused("fsck", store.dir, "--repair", says=["cannot be asked now"])  # nothing is given up
+            refused("fsck", store.dir, "--repair", says=["is unreachable"])  # nothing is given up
             mnt.start()
             check_in("mounted?", stats(mnt)["read_only_reason"], "why the lost tail does not come back")
             mnt.umount(code=None)
@@ -1636,14 +1636,14 @@ def scrub_tells_a_cloud_that_is_away_from_damage():
             for where in (mnt, store):
                 if where is store:
                     mnt.umount()
-                done = refused("scrub", where, says=["is away", "mounted?"])
+                done = refused("scrub", where, says=["is unreachable, and", "mounted?"])
                 check("is damaged: restore" not in done.err, f"scrub of {where} calls it damaged: {done.err}")
         protofs("scrub", store)
         flip(store.parts(here)[0], 2 * MIB)
         with away(store.cloud):
-            refused("scrub", store, says=["is away", here, "is damaged: restore"])
+            refused("scrub", store, says=["is unreachable, and", here, "is damaged: restore"])
         done = refused("scrub", store, says=[here, "is damaged: restore"])
-        check("is away" not in done.err, f"scrub calls a cloud away that is there: {done.err}")
+        check("is unreachable, and" not in done.err, f"scrub calls a cloud away that is there: {done.err}")
 
 
 @test
@@ -1869,7 +1869,7 @@ def a_repaired_journal_still_tells_what_the_disk_lost():
         path = os.path.join(store.dir, "journal")
         flip(path, journal_records(path)[-2] + 45)
         tear(store, name, 9000)
-        check_in("brought back", store.fsck("--repair").err, "what fsck --repair says")
+        check_in("restored from", store.fsck("--repair").err, "what fsck --repair says")
         mnt.start()
         check_eq(read(mnt / f"space/{name}"), data, "the segment after fsck --repair")
 
@@ -1926,7 +1926,7 @@ def fsck_cloud_finds_and_mends():
         check_in("--repair", done.err, "fsck --cloud --deep of a damaged block")
         with cloned(store) as other:  # it is not the owner
             check_in("owns the remote", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
-        check_in("mended", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
+        check_in("(repaired)", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
         store.fsck("--cloud", "--deep")
         check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the mended segment")
     with Store() as store:
@@ -1985,7 +1985,7 @@ def what_a_cloud_has_lost_for_good_can_be_given_up():
         told = where.store.fsck("--cloud", "--repair", ok=(0, 1))
         check_in("--allow-data-loss", told.err, "what fsck says of bytes that are nowhere")
         told = where.store.fsck("--cloud", "--repair", "--give-up")
-        check_in("which only the cloud had, are lost there, and given up", told.err, "fsck --give-up")
+        check_in("which only the cloud had, are lost there, and discarded", told.err, "fsck --give-up")
         check_in("cloud: clean", where.store.fsck("--cloud", "--deep").out, "fsck after that")
         where.start()
         root = set_root(where, put(where, b"it goes on"))
@@ -2033,7 +2033,7 @@ def a_lost_manifest_is_said_anew():
                 os.unlink(os.path.join(store.cloud.dir, store.cloud.manifests()[0]))
                 refused("clone", store.cloud.url, f"{store.dir}.clone", says=["`protofs fsck --cloud --repair`"])
             store.fsck("--cloud", ok=1)
-            check_in("(mended)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
+            check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
             check_in("cloud: clean", store.fsck("--cloud", "--deep").out, "fsck --cloud after the repair")
             with cloned(store) as other, other.mount() as there:
                 check_eq({k: v for k, v in wal(there).items() if v}, {k: v for k, v in segments.items() if v},
@@ -2056,7 +2056,7 @@ def a_manifest_that_nobody_needs_is_missed_by_fsck_alone():
             check_in("missing: manifest 3", other.fsck("--cloud", "--repair", ok=1).err, "fsck of a clone")
         check(not os.path.exists(third), "a clone has written to the place")
         check_in("which no reader needs", store.fsck("--cloud", ok=1).err, "fsck --cloud")
-        check_in("(mended)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
+        check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
         check_in("cloud: clean", store.fsck("--cloud").out, "fsck --cloud after the repair")
 
 

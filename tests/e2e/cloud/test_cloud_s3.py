@@ -61,7 +61,7 @@ def on_rgw_the_owner_puts_a_damaged_object_anew():
         client.put(store.bucket, block, b"x" * BLOCK)
         found = protofs("fsck", store.dir, "--cloud", "--deep", env=store.env, ok=1).err
         check_in(f"{BLOCK:020}", found, "what fsck finds")
-        check_in("mended", protofs("fsck", store.dir, "--cloud", "--deep", "--repair", env=store.env).err, "the repair")
+        check_in("(repaired)", protofs("fsck", store.dir, "--cloud", "--deep", "--repair", env=store.env).err, "the repair")
         protofs("fsck", store.dir, "--cloud", "--deep", env=store.env)
         with store.clone() as other, other.mount() as there:
             check_eq(wal(there), segments, "the segments of a clone after the repair")

@@ -524,7 +524,7 @@ def a_repair_says_when_files_go_back():
         for content in (b"old", b"new"):
             write_and_crash(store, "file", content)
         os.truncate(store.parts(store.segments()[-1])[0], 0)
-        check_in("ordinary files may lack changes that were synced", store.fsck("--repair").err, "what the repair says")
+        check_in("files may lack changes that were synced", store.fsck("--repair").err, "what the repair says")
         with store.mount() as mnt:
             check_eq(read(mnt / "file"), b"old", "the file")
 
@@ -755,7 +755,7 @@ def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
         said = ""
         for n in range(read_text(trace).count("pread"), 0, -4):
             said += fsck("-e", f"inject=/^pread:error=EIO:when={n}+")
-            if "the check cannot go on" in said:
+            if "the check cannot continue" in said:
                 break
         check_in("cannot check whether files have lost bytes: Input/output error", said, "what it says")
 

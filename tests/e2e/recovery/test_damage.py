@@ -257,7 +257,7 @@ def what_is_gone_is_taken_from_a_backup():
             protofs("backup", mnt, backup)
             mnt.kill9() if killed else mnt.umount()
             harm(store, name)
-            check_in("brought back", store.fsck("--repair", "--from", backup).err, "fsck")
+            check_in("restored from", store.fsck("--repair", "--from", backup).err, "fsck")
             check(not os.path.exists(store / "lost+found"), "something was cut")
             store.fsck("--deep")
             mnt.start()

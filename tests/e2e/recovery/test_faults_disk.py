@@ -553,7 +553,7 @@ def a_mount_that_needs_room_goes_on_when_there_is_some():
             lose_uploaded_bytes(store, mnt, files)
             leave_room(disk, 0)
             mnt.start()
-            check_in("make room on the disk", stats(mnt)["read_only_reason"], "why it is read-only")
+            check_in("free space on the disk", stats(mnt)["read_only_reason"], "why it is read-only")
             check_errno((errno.EROFS, errno.ENOSPC), "a new file", write, mnt / "new", b"new")
             with open(mnt / f"atoms/{pointer}", "rb", buffering=0) as atom, open(mnt / "changed", "rb", buffering=0) as changed:
                 check_in(changed.read(), (b"old", b"new"), "what the kernel keeps of a file")

@@ -639,7 +639,7 @@ START_TEST(what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is)
 	check_not_now(-ETIMEDOUT, false, "mount it again");
 	check_not_now(-ENOENT, true, "in the cloud");
 	model.flip_at = 20;
-	check_not_now(0, true, "others");
+	check_not_now(0, true, "differ in the cloud");
 	model.flip_at = UINT64_MAX;
 	options.reader = NULL;
 	check_not_now(0, true, "missing");
@@ -757,7 +757,7 @@ START_TEST(what_cannot_be_had_leaves_the_store_read_only)
 	/* Another segment that had its name. */
 	for (unsigned i = 0; i < 2; i++) {
 		model.flip_at = i ? WHOLE - FRAME - 1 : 20;
-		check_refused(-EBADMSG, true, "others");
+		check_refused(-EBADMSG, true, "differ in the cloud");
 	}
 	model.flip_at = UINT64_MAX;
 	options.reader = NULL;

@@ -369,18 +369,18 @@ static const struct warning {
 	bool copy;
 	const char *end; /* of the message, behind the name of the file in lost+found/ */
 } warnings[] = {
-	{ENGINE_CLASS_TREE_LOG, false, " and ordinary files may lack changes that were synced"},
+	{ENGINE_CLASS_TREE_LOG, false, " and files may lack changes that were synced"},
 	{ENGINE_CLASS_TREE_LOG, true,
-	 " and ordinary files may lack changes that were synced, unless a copy brings all those bytes back"},
+	 " and files may lack changes that were synced, unless a copy restores all those bytes"},
 	{ENGINE_CLASS_TREE_DATA, false,
-	 " and ordinary files may lack changes that were synced, or have bytes that cannot be read"},
+	 " and files may lack changes that were synced, or have bytes that cannot be read"},
 	{ENGINE_CLASS_TREE_RUN, false,
-	 " and, if the list of ordinary files still needs that segment, they may be older than they were, or missing"},
+	 " and, if the metadata still needs that segment, files may be older than they were, or missing"},
 };
 
 static void note_cut(void *arg, const struct reterr *finding, bool fixed)
 {
-	if (fixed && strstr(finding->text, "what was behind is in"))
+	if (fixed && strstr(finding->text, "the rest is in"))
 		*(struct reterr *)arg = *finding;
 }
 

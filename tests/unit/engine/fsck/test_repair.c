@@ -198,7 +198,7 @@ START_TEST(an_import_outlives_its_record)
 	rot_slots(mark - 1, mark);
 
 	ck_assert_uint_eq(fsck(true).fixed, 1);
-	ck_assert_msg(strstr(fsck_told, "may have been cut short"), "%s", fsck_told);
+	ck_assert_msg(strstr(fsck_told, "may have been interrupted"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	for (unsigned i = 0; i < 2; i++) {
 		open_engine();
