@@ -1,3 +1,4 @@
+/* Converts between the permission bits of a mode and the entries of a POSIX ACL. */
 #include "tree/acl.h"
 
 #include <errno.h>
@@ -11,10 +12,10 @@ enum {
 	PERMISSIONS = 0777,
 };
 
-/* The entries that a mode has, too: where their permissions are in it. */
+/* Pointers to the permission fields of the ACL entries that correspond to mode bits. */
 struct classes {
-	uint8_t *owner, *group, *mask, *other; /* NULL: there is none */
-	bool others;                           /* there are more entries */
+	uint8_t *owner, *group, *mask, *other; /* NULL if absent */
+	bool others;                           /* it has named users or groups */
 };
 
 MUST_CHECK static int classes_of(uint8_t *acl, size_t size, struct classes *ret)

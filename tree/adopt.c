@@ -1,6 +1,6 @@
 /*
- * Files of earlier versions, whose bytes lie in segments that are not the tree's. The maps of the new files point there,
- * so nothing is copied. A sweep moves the bytes later, as it does with others.
+ * Imports the auxiliary files of version 0.1.0. The new extent maps point into the old segments, so
+ * nothing is copied until garbage collection relocates the data.
  */
 #include <errno.h>
 #include <sys/stat.h>
@@ -13,7 +13,7 @@ bool tree_has_space(struct tree *tree)
 	return tree->options.follows || index_has_space(tree->index);
 }
 
-/* log.lock: the tree's own number for SEGMENT, which it may not have met yet. */
+/* Under log.lock: returns the tree's number for SEGMENT, and assigns one if necessary. */
 MUST_CHECK static int number_of(struct tree_index *index, struct engine_segment *segment,
 				uint32_t *ret)
 {
@@ -33,7 +33,7 @@ MUST_CHECK static int number_of(struct tree_index *index, struct engine_segment 
 	return r;
 }
 
-/* The map of the chunk NUMBER of FILE, whose bytes begin at POINTER. */
+/* Builds the extent map of chunk NUMBER of FILE, whose data starts at POINTER. */
 static void map_chunk(const struct tree_adopted *file, uint64_t pointer, uint64_t number,
 		      struct extent_map *ret)
 {
@@ -69,10 +69,10 @@ MUST_CHECK static int put_bytes(struct transaction *txn, const struct tree_adopt
 	return r;
 }
 
-/* log.lock */
+/* Requires log.lock. */
 MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *file)
 {
-	struct dir_entry there;
+	struct dir_entry existing;
 	struct transaction txn;
 	struct inode inode = {
 		.mode = S_IFREG | file->mode,
@@ -87,9 +87,9 @@ MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *fi
 		.birth_ns = file->mtime_ns,
 	};
 
-	int r = dirent_find(tree->index, NULL, TREE_SPACE, file->name, &there);
+	int r = dirent_find(tree->index, NULL, TREE_SPACE, file->name, &existing);
 	if (r != -ENOENT)
-		return r; /* from an attempt that a crash has ended */
+		return r; /* 0: an interrupted import has created it */
 	uint64_t number = ++tree->log->inode_last;
 	txn_start(tree->log, &txn);
 	txn.adopts = true;
@@ -101,7 +101,7 @@ MUST_CHECK static int adopt_one(struct tree *tree, const struct tree_adopted *fi
 	return txn_finish(&txn, r);
 }
 
-/* log.lock: the last change of an adoption. Without it in the log, the next mount goes on. */
+/* Under log.lock: completes the import. Until this is logged, each mount resumes the import. */
 MUST_CHECK static int put_directory(struct tree *tree)
 {
 	struct transaction txn;
@@ -115,7 +115,7 @@ MUST_CHECK static int put_directory(struct tree *tree)
 	return txn_finish(&txn, r);
 }
 
-/* log.lock */
+/* Requires log.lock. */
 MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *files, size_t count)
 {
 	struct item_copy item;

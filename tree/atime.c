@@ -1,9 +1,8 @@
 /*
- * Access times that the log does not have yet. To read a file must not make the disk or the cloud write. So an access time
- * goes to the log when something else has changed as well, when too many of them wait, or at the end of the mount. A crash
- * may take the last ones back.
+ * Lazy access times. A read must not cause a write or an upload, so access times are logged only
+ * along with other changes, when the table is full, or at unmount. A crash may lose them.
  *
- * An entry leaves the table only under log.lock: then the inode in the log has its time, or a newer one.
+ * An entry is removed only under log.lock, once the logged inode has that time or a newer one.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -13,7 +12,7 @@
 
 enum {
 	PENDING_MAX = 1 << 13,
-	WRITTEN_AT_ONCE = 512, /* a change has room for so many inodes */
+	WRITTEN_AT_ONCE = 512, /* inodes per transaction */
 };
 
 struct access {
@@ -25,7 +24,7 @@ struct access {
 struct atimes {
 	pthread_mutex_t lock; /* a leaf */
 	atomic_uint count;
-	atomic_ullong settled; /* the last change when all accesses went to the log */
+	atomic_ullong settled; /* log.seq after the last complete flush */
 	struct hash_table by_inode;
 };
 
@@ -53,7 +52,7 @@ void atimes_free(struct atimes *atimes)
 	free(atimes);
 }
 
-/* L: NULL: there is none. */
+/* Requires atimes.lock. */
 static struct access *find(struct atimes *atimes, uint64_t inode)
 {
 	return HASH_ENTRY(hash_table_find(&atimes->by_inode, &inode, sizeof(inode)), struct access,
@@ -74,14 +73,14 @@ bool atimes_get(struct tree *tree, uint64_t inode, int64_t *ret)
 	return access != NULL;
 }
 
-/* What was written of ACCESS is in the log. If INODE was read again meanwhile, its entry stays. */
+/* Removes the entry of a logged access, unless the file has been read again since. */
 static void drop(struct atimes *atimes, const struct access *access)
 {
 	(void)pthread_mutex_lock(&atimes->lock);
-	struct access *there = find(atimes, access->inode);
-	if (there && there->time_ns == access->time_ns) {
-		hash_table_remove(&atimes->by_inode, &there->link);
-		free(there);
+	struct access *existing = find(atimes, access->inode);
+	if (existing && existing->time_ns == access->time_ns) {
+		hash_table_remove(&atimes->by_inode, &existing->link);
+		free(existing);
 		atomic_fetch_sub(&atimes->count, 1);
 	}
 	(void)pthread_mutex_unlock(&atimes->lock);
@@ -127,7 +126,7 @@ MUST_CHECK static int write_all(struct tree *tree)
 			inode.atime_ns = accesses[i].time_ns;
 			r = r == 0         ? txn_put_inode(&txn, accesses[i].inode, &inode)
 			    : r == -ESTALE ? 0
-					   : r; /* it was removed */
+					   : r; /* the file was deleted */
 		}
 		r = txn_finish(&txn, r);
 		for (size_t i = 0; r == 0 && i < count; i++)
@@ -164,7 +163,7 @@ void tree_accessed(struct tree *tree, uint64_t inode)
 		(void)pthread_mutex_unlock(&atimes->lock);
 		if (access)
 			return;
-		/* If that fails, the time of this access is lost, and nothing else. */
+		/* A failure loses only this access time. */
 		(void)!write_all(tree);
 	}
 }

@@ -1,4 +1,4 @@
-/* Attributes: times, owners and modes, and the size, which is the file's own business. */
+/* Gets and sets the attributes of an inode: times, owner, mode and size. */
 #include <errno.h>
 #include <sys/stat.h>
 
@@ -63,7 +63,7 @@ int tree_parent(struct tree *tree, uint64_t directory, uint64_t *ret)
 	return r;
 }
 
-/* What Linux takes away from a program that somebody else has changed. */
+/* Clears the set-id bits as Linux does after an unprivileged modification. */
 static uint32_t without_setid(uint32_t mode)
 {
 	if (S_ISDIR(mode))
@@ -89,7 +89,7 @@ static void apply(unsigned set, const struct tree_attr *wanted, struct inode *in
 	inode->ctime_ns = inode_now_ns();
 }
 
-/* L */
+/* Requires file.lock. */
 static int set(struct tree *tree, struct file *file, unsigned flags, const struct tree_attr *wanted)
 {
 	struct transaction txn;
@@ -119,7 +119,7 @@ static int set(struct tree *tree, struct file *file, unsigned flags, const struc
 	if (r == 0)
 		r = txn_put_inode(&txn, file->inode, &inode);
 	r = txn_end(&txn, r);
-	/* The last write may not be in the log yet, and its time is older. */
+	/* Writeback of an earlier write must not overwrite the new mtime. */
 	if (r == 0 && flags & TREE_SET_MTIME)
 		file->mtime_ns = wanted->mtime_ns;
 	return r;

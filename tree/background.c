@@ -1,7 +1,4 @@
-/*
- * The two threads that work for nobody in particular. One gives files to the log which nobody syncs. The other one makes
- * checkpoints and sweeps, which can take minutes.
- */
+/* Two background threads: one for writeback, one for checkpoints and garbage collection. */
 #include <errno.h>
 #include <protofs/remote.h>
 #include <stdlib.h>
@@ -18,16 +15,16 @@ struct flusher {
 	unsigned thread_count;
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
-	bool stop;           /* lock */
+	bool stop;           /* protected by LOCK */
 	atomic_bool compact; /* a full compaction was requested; set under LOCK */
-	/* Of the thread that flushes: */
-	bool failed;  /* the last time, which was reported */
-	uint64_t seq; /* of the last change when the last round ended */
-	/* Of the thread that sweeps: */
+	/* State of the writeback thread: */
+	bool failed;  /* the last round failed, and reported it */
+	uint64_t seq; /* log.seq at the end of the last round */
+	/* State of the collector thread: */
 	bool checkpoint_failed;
-	int pause;              /* rounds without a checkpoint */
-	atomic_bool collecting; /* it is in a round */
-	atomic_uint rounds;     /* that it has ended */
+	int pause;              /* rounds to skip after a failure */
+	atomic_bool collecting; /* a round is running */
+	atomic_uint rounds;     /* completed rounds */
 };
 
 int tree_checkpoint(struct tree *tree, bool always)
@@ -45,7 +42,7 @@ int tree_sweep(struct tree *tree, bool always)
 	return gc_run(tree->gc, always);
 }
 
-/* L: false: the flusher is to end. */
+/* Under flusher.lock: sleeps until the next round. Returns false if the thread must exit. */
 static bool wait_for_round(struct flusher *flusher, uint64_t period_ms, bool compacts)
 {
 	const struct timespec until = cond_deadline(period_ms);
@@ -55,7 +52,7 @@ static bool wait_for_round(struct flusher *flusher, uint64_t period_ms, bool com
 	return !flusher->stop;
 }
 
-/* Access times go along when the log has grown anyway. */
+/* Logs pending access times if the log has grown anyway. */
 static void write_atimes(struct flusher *flusher)
 {
 	if (log_last_seq(flusher->tree->log) == flusher->seq)
@@ -64,7 +61,7 @@ static void write_atimes(struct flusher *flusher)
 	flusher->seq = log_last_seq(flusher->tree->log);
 }
 
-/* Tells once that WHAT fails, which is tried again. */
+/* Reports only the first of consecutive failures. */
 static void report_once(struct flusher *flusher, int r, bool *reported, const char *what,
 			const char *then)
 {
@@ -76,8 +73,8 @@ static void report_once(struct flusher *flusher, int r, bool *reported, const ch
 static void flush_round(struct flusher *flusher)
 {
 	int r = writeback_all(flusher->tree->files, true);
-	report_once(flusher, r, &flusher->failed, "files that were written cannot be kept",
-		    "They stay in memory, and are tried again");
+	report_once(flusher, r, &flusher->failed, "writeback failed",
+		    "The dirty pages stay in memory, and writeback is retried");
 	write_atimes(flusher);
 }
 
@@ -107,16 +104,14 @@ static void gc_if_due(struct flusher *flusher)
 	if (!atomic_load(&flusher->tree->log->owned) || flusher->pause-- > 0)
 		return;
 	int r = compact ? compact_all(gc) : checkpoint_run(gc, false);
-	report_once(
-		flusher, r, &flusher->checkpoint_failed,
-		"names of files cannot be written in order",
-		"They are safe, but take memory, and mounts take longer. It is tried again each minute");
+	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
+		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
 	const bool urgent = atomic_load(&gc->log->garbage) >= FULL_DISK_GARBAGE_MIN &&
 			    free_space_is_exhausted(gc);
 	if (r == 0 && (urgent || gc_is_due(gc)))
-		(void)!gc_run(gc, urgent); /* tried again when more has changed */
+		(void)!gc_run(gc, urgent); /* retried when there is more garbage */
 }
 
 static void gc_round(struct flusher *flusher)
@@ -127,7 +122,7 @@ static void gc_round(struct flusher *flusher)
 	atomic_fetch_add(&flusher->rounds, 1);
 }
 
-/* In this order: what is due stops being so only within a round. */
+/* The order of the tests matters: work stops being due only while a round is running. */
 static bool has_work(struct flusher *flusher)
 {
 	struct tree *tree = flusher->tree;
@@ -144,7 +139,7 @@ void tree_await_sweep(struct tree *tree, const struct remote_caller *caller)
 
 	if (!flusher)
 		return;
-	/* The round that runs now, and a whole one. After these, it fails or others keep it busy. */
+	/* Wait for the current round and one more. Work left after that is failing or new. */
 	const unsigned first = atomic_load(&flusher->rounds);
 	while (has_work(flusher) && atomic_load(&flusher->rounds) - first < 2 &&
 	       !caller->gone(caller->arg))

@@ -1,7 +1,4 @@
-/*
- * copy_file_range(2). Whole pages are not copied: the map of the one file points to the bytes of the other, which stay as long
- * as anybody needs them. What is not a whole page is read and written.
- */
+/* copy_file_range(2). Aligned pages are cloned by sharing extents; the rest is copied. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -9,11 +6,11 @@
 #include "tree/core.h"
 
 enum {
-	CHUNKS_AT_ONCE = 512,  /* of which a change has the maps */
-	PIECE_SIZE = 64 << 10, /* that is read and written at once */
+	CHUNKS_AT_ONCE = 512,  /* extent maps per transaction */
+	PIECE_SIZE = 64 << 10, /* bytes per call that cannot clone */
 };
 
-/* Bytes that one call shares: others wait for the file meanwhile. */
+/* Limit on the bytes cloned by one call, during which both files are locked. */
 #define SHARED_MAX ((uint64_t)1 << 30)
 
 struct copy {
@@ -22,7 +19,7 @@ struct copy {
 	uint64_t from_offset, to_offset, size;
 };
 
-/* Both files are locked in the order of their numbers, so that two copies never wait for each other. */
+/* Locks in order of inode number, so that concurrent copies cannot deadlock. */
 static void lock_both(const struct copy *copy)
 {
 	struct file *first = copy->from->inode < copy->to->inode ? copy->from : copy->to;
@@ -40,7 +37,7 @@ static void unlock_both(const struct copy *copy)
 		(void)pthread_rwlock_unlock(&copy->to->lock);
 }
 
-/* L: bytes that can be shared: whole pages, and the last one of a file if nothing follows it in the other either. */
+/* Returns the bytes that can be cloned: whole pages, and a partial one that ends both files. */
 static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t to_size)
 {
 	if (copy->from_offset % PAGE_SIZE_ || copy->to_offset % PAGE_SIZE_)
@@ -51,7 +48,7 @@ static uint64_t shareable(const struct copy *copy, uint64_t from_size, uint64_t 
 	return size - size % PAGE_SIZE_;
 }
 
-/* log.lock: of PAGES pages from the page FROM of the copied file on, what is stored goes to MAP from page TO on. */
+/* Under log.lock: adds the extents of PAGES source pages at FROM to MAP, at page TO. */
 MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsigned pages,
 				    unsigned to, struct extent_map *map)
 {
@@ -64,7 +61,7 @@ MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsi
 					 &source);
 		if (r < 0)
 			return r;
-		/* Only what is to be shared is left. */
+		/* Trim the source map to the cloned range. */
 		map_clear(&source, 0, first);
 		map_clear(&source, first + count, CHUNK_PAGES - first - count);
 		for (unsigned i = 0; i < source.count; i++) {
@@ -79,7 +76,7 @@ MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsi
 	return 0;
 }
 
-/* log.lock: the pages FIRST to END of one chunk of the file that is written to. */
+/* Under log.lock: clones into the destination pages [FIRST, END), which lie in one chunk. */
 MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *copy, uint64_t first,
 				  uint64_t end, struct inode *inode)
 {
@@ -102,7 +99,7 @@ MUST_CHECK static int share_chunk(struct transaction *txn, const struct copy *co
 	return txn_put_map(txn, copy->to->inode, inode, chunk, stored, &map);
 }
 
-/* L: shares the pages from *FIRST up to END, as many as one change takes. */
+/* Clones as much of the pages [*FIRST, END) as fits in one transaction, and advances *FIRST. */
 MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint64_t end)
 {
 	struct transaction txn;
@@ -133,7 +130,7 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 	return r;
 }
 
-/* L: RET is how many bytes are shared now. COPY ends within the file that is read. */
+/* With both files locked: clamps COPY to the source's size, and returns the bytes cloned in RET. */
 MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 {
 	struct tree *tree = copy->tree;
@@ -163,7 +160,7 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	return r;
 }
 
-/* What cannot be shared. RET may be less than all. */
+/* Falls back to read and write. The count in RET may be short. */
 MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64_t *ret)
 {
 	size_t size = copy->size < PIECE_SIZE ? (size_t)copy->size : PIECE_SIZE;

@@ -1,4 +1,4 @@
-/* What changes names: making, linking, removing and renaming. */
+/* Namespace operations: lookup, create, link, unlink and rename. Each change is one transaction. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +18,7 @@ int tree_lookup(struct tree *tree, uint64_t directory, const char *name, struct 
 	return r < 0 ? r : tree_attr(tree, entry.inode, ret);
 }
 
-/* The directory NUMBER, to which something is done now. */
+/* Reads a directory that is about to be modified, and updates the times in RET. */
 MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struct inode *ret)
 {
 	int r = txn_inode(txn, number, ret);
@@ -27,12 +27,12 @@ MUST_CHECK static int parent_get(struct transaction *txn, uint64_t number, struc
 	if (!S_ISDIR(ret->mode))
 		return -ENOTDIR;
 	if (ret->links == 0)
-		return -ENOENT; /* it was removed, and somebody is still in it */
+		return -ENOENT; /* removed, but still open */
 	ret->mtime_ns = ret->ctime_ns = inode_now_ns();
 	return 0;
 }
 
-/* ---- Making --------------------------------------------------------------------------------- */
+/* ---- Creating -------------------------------------------------------------------------------- */
 
 static struct inode inode_new(const struct tree_new *wanted, const struct inode *parent)
 {
@@ -58,7 +58,7 @@ static struct inode inode_new(const struct tree_new *wanted, const struct inode 
 	return inode;
 }
 
-/* A file without a name is one that has lost its last one. */
+/* An O_TMPFILE file starts as an orphan, like an open file after its last unlink. */
 MUST_CHECK static int add_orphan(struct transaction *txn, uint64_t number, struct inode *inode)
 {
 	inode->links = 0;
@@ -115,8 +115,7 @@ int tree_make(struct tree *tree, const struct tree_new *wanted, struct tree_attr
 	uint64_t number = tree->log->inode_last + 1;
 	r = number < TREE_SPACE ? make(&txn, wanted, number, &inode) : -ENOSPC;
 	if (r == 0)
-		tree->log->inode_last =
-			number; /* a number is not used again, even if the change fails */
+		tree->log->inode_last = number; /* never reused, even if the append fails */
 	r = txn_end(&txn, r);
 	if (r == 0)
 		attr_of(number, &inode, ret);
@@ -134,7 +133,7 @@ int tree_readlink(struct tree *tree, uint64_t inode, struct buf *ret)
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
-/* The inode NUMBER has one name less. Without any it goes, as soon as nobody holds it. */
+/* Decrements the link count. At zero the inode is deleted, or becomes an orphan if it is open. */
 MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint64_t number)
 {
 	struct inode inode;
@@ -151,7 +150,7 @@ MUST_CHECK static int drop_link(struct tree *tree, struct transaction *txn, uint
 	return r;
 }
 
-/* What NAME may be, if it is to be removed, or replaced by something of MODE. */
+/* Checks that ENTRY may be removed as, or replaced by, a file of type MODE. */
 MUST_CHECK static int check_removable(struct tree_index *index, const struct dir_entry *entry,
 				      uint32_t mode)
 {
@@ -200,7 +199,7 @@ int tree_rmdir(struct tree *tree, uint64_t parent, const char *name)
 
 /* ---- Linking -------------------------------------------------------------------------------- */
 
-/* NAME is free afterwards. If it is taken: -EEXIST, unless the link REPLACES what is there. */
+/* Makes NAME available. An existing entry is unlinked if REPLACES, and is -EEXIST otherwise. */
 MUST_CHECK static int free_name(struct tree *tree, struct transaction *txn, uint64_t directory,
 				const char *name, bool replaces)
 {
@@ -231,7 +230,7 @@ MUST_CHECK static int add_link(struct tree *tree, uint64_t number, uint64_t dire
 		r = -EPERM;
 	if (r == 0 && inode.links >= LINKS_MAX)
 		r = -EMLINK;
-	/* It was made without a name, and somebody holds it. */
+	/* An O_TMPFILE file gets its first name. */
 	if (r == 0 && inode.links == 0)
 		r = txn_delete(&txn, key_of(ITEM_ORPHAN, 0, number));
 	if (r == 0)
@@ -281,7 +280,7 @@ MUST_CHECK static int check_loop(struct transaction *txn, uint64_t directory,
 	return directory == entry->inode ? -EINVAL : 0;
 }
 
-/* One of the two names of a rename. */
+/* The source or the destination of a rename. */
 struct side {
 	uint64_t directory;
 	const char *name;
@@ -289,7 +288,7 @@ struct side {
 	bool there;
 };
 
-/* What was at OLD is at NEW_ from now on. */
+/* Enters the inode of OLD under the name NEW_, and updates its ctime and parent. */
 MUST_CHECK static int moved(struct transaction *txn, const struct side *old,
 			    const struct side *new_)
 {
@@ -305,7 +304,7 @@ MUST_CHECK static int moved(struct transaction *txn, const struct side *old,
 		     : dirent_add(txn, new_->directory, new_->name, old->entry.inode, inode.mode);
 }
 
-/* What overlayfs takes for a name that was removed: a character device with the number 0. */
+/* Creates an overlayfs whiteout: a character device with number 0. */
 MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side *from)
 {
 	const struct tree_new wanted = {.mode = S_IFCHR};
@@ -316,7 +315,7 @@ MUST_CHECK static int leave_whiteout(struct transaction *txn, const struct side 
 	return r < 0 ? r : txn_put_inode(txn, number, &inode);
 }
 
-/* Directories have times, and a link for each directory in them. */
+/* Updates the times of DIRECTORY, and adds SUBDIRECTORIES to its link count. */
 MUST_CHECK static int touch_directory(struct transaction *txn, uint64_t directory,
 				      int subdirectories)
 {
@@ -353,7 +352,7 @@ MUST_CHECK static int do_rename(struct tree *tree, struct transaction *txn, stru
 	int r = check_rename(txn, from, to, flags);
 	if (r == 0)
 		r = dirent_remove(txn, from->directory, &from->entry);
-	/* The names may share a place in the table: what is found now counts. */
+	/* Both names may be in one probe sequence, so look the destination up again. */
 	if (r == 0 && to->there)
 		r = dirent_find(txn->log->index, txn, to->directory, to->name, &to->entry);
 	if (r == 0 && to->there)
@@ -382,7 +381,7 @@ int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, 
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE | RENAME_WHITEOUT))
 		return -EINVAL;
-	/* Its bytes are in the log before its new name: after a crash the old contents are there, or the new ones. */
+	/* Log the contents first, so that a crash leaves the old or the new file complete. */
 	int r = dirent_find(tree->index, NULL, from_parent, from_name, &from.entry);
 	if (r == 0 && S_ISREG(from.entry.mode))
 		r = writeback_inode(tree->files, from.entry.inode);
@@ -396,7 +395,7 @@ int tree_rename(struct tree *tree, uint64_t from_parent, const char *from_name, 
 		to.there = r == 0;
 		r = r == -ENOENT ? 0 : r;
 	}
-	/* Two names of one file: nothing is to be done. */
+	/* Renaming one hard link of a file onto another does nothing. */
 	if (r == 0 && !(to.there && to.entry.inode == from.entry.inode))
 		r = do_rename(tree, &txn, &from, &to, flags);
 	return txn_end(&txn, r);

@@ -1,8 +1,7 @@
 /*
- * The names in a directory, each an item whose key has the hash of the name.
- *
- * If another name has that number already, the next one that is free is taken. So a search begins at the hash and goes
- * on as long as there are items. When a name goes and the next number is taken, its item therefore stays, with inode 0.
+ * Directory entries. Each is an item keyed by the hash of its name, with linear probing on
+ * collisions. If the next slot is in use, a removed entry leaves a placeholder with inode 0, so
+ * that probes continue past it.
  */
 #include <errno.h>
 #include <string.h>
@@ -27,7 +26,6 @@ static int get(struct tree_index *index, struct transaction *txn, struct key key
 	return txn ? txn_get(txn, key, ret) : index_get(index, key, ret);
 }
 
-/* What the item at HASH says. */
 static void entry_of(const struct item_copy *item, uint64_t hash, struct dir_entry *ret)
 {
 	*ret = (struct dir_entry){
@@ -114,7 +112,7 @@ static bool list_one(void *arg, const struct item *item)
 			   (uint32_t)item->value.data[8] << 12, key_rest(item->key) + 1);
 }
 
-/* A copy that is kept by `rsync --delete` would be emptied just when it is needed. */
+/* An empty listing would make `rsync --delete` erase a backup just when it is needed. */
 int tree_check_names(const struct tree *tree, uint64_t directory)
 {
 	if (tree->log->state == TREE_NAMELESS && directory == TREE_TOP)

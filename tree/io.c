@@ -11,16 +11,16 @@ enum { MEMORY_MAX = 64 << 20 };
 
 int tree_hold(struct tree *tree, uint64_t inode)
 {
-	struct inode there;
+	struct inode existing;
 	struct file *file;
 
 	int r = file_get(tree->files, inode, &file);
 	if (r < 0)
 		return r;
 	file_hold(tree->files, file);
-	/* Whoever removes its last name looks at the holders under this lock: he has done so by now, or sees this one. */
+	/* Unlink checks for holders under this lock: it has finished, or will see this one. */
 	(void)pthread_mutex_lock(&tree->log->lock);
-	r = index_inode(tree->index, inode, &there);
+	r = index_inode(tree->index, inode, &existing);
 	(void)pthread_mutex_unlock(&tree->log->lock);
 	if (r < 0)
 		(void)file_unhold(tree->files, file);
@@ -28,7 +28,7 @@ int tree_hold(struct tree *tree, uint64_t inode)
 	return r;
 }
 
-/* An inode without a name goes with its last holder. */
+/* Deletes an unlinked inode after its last close. */
 static int remove_orphan(struct tree *tree, uint64_t number)
 {
 	struct transaction txn;
@@ -41,7 +41,7 @@ static int remove_orphan(struct tree *tree, uint64_t number)
 	if (r < 0)
 		return r;
 	r = txn_inode(&txn, number, &inode);
-	/* Somebody has opened it, or given it a name. */
+	/* It may have been opened or linked in the meantime. */
 	if (r < 0 || inode.links > 0 || file_is_held(tree->files, number))
 		return txn_end(&txn, 0);
 	r = txn_delete(&txn, key_of(ITEM_INODE, number, 0));
@@ -56,7 +56,7 @@ void tree_release(struct tree *tree, uint64_t inode)
 
 	invariant(file != NULL);
 	const bool last = file_unhold(tree->files, file);
-	/* If it fails, the next mount removes it. */
+	/* After a failure, the next mount deletes the orphan. */
 	if (last)
 		(void)!remove_orphan(tree, inode);
 	/*
@@ -80,7 +80,7 @@ void tree_dirty(struct tree *tree, struct tree_dirty *ret)
 	files_account(tree->files, ret);
 }
 
-/* Files that were written to longest ago give their pages to the log, until all fit into memory. */
+/* Writes back the oldest dirty files until the rest fit in MEMORY_MAX. */
 MUST_CHECK static int limit_dirty_memory(struct tree *tree)
 {
 	int r = 0;
@@ -134,7 +134,7 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		return -EOPNOTSUPP;
 	if (size == 0 || size > FILE_SIZE_MAX || offset > FILE_SIZE_MAX - size)
 		return size == 0 ? -EINVAL : -EFBIG;
-	/* Nothing is set aside, but what cannot fit is refused, as programs count on it. */
+	/* No space is reserved, but programs rely on ENOSPC for a size that cannot fit. */
 	int r = mode & FALLOC_FL_PUNCH_HOLE ? 0 : free_space_take(tree->gc, size);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
@@ -149,21 +149,21 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 	return r;
 }
 
-/* ---- Where data is -------------------------------------------------------------------------- */
+/* ---- SEEK_DATA and SEEK_HOLE ----------------------------------------------------------------- */
 
 struct seeking {
-	uint64_t page; /* the first one that may be it */
-	bool data;     /* data is looked for, else a hole */
+	uint64_t page; /* the next candidate */
+	bool data;     /* seeking data rather than a hole */
 	bool found;
 	int result;
 };
 
-/* Goes on through the map of the chunk NUMBER, behind which nothing is known yet. */
+/* Continues the search in the extent map of chunk NUMBER. Chunks arrive in order. */
 static void seek_map(struct seeking *seeking, uint64_t number, const struct extent_map *map)
 {
 	uint64_t begin = number * CHUNK_PAGES;
 
-	if (seeking->page < begin) { /* there are no maps in between */
+	if (seeking->page < begin) { /* the chunks in between are a hole */
 		seeking->found = !seeking->data;
 		if (seeking->found)
 			return;
@@ -218,7 +218,7 @@ int tree_seek(struct tree *tree, uint64_t number, uint64_t offset, int whence, u
 	if (r < 0 || seeking.result < 0)
 		return r < 0 ? r : seeking.result;
 	uint64_t found = seeking.page * PAGE_SIZE_;
-	if (!seeking.found) /* behind the last map there is a hole up to the end */
+	if (!seeking.found) /* a hole extends from the last map to the end of the file */
 		found = seeking.data ? inode.size : found;
 	if (found >= inode.size) {
 		if (seeking.data)

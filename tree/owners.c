@@ -1,4 +1,4 @@
-/* Which files have bytes at some place of the log, so that damage there can be told by their names. */
+/* Reverse lookups for corruption reports: from a segment range to inodes, and on to their paths. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -11,7 +11,7 @@ enum { OWNERS_MAX = 64, DEPTH_MAX = 1024 };
 /* ---- Paths ---------------------------------------------------------------------------------- */
 
 struct found_name {
-	uint64_t inode; /* that is looked for */
+	uint64_t inode; /* the inode searched for */
 	uint64_t parent;
 	char name[TREE_NAME_MAX + 1];
 	bool found;
@@ -19,7 +19,7 @@ struct found_name {
 
 enum { NAME_HEADER_SIZE = 9 };
 
-/* The inode that ITEM names. 0: it is no name. */
+/* Returns the inode to which a directory entry refers, or 0 for any other item. */
 static uint64_t inode_named(const struct item *item)
 {
 	if (key_type(item->key) != ITEM_NAME || item->value.size <= NAME_HEADER_SIZE ||
@@ -48,7 +48,7 @@ static bool match_name(void *arg, const struct item *item)
 	return false;
 }
 
-/* A directory says what it is in. For files all names are looked through. */
+/* A directory records its parent. Finding any other inode takes a scan of all entries. */
 MUST_CHECK static int find_entry(struct tree *tree, uint64_t number, struct found_name *ret)
 {
 	struct inode inode;
@@ -175,7 +175,7 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 		CLEANUP(buf_done) struct buf path = {.max = ret->max};
 		int named = tree_path(tree, owner->inode, &path);
 		if (named == -ENOENT || named == -ESTALE)
-			continue; /* it has no name any more */
+			continue; /* unlinked */
 		if (named < 0)
 			return named;
 		r = owner->xattr
@@ -189,9 +189,9 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 	return r;
 }
 
-/* ---- Bytes that a repair has cut off -------------------------------------------------------- */
+/* ---- Data lost when a repair truncated a segment --------------------------------------------- */
 
-/* SEGMENT ends at LENGTH, and runs point behind that. */
+/* Describes the files whose extents point beyond LENGTH, the end of SEGMENT. */
 MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *segment,
 				uint64_t length, struct buf *ret)
 {
@@ -221,7 +221,7 @@ int tree_lost(struct tree *tree, struct buf *ret)
 		return buf_printf(ret, "%s\n", tree->damage.text);
 	if (log_is_damaged(tree->log))
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
-	/* A follower takes no run before it has all bytes to which the run points. */
+	/* A follower opens a run only when it has all referenced data, so it lacks none. */
 	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
 	     i++) {
 		const struct tree_segment *segment = segment_by_number(tree->index, i);

@@ -1,6 +1,6 @@
 /*
- * Snapshots. A snapshot is the number of a change, in an item that this change makes. It sees the newest versions of all items up
- * to that number, and checkpoints keep these. So making one takes no time, and no space until something is changed.
+ * Snapshots. A snapshot is an item that records the sequence number of its own transaction. It sees
+ * the newest version of each item up to that number, and compaction preserves those versions.
  */
 #include <errno.h>
 #include <string.h>
@@ -97,7 +97,7 @@ int tree_snapshot_remove(struct tree *tree, const char *name)
 	return txn_end(&txn, r);
 }
 
-/* A follower can have seen a snapshot that no majority had. The next writer gives its number to another change. */
+/* Compares the time too: after a failover, the number of an uncommitted snapshot can be reused. */
 int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 {
 	struct item_copy item;

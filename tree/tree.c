@@ -1,4 +1,4 @@
-/* A tree from its opening to its end, and what makes it durable. */
+/* Assembles a tree from its components, and opens, syncs and closes it. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -57,7 +57,7 @@ static bool note_orphan(void *arg, const struct item *item)
 	return orphans->count < ARRAY_SIZE(orphans->inodes);
 }
 
-/* Files without a name that were open when the last mount ended. */
+/* Deletes the unlinked files that were still open when the last mount ended. */
 MUST_CHECK static int remove_orphans(struct tree *tree)
 {
 	struct transaction txn;
@@ -81,17 +81,17 @@ MUST_CHECK static int remove_orphans(struct tree *tree)
 	}
 }
 
-/* Of a tree whose log gave the error R. */
+/* Classifies a tree whose replay failed with R. */
 static enum tree_state state_after(struct tree *tree, int r)
 {
 	if (r != -EBADMSG && log_may_be_remote(tree->log))
 		return TREE_UNREACHABLE;
-	if (tree->options.follows) /* it goes on when more is copied */
+	if (tree->options.follows) /* replay resumes when more has been replicated */
 		return TREE_PARTIAL;
 	return directory_is_empty(tree->index, TREE_TOP) == 1 ? TREE_NAMELESS : TREE_PARTIAL;
 }
 
-/* A tree that cannot be read is shown as far as it goes, and takes no change. */
+/* After a failed replay, the tree serves what it could read and refuses changes. */
 static void turn_read_only(struct tree *tree, int r, const char *why)
 {
 	tree->log->read_only = true;
@@ -99,13 +99,13 @@ static void turn_read_only(struct tree *tree, int r, const char *why)
 	reterr_set(
 		&tree->damage, r, "%s: %s",
 		tree->log->state == TREE_UNREACHABLE
-			? "no file can be read until the cloud gives their names"
+			? "no file can be read until the metadata has been fetched from the cloud"
 			: "the files of this store are read-only, and may be older than they were, or missing",
 		why);
 	report_event(tree->log, &tree->damage);
 }
 
-/* What the log says. A follower shows nothing until enough of it has come. */
+/* Replays the log. A follower stays empty until it has received a complete state. */
 MUST_CHECK static int tree_read_log(struct tree *tree, struct reterr *err)
 {
 	if (!tree->options.follows)
@@ -164,8 +164,8 @@ bool tree_has_own_log(const struct tree *tree)
 }
 
 /*
- * The last writer may have given numbers to files that are lost with it, and programs on other members may still have those open.
- * So each writer begins behind a gap, and in a range of its term's own, in case that nothing is left of the last one.
+ * Programs on other members may still hold inode numbers that were lost with the old leader. A new
+ * leader therefore skips a gap, and starts in a range for its term in case no log survived.
  */
 static void skip_inodes(struct tree *tree)
 {
@@ -178,8 +178,8 @@ static void skip_inodes(struct tree *tree)
 }
 
 /*
- * A member that comes back may have changes that never reached this writer, and shows them until a Head says where the log ends.
- * If that fails here, the first change says it.
+ * A returning member may have transactions that this leader never received, and shows them until a
+ * log header marks the valid end. If writing the header fails, the first transaction retries.
  */
 static void begin_as_leader(struct tree *tree)
 {
@@ -189,11 +189,12 @@ static void begin_as_leader(struct tree *tree)
 			? log_rotate(tree->log)
 			: 0;
 	(void)pthread_mutex_unlock(&tree->log->lock);
-	report_failure(tree->log, r, "this writer cannot begin its log of files",
-		       "Until a file is changed, other members may show changes that do not count");
+	report_failure(
+		tree->log, r, "the leader cannot start its metadata log",
+		"Until a file is changed, other members may show changes that were rolled back");
 }
 
-/* A part of the log may have come before the cloud went away. Nobody is to read or hold a file of that older state. */
+/* Discards what was replayed before the remote became unreachable, because it is stale. */
 MUST_CHECK static int forget_files(struct tree **tree)
 {
 	struct tree *blank;
@@ -238,7 +239,7 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	if (tree_log_is_away(tree))
 		return reterr_set(
 			err, -EREMOTE,
-			"--accept gives nothing up: the log of its files is in its cloud, and need not be damaged. Mount it while the cloud is there");
+			"--allow-data-loss discards nothing: the metadata log is in the cloud, and may be intact. Mount the store while the cloud is reachable");
 	if (tree->damage.code != -EBADMSG && tree->damage.code != -EIO)
 		return reterr_set(err, tree->damage.code, "%s", tree->damage.text);
 	engine_stats(tree->engine, &stats);
@@ -248,15 +249,13 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	int r = engine_check_writable(tree->engine, err);
 	if (r < 0)
 		return r;
-	/* A new log begins, whose first Head names one run with all that is shown. Until that Head is durable, the old log counts. */
+	/* Start a new log over one run. The old log applies until the new header is durable. */
 	tree->log->read_only = false;
 	tree->log->previous = (struct uuid){0};
 	tree->log->previous_end = 0;
 	skip_inodes(tree);
 	r = tree_sweep(tree, true);
-	return r < 0 ? reterr_set(err, r, "the names of its files cannot be written anew: %s",
-				  strerror(-r))
-		     : 1;
+	return r < 0 ? reterr_set(err, r, "cannot rewrite the metadata: %s", strerror(-r)) : 1;
 }
 
 int tree_open_restored(struct tree *tree, struct tree **ret)
@@ -273,7 +272,7 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 		tree_free(restored);
 		return r;
 	}
-	/* If it takes TREE's place, a file that it adopts must not be taken for one that somebody has open. */
+	/* After tree_replace(), imported files must not reuse the number of an open file. */
 	(void)pthread_mutex_lock(&tree->log->lock);
 	if (restored->log->inode_last < tree->log->inode_last)
 		restored->log->inode_last = tree->log->inode_last;
@@ -282,7 +281,7 @@ int tree_open_restored(struct tree *tree, struct tree **ret)
 	return 0;
 }
 
-/* gc.lock, log.lock */
+/* Requires gc.lock and log.lock. */
 static void take_restored(struct tree *tree, struct tree *restored)
 {
 	const struct buf adopted = tree->log->adopted;
@@ -313,9 +312,8 @@ int tree_replace(struct tree *tree, struct tree *restored)
 	return busy ? -EBUSY : 0;
 }
 
-/* ---- Making it durable ---------------------------------------------------------------------- */
+/* ---- Syncing and closing --------------------------------------------------------------------- */
 
-/* Everything that is in the log by now, with the data to which it points. */
 MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
 			     struct reterr *err)
 {
@@ -333,7 +331,7 @@ int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *cal
 struct names {
 	uint64_t inodes[256];
 	size_t count;
-	uint64_t position; /* of the last one */
+	uint64_t position; /* of the last entry */
 };
 
 static bool note_inode(void *arg, const char *name, uint64_t inode, uint32_t mode,
@@ -370,7 +368,7 @@ int tree_flush(struct tree *tree)
 	return r;
 }
 
-/* After it, no name depends on a page of the log. If this mount has logged nothing, or the disk is nearly full, there is none. */
+/* Makes the metadata independent of the log, unless nothing was logged or space is short. */
 MUST_CHECK static int last_checkpoint(struct tree *tree)
 {
 	if (!tree->options.only_copy || !tree->log->segment ||
@@ -379,8 +377,7 @@ MUST_CHECK static int last_checkpoint(struct tree *tree)
 	    free_space_check(tree->gc, 2 * atomic_load(&tree->index->memtable_size)) < 0)
 		return 0;
 	(void)pthread_mutex_lock(&tree->gc->lock);
-	int r = log_commit(tree->log, true, NULL,
-			   NULL); /* the daemon may be killed during the rest */
+	int r = log_commit(tree->log, true, NULL, NULL); /* in case of a kill below */
 	if (r == 0)
 		r = checkpoint(tree->gc, COMPACT_SMALL, NULL);
 	(void)pthread_mutex_unlock(&tree->gc->lock);
@@ -394,11 +391,11 @@ int tree_close(struct tree *tree, struct reterr *err)
 	flusher_stop(tree->flusher);
 	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)
-		reterr_set(err, r, "files that were written could not be kept: %s", strerror(-r));
+		reterr_set(err, r, "writeback failed: %s", strerror(-r));
 	else
 		report_failure(tree->log, last_checkpoint(tree),
-			       "names of files cannot be written in order",
-			       "The next mount reads them from the log");
+			       "cannot write a metadata checkpoint",
+			       "The next mount replays the log");
 	tree_free(tree);
 	return r;
 }

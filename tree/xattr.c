@@ -1,9 +1,8 @@
 /*
- * Extended attributes: each an item whose key has the hash of its name, or the next number that is free.
+ * Extended attributes. Each is an item keyed by the hash of its name, with linear probing.
  *
- * A short value stands in the item: {u8 length of the name, name, value}. The bytes of a longer one are pages, as those of
- * files are. Then the item is {u8 0, u8 length of the name, name}, and the inode has a map behind those of its contents
- * which says where the pages are. Its number is CHUNKS_OF_XATTRS | the hash.
+ * A short value is inline: {u8 name length, name, value}. A longer one is stored like file data,
+ * under the extent map of chunk CHUNKS_OF_XATTRS | hash; the item is {u8 0, u8 name length, name}.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -17,13 +16,13 @@
 #include "tree/core.h"
 
 enum {
-	INLINE_MAX = 1024,  /* bytes of a value that stands in its item */
-	READ_TRIES_MAX = 8, /* times that a sweep may move bytes from under a reader */
+	INLINE_MAX = 1024,  /* the largest inline value */
+	READ_TRIES_MAX = 8, /* garbage collection may relocate a value during a read */
 };
 
 /* ---- Items ---------------------------------------------------------------------------------- */
 
-/* What an item says. A damaged one has no name, and no attribute is called so. */
+/* A decoded item. The name of a malformed one is empty. */
 struct stored {
 	struct slice name, value;
 	bool in_pages;
@@ -95,7 +94,7 @@ static struct key pages_key(uint64_t inode, uint64_t hash)
 	return key_of(ITEM_MAP, inode, CHUNKS_OF_XATTRS | hash);
 }
 
-/* -ENOENT: there are none. */
+/* -ENOENT: the value has no extent map. */
 MUST_CHECK static int pages_map(struct tree_index *index, struct key key, struct extent_map *ret)
 {
 	struct item_copy item;
@@ -103,7 +102,7 @@ MUST_CHECK static int pages_map(struct tree_index *index, struct key key, struct
 	return r < 0 ? r : map_parse(item.value, ret);
 }
 
-/* -ENOENT: they have changed, or a sweep has moved them. */
+/* -ENOENT: the value was changed or relocated, and the caller must retry. */
 MUST_CHECK static int pages_read(struct tree_index *index, uint64_t inode, uint64_t hash,
 				 struct buf *ret)
 {
@@ -135,7 +134,7 @@ MUST_CHECK static int pages_drop(struct transaction *txn, uint64_t number, struc
 	return txn_delete(txn, pages_key(number, hash));
 }
 
-/* The bytes go into the change itself. */
+/* Embeds the value in the transaction. */
 MUST_CHECK static int pages_put(struct transaction *txn, uint64_t number, struct inode *inode,
 				uint64_t hash, struct slice value)
 {
@@ -150,7 +149,7 @@ MUST_CHECK static int pages_put(struct transaction *txn, uint64_t number, struct
 	return r < 0 ? r : txn_put_map(txn, number, inode, CHUNKS_OF_XATTRS | hash, 0, &map);
 }
 
-/* ---- Changing them -------------------------------------------------------------------------- */
+/* ---- Setting and removing -------------------------------------------------------------------- */
 
 int xattr_drop(struct transaction *txn, uint64_t number, struct inode *inode, const char *name)
 {
@@ -166,7 +165,7 @@ MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct
 {
 	uint8_t item[2 + TREE_NAME_MAX + INLINE_MAX];
 	struct attribute attribute = find(txn->log->index, number, name, NULL);
-	struct item_copy there;
+	struct item_copy existing;
 	size_t size = 0;
 	int r = attribute.result;
 
@@ -175,7 +174,8 @@ MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct
 	invariant(attribute.size <= TREE_NAME_MAX && value.size <= TREE_XATTR_MAX);
 	if (!attribute.found) {
 		attribute.hash = hash64_of(name, attribute.size) & (CHUNKS_OF_XATTRS - 1);
-		while ((r = txn_get(txn, key_of(ITEM_XATTR, number, attribute.hash), &there)) == 0)
+		while ((r = txn_get(txn, key_of(ITEM_XATTR, number, attribute.hash), &existing)) ==
+		       0)
 			attribute.hash++;
 		r = r == -ENOENT ? 0 : r;
 	}
@@ -197,7 +197,7 @@ MUST_CHECK static int xattr_put(struct transaction *txn, uint64_t number, struct
 	return txn_put(txn, key_of(ITEM_XATTR, number, attribute.hash), item, size);
 }
 
-/* An ACL sets the mode, too. If the mode says all of it, that is enough. */
+/* An access ACL also sets the mode, and is not stored if the mode expresses all of it. */
 MUST_CHECK static int set(struct transaction *txn, uint64_t number, struct inode *inode,
 			  const char *name, struct slice value, int flags)
 {
@@ -270,9 +270,9 @@ int tree_removexattr(struct tree *tree, uint64_t number, const char *name)
 	return txn_end(&txn, r);
 }
 
-/* ---- Reading them --------------------------------------------------------------------------- */
+/* ---- Getting and listing --------------------------------------------------------------------- */
 
-/* -ENOENT: its pages are not where they were. */
+/* -ENOENT: retry. */
 MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *name,
 			  struct buf *ret)
 {
@@ -283,7 +283,7 @@ MUST_CHECK static int get(struct tree_index *index, uint64_t inode, const char *
 				  : attribute.result;
 }
 
-/* As for reads of files: what a follower shows stays the same meanwhile, and then it looks where the bytes are now. */
+/* On a follower, pauses replay during the read, and catches up if the value was relocated. */
 MUST_CHECK static int get_followed(struct tree_log *log, uint64_t inode, const char *name,
 				   struct buf *ret)
 {

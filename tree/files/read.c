@@ -1,19 +1,19 @@
-/* Reading the bytes of a file: what its maps say, and over that the pages in memory. */
+/* Reads a file: first the extents of its maps, then its dirty pages on top. Holds file.lock. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "tree/files/files.h"
 
-enum { READ_TRIES_MAX = 8 }; /* times that a sweep may move bytes from under a reader */
+enum { READ_TRIES_MAX = 8 }; /* garbage collection may relocate data during a read */
 
 enum {
 	SPAN_PIECES_MAX = 16,
 	SPAN_SIZE_MIN = 256 << 10,
-	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the longest read of a mount, and its headers */
+	SPAN_SIZE_MAX = (1 << 20) + PAGE_SIZE_, /* the largest FUSE read, plus frame headers */
 };
 
-/* The bytes FROM to TO of a file lie at POINTER. */
+/* The file range [FROM, TO), stored at POINTER. */
 struct piece {
 	uint64_t pointer, from, to;
 };
@@ -24,14 +24,14 @@ static uint64_t piece_end(const struct piece *piece)
 }
 
 /*
- * The bytes from OFFSET to END of a file, on their way to DATA. Pieces that follow each other in a segment, with at most the header
- * of an atom between them, are a span, and are read together.
+ * A read of the file range [OFFSET, END) into DATA. Pieces that only frame headers separate in a
+ * segment form a span, and are read together.
  */
 struct reading {
 	struct file_table *files;
 	uint8_t *data;
 	uint64_t offset, end;
-	struct piece span[SPAN_PIECES_MAX]; /* still to be read */
+	struct piece span[SPAN_PIECES_MAX]; /* pending */
 	unsigned count;
 	int result;
 };
@@ -42,8 +42,8 @@ static uint8_t *destination_of(const struct reading *reading, const struct piece
 }
 
 /*
- * Whether the bytes before END are sealed, and on this disk. Open parts gain more from the kernel's read-ahead. What is elsewhere has
- * a cache of its own, and an error there must not be waited for twice.
+ * Spans pay only for sealed, local data. Open parts gain more from kernel read-ahead, and remote
+ * data has its own cache and must not time out twice.
  */
 static bool is_sealed_here(struct file_table *files, struct engine_segment *segment, uint64_t end)
 {
@@ -53,7 +53,7 @@ static bool is_sealed_here(struct file_table *files, struct engine_segment *segm
 	return end <= info.sealed && info.remote == 0 && !info.asks;
 }
 
-/* A fresh buffer costs a page fault for each 4 KiB, so some are kept. NULL: no memory. */
+/* Buffers are pooled, because a fresh one costs a page fault per 4 KiB. NULL: out of memory. */
 static uint8_t *buffer_take(struct tree_log *log)
 {
 	uint8_t *buffer = NULL;
@@ -71,9 +71,8 @@ static void buffer_give(struct tree_log *log, uint8_t *buffer)
 }
 
 /*
- * The headers keep the pages of a file from meeting those that the engine verifies. So a long span is widened to the engine's
- * pages: it is then one request to the disk, and passes no cache. False: each piece is to be read by itself, which finds the
- * right error.
+ * Frame headers misalign file pages with checksum chunks, so widen a long span to chunk boundaries
+ * and read it in one uncached request. On false, the caller reads each piece to get its error.
  */
 static bool read_span(const struct reading *reading)
 {
@@ -121,7 +120,7 @@ MUST_CHECK static int read_pending(struct reading *reading)
 	return r;
 }
 
-/* The SIZE bytes at POINTER are those of the file from BEGIN on. They lie behind all earlier ones. */
+/* Queues the SIZE bytes at POINTER for file offset BEGIN. Offsets must increase. */
 MUST_CHECK static int read_piece(struct reading *reading, uint64_t pointer, uint64_t begin,
 				 uint64_t size)
 {
@@ -146,7 +145,7 @@ MUST_CHECK static int read_piece(struct reading *reading, uint64_t pointer, uint
 	return r;
 }
 
-/* The bytes of the file from FROM to TO are zeros, as far as they are read. */
+/* Zeroes the part of the file range [FROM, TO) that overlaps the read. */
 static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to)
 {
 	from = from > reading->offset ? from : reading->offset;
@@ -155,7 +154,7 @@ static void read_zeros(const struct reading *reading, uint64_t from, uint64_t to
 		memset(reading->data + (from - reading->offset), 0, (size_t)(to - from));
 }
 
-/* L: what the maps of INODE say. */
+/* Reads the logged contents of INODE. */
 MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
 {
 	uint64_t known = reading->offset;
@@ -178,7 +177,7 @@ MUST_CHECK static int read_stored(struct reading *reading, uint64_t inode)
 	return r < 0 ? r : read_pending(reading);
 }
 
-/* What is in memory takes the place of what is stored. */
+/* Overlays a dirty page. */
 static bool read_page(void *arg, uint64_t number, struct page *page)
 {
 	struct reading *reading = arg;
@@ -214,16 +213,15 @@ int file_read(struct file_table *files, const struct file *file, uint8_t *data, 
 	return r == -ENOENT && !files->log->options->follows ? -EIO : r;
 }
 
-/* L */
 MUST_CHECK static int read_file(struct file_table *files, const struct file *file, void *data,
 				size_t size, uint64_t offset, size_t *ret)
 {
-	struct inode there;
-	int r = file_inode(files, file, &there);
+	struct inode existing;
+	int r = file_inode(files, file, &existing);
 
-	if (r == 0 && offset < there.size) {
-		if (size > there.size - offset)
-			size = (size_t)(there.size - offset);
+	if (r == 0 && offset < existing.size) {
+		if (size > existing.size - offset)
+			size = (size_t)(existing.size - offset);
 		r = file_read(files, file, data, size, offset);
 		if (r == 0)
 			*ret = size;
@@ -231,7 +229,7 @@ MUST_CHECK static int read_file(struct file_table *files, const struct file *fil
 	return r;
 }
 
-/* L: what is shown stays the same meanwhile. If the writer has removed a segment, its changes say where the bytes are now. */
+/* On a follower, pauses replay during the read, and catches up if the data was relocated. */
 MUST_CHECK static int read_followed(struct file_table *files, const struct file *file, void *data,
 				    size_t size, uint64_t offset, size_t *ret)
 {

@@ -1,4 +1,4 @@
-/* The table of files in memory, and their pages. */
+/* The open-file table, the writeback queue, and the dirty pages of each file. */
 #include "tree/files/files.h"
 
 #include <errno.h>
@@ -60,7 +60,7 @@ size_t files_size(const struct file_table *files)
 
 /* ---- The table ------------------------------------------------------------------------------ */
 
-/* L */
+/* Requires file_table.lock. */
 static struct file *find(struct file_table *files, uint64_t inode)
 {
 	return HASH_ENTRY(hash_table_find(&files->by_inode, &inode, sizeof(inode)), struct file,
@@ -144,7 +144,7 @@ bool file_is_held(struct file_table *files, uint64_t inode)
 	return held;
 }
 
-/* ---- Which have pages ----------------------------------------------------------------------- */
+/* ---- Dirty files ----------------------------------------------------------------------------- */
 
 void file_note_dirty(struct file_table *files, struct file *file)
 {
@@ -212,9 +212,9 @@ void files_account(struct file_table *files, struct tree_dirty *ret)
 	(void)pthread_mutex_unlock(&files->lock);
 }
 
-/* ---- Pages ---------------------------------------------------------------------------------- */
+/* ---- Dirty pages, under file.lock ------------------------------------------------------------ */
 
-/* L: where the chunk NUMBER is or would be. */
+/* Returns the position of chunk NUMBER, or where to insert it. */
 static size_t chunk_at(const struct file *file, uint64_t number)
 {
 	size_t low = 0, high = file->chunk_count;
@@ -233,7 +233,7 @@ static bool is_chunk(const struct file *file, size_t at, uint64_t number)
 	return at < file->chunk_count && file->chunks[at]->number == number;
 }
 
-static bool is_there(const struct page *page)
+static bool is_dirty(const struct page *page)
 {
 	return page->bytes || page->pointer;
 }
@@ -244,10 +244,10 @@ struct page *file_page(const struct file *file, uint64_t page)
 	if (!is_chunk(file, at, page / CHUNK_PAGES))
 		return NULL;
 	struct page *found = &file->chunks[at]->pages[page % CHUNK_PAGES];
-	return is_there(found) ? found : NULL;
+	return is_dirty(found) ? found : NULL;
 }
 
-/* L: a chunk without a page goes with the next page that is dropped. */
+/* If the chunk stays empty, a later drop_pages() frees it. */
 static int chunk_make(struct file_table *files, struct file *file, uint64_t number)
 {
 	size_t at = chunk_at(file, number);
@@ -274,7 +274,7 @@ static int chunk_make(struct file_table *files, struct file *file, uint64_t numb
 	return 0;
 }
 
-/* L: PAGE of CHUNK is not in memory any more. */
+/* Makes PAGE clean, and releases its memory or its pin. */
 static void page_clear(struct file_table *files, struct file *file, struct chunk *chunk,
 		       struct page *page)
 {
@@ -284,7 +284,7 @@ static void page_clear(struct file_table *files, struct file *file, struct chunk
 		data_unstage(files->log, page->pointer, 1);
 		file->staged_pages--;
 	}
-	if (is_there(page)) {
+	if (is_dirty(page)) {
 		chunk->count--;
 		atomic_fetch_sub(&files->pages, 1);
 	}
@@ -292,7 +292,7 @@ static void page_clear(struct file_table *files, struct file *file, struct chunk
 	*page = (struct page){0};
 }
 
-/* L: the same for a page that no map will have. If it was placed, these bytes are garbage. */
+/* Likewise for a page that will never be mapped. If it was staged, that data is now garbage. */
 static void page_discard(struct file_table *files, struct file *file, struct chunk *chunk,
 			 struct page *page)
 {
@@ -350,7 +350,7 @@ void file_each_page(const struct file *file, uint64_t first, file_page_fn *fn, v
 		struct chunk *chunk = file->chunks[i];
 		for (unsigned j = 0; j < CHUNK_PAGES; j++) {
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
-			if (is_there(&chunk->pages[j]) && number >= first &&
+			if (is_dirty(&chunk->pages[j]) && number >= first &&
 			    !fn(arg, number, &chunk->pages[j]))
 				return;
 		}
@@ -370,7 +370,7 @@ static void drop_pages(struct file_table *files, struct file *file, uint64_t fir
 		for (unsigned j = 0; j < CHUNK_PAGES; j++) {
 			struct page *page = &chunk->pages[j];
 			uint64_t number = chunk->number * CHUNK_PAGES + j;
-			if (is_there(page) && number >= first && fn(arg, number, page))
+			if (is_dirty(page) && number >= first && fn(arg, number, page))
 				end(files, file, chunk, page);
 		}
 		if (chunk->count) {

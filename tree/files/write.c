@@ -1,4 +1,4 @@
-/* What changes the bytes of a file: writing, cutting, holes. */
+/* Writes, truncates and punches holes. Every function requires file.lock. */
 #include <errno.h>
 #include <linux/falloc.h>
 #include <stdlib.h>
@@ -13,7 +13,7 @@ static uint64_t range_end(const struct range *range)
 	return range->offset + range->size;
 }
 
-/* L: the bytes that the page NUMBER has now, zeros behind the end of the file. */
+/* Reads the current contents of page NUMBER, padded with zeros beyond the end of the file. */
 MUST_CHECK static int page_load(struct file_table *files, const struct file *file, uint64_t number,
 				uint64_t size, uint8_t *bytes)
 {
@@ -37,7 +37,7 @@ static bool is_unfilled(void *arg, uint64_t number, struct page *page)
 	return page->unfilled;
 }
 
-/* L: the page NUMBER is NEW. What is in RANGE is still to be written. */
+/* Makes page NUMBER NEW, and loads its contents unless RANGE will overwrite all of them. */
 MUST_CHECK static int page_make(struct file_table *files, struct file *file, uint64_t number,
 				uint64_t size, const struct range *range)
 {
@@ -46,24 +46,24 @@ MUST_CHECK static int page_make(struct file_table *files, struct file *file, uin
 	struct page *page;
 	int r = 0;
 
-	const struct page *there = file_page(file, number);
-	if (there && there->bytes)
+	const struct page *existing = file_page(file, number);
+	if (existing && existing->bytes)
 		return 0;
-	/* A placed page keeps its bytes, in case the write fails. */
-	bool whole = !there && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
+	/* A staged page is always loaded, in case the write fails. */
+	bool whole = !existing && begin >= range->offset && begin + PAGE_SIZE_ <= range_end(range);
 	if (!whole)
 		r = page_load(files, file, number, size, old);
 	if (r == 0)
 		r = file_page_make(files, file, number, &page);
 	if (r < 0)
 		return r;
-	page->unfilled = !there;
+	page->unfilled = !existing;
 	if (!whole)
 		memcpy(page->bytes, old, PAGE_SIZE_);
 	return 0;
 }
 
-/* L: all pages of RANGE are. After an error, the caller drops those that are unfilled. */
+/* Makes all pages of RANGE NEW. After an error, the caller drops the unfilled ones. */
 MUST_CHECK static int pages_make(struct file_table *files, struct file *file, uint64_t size,
 				 const struct range *range)
 {
@@ -76,7 +76,7 @@ MUST_CHECK static int pages_make(struct file_table *files, struct file *file, ui
 	return r;
 }
 
-/* L: DATA goes to RANGE, whose pages are in memory. */
+/* Copies DATA, or zeros if it is NULL, into the NEW pages of RANGE. */
 static void pages_fill(struct file *file, const struct range *range, const uint8_t *data)
 {
 	for (uint64_t done = 0; done < range->size;) {
@@ -94,7 +94,7 @@ static void pages_fill(struct file *file, const struct range *range, const uint8
 	}
 }
 
-/* L: the file is changed now, and ends at SIZE. */
+/* Records the new size and times, and queues the file for writeback. */
 static void note_written(struct file_table *files, struct file *file, uint64_t size)
 {
 	file->size = size;
@@ -103,7 +103,7 @@ static void note_written(struct file_table *files, struct file *file, uint64_t s
 	file_note_dirty(files, file);
 }
 
-/* L: the COUNT pages from FIRST on are placed, with the bytes of DATA; or none of them is. */
+/* Stages DATA as COUNT pages starting at FIRST: all of them, or none. */
 MUST_CHECK static int pages_stage(struct file_table *files, struct file *file, uint64_t first,
 				  size_t count, const uint8_t *data)
 {
@@ -128,7 +128,7 @@ MUST_CHECK static int pages_stage(struct file_table *files, struct file *file, u
 	return r;
 }
 
-/* The whole pages of RANGE, if they are placed at once; else none. */
+/* Returns the whole pages of RANGE if they should be staged at once, or else an empty range. */
 static struct range long_part(const struct range *range)
 {
 	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_;
@@ -165,12 +165,12 @@ int file_write(struct file_table *files, struct file *file, const struct inode *
 	return 0;
 }
 
-/* ---- Cutting -------------------------------------------------------------------------------- */
+/* ---- Truncating ------------------------------------------------------------------------------ */
 
-/* The chunks behind a given one that have maps: the last of them, as many as one change drops. */
+/* The last mapped chunks of a file, as many as one transaction can delete. */
 struct chunks {
 	uint64_t numbers[TXN_ITEMS_MAX / 2];
-	size_t count; /* of all; the array is a ring */
+	size_t count; /* chunks seen; NUMBERS is a ring */
 };
 
 static bool note_chunk(void *arg, const struct item *item)
@@ -182,7 +182,7 @@ static bool note_chunk(void *arg, const struct item *item)
 	return true;
 }
 
-/* L: drops maps from the end on, as many as a change takes, and ends the file before them. 1: there may be more. */
+/* Deletes the last extent maps and shrinks the file to match. Returns 1 if more may remain. */
 MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file,
 			       uint64_t first_gone)
 {
@@ -221,7 +221,7 @@ MUST_CHECK static int cut_maps(struct file_table *files, const struct file *file
 	return r < 0 ? r : 1;
 }
 
-/* L: the last change of a cut: the chunk in which the file ends, and its size. */
+/* The last transaction of a truncation: trims the final chunk, and sets the size. */
 MUST_CHECK static int set_end(struct file_table *files, const struct file *file, uint64_t size)
 {
 	uint64_t chunk = size / CHUNK_SIZE;
@@ -249,7 +249,7 @@ MUST_CHECK static int set_end(struct file_table *files, const struct file *file,
 	return txn_end(&txn, r);
 }
 
-/* L: pages behind SIZE are not needed any more, nor is the end of the last one. */
+/* Discards dirty data beyond SIZE. */
 static void cut_pages(struct file_table *files, struct file *file, uint64_t size)
 {
 	uint64_t first = (size + PAGE_SIZE_ - 1) / PAGE_SIZE_;
@@ -279,7 +279,7 @@ int file_truncate(struct file_table *files, struct file *file, uint64_t size)
 		atomic_store(&file->rewritten, true);
 	if (file->written && size < inode.size) {
 		cut_pages(files, file, size);
-		/* What the log has behind SIZE goes first, and then the file is shorter. */
+		/* The logged size must not shrink before the extents beyond it are deleted. */
 		file->size = logged.size > size ? logged.size : size;
 	}
 	r = writeback_file(files, file);
@@ -301,7 +301,7 @@ static bool note_first_chunk(void *arg, const struct item *item)
 	return false;
 }
 
-/* L: returns in RET the first page of the next chunk after CHUNK that has an extent map. */
+/* Returns in RET the first page of the next chunk after CHUNK that has an extent map. */
 MUST_CHECK static int skip_hole(struct file_table *files, const struct file *file, uint64_t chunk,
 				uint64_t *ret)
 {
@@ -313,7 +313,7 @@ MUST_CHECK static int skip_hole(struct file_table *files, const struct file *fil
 	return r;
 }
 
-/* L: whole chunks or parts of them, from the page FIRST on, become a hole. RET is the first page that is left. */
+/* Unmaps the part of the pages [FIRST, END) that lies in one chunk. RET is where to continue. */
 MUST_CHECK static int clear_pages(struct file_table *files, const struct file *file, uint64_t first,
 				  uint64_t end, uint64_t *ret)
 {
@@ -344,13 +344,13 @@ MUST_CHECK static int clear_pages(struct file_table *files, const struct file *f
 	return txn_end(&txn, r);
 }
 
-/* L: RANGE reads as zeros; it ends within the file. */
+/* Zeroes RANGE, which lies within the file. Whole pages become a hole. */
 MUST_CHECK static int zero_range(struct file_table *files, struct file *file,
 				 const struct inode *inode, const struct range *range)
 {
 	uint64_t first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
 		 end = range_end(range) / PAGE_SIZE_;
-	/* The last page may be cut by the end of the file. */
+	/* A partial page at the end of the file counts as whole. */
 	if (range_end(range) == inode->size)
 		end = (range_end(range) + PAGE_SIZE_ - 1) / PAGE_SIZE_;
 	if (first >= end)

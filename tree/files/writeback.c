@@ -1,8 +1,6 @@
 /*
- * The bytes of files, from the pages in memory to the segments of the engine.
- *
- * Pages take one of two ways to the log. A few go into a change itself, so that an fsync has one segment to flush. More
- * of them are placed first, that is, appended to a segment of the class TREE_DATA, and then a change says where they are.
+ * Writeback of dirty pages, under file.lock. A few pages are embedded in the transaction, so that
+ * an fsync flushes only one segment. More are staged in a data segment first, and then mapped.
  */
 #include <errno.h>
 #include <string.h>
@@ -13,10 +11,10 @@
 
 enum {
 	EMBED_SIZE_MAX = 64 << 10,
-	COMMIT_FIRST_PAGES = 256, /* placed pages of a file that are worth a flush of their own */
+	COMMIT_FIRST_PAGES = 256, /* staged pages that justify a separate flush */
 };
 
-/* ---- What the log says ---------------------------------------------------------------------- */
+/* ---- Attributes of dirty files --------------------------------------------------------------- */
 
 static void overlay(const struct file *file, struct inode *inode)
 {
@@ -48,9 +46,9 @@ int file_attr(struct file_table *files, uint64_t number, struct inode *ret, bool
 	if (r == 0 && S_ISREG(ret->mode) && file->written) {
 		bool is_new = ret->stored == 0;
 		overlay(file, ret);
-		/* Tools take a file with less than its size for one with holes. */
+		/* Count dirty pages as allocated, or tools would take the file for sparse. */
 		file_each_page(file, 0, count_page, &ret->stored);
-		/* A new file without holes: the log will say the same of it. The kernel need not ask again. */
+		/* For a new, dense file the count is exact, so the kernel may cache it. */
 		*ret_settled = is_new && ret->stored >= ret->size;
 		if (*ret_settled)
 			ret->stored = ret->size;
@@ -71,15 +69,15 @@ int file_inode(struct file_table *files, const struct file *file, struct inode *
 	return 0;
 }
 
-/* ---- Placing -------------------------------------------------------------------------------- */
+/* ---- Staging --------------------------------------------------------------------------------- */
 
-/* New pages that follow each other in the file, up to an atom of them. */
+/* Consecutive NEW pages, collected for one frame. */
 struct staging {
 	struct file_table *files;
 	struct file *file;
 	struct iovec iov[STAGE_PAGES_MAX];
 	int count;
-	uint64_t next; /* the page behind them */
+	uint64_t next; /* the page after them */
 	int result;
 };
 
@@ -117,7 +115,7 @@ static bool stage_page(void *arg, uint64_t number, struct page *page)
 	return true;
 }
 
-/* L: every page gets its place in a DATA segment. */
+/* Appends every NEW page to the data segment. */
 MUST_CHECK static int stage_all(struct file_table *files, struct file *file)
 {
 	struct staging staging = {.files = files, .file = file};
@@ -127,18 +125,18 @@ MUST_CHECK static int stage_all(struct file_table *files, struct file *file)
 
 /* ---- Mapping -------------------------------------------------------------------------------- */
 
-/* What a change says of the pages that it takes. */
+/* Builds the extent maps of one writeback transaction. */
 struct mapping {
 	struct transaction *txn;
 	struct file *file;
 	struct inode inode;
-	struct extent_map map; /* of CHUNK, as the change will have it */
+	struct extent_map map; /* the new map of CHUNK */
 	uint64_t chunk;
 	uint64_t stored;      /* bytes that MAP covered before */
-	bool open;            /* MAP is being changed */
-	struct extent extent; /* the last pages, which may go on; none: pages is 0 */
-	uint64_t end;         /* all pages before it are in the change */
-	bool full;            /* which takes no more */
+	bool open;            /* MAP is loaded */
+	struct extent extent; /* being extended; unused if it has no pages */
+	uint64_t end;         /* all earlier pages are in the transaction */
+	bool full;            /* the transaction takes no more */
 	int result;
 };
 
@@ -159,7 +157,7 @@ static int chunk_end(struct mapping *mapping)
 			   mapping->stored, &mapping->map);
 }
 
-/* Whether another chunk still fits beside the last one and the inode, with the names of the segments into which all three point. */
+/* Whether the current map, one more and the inode still fit, with their segment declarations. */
 static bool fits_another_chunk(const struct transaction *txn)
 {
 	enum { NAMES_SIZE = 3 * CHUNK_PAGES * (ITEM_HEADER_SIZE + sizeof(struct uuid) + 1) };
@@ -227,7 +225,7 @@ static bool map_page(void *arg, uint64_t number, struct page *page)
 	return true;
 }
 
-/* L: one change for as many pages as it takes. When it had all of them, FILE is not WRITTEN any more. */
+/* Maps as many pages as fit in one transaction. Clears file.written after the last page. */
 MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 {
 	struct transaction txn;
@@ -246,7 +244,7 @@ MUST_CHECK static int map_some(struct file_table *files, struct file *file)
 	if (r == 0) {
 		uint64_t size = mapping.inode.size, end = mapping.end * PAGE_SIZE_;
 		overlay(file, &mapping.inode);
-		/* Behind the last page of this change the others are still to come. */
+		/* The logged size must not cover pages that are not logged yet. */
 		if (mapping.full)
 			mapping.inode.size = end > size ? end : size;
 		r = txn_put_inode(&txn, file->inode, &mapping.inode);
@@ -289,7 +287,7 @@ int writeback_file(struct file_table *files, struct file *file)
 		r = map_some(files, file);
 	if (r != -ESTALE)
 		return r;
-	/* It was removed meanwhile. */
+	/* The file has been deleted. */
 	file_drop_pages(files, file, 0, every_page, NULL);
 	file_set_written(files, file, false);
 	return 0;
@@ -307,7 +305,7 @@ int writeback_inode(struct file_table *files, uint64_t inode)
 	return r;
 }
 
-/* writeback_lock */
+/* Requires writeback_lock. */
 MUST_CHECK static int flush_oldest(struct file_table *files, bool background)
 {
 	struct file *file = files_oldest(files);

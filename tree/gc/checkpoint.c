@@ -1,18 +1,15 @@
 /*
- * Checkpoints. Items in memory are written to a run, so that a mount need not replay the changes that made them.
+ * Checkpoints write the memtable to a run, which bounds memory and replay. All under gc.lock:
  *
- *  1. The table in memory is frozen, and changes go to another one. Replay will begin behind the last change in it.
- *  2. It is merged with the newest runs, as long as these are not larger than what came before, into a new run. So there are
- *     few runs, and each item is written a few times only.
- *  3. When the new run is durable, and all to which its items point, the log goes on in a new segment, whose Head names the
- *     runs that count now. At once it goes on in another one, so that two Heads name them, of which one may be damaged.
- *  4. When that Head is durable, every segment goes that it does not need. It needs its runs, the log behind its replay point,
- *     and every segment into which one of these points.
+ *  1. Freeze the memtable. The end of its last transaction will be the new replay point.
+ *  2. Compact it with each of the newest runs that is no larger than the inputs so far.
+ *  3. Once the run and its data are durable, rotate the log twice. Two headers then name the
+ *     new run set, so that one of them may be corrupted.
+ *  4. Once they are durable, remove dead segments. Live are the runs, the log after the replay
+ *     point, and every segment into which either points.
  *
- * The rule in 4 counts changes, not items: a change that is replayed needs the bytes to which it points, even if a later one
- * has taken its place.
- *
- * If something fails, the frozen table stays, and the next checkpoint goes on with it.
+ * Step 4 considers transactions, not items: replay needs the data of a transaction even if a later
+ * one has overwritten it. After a failure, the next checkpoint reuses the frozen memtable.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -21,7 +18,7 @@
 #include "base/mutation.h"
 #include "tree/gc/collector.h"
 
-/* One is due when so much is in memory, or would be replayed. */
+/* A checkpoint is due when the memtable or the log to replay exceeds its limit. */
 enum { ITEMS_SIZE = 32 << 20, LOG_SIZE = 128 << 20 };
 
 bool checkpoint_is_due(const struct collector *gc)
@@ -46,7 +43,7 @@ bool compaction_claim(struct collector *gc)
 
 /* ---- Freezing ------------------------------------------------------------------------------- */
 
-/* log.lock: what a merge has to keep: the present, and what each snapshot of this moment sees. */
+/* Under log.lock: lists the states that compaction must preserve: the present and each snapshot. */
 MUST_CHECK static int collect_read_points(struct collector *gc)
 {
 	uint64_t *read_points = malloc((gc->index->snapshot_count + 1) * sizeof(*read_points));
@@ -61,7 +58,7 @@ MUST_CHECK static int collect_read_points(struct collector *gc)
 	return 0;
 }
 
-/* log.lock: changes name segments again from now on, since a mount will not see what named them before. */
+/* Under log.lock: replay will not see earlier declarations, so transactions must repeat them. */
 static void reset_declarations(struct collector *gc)
 {
 	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
@@ -71,7 +68,7 @@ static void reset_declarations(struct collector *gc)
 	}
 }
 
-/* log.lock: FRESH takes the place of the table in memory. */
+/* Under log.lock: step 1. */
 MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
 {
 	int r = collect_read_points(gc);
@@ -88,7 +85,7 @@ MUST_CHECK static int freeze(struct collector *gc, struct memtable *fresh)
 	return 0;
 }
 
-/* gc.lock: 1: there is a frozen table; 0: the tree has no log yet. */
+/* Returns 1 if there is now a frozen memtable, or 0 if the tree has no log yet. */
 MUST_CHECK static int begin(struct collector *gc)
 {
 	struct memtable *fresh;
@@ -111,13 +108,13 @@ MUST_CHECK static int begin(struct collector *gc)
 	return r < 0 ? r : has_log;
 }
 
-/* ---- Merging -------------------------------------------------------------------------------- */
+/* ---- Compaction ------------------------------------------------------------------------------ */
 
-/* gc.lock: how many of the newest runs are merged with the frozen table. */
+/* Returns how many of the newest runs to compact with the frozen memtable. */
 static unsigned runs_to_compact(const struct collector *gc, enum compaction compaction)
 {
 	const struct run_set *set = gc->index->run_set;
-	uint64_t size = memtable_size(gc->index->frozen) / 2; /* what it takes as a run, about */
+	uint64_t size = memtable_size(gc->index->frozen) / 2; /* estimated size as a run */
 	const uint64_t size_max = compaction == COMPACT_SMALL ? ITEMS_SIZE : UINT64_MAX;
 	unsigned count = 0;
 
@@ -167,7 +164,7 @@ MUST_CHECK static int write_merged(struct collector *gc, struct merge *merge, bo
 	return r;
 }
 
-/* gc.lock: the frozen table and the newest COUNT runs as one run; NULL if nothing is left of them. */
+/* Merges the frozen memtable and the newest COUNT runs. RET is NULL if no item survives. */
 MUST_CHECK static int compact(struct collector *gc, unsigned count, struct relocation *relocation,
 			      struct run **ret)
 {
@@ -192,15 +189,15 @@ MUST_CHECK static int compact(struct collector *gc, unsigned count, struct reloc
 	return r;
 }
 
-/* ---- The new Head --------------------------------------------------------------------------- */
+/* ---- Publishing ------------------------------------------------------------------------------ */
 
-/* gc.lock: RUN (may be NULL) takes the place of the frozen table and of the newest COUNT runs. Its Head is durable. */
+/* Step 3: durably replaces the frozen memtable and the newest COUNT runs by RUN, if any. */
 MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned count)
 {
 	struct memtable *frozen = NULL;
 	struct run_set *set;
 
-	int r = log_commit(gc->log, true, NULL, NULL); /* with the bytes that RUN points to */
+	int r = log_commit(gc->log, true, NULL, NULL); /* includes relocated data */
 	if (r == 0)
 		r = run_set_new(run, gc->index->run_set, count, &set);
 	if (r < 0)
@@ -212,7 +209,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 		gc->log->replay = gc->frozen_at;
 		r = log_rotate(gc->log);
 	}
-	/* A disk that has no room for the second Head must get its space back all the same. */
+	/* A disk too full for the second header must still get its space back. */
 	const bool flushes = r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED);
 	int second = flushes ? log_commit_local(gc->log) : 0;
 	if (flushes && second == 0)
@@ -225,7 +222,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	if (r == 0)
 		report_failure(
 			gc->log, second, "the second record of a checkpoint cannot be written",
-			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` writes both anew");
+			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` rewrites both");
 	return r;
 }
 
@@ -269,7 +266,7 @@ static bool is_run_of(const struct run_set *set, const struct uuid *uuid)
 	return false;
 }
 
-/* log.lock, after gc_count_live(): whether a mount would need the segment, of which the tree knows KNOWN; NULL: nothing. */
+/* Under log.lock, after gc_count_live(). KNOWN is the segment's table entry, or NULL. */
 static bool is_live(const struct collector *gc, const struct engine_segment_info *info,
 		    const struct tree_segment *known)
 {
@@ -290,16 +287,16 @@ static bool is_live(const struct collector *gc, const struct engine_segment_info
 	return known->last_reference > gc->log->replay.seq && !mutated(MUTATE_TREE_REMOVES_POINTED);
 }
 
-/* Whether the segment may go, of which the tree knows KNOWN. Nobody reads it from then on. */
+/* If the segment is dead, hides it from readers and returns true. */
 static bool detach_if_dead(struct collector *gc, const struct engine_segment_info *info,
 			   struct tree_segment *known)
 {
 	(void)pthread_mutex_lock(&gc->log->lock);
 	bool live = is_live(gc, info, known);
 	(void)pthread_mutex_unlock(&gc->log->lock);
-	if (live) /* mostly, and then no writer has to wait */
+	if (live) /* the common case, which must not block appends */
 		return false;
-	/* A segment of data that somebody has just begun is tree->data when he gives this lock back. */
+	/* A data segment that is being created becomes log.data before data_lock is released. */
 	(void)pthread_mutex_lock(&gc->log->data_lock);
 	(void)pthread_mutex_lock(&gc->log->lock);
 	live = is_live(gc, info, known);
@@ -310,7 +307,7 @@ static bool detach_if_dead(struct collector *gc, const struct engine_segment_inf
 	return !live;
 }
 
-/* gc.lock */
+/* Step 4. */
 static void remove_dead_segments(struct collector *gc)
 {
 	struct engine_segment_info info;
@@ -321,16 +318,16 @@ static void remove_dead_segments(struct collector *gc)
 	while ((segment = engine_segment_next(gc->engine, number))) {
 		number = engine_segment_number(segment);
 		engine_segment_info(gc->engine, segment, &info);
-		/* Small files of an earlier version are the tree's once it has adopted them. */
+		/* After the import, the auxiliary segments of 0.1.0 belong to the tree. */
 		bool ours = engine_class_is_tree(info.class) ||
 			    (info.class == ENGINE_CLASS_META && index_has_space(gc->index));
-		/* If it stays, the next checkpoint removes it. */
+		/* After a failure, the next checkpoint retries. */
 		if (ours && detach_if_dead(gc, &info, segment_by_uuid(gc->index, &info.uuid, &at)))
 			(void)!engine_segment_remove(gc->engine, segment);
 	}
 }
 
-/* ---- All of it ------------------------------------------------------------------------------ */
+/* ---- Entry points ---------------------------------------------------------------------------- */
 
 int checkpoint(struct collector *gc, enum compaction compaction, struct relocation *relocation)
 {
@@ -348,7 +345,7 @@ int checkpoint(struct collector *gc, enum compaction compaction, struct relocati
 		r = publish(gc, run, count);
 	if (r == 0)
 		remove_dead_segments(gc);
-	/* A run that came to nothing takes space, and the disk may be full. */
+	/* Remove an unpublished run at once, because the disk may be full. */
 	else if (run && !is_run_of(gc->index->run_set, &run->name.uuid))
 		(void)!engine_segment_remove(gc->engine, run->segment);
 	run_put(run);

@@ -1,15 +1,14 @@
 /*
- * Giving space back. What was deleted or overwritten leaves bytes in segments that others still need.
+ * Garbage collection reclaims segments that are only partly live. All under gc.lock:
  *
- *  1. A checkpoint merges all runs. What nobody sees any more is gone then, and so are the segments that had nothing else. The
- *     runs now say exactly what is needed of each segment.
- *  2. If much is still stored for nothing, segments that are mostly garbage are chosen as victims, and all runs are merged
- *     once more. What items need of victims is moved meanwhile, so that no run points there any more.
- *  3. Others have gone on making changes, and these have copied old maps. Each such map gets the new addresses by a change.
- *  4. Another checkpoint ends the replay of the old maps, and removes the victims.
+ *  1. Compact all runs. This removes dead segments, and yields the live bytes of the others.
+ *  2. If much garbage remains, choose mostly dead segments as victims. Compact again, and
+ *     relocate their live data on the way, so that no run points into them.
+ *  3. Concurrent transactions have copied old extents. Rewrite each such map in a transaction.
+ *  4. A last checkpoint moves the replay point past the old maps, and removes the victims.
  *
- * A map that step 3 misses keeps its victim until the next sweep. That costs space and never data, since the checkpoint alone
- * decides what may go.
+ * A map that step 3 misses keeps its victim until the next collection. That costs space but never
+ * data, because only a checkpoint decides which segments are dead.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -18,11 +17,11 @@
 #include "tree/gc/collector.h"
 
 enum {
-	VICTIM_PERCENT = 60,          /* a segment of which less is needed is emptied */
-	VICTIM_SIZE_ALWAYS = 4 << 20, /* or one that is so short */
+	VICTIM_PERCENT = 60,          /* a segment with a smaller live share is a victim */
+	VICTIM_SIZE_ALWAYS = 4 << 20, /* and so is any segment below this size */
 };
 
-/* A sweep is worth its writing when so much more is stored than is needed. */
+/* Less garbage than this does not justify a collection. */
 #define GARBAGE_MIN ((uint64_t)64 << 20)
 
 int gc_new(struct file_table *files, struct collector **ret)
@@ -50,7 +49,7 @@ void gc_free(struct collector *gc)
 
 /* ---- Victims -------------------------------------------------------------------------------- */
 
-/* Bytes of the tree's segments. */
+/* Returns the total size of the tree's segments. */
 static uint64_t count_stored(struct collector *gc)
 {
 	struct engine_segment_info info;
@@ -67,7 +66,7 @@ static uint64_t count_stored(struct collector *gc)
 	return stored;
 }
 
-/* log.lock: whether what runs need of SEGMENT is worth moving. The log that a mount would replay stays in any case. */
+/* Requires log.lock. Log segments that replay still needs are never victims. */
 static bool is_victim(struct collector *gc, struct tree_segment *segment)
 {
 	struct engine_segment_info info;
@@ -80,7 +79,7 @@ static bool is_victim(struct collector *gc, struct tree_segment *segment)
 				   info.length < VICTIM_SIZE_ALWAYS);
 }
 
-/* gc.lock, after a checkpoint: as many as fit into half of what is free. False: there is none. */
+/* Marks victims whose live data fits in half of the free space. Returns false if there are none. */
 static bool choose_victims(struct collector *gc)
 {
 	struct engine_stats stats;
@@ -102,9 +101,9 @@ static bool choose_victims(struct collector *gc)
 	return any;
 }
 
-/* ---- The sweep ------------------------------------------------------------------------------ */
+/* ---- Collecting ------------------------------------------------------------------------------ */
 
-/* gc.lock: the segment where pages go may be mostly garbage itself. */
+/* Ends the open data segment if it is mostly garbage, so that it can become a victim. */
 MUST_CHECK static int end_garbage(struct collector *gc)
 {
 	struct engine_segment_info info;
@@ -118,7 +117,7 @@ MUST_CHECK static int end_garbage(struct collector *gc)
 	return data->live * 100 < info.length * VICTIM_PERCENT ? data_segment_end(gc->log) : 0;
 }
 
-/* gc.lock: steps 2 to 4. */
+/* Steps 2 to 4. */
 MUST_CHECK static int empty_victims(struct collector *gc)
 {
 	struct relocation *relocation = NULL;
@@ -133,7 +132,6 @@ MUST_CHECK static int empty_victims(struct collector *gc)
 	return r == 0 && changed ? checkpoint(gc, COMPACT_NEWEST, NULL) : r;
 }
 
-/* gc.lock */
 MUST_CHECK static int collect(struct collector *gc, bool always)
 {
 	int r = checkpoint(gc, COMPACT_ALL, NULL);
@@ -153,7 +151,7 @@ int gc_run(struct collector *gc, bool always)
 	if (gc->log->read_only)
 		return -EROFS;
 	(void)pthread_mutex_lock(&gc->lock);
-	atomic_store(&gc->log->garbage, 0); /* what fails is tried again when more has changed */
+	atomic_store(&gc->log->garbage, 0); /* a failure is retried when there is more garbage */
 	if (always || count_stored(gc) > GARBAGE_MIN)
 		r = collect(gc, always);
 	(void)pthread_mutex_unlock(&gc->lock);

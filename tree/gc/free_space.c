@@ -1,18 +1,18 @@
 /*
- * Whether the disk has room. Bytes of files wait in memory, and whoever wrote them has been told that all is well: so the
- * disk is asked before they are accepted. It is not asked each time, and some room is left for the log itself.
+ * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
+ * checked first. One check grants credit for many writes, and leaves a reserve.
  */
 #include <errno.h>
 
 #include "tree/gc/collector.h"
 
-/* Given without looking again; what is in memory by then may be as much. */
+/* The most that is granted between two checks of the disk. */
 #define CREDIT_MAX ((int64_t)16 << 20)
 
-/* Of items in memory; much more than a checkpoint waits for. */
+/* Hard limit on the memtable, far above the size at which a checkpoint is due. */
 enum { ITEMS_SIZE_MAX = 128 << 20 };
 
-/* What is left for removing files, and for a sweep, which writes before it removes: runs, and two segments of data. */
+/* The reserve for deletions and for garbage collection, which writes before it frees. */
 static uint64_t reserved_size(struct collector *gc, uint64_t total)
 {
 	return 2 * data_segment_max(total) + atomic_load(&gc->runs_size);
@@ -50,7 +50,7 @@ int free_space_check(struct collector *gc, uint64_t size)
 
 int free_space_take(struct collector *gc, uint64_t size)
 {
-	/* Whoever makes files faster than checkpoints write them waits for one. */
+	/* Stall a caller that creates items faster than checkpoints write them. */
 	if (atomic_load(&gc->index->memtable_size) > ITEMS_SIZE_MAX) {
 		int r = checkpoint_run(gc, false);
 		if (r < 0)
@@ -61,7 +61,7 @@ int free_space_take(struct collector *gc, uint64_t size)
 	int r = free_space_check(gc, size);
 	if (r != -ENOSPC)
 		return r;
-	/* What was removed may give room, but looking for it takes time: once a second. */
+	/* Garbage collection may free space, but is slow: try it at most once a second. */
 	long long now = inode_now_ns(), last = atomic_load(&gc->last_forced_ns);
 	if (now - last < 1000000000 ||
 	    !atomic_compare_exchange_strong(&gc->last_forced_ns, &last, now))

@@ -1,20 +1,20 @@
-/* Copies what files need out of the victims of a sweep (sweep.c), and lets their maps point to the copies. */
+/* Copies live data out of the victims of garbage collection, and points extents at the copies. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "tree/gc/collector.h"
 
-/* ---- The bytes of an item ------------------------------------------------------------------- */
+/* ---- Relocating one item --------------------------------------------------------------------- */
 
-/* Of so many pages the new places are known. Whoever shares others gets bytes of his own. */
+/* Limit on remembered pages. Beyond it, a shared page may be copied more than once. */
 enum { PAGES_NOTED_MAX = 1 << 21 };
 
 struct moved_page {
-	uint64_t from, to; /* pointers; FROM 0: free */
+	uint64_t from, to; /* pointers; FROM is 0 in a free slot */
 };
 
-/* Where the pages of victims are now: copies of files and versions of snapshots share them. A hash table, at most half full. */
+/* A forwarding table, so that clones and snapshots keep sharing pages. At most half full. */
 struct relocation {
 	struct collector *gc;
 	struct moved_page *pages;
@@ -39,7 +39,7 @@ void relocation_free(struct relocation *relocation)
 	free(relocation);
 }
 
-/* The place of FROM in the table, or the free one where it belongs. */
+/* Returns the slot of FROM, or the free slot in which to insert it. */
 static struct moved_page *find_page(const struct relocation *relocation, uint64_t from)
 {
 	size_t at = (size_t)(from * 0x9e3779b97f4a7c15u >> 20);
@@ -51,13 +51,13 @@ static struct moved_page *find_page(const struct relocation *relocation, uint64_
 	}
 }
 
-/* Where the page at FROM is now; 0: it has not moved. */
+/* Returns the new pointer of the page at FROM, or 0 if it has not been relocated. */
 static uint64_t moved_to(const struct relocation *relocation, uint64_t from)
 {
 	return relocation->capacity ? find_page(relocation, from)->to : 0;
 }
 
-/* Room for the pages of another chunk. */
+/* Makes space for the pages of one more chunk. At its limit, the table is emptied. */
 MUST_CHECK static int reserve_pages(struct relocation *relocation)
 {
 	struct moved_page *old = relocation->pages;
@@ -81,7 +81,7 @@ MUST_CHECK static int reserve_pages(struct relocation *relocation)
 	return 0;
 }
 
-/* A last page that was cut is not noted: another version or copy may have all of it. */
+/* Skips a partial last page, because another version or a clone may use more of it. */
 MUST_CHECK static int note_pages(struct relocation *relocation, const struct extent *extent,
 				 uint64_t to)
 {
@@ -96,7 +96,7 @@ MUST_CHECK static int note_pages(struct relocation *relocation, const struct ext
 	return r;
 }
 
-/* Copies what EXTENT has. Bytes that cannot be read stay where they are, and keep their victim. */
+/* Copies the data of EXTENT. Unreadable data stays where it is, and keeps its victim live. */
 MUST_CHECK static int copy_extent(struct relocation *relocation, struct extent *extent)
 {
 	size_t size = (size_t)extent_stored(extent);
@@ -114,7 +114,7 @@ MUST_CHECK static int copy_extent(struct relocation *relocation, struct extent *
 	return r;
 }
 
-/* The next pages of EXTENT from SKIP on that have moved together, or that have not. */
+/* Returns the longest part from page SKIP that was relocated contiguously, or not at all. */
 static struct extent next_part(const struct relocation *relocation, const struct extent *extent,
 			       unsigned skip, uint64_t *ret_to)
 {
@@ -178,11 +178,11 @@ int relocate_item(struct relocation *relocation, struct item *item, uint8_t *val
 	return 0;
 }
 
-/* ---- Items that have changed meanwhile ------------------------------------------------------ */
+/* ---- Items written during the compaction ----------------------------------------------------- */
 
 enum { KEYS_AT_ONCE = 256, TRIES_MAX = 4 };
 
-/* log.lock: MOVED takes the place of BEFORE. -EAGAIN somebody has changed the item since. */
+/* Replaces the value BEFORE by MOVED. -EAGAIN: another transaction has changed the item. */
 MUST_CHECK static int put_moved(struct transaction *txn, struct slice before,
 				const struct item *moved)
 {
@@ -193,13 +193,13 @@ MUST_CHECK static int put_moved(struct transaction *txn, struct slice before,
 	if (r == 0)
 		r = index_get(txn->log->index, moved->key, &now);
 	if (r < 0)
-		return r == -ENOENT || r == -ESTALE ? 0 : r; /* it was removed */
+		return r == -ENOENT || r == -ESTALE ? 0 : r; /* deleted */
 	if (now.value.size != before.size || memcmp(now.bytes, before.data, before.size) != 0)
 		return -EAGAIN;
 	return txn_put(txn, moved->key, moved->value.data, moved->value.size);
 }
 
-/* Bytes are copied without a lock. Mostly none are: the merge has copied them before. */
+/* Copies without log.lock. Usually the compaction has copied the data already. */
 MUST_CHECK static int relocate_key(struct relocation *relocation, struct key key)
 {
 	uint8_t value[INODE_SIZE_MAX];
@@ -230,7 +230,7 @@ int relocate_changed(struct relocation *relocation)
 			for (int tries = 0; r == -EAGAIN && tries < TRIES_MAX; tries++)
 				r = relocate_key(relocation, keys[i]);
 			if (r == -EAGAIN)
-				r = 0; /* its victim stays until the next sweep */
+				r = 0; /* its victim stays until the next collection */
 			from = keys[i];
 		}
 	} while (r == 0 && count == KEYS_AT_ONCE);

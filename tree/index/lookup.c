@@ -1,9 +1,8 @@
 /*
- * Reading items: from the table in memory, from the one that a checkpoint is writing, and from runs. The first one that has
- * the item has its newest version.
+ * Point lookups and range scans. The newest version of a key is in the first of these that has one:
+ * the memtable, the frozen memtable, the runs from newest to oldest.
  *
- * Tables are read under index.lock, runs without any lock. A checkpoint may remove a run meanwhile: then the view of that
- * moment has the same items.
+ * Runs are read without a lock. If compaction removes one, the reader retries on the new run set.
  */
 #include <errno.h>
 #include <string.h>
@@ -13,14 +12,14 @@
 #include "tree/index/index.h"
 
 enum {
-	READ_TRIES_MAX = 8, /* times that a checkpoint may remove a run from under a reader */
+	READ_TRIES_MAX = 8,          /* compaction may remove a run during a read */
 	VERSIONS_SIZE_MAX = 1 << 20, /* all versions of one key in a memtable */
-	BATCH_SIZE = 16 << 10        /* bytes of items that are copied from a table at once */
+	BATCH_SIZE = 16 << 10        /* bytes copied from a memtable at a time */
 };
 
 /*
- * After a run was removed from under a reader for the TRIES-th time: 0, the view of this moment is worth a look. To a follower the
- * newer runs come by tree_follow(), which another thread calls. It cannot while this one reads a file: -EREMCHG, begin anew.
+ * Returns 0 if a read that lost its run should be retried. A follower gets new runs from
+ * log_follow(), which a file read blocks; the final -EREMCHG makes that read start over.
  */
 MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tries)
 {
@@ -33,7 +32,7 @@ MUST_CHECK static int prepare_retry(const struct tree_index *index, unsigned tri
 	return 0;
 }
 
-/* Also if the item is gone: -ENOENT. */
+/* -ENOENT for a tombstone. */
 static int copy_item(const struct version *version, struct item_copy *ret)
 {
 	const struct slice *value = &version->item.value;
@@ -45,7 +44,7 @@ static int copy_item(const struct version *version, struct item_copy *ret)
 	return 0;
 }
 
-/* 1: RUN has a version of KEY up to the change AT, and RET the result of reading it; 0: none. */
+/* Returns 1 if RUN has a version of KEY as of AT, with the result of copy_item() in RET; else 0. */
 MUST_CHECK static int get_from_run(struct tree_index *index, struct run *run, struct key key,
 				   uint64_t at, struct item_copy *copy, int *ret)
 {
@@ -75,7 +74,7 @@ MUST_CHECK static int get_from_runs(struct tree_index *index, const struct run_s
 	return r < 0 ? r : result;
 }
 
-/* index.lock: whether a table has it. */
+/* Requires index.lock. */
 static bool get_from_memtables(const struct tree_index *index, struct key key, uint64_t at,
 			       struct version *ret)
 {
@@ -108,19 +107,19 @@ int index_get(struct tree_index *of, struct key key, struct item_copy *ret)
 	return r;
 }
 
-/* ---- Many at once --------------------------------------------------------------------------- */
+/* ---- Range scans ----------------------------------------------------------------------------- */
 
-/* The next items of a range, from all places. */
+/* One step of a scan. It works on copies of the memtables, so that callbacks run without a lock. */
 struct batch {
 	struct tree_index *index;
-	struct key from, to; /* TO is the last one of this batch */
+	struct key from, to; /* inclusive */
 	uint64_t at;
 	uint64_t skipped;         /* tombstones, in all batches so far */
-	struct buf items, frozen; /* copies from the tables */
+	struct buf items, frozen; /* copied from the memtables */
 	struct run_set *set;
 };
 
-/* index.lock: copies what TABLE has up to batch->to, and ends the batch earlier if that is much. */
+/* Under index.lock: copies the batch's range, and lowers batch->to if it exceeds BATCH_SIZE. */
 MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *table, struct buf *ret)
 {
 	struct memtable_cursor cursor;
@@ -131,7 +130,7 @@ MUST_CHECK static int copy_range(struct batch *batch, const struct memtable *tab
 	memtable_seek(table, batch->from, &cursor);
 	while (r == 0 && memtable_next(&cursor, &version) &&
 	       key_compare(version.item.key, batch->to) <= 0) {
-		/* All versions of an item are in one batch. */
+		/* Never split the versions of one key. */
 		if (ret->size >= BATCH_SIZE && key_compare(version.item.key, last) != 0) {
 			batch->to = last;
 			break;
@@ -157,7 +156,7 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 	return r;
 }
 
-/* Calls FN for the newest version of each item up to the change AT; 1: it said that this is enough. */
+/* Calls FN for the visible version of each key. Returns 1 if FN has ended the scan. */
 MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
 				  item_fn *fn, void *arg)
 {
@@ -170,7 +169,7 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 		if (key_compare(key, batch->to) > 0)
 			break;
 		if (version.seq > batch->at || key_compare(key, *next) < 0)
-			continue; /* the second: an older version */
+			continue; /* too new, or superseded */
 		*next = key_after(key);
 		batch->skipped += version.item.tombstone;
 		if (!version.item.tombstone && !fn(arg, &version.item))
@@ -205,7 +204,7 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 	return r;
 }
 
-/* TO is the last one. */
+/* TO is inclusive. */
 MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
 				    item_fn *fn, void *arg)
 {
@@ -228,7 +227,7 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 		run_set_put(batch.set);
 		if (r == 0)
 			next = key_after(batch.to);
-		/* A checkpoint has removed a run: on from where we are. */
+		/* Compaction has removed a run. Resume at the next key. */
 		else if (r == -EREMCHG)
 			r = prepare_retry(index, ++tries);
 		batch.from = next;
@@ -249,11 +248,11 @@ int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg
 struct all {
 	item_fn *fn;
 	void *arg;
-	uint64_t inode; /* the last one that is there */
+	uint64_t inode; /* the last live inode seen */
 };
 
-/* An inode comes before what belongs to it. */
-static bool is_there(void *arg, const struct item *item)
+/* Skips the items of deleted inodes. An inode item sorts before the other items of its inode. */
+static bool visit_if_live(void *arg, const struct item *item)
 {
 	struct all *all = arg;
 	uint64_t object = item->key.object;
@@ -269,12 +268,12 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 {
 	struct all all = {.fn = fn, .arg = arg};
 	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){0}, last, is_there, &all);
+	return each_of_range(index, (struct key){0}, last, visit_if_live, &all);
 }
 
 /* ---- Inodes --------------------------------------------------------------------------------- */
 
-/* TREE_TOP and TREE_SPACE are there before anything was changed. */
+/* The default inode of TREE_TOP and TREE_SPACE, which exist before they have an item. */
 static struct inode first_directory(const struct tree_index *index)
 {
 	return (struct inode){

@@ -1,4 +1,4 @@
-/* Writing a run: one block after the other, then what describes them, then all of it again. */
+/* Writes a run: blocks, block index, segment references, and then a second copy of all three. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -32,7 +32,7 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 	return 0;
 }
 
-/* The block is appended, and the last entry of the index learns where. */
+/* Appends the current block, and records its location in the last index entry. */
 MUST_CHECK static int end_block(struct run_writer *writer)
 {
 	uint64_t offset;
@@ -49,7 +49,7 @@ MUST_CHECK static int end_block(struct run_writer *writer)
 	return 0;
 }
 
-/* An entry of the index, for the block that begins there. */
+/* Adds the index entry for a block that starts with this version. */
 MUST_CHECK static int note_block(struct run_writer *writer, struct key key, uint64_t seq)
 {
 	uint8_t entry[INDEX_ENTRY_SIZE] = {0};
@@ -104,7 +104,7 @@ int run_write(struct run_writer *writer, const struct version *version)
 	return r < 0 ? r : version_append(&writer->block, version);
 }
 
-/* What was collected, in as many frames as it needs. */
+/* Appends a table of entries, split into frames at entry boundaries. */
 MUST_CHECK static int append_all(struct run_writer *writer, uint8_t format, size_t entry_size,
 				 const struct buf *bytes)
 {
@@ -139,7 +139,7 @@ MUST_CHECK static int append_refs(struct run_writer *writer)
 	return r < 0 ? r : append_all(writer, FORMAT_REFERENCES, REFERENCE_SIZE, &bytes);
 }
 
-/* The frame at *OFFSET is appended once more, and OFFSET goes behind it. PAYLOAD has room for the largest one. */
+/* Appends a copy of the frame at *OFFSET, and advances OFFSET. PAYLOAD is scratch space. */
 MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *payload,
 				   uint64_t *offset)
 {
@@ -157,7 +157,7 @@ MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *pay
 	return r < 0 ? r : engine_segment_atom(e, writer->segment, header[8], &iov, 1, &unused);
 }
 
-/* It lies behind the length that the run's name says. */
+/* The copy lies beyond the length that the run's handle records. */
 MUST_CHECK static int append_second_copy(const struct run_writer *writer)
 {
 	uint8_t *payload = calloc(1, TAIL_FRAME_MAX);
@@ -209,7 +209,7 @@ void run_write_done(struct run_writer *writer)
 		engine_segment_forget(writer->index->engine, writer->segment);
 	} else if (writer->segment) {
 		engine_segment_end(writer->index->engine, writer->segment);
-		/* If it stays, the next checkpoint removes it. */
+		/* After a failure, the next checkpoint removes the segment. */
 		(void)!engine_segment_remove(writer->index->engine, writer->segment);
 	}
 	buf_done(&writer->block);

@@ -1,4 +1,4 @@
-/* The segments of the engine that the tree has, by the numbers that stand in its pointers. */
+/* The segment table: translates the segment numbers in extent pointers to engine segments. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -6,7 +6,7 @@
 #include "base/invariant.h"
 #include "tree/index/index.h"
 
-/* L (segments_lock): SEGMENT gets its place. */
+/* Under segments_lock: adds SEGMENT to the table. */
 static int enter(struct tree_index *index, struct tree_segment *segment)
 {
 	if (segment->number >= index->segment_capacity) {
@@ -25,7 +25,7 @@ static int enter(struct tree_index *index, struct tree_segment *segment)
 	index->segments[segment->number] = segment;
 	if (segment->number >= index->segment_count)
 		index->segment_count = segment->number + (size_t)1;
-	/* Segments of earlier versions have random UUIDs. */
+	/* Segments of version 0.1.0 have random UUIDs. */
 	if (uuid_is_ordered(&segment->uuid) &&
 	    memcmp(&segment->uuid, &index->uuid_last, sizeof(segment->uuid)) > 0)
 		index->uuid_last = segment->uuid;

@@ -1,7 +1,7 @@
 /* Appends file pages to the open data segment, and starts a new segment when that one is full. */
 #include "tree/log/log.h"
 
-/* Of a data segment: a share of the disk, since space comes back as whole segments. */
+/* A data segment is a small share of the disk, because space is reclaimed in whole segments. */
 #define DATA_SIZE_MIN ((uint64_t)16 << 20)
 #define DATA_SIZE_MAX ((uint64_t)1 << 30)
 enum { DATA_DISK_SHARE = 64 };
@@ -12,7 +12,7 @@ uint64_t data_segment_max(uint64_t disk_total)
 	return size < DATA_SIZE_MIN ? DATA_SIZE_MIN : size > DATA_SIZE_MAX ? DATA_SIZE_MAX : size;
 }
 
-/* data_lock */
+/* Requires data_lock. */
 MUST_CHECK static int end_segment(struct tree_log *log)
 {
 	if (!log->data)
@@ -38,7 +38,7 @@ int data_segment_end(struct tree_log *log)
 	return r;
 }
 
-/* data_lock: the segment for SIZE more bytes. */
+/* Under data_lock: returns a segment that can take SIZE more bytes. */
 MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct tree_segment **ret)
 {
 	struct engine_segment_info info;

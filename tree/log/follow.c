@@ -1,15 +1,14 @@
 /*
- * A tree whose log another member of a cluster writes. The segments come here piece by piece, in any order.
+ * Continuous replay on a follower, which receives segments in pieces and in any order.
  *
- * Most of the time the changes behind the last one are applied. The state is read anew if that leads nowhere:
+ * Normally new transactions are applied incrementally. The state is rebuilt instead if
  *
- *  - The newest Head voids a change that is shown here: its writer was lost before a majority had it.
- *  - A change that never came to count has named a segment, and the next writer has given its number to another one.
- *  - What comes next needs a segment that a sweep has removed meanwhile. Replay then begins later.
+ *  - the newest log header rolls back an applied transaction, which never reached a majority;
+ *  - a new leader has reused a segment number that an uncommitted transaction had declared;
+ *  - the next transaction points into a segment that garbage collection has removed.
  *
- * The new state takes the place of the old one when it is whole, that is, as soon as it has all items.
- *
- * A tree without a log of its own gets a new state in the same way, when segments of a backup are copied in.
+ * The rebuilt state replaces the old one once it is complete. Static functions hold follow_lock,
+ * and return 1 if the visible state has changed.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -17,7 +16,7 @@
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
 
-/* follow_lock: applies what has come behind the last change; 1: something has. -ESTALE NEWEST does not lead back to it. */
+/* Applies new transactions. -ESTALE: the chain from NEWEST does not contain the last applied one. */
 MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *newest,
 			       struct reterr *err)
 {
@@ -37,9 +36,9 @@ MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *ne
 }
 
 /*
- * The change with which a state that begins with CHAIN has all items. With runs it has them from the beginning. Without, an
- * earlier version may have put all items into the log once more; they were there when some Head said that replay begins
- * with them. The log's very first segment says so itself.
+ * Returns the sequence number from which a replay of CHAIN has all items; 0 if there are runs.
+ * Without runs, an earlier version may have rewritten all items into the log. That copy is complete
+ * at the first header that names it as the replay point, as a log's first header does.
  */
 static uint64_t complete_from(const struct chain *chain)
 {
@@ -64,7 +63,7 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	(void)pthread_rwlock_unlock(&log->apply_lock);
 }
 
-/* follow_lock: shows what NEWEST leads to, if that is whole; 1. VOID: though it may be less than what is shown now. */
+/* Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older. */
 MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newest, bool diverged,
 			     struct reterr *err)
 {
@@ -94,7 +93,7 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 	return r;
 }
 
-/* follow_lock: the whole log is gone, since the first writer was lost before a majority had any of it; 1. */
+/* The whole log was rolled back: the first leader failed before a majority had any of it. */
 MUST_CHECK static int reset_to_empty(struct tree_log *log)
 {
 	struct tree_log *blank;
@@ -106,7 +105,7 @@ MUST_CHECK static int reset_to_empty(struct tree_log *log)
 	return r < 0 ? r : 1;
 }
 
-/* follow_lock. A merge changes the runs even if it finds no change to add. */
+/* Compaction can replace the runs without advancing the replay point. */
 static bool has_runs_of(const struct tree_log *log, const struct log_header *newest)
 {
 	if (log->index->run_set->count != newest->run_count)
@@ -117,7 +116,6 @@ static bool has_runs_of(const struct tree_log *log, const struct log_header *new
 	return true;
 }
 
-/* follow_lock: 1: something new is shown; 0: nothing. */
 MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
@@ -130,9 +128,9 @@ MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 	r = catch_up(log, &newest, err);
 	if (r == -ESTALE)
 		return reload(log, &newest, true, err);
-	if (r == -EBADMSG) /* real damage is met again */
+	if (r == -EBADMSG) /* real corruption will fail again */
 		return reload(log, &newest, false, err);
-	/* Newer runs take the place of what is in memory, and of older runs, which the writer removes. */
+	/* Switch to newer runs: they empty the memtable, and the leader removes the old ones. */
 	if (r == 0 && (newest.replay.seq > log->replay.seq || !has_runs_of(log, &newest)))
 		return reload(log, &newest, false, err);
 	return r;
@@ -152,6 +150,6 @@ int log_follow(struct tree_log *log, struct reterr *err)
 	(void)pthread_mutex_unlock(&log->follow_lock);
 	if (r < 0)
 		return reterr_set(err, r, "%s",
-				  why.code ? why.text : "the log of files cannot be read");
+				  why.code ? why.text : "the metadata log cannot be read");
 	return any ? 0 : -EAGAIN;
 }

@@ -1,9 +1,7 @@
 /*
- * The log of changes: a chain of segments of the class TREE_LOG. docs/internals/metadata.md has the bytes.
- *
- * Each segment begins with a Head, which names the one before and says up to where that one counts. What lies behind is
- * void. A change counts if the change before it counts and all bytes are there to which it points. Nobody appends to a
- * segment of an earlier mount: the first change of a mount begins a new one.
+ * Appends to the log and commits it. The log is a chain of segments, each of which starts with a
+ * header that names its predecessor and that segment's valid length. A mount never appends to the
+ * segment of an earlier mount. docs/internals/formats.md has the encoding.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -74,7 +72,7 @@ void report_failure(struct tree_log *log, int r, const char *what, const char *t
 
 /* ---- Writing -------------------------------------------------------------------------------- */
 
-/* log.lock, which also keeps tree->view as it is */
+/* Starts a segment. Requires log.lock, which also keeps the run set stable. */
 MUST_CHECK static int log_begin(struct tree_log *log)
 {
 	uint8_t bytes[LOG_HEADER_SIZE_MAX];
@@ -114,7 +112,7 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 	return 0;
 }
 
-/* As many as a change's header has room for. */
+/* Saturates at the width of the field in a transaction's header. */
 static uint32_t pages_of(uint64_t bytes)
 {
 	uint64_t pages = bytes >> PAGE_SHIFT;
@@ -184,11 +182,11 @@ int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *re
 	return r < 0 ? r : append(log, txn, ret);
 }
 
-/* ---- Making it durable ---------------------------------------------------------------------- */
+/* ---- Committing ------------------------------------------------------------------------------ */
 
 enum { OPEN_SEGMENTS_MAX = 2 };
 
-/* log.lock: the log, and DATA_LENGTH bytes of tree->data. Returns how many positions that are. */
+/* Under log.lock: lists the log's end and DATA_LENGTH in the data segment. Returns the count. */
 static size_t open_positions(const struct tree_log *log, uint64_t data_length,
 			     struct engine_position ret[static OPEN_SEGMENTS_MAX])
 {
@@ -221,7 +219,7 @@ void log_note_ended(struct tree_log *log, uint32_t number)
 	log->ended_count++;
 }
 
-/* log.lock: every ended segment that the keeper may lack. Returns how many there are. */
+/* Under log.lock: lists the ended segments that may be durable only locally. Returns the count. */
 static size_t ended_positions(struct tree_log *log, uint32_t end, struct engine_position *ret)
 {
 	size_t count = 0;

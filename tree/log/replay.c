@@ -1,6 +1,7 @@
 /*
- * Reading the log. The newest Head says with which segment a mount begins, and leads back to it. From there on a change
- * counts if the change before it counts and all bytes are there to which it points.
+ * Recovery. The newest log header names the runs and the replay point. From that point on, a
+ * transaction is valid if and only if its predecessor is valid and all data to which it points
+ * exists. Functions that search return 1 for found, 0 for not found, or an error.
  */
 #include "tree/log/replay.h"
 
@@ -13,15 +14,15 @@
 
 /* ---- Frames --------------------------------------------------------------------------------- */
 
-/* The frames of a segment, one after the other. */
+/* A buffered, sequential reader of the frames of one segment. */
 struct reader {
 	struct tree_log *log;
 	struct engine_segment *segment;
-	uint64_t end;       /* what lies behind is void */
-	uint64_t at;        /* of the next frame */
-	uint64_t buffer_at; /* where BUFFER begins in the segment */
+	uint64_t end;       /* the segment's valid length */
+	uint64_t at;        /* offset of the next frame */
+	uint64_t buffer_at; /* offset of BUFFER in the segment */
 	struct buf buffer;
-	bool near_damage; /* it does not read ahead, so that it gets all frames before the damage */
+	bool near_damage; /* no read-ahead, so as to get every frame before a corrupt page */
 };
 
 static bool is_damage(int r)
@@ -30,8 +31,8 @@ static bool is_damage(int r)
 }
 
 /*
- * How much to read for SIZE bytes. A follower reads the last few changes again and again, from memory: small pieces save it a
- * large buffer, whose fresh pages would cost more than the changes.
+ * Chooses the read-ahead. A follower makes many short reads at the tail, for which the page faults
+ * of a large buffer would cost more than the transactions.
  */
 static size_t reader_piece(const struct reader *reader, size_t size)
 {
@@ -44,7 +45,7 @@ static size_t reader_piece(const struct reader *reader, size_t size)
 	return left < piece ? (size_t)left : piece;
 }
 
-/* SIZE bytes at the reader's place. -ENODATA there are not as many. */
+/* Returns SIZE bytes at the current offset. -ENODATA: the segment ends earlier. */
 MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct slice *ret,
 				  struct reterr *err)
 {
@@ -75,7 +76,7 @@ MUST_CHECK static int reader_need(struct reader *reader, size_t size, struct sli
 	return 0;
 }
 
-/* The next frame's payload; 1. 0: there is none. */
+/* Finds the payload of the next frame. */
 MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, struct slice *ret,
 				  struct reterr *err)
 {
@@ -87,7 +88,8 @@ MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, st
 	uint64_t size = load_le64(prefix.data);
 	*ret_format = prefix.data[8];
 	if (size > TXN_SIZE_MAX)
-		return reterr_set(err, -EBADMSG, "a change of %" PRIu64 " bytes at byte %" PRIu64,
+		return reterr_set(err, -EBADMSG,
+				  "an oversized transaction of %" PRIu64 " bytes at byte %" PRIu64,
 				  size, reader->at);
 	r = reader_need(reader, ENGINE_FRAME_HEADER_SIZE + (size_t)size, ret, err);
 	if (r < 0)
@@ -97,9 +99,9 @@ MUST_CHECK static int reader_next(struct reader *reader, uint8_t *ret_format, st
 	return 1;
 }
 
-/* ---- Heads ---------------------------------------------------------------------------------- */
+/* ---- Log headers ----------------------------------------------------------------------------- */
 
-/* 1; 0: the Head never became whole, and nothing behind it either; or the segment was removed a moment ago. */
+/* Finds nothing in a torn or just removed segment; with MAY_BE_DATA, nor in a data segment. */
 MUST_CHECK static int header_read(struct tree_log *log, struct engine_segment *segment,
 				  bool may_be_data, struct log_header *ret, struct reterr *err)
 {
@@ -117,13 +119,15 @@ MUST_CHECK static int header_read(struct tree_log *log, struct engine_segment *s
 				     .size = (size_t)size};
 	if (size > LOG_HEADER_SIZE_MAX || bytes[8] != FORMAT_LOG_HEADER ||
 	    log_header_parse(header, ret) < 0)
-		return may_be_data ? 0 : reterr_set(err, -EBADMSG, "it does not begin with a Head");
+		return may_be_data
+			       ? 0
+			       : reterr_set(err, -EBADMSG, "it does not begin with a log header");
 	ret->segment = segment;
 	ret->uuid = *engine_segment_uuid(segment);
 	return 1;
 }
 
-/* Whether SEGMENT may be of a tree's log. Copied in, it has lost its class; other such segments have random UUIDs. */
+/* A restored segment has lost its class, but only the tree's segments have time-ordered UUIDs. */
 static bool may_be_log(const struct engine_segment_info *info, bool restored)
 {
 	if (restored)
@@ -131,7 +135,7 @@ static bool may_be_log(const struct engine_segment_info *info, bool restored)
 	return info->class == ENGINE_CLASS_TREE_LOG;
 }
 
-/* The newest segment before BELOW that may be of this store's log, or of one that was copied in. */
+/* Returns the newest candidate log segment with a UUID below BELOW, restored or not as requested. */
 static struct engine_segment *log_before(struct tree_log *log, bool restored,
 					 const struct uuid *below, struct engine_segment_info *ret)
 {
@@ -150,7 +154,7 @@ static struct engine_segment *log_before(struct tree_log *log, bool restored,
 	return newest;
 }
 
-/* The newest Head in such a segment; 1. 0: none. Older ones are not read: they may be damaged, and nobody needs them. */
+/* Finds the newest header among the candidates. Older ones are not read, and may be corrupt. */
 MUST_CHECK static int header_among(struct tree_log *log, bool restored, const struct uuid *below,
 				   struct log_header *ret, struct reterr *err)
 {
@@ -160,7 +164,7 @@ MUST_CHECK static int header_among(struct tree_log *log, bool restored, const st
 
 	while ((segment = log_before(log, restored, below, &info))) {
 		int r = header_read(log, segment, restored, ret, err);
-		/* Of a segment in the cloud the same error may mean a long wait for each other one. */
+		/* Skip a corrupt local header. Remote ones could each cost another timeout. */
 		if (is_damage(r) && log_is_damaged(log) && info.remote == 0)
 			r = 0;
 		if (r != 0)
@@ -178,7 +182,7 @@ int header_newest(struct tree_log *log, const struct uuid *below, struct log_hea
 	return r == 0 ? header_among(log, true, below, ret, err) : r;
 }
 
-/* Whether it came here as a copy, of which the newest segments may be missing. On the disk that wrote it nothing is. */
+/* Whether the segment came from another store, so that the newest segments may be missing. */
 static bool is_copied(struct tree_log *log, const struct log_header *header)
 {
 	struct engine_segment_info info;
@@ -204,7 +208,7 @@ static bool has_referenced_data(struct tree_log *log, const struct run *run)
 	return true;
 }
 
-/* WHOLE: they count only with all bytes to which they point. */
+/* With WHOLE, a run is found only if all data to which it points exists. */
 MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *header, bool whole,
 				struct run_set **ret, struct reterr *err)
 {
@@ -229,7 +233,7 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 	return r == -ENOENT ? 0 : r;
 }
 
-/* What damage took from our own segments reads as an error, and the rest is good. */
+/* In the original store, missing data makes only the affected files unreadable. */
 int header_open_runs(struct tree_log *log, const struct log_header *header, struct run_set **ret,
 		     struct reterr *err)
 {
@@ -238,7 +242,7 @@ int header_open_runs(struct tree_log *log, const struct log_header *header, stru
 
 /* ---- Replay --------------------------------------------------------------------------------- */
 
-/* Whether the first LENGTH bytes of SEGMENT are there. To a follower it may have come since it was named. */
+/* Whether SEGMENT has LENGTH bytes. On a follower it may have arrived since it was declared. */
 static bool segment_has(struct tree_log *log, struct tree_segment *segment, uint64_t length)
 {
 	struct engine_segment_info info;
@@ -251,20 +255,20 @@ static bool segment_has(struct tree_log *log, struct tree_segment *segment, uint
 	return length <= info.length && info.state != ENGINE_SEGMENT_REMOVED;
 }
 
-/* Whether the segment NUMBER has its first END bytes, as far as a change can ask for that. */
+/* Whether a transaction may point into segment NUMBER up to offset END. */
 static bool has_bytes(struct tree_log *log, uint32_t number, uint64_t end)
 {
 	struct tree_segment *segment = segment_by_number(log->index, number);
 
-	/* What a run points to was durable. If it is missing, that file is damaged, and the change counts all the same. */
+	/* Data that a run references was durable. Its loss damages a file, but not the log. */
 	return segment && ((!log->options->follows && end <= segment->runs_end) ||
 			   segment_has(log, segment, end));
 }
 
-/* Whether all bytes of the map are there; those of the change itself are. */
+/* Whether the data of all extents exists. Embedded data always does. */
 static bool map_is_backed(struct tree_log *log, struct slice bytes)
 {
-	uint32_t seen = 0; /* a segment whose first SEEN_END bytes count */
+	uint32_t seen = 0; /* a segment already checked up to SEEN_END */
 	uint64_t seen_end = 0;
 	struct extent_map map;
 
@@ -272,7 +276,7 @@ static bool map_is_backed(struct tree_log *log, struct slice bytes)
 		return false;
 	if (mutated(MUTATE_TREE_WITHOUT_DATA))
 		return true;
-	/* Backwards: of a file that grows, the last extent in a segment answers for those before it. */
+	/* Go backwards: in a growing file, the last extent vouches for the earlier ones. */
 	for (unsigned i = map.count; i-- > 0;) {
 		const struct extent *extent = &map.extents[i];
 		const uint32_t number = pointer_segment(extent->pointer);
@@ -287,7 +291,7 @@ static bool map_is_backed(struct tree_log *log, struct slice bytes)
 	return true;
 }
 
-/* Learns the segments that ITEMS name. */
+/* Registers the segments that ITEMS declare. */
 MUST_CHECK static int register_declared(struct tree_log *log, struct slice items)
 {
 	struct item item;
@@ -309,7 +313,7 @@ MUST_CHECK static int register_declared(struct tree_log *log, struct slice items
 	return 0;
 }
 
-/* Learns the segments that ITEMS name. 1: all bytes are there to which they point; 0. */
+/* Registers declared segments. Returns 1 if all data to which ITEMS point exists, else 0. */
 MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
 {
 	struct item item;
@@ -337,7 +341,7 @@ MUST_CHECK static int items_are_backed(struct tree_log *log, struct slice items)
 	return 1;
 }
 
-/* 1: the change at the reader's place counts, and is applied; 0: it does not. */
+/* Applies the transaction and returns 1, or returns 0 if it is not valid. */
 MUST_CHECK static int replay_transaction(struct reader *reader, const struct log_header *header,
 					 struct slice payload, struct reterr *err)
 {
@@ -347,7 +351,7 @@ MUST_CHECK static int replay_transaction(struct reader *reader, const struct log
 
 	if (slice_take(&payload, TXN_HEADER_SIZE, &prefix) < 0 ||
 	    slice_take(&payload, load_le32(prefix.data + 8), &data) < 0)
-		return reterr_set(err, -EBADMSG, "the change at byte %" PRIu64 " is none",
+		return reterr_set(err, -EBADMSG, "the transaction at byte %" PRIu64 " is malformed",
 				  reader->at);
 	uint64_t seq = load_le64(prefix.data);
 	if (seq != log->seq + 1)
@@ -364,13 +368,13 @@ MUST_CHECK static int replay_transaction(struct reader *reader, const struct log
 	if (r == 0)
 		log_account(log, payload.size + data.size, prefix.data);
 	if (r < 0)
-		return reterr_set(err, r, "the change at byte %" PRIu64 " cannot be read",
+		return reterr_set(err, r, "the transaction at byte %" PRIu64 " cannot be read",
 				  reader->at);
 	log->seq = seq;
 	return 1;
 }
 
-/* Applies the changes of HEAD's segment that count, from the byte AT on; RET_END is behind the last of them. */
+/* Applies the valid transactions of one segment from offset AT. RET_END is where they end. */
 MUST_CHECK static int replay_segment(struct tree_log *log, const struct log_header *header,
 				     uint64_t at, uint64_t end, uint64_t *ret_end,
 				     struct reterr *err)
@@ -390,7 +394,7 @@ MUST_CHECK static int replay_segment(struct tree_log *log, const struct log_head
 	};
 	int r = segment_register(log->index, header->number, &header->uuid, ENGINE_CLASS_TREE_LOG);
 	if (r < 0)
-		return reterr_set(err, r, "its number has another segment");
+		return reterr_set(err, r, "its number belongs to another segment");
 	while (reader.at < reader.end && (r = reader_next(&reader, &format, &payload, err)) == 1) {
 		if (format == FORMAT_TRANSACTION)
 			r = replay_transaction(&reader, header, payload, err);
@@ -423,7 +427,7 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 	while (r == 0 && !uuid_equal(&header.uuid, first)) {
 		const struct uuid before = header.previous;
 		struct engine_segment *segment = engine_segment_find(log->engine, &before);
-		/* No change that a mount needs lies before such a Head. */
+		/* The runs contain everything before such a header. */
 		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq &&
 				    !log->options->follows;
 		if (segment)
@@ -431,7 +435,7 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 		if (enough && (r == 0 || is_damage(r)))
 			return 1;
 		if (r == 0) {
-			reterr_set(err, -EBADMSG, "segment %s of the log of files is %s",
+			reterr_set(err, -EBADMSG, "segment %s of the metadata log is %s",
 				   uuid_format(&before, uuid), segment ? "too short" : "missing");
 			return 0;
 		}
@@ -441,17 +445,17 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 	return r < 0 ? r : 1;
 }
 
-/* The copy ends here, as a crash would have left it. */
+/* A copy with an incomplete log is treated as if the original had crashed at that point. */
 static void report_missing(struct tree_log *log, const struct log_header *header, uint64_t end)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	if (log->options->follows) /* they are still to come */
+	if (log->options->follows) /* the rest may still arrive */
 		return;
 	(void)reterr_set(&event, -ENODATA,
-			 "this copy lacks the newest changes of files: those behind byte %" PRIu64
-			 " of segment %s do not count",
+			 "this copy lacks the newest changes of files: those after byte %" PRIu64
+			 " of segment %s are ignored",
 			 end, uuid_format(&header->uuid, uuid));
 	report_event(log, &event);
 }
@@ -468,8 +472,8 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 		int r = 0;
 		if (from == 0 && header->seq != log->seq)
 			r = reterr_set(&why, -EBADMSG,
-				       "it goes on behind change %" PRIu64 ", and change %" PRIu64
-				       " was the last",
+				       "it continues after transaction %" PRIu64
+				       ", but transaction %" PRIu64 " was the last",
 				       header->seq, log->seq);
 		if (r == 0)
 			r = replay_segment(log, header, from,
@@ -484,17 +488,17 @@ int chain_replay(struct tree_log *log, const struct chain *chain, uint64_t from,
 			return 0;
 		}
 		if (r == 0 && !whole)
-			r = reterr_set(&why, -EBADMSG, "changes are missing behind byte %" PRIu64,
-				       end);
+			r = reterr_set(&why, -EBADMSG,
+				       "transactions are missing after byte %" PRIu64, end);
 		if (r < 0)
-			return reterr_set(err, r, "the log of files, segment %s: %s",
+			return reterr_set(err, r, "the metadata log, segment %s: %s",
 					  uuid_format(&header->uuid, uuid),
 					  why.code ? why.text : strerror(-r));
 	}
 	return 0;
 }
 
-/* The numbers that stand in pointers of its runs. The log names segments again that changes point into. */
+/* Registers the segments that runs reference. A transaction must declare them again. */
 MUST_CHECK static int register_referenced(struct tree_log *log)
 {
 	int r = 0;
@@ -541,7 +545,7 @@ int replay_begin(struct tree_log *log, const struct log_header *newest, const st
 	if (newest->replay.offset == 0)
 		log->replay.seq = first->seq;
 	log->seq = log->replay.seq;
-	/* A log that never had a checkpoint may have left something to sweep. */
+	/* Without a checkpoint the amount of garbage is unknown, so force a collection. */
 	atomic_store(&log->garbage, newest->replay.offset ? newest->garbage : INT64_MAX);
 	struct snapshot_scan scan = {.log = log};
 	int r = register_referenced(log);
@@ -551,8 +555,8 @@ int replay_begin(struct tree_log *log, const struct log_header *newest, const st
 }
 
 /*
- * The runs of HEAD, and the segments to replay; 1. 0: some are not there. If only the log of a damaged tree is to blame, CHECKPOINT
- * gets the last change that these runs have.
+ * Finds the runs of HEADER and the segments to replay. If a damaged tree has the runs but not the
+ * log, CHECKPOINT receives the last sequence number in those runs.
  */
 MUST_CHECK static int header_open(struct tree_log *log, const struct log_header *header,
 				  struct chain *chain, struct run_set **ret_set,
@@ -571,18 +575,18 @@ MUST_CHECK static int header_open(struct tree_log *log, const struct log_header 
 	return is_damage(r) ? 0 : r;
 }
 
-/* The newest Head that counts, with its runs and the segments to replay; 1. 0: there is none. */
+/* Finds the newest usable header, with its runs and the segments to replay. */
 MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, struct chain *chain,
 				  struct run_set **ret_set, struct reterr *err)
 {
 	const struct uuid *below = NULL;
-	uint64_t checkpoint = 0; /* an older state than this is of no use */
+	uint64_t checkpoint = 0; /* never fall back to a state older than this */
 	struct uuid last;
 
 	for (;;) {
 		int r = header_newest(log, below, ret, err);
 		if ((r == 0 && below) || (r == 1 && ret->replay.seq < checkpoint))
-			return -EBADMSG; /* ERR says what the newest one lacks */
+			return -EBADMSG; /* ERR describes the newest header's problem */
 		if (r <= 0)
 			return r;
 		r = header_open(log, ret, chain, ret_set, &checkpoint, below ? NULL : err);
@@ -604,7 +608,7 @@ MUST_CHECK static int header_find(struct tree_log *log, struct log_header *ret, 
 	}
 }
 
-/* A segment of a lost writer can be newer than all that count. The next one must be newer still. */
+/* New UUIDs must also exceed those of invalid segments, such as a failed leader's. */
 static void note_newest(struct tree_log *log)
 {
 	struct engine_segment *segment;
@@ -636,7 +640,7 @@ bool log_may_be_remote(struct tree_log *log)
 	return false;
 }
 
-/* Whether the engine knows that bytes of SEGMENT are lost, and does not know how many. */
+/* Whether the engine knows that SEGMENT has lost a tail of unknown length. */
 static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_t *ret_length)
 {
 	struct engine_segment_info info;
@@ -645,7 +649,7 @@ static bool is_cut(struct tree_log *log, struct engine_segment *segment, uint64_
 	return info.state == ENGINE_SEGMENT_DAMAGED;
 }
 
-/* The log ends, but its last changes may be lost, or the bytes to which they point: that is no torn end. */
+/* Distinguishes a torn tail from corruption that took the last transactions or their data. */
 MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *newest,
 				struct reterr *err)
 {
@@ -657,10 +661,10 @@ MUST_CHECK static int check_end(struct tree_log *log, const struct log_header *n
 		const struct tree_segment *segment = segment_by_number(log->index, i);
 		cut = segment && segment->engine && is_cut(log, segment->engine, &unused);
 	}
-	return cut ? reterr_set(err, -EBADMSG, "the end of the log of files is damaged") : 0;
+	return cut ? reterr_set(err, -EBADMSG, "the end of the metadata log is damaged") : 0;
 }
 
-/* RET_BEGUN: a Head counts, and the tree has what could be read from there on. */
+/* Sets RET_BEGUN if a usable header was found, even if replay then fails. */
 MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bool *ret_begun)
 {
 	struct chain chain = {0};
@@ -684,7 +688,7 @@ MUST_CHECK static int replay_newest(struct tree_log *log, struct reterr *err, bo
 	return r;
 }
 
-/* The files as they were at the last checkpoint, which needs one whole Head, and nothing else of the log. */
+/* Falls back to the last checkpoint, which needs one intact header and no other part of the log. */
 MUST_CHECK static int begin_with_runs(struct tree_log *log)
 {
 	struct log_header newest;
@@ -703,7 +707,7 @@ int log_replay(struct tree_log *log, struct reterr *err)
 	bool begun;
 
 	int r = replay_newest(log, err, &begun);
-	/* One damaged Head must not hide all files: the newest one whose log is whole shows them as they were. */
+	/* One corrupt header must not hide all files: fall back to an older, intact one. */
 	if (is_damage(r) && !begun) {
 		log->state = TREE_PARTIAL;
 		log->read_only = true;

@@ -1,4 +1,4 @@
-/* Changes: what becomes true at once, is appended to the log and then put into the table of items. */
+/* Builds a transaction, appends it to the log, and applies it to the index. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -45,7 +45,7 @@ int txn_delete(struct transaction *txn, struct key key)
 	return add_item(txn, &(struct item){.key = key, .tombstone = true});
 }
 
-/* What the change itself has put for KEY. */
+/* Finds the transaction's own latest write to KEY. */
 static bool own_item(const struct transaction *txn, struct key key, struct item *ret)
 {
 	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
@@ -54,7 +54,7 @@ static bool own_item(const struct transaction *txn, struct key key, struct item 
 
 	while (rest.size > 0) {
 		int r = item_take(&rest, &item);
-		invariant(r == 0); /* we have written it */
+		invariant(r == 0); /* encoded by add_item() */
 		if (key_compare(item.key, key) == 0) {
 			*ret = item;
 			any = true;
@@ -63,17 +63,17 @@ static bool own_item(const struct transaction *txn, struct key key, struct item 
 	return any;
 }
 
-/* SEGMENT, to which an item points up to the byte END, has its number in the log. */
+/* Records a reference to SEGMENT up to offset END, and logs the segment's number if necessary. */
 static int declare_segment(struct transaction *txn, struct tree_segment *segment, uint64_t end)
 {
 	uint8_t value[sizeof(segment->uuid.bytes) + 1];
 	struct item item = {.key = key_of(ITEM_SEGMENT, 0, segment->number),
 			    .value = {.data = value, .size = sizeof(value)}};
-	struct item there;
+	struct item existing;
 
 	if (segment == txn->log->data && end > txn->data_referenced)
 		txn->data_referenced = end;
-	if (segment->declared || own_item(txn, item.key, &there) ||
+	if (segment->declared || own_item(txn, item.key, &existing) ||
 	    (mutated(MUTATE_TREE_VICTIM_UNNAMED) && segment->victim))
 		return 0;
 	memcpy(value, segment->uuid.bytes, sizeof(segment->uuid.bytes));
@@ -83,7 +83,7 @@ static int declare_segment(struct transaction *txn, struct tree_segment *segment
 	return r;
 }
 
-/* Also what a map only keeps must be named: the run that is being written may have moved it, and then names it no more. */
+/* Declares the segments of unchanged extents too: a concurrent relocation drops them from the run. */
 int txn_put(struct transaction *txn, struct key key, const void *value, size_t size)
 {
 	const struct item item = {.key = key, .value = {.data = value, .size = size}};
@@ -96,7 +96,7 @@ int txn_put(struct transaction *txn, struct key key, const void *value, size_t s
 		const struct extent *extent = &map.extents[i];
 		struct tree_segment *segment =
 			segment_by_number(txn->log->index, pointer_segment(extent->pointer));
-		if (segment) /* else the bytes are in the change itself */
+		if (segment) /* otherwise the data is embedded */
 			r = declare_segment(txn, segment,
 					    pointer_offset(extent->pointer) +
 						    extent_stored(extent));
@@ -155,12 +155,9 @@ int txn_embed(struct transaction *txn, const void *data, size_t size, uint64_t *
 	return buf_append(&txn->data, data, size);
 }
 
-/* ---- Making it true ------------------------------------------------------------------------- */
+/* ---- Applying -------------------------------------------------------------------------------- */
 
-/*
- * Pointers into the change itself become absolute, and each segment learns that change SEQ points into it. MAP is that
- * of an item, at its very place in memory.
- */
+/* Makes embedded pointers in the encoded MAP absolute, and records SEQ in each segment used. */
 static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, uint64_t seq,
 			     uint64_t self)
 {
@@ -177,12 +174,12 @@ static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, ui
 	}
 }
 
-/* More than any store has. */
+/* Large enough to make garbage collection due in any store. */
 #define SNAPSHOT_BYTES ((uint64_t)1 << 43)
 
 /*
- * Bytes that the inodes of CHANGE have now, and will not have any more. Their items were read a moment ago. A change that brings
- * pages has one inode: those by which it does not grow take the place of others.
+ * Estimates the bytes that TXN unmaps, from the old inodes, which are cached. A transaction that
+ * adds pages has one inode, and added bytes by which it does not grow have overwritten others.
  */
 static uint64_t freed_bytes(const struct transaction *txn)
 {
@@ -192,7 +189,7 @@ static uint64_t freed_bytes(const struct transaction *txn)
 	uint64_t bytes = 0;
 
 	while (rest.size > 0 && item_take(&rest, &item) == 0) {
-		/* Nobody knows what only a snapshot has: a sweep looks. */
+		/* Only a collection can find out how much a snapshot has pinned. */
 		if (item.tombstone && item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
 			bytes += SNAPSHOT_BYTES;
 		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE ||
@@ -205,7 +202,8 @@ static uint64_t freed_bytes(const struct transaction *txn)
 	return bytes;
 }
 
-int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment, uint64_t offset)
+int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
+	      uint64_t offset)
 {
 	struct slice rest = buf_slice(items);
 	struct item item;
@@ -244,7 +242,7 @@ static int defer_adopted(const struct transaction *txn)
 	return r;
 }
 
-/* Logged, and then put into the table. Memory for that is there before the log says it. */
+/* Reserves memory first, so that a logged transaction cannot fail to apply. */
 static int log_and_apply(struct transaction *txn)
 {
 	struct tree_log *log = txn->log;
@@ -263,7 +261,7 @@ static int log_and_apply(struct transaction *txn)
 	return 0;
 }
 
-/* Segments that this change was the first to name. */
+/* Marks the segments that this transaction has declared. */
 static void note_segments(struct transaction *txn)
 {
 	struct slice rest = {.data = txn->items.data, .size = txn->items.size};

@@ -1,7 +1,4 @@
-/*
- * A block has its place in one set of a few, by its number, and takes that of the one which was longest unused there. So there
- * are no lists, and few threads meet at one lock.
- */
+/* A set-associative cache of run blocks. Each set has its own lock and LRU order. */
 #include "tree/lsm/block_cache.h"
 
 #include <errno.h>
@@ -13,7 +10,7 @@ enum { SETS = 1024, WAYS = 4 };
 
 struct set {
 	pthread_mutex_t lock;
-	struct block *blocks[WAYS]; /* the one that was used last comes first */
+	struct block *blocks[WAYS]; /* most recently used first */
 };
 
 struct block_cache {
@@ -49,13 +46,13 @@ void block_cache_free(struct block_cache *cache)
 	free(cache);
 }
 
-/* Neighbours in a run have neighbouring sets. */
+/* Consecutive blocks of a run map to consecutive sets. */
 static struct set *set_of(struct block_cache *cache, uint32_t run, uint32_t number)
 {
 	return &cache->sets[(run * 977u + number) % SETS];
 }
 
-/* L: BLOCK comes first, in the place of the one AT; those before it move on. */
+/* Under set.lock: removes the entry AT, and inserts BLOCK at the front. */
 static void to_front(struct set *set, unsigned at, struct block *block)
 {
 	for (; at > 0; at--)

@@ -1,4 +1,4 @@
-/* Blocks of runs in memory. They never change, so a block is good for ever. */
+/* A cache of run blocks. Runs are immutable, so nothing is ever invalidated. */
 #ifndef PROTOFS_TREE_LSM_BLOCK_CACHE_H
 #define PROTOFS_TREE_LSM_BLOCK_CACHE_H
 
@@ -20,9 +20,9 @@ struct block_cache;
 MUST_CHECK int block_cache_new(struct block_cache **ret);
 void block_cache_free(struct block_cache *cache); /* accepts NULL */
 
-/* With a user more, until block_put(). NULL: it is not there. */
+/* Returns a reference for block_put(), or NULL on a miss. */
 struct block *block_cache_get(struct block_cache *cache, uint32_t run, uint32_t number);
-/* The cache becomes a user of BLOCK, too. */
+/* The cache takes its own reference. */
 void block_cache_add(struct block_cache *cache, struct block *block);
 void block_put(struct block *block); /* accepts NULL */
 

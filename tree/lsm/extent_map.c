@@ -1,3 +1,4 @@
+/* Encodes and edits the extent map of one chunk. */
 #include "tree/lsm/extent_map.h"
 
 #include <errno.h>

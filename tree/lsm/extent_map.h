@@ -1,12 +1,10 @@
 /*
- * Where the pages of a file are. A file has chunks of 64 pages of 4 KiB, and each chunk has a map: a list of extents
- * in the order of pages, which do not overlap. What no extent covers reads as zeros.
+ * Extent maps. A file consists of chunks of 64 pages of 4 KiB. The map of a chunk is a sorted list
+ * of disjoint extents, each encoded as {u8 first page, u8 pages - 1, u16 bytes missing in the last
+ * page, u64 pointer}. Unmapped pages and missing bytes read as zeros.
  *
- * An extent in an item is {u8 first page, u8 pages - 1, u16 bytes missing in the last page, u64 pointer}. The missing
- * bytes read as zeros: they were never stored, or were cut off.
- *
- * A pointer is the number of a segment << 36 | an offset in it. Number 0 stands for "in this very change", counted
- * from its frame's header; such a pointer is made absolute when the change is applied, and never leaves the log.
+ * A pointer is segment number << 36 | offset. Segment 0 occurs only in the log: the data is
+ * embedded in the same transaction, and the offset counts from its frame header.
  */
 #ifndef PROTOFS_TREE_LSM_EXTENT_MAP_H
 #define PROTOFS_TREE_LSM_EXTENT_MAP_H
@@ -26,7 +24,7 @@ enum {
 	POINTER_OFFSET_BITS = 36,
 };
 
-/* Numbers of chunks of a file are far below it. From here on maps are of extended attributes (xattr.c). */
+/* Chunk numbers from here on hold the values of long extended attributes, not file contents. */
 #define CHUNKS_OF_XATTRS ((uint64_t)1 << 55)
 
 #define POINTER_OFFSET_MAX (((uint64_t)1 << POINTER_OFFSET_BITS) - 1)
@@ -67,20 +65,20 @@ static inline uint64_t extent_stored(const struct extent *extent)
 /* The pages SKIP to SKIP + COUNT - 1 of EXTENT. */
 struct extent extent_part(const struct extent *extent, unsigned skip, unsigned count);
 
-/* -EBADMSG IN is no map. */
+/* -EBADMSG: IN is malformed. */
 MUST_CHECK int map_parse(struct slice in, struct extent_map *ret);
-/* Writes at most MAP_SIZE_MAX bytes to OUT; their number. */
+/* Encodes MAP, and returns the size: at most MAP_SIZE_MAX. */
 size_t map_store(const struct extent_map *map, uint8_t *out);
 
-/* EXTENT takes the place of what was there. */
+/* Inserts EXTENT, replacing whatever it overlaps. */
 void map_set(struct extent_map *map, const struct extent *extent);
 /* Pages FIRST to FIRST + PAGES - 1 become a hole. */
 void map_clear(struct extent_map *map, unsigned first, unsigned pages);
-/* Bytes from SIZE on, counted from the chunk's begin, read as zeros. */
+/* Truncates the chunk to SIZE bytes. */
 void map_cut(struct extent_map *map, uint64_t size);
-/* Of all its extents. */
+/* Returns the stored bytes of all extents. */
 uint64_t map_stored(const struct extent_map *map);
-/* The extent that has PAGE, or NULL. */
+/* Returns the extent that covers PAGE, or NULL. */
 const struct extent *map_find(const struct extent_map *map, unsigned page);
 
 #endif

@@ -1,3 +1,4 @@
+/* Encodes and decodes INODE items. */
 #include "tree/lsm/inode.h"
 
 #include <time.h>

@@ -1,3 +1,4 @@
+/* Encodes and decodes items, for both the log and runs. */
 #include "tree/lsm/item.h"
 
 #include <errno.h>

@@ -1,24 +1,22 @@
 /*
- * Items: what the tree consists of, one for each inode, name, piece of a file's map and so on.
- *
- * An item has a key of two numbers, and the items are sorted by it. The first number is an object, mostly an inode;
- * the second has the type in its upper byte. So everything that belongs to an inode stands together, the inode itself
- * first, and what belongs to an inode that is gone is gone with it.
+ * Items are the key-value pairs of the index. A key is an object, usually an inode, and a second
+ * number with the type in its top byte. The items of an inode are therefore adjacent, with the
+ * inode first, and deleting the inode implicitly deletes the others.
  *
  *   type       object, rest of the key    value (numbers are little-endian)
  *   INODE      inode, 0                   u32 mode, links, uid, gid, device, flags (0); u64 size, bytes stored;
  *                                         s64 atime, mtime, ctime, birth in ns; u64 parent of a directory;
- *                                         the map of chunk 0 (map.h)
+ *                                         the map of chunk 0 (extent_map.h)
  *   MAP        inode, chunk               the map of the 256 KiB from chunk * 256 KiB on
  *   XATTR      inode, hash of the name    u8 length of the name, name, value
- *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see names.c
- *   TARGET     inode, 0                   where a symbolic link leads
- *   SEGMENT    0, number                  16 UUID, u8 class; numbers stand in pointers
- *   SNAPSHOT   0, number of the change    s64 time in ns, name
- *   ORPHAN     0, inode                   nothing; the file has no name any more, and was open
+ *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see dirent.c
+ *   TARGET     inode, 0                   the target of a symbolic link
+ *   SEGMENT    0, number                  16 UUID, u8 class; declares a number for pointers
+ *   SNAPSHOT   0, sequence number         s64 time in ns, name
+ *   ORPHAN     0, inode                   empty; the file was unlinked while open
  *
- * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}; the length 0xffff says
- * that the item is gone.
+ * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
+ * The length 0xffff marks a tombstone.
  */
 #ifndef PROTOFS_TREE_LSM_ITEM_H
 #define PROTOFS_TREE_LSM_ITEM_H
@@ -43,7 +41,7 @@ enum item_type {
 
 enum {
 	ITEM_TYPE_SHIFT = 56,
-	ITEM_VALUE_MAX = 4096, /* a target of a link; every other value is shorter */
+	ITEM_VALUE_MAX = 4096, /* for a symlink target; other values are shorter */
 	ITEM_HEADER_SIZE = 18,
 };
 
@@ -69,7 +67,7 @@ static inline uint64_t key_rest(struct key key)
 	return key.sub & ITEM_REST_MAX;
 }
 
-/* Below, above 0 or 0, as in memcmp(3). */
+/* Returns a sign, like memcmp(3). */
 static inline int key_compare(struct key a, struct key b)
 {
 	if (a.object != b.object)
@@ -84,7 +82,7 @@ static inline struct key key_after(struct key key)
 	return key;
 }
 
-/* What versions are sorted by: the key, then the newest change first. */
+/* The sort order of versions: by key, then by descending sequence number. */
 struct version_key {
 	struct key key;
 	uint64_t seq;
@@ -106,11 +104,11 @@ struct item {
 
 struct version {
 	struct item item;
-	uint64_t seq; /* of the change that made it */
+	uint64_t seq; /* of the transaction that wrote it */
 };
 
 MUST_CHECK int item_append(struct buf *out, const struct item *item);
-/* The next item of IN; its value points into IN. -EBADMSG the rest of IN is no item. */
+/* Consumes one item, whose value points into IN. -EBADMSG: IN is malformed. */
 MUST_CHECK int item_take(struct slice *in, struct item *ret);
 
 #endif

@@ -1,9 +1,10 @@
+/* Iterators over memtables and buffers, their k-way merge, and the compaction filter. */
 #include "tree/lsm/iterator.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-/* ---- Sources -------------------------------------------------------------------------------- */
+/* ---- Iterators ------------------------------------------------------------------------------- */
 
 static int next_of_memtable(struct iterator *iter, struct version *ret)
 {
@@ -95,7 +96,7 @@ int merge_next(struct merge *merge, struct version *ret)
 	return first != NULL;
 }
 
-/* ---- What is kept --------------------------------------------------------------------------- */
+/* ---- The compaction filter ------------------------------------------------------------------- */
 
 int filter_start(struct filter *filter, const uint64_t *read_points, size_t read_point_count,
 		 bool all)
@@ -115,7 +116,7 @@ void filter_done(struct filter *filter)
 	free(filter->dead);
 }
 
-/* The next key, of which no view has seen a version yet. */
+/* Resets the state for the first version of KEY. */
 static void begin_key(struct filter *filter, struct key key)
 {
 	if (key.object != filter->key.object)
@@ -134,7 +135,7 @@ bool filter_keeps(struct filter *filter, const struct version *version, bool *re
 	*ret_tombstone = false;
 	if (key_compare(item->key, filter->key) != 0)
 		begin_key(filter, item->key);
-	/* Runs say themselves which segments they need. */
+	/* A run has its own table of segment references. */
 	if (item->key.object == 0 && key_type(item->key) == ITEM_SEGMENT)
 		return false;
 	for (; filter->served < filter->read_point_count &&

@@ -1,3 +1,4 @@
+/* Encodes and decodes log headers. docs/internals/formats.md lists the fields. */
 #include "tree/lsm/log_header.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* What each segment of the log begins with: who it follows, and what a mount reads. docs/internals/metadata.md has the bytes. */
+/* The header of a log segment. It names the runs and the replay point, like LevelDB's MANIFEST. */
 #ifndef PROTOFS_TREE_LSM_LOG_HEADER_H
 #define PROTOFS_TREE_LSM_LOG_HEADER_H
 
@@ -11,7 +11,7 @@
 enum {
 	FORMAT_TRANSACTION = 0x81,
 	FORMAT_DATA = 0x82,
-	FORMAT_BLOCK = 0x83, /* of a run; the next ones, too */
+	FORMAT_BLOCK = 0x83, /* in a run, like INDEX, REFERENCES and GAP */
 	FORMAT_INDEX = 0x84,
 	FORMAT_LOG_HEADER = 0x85,
 	FORMAT_REFERENCES = 0x86,
@@ -27,7 +27,7 @@ enum {
 
 struct engine_segment;
 
-/* Where replay begins: behind the change SEQ, which ends at OFFSET. At OFFSET 0, with the segment's first change. */
+/* Replay starts after transaction SEQ, which ends at OFFSET; if that is 0, with the segment. */
 struct replay_point {
 	struct uuid segment;
 	uint64_t offset;
@@ -37,27 +37,26 @@ struct replay_point {
 struct run_handle {
 	struct uuid uuid;
 	uint64_t length;
-	uint64_t tail; /* where its blocks end, and what describes them begins */
+	uint64_t tail; /* offset of the block index */
 };
 
-/* A segment of the log, as its Head describes it. */
 struct log_header {
-	struct engine_segment *segment; /* not stored, as the next one */
+	struct engine_segment *segment; /* this and UUID are not encoded */
 	struct uuid uuid;
 	struct uuid tree, previous;
 	struct replay_point replay;
-	uint64_t seq; /* of the last change before it */
+	uint64_t seq; /* of the last transaction before this segment */
 	uint64_t previous_end;
 	uint64_t inode_next, seed;
-	uint64_t garbage; /* bytes since the last sweep: see tree.changed */
+	uint64_t garbage; /* estimate of the bytes freed since the last garbage collection */
 	uint32_t number;
 	uint16_t run_count;
 	struct run_handle runs[RUNS_MAX]; /* the newest first */
 };
 
-/* Their number. */
+/* Returns the encoded size. */
 size_t log_header_store(const struct log_header *header, uint8_t out[static LOG_HEADER_SIZE_MAX]);
-/* -EBADMSG IN is none. */
+/* -EBADMSG: IN is malformed. */
 MUST_CHECK int log_header_parse(struct slice in, struct log_header *ret);
 
 #endif

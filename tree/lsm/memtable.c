@@ -1,3 +1,4 @@
+/* The memtable: an insert-only B+tree whose nodes and values are allocated from an arena. */
 #include "tree/lsm/memtable.h"
 
 #include <errno.h>
@@ -21,7 +22,7 @@ struct memtable_leaf {
 	struct entry entries[NODE_ENTRIES];
 };
 
-/* FIRST[i] is the first place below CHILDREN[i]; that of the first child counts as below everything. */
+/* FIRST[i] is the smallest key under CHILDREN[i]. FIRST[0] is treated as minus infinity. */
 struct inner {
 	unsigned count;
 	struct version_key first[NODE_ENTRIES];
@@ -33,7 +34,7 @@ struct memtable {
 	unsigned height; /* of inner nodes above the leaves */
 	uint8_t **blocks;
 	size_t block_count, block_capacity;
-	size_t block_now, used; /* where the next allocation goes; blocks behind it are empty */
+	size_t block_now, used; /* the next allocation; later blocks are empty */
 	size_t size;
 };
 
@@ -58,7 +59,7 @@ static int add_block(struct memtable *table)
 
 int memtable_reserve(struct memtable *table, size_t count, size_t size)
 {
-	/* In the worst case each item splits a leaf and all nodes above it, and a block ends with a gap. */
+	/* At worst each item splits a leaf and its ancestors, and each block ends in a gap. */
 	size_t per_item = sizeof(struct memtable_leaf) + (table->height + 1) * sizeof(struct inner);
 	size_t wanted = count * (per_item + 8) + size;
 	wanted += (wanted / BLOCK_SIZE + 1) * (ITEM_VALUE_MAX + 8);
@@ -125,7 +126,7 @@ size_t memtable_size(const struct memtable *table)
 
 /* ---- Search --------------------------------------------------------------------------------- */
 
-/* The first entry at PLACE or behind it. */
+/* Returns the first entry at or after POSITION. */
 static unsigned leaf_search(const struct memtable_leaf *leaf, const struct version_key *position)
 {
 	unsigned low = 0, high = leaf->count;
@@ -139,7 +140,7 @@ static unsigned leaf_search(const struct memtable_leaf *leaf, const struct versi
 	return low;
 }
 
-/* The child below which PLACE belongs. */
+/* Returns the child whose range contains POSITION. */
 static unsigned inner_search(const struct inner *inner, const struct version_key *position)
 {
 	unsigned low = 1, high = inner->count;
@@ -181,7 +182,7 @@ void memtable_seek(const struct memtable *table, struct key key, struct memtable
 
 static void version_of(const struct entry *entry, struct version *ret)
 {
-	static const uint8_t no_value[1]; /* readers may add to the address, which must not be NULL */
+	static const uint8_t no_value[1]; /* pointer arithmetic on NULL would be undefined */
 
 	*ret = (struct version){
 		.item = {.key = entry->position.key,
@@ -213,18 +214,15 @@ bool memtable_get(const struct memtable *table, struct key key, uint64_t at, str
 	return true;
 }
 
-/* ---- Change --------------------------------------------------------------------------------- */
+/* ---- Insertion ------------------------------------------------------------------------------- */
 
-/*
- * Where a full node is cut when something comes to AT: in the middle, or near the end if it grows there, as it does
- * when files are made one after the other.
- */
+/* Where to split a full node: in the middle, or near the end for ascending inserts. */
 static unsigned cut_of(unsigned at)
 {
 	return at == NODE_ENTRIES ? NODE_ENTRIES - 2 : NODE_ENTRIES / 2;
 }
 
-/* The right half of LEAF, in a leaf of its own. */
+/* Moves the upper part of LEAF to a new leaf. */
 static struct memtable_leaf *leaf_split(struct memtable *table, struct memtable_leaf *leaf,
 					unsigned cut)
 {
@@ -237,7 +235,7 @@ static struct memtable_leaf *leaf_split(struct memtable *table, struct memtable_
 	return right;
 }
 
-/* The new leaf to the right of LEAF, if it had to be split. */
+/* Returns the new right sibling if LEAF was split, or NULL. */
 static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable_leaf *leaf,
 					 const struct entry *entry)
 {
@@ -259,7 +257,7 @@ static struct memtable_leaf *leaf_insert(struct memtable *table, struct memtable
 	return right;
 }
 
-/* CHILD, which begins at FIRST, becomes a child of INNER at AT. The new node to its right, if it had to be split. */
+/* Inserts CHILD, whose smallest key is FIRST. Returns the new right sibling after a split. */
 static struct inner *inner_insert(struct memtable *table, struct inner *inner, unsigned at,
 				  const struct version_key *first, void *child)
 {
@@ -342,7 +340,7 @@ void memtable_put(struct memtable *table, const struct item *item, uint64_t seq,
 	struct memtable_cursor cursor;
 
 	memtable_seek(table, item->key, &cursor);
-	/* The cursor is our own: nobody else sees it as constant. */
+	/* The table is writable here; only the cursor's type is const. */
 	struct entry *newest = (struct entry *)(uintptr_t)entry_at(&cursor);
 	if (newest && key_compare(newest->position.key, item->key) == 0 &&
 	    newest->position.seq > floor) {

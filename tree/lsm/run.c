@@ -1,3 +1,4 @@
+/* Opens runs, counts references to runs and run sets, and iterates over their blocks. */
 #include "tree/lsm/run.h"
 
 #include <errno.h>
@@ -17,13 +18,13 @@ int segment_read(struct engine *e, struct engine_segment *segment, void *data, s
 	int r = engine_read(e, segment, data, size, offset, 0, &got, NULL);
 	if (r == 0 && got == size)
 		return 0;
-	/* Files that go while they are read look like damage. */
+	/* A segment that is removed during the read looks corrupt. */
 	if (engine_segment_find(e, engine_segment_uuid(segment)) != segment)
 		return -ENOENT;
 	return r < 0 ? r : -EIO;
 }
 
-/* SIZE bytes of RUN: from its first copy, or else from the second one, which runs of earlier versions do not have. */
+/* Falls back to the run's second copy, if it has one, when the first is corrupt. */
 MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, size_t size,
 			       uint64_t offset)
 {
@@ -36,16 +37,16 @@ MUST_CHECK static int run_read(struct engine *e, struct run *run, void *data, si
 	if (r != -EBADMSG && r != -EIO)
 		return r;
 	engine_segment_info(e, run->segment, &info);
-	/* A cloud that is away must not be waited for twice. */
+	/* Do not wait twice for an unreachable remote. */
 	if ((r == -EIO && info.remote > 0) ||
 	    segment_read(e, run->segment, data, size, second + offset) < 0)
 		return r;
 	if (run->report && !atomic_exchange(&run->damage_reported, true)) {
 		(void)reterr_set(
 			&event, -EBADMSG,
-			"segment %s, which has names of files, is damaged at byte %" PRIu64
-			". They were read from their second copy, "
-			"and nothing is lost. Look at the disk: `protofs scrub` finds all damage",
+			"segment %s, which holds file metadata, is corrupt at byte %" PRIu64
+			". The second copy was read instead, "
+			"and nothing is lost. Check the disk: `protofs scrub` finds all corruption",
 			uuid_format(&run->name.uuid, uuid), offset);
 		run->report(run->report_arg, &event);
 	}
@@ -93,7 +94,7 @@ MUST_CHECK static int parse_refs(struct run *run, struct slice in)
 	return 0;
 }
 
-/* The frames behind the blocks. */
+/* Parses the frames after the blocks: the block index and the segment references. */
 MUST_CHECK static int parse_tail(struct run *run, struct slice tail)
 {
 	struct slice header, payload;
@@ -125,11 +126,11 @@ int run_open(struct engine *e, run_report_fn *report, void *arg, const struct ru
 	if (segment)
 		engine_segment_info(e, segment, &info);
 	if (!segment || info.length < name->length)
-		return reterr_set(err, -ENOENT, "segment %s, which has names of files, is %s",
+		return reterr_set(err, -ENOENT, "segment %s, which holds file metadata, is %s",
 				  uuid_format(&name->uuid, uuid),
 				  segment ? "too short" : "missing");
 	if (name->tail > name->length || name->length - name->tail > TAIL_SIZE_MAX)
-		return reterr_set(err, -EBADMSG, "a run has no tail");
+		return reterr_set(err, -EBADMSG, "the index offset of a run is invalid");
 	struct run *run = calloc(1, sizeof(*run));
 	if (!run)
 		return -ENOMEM;
@@ -146,11 +147,11 @@ int run_open(struct engine *e, run_report_fn *report, void *arg, const struct ru
 		r = parse_tail(run, (struct slice){.data = tail.data, .size = size});
 	if (r == 0)
 		r = run->block_count > 1 ? 0 : -EBADMSG;
-	if (r == 0) /* the last entry is that of the end */
+	if (r == 0) /* the final index entry holds the last key */
 		run->last = run->blocks[--run->block_count].first.key;
 	if (r < 0) {
 		run_put(run);
-		return reterr_set(err, r, "segment %s, which has names of files, cannot be read",
+		return reterr_set(err, r, "segment %s, which holds file metadata, cannot be read",
 				  uuid_format(&name->uuid, uuid));
 	}
 	*ret = run;
@@ -172,7 +173,7 @@ void run_put(struct run *run)
 	free(run);
 }
 
-/* ---- Views ---------------------------------------------------------------------------------- */
+/* ---- Run sets -------------------------------------------------------------------------------- */
 
 int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 		struct run_set **ret)
@@ -235,7 +236,7 @@ MUST_CHECK static int block_read(const struct run_iterator *iter, size_t number,
 	return 0;
 }
 
-/* 1; 0: there is no further block. */
+/* Returns 1, or 0 after the last block. */
 MUST_CHECK static int next_block(struct run_iterator *iter)
 {
 	block_put(iter->block);
@@ -264,7 +265,7 @@ static int next_of_run(struct iterator *iter, struct version *ret)
 	return r < 0 ? r : 1;
 }
 
-/* The last block that does not begin behind PLACE; the first one if all do. */
+/* Returns the last block that starts at or before POSITION, or else the first block. */
 static size_t block_of(const struct run *run, const struct version_key *position)
 {
 	size_t low = 0, high = run->block_count;

@@ -1,8 +1,7 @@
 /*
- * Runs: sorted items that never change again, each run in a segment of its own. docs/internals/metadata.md has the bytes.
- *
- * A view is the runs that count at some moment, the newest first. Whoever reads has a view or a run of his own until he puts
- * it. A checkpoint may remove the segment of a run meanwhile; reading it is -EREMCHG then, and a newer view has the same items.
+ * A run is an immutable sorted table (an SSTable) in a segment of its own. A run set lists the
+ * current runs, newest first. Both are reference-counted, but compaction may still remove the
+ * segment of a run. Reads then fail with -EREMCHG, and a newer run set has the same items.
  */
 #ifndef PROTOFS_TREE_LSM_RUN_H
 #define PROTOFS_TREE_LSM_RUN_H
@@ -21,20 +20,20 @@ typedef void run_report_fn(void *arg, const struct reterr *event);
 MUST_CHECK int segment_read(struct engine *e, struct engine_segment *segment, void *data,
 			    size_t size, uint64_t offset);
 
-/* Where a block is, and what it begins with. */
+/* An entry of the block index. */
 struct run_block {
 	struct version_key first;
 	uint64_t offset;
 	uint64_t size;
 };
 
-/* What a run needs of the segment NUMBER. */
+/* The references of a run into one segment. */
 struct segment_ref {
 	struct uuid uuid;
 	uint32_t number;
 	enum engine_class class;
-	uint64_t bytes; /* to which its items point */
-	uint64_t end;   /* of the last of them */
+	uint64_t bytes; /* total size of the extents */
+	uint64_t end;   /* greatest end offset of an extent */
 };
 
 struct run {
@@ -43,7 +42,7 @@ struct run {
 	struct run_handle name;
 	struct run_block *blocks;
 	size_t block_count;
-	struct key last; /* of its items */
+	struct key last; /* the greatest key */
 	struct segment_ref *refs;
 	size_t ref_count;
 	run_report_fn *report; /* receives the first corruption found; may be NULL */
@@ -51,13 +50,13 @@ struct run {
 	atomic_bool damage_reported;
 };
 
-/* Whether RUN may have an item from FROM to TO. */
+/* Whether the key range of RUN overlaps [FROM, TO]. */
 static inline bool run_reaches(const struct run *run, struct key from, struct key to)
 {
 	return key_compare(run->last, from) >= 0 && key_compare(run->blocks[0].first.key, to) <= 0;
 }
 
-/* Reads what describes the run. -ENOENT it is not there, or not whole. -EBADMSG. */
+/* Loads the block index and references. -ENOENT: missing or incomplete. -EBADMSG: corrupt. */
 MUST_CHECK int run_open(struct engine *e, run_report_fn *report, void *arg,
 			const struct run_handle *name, struct run **ret, struct reterr *err);
 struct run *run_get(struct run *run);
@@ -69,7 +68,7 @@ struct run_set {
 	struct run *runs[RUNS_MAX];
 };
 
-/* Takes FIRST (may be NULL) and the runs of OLD behind the first SKIPPED ones. OLD may be NULL. */
+/* Builds a set of FIRST and all but the newest SKIPPED runs of OLD. Both may be NULL. */
 MUST_CHECK int run_set_new(struct run *first, const struct run_set *old, unsigned skipped,
 			   struct run_set **ret);
 struct run_set *run_set_get(struct run_set *set);
@@ -79,14 +78,14 @@ void run_set_put(struct run_set *set); /* accepts NULL */
 struct run_iterator {
 	struct iterator base;
 	struct engine *engine;
-	struct block_cache *cache; /* NULL: what is read is not kept */
+	struct block_cache *cache; /* NULL bypasses the cache */
 	struct run *run;
 	struct block *block;
-	struct slice rest; /* of the block */
-	size_t next;       /* block */
+	struct slice rest; /* unread part of BLOCK */
+	size_t next;       /* number of the next block */
 };
 
-/* From PLACE on. RUN is borrowed. Then run_iterator_done(), also after an error. */
+/* Seeks to POSITION, and borrows RUN. Call run_iterator_done() even after an error. */
 MUST_CHECK int run_iterator_start(struct run_iterator *iter, struct engine *e,
 				  struct block_cache *cache, struct run *run,
 				  const struct version_key *position);

@@ -39,7 +39,7 @@ def check_files_are_away(mnt):
     for function, name in ((os.listdir, ""), (os.stat, "file"), (os.listdir, "snap"), (os.stat, "snap/kept"),
                            (os.listdir, "space"), (os.stat, "space/small"), (read, ".ctl/lost")):
         check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, mnt / name)
-    check_in("no file can be read until the cloud gives their names", errors_text(mnt), ".ctl/errors")
+    check_in("no file can be read until the metadata has been fetched", errors_text(mnt), ".ctl/errors")
     status = read_text(mnt / ".ctl/status")
     check_in("asks again by itself", status, "the status")
     check("DAMAGED" not in status, f"the status calls it damaged: {status}")
@@ -74,7 +74,7 @@ def nothing_looks_deleted():
 def fsck_says_what_it_cannot_know_and_gives_nothing_up():
     with clone_without_its_bucket("--take-over") as (clone, bucket, away):
         check_in("the files were not checked", clone.fsck().err, "what fsck says of a clone")
-        refused("fsck", "--repair", "--accept", clone, says=["gives nothing up", "while the cloud is there"])
+        refused("fsck", "--repair", "--accept", clone, says=["discards nothing", "the cloud is reachable"])
         os.rename(away, bucket)
         with clone.mount() as mnt:
             check_eq(read(mnt / "file"), FILES["file"], "the file")

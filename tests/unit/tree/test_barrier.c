@@ -1,6 +1,6 @@
 /*
- * Neither a checkpoint nor the end of a segment makes programs wait for a majority or the cloud, and an fsync waits for what they
- * have left behind.
+ * Neither a checkpoint nor ending a segment makes writes wait for the durability barrier (a
+ * majority or an upload). The next fsync waits for what they left unconfirmed.
  */
 #include <check.h>
 #include <errno.h>
@@ -13,7 +13,7 @@
 
 static struct engine *engine;
 static struct tree *tree;
-static uint64_t inode, kept[64]; /* how many bytes the keeper has of the segment with each number */
+static uint64_t inode, kept[64]; /* confirmed length, by segment number */
 static unsigned waits, fails_at; /* of the checkpoint; 0: none is running */
 static bool away;
 
@@ -60,7 +60,7 @@ static void check_all_are_kept(enum engine_class class)
 	}
 }
 
-/* A checkpoint waits for its run, for the log, and for its Head. */
+/* A checkpoint waits for its run, for the log, and for its log header. */
 enum { WAITS = 3 };
 
 static struct disk *disk;

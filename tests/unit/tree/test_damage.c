@@ -1,4 +1,4 @@
-/* No single damaged page takes the files that a checkpoint has seen, but for those whose bytes it holds. */
+/* After a checkpoint, one corrupt page affects only the files whose data it holds. */
 #include <check.h>
 #include <errno.h>
 #include <protofs/remote.h>
@@ -24,7 +24,7 @@ static struct engine *engine;
 static struct tree *tree;
 static struct piece pieces[PIECES_MAX];
 static size_t piece_count;
-static unsigned second_copies; /* reports that one was read */
+static unsigned second_copies; /* reports of a fallback to a run's second copy */
 static unsigned lost_files;    /* reports that name the file "long" */
 static unsigned reports;
 static struct reterr last_report;
@@ -94,7 +94,7 @@ static void note_pieces(void)
 	}
 }
 
-/* The second checkpoint removes the run of the first, which older Heads name. */
+/* The second checkpoint removes the first one's run, which older log headers name. */
 static void setup(void)
 {
 	only_copy = false;
@@ -148,7 +148,7 @@ START_TEST(any_page_of_the_log_may_be_damaged)
 			sim_disk_flip(disk, piece->path, at, 1);
 		}
 	}
-	ck_assert_uint_eq(damaged, 1); /* only the newest segment has a change that a mount needs */
+	ck_assert_uint_eq(damaged, 1); /* replay needs only the newest segment */
 }
 END_TEST
 
@@ -165,7 +165,10 @@ static int change_meanwhile(struct remote_keeper *keeper, const struct remote_le
 	return 0;
 }
 
-/* Small files keep the first segment of the log, whose Head has no runs, and still leads to a whole state: a very old one. */
+/*
+ * Embedded data keeps the first log segment live. Its header has no runs, and still leads to a
+ * consistent but very old state.
+ */
 START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
 {
 	static const struct remote_keeper_ops ops = {.level = "test",
@@ -183,7 +186,7 @@ START_TEST(no_state_is_shown_that_is_older_than_the_checkpoint)
 		if (i == 2)
 			ck_assert_int_eq(tree_checkpoint(tree, true), 0);
 	}
-	/* A change lies between the moment that the checkpoint has kept and its Heads, as in a busy store. */
+	/* A transaction lies between the replay point and the headers, as in a busy store. */
 	engine_set_keeper(engine, &busy);
 	ck_assert_int_eq(tree_checkpoint(tree, true), 0);
 	engine_set_keeper(engine, NULL);
@@ -280,7 +283,9 @@ START_TEST(many_unmounts_leave_few_segments)
 }
 END_TEST
 
-/* The power fails after COUNT more operations, while the tree accepts its loss or is closed. False: that was done before. */
+/*
+ * Cuts the power after COUNT operations of accepting a loss or closing. False: it finished first.
+ */
 static bool cut_short(uint64_t count, bool accepts)
 {
 	sim_disk_cut_after(disk, count);
@@ -410,7 +415,7 @@ enum { LONG_SIZE = 3 * (1 << 20) + 1000, PIECE = 512 << 10, ROT = 1 << 20 };
 
 static uint8_t long_bytes[LONG_SIZE];
 
-/* The file "long", in several commits. Returns the path of the part that has its bytes. */
+/* Writes the file "long" in several commits. Returns the path of the part with its data. */
 static const char *write_long(uint64_t inode)
 {
 	for (size_t i = 0; i < LONG_SIZE; i++)
@@ -428,7 +433,7 @@ static const char *write_long(uint64_t inode)
 	return piece->path;
 }
 
-/* How many pages of 4 KiB cannot be read. The others are right. */
+/* Counts the unreadable pages of 4 KiB, and verifies the others. */
 static unsigned count_unreadable(uint64_t inode)
 {
 	uint8_t page[4096];
@@ -460,7 +465,9 @@ START_TEST(data_that_rots_before_its_seal_costs_one_page)
 }
 END_TEST
 
-/* A repair has cut bytes off to which a run points, and a later change repeats these pointers. */
+/*
+ * A repair has truncated data that a run references, and a later transaction repeats the extents.
+ */
 START_TEST(changes_count_though_their_file_has_lost_bytes)
 {
 	struct engine_fsck_result result;

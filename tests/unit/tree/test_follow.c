@@ -1,6 +1,6 @@
 /*
- * A tree whose segments are copied from another engine, in random order and pieces. What it shows is always a state that the
- * writer had, and never an older one than before, unless the writer lost power.
+ * A follower receives segments in random order and pieces. It always shows a state that the leader
+ * had, and never goes back unless the leader lost power.
  */
 #include <check.h>
 #include <errno.h>
@@ -28,11 +28,11 @@ struct member {
 
 struct history {
 	uint64_t random;
-	struct member writer, follower;
-	uint64_t states[STATES]; /* that the writer had, as hashes */
+	struct member leader, follower;
+	uint64_t states[STATES]; /* hashes of the leader's states */
 	size_t count;
 	size_t shown; /* the follower has this state, or a later one */
-	bool lost;    /* it may still show changes that the writer has lost, and go back */
+	bool lost;    /* it may show transactions that the leader lost, and roll back */
 };
 
 static uint64_t draw(struct history *history, uint64_t below)
@@ -96,10 +96,10 @@ static uint64_t state_of(struct tree *tree)
 static void note_state(struct history *history)
 {
 	ck_assert_uint_lt(history->count, STATES);
-	history->states[history->count++] = state_of(history->writer.tree);
+	history->states[history->count++] = state_of(history->leader.tree);
 }
 
-/* ---- What the writer does: one change each -------------------------------------------------- */
+/* ---- What the leader does: one change each -------------------------------------------------- */
 
 static void write_file(struct history *history, uint64_t inode)
 {
@@ -107,13 +107,13 @@ static void write_file(struct history *history, uint64_t inode)
 	size_t size = 1 + draw(history, draw(history, 2) ? 3000 : SIZE_MAX_ - 1);
 
 	memset(bytes, (int)draw(history, 256), size);
-	ck_assert_int_eq(tree_write(history->writer.tree, inode, bytes, size, 0, 0), 0);
-	ck_assert_int_eq(tree_flush(history->writer.tree), 0);
+	ck_assert_int_eq(tree_write(history->leader.tree, inode, bytes, size, 0, 0), 0);
+	ck_assert_int_eq(tree_flush(history->leader.tree), 0);
 }
 
 static void change_something(struct history *history)
 {
-	struct tree *tree = history->writer.tree;
+	struct tree *tree = history->leader.tree;
 	const char *name = name_of(draw(history, NAMES));
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};
 	struct tree_attr attr;
@@ -140,16 +140,16 @@ static void change_something(struct history *history)
 	note_state(history);
 }
 
-/* What the writer had not flushed may be gone; the follower may have it. */
+/* The leader may lose unflushed transactions that the follower already has. */
 static void lose_power(struct history *history)
 {
-	struct member *writer = &history->writer;
-	struct disk *crashed = sim_disk_crash(writer->disk, draw(history, 1000));
+	struct member *leader = &history->leader;
+	struct disk *crashed = sim_disk_crash(leader->disk, draw(history, 1000));
 
-	member_close(writer);
-	disk_free(writer->disk);
-	writer->disk = crashed;
-	member_open(writer, false);
+	member_close(leader);
+	disk_free(leader->disk);
+	leader->disk = crashed;
+	member_open(leader, false);
 	note_state(history);
 	history->lost = true;
 }
@@ -160,7 +160,7 @@ static void lose_power(struct history *history)
 static bool copy_atoms(struct history *history, struct engine_segment *from, size_t count)
 {
 	static uint8_t bytes[1 << 20];
-	struct engine *source = history->writer.engine, *target = history->follower.engine;
+	struct engine *source = history->leader.engine, *target = history->follower.engine;
 	struct engine_segment_info info = {0}, there = {0};
 	struct engine_frame frames[8];
 	uint64_t offset;
@@ -188,10 +188,10 @@ static bool copy_atoms(struct history *history, struct engine_segment *from, siz
 	return true;
 }
 
-/* A piece of a random segment, or all of all. */
+/* Replicates a piece of a random segment, or everything. */
 static void copy(struct history *history, bool all)
 {
-	struct engine *source = history->writer.engine;
+	struct engine *source = history->leader.engine;
 	uint32_t number = all ? 0 : (uint32_t)draw(history, 12);
 	struct engine_segment *segment = engine_segment_next(source, number);
 
@@ -204,7 +204,7 @@ static void copy(struct history *history, bool all)
 	}
 }
 
-/* Everything has come: what the writer does not have any more goes. */
+/* Once the follower is in sync, removes the segments that the leader has removed. */
 static void remove_gone(struct history *history)
 {
 	struct engine *engine = history->follower.engine;
@@ -213,12 +213,12 @@ static void remove_gone(struct history *history)
 
 	while ((segment = engine_segment_next(engine, number))) {
 		number = engine_segment_number(segment);
-		if (!engine_segment_find(history->writer.engine, engine_segment_uuid(segment)))
+		if (!engine_segment_find(history->leader.engine, engine_segment_uuid(segment)))
 			ck_assert_int_eq(engine_segment_remove(engine, segment), 0);
 	}
 }
 
-/* The follower shows one of the writer's states, from SHOWN on. */
+/* The follower shows one of the leader's states, from SHOWN on. */
 static void check_follower(struct history *history)
 {
 	uint64_t state = state_of(history->follower.tree);
@@ -254,19 +254,19 @@ static void step(struct history *history)
 		lose_power(history);
 		break;
 	case 1:
-		ck_assert_int_eq(tree_sweep(history->writer.tree, true), 0);
+		ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
 		break;
 	case 2:
-		ck_assert_int_eq(tree_checkpoint(history->writer.tree, true), 0);
+		ck_assert_int_eq(tree_checkpoint(history->leader.tree, true), 0);
 		break;
 	case 3:
 		catch_up(history);
 		break;
 	case 4:
-		/* The engine stays: after its end, nobody could append to these segments. */
+		/* Keep the engine open: a new one could not append to these segments. */
 		ck_assert_int_eq(tree_close(history->follower.tree, NULL), 0);
 		tree_start(&history->follower, true);
-		history->lost = true; /* what had been read anew may not be whole yet */
+		history->lost = true; /* the rebuilt state may be incomplete */
 		break;
 	default:
 		if (draw(history, 2))
@@ -285,7 +285,7 @@ START_TEST(a_follower_shows_what_the_writer_had)
 	struct history *history = calloc(1, sizeof(*history));
 	ck_assert_ptr_nonnull(history);
 	history->random = (uint64_t)_i * 7919 + 88172645463325252u;
-	member_new(&history->writer, (uint64_t)_i, false);
+	member_new(&history->leader, (uint64_t)_i, false);
 	member_new(&history->follower, (uint64_t)_i + 1000, true);
 	note_state(history);
 	for (int i = 0; i < STEPS; i++)
@@ -295,10 +295,10 @@ START_TEST(a_follower_shows_what_the_writer_had)
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "x", .mode = S_IFREG | 0600};
 	struct tree_attr attr;
 	ck_assert_int_eq(tree_make(history->follower.tree, &wanted, &attr), -EROFS);
-	ck_assert_int_eq(tree_follow(history->writer.tree, NULL), -EINVAL);
-	member_close(&history->writer);
+	ck_assert_int_eq(tree_follow(history->leader.tree, NULL), -EINVAL);
+	member_close(&history->leader);
 	member_close(&history->follower);
-	disk_free(history->writer.disk);
+	disk_free(history->leader.disk);
 	disk_free(history->follower.disk);
 	free(history);
 }
@@ -306,7 +306,7 @@ END_TEST
 
 enum lost { LOST_CHANGE, LOST_NAME_OF_SEGMENT, LOST_WHOLE_LOG, LOST_KINDS };
 
-/* The follower has got what no majority had, and must come to show what the next writer has. */
+/* The follower has uncommitted transactions, and must converge on the new leader's state. */
 START_TEST(what_a_lost_writer_had_alone_goes)
 {
 	static const uint8_t bytes[SIZE_MAX_];
@@ -315,39 +315,39 @@ START_TEST(what_a_lost_writer_had_alone_goes)
 	struct tree_attr attr;
 
 	ck_assert_ptr_nonnull(history);
-	struct member *writer = &history->writer;
-	member_new(writer, 1, false);
+	struct member *leader = &history->leader;
+	member_new(leader, 1, false);
 	member_new(&history->follower, 2, true);
-	struct disk *next = _i == LOST_WHOLE_LOG ? sim_disk_crash(writer->disk, 1) : NULL;
-	ck_assert_int_eq(tree_make(writer->tree, &wanted, &attr), 0);
-	ck_assert_int_eq(tree_sync(writer->tree, attr.inode, NULL, NULL), 0);
+	struct disk *next = _i == LOST_WHOLE_LOG ? sim_disk_crash(leader->disk, 1) : NULL;
+	ck_assert_int_eq(tree_make(leader->tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_sync(leader->tree, attr.inode, NULL, NULL), 0);
 	if (!next)
-		next = sim_disk_crash(writer->disk, 1);
+		next = sim_disk_crash(leader->disk, 1);
 	const size_t size = _i == LOST_NAME_OF_SEGMENT ? sizeof(bytes) : 1;
-	ck_assert_int_eq(tree_write(writer->tree, attr.inode, bytes, size, 0, 0), 0);
-	ck_assert_int_eq(tree_flush(writer->tree), 0);
-	/* The log comes, and no segment of data. */
-	while (copy_atoms(history, engine_segment_next(writer->engine, 0), 8))
+	ck_assert_int_eq(tree_write(leader->tree, attr.inode, bytes, size, 0, 0), 0);
+	ck_assert_int_eq(tree_flush(leader->tree), 0);
+	/* Only the log is replicated, without data segments. */
+	while (copy_atoms(history, engine_segment_next(leader->engine, 0), 8))
 		;
 	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
 
-	member_close(writer);
-	disk_free(writer->disk);
-	writer->disk = next;
-	member_open(writer, false);
+	member_close(leader);
+	disk_free(leader->disk);
+	leader->disk = next;
+	member_open(leader, false);
 	if (_i == LOST_NAME_OF_SEGMENT)
-		ck_assert_int_eq(tree_unlink(writer->tree, TREE_TOP, "a"), 0);
+		ck_assert_int_eq(tree_unlink(leader->tree, TREE_TOP, "a"), 0);
 	note_state(history);
 	catch_up(history);
-	member_close(writer);
+	member_close(leader);
 	member_close(&history->follower);
-	disk_free(writer->disk);
+	disk_free(leader->disk);
 	disk_free(history->follower.disk);
 	free(history);
 }
 END_TEST
 
-/* The runs that a follower shows are merged and removed, while nothing changes. */
+/* The follower's runs are compacted and removed without any new transaction. */
 START_TEST(a_merge_reaches_followers_without_a_change)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
@@ -355,21 +355,21 @@ START_TEST(a_merge_reaches_followers_without_a_change)
 	struct tree_attr attr;
 
 	ck_assert_ptr_nonnull(history);
-	member_new(&history->writer, 1, false);
+	member_new(&history->leader, 1, false);
 	member_new(&history->follower, 2, true);
-	ck_assert_int_eq(tree_make(history->writer.tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
 	note_state(history);
 	for (int i = 0; i < 3;
-	     i++) { /* nobody reads between them: blocks of removed runs may be in the cache */
-		ck_assert_int_eq(tree_sweep(history->writer.tree, true), 0);
+	     i++) { /* no reads in between: they would cache blocks of removed runs */
+		ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
 		copy(history, true);
 		ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
 		remove_gone(history);
 	}
 	catch_up(history);
-	member_close(&history->writer);
+	member_close(&history->leader);
 	member_close(&history->follower);
-	disk_free(history->writer.disk);
+	disk_free(history->leader.disk);
 	disk_free(history->follower.disk);
 	free(history);
 }
@@ -383,7 +383,7 @@ struct reading {
 	atomic_bool end;
 };
 
-/* The number of times that a read had bytes of two changes. */
+/* Counts the reads that mixed data of two transactions. */
 static void *read_always(void *arg)
 {
 	static uint8_t bytes[SIZE_MAX_];
@@ -408,9 +408,9 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 	void *wrong;
 
 	ck_assert_ptr_nonnull(history);
-	member_new(&history->writer, 1, false);
+	member_new(&history->leader, 1, false);
 	member_new(&history->follower, 2, true);
-	ck_assert_int_eq(tree_make(history->writer.tree, &wanted, &attr), 0);
+	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
 	copy(history, true);
 	ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
 	struct reading reading = {.tree = history->follower.tree, .inode = attr.inode};
@@ -418,11 +418,11 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 	for (int i = 1; i <= (THOROUGH ? 200 : 40); i++) {
 		memset(bytes, i, sizeof(bytes));
 		ck_assert_int_eq(
-			tree_write(history->writer.tree, attr.inode, bytes, sizeof(bytes), 0, 0),
+			tree_write(history->leader.tree, attr.inode, bytes, sizeof(bytes), 0, 0),
 			0);
-		ck_assert_int_eq(tree_flush(history->writer.tree), 0);
+		ck_assert_int_eq(tree_flush(history->leader.tree), 0);
 		if (i % 20 == 0)
-			ck_assert_int_eq(tree_sweep(history->writer.tree, true), 0);
+			ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
 		copy(history, true);
 		int r = tree_follow(history->follower.tree, NULL);
 		ck_assert(r == 0 || r == -EAGAIN); /* the reader may have done it */
@@ -432,9 +432,9 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 	atomic_store(&reading.end, true);
 	ck_assert_int_eq(pthread_join(thread, &wrong), 0);
 	ck_assert_uint_eq((uintptr_t)wrong, 0);
-	member_close(&history->writer);
+	member_close(&history->leader);
 	member_close(&history->follower);
-	disk_free(history->writer.disk);
+	disk_free(history->leader.disk);
 	disk_free(history->follower.disk);
 	free(history);
 }

@@ -1,4 +1,4 @@
-/* What starts a sweep: bytes that were overwritten or deleted, and not those by which files grow. */
+/* The estimate that triggers garbage collection counts overwrites and deletions, not growth. */
 #include <check.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -42,7 +42,7 @@ static void fill(uint64_t inode)
 		ck_assert_int_eq(tree_write(tree, inode, data, PIECE, offset, 0), 0);
 }
 
-/* Its bytes are placed, and no map has them yet. */
+/* Creates a file whose pages are staged but not mapped. */
 static uint64_t new_file(const char *name)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = name, .mode = S_IFREG | 0600};

@@ -1,4 +1,4 @@
-/* Long reads of sealed bytes, which take the pieces of several atoms at once. */
+/* Long reads of sealed data, which coalesce the extents of several frames. */
 #include <check.h>
 #include <linux/falloc.h>
 #include <stdlib.h>
@@ -31,7 +31,7 @@ static void store_close(void)
 	ck_assert_int_eq(engine_close(engine, NULL), 0);
 }
 
-/* No two places of the file, and no two writes, have the same bytes. */
+/* The pattern differs between offsets and between writes. */
 static void write_at(size_t offset, size_t size)
 {
 	static uint64_t state = 1;
@@ -68,7 +68,7 @@ static void check_reads(void)
 	}
 }
 
-/* Also atoms so small that a read has more of them than a span takes. */
+/* Includes frames so small that one read needs several spans. */
 static const size_t atom_sizes[] = {512 * KIB, 128 * KIB, 48 * KIB};
 
 START_TEST(pieces_holes_and_newer_pages)

@@ -1,6 +1,6 @@
 /*
- * Files change while checkpoints and sweeps run, and the power may fail at any moment: each file has the bytes of one write, and
- * not of an older one than its last sync.
+ * Files change during checkpoints and garbage collection, and the power fails at random. Each file
+ * then has the contents of one write, no older than its last sync.
  */
 #include <check.h>
 #include <errno.h>
@@ -26,7 +26,7 @@ struct worker {
 	atomic_bool end;
 };
 
-/* Returns how many checkpoints and sweeps failed. */
+/* Returns how many checkpoints and collections failed. */
 static void *write_runs(void *arg)
 {
 	struct worker *worker = arg;
@@ -83,7 +83,7 @@ static void cut_power(struct disk *disk, uint64_t seed, const uint32_t synced[FI
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 	for (unsigned i = 0; i < FILES; i++) {
 		uint32_t found = read_file(tree, i);
-		/* 0: it was cut, and the new bytes were still to come. */
+		/* 0: the file was truncated and not rewritten yet. */
 		ck_assert(found == 0 || found >= synced[i]);
 	}
 	ck_assert_int_eq(tree_close(tree, NULL), 0);
@@ -147,7 +147,7 @@ struct overwriter {
 	uint64_t inode;
 	uint32_t numbers[PAGES]; /* of the last write to each page */
 	atomic_uint writes;
-	atomic_uint allowed; /* it waits when it has made so many */
+	atomic_uint allowed; /* the thread pauses after this many writes */
 	atomic_bool end;
 	int result;
 };
@@ -162,7 +162,7 @@ static int write_page(struct overwriter *o, unsigned page, uint32_t number)
 	return tree_write(o->tree, o->inode, words, PAGE, (uint64_t)page * PAGE, 0);
 }
 
-/* Each change copies a map whose other pages lie in old segments. Pages with even numbers are never written again. */
+/* Each write copies a map with extents in old segments. Even pages are never rewritten. */
 static void *overwrite(void *arg)
 {
 	struct overwriter *o = arg;
@@ -238,8 +238,8 @@ START_TEST(space_comes_back_while_a_file_is_overwritten)
 END_TEST
 
 /*
- * A change keeps the addresses of a victim in its map, while a run is written that moves them and does not name the victim any
- * more. The power fails before the sweep gets to that map.
+ * A transaction copies extents of a victim while a run is written that relocates them, and so no
+ * longer references the victim. The power fails before the collector rewrites that map.
  */
 START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 {
@@ -263,7 +263,7 @@ START_TEST(a_change_during_a_sweep_counts_after_a_cut)
 	o.tree->log->data->victim = true;
 	ck_assert_int_eq(data_segment_end(o.tree->log), 0);
 
-	/* A checkpoint that fails leaves its table frozen, so the next change is behind it. */
+	/* A failed checkpoint leaves its memtable frozen, so the next write comes after it. */
 	sim_disk_fail_own(disk, SIM_MKDIR, 1, -ENOSPC);
 	ck_assert_int_lt(checkpoint(o.tree->gc, true, NULL), 0);
 	ck_assert_ptr_nonnull(o.tree->index->frozen);

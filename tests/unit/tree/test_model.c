@@ -3,7 +3,7 @@
  * moment, and not before the last sync.
  *
  *	test_model              some seeds
- *	test_model SEED         one of them, with each operation told
+ *	test_model SEED         one of them, tracing each operation
  */
 #include <errno.h>
 #include <linux/falloc.h>
@@ -29,7 +29,7 @@ enum {
 	STEPS = 120,
 	STATES = 1 << 12,
 	SNAPSHOTS_MAX = 64,
-	OPERATIONS = 150, /* of the disk, in a sweep and a checkpoint */
+	OPERATIONS = 150, /* disk operations in a collection and a checkpoint */
 };
 
 struct content {
@@ -53,7 +53,9 @@ struct model {
 	struct tree *tree;
 	struct node nodes[NODES];
 	int names[DIRECTORIES][NAMES]; /* the node, or -1 */
-	/* What the log says after each operation, as a hash; from SYNCED on a power cut may lead back to it. */
+	/*
+	 * Hash of the logged state after each operation. A crash may return to any from SYNCED on.
+	 */
 	uint64_t states[STATES];
 	size_t state_count, synced;
 	uint64_t snapshots[SNAPSHOTS_MAX]; /* their states; each has its number here as its name */
@@ -135,7 +137,7 @@ static bool count_name(void *arg, const char *name, uint64_t inode, uint32_t mod
 	return true;
 }
 
-/* The same of the tree itself; 0: something in it cannot be read. */
+/* The same hash of the real tree, or 0 after a read error. */
 static uint64_t tree_state(struct tree *tree, uint64_t directory, uint64_t state)
 {
 	static uint8_t bytes[SIZE_MAX_ + 1];
@@ -307,7 +309,7 @@ static void flush(struct model *model, int node)
 		log_node(&model->nodes[node]);
 }
 
-/* What takes several changes is synced, so that no cut leads to a state between them. */
+/* Syncs operations of several transactions, so that no crash exposes a partial one. */
 static void sync_node(struct model *model, int node)
 {
 	CHECK(model, tree_sync(model->tree, model->nodes[node].inode, NULL, NULL) == 0);
@@ -457,7 +459,7 @@ static bool is_empty(const struct model *model, int directory)
 	return true;
 }
 
-/* What a rename must say, or 1: it changes nothing. */
+/* Returns the expected result of a rename, or 1 if it is a no-op. */
 static int rename_outcome(const struct model *model, int from, int to, int from_directory,
 			  int to_directory, bool exchange)
 {
@@ -513,7 +515,7 @@ static void op_sync(struct model *model)
 	sync_node(model, node);
 }
 
-/* As the engine does by itself: some segment is durable, whatever the others are. */
+/* Commits one segment regardless of the others, as the engine's flusher may. */
 static void op_commit_one(struct model *model)
 {
 	uint32_t number = (uint32_t)draw(model, 8);
@@ -551,7 +553,7 @@ static void op_snapshot(struct model *model)
 	model->kept[number] = true;
 	for (int i = DIRECTORIES; i < NODES; i++)
 		log_node(&model->nodes[i]);
-	/* Each file was a change. */
+	/* Each file was one transaction. */
 	CHECK(model, tree_sync(model->tree, TREE_TOP, NULL, NULL) == 0);
 	note_state(model);
 	model->synced = model->state_count - 1;
@@ -640,7 +642,7 @@ static void step(struct model *model)
 
 /* ---- Power cuts ----------------------------------------------------------------------------- */
 
-/* A file comes and goes, which is synced. */
+/* Creates and deletes a file, and syncs that. */
 static void change_and_sync(struct model *after)
 {
 	const struct tree_new wanted = {.parent = TREE_TOP, .name = "new", .mode = S_IFREG | 0600};
@@ -653,7 +655,7 @@ static void change_and_sync(struct model *after)
 	CHECK(after, tree_sync(after->tree, TREE_TOP, NULL, NULL) == 0);
 }
 
-/* The power fails during a checkpoint or a sweep, which change nothing that anybody sees. */
+/* Cuts the power during a checkpoint or collection, neither of which changes visible state. */
 static void cut_within(const struct model *model, struct model *after, uint64_t seed)
 {
 	uint64_t state = tree_state(after->tree, TREE_TOP, 1);
@@ -684,7 +686,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 	disk_free(crashed);
 }
 
-/* What a power cut now would leave is one of the states since the last sync, and takes changes. */
+/* A crash now must leave a writable tree in one of the states since the last sync. */
 static void check_cut(struct model *model, uint64_t seed)
 {
 	struct disk *crashed = sim_disk_crash(model->disk, seed);

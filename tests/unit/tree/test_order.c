@@ -1,4 +1,4 @@
-/* The log and the data become durable in any order: a name counts after a crash only if its bytes are there. */
+/* Log and data become durable in either order. A rename survives a crash only with its data. */
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -27,7 +27,7 @@ static void commit_class(struct engine *engine, enum engine_class class)
 	}
 }
 
-/* What there is of "new" after a power cut: its size, or -ENOENT. Its bytes are those that were written. */
+/* Returns the size of "new" after a power cut, or -ENOENT, and verifies its contents. */
 static int64_t size_after_cut(struct disk *disk, uint64_t seed)
 {
 	const struct tree_options options = {.no_flusher = true};
@@ -87,7 +87,7 @@ START_TEST(names_wait_for_their_bytes)
 }
 END_TEST
 
-/* A long write leaves its bytes in a segment, and nowhere else. No item points there until the file goes to the log. */
+/* A long write only stages its pages. No item references their segment until writeback. */
 START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 {
 	const struct tree_options options = {.no_flusher = true};

@@ -1,6 +1,6 @@
 /*
- * A file changes at each point where a sweep waits, and the power fails after each operation of the disk in turn. One thread does
- * all of it, so the order is the same however busy the machine is. test_meanwhile.c leaves the order to two threads.
+ * A file changes at each point where garbage collection waits, and the power fails after each disk
+ * operation in turn. One thread makes this deterministic; test_meanwhile.c uses two.
  */
 #include <check.h>
 #include <protofs/remote.h>
@@ -38,7 +38,7 @@ static int write_page(unsigned page)
 	return tree_write(store.tree, store.inode, words, PAGE, (uint64_t)page * PAGE, 0);
 }
 
-/* The change copies a map whose other pages lie in old segments. It fails when the power is off, and so does the sweep. */
+/* The write copies a map with extents in old segments. Without power it fails the collection. */
 static int change_a_page(struct remote_keeper *keeper, const struct remote_length *lengths,
 			 size_t count, const struct remote_caller *caller, struct reterr *err)
 {

@@ -1,4 +1,4 @@
-/* What one thread has written, others see at once, also while the flusher gives the file to the log. */
+/* A write is visible to other threads at once, also during writeback. */
 #include <check.h>
 #include <pthread.h>
 #include <stdatomic.h>

@@ -59,7 +59,7 @@ static uint64_t make(struct store *store, uint64_t parent, const char *name, uin
 	return ret->inode;
 }
 
-/* A value that tells its size. */
+/* A value whose pattern depends on its size. */
 static uint8_t *value_of(size_t size)
 {
 	static uint8_t value[TREE_XATTR_MAX + 1];
@@ -178,7 +178,7 @@ START_TEST(an_acl_and_the_mode_agree)
 	(void)acl_of(acl, 6, 6, 4, 4, 0);
 	check_acl(&store, inode, ACCESS, acl, size);
 
-	/* Without the user and the mask the mode says all. */
+	/* Without the named user and the mask, the mode expresses the whole ACL. */
 	uint8_t small[28];
 	memcpy(small, acl, 12);
 	memcpy(small + 12, acl + 20, 8);
@@ -201,7 +201,7 @@ START_TEST(a_default_acl_is_inherited)
 	ck_assert_int_eq(tree_setxattr(store.tree, directory, DEFAULT, acl, size, 0), 0);
 	store_close(&store);
 	store_open(&store);
-	/* The umask has no say, and the mode that the program asks for has. */
+	/* The requested mode applies, but the umask does not. */
 	uint64_t file = make(&store, directory, "file", S_IFREG | 0660, &attr);
 	ck_assert_uint_eq(attr.mode, S_IFREG | 0660);
 	(void)acl_of(inherited, 6, 7, 5, 6, 0);
