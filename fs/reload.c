@@ -16,7 +16,7 @@ static bool reload_tree(struct fs *fs)
 {
 	struct tree *tree;
 
-	if (!tree_log_is_away(fs_state(fs, FS_MODULE_TREE)))
+	if (!tree_log_is_unreachable(fs_state(fs, FS_MODULE_TREE)))
 		return true;
 	if (view_tree_open(fs, NULL, &tree) < 0)
 		return false;

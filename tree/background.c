@@ -37,7 +37,7 @@ bool tree_is_full(struct tree *tree)
 	return free_space_is_exhausted(tree->gc);
 }
 
-int tree_sweep(struct tree *tree, bool always)
+int tree_collect(struct tree *tree, bool always)
 {
 	return gc_run(tree->gc, always);
 }
@@ -132,7 +132,7 @@ static bool has_work(struct flusher *flusher)
 	       atomic_load(&flusher->collecting);
 }
 
-void tree_await_sweep(struct tree *tree, const struct remote_caller *caller)
+void tree_await_collection(struct tree *tree, const struct remote_caller *caller)
 {
 	const struct timespec pause = {.tv_nsec = 10000000};
 	struct flusher *flusher = tree->flusher;

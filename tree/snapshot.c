@@ -33,7 +33,7 @@ int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg)
 {
 	struct visiting visiting = {.fn = fn, .arg = arg};
 
-	if (tree_log_is_away(tree))
+	if (tree_log_is_unreachable(tree))
 		return -EIO;
 	return index_each(tree->index, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
 }
@@ -111,7 +111,8 @@ int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 
 int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
 {
-	int r = tree_log_is_away(tree) ? -EIO : tree_blank(tree->engine, &tree->options, ret);
+	int r = tree_log_is_unreachable(tree) ? -EIO
+					      : tree_blank(tree->engine, &tree->options, ret);
 	if (r < 0)
 		return r;
 	(*ret)->log->present = tree->log;

@@ -153,7 +153,7 @@ bool tree_is_damaged(const struct tree *tree)
 	return tree->log->state != TREE_INTACT;
 }
 
-bool tree_log_is_away(const struct tree *tree)
+bool tree_log_is_unreachable(const struct tree *tree)
 {
 	return tree->log->state == TREE_UNREACHABLE;
 }
@@ -218,7 +218,7 @@ int tree_open(struct engine *e, const struct tree_options *options, struct reter
 	int r = tree_blank(e, options, &tree);
 	if (r == 0)
 		r = tree_fill(tree);
-	if (r == 0 && tree_log_is_away(tree))
+	if (r == 0 && tree_log_is_unreachable(tree))
 		r = forget_files(&tree);
 	if (r == 0 && options->member && !options->follows)
 		begin_as_leader(tree);
@@ -236,7 +236,7 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 
 	if (!tree_is_damaged(tree))
 		return 0;
-	if (tree_log_is_away(tree))
+	if (tree_log_is_unreachable(tree))
 		return reterr_set(
 			err, -EREMOTE,
 			"--allow-data-loss discards nothing: the metadata log is in the cloud, and may be intact. Mount the store while the cloud is reachable");
@@ -254,7 +254,7 @@ int tree_accept_loss(struct tree *tree, struct reterr *err)
 	tree->log->previous = (struct uuid){0};
 	tree->log->previous_end = 0;
 	skip_inodes(tree);
-	r = tree_sweep(tree, true);
+	r = tree_collect(tree, true);
 	return r < 0 ? reterr_set(err, r, "cannot rewrite the metadata: %s", strerror(-r)) : 1;
 }
 

@@ -73,7 +73,7 @@ bool tree_is_damaged(const struct tree *tree);
  * tree_list() and tree_snapshots() fail with -EIO rather than serve stale data. This is permanent:
  * open a new tree once the remote is back.
  */
-bool tree_log_is_away(const struct tree *tree);
+bool tree_log_is_unreachable(const struct tree *tree);
 /* Writes back all dirty files, and frees TREE even if that fails. Accepts NULL. */
 int tree_close(struct tree *tree, struct reterr *err);
 
@@ -248,9 +248,9 @@ MUST_CHECK int tree_sync_files(struct tree *tree, uint64_t directory,
 MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
-MUST_CHECK int tree_sweep(struct tree *tree, bool always);
+MUST_CHECK int tree_collect(struct tree *tree, bool always);
 /* Waits for one attempt at a running or due checkpoint or collection, unless CALLER aborts. */
-void tree_await_sweep(struct tree *tree, const struct remote_caller *caller);
+void tree_await_collection(struct tree *tree, const struct remote_caller *caller);
 
 /* Calls FN for each name in each directory, until FN returns false. */
 typedef bool tree_name_fn(void *arg, const char *name, uint64_t inode);

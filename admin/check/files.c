@@ -111,8 +111,9 @@ enum fsck_files fsck_files_check(struct store *store, const char *path, bool use
 	bool bad = false;
 
 	int r = open_tree(&open, use_cloud ? ACCESS_CLOUD : ACCESS_LOCAL, &err);
-	const bool remote = r == 0 && !use_cloud &&
-			    (tree_log_is_away(open.tree) || tree_may_wait_for_cloud(open.tree));
+	const bool remote =
+		r == 0 && !use_cloud &&
+		(tree_log_is_unreachable(open.tree) || tree_may_wait_for_cloud(open.tree));
 	if (r == 0 && !(tree_is_damaged(open.tree) && open.corruption.code))
 		r = check_namespace(&open, &bad);
 	const bool unchecked = remote && r == -EIO;
@@ -184,7 +185,7 @@ int fsck_files_truncate_log(struct store *store, const char *path, bool discard,
 	struct open_tree open = {.store = store, .path = path};
 
 	int r = open_tree(&open, discard ? ACCESS_REPAIR : ACCESS_LOCAL, err);
-	if (r == 0 && tree_is_damaged(open.tree) && !tree_log_is_away(open.tree))
+	if (r == 0 && tree_is_damaged(open.tree) && !tree_log_is_unreachable(open.tree))
 		r = list_log_loss(&open);
 	if (r == 0 && discard)
 		r = tree_accept_loss(open.tree, err);

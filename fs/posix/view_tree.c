@@ -764,7 +764,7 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 	int r = view_tree_open(fs, err, &tree);
 	if (r < 0)
 		return r;
-	fs->placeholder = tree_log_is_away(tree) ? tree : NULL;
+	fs->placeholder = tree_log_is_unreachable(tree) ? tree : NULL;
 	fs_add_fixed(fs, NODE_TOP, &view_tree);
 	fs_set_view(fs, NODE_TREE, &view_tree);
 	*ret_state = tree;
@@ -782,14 +782,14 @@ int view_tree_sweep(struct fs *fs)
 
 	int r = tree_flush(tree);
 	/* A restored tree may still be on its way in, and a store of version 0.1.0 stays one. */
-	return r < 0 || !tree_has_own_log(tree) ? r : tree_sweep(tree, true);
+	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect(tree, true);
 }
 
 void view_tree_await_sweep(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 
-	tree_await_sweep(fs_state(request->fs, FS_MODULE_TREE), &caller);
+	tree_await_collection(fs_state(request->fs, FS_MODULE_TREE), &caller);
 }
 
 bool view_tree_is_damaged(const struct fs *fs)
@@ -798,12 +798,12 @@ bool view_tree_is_damaged(const struct fs *fs)
 
 	/* Where the engine takes no change either, its own reason is the better one. */
 	return engine_check_writable(fs->engine, NULL) == 0 && tree_is_damaged(tree) &&
-	       !tree_log_is_away(tree);
+	       !tree_log_is_unreachable(tree);
 }
 
 int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 {
-	if (!tree_log_is_away(fs->states[FS_MODULE_TREE]))
+	if (!tree_log_is_unreachable(fs->states[FS_MODULE_TREE]))
 		return 0;
 	return reterr_set(
 		err, -EIO,

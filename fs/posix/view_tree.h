@@ -24,9 +24,9 @@ void view_tree_forget(struct fs *fs, uint64_t id);
 /* What programs have written to files goes to the engine's log; nothing is durable yet. */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 
-/* The same, and then tree_sweep(). */
+/* The same, and then tree_collect(). */
 MUST_CHECK int view_tree_sweep(struct fs *fs);
-/* As tree_await_sweep(). */
+/* As tree_await_collection(). */
 void view_tree_await_sweep(struct fs_request *request);
 
 /* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */

@@ -253,7 +253,7 @@ int space_import(struct space *space, struct reterr *err)
 	struct tree *tree = space_tree(space);
 
 	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
-	if (tree_log_is_away(tree))
+	if (tree_log_is_unreachable(tree))
 		atomic_store(&space->import, SPACE_AWAY);
 	else if (tree_is_damaged(tree) && fs_options(space->fs)->role != FS_ROLE_FOLLOWER)
 		atomic_store(&space->import, SPACE_DAMAGED);

@@ -20,7 +20,7 @@ struct collector {
 	size_t read_point_count;
 };
 
-/* collector.c. gc_run() implements tree_sweep(). */
+/* collector.c. gc_run() implements tree_collect(). */
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
 void gc_free(struct collector *gc); /* accepts NULL */
 MUST_CHECK int gc_run(struct collector *gc, bool always);

@@ -104,7 +104,7 @@ static void setup(void)
 	for (unsigned i = 0; i < FILES; i++) {
 		(void)make(name_of(i));
 		if (i == FILES / 2 || i == FILES - 1)
-			ck_assert_int_eq(tree_sweep(tree, true), 0);
+			ck_assert_int_eq(tree_collect(tree, true), 0);
 	}
 	(void)make("later");
 	note_pieces();
@@ -234,7 +234,7 @@ START_TEST(a_sweep_replaces_a_damaged_run)
 			sim_disk_flip(disk, piece->path, 0, 1);
 	}
 	open_store();
-	ck_assert_int_eq(tree_sweep(tree, true), 0);
+	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_uint_eq(second_copies, 1);
 	close_store();
 	open_store();
@@ -252,7 +252,7 @@ START_TEST(a_sweep_saves_what_only_the_memory_has_of_a_damaged_log)
 	open_store();
 	sim_disk_flip(disk, newest->path, 0, 1);
 	if (_i)
-		ck_assert_int_eq(tree_sweep(tree, true), 0);
+		ck_assert_int_eq(tree_collect(tree, true), 0);
 	close_store();
 	open_store();
 	ck_assert_int_eq(tree_is_damaged(tree), !_i);

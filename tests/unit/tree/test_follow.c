@@ -254,7 +254,7 @@ static void step(struct history *history)
 		lose_power(history);
 		break;
 	case 1:
-		ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
+		ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
 		break;
 	case 2:
 		ck_assert_int_eq(tree_checkpoint(history->leader.tree, true), 0);
@@ -361,7 +361,7 @@ START_TEST(a_merge_reaches_followers_without_a_change)
 	note_state(history);
 	for (int i = 0; i < 3;
 	     i++) { /* no reads in between: they would cache blocks of removed runs */
-		ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
+		ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
 		copy(history, true);
 		ck_assert_int_eq(tree_follow(history->follower.tree, NULL), 0);
 		remove_gone(history);
@@ -422,7 +422,7 @@ START_TEST(a_read_has_the_bytes_of_one_change)
 			0);
 		ck_assert_int_eq(tree_flush(history->leader.tree), 0);
 		if (i % 20 == 0)
-			ck_assert_int_eq(tree_sweep(history->leader.tree, true), 0);
+			ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
 		copy(history, true);
 		int r = tree_follow(history->follower.tree, NULL);
 		ck_assert(r == 0 || r == -EAGAIN); /* the reader may have done it */

@@ -95,7 +95,7 @@ START_TEST(the_next_mount_knows_what_was_overwritten)
 {
 	const uint64_t inode = new_file("file");
 
-	ck_assert_int_eq(tree_sweep(tree, true), 0);
+	ck_assert_int_eq(tree_collect(tree, true), 0);
 	check_garbage(0);
 	fill(inode);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);

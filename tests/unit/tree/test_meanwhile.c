@@ -34,7 +34,7 @@ static void *write_runs(void *arg)
 
 	for (unsigned i = 0; !atomic_load(&worker->end); i++)
 		failed += (i % 3 ? tree_checkpoint(worker->tree, true)
-				 : tree_sweep(worker->tree, true)) < 0;
+				 : tree_collect(worker->tree, true)) < 0;
 	return (void *)failed;
 }
 
@@ -214,7 +214,7 @@ START_TEST(space_comes_back_while_a_file_is_overwritten)
 	ck_assert_int_eq(pthread_create(&thread, NULL, overwrite, &o), 0);
 	for (unsigned i = 0; i < SWEEPS && engine_segment_find(engine, &garbage); i++) {
 		atomic_store(&o.allowed, atomic_load(&o.writes) + 20000);
-		ck_assert_int_eq(tree_sweep(o.tree, true), 0);
+		ck_assert_int_eq(tree_collect(o.tree, true), 0);
 	}
 	atomic_store(&o.end, true);
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);

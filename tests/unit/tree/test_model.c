@@ -528,7 +528,7 @@ static void op_commit_one(struct model *model)
 static void op_sweep(struct model *model)
 {
 	tell(model, "sweep", 0, 0, 0);
-	CHECK(model, tree_sweep(model->tree, true) == 0);
+	CHECK(model, tree_collect(model->tree, true) == 0);
 }
 
 static void op_checkpoint(struct model *model)
@@ -666,7 +666,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 	sim_disk_cut_after(after->disk, seed * 31 % OPERATIONS);
 	if (seed % 3 == 0)
 		(void)!tree_checkpoint(after->tree, true);
-	(void)!tree_sweep(after->tree, true);
+	(void)!tree_collect(after->tree, true);
 	(void)!tree_close(after->tree, NULL);
 	(void)!engine_close(after->engine, NULL);
 	struct disk *crashed = sim_disk_crash(after->disk, seed);
@@ -676,7 +676,7 @@ static void cut_within(const struct model *model, struct model *after, uint64_t 
 		CHECK(&last, tree_state(last.tree, TREE_TOP, 1) == state);
 		CHECK(&last, check_snapshots(model, last.tree) == snapshots);
 		change_and_sync(&last);
-		CHECK(&last, tree_sweep(last.tree, true) == 0);
+		CHECK(&last, tree_collect(last.tree, true) == 0);
 		CHECK(&last, tree_state(last.tree, TREE_TOP, 1) == state);
 		CHECK(&last, check_snapshots(model, last.tree) == snapshots);
 		CHECK(&last, tree_close(last.tree, NULL) == 0);

@@ -104,7 +104,7 @@ START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
-	ck_assert_int_eq(tree_sweep(tree, true), 0);
+	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
 	ck_assert_int_eq(size_after_cut(disk, 1), SIZE);
 	ck_assert_int_eq(tree_close(tree, NULL), 0);

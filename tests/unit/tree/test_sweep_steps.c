@@ -83,7 +83,7 @@ static void make_store(void)
 static int sweep(void)
 {
 	store.sweeps = true;
-	int r = tree_sweep(store.tree, true);
+	int r = tree_collect(store.tree, true);
 	store.sweeps = false;
 	return r;
 }

@@ -113,7 +113,7 @@ START_TEST(values_of_all_sizes)
 			(void)snprintf(name, sizeof(name), "user.%zu", i);
 			check_value(&store, inode, name, sizes[i]);
 		}
-		ck_assert_int_eq(tree_sweep(store.tree, true), 0);
+		ck_assert_int_eq(tree_collect(store.tree, true), 0);
 		store_close(&store);
 		store_open(&store);
 	}

@@ -525,7 +525,7 @@ START_TEST(a_sweep_removes_the_old_segments)
 	check_large(size, large);
 	/* The checkpoint of the unmount has removed the one that had only "gone". */
 	ck_assert_uint_eq(count_segments(ENGINE_CLASS_META), 1);
-	ck_assert_int_eq(tree_sweep(tree(), true), 0);
+	ck_assert_int_eq(tree_collect(tree(), true), 0);
 	ck_assert_uint_le(count_segments(ENGINE_CLASS_META),
 			  1); /* the one that is mostly needed stays */
 	for (int round = 0; round < 2; round++) {
@@ -537,7 +537,7 @@ START_TEST(a_sweep_removes_the_old_segments)
 	/* When nothing of it is needed, it goes. */
 	ck_assert_int_eq(tree_unlink(tree(), TREE_SPACE, "large"), 0);
 	ck_assert_int_eq(tree_unlink(tree(), TREE_SPACE, "small"), 0);
-	ck_assert_int_eq(tree_sweep(tree(), true), 0);
+	ck_assert_int_eq(tree_collect(tree(), true), 0);
 	ck_assert_uint_eq(count_segments(ENGINE_CLASS_META), 0);
 	remount();
 	ck_assert_uint_eq(count_files(), 0);
@@ -564,7 +564,7 @@ START_TEST(a_crash_loses_nothing)
 		sim_disk_cut_after(disk, cut);
 		const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};
 		if (fs_new(engine, &options, NULL, &fs) == 0) {
-			(void)!tree_sweep(tree(), true);
+			(void)!tree_collect(tree(), true);
 			fs_free(fs);
 		}
 		engine_abandon(engine);

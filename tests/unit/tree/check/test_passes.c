@@ -276,7 +276,7 @@ START_TEST(an_unlinked_open_file_is_no_problem)
 	expect(0, "", "");
 	close_store();
 	open_store(false);
-	OK(tree_sweep(tree, true));
+	OK(tree_collect(tree, true));
 	expect(0, "", "");
 }
 END_TEST
