@@ -16,6 +16,8 @@ from .errors import ProtofsError
 _ERROR_LINE = re.compile(r"(?P<time>\S+)Z (?P<name>[A-Z0-9]+): (?P<text>.*)")
 
 _STORE = "user.protofs.store"  # an extended attribute of a mount's top directory
+_VIEWS = ".protofs"
+_FILES_LAYOUT = re.compile(r"\w{8}-\w{4}-81")  # the UUID of a store that was created with --layout files
 _DAEMON_ENDED = (errno.ENOTCONN, errno.ECONNABORTED)
 _ENDED = "its daemon has ended; `protofs mount STORE {path}` starts it again"
 
@@ -31,9 +33,18 @@ class Mount:
         path = os.path.realpath(where)
         if os.path.basename(path) == "space" and os.path.exists(os.path.join(os.path.dirname(path), ".ctl")):
             path = os.path.dirname(path)
-        self.path = path
+        if os.path.basename(path) == _VIEWS and not os.path.ismount(path):
+            path = os.path.dirname(path)
+        self.path = self.views = path
         self.space = os.path.join(path, "space")
         self.store = self._read_store(path)
+        if _FILES_LAYOUT.match(self.store):
+            # Daemons before version 0.3.0 show every store in the standard layout.
+            with self.explaining(f"cannot use {path}"), contextlib.suppress(FileNotFoundError):
+                os.stat(os.path.join(path, _VIEWS))
+                self.views = os.path.join(path, _VIEWS)
+                self.space = os.path.join(self.views, "space")
+        self._space_from_top = os.path.relpath(self.space, path)
 
     def _read_store(self, where: str | int) -> str:
         """The UUID of the store that is mounted at WHERE, a path or an open directory."""
@@ -75,7 +86,7 @@ class Mount:
             if store != self.store:
                 raise ProtofsError(errno.ESTALE, f"cannot go on in {self.path}", self.path,
                                    f"another store is mounted there now: {store}, not {self.store}")
-            space = os.open("space", os.O_RDONLY | os.O_DIRECTORY, dir_fd=top)
+            space = os.open(self._space_from_top, os.O_RDONLY | os.O_DIRECTORY, dir_fd=top)
         finally:
             os.close(top)
         try:
@@ -125,7 +136,7 @@ class Mount:
     def _read_ctl(self, name: str) -> str:
         """Only the user who mounted the store may read these: others get no reason."""
         try:
-            with open(os.path.join(self.path, ".ctl", name), encoding="utf-8", errors="replace") as file:
+            with open(os.path.join(self.views, ".ctl", name), encoding="utf-8", errors="replace") as file:
                 return file.read()
         except OSError:
             return ""

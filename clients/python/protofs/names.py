@@ -59,11 +59,11 @@ class Names:
     def _find_databases(self, root: str) -> Atom:
         with self._mount.explaining(f"cannot read root {root}"):
             try:
-                with open(os.path.join(self._mount.path, "roots", root), encoding="utf-8") as file:
+                with open(os.path.join(self._mount.views, "roots", root), encoding="utf-8") as file:
                     pointer = json.load(file)
             except FileNotFoundError:
                 raise self._missing("no program has committed there yet" if root == "current" else
-                                    f"there is no root {root}; `ls {self._mount.path}/roots` lists them") from None
+                                    f"there is no root {root}; `ls {self._mount.views}/roots` lists them") from None
         history = self._load(pointer["transaction_id"], pointer["offset"])
         nodes = self._nodes(history) if history.get("className") == "List" else iter(())
         newest = next(nodes, history).get("value")
@@ -117,7 +117,7 @@ class Names:
 
     def _read_atom(self, segment: str, offset: int) -> Atom:
         with self._mount.explaining(f"cannot read atom {segment}/{offset}"):
-            with open(os.path.join(self._mount.path, "atoms", segment, f"{offset}.json"), encoding="utf-8") as file:
+            with open(os.path.join(self._mount.views, "atoms", segment, f"{offset}.json"), encoding="utf-8") as file:
                 atom = json.load(file)
         return atom if isinstance(atom, dict) else {"value": atom}
 

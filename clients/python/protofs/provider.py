@@ -101,7 +101,10 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         """What ``space/space.config`` says; nothing if it is not there."""
         config = configparser.ConfigParser()
         with self.mount.explaining("cannot read space.config"):
-            config.read(os.path.join(self.mount.space, "space.config"), encoding="utf-8")
+            # ConfigParser.read() would take any error for a missing file.
+            with self.mount.opened_space() as space, contextlib.suppress(FileNotFoundError):
+                with open(os.open("space.config", os.O_RDONLY, dir_fd=space), encoding="utf-8") as file:
+                    config.read_file(file, "space.config")
         return config
 
     def get_new_wal(self) -> tuple[uuid.UUID, int]:
@@ -157,6 +160,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
                                "use protofs.Storage, which writes them first")
         text = json.dumps({"transaction_id": str(new_root.transaction_id), "offset": new_root.offset})
         with self._root_lock as lock, self.mount.explaining("cannot publish a root"):
+            lock.guard.check(self.mount.path)
             _replace_root(lock.space, text.encode())
 
     def close_wal(self, transaction_id: uuid.UUID) -> None:

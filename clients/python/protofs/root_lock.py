@@ -13,6 +13,7 @@ import os
 import threading
 import time
 
+from .commit_guard import CommitGuard
 from .errors import ProtofsError
 from .mount import Mount
 from .segment import check_process
@@ -24,6 +25,7 @@ class RootLock:
     """A context manager. The thread that holds the lock may enter again."""
 
     def __init__(self, mount: Mount, timeout_s: float) -> None:
+        self.guard = CommitGuard()
         self._mount = mount
         self._timeout_s = timeout_s
         self._pid = os.getpid()
@@ -53,10 +55,11 @@ class RootLock:
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error_type: object = None, *_: object) -> None:
         self._depth -= 1
         try:
             if self._depth == 0:
+                self.guard.end_commit(failed=error_type is not None)
                 self._space = -1
                 # If the daemon has died since, the lock is gone with it, and what was published has been acknowledged.
                 with contextlib.suppress(OSError):

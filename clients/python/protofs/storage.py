@@ -48,7 +48,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
             else:
                 raise ValueError(f"an atom is JSON (1) or MessagePack (2), not {format_type}")
             return AtomPointer(*self._append(payload, format_type))
-        return _done(push)
+        return self._run(push, OSError)
 
     def push_atom_msgpack(self, atom: dict[str, Any]) -> Future[AtomPointer]:
         """The same, stored as MessagePack."""
@@ -65,13 +65,13 @@ class Storage(SharedStorage):  # type: ignore[misc]
             else:
                 raise self._broken(pointer, "there are bytes, no atom")
             return atom  # type: ignore[no-any-return]
-        return _done(get)
+        return self._run(get)
 
     def push_bytes(self, data: bytes, format_type: int = FORMAT_RAW) -> Future[tuple[uuid.UUID, int]]:
         """Takes bytes and says where they are: (segment, offset), as StandaloneFileStorage does."""
         if format_type not in (FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK):
             raise ValueError(f"the format is 0, 1 or 2, not {format_type}")
-        return _done(lambda: self._append(data, format_type))
+        return self._run(lambda: self._append(data, format_type), OSError)
 
     def push_bytes_msgpack(self, data: dict[str, Any]) -> Future[tuple[uuid.UUID, int]]:
         """The same, of a dictionary that becomes MessagePack."""
@@ -79,11 +79,11 @@ class Storage(SharedStorage):  # type: ignore[misc]
 
     def get_bytes(self, pointer: AtomPointer) -> Future[bytes]:
         """Reads what push_bytes took, or an atom as it is stored."""
-        return _done(lambda: self._read(pointer)[0])
+        return self._run(lambda: self._read(pointer)[0])
 
     def read_current_root(self) -> AtomPointer | None:
         """The root that was published last; None in a new store."""
-        return self.block_provider.get_current_root_object()
+        return self._run(self.block_provider.get_current_root_object).result()
 
     def set_current_root(self, new_root_pointer: AtomPointer) -> None:
         """Makes everything durable, then publishes the root. This is what ends a commit."""
@@ -137,12 +137,13 @@ class Storage(SharedStorage):  # type: ignore[misc]
             raise ProtofsError(errno.EBADF, "cannot use this storage", self.block_provider.mount.path,
                                "it was closed")
 
-
-def _done(function: Callable[[], Result]) -> Future[Result]:
-    """ProtoBase wants futures. All work here is short, so the caller does it, and the future is done."""
-    future: Future[Result] = Future()
-    try:
-        future.set_result(function())
-    except Exception as error:  # it is raised by .result()
-        future.set_exception(error)
-    return future
+    def _run(self, function: Callable[[], Result], taints: type[Exception] = Exception) -> Future[Result]:
+        """Runs FUNCTION now and returns a completed future. An exception of type TAINTS also fails the next commit."""
+        future: Future[Result] = Future()
+        try:
+            future.set_result(function())
+        except Exception as error:  # raised by result()
+            if isinstance(error, taints):
+                self.root_context_manager().guard.taint(error)
+            future.set_exception(error)
+        return future

@@ -1,0 +1,43 @@
+"""Keeps a commit from being published after one of its reads or writes has failed.
+
+ProtoBase catches many storage errors and continues with an empty collection in place of the unreadable one. A root that
+is built on that would drop the rest of the database. The storage cannot see whether an error reached the application,
+so it refuses the thread's next commit in either case:
+
+    clean --failure--> tainted --publication refused--> refused
+      ^                   |                                |
+      +-- an exception ---+                                |
+      |   leaves the root lock                             |
+      +-------------------- the root lock is released -----+
+"""
+
+from __future__ import annotations
+
+import errno
+import threading
+
+from .errors import ProtofsError
+
+
+class CommitGuard(threading.local):
+    """The state of the calling thread."""
+
+    _failure: Exception | None = None
+    _refused = False
+
+    def taint(self, failure: Exception) -> None:
+        """Records FAILURE, unless an earlier one is pending."""
+        self._failure = self._failure or failure
+
+    def check(self, mountpoint: str) -> None:
+        """Raises if a failure is pending. It stays pending, because ProtoBase retries a refused publication."""
+        if self._failure is not None:
+            self._refused = True
+            raise ProtofsError(getattr(self._failure, "errno", None) or errno.EIO, "cannot publish a root", mountpoint,
+                               f"the transaction may be incomplete after an earlier error ({self._failure}); "
+                               "nothing was committed, so repeat it in a new transaction") from self._failure
+
+    def end_commit(self, failed: bool) -> None:
+        """Called when the thread releases the root lock."""
+        if failed or self._refused:
+            self._failure, self._refused = None, False
