@@ -11,6 +11,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/backup/restore_from.h"
+#include "base/layout.h"
 #include "base/utc.h"
 #include "cloud/cloud.h"
 #include "cmd/args.h"
@@ -153,7 +154,9 @@ static int fill(struct clone *clone, struct reterr *err)
 static int build(struct clone *clone, struct reterr *err)
 {
 	clone->format.block_size = clone->point.block_size;
-	int r = store_make(clone->place.partial, &clone->format, err);
+	int r = layout_new_uuid(layout_of(&clone->point.owner), &clone->format.store);
+	if (r == 0)
+		r = store_make(clone->place.partial, &clone->format, err);
 	if (r < 0)
 		return r;
 	r = fill(clone, err);

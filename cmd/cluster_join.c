@@ -14,6 +14,7 @@
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
+#include "cmd/layout_args.h"
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
@@ -32,6 +33,8 @@ struct joining {
 	const char *mountpoint; /* NULL: the new member is not mounted */
 	bool made_mountpoint;
 	bool leave; /* another cluster */
+	bool has_layout;
+	enum layout layout;
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -64,6 +67,11 @@ static error_t parse_create(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
+	if (key == LAYOUT_KEY) {
+		joining->layout = layout_argument(state, arg);
+		joining->has_layout = true;
+		return 0;
+	}
 	if (key == OPTION_LEAVE) {
 		joining->leave = true;
 		return 0;
@@ -134,7 +142,7 @@ static int create_new(struct joining *joining, struct reterr *err)
 	struct engine_format_options format = {
 		.node = 1, .prepare = write_membership, .arg = joining};
 
-	int r = uuid_random(&format.store);
+	int r = layout_new_uuid(joining->layout, &format.store);
 	if (r < 0)
 		return r;
 	r = membership_found(&format.store, format.node, ENGINE_BLOCK_SIZE_DEFAULT,
@@ -182,6 +190,19 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	return r < 0 ? r : write_membership(joining, err);
 }
 
+static int check_layout(const struct joining *joining, const struct store *store,
+			struct reterr *err)
+{
+	struct store_geometry geometry;
+
+	int r = store_geometry(store, &geometry, err);
+	if (r == 0 && joining->has_layout && layout_of(&geometry.uuid) != joining->layout)
+		r = reterr_set(
+			err, -EINVAL,
+			"it exists with the other layout, which only `protofs restore --layout` can change");
+	return r;
+}
+
 static int create_of_existing(struct joining *joining, struct reterr *err)
 {
 	/* One that was moved here is at home from now on. A copy of one that uploads must not be, nor that of a member. */
@@ -198,6 +219,8 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
 	if (r == 0)
+		r = check_layout(joining, &store, err);
+	if (r == 0)
 		r = found(joining, &store, err);
 	if (r < 0) {
 		store_abandon(&store);
@@ -211,6 +234,7 @@ int cluster_create(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
 		PLACE_OPTIONS,
+		LAYOUT_OPTION,
 		{"leave", OPTION_LEAVE, NULL, 0,
 		 "STORE is a member of another cluster, whose other members are lost for good: go on "
 		 "with what it has",
@@ -352,8 +376,13 @@ static int join(struct joining *joining, struct reterr *err)
 		r = uuid_random(&uuid);
 	if (r == 0)
 		r = membership_join(&invite, &uuid, &joining->membership, err);
-	if (r == 0)
-		r = build(joining, &uuid, &place, err);
+	if (r == 0) {
+		const struct membership *joined = &joining->membership;
+		const struct member *self =
+			member_list_find(&joined->state.list, joined->identity.node);
+		/* The cluster has encoded its layout in the UUID. */
+		r = build(joining, self ? &self->store : &uuid, &place, err);
+	}
 	if (r < 0 && joining->made_mountpoint)
 		(void)rmdir(joining->mountpoint);
 	return r;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/args.h"
+#include "cmd/layout_args.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "engine/engine.h"
@@ -15,6 +16,7 @@ struct init {
 	const char *store;
 	struct engine_format_options format;
 	struct settings settings;
+	enum layout layout;
 };
 
 static error_t parse_init(int key, char *arg, struct argp_state *state)
@@ -29,6 +31,9 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 		if (number % ENGINE_BLOCK_SIZE_MIN != 0)
 			argp_error(state, "a block size is a multiple of 64K, not '%s'", arg);
 		init->format.block_size = number;
+		return 0;
+	case LAYOUT_KEY:
+		init->layout = layout_argument(state, arg);
 		return 0;
 	case 'n':
 		number = args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
@@ -66,7 +71,9 @@ static int make(struct init *init, struct reterr *err)
 {
 	init->format.prepare = save_settings;
 	init->format.arg = init;
-	int r = store_make(init->store, &init->format, err);
+	int r = layout_new_uuid(init->layout, &init->format.store);
+	if (r == 0)
+		r = store_make(init->store, &init->format, err);
 	return r == -EEXIST ? store_format(init->store, &init->format, err) : r;
 }
 
@@ -97,6 +104,7 @@ int subcommand_init(int argc, char **argv)
 		 "The unit of upload; a part of a segment has 64 of them (default 5M; a multiple of "
 		 "64K, up to 64M)",
 		 0},
+		LAYOUT_OPTION,
 		{"node", 'n', "N", 0, "Number of this node, from 1 on (default 1)", 0},
 	};
 	static struct args_flags flags;

@@ -11,20 +11,25 @@
 
 #include "admin/backup/restore_from.h"
 #include "cmd/args.h"
+#include "cmd/layout_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "engine/engine.h"
+#include "fs/posix/view_top.h"
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
 #include "store/backup_dir.h"
 #include "store/destination.h"
 #include "store/store.h"
+#include "tree/tree.h"
 
 struct restore {
 	const char *slots[2]; /* DIR STORE */
 	bool accept;
 	bool json;
+	bool has_layout;
+	enum layout layout;
 	struct restore_from *from;
 	struct destination place;
 	struct engine *engine;
@@ -38,6 +43,7 @@ static const struct argp_option restore_options[] = {
 	 "missing: nobody can tell whether all is there. Of a bucket that has lost objects: "
 	 "take what is left",
 	 0},
+	LAYOUT_OPTION,
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -48,6 +54,10 @@ static error_t parse_restore(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'a':
 		restore->accept = true;
+		return 0;
+	case LAYOUT_KEY:
+		restore->layout = layout_argument(state, arg);
+		restore->has_layout = true;
 		return 0;
 	case 'j':
 		restore->json = true;
@@ -104,6 +114,21 @@ static int set_root(struct restore *restore, const struct engine_root *root, str
 	return r < 0 ? reterr_set(err, r, "its root: %s", store_why(&cause, r)) : 0;
 }
 
+/* Refuses a layout that would hide a restored file. A corrupt tree is left for fsck to report. */
+static int check_layout(const struct restore *restore, struct reterr *err)
+{
+	const struct tree_options options = {.no_flusher = true};
+	struct tree *tree;
+
+	int r = tree_open(restore->engine, &options, err, &tree);
+	if (r < 0)
+		return r == -EBADMSG ? 0 : r;
+	if (!tree_is_damaged(tree))
+		r = top_check_layout(tree, restore->layout, err);
+	(void)!tree_close(tree, NULL); /* it was only read */
+	return r == -EBADMSG ? 0 : r;
+}
+
 static int fill(struct restore *restore, bool has_root, const struct engine_root *root,
 		struct reterr *err)
 {
@@ -126,7 +151,11 @@ static int fill(struct restore *restore, bool has_root, const struct engine_root
 		r = restore->from->ops->list(restore->from, on_segment, restore, err);
 	progress_end();
 	if (r == 0 && restore->segments == 0)
-		r = reterr_set(err, -ENOENT, "it holds no segment");
+		r = reterr_set(
+			err, -ENOENT,
+			"it holds no segment. A copy of a mount that had only files needs no restore: copy it into a new mount");
+	if (r == 0)
+		r = check_layout(restore, err);
 	if (r == 0 && has_root)
 		r = set_root(restore, root, err);
 	struct reterr cause = {0};
@@ -162,15 +191,19 @@ static int restore_all(struct restore *restore, struct reterr *err)
 
 	if (has_root < 0 && has_root != -ENOENT)
 		return has_root;
+	struct engine_format_options format = {0};
+	if (!restore->has_layout)
+		restore->layout = restore->from->layout;
 	int r = destination_check(restore->slots[1], &restore->place, err);
 	if (r == 0)
-		r = store_make(restore->place.partial, &(struct engine_format_options){0}, err);
+		r = layout_new_uuid(restore->layout, &format.store);
+	if (r == 0)
+		r = store_make(restore->place.partial, &format, err);
 	if (r < 0)
 		return r;
 	r = fill(restore, has_root == 0, &root, err);
 	if (r < 0) {
-		log_warning("'%s' holds what was restored so far: remove it",
-			    restore->place.partial);
+		io_remove_tree(restore->place.partial);
 		return r;
 	}
 	r = destination_take(&restore->place, err);

@@ -12,6 +12,7 @@
 #include "process/io.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
+#include "store/views.h"
 
 enum { STATUS_SIZE_MAX = 64 << 10 };
 
@@ -34,12 +35,12 @@ static unsigned long flags_of(const struct options *options)
 }
 
 /* What the daemon cannot write, the kernel cannot make writable. */
-static int check_writable(int top, struct reterr *err)
+static int check_writable(int views, struct reterr *err)
 {
 	static const char mark[] = "READ-ONLY: ";
 	CLEANUP(buf_done) struct buf status = {.max = STATUS_SIZE_MAX};
 
-	int r = io_read_file(top, ".ctl/status", &status);
+	int r = io_read_file(views, ".ctl/status", &status);
 	if (r == 0)
 		r = buf_append(&status, "", 1);
 	if (r < 0)
@@ -54,9 +55,9 @@ static int check_writable(int top, struct reterr *err)
 }
 
 /* The daemon records small files by itself, but nobody can ask it to any more. */
-static int make_durable(int top)
+static int make_durable(int top, int views)
 {
-	CLEANUP(fd_close) int space = openat(top, "space", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(fd_close) int space = openat(views, "space", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (space < 0 || fsync(space) < 0)
 		return -errno;
 	/* A member of a cluster that follows has no files of its own to sync. */
@@ -72,9 +73,10 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 		return reterr_set(err, r, "no store is mounted there");
 	mountinfo_done(&there);
 	CLEANUP(fd_close) int top = open(mountpoint, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	r = top < 0 ? reterr_set(err, -errno, "%s", strerror(errno)) : 0;
+	CLEANUP(fd_close) int views = top < 0 ? -errno : views_open(mountpoint, NULL);
+	r = views < 0 ? reterr_set(err, views, "%s", strerror(-views)) : 0;
 	if (r == 0 && !options->read_only)
-		r = check_writable(top, err);
+		r = check_writable(views, err);
 	if (r < 0)
 		return r;
 	if (mount(NULL, mountpoint, NULL, flags_of(options), NULL) < 0)
@@ -82,7 +84,7 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 				  errno == EPERM ? ": only root may; unmount it, and mount it anew "
 						   "with the options that it is to have"
 						 : "");
-	r = options->read_only ? make_durable(top) : 0;
+	r = options->read_only ? make_durable(top, views) : 0;
 	return r < 0 ? reterr_set(
 			       err, r,
 			       "it is read-only now, but not all that was written is durable: %s",

@@ -13,6 +13,7 @@
 #include "fs/core/xattr.h"
 #include "fs/fence.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
@@ -207,8 +208,10 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 
 	struct setting setting = setting_of(attr, flags);
 	struct entry entry = {.id = id};
-	int r = dispatch_may_change(&request, view);
-	if (r == 0)
+	const bool of_view = view_access_is_chmod(&request, &setting);
+	int r = of_view ? view_access_chmod(&request, attr->st_mode, &entry)
+			: dispatch_may_change(&request, view);
+	if (r == 0 && !of_view)
 		r = view->setattr
 			    ? view->setattr(&request, info ? &info->fh : NULL, &setting, &entry)
 			    : dispatch_refusal(&request, view, "change of attributes");

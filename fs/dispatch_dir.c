@@ -7,6 +7,7 @@
 #include "fs/core/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 
 /* The directory that the directory of REQUEST is in; 0: nobody finds it by a listing. */
@@ -29,8 +30,11 @@ static uint64_t parent_of(struct fs_request *request)
 		return NODE_ROOTS;
 	case NODE_WAL_IN_COPIED:
 		return 0;
-	default:
+	case NODE_TOP:
+	case NODE_VIEWS:
 		return NODE_TOP;
+	default:
+		return top_views_parent(request->fs);
 	}
 }
 

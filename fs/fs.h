@@ -112,7 +112,8 @@ struct fs_options {
 	bool fence_programs; /* programs that outlive the writer change no file: fence.h */
 	bool fence_root;     /* only the holder of space_root.lock may publish through space/ */
 	bool allow_other;
-	bool debug; /* every request on stderr */
+	bool private_views; /* only the owner may enter the views */
+	bool debug;         /* every request on stderr */
 
 	bool uid_set, gid_set; /* else the caller's */
 	uid_t uid;

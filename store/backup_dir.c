@@ -38,6 +38,42 @@ static int open_below(int at, const char *name)
 	return fd < 0 ? -errno : fd;
 }
 
+static bool is_directory(int at, const char *name)
+{
+	struct stat st;
+	return fstatat(at, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode);
+}
+
+/* Opens the directory of wal/ and roots/: PATH, or in a copy of a mount with LAYOUT_FILES, .protofs. */
+static int open_top(const char *path, enum layout *ret_layout)
+{
+	int top = open_below(AT_FDCWD, path);
+	if (top < 0 || !is_directory(top, LAYOUT_DIRECTORY "/wal"))
+		return top;
+	int views = open_below(top, LAYOUT_DIRECTORY);
+	fd_close(&top);
+	if (ret_layout)
+		*ret_layout = LAYOUT_FILES;
+	return views;
+}
+
+/* Reads roots/store, which only `protofs backup` writes. */
+static int read_origin(struct backup_dir *dir)
+{
+	char text[UUID_TEXT_LENGTH + 1] = "";
+	struct uuid store;
+	size_t size;
+
+	CLEANUP(fd_close) int fd = openat(dir->top, "roots/store", O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
+	dir->made = true;
+	int r = fd_read_at(fd, text, UUID_TEXT_LENGTH, 0, &size);
+	if (r == 0 && uuid_parse(text, &store) == 0)
+		dir->layout = layout_of(&store);
+	return r;
+}
+
 void backup_dir_close(struct backup_dir *dir)
 {
 	fd_close(&dir->segments);
@@ -87,21 +123,23 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	struct backup_dir dir = {.path = path, .segments = -1};
 	struct stat st;
 
-	dir.top = open_below(AT_FDCWD, path);
+	dir.top = open_top(path, &dir.layout);
 	if (dir.top < 0)
 		return reterr_set(err, dir.top, "%s", strerror(-dir.top));
-	if (fstatat(dir.top, "segments", &st, 0) == 0 && fstatat(dir.top, "lock", &st, 0) == 0) {
+	dir.of_mount = is_directory(dir.top, "wal") && is_directory(dir.top, "roots/by-time");
+	if (!dir.of_mount && fstatat(dir.top, "segments", &st, 0) == 0 &&
+	    fstatat(dir.top, "lock", &st, 0) == 0) {
 		backup_dir_close(&dir);
 		return reterr_set(
 			err, -EINVAL,
 			"it is a store, not a copy of its files; `protofs mount` mounts it");
 	}
-	for (size_t i = 0; dir.segments < 0 && i < ARRAY_SIZE(places); i++)
+	for (size_t i = 0; i < ARRAY_SIZE(places); i++) {
 		dir.segments = open_below(dir.top, places[i]);
-	int r = dir.segments < 0 ? dir.segments : 0;
-	dir.made = fstatat(dir.top, "roots/store", &st, 0) == 0;
-	if (r == 0 && !dir.made && errno != ENOENT && errno != ENOTDIR)
-		r = -errno;
+		if (dir.segments != -ENOENT && dir.segments != -ENOTDIR)
+			break;
+	}
+	int r = dir.segments < 0 ? dir.segments : read_origin(&dir);
 	if (r < 0)
 		(void)reterr_set(err, r, "%s", strerror(-r));
 	else
@@ -240,7 +278,7 @@ bool backup_dir_is_one(const char *path)
 
 bool backup_dir_is_bucket(const char *path)
 {
-	CLEANUP(fd_close) int top = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	CLEANUP(fd_close) int top = open_top(path, NULL);
 	CLEANUP(io_close_dir) DIR *roots = top < 0 ? NULL : io_open_dir(top, "roots");
 	const struct dirent *entry;
 
@@ -281,6 +319,35 @@ static int read_payload(struct slice text, bool published, struct engine_root *r
 	return 0;
 }
 
+/*
+ * In a copy of a mount, roots/current (with the contents CURRENT) yields to space/space_root in two
+ * cases. If both name the same atom, only space_root has the publisher's text. And cp(1) copies
+ * space/ before wal/ but roots/ after it, so a commit in between leaves roots/current without data.
+ */
+static bool prefers_space_root(const struct backup_dir *dir, struct slice current)
+{
+	CLEANUP(buf_done) struct buf text = {.max = ROOT_PARSE_SIZE_MAX};
+	char name[UUID_TEXT_LENGTH + 1];
+	struct engine_root newest, shown;
+	struct stat st = {.st_size = 0};
+
+	if (root_parse(current, &newest) < 0 ||
+	    io_read_file(dir->top, "space/space_root", &text) < 0 ||
+	    root_parse(buf_slice(&text), &shown) < 0)
+		return false;
+	if (newest.pointer.offset == shown.pointer.offset &&
+	    uuid_equal(&newest.pointer.segment, &shown.pointer.segment))
+		return true;
+	if (fstatat(dir->segments, uuid_format(&newest.pointer.segment, name), &st, 0) < 0 &&
+	    errno != ENOENT)
+		return false;
+	if (newest.pointer.offset < (uint64_t)st.st_size)
+		return false;
+	log_warning(
+		"roots/current was published after its segment was copied: using the older root in space/space_root");
+	return true;
+}
+
 int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, struct reterr *err)
 {
 	static const struct {
@@ -297,7 +364,12 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 	size_t i = 0;
 
 	while (r == -ENOENT && i < ARRAY_SIZE(files)) {
-		r = io_read_file(dir->top, files[i++].name, &buf);
+		const char *path = files[i++].name;
+		if (dir->of_mount && !strchr(path, '/'))
+			continue;
+		r = io_read_file(dir->top, path, &buf);
+		if (r == 0 && i == 1 && dir->of_mount && prefers_space_root(dir, buf_slice(&buf)))
+			buf.size = 0;
 		/* What `cat MNT/roots/current >` leaves of a store that has no root yet. */
 		if (r == 0 && buf.size == 0 && !dir->made)
 			r = -ENOENT;

@@ -27,6 +27,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/layout.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "base/uuid.h"
@@ -35,13 +36,15 @@
 struct engine_root;
 
 struct backup_dir {
-	const char *path; /* borrowed */
-	int top;          /* locked when writing */
-	int segments;     /* the directory that holds them */
-	bool made;        /* by `protofs backup`, not by hand */
-	bool unfinished;  /* no backup to it ever ended well: its last step makes roots/current */
-	bool has_list;    /* when reading */
-	struct buf list;  /* of struct uuid, sorted */
+	const char *path;   /* borrowed */
+	int top;            /* locked when writing */
+	int segments;       /* the directory that holds them */
+	bool made;          /* by `protofs backup`, not by hand */
+	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
+	enum layout layout; /* of the original store, if recorded */
+	bool unfinished;    /* no backup to it ever ended well: its last step makes roots/current */
+	bool has_list;      /* when reading */
+	struct buf list;    /* of struct uuid, sorted */
 };
 
 /* For reading. -ENOENT there is no such directory, -EINVAL it is a store itself. */

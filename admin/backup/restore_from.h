@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/layout.h"
 #include "base/reterr.h"
 #include "base/uuid.h"
 
@@ -35,6 +36,8 @@ struct restore_from_ops {
 
 struct restore_from {
 	const struct restore_from_ops *ops;
+	enum layout
+		layout; /* of the original store; LAYOUT_STANDARD if the copy does not record it */
 };
 
 /* ACCEPT: segments whose wholeness nobody can tell, too. */

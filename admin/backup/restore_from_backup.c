@@ -332,6 +332,7 @@ int restore_from_backup(const char *dir, bool accept, struct reterr *err, struct
 		backup_close(&backup->from);
 		return r;
 	}
+	backup->from.layout = backup->dir.layout;
 	*ret = &backup->from;
 	return 0;
 }

@@ -221,6 +221,7 @@ int restore_from_bucket(const char *dir, bool accept, struct reterr *err, struct
 		bucket_close(&bucket->from);
 		return r;
 	}
+	bucket->from.layout = layout_of(&bucket->point.owner);
 	*ret = &bucket->from;
 	return 0;
 }

@@ -18,6 +18,7 @@
 #include "codec/text.h"
 #include "process/io.h"
 #include "store/store.h"
+#include "store/views.h"
 
 static void free_mounted(struct mounted *mounted)
 {
@@ -57,7 +58,7 @@ static int look_at_segment(struct mounted *mounted, struct target_segment *found
 	char path[PATH_MAX], durable[64], uuid[UUID_TEXT_LENGTH + 1];
 	struct stat st;
 
-	int length = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+	int length = snprintf(path, sizeof(path), "%s/wal/%s", mounted->views_path,
 			      uuid_format(&found->uuid, uuid));
 	if (length < 0 || (size_t)length >= sizeof(path))
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
@@ -151,7 +152,7 @@ static int mounted_files(struct target *target, const struct uuid *segment, uint
 	struct mounted *mounted = target_mount_of(target);
 	char path[PATH_MAX], name[96], uuid[UUID_TEXT_LENGTH + 1];
 
-	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->views_path,
 			 uuid_format(segment, uuid));
 	if (n < 0 || (size_t)n >= sizeof(path))
 		return -ENAMETOOLONG;
@@ -179,7 +180,7 @@ static bool mounted_sum_known(struct target *target, const struct uuid *segment,
 	char path[PATH_MAX], uuid[UUID_TEXT_LENGTH + 1], text[HASH_TEXT_LENGTH + 1];
 
 	(void)length;
-	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->mountpoint,
+	int n = snprintf(path, sizeof(path), "%s/wal/%s", mounted->views_path,
 			 uuid_format(segment, uuid));
 	if (n < 0 || (size_t)n >= sizeof(path))
 		return false;
@@ -293,8 +294,8 @@ int target_mount_open(const char *mountpoint, struct reterr *err, struct target 
 		mounted->segment_fd = mounted->roots.fd = -1;
 		mounted->mountpoint = strdup(mountpoint);
 		mounted->chunk = io_alloc(TARGET_MOUNT_CHUNK_SIZE);
-		mounted->top = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
-		r = mounted->top < 0 ? -errno : 0;
+		mounted->top = views_open(mountpoint, mounted->views_path);
+		r = mounted->top < 0 ? mounted->top : 0;
 		if (r == 0 && (!mounted->mountpoint || !mounted->chunk))
 			r = -ENOMEM;
 	}

@@ -5,6 +5,8 @@
 #ifndef PROTOFS_ADMIN_TARGET_MOUNT_H
 #define PROTOFS_ADMIN_TARGET_MOUNT_H
 
+#include <limits.h>
+
 #include "admin/target/target.h"
 #include "base/buf.h"
 
@@ -13,7 +15,8 @@ enum { TARGET_MOUNT_CHUNK_SIZE = 1 << 20, TARGET_MOUNT_NAME_SIZE = 64 };
 struct mounted {
 	struct target target;
 	char *mountpoint;
-	int top;        /* the mountpoint, O_PATH */
+	int top; /* the directory that holds the views, O_PATH */
+	char views_path[PATH_MAX];
 	uint8_t *chunk; /* CHUNK_SIZE bytes, aligned */
 	uint64_t names; /* made so far, each another one */
 

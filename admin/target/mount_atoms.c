@@ -66,7 +66,7 @@ static int check_format(struct mounted *mounted, const struct source *source,
 	if (source->format == ENGINE_FORMAT_RAW)
 		return 0;
 	(void)text_pointer(pointer, text);
-	int length = snprintf(path, sizeof(path), "%s/atoms/%s", mounted->mountpoint, text);
+	int length = snprintf(path, sizeof(path), "%s/atoms/%s", mounted->views_path, text);
 	if (length < 0 || (size_t)length >= sizeof(path))
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
 	target_mount_attribute(path, "user.protofs.format", format, sizeof(format));

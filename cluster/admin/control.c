@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/layout.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/control_message.h"
 #include "cluster/cluster.h"
@@ -158,7 +159,15 @@ static int serve_word(struct service *service, struct reterr *err)
 	int r = invite_take(service->identity, service->request->secret, &until_s, err);
 	if (r < 0)
 		return r;
-	r = admit(service, err);
+	/* A joining store proposes its UUID before it knows the cluster's layout. */
+	struct control_request request = *service->request;
+	struct service admitting = *service;
+	struct member_list list;
+	cluster_list(service->cluster, &list);
+	if (request.type == CONTROL_JOIN)
+		layout_encode(layout_of(&list.members[0].store), &request.store);
+	admitting.request = &request;
+	r = admit(&admitting, err);
 	if (r < 0)
 		invite_give_back(service->identity, service->request->secret, until_s);
 	return r;

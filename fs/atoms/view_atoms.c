@@ -28,6 +28,7 @@
 #include "fs/core/text.h"
 #include "fs/core/view.h"
 #include "fs/core/xattr.h"
+#include "fs/posix/view_access.h"
 #include "status/cloud.h"
 
 /* Bytes of a segment whose listing the kernel may keep. */
@@ -436,7 +437,8 @@ static int atoms_getattr(struct fs_request *request, const uint64_t *handle, str
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
 	/* How many segments there are is not counted: 1 says that the link count means nothing. */
-	attr_directory(request->fs, &ret->attr, request->id, 0555, 0);
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_ATOMS, 0555), 0);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
 	ret->attr.st_nlink = 1;
 	return 0;
@@ -479,7 +481,8 @@ static bool is_named(struct fs_request *request, struct engine_segment *segment,
 	struct engine_segment_info info;
 
 	engine_segment_info(request->engine, segment, &info);
-	return segment_shown(request, segment) && (is_here || !info.inherited);
+	return segment_shown(request, segment) && !segment_file_is_trees(&info) &&
+	       (is_here || !info.inherited);
 }
 
 /* The position behind "in" is 1, behind a segment its number + 1. */

@@ -85,7 +85,9 @@ enum node_fixed {
 	NODE_ROOT_LOCK,      /* space/space_root.lock */
 	NODE_ROOT_DRAFT,     /* space/space_root, while the first one is written */
 	NODE_FIXED_FREE,     /* and up: for the files of .ctl/ */
-	NODE_FIXED_MAX = 32, /* ids below are fixed */
+	NODE_VIEWS = 48,     /* .protofs/ */
+	NODE_VIEW_LINKS,     /* and up: the symlinks in it */
+	NODE_FIXED_MAX = 64, /* ids below are fixed */
 };
 
 /*

@@ -297,6 +297,7 @@ uint64_t fs_errors_total(struct fs *fs);
 /* ---- Modules: the state of a group of views ------------------------------------------------- */
 
 enum fs_module {
+	FS_MODULE_TOP,
 	FS_MODULE_TREE,
 	FS_MODULE_SNAP,
 	FS_MODULE_SPACE,
@@ -338,8 +339,8 @@ struct module {
 };
 
 /* fs/modules.c lists them. */
-extern const struct module module_tree, module_snap, module_space, module_wal, module_wal_in,
-	module_atoms, module_atoms_in, module_values, module_roots, module_ctl;
+extern const struct module module_top, module_tree, module_snap, module_space, module_wal,
+	module_wal_in, module_atoms, module_atoms_in, module_values, module_roots, module_ctl;
 
 void *fs_state(const struct fs *fs, enum fs_module module);
 

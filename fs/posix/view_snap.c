@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "fs/core/core.h"
+#include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
 
@@ -344,7 +345,8 @@ static int snaps_getattr(struct fs_request *request, const uint64_t *handle, str
 	int r = tree_snapshots(present_of(request), summarize, &summary);
 	if (r < 0)
 		return r;
-	attr_directory(request->fs, &ret->attr, request->id, 0755, summary.count);
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_SNAPS, 0755), summary.count);
 	attr_set_time(&ret->attr, (uint64_t)summary.newest_ns);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;

@@ -1,64 +1,274 @@
+/* Places the views in the mount according to the store's layout, and decides when they are listed. */
 #include "fs/posix/view_top.h"
 
+#include <assert.h>
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "engine/engine.h"
-#include "fs/core/core.h"
+#include "fs/core/segment_file.h"
+#include "tree/tree.h"
 
-static const struct top_name {
+static const struct {
 	const char *name;
 	enum node_fixed id;
-} top_names[] = {
+} views[] = {
 	{"space", NODE_SPACE}, {"wal", NODE_WAL},  {"atoms", NODE_ATOMS},
 	{"roots", NODE_ROOTS}, {".ctl", NODE_CTL}, {"snap", NODE_SNAPS},
 };
 
-uint64_t top_find(const char *name)
+enum { VIEWS = ARRAY_SIZE(views), VIEWS_LISTED = VIEWS - 1 /* all but snap */ };
+static_assert(NODE_VIEW_LINKS + VIEWS <= NODE_FIXED_MAX, "each symlink needs a fixed node id");
+
+struct top {
+	enum layout layout;
+	bool always_listed; /* version 0.1.0 created the store */
+	atomic_bool listed; /* in the latest listing */
+};
+
+static struct top *top_of(const struct fs *fs)
 {
-	for (size_t i = 0; i < ARRAY_SIZE(top_names); i++) {
-		if (strcmp(top_names[i].name, name) == 0)
-			return top_names[i].id;
+	return fs_state(fs, FS_MODULE_TOP);
+}
+
+enum layout top_layout(const struct fs *fs)
+{
+	return top_of(fs)->layout;
+}
+
+uint64_t top_views_parent(const struct fs *fs)
+{
+	return top_layout(fs) == LAYOUT_FILES ? NODE_VIEWS : NODE_TOP;
+}
+
+/* The index of NAME in views[], or VIEWS. */
+static size_t view_index(const char *name)
+{
+	size_t i = 0;
+	while (i < VIEWS && strcmp(views[i].name, name) != 0)
+		i++;
+	return i;
+}
+
+/* The kernel allows a directory only one parent, so the second name of a view is a symlink. */
+static bool holds_links(const struct fs_request *request)
+{
+	return request->id != top_views_parent(request->fs);
+}
+
+static int view_entry(struct fs_request *request, size_t index, struct entry *ret)
+{
+	return fs_entry_of(request,
+			   holds_links(request) ? NODE_VIEW_LINKS + index : views[index].id, ret);
+}
+
+static int list_views(struct fs_request *request, uint64_t offset, struct listing *listing,
+		      bool *ret_full)
+{
+	const size_t count = holds_links(request) ? VIEWS : VIEWS_LISTED;
+
+	for (uint64_t i = offset; i < count && !*ret_full; i++) {
+		struct entry entry;
+		int r = view_entry(request, i, &entry);
+		if (r < 0)
+			return r;
+		*ret_full = !listing_add(listing, views[i].name, &entry, i + 1);
 	}
 	return 0;
 }
 
-/* Programs that know the names of older stores do not expect this one. */
-static bool is_listed(const struct top_name *entry)
+/* ---- The top directory ---------------------------------------------------------------------- */
+
+int top_find(struct fs_request *request, const char *name)
 {
-	return entry->id != NODE_SNAPS;
+	const bool is_directory = strcmp(name, LAYOUT_DIRECTORY) == 0;
+	struct tree_attr attr;
+
+	if (top_layout(request->fs) == LAYOUT_FILES)
+		return is_directory ? NODE_VIEWS : 0;
+	if (!is_directory) {
+		const size_t i = view_index(name);
+		return i < VIEWS ? (int)views[i].id : 0;
+	}
+	/* Earlier versions did not reserve this name, so an existing file keeps it. */
+	request_leave(request);
+	int r = tree_lookup(fs_state(request->fs, FS_MODULE_TREE), TREE_TOP, name, &attr);
+	return r == -ENOENT ? NODE_VIEWS : r;
 }
 
-static bool are_listed(const struct fs *fs)
+static bool stop_at_first(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			  uint64_t position)
 {
-	struct engine_stats stats;
-	engine_stats(fs->engine, &stats);
-	return !stats.files_first;
+	(void)name;
+	(void)inode;
+	(void)mode;
+	(void)position;
+	*(bool *)arg = true;
+	return false;
 }
 
-unsigned top_count(const struct fs *fs)
+int top_has_space_files(struct tree *tree)
 {
-	unsigned count = 0;
-	for (size_t i = 0; i < ARRAY_SIZE(top_names); i++)
-		count += is_listed(&top_names[i]) ? 1 : 0;
-	return are_listed(fs) ? count : 0;
+	bool any = false;
+	int r = tree_list(tree, TREE_SPACE, 0, stop_at_first, &any);
+	return r < 0 ? r : any;
+}
+
+/* Whether the engine has a root, or a segment other than those that store the files. */
+static bool has_roots_or_atoms(struct engine *e)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+	uint64_t first, last;
+
+	engine_root_range(e, &first, &last);
+	if (last > 0)
+		return true;
+	while ((segment = engine_segment_next(e, info.number))) {
+		engine_segment_info(e, segment, &info);
+		if (!segment_file_is_trees(&info) &&
+		    (info.length > 0 || info.class == ENGINE_CLASS_FOREIGN))
+			return true;
+	}
+	return false;
 }
 
 int top_list(struct fs_request *request, uint64_t offset, struct listing *listing, bool *ret_full)
 {
+	struct top *top = top_of(request->fs);
+	struct entry entry;
+
 	*ret_full = false;
-	if (!are_listed(request->fs))
+	request_block(request);
+	int r = top->always_listed || has_roots_or_atoms(request->engine)
+			? 1
+			: top_has_space_files(fs_state(request->fs, FS_MODULE_TREE));
+	if (r < 0)
+		return r;
+	const bool listed = r > 0;
+	if (atomic_exchange(&top->listed, listed) != listed)
+		fs_forget_attr(request->fs, NODE_TOP);
+	if (!listed)
 		return 0;
-	for (uint64_t i = offset; i < ARRAY_SIZE(top_names); i++) {
-		struct entry entry;
-		if (!is_listed(&top_names[i]))
-			continue;
-		int r = fs_entry_of(request, top_names[i].id, &entry);
-		if (r < 0)
+	if (top->layout == LAYOUT_STANDARD)
+		return list_views(request, offset, listing, ret_full);
+	r = fs_entry_of(request, NODE_VIEWS, &entry);
+	if (r == 0 && offset == 0)
+		*ret_full = !listing_add(listing, LAYOUT_DIRECTORY, &entry, 1);
+	return r;
+}
+
+unsigned top_count(const struct fs *fs)
+{
+	if (!atomic_load(&top_of(fs)->listed))
+		return 0;
+	return top_layout(fs) == LAYOUT_FILES ? 1 : VIEWS_LISTED;
+}
+
+int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err)
+{
+	const bool files = layout == LAYOUT_FILES;
+	struct tree_attr attr;
+
+	for (size_t i = 0; i < (files ? 1 : VIEWS); i++) {
+		const char *name = files ? LAYOUT_DIRECTORY : views[i].name;
+		int r = tree_lookup(tree, TREE_TOP, name, &attr);
+		if (r == 0)
+			return reterr_set(err, -EEXIST,
+					  "the restored files include '%s', which this layout "
+					  "reserves: restore them with --layout %s",
+					  name, files ? "standard" : "files");
+		if (r != -ENOENT)
 			return r;
-		*ret_full = !listing_add(listing, top_names[i].name, &entry, i + 1);
-		if (*ret_full)
-			break;
 	}
 	return 0;
 }
+
+/* ---- .protofs/ ------------------------------------------------------------------------------ */
+
+static int views_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	attr_directory(request->fs, &ret->attr, request->id, 0755,
+		       holds_links(request) ? 0 : VIEWS_LISTED);
+	ret->attr_timeout = FS_FOREVER;
+	return 0;
+}
+
+static int views_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	const size_t i = view_index(name);
+	return i < VIEWS ? view_entry(request, i, ret) : -ENOENT;
+}
+
+static int views_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+			 struct listing *listing)
+{
+	bool full = false;
+
+	(void)handle;
+	return list_views(request, offset, listing, &full);
+}
+
+static const struct view view_views = {
+	.name = LAYOUT_DIRECTORY,
+	.getattr = views_getattr,
+	.lookup = views_lookup,
+	.readdir = views_readdir,
+	.read_only = true,
+};
+
+static const char *link_name(const struct fs_request *request)
+{
+	return views[request->id - NODE_VIEW_LINKS].name;
+}
+
+static int link_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	attr_symlink(request->fs, &ret->attr, request->id,
+		     strlen("../") + strlen(link_name(request)), fs_started_ns(request->fs));
+	ret->attr_timeout = FS_FOREVER;
+	return 0;
+}
+
+static int link_readlink(struct fs_request *request, struct buf *ret)
+{
+	return buf_printf(ret, "../%s", link_name(request));
+}
+
+static const struct view view_link = {
+	.name = "a symlink in " LAYOUT_DIRECTORY,
+	.getattr = link_getattr,
+	.readlink = link_readlink,
+	.read_only = true,
+};
+
+/* ---- The module ----------------------------------------------------------------------------- */
+
+static int top_start(struct fs *fs, struct reterr *err, void **ret_state)
+{
+	struct engine_stats stats;
+
+	struct top *top = calloc(1, sizeof(*top));
+	if (!top)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	engine_stats(fs_engine(fs), &stats);
+	top->layout = layout_of(&stats.store);
+	top->always_listed = !stats.files_first;
+	atomic_init(&top->listed, top->always_listed || has_roots_or_atoms(fs_engine(fs)));
+	fs_add_fixed(fs, NODE_VIEWS, &view_views);
+	for (size_t i = 0; i < VIEWS; i++)
+		fs_add_fixed(fs, (enum node_fixed)(NODE_VIEW_LINKS + i), &view_link);
+	*ret_state = top;
+	return 0;
+}
+
+static void top_stop(struct fs *fs, void *state)
+{
+	(void)fs;
+	free(state);
+}
+
+const struct module module_top = {.start = top_start, .stop = top_stop};

@@ -1,20 +1,42 @@
 /*
- * The names that protofs has in the top directory beside those of its users: space, wal, atoms, roots, .ctl. They are
- * always found. Stores that were made when there was nothing else there go on listing them.
+ * The reserved names of the top directory, and .protofs/.
+ *
+ *                      LAYOUT_STANDARD                     LAYOUT_FILES
+ *   top directory      the views, and .protofs             .protofs
+ *   .protofs/          a symlink to each view              the views
+ *   listed at the top  the views                           .protofs
+ *
+ * Reserved names can always be looked up. They are listed while the store has an atom, a root or a
+ * file in space/, so that a recursive copy of the mount includes that data. snap/ is never listed
+ * as a directory: a copy would repeat every file once per snapshot.
  */
 #ifndef PROTOFS_FS_POSIX_VIEW_TOP_H
 #define PROTOFS_FS_POSIX_VIEW_TOP_H
 
+#include "base/layout.h"
 #include "fs/core/view.h"
 
-enum { TOP_POSITIONS = 16 }; /* of a listing, for them; those of users' files follow */
+struct tree;
 
-/* The node of NAME, or 0. */
-uint64_t top_find(const char *name);
-/* Lists them behind OFFSET, if they are listed. RET_FULL: there was no more room. */
+enum { TOP_POSITIONS = 16 }; /* readdir offsets of reserved names; those of files follow */
+
+/* Returns the fixed node id of NAME in the top directory, 0 if NAME is not reserved, or -errno. */
+MUST_CHECK int top_find(struct fs_request *request, const char *name);
+/* Lists the reserved names after OFFSET. Sets RET_FULL if the reply buffer has filled up. */
 MUST_CHECK int top_list(struct fs_request *request, uint64_t offset, struct listing *listing,
 			bool *ret_full);
-/* How many directories among them are listed. */
+/* The number of reserved directories in the latest listing, for the link count. */
 unsigned top_count(const struct fs *fs);
+/* The node id of the directory that holds the views. */
+uint64_t top_views_parent(const struct fs *fs);
+
+/* Whether TREE has a file in space/: 1, 0 or -errno. */
+MUST_CHECK int top_has_space_files(struct tree *tree);
+/*
+ * -EEXIST if LAYOUT hides a name in the top directory of TREE. Only a tree that was restored from a
+ * store of the other layout can have one.
+ */
+MUST_CHECK int top_check_layout(struct tree *tree, enum layout layout, struct reterr *err);
+enum layout top_layout(const struct fs *fs);
 
 #endif

@@ -52,9 +52,9 @@ static uint64_t inode_of(uint64_t id)
 }
 
 /* Names in the top directory that are ours: nobody makes, removes or replaces them. */
-static bool is_ours(uint64_t directory, const char *name)
+static bool is_ours(struct fs_request *request, uint64_t directory, const char *name)
 {
-	return directory == NODE_TOP && name && top_find(name) != 0;
+	return directory == NODE_TOP && name && top_find(request, name) > 0;
 }
 
 /* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
@@ -213,8 +213,9 @@ static int tree_node_lookup(struct fs_request *request, const char *name, struct
 {
 	struct tree_attr attr;
 
-	if (is_ours(request->id, name))
-		return fs_entry_of(request, top_find(name), ret);
+	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
+	if (reserved != 0)
+		return reserved < 0 ? reserved : fs_entry_of(request, (uint64_t)reserved, ret);
 	int r = tree_lookup(tree_to_look_into(request), inode_of(request->id), name, &attr);
 	if (r == -ENOENT) {
 		*ret = (struct entry){.entry_timeout = may_be_replaced(request) ? FS_NEVER
@@ -234,7 +235,8 @@ MUST_CHECK static int hold(const struct fs_request *request)
 
 static int tree_node_opendir(struct fs_request *request, struct opened *ret)
 {
-	ret->cache_readdir = ret->keep_cache = keeps_cache(request);
+	/* The views appear in the top directory without a request that the kernel sees. */
+	ret->cache_readdir = ret->keep_cache = request->id != NODE_TOP && keeps_cache(request);
 	note_access(request, 0, true);
 	return hold(request);
 }
@@ -355,7 +357,7 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 		.target = target,
 	};
 
-	if (is_ours(request->id, name))
+	if (is_ours(request, request->id, name))
 		return -EEXIST;
 	int r = noted(request, tree_make(tree_of(request), &wanted, &attr));
 	if (r == 0)
@@ -398,7 +400,7 @@ static int tree_node_link(struct fs_request *request, uint64_t id, const char *n
 {
 	struct tree_attr attr;
 
-	if (is_ours(request->id, name))
+	if (is_ours(request, request->id, name))
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_small(id))
 		return -EXDEV;
@@ -429,7 +431,7 @@ void view_tree_forget(struct fs *fs, uint64_t id)
 
 static int tree_node_unlink(struct fs_request *request, const char *name)
 {
-	if (is_ours(request->id, name))
+	if (is_ours(request, request->id, name))
 		return -EISDIR;
 	const uint64_t kept = keep(request, request->id, name);
 	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
@@ -437,7 +439,7 @@ static int tree_node_unlink(struct fs_request *request, const char *name)
 
 static int tree_node_rmdir(struct fs_request *request, const char *name)
 {
-	if (is_ours(request->id, name))
+	if (is_ours(request, request->id, name))
 		return -EBUSY;
 	const uint64_t kept = keep(request, request->id, name);
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
@@ -446,7 +448,7 @@ static int tree_node_rmdir(struct fs_request *request, const char *name)
 static int tree_node_move(struct fs_request *request, const char *from, uint64_t directory,
 			  const char *to, unsigned flags)
 {
-	if (is_ours(request->id, from) || is_ours(directory, to))
+	if (is_ours(request, request->id, from) || is_ours(request, directory, to))
 		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;

@@ -18,6 +18,7 @@
 #include "base/decimal.h"
 #include "engine/engine.h"
 #include "fs/core/change.h"
+#include "fs/posix/view_access.h"
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"
 #include "fs/space/space.h"
@@ -122,7 +123,8 @@ static int roots_getattr(struct fs_request *request, const uint64_t *handle, str
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(request->fs, &ret->attr, request->id, 0755, 1);
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_ROOTS, 0755), 1);
 	roots_set_time(request, &ret->attr);
 	return 0;
 }

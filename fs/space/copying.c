@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 
 /* `.<uuid>.XXXXXX`, the UUID in any spelling: six characters that rsync chooses. */
@@ -87,11 +88,11 @@ int space_check_mode(struct fs_request *request, const struct setting *setting, 
 	const mode_t others = S_IRWXG | S_IRWXO;
 
 	if (!(setting->valid & SET_MODE) || !fs_options(request->fs)->allow_other ||
-	    !(shown & others & ~setting->attr.st_mode))
+	    !(shown & others & ~setting->attr.st_mode) ||
+	    view_access_mode(request, NODE_SPACE, S_IXGRP | S_IXOTH) == 0)
 		return 0;
-	return reterr_set(
-		&request->err, -EPERM,
-		"space/ and its segments keep the mode %o, by which others may read them, as the "
-		"filesystem is mounted with allow_other",
-		(unsigned)shown);
+	return reterr_set(&request->err, -EPERM,
+			  "segments keep the mode %o, and allow_other lets other users read them: "
+			  "close the views with chmod or the option private_views",
+			  (unsigned)shown);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "fs/core/core.h"
+#include "fs/posix/view_top.h"
 #include "fs/space/space.h"
 
 /* What the restored segments hold now. RET is NULL if too many of them are still to come. */
@@ -169,6 +170,7 @@ MUST_CHECK static int show(struct fs_request *request, struct tree *before)
 		return r;
 	if (tree_replace(space_tree(space), after) == 0) {
 		atomic_store(&request->fs->tree_replaced, true);
+		r = top_check_layout(space_tree(space), top_layout(request->fs), &request->err);
 	} else {
 		tell_of_ordinary_files(request, after);
 		r = merge(request, before, after);

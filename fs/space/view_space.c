@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "fs/core/segment_file.h"
+#include "fs/posix/view_access.h"
 #include "fs/space/space.h"
 
 /* ---- Names ----------------------------------------------------------------------------------- */
@@ -61,7 +62,8 @@ static int space_getattr(struct fs_request *request, const uint64_t *handle, str
 {
 	(void)handle;
 	struct space *space = space_of(request);
-	attr_directory(request->fs, &ret->attr, request->id, SPACE_MODE, 0);
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_SPACE, SPACE_MODE), 0);
 	pthread_mutex_lock(&space->lock);
 	uint64_t changed_ns = space->changed_ns;
 	pthread_mutex_unlock(&space->lock);
@@ -76,9 +78,6 @@ static int space_setattr(struct fs_request *request, const uint64_t *handle,
 {
 	struct space *space = space_of(request);
 
-	int r = space_check_mode(request, setting, SPACE_MODE);
-	if (r < 0)
-		return r;
 	if (setting->valid & SET_MTIME) {
 		pthread_mutex_lock(&space->lock);
 		space->changed_ns = attr_ns_of(&setting->attr.st_mtim);

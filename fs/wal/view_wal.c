@@ -5,6 +5,8 @@
 
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
+#include "fs/posix/view_access.h"
+#include "fs/posix/view_tree.h"
 #include "fs/wal/view_wal.h"
 
 static const char wal_sum_suffix[] = ".sum";
@@ -89,7 +91,8 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 static int wal_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	(void)handle;
-	attr_directory(request->fs, &ret->attr, request->id, 0755, 1);
+	attr_directory(request->fs, &ret->attr, request->id,
+		       view_access_mode(request, NODE_WAL, 0755), 1);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
@@ -159,10 +162,32 @@ static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	return 0;
 }
 
+/*
+ * A copy of wal/ must include the file data that is still buffered. If the flush fails, the
+ * segments stay readable, since copying them is how a failing store is rescued.
+ */
+static int wal_opendir(struct fs_request *request, struct opened *ret)
+{
+	struct reterr event;
+
+	(void)ret;
+	if (fs_options(request->fs)->read_only)
+		return 0;
+	request_block(request);
+	int r = view_tree_flush(request->fs);
+	if (r < 0 && r != -EROFS) {
+		(void)reterr_set(&event, r, "wal/ lacks the latest writes to files: %s",
+				 strerror(-r));
+		fs_report(request->fs, &event);
+	}
+	return 0;
+}
+
 static const struct view view_wal = {
 	.name = "wal/",
 	.getattr = wal_getattr,
 	.lookup = wal_lookup,
+	.opendir = wal_opendir,
 	.readdir = wal_readdir,
 	.read_only = true,
 };

@@ -44,6 +44,8 @@ const struct option_row option_table[] = {
 	{"gid", OPTION_GROUP, 0, MOUNT(gid), 0, UINT32_MAX - 1, "GROUP", "Group of all files"},
 	FLAG("allow_other", allow_other,
 	     "Other users may come in, as far as the modes of files let them"),
+	FLAG("private_views", private_views,
+	     "With allow_other: close space/, wal/, atoms/, roots/ and snap/ to other users"),
 	FLAG("auto_unmount", auto_unmount, "A mount whose daemon died is removed at once"),
 	{"size", OPTION_NUMBER, VALUE_SIZE, MOUNT(memory_size), MIB, UINT64_MAX, "SIZE",
 	 "Memory that a mem: store may take (default 1G)"},

@@ -23,6 +23,7 @@ struct options {
 	bool fence_root;
 	bool fence_programs;
 	bool allow_other;
+	bool private_views; /* only the owner may enter the views */
 	bool auto_unmount;
 	bool debug;
 	bool remount; /* as mount(8) says it: the store is mounted there, and is to be with these options */

@@ -555,7 +555,7 @@ def restore_of_a_plain_copy():
         shell(f"cp -r {mnt}/space {base}/space")
         refused("restore", f"{base}/space", f"{base}/three", says=[name, "--accept"])
         check(not os.path.exists(f"{base}/three"), "a refused restore has left a store")
-        shutil.rmtree(f"{base}/three.partial")
+        check(not os.path.exists(f"{base}/three.partial"), "a refused restore leaves its directory")
         done = protofs("restore", f"{base}/space", f"{base}/three", "--accept", "--json")
         check_eq(json.loads(done.out)["unverified"] >= len(data), True, f"what nobody can verify: {done.out}")
         check_eq(Pointer.of_json(json.dumps(root(f"{base}/three"))), Pointer(name, 0), "the root of a space directory")

@@ -1,0 +1,164 @@
+#!/usr/bin/python3
+"""Where a mount shows its views, when it lists them, who may enter them, and that a plain copy is a backup."""
+from lib import *
+from protobase_lib import Clients, names
+
+LISTED = [".ctl", "atoms", "roots", "space", "wal"]
+DATA_VIEWS = ["atoms", "roots", "snap", "space", "wal"]
+RESERVED = [".ctl", *DATA_VIEWS]
+
+
+def fill_home(mnt):
+    for name in RESERVED:
+        os.makedirs(mnt / f"{name}/below")
+        write(mnt / f"{name}/below/file", name.encode(), sync=True)
+
+
+def check_home(mnt):
+    check_eq([read_text(mnt / f"{name}/below/file") for name in RESERVED], RESERVED, "the user's own directories")
+
+
+def mount_of(path):
+    """Mounts the store at PATH, which a command has created."""
+    store = Store(init=False)
+    store.base, store.dir = os.path.dirname(path), path
+    return store.mount()
+
+
+@test
+def views_are_listed_as_soon_as_they_hold_data():
+    for add in (lambda mnt: put(mnt, b"atom"), lambda mnt: write(mnt / "space/notes", b""),
+                lambda mnt: append(mnt / f"space/{new_uuid()}", frame(b"atom"))):
+        with Store() as store, store.mount() as mnt:
+            write(mnt / "file", b"x", sync=True)
+            check_eq(os.listdir(mnt), ["file"], "with files alone")
+            add(mnt)
+            for when in ("at once", "after a remount"):
+                check_eq(sorted(os.listdir(mnt)), sorted([*LISTED, "file"]), when)
+                check_eq(os.stat(mnt).st_nlink, 2 + len(LISTED), f"links {when}")
+                mnt.remount()
+
+
+@test
+def a_plain_copy_is_restored():
+    need("rsync")
+    for layout in ("standard", "files"):
+        with Store("--layout", layout) as store, store.mount() as mnt:
+            pointer = put(mnt, b"atom")
+            protofs("root", mnt, "set", str(pointer))
+            for tool in ("cp", "rsync"):
+                for name in ("segments", "lock", "current", ".protofs/space/notes"):
+                    write(mnt / name, tool.encode())  # not synced
+                run([tool, "-a", f"{mnt}/.", f"{store.base}/{tool}"])
+                protofs("restore", f"{store.base}/{tool}", f"{store.base}/of-{tool}")
+                with mount_of(f"{store.base}/of-{tool}") as new:
+                    check_eq(sorted(os.listdir(new)), sorted(os.listdir(mnt)), "the top directory")
+                    check_eq([read_text(new / "current"), read_text(new / ".protofs/space/notes")], [tool] * 2, "files")
+                    check_eq(Pointer.of_json(read(new / ".protofs/roots/current")), pointer, "the root")
+            run(["chmod", "-R", "u+w", f"{store.base}/cp", f"{store.base}/rsync"])
+
+
+@test
+def a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
+    with Store() as store, store.mount() as mnt:
+        older, copy = put(mnt, b"older"), f"{store.base}/copy"
+        publish(mnt, older)
+        os.mkdir(copy)
+        run(["cp", "-a", mnt / "space", mnt / "wal", copy])
+        publish(mnt, put(mnt, b"newer"))
+        run(["cp", "-a", "--no-preserve=mode", mnt / "roots", copy])
+        check_in("older root", protofs("restore", copy, f"{store.base}/new").err, "the warning")
+        check_in(str(older), protofs("root", f"{store.base}/new", "show").out, "the root")
+
+
+@test
+def the_standard_layout_has_all_views_below_one_name_too():
+    with Store() as store, store.mount() as mnt:
+        check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views")
+        for name in RESERVED:
+            check(os.path.samefile(mnt / name, mnt / f".protofs/{name}"), f".protofs/{name} is another directory")
+        check_errno(errno.EBUSY, "rmdir", os.rmdir, mnt / ".protofs")
+        check_errno(errno.EBUSY, "rename", os.rename, mnt / ".protofs", mnt / "other")
+
+
+@test
+def the_files_layout_survives_backup_clone_and_take_over():
+    with temporary_dir() as base, Store("--layout", "files", "--cloud", f"file://{base}/bucket") as store:
+        with store.mount() as mnt:
+            fill_home(mnt)
+            check_eq(sorted(os.listdir(mnt)), RESERVED, "the top directory")
+            for command in ("status", "ls", "scrub"):
+                protofs(command, mnt)
+            protofs("backup", mnt, f"{base}/backup")
+            write(mnt / ".protofs/.ctl/flush", b"1")
+        protofs("restore", f"{base}/backup", f"{base}/of-backup")
+        protofs("restore", f"{base}/bucket", f"{base}/of-bucket")
+        protofs("clone", "--take-over", f"file://{base}/bucket", f"{base}/successor")
+        protofs("clone", f"file://{base}/bucket", f"{base}/clone")
+        for name in ("of-backup", "of-bucket", "clone", "successor"):
+            with mount_of(f"{base}/{name}") as mnt:
+                check_home(mnt)
+
+
+@test
+def restore_refuses_a_layout_that_hides_files_and_leaves_nothing():
+    with Store("--layout", "files") as store, store.mount() as mnt:
+        fill_home(mnt)
+        copy, new = f"{store.base}/segments", f"{store.base}/new"
+        run(["cp", "-a", mnt / ".protofs/wal", copy])
+        refused("restore", copy, new, says=["--layout files"])
+        protofs("restore", "--layout", "files", copy, new)
+        with mount_of(new) as restored:
+            check_home(restored)
+
+
+@test
+def followers_have_the_layout_of_their_cluster():
+    with temporary_dir() as base:
+        protofs("cluster", "create", "--layout", "files", f"{base}/first")
+        refused("cluster", "create", "--layout", "standard", f"{base}/first", code=2, says=["other layout"])
+        with mount_of(f"{base}/first") as leader:
+            token = wait_for(lambda: protofs("cluster", "invite", "-q", leader, ok=None).out.strip(), "a join token")
+            fill_home(leader)
+            protofs("cluster", "join", f"{base}/second", token)
+            with mount_of(f"{base}/second") as follower:
+                last = follower / "wal/below/file"
+                wait_for(lambda: os.path.exists(last) and read(last), "the last file")
+                check_home(follower)
+
+
+@test
+def the_python_package_finds_the_views_of_the_files_layout():
+    with Store("--layout", "files") as store, store.mount() as mnt:
+        fill_home(mnt)
+        Clients(store, mnt)
+        for where in (mnt, mnt / ".protofs/space"):
+            check_eq(names("ls", where).out, "db/\n", f"the databases at {where}")
+        check_eq(os.listdir(mnt / "space"), ["below"], "the user's space/")
+
+
+def open_views(mnt):
+    """The views that another user can list."""
+    return [name for name in DATA_VIEWS
+            if run(["ls", name], ok=None, cwd=mnt, user=65534, group=65534, extra_groups=[]).code == 0]
+
+
+@test
+def the_owner_closes_views_to_other_users():
+    need_root("to act as another user")
+    with Store() as store:
+        with store.mount("allow_other,private_views") as mnt:
+            check_eq(open_views(mnt), [], "with private_views")
+            mnt.remount("allow_other")
+            check_eq(open_views(mnt), DATA_VIEWS, "by default")
+            for name in DATA_VIEWS:
+                os.chmod(mnt / name, 0o700)
+            check_eq(open_views(mnt), [], "after chmod")
+            os.chmod(mnt / "roots", 0o755)
+            mnt.kill9()
+            mnt.remount()
+            check_eq(open_views(mnt), ["roots"], "after a crash")
+        store.fsck()
+
+
+main()
