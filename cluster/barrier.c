@@ -1,4 +1,4 @@
-/* What an fsync of the writer waits for. Waiters hold the cluster's lock but while they sleep. */
+/* The durability barrier: makes an fsync on the leader wait until a quorum has its data. */
 #include <errno.h>
 
 #include "cluster/running.h"
@@ -23,7 +23,7 @@ static bool writes(const struct cluster *cluster)
 	       cluster->attached_role == CLUSTER_WRITES;
 }
 
-/* What was safe once stays so: no length is looked at twice. */
+/* Committed data stays committed, so lengths that have passed are not checked again. */
 static bool is_safe(struct cluster *cluster, struct waiter *waiter)
 {
 	if (waiter->root != 0)
@@ -37,7 +37,7 @@ static bool is_safe(struct cluster *cluster, struct waiter *waiter)
 	return true;
 }
 
-/* Nobody misses the bytes of a segment that was removed since. True: there was one, so the next length is to be looked at. */
+/* Skips the next length if its segment was deleted meanwhile. Returns whether it did. */
 static bool skip_removed(struct cluster *cluster, struct waiter *waiter)
 {
 	struct segment_source *source = cluster->core.source;
@@ -94,7 +94,7 @@ static int deposed(const struct cluster *cluster, struct reterr *err)
 		writer->node, writer->address);
 }
 
-/* Why a wait has ended; 0: what it waited for is safe. */
+/* The result of a finished wait: 0 if the data is committed. */
 static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr *err)
 {
 	if (cluster->keeper_stopped || !cluster->attached)
@@ -113,14 +113,14 @@ static void leave(struct cluster *cluster, struct waiter *waiter)
 	*next = waiter->next;
 }
 
-/* Lets LOCK go meanwhile. */
+/* Releases LOCK while it sleeps. */
 static void sleep_a_while(struct cluster *cluster, struct waiter *waiter)
 {
 	waiter->woken = false;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	bool woken = sleeper_sleep_for(&waiter->sleeper, ASK_CALLER_MS);
 	(void)pthread_mutex_lock(&cluster->lock);
-	/* Somebody is about to wake it, and needs no lock for that. WAITER must outlive it. */
+	/* A waker is already under way, without the lock. WAITER must outlive that call. */
 	if (waiter->woken && !woken)
 		sleeper_sleep(&waiter->sleeper);
 }
@@ -144,14 +144,14 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	return outcome(cluster, waiter, err);
 }
 
-/* ---- The keeper ------------------------------------------------------------------------------ */
+/* ---- The remote_keeper interface ------------------------------------------------------------- */
 
 static void expect(struct remote_keeper *keeper, const struct remote_length *lengths, size_t count)
 {
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	/* Without memory, they are sent when they are waited for. */
+	/* If memory is short, wait_bytes() sends the data instead. */
 	if (writes(cluster) && core_want(&cluster->core, lengths, count, false) == 0)
 		callers_wake(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -219,8 +219,8 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	struct segment_source *source = writes(cluster) ? cluster->source : NULL;
-	if (source && member_list_majority(&cluster->core.state.list) ==
-			      1) /* no other member makes the core look */
+	if (source &&
+	    member_list_majority(&cluster->core.state.list) == 1) /* no peer triggers a scan */
 		source->ops->root(source, &cluster->core.root);
 	uint64_t seq = source ? core_safe_root(&cluster->core) : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);

@@ -1,4 +1,4 @@
-/* A running member: its start and end, the store that it is given, and the clock. */
+/* A running member: startup, shutdown, attaching the store, and the clock thread. */
 #include "cluster/cluster.h"
 
 #include <errno.h>
@@ -20,7 +20,7 @@ void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms)
 		(void)pthread_cond_timedwait(cond, lock, &until);
 }
 
-/* ---- Events that no caller is told of -------------------------------------------------------- */
+/* ---- Background events ----------------------------------------------------------------------- */
 
 void cluster_report(struct cluster *cluster, const struct reterr *what)
 {
@@ -110,7 +110,7 @@ void cluster_moved(struct cluster *cluster)
 	cluster_wake_clock(cluster);
 }
 
-/* Under LOCK, which is let go meanwhile: what was gathered is made durable. */
+/* Flushes the fetched data and becomes the leader. Under LOCK, released during the flush. */
 static void end_gathering(struct cluster *cluster)
 {
 	struct reterr err = {0};
@@ -126,14 +126,14 @@ static void end_gathering(struct cluster *cluster)
 	cluster_leave_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (r < 0)
-		core_step_down(&cluster->core); /* somebody else may do better */
+		core_step_down(&cluster->core); /* let a member with a working disk lead */
 	else if (core_has_gathered(&cluster->core))
 		core_gathered(&cluster->core);
 	if (r < 0)
 		cluster_report(cluster, &err);
 }
 
-/* Under LOCK. When to look again. */
+/* Under LOCK. Passes store changes to the core, rate-limited. Returns the next deadline. */
 static uint64_t take_changes(struct cluster *cluster, uint64_t due_ms)
 {
 	uint64_t next_ms = cluster->looked_ms + CORE_LOOK_MS, time_ms = clock_now_ms();
@@ -157,7 +157,7 @@ static void check_removed(struct cluster *cluster)
 
 	if (!cluster->core.removed)
 		return;
-	cluster->core.removed = false; /* it is said again as long as it is true */
+	cluster->core.removed = false; /* each further election attempt sets it again */
 	(void)reterr_set(
 		&err, -ENOENT,
 		"the other members have removed this one from the cluster, so it gets no new data. "
@@ -193,7 +193,7 @@ static void *run_clock(void *arg)
 
 /* ---- The store ------------------------------------------------------------------------------- */
 
-/* With locks of the store's that must not wait for ours. */
+/* Called with store locks held, so it must not take LOCK. */
 static void store_changed(void *arg)
 {
 	struct cluster *cluster = arg;
@@ -229,7 +229,7 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	cluster->source = source;
 	cluster->sink = role == CLUSTER_WRITES ? NULL : sink;
 	cluster->attached = true;
-	cluster->keeper_stopped = false; /* that was for the last role */
+	cluster->keeper_stopped = false; /* a stop applies to one role */
 	cluster->attached_role = role;
 	cluster->told = false;
 	core_attach(&cluster->core, source, role == CLUSTER_WRITES);
@@ -247,7 +247,7 @@ void cluster_serve(struct cluster *cluster, struct request_server *server)
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
-/* Under LOCK. Whoever sends from the store to a member that takes nothing is not waited for. */
+/* Under LOCK. Shuts all links, so that a send to a stalled peer cannot pin the store. */
 static void cut_users(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
@@ -332,7 +332,7 @@ static int start(struct cluster *cluster, struct reterr *err)
 {
 	uint64_t due_ms;
 
-	/* Who is alone is elected before this returns. */
+	/* A sole voter is elected before this returns. */
 	(void)pthread_mutex_lock(&cluster->lock);
 	core_tick(&cluster->core, clock_now_ms(), &due_ms);
 	end_gathering(cluster);

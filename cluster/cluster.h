@@ -1,11 +1,11 @@
 /*
- * Several machines that keep one store. One of them, the writer, changes it; the others, the followers, copy every byte and
- * show it. If the writer is lost, the others elect another one. docs/internals/replication.md has the rules, and why they are safe.
+ * Replicates one store across several machines, with one leader and automatic failover.
+ * docs/internals/replication.md gives the protocol and its safety argument.
  *
- * cmd/ runs a member with this header: cluster_open, then as often as the role changes: open the store for cluster_role,
- * cluster_attach, serve it, cluster_detach, close the store; at the end cluster_close.
+ * The daemon calls cluster_open. For each role it opens the store, calls cluster_attach, serves,
+ * calls cluster_detach and closes the store. cluster_close is the last call.
  *
- * Threads: every function can be called from any thread, but for cluster_close, which must be the last call.
+ * All other functions are thread-safe.
  */
 #ifndef PROTOFS_CLUSTER_CLUSTER_H
 #define PROTOFS_CLUSTER_CLUSTER_H
@@ -27,74 +27,70 @@
 struct cluster;
 
 enum cluster_role {
-	CLUSTER_FOLLOWS, /* it copies what the writer writes, or waits for one; the store is only read */
-	CLUSTER_WRITES, /* a majority has elected it, and it has all that was ever acknowledged */
+	CLUSTER_FOLLOWS, /* replicates the leader, or waits for one; read-only */
+	CLUSTER_WRITES,  /* elected, and holds all acknowledged data */
 };
 
 struct cluster_options {
-	const char *cloud; /* its URL, which the members compare; borrowed. NULL: none */
-	const char *store; /* its directory; borrowed */
-	uint64_t election_ms; /* for how long it hears no writer before it wants another one; 0: 1.5 s */
-	struct slice
-		settings; /* what a store that joins is to remember; borrowed, and never looked into */
-	/* The store is to be detached, and opened for cluster_role. Any thread, no lock held; returns at once. */
+	const char *cloud;     /* its URL, which the members compare; borrowed. NULL: none */
+	const char *store;     /* its directory; borrowed */
+	uint64_t election_ms;  /* election timeout; 0: 1.5 s */
+	struct slice settings; /* passed to joining members; opaque and borrowed */
+	/* Asks to reopen the store for cluster_role(). Any thread, no lock held; must not block. */
 	void (*role_changed)(void *arg);
-	/* Bytes, roots or removals of the writer have reached this store, as a follower. The same. */
+	/* Replicated data, roots or deletions were applied. Same calling rules. */
 	void (*copied)(void *arg);
-	/* Each event that no caller is told of. The same. */
+	/* Reports a background error. Same calling rules. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
 };
 
-/* Reads who this member is, listens, and looks for the others. The errors of identity_read and listener_open. */
+/* Starts the member. Fails as identity_read() and listener_open(). */
 MUST_CHECK int cluster_open(const struct cluster_options *options, struct reterr *err,
 			    struct cluster **ret);
-/* Accepts NULL. The store is detached. */
+/* Accepts NULL. The store must be detached. */
 void cluster_close(struct cluster *cluster);
 
 enum cluster_role cluster_role(struct cluster *cluster);
-/* Those of its options. */
+/* Returns cluster_options.settings. */
 struct slice cluster_settings(const struct cluster *cluster);
 
-/*
- * SOURCE and SINK are the store, opened for ROLE; borrowed until cluster_detach. SINK is NULL for the writer, whose engine
- * alone changes the store.
- */
+/* Lends the store, opened for ROLE, until cluster_detach(). SINK is NULL on the leader. */
 void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segment_source *source,
 		    struct segment_sink *sink);
 /*
- * The writer, when nothing writes to its store any more and all of it is durable here: waits until a majority has everything. Then it
- * hands over to the member that was promoted; or if it LEAVES, to any that can be elected without it. One that stays hands
- * over only after CACHED_MS, for which its kernel still shows what it was told: no name may change elsewhere meanwhile. False: no
- * majority has everything.
+ * Called on the leader once writes have stopped and are durable locally. Waits until a majority has
+ * all data, or returns false. Then transfers leadership to the promoted member or, if this member
+ * LEAVES, to any that can be elected without it. A member that stays mounted first waits CACHED_MS,
+ * so that its kernel's cached entries expire before they can change elsewhere.
  */
 bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms);
-/* On return nobody uses the store any more. Waits of the keeper end with -ECANCELED. */
+/* Waits until no thread uses the store. Quorum waits fail with -ECANCELED. */
 void cluster_detach(struct cluster *cluster);
 
-/* What an fsync of the writer waits for: a majority. Its level is "quorum". Lives as long as CLUSTER. */
+/* The durability barrier "quorum", for the leader's fsync. Lives as long as CLUSTER. */
 struct remote_keeper *cluster_keeper(struct cluster *cluster);
-/* Reads the copies of the other members, for bytes that are damaged here. It has READ only, and lives as long as CLUSTER. */
+/* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
 struct remote_reader *cluster_others(struct cluster *cluster);
 
-/* ---- Programs on all members ------------------------------------------------------------------ */
+/* ---- Forwarding ------------------------------------------------------------------------------ */
 
-/* The writer: from now on SERVER serves the requests of the others. Borrowed until cluster_detach. NULL: no more are begun. */
+/* Leader: SERVER, borrowed until cluster_detach(), serves forwarded requests. NULL stops that. */
 void cluster_serve(struct cluster *cluster, struct request_server *server);
 
 /*
- * A follower: has the writer serve REQUEST, and returns when this member's copy shows the result. Between cluster_attach and
- * cluster_detach, as the next two. The server's errors; -EROFS no writer could be asked for some seconds; -EIO it was lost, so
- * that the request may be done or not; -EINTR CALLER is gone; -ECANCELED the keeper was stopped.
+ * Follower: forwards REQUEST, and returns once its result is replicated locally. Like the next two,
+ * requires an attached store. Fails as the server does, or -EROFS: no leader for 10 s; -EIO:
+ * outcome unknown; -EINTR: CALLER was interrupted; -ECANCELED: the barrier was stopped.
  */
 MUST_CHECK int cluster_ask(struct cluster *cluster, const struct request *request,
 			   const struct remote_caller *caller, uint64_t *ret_seq,
 			   struct reterr *err);
 
 /*
- * Takes the root lock for this member, which then has the newest root. One caller at a time, until cluster_unlock. The lock can
- * be lost unnoticed, and is had at once while there is no writer: so publish with a base. -EAGAIN another member has it, and WAIT
- * is false; -EINTR; -ECANCELED.
+ * Takes the root lock; the newest root is then available locally. One caller at a time. The lock
+ * can be lost silently, and is granted while there is no leader, so publish by compare-and-swap.
+ * -EAGAIN: held elsewhere, and WAIT is false; -EINTR; -ECANCELED.
  */
 MUST_CHECK int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller *caller);
 void cluster_unlock(struct cluster *cluster);
@@ -104,47 +100,47 @@ void cluster_unlock(struct cluster *cluster);
 struct cluster_member_status {
 	struct member member;
 	bool connected;
-	bool level;        /* it has all that the writer had when they met */
-	uint64_t behind;   /* bytes that it still lacks, as the writer sees it */
-	uint64_t heard_ms; /* since it was last heard of; UINT64_MAX: never */
+	bool level;        /* it has all that the leader had when it connected */
+	uint64_t behind;   /* replication lag in bytes, as the leader sees it */
+	uint64_t heard_ms; /* since its last reply; UINT64_MAX: never */
 };
 
 enum { CLUSTER_PROGRAM_SIZE = 32 };
 
-/* What a member runs. All zero: it is too old to tell. */
+/* A member's software. All zero if it is too old to report it. */
 struct cluster_version {
 	char program[CLUSTER_PROGRAM_SIZE];
-	uint32_t protocol; /* the newest one that it speaks */
+	uint32_t protocol; /* highest supported version */
 };
 
 struct cluster_status {
-	struct cluster_version version; /* of the member that tells this */
+	struct cluster_version version; /* of the reporting member */
 	enum cluster_role role;
 	uint64_t term;
-	uint32_t writer; /* its node; 0: there is none now */
-	bool majority;   /* the writer is connected to a majority, so an fsync can end */
-	bool gathers; /* it is elected, and writes when it has copied what it lacks. It does not tell others that */
+	uint32_t writer; /* member id, or 0 */
+	bool majority;   /* the leader reaches a quorum, so fsync can succeed */
+	bool gathers;    /* elected, but still fetching data; not sent to other members */
 	uint64_t list_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
-/* The newest list that this member has. */
+/* This member's current membership configuration. */
 void cluster_list(struct cluster *cluster, struct member_list *ret);
 
 /*
- * Adds MEMBER, whose node and votes are set here: it copies first, and votes as soon as it is level. Returns when a majority
- * has the new list, with the list in RET. Only the writer can: -EREMCHG, and ERR names the writer. -EEXIST its store or
- * address is a member already; -ENOSPC there are MEMBERS_MAX; -EAGAIN another change is under way, or there is no majority.
+ * Adds MEMBER as a learner with a new id; it becomes a voter once it has caught up. Returns the
+ * committed configuration. -EREMCHG: not the leader, which ERR names; -EEXIST: store or address in
+ * use; -ENOSPC: MEMBERS_MAX reached; -EAGAIN: another change is pending, or no quorum.
  */
 MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
 			   struct member_list *ret, struct reterr *err);
-/* Removes the member NODE for good. As cluster_add. -ENOENT; -EBUSY it is the writer itself. */
+/* Removes NODE permanently. Fails as cluster_add(), or -ENOENT; -EBUSY: NODE is the leader. */
 MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
 /*
- * Makes NODE the writer. 0: this member is NODE, and writes. -EREMCHG the writer, which may be NODE by now, is to be asked next.
- * -ENOENT; -EAGAIN NODE cannot be the writer now, and ERR says why.
+ * Transfers leadership to NODE. 0: this member is NODE and leads. -EREMCHG: repeat the call on the
+ * leader, which may now be NODE. -ENOENT; -EAGAIN: NODE is not eligible, and ERR says why.
  */
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 

@@ -1,6 +1,6 @@
 /*
- * A writer whose disk hangs gets no error, and its network still answers, so nobody would elect another one. Therefore it
- * flushes its directory now and then, and the clock looks at how long that takes.
+ * A leader with a hung disk sees no error and still sends heartbeats, so no failover would happen.
+ * The watchdog periodically fsyncs a directory, and the clock thread times the call.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -9,10 +9,10 @@
 
 #include "cluster/running.h"
 
-/* An election costs programs their open files, so a disk that is only busy must not cause one. */
+/* A failover invalidates open files, so a merely busy disk must not trigger one. */
 enum { PULSE_MS = 5000, HANGS_MS = 20000 };
 
-/* A new time gives the flush something to write. A disk that answers with errors is the engine's business. */
+/* The new timestamp gives fsync something to write. I/O errors are left to the engine. */
 static void flush_directory(const char *path)
 {
 	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

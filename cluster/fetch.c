@@ -1,9 +1,9 @@
 /*
- * Bytes that are damaged on one member's disk come from another one: both ends of that. Any member asks any other, with or without a
- * writer. Damage is rare, so each question has a link of its own.
+ * Repair reads, client and server: a member reads corrupt ranges from any peer, with or without a
+ * leader. Corruption is rare, so each read opens its own connection.
  *
- * Whoever answers reads its own disk only, so two members with the same damage do not ask each other for ever. It sends only bytes that
- * match its checksums.
+ * The server sends only checksum-verified data from its own disk. Two members with the same
+ * corruption therefore cannot ask each other in a loop.
  */
 #include <errno.h>
 #include <string.h>
@@ -13,9 +13,9 @@
 
 enum { ANSWER_MS = 5000 };
 
-/* ---- Asking ---------------------------------------------------------------------------------- */
+/* ---- Client ---------------------------------------------------------------------------------- */
 
-/* RET gets the bytes. -ENODATA: MEMBER does not have them whole either. */
+/* -ENODATA: MEMBER has no intact copy either. */
 static int fetch_from(struct cluster *cluster, const struct member *member,
 		      const struct fetch *fetch, struct buf *ret)
 {
@@ -32,7 +32,7 @@ static int fetch_from(struct cluster *cluster, const struct member *member,
 	return r == 0 && (type != FRAME_FETCHED || ret->size != fetch->size) ? -ENODATA : r;
 }
 
-/* The member that has answered last is asked first, so that one that is away costs its time once, and not for each page. */
+/* Starts with the peer that replied last, so that an unreachable peer costs only one timeout. */
 static int read_of_others(struct remote_reader *reader, const struct uuid *segment, void *data,
 			  size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
@@ -73,9 +73,9 @@ struct remote_reader *cluster_others(struct cluster *cluster)
 	return &cluster->others.reader;
 }
 
-/* ---- Answering ------------------------------------------------------------------------------- */
+/* ---- Server ---------------------------------------------------------------------------------- */
 
-/* Certificates outlive the membership, so the list decides. */
+/* A removed member's certificate stays valid, so check the configuration. */
 static bool is_member(struct cluster *cluster, uint32_t node)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -101,5 +101,5 @@ void serve_fetch(struct cluster *cluster, struct link *link, struct slice payloa
 	cluster_leave_store(cluster, &store);
 	const struct iovec iov = {.iov_base = bytes.data, .iov_len = size};
 	(void)link->ops->send(link, FRAME_FETCHED, &iov, 1,
-			      NULL); /* who gets nothing asks another one */
+			      NULL); /* on failure, the client tries another peer */
 }

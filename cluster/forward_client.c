@@ -1,6 +1,7 @@
 /*
- * A follower's end of its requests to the writer. Each one takes a link of its own while it is under way, and returns when this
- * member's copy shows its result. The root lock has one more link: the writer frees the lock when that ends.
+ * Forwards a follower's writes to the leader. Each request occupies a pooled connection, and
+ * returns once its result is replicated locally. The root lock has a dedicated connection, whose
+ * loss releases the lock.
  */
 #include <errno.h>
 #include <string.h>
@@ -9,23 +10,23 @@
 #include "cluster/running.h"
 
 enum {
-	LOOK_MS = 100,          /* whether the caller, the writer and the mount are still there */
+	LOOK_MS = 100,          /* for an interrupted caller, a failover or an unmount */
 	WRITER_WAIT_MS = 10000, /* for an election */
 	COPY_WAIT_MS = 30000,
-	LINE_IDLE_MAX_MS = LINK_SILENCE_MS / 2, /* before the writer hangs up */
+	LINE_IDLE_MAX_MS = LINK_SILENCE_MS / 2, /* less than the leader's idle timeout */
 };
 
 struct asking {
 	struct cluster *cluster;
 	const struct remote_caller *caller;
 	struct reterr *err;
-	struct member writer; /* and TERM: who is asked */
+	struct member writer; /* the request's destination, in TERM */
 	uint64_t term;
 };
 
 /* ---- Under LOCK ------------------------------------------------------------------------------ */
 
-/* The writer that this member hears, and with which it is level. NULL: there is none. */
+/* The live leader that this member is in sync with, or NULL. */
 static const struct member *writer_of(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
@@ -51,7 +52,7 @@ static int writer_lost(const struct asking *a)
 			  a->writer.node);
 }
 
-/* A writer that is only silent can still answer, as long as nobody else is elected and this member does not ask for that. */
+/* A silent leader may still reply, so wait until the term or the leader changes. */
 static int check_still(const struct asking *a)
 {
 	const struct core *core = &a->cluster->core;
@@ -133,7 +134,7 @@ static int take_line(const struct asking *a, struct line **ret)
 	return r;
 }
 
-/* ---- With a line, and without LOCK ----------------------------------------------------------- */
+/* ---- With a connection, and without LOCK ----------------------------------------------------- */
 
 static void hang_up(struct line *line)
 {
@@ -142,14 +143,14 @@ static void hang_up(struct line *line)
 	line->link = NULL;
 }
 
-/* -EREMCHG: nothing was sent, and there is nobody to send it to. */
+/* -EREMCHG: the leader is unreachable, and nothing was sent. */
 static int connect_line(const struct asking *a, struct line *line)
 {
 	const struct net *net = &a->cluster->net;
 	CLEANUP(buf_done) struct buf bytes = {.max = 0};
 	uint8_t type;
 
-	/* Nothing comes unasked but the end of the link. */
+	/* An idle connection is readable only if it was closed. */
 	if (line->link &&
 	    (line->term != a->term || clock_now_ms() > line->used_ms + LINE_IDLE_MAX_MS ||
 	     line->link->ops->receive(line->link, 0, &type, &bytes, NULL) != -ETIMEDOUT))
@@ -179,9 +180,9 @@ static int receive_answer(const struct asking *a, struct link *link, struct answ
 	return r < 0 ? writer_lost(a) : 0;
 }
 
-/* ---- Under LOCK, which is let go meanwhile --------------------------------------------------- */
+/* ---- Under LOCK, which is released during I/O ------------------------------------------------ */
 
-/* -EREMCHG: nothing was done, and it can be asked again. */
+/* -EREMCHG: the request had no effect, and can be retried. */
 static int exchange(const struct asking *a, struct line *line, const struct request *request,
 		    struct answer *ret)
 {
@@ -216,7 +217,7 @@ static int ask_once(struct asking *a, const struct request *request, uint64_t un
 	return r;
 }
 
-/* ---- What the mount calls -------------------------------------------------------------------- */
+/* ---- Entry points ---------------------------------------------------------------------------- */
 
 int cluster_ask(struct cluster *cluster, const struct request *request,
 		const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err)
@@ -227,7 +228,7 @@ int cluster_ask(struct cluster *cluster, const struct request *request,
 	int r;
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	/* A writer that has just died is still believed in, and one that was just elected has not opened its store yet. */
+	/* Retry: the leader may have just died, or may still be opening its store. */
 	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG &&
 	       clock_now_ms() < until_ms)
 		wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + LOOK_MS);
@@ -243,7 +244,7 @@ int cluster_ask(struct cluster *cluster, const struct request *request,
 	return r < 0 ? r : answer.result.code;
 }
 
-/* Under LOCK. Without a writer, the lock is had at once: who reads must not wait, and who publishes is checked. */
+/* Under LOCK. Succeeds without a leader: readers must not block, and publishing is a CAS. */
 static int lock_once(struct asking *a, bool wait)
 {
 	struct cluster *cluster = a->cluster;

@@ -1,8 +1,8 @@
 /*
- * The writer's end of the requests of other members, and the root lock.
+ * The leader's side of forwarded requests, and the cluster-wide root lock.
  *
- * The lock only spares work: a root is published if the one on which it builds is still the newest, whoever has the lock. So the
- * writer can take the lock from a member that it does not hear, and the next writer begins with a lock that is free.
+ * The lock only avoids conflicts; safety comes from publishing roots by compare-and-swap. The
+ * leader may therefore revoke it from a silent member, and a new leader starts with it free.
  */
 #include <errno.h>
 #include <string.h>
@@ -71,7 +71,7 @@ static bool is_over(void *arg)
 	return !atomic_load(&((struct cluster *)arg)->serves);
 }
 
-/* Under LOCK. Certificates outlive the membership, so the list decides. */
+/* Under LOCK. A removed member's certificate stays valid, so check the configuration. */
 static int check_asker(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	if (!member_list_find(&cluster->core.state.list, node))
@@ -82,7 +82,7 @@ static int check_asker(struct cluster *cluster, uint32_t node, struct reterr *er
 	return 0;
 }
 
-/* Under LOCK, which is let go meanwhile. Who has asked waits for his own copy of the result, so that is sent at once. */
+/* Under LOCK, released during the call. The follower waits for the data, so it is sent at once. */
 static int serve_with_store(struct cluster *cluster, const struct request *request,
 			    struct answer *answer)
 {

@@ -1,4 +1,4 @@
-/* Messages over links. */
+/* Sends and receives consensus messages on a link, and exchanges HELLO. */
 #include <errno.h>
 #include <string.h>
 
@@ -31,7 +31,7 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 		     : 0;
 }
 
-/* What HELLO says of the cloud: the hash of its URL, or nothing. */
+/* The tail of HELLO: the hash of the cloud URL, if there is one. */
 static struct slice cloud_of(const struct cluster *cluster, struct hash *room)
 {
 	const char *url = cluster->options.cloud;
@@ -41,7 +41,7 @@ static struct slice cloud_of(const struct cluster *cluster, struct hash *room)
 	return (struct slice){.data = (const uint8_t *)room, .size = url ? sizeof(*room) : 0};
 }
 
-/* They still work together: nothing is lost while the cluster lives. */
+/* A mismatch is only reported: replication is unaffected. */
 static void compare_clouds(struct cluster *cluster, const struct link *link, struct slice theirs)
 {
 	struct reterr why;

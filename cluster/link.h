@@ -1,10 +1,10 @@
 /*
- * A connection between two members, over which frames go both ways. tls.c has the one that crosses a network; tests have one
- * in memory, which loses, delays and cuts.
+ * A bidirectional, framed connection between two members. transport/tls.c implements it; tests use
+ * an in-memory link that injects faults.
  *
- * A frame is u32 size of the payload, u8 type, payload. All numbers are little-endian.
+ * A frame is u32 payload size (little-endian), u8 type, payload.
  *
- * Threads: one thread sends and one receives at a time. SHUT can be called from any thread, and ends both.
+ * One thread may send while another receives. Any thread may call SHUT.
  */
 #ifndef PROTOFS_CLUSTER_LINK_H
 #define PROTOFS_CLUSTER_LINK_H
@@ -19,23 +19,25 @@
 
 #define LINK_FRAME_MAX ((size_t)(1 << 20) + 4096) /* of a payload */
 
-/* How long the other end may take nothing of what is sent to it. */
+/* A peer that makes no progress for this long is disconnected. */
 enum { LINK_SILENCE_MS = 10000 };
 
 struct link;
 
 struct link_ops {
-	/* Returns when the frame is on its way. -EPIPE the other end is gone; -ETIMEDOUT it takes nothing for LINK_SILENCE_MS. */
+	/*
+	 * Returns once the frame is queued. -EPIPE: disconnected; -ETIMEDOUT after LINK_SILENCE_MS.
+	 */
 	int (*send)(struct link *link, uint8_t type, const struct iovec *iov, int count,
 		    struct reterr *err);
 	/*
-	 * Waits for the next frame until it is whole, or nothing has come for TIMEOUT_MS. RET gets its payload, of RET->max bytes at
-	 * most. -ETIMEDOUT: one can try again, and loses nothing; -EPIPE the other end is gone; -EBADMSG what came is no frame, or
-	 * too large: the link is of no use any more.
+	 * Receives a frame of at most RET->max bytes. -ETIMEDOUT: nothing arrived for TIMEOUT_MS,
+	 * and a retry loses no data; -EPIPE: disconnected; -EBADMSG: malformed or too large, and
+	 * the link is unusable.
 	 */
 	int (*receive)(struct link *link, unsigned timeout_ms, uint8_t *ret_type, struct buf *ret,
 		       struct reterr *err);
-	/* Ends SEND and RECEIVE, running or to come, with -EPIPE. */
+	/* Makes current and future calls of SEND and RECEIVE fail with -EPIPE. */
 	void (*shut)(struct link *link);
 	void (*free)(struct link *link);
 };
@@ -43,8 +45,8 @@ struct link_ops {
 /* Implementations put this first in their own struct. */
 struct link {
 	const struct link_ops *ops;
-	uint32_t peer; /* the number of the member at the other end, as its certificate says; 0: it has none */
-	uint64_t version; /* of the protocol: the newest that both ends speak, once they have greeted */
+	uint32_t peer;    /* member id in the peer's certificate; 0: anonymous */
+	uint64_t version; /* protocol version, negotiated by HELLO */
 };
 
 #endif

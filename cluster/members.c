@@ -1,4 +1,4 @@
-/* The members of a running cluster: what status tells, and changes of the list. */
+/* The status of a running cluster, and membership changes. */
 #include <errno.h>
 #include <string.h>
 
@@ -22,7 +22,7 @@ static void tell_member(struct cluster *cluster, uint64_t time_ms,
 	const struct peer *peer = core_peer(core, ret->member.node);
 
 	ret->heard_ms = UINT64_MAX;
-	if (!peer) { /* this one */
+	if (!peer) { /* the local member */
 		ret->connected = true;
 		ret->level = core->phase == CORE_LEADS || core->state.list.term == core->state.term;
 		ret->heard_ms = 0;
@@ -37,7 +37,7 @@ static void tell_member(struct cluster *cluster, uint64_t time_ms,
 		return;
 	}
 	ret->connected = peer->phase != PEER_AWAY;
-	ret->level = peer->list_has != 0; /* one that comes back counts before that */
+	ret->level = peer->list_has != 0; /* in_sync is set earlier on a reconnect */
 	ret->behind = core_behind(core, peer);
 	ret->heard_ms = since(peer->heard_ms, time_ms);
 }
@@ -92,8 +92,8 @@ int cluster_check_writer(const struct cluster *cluster, struct reterr *err)
 }
 
 /*
- * Under LOCK. Waits until a majority has the newest list: the last change may have been made a moment ago, since a new member gets its
- * vote by itself.
+ * Under LOCK. Waits until the current configuration is committed. Even before a change it may not
+ * be, because learners are promoted automatically.
  */
 static int wait_agreed(struct cluster *cluster, struct reterr *err)
 {
@@ -113,7 +113,7 @@ static int wait_agreed(struct cluster *cluster, struct reterr *err)
 	return r;
 }
 
-/* Under LOCK. Makes NEXT the list, and waits until a majority has it. */
+/* Under LOCK. Installs NEXT, and waits until it is committed. */
 static int change(struct cluster *cluster, const struct member_list *next, struct reterr *err)
 {
 	int r = core_set_list(&cluster->core, next);
@@ -159,7 +159,7 @@ static int add(struct cluster *cluster, const struct member *member, struct memb
 	if (r < 0)
 		return r;
 	*list = cluster->core.state.list;
-	list->term = 0; /* the new member was level with nobody yet */
+	list->term = 0; /* the new member was never in sync with a leader */
 	return 0;
 }
 

@@ -1,11 +1,11 @@
-/* Connections to the others, of a member that wants to be the writer, or is it. */
+/* Outgoing connections of a candidate or leader, each with a sender and a receiver thread. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/running.h"
 
-/* The end of CALLER's connection that hears. */
+/* The arguments of the thread that receives replies. */
 struct hearer {
 	struct caller *caller;
 	struct link *link;
@@ -27,7 +27,7 @@ static struct talk talk_of(struct cluster *cluster, struct link *link, uint32_t 
 			     .send_arg = link};
 }
 
-/* ---- Hearing --------------------------------------------------------------------------------- */
+/* ---- Receiving ------------------------------------------------------------------------------- */
 
 static int hear(struct hearer *hearer, const struct message *message, struct reterr *err)
 {
@@ -80,7 +80,7 @@ static void *hear_all(void *arg)
 
 /* ---- Sending --------------------------------------------------------------------------------- */
 
-/* Under LOCK, which is let go meanwhile. */
+/* Under LOCK, which is released during I/O. */
 static int do_step(struct caller *caller, struct talk *talk, const struct core_step *step,
 		   struct buf *tail, struct reterr *err)
 {
@@ -98,7 +98,7 @@ static int do_step(struct caller *caller, struct talk *talk, const struct core_s
 	return r;
 }
 
-/* Under LOCK. Until the connection is not wanted any more, or ends. */
+/* Under LOCK. Runs until the connection fails or is no longer needed. */
 static void send_all(struct caller *caller, struct link *link, uint32_t node)
 {
 	struct cluster *cluster = caller->cluster;
@@ -125,7 +125,7 @@ static void send_all(struct caller *caller, struct link *link, uint32_t node)
 	cluster_lost(cluster, link, r, &err);
 }
 
-/* Under LOCK, which is let go while it dials. On success, CALLER has the link. */
+/* Under LOCK, which is released while dialing. Sets client->link. */
 static int dial(struct caller *caller, const struct member *member)
 {
 	struct cluster *cluster = caller->cluster;
@@ -144,7 +144,7 @@ static int dial(struct caller *caller, const struct member *member)
 		r = frame_greet(cluster, link, NULL, &err);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
-	if (r == -EACCES || r == -EPROTO) /* the others: it is away, as status shows */
+	if (r == -EACCES || r == -EPROTO) /* plain unreachability shows in the status */
 		cluster_report(cluster, &err);
 	return r;
 }
@@ -180,7 +180,7 @@ static int talk_with(struct caller *caller, const struct member *member)
 	return r;
 }
 
-/* Under LOCK. Whoever cannot be reached, or hangs up, is called less and less often. */
+/* Under LOCK. Runs one connection, and backs off exponentially after a failure. */
 static void call(struct caller *caller, const struct member *member, uint64_t *pause_ms)
 {
 	struct cluster *cluster = caller->cluster;

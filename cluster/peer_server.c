@@ -1,4 +1,4 @@
-/* Connections from others. Each has a thread, and a second one that flushes what the writer has sent while more arrives. */
+/* Incoming connections. One thread receives, and a second flushes while more data arrives. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -44,7 +44,7 @@ static int flush(struct answerer *a, uint64_t mark)
 	return r;
 }
 
-/* Several marks that have come during a flush share the next one. */
+/* Group commit: barriers that arrive during a flush share the next one. */
 static void *flush_all(void *arg)
 {
 	struct answerer *a = arg;
@@ -84,9 +84,9 @@ static int set_mark(struct answerer *a, uint64_t mark)
 	return r;
 }
 
-/* ---- Answering ------------------------------------------------------------------------------- */
+/* ---- Requests -------------------------------------------------------------------------------- */
 
-/* Whatever does not touch the store is answered even while somebody else does. */
+/* Votes and heartbeats must not wait for another thread's use of the store. */
 static bool needs_store(uint8_t type)
 {
 	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_SUCCEED;
@@ -133,7 +133,7 @@ static int answer(struct answerer *a, const struct message *message, struct rete
 	return r;
 }
 
-/* The first frame says what the other end wants: to be a member's peer, or to ask something. */
+/* The first frame selects the service: forwarding, repair read, administration or consensus. */
 static int greet(struct answerer *a, struct buf *bytes, struct reterr *err)
 {
 	struct message hello;
@@ -197,7 +197,7 @@ static void free_answerer(struct answerer *a)
 	free(a);
 }
 
-/* Frees those that have ended, or with ALL waits for the others, too. */
+/* Frees the finished servers. With ALL, also shuts down and frees the others. */
 static void reap(struct cluster *cluster, bool all)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -219,7 +219,7 @@ static void reap(struct cluster *cluster, bool all)
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
-/* Takes LINK. */
+/* Takes ownership of LINK. */
 static int add_answerer(struct cluster *cluster, struct link *link)
 {
 	struct answerer *a = calloc(1, sizeof(*a));
@@ -259,7 +259,7 @@ static void *accept_all(void *arg)
 		r = cluster->net.accept(cluster->net.arg, &link, &err);
 		reap(cluster, false);
 		if (r == 0)
-			(void)add_answerer(cluster, link); /* who is turned away calls again */
+			(void)add_answerer(cluster, link); /* a rejected peer reconnects */
 		else if (r != -ECANCELED)
 			cluster_report(cluster, &err);
 	} while (r == 0);

@@ -1,3 +1,4 @@
+/* The codec of forwarded requests and repair reads. A position is a segment UUID and a u64. */
 #include "cluster/request_message.h"
 
 #include <errno.h>

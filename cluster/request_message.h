@@ -1,4 +1,4 @@
-/* What members ask of each other over a link of its own, and the answers. docs/internals/replication.md has their bytes. */
+/* Encoding of forwarded requests and repair reads; see docs/internals/replication.md. */
 #ifndef PROTOFS_CLUSTER_REQUEST_MESSAGE_H
 #define PROTOFS_CLUSTER_REQUEST_MESSAGE_H
 
@@ -11,7 +11,7 @@ enum { FRAME_REQUEST = 96, FRAME_ANSWER, FRAME_FETCH, FRAME_FETCHED };
 
 enum { FETCH_SIZE_MAX = 1 << 20 };
 
-/* Bytes that a member asks another one for. FRAME_FETCHED has them as its payload, or fewer if they are not whole there. */
+/* A repair read. FRAME_FETCHED carries the bytes, or fewer if the peer's copy is bad too. */
 struct fetch {
 	struct uuid segment;
 	uint64_t offset;
@@ -19,9 +19,9 @@ struct fetch {
 };
 
 struct answer {
-	struct reterr result; /* code 0: it is done */
-	uint64_t newest;      /* the number of the writer's newest root */
-	uint64_t published;   /* that of the root that was asked for */
+	struct reterr result; /* code 0 on success */
+	uint64_t newest;      /* number of the leader's newest root */
+	uint64_t published;   /* number of the root that the request published */
 };
 
 MUST_CHECK int request_send(struct link *link, const struct request *request, struct reterr *err);

@@ -1,14 +1,13 @@
 /*
- * A running member: what its threads share. Private to the files of this module.
+ * The state shared by the threads of a running member. Private to this module.
  *
- * Threads, and the file that has them:
- *   the clock     elections that are due, the end of a gathering, and the callbacks to cmd/      cluster.c
- *   the pulse     asks the writer's disk whether it still answers                                pulse.c
- *   callers       one for each other member, and one that hears its answers                      caller.c
- *   answerers     one for each connection from others, and one that flushes for it               answerer.c
+ *   clock         election timers, end of catch-up, callbacks to the daemon   cluster.c
+ *   watchdog      detects a hung disk on the leader                           disk_watchdog.c
+ *   peer clients  a sender and a receiver per peer                            peer_client.c
+ *   peer servers  a receiver and a flusher per incoming connection            peer_server.c
  *
- * Lock order: `taking`, `lock`, `clock_lock`. `lock` is held during I/O only while the member's own state is written. No other lock
- * is held while something is sent, but `taking` while a member tells what it has.
+ * Lock order: `sink_lock`, `lock`, `clock_lock`. `lock` is held across no I/O but saving the
+ * election state. Only `sink_lock` may be held while a reply is sent.
  */
 #ifndef PROTOFS_CLUSTER_RUNNING_H
 #define PROTOFS_CLUSTER_RUNNING_H
@@ -25,15 +24,14 @@
 #include "cluster/consensus/handlers.h"
 #include "cluster/link.h"
 
-/* Connections. The real ones go over TLS; tests have some in memory. */
+/* The transport: TLS in production, memory in tests. */
 struct net {
 	int (*dial)(void *arg, const struct member *to, struct link **ret, struct reterr *err);
-	/* The next one from others. -ECANCELED after SHUT. */
+	/* Waits for an incoming connection. -ECANCELED after SHUT. */
 	int (*accept)(void *arg, struct link **ret, struct reterr *err);
 	void (*shut)(void *arg);
 	/*
-	 * Answers a first frame that is no message of this protocol, and returns when that is done. False: it is none of those
-	 * either. NULL: there are none.
+	 * Serves a first frame that is not a consensus message. False: unknown type. May be NULL.
 	 */
 	bool (*serve)(void *arg, struct cluster *cluster, struct link *link, uint8_t type,
 		      struct slice payload);
@@ -42,22 +40,22 @@ struct net {
 };
 
 enum {
-	LINES_MAX = 8,          /* requests of one member that are under way at once */
-	ASKERS_SERVED_MAX = 96, /* links with requests, of all members */
+	LINES_MAX = 8,          /* concurrent forwarded requests per member */
+	ASKERS_SERVED_MAX = 96, /* forwarding connections on the leader */
 	ANSWERERS_MAX = 64 + ASKERS_SERVED_MAX,
-	LOCK_TURN_MS = 200,       /* who has not got the root lock by then asks again */
-	HOLDER_SILENCE_MS = 2000, /* then a member loses the root lock */
+	LOCK_TURN_MS = 200,       /* a waiter for the root lock retries after this */
+	HOLDER_SILENCE_MS = 2000, /* a silent holder loses the root lock after this */
 	DIAL_MS = 2000,
 	DIAL_PAUSE_MS = 100,
 	DIAL_PAUSE_MAX_MS = 2000,
 	EVENTS_MAX = 8,
-	EVENT_AGAIN_MS = 60000, /* before the same event is reported once more */
+	EVENT_AGAIN_MS = 60000, /* duplicate events are suppressed this long */
 };
 
 struct event {
 	struct reterr what;
 	uint64_t time_ms;
-	bool due; /* nobody was told yet */
+	bool due; /* not yet reported */
 };
 
 struct caller {
@@ -66,10 +64,10 @@ struct caller {
 	pthread_t thread;
 	bool runs;
 	/* Under LOCK of the cluster: */
-	pthread_cond_t wake;  /* there may be something to send, or somebody to call */
-	pthread_cond_t pause; /* between two attempts */
+	pthread_cond_t wake;  /* there may be work to send, or a peer to dial */
+	pthread_cond_t pause; /* backoff between connection attempts */
 	struct link *link;    /* NULL: there is none */
-	bool lost;            /* nothing comes from there any more */
+	bool lost;            /* the receiver thread has ended */
 };
 
 struct answerer {
@@ -80,24 +78,24 @@ struct answerer {
 	pthread_mutex_t sending; /* one thread sends at a time */
 	/* Under LOCK of the cluster: */
 	pthread_cond_t wake;
-	uint64_t mark, marked; /* that were asked for, and that were answered */
+	uint64_t mark, marked; /* last flush barrier received, and acknowledged */
 	bool flushes, ends, ended;
 	struct answerer *next;
 };
 
-/* Somebody who waits for a majority. */
+/* A thread that waits for a quorum. */
 struct waiter {
 	const struct remote_length *lengths;
-	size_t count, done; /* lengths, and how many of them are safe */
+	size_t count, done; /* lengths in total, and committed so far */
 	uint64_t root;
 	uint64_t term;
 	const struct remote_caller *caller;
 	struct sleeper sleeper;
-	bool woken; /* somebody has taken it upon himself to wake it */
+	bool woken; /* another thread has committed to waking it */
 	struct waiter *next;
 };
 
-/* A link to the writer, for requests. Whoever has taken it is alone with the rest. */
+/* A pooled connection to the leader. The thread that set TAKEN owns the other fields. */
 struct line {
 	bool taken; /* under LOCK of the cluster */
 	struct link *link;
@@ -110,11 +108,11 @@ struct locker {
 	struct locker *next;
 };
 
-/* The copies of the other members. */
+/* Reads from the replicas on other members. */
 struct others {
 	struct remote_reader reader;
 	struct cluster *cluster;
-	atomic_uint answered; /* the place in the list of the member that has answered last */
+	atomic_uint answered; /* index of the member that replied last */
 };
 
 struct pulse {
@@ -135,33 +133,32 @@ struct cluster {
 	pthread_mutex_t lock;
 	/* Under LOCK, as all that follows: */
 	struct core core;
-	enum core_phase phase; /* and TERM: as the threads know them */
+	enum core_phase phase; /* PHASE and TERM as last announced to the threads */
 	uint64_t term;
 	struct segment_source *source;
 	struct segment_sink *sink;
-	bool attached, told; /* TOLD: cmd/ knows that the role is another one */
+	bool attached, told; /* NOTIFIED: role_changed was called */
 	enum cluster_role attached_role;
-	uint32_t promoted;     /* to whom somebody wants this writer to hand over; 0: nobody */
+	uint32_t promoted;     /* requested transfer target, or 0 */
 	unsigned users;        /* of the store */
-	pthread_cond_t idle;   /* there are none any more */
-	pthread_cond_t agreed; /* somebody has got the newest list, or the writer has changed */
+	pthread_cond_t idle;   /* USERS has dropped to 0 */
+	pthread_cond_t agreed; /* the configuration or the leader may have changed */
 	struct waiter *waiters;
 	struct answerer *answerers;
 	unsigned answerer_count;
 	uint64_t connections;
 	struct request_server *server; /* of the writer */
-	atomic_bool serves;            /* there is one; also read without LOCK */
+	atomic_bool serves;            /* SERVER is set; also read without LOCK */
 	atomic_uint askers_served;
-	struct locker *lockers,
-		locker; /* in their order, the first of which has the lock; and this member's own */
+	struct locker *lockers, locker; /* FIFO whose head holds the root lock; own entry */
 	pthread_cond_t unlocked;
 	struct line lines[LINES_MAX], lock_line;
 	pthread_cond_t line_free;
-	pthread_cond_t copied; /* bytes or roots of the writer have come */
+	pthread_cond_t copied; /* replicated data has arrived */
 	bool keeper_stopped;
 	bool closing;
 
-	pthread_mutex_t taking; /* whoever appends to SINK */
+	pthread_mutex_t taking; /* serializes writes to SINK */
 	struct caller callers[MEMBERS_MAX];
 	pthread_t accepter, clock;
 	bool accepts, ticks;
@@ -171,25 +168,25 @@ struct cluster {
 	pthread_cond_t clock_wake;
 	bool clock_due; /* under CLOCK_LOCK, as EVENTS */
 	struct event events[EVENTS_MAX];
-	atomic_bool changed; /* the store has, since the core was told */
-	uint64_t looked_ms;  /* when that was; under LOCK */
+	atomic_bool changed; /* the store changed since the core was last notified */
+	uint64_t looked_ms;  /* time of that notification; under LOCK */
 };
 
-/* COND is of cond_init_monotonic(). */
+/* COND must come from cond_init_monotonic(). */
 void wait_until(pthread_cond_t *cond, pthread_mutex_t *lock, uint64_t until_ms);
 
 /* cluster.c */
 MUST_CHECK int cluster_run(const struct cluster_options *options, const struct identity *identity,
 			   const struct net *net, struct reterr *err, struct cluster **ret);
-/* The clock tells cmd/ soon. Any lock may be held but CLOCK_LOCK. */
+/* Queues WHAT for the report callback. Any lock but CLOCK_LOCK may be held. */
 void cluster_report(struct cluster *cluster, const struct reterr *what);
 void cluster_wake_clock(struct cluster *cluster);
-/* Reports why the connection LINK has ended, unless members lose each other like that every day. */
+/* Reports why LINK ended, unless it was a routine disconnect. */
 void cluster_lost(struct cluster *cluster, const struct link *link, int r, struct reterr *err);
-/* Under LOCK, after each event of the core: wakes whoever has something to do now. */
+/* Under LOCK, after each event of the core: wakes the threads that it affects. */
 void cluster_moved(struct cluster *cluster);
 
-/* The store stays open until cluster_leave_store(). Each is NULL if it is not open, or not for that. */
+/* Pins the store until cluster_unpin_store(). Both are NULL if it is closed; SINK on a leader. */
 struct store_use {
 	struct segment_source *source;
 	struct segment_sink *sink;
@@ -198,25 +195,25 @@ void cluster_use_store(struct cluster *cluster, struct store_use *ret);
 void cluster_leave_store(struct cluster *cluster, struct store_use *use);
 
 /* members.c */
-/* Under LOCK. 0 on the writer; -EREMCHG, and ERR names the writer; -EAGAIN there is none. */
+/* Under LOCK. 0 on the leader; -EREMCHG, and ERR names the leader; -EAGAIN: there is none. */
 MUST_CHECK int cluster_check_writer(const struct cluster *cluster, struct reterr *err);
 
-/* caller.c */
+/* peer_client.c */
 MUST_CHECK int callers_start(struct cluster *cluster);
 void callers_stop(struct cluster *cluster);
-/* Under LOCK: wakes those that have something to send. */
+/* Under LOCK: wakes the clients that have work. */
 void callers_wake(struct cluster *cluster);
 
-/* serving.c */
+/* forward_server.c */
 /* Answers the request in BYTES, which was the first frame on LINK, and those that follow it. */
 void serve_requests(struct cluster *cluster, struct link *link, struct buf *bytes);
-/* Under LOCK, which is let go meanwhile. -EAGAIN others had the lock for all of WAIT_MS. */
+/* Under LOCK, which is released while waiting. -EAGAIN after WAIT_MS. */
 MUST_CHECK int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms);
 /* Under LOCK. No effect if LOCKER does not have it. */
 void root_lock_give(struct cluster *cluster, const struct locker *locker);
 
-/* asking.c */
-/* Under LOCK, when nobody asks any more: hangs up, and gives up the root lock. */
+/* forward_client.c */
+/* Under LOCK, with no request in progress: closes the pool and releases the root lock. */
 void asking_end(struct cluster *cluster);
 
 /* fetch.c */
@@ -224,21 +221,21 @@ void fetch_init(struct cluster *cluster);
 /* Answers the FRAME_FETCH with PAYLOAD, which was the first frame on LINK. */
 void serve_fetch(struct cluster *cluster, struct link *link, struct slice payload);
 
-/* answerer.c */
+/* peer_server.c */
 MUST_CHECK int answerers_start(struct cluster *cluster);
 void answerers_stop(struct cluster *cluster);
 
-/* pulse.c */
+/* disk_watchdog.c */
 MUST_CHECK int pulse_start(struct cluster *cluster);
-void pulse_stop(struct cluster *cluster); /* when it is CLOSING */
-/* Under LOCK: a writer whose disk hangs steps down. */
+void pulse_stop(struct cluster *cluster); /* requires CLOSING */
+/* Under LOCK: makes a leader with a hung disk step down. */
 void pulse_check(struct cluster *cluster);
 
-/* keeper.c */
+/* barrier.c */
 void keeper_init(struct cluster *cluster);
-/* Under LOCK: wakes those whose wait is over. */
+/* Under LOCK: wakes the waiters that are finished. */
 void keeper_check(struct cluster *cluster);
-/* The same, but the caller wakes them, when he has let LOCK go. */
+/* The same, but returns them, for the caller to wake after releasing LOCK. */
 MUST_CHECK struct sleeper *keeper_take_finished(struct cluster *cluster);
 
 /* frames.c: messages over links */
@@ -247,7 +244,7 @@ MUST_CHECK int frame_send(struct link *link, const struct message *message, stru
 /* BYTES keeps the payload. As link_ops.receive. */
 MUST_CHECK int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
 			     struct message *ret, struct reterr *err);
-/* The first message of each end: versions, and the cluster. FIRST is that of the other end, or NULL if this one begins. -EPROTO */
+/* Exchanges HELLO. FIRST is the peer's, or NULL on the side that sends first. -EPROTO. */
 MUST_CHECK int frame_greet(struct cluster *cluster, struct link *link, const struct message *first,
 			   struct reterr *err);
 

@@ -1,31 +1,29 @@
 /*
- * A writer that stops on purpose, since it is unmounted or another member was promoted. It loses nothing, and nobody waits for a
- * timeout:
+ * Leadership transfer, on unmount or promotion. It loses no data and needs no election timeout.
  *
- *   cluster_promote   notes who is wanted, and cmd/ is told to detach the store
- *   cluster_settle    cmd/ has stopped writing. The others get the rest, and one of them gets SUCCEED
+ *   cluster_promote  records the target, and asks the daemon to stop writing
+ *   cluster_drain    replicates the remaining data, then sends TIMEOUT_NOW to the target
  */
 #include <errno.h>
 
 #include "cluster/running.h"
 
 enum {
-	SETTLE_MS = 10000,  /* for the others to get everything */
-	ELECT_MS = 2000,    /* for the heir to ask for this member's vote */
-	PROMOTE_MS = 45000, /* for each of the two members to open its store anew */
-	ANSWER_MS =
-		5000, /* for a promoted member to answer, also if it was the writer a moment ago */
+	SETTLE_MS = 10000,  /* for the followers to catch up */
+	ELECT_MS = 2000,    /* for the target to request this member's vote */
+	PROMOTE_MS = 45000, /* for both members to reopen their stores */
+	ANSWER_MS = 5000,   /* for the target to reply, even if it has just stepped down */
 	POLL_MS = 10,
 };
 
-/* Under LOCK, as all static functions. An answer of another member ends it earlier. */
+/* Under LOCK, like all static functions here. A peer's reply ends the pause early. */
 static void pause_briefly(struct cluster *cluster)
 {
 	wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + POLL_MS);
 	cluster->core.now_ms = clock_now_ms();
 }
 
-/* Why PEER cannot be the writer, if it must have been heard from SINCE_MS on. NULL: it only has to get the newest bytes. */
+/* Why PEER cannot become the leader, or NULL. It must have replied since SINCE_MS. */
 static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
 	if (!core_hears(core, peer) || peer->heard_ms < since_ms)
@@ -37,7 +35,7 @@ static const char *obstacle(const struct core *core, const struct peer *peer, ui
 	return core_has_majority(core) ? NULL : "a majority of the members is away";
 }
 
-/* ---- Settling -------------------------------------------------------------------------------- */
+/* ---- Draining -------------------------------------------------------------------------------- */
 
 static bool majority_has_all(const struct core *core)
 {
@@ -49,7 +47,7 @@ static bool majority_has_all(const struct core *core)
 	return count >= member_list_majority(&core->state.list);
 }
 
-/* A member that can be the next writer and has everything: WANTED, or any if that is 0. 0: there is none. */
+/* An eligible, fully replicated target: WANTED, or any if WANTED is 0. Returns 0 if none. */
 static uint32_t find_heir(const struct core *core, uint32_t wanted)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
@@ -66,7 +64,7 @@ static bool is_settled(const struct core *core, uint32_t wanted)
 	return majority_has_all(core) && (wanted == 0 || find_heir(core, wanted) != 0);
 }
 
-/* The heir begins a term only when SUCCEED has arrived, so the connections stay until then. */
+/* Keeps the connections open until the target's new term shows that TIMEOUT_NOW arrived. */
 static void hand_over(struct cluster *cluster, uint32_t heir)
 {
 	struct core *core = &cluster->core;
@@ -77,7 +75,7 @@ static void hand_over(struct cluster *cluster, uint32_t heir)
 	while (core->state.term == term && clock_now_ms() < until_ms)
 		pause_briefly(cluster);
 	if (core->phase == CORE_LEADS)
-		core_hand_over(core, 0); /* it has gone away meanwhile */
+		core_hand_over(core, 0); /* the target has disconnected */
 }
 
 bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
@@ -102,12 +100,12 @@ bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 		hand_over(cluster, heir);
 	cluster->promoted = 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
-	return safe || !leads; /* who is deposed has told its programs */
+	return safe || !leads; /* a deposed leader has already failed its clients' calls */
 }
 
 /* ---- Promoting ------------------------------------------------------------------------------- */
 
-/* Whether changes can be made on the writer again, as far as this member can tell. */
+/* Whether a leader accepts writes again, as far as this member knows. */
 static bool has_writer(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
@@ -129,7 +127,7 @@ static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reter
 	return cluster_check_writer(cluster, err);
 }
 
-/* The writer's programs are disturbed only for a member that has just answered. It is asked something every CORE_PING_MS. */
+/* Waits for a fresh heartbeat reply, so that clients are not disrupted for a dead target. */
 static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	struct core *core = &cluster->core;

@@ -1,4 +1,4 @@
-/* protofs cluster: several machines keep one store. */
+/* protofs cluster: the dispatch of its actions, and invite, remove and promote. */
 #include "cmd/cluster.h"
 
 #include <errno.h>
@@ -97,8 +97,8 @@ static int cluster_invite(int argc, char **argv)
 
 struct member_verb {
 	const char *slots[2]; /* WHERE, MEMBER */
-	unsigned required;    /* of these */
-	uint32_t node;        /* 0: that of WHERE */
+	unsigned required;    /* number of mandatory slots */
+	uint32_t node;        /* 0: the member at WHERE */
 };
 
 static error_t parse_member(int key, char *arg, struct argp_state *state)
@@ -174,7 +174,7 @@ static int cluster_promote_member(int argc, char **argv)
 				 &err);
 }
 
-/* ---- All -------------------------------------------------------------------------------------- */
+/* ---- Dispatch -------------------------------------------------------------------------------- */
 
 static const struct {
 	const char *name;
@@ -190,7 +190,7 @@ static const struct {
 	{"renew", cluster_renew},
 };
 
-/* Only --help and wrong use come here. */
+/* Reached only for --help and usage errors. */
 static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 {
 	switch (key) {

@@ -14,7 +14,7 @@ subcommand_fn cluster_renew;
 subcommand_fn cluster_show_status;
 subcommand_fn cluster_wait;
 
-/* Until the member WHERE has everything and votes; with a progress bar. -ETIMEDOUT; -ENOTCONN it is not mounted. */
+/* Waits, with a progress bar, until WHERE is an in-sync voter. -ETIMEDOUT; -ENOTCONN: unmounted. */
 MUST_CHECK int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err);
 
 #endif

@@ -1,3 +1,4 @@
+/* Argument handling and error reporting for the actions of `protofs cluster`. */
 #include "cmd/cluster_action.h"
 
 #include <errno.h>

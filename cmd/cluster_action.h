@@ -7,14 +7,14 @@
 #include "cluster/admin/join_token.h"
 #include "cluster/transport/identity.h"
 
-enum { CLUSTER_WORD_SIZE = 2 * INVITE_WORD_SIZE }; /* with the spaces that people paste along */
+enum { CLUSTER_WORD_SIZE = 2 * INVITE_WORD_SIZE }; /* allows for pasted whitespace */
 
-/* Who the member is whose store or mountpoint is WHERE. -ENOENT it is none. */
+/* Reads the identity of the store or mountpoint WHERE. -ENOENT: not a member. */
 MUST_CHECK int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);
 
-/* Moves a word from the argument ARG, which other users can read, to RET. */
+/* Moves a join token to RET, and overwrites ARG, which other users can see in ps(1). */
 void cluster_hide_word(char *arg, char ret[static CLUSTER_WORD_SIZE]);
-/* What WORD says; "-" stands for the first word of standard input. -EINVAL */
+/* Parses the join token TEXT; "-" reads it from standard input. -EINVAL. */
 MUST_CHECK int cluster_take_word(char word[static CLUSTER_WORD_SIZE], struct invite *ret,
 				 struct reterr *err);
 

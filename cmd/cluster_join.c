@@ -27,12 +27,12 @@
 enum { OPTION_LEAVE = 256 };
 
 struct joining {
-	const char *slots[2]; /* STORE, WORD */
+	const char *slots[2]; /* STORE, TOKEN */
 	char word[CLUSTER_WORD_SIZE];
 	const char *listen, *address;
 	const char *mountpoint; /* NULL: the new member is not mounted */
 	bool made_mountpoint;
-	bool leave; /* another cluster */
+	bool leave; /* --leave: abandon the previous cluster */
 	bool has_layout;
 	enum layout layout;
 	struct membership membership;
@@ -96,7 +96,7 @@ static error_t parse_join(int key, char *arg, struct argp_state *state)
 		       : args_positional(state, key, arg, joining->slots, 2);
 }
 
-/* Debian's /etc/hosts has the machine's own name with 127.0.1.1, where nobody else can reach it. */
+/* Debian's /etc/hosts maps the host name to 127.0.1.1, which other machines cannot reach. */
 static void warn_of_loopback(const struct joining *joining)
 {
 	const struct identity *identity = &joining->membership.identity;
@@ -111,7 +111,7 @@ static void warn_of_loopback(const struct joining *joining)
 		    identity->listen, strrchr(identity->listen, ':') + 1, address);
 }
 
-/* A member that joins uploads to the same cloud as the one that has invited it. */
+/* A new member inherits the cloud settings of the member that invited it. */
 static int write_settings(const struct joining *joining, struct reterr *err)
 {
 	const struct buf *text = &joining->membership.settings;
@@ -164,7 +164,7 @@ static int check_settings(const struct joining *joining, struct reterr *err)
 	return r;
 }
 
-/* Under the lock of a store that works. */
+/* STORE is open and locked. */
 static int found(struct joining *joining, const struct store *store, struct reterr *err)
 {
 	const struct identity *place = &joining->membership.identity;
@@ -205,7 +205,7 @@ static int check_layout(const struct joining *joining, const struct store *store
 
 static int create_of_existing(struct joining *joining, struct reterr *err)
 {
-	/* One that was moved here is at home from now on. A copy of one that uploads must not be, nor that of a member. */
+	/* Adopt a moved store, unless it uploads or is a member: its original may still run. */
 	bool moves = !store_is_in_cloud(joining->directory) &&
 		     (joining->leave || !identity_exists(joining->directory));
 	const struct engine_options options = {.take_over = moves, .report = log_event};
@@ -262,8 +262,7 @@ int cluster_create(int argc, char **argv)
 			? reterr_set(&err, -EINVAL, "a mem: store can be no member")
 			: membership_place(joining.listen, joining.address,
 					   &joining.membership.identity, &err);
-	if (r ==
-	    0) /* who leaves a cluster has a store: a mistyped name must not found an empty one */
+	if (r == 0) /* with --leave, a mistyped path must not create an empty store */
 		r = joining.leave ? -EEXIST : create_new(&joining, &err);
 	if (r == -EEXIST) {
 		membership_done(&joining.membership);
@@ -281,7 +280,7 @@ int cluster_create(int argc, char **argv)
 
 /* ---- join ------------------------------------------------------------------------------------- */
 
-/* The cluster has the new member in its list already. */
+/* Creates the store of a member that the cluster has already added. */
 static int build(struct joining *joining, const struct uuid *uuid, const struct destination *place,
 		 struct reterr *err)
 {
@@ -318,7 +317,7 @@ static bool is_mounted(const char *path)
 	return found;
 }
 
-/* Before the word is used up. `mount` judges the rest. */
+/* Runs before the token is consumed. `mount` makes the remaining checks. */
 static int make_mountpoint(struct joining *joining, struct reterr *err)
 {
 	const char *path = joining->mountpoint;
@@ -335,7 +334,7 @@ static int make_mountpoint(struct joining *joining, struct reterr *err)
 						"the mountpoint '%.300s' is not a directory", path);
 }
 
-/* As a command of its own, so that the daemon is seen as a mount in the list of processes. */
+/* Spawns `protofs mount`, so that ps(1) shows the daemon under that name. */
 static int mount_member(const struct joining *joining, struct reterr *err)
 {
 	char *program = realpath("/proc/self/exe", NULL);

@@ -16,7 +16,7 @@
 enum { OPTION_NEW_AUTHORITY = 256 };
 
 struct renewal {
-	const char *slots[2]; /* STORE, WORD */
+	const char *slots[2]; /* STORE, TOKEN */
 	char word[CLUSTER_WORD_SIZE];
 	bool new_authority;
 	struct identity identity;
@@ -39,14 +39,14 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
 }
 
-/* A running cluster must not lose its majority on the way, and this member has to know all whom it is to give a certificate. */
+/* A CA rotation must keep the quorum, and this member must know every member that will renew. */
 static int check_others(const struct identity *identity, struct reterr *err)
 {
 	struct member_state state;
 	struct survey survey;
 
 	if (survey_make(identity, &survey, NULL) < 0)
-		return 0; /* none runs that this member can speak with */
+		return 0; /* no reachable member is running */
 	for (unsigned i = 0; i < survey.status.count; i++) {
 		const uint32_t node = survey.status.members[i].member.node;
 		if (node != identity->node && survey.reach[i] != REACH_ANSWERS)

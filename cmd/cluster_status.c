@@ -1,4 +1,4 @@
-/* protofs cluster status: the members, who writes, who lags, and what to do. */
+/* protofs cluster status: members, leader, replication lag and advice. The output is stable. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,7 +21,7 @@ struct status_verb {
 	bool json;
 	struct identity identity;
 	struct survey survey;
-	bool answers[MEMBERS_MAX]; /* when it is asked for its version; in the order of the survey, as VERSIONS */
+	bool answers[MEMBERS_MAX]; /* replied to the version query; indexed like the survey */
 	struct cluster_version versions[MEMBERS_MAX];
 };
 
@@ -132,7 +132,7 @@ static void describe(const struct status_verb *subcommand, unsigned at,
 		(void)snprintf(state, STATE_SIZE, "has everything");
 }
 
-/* The last column, which begins after so many spaces. */
+/* Prints the last column, after SPACES of padding. */
 static void print_version(const struct cluster_version *version, int spaces)
 {
 	if (version->protocol == 0)
@@ -142,7 +142,7 @@ static void print_version(const struct cluster_version *version, int spaces)
 			     version->protocol);
 }
 
-/* The others may not have noticed yet. */
+/* Whether a member is down although its peers have not noticed yet. */
 static bool is_silent(const struct status_verb *subcommand, unsigned at)
 {
 	const struct cluster_status *status = &subcommand->survey.status;
@@ -180,7 +180,7 @@ static void print_members(const struct status_verb *subcommand)
 	}
 }
 
-/* The writer knows only that nobody answers, and not whether the machine, the network or a full disk is to blame. */
+/* The leader cannot distinguish a dead machine from a partition or a full disk. */
 static void advise_absent(const struct status_verb *subcommand, uint32_t node)
 {
 	if (node != subcommand->identity.node)

@@ -1,4 +1,4 @@
-/* Only the writer knows how much the others lack. So whoever answers first is asked who writes, and then the writer is asked. */
+/* Collects a cluster's status. Only the leader knows the lag, so it is located and then queried. */
 #include "cmd/cluster_survey.h"
 
 #include <errno.h>
@@ -33,8 +33,8 @@ static enum reach knock(const struct identity *identity, const struct member *me
 }
 
 /*
- * Asks the writer or, if nobody knows one, each of the others: this member may be cut off from them, or was removed, which is an
- * error (-EACCES).
+ * Queries the leader or, if none is known, every peer: the local member may be partitioned, or
+ * removed (-EACCES).
  */
 static int ask_others(const struct identity *identity, struct survey *survey, struct reterr *err)
 {

@@ -1,4 +1,4 @@
-/* What the members of a cluster say of it, as one of them can find out. */
+/* The state of a cluster, as seen from one member's machine. */
 #ifndef PROTOFS_CMD_CLUSTER_SURVEY_H
 #define PROTOFS_CMD_CLUSTER_SURVEY_H
 
@@ -11,23 +11,23 @@
 enum reach {
 	REACH_NONE,
 	REACH_ANSWERS,
-	REACH_FOREIGN, /* somebody is there whose certificate comes from another authority */
+	REACH_FOREIGN, /* responds with a certificate from another CA */
 };
 
 struct survey {
 	struct cluster_status status;
-	bool mounted;                  /* the member that asks has answered itself */
-	uint64_t own_list;             /* the number of the list that it has then */
-	bool complete;                 /* STATUS is the writer's */
+	bool mounted;                  /* the local member replied */
+	uint64_t own_list;             /* if so, its configuration number */
+	bool complete;                 /* STATUS came from the leader */
 	enum reach reach[MEMBERS_MAX]; /* of each member of STATUS */
 };
 
-/* Asks as the member IDENTITY. The errors of control_ask_any; -EACCES it was removed. */
+/* Authenticates as IDENTITY. Fails as control_call_any(); -EACCES: the member was removed. */
 MUST_CHECK int survey_make(const struct identity *identity, struct survey *ret, struct reterr *err);
-/* What the member AT of SURVEY runs, as it says itself. False: it does not answer. */
+/* Queries the version of the member at index AT. False if it does not reply. */
 bool survey_version(const struct identity *identity, const struct survey *survey, unsigned at,
 		    struct cluster_version *ret);
-/* How many members that vote are reached so. */
+/* The number of voters with the given REACH. */
 unsigned survey_voters(const struct survey *survey, enum reach reach);
 
 #endif

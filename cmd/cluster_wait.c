@@ -1,4 +1,4 @@
-/* protofs cluster wait: until a member has everything and votes. `join --mount` waits so, too. */
+/* protofs cluster wait, and `join --mount`: waits until a member is an in-sync voter. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -24,10 +24,10 @@ struct filling {
 	enum stage stage;
 	uint64_t behind, copied; /* bytes */
 	uint64_t since_ms;       /* when the stage began */
-	bool told;               /* of this stage */
+	bool told;               /* a warning was logged in this stage */
 };
 
-/* A member can elect only when it has the list in which it votes. */
+/* The member must itself have received the configuration that makes it a voter. */
 static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t *ret_behind)
 {
 	const struct cluster_status *status = &survey->status;
@@ -47,7 +47,7 @@ static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t 
 	return STAGE_NO_WRITER;
 }
 
-/* The writer says only what is left, and that grows when its programs write. */
+/* The leader reports only the remaining lag, which grows with new writes. */
 static void show(struct filling *filling, enum stage stage, uint64_t behind)
 {
 	if (stage != filling->stage) {

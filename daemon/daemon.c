@@ -1,3 +1,4 @@
+/* Forks the daemon, and passes its startup result to the waiting parent through a pipe. */
 #include "daemon/daemon.h"
 
 #include <errno.h>
@@ -56,7 +57,7 @@ int daemon_fork(struct daemon *ret)
 	return 0;
 }
 
-/* False: nobody waits for it any more. */
+/* False if the parent has exited. */
 static bool send_code(struct daemon *daemon, int code)
 {
 	uint8_t byte = (uint8_t)code;

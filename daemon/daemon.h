@@ -1,7 +1,4 @@
-/*
- * Going into the background in two steps: the command that the user typed returns only when the
- * work of the daemon stands (it is mounted) or has failed, with its exit code.
- */
+/* Daemonizes in two steps, so that the command returns only when the mount succeeded or failed. */
 #ifndef PROTOFS_DAEMON_DAEMON_H
 #define PROTOFS_DAEMON_DAEMON_H
 
@@ -19,8 +16,8 @@ struct daemon {
 MUST_CHECK int daemon_fork(struct daemon *ret);
 
 /*
- * The work stands: lets the command return 0, and leaves its terminal and directory. If the command was
- * ended meanwhile, as by ^C, the daemon gets a SIGTERM.
+ * Lets the parent exit with 0, and detaches from the terminal and the working directory. If the
+ * parent was killed meanwhile, as by ^C, the daemon sends itself SIGTERM.
  */
 void daemon_ready(struct daemon *daemon);
 /* The daemon is about to end with CODE. Does nothing after daemon_ready(). */

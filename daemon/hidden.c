@@ -1,3 +1,4 @@
+/* Summarizes the contents of a mountpoint for a warning. */
 #include "daemon/hidden.h"
 
 #include <dirent.h>
@@ -8,7 +9,7 @@
 enum {
 	NAMES = 3,
 	NAME_LENGTH = 50,   /* of each, as it is shown */
-	COUNT_MAX = 100000, /* more are not counted: nobody may wait long for a mount */
+	COUNT_MAX = 100000, /* bounds the delay of the mount */
 };
 
 struct found {
@@ -16,7 +17,7 @@ struct found {
 	char names[NAMES][NAME_LENGTH]; /* the first in order; "" where there are fewer */
 };
 
-/* Whoever looks at it has a terminal, which obeys control characters. */
+/* Replaces control characters, which a terminal would interpret. */
 static void show_name(const char *name, char shown[static NAME_LENGTH])
 {
 	size_t length = 0;

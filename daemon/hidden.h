@@ -1,4 +1,4 @@
-/* What a mount covers: files that lie in the bare mountpoint, as when somebody wrote there while nothing was mounted. */
+/* Files that a mount would hide, typically written while the store was not mounted. */
 #ifndef PROTOFS_DAEMON_HIDDEN_H
 #define PROTOFS_DAEMON_HIDDEN_H
 

@@ -27,26 +27,26 @@
 #include "store/store.h"
 
 enum {
-	ROLE_WAIT_MS = 5000, /* for a writer, before a member is mounted that has none */
+	ROLE_WAIT_MS = 5000, /* for a leader, before mounting without one */
 	POLL_MS = 10,
 	TICK_MS = 20, /* by which the kernel's timeouts can be late */
 	SETTINGS_SIZE_MAX = 16 << 10,
-	DISK_FAILURES_MAX = 3, /* then a writer ends */
+	DISK_FAILURES_MAX = 3, /* then a leader exits */
 };
 
 struct self {
 	struct serve *serve;
 	struct identity identity;
 	struct cluster *cluster;
-	struct store store; /* the disk and its lock all the time, the engine once for each role */
-	_Atomic(struct engine *) writer; /* that engine, while this member writes */
-	atomic_bool disk_failed;         /* of this writer */
+	struct store store;              /* stays locked; its engine is reopened for each role */
+	_Atomic(struct engine *) writer; /* the engine, while this member leads */
+	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
-	uint32_t number_last; /* of the segments that the mount has shown in earlier roles */
+	uint32_t number_last;           /* highest segment number exposed in earlier roles */
 	char backlog[TEXT_SIZE_LENGTH]; /* not uploaded when the leader was unmounted */
 };
 
-/* For the engine. */
+/* The engine's report callback. A disk error on the leader reopens the engine. */
 static void report(void *arg, const struct reterr *event)
 {
 	struct self *self = arg;
@@ -59,7 +59,7 @@ static void report(void *arg, const struct reterr *event)
 	notify_reopen(NULL);
 }
 
-/* ---- What the mount shows --------------------------------------------------------------------- */
+/* ---- The fs_cluster interface ---------------------------------------------------------------- */
 
 static void show_member(const struct cluster_member_status *from, struct member_status *ret)
 {
@@ -83,7 +83,7 @@ static void show_status(void *arg, struct members_status *ret)
 	_Static_assert((int)MEMBERS_SHOWN_MAX >= (int)MEMBERS_MAX, "members");
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
-		/* One that was just elected has still to open its engine for it. */
+		/* A newly elected leader must first reopen its engine. */
 		.writes = status.role == CLUSTER_WRITES && self->serve->role == FS_ROLE_LEADER,
 		.node = self->identity.node,
 		.term = status.term,
@@ -130,10 +130,7 @@ static void stop_waiting(void *arg)
 
 /* ---- One role --------------------------------------------------------------------------------- */
 
-/*
- * A single member elects itself at once, and others find their writer within seconds. So a follower is not mounted for a
- * moment only. False: a signal asks for the end.
- */
+/* Waits briefly for an election, to avoid mounting as a follower only for a moment. */
 static void wait_for_role(const struct self *self)
 {
 	uint64_t start_ms = clock_now_ms();
@@ -152,13 +149,10 @@ static void wait_for_role(const struct self *self)
 		self->serve->store);
 }
 
-/*
- * Before a writer leaves, a majority gets what nobody has synced: as an unmounted store has everything that was written
- * to it.
- */
+/* Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. */
 static void settle(const struct self *self)
 {
-	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store tells */
+	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
 	if (!cluster_settle(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
 		log_warning("'%s' ends, and a majority of its cluster does not have all "
 			    "of it: if another member writes before this one is mounted "
@@ -166,7 +160,7 @@ static void settle(const struct self *self)
 			    self->serve->store);
 }
 
-/* The writer's fsync waits for a majority, and it uploads. */
+/* Makes fsync wait for a quorum, and starts the uploader. */
 static int begin_writing(struct self *self, struct reterr *err)
 {
 	const struct options *options = self->serve->options;
@@ -175,7 +169,7 @@ static int begin_writing(struct self *self, struct reterr *err)
 	if (options->settings.durability != DURABILITY_LOCAL)
 		engine_set_keeper(self->store.engine, cluster_keeper(self->cluster));
 	cluster_status(self->cluster, &status);
-	/* Who is deposed already has a successor's term, and follows in a moment. */
+	/* If already deposed, status.term is the successor's and must not be uploaded. */
 	if (!self->store.cloud || status.role != CLUSTER_WRITES)
 		return 0;
 	const struct uploader_member member = {.cluster = self->identity.cluster,
@@ -189,8 +183,8 @@ static int begin_writing(struct self *self, struct reterr *err)
 }
 
 /*
- * An elected member gathers as a follower. It is not mounted for that moment, so that `mount` leaves it writable. True also if a
- * signal asks for the end.
+ * Leader catch-up uses a follower's engine. The first mount skips that role, so that `mount`
+ * returns with a writable filesystem. Also true if the daemon is stopping.
  */
 static bool skips_role(const struct self *self)
 {
@@ -203,7 +197,7 @@ static bool skips_role(const struct self *self)
 	return status.role == CLUSTER_WRITES || !notify_sleep(0);
 }
 
-/* Mounts the engine, which is open, until that ends. As serve_engine(). */
+/* Attaches the open engine to the cluster and serves it. Returns as serve_engine(). */
 static int serve_role(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct serve *serve = self->serve;
@@ -239,7 +233,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	return code;
 }
 
-/* The same. A member that cannot write must not be the writer. */
+/* The same, but a leader that cannot write exits, which causes a failover. */
 static int serve_writable(struct self *self, enum cluster_role role, struct reterr *err)
 {
 	struct reterr why = {0};
@@ -267,7 +261,7 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 	return EXIT_CODE_FAILED;
 }
 
-/* Such a member may lack what it has acknowledged, and can take no more. The others must not count on it. */
+/* A corrupt member may lack data that it acknowledged, so it must not count towards quorums. */
 static int check_whole(struct engine *engine, struct reterr *err)
 {
 	struct engine_stats stats;
@@ -282,7 +276,7 @@ static int check_whole(struct engine *engine, struct reterr *err)
 		stats.read_only_reason);
 }
 
-/* The exit code. */
+/* Opens, serves and closes one engine. Returns the exit code. */
 static int run_role(void *arg)
 {
 	struct self *self = arg;
@@ -295,9 +289,8 @@ static int run_role(void *arg)
 		log_warning("'%s' is opened anew, as this member %s now", store,
 			    role == CLUSTER_WRITES ? "writes" : "follows");
 	options.member = role == CLUSTER_WRITES ? ENGINE_WRITER : ENGINE_FOLLOWER;
-	options.take_over = false; /* that is about the cloud here: no copy of a member is one */
-	options.strict_root =
-		true; /* the next holder of the root lock would not see a root that waits for its bytes */
+	options.take_over = false;  /* for a member, the option concerns only the cloud */
+	options.strict_root = true; /* the root lock's next holder would miss a deferred root */
 	options.others = cluster_others(self->cluster);
 	options.report = report;
 	options.report_arg = self;
@@ -325,11 +318,9 @@ static int run_role(void *arg)
 	return code;
 }
 
-/* ---- All of them ------------------------------------------------------------------------------ */
+/* ---- Startup and shutdown -------------------------------------------------------------------- */
 
-/*
- * A copy of a member may lack what the member has acknowledged, or take part beside it: then two vote as one.
- */
+/* A copied store may lack acknowledged data, or run beside the original and vote twice. */
 static int check_home(const struct store *store, struct reterr *err)
 {
 	if (!engine_was_moved(store->disk))
@@ -353,7 +344,7 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 	return r;
 }
 
-/* What a store that joins is to remember: the cloud, and how it is reached. */
+/* Serializes the cloud settings that joining members inherit. */
 static int print_settings(const struct settings *settings, struct buf *ret)
 {
 	struct settings shared = *settings;
@@ -362,7 +353,7 @@ static int print_settings(const struct settings *settings, struct buf *ret)
 	return settings->cloud ? settings_print(&shared, ret) : 0;
 }
 
-/* A directory that is missing is one that is not mounted, unless no member can have uploaded there. */
+/* Creates a file:// remote only if no member can have used it; otherwise it may be unmounted. */
 static int make_place(const struct self *self, struct reterr *err)
 {
 	const struct serve *serve = self->serve;

@@ -12,15 +12,14 @@
 #include "process/log.h"
 
 /*
- * The filesystem that a signal stops and the engine reports to; NULL before and after. `reporting`
- * keeps it alive while a thread of the engine is in it. The signal handler needs no lock: the
- * engine's threads block its signals, and the filesystem's own threads have ended before it is
- * freed.
+ * The filesystem being served, or NULL. `reporting` keeps it alive during a callback. The signal
+ * handler needs no lock: only the main thread and the threads that serve requests unblock the
+ * signals, and none does while the filesystem is suspended or freed.
  */
 static _Atomic(struct fs *) serving;
 static pthread_mutex_t reporting = PTHREAD_MUTEX_INITIALIZER;
 
-/* What the engine reports while a filesystem is being made, and reads its files, belongs into that one's .ctl/errors. Under `reporting`. */
+/* Reports queued for the next filesystem's .ctl/errors. Under `reporting`. */
 static struct {
 	bool wanted;
 	unsigned count;

@@ -1,3 +1,4 @@
+/* Changes the kernel's flags of an existing mount. The daemon is not involved. */
 #include "daemon/remount.h"
 
 #include <errno.h>
@@ -34,7 +35,7 @@ static unsigned long flags_of(const struct options *options)
 	return options->read_only ? flags | MS_RDONLY : flags;
 }
 
-/* What the daemon cannot write, the kernel cannot make writable. */
+/* A remount cannot make a read-only engine writable. */
 static int check_writable(int views, struct reterr *err)
 {
 	static const char mark[] = "READ-ONLY: ";
@@ -54,13 +55,13 @@ static int check_writable(int views, struct reterr *err)
 			  (int)strcspn(reason, "\n"), reason);
 }
 
-/* The daemon records small files by itself, but nobody can ask it to any more. */
+/* Syncs by fsync, because a read-only mount no longer accepts commands in .ctl/. */
 static int make_durable(int top, int views)
 {
 	CLEANUP(fd_close) int space = openat(views, "space", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (space < 0 || fsync(space) < 0)
 		return -errno;
-	/* A member of a cluster that follows has no files of its own to sync. */
+	/* A follower has no changes of its own to sync. */
 	return fsync(top) < 0 && errno != EROFS ? -errno : 0;
 }
 

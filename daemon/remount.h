@@ -1,4 +1,4 @@
-/* `mount -o remount,...`: other flags for a mount that is there. */
+/* `mount -o remount,...`: changes the flags of an existing mount. */
 #ifndef PROTOFS_DAEMON_REMOUNT_H
 #define PROTOFS_DAEMON_REMOUNT_H
 
@@ -8,9 +8,9 @@
 struct options;
 
 /*
- * Gives the mount at MOUNTPOINT, which is absolute, the flags of OPTIONS: ro or rw, noexec, noatime, sync, dirsync. What else is
- * in them stays as it was. Made read-only, all that was written is durable on return.
- * -ENOENT nothing is mounted there; -EPERM only root may; -EROFS the daemon was started with ro.
+ * Applies ro or rw, noexec, noatime, sync and dirsync from OPTIONS to the absolute MOUNTPOINT, and
+ * ignores the other options. After ro, all earlier writes are durable. -ENOENT: not mounted;
+ * -EPERM: requires root; -EROFS: the store itself is read-only.
  */
 MUST_CHECK int remount(const char *mountpoint, const struct options *options, struct reterr *err);
 

@@ -46,7 +46,7 @@ struct engine_options serve_engine_options(const struct serve *serve)
 	};
 }
 
-/* Who holds the store and has no mount of it is about to let it go: wait a little. */
+/* A lock owner without a mount is about to exit, so wait for it briefly. */
 int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 	       struct reterr *err)
 {
@@ -100,7 +100,7 @@ static void tell_state(const struct serve *serve, struct engine *engine)
 			    stats.damaged ? "; unmount it and see `protofs fsck`" : "");
 }
 
-/* What is where is the first thing that people want to know. */
+/* Shows an interactive user where to begin. */
 static void greet(const struct serve *serve, struct engine *engine)
 {
 	const char *mnt = serve->mountpoint;
@@ -113,7 +113,7 @@ static void greet(const struct serve *serve, struct engine *engine)
 			serve->store, mnt, mnt);
 }
 
-/* Once for whoever mounts it, and once for whoever misses the files later and looks into the log. */
+/* Called twice: for the terminal, and for an operator who later searches the log. */
 static void tell_hidden(const struct serve *serve)
 {
 	if (serve->hidden[0] != '\0')
@@ -124,7 +124,7 @@ static void tell_hidden(const struct serve *serve)
 			serve->mountpoint, serve->hidden);
 }
 
-/* From here on nobody looks at the terminal. */
+/* Switches from the terminal to the log, and lets the mount command return. */
 static int leave_terminal(struct serve *serve, struct engine *engine, struct reterr *err)
 {
 	const char *path = serve->options->log_path;
@@ -144,7 +144,7 @@ static int leave_terminal(struct serve *serve, struct engine *engine, struct ret
 	return 0;
 }
 
-/* A mount that was there already does not end for want of a port. */
+/* A failure is fatal only before the mount exists. */
 static int start_http(struct serve *serve, bool first, struct reterr *err)
 {
 	int r = http_start(serve->options->http, serve->options->http_public, serve->fs,
@@ -216,7 +216,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 		.cloud = store->cloud ? store_cloud_fs(store->cloud) : NULL,
 		.cluster = serve->cluster,
 		.role = serve->role,
-		.log = log_event, /* what it has entered in .ctl/errors */
+		.log = log_event, /* receives each entry of .ctl/errors */
 	};
 }
 
@@ -322,8 +322,8 @@ int serve_begin(const struct serve *serve)
 	}
 	notify_block_signals();
 	/*
-	 * Set, so that it does not grow with the first large buffer that is freed: from then on
-	 * such buffers would stay in each thread's heap, 170 MB of them after a GiB.
+	 * Pin the threshold. glibc would raise it when the first large buffer is freed, and then
+	 * keep such buffers in every thread's arena: 170 MB after writing 1 GiB.
 	 */
 	(void)mallopt(M_MMAP_THRESHOLD, BUFFERS_MMAPPED);
 	return EXIT_CODE_DONE;

@@ -19,21 +19,21 @@ struct store;
 struct serve {
 	const char *store;      /* absolute, or "mem:" */
 	const char *mountpoint; /* absolute */
-	const char *hidden;     /* what it covers, by hidden_describe() */
+	const char *hidden;     /* files that the mount hides; see hidden.h */
 	const struct options *options;
-	struct daemon *daemon;            /* whose command waits; NULL in the foreground */
+	struct daemon *daemon;            /* NULL in the foreground */
 	struct http *http;                /* while it is mounted, if options->http */
 	struct fs *fs;                    /* outlives each engine; NULL before the first one */
 	enum fs_role role;                /* of the current engine */
 	const struct fs_cluster *cluster; /* NULL for a standalone store */
 };
 
-/* Once, before there are threads: signals wait from here on until something is mounted. The exit code. */
+/* Call once, before any thread starts. Blocks the stop signals. Returns the exit code. */
 MUST_CHECK int serve_begin(const struct serve *serve);
 
 struct engine_options serve_engine_options(const struct serve *serve);
 
-/* Calls OPEN, again and again while another daemon is about to let the store go. The errors of OPEN. */
+/* Calls OPEN, retrying on -EBUSY while another daemon is closing the store. */
 typedef int serve_open_fn(const struct serve *serve, struct store *ret, struct reterr *err);
 MUST_CHECK int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret,
 			  struct reterr *err);

@@ -1,3 +1,4 @@
+/* The watcher process of auto_unmount. It detects the daemon's exit by EOF on a pipe. */
 #include "daemon/unmount_watcher.h"
 
 #include <errno.h>
@@ -31,7 +32,7 @@ static int remove_dead(const char *mountpoint)
 
 NORETURN static void guard(const char *mountpoint, int fd)
 {
-	/* What stops the daemon stops its whole group, and it may take long to commit. */
+	/* These reach the whole process group, and the watcher must outlast the final commit. */
 	static const int ignored[] = {SIGTERM, SIGINT, SIGHUP};
 
 	for (size_t i = 0; i < ARRAY_SIZE(ignored); i++)
@@ -61,5 +62,5 @@ int unmount_watcher_start(const char *mountpoint)
 	(void)close(fds[0]);
 	if (r < 0)
 		(void)close(fds[1]);
-	return r; /* our end of the pipe stays open until we end */
+	return r; /* the write end stays open until the daemon exits */
 }

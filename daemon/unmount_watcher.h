@@ -1,15 +1,12 @@
-/*
- * auto_unmount: a process that outlives the daemon and removes the mount that a dead one leaves. libfuse's own does that for
- * root only, in 3.14.
- */
+/* auto_unmount: removes the mount of a crashed daemon. libfuse 3.14 does so only for root. */
 #ifndef PROTOFS_DAEMON_UNMOUNT_WATCHER_H
 #define PROTOFS_DAEMON_UNMOUNT_WATCHER_H
 
 #include "base/attr.h"
 
 /*
- * Starts it for the absolute path MOUNTPOINT. Before any thread and before the store is opened, as it would hold that. It
- * ends by itself when this process has. -errno of pipe(2) and fork(2).
+ * Forks the watcher for the absolute MOUNTPOINT; it exits after this process. Call it before
+ * starting threads or locking the store. -errno of pipe(2) or fork(2).
  */
 MUST_CHECK int unmount_watcher_start(const char *mountpoint);
 

@@ -1,3 +1,4 @@
+/* The thread that replays replicated metadata into a follower's tree. */
 #include "fs/follow.h"
 
 #include <errno.h>
@@ -21,7 +22,7 @@ struct follower {
 	bool ends;
 };
 
-/* Roots and segments are asked of the engine by each request: only what is kept in memory has to be read again. */
+/* Only the tree caches state; requests read roots and segments from the engine. */
 static bool update(struct fs *fs)
 {
 	struct reterr err = {0};
@@ -35,7 +36,7 @@ static bool update(struct fs *fs)
 	return r == 0;
 }
 
-/* With the lock held: sleeps for WAIT_MS or until the end. */
+/* Under the lock: sleeps for WAIT_MS or until follower_end(). */
 static void pause_ms(struct follower *follower, uint64_t wait_ms)
 {
 	const struct timespec until = cond_deadline(wait_ms);
@@ -59,7 +60,7 @@ static void *follower_run(void *arg)
 		(void)pthread_mutex_unlock(&follower->lock);
 		uint64_t start_ms = clock_now_ms();
 		bool done = update(follower->fs);
-		/* However much comes, half of the time of a processor is left to others. */
+		/* Use at most half of one CPU. */
 		uint64_t wait_ms = done ? clock_now_ms() - start_ms : RETRY_MS;
 		(void)pthread_mutex_lock(&follower->lock);
 		if (!done)
@@ -76,7 +77,7 @@ int follower_new(struct fs *fs, struct follower **ret)
 	if (!follower)
 		return -ENOMEM;
 	follower->fs = fs;
-	follower->needed = true; /* what came while the views were made */
+	follower->needed = true; /* data may have arrived while the views started */
 	(void)pthread_mutex_init(&follower->lock, NULL);
 	cond_init_monotonic(&follower->wake);
 	int r = -pthread_create(&follower->thread, NULL, follower_run, follower);

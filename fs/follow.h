@@ -1,7 +1,4 @@
-/*
- * A mount whose store copies what another member of a cluster writes: a thread brings the views up to date when something
- * has come. All that comes meanwhile is one update.
- */
+/* Updates a follower's views in the background. Notifications during an update are coalesced. */
 #ifndef PROTOFS_FS_FOLLOW_H
 #define PROTOFS_FS_FOLLOW_H
 
@@ -10,12 +7,12 @@
 struct follower;
 struct fs;
 
-/* FS has all its modules. -ENOMEM; -EAGAIN there can be no further thread. */
+/* All modules of FS must have started. -ENOMEM; -EAGAIN: no thread can be created. */
 MUST_CHECK int follower_new(struct fs *fs, struct follower **ret);
-/* On return no update runs any more, though it can still be woken. Both accept NULL. */
+/* Stops the thread; follower_wake() stays safe until follower_free(). Both accept NULL. */
 void follower_end(struct follower *follower);
 void follower_free(struct follower *follower);
-/* Something has come. Returns at once. */
+/* Signals that replicated data has arrived. Does not block. */
 void follower_wake(struct follower *follower);
 
 #endif

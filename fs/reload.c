@@ -20,19 +20,19 @@ static bool reload_tree(struct fs *fs)
 		return true;
 	if (view_tree_open(fs, NULL, &tree) < 0)
 		return false;
-	/* A bucket that is being copied back looks damaged, and an older state must not pass for the newest one. */
+	/* A partly restored bucket looks corrupt. Do not serve an older state as the newest. */
 	if (tree_is_damaged(tree)) {
-		(void)!tree_close(tree, NULL); /* it took no change */
+		(void)!tree_close(tree, NULL); /* never modified */
 		return false;
 	}
 	atomic_store(&fs->states[FS_MODULE_TREE], tree);
-	/* The next root waits until the small files of this tree are wherever an fsync wants them. */
+	/* Makes the next root wait until this tree's auxiliary files are durable. */
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);
 	atomic_fetch_add(&space->changes, 1);
 	return true;
 }
 
-/* The tree and the import report each failure. No backup is restored meanwhile: the new tree might miss its segments. */
+/* The lock excludes a concurrent restore, whose segments the new tree might miss. */
 bool fs_reload_metadata(struct fs *fs)
 {
 	struct space *space = fs_state(fs, FS_MODULE_SPACE);

@@ -5,7 +5,7 @@
 enum exit_code {
 	EXIT_CODE_DONE = 0,
 	EXIT_CODE_FAILED = 1, /* the work failed */
-	EXIT_CODE_USAGE = 2,  /* wrong use: repeating it cannot help */
+	EXIT_CODE_USAGE = 2,  /* usage error: a retry cannot help */
 };
 
 #endif

@@ -1,3 +1,4 @@
+/* Resets inherited signal dispositions, resource limits, umask and file descriptors. */
 #include "process/inherited.h"
 
 #include <signal.h>
@@ -9,8 +10,8 @@
 #include "base/attr.h"
 
 /*
- * Each open part takes a descriptor, each sealed one in use three: with many segments, more than
- * the 1,024 that a shell gives. What cannot be had is found when it is missed.
+ * An open part takes one descriptor and a sealed one three, so a large store exceeds the usual
+ * 1,024. If the limit cannot be raised, the failing open reports it later.
  */
 enum { DESCRIPTORS = 16384 };
 
@@ -20,7 +21,7 @@ void inherited_signals(void)
 	(void)signal(SIGCHLD, SIG_DFL);
 }
 
-/* To WANTED, if we may raise the hard limit, too; else as far as that goes. */
+/* Raises the limit to WANTED or, without privileges, to the hard limit. */
 static void raise_limit(__rlimit_resource_t resource, rlim_t wanted)
 {
 	struct rlimit limit;
@@ -37,7 +38,7 @@ static void raise_limit(__rlimit_resource_t resource, rlim_t wanted)
 
 void inherited_limits(void)
 {
-	/* What a daemon needs in months, or its store, is no measure for a runaway program. */
+	/* Limits meant to stop runaway programs do not suit a long-running daemon. */
 	static const __rlimit_resource_t unlimited[] = {RLIMIT_FSIZE, RLIMIT_CPU, RLIMIT_AS,
 							RLIMIT_DATA};
 

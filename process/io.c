@@ -1,3 +1,4 @@
+/* Directory operations and aligned allocation for the subcommands. */
 #include "process/io.h"
 
 #include <dirent.h>

@@ -1,3 +1,4 @@
+/* Writes diagnostics to stderr, syslog or a log file. */
 #include "process/log.h"
 
 #include <errno.h>
@@ -21,7 +22,7 @@ static struct {
 	bool has_status; /* stderr ends with a line of log_status() */
 
 	pthread_mutex_t lock; /* a leaf */
-	int fd;               /* what PATH was when it was last looked at; -1 none. lock */
+	int fd;               /* the open log file, or -1; under LOCK */
 } output = {.level = LOG_LEVEL_WARNING, .lock = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
 
 void log_adjust(int step)
@@ -66,10 +67,7 @@ void log_to_file(void)
 	output.to = TO_FILE;
 }
 
-/*
- * Whoever rotates logs renames the file, or removes it: then a new one takes its name. With the lock held. If it cannot be
- * made, the old one goes on.
- */
+/* Under LOCK. Reopens PATH after log rotation. On failure, the old file stays in use. */
 static void follow_path(void)
 {
 	struct stat there, ours;
@@ -107,7 +105,7 @@ static void write_line(int fd, const char *prefix, const char *message)
 	size_t size = (size_t)length < sizeof(line) ? (size_t)length : sizeof(line) - 1;
 	line[size - 1] = '\n';
 	ssize_t n = write(fd, line, size);
-	(void)n; /* there is nobody left to tell */
+	(void)n; /* a failure to log cannot be logged */
 }
 
 static void write_file(const char *message)

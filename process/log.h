@@ -1,9 +1,8 @@
 /*
- * The program's one way to tell a human something: "protofs: MESSAGE" on stderr, or syslog or a
- * log file once mount runs as a daemon. Only cmd/ and fs/ log; the layers beneath return what
- * happened.
+ * Diagnostics: "protofs: MESSAGE" on stderr or, in the daemon, to syslog or a file. The layers
+ * below this module return errors and never log.
  *
- * Threads: log_*() from any; log_to_*() and log_adjust() before there is more than one.
+ * Thread-safe, but call log_to_*() and log_adjust() before starting threads.
  */
 #ifndef PROTOFS_PROCESS_LOG_H
 #define PROTOFS_PROCESS_LOG_H
@@ -32,13 +31,13 @@ void log_warning(const char *format, ...) PRINTF_LIKE(1, 2);
 void log_info(const char *format, ...) PRINTF_LIKE(1, 2);
 
 /*
- * Shows up to WIDTH characters of LINE on stderr, which is a terminal, in the place of the last such line. The next message
- * clears it. One thread.
+ * Replaces the terminal's status line by WIDTH characters of LINE, until the next message. One
+ * thread only.
  */
 void log_status(const char *line, int width);
 void log_status_clear(void);
 
-/* A report callback of the layers beneath: a warning. ARG means nothing. */
+/* A report callback that logs EVENT as a warning. ARG is ignored. */
 void log_event(void *arg, const struct reterr *event);
 
 #endif

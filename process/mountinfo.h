@@ -1,6 +1,5 @@
 /*
- * Which stores are mounted where, from /proc/self/mountinfo: reading that never asks the daemon,
- * hence never hangs on a dead one.
+ * The mount table. A lookup never accesses a mountpoint, so a dead or hung mount cannot block it.
  */
 #ifndef PROTOFS_PROCESS_MOUNTINFO_H
 #define PROTOFS_PROCESS_MOUNTINFO_H
@@ -18,8 +17,8 @@
 struct mountinfo {
 	char *mountpoint;
 	char *source;        /* the store's path as it was mounted, or "mem:" */
-	uid_t user;          /* who mounted it; MOUNTINFO_NOBODY: the line does not say */
-	dev_t device;        /* its own, in all mount namespaces */
+	uid_t user;          /* the mounting user, or MOUNTINFO_NO_USER */
+	dev_t device;        /* the same in all mount namespaces */
 	unsigned long flags; /* MS_RDONLY, MS_NOATIME, ... */
 };
 
@@ -50,23 +49,13 @@ MUST_CHECK int mountinfo_at(const char *path, struct mountinfo *ret);
 MUST_CHECK int mountinfo_of(const char *source, struct mountinfo *ret);
 MUST_CHECK int mountinfo_holding(const char *path, struct mountinfo *ret);
 
-/*
- * A process whose mount namespace still has MOUNT, which is unmounted in ours. 0: there is none, or
- * none that we may look at.
- */
+/* A visible process whose mount namespace still has MOUNT after it was unmounted here, or 0. */
 pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 
-/*
- * True if the daemon of a mount is gone: every access answers ENOTCONN. Asks the daemon if there
- * is one.
- */
+/* Whether the mount's daemon has exited. This does access the mount, with statfs(2). */
 bool mountinfo_is_dead(const struct mountinfo *mount);
 
-/*
- * Absolute and without symlinks, also when PATH is a dead mount, which realpath(3) may refuse.
- * malloc'ed;
- * -ENOENT and the like.
- */
+/* realpath(3) that also accepts a dead mountpoint. The caller frees RET. -errno. */
 MUST_CHECK int mountinfo_resolve(const char *path, char **ret);
 
 /* Unmounts PATH; LAZY detaches a dead or busy one. -EBUSY, -EPERM, -EIO if fusermount3 failed. */

@@ -1,3 +1,4 @@
+/* Draws the progress bar on the log's status line. */
 #include "process/progress.h"
 
 #include <stdio.h>

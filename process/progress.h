@@ -7,7 +7,7 @@
 
 #include <stdint.h>
 
-/* WHAT is borrowed until progress_end. TOTAL in bytes; 0 when nobody knows it. */
+/* WHAT is borrowed until progress_end(). TOTAL is in bytes, or 0 if unknown. */
 void progress_begin(const char *what, uint64_t total);
 void progress_at(uint64_t done);
 void progress_total(uint64_t total);

@@ -1,3 +1,4 @@
+/* Runs a child process with posix_spawnp(3). */
 #include "process/spawn.h"
 
 #include <errno.h>

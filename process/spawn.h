@@ -4,7 +4,7 @@
 
 #include "base/attr.h"
 
-/* Looks for ARGV[0] in PATH, and waits for its end. -EIO it has failed; other errors: it cannot be started. */
+/* Runs ARGV[0] from PATH and waits. -EIO: it failed; other errors: it could not be started. */
 MUST_CHECK int spawn_and_wait(const char *const argv[]);
 
 #endif

@@ -1,3 +1,4 @@
+/* Authorizes and executes administrative requests in a running member. */
 #include "cluster/admin/control.h"
 
 #include <errno.h>
@@ -12,15 +13,15 @@
 #include "cluster/transport/address.h"
 #include "cluster/transport/ca.h"
 
-/* One request, and what answers it. */
+/* A request in progress. */
 struct service {
 	struct cluster *cluster;
 	const struct identity *identity;
 	const struct control_request *request;
-	struct buf *answer; /* what DONE carries */
+	struct buf *answer; /* payload of CONTROL_DONE */
 };
 
-/* ---- Members ---------------------------------------------------------------------------------- */
+/* ---- Requests from members ------------------------------------------------------------------- */
 
 static int serve_status(struct service *service, struct reterr *err)
 {
@@ -65,9 +66,9 @@ static int serve_add(struct service *service, struct reterr *err)
 	return r;
 }
 
-/* ---- Strangers -------------------------------------------------------------------------------- */
+/* ---- Requests with a join token -------------------------------------------------------------- */
 
-/* Has the writer add who joins, be it this member or another one. */
+/* Adds the joining member, forwarding to the leader if necessary. */
 static int add_somewhere(struct service *service, struct member_list *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf answer = {.max = CONTROL_SIZE_MAX};
@@ -94,7 +95,7 @@ static int add_somewhere(struct service *service, struct member_list *ret, struc
 	return r < 0 ? reterr_set(err, r, "the answer of the writer is damaged") : 0;
 }
 
-/* The number that the member with this STORE has got. */
+/* The id of the member with this STORE, or 0. */
 static uint32_t node_of(const struct member_list *list, const struct uuid *store)
 {
 	for (unsigned i = 0; i < list->count; i++)
@@ -103,7 +104,7 @@ static uint32_t node_of(const struct member_list *list, const struct uuid *store
 	return 0;
 }
 
-/* The list, if it has the member that wants a new certificate. That needs no writer: those with the new authority may be few. */
+/* Checks that the requester is a member. Needs no leader: the new CA may not have a quorum yet. */
 static int find_renewing(struct service *service, struct member_list *ret, struct reterr *err)
 {
 	const struct control_request *request = service->request;
@@ -117,7 +118,9 @@ static int find_renewing(struct service *service, struct member_list *ret, struc
 		"or it has joined while that member was away. In the last case, begin again with --new-authority here");
 }
 
-/* Everything but the number of the new member is known before it is added, so that little can fail afterwards. */
+/*
+ * A trial signature validates the request first, so that little can fail after the member is added.
+ */
 static int admit(struct service *service, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf authority = {0};
@@ -173,7 +176,7 @@ static int serve_word(struct service *service, struct reterr *err)
 	return r;
 }
 
-/* ---- All -------------------------------------------------------------------------------------- */
+/* ---- Dispatch -------------------------------------------------------------------------------- */
 
 static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_STATUS - CONTROL_TYPE_FIRST] = serve_status,
@@ -185,7 +188,7 @@ static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
 };
 
-/* Certificates outlive the membership, so the list decides. */
+/* A removed member's certificate stays valid, so check the configuration. */
 static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, struct reterr *err)
 {
 	struct cluster_status status;
@@ -205,7 +208,7 @@ static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, stru
 			  peer);
 }
 
-/* Who has to be asked instead. */
+/* Redirects the client to the leader. */
 static void name_writer(struct cluster *cluster, struct control_failure *failure)
 {
 	struct cluster_status status;
@@ -235,7 +238,7 @@ static void answer(struct cluster *cluster, struct link *link, int r, const stru
 	}
 	const struct iovec iov = {.iov_base = payload->data, .iov_len = payload->size};
 	r = link->ops->send(link, r < 0 ? CONTROL_FAILED : CONTROL_DONE, &iov, 1, NULL);
-	(void)r; /* whoever has asked notices */
+	(void)r; /* the client notices a lost reply */
 }
 
 bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,

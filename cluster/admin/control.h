@@ -1,7 +1,7 @@
 /*
- * What people ask of a running member, over the port on which members meet: `protofs cluster status`, `invite`, `join`,
- * `renew` and `remove`. One request and its answer are one link. cmd/ asks with the key of a member (control_ask.h); a machine that
- * joins or renews has none, and can only show its word.
+ * The server side of `protofs cluster`, on the peer port, with one request per connection. The
+ * client (control_client.h) authenticates with a member's certificate or, to join or renew, with a
+ * join token.
  */
 #ifndef PROTOFS_CLUSTER_ADMIN_CONTROL_H
 #define PROTOFS_CLUSTER_ADMIN_CONTROL_H
@@ -15,13 +15,13 @@
 
 struct cluster;
 
-/* Types of frames; those of elections and copies are smaller. */
+/* Frame types below this belong to the consensus protocol. */
 enum { CONTROL_TYPE_FIRST = 64 };
 
 /*
- * Answers the request TYPE, which was the first frame on LINK, an accepted one. False: it is none; then a link whose peer is 0 is
- * of no use. Returns when the answer is sent, which can take as long as cluster_add(), so LINK needs a thread of its own. The
- * caller frees it then. IDENTITY is this member's.
+ * Serves the first frame of the accepted LINK; false if TYPE is unknown. Can block as long as
+ * cluster_add(), so each link needs its own thread. The caller then frees LINK. IDENTITY is the
+ * local member's.
  */
 bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		   uint8_t type, struct slice payload);

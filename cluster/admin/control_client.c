@@ -1,3 +1,4 @@
+/* Sends administrative requests, and follows redirects to the leader. */
 #include "cluster/admin/control_client.h"
 
 #include <errno.h>
@@ -8,11 +9,11 @@
 
 enum {
 	DIAL_MS = 5000,
-	ANSWER_MS = 60000, /* a majority has to agree, perhaps */
-	HOPS_MAX = 4,      /* writers may change while one asks */
+	ANSWER_MS = 60000, /* a request may wait for a quorum */
+	HOPS_MAX = 4,      /* the leader may change between redirects */
 };
 
-/* What FAILED says, as an error. */
+/* Decodes CONTROL_FAILED, and returns its error. */
 static int take_failure(struct slice payload, struct control_failure *ret, struct reterr *err)
 {
 	int r = control_read_failure(payload, ret);
@@ -66,7 +67,7 @@ int control_ask(const struct identity *identity, const char *address, uint32_t n
 	return r;
 }
 
-/* Whether the one who was asked is not there, so that another one can be asked instead. */
+/* Whether R justifies trying another member. */
 static bool is_away(int r)
 {
 	return r == -ECONNREFUSED || r == -ETIMEDOUT || r == -EPIPE || r == -EHOSTUNREACH ||

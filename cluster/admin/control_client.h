@@ -1,4 +1,4 @@
-/* The other end of control.h: asks a running member, and waits for its answer. */
+/* The client side of control.h: synchronous requests to a running member. */
 #ifndef PROTOFS_CLUSTER_ADMIN_CONTROL_CLIENT_H
 #define PROTOFS_CLUSTER_ADMIN_CONTROL_CLIENT_H
 
@@ -8,20 +8,17 @@
 #include "cluster/admin/control_message.h"
 
 /*
- * Asks the member NODE at ADDRESS, and if it says that the writer has to be asked, the writer. RET gets what the answer carries.
- * Errors are those of the answer, of link_dial, and -EBADMSG.
+ * Sends REQUEST to member NODE at ADDRESS, following redirects. RET gets the reply's payload. Fails
+ * as the server or link_dial() does, or with -EBADMSG.
  */
 MUST_CHECK int control_ask(const struct identity *identity, const char *address, uint32_t node,
 			   const struct control_request *request, struct buf *ret,
 			   struct reterr *err);
-/*
- * The same of this store's own member or, if its store is not mounted, of the first of the others that answers. RET_NODE: who has
- * answered.
- */
+/* The same, to the local member or, if it is down, to the first peer that replies (RET_NODE). */
 MUST_CHECK int control_ask_any(const struct identity *identity,
 			       const struct control_request *request, uint32_t *ret_node,
 			       struct buf *ret, struct reterr *err);
-/* JOIN, with the word that the machine got. */
+/* Sends JOIN or RENEW to the member that issued TOKEN. */
 MUST_CHECK int control_join(const struct invite *invite, const struct control_request *request,
 			    struct buf *ret, struct reterr *err);
 

@@ -1,14 +1,14 @@
 /*
- * All numbers are little-endian. "bytes" are u32 size and as many bytes; "text" is bytes without a zero.
+ * The codec of administrative messages, little-endian. "bytes" is a u32 size and the data; "text"
+ * is bytes without a NUL. Trailing fields of newer versions are ignored.
  *
- *   request   u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes certificate
- *   failure   u32 errno, u32 writer, text address, text
- *   joined    16 bytes cluster, u64 block_size, u32 node, bytes authority, bytes authority_key, bytes certificate, the list (list.c),
- *             bytes settings, unless there are none
- *   status    u8 role, u8 majority, u32 writer, u64 term, the list without its term, then for each member:
- *             u8 connected, u8 level, u64 behind, u64 heard_ms; then u32 protocol and text program, which older versions leave out
- *
- * What a newer version adds stands behind that, and is ignored.
+ *   request  u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes CSR
+ *   failure  u32 errno, u32 leader, text address, text
+ *   joined   16 bytes cluster, u64 block_size, u32 node, bytes ca, bytes ca_key,
+ *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
+ *   status   u8 role, u8 majority, u32 leader, u64 term, the configuration with term 0;
+ *            per member u8 connected, u8 in_sync, u64 behind, u64 heard_ms;
+ *            then u32 protocol and text program, which older versions omit
  */
 #include "cluster/admin/control_message.h"
 
@@ -127,7 +127,7 @@ int control_read_failure(struct slice payload, struct control_failure *ret)
 	return 0;
 }
 
-/* ---- What a new member gets ------------------------------------------------------------------- */
+/* ---- The reply to JOIN and RENEW ------------------------------------------------------------- */
 
 int control_write_joined(const struct control_joined *joined, struct buf *out)
 {

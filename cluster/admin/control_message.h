@@ -1,6 +1,6 @@
 /*
- * The requests of control.h and their answers, as bytes. Every request has the same fields; those that it does not need are zero.
- * Readers: 0 or -EBADMSG. Slices of what is read are borrowed from the payload.
+ * Encoding of the messages of control.h. All requests share one layout, with unused fields zero.
+ * Decoders return 0 or -EBADMSG, and their slices borrow from the payload.
  */
 #ifndef PROTOFS_CLUSTER_ADMIN_CONTROL_MESSAGE_H
 #define PROTOFS_CLUSTER_ADMIN_CONTROL_MESSAGE_H
@@ -15,21 +15,21 @@
 #include "cluster/admin/join_token.h"
 #include "cluster/cluster.h"
 
-/* What an answer can have: three certificates or keys, a list. */
+/* Enough for three certificates or keys, and a configuration. */
 enum { CONTROL_SIZE_MAX = 64 << 10 };
 
 enum control_type {
-	CONTROL_STATUS = CONTROL_TYPE_FIRST, /* control_status */
-	CONTROL_INVITE,                      /* the word, as text */
-	CONTROL_JOIN,                        /* control_joined. Who asks has no certificate yet */
-	CONTROL_ADD,    /* the new list. What a member asks of the writer for JOIN */
-	CONTROL_REMOVE, /* nothing */
-	/* Answers. */
-	CONTROL_DONE,   /* what is said above */
-	CONTROL_FAILED, /* control_failure */
+	CONTROL_STATUS = CONTROL_TYPE_FIRST, /* returns cluster_status */
+	CONTROL_INVITE,                      /* returns a join token, as text */
+	CONTROL_JOIN,                        /* anonymous; returns control_joined */
+	CONTROL_ADD, /* JOIN, forwarded to the leader; returns the configuration */
+	CONTROL_REMOVE,
+	/* Replies. */
+	CONTROL_DONE,   /* carries the request's result */
+	CONTROL_FAILED, /* carries control_failure */
 	/* Requests again. */
-	CONTROL_RENEW, /* control_joined. Who asks is in the list, and may have no certificate that counts here */
-	CONTROL_PROMOTE, /* nothing */
+	CONTROL_RENEW, /* anonymous, from an existing member; returns control_joined */
+	CONTROL_PROMOTE,
 };
 
 struct control_request {
@@ -39,7 +39,7 @@ struct control_request {
 	uint8_t secret[INVITE_SECRET_SIZE];   /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD */
-	struct slice certificate;             /* JOIN, RENEW: the request for one */
+	struct slice certificate;             /* JOIN, RENEW: a signing request */
 };
 
 MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);
@@ -48,7 +48,7 @@ MUST_CHECK int control_read_request(uint8_t type, struct slice payload,
 
 struct control_failure {
 	int code;        /* -errno */
-	uint32_t writer; /* with -EREMCHG: whom to ask instead */
+	uint32_t writer; /* with -EREMCHG: the redirect target */
 	char address[MEMBER_ADDRESS_MAX + 1];
 	char text[RETERR_TEXT_SIZE];
 };
@@ -56,7 +56,7 @@ struct control_failure {
 MUST_CHECK int control_write_failure(const struct control_failure *failure, struct buf *out);
 MUST_CHECK int control_read_failure(struct slice payload, struct control_failure *ret);
 
-/* What makes a machine a member. */
+/* The credentials and configuration of a new member. */
 struct control_joined {
 	struct uuid cluster;
 	uint64_t block_size;

@@ -1,4 +1,4 @@
-/* The file `words` has a line for each word: the digits of its secret, a space, and until when it is good, in seconds since 1970. */
+/* Issues and redeems join tokens. Their file has one line each: hex secret, space, Unix expiry. */
 #include "cluster/admin/join_token.h"
 
 #include <errno.h>
@@ -29,7 +29,7 @@ struct words {
 	struct kept kept[INVITES_MAX];
 };
 
-/* One reads and writes the file at a time. */
+/* Serializes access to the file. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 static uint64_t now_s(void)
@@ -46,7 +46,7 @@ static void write_hex(const uint8_t *data, size_t size, char *ret)
 
 /* ---- The file --------------------------------------------------------------------------------- */
 
-/* What is no word is left out: at worst somebody has to be invited again. */
+/* Skips expired and malformed lines: at worst the operator issues another token. */
 static int read_words(const struct identity *identity, struct words *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {0};
@@ -117,7 +117,7 @@ static int keep_word(const struct identity *identity, const struct kept *kept, s
 	return r;
 }
 
-/* ---- Words ------------------------------------------------------------------------------------ */
+/* ---- Tokens ---------------------------------------------------------------------------------- */
 
 int invite_make(const struct identity *identity, uint32_t valid_s,
 		char ret[static INVITE_WORD_SIZE], struct reterr *err)
@@ -173,7 +173,7 @@ void invite_give_back(const struct identity *identity,
 	struct kept kept = {.until_s = until_s};
 	memcpy(kept.secret, secret, sizeof(kept.secret));
 	int r = keep_word(identity, &kept, NULL);
-	(void)r; /* then somebody has to be invited again */
+	(void)r; /* on failure, the operator issues another token */
 }
 
 int invite_forget_all(const struct identity *identity, struct reterr *err)

@@ -1,7 +1,7 @@
 /*
- * Words that let a machine join: ADDRESS/DIGITS, where the digits are the fingerprint of the cluster's authority, so that the machine
- * knows whom it talks to, and a secret. The member that made a word remembers it in STORE/cluster/words until it was used or its
- * time is over.
+ * Single-use join tokens: ADDRESS/HEX, where HEX is the CA's fingerprint, which authenticates the
+ * cluster, and a secret, which authenticates the joining machine. The issuer keeps each secret in
+ * STORE/cluster/words until it is redeemed or expires. Thread-safe.
  */
 #ifndef PROTOFS_CLUSTER_ADMIN_JOIN_TOKEN_H
 #define PROTOFS_CLUSTER_ADMIN_JOIN_TOKEN_H
@@ -19,7 +19,7 @@ enum {
 	INVITE_SECRET_SIZE = 16,
 	INVITE_WORD_SIZE = MEMBER_ADDRESS_MAX + 2 +
 			   2 * (AUTHORITY_FINGERPRINT_SIZE + INVITE_SECRET_SIZE), /* with a NUL */
-	INVITES_MAX = 16, /* the one whose time is over first goes */
+	INVITES_MAX = 16, /* beyond this, the next to expire is dropped */
 };
 
 struct invite {
@@ -28,20 +28,17 @@ struct invite {
 	uint8_t secret[INVITE_SECRET_SIZE];
 };
 
-/* Makes a word that is good for VALID_S. The functions with an IDENTITY can be called from any thread. */
+/* Issues a token that is valid for VALID_S. */
 MUST_CHECK int invite_make(const struct identity *identity, uint32_t valid_s,
 			   char ret[static INVITE_WORD_SIZE], struct reterr *err);
-/*
- * Uses a word up, and says until when it would have been good. -EACCES it never was, is used, or its time is over: one cannot know
- * which.
- */
+/* Consumes a token, and returns its expiry time. -EACCES: unknown, used or expired. */
 MUST_CHECK int invite_take(const struct identity *identity,
 			   const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t *ret_until_s,
 			   struct reterr *err);
-/* What it was taken for has failed: it is good again. */
+/* Makes a redeemed token valid again, after a failed join. */
 void invite_give_back(const struct identity *identity,
 		      const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t until_s);
-/* No word of this member, which does not run, is good any more. */
+/* Revokes all tokens of a member that is not running. */
 MUST_CHECK int invite_forget_all(const struct identity *identity, struct reterr *err);
 
 /* -EINVAL */

@@ -1,3 +1,4 @@
+/* Creates and renews the files in STORE/cluster/ while the store is unmounted. */
 #include "cluster/admin/membership.h"
 
 #include <errno.h>
@@ -43,7 +44,7 @@ static int read_address(const char *text, struct address *ret, struct reterr *er
 	return address_split(with_port, ret, err);
 }
 
-/* Finds out whether one can listen there, and on which port. */
+/* Checks that ADDRESS can be bound, and replaces port 0 by a free port. */
 static int try_to_listen(struct address *address, struct reterr *err)
 {
 	char text[MEMBER_ADDRESS_MAX + 1];
@@ -81,7 +82,7 @@ int membership_place(const char *listen, const char *address, struct identity *r
 		if (r < 0)
 			return r;
 	}
-	/* 0.0.0.0 and :: are what "*" stands for. */
+	/* The wildcards 0.0.0.0 and :: cannot be advertised. */
 	if (strspn(reached.host, "0.:") == strlen(reached.host) || strcmp(reached.port, "0") == 0)
 		return reterr_set(
 			err, -EINVAL,
@@ -92,7 +93,7 @@ int membership_place(const char *listen, const char *address, struct identity *r
 	return r < 0 ? r : address_join(&reached, ret->address, err);
 }
 
-/* ---- The first member, and others ------------------------------------------------------------- */
+/* ---- Founding and joining -------------------------------------------------------------------- */
 
 static int found(struct membership *membership, struct reterr *err)
 {
@@ -131,7 +132,7 @@ int membership_found(const struct uuid *store, uint32_t node, uint64_t block_siz
 	return r;
 }
 
-/* What the answer of the cluster says. */
+/* Copies the reply to JOIN or RENEW into MEMBERSHIP. */
 static int take_joined(struct membership *membership, const struct buf *answer, struct reterr *err)
 {
 	struct control_joined joined;
@@ -158,7 +159,7 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
-/* Shows the word of INVITE for REQUEST, and takes what comes back. */
+/* Creates a key, sends REQUEST with TOKEN, and stores the reply in RET. */
 static int ask_with_word(const struct invite *invite, struct control_request request,
 			 struct membership *ret, struct reterr *err)
 {
@@ -221,7 +222,7 @@ int membership_write(const struct membership *membership, const char *store, str
 	return r < 0 ? r : identity_write(&identity, err);
 }
 
-/* A certificate for the member that RET's identity names, from the authority of whoever has made INVITE. */
+/* Requests a certificate for RET's identity from the CA that issued TOKEN. */
 static int ask_renewal(const struct invite *invite, struct membership *ret, struct reterr *err)
 {
 	struct member_state state;
@@ -273,7 +274,7 @@ bool membership_authority(const struct identity *identity,
 	return true;
 }
 
-/* RET gets the text of the file `retired`, and the member's present authority as one more line, unless INVITE comes from that. */
+/* Builds the new file `retired` in RET: the current CA is added, unless it issued TOKEN. */
 static int retire(const struct identity *identity, const struct invite *invite, struct buf *ret,
 		  struct reterr *err)
 {
@@ -295,7 +296,7 @@ static int retire(const struct identity *identity, const struct invite *invite, 
 			next);
 	if (!membership_authority(identity, own) || strcmp(own, next) == 0)
 		return 0;
-	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* the oldest line goes */
+	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* drop the oldest line */
 		ret->size -= sizeof(own);
 		memmove(ret->data, ret->data + sizeof(own), ret->size);
 	}
@@ -314,7 +315,7 @@ int membership_renew(const struct identity *identity, const struct invite *invit
 		r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
 	if (r == 0)
 		r = identity_write_file(identity, RETIRED_FILE, buf_slice(&retired), err);
-	/* An old word would hand out the key of the new authority. */
+	/* An old token would disclose the new CA's key. */
 	if (r == 0)
 		r = invite_forget_all(identity, err);
 	return r < 0 ? r : write_certificates(&membership, identity, err);
@@ -337,7 +338,9 @@ int membership_move(const char *store, const struct identity *place, struct rete
 	memcpy(identity.address, place->address, sizeof(identity.address));
 	memcpy(self->address, place->address, sizeof(self->address));
 	state.list.number++;
-	/* If only the first is written, the member still knows who it is, and one can do this again. */
+	/*
+	 * After a crash between these writes the identity is intact, and the call can be repeated.
+	 */
 	r = state_write(identity.directory, &state, err);
 	return r < 0 ? r : identity_write(&identity, err);
 }

@@ -1,6 +1,6 @@
 /*
- * How a store becomes a member: it founds a cluster, or joins one. Everything is prepared in memory; membership_write() then puts it
- * into the store, which nobody has open.
+ * Makes a store a member, by founding or joining a cluster. The membership is prepared in memory;
+ * membership_write() then saves it in the unmounted store.
  */
 #ifndef PROTOFS_CLUSTER_ADMIN_MEMBERSHIP_H
 #define PROTOFS_CLUSTER_ADMIN_MEMBERSHIP_H
@@ -16,46 +16,48 @@ struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
 	struct buf authority, authority_key, certificate, key;
-	struct buf settings; /* that the inviting member has given, for whoever makes the store */
+	struct buf settings; /* the inviting member's, for the new store */
 };
 
 /*
- * Where a member waits for the others, and where they reach it; either can be NULL. LISTEN without a port means 7420, and the default
- * is a free port of this machine's loopback. The port is free on return. -EINVAL nobody could reach it; or as listener_open.
+ * Sets the LISTEN and advertised ADDRESS; either may be NULL. The default port is 7420, and LISTEN
+ * defaults to a free loopback port. The port is not kept bound. -EINVAL: the address cannot be
+ * advertised; or as listener_open().
  */
 MUST_CHECK int membership_place(const char *listen, const char *address, struct identity *ret,
 				struct reterr *err);
 
-/* Both take the identity's addresses from RET, and release what they have set in it after an error. */
-/* STORE, whose own number is NODE, is the first member. */
+/* The next two take the addresses from RET, and release its buffers on failure. */
+/* Founds a cluster whose first member is STORE, with the id NODE. */
 MUST_CHECK int membership_found(const struct uuid *store, uint32_t node, uint64_t block_size,
 				struct membership *ret, struct reterr *err);
-/* STORE does not exist yet; its node and block size have to be those of RET's identity. The errors of link_dial and invite_take. */
+/*
+ * Joins a cluster. The caller then creates STORE with the id and block size of RET's identity.
+ * Fails as link_dial() and join_token_redeem().
+ */
 MUST_CHECK int membership_join(const struct invite *invite, const struct uuid *store,
 			       struct membership *ret, struct reterr *err);
 
-/* Durable on return. Before the last step the store is no member. */
+/* Durable on return. The store becomes a member only with the last write. */
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,
 				struct reterr *err);
 enum { MEMBERSHIP_AUTHORITY_SIZE = 2 * AUTHORITY_FINGERPRINT_SIZE + 1 };
-/* The fingerprint of the member's authority, as text. False: it cannot be read. */
+/* The fingerprint of the member's CA, as text. False if it cannot be read. */
 bool membership_authority(const struct identity *identity,
 			  char ret[static MEMBERSHIP_AUTHORITY_SIZE]);
 /*
- * Gives the member IDENTITY, which does not run, a new key and certificate: from the authority of whoever has made INVITE, or, if that
- * is NULL, from a new one. Its data and its votes stay. After a crash or an error, it has to be done again. -EKEYREVOKED
- * INVITE comes from an authority that it has given up before.
+ * Gives a stopped member a new key and certificate, from the CA that issued TOKEN or, if TOKEN is
+ * NULL, from a new CA. Data and election state are kept. Repeat it after a crash or an error.
+ * -EKEYREVOKED: the member has retired that CA.
  */
 MUST_CHECK int membership_renew(const struct identity *identity, const struct invite *invite,
 				struct reterr *err);
-/*
- * Gives a member of STORE that is alone in its cluster the addresses of PLACE. -EBUSY there are others, who know the old one.
- */
+/* Changes the addresses of a cluster's only member. -EBUSY: there are other members. */
 MUST_CHECK int membership_move(const char *store, const struct identity *place, struct reterr *err);
 
 void membership_done(struct membership *membership);
 
-/* -ESTALE the files of IDENTITY were made for another store than STORE, which therefore lacks what that member has acknowledged. */
+/* -ESTALE: IDENTITY belongs to another store, so STORE lacks what that member acknowledged. */
 MUST_CHECK int membership_check_store(const struct identity *identity, const struct uuid *store,
 				      struct reterr *err);
 

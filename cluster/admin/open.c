@@ -1,4 +1,4 @@
-/* A member whose connections go over the network. */
+/* cluster_open(): connects a running member to the TLS transport and the control server. */
 #include <errno.h>
 #include <stdlib.h>
 

@@ -1,23 +1,24 @@
 /*
- * Rule 4 of docs/internals/replication.md: an elected writer copies what it lacks, before it is the writer.
+ * Leader catch-up, rule 4 of docs/internals/replication.md: an elected member fetches the data that
+ * it lacks before it accepts writes.
  *
- * When a majority has told what it has, everything that is lacking becomes work of the member that has the most of it. If one of
- * them goes away, the plan is made anew.
+ * Once a majority has sent its inventory, each segment is requested from the peer with the longest
+ * copy. If such a peer disconnects, the plan is rebuilt.
  */
 #include <errno.h>
 
 #include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
-/* Whether PEER was level with the same writer as this member. Others have nothing that was ever acknowledged and is not here. */
+/* Only a peer that was in sync with the same leader can hold acknowledged data that we lack. */
 static bool counts(const struct core *core, const struct peer *peer)
 {
 	return peer->phase == PEER_MET && peer->followed == core->state.list.term;
 }
 
 /*
- * Those that have followed a newer writer do not count: they did not elect this member, and may be the only ones of their majority
- * that have told.
+ * Peers that followed a newer leader do not count: they did not elect this member, and may be the
+ * only ones of their majority that have replied.
  */
 static bool majority_met(const struct core *core)
 {
@@ -30,7 +31,7 @@ static bool majority_met(const struct core *core)
 	return count >= member_list_majority(&core->state.list);
 }
 
-/* Who has the most of SEGMENT, if that is more than is here. */
+/* The peer with the longest copy of SEGMENT, if that is longer than the local one. */
 static struct peer *best_of(struct core *core, const struct segment *segment)
 {
 	struct peer *best = NULL;
@@ -60,7 +61,7 @@ static struct peer *best_of_roots(struct core *core)
 	return best;
 }
 
-/* Puts what is lacking into the queues of those who have it. */
+/* Queues each incomplete segment at the peer that will supply it. */
 static int plan(struct core *core)
 {
 	int r = core_see_store(core);
@@ -106,7 +107,7 @@ void core_gathered(struct core *core)
 {
 	struct member_state next = core->state;
 
-	/* The newest list of all, so that everybody takes it. */
+	/* The new term makes this configuration supersede all others. */
 	next.list.term = next.term;
 	next.list.number++;
 	if (core->phase != CORE_GATHERS)
@@ -117,7 +118,7 @@ void core_gathered(struct core *core)
 		core->phase = CORE_LEADS;
 }
 
-/* ---- Asking ---------------------------------------------------------------------------------- */
+/* ---- Requests -------------------------------------------------------------------------------- */
 
 static bool next_bytes(struct core *core, struct peer *peer, struct message *ret)
 {
@@ -134,7 +135,7 @@ static bool next_bytes(struct core *core, struct peer *peer, struct message *ret
 	return true;
 }
 
-/* Roots come when all bytes are there to which they point. */
+/* Roots are fetched last, because they point into the segments. */
 static bool next_roots(struct core *core, struct peer *peer, struct message *ret)
 {
 	if (core->pieces_left > 0 || best_of_roots(core) != peer)
@@ -167,10 +168,10 @@ static void copied_bytes(struct core *core, struct peer *peer, const struct uuid
 
 	if (!segment || peer->work.count == 0 ||
 	    segment != &core->segments[peer->work.items[peer->work.first].segment])
-		return; /* of an earlier plan */
+		return; /* a reply to an earlier plan */
 	struct segment_at *at = &segment->at[peer - core->peers];
 	if (end <= segment->here) {
-		/* It was removed there since it was listed: somebody else may have it. */
+		/* The peer has deleted it since its inventory; another peer may have it. */
 		at->has = 0;
 		core->planned = false;
 		return;
@@ -195,5 +196,5 @@ void core_copied(struct core *core, uint32_t node, const struct uuid *segment, u
 	else if (end > core->root.seq)
 		core->root.seq = end;
 	else
-		peer->root_count = 0; /* it does not have them any more */
+		peer->root_count = 0; /* the peer no longer has these roots */
 }

@@ -1,11 +1,11 @@
 /*
- * A list as bytes, all numbers little-endian:
+ * The encoding of a membership configuration, little-endian:
  *
- *   u64 term, u64 number, u32 node_last, u32 count, then for each member, by node:
+ *   u64 term, u64 number, u32 node_last, u32 count, then for each member, by id:
  *   u32 node, 16 bytes store, u8 votes (0 or 1), u8 size of the address, the address
  *
- * It is valid if and only if no member has the node 0 or one above node_last, no two have the same node or store, and each
- * address has printable characters only, one at least.
+ * It is valid if and only if the ids ascend within [1, node_last], no store occurs twice, and each
+ * address is printable and not empty.
  */
 #include "cluster/consensus/config.h"
 
@@ -96,7 +96,7 @@ static int take_member(struct slice *in, struct member *ret)
 	return 0;
 }
 
-/* Whether the newest member of LIST fits to those before it. */
+/* Whether MEMBER may follow the members decoded so far. */
 static bool is_in_order(const struct member_list *list, const struct member *member)
 {
 	uint32_t before = list->count ? list->members[list->count - 1].node : 0;

@@ -1,4 +1,4 @@
-/* What all parts of the core share: the state on the disk, the members and their slots, queues of work. */
+/* The common parts of the consensus core: persistent state, peer slots and work queues. */
 #include "cluster/consensus/core.h"
 
 #include <errno.h>

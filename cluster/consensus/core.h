@@ -1,27 +1,26 @@
 /*
- * The rules of docs/internals/replication.md, without threads, clocks, connections or files: what happens is a call with the time in it, and
- * what is to be done is an answer. The threads of the cluster use it (cluster.c), and so does a simulator with virtual time.
+ * The consensus core: a variant of Raft (docs/internals/replication.md) without threads, clocks or
+ * I/O. Events are calls that carry the time, and actions are return values. The running member
+ * (cluster.c) and a deterministic simulator both drive it.
  *
- * A member is in one of five phases:
+ *   FOLLOWER -> PRE_CANDIDATE -> CANDIDATE -> CATCH_UP -> LEADER
  *
- *   FOLLOWS   it copies what a writer writes, or waits for one
- *   ASKS      it has heard of no writer for a while, and asks the others whether they would elect it
- *   RUNS      it has begun a term, and asks for votes
- *   GATHERS   it is elected, and copies what others have and it lacks
- *   LEADS     it is the writer
+ *   FOLLOWER       replicates the leader, or waits for one
+ *   PRE_CANDIDATE  its election timer has expired; asks for pre-votes
+ *   CANDIDATE      has started a term; asks for votes
+ *   CATCH_UP       is elected; fetches the data that it lacks
+ *   LEADER         accepts writes
  *
- *   FOLLOWS -> ASKS -> RUNS -> GATHERS -> LEADS; each goes back to FOLLOWS when somebody knows a newer term, and
- *   LEADS when it hands over.
+ * A newer term or a leadership transfer returns a member to FOLLOWER. In every other phase it
+ * connects to each peer, which is in one of these states:
  *
- * From ASKS on it has a connection to each of the others, which is in one of these phases:
+ *   DISCONNECTED   no connection
+ *   NEW            no request was sent in the member's current phase
+ *   PROBING        VOTE or LEAD awaits its reply
+ *   PROBED         the peer's inventory is known
+ *   REPLICATING    the peer is sent what it lacks
  *
- *   AWAY      there is no connection
- *   NEW       nothing was asked in this phase of the member
- *   ASKED     a VOTE or LEAD is sent, and the answer has not come
- *   MET       the writer knows what the other one has
- *   COPIES    the other one is sent what it lacks
- *
- * Threads: the caller serializes all calls. SOURCE is called from here, and never waits for the caller's lock.
+ * The caller serializes all calls. The core calls SOURCE, which must not take the caller's lock.
  */
 #ifndef PROTOFS_CLUSTER_CONSENSUS_CORE_H
 #define PROTOFS_CLUSTER_CONSENSUS_CORE_H
@@ -41,26 +40,24 @@
 enum {
 	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
 	CORE_PING_MS = 250,
-	CORE_LOOK_MS = 20,       /* between two looks at the store for what nobody waits for */
-	CORE_LOOK_ALL_MS = 1000, /* ... at all of it: that finds what was removed */
-	CORE_LATER_MS = 50,      /* before a member is asked again whose store is being opened */
-	CORE_MARKS_AHEAD = 4,    /* without an answer, behind which urgent bytes gather */
-	CORE_HOLD_MS = 3,        /* for which they do, at most */
-	CORE_REST_MAX_MS =
-		5, /* between two pieces for a member that fills: it gets 50 MiB/s at least */
+	CORE_LOOK_MS = 20,       /* interval of scans for data that no fsync waits for */
+	CORE_LOOK_ALL_MS = 1000, /* interval of full scans, which find deletions */
+	CORE_LATER_MS = 50,      /* retry interval while a peer reopens its store */
+	CORE_MARKS_AHEAD = 4,    /* unacknowledged; then urgent data is batched */
+	CORE_HOLD_MS = 3,        /* longest delay of such a batch */
+	CORE_REST_MAX_MS = 5,    /* throttling leaves a lagging peer 50 MiB/s */
 	CORE_PIECE_MAX = 1 << 20,
-	CORE_PIECE_BACKGROUND = 256 << 10, /* so that what somebody waits for is soon next */
-	CORE_FLIGHT_MAX =
-		8 << 20, /* bytes on the way to a member that it has not said to be durable */
+	CORE_PIECE_BACKGROUND = 256 << 10, /* small, so that urgent data waits little */
+	CORE_FLIGHT_MAX = 8 << 20,         /* unacknowledged bytes per peer */
 	CORE_FLIGHTS_MAX = 512,
-	CORE_UNMARKED_MAX = 2 << 20, /* bytes after which a member is asked to make them durable */
+	CORE_UNMARKED_MAX = 2 << 20, /* bytes between two flush barriers */
 	CORE_ROOTS_PIECE = 256,
 };
 
 enum core_phase { CORE_FOLLOWS, CORE_ASKS, CORE_RUNS, CORE_GATHERS, CORE_LEADS };
 enum peer_phase { PEER_AWAY, PEER_NEW, PEER_ASKED, PEER_MET, PEER_COPIES };
 
-/* What is still to be sent to a member, or to be asked of it, in order. */
+/* An entry in a peer's ordered queue of things to send or to request. */
 enum work_kind { WORK_BYTES, WORK_GONE, WORK_CUT, WORK_ROOTS, WORK_LEVEL };
 struct work {
 	enum work_kind kind;
@@ -72,145 +69,144 @@ struct work_queue {
 	size_t first, count, capacity;
 };
 
-/* Something that was sent, and counts when MARK is answered. */
+/* Data in flight. It is durable on the peer once BARRIER is acknowledged. */
 struct flight {
 	uint32_t segment; /* SEGMENT_NONE: roots */
 	uint32_t size;
-	uint64_t end; /* of the bytes, or the newest root */
+	uint64_t end; /* end offset, or number of the last root */
 	uint64_t mark;
 };
 
 struct peer {
 	uint32_t node; /* 0: this slot is free */
 	enum peer_phase phase;
-	uint64_t version;  /* of the protocol on its connection */
+	uint64_t version;  /* negotiated protocol version */
 	bool voted;        /* for this member, in this phase */
-	bool level;        /* it counts for an fsync */
+	bool level;        /* counts towards the quorum of an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
 	uint64_t sent_ms;
-	uint64_t ask_ms; /* not before this time, since its store was being opened */
+	uint64_t ask_ms; /* no probe before this time: the peer is reopening its store */
 
-	uint64_t followed; /* the term of its list: that of the last writer with which it was level */
-	struct message_root_sum roots[MESSAGE_ROOT_SUMS_MAX]; /* its newest ones, the newest first */
+	uint64_t followed; /* term of the last leader that it was in sync with */
+	struct message_root_sum roots[MESSAGE_ROOT_SUMS_MAX]; /* its latest roots, newest first */
 	unsigned root_count;
 
 	struct work_queue work, urgent;
-	uint64_t holds_until_ms; /* while CORE_MARKS_AHEAD are not answered, urgent bytes gather until then. 0: that is over */
-	unsigned syncs;          /* of programs, since the last piece for it, while it fills */
-	uint64_t rests_until_ms; /* for each of them it gets nothing for 1 ms. 0: it does not rest */
-	bool waits;              /* GATHERS: it was asked for something */
-	bool press;              /* somebody waits for what was sent without a mark */
-	uint64_t mark;           /* the newest one */
-	uint64_t answered;       /* the newest one that DONE has named */
-	uint64_t unmarked;       /* bytes after MARK */
-	bool marks_due;          /* something was sent after MARK */
+	uint64_t holds_until_ms; /* deadline of the current batch of urgent data, or 0 */
+	unsigned syncs;          /* fsyncs since its last chunk, while it is not in sync */
+	uint64_t rests_until_ms; /* each of them delays its next chunk by 1 ms; or 0 */
+	bool waits;              /* CATCH_UP: a request is outstanding */
+	bool press;              /* an fsync waits for data sent without a barrier */
+	uint64_t mark;           /* last flush barrier sent */
+	uint64_t answered;       /* last flush barrier acknowledged */
+	uint64_t unmarked;       /* bytes sent after BARRIER */
+	bool marks_due;          /* data was sent after BARRIER */
 	struct flight *flights;  /* a ring of CORE_FLIGHTS_MAX */
 	size_t flight_first, flight_count;
 	uint64_t flight_bytes;
 	uint64_t root_sent, root_has;
 	bool roots_queued;
-	bool roots_unknown; /* it has dropped the roots that it named, and is to be asked for older ones */
-	bool again;         /* the store was opened anew while it told what it has */
-	uint64_t level_mark,
-		level_list; /* the newest LEVEL: its mark, and the number of its list */
-	uint64_t list_has;  /* the number of the newest list that it has */
+	bool roots_unknown; /* all roots it reported diverged; probe again for older ones */
+	bool again;         /* the local store was reopened during the probe */
+	uint64_t level_mark, level_list; /* barrier and configuration of the last IN_SYNC */
+	uint64_t list_has;               /* number of the last configuration it acknowledged */
 };
 
 #define SEGMENT_NONE UINT32_MAX
 
 struct segment_at {
-	uint64_t sent, has; /* HAS is durable there */
+	uint64_t sent, has; /* lengths: sent to the peer, and durable there */
 	bool queued, queued_urgent;
 };
 
 struct segment {
 	struct source_segment info;
-	uint64_t here; /* bytes that this member has; 0: it was removed, or only others have it */
-	uint64_t durable; /* of these, as the writer */
-	uint64_t wanted;  /* somebody waits for these; at most HERE */
-	uint64_t safe;    /* a majority has these */
+	uint64_t here;    /* local length; 0: deleted, or only on peers */
+	uint64_t durable; /* length that is durable on the leader */
+	uint64_t wanted;  /* length that an fsync waits for; at most LOCAL */
+	uint64_t safe;    /* length that is durable on a quorum */
 	struct hash_link link;
-	uint32_t look;                     /* the newest look at the store that has found it */
+	uint32_t look;                     /* last scan that found it in the store */
 	struct segment_at at[MEMBERS_MAX]; /* by slot */
 };
 
 struct core {
 	uint32_t node;
-	struct member_state state; /* as it is on the disk */
-	/* Makes the state durable. Below 0: what depends on it does not happen. */
+	struct member_state state; /* as persisted */
+	/* Persists STATE. On failure the transition that needed it is abandoned. */
 	int (*save)(void *arg, const struct member_state *state);
 	void *save_arg;
 	uint64_t random;
-	uint64_t election_ms; /* without a writer, before the others are asked; up to twice that, at random */
+	uint64_t election_ms; /* election timeout, randomized up to twice this value */
 
 	enum core_phase phase;
 	uint64_t now_ms;
-	uint64_t alarm_ms;  /* when the next step of an election is due */
-	uint64_t term_seen; /* the newest of which anybody has told */
+	uint64_t alarm_ms;  /* when the election timer expires */
+	uint64_t term_seen; /* highest term reported by any peer */
 	uint64_t term_asked;
-	bool removed; /* somebody has said that this is no member any more */
-	uint32_t heir; /* who is to be the next writer. LEADS: another member; ASKS, RUNS: this one. 0: nobody */
+	bool removed;  /* a peer reported that this member was removed */
+	uint32_t heir; /* of a leadership transfer: a peer, this candidate, or 0 */
 
 	/* As a follower. */
 	uint32_t writer; /* 0: there is none */
 	uint64_t heard_ms;
-	uint64_t connection; /* of the writer, on which it sends */
+	uint64_t connection; /* id of the leader's connection */
 
 	struct peer peers[MEMBERS_MAX];
 
 	/* The store. */
 	struct segment_source *source; /* NULL: it is not open */
-	bool writable;                 /* it is open for the writer */
-	bool changed;                  /* since the last look */
+	bool writable;                 /* it is open in the leader's role */
+	bool changed;                  /* since the last scan */
 	uint64_t looked_ms, looked_all_ms;
-	struct work_queue growing; /* segments that were not final at the last look */
-	bool partial;              /* there was a look since that did not see removals */
-	uint32_t last_number;      /* the greatest number of a segment so far */
-	struct source_root root;   /* as at the last look */
+	struct work_queue growing; /* segments that were not final at the last scan */
+	bool partial;            /* the last scan was incremental, and may have missed deletions */
+	uint32_t last_number;    /* the greatest number of a segment so far */
+	struct source_root root; /* newest root at the last scan */
 
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;
 	struct hash_table by_uuid;
 	uint32_t look;
 
-	/* GATHERS. */
-	bool planned;         /* the peers' work has all bytes that are lacking */
-	uint32_t pieces_left; /* segments of which bytes are lacking */
+	/* During CATCH_UP. */
+	bool planned;         /* the peers' queues cover all missing data */
+	uint32_t pieces_left; /* segments that are still incomplete */
 };
 
-/* STATE is what the disk has. -ENOMEM */
+/* STATE is the persisted state. -ENOMEM. */
 MUST_CHECK int core_init(struct core *core, uint32_t node, const struct member_state *state,
 			 uint64_t election_ms, uint64_t random, uint64_t now_ms);
 void core_done(struct core *core);
 
 /* ---- Time ------------------------------------------------------------------------------------ */
 
-/* Whatever is due. The next call is due at RET at the latest. */
+/* Runs expired timers. RET is the deadline for the next call. */
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret);
 
 /* ---- The store ------------------------------------------------------------------------------- */
 
-/* NULL: it is closed. */
+/* SOURCE is NULL while the store is closed. */
 void core_attach(struct core *core, struct segment_source *source, bool writable);
-/* Whether it still takes what it has asked for. */
+/* Whether the member is in CATCH_UP, and so still accepts the data that it requested. */
 bool core_gathers(const struct core *core);
-/* GATHERS: whether everything is here. If so, make it durable and call core_gathered(). */
+/* Whether catch-up is complete. If so, flush the store and call core_finish_catch_up(). */
 bool core_has_gathered(struct core *core);
 void core_gathered(struct core *core);
 
-/* ---- Connections to the others --------------------------------------------------------------- */
+/* ---- Outgoing connections -------------------------------------------------------------------- */
 
-/* Whether this member wants to talk to NODE. */
+/* Whether this member needs a connection to NODE. */
 bool core_wants(const struct core *core, uint32_t node);
 void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t now_ms);
 void core_disconnected(struct core *core, uint32_t node);
 
 enum core_action {
-	CORE_WAIT,  /* until UNTIL_MS, or until something happens */
-	CORE_SEND,  /* MESSAGE, with the list as its tail if it is a LEVEL */
-	CORE_BYTES, /* MESSAGE, with SIZE bytes of the segment from message.segment.length on */
-	CORE_ROOTS, /* MESSAGE, with the roots from message.from on, and without message.to */
-	CORE_CLOSE, /* the connection is not wanted any more */
+	CORE_WAIT,  /* until UNTIL_MS or the next event */
+	CORE_SEND,  /* MESSAGE; IN_SYNC takes the configuration as its tail */
+	CORE_BYTES, /* MESSAGE, with SIZE bytes from offset message.segment.length */
+	CORE_ROOTS, /* MESSAGE, with the roots [message.from, message.to) */
+	CORE_CLOSE, /* the connection is no longer needed */
 };
 struct core_step {
 	enum core_action action;
@@ -218,61 +214,64 @@ struct core_step {
 	struct message message;
 	size_t size;
 };
-/* What to do next on the connection to NODE. What it says counts as sent. */
+/* Returns the next action on the connection to NODE. The core regards it as performed. */
 void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_step *ret);
-/* Whether something waits for room on the connection to NODE. */
+/* Whether anything is ready to be sent to NODE. */
 bool core_has_work(struct core *core, uint32_t node);
-/* An answer of NODE. -EBADMSG, -ENOMEM, -ESTALE: the connection is of no use any more. */
+/* Handles a reply from NODE. On -EBADMSG, -ENOMEM or -ESTALE, close the connection. */
 MUST_CHECK int core_answered(struct core *core, uint32_t node, const struct message *message,
 			     uint64_t now_ms);
-/* GATHERS: bytes up to END of SEGMENT, or the roots up to END (SEGMENT is NULL), have come from NODE, and are in the store. */
+/* CATCH_UP: SEGMENT (or the root log, if NULL) was fetched from NODE and stored up to END. */
 void core_copied(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end);
 
-/* ---- Connections from the others ------------------------------------------------------------- */
+/* ---- Incoming connections -------------------------------------------------------------------- */
 
 void core_vote(struct core *core, uint32_t from, const struct message *message, uint64_t now_ms,
 	       struct message *ret);
-/* FROM is the writer of this term, on CONNECTION. -ESTALE: there is a newer term, state.term. */
+/* Accepts FROM, on CONNECTION, as the leader of TERM. -ESTALE: state.term is newer. */
 MUST_CHECK int core_led(struct core *core, uint32_t from, uint64_t term, uint64_t connection,
 			uint64_t now_ms);
-/* Whether the writer still is the one on CONNECTION: what it sends counts, and it may be answered. */
+/* Whether CONNECTION still belongs to the leader. If so, resets the election timer. */
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms);
-/* The writer has stopped, and wants this member to succeed it. */
+/* Starts an election at once, because the leader is transferring leadership to this member. */
 void core_succeed(struct core *core);
-/* Everything that the writer had is durable here. -ESTALE, or the error of SAVE. */
+/* Adopts CONFIG, once all that the leader sent is durable. -ESTALE, or the error of SAVE. */
 MUST_CHECK int core_is_level(struct core *core, uint64_t connection,
 			     const struct member_list *list);
 
-/* ---- The writer ------------------------------------------------------------------------------ */
+/* ---- The leader ------------------------------------------------------------------------------ */
 
 /*
- * Somebody waits until these are safe, or will as soon as they are DURABLE here. They are sent at once: a member that has more than a
- * writer that has crashed does no harm. -ENOMEM
+ * Marks LENGTHS as urgent, because an fsync waits for them. They are sent even if not yet DURABLE
+ * locally: a follower may safely hold more than a crashed leader. -ENOMEM.
  */
 MUST_CHECK int core_want(struct core *core, const struct remote_length *lengths, size_t count,
 			 bool durable);
 void core_want_root(struct core *core);
-/* 0: a majority has nothing of it, or it was removed. */
+/* The length of SEGMENT that is durable on a quorum; 0 if it is unknown. */
 uint64_t core_safe_length(struct core *core, const struct uuid *segment);
-/* The same, also where nobody has waited for it: it looks how much is durable here. */
+/* The same, but first refreshes the local length, for data that no fsync has waited for. */
 uint64_t core_look_safe(struct core *core, const struct uuid *segment);
 uint64_t core_safe_root(const struct core *core);
 /* Bytes that PEER lacks, as far as this member knows. */
 uint64_t core_behind(const struct core *core, const struct peer *peer);
-/* Whether PEER has all bytes and roots that the last look has found, and the newest list. */
+/* Whether PEER has the current configuration, and all data found by the last scan. */
 bool core_has_all(const struct core *core, const struct peer *peer);
-/* Whether PEER was heard lately. */
+/* Whether PEER has replied within the election timeout. */
 bool core_hears(const struct core *core, const struct peer *peer);
-/* The next message to NODE asks it to succeed this member, which follows from then on. */
+/* Makes TIMEOUT_NOW the next message to NODE. This member steps down when it is sent. */
 void core_hand_over(struct core *core, uint32_t node);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
-/* Whether those that can be reached are a majority without this member. */
+/* Whether the reachable peers form a majority without this member. */
 bool core_others_can_elect(const struct core *core);
 
-/* Whether a majority has the newest list. */
+/* Whether a majority has the current configuration. */
 bool core_list_agreed(const struct core *core);
-/* Makes NEXT the list; its term and number are set here. -EAGAIN the last one is not agreed; or the error of SAVE. */
+/*
+ * Installs NEXT, with a new term and number. -EAGAIN: the previous configuration is not committed;
+ * or the error of SAVE.
+ */
 MUST_CHECK int core_set_list(struct core *core, const struct member_list *next);
 
 /* ---- Shared by the files of the core --------------------------------------------------------- */
@@ -280,32 +279,32 @@ MUST_CHECK int core_set_list(struct core *core, const struct member_list *next);
 struct peer *core_peer(struct core *core, uint32_t node);
 bool core_is_voter(const struct core *core, uint32_t node);
 MUST_CHECK int core_save(struct core *core, const struct member_state *next);
-/* Gives each member of the list a slot. */
+/* Assigns a slot in core.peers to each member of the configuration. */
 void core_place_peers(struct core *core);
 void core_step_down(struct core *core);
-/* Forgets what was sent to PEER, and what it has. */
+/* Resets the replication progress of PEER. */
 void core_forget(struct core *core, struct peer *peer);
-/* Whatever went wrong with PEER's work: it is asked again what it has. */
+/* Resets PEER and requests its inventory again: the recovery from any replication error. */
 void core_meet_again(struct core *core, struct peer *peer);
 MUST_CHECK int core_push(struct work_queue *queue, const struct work *work);
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid);
 /*
- * The segment of INFO, which is added if there is none of its UUID. If there is one that was begun by somebody else or at another
- * time, the newer one counts, unless OURS: then INFO does. RET is NULL if INFO does not count.
+ * Finds or adds the segment INFO. If its UUID is in use with another creator or creation time, the
+ * local (OURS) segment wins, and otherwise the newer one. RET is NULL if INFO loses.
  */
 MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
 				struct segment **ret);
 void core_forget_segments(struct core *core);
-/* Looks at the store, and gives every peer its work. */
+/* Scans the store, and queues work for every peer. */
 void core_look(struct core *core);
 
-/* Puts what the store has into the table. -ENOMEM */
+/* Enters all local segments into the table. -ENOMEM. */
 MUST_CHECK int core_see_store(struct core *core);
 void core_peer_is_level(struct core *core, struct peer *peer);
-/* Who copies and is level by now gets a vote. */
+/* Promotes a learner that has caught up to a voter. */
 void core_promote(struct core *core);
-/* The newest list, and that everything was sent. */
+/* Queues IN_SYNC, which carries the current configuration. */
 void core_push_level(struct core *core, struct peer *peer);
 
 void core_next_gather(struct core *core, struct peer *peer, struct core_step *ret);

@@ -1,12 +1,13 @@
 /*
- * Elections: rules 1 to 3 of docs/internals/replication.md. One function moves a member on (next_phase); every way back is core_step_down().
+ * Leader election with pre-vote: rules 1 to 3 of docs/internals/replication.md. next_phase()
+ * advances a candidate, and core_step_down() is the only way back to follower.
  */
 #include <errno.h>
 
 #include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
-/* xorshift64*: members that began at the same moment must not always ask at the same moment. */
+/* xorshift64*. Randomized timeouts prevent repeated split votes. */
 static uint64_t random_below(struct core *core, uint64_t limit)
 {
 	core->random ^= core->random >> 12;
@@ -20,7 +21,7 @@ static void set_alarm(struct core *core)
 	core->alarm_ms = core->now_ms + core->election_ms + random_below(core, core->election_ms);
 }
 
-/* To every member the question of the new phase is still to be put. */
+/* Resets each peer, so that it is sent the first request of the new phase. */
 static void enter(struct core *core, enum core_phase phase)
 {
 	core->phase = phase;
@@ -116,7 +117,7 @@ static void ask(struct core *core)
 	next_phase(core);
 }
 
-/* Who was the writer until now has to close its store first: it copies what it lacks into it as a follower. */
+/* A deposed leader must first close its store: catch-up needs it open as a follower. */
 static bool may_run(const struct core *core)
 {
 	return core_is_voter(core, core->node) && !(core->source && core->writable);
@@ -137,14 +138,14 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 	*ret = core->phase < CORE_GATHERS ? core->alarm_ms : now_ms + CORE_PING_MS;
 }
 
-/* ---- Handing over ---------------------------------------------------------------------------- */
+/* ---- Leadership transfer --------------------------------------------------------------------- */
 
 void core_hand_over(struct core *core, uint32_t node)
 {
 	core->heir = node;
 }
 
-/* Whatever this member sent afterwards would tell the heir that there is a writer. */
+/* Steps down at once, since a further heartbeat would cancel the target's election. */
 static void tell_heir(struct core *core, struct core_step *ret)
 {
 	ret->action = CORE_SEND;
@@ -191,7 +192,7 @@ void core_disconnected(struct core *core, uint32_t node)
 
 	if (!peer)
 		return;
-	/* What was to come from there has to come from somebody else. */
+	/* Another peer must supply the data that was planned from this one. */
 	if (core->phase == CORE_GATHERS && peer->phase == PEER_MET)
 		core->planned = false;
 	core_forget(core, peer);
@@ -210,7 +211,7 @@ static void vote_message(const struct core *core, struct message *ret)
 	};
 }
 
-/* The first question of each phase. */
+/* The first request of each phase: VOTE or LEAD. */
 static bool next_question(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	if (peer->phase != PEER_NEW || core->now_ms < peer->ask_ms)
@@ -264,7 +265,7 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 		peer->sent_ms = now_ms;
 }
 
-/* ---- Answers --------------------------------------------------------------------------------- */
+/* ---- Replies --------------------------------------------------------------------------------- */
 
 static void voted(struct core *core, struct peer *peer, const struct message *message)
 {
@@ -275,7 +276,7 @@ static void voted(struct core *core, struct peer *peer, const struct message *me
 	core->removed |= (message->flags & MESSAGE_REMOVED) != 0;
 	if (core->phase != (asks ? CORE_ASKS : CORE_RUNS) ||
 	    message->term != (asks ? core->term_asked : core->state.term))
-		return; /* to an earlier question */
+		return; /* a reply to an earlier request */
 	peer->voted = message->flags & MESSAGE_GRANTED;
 	next_phase(core);
 }
@@ -293,7 +294,7 @@ static int take_sums(struct peer *peer, const struct message *message, struct sl
 	return 0;
 }
 
-/* The first message of an answer has the roots; all have segments. */
+/* The first INVENTORY message carries the roots; all carry segments. */
 static int has(struct core *core, struct peer *peer, const struct message *message)
 {
 	struct slice tail = message->tail;
@@ -357,7 +358,7 @@ int core_answered(struct core *core, uint32_t node, const struct message *messag
 	}
 }
 
-/* ---- The one who is asked -------------------------------------------------------------------- */
+/* ---- The voter and the follower -------------------------------------------------------------- */
 
 static bool hears_writer(const struct core *core)
 {
@@ -366,13 +367,13 @@ static bool hears_writer(const struct core *core)
 	return core->writer != 0 && core->now_ms < core->heard_ms + core->election_ms;
 }
 
-/* Rule 2: whatever a majority has acknowledged, one that gets a majority's votes has been level with its writer. */
+/* Rule 2: the winner must have been in sync with the last leader that acknowledged anything. */
 static bool may_elect(const struct core *core, uint32_t from, const struct message *message)
 {
 	struct member_list list = {.term = message->list_term, .number = message->list_number};
 	bool succeeds = (message->flags & MESSAGE_HEIR) && message->term == core->state.term + 1;
 
-	/* Whether the two have votes is for the newer list to say, which is the candidate's. */
+	/* Voter status is not checked here: the candidate's newer configuration decides it. */
 	if (hears_writer(core) && !succeeds)
 		return false;
 	if (member_list_compare(&list, &core->state.list) < 0 &&
@@ -428,7 +429,7 @@ int core_led(struct core *core, uint32_t from, uint64_t term, uint64_t connectio
 	if (term > core->state.term) {
 		struct member_state next = core->state;
 		next.term = term;
-		next.vote = from; /* it was elected: nobody else can be */
+		next.vote = from; /* this term's election is over */
 		int r = core_save(core, &next);
 		if (r < 0)
 			return r;
@@ -449,7 +450,7 @@ bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms)
 	if (core->phase == CORE_FOLLOWS)
 		set_alarm(core);
 	else
-		core_step_down(core); /* the others need not be asked */
+		core_step_down(core); /* the leader is alive: abandon the pre-vote */
 	return true;
 }
 

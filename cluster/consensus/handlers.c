@@ -1,3 +1,4 @@
+/* Dispatches consensus messages to the core (core.h) and to the store (replica.h). */
 #include "cluster/consensus/handlers.h"
 
 #include <errno.h>
@@ -27,7 +28,7 @@ static void unlock(const struct talk *talk)
 	(void)pthread_mutex_unlock(talk->lock);
 }
 
-/* ---- Who is a candidate or the writer -------------------------------------------------------- */
+/* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 static int say_level(struct talk *talk, const struct message *message, struct reterr *err)
 {
@@ -60,7 +61,7 @@ int talk_step(struct talk *talk, struct segment_source *source, const struct cor
 	return r < 0 ? r : say_with(talk, message, tail, err);
 }
 
-/* GATHERS: what was asked for. */
+/* Stores data that was requested during leader catch-up. */
 static int gather(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
 		  const struct message *message, struct reterr *err)
 {
@@ -69,7 +70,7 @@ static int gather(struct talk *talk, struct segment_source *source, struct segme
 
 	if (!sink)
 		return reterr_set(err, -ESTALE, "the store was closed");
-	/* Another writer may have been told meanwhile what is here. */
+	/* If a newer leader has received our inventory meanwhile, the store must not change. */
 	lock(talk);
 	bool gathers = core_gathers(talk->core);
 	unlock(talk);
@@ -95,7 +96,7 @@ int talk_answered(struct talk *talk, struct segment_source *source, struct segme
 	return r;
 }
 
-/* ---- Who answers ----------------------------------------------------------------------------- */
+/* ---- Server side ----------------------------------------------------------------------------- */
 
 static int refuse(struct talk *talk, struct reterr *err)
 {
@@ -221,7 +222,7 @@ int talk_mark(struct talk *talk, struct segment_sink *sink, uint64_t mark, uint6
 	int r = mutated(MUTATE_CLUSTER_DONE_UNFLUSHED) ? 0 : sink->ops->commit(sink, err);
 	if (r < 0)
 		return r;
-	/* Rule 3: what was flushed before a vote or a newer writer's LEAD is in what that writer hears of. */
+	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */
 	lock(talk);
 	bool follows = core_follows(talk->core, talk->connection, now_ms);
 	unlock(talk);

@@ -1,9 +1,9 @@
 /*
- * Both ends of a connection between two members, without the connection: what is sent because of a step of the core, and what
- * becomes of a message that has come. The threads of the cluster and the simulator share it.
+ * Message handlers for both ends of a peer connection, independent of the transport. The running
+ * member and the simulator share them.
  *
- * Lock order: the store's lock, then the core's. TALK_ functions take the core's lock themselves, never across I/O but that of
- * the member's own state (core.save). Their caller sees to it that the store stays open, and that one thread at a time takes for SINK.
+ * Handlers take the core's lock, and hold it across no I/O but core.save. The caller keeps the
+ * store open, and serializes writes to SINK with a lock that it takes first.
  */
 #ifndef PROTOFS_CLUSTER_CONSENSUS_HANDLERS_H
 #define PROTOFS_CLUSTER_CONSENSUS_HANDLERS_H
@@ -21,34 +21,34 @@ struct talk {
 	struct core *core;
 	pthread_mutex_t *lock; /* of the core */
 	uint32_t peer;
-	uint64_t connection; /* of the end that answers: its number, of which there is no second one */
+	uint64_t connection; /* server side: unique id of the connection */
 	copies_send_fn *send;
 	void *send_arg;
 };
 
-/* ---- Who is a candidate or the writer -------------------------------------------------------- */
+/* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 /*
- * Does STEP: CORE_SEND, CORE_BYTES or CORE_ROOTS. SOURCE is NULL while the store is closed. TAIL is room for CORE_PIECE_MAX bytes,
- * which is worth keeping for the next step: fresh memory costs more than sending it.
+ * Performs STEP: CORE_SEND, CORE_BYTES or CORE_ROOTS. SOURCE is NULL while the store is closed.
+ * TAIL holds CORE_CHUNK_MAX bytes; reuse it, because fresh memory costs more than the send.
  */
 MUST_CHECK int talk_step(struct talk *talk, struct segment_source *source,
 			 const struct core_step *step, struct buf *tail, struct reterr *err);
-/* An answer has come. After an error, the connection is of no use any more. */
+/* Handles a reply. After an error, close the connection. */
 MUST_CHECK int talk_answered(struct talk *talk, struct segment_source *source,
 			     struct segment_sink *sink, const struct message *message,
 			     uint64_t now_ms, struct reterr *err);
 
-/* ---- Who answers ----------------------------------------------------------------------------- */
+/* ---- Server side ----------------------------------------------------------------------------- */
 
 /*
- * Answers MESSAGE. If RET_MARK is not 0 then, everything that came up to now is to be made durable, and talk_mark() is to be called
- * with it; later ones include earlier ones. -ESTALE: the other end is not the writer any more, and knows.
+ * Handles a request. Pass a nonzero RET_BARRIER to handler_flush(); a later barrier covers earlier
+ * ones. -ESTALE: the sender is no longer the leader, and was sent REFUSED.
  */
 MUST_CHECK int talk_answer(struct talk *talk, struct segment_source *source,
 			   struct segment_sink *sink, const struct message *message,
 			   uint64_t now_ms, uint64_t *ret_mark, struct reterr *err);
-/* Flushes, and says so. May run while talk_answer() does. */
+/* Flushes SINK and acknowledges BARRIER. May run concurrently with handler_request(). */
 MUST_CHECK int talk_mark(struct talk *talk, struct segment_sink *sink, uint64_t mark,
 			 uint64_t now_ms, struct reterr *err);
 

@@ -1,13 +1,13 @@
 /*
- * The heads. All numbers are little-endian u64, a UUID has 16 bytes, and a segment 40:
+ * The message codec. Numbers are little-endian u64, a UUID has 16 bytes, and a segment 40:
  *
  *   0  16    UUID
- *  16  u64   when it got its first byte
- *  24  u32   the node that began it
+ *  16  u64   creation time
+ *  24  u32   id of the member that created it
  *  28  u8    class
- *  29  u8    1 if clients append to it
+ *  29  u8    1 for a client segment
  *  30  u16   0
- *  32  u64   length; in BYTES, where its bytes begin
+ *  32  u64   length; in BYTES, the offset of the data
  */
 #include "cluster/consensus/message.h"
 
@@ -78,7 +78,7 @@ static int read_segment(const uint8_t *in, struct source_segment *ret)
 
 /* ---- Heads ----------------------------------------------------------------------------------- */
 
-/* The numbers of a message in the order in which they are sent; their count. */
+/* Collects the integer fields of M in wire order, and returns their count. */
 static size_t numbers_of(struct message *m, uint64_t *ret[static 8])
 {
 	uint16_t fields = fields_of[m->type];

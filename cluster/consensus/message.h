@@ -1,6 +1,6 @@
 /*
- * What members say to each other, as bytes. Each message has a fixed head, whose fields follow from its type, and some have a tail.
- * message.c has the table; docs/internals/replication.md says what they mean.
+ * Encoding of consensus messages: a fixed head, whose fields depend on the type, and an optional
+ * tail. docs/internals/replication.md gives their meaning.
  */
 #ifndef PROTOFS_CLUSTER_CONSENSUS_MESSAGE_H
 #define PROTOFS_CLUSTER_CONSENSUS_MESSAGE_H
@@ -16,10 +16,10 @@
 #include "base/slice.h"
 #include "base/uuid.h"
 
-/* Versions of the protocol that this program speaks, and the first one that has SUCCEED. */
+/* The supported protocol versions, and the first that has TIMEOUT_NOW. */
 enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 2, MESSAGE_VERSION_SUCCEED = 2 };
 
-/* The types from 64 on are those of machines that want to join. */
+/* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
 	MESSAGE_HELLO = 1,
 	MESSAGE_VOTE,
@@ -42,12 +42,12 @@ enum message_type {
 };
 
 enum message_flags {
-	MESSAGE_ASKS = 1,     /* VOTE, VOTED: nobody is elected yet, it only asks */
+	MESSAGE_ASKS = 1,     /* VOTE, VOTED: a pre-vote, which changes no state */
 	MESSAGE_GRANTED = 2,  /* VOTED */
-	MESSAGE_MORE = 4,     /* HAVE: another one follows */
-	MESSAGE_LATER = 8,    /* HAVE: the store is being opened; ask again soon */
-	MESSAGE_REMOVED = 16, /* VOTED: the newer list of who answers does not have the candidate */
-	MESSAGE_HEIR = 32,    /* VOTE: the writer has sent SUCCEED to the candidate */
+	MESSAGE_MORE = 4,     /* INVENTORY: continued in the next message */
+	MESSAGE_LATER = 8,    /* INVENTORY: the store is being opened; retry */
+	MESSAGE_REMOVED = 16, /* VOTED: a newer configuration omits the candidate */
+	MESSAGE_HEIR = 32,    /* VOTE: the candidate received TIMEOUT_NOW */
 };
 
 struct message {
@@ -55,24 +55,23 @@ struct message {
 	uint64_t flags;
 	uint64_t term;
 	uint64_t list_term, list_number;
-	uint64_t number;   /* of a mark, which DONE answers; 0: none */
-	uint64_t from, to; /* bytes, roots or versions; FROM is in, TO is not */
-	struct uuid uuid;  /* of a segment or a cluster */
-	struct source_segment
-		segment;   /* of which UUID, node, class, foreign, created_ns and length are sent */
-	struct slice tail; /* of what was read, borrowed */
+	uint64_t number;               /* usually a flush barrier; 0: none */
+	uint64_t from, to;             /* half-open range of bytes, roots or versions */
+	struct uuid uuid;              /* of a segment or a cluster */
+	struct source_segment segment; /* only the fields listed in message.c are sent */
+	struct slice tail;             /* borrowed from the received payload */
 };
 
 enum { MESSAGE_HEAD_MAX = 128 };
 
-/* Writes the head, and returns its size. The tail is the caller's. */
+/* Encodes the head and returns its size. The caller sends the tail. */
 size_t message_write(const struct message *message, uint8_t ret[static MESSAGE_HEAD_MAX]);
 /* -EBADMSG. RET borrows from PAYLOAD. */
 MUST_CHECK int message_read(uint8_t type, struct slice payload, struct message *ret);
 
 /* ---- Tails ----------------------------------------------------------------------------------- */
 
-/* HAVE: as many roots as its field TO says, then segments. */
+/* The tail of INVENTORY: message.to root digests, then segments. */
 struct message_root_sum {
 	uint64_t seq;
 	struct hash sum; /* of the whole root */
@@ -85,10 +84,10 @@ MUST_CHECK int message_take_root_sum(struct slice *tail, struct message_root_sum
 MUST_CHECK int message_add_segment(struct buf *tail, const struct source_segment *segment);
 MUST_CHECK int message_take_segment(struct slice *tail, struct source_segment *ret);
 
-/* ROOTS. */
+/* The tail of ROOTS. */
 MUST_CHECK int message_add_root(struct buf *tail, const struct source_root *root);
 MUST_CHECK int message_take_root(struct slice *tail, struct source_root *ret);
-/* What HAVE says of ROOT. -ENOMEM */
+/* Computes the digest of ROOT. -ENOMEM. */
 MUST_CHECK int message_root_sum(const struct source_root *root, struct message_root_sum *ret);
 
 #endif

@@ -1,3 +1,4 @@
+/* Reads and writes the local replica on behalf of peers. */
 #include "cluster/consensus/replica.h"
 
 #include <errno.h>
@@ -6,9 +7,9 @@
 
 #include "base/mutation.h"
 
-/* ---- Telling --------------------------------------------------------------------------------- */
+/* ---- Inventory ------------------------------------------------------------------------------- */
 
-/* The newest roots, the newest first, and their count. */
+/* Appends the digests of the latest roots, newest first. */
 static int tell_roots(struct segment_source *source, struct buf *tail, uint64_t *ret_count)
 {
 	struct source_root root;
@@ -91,7 +92,7 @@ int copies_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
 	return r;
 }
 
-/* ---- Taking ---------------------------------------------------------------------------------- */
+/* ---- Applying -------------------------------------------------------------------------------- */
 
 static int take_bytes(struct segment_source *source, struct segment_sink *sink,
 		      const struct message *message, struct reterr *err)
@@ -103,7 +104,7 @@ static int take_bytes(struct segment_source *source, struct segment_sink *sink,
 	if (source->ops->find(source, &segment->uuid, &here) && here.length > 0) {
 		length = here.length;
 		if (here.node != segment->node || here.created_ns != segment->created_ns) {
-			/* Another one of that name: nobody who counts has it any more. */
+			/* The UUID was reused, so the local segment is obsolete. */
 			int r = offset == 0 ? sink->ops->remove(sink, &segment->uuid, err)
 					    : -ESTALE;
 			if (r < 0)
@@ -133,7 +134,7 @@ static int differs(const struct source_root *a, const struct source_root *b)
 	return r < 0 ? r : !hash_equal(&sums[0].sum, &sums[1].sum);
 }
 
-/* Puts ROOT behind those that are here. */
+/* Appends ROOT to the local root log. */
 static int put_root(struct segment_source *source, struct segment_sink *sink,
 		    const struct source_root *root, struct reterr *err)
 {
@@ -144,11 +145,11 @@ static int put_root(struct segment_source *source, struct segment_sink *sink,
 	if (root->seq <= newest.seq)
 		return 0; /* it was pruned here */
 	if (newest.seq > 0 && root->seq > newest.seq + 1)
-		r = sink->ops->root_cut(sink, 0, err); /* those between were pruned there */
+		r = sink->ops->root_cut(sink, 0, err); /* the sender has pruned the gap */
 	return r < 0 ? r : sink->ops->root_put(sink, root, err);
 }
 
-/* One of the same number that is another one was never acknowledged, and neither was any after it. */
+/* A conflicting local root was never acknowledged, nor was any later one: truncate there. */
 static int take_root(struct segment_source *source, struct segment_sink *sink,
 		     const struct source_root *root, struct reterr *err)
 {
@@ -166,7 +167,7 @@ static int take_root(struct segment_source *source, struct segment_sink *sink,
 static int take_roots(struct segment_source *source, struct segment_sink *sink, struct slice tail,
 		      struct reterr *err)
 {
-	/* What the roots point to was sent before them. */
+	/* The data that the roots point to must be durable first. */
 	int r = sink->ops->commit(sink, err);
 
 	while (r == 0 && tail.size > 0) {

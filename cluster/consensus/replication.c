@@ -1,9 +1,10 @@
 /*
- * What the writer sends to each of the others, and what their answers say: rules 5 and 7 of docs/internals/replication.md.
+ * The leader's replication pipeline: rules 5, 7 and 8 of docs/internals/replication.md.
  *
- * What somebody waits for goes out first. Every piece that is sent is a flight, until the answer to a mark behind it says that it is
- * durable there. A few marks can be on their way, so that the member's next flush need not wait for a round trip. Behind more, what
- * others begin to wait for gathers, until an answer or for CORE_HOLD_MS: one message costs less than many.
+ * Urgent data, which an fsync waits for, is sent first. A chunk is in flight until the follower
+ * acknowledges a flush barrier behind it. Several barriers may be outstanding, so that the
+ * follower's disk does not idle for a round trip. Beyond CORE_BARRIERS_AHEAD, urgent data is
+ * batched until the next acknowledgement, or for CORE_BATCH_MS.
  */
 #include <errno.h>
 
@@ -11,9 +12,9 @@
 #include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
-/* ---- What is safe ---------------------------------------------------------------------------- */
+/* ---- The commit point ------------------------------------------------------------------------ */
 
-/* The greatest value that a majority has reached, of this member's and those of all that count. */
+/* The highest value reached by a majority, counting the leader and the in-sync voters. */
 static uint64_t majority_of(const struct core *core, uint64_t here, const uint64_t *there)
 {
 	uint64_t values[MEMBERS_MAX + 1] = {here};
@@ -32,7 +33,7 @@ static uint64_t majority_of(const struct core *core, uint64_t here, const uint64
 	return majority <= count ? values[majority - 1] : 0;
 }
 
-/* What was safe stays so, whoever joins or leaves: see rule 8. */
+/* The committed length never shrinks, even across membership changes (rule 8). */
 static void count_safe(struct core *core, struct segment *segment)
 {
 	uint64_t there[MEMBERS_MAX];
@@ -95,7 +96,7 @@ bool core_has_all(const struct core *core, const struct peer *peer)
 	       peer->root_has >= core->root.seq && core_behind(core, peer) == 0;
 }
 
-/* ---- What somebody waits for ----------------------------------------------------------------- */
+/* ---- Urgent data ----------------------------------------------------------------------------- */
 
 static void hurry(struct core *core, struct peer *peer, uint32_t number)
 {
@@ -160,7 +161,9 @@ void core_want_root(struct core *core)
 		core_look(core);
 }
 
-/* It has all that was there when it was met, so it cannot elect anybody who lacks that: from now on it counts. */
+/*
+ * PEER will no longer vote for a candidate that lacks this term's data, so it counts for quorums.
+ */
 void core_peer_is_level(struct core *core, struct peer *peer)
 {
 	peer->level = true;
@@ -189,7 +192,7 @@ static void fly(struct peer *peer, uint32_t segment, uint32_t size, uint64_t end
 	peer->flight_bytes += size;
 }
 
-/* The next piece of a segment, up to LIMIT. MARKED: it is to be made durable at once. */
+/* Sends the next chunk of a segment. If LAST, the chunk that reaches LIMIT carries a barrier. */
 static void send_bytes(struct core *core, struct peer *peer, uint32_t number, uint64_t limit,
 		       uint64_t piece_max, bool last, struct core_step *ret)
 {
@@ -261,7 +264,7 @@ static bool next_roots(struct core *core, struct peer *peer, uint64_t limit, str
 	return true;
 }
 
-/* The first thing that is left of WORK; false: nothing is. */
+/* Produces the next step of WORK. False: WORK is complete. */
 static bool begin_work(struct core *core, struct peer *peer, const struct work *work,
 		       struct core_step *ret)
 {
@@ -290,7 +293,7 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 		return false;
 	case WORK_GONE:
 		if (core->segments[work->segment].here > 0)
-			return false; /* there is a new one of that name, which may have been sent already */
+			return false; /* its UUID was reused, and may have been sent already */
 		*message = (struct message){.type = MESSAGE_GONE,
 					    .uuid = core->segments[work->segment].info.uuid};
 		break;
@@ -322,7 +325,7 @@ static bool next_work(struct core *core, struct peer *peer, struct core_step *re
 	return false;
 }
 
-/* Ends those that are over, and has RET wait no longer than the others last. */
+/* Expires the batch and throttle timers, and bounds RET's wait by those that remain. */
 static void end_pauses(const struct core *core, struct peer *peer, struct core_step *ret)
 {
 	if (core->now_ms >= peer->holds_until_ms)
@@ -373,7 +376,7 @@ bool core_has_work(struct core *core, uint32_t node)
 		(peer->urgent.count > 0 && !holds(peer)));
 }
 
-/* ---- Answers --------------------------------------------------------------------------------- */
+/* ---- Acknowledgements ------------------------------------------------------------------------ */
 
 static void land(struct core *core, struct peer *peer, const struct flight *flight)
 {
@@ -384,7 +387,7 @@ static void land(struct core *core, struct peer *peer, const struct flight *flig
 	}
 	struct segment *segment = &core->segments[flight->segment];
 	struct segment_at *at = &segment->at[peer - core->peers];
-	/* Of a segment that was removed meanwhile, nothing is there. */
+	/* Ignore chunks of a segment that was deleted meanwhile. */
 	if (flight->end > at->has && flight->end <= at->sent)
 		at->has = flight->end;
 	count_safe(core, segment);
@@ -407,7 +410,7 @@ void core_done_mark(struct core *core, struct peer *peer, uint64_t mark)
 	}
 }
 
-/* ---- The list -------------------------------------------------------------------------------- */
+/* ---- Membership changes ---------------------------------------------------------------------- */
 
 bool core_list_agreed(const struct core *core)
 {
@@ -420,8 +423,8 @@ bool core_list_agreed(const struct core *core)
 }
 
 /*
- * Rule 8. The members learn of the list behind all that the writer has now. So when a majority of the new list has it, it also has
- * every byte that a majority of the old one had.
+ * Rule 8. The configuration is queued behind all current data. Once it is committed, a majority of
+ * the new configuration therefore holds all that a majority of the old one held.
  */
 int core_set_list(struct core *core, const struct member_list *next)
 {
@@ -454,7 +457,7 @@ void core_promote(struct core *core)
 		if (next.members[i].votes || !peer || peer->list_has != next.number)
 			continue;
 		next.members[i].votes = true;
-		if (core_set_list(core, &next) == 0) /* otherwise with the next tick */
+		if (core_set_list(core, &next) == 0) /* on failure, the next tick retries */
 			return;
 	}
 }

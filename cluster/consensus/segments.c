@@ -1,6 +1,6 @@
 /*
- * The table of segments: who has how much of each. It is filled from the store, and from what the others say that they have.
- * A look at the store gives each peer its work, in an order that holds rule 7: first bytes, then roots, then removals.
+ * The progress table: each segment's length on each member, from store scans and inventories. A
+ * scan queues each peer's work in the order of rule 7: data, then roots, then deletions.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -60,7 +60,7 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 		return 0;
 	}
 	if (segment) {
-		/* Nobody else has this one yet: whoever has the other one drops it with the first bytes of this one. */
+		/* No peer has the new segment. Its first bytes make a peer drop the old one. */
 		segment->info = *info;
 		segment->here = segment->durable = segment->wanted = segment->safe = 0;
 		for (unsigned i = 0; i < MEMBERS_MAX; i++)
@@ -115,7 +115,7 @@ static void push_bytes(struct core *core, struct peer *peer, uint32_t number)
 	push(core, peer, WORK_BYTES, number, 0);
 }
 
-/* A segment that the store does not have. */
+/* Queues a deletion, if PEER has a segment that the local store lacks. */
 static void push_gone(struct core *core, struct peer *peer, uint32_t number)
 {
 	struct segment_at *at = &core->segments[number].at[peer - core->peers];
@@ -134,9 +134,9 @@ static void push_roots(struct core *core, struct peer *peer)
 	push(core, peer, WORK_ROOTS, SEGMENT_NONE, core->root.seq);
 }
 
-/* ---- Roots when two members meet ------------------------------------------------------------- */
+/* ---- Reconciling root logs ------------------------------------------------------------------- */
 
-/* Whether this member keeps the root that another one has named, or had it and has pruned it since. */
+/* Whether the peer's root OTHER matches the local one, or was pruned locally. */
 static bool may_stay(struct core *core, const struct message_root_sum *other)
 {
 	struct source_root root;
@@ -148,8 +148,8 @@ static bool may_stay(struct core *core, const struct message_root_sum *other)
 }
 
 /*
- * Rule 6. PEER keeps the roots up to the newest one that both have. If it named as many as it could, and none of them is here, it
- * drops them and is asked again.
+ * Rule 6. Truncates PEER's root log after the newest common root. If a full inventory shows none,
+ * PEER drops all roots that it listed, and is probed again.
  */
 static void meet_roots(struct core *core, struct peer *peer)
 {
@@ -167,7 +167,7 @@ static void meet_roots(struct core *core, struct peer *peer)
 	peer->root_sent = peer->root_has = common;
 }
 
-/* ---- Looking at the store -------------------------------------------------------------------- */
+/* ---- Scanning the store ---------------------------------------------------------------------- */
 
 void core_push_level(struct core *core, struct peer *peer)
 {
@@ -181,7 +181,7 @@ static void meet(struct core *core, struct peer *peer)
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		push_bytes(core, peer, i);
 	if (peer->roots_unknown)
-		return; /* core_next_copy() asks again behind the cut */
+		return; /* core_next_replication() probes again after the truncation */
 	push_roots(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		push_gone(core, peer, i);
@@ -190,12 +190,12 @@ static void meet(struct core *core, struct peer *peer)
 		core_peer_is_level(core, peer);
 }
 
-/* Takes what the store says of a segment, and whether that can still change. */
+/* Enters a local segment into the table, and tracks it if it can still grow. */
 static int see(struct core *core, const struct source_segment *info)
 {
 	struct segment *segment;
 
-	/* A program of a follower has made the name only. The bytes that others have under it count. */
+	/* A client of this follower only created the name; the peers' data takes precedence. */
 	if (info->length == 0 && !core->writable)
 		return 0;
 	int r = core_add_segment(core, info, true, &segment);
@@ -231,8 +231,8 @@ int core_see_store(struct core *core)
 }
 
 /*
- * The same for those segments only that can have changed: each commit of a program that publishes roots comes here. -ENOENT a segment
- * was removed, so all are to be looked at.
+ * Scans only new and growing segments, since this runs for every published root. -ENOENT: a segment
+ * was deleted, which calls for a full scan.
  */
 static int see_growing(struct core *core)
 {
@@ -254,7 +254,7 @@ static int see_growing(struct core *core)
 	return r;
 }
 
-/* Segments that the store had, and has no more. Their number. */
+/* Marks the segments that the last full scan did not find, and returns their count. */
 static uint32_t find_gone(struct core *core)
 {
 	uint32_t count = 0;
@@ -317,7 +317,7 @@ void core_look(struct core *core)
 		r = look_at_all(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		push_roots(core, &core->peers[i]);
-	if (r < 0) { /* without memory: again, later */
+	if (r < 0) { /* out of memory: retry later */
 		core->changed = true;
 		core->looked_all_ms = 0;
 	}

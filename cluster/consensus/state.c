@@ -1,6 +1,6 @@
 /*
- * The file: "pfstate1", u64 term, u32 vote, the list (list.c), XXH3-128 of all before. All numbers are
- * little-endian.
+ * The election state file, little-endian: "pfstate1", u64 term, u32 vote, the membership
+ * configuration (config.c), and the XXH3-128 of all preceding bytes.
  */
 #include "cluster/consensus/state.h"
 

@@ -1,3 +1,4 @@
+/* Parses and resolves HOST:PORT, and opens TCP sockets. */
 #include "cluster/transport/address.h"
 
 #include <errno.h>
@@ -165,7 +166,7 @@ static int connect_one(const struct sockaddr *name, socklen_t size, uint64_t unt
 	return 0;
 }
 
-/* Where TEXT was reached before, without a name server. */
+/* Tries the cached address of TEXT, without DNS. */
 static int connect_again(const char *text, uint64_t until_ms, int *ret)
 {
 	struct sockaddr_storage name;
@@ -184,7 +185,7 @@ static int connect_any(const char *text, const struct addrinfo *addresses, uint6
 
 	for (const struct addrinfo *one = addresses; one; one = one->ai_next)
 		left++;
-	/* One that never answers leaves time for those behind it. */
+	/* Split the time, so that an unresponsive address does not starve the rest. */
 	for (const struct addrinfo *one = addresses; one && r < 0; one = one->ai_next, left--) {
 		uint64_t now_ms = clock_now_ms();
 		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
@@ -242,7 +243,7 @@ static int listen_one(const struct addrinfo *address, int *ret)
 	int fd = socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	if (fd < 0)
 		return -errno;
-	set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1); /* after a restart, at once */
+	set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1); /* allow an immediate restart */
 	if (address->ai_family == AF_INET6)
 		set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
 	if (bind(fd, address->ai_addr, address->ai_addrlen) < 0 || listen(fd, BACKLOG) < 0)
@@ -268,7 +269,7 @@ static int cannot_listen(int r, const char *text, struct reterr *err)
 	}
 }
 
-/* On every one of ADDRESSES, all with the same port; if PORT is 0, with the one that the first gets. */
+/* Binds all ADDRESSES to one port. If PORT is 0, the first bind chooses it. */
 static int listen_all(struct addrinfo *addresses, uint16_t port,
 		      int ret[static ADDRESS_SOCKETS_MAX])
 {
@@ -280,7 +281,7 @@ static int listen_all(struct addrinfo *addresses, uint16_t port,
 		r = listen_one(one, &ret[count]);
 		if (r == 0)
 			r = address_port(ret[count++], &port);
-		/* A machine may know IPv6 addresses, and not speak it. */
+		/* A name may resolve to IPv6 on a host without IPv6. */
 		if (r < 0 && r != -EAFNOSUPPORT && r != -EADDRNOTAVAIL)
 			break;
 	}

@@ -1,3 +1,4 @@
+/* A fixed-size table from HOST:PORT to the socket address that last worked. */
 #include "cluster/transport/address_cache.h"
 
 #include <pthread.h>
@@ -6,7 +7,7 @@
 
 #include "cluster/consensus/config.h"
 
-/* A member that moves leaves its old address behind, so there can be more than members. */
+/* Replaced members leave stale entries behind. */
 enum { PLACES_MAX = 2 * MEMBERS_MAX };
 
 static struct place {
@@ -14,7 +15,7 @@ static struct place {
 	struct sockaddr_storage name;
 	socklen_t size;
 } places[PLACES_MAX];
-static unsigned next;                                    /* the one that goes if all are taken */
+static unsigned next;                                    /* round-robin victim */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of both */
 
 /* Under LOCK. */

@@ -1,3 +1,4 @@
+/* Creates keys and X.509 certificates with OpenSSL. */
 #include "cluster/transport/ca.h"
 
 #include <errno.h>
@@ -39,7 +40,7 @@ static void request_done(X509_REQ **request)
 	X509_REQ_free(*request);
 }
 
-/* OpenSSL fails so if there is no memory, or no randomness. */
+/* These calls fail only for lack of memory or entropy. */
 static int cannot_make(const char *what, struct reterr *err)
 {
 	const char *reason = ERR_reason_error_string(ERR_peek_last_error());
@@ -114,7 +115,7 @@ static bool set_serial(X509 *certificate)
 	return done;
 }
 
-/* From 1970 on, so that a member whose clock was set back stays one. */
+/* Valid from 1970, so that a clock that was set back locks no member out. */
 static bool set_time(X509 *certificate, int64_t until_s)
 {
 	if (!ASN1_TIME_set(X509_getm_notBefore(certificate), 0))
@@ -133,7 +134,7 @@ static bool add_extension(X509 *certificate, int nid, const char *value)
 	return done;
 }
 
-/* All but its name, its issuer and its extensions. */
+/* The caller adds subject, issuer and extensions. */
 static X509 *begin_certificate(EVP_PKEY *key, int64_t until_s)
 {
 	X509 *certificate = X509_new();
@@ -178,7 +179,7 @@ int authority_request(struct buf *ret_key, struct buf *ret_request, struct reter
 	return 0;
 }
 
-/* The key that REQUEST is signed with, so that whoever asks has it. NULL: it is no request. */
+/* The public key of a signing request whose signature proves possession, or NULL. */
 static EVP_PKEY *key_of_request(struct slice text)
 {
 	CLEANUP(bio_done) BIO *bio = BIO_new_mem_buf(text.data, (int)text.size);

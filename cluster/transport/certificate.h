@@ -1,4 +1,4 @@
-/* What the files of this module that speak with OpenSSL share; private to them. */
+/* X.509 helpers, private to the transport. */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_CERTIFICATE_H
 #define PROTOFS_CLUSTER_TRANSPORT_CERTIFICATE_H
 
@@ -11,16 +11,16 @@
 #include "base/slice.h"
 #include "cluster/transport/ca.h"
 
-/* The name of a member's certificate is this and its node. */
+/* A member's common name is this prefix and its id. */
 #define CERTIFICATE_NAME_PREFIX "member "
 
-/* From PEM text, to be freed. NULL: it is none. */
+/* Both parse PEM text, or return NULL. The caller frees the result. */
 X509 *certificate_read(struct slice text);
 EVP_PKEY *certificate_read_key(struct slice text);
 
 bool certificate_fingerprint(const X509 *certificate,
 			     uint8_t ret[static AUTHORITY_FINGERPRINT_SIZE]);
-/* The member that it was made for; 0: it is no member's. */
+/* The member id in the common name, or 0. */
 uint32_t certificate_node(const X509 *certificate);
 
 #endif

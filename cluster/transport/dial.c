@@ -1,3 +1,4 @@
+/* Opens outgoing TLS connections, and verifies the server's identity. */
 #include <errno.h>
 
 #include "base/clock.h"
@@ -6,7 +7,7 @@
 #include "cluster/transport/dial.h"
 #include "cluster/transport/tls.h"
 
-/* A link whose handshake is done. */
+/* Connects and completes the handshake. */
 static int dial(SSL_CTX *context, const char *address, unsigned timeout_ms, struct tls_link **ret,
 		struct reterr *err)
 {

@@ -1,4 +1,4 @@
-/* How a machine that is no member yet connects; members use link_dial() of identity.h. */
+/* Connections of a joining machine. Members use link_dial() of identity.h. */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_DIAL_H
 #define PROTOFS_CLUSTER_TRANSPORT_DIAL_H
 
@@ -10,8 +10,8 @@
 #include "cluster/transport/ca.h"
 
 /*
- * Connects to ADDRESS, where a member must answer whose authority has this FINGERPRINT. It sees no certificate of ours. -EACCES it
- * is another cluster; otherwise as link_dial.
+ * Connects without a client certificate, and pins the server's CA by its FINGERPRINT. -EACCES:
+ * another cluster; otherwise as link_dial().
  */
 MUST_CHECK int link_dial_stranger(const char *address,
 				  const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],

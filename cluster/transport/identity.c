@@ -1,6 +1,6 @@
 /*
- * member.conf has a line `name = value` for each of `fields`, in any order. Lines that begin with '#', and empty ones, say nothing.
- * It is written last, so a store that has it has the other files as well.
+ * Reads and writes STORE/cluster/. member.conf has a line `name = value` for each of `fields`, in
+ * any order; blank lines and '#' comments are ignored. It is written last, as the commit point.
  */
 #include "cluster/transport/identity.h"
 

@@ -1,7 +1,7 @@
 /*
- * One thread, the one in listener_accept(), greets all who connect at once: it goes on with each handshake whose socket has
- * something, and returns the first connection whose handshake is done. If more connect than there are places, whoever has waited
- * longest has to go, since an honest handshake takes milliseconds.
+ * Accepts TLS connections. The thread in listener_accept() multiplexes all pending handshakes, and
+ * returns the first that completes. If the table is full, the oldest is dropped, since a legitimate
+ * handshake takes milliseconds.
  */
 #include <errno.h>
 #include <poll.h>
@@ -23,7 +23,7 @@ enum {
 	PAUSE_MS = 100,      /* when there are no file descriptors left */
 };
 
-/* Somebody who is being greeted. */
+/* A connection whose handshake is in progress. */
 struct guest {
 	struct tls_link *link;
 	int events; /* of poll(2), for which the handshake waits */
@@ -41,7 +41,7 @@ struct listener {
 	bool paused;
 };
 
-/* Of the whole process: links outlive the listener that has accepted them. */
+/* Process-wide, because links outlive their listener. */
 static atomic_uint strangers;
 
 int listener_open(const struct identity *identity, struct listener **ret, struct reterr *err)
@@ -105,7 +105,7 @@ void listener_free(struct listener *listener)
 	free(listener);
 }
 
-/* Everybody who waits at SOCKET. */
+/* Drains the accept queue of SOCKET. */
 static void let_in(struct listener *listener, int socket, uint64_t now_ms)
 {
 	struct tls_link *link;
@@ -120,12 +120,12 @@ static void let_in(struct listener *listener, int socket, uint64_t now_ms)
 		listener->guests[listener->guest_count++] = (struct guest){
 			.link = link, .events = POLLIN, .until_ms = now_ms + GREETING_MS};
 	}
-	/* Then the socket stays readable, and poll(2) would return at once, again and again. */
+	/* After these errors the socket stays readable, and poll(2) would spin. */
 	listener->paused = fd < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
 				      errno == ENOMEM);
 }
 
-/* Whether a stranger can still be served; the link is counted then. */
+/* Admits a member, or an anonymous client within the limit. */
 static bool welcome(struct tls_link *link)
 {
 	if (tls_link_public(link)->peer != 0)
@@ -138,7 +138,7 @@ static bool welcome(struct tls_link *link)
 	return false;
 }
 
-/* Goes on with the handshake of a guest. RET is set if it is done; otherwise the guest waits, or has gone. */
+/* Advances a handshake. Returns true, and sets RET, when it completes. */
 static bool greet(struct listener *listener, int at, struct link **ret)
 {
 	struct guest *guest = &listener->guests[at];
@@ -157,7 +157,7 @@ static bool greet(struct listener *listener, int at, struct link **ret)
 	return true;
 }
 
-/* The sockets to wait for: the eventfd, the guests, and those that listen. Returns how many. */
+/* Builds the poll set (eventfd, handshakes, listening sockets), and returns its size. */
 static nfds_t list_sockets(const struct listener *listener, struct pollfd *ret)
 {
 	nfds_t count = 0;
@@ -197,7 +197,7 @@ int listener_accept(struct listener *listener, struct link **ret, struct reterr 
 		uint64_t now_ms = clock_now_ms();
 		int guests = listener->guest_count;
 		listener->paused = false;
-		/* From behind, since whoever leaves moves those behind him. */
+		/* Backwards, because a removal shifts the later entries. */
 		for (int i = guests - 1; i >= 0; i--)
 			if (waits[1 + i].revents && greet(listener, i, ret))
 				return 0;

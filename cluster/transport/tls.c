@@ -1,7 +1,7 @@
 /*
- * A thread that sends and one that receives share one SSL object, of which OpenSSL allows one call at a time: hence the lock. No
- * call waits, since the socket does not block; whoever has to wait does so in poll(2), without the lock. shut() ends that wait by
- * shutting the socket down.
+ * Framing over TLS. The sender and the receiver share one SSL object, which is not thread-safe and
+ * has a lock. The socket is non-blocking, so threads wait in poll(2) without the lock; shut() wakes
+ * them with shutdown(2).
  */
 #include "cluster/transport/tls.h"
 
@@ -25,7 +25,7 @@
 
 enum {
 	HEADER_SIZE = 5,
-	RECORD_SIZE = 16384, /* the largest of TLS */
+	RECORD_SIZE = 16384, /* the largest TLS record */
 	/* AES-GCM wants a new key after 2^24 records; a new one is cheap. */
 	KEY_BYTES_MAX = 64 << 20,
 };
@@ -34,18 +34,18 @@ struct tls_link {
 	struct link link;
 	struct tls_socket socket; /* MORE under LOCK */
 	atomic_bool shut;
-	uint64_t end_ms;     /* when a stranger's time is over; UINT64_MAX */
+	uint64_t end_ms;     /* deadline of an anonymous link, or UINT64_MAX */
 	size_t frame_max;    /* of a payload that is received */
-	atomic_uint *counts; /* NULL: nobody counts this link */
+	atomic_uint *counts; /* decremented on free; may be NULL */
 
 	pthread_mutex_t lock;
 	SSL *ssl; /* under LOCK */
 
-	/* The sender's own. */
+	/* Owned by the sender. */
 	uint8_t *first; /* RECORD_SIZE bytes: the header of a frame, and what fits behind it */
 	uint64_t key_bytes;
 
-	/* The receiver's own: a frame that has not come whole. */
+	/* Owned by the receiver: a partial frame. */
 	uint8_t header[HEADER_SIZE];
 	size_t header_size;
 	struct buf payload;
@@ -63,7 +63,7 @@ static int gone(struct reterr *err)
 	return reterr_set(err, -EPIPE, "the connection has ended");
 }
 
-/* What OpenSSL could not do, when it returned RESULT: events to wait for, or an error. Under LOCK. */
+/* Under LOCK. Translates a failed SSL call's RESULT into poll events or an error. */
 static int why_not(struct tls_link *link, int result, struct reterr *err)
 {
 	int error = errno;
@@ -119,7 +119,7 @@ static void link_shut(struct link *public)
 	(void)shutdown(link->socket.fd, SHUT_RDWR);
 }
 
-/* The streams of both directions have no frames any more that one could find. */
+/* Shuts a link that has lost its frame boundaries. */
 static int broken(struct tls_link *link, int r)
 {
 	link_shut(&link->link);
@@ -128,7 +128,7 @@ static int broken(struct tls_link *link, int r)
 
 /* ---- Sending ---------------------------------------------------------------------------------- */
 
-/* One record at most. 0 some was written, and RET says how much; above 0 events to wait for. */
+/* Writes at most one record. 0: RET bytes were written; positive: poll events to wait for. */
 static int write_some(struct tls_link *link, const uint8_t *data, size_t size, bool more,
 		      size_t *ret, struct reterr *err)
 {
@@ -170,7 +170,7 @@ static void renew_key(struct tls_link *link)
 	if (link->key_bytes < KEY_BYTES_MAX)
 		return;
 	(void)pthread_mutex_lock(&link->lock);
-	/* If it fails, the next write does. */
+	/* A failure surfaces in the next write. */
 	(void)SSL_key_update(link->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
 	(void)pthread_mutex_unlock(&link->lock);
 	link->key_bytes = 0;
@@ -189,7 +189,7 @@ static size_t copy_front(uint8_t *to, size_t size, const struct iovec *iov, int 
 	return done;
 }
 
-/* The header leaves together with as much of the payload as fits into its record. The rest is not copied. */
+/* Only the first record, which joins the header and the start of the payload, is copied. */
 static int link_send(struct link *public, uint8_t type, const struct iovec *iov, int count,
 		     struct reterr *err)
 {
@@ -222,7 +222,7 @@ static int link_send(struct link *public, uint8_t type, const struct iovec *iov,
 
 /* ---- Receiving -------------------------------------------------------------------------------- */
 
-/* Waits for TIMEOUT_MS at most, and then takes what is there. RET gets how much, 1 at least. */
+/* Reads at least one byte, waiting up to TIMEOUT_MS. */
 static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned timeout_ms,
 		     size_t *ret, struct reterr *err)
 {
@@ -247,7 +247,7 @@ static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned
 	}
 }
 
-/* The header is whole. */
+/* Validates the complete header, and reserves memory for the payload. */
 static int begin_payload(struct tls_link *link, const struct buf *ret, struct reterr *err)
 {
 	size_t size = load_le32(link->header), max = link->frame_max;
@@ -264,7 +264,7 @@ static int begin_payload(struct tls_link *link, const struct buf *ret, struct re
 	return 0;
 }
 
-/* The caller gets the memory itself, and leaves his own for the next one. */
+/* Swaps buffers with the caller, to avoid a copy. */
 static void hand_over(struct tls_link *link, uint8_t *ret_type, struct buf *ret)
 {
 	struct buf old = *ret;
@@ -318,7 +318,7 @@ static void link_free(struct link *public)
 
 	if (link->ssl && !atomic_load(&link->shut) && SSL_is_init_finished(link->ssl)) {
 		ERR_clear_error();
-		(void)SSL_shutdown(link->ssl); /* says goodbye, and does not wait for an answer */
+		(void)SSL_shutdown(link->ssl); /* sends close_notify without waiting */
 	}
 	SSL_free(link->ssl);
 	fd_close(&link->socket.fd);
@@ -380,7 +380,7 @@ struct link *tls_link_public(struct tls_link *link)
 
 /* ---- The handshake ---------------------------------------------------------------------------- */
 
-/* Why the handshake failed with R: the certificate of the other end, if that is the reason. */
+/* Turns the handshake error R into -EACCES if certificate verification caused it. */
 static int why_not_trusted(const struct tls_link *link, int r, struct reterr *err)
 {
 	long verified = SSL_get_verify_result(link->ssl);
@@ -423,7 +423,7 @@ int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t unt
 	return r;
 }
 
-/* The certificate of the authority that the other end has sent along. NULL: it is not the one. */
+/* The CA certificate with FINGERPRINT in the peer's CHAIN, or NULL. */
 static X509 *find_authority(STACK_OF(X509) * chain,
 			    const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE])
 {

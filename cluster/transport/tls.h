@@ -1,7 +1,4 @@
-/*
- * A link over TLS 1.3. link_dial() and the listener make one of a connected socket, greet the other end with it, and hand it out.
- * Private to the files that do.
- */
+/* A link over TLS 1.3 on a connected socket. Private to dial.c and listener.c. */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_TLS_H
 #define PROTOFS_CLUSTER_TRANSPORT_TLS_H
 
@@ -17,36 +14,36 @@
 #include "cluster/transport/identity.h"
 
 enum {
-	TLS_FRAME_STRANGER_MAX = 8192, /* of who has no certificate */
-	TLS_STRANGER_MS = 60000,       /* how long such a connection lasts at most */
+	TLS_FRAME_STRANGER_MAX = 8192, /* largest frame from a client without a certificate */
+	TLS_STRANGER_MS = 60000,       /* longest lifetime of its connection */
 };
 
 struct tls_link;
 
-/* Who this member is, for connections of either direction; released by SSL_CTX_free. */
+/* A context with this member's credentials, for both directions. Free with SSL_CTX_free(). */
 MUST_CHECK int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err);
-/* For a machine that is no member yet: it shows nothing, and TLS_LINK_CHECK has to look at the other end. */
+/* A context without credentials. It verifies nothing: the caller must use tls_link_check(). */
 MUST_CHECK int tls_context_stranger(SSL_CTX **ret, struct reterr *err);
 
-/* Takes FD, which is connected and does not block, also when it fails. -ENOMEM */
+/* Takes ownership of the connected, non-blocking FD, even on failure. -ENOMEM. */
 MUST_CHECK int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr *err);
 
 enum tls_side { TLS_DIALS, TLS_ANSWERS };
 
 /*
- * Goes on with the handshake as far as it can without waiting. 0 it is done, and the link knows its peer; above 0: the events of
- * poll(2) to wait for; -EACCES one end does not trust the other; -EPROTO the other end does not speak TLS; -EPIPE it is gone.
+ * Advances the handshake without blocking. 0: done, and link.peer is set; positive: poll(2) events
+ * to wait for; -EACCES: untrusted; -EPROTO: not TLS; -EPIPE: disconnected.
  */
 MUST_CHECK int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err);
 /* The same, waiting until it is done. */
 MUST_CHECK int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t until_ms,
 				    struct reterr *err);
-/* After a stranger's handshake: whether the other end is a member of the cluster whose authority has this fingerprint. -EACCES */
+/* Verifies that the server's certificate was issued by the CA with FINGERPRINT. -EACCES. */
 MUST_CHECK int tls_link_check(struct tls_link *link,
 			      const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],
 			      struct reterr *err);
 
-/* Bounds what the peer, who has no certificate, can do. COUNT is one less when the link is freed. */
+/* Applies the limits for anonymous clients. Freeing the link decrements COUNT. */
 void tls_link_limit(struct tls_link *link, atomic_uint *count);
 
 int tls_link_socket(const struct tls_link *link);

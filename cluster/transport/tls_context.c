@@ -1,3 +1,4 @@
+/* Configures OpenSSL contexts: TLS 1.3 only, the cluster's CA, and no session resumption. */
 #include <errno.h>
 
 #include "cluster/transport/certificate.h"
@@ -5,7 +6,7 @@
 
 enum { READ_BUFFER_SIZE = 64 << 10 };
 
-/* AES with 128 bits first: it is as safe here, and faster. */
+/* Prefer AES-128, which is sufficient and faster. */
 #define CIPHERS "TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256:TLS_AES_256_GCM_SHA384"
 
 static void context_done(SSL_CTX **context)
@@ -18,7 +19,7 @@ static SSL_CTX *new_context(void)
 	SSL_CTX *context = SSL_CTX_new(TLS_method());
 	if (!context)
 		return NULL;
-	/* A thread that sends tries again with what is left of its data. */
+	/* The sender retries with the remainder of its data. */
 	SSL_CTX_set_mode(context,
 			 SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
@@ -37,7 +38,7 @@ static int no_memory(struct reterr *err)
 	return reterr_set(err, -ENOMEM, "OpenSSL cannot prepare a connection: out of memory");
 }
 
-/* The slice lies in TEXT. */
+/* RET borrows from TEXT. */
 static int read_file(const struct identity *identity, const char *name, struct buf *text,
 		     struct slice *ret, struct reterr *err)
 {
@@ -59,7 +60,7 @@ static int damaged(const struct identity *identity, const char *what, struct ret
 		what, identity->directory);
 }
 
-/* Trusts the authority, and shows its certificate to who joins. */
+/* Trusts the CA, and adds it to the chain so that joining machines can pin it. */
 static int trust(SSL_CTX *context, const struct identity *identity, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {0};

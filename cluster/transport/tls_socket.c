@@ -1,10 +1,10 @@
+/* A socket BIO that supports MSG_MORE and, unlike OpenSSL's, raises no SIGPIPE. */
 #include "cluster/transport/tls_socket.h"
 
 #include <errno.h>
 #include <pthread.h>
 #include <sys/socket.h>
 
-/* OpenSSL's own would raise SIGPIPE. */
 static int socket_write(BIO *bio, const char *data, int size)
 {
 	const struct tls_socket *to = BIO_get_data(bio);

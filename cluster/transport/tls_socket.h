@@ -1,4 +1,4 @@
-/* A connected socket as OpenSSL wants it. Private to tls.c. */
+/* An OpenSSL BIO over a connected socket. Private to tls.c. */
 #ifndef PROTOFS_CLUSTER_TRANSPORT_TLS_SOCKET_H
 #define PROTOFS_CLUSTER_TRANSPORT_TLS_SOCKET_H
 
@@ -8,7 +8,7 @@
 
 struct tls_socket {
 	int fd;
-	bool more; /* what is written now is soon followed by more, so it need not leave alone */
+	bool more; /* send with MSG_MORE */
 };
 
 /* Borrows SOCKET, which stays open. NULL: no memory. */
