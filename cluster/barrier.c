@@ -10,7 +10,7 @@ static struct cluster *cluster_of(struct remote_keeper *keeper)
 	return (struct cluster *)keeper;
 }
 
-struct remote_keeper *cluster_keeper(struct cluster *cluster)
+struct remote_keeper *cluster_barrier(struct cluster *cluster)
 {
 	return &cluster->keeper;
 }
@@ -19,18 +19,18 @@ struct remote_keeper *cluster_keeper(struct cluster *cluster)
 
 static bool writes(const struct cluster *cluster)
 {
-	return cluster->core.phase == CORE_LEADS && cluster->attached &&
-	       cluster->attached_role == CLUSTER_WRITES;
+	return cluster->core.phase == CORE_LEADER && cluster->attached &&
+	       cluster->attached_role == CLUSTER_LEADER;
 }
 
 /* Committed data stays committed, so lengths that have passed are not checked again. */
-static bool is_safe(struct cluster *cluster, struct waiter *waiter)
+static bool is_committed(struct cluster *cluster, struct waiter *waiter)
 {
 	if (waiter->root != 0)
-		return core_safe_root(&cluster->core) >= waiter->root;
+		return core_committed_root(&cluster->core) >= waiter->root;
 	while (waiter->done < waiter->count) {
 		const struct remote_length *length = &waiter->lengths[waiter->done];
-		if (core_safe_length(&cluster->core, &length->segment) < length->length)
+		if (core_committed_length(&cluster->core, &length->segment) < length->length)
 			return false;
 		waiter->done++;
 	}
@@ -53,7 +53,7 @@ static bool skip_removed(struct cluster *cluster, struct waiter *waiter)
 static bool is_over(struct cluster *cluster, struct waiter *waiter)
 {
 	return !writes(cluster) || cluster->core.state.term != waiter->term ||
-	       cluster->keeper_stopped || is_safe(cluster, waiter);
+	       cluster->barrier_stopped || is_committed(cluster, waiter);
 }
 
 static void take(struct waiter *waiter, struct sleeper **woken)
@@ -62,7 +62,7 @@ static void take(struct waiter *waiter, struct sleeper **woken)
 	sleepers_add(woken, &waiter->sleeper);
 }
 
-struct sleeper *keeper_take_finished(struct cluster *cluster)
+struct sleeper *barrier_take_finished(struct cluster *cluster)
 {
 	struct sleeper *woken = NULL;
 
@@ -72,17 +72,17 @@ struct sleeper *keeper_take_finished(struct cluster *cluster)
 	return woken;
 }
 
-void keeper_check(struct cluster *cluster)
+void barrier_check(struct cluster *cluster)
 {
-	sleepers_wake(keeper_take_finished(cluster));
+	sleepers_wake(barrier_take_finished(cluster));
 }
 
 static int deposed(const struct cluster *cluster, struct reterr *err)
 {
 	const struct core *core = &cluster->core;
-	const struct member *writer = member_list_find(&core->state.list, core->writer);
+	const struct member *leader = cluster_config_find(&core->state.config, core->leader);
 
-	if (!writer)
+	if (!leader)
 		return reterr_set(
 			err, -EROFS,
 			"this member is not the writer of its cluster any more, so this data may be lost. "
@@ -91,17 +91,17 @@ static int deposed(const struct cluster *cluster, struct reterr *err)
 		err, -EROFS,
 		"this member is not the writer of its cluster any more, so this data may be lost. "
 		"The writer is member %u, %s",
-		writer->node, writer->address);
+		leader->node, leader->address);
 }
 
 /* The result of a finished wait: 0 if the data is committed. */
 static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr *err)
 {
-	if (cluster->keeper_stopped || !cluster->attached)
+	if (cluster->barrier_stopped || !cluster->attached)
 		return reterr_set(err, -ECANCELED, "the store is being closed");
 	if (!writes(cluster) || cluster->core.state.term != waiter->term)
 		return deposed(cluster, err);
-	return is_safe(cluster, waiter) ? 0 : reterr_set(err, -EINTR, "the caller is gone");
+	return is_committed(cluster, waiter) ? 0 : reterr_set(err, -EINTR, "the caller is gone");
 }
 
 static void leave(struct cluster *cluster, struct waiter *waiter)
@@ -153,7 +153,7 @@ static void expect(struct remote_keeper *keeper, const struct remote_length *len
 	(void)pthread_mutex_lock(&cluster->lock);
 	/* If memory is short, wait_bytes() sends the data instead. */
 	if (writes(cluster) && core_want(&cluster->core, lengths, count, false) == 0)
-		callers_wake(cluster);
+		peer_clients_wake(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
@@ -168,7 +168,7 @@ static int wait_bytes(struct remote_keeper *keeper, const struct remote_length *
 	if (writes(cluster))
 		r = core_want(&cluster->core, lengths, count, true);
 	if (r == 0) {
-		callers_wake(cluster);
+		peer_clients_wake(cluster);
 		r = wait_for(cluster, &waiter, err);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -184,7 +184,7 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (writes(cluster))
 		core_want_root(&cluster->core);
-	callers_wake(cluster);
+	peer_clients_wake(cluster);
 	int r = wait_for(cluster, &waiter, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r;
@@ -208,7 +208,7 @@ static uint64_t safe_length(struct remote_keeper *keeper, const struct uuid *seg
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	uint64_t length = writes(cluster) ? core_look_safe(&cluster->core, segment) : 0;
+	uint64_t length = writes(cluster) ? core_refresh_committed(&cluster->core, segment) : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return length;
 }
@@ -220,9 +220,9 @@ static uint64_t safe_root(struct remote_keeper *keeper)
 	(void)pthread_mutex_lock(&cluster->lock);
 	struct segment_source *source = writes(cluster) ? cluster->source : NULL;
 	if (source &&
-	    member_list_majority(&cluster->core.state.list) == 1) /* no peer triggers a scan */
+	    cluster_config_majority(&cluster->core.state.config) == 1) /* no peer triggers a scan */
 		source->ops->root(source, &cluster->core.root);
-	uint64_t seq = source ? core_safe_root(&cluster->core) : 0;
+	uint64_t seq = source ? core_committed_root(&cluster->core) : 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return seq;
 }
@@ -232,12 +232,12 @@ static void stop(struct remote_keeper *keeper)
 	struct cluster *cluster = cluster_of(keeper);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	cluster->keeper_stopped = true;
-	keeper_check(cluster);
+	cluster->barrier_stopped = true;
+	barrier_check(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
-void keeper_init(struct cluster *cluster)
+void barrier_init(struct cluster *cluster)
 {
 	static const struct remote_keeper_ops ops = {
 		.level = "quorum",

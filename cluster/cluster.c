@@ -54,7 +54,7 @@ void cluster_lost(struct cluster *cluster, const struct link *link, int r, struc
 	cluster_report(cluster, err);
 }
 
-static void tell_events(struct cluster *cluster)
+static void report_events(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < EVENTS_MAX; i++) {
 		(void)pthread_mutex_lock(&cluster->clock_lock);
@@ -87,48 +87,48 @@ static void wait_for_clock(struct cluster *cluster, uint64_t until_ms)
 
 static enum cluster_role role_of(const struct cluster *cluster)
 {
-	return cluster->core.phase == CORE_LEADS ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
+	return cluster->core.phase == CORE_LEADER ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
 }
 
-static bool must_tell(const struct cluster *cluster)
+static bool must_notify(const struct cluster *cluster)
 {
-	return cluster->attached && !cluster->told &&
+	return cluster->attached && !cluster->notified &&
 	       (cluster->attached_role != role_of(cluster) || cluster->promoted != 0);
 }
 
-void cluster_moved(struct cluster *cluster)
+void cluster_wake_threads(struct cluster *cluster)
 {
-	keeper_check(cluster);
-	(void)pthread_cond_broadcast(&cluster->agreed);
+	barrier_check(cluster);
+	(void)pthread_cond_broadcast(&cluster->progress);
 	if (cluster->phase == cluster->core.phase && cluster->term == cluster->core.state.term &&
-	    cluster->core.phase != CORE_GATHERS)
+	    cluster->core.phase != CORE_CATCH_UP)
 		return;
 	cluster->phase = cluster->core.phase;
 	cluster->term = cluster->core.state.term;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		(void)pthread_cond_signal(&cluster->callers[i].wake);
+		(void)pthread_cond_signal(&cluster->clients[i].wake);
 	cluster_wake_clock(cluster);
 }
 
 /* Flushes the fetched data and becomes the leader. Under LOCK, released during the flush. */
-static void end_gathering(struct cluster *cluster)
+static void finish_catch_up(struct cluster *cluster)
 {
 	struct reterr err = {0};
-	struct store_use store;
+	struct store_pin store;
 	int r = 0;
 
-	if (!core_has_gathered(&cluster->core))
+	if (!core_has_caught_up(&cluster->core))
 		return;
 	(void)pthread_mutex_unlock(&cluster->lock);
-	cluster_use_store(cluster, &store);
+	cluster_pin_store(cluster, &store);
 	if (store.sink)
 		r = store.sink->ops->commit(store.sink, &err);
-	cluster_leave_store(cluster, &store);
+	cluster_unpin_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (r < 0)
 		core_step_down(&cluster->core); /* let a member with a working disk lead */
-	else if (core_has_gathered(&cluster->core))
-		core_gathered(&cluster->core);
+	else if (core_has_caught_up(&cluster->core))
+		core_finish_catch_up(&cluster->core);
 	if (r < 0)
 		cluster_report(cluster, &err);
 }
@@ -136,17 +136,17 @@ static void end_gathering(struct cluster *cluster)
 /* Under LOCK. Passes store changes to the core, rate-limited. Returns the next deadline. */
 static uint64_t take_changes(struct cluster *cluster, uint64_t due_ms)
 {
-	uint64_t next_ms = cluster->looked_ms + CORE_LOOK_MS, time_ms = clock_now_ms();
+	uint64_t next_ms = cluster->scanned_ms + CORE_SCAN_MS, time_ms = clock_now_ms();
 
 	if (!atomic_load(&cluster->changed))
 		return due_ms;
 	if (time_ms < next_ms)
 		return next_ms < due_ms ? next_ms : due_ms;
 	atomic_store(&cluster->changed, false);
-	cluster->looked_ms = time_ms;
+	cluster->scanned_ms = time_ms;
 	cluster->core.changed = true;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		(void)pthread_cond_signal(&cluster->callers[i].wake);
+		(void)pthread_cond_signal(&cluster->clients[i].wake);
 	return due_ms;
 }
 
@@ -173,17 +173,17 @@ static void *run_clock(void *arg)
 	while (!cluster->closing) {
 		uint64_t due_ms;
 		core_tick(&cluster->core, clock_now_ms(), &due_ms);
-		end_gathering(cluster);
+		finish_catch_up(cluster);
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
-		pulse_check(cluster);
-		cluster_moved(cluster);
-		bool tells = must_tell(cluster);
-		cluster->told |= tells;
+		watchdog_check(cluster);
+		cluster_wake_threads(cluster);
+		bool notifies = must_notify(cluster);
+		cluster->notified |= notifies;
 		(void)pthread_mutex_unlock(&cluster->lock);
-		if (tells && cluster->options.role_changed)
+		if (notifies && cluster->options.role_changed)
 			cluster->options.role_changed(cluster->options.arg);
-		tell_events(cluster);
+		report_events(cluster);
 		wait_for_clock(cluster, due_ms);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
@@ -202,15 +202,15 @@ static void store_changed(void *arg)
 		cluster_wake_clock(cluster);
 }
 
-void cluster_use_store(struct cluster *cluster, struct store_use *ret)
+void cluster_pin_store(struct cluster *cluster, struct store_pin *ret)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
-	*ret = (struct store_use){.source = cluster->source, .sink = cluster->sink};
+	*ret = (struct store_pin){.source = cluster->source, .sink = cluster->sink};
 	cluster->users += ret->source != NULL;
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
-void cluster_leave_store(struct cluster *cluster, struct store_use *use)
+void cluster_unpin_store(struct cluster *cluster, struct store_pin *use)
 {
 	if (!use->source)
 		return;
@@ -218,7 +218,7 @@ void cluster_leave_store(struct cluster *cluster, struct store_use *use)
 	if (--cluster->users == 0)
 		(void)pthread_cond_broadcast(&cluster->idle);
 	(void)pthread_mutex_unlock(&cluster->lock);
-	*use = (struct store_use){0};
+	*use = (struct store_pin){0};
 }
 
 void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segment_source *source,
@@ -227,14 +227,14 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
 	source->ops->listen(source, store_changed, cluster);
 	(void)pthread_mutex_lock(&cluster->lock);
 	cluster->source = source;
-	cluster->sink = role == CLUSTER_WRITES ? NULL : sink;
+	cluster->sink = role == CLUSTER_LEADER ? NULL : sink;
 	cluster->attached = true;
-	cluster->keeper_stopped = false; /* a stop applies to one role */
+	cluster->barrier_stopped = false; /* a stop applies to one role */
 	cluster->attached_role = role;
-	cluster->told = false;
-	core_attach(&cluster->core, source, role == CLUSTER_WRITES);
+	cluster->notified = false;
+	core_attach(&cluster->core, source, role == CLUSTER_LEADER);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		(void)pthread_cond_signal(&cluster->callers[i].wake);
+		(void)pthread_cond_signal(&cluster->clients[i].wake);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
 }
@@ -251,9 +251,9 @@ void cluster_serve(struct cluster *cluster, struct request_server *server)
 static void cut_users(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (cluster->callers[i].link)
-			cluster->callers[i].link->ops->shut(cluster->callers[i].link);
-	for (struct answerer *a = cluster->answerers; a; a = a->next)
+		if (cluster->clients[i].link)
+			cluster->clients[i].link->ops->shut(cluster->clients[i].link);
+	for (struct peer_server *a = cluster->servers; a; a = a->next)
 		a->link->ops->shut(a->link);
 }
 
@@ -268,9 +268,9 @@ void cluster_detach(struct cluster *cluster)
 	cluster->sink = NULL;
 	cluster->attached = false;
 	atomic_store(&cluster->serves, false);
-	asking_end(cluster);
+	forward_close(cluster);
 	core_attach(&cluster->core, NULL, false);
-	keeper_check(cluster);
+	barrier_check(cluster);
 	while (cluster->users > 0 && clock_now_ms() < until_ms)
 		wait_until(&cluster->idle, &cluster->lock, until_ms);
 	if (cluster->users > 0)
@@ -311,20 +311,20 @@ static int save_state(void *arg, const struct member_state *state)
 static void init_threads(struct cluster *cluster)
 {
 	(void)pthread_mutex_init(&cluster->lock, NULL);
-	(void)pthread_mutex_init(&cluster->taking, NULL);
+	(void)pthread_mutex_init(&cluster->sink_lock, NULL);
 	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
 	cond_init_monotonic(&cluster->idle);
-	cond_init_monotonic(&cluster->agreed);
+	cond_init_monotonic(&cluster->progress);
 	cond_init_monotonic(&cluster->unlocked);
-	cond_init_monotonic(&cluster->line_free);
-	cond_init_monotonic(&cluster->copied);
+	cond_init_monotonic(&cluster->pool_free);
+	cond_init_monotonic(&cluster->replicated);
 	cond_init_monotonic(&cluster->clock_wake);
-	cond_init_monotonic(&cluster->pulse.wake);
+	cond_init_monotonic(&cluster->watchdog.wake);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		cluster->callers[i].cluster = cluster;
-		cluster->callers[i].slot = i;
-		cond_init_monotonic(&cluster->callers[i].wake);
-		cond_init_monotonic(&cluster->callers[i].pause);
+		cluster->clients[i].cluster = cluster;
+		cluster->clients[i].slot = i;
+		cond_init_monotonic(&cluster->clients[i].wake);
+		cond_init_monotonic(&cluster->clients[i].pause);
 	}
 }
 
@@ -335,14 +335,14 @@ static int start(struct cluster *cluster, struct reterr *err)
 	/* A sole voter is elected before this returns. */
 	(void)pthread_mutex_lock(&cluster->lock);
 	core_tick(&cluster->core, clock_now_ms(), &due_ms);
-	end_gathering(cluster);
+	finish_catch_up(cluster);
 	(void)pthread_mutex_unlock(&cluster->lock);
 
-	int r = answerers_start(cluster);
+	int r = peer_servers_start(cluster);
 	if (r == 0)
-		r = callers_start(cluster);
+		r = peer_clients_start(cluster);
 	if (r == 0)
-		r = pulse_start(cluster);
+		r = watchdog_start(cluster);
 	if (r == 0)
 		r = -pthread_create(&cluster->clock, NULL, run_clock, cluster);
 	cluster->ticks = r == 0;
@@ -377,7 +377,7 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	cluster->core.save = save_state;
 	cluster->core.save_arg = cluster;
 	init_threads(cluster);
-	keeper_init(cluster);
+	barrier_init(cluster);
 	fetch_init(cluster);
 	r = start(cluster, err);
 	if (r < 0) {
@@ -394,29 +394,29 @@ void cluster_close(struct cluster *cluster)
 		return;
 	(void)pthread_mutex_lock(&cluster->lock);
 	cluster->closing = true;
-	(void)pthread_cond_broadcast(&cluster->agreed);
+	(void)pthread_cond_broadcast(&cluster->progress);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	cluster_wake_clock(cluster);
-	answerers_stop(cluster);
-	callers_stop(cluster);
-	pulse_stop(cluster);
+	peer_servers_stop(cluster);
+	peer_clients_stop(cluster);
+	watchdog_stop(cluster);
 	if (cluster->ticks)
 		(void)pthread_join(cluster->clock, NULL);
 	if (cluster->net.free)
 		cluster->net.free(cluster->net.arg);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		(void)pthread_cond_destroy(&cluster->callers[i].wake);
-		(void)pthread_cond_destroy(&cluster->callers[i].pause);
+		(void)pthread_cond_destroy(&cluster->clients[i].wake);
+		(void)pthread_cond_destroy(&cluster->clients[i].pause);
 	}
 	(void)pthread_cond_destroy(&cluster->idle);
-	(void)pthread_cond_destroy(&cluster->agreed);
+	(void)pthread_cond_destroy(&cluster->progress);
 	(void)pthread_cond_destroy(&cluster->unlocked);
-	(void)pthread_cond_destroy(&cluster->line_free);
-	(void)pthread_cond_destroy(&cluster->copied);
+	(void)pthread_cond_destroy(&cluster->pool_free);
+	(void)pthread_cond_destroy(&cluster->replicated);
 	(void)pthread_cond_destroy(&cluster->clock_wake);
-	(void)pthread_cond_destroy(&cluster->pulse.wake);
+	(void)pthread_cond_destroy(&cluster->watchdog.wake);
 	(void)pthread_mutex_destroy(&cluster->clock_lock);
-	(void)pthread_mutex_destroy(&cluster->taking);
+	(void)pthread_mutex_destroy(&cluster->sink_lock);
 	(void)pthread_mutex_destroy(&cluster->lock);
 	core_done(&cluster->core);
 	free(cluster);

@@ -27,8 +27,8 @@
 struct cluster;
 
 enum cluster_role {
-	CLUSTER_FOLLOWS, /* replicates the leader, or waits for one; read-only */
-	CLUSTER_WRITES,  /* elected, and holds all acknowledged data */
+	CLUSTER_FOLLOWER, /* replicates the leader, or waits for one; read-only */
+	CLUSTER_LEADER,   /* elected, and holds all acknowledged data */
 };
 
 struct cluster_options {
@@ -39,7 +39,7 @@ struct cluster_options {
 	/* Asks to reopen the store for cluster_role(). Any thread, no lock held; must not block. */
 	void (*role_changed)(void *arg);
 	/* Replicated data, roots or deletions were applied. Same calling rules. */
-	void (*copied)(void *arg);
+	void (*replicated)(void *arg);
 	/* Reports a background error. Same calling rules. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -64,14 +64,14 @@ void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segm
  * LEAVES, to any that can be elected without it. A member that stays mounted first waits CACHED_MS,
  * so that its kernel's cached entries expire before they can change elsewhere.
  */
-bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms);
+bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms);
 /* Waits until no thread uses the store. Quorum waits fail with -ECANCELED. */
 void cluster_detach(struct cluster *cluster);
 
 /* The durability barrier "quorum", for the leader's fsync. Lives as long as CLUSTER. */
-struct remote_keeper *cluster_keeper(struct cluster *cluster);
+struct remote_keeper *cluster_barrier(struct cluster *cluster);
 /* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
-struct remote_reader *cluster_others(struct cluster *cluster);
+struct remote_reader *cluster_peer_reader(struct cluster *cluster);
 
 /* ---- Forwarding ------------------------------------------------------------------------------ */
 
@@ -83,9 +83,9 @@ void cluster_serve(struct cluster *cluster, struct request_server *server);
  * requires an attached store. Fails as the server does, or -EROFS: no leader for 10 s; -EIO:
  * outcome unknown; -EINTR: CALLER was interrupted; -ECANCELED: the barrier was stopped.
  */
-MUST_CHECK int cluster_ask(struct cluster *cluster, const struct request *request,
-			   const struct remote_caller *caller, uint64_t *ret_seq,
-			   struct reterr *err);
+MUST_CHECK int cluster_forward(struct cluster *cluster, const struct request *request,
+			       const struct remote_caller *caller, uint64_t *ret_seq,
+			       struct reterr *err);
 
 /*
  * Takes the root lock; the newest root is then available locally. One caller at a time. The lock
@@ -100,7 +100,7 @@ void cluster_unlock(struct cluster *cluster);
 struct cluster_member_status {
 	struct member member;
 	bool connected;
-	bool level;        /* it has all that the leader had when it connected */
+	bool in_sync;      /* it has all that the leader had when it connected */
 	uint64_t behind;   /* replication lag in bytes, as the leader sees it */
 	uint64_t heard_ms; /* since its last reply; UINT64_MAX: never */
 };
@@ -117,17 +117,17 @@ struct cluster_status {
 	struct cluster_version version; /* of the reporting member */
 	enum cluster_role role;
 	uint64_t term;
-	uint32_t writer; /* member id, or 0 */
-	bool majority;   /* the leader reaches a quorum, so fsync can succeed */
-	bool gathers;    /* elected, but still fetching data; not sent to other members */
-	uint64_t list_number;
+	uint32_t leader;  /* member id, or 0 */
+	bool majority;    /* the leader reaches a quorum, so fsync can succeed */
+	bool catching_up; /* elected, but still fetching data; not sent to other members */
+	uint64_t config_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
 /* This member's current membership configuration. */
-void cluster_list(struct cluster *cluster, struct member_list *ret);
+void cluster_get_config(struct cluster *cluster, struct cluster_config *ret);
 
 /*
  * Adds MEMBER as a learner with a new id; it becomes a voter once it has caught up. Returns the
@@ -135,7 +135,7 @@ void cluster_list(struct cluster *cluster, struct member_list *ret);
  * use; -ENOSPC: MEMBERS_MAX reached; -EAGAIN: another change is pending, or no quorum.
  */
 MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
-			   struct member_list *ret, struct reterr *err);
+			   struct cluster_config *ret, struct reterr *err);
 /* Removes NODE permanently. Fails as cluster_add(), or -ENOENT; -EBUSY: NODE is the leader. */
 MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
 /*

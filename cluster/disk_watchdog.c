@@ -10,7 +10,7 @@
 #include "cluster/running.h"
 
 /* A failover invalidates open files, so a merely busy disk must not trigger one. */
-enum { PULSE_MS = 5000, HANGS_MS = 20000 };
+enum { PROBE_MS = 5000, HANGS_MS = 20000 };
 
 /* The new timestamp gives fsync something to write. I/O errors are left to the engine. */
 static void flush_directory(const char *path)
@@ -25,54 +25,54 @@ static void flush_directory(const char *path)
 }
 
 /* Under LOCK. */
-static bool could_give_way(const struct cluster *cluster)
+static bool can_fail_over(const struct cluster *cluster)
 {
-	return cluster->core.phase == CORE_LEADS && core_others_can_elect(&cluster->core);
+	return cluster->core.phase == CORE_LEADER && core_others_can_elect(&cluster->core);
 }
 
-static void *run_pulse(void *arg)
+static void *run_watchdog(void *arg)
 {
 	struct cluster *cluster = arg;
-	struct pulse *pulse = &cluster->pulse;
+	struct watchdog *watchdog = &cluster->watchdog;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
-		wait_until(&pulse->wake, &cluster->lock, clock_now_ms() + PULSE_MS);
-		if (cluster->closing || !could_give_way(cluster))
+		wait_until(&watchdog->wake, &cluster->lock, clock_now_ms() + PROBE_MS);
+		if (cluster->closing || !can_fail_over(cluster))
 			continue;
-		pulse->began_ms = clock_now_ms();
+		watchdog->began_ms = clock_now_ms();
 		(void)pthread_mutex_unlock(&cluster->lock);
 		flush_directory(cluster->identity.directory);
 		(void)pthread_mutex_lock(&cluster->lock);
-		pulse->began_ms = 0;
+		watchdog->began_ms = 0;
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return NULL;
 }
 
-int pulse_start(struct cluster *cluster)
+int watchdog_start(struct cluster *cluster)
 {
-	int r = -pthread_create(&cluster->pulse.thread, NULL, run_pulse, cluster);
+	int r = -pthread_create(&cluster->watchdog.thread, NULL, run_watchdog, cluster);
 
-	cluster->pulse.runs = r == 0;
+	cluster->watchdog.runs = r == 0;
 	return r;
 }
 
-void pulse_stop(struct cluster *cluster)
+void watchdog_stop(struct cluster *cluster)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
-	(void)pthread_cond_signal(&cluster->pulse.wake);
+	(void)pthread_cond_signal(&cluster->watchdog.wake);
 	(void)pthread_mutex_unlock(&cluster->lock);
-	if (cluster->pulse.runs)
-		(void)pthread_join(cluster->pulse.thread, NULL);
+	if (cluster->watchdog.runs)
+		(void)pthread_join(cluster->watchdog.thread, NULL);
 }
 
-void pulse_check(struct cluster *cluster)
+void watchdog_check(struct cluster *cluster)
 {
-	const uint64_t began_ms = cluster->pulse.began_ms;
+	const uint64_t began_ms = cluster->watchdog.began_ms;
 	struct reterr err;
 
-	if (began_ms == 0 || clock_now_ms() - began_ms < HANGS_MS || !could_give_way(cluster))
+	if (began_ms == 0 || clock_now_ms() - began_ms < HANGS_MS || !can_fail_over(cluster))
 		return;
 	core_step_down(&cluster->core);
 	(void)reterr_set(&err, -ETIMEDOUT,

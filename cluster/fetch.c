@@ -33,10 +33,10 @@ static int fetch_from(struct cluster *cluster, const struct member *member,
 }
 
 /* Starts with the peer that replied last, so that an unreachable peer costs only one timeout. */
-static int read_of_others(struct remote_reader *reader, const struct uuid *segment, void *data,
-			  size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int read_from_peers(struct remote_reader *reader, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
-	struct others *others = (struct others *)reader;
+	struct peer_reader *others = (struct peer_reader *)reader;
 	struct cluster *cluster = others->cluster;
 	const struct fetch fetch = {.segment = *segment,
 				    .offset = offset,
@@ -45,12 +45,12 @@ static int read_of_others(struct remote_reader *reader, const struct uuid *segme
 	const unsigned first = atomic_load(&others->answered);
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	const struct member_list list = cluster->core.state.list;
+	const struct cluster_config config = cluster->core.state.config;
 	(void)pthread_mutex_unlock(&cluster->lock);
-	for (unsigned i = 0; i < list.count; i++) {
-		const unsigned index = (first + i) % list.count;
-		if (list.members[index].node == cluster->identity.node ||
-		    fetch_from(cluster, &list.members[index], &fetch, &bytes) < 0)
+	for (unsigned i = 0; i < config.count; i++) {
+		const unsigned index = (first + i) % config.count;
+		if (config.members[index].node == cluster->identity.node ||
+		    fetch_from(cluster, &config.members[index], &fetch, &bytes) < 0)
 			continue;
 		atomic_store(&others->answered, index);
 		memcpy(data, bytes.data, bytes.size);
@@ -62,13 +62,13 @@ static int read_of_others(struct remote_reader *reader, const struct uuid *segme
 
 void fetch_init(struct cluster *cluster)
 {
-	static const struct remote_reader_ops ops = {.read = read_of_others};
+	static const struct remote_reader_ops ops = {.read = read_from_peers};
 
 	cluster->others.reader.ops = &ops;
 	cluster->others.cluster = cluster;
 }
 
-struct remote_reader *cluster_others(struct cluster *cluster)
+struct remote_reader *cluster_peer_reader(struct cluster *cluster)
 {
 	return &cluster->others.reader;
 }
@@ -79,7 +79,7 @@ struct remote_reader *cluster_others(struct cluster *cluster)
 static bool is_member(struct cluster *cluster, uint32_t node)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
-	const bool is = member_list_find(&cluster->core.state.list, node) != NULL;
+	const bool is = cluster_config_find(&cluster->core.state.config, node) != NULL;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return is;
 }
@@ -87,18 +87,18 @@ static bool is_member(struct cluster *cluster, uint32_t node)
 void serve_fetch(struct cluster *cluster, struct link *link, struct slice payload)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = FETCH_SIZE_MAX};
-	struct store_use store;
+	struct store_pin store;
 	struct fetch fetch;
 	size_t size = 0;
 
 	if (!is_member(cluster, link->peer) || fetch_read(payload, &fetch) < 0 ||
 	    buf_reserve(&bytes, fetch.size) < 0)
 		return;
-	cluster_use_store(cluster, &store);
+	cluster_pin_store(cluster, &store);
 	if (store.source && store.source->ops->read_own(store.source, &fetch.segment, bytes.data,
 							fetch.size, fetch.offset, &size, NULL) < 0)
 		size = 0;
-	cluster_leave_store(cluster, &store);
+	cluster_unpin_store(cluster, &store);
 	const struct iovec iov = {.iov_base = bytes.data, .iov_len = size};
 	(void)link->ops->send(link, FRAME_FETCHED, &iov, 1,
 			      NULL); /* on failure, the client tries another peer */

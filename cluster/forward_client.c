@@ -10,65 +10,65 @@
 #include "cluster/running.h"
 
 enum {
-	LOOK_MS = 100,          /* for an interrupted caller, a failover or an unmount */
-	WRITER_WAIT_MS = 10000, /* for an election */
+	POLL_MS = 100,          /* for an interrupted caller, a failover or an unmount */
+	LEADER_WAIT_MS = 10000, /* for an election */
 	COPY_WAIT_MS = 30000,
-	LINE_IDLE_MAX_MS = LINK_SILENCE_MS / 2, /* less than the leader's idle timeout */
+	IDLE_MAX_MS = LINK_SILENCE_MS / 2, /* less than the leader's idle timeout */
 };
 
-struct asking {
+struct forwarding {
 	struct cluster *cluster;
 	const struct remote_caller *caller;
 	struct reterr *err;
-	struct member writer; /* the request's destination, in TERM */
+	struct member leader; /* the request's destination, in TERM */
 	uint64_t term;
 };
 
 /* ---- Under LOCK ------------------------------------------------------------------------------ */
 
 /* The live leader that this member is in sync with, or NULL. */
-static const struct member *writer_of(const struct cluster *cluster)
+static const struct member *leader_of(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
-	if (core->phase != CORE_FOLLOWS || core->state.list.term != core->state.term ||
+	if (core->phase != CORE_FOLLOWER || core->state.config.term != core->state.term ||
 	    clock_now_ms() >= core->heard_ms + core->election_ms)
 		return NULL;
-	return member_list_find(&core->state.list, core->writer);
+	return cluster_config_find(&core->state.config, core->leader);
 }
 
-static int check_wanted(const struct asking *a)
+static int check_wanted(const struct forwarding *a)
 {
-	if (a->cluster->keeper_stopped || !a->cluster->attached)
+	if (a->cluster->barrier_stopped || !a->cluster->attached)
 		return reterr_set(a->err, -ECANCELED, "the store is being closed");
 	return a->caller && a->caller->gone(a->caller->arg) ? -EINTR : 0;
 }
 
-static int writer_lost(const struct asking *a)
+static int leader_lost(const struct forwarding *a)
 {
 	return reterr_set(a->err, -EIO,
 			  "the writer of the cluster, member %u, was lost before it had answered: "
 			  "what it was asked may be done or not",
-			  a->writer.node);
+			  a->leader.node);
 }
 
 /* A silent leader may still reply, so wait until the term or the leader changes. */
-static int check_still(const struct asking *a)
+static int check_still(const struct forwarding *a)
 {
 	const struct core *core = &a->cluster->core;
 
 	int r = check_wanted(a);
-	return r == 0 && (core->state.term != a->term || core->writer != a->writer.node)
-		       ? writer_lost(a)
+	return r == 0 && (core->state.term != a->term || core->leader != a->leader.node)
+		       ? leader_lost(a)
 		       : r;
 }
 
-static int find_writer(struct asking *a, uint64_t until_ms)
+static int find_leader(struct forwarding *a, uint64_t until_ms)
 {
 	struct cluster *cluster = a->cluster;
-	const struct member *writer;
+	const struct member *leader;
 
-	while (!(writer = writer_of(cluster))) {
+	while (!(leader = leader_of(cluster))) {
 		int r = check_wanted(a);
 		if (r < 0)
 			return r;
@@ -77,9 +77,9 @@ static int find_writer(struct asking *a, uint64_t until_ms)
 				a->err, -EROFS,
 				"this member hears from no writer of its cluster, or still copies "
 				"what it lacks: `protofs cluster status` says more");
-		wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + LOOK_MS);
+		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	}
-	a->writer = *writer;
+	a->leader = *leader;
 	a->term = cluster->core.state.term;
 	return check_wanted(a);
 }
@@ -98,7 +98,7 @@ static bool has_copy(struct cluster *cluster, const struct request *request,
 	return root.seq >= answer->newest;
 }
 
-static int wait_for_copy(const struct asking *a, const struct request *request,
+static int wait_for_copy(const struct forwarding *a, const struct request *request,
 			 const struct answer *answer)
 {
 	const uint64_t until_ms = clock_now_ms() + COPY_WAIT_MS;
@@ -113,62 +113,63 @@ static int wait_for_copy(const struct asking *a, const struct request *request,
 				"copy of it: is its disk full?");
 		if (r < 0)
 			break;
-		wait_until(&a->cluster->copied, &a->cluster->lock, clock_now_ms() + LOOK_MS);
+		wait_until(&a->cluster->replicated, &a->cluster->lock, clock_now_ms() + POLL_MS);
 	}
 	return r;
 }
 
-static int take_line(const struct asking *a, struct line **ret)
+static int take_connection(const struct forwarding *a, struct forward_connection **ret)
 {
 	struct cluster *cluster = a->cluster;
 	int r;
 
 	while ((r = check_still(a)) == 0) {
-		for (*ret = cluster->lines; *ret < cluster->lines + LINES_MAX; ++*ret)
+		for (*ret = cluster->pool; *ret < cluster->pool + POOL_SIZE; ++*ret)
 			if (!(*ret)->taken) {
 				(*ret)->taken = true;
 				return 0;
 			}
-		wait_until(&cluster->line_free, &cluster->lock, clock_now_ms() + LOOK_MS);
+		wait_until(&cluster->pool_free, &cluster->lock, clock_now_ms() + POLL_MS);
 	}
 	return r;
 }
 
 /* ---- With a connection, and without LOCK ----------------------------------------------------- */
 
-static void hang_up(struct line *line)
+static void disconnect(struct forward_connection *connection)
 {
-	if (line->link)
-		line->link->ops->free(line->link);
-	line->link = NULL;
+	if (connection->link)
+		connection->link->ops->free(connection->link);
+	connection->link = NULL;
 }
 
 /* -EREMCHG: the leader is unreachable, and nothing was sent. */
-static int connect_line(const struct asking *a, struct line *line)
+static int ensure_connected(const struct forwarding *a, struct forward_connection *connection)
 {
 	const struct net *net = &a->cluster->net;
 	CLEANUP(buf_done) struct buf bytes = {.max = 0};
 	uint8_t type;
 
 	/* An idle connection is readable only if it was closed. */
-	if (line->link &&
-	    (line->term != a->term || clock_now_ms() > line->used_ms + LINE_IDLE_MAX_MS ||
-	     line->link->ops->receive(line->link, 0, &type, &bytes, NULL) != -ETIMEDOUT))
-		hang_up(line);
-	line->term = a->term;
-	if (line->link || net->dial(net->arg, &a->writer, &line->link, NULL) == 0)
+	if (connection->link &&
+	    (connection->term != a->term || clock_now_ms() > connection->used_ms + IDLE_MAX_MS ||
+	     connection->link->ops->receive(connection->link, 0, &type, &bytes, NULL) !=
+		     -ETIMEDOUT))
+		disconnect(connection);
+	connection->term = a->term;
+	if (connection->link || net->dial(net->arg, &a->leader, &connection->link, NULL) == 0)
 		return 0;
-	line->link = NULL;
+	connection->link = NULL;
 	return -EREMCHG;
 }
 
-static int receive_answer(const struct asking *a, struct link *link, struct answer *ret)
+static int receive_answer(const struct forwarding *a, struct link *link, struct answer *ret)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = 2 * sizeof(*ret)};
 	uint8_t type;
 	int r;
 
-	while ((r = link->ops->receive(link, LOOK_MS, &type, &bytes, NULL)) == -ETIMEDOUT) {
+	while ((r = link->ops->receive(link, POLL_MS, &type, &bytes, NULL)) == -ETIMEDOUT) {
 		(void)pthread_mutex_lock(&a->cluster->lock);
 		r = check_still(a);
 		(void)pthread_mutex_unlock(&a->cluster->lock);
@@ -177,53 +178,53 @@ static int receive_answer(const struct asking *a, struct link *link, struct answ
 	}
 	if (r == 0)
 		r = answer_read(type, buf_slice(&bytes), ret);
-	return r < 0 ? writer_lost(a) : 0;
+	return r < 0 ? leader_lost(a) : 0;
 }
 
 /* ---- Under LOCK, which is released during I/O ------------------------------------------------ */
 
 /* -EREMCHG: the request had no effect, and can be retried. */
-static int exchange(const struct asking *a, struct line *line, const struct request *request,
-		    struct answer *ret)
+static int exchange(const struct forwarding *a, struct forward_connection *connection,
+		    const struct request *request, struct answer *ret)
 {
 	(void)pthread_mutex_unlock(&a->cluster->lock);
-	int r = connect_line(a, line);
+	int r = ensure_connected(a, connection);
 	if (r == 0)
-		r = request_send(line->link, request, NULL) < 0
-			    ? writer_lost(a)
-			    : receive_answer(a, line->link, ret);
+		r = request_send(connection->link, request, NULL) < 0
+			    ? leader_lost(a)
+			    : receive_answer(a, connection->link, ret);
 	if (r < 0)
-		hang_up(line);
-	line->used_ms = clock_now_ms();
+		disconnect(connection);
+	connection->used_ms = clock_now_ms();
 	(void)pthread_mutex_lock(&a->cluster->lock);
 	if (r == 0 && ret->result.code == -EREMCHG)
 		return -EREMCHG;
 	return r < 0 ? r : wait_for_copy(a, request, ret);
 }
 
-static int ask_once(struct asking *a, const struct request *request, uint64_t until_ms,
+static int ask_once(struct forwarding *a, const struct request *request, uint64_t until_ms,
 		    struct answer *ret)
 {
-	struct line *line;
+	struct forward_connection *connection;
 
-	int r = find_writer(a, until_ms);
+	int r = find_leader(a, until_ms);
 	if (r == 0)
-		r = take_line(a, &line);
+		r = take_connection(a, &connection);
 	if (r != 0)
 		return r;
-	r = exchange(a, line, request, ret);
-	line->taken = false;
-	(void)pthread_cond_signal(&a->cluster->line_free);
+	r = exchange(a, connection, request, ret);
+	connection->taken = false;
+	(void)pthread_cond_signal(&a->cluster->pool_free);
 	return r;
 }
 
 /* ---- Entry points ---------------------------------------------------------------------------- */
 
-int cluster_ask(struct cluster *cluster, const struct request *request,
-		const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err)
+int cluster_forward(struct cluster *cluster, const struct request *request,
+		    const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err)
 {
-	struct asking a = {.cluster = cluster, .caller = caller, .err = err};
-	const uint64_t until_ms = clock_now_ms() + WRITER_WAIT_MS;
+	struct forwarding a = {.cluster = cluster, .caller = caller, .err = err};
+	const uint64_t until_ms = clock_now_ms() + LEADER_WAIT_MS;
 	struct answer answer = {.newest = 0};
 	int r;
 
@@ -231,13 +232,13 @@ int cluster_ask(struct cluster *cluster, const struct request *request,
 	/* Retry: the leader may have just died, or may still be opening its store. */
 	while ((r = ask_once(&a, request, until_ms, &answer)) == -EREMCHG &&
 	       clock_now_ms() < until_ms)
-		wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + LOOK_MS);
+		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (r == -EREMCHG)
 		return reterr_set(
 			err, -EROFS,
 			"this member cannot reach the writer of its cluster, member %u at %s",
-			a.writer.node, a.writer.address);
+			a.leader.node, a.leader.address);
 	*ret_seq = answer.published;
 	if (r == 0 && answer.result.text[0] != '\0')
 		return reterr_set(err, answer.result.code, "%s", answer.result.text);
@@ -245,29 +246,29 @@ int cluster_ask(struct cluster *cluster, const struct request *request,
 }
 
 /* Under LOCK. Succeeds without a leader: readers must not block, and publishing is a CAS. */
-static int lock_once(struct asking *a, bool wait)
+static int lock_once(struct forwarding *a, bool wait)
 {
 	struct cluster *cluster = a->cluster;
 	const struct request request = {.kind = wait ? REQUEST_LOCK : REQUEST_TRY_LOCK};
 	struct answer answer = {.newest = 0};
 
-	if (cluster->attached_role == CLUSTER_WRITES) {
+	if (cluster->attached_role == CLUSTER_LEADER) {
 		int r = check_wanted(a);
 		return r < 0 ? r
 			     : root_lock_take(cluster, &cluster->locker, wait ? LOCK_TURN_MS : 0);
 	}
-	int r = find_writer(a, 0);
+	int r = find_leader(a, 0);
 	if (r == 0)
-		r = exchange(a, &cluster->lock_line, &request, &answer);
+		r = exchange(a, &cluster->lock_connection, &request, &answer);
 	if (r == 0)
 		return answer.result.code == -EAGAIN ? -EAGAIN : 0;
-	hang_up(&cluster->lock_line);
+	disconnect(&cluster->lock_connection);
 	return check_wanted(a);
 }
 
 int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller *caller)
 {
-	struct asking a = {.cluster = cluster, .caller = caller};
+	struct forwarding a = {.cluster = cluster, .caller = caller};
 	int r;
 
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -281,19 +282,19 @@ int cluster_lock(struct cluster *cluster, bool wait, const struct remote_caller 
 void cluster_unlock(struct cluster *cluster)
 {
 	const struct request request = {.kind = REQUEST_UNLOCK};
-	struct line *line = &cluster->lock_line;
+	struct forward_connection *connection = &cluster->lock_connection;
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	root_lock_give(cluster, &cluster->locker);
+	root_lock_release(cluster, &cluster->locker);
 	(void)pthread_mutex_unlock(&cluster->lock);
-	if (line->link && request_send(line->link, &request, NULL) < 0)
-		hang_up(line);
+	if (connection->link && request_send(connection->link, &request, NULL) < 0)
+		disconnect(connection);
 }
 
-void asking_end(struct cluster *cluster)
+void forward_close(struct cluster *cluster)
 {
-	for (unsigned i = 0; i < LINES_MAX; i++)
-		hang_up(&cluster->lines[i]);
-	hang_up(&cluster->lock_line);
-	root_lock_give(cluster, &cluster->locker);
+	for (unsigned i = 0; i < POOL_SIZE; i++)
+		disconnect(&cluster->pool[i]);
+	disconnect(&cluster->lock_connection);
+	root_lock_release(cluster, &cluster->locker);
 }

@@ -29,7 +29,7 @@ static bool is_heard(struct cluster *cluster, uint32_t node)
 	const struct peer *peer = core_peer(&cluster->core, node);
 
 	return node == cluster->identity.node ||
-	       (peer && peer->phase != PEER_AWAY &&
+	       (peer && peer->phase != PEER_DISCONNECTED &&
 		clock_now_ms() < peer->heard_ms + HOLDER_SILENCE_MS);
 }
 
@@ -59,7 +59,7 @@ int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait
 	return -EAGAIN;
 }
 
-void root_lock_give(struct cluster *cluster, const struct locker *locker)
+void root_lock_release(struct cluster *cluster, const struct locker *locker)
 {
 	leave_queue(cluster, locker);
 }
@@ -72,11 +72,11 @@ static bool is_over(void *arg)
 }
 
 /* Under LOCK. A removed member's certificate stays valid, so check the configuration. */
-static int check_asker(struct cluster *cluster, uint32_t node, struct reterr *err)
+static int check_forwarder(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
-	if (!member_list_find(&cluster->core.state.list, node))
+	if (!cluster_config_find(&cluster->core.state.config, node))
 		return reterr_set(err, -EACCES, "this member was removed from its cluster");
-	if (is_over(cluster) || cluster->core.phase != CORE_LEADS)
+	if (is_over(cluster) || cluster->core.phase != CORE_LEADER)
 		return reterr_set(err, -EREMCHG, "member %u does not write now",
 				  cluster->identity.node);
 	return 0;
@@ -112,7 +112,7 @@ static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 		cluster->source->ops->root(cluster->source, &root);
 	if (peer && peer->root_sent < root.seq) {
 		core_want_root(&cluster->core);
-		callers_wake(cluster);
+		peer_clients_wake(cluster);
 	}
 	return root.seq;
 }
@@ -123,9 +123,9 @@ static int serve_one(struct cluster *cluster, struct link *link, struct locker *
 	struct answer answer = {.newest = 0};
 
 	(void)pthread_mutex_lock(&cluster->lock);
-	int r = check_asker(cluster, link->peer, &answer.result);
+	int r = check_forwarder(cluster, link->peer, &answer.result);
 	if (request->kind == REQUEST_UNLOCK)
-		root_lock_give(cluster, locker);
+		root_lock_release(cluster, locker);
 	else if (r == 0 && request->kind >= REQUEST_LOCK)
 		r = root_lock_take(cluster, locker,
 				   request->kind == REQUEST_LOCK ? LOCK_TURN_MS : 0);
@@ -153,7 +153,7 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 	uint8_t type = FRAME_REQUEST;
 	struct request request;
 
-	int r = atomic_fetch_add(&cluster->askers_served, 1) < ASKERS_SERVED_MAX ? 0 : -EBUSY;
+	int r = atomic_fetch_add(&cluster->forwarders, 1) < FORWARDERS_MAX ? 0 : -EBUSY;
 	while (r == 0 && request_read(type, buf_slice(bytes), &request) == 0) {
 		r = serve_one(cluster, link, &locker, &request);
 		if (r < 0)
@@ -162,8 +162,8 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 			r = link->ops->receive(link, LINK_SILENCE_MS, &type, bytes, NULL);
 		while (r == -ETIMEDOUT && holds(cluster, &locker));
 	}
-	atomic_fetch_sub(&cluster->askers_served, 1);
+	atomic_fetch_sub(&cluster->forwarders, 1);
 	(void)pthread_mutex_lock(&cluster->lock);
-	root_lock_give(cluster, &locker);
+	root_lock_release(cluster, &locker);
 	(void)pthread_mutex_unlock(&cluster->lock);
 }

@@ -32,21 +32,21 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 }
 
 /* The tail of HELLO: the hash of the cloud URL, if there is one. */
-static struct slice cloud_of(const struct cluster *cluster, struct hash *room)
+static struct slice cloud_of(const struct cluster *cluster, struct hash *hash)
 {
 	const char *url = cluster->options.cloud;
 
 	if (url)
-		*room = hash_of(url, strlen(url));
-	return (struct slice){.data = (const uint8_t *)room, .size = url ? sizeof(*room) : 0};
+		*hash = hash_of(url, strlen(url));
+	return (struct slice){.data = (const uint8_t *)hash, .size = url ? sizeof(*hash) : 0};
 }
 
 /* A mismatch is only reported: replication is unaffected. */
 static void compare_clouds(struct cluster *cluster, const struct link *link, struct slice theirs)
 {
 	struct reterr why;
-	struct hash room;
-	const struct slice ours = cloud_of(cluster, &room);
+	struct hash hash;
+	const struct slice ours = cloud_of(cluster, &hash);
 
 	if (ours.size == theirs.size &&
 	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0))
@@ -59,15 +59,15 @@ static void compare_clouds(struct cluster *cluster, const struct link *link, str
 	cluster_report(cluster, &why);
 }
 
-static int say_hello(const struct cluster *cluster, struct link *link, struct reterr *err)
+static int send_hello(const struct cluster *cluster, struct link *link, struct reterr *err)
 {
 	const struct message hello = {.type = MESSAGE_HELLO,
 				      .from = MESSAGE_VERSION_OLDEST,
 				      .to = MESSAGE_VERSION + 1,
 				      .uuid = cluster->identity.cluster};
-	struct hash room;
+	struct hash hash;
 
-	return frame_send(link, &hello, cloud_of(cluster, &room), err);
+	return frame_send(link, &hello, cloud_of(cluster, &hash), err);
 }
 
 static int check_hello(struct cluster *cluster, struct link *link, const struct message *hello,
@@ -86,17 +86,17 @@ static int check_hello(struct cluster *cluster, struct link *link, const struct 
 	return 0;
 }
 
-int frame_greet(struct cluster *cluster, struct link *link, const struct message *first,
-		struct reterr *err)
+int frame_handshake(struct cluster *cluster, struct link *link, const struct message *first,
+		    struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct message hello;
 
 	if (first) {
 		int r = check_hello(cluster, link, first, err);
-		return r < 0 ? r : say_hello(cluster, link, err);
+		return r < 0 ? r : send_hello(cluster, link, err);
 	}
-	int r = say_hello(cluster, link, err);
+	int r = send_hello(cluster, link, err);
 	if (r == 0)
 		r = frame_receive(link, LINK_SILENCE_MS, &bytes, &hello, err);
 	return r < 0 ? r : check_hello(cluster, link, &hello, err);

@@ -6,8 +6,8 @@
 #include "cluster/running.h"
 
 /* The arguments of the thread that receives replies. */
-struct hearer {
-	struct caller *caller;
+struct receiver {
+	struct peer_client *client;
 	struct link *link;
 	uint32_t node;
 };
@@ -18,117 +18,118 @@ static int send_message(void *arg, const struct message *message, struct slice t
 	return frame_send(arg, message, tail, err);
 }
 
-static struct talk talk_of(struct cluster *cluster, struct link *link, uint32_t node)
+static struct handler handler_of(struct cluster *cluster, struct link *link, uint32_t node)
 {
-	return (struct talk){.core = &cluster->core,
-			     .lock = &cluster->lock,
-			     .peer = node,
-			     .send = send_message,
-			     .send_arg = link};
+	return (struct handler){.core = &cluster->core,
+				.lock = &cluster->lock,
+				.peer = node,
+				.send = send_message,
+				.send_arg = link};
 }
 
 /* ---- Receiving ------------------------------------------------------------------------------- */
 
-static int hear(struct hearer *hearer, const struct message *message, struct reterr *err)
+static int handle_reply(struct receiver *receiver, const struct message *message,
+			struct reterr *err)
 {
-	struct cluster *cluster = hearer->caller->cluster;
-	struct talk talk = talk_of(cluster, hearer->link, hearer->node);
+	struct cluster *cluster = receiver->client->cluster;
+	struct handler handler = handler_of(cluster, receiver->link, receiver->node);
 	bool copies = message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS;
-	struct store_use store = {0};
+	struct store_pin store = {0};
 
 	if (copies) {
-		(void)pthread_mutex_lock(&cluster->taking);
-		cluster_use_store(cluster, &store);
+		(void)pthread_mutex_lock(&cluster->sink_lock);
+		cluster_pin_store(cluster, &store);
 	}
-	int r = talk_answered(&talk, store.source, store.sink, message, clock_now_ms(), err);
+	int r = handler_reply(&handler, store.source, store.sink, message, clock_now_ms(), err);
 	if (copies) {
-		cluster_leave_store(cluster, &store);
-		(void)pthread_mutex_unlock(&cluster->taking);
+		cluster_unpin_store(cluster, &store);
+		(void)pthread_mutex_unlock(&cluster->sink_lock);
 	}
 	(void)pthread_mutex_lock(&cluster->lock);
-	struct sleeper *safe = keeper_take_finished(cluster);
-	cluster_moved(cluster);
-	bool sends = message->type != MESSAGE_DONE || core_has_work(&cluster->core, hearer->node);
+	struct sleeper *safe = barrier_take_finished(cluster);
+	cluster_wake_threads(cluster);
+	bool sends = message->type != MESSAGE_ACK || core_has_work(&cluster->core, receiver->node);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (sends)
-		(void)pthread_cond_signal(&hearer->caller->wake);
+		(void)pthread_cond_signal(&receiver->client->wake);
 	sleepers_wake(safe);
 	return r;
 }
 
-static void *hear_all(void *arg)
+static void *run_receiver(void *arg)
 {
-	struct hearer *hearer = arg;
+	struct receiver *receiver = arg;
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct message message;
 	struct reterr err = {0};
 	int r = 0;
 
 	while (r == 0) {
-		r = frame_receive(hearer->link, LINK_SILENCE_MS, &bytes, &message, &err);
+		r = frame_receive(receiver->link, LINK_SILENCE_MS, &bytes, &message, &err);
 		if (r == 0)
-			r = hear(hearer, &message, &err);
+			r = handle_reply(receiver, &message, &err);
 	}
-	cluster_lost(hearer->caller->cluster, hearer->link, r, &err);
-	hearer->link->ops->shut(hearer->link);
-	(void)pthread_mutex_lock(&hearer->caller->cluster->lock);
-	hearer->caller->lost = true;
-	(void)pthread_cond_signal(&hearer->caller->wake);
-	(void)pthread_mutex_unlock(&hearer->caller->cluster->lock);
+	cluster_lost(receiver->client->cluster, receiver->link, r, &err);
+	receiver->link->ops->shut(receiver->link);
+	(void)pthread_mutex_lock(&receiver->client->cluster->lock);
+	receiver->client->lost = true;
+	(void)pthread_cond_signal(&receiver->client->wake);
+	(void)pthread_mutex_unlock(&receiver->client->cluster->lock);
 	return NULL;
 }
 
 /* ---- Sending --------------------------------------------------------------------------------- */
 
 /* Under LOCK, which is released during I/O. */
-static int do_step(struct caller *caller, struct talk *talk, const struct core_step *step,
-		   struct buf *tail, struct reterr *err)
+static int do_step(struct peer_client *client, struct handler *handler,
+		   const struct core_step *step, struct buf *tail, struct reterr *err)
 {
-	struct cluster *cluster = caller->cluster;
-	struct store_use store = {0};
+	struct cluster *cluster = client->cluster;
+	struct store_pin store = {0};
 	bool reads = step->action != CORE_SEND;
 
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (reads)
-		cluster_use_store(cluster, &store);
-	int r = talk_step(talk, store.source, step, tail, err);
+		cluster_pin_store(cluster, &store);
+	int r = handler_step(handler, store.source, step, tail, err);
 	if (reads)
-		cluster_leave_store(cluster, &store);
+		cluster_unpin_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);
 	return r;
 }
 
 /* Under LOCK. Runs until the connection fails or is no longer needed. */
-static void send_all(struct caller *caller, struct link *link, uint32_t node)
+static void send_all(struct peer_client *client, struct link *link, uint32_t node)
 {
-	struct cluster *cluster = caller->cluster;
-	struct talk talk = talk_of(cluster, link, node);
-	CLEANUP(buf_done) struct buf tail = {.max = CORE_PIECE_MAX};
+	struct cluster *cluster = client->cluster;
+	struct handler handler = handler_of(cluster, link, node);
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_CHUNK_MAX};
 	struct reterr err = {0};
 	int r = 0;
 
 	core_connected(&cluster->core, node, link->version, clock_now_ms());
-	while (r == 0 && !cluster->closing && cluster->core.peers[caller->slot].node == node) {
+	while (r == 0 && !cluster->closing && cluster->core.peers[client->slot].node == node) {
 		struct core_step step;
 		core_next(&cluster->core, node, clock_now_ms(), &step);
 		if (step.action == CORE_CLOSE)
 			break;
 		if (step.action == CORE_WAIT)
-			wait_until(&caller->wake, &cluster->lock, step.until_ms);
+			wait_until(&client->wake, &cluster->lock, step.until_ms);
 		else
-			r = do_step(caller, &talk, &step, &tail, &err);
-		if (caller->lost)
+			r = do_step(client, &handler, &step, &tail, &err);
+		if (client->lost)
 			r = -EPIPE;
 	}
 	core_disconnected(&cluster->core, node);
-	cluster_moved(cluster);
+	cluster_wake_threads(cluster);
 	cluster_lost(cluster, link, r, &err);
 }
 
 /* Under LOCK, which is released while dialing. Sets client->link. */
-static int dial(struct caller *caller, const struct member *member)
+static int dial(struct peer_client *client, const struct member *member)
 {
-	struct cluster *cluster = caller->cluster;
+	struct cluster *cluster = client->cluster;
 	struct reterr err = {0};
 	struct link *link;
 
@@ -136,12 +137,12 @@ static int dial(struct caller *caller, const struct member *member)
 	int r = cluster->net.dial(cluster->net.arg, member, &link, &err);
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (r == 0) {
-		caller->link = link;
-		caller->lost = false;
+		client->link = link;
+		client->lost = false;
 		if (cluster->closing)
 			link->ops->shut(link);
 		(void)pthread_mutex_unlock(&cluster->lock);
-		r = frame_greet(cluster, link, NULL, &err);
+		r = frame_handshake(cluster, link, NULL, &err);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
 	if (r == -EACCES || r == -EPROTO) /* plain unreachability shows in the status */
@@ -150,68 +151,68 @@ static int dial(struct caller *caller, const struct member *member)
 }
 
 /* Under LOCK. */
-static void hang_up(struct caller *caller)
+static void disconnect(struct peer_client *client)
 {
-	struct link *link = caller->link;
+	struct link *link = client->link;
 
-	caller->link = NULL;
+	client->link = NULL;
 	if (link)
 		link->ops->free(link);
 }
 
 /* Under LOCK. */
-static int talk_with(struct caller *caller, const struct member *member)
+static int run_connection(struct peer_client *client, const struct member *member)
 {
-	struct cluster *cluster = caller->cluster;
+	struct cluster *cluster = client->cluster;
 	pthread_t thread;
 
-	int r = dial(caller, member);
-	struct hearer hearer = {.caller = caller, .link = caller->link, .node = member->node};
+	int r = dial(client, member);
+	struct receiver receiver = {.client = client, .link = client->link, .node = member->node};
 	if (r == 0)
-		r = -pthread_create(&thread, NULL, hear_all, &hearer);
+		r = -pthread_create(&thread, NULL, run_receiver, &receiver);
 	if (r == 0) {
-		send_all(caller, hearer.link, member->node);
+		send_all(client, receiver.link, member->node);
 		(void)pthread_mutex_unlock(&cluster->lock);
-		hearer.link->ops->shut(hearer.link);
+		receiver.link->ops->shut(receiver.link);
 		(void)pthread_join(thread, NULL);
 		(void)pthread_mutex_lock(&cluster->lock);
 	}
-	hang_up(caller);
+	disconnect(client);
 	return r;
 }
 
 /* Under LOCK. Runs one connection, and backs off exponentially after a failure. */
-static void call(struct caller *caller, const struct member *member, uint64_t *pause_ms)
+static void call(struct peer_client *client, const struct member *member, uint64_t *pause_ms)
 {
-	struct cluster *cluster = caller->cluster;
+	struct cluster *cluster = client->cluster;
 	uint64_t began_ms = clock_now_ms();
 
-	int r = talk_with(caller, member);
-	if (r == 0 && !caller->lost)
+	int r = run_connection(client, member);
+	if (r == 0 && !client->lost)
 		return;
 	if (r == 0 && clock_now_ms() - began_ms > DIAL_PAUSE_MAX_MS)
 		*pause_ms = DIAL_PAUSE_MS;
 	if (!cluster->closing)
-		wait_until(&caller->pause, &cluster->lock, clock_now_ms() + *pause_ms);
+		wait_until(&client->pause, &cluster->lock, clock_now_ms() + *pause_ms);
 	*pause_ms = 2 * *pause_ms < DIAL_PAUSE_MAX_MS ? 2 * *pause_ms : DIAL_PAUSE_MAX_MS;
 }
 
-static void *call_all(void *arg)
+static void *run_client(void *arg)
 {
-	struct caller *caller = arg;
-	struct cluster *cluster = caller->cluster;
+	struct peer_client *client = arg;
+	struct cluster *cluster = client->cluster;
 	uint64_t pause_ms = DIAL_PAUSE_MS;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
-		uint32_t node = cluster->core.peers[caller->slot].node;
-		const struct member *found = member_list_find(&cluster->core.state.list, node);
+		uint32_t node = cluster->core.peers[client->slot].node;
+		const struct member *found = cluster_config_find(&cluster->core.state.config, node);
 		if (found && core_wants(&cluster->core, node)) {
 			struct member member = *found;
-			call(caller, &member, &pause_ms);
+			call(client, &member, &pause_ms);
 		} else {
 			pause_ms = DIAL_PAUSE_MS;
-			wait_until(&caller->wake, &cluster->lock, UINT64_MAX);
+			wait_until(&client->wake, &cluster->lock, UINT64_MAX);
 		}
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
@@ -220,37 +221,37 @@ static void *call_all(void *arg)
 
 /* ---- Threads --------------------------------------------------------------------------------- */
 
-int callers_start(struct cluster *cluster)
+int peer_clients_start(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		struct caller *caller = &cluster->callers[i];
-		int r = -pthread_create(&caller->thread, NULL, call_all, caller);
+		struct peer_client *client = &cluster->clients[i];
+		int r = -pthread_create(&client->thread, NULL, run_client, client);
 		if (r < 0)
 			return r;
-		caller->runs = true;
+		client->runs = true;
 	}
 	return 0;
 }
 
-void callers_wake(struct cluster *cluster)
+void peer_clients_wake(struct cluster *cluster)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (core_has_work(&cluster->core, cluster->core.peers[i].node))
-			(void)pthread_cond_signal(&cluster->callers[i].wake);
+			(void)pthread_cond_signal(&cluster->clients[i].wake);
 }
 
-void callers_stop(struct cluster *cluster)
+void peer_clients_stop(struct cluster *cluster)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		struct caller *caller = &cluster->callers[i];
-		if (caller->link)
-			caller->link->ops->shut(caller->link);
-		(void)pthread_cond_broadcast(&caller->wake);
-		(void)pthread_cond_broadcast(&caller->pause);
+		struct peer_client *client = &cluster->clients[i];
+		if (client->link)
+			client->link->ops->shut(client->link);
+		(void)pthread_cond_broadcast(&client->wake);
+		(void)pthread_cond_broadcast(&client->pause);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (cluster->callers[i].runs)
-			(void)pthread_join(cluster->callers[i].thread, NULL);
+		if (cluster->clients[i].runs)
+			(void)pthread_join(cluster->clients[i].thread, NULL);
 }

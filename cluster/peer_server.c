@@ -11,7 +11,7 @@ enum { FIRST_FRAME_MS = 10000 };
 static int send_message(void *arg, const struct message *message, struct slice tail,
 			struct reterr *err)
 {
-	struct answerer *a = arg;
+	struct peer_server *a = arg;
 
 	(void)pthread_mutex_lock(&a->sending);
 	int r = frame_send(a->link, message, tail, err);
@@ -19,27 +19,28 @@ static int send_message(void *arg, const struct message *message, struct slice t
 	return r;
 }
 
-static struct talk talk_of(struct answerer *a)
+static struct handler handler_of(struct peer_server *a)
 {
-	return (struct talk){.core = &a->cluster->core,
-			     .lock = &a->cluster->lock,
-			     .peer = a->link->peer,
-			     .connection = a->number,
-			     .send = send_message,
-			     .send_arg = a};
+	return (struct handler){.core = &a->cluster->core,
+				.lock = &a->cluster->lock,
+				.peer = a->link->peer,
+				.connection = a->number,
+				.send = send_message,
+				.send_arg = a};
 }
 
 /* ---- Flushing -------------------------------------------------------------------------------- */
 
-static int flush(struct answerer *a, uint64_t mark)
+static int flush(struct peer_server *a, uint64_t barrier)
 {
-	struct talk talk = talk_of(a);
-	struct store_use store;
+	struct handler handler = handler_of(a);
+	struct store_pin store;
 	struct reterr err = {0};
 
-	cluster_use_store(a->cluster, &store);
-	int r = store.sink ? talk_mark(&talk, store.sink, mark, clock_now_ms(), &err) : -ESTALE;
-	cluster_leave_store(a->cluster, &store);
+	cluster_pin_store(a->cluster, &store);
+	int r = store.sink ? handler_flush(&handler, store.sink, barrier, clock_now_ms(), &err)
+			   : -ESTALE;
+	cluster_unpin_store(a->cluster, &store);
 	cluster_lost(a->cluster, a->link, r, &err);
 	return r;
 }
@@ -47,21 +48,21 @@ static int flush(struct answerer *a, uint64_t mark)
 /* Group commit: barriers that arrive during a flush share the next one. */
 static void *flush_all(void *arg)
 {
-	struct answerer *a = arg;
+	struct peer_server *a = arg;
 	pthread_mutex_t *lock = &a->cluster->lock;
 	int r = 0;
 
 	(void)pthread_mutex_lock(lock);
 	while (r == 0 && !a->ends) {
-		uint64_t mark = a->mark;
-		if (mark == a->marked) {
+		uint64_t barrier = a->barrier;
+		if (barrier == a->acked) {
 			wait_until(&a->wake, lock, UINT64_MAX);
 			continue;
 		}
 		(void)pthread_mutex_unlock(lock);
-		r = flush(a, mark);
+		r = flush(a, barrier);
 		(void)pthread_mutex_lock(lock);
-		a->marked = mark;
+		a->acked = barrier;
 	}
 	(void)pthread_mutex_unlock(lock);
 	if (r < 0)
@@ -69,7 +70,7 @@ static void *flush_all(void *arg)
 	return NULL;
 }
 
-static int set_mark(struct answerer *a, uint64_t mark)
+static int set_barrier(struct peer_server *a, uint64_t barrier)
 {
 	int r = 0;
 
@@ -78,7 +79,7 @@ static int set_mark(struct answerer *a, uint64_t mark)
 		r = -pthread_create(&a->flusher, NULL, flush_all, a);
 		a->flushes = r == 0;
 	}
-	a->mark = mark;
+	a->barrier = barrier;
 	(void)pthread_cond_signal(&a->wake);
 	(void)pthread_mutex_unlock(&a->cluster->lock);
 	return r;
@@ -89,52 +90,53 @@ static int set_mark(struct answerer *a, uint64_t mark)
 /* Votes and heartbeats must not wait for another thread's use of the store. */
 static bool needs_store(uint8_t type)
 {
-	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_SUCCEED;
+	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_TIMEOUT_NOW;
 }
 
 static bool is_copy(uint8_t type)
 {
-	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_CUT ||
-	       type == MESSAGE_GONE;
+	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_TRUNCATE ||
+	       type == MESSAGE_DELETE;
 }
 
-static int answer(struct answerer *a, const struct message *message, struct reterr *err)
+static int answer(struct peer_server *a, const struct message *message, struct reterr *err)
 {
 	struct cluster *cluster = a->cluster;
-	struct talk talk = talk_of(a);
-	struct store_use store = {0};
+	struct handler handler = handler_of(a);
+	struct store_pin store = {0};
 	bool stores = needs_store(message->type);
-	uint64_t mark;
+	uint64_t barrier;
 
 	if (stores) {
-		(void)pthread_mutex_lock(&cluster->taking);
-		cluster_use_store(cluster, &store);
+		(void)pthread_mutex_lock(&cluster->sink_lock);
+		cluster_pin_store(cluster, &store);
 	}
-	int r = talk_answer(&talk, store.source, store.sink, message, clock_now_ms(), &mark, err);
+	int r = handler_request(&handler, store.source, store.sink, message, clock_now_ms(),
+				&barrier, err);
 	if (stores) {
-		cluster_leave_store(cluster, &store);
-		(void)pthread_mutex_unlock(&cluster->taking);
+		cluster_unpin_store(cluster, &store);
+		(void)pthread_mutex_unlock(&cluster->sink_lock);
 	}
-	if (r == 0 && mark != 0)
-		r = set_mark(a, mark);
+	if (r == 0 && barrier != 0)
+		r = set_barrier(a, barrier);
 	if (r == 0 && is_copy(message->type)) {
 		(void)pthread_mutex_lock(&cluster->lock);
-		(void)pthread_cond_broadcast(&cluster->copied);
+		(void)pthread_cond_broadcast(&cluster->replicated);
 		(void)pthread_mutex_unlock(&cluster->lock);
-		if (cluster->options.copied)
-			cluster->options.copied(cluster->options.arg);
+		if (cluster->options.replicated)
+			cluster->options.replicated(cluster->options.arg);
 	}
 	if (message->type == MESSAGE_VOTE || message->type == MESSAGE_LEAD ||
-	    message->type == MESSAGE_SUCCEED) {
+	    message->type == MESSAGE_TIMEOUT_NOW) {
 		(void)pthread_mutex_lock(&cluster->lock);
-		cluster_moved(cluster);
+		cluster_wake_threads(cluster);
 		(void)pthread_mutex_unlock(&cluster->lock);
 	}
 	return r;
 }
 
 /* The first frame selects the service: forwarding, repair read, administration or consensus. */
-static int greet(struct answerer *a, struct buf *bytes, struct reterr *err)
+static int greet(struct peer_server *a, struct buf *bytes, struct reterr *err)
 {
 	struct message hello;
 	uint8_t type;
@@ -156,12 +158,12 @@ static int greet(struct answerer *a, struct buf *bytes, struct reterr *err)
 		(void)net->serve(net->arg, a->cluster, a->link, type, payload);
 	if (a->link->peer == 0 || message_read(type, payload, &hello) < 0)
 		return -EPIPE;
-	return frame_greet(a->cluster, a->link, &hello, err);
+	return frame_handshake(a->cluster, a->link, &hello, err);
 }
 
-static void *answer_all(void *arg)
+static void *run_server(void *arg)
 {
-	struct answerer *a = arg;
+	struct peer_server *a = arg;
 	struct cluster *cluster = a->cluster;
 	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
 	struct reterr err = {0};
@@ -189,7 +191,7 @@ static void *answer_all(void *arg)
 
 /* ---- Threads --------------------------------------------------------------------------------- */
 
-static void free_answerer(struct answerer *a)
+static void free_server(struct peer_server *a)
 {
 	a->link->ops->free(a->link);
 	(void)pthread_mutex_destroy(&a->sending);
@@ -201,28 +203,28 @@ static void free_answerer(struct answerer *a)
 static void reap(struct cluster *cluster, bool all)
 {
 	(void)pthread_mutex_lock(&cluster->lock);
-	for (struct answerer **next = &cluster->answerers; *next;) {
-		struct answerer *a = *next;
+	for (struct peer_server **next = &cluster->servers; *next;) {
+		struct peer_server *a = *next;
 		if (!all && !a->ended) {
 			next = &a->next;
 			continue;
 		}
 		*next = a->next;
-		cluster->answerer_count--;
+		cluster->server_count--;
 		a->link->ops->shut(a->link);
 		(void)pthread_mutex_unlock(&cluster->lock);
 		(void)pthread_join(a->thread, NULL);
-		free_answerer(a);
+		free_server(a);
 		(void)pthread_mutex_lock(&cluster->lock);
-		next = &cluster->answerers;
+		next = &cluster->servers;
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 }
 
 /* Takes ownership of LINK. */
-static int add_answerer(struct cluster *cluster, struct link *link)
+static int add_server(struct cluster *cluster, struct link *link)
 {
-	struct answerer *a = calloc(1, sizeof(*a));
+	struct peer_server *a = calloc(1, sizeof(*a));
 
 	if (!a) {
 		link->ops->free(link);
@@ -234,17 +236,17 @@ static int add_answerer(struct cluster *cluster, struct link *link)
 	cond_init_monotonic(&a->wake);
 	(void)pthread_mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
-	int r = cluster->answerer_count < ANSWERERS_MAX && !cluster->closing
-			? -pthread_create(&a->thread, NULL, answer_all, a)
+	int r = cluster->server_count < PEER_SERVERS_MAX && !cluster->closing
+			? -pthread_create(&a->thread, NULL, run_server, a)
 			: -EBUSY;
 	if (r == 0) {
-		a->next = cluster->answerers;
-		cluster->answerers = a;
-		cluster->answerer_count++;
+		a->next = cluster->servers;
+		cluster->servers = a;
+		cluster->server_count++;
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (r < 0)
-		free_answerer(a);
+		free_server(a);
 	return r;
 }
 
@@ -259,14 +261,14 @@ static void *accept_all(void *arg)
 		r = cluster->net.accept(cluster->net.arg, &link, &err);
 		reap(cluster, false);
 		if (r == 0)
-			(void)add_answerer(cluster, link); /* a rejected peer reconnects */
+			(void)add_server(cluster, link); /* a rejected peer reconnects */
 		else if (r != -ECANCELED)
 			cluster_report(cluster, &err);
 	} while (r == 0);
 	return NULL;
 }
 
-int answerers_start(struct cluster *cluster)
+int peer_servers_start(struct cluster *cluster)
 {
 	int r = -pthread_create(&cluster->accepter, NULL, accept_all, cluster);
 
@@ -274,7 +276,7 @@ int answerers_start(struct cluster *cluster)
 	return r;
 }
 
-void answerers_stop(struct cluster *cluster)
+void peer_servers_stop(struct cluster *cluster)
 {
 	cluster->net.shut(cluster->net.arg);
 	if (cluster->accepts)

@@ -7,11 +7,11 @@
 #include "base/le.h"
 
 enum {
-	PLACE_SIZE = 24,
-	REQUEST_BASE = 8 + PLACE_SIZE,
-	REQUEST_FIXED = REQUEST_BASE + 8 + PLACE_SIZE,
+	POSITION_SIZE = 24,
+	REQUEST_BASE = 8 + POSITION_SIZE,
+	REQUEST_FIXED = REQUEST_BASE + 8 + POSITION_SIZE,
 	ANSWER_FIXED = 24,
-	FETCH_FIXED = PLACE_SIZE + 8,
+	FETCH_FIXED = POSITION_SIZE + 8,
 	ERRNO_MAX = 511,
 };
 
@@ -25,13 +25,13 @@ static int send_two(struct link *link, uint8_t type, struct slice fixed, struct 
 	return link->ops->send(link, type, iov, rest.size > 0 ? 2 : 1, err);
 }
 
-static void store_place(uint8_t *to, const struct remote_length *place)
+static void store_position(uint8_t *to, const struct remote_length *position)
 {
-	memcpy(to, place->segment.bytes, sizeof(place->segment.bytes));
-	store_le64(to + sizeof(place->segment.bytes), place->length);
+	memcpy(to, position->segment.bytes, sizeof(position->segment.bytes));
+	store_le64(to + sizeof(position->segment.bytes), position->length);
 }
 
-static void load_place(const uint8_t *from, struct remote_length *ret)
+static void load_position(const uint8_t *from, struct remote_length *ret)
 {
 	memcpy(ret->segment.bytes, from, sizeof(ret->segment.bytes));
 	ret->length = load_le64(from + sizeof(ret->segment.bytes));
@@ -42,9 +42,9 @@ int request_send(struct link *link, const struct request *request, struct reterr
 	uint8_t fixed[REQUEST_FIXED];
 
 	store_le64(fixed, request->kind);
-	store_place(fixed + 8, &request->at);
+	store_position(fixed + 8, &request->at);
 	store_le64(fixed + REQUEST_BASE, request->base_seq);
-	store_place(fixed + REQUEST_BASE + 8, &request->base);
+	store_position(fixed + REQUEST_BASE + 8, &request->base);
 	return send_two(link, FRAME_REQUEST, (struct slice){fixed, sizeof(fixed)}, request->data,
 			err);
 }
@@ -57,9 +57,9 @@ int request_read(uint8_t type, struct slice payload, struct request *ret)
 	    load_le64(fixed.data) >= REQUEST_KINDS || payload.size > REQUEST_DATA_MAX)
 		return -EBADMSG;
 	ret->kind = (enum request_kind)load_le64(fixed.data);
-	load_place(fixed.data + 8, &ret->at);
+	load_position(fixed.data + 8, &ret->at);
 	ret->base_seq = load_le64(fixed.data + REQUEST_BASE);
-	load_place(fixed.data + REQUEST_BASE + 8, &ret->base);
+	load_position(fixed.data + REQUEST_BASE + 8, &ret->base);
 	ret->data = payload;
 	return 0;
 }
@@ -95,24 +95,24 @@ int fetch_send(struct link *link, const struct fetch *fetch, struct reterr *err)
 {
 	uint8_t fixed[FETCH_FIXED];
 
-	store_place(fixed, &(struct remote_length){fetch->segment, fetch->offset});
-	store_le64(fixed + PLACE_SIZE, fetch->size);
+	store_position(fixed, &(struct remote_length){fetch->segment, fetch->offset});
+	store_le64(fixed + POSITION_SIZE, fetch->size);
 	return send_two(link, FRAME_FETCH, (struct slice){fixed, sizeof(fixed)}, (struct slice){0},
 			err);
 }
 
 int fetch_read(struct slice payload, struct fetch *ret)
 {
-	struct remote_length place;
+	struct remote_length position;
 	struct slice fixed;
 
 	if (slice_take(&payload, FETCH_FIXED, &fixed) < 0)
 		return -EBADMSG;
-	const uint64_t size = load_le64(fixed.data + PLACE_SIZE);
+	const uint64_t size = load_le64(fixed.data + POSITION_SIZE);
 	if (size == 0 || size > FETCH_SIZE_MAX)
 		return -EBADMSG;
-	load_place(fixed.data, &place);
+	load_position(fixed.data, &position);
 	*ret = (struct fetch){
-		.segment = place.segment, .offset = place.length, .size = (size_t)size};
+		.segment = position.segment, .offset = position.length, .size = (size_t)size};
 	return 0;
 }

@@ -40,9 +40,9 @@ struct net {
 };
 
 enum {
-	LINES_MAX = 8,          /* concurrent forwarded requests per member */
-	ASKERS_SERVED_MAX = 96, /* forwarding connections on the leader */
-	ANSWERERS_MAX = 64 + ASKERS_SERVED_MAX,
+	POOL_SIZE = 8,       /* concurrent forwarded requests per member */
+	FORWARDERS_MAX = 96, /* forwarding connections on the leader */
+	PEER_SERVERS_MAX = 64 + FORWARDERS_MAX,
 	LOCK_TURN_MS = 200,       /* a waiter for the root lock retries after this */
 	HOLDER_SILENCE_MS = 2000, /* a silent holder loses the root lock after this */
 	DIAL_MS = 2000,
@@ -58,7 +58,7 @@ struct event {
 	bool due; /* not yet reported */
 };
 
-struct caller {
+struct peer_client {
 	struct cluster *cluster;
 	unsigned slot; /* in core.peers */
 	pthread_t thread;
@@ -70,7 +70,7 @@ struct caller {
 	bool lost;            /* the receiver thread has ended */
 };
 
-struct answerer {
+struct peer_server {
 	struct cluster *cluster;
 	struct link *link;
 	uint64_t number;
@@ -78,9 +78,9 @@ struct answerer {
 	pthread_mutex_t sending; /* one thread sends at a time */
 	/* Under LOCK of the cluster: */
 	pthread_cond_t wake;
-	uint64_t mark, marked; /* last flush barrier received, and acknowledged */
+	uint64_t barrier, acked; /* last flush barrier received, and acknowledged */
 	bool flushes, ends, ended;
-	struct answerer *next;
+	struct peer_server *next;
 };
 
 /* A thread that waits for a quorum. */
@@ -96,7 +96,7 @@ struct waiter {
 };
 
 /* A pooled connection to the leader. The thread that set TAKEN owns the other fields. */
-struct line {
+struct forward_connection {
 	bool taken; /* under LOCK of the cluster */
 	struct link *link;
 	uint64_t term, used_ms;
@@ -109,13 +109,13 @@ struct locker {
 };
 
 /* Reads from the replicas on other members. */
-struct others {
+struct peer_reader {
 	struct remote_reader reader;
 	struct cluster *cluster;
 	atomic_uint answered; /* index of the member that replied last */
 };
 
-struct pulse {
+struct watchdog {
 	pthread_t thread;
 	bool runs;
 	/* Under LOCK of the cluster: */
@@ -125,7 +125,7 @@ struct pulse {
 
 struct cluster {
 	struct remote_keeper keeper;
-	struct others others;
+	struct peer_reader others;
 	struct cluster_options options;
 	struct identity identity;
 	struct net net;
@@ -137,39 +137,39 @@ struct cluster {
 	uint64_t term;
 	struct segment_source *source;
 	struct segment_sink *sink;
-	bool attached, told; /* NOTIFIED: role_changed was called */
+	bool attached, notified; /* NOTIFIED: role_changed was called */
 	enum cluster_role attached_role;
-	uint32_t promoted;     /* requested transfer target, or 0 */
-	unsigned users;        /* of the store */
-	pthread_cond_t idle;   /* USERS has dropped to 0 */
-	pthread_cond_t agreed; /* the configuration or the leader may have changed */
+	uint32_t promoted;       /* requested transfer target, or 0 */
+	unsigned users;          /* of the store */
+	pthread_cond_t idle;     /* USERS has dropped to 0 */
+	pthread_cond_t progress; /* the configuration or the leader may have changed */
 	struct waiter *waiters;
-	struct answerer *answerers;
-	unsigned answerer_count;
+	struct peer_server *servers;
+	unsigned server_count;
 	uint64_t connections;
 	struct request_server *server; /* of the writer */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */
-	atomic_uint askers_served;
+	atomic_uint forwarders;
 	struct locker *lockers, locker; /* FIFO whose head holds the root lock; own entry */
 	pthread_cond_t unlocked;
-	struct line lines[LINES_MAX], lock_line;
-	pthread_cond_t line_free;
-	pthread_cond_t copied; /* replicated data has arrived */
-	bool keeper_stopped;
+	struct forward_connection pool[POOL_SIZE], lock_connection;
+	pthread_cond_t pool_free;
+	pthread_cond_t replicated; /* replicated data has arrived */
+	bool barrier_stopped;
 	bool closing;
 
-	pthread_mutex_t taking; /* serializes writes to SINK */
-	struct caller callers[MEMBERS_MAX];
+	pthread_mutex_t sink_lock; /* serializes writes to SINK */
+	struct peer_client clients[MEMBERS_MAX];
 	pthread_t accepter, clock;
 	bool accepts, ticks;
-	struct pulse pulse;
+	struct watchdog watchdog;
 
 	pthread_mutex_t clock_lock;
 	pthread_cond_t clock_wake;
 	bool clock_due; /* under CLOCK_LOCK, as EVENTS */
 	struct event events[EVENTS_MAX];
 	atomic_bool changed; /* the store changed since the core was last notified */
-	uint64_t looked_ms;  /* time of that notification; under LOCK */
+	uint64_t scanned_ms; /* time of that notification; under LOCK */
 };
 
 /* COND must come from cond_init_monotonic(). */
@@ -184,25 +184,25 @@ void cluster_wake_clock(struct cluster *cluster);
 /* Reports why LINK ended, unless it was a routine disconnect. */
 void cluster_lost(struct cluster *cluster, const struct link *link, int r, struct reterr *err);
 /* Under LOCK, after each event of the core: wakes the threads that it affects. */
-void cluster_moved(struct cluster *cluster);
+void cluster_wake_threads(struct cluster *cluster);
 
 /* Pins the store until cluster_unpin_store(). Both are NULL if it is closed; SINK on a leader. */
-struct store_use {
+struct store_pin {
 	struct segment_source *source;
 	struct segment_sink *sink;
 };
-void cluster_use_store(struct cluster *cluster, struct store_use *ret);
-void cluster_leave_store(struct cluster *cluster, struct store_use *use);
+void cluster_pin_store(struct cluster *cluster, struct store_pin *ret);
+void cluster_unpin_store(struct cluster *cluster, struct store_pin *use);
 
 /* members.c */
 /* Under LOCK. 0 on the leader; -EREMCHG, and ERR names the leader; -EAGAIN: there is none. */
-MUST_CHECK int cluster_check_writer(const struct cluster *cluster, struct reterr *err);
+MUST_CHECK int cluster_check_leader(const struct cluster *cluster, struct reterr *err);
 
 /* peer_client.c */
-MUST_CHECK int callers_start(struct cluster *cluster);
-void callers_stop(struct cluster *cluster);
+MUST_CHECK int peer_clients_start(struct cluster *cluster);
+void peer_clients_stop(struct cluster *cluster);
 /* Under LOCK: wakes the clients that have work. */
-void callers_wake(struct cluster *cluster);
+void peer_clients_wake(struct cluster *cluster);
 
 /* forward_server.c */
 /* Answers the request in BYTES, which was the first frame on LINK, and those that follow it. */
@@ -210,11 +210,11 @@ void serve_requests(struct cluster *cluster, struct link *link, struct buf *byte
 /* Under LOCK, which is released while waiting. -EAGAIN after WAIT_MS. */
 MUST_CHECK int root_lock_take(struct cluster *cluster, struct locker *locker, uint64_t wait_ms);
 /* Under LOCK. No effect if LOCKER does not have it. */
-void root_lock_give(struct cluster *cluster, const struct locker *locker);
+void root_lock_release(struct cluster *cluster, const struct locker *locker);
 
 /* forward_client.c */
 /* Under LOCK, with no request in progress: closes the pool and releases the root lock. */
-void asking_end(struct cluster *cluster);
+void forward_close(struct cluster *cluster);
 
 /* fetch.c */
 void fetch_init(struct cluster *cluster);
@@ -222,21 +222,21 @@ void fetch_init(struct cluster *cluster);
 void serve_fetch(struct cluster *cluster, struct link *link, struct slice payload);
 
 /* peer_server.c */
-MUST_CHECK int answerers_start(struct cluster *cluster);
-void answerers_stop(struct cluster *cluster);
+MUST_CHECK int peer_servers_start(struct cluster *cluster);
+void peer_servers_stop(struct cluster *cluster);
 
 /* disk_watchdog.c */
-MUST_CHECK int pulse_start(struct cluster *cluster);
-void pulse_stop(struct cluster *cluster); /* requires CLOSING */
+MUST_CHECK int watchdog_start(struct cluster *cluster);
+void watchdog_stop(struct cluster *cluster); /* requires CLOSING */
 /* Under LOCK: makes a leader with a hung disk step down. */
-void pulse_check(struct cluster *cluster);
+void watchdog_check(struct cluster *cluster);
 
 /* barrier.c */
-void keeper_init(struct cluster *cluster);
+void barrier_init(struct cluster *cluster);
 /* Under LOCK: wakes the waiters that are finished. */
-void keeper_check(struct cluster *cluster);
+void barrier_check(struct cluster *cluster);
 /* The same, but returns them, for the caller to wake after releasing LOCK. */
-MUST_CHECK struct sleeper *keeper_take_finished(struct cluster *cluster);
+MUST_CHECK struct sleeper *barrier_take_finished(struct cluster *cluster);
 
 /* frames.c: messages over links */
 MUST_CHECK int frame_send(struct link *link, const struct message *message, struct slice tail,
@@ -245,7 +245,7 @@ MUST_CHECK int frame_send(struct link *link, const struct message *message, stru
 MUST_CHECK int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes,
 			     struct message *ret, struct reterr *err);
 /* Exchanges HELLO. FIRST is the peer's, or NULL on the side that sends first. -EPROTO. */
-MUST_CHECK int frame_greet(struct cluster *cluster, struct link *link, const struct message *first,
-			   struct reterr *err);
+MUST_CHECK int frame_handshake(struct cluster *cluster, struct link *link,
+			       const struct message *first, struct reterr *err);
 
 #endif

@@ -9,7 +9,7 @@
 #include "cluster/running.h"
 
 enum {
-	SETTLE_MS = 10000,  /* for the followers to catch up */
+	DRAIN_MS = 10000,   /* for the followers to catch up */
 	ELECT_MS = 2000,    /* for the target to request this member's vote */
 	PROMOTE_MS = 45000, /* for both members to reopen their stores */
 	ANSWER_MS = 5000,   /* for the target to reply, even if it has just stepped down */
@@ -19,18 +19,18 @@ enum {
 /* Under LOCK, like all static functions here. A peer's reply ends the pause early. */
 static void pause_briefly(struct cluster *cluster)
 {
-	wait_until(&cluster->agreed, &cluster->lock, clock_now_ms() + POLL_MS);
+	wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	cluster->core.now_ms = clock_now_ms();
 }
 
 /* Why PEER cannot become the leader, or NULL. It must have replied since SINCE_MS. */
 static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
-	if (!core_hears(core, peer) || peer->heard_ms < since_ms)
+	if (!core_peer_is_live(core, peer) || peer->heard_ms < since_ms)
 		return "the writer does not reach it. Mount its store";
-	if (peer->version < MESSAGE_VERSION_SUCCEED)
+	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
 		return "its version of protofs is too old for that. Upgrade it";
-	if (peer->list_has == 0 || !core_is_voter(core, peer->node))
+	if (peer->config_acked == 0 || !core_is_voter(core, peer->node))
 		return "it still copies. Wait until `protofs cluster status` says that it has everything";
 	return core_has_majority(core) ? NULL : "a majority of the members is away";
 }
@@ -44,11 +44,11 @@ static bool majority_has_all(const struct core *core)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		count += core_is_voter(core, core->peers[i].node) &&
 			 core_has_all(core, &core->peers[i]);
-	return count >= member_list_majority(&core->state.list);
+	return count >= cluster_config_majority(&core->state.config);
 }
 
 /* An eligible, fully replicated target: WANTED, or any if WANTED is 0. Returns 0 if none. */
-static uint32_t find_heir(const struct core *core, uint32_t wanted)
+static uint32_t find_target(const struct core *core, uint32_t wanted)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
@@ -59,45 +59,45 @@ static uint32_t find_heir(const struct core *core, uint32_t wanted)
 	return 0;
 }
 
-static bool is_settled(const struct core *core, uint32_t wanted)
+static bool is_drained(const struct core *core, uint32_t wanted)
 {
-	return majority_has_all(core) && (wanted == 0 || find_heir(core, wanted) != 0);
+	return majority_has_all(core) && (wanted == 0 || find_target(core, wanted) != 0);
 }
 
 /* Keeps the connections open until the target's new term shows that TIMEOUT_NOW arrived. */
-static void hand_over(struct cluster *cluster, uint32_t heir)
+static void transfer(struct cluster *cluster, uint32_t target)
 {
 	struct core *core = &cluster->core;
 	const uint64_t term = core->state.term, until_ms = clock_now_ms() + ELECT_MS;
 
-	core_hand_over(core, heir);
-	callers_wake(cluster);
+	core_transfer(core, target);
+	peer_clients_wake(cluster);
 	while (core->state.term == term && clock_now_ms() < until_ms)
 		pause_briefly(cluster);
-	if (core->phase == CORE_LEADS)
-		core_hand_over(core, 0); /* the target has disconnected */
+	if (core->phase == CORE_LEADER)
+		core_transfer(core, 0); /* the target has disconnected */
 }
 
-bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
+bool cluster_drain(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 {
 	struct core *core = &cluster->core;
-	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + SETTLE_MS;
+	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + DRAIN_MS;
 
 	(void)pthread_mutex_lock(&cluster->lock);
 	const uint32_t wanted = cluster->promoted;
 	core->now_ms = clock_now_ms();
-	if (core->phase == CORE_LEADS)
-		core_look(core);
-	callers_wake(cluster);
-	while (core->phase == CORE_LEADS && !is_settled(core, wanted) && core_has_majority(core) &&
+	if (core->phase == CORE_LEADER)
+		core_scan(core);
+	peer_clients_wake(cluster);
+	while (core->phase == CORE_LEADER && !is_drained(core, wanted) && core_has_majority(core) &&
 	       clock_now_ms() < until_ms)
 		pause_briefly(cluster);
 	while (wanted != 0 && !leaves && clock_now_ms() <= began_ms + cached_ms)
 		pause_briefly(cluster);
-	const bool leads = core->phase == CORE_LEADS, safe = majority_has_all(core);
-	const uint32_t heir = leads && safe ? find_heir(core, wanted) : 0;
-	if (heir != 0 && (leaves ? core_others_can_elect(core) : wanted != 0))
-		hand_over(cluster, heir);
+	const bool leads = core->phase == CORE_LEADER, safe = majority_has_all(core);
+	const uint32_t target = leads && safe ? find_target(core, wanted) : 0;
+	if (target != 0 && (leaves ? core_others_can_elect(core) : wanted != 0))
+		transfer(cluster, target);
 	cluster->promoted = 0;
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return safe || !leads; /* a deposed leader has already failed its clients' calls */
@@ -106,25 +106,25 @@ bool cluster_settle(struct cluster *cluster, bool leaves, uint64_t cached_ms)
 /* ---- Promoting ------------------------------------------------------------------------------- */
 
 /* Whether a leader accepts writes again, as far as this member knows. */
-static bool has_writer(const struct cluster *cluster)
+static bool has_leader(const struct cluster *cluster)
 {
 	const struct core *core = &cluster->core;
 
-	if (core->phase >= CORE_GATHERS)
-		return core->phase == CORE_LEADS && cluster->server && cluster->promoted == 0;
-	return core->writer != 0;
+	if (core->phase >= CORE_CATCH_UP)
+		return core->phase == CORE_LEADER && cluster->server && cluster->promoted == 0;
+	return core->leader != 0;
 }
 
-static int await_writer(struct cluster *cluster, uint64_t until_ms, struct reterr *err)
+static int await_leader(struct cluster *cluster, uint64_t until_ms, struct reterr *err)
 {
-	while (!has_writer(cluster)) {
+	while (!has_leader(cluster)) {
 		if (cluster->closing || clock_now_ms() >= until_ms)
 			return reterr_set(
 				err, -EAGAIN,
 				"the change of the writer has not ended yet. `protofs cluster status` shows how it goes on");
 		pause_briefly(cluster);
 	}
-	return cluster_check_writer(cluster, err);
+	return cluster_check_leader(cluster, err);
 }
 
 /* Waits for a fresh heartbeat reply, so that clients are not disrupted for a dead target. */
@@ -134,14 +134,14 @@ static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *er
 	const uint64_t began_ms = clock_now_ms();
 
 	for (;;) {
-		int r = cluster_check_writer(cluster, err);
+		int r = cluster_check_leader(cluster, err);
 		if (r < 0)
 			return r;
 		const struct peer *peer = core_peer(core, node);
 		if (!peer)
 			return reterr_set(err, -ENOENT, "the cluster has no member %u", node);
 		const char *why = obstacle(core, peer, began_ms);
-		if (!why && has_writer(cluster))
+		if (!why && has_leader(cluster))
 			return 0;
 		if (clock_now_ms() >= began_ms + ANSWER_MS || cluster->closing)
 			return reterr_set(err, -EAGAIN, "member %u cannot be the writer now: %s",
@@ -156,8 +156,8 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = clock_now_ms() + PROMOTE_MS;
 
-	int r = core->phase >= CORE_GATHERS ? await_writer(cluster, until_ms, err)
-					    : cluster_check_writer(cluster, err);
+	int r = core->phase >= CORE_CATCH_UP ? await_leader(cluster, until_ms, err)
+					     : cluster_check_leader(cluster, err);
 	if (r < 0 || node == core->node)
 		return r;
 	r = await_ready(cluster, node, err);
@@ -165,13 +165,13 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 		return r;
 	cluster->promoted = node;
 	cluster_wake_clock(cluster);
-	r = await_writer(cluster, until_ms, err);
+	r = await_leader(cluster, until_ms, err);
 	if (r < 0)
 		return r;
 	return reterr_set(
 		err, -EAGAIN,
 		"member %u has not got everything within %d seconds, so member %u stays the writer",
-		node, SETTLE_MS / 1000, core->node);
+		node, DRAIN_MS / 1000, core->node);
 }
 
 int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)

@@ -15,7 +15,7 @@
 
 /* ---- invite ----------------------------------------------------------------------------------- */
 
-struct invite_verb {
+struct invite_args {
 	const char *where;
 	uint64_t valid_ms;
 };
@@ -23,7 +23,7 @@ struct invite_verb {
 static error_t parse_invite(int key, char *arg, struct argp_state *state)
 {
 	enum { MIN_MS = 1000, MAX_MS = 7 * 86400 * 1000 };
-	struct invite_verb *subcommand = state->input;
+	struct invite_args *subcommand = state->input;
 
 	if (key == 'f') {
 		subcommand->valid_ms = args_value(state, "--for", VALUE_AGE, arg, MIN_MS, MAX_MS);
@@ -35,14 +35,14 @@ static error_t parse_invite(int key, char *arg, struct argp_state *state)
 #define RENEW_HINT                                                                                 \
 	"\nA member can take the word for a new certificate instead: protofs cluster renew STORE -"
 
-static void print_word(const char *word)
+static void print_token(const char *token_text)
 {
-	struct invite invite;
+	struct join_token token;
 
-	(void)puts(word);
+	(void)puts(token_text);
 	if (!log_shows(LOG_LEVEL_WARNING))
 		return;
-	if (invite_parse(word, &invite, NULL) == 0 && address_is_loopback(invite.address)) {
+	if (join_token_parse(token_text, &token, NULL) == 0 && address_is_loopback(token.address)) {
 		(void)puts(
 			"\nOne more store on this machine can join with this word. Type this, and "
 			"then the word:\n\n"
@@ -50,7 +50,7 @@ static void print_word(const char *word)
 			"STORE is a new directory. Then mount it." RENEW_HINT);
 		log_warning("only this machine can reach %s, so no other one can join; `protofs "
 			    "cluster create --help` says how to change that",
-			    invite.address);
+			    token.address);
 		return;
 	}
 	(void)puts(
@@ -75,7 +75,7 @@ static int cluster_invite(int argc, char **argv)
 		       "once, so do not let others see it.",
 	};
 	CLEANUP(buf_done) struct buf answer = {0};
-	struct invite_verb subcommand = {.valid_ms = 3600 * 1000};
+	struct invite_args subcommand = {.valid_ms = 3600 * 1000};
 	struct reterr err = {0};
 	struct identity identity;
 	uint32_t node;
@@ -85,17 +85,17 @@ static int cluster_invite(int argc, char **argv)
 						.valid_s = (uint32_t)(subcommand.valid_ms / 1000)};
 	int r = cluster_member_of(subcommand.where, &identity, &err);
 	if (r == 0)
-		r = control_ask_any(&identity, &request, &node, &answer, &err);
+		r = control_call_any(&identity, &request, &node, &answer, &err);
 	if (r == 0)
 		r = buf_append(&answer, "", 1);
 	if (r == 0)
-		print_word((const char *)answer.data);
+		print_token((const char *)answer.data);
 	return cluster_exit_code("invite a machine to the cluster of", subcommand.where, r, &err);
 }
 
 /* ---- remove and promote ----------------------------------------------------------------------- */
 
-struct member_verb {
+struct member_args {
 	const char *slots[2]; /* WHERE, MEMBER */
 	unsigned required;    /* number of mandatory slots */
 	uint32_t node;        /* 0: the member at WHERE */
@@ -103,7 +103,7 @@ struct member_verb {
 
 static error_t parse_member(int key, char *arg, struct argp_state *state)
 {
-	struct member_verb *subcommand = state->input;
+	struct member_args *subcommand = state->input;
 
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		subcommand->node =
@@ -112,7 +112,7 @@ static error_t parse_member(int key, char *arg, struct argp_state *state)
 			       key == ARGP_KEY_END ? subcommand->required : 2);
 }
 
-static int ask_about(struct member_verb *subcommand, enum control_type type, struct reterr *err)
+static int ask_about(struct member_args *subcommand, enum control_type type, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct identity identity;
@@ -124,7 +124,7 @@ static int ask_about(struct member_verb *subcommand, enum control_type type, str
 	if (subcommand->node == 0)
 		subcommand->node = identity.node;
 	const struct control_request request = {.type = type, .node = subcommand->node};
-	return control_ask_any(&identity, &request, &asked, &answer, err);
+	return control_call_any(&identity, &request, &asked, &answer, err);
 }
 
 static int cluster_remove_member(int argc, char **argv)
@@ -136,7 +136,7 @@ static int cluster_remove_member(int argc, char **argv)
 		       "`protofs cluster status` shows the numbers.\v"
 		       "Its store stays as it is, and can join no cluster again: delete it.",
 	};
-	struct member_verb subcommand = {.required = 2};
+	struct member_args subcommand = {.required = 2};
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);
@@ -158,7 +158,7 @@ static int cluster_promote_member(int argc, char **argv)
 		       "first stop the programs that write. The command returns when the new writer takes "
 		       "changes.",
 	};
-	struct member_verb subcommand = {.required = 1};
+	struct member_args subcommand = {.required = 1};
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);

@@ -13,24 +13,25 @@
 
 #define BLANKS " \t\r\n"
 
-void cluster_hide_word(char *arg, char ret[static CLUSTER_WORD_SIZE])
+void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE])
 {
-	(void)snprintf(ret, CLUSTER_WORD_SIZE, "%s", arg);
+	(void)snprintf(ret, CLUSTER_TOKEN_SIZE, "%s", arg);
 	if (strcmp(arg, "-") != 0)
 		memset(arg, 'x', strlen(arg));
 }
 
-int cluster_take_word(char word[static CLUSTER_WORD_SIZE], struct invite *ret, struct reterr *err)
+int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE], struct join_token *ret,
+		       struct reterr *err)
 {
-	if (strcmp(word, "-") == 0) {
+	if (strcmp(token_text, "-") == 0) {
 		do {
-			if (!fgets(word, CLUSTER_WORD_SIZE, stdin))
+			if (!fgets(token_text, CLUSTER_TOKEN_SIZE, stdin))
 				return reterr_set(err, -EINVAL, "standard input has no word");
-		} while (word[strspn(word, BLANKS)] == '\0');
+		} while (token_text[strspn(token_text, BLANKS)] == '\0');
 	}
-	word += strspn(word, BLANKS);
-	word[strcspn(word, BLANKS)] = '\0';
-	return invite_parse(word, ret, err);
+	token_text += strspn(token_text, BLANKS);
+	token_text[strcspn(token_text, BLANKS)] = '\0';
+	return join_token_parse(token_text, ret, err);
 }
 
 int cluster_member_of(const char *where, struct identity *ret, struct reterr *err)

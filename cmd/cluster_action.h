@@ -7,16 +7,16 @@
 #include "cluster/admin/join_token.h"
 #include "cluster/transport/identity.h"
 
-enum { CLUSTER_WORD_SIZE = 2 * INVITE_WORD_SIZE }; /* allows for pasted whitespace */
+enum { CLUSTER_TOKEN_SIZE = 2 * JOIN_TOKEN_SIZE }; /* allows for pasted whitespace */
 
 /* Reads the identity of the store or mountpoint WHERE. -ENOENT: not a member. */
 MUST_CHECK int cluster_member_of(const char *where, struct identity *ret, struct reterr *err);
 
 /* Moves a join token to RET, and overwrites ARG, which other users can see in ps(1). */
-void cluster_hide_word(char *arg, char ret[static CLUSTER_WORD_SIZE]);
-/* Parses the join token TEXT; "-" reads it from standard input. -EINVAL. */
-MUST_CHECK int cluster_take_word(char word[static CLUSTER_WORD_SIZE], struct invite *ret,
-				 struct reterr *err);
+void cluster_hide_token(char *arg, char ret[static CLUSTER_TOKEN_SIZE]);
+/* Parses the join token; "-" reads it from standard input. -EINVAL. */
+MUST_CHECK int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE],
+				  struct join_token *ret, struct reterr *err);
 
 /* Logs that WHAT cannot be done, if R is an error. Returns the exit code. */
 int cluster_exit_code(const char *what, const char *where, int r, const struct reterr *err);

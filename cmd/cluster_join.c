@@ -28,7 +28,7 @@ enum { OPTION_LEAVE = 256 };
 
 struct joining {
 	const char *slots[2]; /* STORE, TOKEN */
-	char word[CLUSTER_WORD_SIZE];
+	char token_text[CLUSTER_TOKEN_SIZE];
 	const char *listen, *address;
 	const char *mountpoint; /* NULL: the new member is not mounted */
 	bool made_mountpoint;
@@ -39,7 +39,7 @@ struct joining {
 	const char *directory; /* where the store is built */
 };
 
-#define PLACE_OPTIONS                                                                              \
+#define ADDRESS_OPTIONS                                                                            \
 	{"listen",                                                                                 \
 	 'l',                                                                                      \
 	 "HOST:PORT",                                                                              \
@@ -90,7 +90,7 @@ static error_t parse_join(int key, char *arg, struct argp_state *state)
 		return 0;
 	}
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		cluster_hide_word(arg, joining->word);
+		cluster_hide_token(arg, joining->token_text);
 	return parse_option(key, arg, joining) == 0
 		       ? 0
 		       : args_positional(state, key, arg, joining->slots, 2);
@@ -167,11 +167,11 @@ static int check_settings(const struct joining *joining, struct reterr *err)
 /* STORE is open and locked. */
 static int found(struct joining *joining, const struct store *store, struct reterr *err)
 {
-	const struct identity *place = &joining->membership.identity;
+	const struct identity *addresses = &joining->membership.identity;
 	struct store_geometry geometry;
 
 	if (identity_exists(joining->directory) && !joining->leave) {
-		int r = membership_move(joining->directory, place, err);
+		int r = membership_move(joining->directory, addresses, err);
 		return r != -EBUSY
 			       ? r
 			       : reterr_set(
@@ -233,7 +233,7 @@ static int create_of_existing(struct joining *joining, struct reterr *err)
 int cluster_create(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		PLACE_OPTIONS,
+		ADDRESS_OPTIONS,
 		LAYOUT_OPTION,
 		{"leave", OPTION_LEAVE, NULL, 0,
 		 "STORE is a member of another cluster, whose other members are lost for good: go on "
@@ -260,8 +260,8 @@ int cluster_create(int argc, char **argv)
 									      : joining.slots[0];
 	int r = store_is_memory(joining.directory)
 			? reterr_set(&err, -EINVAL, "a mem: store can be no member")
-			: membership_place(joining.listen, joining.address,
-					   &joining.membership.identity, &err);
+			: membership_set_addresses(joining.listen, joining.address,
+						   &joining.membership.identity, &err);
 	if (r == 0) /* with --leave, a mistyped path must not create an empty store */
 		r = joining.leave ? -EEXIST : create_new(&joining, &err);
 	if (r == -EEXIST) {
@@ -281,8 +281,8 @@ int cluster_create(int argc, char **argv)
 /* ---- join ------------------------------------------------------------------------------------- */
 
 /* Creates the store of a member that the cluster has already added. */
-static int build(struct joining *joining, const struct uuid *uuid, const struct destination *place,
-		 struct reterr *err)
+static int build(struct joining *joining, const struct uuid *uuid,
+		 const struct destination *destination, struct reterr *err)
 {
 	const struct identity *identity = &joining->membership.identity;
 	const struct engine_format_options format = {.block_size = identity->block_size,
@@ -292,13 +292,13 @@ static int build(struct joining *joining, const struct uuid *uuid, const struct 
 						     .arg = joining};
 	struct reterr cause = {0};
 
-	joining->directory = place->partial;
-	int r = store_make(place->partial, &format, &cause);
+	joining->directory = destination->partial;
+	int r = store_make(destination->partial, &format, &cause);
 	if (r == 0)
-		r = destination_take(place, &cause);
+		r = destination_take(destination, &cause);
 	if (r == 0)
 		return 0;
-	io_remove_tree(place->partial);
+	io_remove_tree(destination->partial);
 	return reterr_set(err, r,
 			  "%.250s. Its cluster expects it as member %" PRIu32
 			  ": remove that one with `protofs cluster remove`, and invite again",
@@ -354,33 +354,33 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 
 static int join(struct joining *joining, struct reterr *err)
 {
-	struct destination place;
-	struct invite invite;
+	struct destination destination;
+	struct join_token token;
 	struct uuid uuid;
 
-	int r = destination_check(joining->slots[0], &place, err);
+	int r = destination_check(joining->slots[0], &destination, err);
 	if (r == -ENOTEMPTY)
 		(void)reterr_set(
 			err, r,
 			"there is something already, and a new member begins empty: name a "
 			"new directory. A member that needs a new certificate takes `protofs cluster renew`");
 	if (r == 0)
-		r = cluster_take_word(joining->word, &invite, err);
+		r = cluster_take_token(joining->token_text, &token, err);
 	if (r == 0)
-		r = membership_place(joining->listen, joining->address,
-				     &joining->membership.identity, err);
+		r = membership_set_addresses(joining->listen, joining->address,
+					     &joining->membership.identity, err);
 	if (r == 0 && joining->mountpoint)
 		r = make_mountpoint(joining, err);
 	if (r == 0)
 		r = uuid_random(&uuid);
 	if (r == 0)
-		r = membership_join(&invite, &uuid, &joining->membership, err);
+		r = membership_join(&token, &uuid, &joining->membership, err);
 	if (r == 0) {
 		const struct membership *joined = &joining->membership;
 		const struct member *self =
-			member_list_find(&joined->state.list, joined->identity.node);
+			cluster_config_find(&joined->state.config, joined->identity.node);
 		/* The cluster has encoded its layout in the UUID. */
-		r = build(joining, self ? &self->store : &uuid, &place, err);
+		r = build(joining, self ? &self->store : &uuid, &destination, err);
 	}
 	if (r < 0 && joining->made_mountpoint)
 		(void)rmdir(joining->mountpoint);
@@ -390,7 +390,7 @@ static int join(struct joining *joining, struct reterr *err)
 int cluster_join(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		PLACE_OPTIONS,
+		ADDRESS_OPTIONS,
 		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has everything",
 		 0},
 		{0},

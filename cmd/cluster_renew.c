@@ -13,12 +13,12 @@
 #include "cmd/cluster_survey.h"
 #include "store/store.h"
 
-enum { OPTION_NEW_AUTHORITY = 256 };
+enum { OPTION_NEW_CA = 256 };
 
 struct renewal {
 	const char *slots[2]; /* STORE, TOKEN */
-	char word[CLUSTER_WORD_SIZE];
-	bool new_authority;
+	char token_text[CLUSTER_TOKEN_SIZE];
+	bool new_ca;
 	struct identity identity;
 };
 
@@ -26,16 +26,16 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 {
 	struct renewal *renewal = state->input;
 
-	if (key == OPTION_NEW_AUTHORITY) {
-		renewal->new_authority = true;
+	if (key == OPTION_NEW_CA) {
+		renewal->new_ca = true;
 		return 0;
 	}
 	if (key == ARGP_KEY_END && renewal->slots[0] &&
-	    renewal->new_authority == (renewal->slots[1] != NULL))
+	    renewal->new_ca == (renewal->slots[1] != NULL))
 		argp_error(state,
 			   "the first member takes --new-authority, and each of the others a WORD");
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
-		cluster_hide_word(arg, renewal->word);
+		cluster_hide_token(arg, renewal->token_text);
 	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
 }
 
@@ -61,7 +61,7 @@ static int check_others(const struct identity *identity, struct reterr *err)
 				node);
 	}
 	int r = state_read(identity->directory, &state, err);
-	if (r == 0 && state.list.number < survey.status.list_number)
+	if (r == 0 && state.config.number < survey.status.config_number)
 		return reterr_set(
 			err, -EAGAIN,
 			"the list of members has changed since it was mounted: mount it until it has everything");
@@ -70,34 +70,34 @@ static int check_others(const struct identity *identity, struct reterr *err)
 
 static int renew_first(const struct renewal *renewal, struct reterr *err)
 {
-	char authority[MEMBERSHIP_AUTHORITY_SIZE] = "";
+	char ca[MEMBERSHIP_CA_SIZE] = "";
 
 	int r = check_others(&renewal->identity, err);
 	if (r == 0)
 		r = membership_renew(&renewal->identity, NULL, err);
 	if (r < 0)
 		return r;
-	(void)membership_authority(&renewal->identity, authority);
+	(void)membership_ca(&renewal->identity, ca);
 	(void)printf(
 		"'%s' has the new authority %s. Mount it. Then, for each of the other members:\n\n"
 		"  here:   protofs cluster invite MOUNTPOINT\n"
 		"  there:  unmount, type `protofs cluster renew STORE -` and the word, and mount again\n",
-		renewal->slots[0], authority);
+		renewal->slots[0], ca);
 	return 0;
 }
 
-static int renew_with_word(struct renewal *renewal, struct reterr *err)
+static int renew_with_token(struct renewal *renewal, struct reterr *err)
 {
-	char before[MEMBERSHIP_AUTHORITY_SIZE] = "", now[MEMBERSHIP_AUTHORITY_SIZE] = "";
-	struct invite invite;
+	char before[MEMBERSHIP_CA_SIZE] = "", now[MEMBERSHIP_CA_SIZE] = "";
+	struct join_token token;
 
-	(void)membership_authority(&renewal->identity, before);
-	int r = cluster_take_word(renewal->word, &invite, err);
+	(void)membership_ca(&renewal->identity, before);
+	int r = cluster_take_token(renewal->token_text, &token, err);
 	if (r == 0)
-		r = membership_renew(&renewal->identity, &invite, err);
+		r = membership_renew(&renewal->identity, &token, err);
 	if (r < 0)
 		return r;
-	(void)membership_authority(&renewal->identity, now);
+	(void)membership_ca(&renewal->identity, now);
 	(void)printf("'%s' has a new certificate, from the authority %s, %s. Mount it\n",
 		     renewal->slots[0], now,
 		     strcmp(before, now) == 0 ? "which is the one that it had before"
@@ -123,8 +123,7 @@ static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 	if (r == -EBUSY)
 		(void)reterr_set(err, r, "it is in use: unmount it first");
 	if (r == 0)
-		r = renewal->new_authority ? renew_first(renewal, err)
-					   : renew_with_word(renewal, err);
+		r = renewal->new_ca ? renew_first(renewal, err) : renew_with_token(renewal, err);
 	store_abandon(&store);
 	return r;
 }
@@ -132,7 +131,7 @@ static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 int cluster_renew(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		{"new-authority", OPTION_NEW_AUTHORITY, NULL, 0,
+		{"new-authority", OPTION_NEW_CA, NULL, 0,
 		 "Make a new authority, instead of asking another member. Give this to one member only",
 		 0},
 		{0},

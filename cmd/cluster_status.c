@@ -16,7 +16,7 @@
 
 enum { JSON_SIZE_MAX = 64 << 10, STATE_SIZE = 80, WHOLE_STATE_SIZE = 120, VOTERS_TO_LOSE_ONE = 3 };
 
-struct status_verb {
+struct status_args {
 	const char *where;
 	bool json;
 	struct identity identity;
@@ -32,7 +32,7 @@ static const struct argp_option options[] = {
 
 static error_t parse_status(int key, char *arg, struct argp_state *state)
 {
-	struct status_verb *subcommand = state->input;
+	struct status_args *subcommand = state->input;
 
 	if (key == 'j') {
 		subcommand->json = true;
@@ -43,7 +43,7 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 
 /* ---- JSON ------------------------------------------------------------------------------------- */
 
-static int write_member(struct json_writer *w, const struct status_verb *subcommand, unsigned at)
+static int write_member(struct json_writer *w, const struct status_args *subcommand, unsigned at)
 {
 	const struct cluster_member_status *member = &subcommand->survey.status.members[at];
 	const struct cluster_version *version = &subcommand->versions[at];
@@ -56,7 +56,7 @@ static int write_member(struct json_writer *w, const struct status_verb *subcomm
 	json_name_bool(w, "votes", member->member.votes);
 	if (subcommand->survey.complete) {
 		json_name_bool(w, "connected", member->connected);
-		json_name_bool(w, "level", member->level);
+		json_name_bool(w, "level", member->in_sync);
 		json_name_uint(w, "behind", member->behind);
 		if (member->heard_ms != UINT64_MAX)
 			json_name_uint(w, "heard_ms", member->heard_ms);
@@ -68,18 +68,18 @@ static int write_member(struct json_writer *w, const struct status_verb *subcomm
 	return json_close(w, JSON_MAP);
 }
 
-static int write_json(struct json_writer *w, const struct status_verb *subcommand)
+static int write_json(struct json_writer *w, const struct status_args *subcommand)
 {
 	const struct cluster_status *status = &subcommand->survey.status;
-	char cluster[UUID_TEXT_LENGTH + 1], authority[MEMBERSHIP_AUTHORITY_SIZE];
+	char cluster[UUID_TEXT_LENGTH + 1], ca[MEMBERSHIP_CA_SIZE];
 
 	json_open(w, JSON_MAP);
 	json_name_string(w, "cluster", uuid_format(&subcommand->identity.cluster, cluster));
-	if (membership_authority(&subcommand->identity, authority))
-		json_name_string(w, "authority", authority);
+	if (membership_ca(&subcommand->identity, ca))
+		json_name_string(w, "authority", ca);
 	json_name_uint(w, "node", subcommand->identity.node);
 	json_name_bool(w, "mounted", subcommand->survey.mounted);
-	json_name_uint(w, "writer", status->writer);
+	json_name_uint(w, "writer", status->leader);
 	json_name_uint(w, "term", status->term);
 	json_name_bool(w, "majority", status->majority);
 	json_key(w, "members");
@@ -90,7 +90,7 @@ static int write_json(struct json_writer *w, const struct status_verb *subcomman
 	return r < 0 ? r : json_close(w, JSON_MAP);
 }
 
-static int print_json(const struct status_verb *subcommand, struct reterr *err)
+static int print_json(const struct status_args *subcommand, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = JSON_SIZE_MAX};
 	struct json_writer w = {.out = &text, .style = JSON_INDENT_2};
@@ -105,7 +105,7 @@ static int print_json(const struct status_verb *subcommand, struct reterr *err)
 
 /* ---- Text ------------------------------------------------------------------------------------- */
 
-static void describe(const struct status_verb *subcommand, unsigned at,
+static void describe(const struct status_args *subcommand, unsigned at,
 		     char state[static STATE_SIZE])
 {
 	const struct cluster_member_status *member = &subcommand->survey.status.members[at];
@@ -113,9 +113,9 @@ static void describe(const struct status_verb *subcommand, unsigned at,
 
 	if (subcommand->survey.reach[at] == REACH_FOREIGN)
 		(void)snprintf(state, STATE_SIZE, "has another authority");
-	else if (member->member.node == subcommand->survey.status.writer)
+	else if (member->member.node == subcommand->survey.status.leader)
 		(void)snprintf(state, STATE_SIZE, "writes");
-	else if (!subcommand->survey.complete && subcommand->survey.status.writer != 0)
+	else if (!subcommand->survey.complete && subcommand->survey.status.leader != 0)
 		(void)snprintf(state, STATE_SIZE, "not known: the writer does not answer");
 	else if (!subcommand->survey.complete)
 		(void)snprintf(state, STATE_SIZE, "not known while nobody writes");
@@ -124,9 +124,9 @@ static void describe(const struct status_verb *subcommand, unsigned at,
 	else if (!member->connected)
 		(void)snprintf(state, STATE_SIZE, "away for %" PRIu64 " s",
 			       member->heard_ms / 1000);
-	else if (!member->level || member->behind > 0)
+	else if (!member->in_sync || member->behind > 0)
 		(void)snprintf(state, STATE_SIZE, "%s, %s behind",
-			       member->level ? "keeps up" : "copies",
+			       member->in_sync ? "keeps up" : "copies",
 			       text_size(member->behind, behind));
 	else
 		(void)snprintf(state, STATE_SIZE, "has everything");
@@ -143,15 +143,15 @@ static void print_version(const struct cluster_version *version, int spaces)
 }
 
 /* Whether a member is down although its peers have not noticed yet. */
-static bool is_silent(const struct status_verb *subcommand, unsigned at)
+static bool is_silent(const struct status_args *subcommand, unsigned at)
 {
 	const struct cluster_status *status = &subcommand->survey.status;
 
 	return !subcommand->answers[at] && subcommand->survey.reach[at] != REACH_FOREIGN &&
-	       (status->members[at].connected || status->members[at].member.node == status->writer);
+	       (status->members[at].connected || status->members[at].member.node == status->leader);
 }
 
-static void print_members(const struct status_verb *subcommand)
+static void print_members(const struct status_args *subcommand)
 {
 	const struct cluster_status *status = &subcommand->survey.status;
 	char state[STATE_SIZE], states[MEMBERS_MAX][WHOLE_STATE_SIZE];
@@ -181,7 +181,7 @@ static void print_members(const struct status_verb *subcommand)
 }
 
 /* The leader cannot distinguish a dead machine from a partition or a full disk. */
-static void advise_absent(const struct status_verb *subcommand, uint32_t node)
+static void advise_absent(const struct status_args *subcommand, uint32_t node)
 {
 	if (node != subcommand->identity.node)
 		(void)printf("\nMember %" PRIu32
@@ -199,7 +199,7 @@ static bool has_foreign(const struct survey *survey)
 	return false;
 }
 
-static void advise_no_writer(const struct survey *survey, unsigned voters)
+static void advise_no_leader(const struct survey *survey, unsigned voters)
 {
 	if (survey_voters(survey, REACH_ANSWERS) > voters / 2)
 		(void)printf(
@@ -214,7 +214,7 @@ static void advise_no_writer(const struct survey *survey, unsigned voters)
 }
 
 /* What is wrong, and what to do about it. */
-static void advise(const struct status_verb *subcommand)
+static void advise(const struct status_args *subcommand)
 {
 	const struct cluster_status *status = &subcommand->survey.status;
 	unsigned voters = 0;
@@ -230,7 +230,7 @@ static void advise(const struct status_verb *subcommand)
 			"Give each member that has the old one a word of the member that got --new-authority: `protofs cluster renew "
 			"--help`.\n");
 	else if (!status->majority)
-		advise_no_writer(&subcommand->survey, voters);
+		advise_no_leader(&subcommand->survey, voters);
 	else if (!subcommand->survey.complete)
 		(void)printf(
 			"\nThe writer does not answer here. If the others do not hear it either, they elect "
@@ -256,7 +256,7 @@ int cluster_show_status(int argc, char **argv)
 		.doc = "Show the members of the cluster of WHERE: who writes, who lags by how much, "
 		       "which version each one runs, and what to do if something is wrong.",
 	};
-	struct status_verb subcommand = {0};
+	struct status_args subcommand = {0};
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "cluster/admin/control_client.h"
 
-enum { KNOCK_MS = 2000 };
+enum { PROBE_MS = 2000 };
 
 static const struct control_request request = {.type = CONTROL_STATUS};
 
@@ -17,15 +17,15 @@ static int take_status(struct survey *survey, const struct buf *answer, struct r
 	int r = control_read_status(payload, &survey->status);
 	if (r < 0)
 		return reterr_set(err, r, "the answer cannot be understood");
-	survey->complete = survey->status.role == CLUSTER_WRITES;
+	survey->complete = survey->status.role == CLUSTER_LEADER;
 	return 0;
 }
 
-static enum reach knock(const struct identity *identity, const struct member *member)
+static enum reach probe(const struct identity *identity, const struct member *member)
 {
 	struct link *link;
 
-	int r = link_dial(identity, member->address, member->node, KNOCK_MS, &link, NULL);
+	int r = link_dial(identity, member->address, member->node, PROBE_MS, &link, NULL);
 	if (r < 0)
 		return r == -EACCES ? REACH_FOREIGN : REACH_NONE;
 	link->ops->free(link);
@@ -44,13 +44,13 @@ static int ask_others(const struct identity *identity, struct survey *survey, st
 	for (unsigned i = 0; i < first.count && !survey->complete; i++) {
 		const struct member *member = &first.members[i].member;
 		if (member->node == identity->node ||
-		    (first.writer != 0 && first.writer != member->node))
+		    (first.leader != 0 && first.leader != member->node))
 			continue;
-		int r = control_ask(identity, member->address, member->node, &request, &answer,
-				    err);
+		int r = control_call(identity, member->address, member->node, &request, &answer,
+				     err);
 		if (r == 0)
 			r = take_status(survey, &answer, err);
-		if (r == -EACCES && knock(identity, member) != REACH_FOREIGN)
+		if (r == -EACCES && probe(identity, member) != REACH_FOREIGN)
 			return r;
 	}
 	return 0;
@@ -61,10 +61,10 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 	CLEANUP(buf_done) struct buf answer = {0};
 	uint32_t node;
 
-	int r = control_ask_any(identity, &request, &node, &answer, err);
+	int r = control_call_any(identity, &request, &node, &answer, err);
 	if (r == 0)
 		r = take_status(ret, &answer, err);
-	ret->own_list = ret->status.list_number;
+	ret->own_config = ret->status.config_number;
 	if (r == 0 && !ret->complete)
 		r = ask_others(identity, ret, err);
 	if (r < 0)
@@ -76,7 +76,7 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 			ret->reach[i] = ret->mounted ? REACH_ANSWERS : REACH_NONE;
 		else
 			ret->reach[i] = member->connected ? REACH_ANSWERS
-							  : knock(identity, &member->member);
+							  : probe(identity, &member->member);
 	}
 	return 0;
 }
@@ -90,7 +90,7 @@ bool survey_version(const struct identity *identity, const struct survey *survey
 	struct cluster_status status;
 
 	if (survey->reach[at] != REACH_ANSWERS ||
-	    control_ask(identity, address, member->node, &request, &answer, NULL) < 0 ||
+	    control_call(identity, address, member->node, &request, &answer, NULL) < 0 ||
 	    control_read_status(buf_slice(&answer), &status) < 0)
 		return false;
 	*ret = status.version;

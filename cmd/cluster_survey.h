@@ -17,7 +17,7 @@ enum reach {
 struct survey {
 	struct cluster_status status;
 	bool mounted;                  /* the local member replied */
-	uint64_t own_list;             /* if so, its configuration number */
+	uint64_t own_config;           /* if so, its configuration number */
 	bool complete;                 /* STATUS came from the leader */
 	enum reach reach[MEMBERS_MAX]; /* of each member of STATUS */
 };

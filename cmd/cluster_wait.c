@@ -12,19 +12,19 @@
 
 enum { POLL_MS = 200, SILENT_MS = 5000 };
 
-enum stage { STAGE_NO_WRITER, STAGE_UNREACHED, STAGE_COPIES, STAGE_DONE };
+enum stage { STAGE_NO_LEADER, STAGE_UNREACHED, STAGE_CATCHING_UP, STAGE_DONE };
 
 static const char *const stage_texts[] = {
-	[STAGE_NO_WRITER] = "its cluster has no writer that answers",
+	[STAGE_NO_LEADER] = "its cluster has no writer that answers",
 	[STAGE_UNREACHED] = "the writer does not reach it: check its address, and the firewall",
-	[STAGE_COPIES] = "it still copies",
+	[STAGE_CATCHING_UP] = "it still copies",
 };
 
-struct filling {
+struct catch_up {
 	enum stage stage;
 	uint64_t behind, copied; /* bytes */
 	uint64_t since_ms;       /* when the stage began */
-	bool told;               /* a warning was logged in this stage */
+	bool notified;           /* a warning was logged in this stage */
 };
 
 /* The member must itself have received the configuration that makes it a voter. */
@@ -39,39 +39,39 @@ static enum stage stage_of(const struct survey *survey, uint32_t node, uint64_t 
 		if (!member->connected)
 			return STAGE_UNREACHED;
 		*ret_behind = member->behind;
-		return member->level && member->member.votes &&
-				       survey->own_list == status->list_number
+		return member->in_sync && member->member.votes &&
+				       survey->own_config == status->config_number
 			       ? STAGE_DONE
-			       : STAGE_COPIES;
+			       : STAGE_CATCHING_UP;
 	}
-	return STAGE_NO_WRITER;
+	return STAGE_NO_LEADER;
 }
 
 /* The leader reports only the remaining lag, which grows with new writes. */
-static void show(struct filling *filling, enum stage stage, uint64_t behind)
+static void show(struct catch_up *catch_up, enum stage stage, uint64_t behind)
 {
-	if (stage != filling->stage) {
-		filling->since_ms = clock_now_ms();
-		filling->told = false;
+	if (stage != catch_up->stage) {
+		catch_up->since_ms = clock_now_ms();
+		catch_up->notified = false;
 	}
-	filling->copied += filling->behind > behind ? filling->behind - behind : 0;
-	filling->behind = behind;
-	filling->stage = stage;
-	if (stage == STAGE_COPIES) {
-		progress_total(filling->copied + behind);
-		progress_at(filling->copied);
-	} else if (stage != STAGE_DONE && !filling->told &&
-		   clock_now_ms() - filling->since_ms >= SILENT_MS) {
-		filling->told = true;
+	catch_up->copied += catch_up->behind > behind ? catch_up->behind - behind : 0;
+	catch_up->behind = behind;
+	catch_up->stage = stage;
+	if (stage == STAGE_CATCHING_UP) {
+		progress_total(catch_up->copied + behind);
+		progress_at(catch_up->copied);
+	} else if (stage != STAGE_DONE && !catch_up->notified &&
+		   clock_now_ms() - catch_up->since_ms >= SILENT_MS) {
+		catch_up->notified = true;
 		log_warning("the member copies nothing, as %s. `protofs cluster status` says more",
 			    stage_texts[stage]);
 	}
 }
 
-static int look(const struct identity *identity, struct filling *filling, struct reterr *err)
+static int look(const struct identity *identity, struct catch_up *catch_up, struct reterr *err)
 {
 	struct survey survey = {0};
-	uint64_t behind = filling->behind;
+	uint64_t behind = catch_up->behind;
 
 	int r = survey_make(identity, &survey, err);
 	if (r == -ECONNREFUSED || (r == 0 && !survey.mounted))
@@ -80,24 +80,24 @@ static int look(const struct identity *identity, struct filling *filling, struct
 	if (r < 0)
 		return r;
 	const enum stage stage = stage_of(&survey, identity->node, &behind);
-	show(filling, stage, behind);
+	show(catch_up, stage, behind);
 	return 0;
 }
 
 int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 {
 	const uint64_t began_ms = clock_now_ms();
-	struct filling filling = {.since_ms = began_ms};
+	struct catch_up catch_up = {.since_ms = began_ms};
 	struct identity identity;
 
 	int r = cluster_member_of(where, &identity, err);
 	if (r < 0)
 		return r;
 	progress_begin("copying", 0);
-	while ((r = look(&identity, &filling, err)) == 0 && filling.stage != STAGE_DONE) {
+	while ((r = look(&identity, &catch_up, err)) == 0 && catch_up.stage != STAGE_DONE) {
 		if (clock_now_ms() - began_ms >= timeout_ms) {
 			r = reterr_set(err, -ETIMEDOUT, "the time is over, and %s",
-				       stage_texts[filling.stage]);
+				       stage_texts[catch_up.stage]);
 			break;
 		}
 		clock_sleep_ms(POLL_MS);
@@ -108,14 +108,14 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 	return r;
 }
 
-struct wait_verb {
+struct wait_args {
 	const char *where;
 	uint64_t timeout_ms;
 };
 
 static error_t parse_wait(int key, char *arg, struct argp_state *state)
 {
-	struct wait_verb *subcommand = state->input;
+	struct wait_args *subcommand = state->input;
 
 	if (key == 't') {
 		subcommand->timeout_ms =
@@ -138,7 +138,7 @@ int cluster_wait(int argc, char **argv)
 		.doc = "Wait until the member WHERE, which is mounted, has everything and votes.\v"
 		       "A terminal shows a progress bar. The member goes on copying if you end this command.",
 	};
-	struct wait_verb subcommand = {.timeout_ms = UINT64_MAX};
+	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);

@@ -39,7 +39,7 @@ struct self {
 	struct identity identity;
 	struct cluster *cluster;
 	struct store store;              /* stays locked; its engine is reopened for each role */
-	_Atomic(struct engine *) writer; /* the engine, while this member leads */
+	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
 	uint32_t number_last;           /* highest segment number exposed in earlier roles */
@@ -50,10 +50,10 @@ struct self {
 static void report(void *arg, const struct reterr *event)
 {
 	struct self *self = arg;
-	struct engine *writer = atomic_load(&self->writer);
+	struct engine *leader = atomic_load(&self->leader);
 
 	notify_report(NULL, event);
-	if (!writer || (event->code != -EIO && engine_check_writable(writer, NULL) == 0))
+	if (!leader || (event->code != -EIO && engine_check_writable(leader, NULL) == 0))
 		return;
 	atomic_store(&self->disk_failed, true);
 	notify_reopen(NULL);
@@ -67,7 +67,7 @@ static void show_member(const struct cluster_member_status *from, struct member_
 		.node = from->member.node,
 		.votes = from->member.votes,
 		.connected = from->connected,
-		.level = from->level,
+		.level = from->in_sync,
 		.behind = from->behind,
 		.heard_ms = from->heard_ms,
 	};
@@ -84,12 +84,12 @@ static void show_status(void *arg, struct members_status *ret)
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
 		/* A newly elected leader must first reopen its engine. */
-		.writes = status.role == CLUSTER_WRITES && self->serve->role == FS_ROLE_LEADER,
+		.writes = status.role == CLUSTER_LEADER && self->serve->role == FS_ROLE_LEADER,
 		.node = self->identity.node,
 		.term = status.term,
-		.writer = status.writer,
+		.writer = status.leader,
 		.majority = status.majority,
-		.list = status.list_number,
+		.list = status.config_number,
 		.count = status.count,
 	};
 	for (unsigned i = 0; i < status.count; i++)
@@ -99,7 +99,7 @@ static void show_status(void *arg, struct members_status *ret)
 static uint64_t safe_length(void *arg, const struct uuid *segment)
 {
 	const struct self *self = arg;
-	struct remote_keeper *keeper = cluster_keeper(self->cluster);
+	struct remote_keeper *keeper = cluster_barrier(self->cluster);
 
 	return keeper->ops->safe_length(keeper, segment);
 }
@@ -107,7 +107,7 @@ static uint64_t safe_length(void *arg, const struct uuid *segment)
 static int ask(void *arg, const struct request *request, const struct remote_caller *caller,
 	       uint64_t *ret_seq, struct reterr *err)
 {
-	return cluster_ask(((struct self *)arg)->cluster, request, caller, ret_seq, err);
+	return cluster_forward(((struct self *)arg)->cluster, request, caller, ret_seq, err);
 }
 
 static int lock(void *arg, bool wait, const struct remote_caller *caller)
@@ -123,7 +123,7 @@ static void unlock(void *arg)
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
-	struct remote_keeper *keeper = cluster_keeper(self->cluster);
+	struct remote_keeper *keeper = cluster_barrier(self->cluster);
 
 	keeper->ops->stop(keeper);
 }
@@ -138,7 +138,7 @@ static void wait_for_role(const struct self *self)
 
 	do {
 		cluster_status(self->cluster, &status);
-		if (status.writer != 0 || status.gathers)
+		if (status.leader != 0 || status.catching_up)
 			return;
 	} while (notify_sleep(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!notify_sleep(0))
@@ -150,10 +150,10 @@ static void wait_for_role(const struct self *self)
 }
 
 /* Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. */
-static void settle(const struct self *self)
+static void drain(const struct self *self)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
-	if (!cluster_settle(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
+	if (!cluster_drain(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
 		log_warning("'%s' ends, and a majority of its cluster does not have all "
 			    "of it: if another member writes before this one is mounted "
 			    "again, what nobody has synced is lost",
@@ -161,21 +161,21 @@ static void settle(const struct self *self)
 }
 
 /* Makes fsync wait for a quorum, and starts the uploader. */
-static int begin_writing(struct self *self, struct reterr *err)
+static int begin_leading(struct self *self, struct reterr *err)
 {
 	const struct options *options = self->serve->options;
 	struct cluster_status status;
 
 	if (options->settings.durability != DURABILITY_LOCAL)
-		engine_set_keeper(self->store.engine, cluster_keeper(self->cluster));
+		engine_set_keeper(self->store.engine, cluster_barrier(self->cluster));
 	cluster_status(self->cluster, &status);
 	/* If already deposed, status.term is the successor's and must not be uploaded. */
-	if (!self->store.cloud || status.role != CLUSTER_WRITES)
+	if (!self->store.cloud || status.role != CLUSTER_LEADER)
 		return 0;
 	const struct uploader_member member = {.cluster = self->identity.cluster,
 					       .term = status.term,
 					       .alone = status.count == 1,
-					       .majority = cluster_keeper(self->cluster)};
+					       .majority = cluster_barrier(self->cluster)};
 	notify_queue_reports(); /* the uploader may fail before there is a .ctl/errors */
 	return store_cloud_start_member(self->store.cloud, self->store.engine, &member,
 					options->take_over || options->take_back, notify_report,
@@ -193,8 +193,9 @@ static bool skips_role(const struct self *self)
 
 	do
 		cluster_status(self->cluster, &status);
-	while (status.gathers && clock_now_ms() - start_ms < ROLE_WAIT_MS && notify_sleep(POLL_MS));
-	return status.role == CLUSTER_WRITES || !notify_sleep(0);
+	while (status.catching_up && clock_now_ms() - start_ms < ROLE_WAIT_MS &&
+	       notify_sleep(POLL_MS));
+	return status.role == CLUSTER_LEADER || !notify_sleep(0);
 }
 
 /* Attaches the open engine to the cluster and serves it. Returns as serve_engine(). */
@@ -215,19 +216,19 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
 	store_segments_init_cluster(&segments, self->store.engine);
 	cluster_attach(self->cluster, role, &segments.source,
-		       role == CLUSTER_FOLLOWS ? &segments.sink : NULL);
-	int code = role == CLUSTER_WRITES ? begin_writing(self, err) : 0;
-	if (code == 0 && role == CLUSTER_WRITES)
+		       role == CLUSTER_FOLLOWER ? &segments.sink : NULL);
+	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;
+	if (code == 0 && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
 	serve->cluster = &shown;
-	serve->role = role == CLUSTER_WRITES ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
-	if (code == 0 && (role == CLUSTER_WRITES || serve->fs || !skips_role(self)))
+	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
+	if (code == 0 && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
 		code = serve_engine(serve, &self->store, err);
 	serve->cluster = NULL;
 	cluster_serve(self->cluster, NULL);
-	if (role == CLUSTER_WRITES)
-		settle(self);
-	if (role == CLUSTER_WRITES && !serve->fs)
+	if (role == CLUSTER_LEADER)
+		drain(self);
+	if (role == CLUSTER_LEADER && !serve->fs)
 		serve_report_backlog(serve, &self->store, self->backlog);
 	cluster_detach(self->cluster);
 	return code;
@@ -239,14 +240,14 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 	struct reterr why = {0};
 	int code = EXIT_CODE_DONE;
 
-	if (role == CLUSTER_FOLLOWS)
+	if (role == CLUSTER_FOLLOWER)
 		return serve_role(self, role, err);
 	int r = engine_check_writable(self->store.engine, &why);
 	if (r == 0) {
 		atomic_store(&self->disk_failed, false);
-		atomic_store(&self->writer, self->store.engine);
+		atomic_store(&self->leader, self->store.engine);
 		code = serve_role(self, role, err);
-		atomic_store(&self->writer, NULL);
+		atomic_store(&self->leader, NULL);
 		r = engine_check_writable(self->store.engine, &why);
 		self->disk_failures += atomic_load(&self->disk_failed);
 		if (r == 0 && self->disk_failures >= DISK_FAILURES_MAX)
@@ -262,7 +263,7 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 }
 
 /* A corrupt member may lack data that it acknowledged, so it must not count towards quorums. */
-static int check_whole(struct engine *engine, struct reterr *err)
+static int check_intact(struct engine *engine, struct reterr *err)
 {
 	struct engine_stats stats;
 
@@ -287,17 +288,17 @@ static int run_role(void *arg)
 	enum cluster_role role = cluster_role(self->cluster);
 	if (self->serve->fs)
 		log_warning("'%s' is opened anew, as this member %s now", store,
-			    role == CLUSTER_WRITES ? "writes" : "follows");
-	options.member = role == CLUSTER_WRITES ? ENGINE_WRITER : ENGINE_FOLLOWER;
+			    role == CLUSTER_LEADER ? "writes" : "follows");
+	options.member = role == CLUSTER_LEADER ? ENGINE_WRITER : ENGINE_FOLLOWER;
 	options.take_over = false;  /* for a member, the option concerns only the cloud */
 	options.strict_root = true; /* the root lock's next holder would miss a deferred root */
-	options.others = cluster_others(self->cluster);
+	options.others = cluster_peer_reader(self->cluster);
 	options.report = report;
 	options.report_arg = self;
 	int r = store_open_with_cloud(&self->store, store, &self->serve->options->settings,
 				      STORE_CLOUD_LOOK, &options, &err);
 	if (r == 0)
-		r = check_whole(self->store.engine, &err);
+		r = check_intact(self->store.engine, &err);
 	if (r == 0 && self->store.cloud)
 		r = settings_remember(store, &self->serve->options->settings, &err);
 	if (r < 0) {
@@ -321,7 +322,7 @@ static int run_role(void *arg)
 /* ---- Startup and shutdown -------------------------------------------------------------------- */
 
 /* A copied store may lack acknowledged data, or run beside the original and vote twice. */
-static int check_home(const struct store *store, struct reterr *err)
+static int check_not_copied(const struct store *store, struct reterr *err)
 {
 	if (!engine_was_moved(store->disk))
 		return 0;
@@ -338,7 +339,7 @@ static int take_store(const struct serve *serve, struct store *ret, struct reter
 		return r;
 	r = store_lock(ret, true, err);
 	if (r == 0)
-		r = check_home(ret, err);
+		r = check_not_copied(ret, err);
 	if (r < 0)
 		store_abandon(ret);
 	return r;
@@ -354,12 +355,12 @@ static int print_settings(const struct settings *settings, struct buf *ret)
 }
 
 /* Creates a file:// remote only if no member can have used it; otherwise it may be unmounted. */
-static int make_place(const struct self *self, struct reterr *err)
+static int create_remote(const struct self *self, struct reterr *err)
 {
 	const struct serve *serve = self->serve;
 	struct settings stored = {0};
 	struct cluster_status status;
-	struct block_store *place;
+	struct block_store *remote;
 
 	int r = settings_load(serve->store, &stored, err);
 	cluster_status(self->cluster, &status);
@@ -368,9 +369,9 @@ static int make_place(const struct self *self, struct reterr *err)
 	settings_done(&stored);
 	if (r < 0 || !serve->options->settings.cloud || !is_new)
 		return r;
-	r = store_cloud_open_place(&serve->options->settings, STORE_CLOUD_PLACE_MAKE, err, &place);
+	r = store_cloud_open_place(&serve->options->settings, STORE_CLOUD_PLACE_MAKE, err, &remote);
 	if (r == 0)
-		block_store_free(place);
+		block_store_free(remote);
 	return r;
 }
 
@@ -392,7 +393,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.election_ms = serve->options->election_ms,
 		.settings = buf_slice(settings),
 		.role_changed = notify_reopen,
-		.copied = notify_replicated,
+		.replicated = notify_replicated,
 		.report = notify_report,
 		.arg = self,
 	};
@@ -400,7 +401,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		r = cluster_open(&options, err, &self->cluster);
 	if (r < 0)
 		return r;
-	r = make_place(self, err);
+	r = create_remote(self, err);
 	if (r < 0)
 		cluster_close(self->cluster);
 	return r;

@@ -76,7 +76,7 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 	}
 }
 
-static void tell_state(const struct serve *serve, struct engine *engine)
+static void log_state(const struct serve *serve, struct engine *engine)
 {
 	struct engine_stats stats;
 	engine_stats(engine, &stats);
@@ -114,7 +114,7 @@ static void greet(const struct serve *serve, struct engine *engine)
 }
 
 /* Called twice: for the terminal, and for an operator who later searches the log. */
-static void tell_hidden(const struct serve *serve)
+static void log_hidden(const struct serve *serve)
 {
 	if (serve->hidden[0] != '\0')
 		log_warning(
@@ -132,13 +132,13 @@ static int leave_terminal(struct serve *serve, struct engine *engine, struct ret
 	if (r < 0)
 		return reterr_set(err, r, "cannot write the log '%.300s': %s", path, strerror(-r));
 	greet(serve, engine);
-	tell_hidden(serve);
+	log_hidden(serve);
 	if (path)
 		log_to_file();
 	else if (serve->daemon)
 		log_to_syslog();
 	if (path || serve->daemon)
-		tell_hidden(serve);
+		log_hidden(serve);
 	if (serve->daemon)
 		daemon_ready(serve->daemon);
 	return 0;
@@ -173,7 +173,7 @@ static int serve_mounted(struct serve *serve, struct engine *engine, bool first,
 	if (r == 0 && first)
 		r = fs_mount(fs, &err);
 	if (r == 0) {
-		tell_state(serve, engine);
+		log_state(serve, engine);
 		r = first ? leave_terminal(serve, engine, &err) : 0;
 	}
 	if (r < 0) {

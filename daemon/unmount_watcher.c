@@ -30,7 +30,7 @@ static int remove_dead(const char *mountpoint)
 	return r < 0 && r != -ENOENT ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }
 
-NORETURN static void guard(const char *mountpoint, int fd)
+NORETURN static void watch(const char *mountpoint, int fd)
 {
 	/* These reach the whole process group, and the watcher must outlast the final commit. */
 	static const int ignored[] = {SIGTERM, SIGINT, SIGHUP};
@@ -57,7 +57,7 @@ int unmount_watcher_start(const char *mountpoint)
 	int r = child < 0 ? -errno : 0;
 	if (child == 0) {
 		(void)close(fds[1]);
-		guard(mountpoint, fds[0]);
+		watch(mountpoint, fds[0]);
 	}
 	(void)close(fds[0]);
 	if (r < 0)

@@ -32,7 +32,7 @@ static uid_t user_of(struct libmnt_fs *entry)
 	char *value = NULL;
 
 	if (!options || mnt_optstr_get_option(options, "user_id", &value, NULL) != 0 || !value)
-		return MOUNTINFO_NOBODY;
+		return MOUNTINFO_NO_USER;
 	return (uid_t)strtoul(value, NULL, 10);
 }
 

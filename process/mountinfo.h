@@ -12,7 +12,7 @@
 
 #define MOUNTINFO_TYPE "fuse.protofs"
 
-#define MOUNTINFO_NOBODY ((uid_t)-1)
+#define MOUNTINFO_NO_USER ((uid_t)-1)
 
 struct mountinfo {
 	char *mountpoint;

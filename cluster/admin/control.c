@@ -33,10 +33,10 @@ static int serve_status(struct service *service, struct reterr *err)
 
 static int serve_invite(struct service *service, struct reterr *err)
 {
-	char word[INVITE_WORD_SIZE];
-	int r = invite_make(service->identity, service->request->valid_s, word, err);
+	char token_text[JOIN_TOKEN_SIZE];
+	int r = join_token_issue(service->identity, service->request->valid_s, token_text, err);
 	if (r == 0)
-		r = buf_append_text(service->answer, word);
+		r = buf_append_text(service->answer, token_text);
 	return r;
 }
 
@@ -53,15 +53,15 @@ static int serve_promote(struct service *service, struct reterr *err)
 static int serve_add(struct service *service, struct reterr *err)
 {
 	struct member member = {.store = service->request->store};
-	struct member_list list;
+	struct cluster_config config;
 	struct address address;
 
 	int r = address_split(service->request->address, &address, err);
 	if (r < 0)
 		return r;
 	(void)snprintf(member.address, sizeof(member.address), "%s", service->request->address);
-	r = cluster_add(service->cluster, &member, &list, err);
-	if (r == 0 && member_list_write(&list, service->answer) < 0)
+	r = cluster_add(service->cluster, &member, &config, err);
+	if (r == 0 && cluster_config_write(&config, service->answer) < 0)
 		r = reterr_set(err, -ENOMEM, "out of memory");
 	return r;
 }
@@ -69,7 +69,7 @@ static int serve_add(struct service *service, struct reterr *err)
 /* ---- Requests with a join token -------------------------------------------------------------- */
 
 /* Adds the joining member, forwarding to the leader if necessary. */
-static int add_somewhere(struct service *service, struct member_list *ret, struct reterr *err)
+static int add_on_leader(struct service *service, struct cluster_config *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf answer = {.max = CONTROL_SIZE_MAX};
 	struct control_request request = *service->request;
@@ -84,32 +84,33 @@ static int add_somewhere(struct service *service, struct member_list *ret, struc
 	if (r == -EREMCHG) {
 		cluster_status(service->cluster, &status);
 		for (unsigned i = 0; i < status.count; i++)
-			if (status.members[i].member.node == status.writer)
-				r = control_ask(service->identity, status.members[i].member.address,
-						status.writer, &request, &answer, err);
+			if (status.members[i].member.node == status.leader)
+				r = control_call(service->identity,
+						 status.members[i].member.address, status.leader,
+						 &request, &answer, err);
 	}
 	if (r < 0)
 		return r;
-	struct slice list = buf_slice(&answer);
-	r = member_list_take(&list, ret);
+	struct slice config = buf_slice(&answer);
+	r = cluster_config_take(&config, ret);
 	return r < 0 ? reterr_set(err, r, "the answer of the writer is damaged") : 0;
 }
 
 /* The id of the member with this STORE, or 0. */
-static uint32_t node_of(const struct member_list *list, const struct uuid *store)
+static uint32_t node_of(const struct cluster_config *config, const struct uuid *store)
 {
-	for (unsigned i = 0; i < list->count; i++)
-		if (uuid_equal(&list->members[i].store, store))
-			return list->members[i].node;
+	for (unsigned i = 0; i < config->count; i++)
+		if (uuid_equal(&config->members[i].store, store))
+			return config->members[i].node;
 	return 0;
 }
 
 /* Checks that the requester is a member. Needs no leader: the new CA may not have a quorum yet. */
-static int find_renewing(struct service *service, struct member_list *ret, struct reterr *err)
+static int find_renewing(struct service *service, struct cluster_config *ret, struct reterr *err)
 {
 	const struct control_request *request = service->request;
 
-	cluster_list(service->cluster, ret);
+	cluster_get_config(service->cluster, ret);
 	if (request->node != 0 && node_of(ret, &request->store) == request->node)
 		return 0;
 	return reterr_set(
@@ -123,7 +124,7 @@ static int find_renewing(struct service *service, struct member_list *ret, struc
  */
 static int admit(struct service *service, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf authority = {0};
+	CLEANUP(buf_done) struct buf ca = {0};
 	CLEANUP(buf_done) struct buf key = {0};
 	CLEANUP(buf_done) struct buf certificate = {0};
 	const struct identity *identity = service->identity;
@@ -131,48 +132,48 @@ static int admit(struct service *service, struct reterr *err)
 					.block_size = identity->block_size,
 					.settings = cluster_settings(service->cluster)};
 
-	int r = identity_read_file(identity, "ca.pem", &authority, err);
+	int r = identity_read_file(identity, "ca.pem", &ca, err);
 	if (r == 0)
 		r = identity_read_file(identity, "ca.key", &key, err);
 	if (r == 0)
-		r = authority_sign(buf_slice(&authority), buf_slice(&key),
-				   service->request->certificate, UINT32_MAX, 0, &certificate, err);
+		r = ca_sign(buf_slice(&ca), buf_slice(&key), service->request->certificate,
+			    UINT32_MAX, 0, &certificate, err);
 	if (r == 0)
 		r = service->request->type == CONTROL_RENEW
-			    ? find_renewing(service, &joined.list, err)
-			    : add_somewhere(service, &joined.list, err);
+			    ? find_renewing(service, &joined.config, err)
+			    : add_on_leader(service, &joined.config, err);
 	if (r < 0)
 		return r;
-	joined.node = node_of(&joined.list, &service->request->store);
-	r = authority_sign(buf_slice(&authority), buf_slice(&key), service->request->certificate,
-			   joined.node, AUTHORITY_FOREVER, &certificate, err);
+	joined.node = node_of(&joined.config, &service->request->store);
+	r = ca_sign(buf_slice(&ca), buf_slice(&key), service->request->certificate, joined.node,
+		    CA_FOREVER, &certificate, err);
 	if (r < 0)
 		return r;
-	joined.authority = buf_slice(&authority);
-	joined.authority_key = buf_slice(&key);
+	joined.ca = buf_slice(&ca);
+	joined.ca_key = buf_slice(&key);
 	joined.certificate = buf_slice(&certificate);
 	r = control_write_joined(&joined, service->answer);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
-static int serve_word(struct service *service, struct reterr *err)
+static int serve_token(struct service *service, struct reterr *err)
 {
 	uint64_t until_s;
 
-	int r = invite_take(service->identity, service->request->secret, &until_s, err);
+	int r = join_token_redeem(service->identity, service->request->secret, &until_s, err);
 	if (r < 0)
 		return r;
 	/* A joining store proposes its UUID before it knows the cluster's layout. */
 	struct control_request request = *service->request;
 	struct service admitting = *service;
-	struct member_list list;
-	cluster_list(service->cluster, &list);
+	struct cluster_config config;
+	cluster_get_config(service->cluster, &config);
 	if (request.type == CONTROL_JOIN)
-		layout_encode(layout_of(&list.members[0].store), &request.store);
+		layout_encode(layout_of(&config.members[0].store), &request.store);
 	admitting.request = &request;
 	r = admit(&admitting, err);
 	if (r < 0)
-		invite_give_back(service->identity, service->request->secret, until_s);
+		join_token_restore(service->identity, service->request->secret, until_s);
 	return r;
 }
 
@@ -181,10 +182,10 @@ static int serve_word(struct service *service, struct reterr *err)
 static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_STATUS - CONTROL_TYPE_FIRST] = serve_status,
 	[CONTROL_INVITE - CONTROL_TYPE_FIRST] = serve_invite,
-	[CONTROL_JOIN - CONTROL_TYPE_FIRST] = serve_word,
+	[CONTROL_JOIN - CONTROL_TYPE_FIRST] = serve_token,
 	[CONTROL_ADD - CONTROL_TYPE_FIRST] = serve_add,
 	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
-	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_word,
+	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_token,
 	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
 };
 
@@ -209,14 +210,14 @@ static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, stru
 }
 
 /* Redirects the client to the leader. */
-static void name_writer(struct cluster *cluster, struct control_failure *failure)
+static void name_leader(struct cluster *cluster, struct control_failure *failure)
 {
 	struct cluster_status status;
 
 	cluster_status(cluster, &status);
 	for (unsigned i = 0; i < status.count; i++)
-		if (status.members[i].member.node == status.writer) {
-			failure->writer = status.writer;
+		if (status.members[i].member.node == status.leader) {
+			failure->leader = status.leader;
 			(void)snprintf(failure->address, sizeof(failure->address), "%s",
 				       status.members[i].member.address);
 		}
@@ -229,7 +230,7 @@ static void answer(struct cluster *cluster, struct link *link, int r, const stru
 
 	if (r < 0) {
 		if (r == -EREMCHG)
-			name_writer(cluster, &failure);
+			name_leader(cluster, &failure);
 		(void)snprintf(failure.text, sizeof(failure.text), "%s",
 			       err->code ? err->text : strerror(-r));
 		buf_clear(payload);

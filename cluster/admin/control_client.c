@@ -49,16 +49,16 @@ static int exchange(struct link *link, const struct control_request *request, st
 	return take_failure(buf_slice(ret), failure, err);
 }
 
-int control_ask(const struct identity *identity, const char *address, uint32_t node,
-		const struct control_request *request, struct buf *ret, struct reterr *err)
+int control_call(const struct identity *identity, const char *address, uint32_t node,
+		 const struct control_request *request, struct buf *ret, struct reterr *err)
 {
-	struct control_failure failure = {.writer = node};
+	struct control_failure failure = {.leader = node};
 	struct link *link;
 	int r = -EREMCHG;
 
 	(void)strncpy(failure.address, address, MEMBER_ADDRESS_MAX);
-	for (int hops = 0; r == -EREMCHG && failure.writer != 0 && hops < HOPS_MAX; hops++) {
-		r = link_dial(identity, failure.address, failure.writer, DIAL_MS, &link, err);
+	for (int hops = 0; r == -EREMCHG && failure.leader != 0 && hops < HOPS_MAX; hops++) {
+		r = link_dial(identity, failure.address, failure.leader, DIAL_MS, &link, err);
 		if (r < 0)
 			return r;
 		r = exchange(link, request, ret, &failure, err);
@@ -68,29 +68,29 @@ int control_ask(const struct identity *identity, const char *address, uint32_t n
 }
 
 /* Whether R justifies trying another member. */
-static bool is_away(int r)
+static bool is_unreachable(int r)
 {
 	return r == -ECONNREFUSED || r == -ETIMEDOUT || r == -EPIPE || r == -EHOSTUNREACH ||
 	       r == -ENETUNREACH || r == -ENOENT;
 }
 
-int control_ask_any(const struct identity *identity, const struct control_request *request,
-		    uint32_t *ret_node, struct buf *ret, struct reterr *err)
+int control_call_any(const struct identity *identity, const struct control_request *request,
+		     uint32_t *ret_node, struct buf *ret, struct reterr *err)
 {
 	struct reterr other_err = {0};
 	struct member_state state;
 
 	*ret_node = identity->node;
-	int r = control_ask(identity, identity->listen, identity->node, request, ret, err);
+	int r = control_call(identity, identity->listen, identity->node, request, ret, err);
 	if (r != -ECONNREFUSED || state_read(identity->directory, &state, NULL) < 0)
 		return r;
-	for (unsigned i = 0; i < state.list.count; i++) {
-		const struct member *member = &state.list.members[i];
+	for (unsigned i = 0; i < state.config.count; i++) {
+		const struct member *member = &state.config.members[i];
 		if (member->node == identity->node)
 			continue;
-		int other = control_ask(identity, member->address, member->node, request, ret,
-					&other_err);
-		if (is_away(other))
+		int other = control_call(identity, member->address, member->node, request, ret,
+					 &other_err);
+		if (is_unreachable(other))
 			continue;
 		*ret_node = member->node;
 		if (other < 0 && err)
@@ -100,13 +100,13 @@ int control_ask_any(const struct identity *identity, const struct control_reques
 	return r;
 }
 
-int control_join(const struct invite *invite, const struct control_request *request,
+int control_join(const struct join_token *token, const struct control_request *request,
 		 struct buf *ret, struct reterr *err)
 {
 	struct control_failure failure;
 	struct link *link;
 
-	int r = link_dial_stranger(invite->address, invite->fingerprint, DIAL_MS, &link, err);
+	int r = link_dial_anonymous(token->address, token->fingerprint, DIAL_MS, &link, err);
 	if (r < 0)
 		return r;
 	r = exchange(link, request, ret, &failure, err);

@@ -11,15 +11,15 @@
  * Sends REQUEST to member NODE at ADDRESS, following redirects. RET gets the reply's payload. Fails
  * as the server or link_dial() does, or with -EBADMSG.
  */
-MUST_CHECK int control_ask(const struct identity *identity, const char *address, uint32_t node,
-			   const struct control_request *request, struct buf *ret,
-			   struct reterr *err);
+MUST_CHECK int control_call(const struct identity *identity, const char *address, uint32_t node,
+			    const struct control_request *request, struct buf *ret,
+			    struct reterr *err);
 /* The same, to the local member or, if it is down, to the first peer that replies (RET_NODE). */
-MUST_CHECK int control_ask_any(const struct identity *identity,
-			       const struct control_request *request, uint32_t *ret_node,
-			       struct buf *ret, struct reterr *err);
+MUST_CHECK int control_call_any(const struct identity *identity,
+				const struct control_request *request, uint32_t *ret_node,
+				struct buf *ret, struct reterr *err);
 /* Sends JOIN or RENEW to the member that issued TOKEN. */
-MUST_CHECK int control_join(const struct invite *invite, const struct control_request *request,
+MUST_CHECK int control_join(const struct join_token *token, const struct control_request *request,
 			    struct buf *ret, struct reterr *err);
 
 #endif

@@ -101,7 +101,7 @@ int control_write_failure(const struct control_failure *failure, struct buf *out
 
 	invariant(failure->code < 0);
 	store_le32(fixed, (uint32_t)-failure->code);
-	store_le32(fixed + 4, failure->writer);
+	store_le32(fixed + 4, failure->leader);
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
 		r = add_text(out, failure->address);
@@ -122,7 +122,7 @@ int control_read_failure(struct slice payload, struct control_failure *ret)
 	if (code == 0 || code > ERRNO_MAX)
 		return -EBADMSG;
 	failure.code = -(int)code;
-	failure.writer = load_le32(fixed.data + 4);
+	failure.leader = load_le32(fixed.data + 4);
 	*ret = failure;
 	return 0;
 }
@@ -138,13 +138,13 @@ int control_write_joined(const struct control_joined *joined, struct buf *out)
 	store_le32(fixed + 24, joined->node);
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
-		r = add_slice(out, joined->authority);
+		r = add_slice(out, joined->ca);
 	if (r == 0)
-		r = add_slice(out, joined->authority_key);
+		r = add_slice(out, joined->ca_key);
 	if (r == 0)
 		r = add_slice(out, joined->certificate);
 	if (r == 0)
-		r = member_list_write(&joined->list, out);
+		r = cluster_config_write(&joined->config, out);
 	return r < 0 || joined->settings.size == 0 ? r : add_slice(out, joined->settings);
 }
 
@@ -154,16 +154,15 @@ int control_read_joined(struct slice payload, struct control_joined *ret)
 	struct slice fixed;
 
 	if (slice_take(&payload, JOINED_FIXED, &fixed) < 0 ||
-	    take_bytes(&payload, &joined.authority) < 0 ||
-	    take_bytes(&payload, &joined.authority_key) < 0 ||
+	    take_bytes(&payload, &joined.ca) < 0 || take_bytes(&payload, &joined.ca_key) < 0 ||
 	    take_bytes(&payload, &joined.certificate) < 0 ||
-	    member_list_take(&payload, &joined.list) < 0 ||
+	    cluster_config_take(&payload, &joined.config) < 0 ||
 	    (payload.size > 0 && take_bytes(&payload, &joined.settings) < 0))
 		return -EBADMSG;
 	memcpy(joined.cluster.bytes, fixed.data, sizeof(joined.cluster.bytes));
 	joined.block_size = load_le64(fixed.data + 16);
 	joined.node = load_le32(fixed.data + 24);
-	if (!member_list_find(&joined.list, joined.node))
+	if (!cluster_config_find(&joined.config, joined.node))
 		return -EBADMSG;
 	*ret = joined;
 	return 0;
@@ -189,24 +188,24 @@ static int take_version(struct slice *in, struct cluster_version *ret)
 
 int control_write_status(const struct cluster_status *status, struct buf *out)
 {
-	struct member_list list = {.number = status->list_number, .count = status->count};
+	struct cluster_config config = {.number = status->config_number, .count = status->count};
 	uint8_t fixed[STATUS_FIXED], extra[STATUS_MEMBER];
 
-	fixed[0] = status->role == CLUSTER_WRITES;
+	fixed[0] = status->role == CLUSTER_LEADER;
 	fixed[1] = status->majority;
-	store_le32(fixed + 2, status->writer);
+	store_le32(fixed + 2, status->leader);
 	store_le64(fixed + 6, status->term);
 	for (unsigned i = 0; i < status->count; i++) {
-		list.members[i] = status->members[i].member;
-		list.node_last = list.members[i].node;
+		config.members[i] = status->members[i].member;
+		config.node_last = config.members[i].node;
 	}
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
-		r = member_list_write(&list, out);
+		r = cluster_config_write(&config, out);
 	for (unsigned i = 0; r == 0 && i < status->count; i++) {
 		const struct cluster_member_status *member = &status->members[i];
 		extra[0] = member->connected;
-		extra[1] = member->level;
+		extra[1] = member->in_sync;
 		store_le64(extra + 2, member->behind);
 		store_le64(extra + 10, member->heard_ms);
 		r = buf_append(out, extra, sizeof(extra));
@@ -217,25 +216,25 @@ int control_write_status(const struct cluster_status *status, struct buf *out)
 int control_read_status(struct slice payload, struct cluster_status *ret)
 {
 	struct cluster_status status = {0};
-	struct member_list list;
+	struct cluster_config config;
 	struct slice fixed, extra;
 
 	if (slice_take(&payload, STATUS_FIXED, &fixed) < 0 || fixed.data[0] > 1 ||
-	    fixed.data[1] > 1 || member_list_take(&payload, &list) < 0)
+	    fixed.data[1] > 1 || cluster_config_take(&payload, &config) < 0)
 		return -EBADMSG;
-	status.role = fixed.data[0] ? CLUSTER_WRITES : CLUSTER_FOLLOWS;
+	status.role = fixed.data[0] ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
 	status.majority = fixed.data[1];
-	status.writer = load_le32(fixed.data + 2);
+	status.leader = load_le32(fixed.data + 2);
 	status.term = load_le64(fixed.data + 6);
-	status.list_number = list.number;
-	for (; status.count < list.count; status.count++) {
+	status.config_number = config.number;
+	for (; status.count < config.count; status.count++) {
 		if (slice_take(&payload, STATUS_MEMBER, &extra) < 0 || extra.data[0] > 1 ||
 		    extra.data[1] > 1)
 			return -EBADMSG;
 		status.members[status.count] = (struct cluster_member_status){
-			.member = list.members[status.count],
+			.member = config.members[status.count],
 			.connected = extra.data[0],
-			.level = extra.data[1],
+			.in_sync = extra.data[1],
 			.behind = load_le64(extra.data + 2),
 			.heard_ms = load_le64(extra.data + 10),
 		};

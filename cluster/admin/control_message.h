@@ -36,7 +36,7 @@ struct control_request {
 	enum control_type type;               /* not in the payload */
 	uint32_t node;                        /* REMOVE, RENEW, PROMOTE */
 	uint32_t valid_s;                     /* INVITE */
-	uint8_t secret[INVITE_SECRET_SIZE];   /* JOIN, RENEW */
+	uint8_t secret[JOIN_SECRET_SIZE];     /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD */
 	struct slice certificate;             /* JOIN, RENEW: a signing request */
@@ -48,7 +48,7 @@ MUST_CHECK int control_read_request(uint8_t type, struct slice payload,
 
 struct control_failure {
 	int code;        /* -errno */
-	uint32_t writer; /* with -EREMCHG: the redirect target */
+	uint32_t leader; /* with -EREMCHG: the redirect target */
 	char address[MEMBER_ADDRESS_MAX + 1];
 	char text[RETERR_TEXT_SIZE];
 };
@@ -61,10 +61,10 @@ struct control_joined {
 	struct uuid cluster;
 	uint64_t block_size;
 	uint32_t node;
-	struct slice authority;     /* ca.pem */
-	struct slice authority_key; /* ca.key */
-	struct slice certificate;   /* node.pem */
-	struct member_list list;
+	struct slice ca;          /* ca.pem */
+	struct slice ca_key;      /* ca.key */
+	struct slice certificate; /* node.pem */
+	struct cluster_config config;
 	struct slice settings; /* of struct cluster_options */
 };
 

@@ -17,16 +17,16 @@
 #include "cluster/transport/address.h"
 #include "cluster/transport/identity.h"
 
-#define WORDS_FILE "words"
+#define TOKENS_FILE "words"
 
-struct kept {
-	uint8_t secret[INVITE_SECRET_SIZE];
+struct issued {
+	uint8_t secret[JOIN_SECRET_SIZE];
 	uint64_t until_s;
 };
 
-struct words {
+struct tokens {
 	unsigned count;
-	struct kept kept[INVITES_MAX];
+	struct issued issued[JOIN_TOKENS_MAX];
 };
 
 /* Serializes access to the file. */
@@ -47,13 +47,13 @@ static void write_hex(const uint8_t *data, size_t size, char *ret)
 /* ---- The file --------------------------------------------------------------------------------- */
 
 /* Skips expired and malformed lines: at worst the operator issues another token. */
-static int read_words(const struct identity *identity, struct words *ret, struct reterr *err)
+static int read_tokens(const struct identity *identity, struct tokens *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {0};
 	uint64_t now = now_s();
 
-	*ret = (struct words){0};
-	int r = identity_read_file(identity, WORDS_FILE, &text, err);
+	*ret = (struct tokens){0};
+	int r = identity_read_file(identity, TOKENS_FILE, &text, err);
 	if (r == -ENOENT)
 		return 0;
 	if (r == 0)
@@ -61,57 +61,58 @@ static int read_words(const struct identity *identity, struct words *ret, struct
 	if (r < 0)
 		return r;
 	char *rest = (char *)text.data, *line;
-	while (ret->count < INVITES_MAX && (line = strsep(&rest, "\n"))) {
-		struct kept *kept = &ret->kept[ret->count];
-		if (strlen(line) <= 2 * INVITE_SECRET_SIZE ||
-		    hex_parse(line, 2 * INVITE_SECRET_SIZE, kept->secret, INVITE_SECRET_SIZE) < 0)
+	while (ret->count < JOIN_TOKENS_MAX && (line = strsep(&rest, "\n"))) {
+		struct issued *issued = &ret->issued[ret->count];
+		if (strlen(line) <= 2 * JOIN_SECRET_SIZE ||
+		    hex_parse(line, 2 * JOIN_SECRET_SIZE, issued->secret, JOIN_SECRET_SIZE) < 0)
 			continue;
-		kept->until_s = strtoull(line + 2 * INVITE_SECRET_SIZE, NULL, 10);
-		if (kept->until_s > now)
+		issued->until_s = strtoull(line + 2 * JOIN_SECRET_SIZE, NULL, 10);
+		if (issued->until_s > now)
 			ret->count++;
 	}
 	return 0;
 }
 
-static int write_words(const struct identity *identity, const struct words *words,
-		       struct reterr *err)
+static int write_tokens(const struct identity *identity, const struct tokens *tokens,
+			struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = 4096};
-	char digits[2 * INVITE_SECRET_SIZE + 1];
+	char digits[2 * JOIN_SECRET_SIZE + 1];
 
-	for (unsigned i = 0; i < words->count; i++) {
-		write_hex(words->kept[i].secret, INVITE_SECRET_SIZE, digits);
-		int r = buf_printf(&text, "%s %" PRIu64 "\n", digits, words->kept[i].until_s);
+	for (unsigned i = 0; i < tokens->count; i++) {
+		write_hex(tokens->issued[i].secret, JOIN_SECRET_SIZE, digits);
+		int r = buf_printf(&text, "%s %" PRIu64 "\n", digits, tokens->issued[i].until_s);
 		if (r < 0)
 			return reterr_set(err, r, "out of memory");
 	}
-	return identity_write_file(identity, WORDS_FILE, buf_slice(&text), err);
+	return identity_write_file(identity, TOKENS_FILE, buf_slice(&text), err);
 }
 
-static void add_word(struct words *words, const struct kept *kept)
+static void add_token(struct tokens *tokens, const struct issued *issued)
 {
-	unsigned at = words->count;
+	unsigned at = tokens->count;
 
-	if (at < INVITES_MAX) {
-		words->count++;
+	if (at < JOIN_TOKENS_MAX) {
+		tokens->count++;
 	} else {
 		at = 0;
-		for (unsigned i = 1; i < words->count; i++)
-			if (words->kept[i].until_s < words->kept[at].until_s)
+		for (unsigned i = 1; i < tokens->count; i++)
+			if (tokens->issued[i].until_s < tokens->issued[at].until_s)
 				at = i;
 	}
-	words->kept[at] = *kept;
+	tokens->issued[at] = *issued;
 }
 
-static int keep_word(const struct identity *identity, const struct kept *kept, struct reterr *err)
+static int keep_token(const struct identity *identity, const struct issued *issued,
+		      struct reterr *err)
 {
-	struct words words;
+	struct tokens tokens;
 
 	(void)pthread_mutex_lock(&lock);
-	int r = read_words(identity, &words, err);
+	int r = read_tokens(identity, &tokens, err);
 	if (r == 0) {
-		add_word(&words, kept);
-		r = write_words(identity, &words, err);
+		add_token(&tokens, issued);
+		r = write_tokens(identity, &tokens, err);
 	}
 	(void)pthread_mutex_unlock(&lock);
 	return r;
@@ -119,86 +120,88 @@ static int keep_word(const struct identity *identity, const struct kept *kept, s
 
 /* ---- Tokens ---------------------------------------------------------------------------------- */
 
-int invite_make(const struct identity *identity, uint32_t valid_s,
-		char ret[static INVITE_WORD_SIZE], struct reterr *err)
+int join_token_issue(const struct identity *identity, uint32_t valid_s,
+		     char ret[static JOIN_TOKEN_SIZE], struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf certificate = {0};
-	struct invite invite;
-	struct kept kept = {.until_s = now_s() + valid_s};
-	char fingerprint[2 * AUTHORITY_FINGERPRINT_SIZE + 1], secret[2 * INVITE_SECRET_SIZE + 1];
+	struct join_token token;
+	struct issued issued = {.until_s = now_s() + valid_s};
+	char fingerprint[2 * CA_FINGERPRINT_SIZE + 1], secret[2 * JOIN_SECRET_SIZE + 1];
 
 	int r = identity_read_file(identity, "ca.pem", &certificate, err);
 	if (r == 0)
-		r = authority_fingerprint(buf_slice(&certificate), invite.fingerprint, err);
+		r = ca_fingerprint(buf_slice(&certificate), token.fingerprint, err);
 	if (r < 0)
 		return r;
-	if (getrandom(kept.secret, sizeof(kept.secret), 0) != (ssize_t)sizeof(kept.secret))
+	if (getrandom(issued.secret, sizeof(issued.secret), 0) != (ssize_t)sizeof(issued.secret))
 		return reterr_set(err, -EIO, "the kernel gives no random numbers");
-	r = keep_word(identity, &kept, err);
+	r = keep_token(identity, &issued, err);
 	if (r < 0)
 		return r;
-	write_hex(invite.fingerprint, sizeof(invite.fingerprint), fingerprint);
-	write_hex(kept.secret, sizeof(kept.secret), secret);
-	(void)snprintf(ret, INVITE_WORD_SIZE, "%s/%s%s", identity->address, fingerprint, secret);
+	write_hex(token.fingerprint, sizeof(token.fingerprint), fingerprint);
+	write_hex(issued.secret, sizeof(issued.secret), secret);
+	(void)snprintf(ret, JOIN_TOKEN_SIZE, "%s/%s%s", identity->address, fingerprint, secret);
 	return 0;
 }
 
-int invite_take(const struct identity *identity, const uint8_t secret[static INVITE_SECRET_SIZE],
-		uint64_t *ret_until_s, struct reterr *err)
+int join_token_redeem(const struct identity *identity,
+		      const uint8_t secret[static JOIN_SECRET_SIZE], uint64_t *ret_until_s,
+		      struct reterr *err)
 {
-	struct words words;
+	struct tokens tokens;
 	unsigned at = 0;
 
 	(void)pthread_mutex_lock(&lock);
-	int r = read_words(identity, &words, err);
-	while (r == 0 && at < words.count &&
-	       CRYPTO_memcmp(words.kept[at].secret, secret, INVITE_SECRET_SIZE) != 0)
+	int r = read_tokens(identity, &tokens, err);
+	while (r == 0 && at < tokens.count &&
+	       CRYPTO_memcmp(tokens.issued[at].secret, secret, JOIN_SECRET_SIZE) != 0)
 		at++;
-	if (r == 0 && at == words.count)
+	if (r == 0 && at == tokens.count)
 		r = reterr_set(err, -EACCES,
 			       "this word was used, or its time is over: `protofs cluster invite` "
 			       "makes another one");
 	if (r == 0) {
-		*ret_until_s = words.kept[at].until_s;
-		words.kept[at] = words.kept[--words.count];
-		r = write_words(identity, &words, err);
+		*ret_until_s = tokens.issued[at].until_s;
+		tokens.issued[at] = tokens.issued[--tokens.count];
+		r = write_tokens(identity, &tokens, err);
 	}
 	(void)pthread_mutex_unlock(&lock);
 	return r;
 }
 
-void invite_give_back(const struct identity *identity,
-		      const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t until_s)
+void join_token_restore(const struct identity *identity,
+			const uint8_t secret[static JOIN_SECRET_SIZE], uint64_t until_s)
 {
-	struct kept kept = {.until_s = until_s};
-	memcpy(kept.secret, secret, sizeof(kept.secret));
-	int r = keep_word(identity, &kept, NULL);
+	struct issued issued = {.until_s = until_s};
+	memcpy(issued.secret, secret, sizeof(issued.secret));
+	int r = keep_token(identity, &issued, NULL);
 	(void)r; /* on failure, the operator issues another token */
 }
 
-int invite_forget_all(const struct identity *identity, struct reterr *err)
+int join_token_revoke_all(const struct identity *identity, struct reterr *err)
 {
-	return write_words(identity, &(struct words){.count = 0}, err);
+	return write_tokens(identity, &(struct tokens){.count = 0}, err);
 }
 
-int invite_parse(const char *word, struct invite *ret, struct reterr *err)
+int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err)
 {
-	enum { DIGITS = 2 * (AUTHORITY_FINGERPRINT_SIZE + INVITE_SECRET_SIZE) };
-	const char *slash = strchr(word, '/');
+	enum { DIGITS = 2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE) };
+	const char *slash = strchr(token_text, '/');
 	struct address address;
-	struct invite invite;
+	struct join_token token;
 
-	if (!slash || slash - word > MEMBER_ADDRESS_MAX || strlen(slash + 1) != DIGITS ||
-	    hex_parse(slash + 1, 2 * AUTHORITY_FINGERPRINT_SIZE, invite.fingerprint,
-		      AUTHORITY_FINGERPRINT_SIZE) < 0 ||
-	    hex_parse(slash + 1 + 2 * AUTHORITY_FINGERPRINT_SIZE, 2 * INVITE_SECRET_SIZE,
-		      invite.secret, INVITE_SECRET_SIZE) < 0)
+	if (!slash || slash - token_text > MEMBER_ADDRESS_MAX || strlen(slash + 1) != DIGITS ||
+	    hex_parse(slash + 1, 2 * CA_FINGERPRINT_SIZE, token.fingerprint, CA_FINGERPRINT_SIZE) <
+		    0 ||
+	    hex_parse(slash + 1 + 2 * CA_FINGERPRINT_SIZE, 2 * JOIN_SECRET_SIZE, token.secret,
+		      JOIN_SECRET_SIZE) < 0)
 		return reterr_set(err, -EINVAL,
 				  "this is no word of `protofs cluster invite`, or a part of it is "
 				  "missing");
-	(void)snprintf(invite.address, sizeof(invite.address), "%.*s", (int)(slash - word), word);
-	int r = address_split(invite.address, &address, err);
+	(void)snprintf(token.address, sizeof(token.address), "%.*s", (int)(slash - token_text),
+		       token_text);
+	int r = address_split(token.address, &address, err);
 	if (r == 0)
-		*ret = invite;
+		*ret = token;
 	return r;
 }

@@ -16,32 +16,32 @@
 struct identity;
 
 enum {
-	INVITE_SECRET_SIZE = 16,
-	INVITE_WORD_SIZE = MEMBER_ADDRESS_MAX + 2 +
-			   2 * (AUTHORITY_FINGERPRINT_SIZE + INVITE_SECRET_SIZE), /* with a NUL */
-	INVITES_MAX = 16, /* beyond this, the next to expire is dropped */
+	JOIN_SECRET_SIZE = 16,
+	JOIN_TOKEN_SIZE = MEMBER_ADDRESS_MAX + 2 +
+			  2 * (CA_FINGERPRINT_SIZE + JOIN_SECRET_SIZE), /* with a NUL */
+	JOIN_TOKENS_MAX = 16, /* beyond this, the next to expire is dropped */
 };
 
-struct invite {
+struct join_token {
 	char address[MEMBER_ADDRESS_MAX + 1];
-	uint8_t fingerprint[AUTHORITY_FINGERPRINT_SIZE];
-	uint8_t secret[INVITE_SECRET_SIZE];
+	uint8_t fingerprint[CA_FINGERPRINT_SIZE];
+	uint8_t secret[JOIN_SECRET_SIZE];
 };
 
 /* Issues a token that is valid for VALID_S. */
-MUST_CHECK int invite_make(const struct identity *identity, uint32_t valid_s,
-			   char ret[static INVITE_WORD_SIZE], struct reterr *err);
+MUST_CHECK int join_token_issue(const struct identity *identity, uint32_t valid_s,
+				char ret[static JOIN_TOKEN_SIZE], struct reterr *err);
 /* Consumes a token, and returns its expiry time. -EACCES: unknown, used or expired. */
-MUST_CHECK int invite_take(const struct identity *identity,
-			   const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t *ret_until_s,
-			   struct reterr *err);
+MUST_CHECK int join_token_redeem(const struct identity *identity,
+				 const uint8_t secret[static JOIN_SECRET_SIZE],
+				 uint64_t *ret_until_s, struct reterr *err);
 /* Makes a redeemed token valid again, after a failed join. */
-void invite_give_back(const struct identity *identity,
-		      const uint8_t secret[static INVITE_SECRET_SIZE], uint64_t until_s);
+void join_token_restore(const struct identity *identity,
+			const uint8_t secret[static JOIN_SECRET_SIZE], uint64_t until_s);
 /* Revokes all tokens of a member that is not running. */
-MUST_CHECK int invite_forget_all(const struct identity *identity, struct reterr *err);
+MUST_CHECK int join_token_revoke_all(const struct identity *identity, struct reterr *err);
 
 /* -EINVAL */
-MUST_CHECK int invite_parse(const char *word, struct invite *ret, struct reterr *err);
+MUST_CHECK int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err);
 
 #endif

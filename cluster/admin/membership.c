@@ -18,12 +18,12 @@
 
 enum { RETIRED_SIZE_MAX = 8 << 10 };
 
-_Static_assert((int)AUTHORITY_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
+_Static_assert((int)CA_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a hash");
 
 void membership_done(struct membership *membership)
 {
-	buf_done(&membership->authority);
-	buf_done(&membership->authority_key);
+	buf_done(&membership->ca);
+	buf_done(&membership->ca_key);
 	buf_done(&membership->certificate);
 	buf_done(&membership->settings);
 	buf_done(&membership->key);
@@ -66,8 +66,8 @@ static int try_to_listen(struct address *address, struct reterr *err)
 	return 0;
 }
 
-int membership_place(const char *listen, const char *address, struct identity *ret,
-		     struct reterr *err)
+int membership_set_addresses(const char *listen, const char *address, struct identity *ret,
+			     struct reterr *err)
 {
 	struct address listens, reached;
 
@@ -99,15 +99,13 @@ static int found(struct membership *membership, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf request = {0};
 
-	int r = authority_make(&membership->identity.cluster, &membership->authority,
-			       &membership->authority_key, err);
+	int r = ca_make(&membership->identity.cluster, &membership->ca, &membership->ca_key, err);
 	if (r == 0)
-		r = authority_request(&membership->key, &request, err);
+		r = ca_request(&membership->key, &request, err);
 	if (r == 0)
-		r = authority_sign(buf_slice(&membership->authority),
-				   buf_slice(&membership->authority_key), buf_slice(&request),
-				   membership->identity.node, AUTHORITY_FOREVER,
-				   &membership->certificate, err);
+		r = ca_sign(buf_slice(&membership->ca), buf_slice(&membership->ca_key),
+			    buf_slice(&request), membership->identity.node, CA_FOREVER,
+			    &membership->certificate, err);
 	return r;
 }
 
@@ -115,16 +113,16 @@ int membership_found(const struct uuid *store, uint32_t node, uint64_t block_siz
 		     struct membership *ret, struct reterr *err)
 {
 	struct identity *identity = &ret->identity;
-	struct member_list *list = &ret->state.list;
+	struct cluster_config *config = &ret->state.config;
 
 	int r = uuid_random(&identity->cluster);
 	if (r < 0)
 		return reterr_set(err, r, "the kernel gives no random numbers: %s", strerror(-r));
 	identity->node = node;
 	identity->block_size = block_size;
-	*list = (struct member_list){.number = 1, .node_last = node, .count = 1};
-	list->members[0] = (struct member){.node = node, .store = *store, .votes = true};
-	(void)snprintf(list->members[0].address, sizeof(list->members[0].address), "%s",
+	*config = (struct cluster_config){.number = 1, .node_last = node, .count = 1};
+	config->members[0] = (struct member){.node = node, .store = *store, .votes = true};
+	(void)snprintf(config->members[0].address, sizeof(config->members[0].address), "%s",
 		       identity->address);
 	r = found(ret, err);
 	if (r < 0)
@@ -143,13 +141,12 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 	membership->identity.cluster = joined.cluster;
 	membership->identity.node = joined.node;
 	membership->identity.block_size = joined.block_size;
-	membership->state.list = joined.list;
-	membership->authority.max = membership->authority_key.max = membership->certificate.max =
+	membership->state.config = joined.config;
+	membership->ca.max = membership->ca_key.max = membership->certificate.max =
 		CONTROL_SIZE_MAX;
-	r = buf_append(&membership->authority, joined.authority.data, joined.authority.size);
+	r = buf_append(&membership->ca, joined.ca.data, joined.ca.size);
 	if (r == 0)
-		r = buf_append(&membership->authority_key, joined.authority_key.data,
-			       joined.authority_key.size);
+		r = buf_append(&membership->ca_key, joined.ca_key.data, joined.ca_key.size);
 	if (r == 0)
 		r = buf_append(&membership->certificate, joined.certificate.data,
 			       joined.certificate.size);
@@ -160,19 +157,19 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 }
 
 /* Creates a key, sends REQUEST with TOKEN, and stores the reply in RET. */
-static int ask_with_word(const struct invite *invite, struct control_request request,
-			 struct membership *ret, struct reterr *err)
+static int ask_with_token(const struct join_token *token, struct control_request request,
+			  struct membership *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf certificate = {0};
 	CLEANUP(buf_done) struct buf answer = {0};
 
-	int r = authority_request(&ret->key, &certificate, err);
+	int r = ca_request(&ret->key, &certificate, err);
 	if (r == 0) {
 		request.certificate = buf_slice(&certificate);
-		memcpy(request.secret, invite->secret, sizeof(request.secret));
+		memcpy(request.secret, token->secret, sizeof(request.secret));
 		(void)snprintf(request.address, sizeof(request.address), "%s",
 			       ret->identity.address);
-		r = control_join(invite, &request, &answer, err);
+		r = control_join(token, &request, &answer, err);
 	}
 	if (r == 0)
 		r = take_joined(ret, &answer, err);
@@ -181,11 +178,11 @@ static int ask_with_word(const struct invite *invite, struct control_request req
 	return r;
 }
 
-int membership_join(const struct invite *invite, const struct uuid *store, struct membership *ret,
-		    struct reterr *err)
+int membership_join(const struct join_token *token, const struct uuid *store,
+		    struct membership *ret, struct reterr *err)
 {
-	return ask_with_word(
-		invite, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
+	return ask_with_token(
+		token, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
 }
 
 /* ---- The store -------------------------------------------------------------------------------- */
@@ -197,8 +194,8 @@ static int write_certificates(const struct membership *membership, const struct 
 		const char *name;
 		const struct buf *data;
 	} files[] = {
-		{"ca.pem", &membership->authority},
-		{"ca.key", &membership->authority_key},
+		{"ca.pem", &membership->ca},
+		{"ca.key", &membership->ca_key},
 		{"node.pem", &membership->certificate},
 		{"node.key", &membership->key},
 	};
@@ -223,23 +220,23 @@ int membership_write(const struct membership *membership, const char *store, str
 }
 
 /* Requests a certificate for RET's identity from the CA that issued TOKEN. */
-static int ask_renewal(const struct invite *invite, struct membership *ret, struct reterr *err)
+static int ask_renewal(const struct join_token *token, struct membership *ret, struct reterr *err)
 {
 	struct member_state state;
 
 	int r = state_read(ret->identity.directory, &state, err);
 	if (r < 0)
 		return r;
-	const struct member *self = member_list_find(&state.list, ret->identity.node);
+	const struct member *self = cluster_config_find(&state.config, ret->identity.node);
 	if (!self)
 		return reterr_set(
 			err, -ENOENT,
 			"it was removed from its cluster: delete it, and let an empty store join");
-	return ask_with_word(invite,
-			     (struct control_request){.type = CONTROL_RENEW,
-						      .node = self->node,
-						      .store = self->store},
-			     ret, err);
+	return ask_with_token(token,
+			      (struct control_request){.type = CONTROL_RENEW,
+						       .node = self->node,
+						       .store = self->store},
+			      ret, err);
 }
 
 int membership_check_store(const struct identity *identity, const struct uuid *store,
@@ -250,7 +247,7 @@ int membership_check_store(const struct identity *identity, const struct uuid *s
 	int r = state_read(identity->directory, &state, err);
 	if (r < 0)
 		return r;
-	const struct member *self = member_list_find(&state.list, identity->node);
+	const struct member *self = cluster_config_find(&state.config, identity->node);
 	if (!self || uuid_equal(&self->store, store))
 		return 0;
 	return reterr_set(
@@ -261,40 +258,39 @@ int membership_check_store(const struct identity *identity, const struct uuid *s
 		identity->node);
 }
 
-bool membership_authority(const struct identity *identity,
-			  char ret[static MEMBERSHIP_AUTHORITY_SIZE])
+bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE])
 {
 	CLEANUP(buf_done) struct buf pem = {0};
 	struct hash fingerprint;
 
 	if (identity_read_file(identity, "ca.pem", &pem, NULL) < 0 ||
-	    authority_fingerprint(buf_slice(&pem), fingerprint.bytes, NULL) < 0)
+	    ca_fingerprint(buf_slice(&pem), fingerprint.bytes, NULL) < 0)
 		return false;
 	(void)hash_format(&fingerprint, ret);
 	return true;
 }
 
 /* Builds the new file `retired` in RET: the current CA is added, unless it issued TOKEN. */
-static int retire(const struct identity *identity, const struct invite *invite, struct buf *ret,
+static int retire(const struct identity *identity, const struct join_token *token, struct buf *ret,
 		  struct reterr *err)
 {
-	char own[MEMBERSHIP_AUTHORITY_SIZE], next[MEMBERSHIP_AUTHORITY_SIZE] = "";
+	char own[MEMBERSHIP_CA_SIZE], next[MEMBERSHIP_CA_SIZE] = "";
 	struct hash fingerprint;
 
 	int r = identity_read_file(identity, RETIRED_FILE, ret, err);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	if (invite) {
-		memcpy(fingerprint.bytes, invite->fingerprint, sizeof(fingerprint.bytes));
+	if (token) {
+		memcpy(fingerprint.bytes, token->fingerprint, sizeof(fingerprint.bytes));
 		(void)hash_format(&fingerprint, next);
 	}
-	if (invite && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
+	if (token && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
 		return reterr_set(
 			err, -EKEYREVOKED,
 			"the word comes from the authority %s, which this member has given up. Take a word of a member "
 			"that has the new one",
 			next);
-	if (!membership_authority(identity, own) || strcmp(own, next) == 0)
+	if (!membership_ca(identity, own) || strcmp(own, next) == 0)
 		return 0;
 	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* drop the oldest line */
 		ret->size -= sizeof(own);
@@ -304,24 +300,24 @@ static int retire(const struct identity *identity, const struct invite *invite, 
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
-int membership_renew(const struct identity *identity, const struct invite *invite,
+int membership_renew(const struct identity *identity, const struct join_token *token,
 		     struct reterr *err)
 {
 	CLEANUP(membership_done) struct membership membership = {.identity = *identity};
 	CLEANUP(buf_done) struct buf retired = {0};
 
-	int r = retire(identity, invite, &retired, err);
+	int r = retire(identity, token, &retired, err);
 	if (r == 0)
-		r = invite ? ask_renewal(invite, &membership, err) : found(&membership, err);
+		r = token ? ask_renewal(token, &membership, err) : found(&membership, err);
 	if (r == 0)
 		r = identity_write_file(identity, RETIRED_FILE, buf_slice(&retired), err);
 	/* An old token would disclose the new CA's key. */
 	if (r == 0)
-		r = invite_forget_all(identity, err);
+		r = join_token_revoke_all(identity, err);
 	return r < 0 ? r : write_certificates(&membership, identity, err);
 }
 
-int membership_move(const char *store, const struct identity *place, struct reterr *err)
+int membership_move(const char *store, const struct identity *addresses, struct reterr *err)
 {
 	struct identity identity;
 	struct member_state state;
@@ -331,13 +327,13 @@ int membership_move(const char *store, const struct identity *place, struct rete
 		r = state_read(identity.directory, &state, err);
 	if (r < 0)
 		return r;
-	if (state.list.count != 1 || state.list.members[0].node != identity.node)
+	if (state.config.count != 1 || state.config.members[0].node != identity.node)
 		return reterr_set(err, -EBUSY, "it is a member of a cluster already");
-	struct member *self = &state.list.members[0];
-	memcpy(identity.listen, place->listen, sizeof(identity.listen));
-	memcpy(identity.address, place->address, sizeof(identity.address));
-	memcpy(self->address, place->address, sizeof(self->address));
-	state.list.number++;
+	struct member *self = &state.config.members[0];
+	memcpy(identity.listen, addresses->listen, sizeof(identity.listen));
+	memcpy(identity.address, addresses->address, sizeof(identity.address));
+	memcpy(self->address, addresses->address, sizeof(self->address));
+	state.config.number++;
 	/*
 	 * After a crash between these writes the identity is intact, and the call can be repeated.
 	 */

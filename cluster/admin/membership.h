@@ -15,7 +15,7 @@
 struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
-	struct buf authority, authority_key, certificate, key;
+	struct buf ca, ca_key, certificate, key;
 	struct buf settings; /* the inviting member's, for the new store */
 };
 
@@ -24,8 +24,8 @@ struct membership {
  * defaults to a free loopback port. The port is not kept bound. -EINVAL: the address cannot be
  * advertised; or as listener_open().
  */
-MUST_CHECK int membership_place(const char *listen, const char *address, struct identity *ret,
-				struct reterr *err);
+MUST_CHECK int membership_set_addresses(const char *listen, const char *address,
+					struct identity *ret, struct reterr *err);
 
 /* The next two take the addresses from RET, and release its buffers on failure. */
 /* Founds a cluster whose first member is STORE, with the id NODE. */
@@ -35,25 +35,25 @@ MUST_CHECK int membership_found(const struct uuid *store, uint32_t node, uint64_
  * Joins a cluster. The caller then creates STORE with the id and block size of RET's identity.
  * Fails as link_dial() and join_token_redeem().
  */
-MUST_CHECK int membership_join(const struct invite *invite, const struct uuid *store,
+MUST_CHECK int membership_join(const struct join_token *token, const struct uuid *store,
 			       struct membership *ret, struct reterr *err);
 
 /* Durable on return. The store becomes a member only with the last write. */
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,
 				struct reterr *err);
-enum { MEMBERSHIP_AUTHORITY_SIZE = 2 * AUTHORITY_FINGERPRINT_SIZE + 1 };
+enum { MEMBERSHIP_CA_SIZE = 2 * CA_FINGERPRINT_SIZE + 1 };
 /* The fingerprint of the member's CA, as text. False if it cannot be read. */
-bool membership_authority(const struct identity *identity,
-			  char ret[static MEMBERSHIP_AUTHORITY_SIZE]);
+bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_CA_SIZE]);
 /*
  * Gives a stopped member a new key and certificate, from the CA that issued TOKEN or, if TOKEN is
  * NULL, from a new CA. Data and election state are kept. Repeat it after a crash or an error.
  * -EKEYREVOKED: the member has retired that CA.
  */
-MUST_CHECK int membership_renew(const struct identity *identity, const struct invite *invite,
+MUST_CHECK int membership_renew(const struct identity *identity, const struct join_token *token,
 				struct reterr *err);
 /* Changes the addresses of a cluster's only member. -EBUSY: there are other members. */
-MUST_CHECK int membership_move(const char *store, const struct identity *place, struct reterr *err);
+MUST_CHECK int membership_move(const char *store, const struct identity *addresses,
+			       struct reterr *err);
 
 void membership_done(struct membership *membership);
 

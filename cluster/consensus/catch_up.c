@@ -13,35 +13,35 @@
 /* Only a peer that was in sync with the same leader can hold acknowledged data that we lack. */
 static bool counts(const struct core *core, const struct peer *peer)
 {
-	return peer->phase == PEER_MET && peer->followed == core->state.list.term;
+	return peer->phase == PEER_PROBED && peer->config_term == core->state.config.term;
 }
 
 /*
  * Peers that followed a newer leader do not count: they did not elect this member, and may be the
  * only ones of their majority that have replied.
  */
-static bool majority_met(const struct core *core)
+static bool majority_probed(const struct core *core)
 {
 	unsigned count = core_is_voter(core, core->node);
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		count += core->peers[i].phase == PEER_MET &&
-			 core->peers[i].followed <= core->state.list.term &&
+		count += core->peers[i].phase == PEER_PROBED &&
+			 core->peers[i].config_term <= core->state.config.term &&
 			 core_is_voter(core, core->peers[i].node);
-	return count >= member_list_majority(&core->state.list);
+	return count >= cluster_config_majority(&core->state.config);
 }
 
 /* The peer with the longest copy of SEGMENT, if that is longer than the local one. */
 static struct peer *best_of(struct core *core, const struct segment *segment)
 {
 	struct peer *best = NULL;
-	uint64_t most = segment->here;
+	uint64_t most = segment->local;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		if (!counts(core, &core->peers[i]) || segment->at[i].has <= most)
+		if (!counts(core, &core->peers[i]) || segment->at[i].match <= most)
 			continue;
 		best = &core->peers[i];
-		most = segment->at[i].has;
+		most = segment->at[i].match;
 	}
 	return best;
 }
@@ -64,9 +64,9 @@ static struct peer *best_of_roots(struct core *core)
 /* Queues each incomplete segment at the peer that will supply it. */
 static int plan(struct core *core)
 {
-	int r = core_see_store(core);
+	int r = core_load_segments(core);
 
-	core->pieces_left = 0;
+	core->segments_left = 0;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		core->peers[i].work.count = 0;
 		core->peers[i].waits = false;
@@ -77,45 +77,45 @@ static int plan(struct core *core)
 		if (!best)
 			continue;
 		r = core_push(&best->work, &work);
-		core->pieces_left++;
+		core->segments_left++;
 	}
 	return r;
 }
 
-bool core_gathers(const struct core *core)
+bool core_is_catching_up(const struct core *core)
 {
-	return core->phase == CORE_GATHERS;
+	return core->phase == CORE_CATCH_UP;
 }
 
 static bool lacks_nothing(struct core *core)
 {
-	return member_list_majority(&core->state.list) == 1 ||
+	return cluster_config_majority(&core->state.config) == 1 ||
 	       mutated(MUTATE_CLUSTER_GATHERS_NOTHING) ||
-	       (core->planned && core->pieces_left == 0 && !best_of_roots(core));
+	       (core->planned && core->segments_left == 0 && !best_of_roots(core));
 }
 
-bool core_has_gathered(struct core *core)
+bool core_has_caught_up(struct core *core)
 {
-	if (core->phase != CORE_GATHERS)
+	if (core->phase != CORE_CATCH_UP)
 		return false;
-	if (!core->planned && core->source && !core->writable && majority_met(core))
+	if (!core->planned && core->source && !core->writable && majority_probed(core))
 		core->planned = plan(core) == 0;
 	return lacks_nothing(core);
 }
 
-void core_gathered(struct core *core)
+void core_finish_catch_up(struct core *core)
 {
 	struct member_state next = core->state;
 
 	/* The new term makes this configuration supersede all others. */
-	next.list.term = next.term;
-	next.list.number++;
-	if (core->phase != CORE_GATHERS)
+	next.config.term = next.term;
+	next.config.number++;
+	if (core->phase != CORE_CATCH_UP)
 		return;
 	if (core_save(core, &next) < 0)
 		core_step_down(core);
 	else
-		core->phase = CORE_LEADS;
+		core->phase = CORE_LEADER;
 }
 
 /* ---- Requests -------------------------------------------------------------------------------- */
@@ -125,12 +125,12 @@ static bool next_bytes(struct core *core, struct peer *peer, struct message *ret
 	if (peer->work.count == 0)
 		return false;
 	struct segment *segment = &core->segments[peer->work.items[peer->work.first].segment];
-	uint64_t left = segment->at[peer - core->peers].has - segment->here;
+	uint64_t left = segment->at[peer - core->peers].match - segment->local;
 	*ret = (struct message){
 		.type = MESSAGE_GET,
 		.uuid = segment->info.uuid,
-		.from = segment->here,
-		.to = segment->here + (left < CORE_PIECE_MAX ? left : CORE_PIECE_MAX),
+		.from = segment->local,
+		.to = segment->local + (left < CORE_CHUNK_MAX ? left : CORE_CHUNK_MAX),
 	};
 	return true;
 }
@@ -138,22 +138,22 @@ static bool next_bytes(struct core *core, struct peer *peer, struct message *ret
 /* Roots are fetched last, because they point into the segments. */
 static bool next_roots(struct core *core, struct peer *peer, struct message *ret)
 {
-	if (core->pieces_left > 0 || best_of_roots(core) != peer)
+	if (core->segments_left > 0 || best_of_roots(core) != peer)
 		return false;
 	uint64_t left = peer->roots[0].seq - core->root.seq;
 	*ret = (struct message){
 		.type = MESSAGE_GET_ROOTS,
-		.from = core->root.seq > MESSAGE_ROOT_SUMS_MAX
-				? core->root.seq - MESSAGE_ROOT_SUMS_MAX
+		.from = core->root.seq > MESSAGE_ROOT_DIGESTS_MAX
+				? core->root.seq - MESSAGE_ROOT_DIGESTS_MAX
 				: 1,
-		.to = core->root.seq + 1 + (left < CORE_ROOTS_PIECE ? left : CORE_ROOTS_PIECE),
+		.to = core->root.seq + 1 + (left < CORE_ROOTS_CHUNK ? left : CORE_ROOTS_CHUNK),
 	};
 	return true;
 }
 
-void core_next_gather(struct core *core, struct peer *peer, struct core_step *ret)
+void core_next_catch_up(struct core *core, struct peer *peer, struct core_step *ret)
 {
-	if (!core->planned || peer->phase != PEER_MET || peer->waits)
+	if (!core->planned || peer->phase != PEER_PROBED || peer->waits)
 		return;
 	if (next_bytes(core, peer, &ret->message) || next_roots(core, peer, &ret->message)) {
 		ret->action = CORE_SEND;
@@ -169,26 +169,26 @@ static void copied_bytes(struct core *core, struct peer *peer, const struct uuid
 	if (!segment || peer->work.count == 0 ||
 	    segment != &core->segments[peer->work.items[peer->work.first].segment])
 		return; /* a reply to an earlier plan */
-	struct segment_at *at = &segment->at[peer - core->peers];
-	if (end <= segment->here) {
+	struct segment_progress *at = &segment->at[peer - core->peers];
+	if (end <= segment->local) {
 		/* The peer has deleted it since its inventory; another peer may have it. */
-		at->has = 0;
+		at->match = 0;
 		core->planned = false;
 		return;
 	}
-	segment->here = end;
-	if (end < at->has)
+	segment->local = end;
+	if (end < at->match)
 		return;
 	peer->work.first = (peer->work.first + 1) % peer->work.capacity;
 	peer->work.count--;
-	core->pieces_left--;
+	core->segments_left--;
 }
 
-void core_copied(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end)
+void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end)
 {
 	struct peer *peer = core_peer(core, node);
 
-	if (!peer || core->phase != CORE_GATHERS || !core->planned)
+	if (!peer || core->phase != CORE_CATCH_UP || !core->planned)
 		return;
 	peer->waits = false;
 	if (segment)

@@ -14,23 +14,23 @@
 
 #include "base/invariant.h"
 
-const struct member *member_list_find(const struct member_list *list, uint32_t node)
+const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node)
 {
-	for (unsigned i = 0; i < list->count; i++)
-		if (list->members[i].node == node)
-			return &list->members[i];
+	for (unsigned i = 0; i < config->count; i++)
+		if (config->members[i].node == node)
+			return &config->members[i];
 	return NULL;
 }
 
-unsigned member_list_majority(const struct member_list *list)
+unsigned cluster_config_majority(const struct cluster_config *config)
 {
 	unsigned voters = 0;
-	for (unsigned i = 0; i < list->count; i++)
-		voters += list->members[i].votes;
+	for (unsigned i = 0; i < config->count; i++)
+		voters += config->members[i].votes;
 	return voters / 2 + 1;
 }
 
-int member_list_compare(const struct member_list *a, const struct member_list *b)
+int cluster_config_compare(const struct cluster_config *a, const struct cluster_config *b)
 {
 	if (a->term != b->term)
 		return a->term < b->term ? -1 : 1;
@@ -55,18 +55,18 @@ static int write_member(const struct member *member, struct buf *out)
 	return r < 0 ? r : buf_append(out, member->address, length);
 }
 
-int member_list_write(const struct member_list *list, struct buf *out)
+int cluster_config_write(const struct cluster_config *config, struct buf *out)
 {
 	uint8_t head[24];
 
-	invariant(list->count <= MEMBERS_MAX);
-	store_le64(head, list->term);
-	store_le64(head + 8, list->number);
-	store_le32(head + 16, list->node_last);
-	store_le32(head + 20, list->count);
+	invariant(config->count <= MEMBERS_MAX);
+	store_le64(head, config->term);
+	store_le64(head + 8, config->number);
+	store_le32(head + 16, config->node_last);
+	store_le32(head + 20, config->count);
 	int r = buf_append(out, head, sizeof(head));
-	for (unsigned i = 0; r == 0 && i < list->count; i++)
-		r = write_member(&list->members[i], out);
+	for (unsigned i = 0; r == 0 && i < config->count; i++)
+		r = write_member(&config->members[i], out);
 	return r;
 }
 
@@ -97,37 +97,37 @@ static int take_member(struct slice *in, struct member *ret)
 }
 
 /* Whether MEMBER may follow the members decoded so far. */
-static bool is_in_order(const struct member_list *list, const struct member *member)
+static bool is_in_order(const struct cluster_config *config, const struct member *member)
 {
-	uint32_t before = list->count ? list->members[list->count - 1].node : 0;
-	if (member->node <= before || member->node > list->node_last)
+	uint32_t before = config->count ? config->members[config->count - 1].node : 0;
+	if (member->node <= before || member->node > config->node_last)
 		return false;
-	for (unsigned i = 0; i < list->count; i++)
-		if (uuid_equal(&list->members[i].store, &member->store))
+	for (unsigned i = 0; i < config->count; i++)
+		if (uuid_equal(&config->members[i].store, &member->store))
 			return false;
 	return true;
 }
 
-int member_list_take(struct slice *in, struct member_list *ret)
+int cluster_config_take(struct slice *in, struct cluster_config *ret)
 {
-	struct member_list list = {0};
+	struct cluster_config config = {0};
 	struct slice rest = *in, head;
 
 	if (slice_take(&rest, 24, &head) < 0)
 		return -EBADMSG;
-	list.term = load_le64(head.data);
-	list.number = load_le64(head.data + 8);
-	list.node_last = load_le32(head.data + 16);
+	config.term = load_le64(head.data);
+	config.number = load_le64(head.data + 8);
+	config.node_last = load_le32(head.data + 16);
 	uint32_t count = load_le32(head.data + 20);
 	if (count > MEMBERS_MAX)
 		return -EBADMSG;
-	while (list.count < count) {
-		struct member *member = &list.members[list.count];
-		if (take_member(&rest, member) < 0 || !is_in_order(&list, member))
+	while (config.count < count) {
+		struct member *member = &config.members[config.count];
+		if (take_member(&rest, member) < 0 || !is_in_order(&config, member))
 			return -EBADMSG;
-		list.count++;
+		config.count++;
 	}
 	*in = rest;
-	*ret = list;
+	*ret = config;
 	return 0;
 }

@@ -22,7 +22,7 @@ struct member {
 	char address[MEMBER_ADDRESS_MAX + 1]; /* HOST:PORT at which the others reach it */
 };
 
-struct member_list {
+struct cluster_config {
 	uint64_t term; /* of the leader that created it */
 	uint64_t number;
 	uint32_t node_last; /* highest member id ever assigned */
@@ -31,14 +31,14 @@ struct member_list {
 };
 
 /* NULL if NODE is not a member. */
-const struct member *member_list_find(const struct member_list *list, uint32_t node);
+const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node);
 /* The quorum size: more than half of the voters. */
-unsigned member_list_majority(const struct member_list *list);
+unsigned cluster_config_majority(const struct cluster_config *config);
 /* Below 0, 0 or above 0, as A is older than B, the same, or newer. */
-int member_list_compare(const struct member_list *a, const struct member_list *b);
+int cluster_config_compare(const struct cluster_config *a, const struct cluster_config *b);
 
-MUST_CHECK int member_list_write(const struct member_list *list, struct buf *out);
+MUST_CHECK int cluster_config_write(const struct cluster_config *config, struct buf *out);
 /* Decodes a configuration from the front of IN. -EBADMSG. */
-MUST_CHECK int member_list_take(struct slice *in, struct member_list *ret);
+MUST_CHECK int cluster_config_take(struct slice *in, struct cluster_config *ret);
 
 #endif

@@ -19,24 +19,24 @@ int core_init(struct core *core, uint32_t node, const struct member_state *state
 			      .now_ms = now_ms,
 			      .term_seen = state->term};
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		core->peers[i].flights = calloc(CORE_FLIGHTS_MAX, sizeof(struct flight));
-		if (!core->peers[i].flights) {
+		core->peers[i].inflights = calloc(CORE_INFLIGHTS_MAX, sizeof(struct inflight));
+		if (!core->peers[i].inflights) {
 			core_done(core);
 			return -ENOMEM;
 		}
 	}
-	core_place_peers(core);
+	core_assign_slots(core);
 	core_step_down(core);
 	/* A cluster of one need not wait for others. */
-	if (member_list_majority(&state->list) == 1)
-		core->alarm_ms = now_ms;
+	if (cluster_config_majority(&state->config) == 1)
+		core->election_due_ms = now_ms;
 	return 0;
 }
 
 void core_done(struct core *core)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		free(core->peers[i].flights);
+		free(core->peers[i].inflights);
 		free(core->peers[i].work.items);
 		free(core->peers[i].urgent.items);
 	}
@@ -59,7 +59,7 @@ int core_save(struct core *core, const struct member_state *next)
 
 bool core_is_voter(const struct core *core, uint32_t node)
 {
-	const struct member *member = member_list_find(&core->state.list, node);
+	const struct member *member = cluster_config_find(&core->state.config, node);
 	return member && member->votes;
 }
 
@@ -73,20 +73,20 @@ struct peer *core_peer(struct core *core, uint32_t node)
 
 static void free_slot(struct core *core, struct peer *peer)
 {
-	core_forget(core, peer);
-	peer->phase = PEER_AWAY;
+	core_reset_peer(core, peer);
+	peer->phase = PEER_DISCONNECTED;
 	peer->node = 0;
 }
 
-void core_place_peers(struct core *core)
+void core_assign_slots(struct core *core)
 {
-	const struct member_list *list = &core->state.list;
+	const struct cluster_config *config = &core->state.config;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core->peers[i].node != 0 && !member_list_find(list, core->peers[i].node))
+		if (core->peers[i].node != 0 && !cluster_config_find(config, core->peers[i].node))
 			free_slot(core, &core->peers[i]);
-	for (unsigned i = 0, slot = 0; i < list->count; i++) {
-		uint32_t node = list->members[i].node;
+	for (unsigned i = 0, slot = 0; i < config->count; i++) {
+		uint32_t node = config->members[i].node;
 		if (node == core->node || core_peer(core, node))
 			continue;
 		while (core->peers[slot].node != 0)
@@ -96,20 +96,20 @@ void core_place_peers(struct core *core)
 	}
 }
 
-void core_forget(struct core *core, struct peer *peer)
+void core_reset_peer(struct core *core, struct peer *peer)
 {
 	size_t slot = (size_t)(peer - core->peers);
 
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		core->segments[i].at[slot] = (struct segment_at){0};
-	peer->voted = peer->level = peer->waits = peer->press = peer->marks_due = false;
-	peer->work.count = peer->urgent.count = peer->flight_count = 0;
+		core->segments[i].at[slot] = (struct segment_progress){0};
+	peer->voted = peer->in_sync = peer->waits = peer->flush_urgent = peer->barrier_due = false;
+	peer->work.count = peer->urgent.count = peer->inflight_count = 0;
 	peer->root_count = 0;
-	peer->holds_until_ms = peer->rests_until_ms = 0;
-	peer->unmarked = peer->flight_bytes = 0;
-	peer->root_sent = peer->root_has = 0;
-	peer->roots_queued = peer->roots_unknown = peer->again = false;
-	peer->level_mark = peer->level_list = peer->list_has = peer->followed = 0;
+	peer->batch_until_ms = peer->throttle_until_ms = 0;
+	peer->unflushed = peer->inflight_bytes = 0;
+	peer->root_sent = peer->root_acked = 0;
+	peer->roots_queued = peer->roots_unknown = peer->probe_again = false;
+	peer->sync_barrier = peer->sync_config = peer->config_acked = peer->config_term = 0;
 }
 
 /* ---- Queues ---------------------------------------------------------------------------------- */

@@ -40,25 +40,25 @@
 enum {
 	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
 	CORE_PING_MS = 250,
-	CORE_LOOK_MS = 20,       /* interval of scans for data that no fsync waits for */
-	CORE_LOOK_ALL_MS = 1000, /* interval of full scans, which find deletions */
-	CORE_LATER_MS = 50,      /* retry interval while a peer reopens its store */
-	CORE_MARKS_AHEAD = 4,    /* unacknowledged; then urgent data is batched */
-	CORE_HOLD_MS = 3,        /* longest delay of such a batch */
-	CORE_REST_MAX_MS = 5,    /* throttling leaves a lagging peer 50 MiB/s */
-	CORE_PIECE_MAX = 1 << 20,
-	CORE_PIECE_BACKGROUND = 256 << 10, /* small, so that urgent data waits little */
-	CORE_FLIGHT_MAX = 8 << 20,         /* unacknowledged bytes per peer */
-	CORE_FLIGHTS_MAX = 512,
-	CORE_UNMARKED_MAX = 2 << 20, /* bytes between two flush barriers */
-	CORE_ROOTS_PIECE = 256,
+	CORE_SCAN_MS = 20,        /* interval of scans for data that no fsync waits for */
+	CORE_SCAN_ALL_MS = 1000,  /* interval of full scans, which find deletions */
+	CORE_LATER_MS = 50,       /* retry interval while a peer reopens its store */
+	CORE_BARRIERS_AHEAD = 4,  /* unacknowledged; then urgent data is batched */
+	CORE_BATCH_MS = 3,        /* longest delay of such a batch */
+	CORE_THROTTLE_MAX_MS = 5, /* throttling leaves a lagging peer 50 MiB/s */
+	CORE_CHUNK_MAX = 1 << 20,
+	CORE_CHUNK_BACKGROUND = 256 << 10, /* small, so that urgent data waits little */
+	CORE_INFLIGHT_BYTES_MAX = 8 << 20, /* unacknowledged bytes per peer */
+	CORE_INFLIGHTS_MAX = 512,
+	CORE_UNFLUSHED_MAX = 2 << 20, /* bytes between two flush barriers */
+	CORE_ROOTS_CHUNK = 256,
 };
 
-enum core_phase { CORE_FOLLOWS, CORE_ASKS, CORE_RUNS, CORE_GATHERS, CORE_LEADS };
-enum peer_phase { PEER_AWAY, PEER_NEW, PEER_ASKED, PEER_MET, PEER_COPIES };
+enum core_phase { CORE_FOLLOWER, CORE_PRE_CANDIDATE, CORE_CANDIDATE, CORE_CATCH_UP, CORE_LEADER };
+enum peer_phase { PEER_DISCONNECTED, PEER_NEW, PEER_PROBING, PEER_PROBED, PEER_REPLICATING };
 
 /* An entry in a peer's ordered queue of things to send or to request. */
-enum work_kind { WORK_BYTES, WORK_GONE, WORK_CUT, WORK_ROOTS, WORK_LEVEL };
+enum work_kind { WORK_BYTES, WORK_DELETE, WORK_TRUNCATE, WORK_ROOTS, WORK_IN_SYNC };
 struct work {
 	enum work_kind kind;
 	uint32_t segment;
@@ -70,11 +70,11 @@ struct work_queue {
 };
 
 /* Data in flight. It is durable on the peer once BARRIER is acknowledged. */
-struct flight {
+struct inflight {
 	uint32_t segment; /* SEGMENT_NONE: roots */
 	uint32_t size;
 	uint64_t end; /* end offset, or number of the last root */
-	uint64_t mark;
+	uint64_t barrier;
 };
 
 struct peer {
@@ -82,52 +82,53 @@ struct peer {
 	enum peer_phase phase;
 	uint64_t version;  /* negotiated protocol version */
 	bool voted;        /* for this member, in this phase */
-	bool level;        /* counts towards the quorum of an fsync */
+	bool in_sync;      /* counts towards the quorum of an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
 	uint64_t sent_ms;
-	uint64_t ask_ms; /* no probe before this time: the peer is reopening its store */
+	uint64_t probe_ms; /* no probe before this time: the peer is reopening its store */
 
-	uint64_t followed; /* term of the last leader that it was in sync with */
-	struct message_root_sum roots[MESSAGE_ROOT_SUMS_MAX]; /* its latest roots, newest first */
+	uint64_t config_term; /* term of the last leader that it was in sync with */
+	struct message_root_digest
+		roots[MESSAGE_ROOT_DIGESTS_MAX]; /* its latest roots, newest first */
 	unsigned root_count;
 
 	struct work_queue work, urgent;
-	uint64_t holds_until_ms; /* deadline of the current batch of urgent data, or 0 */
-	unsigned syncs;          /* fsyncs since its last chunk, while it is not in sync */
-	uint64_t rests_until_ms; /* each of them delays its next chunk by 1 ms; or 0 */
-	bool waits;              /* CATCH_UP: a request is outstanding */
-	bool press;              /* an fsync waits for data sent without a barrier */
-	uint64_t mark;           /* last flush barrier sent */
-	uint64_t answered;       /* last flush barrier acknowledged */
-	uint64_t unmarked;       /* bytes sent after BARRIER */
-	bool marks_due;          /* data was sent after BARRIER */
-	struct flight *flights;  /* a ring of CORE_FLIGHTS_MAX */
-	size_t flight_first, flight_count;
-	uint64_t flight_bytes;
-	uint64_t root_sent, root_has;
+	uint64_t batch_until_ms;    /* deadline of the current batch of urgent data, or 0 */
+	unsigned syncs;             /* fsyncs since its last chunk, while it is not in sync */
+	uint64_t throttle_until_ms; /* each of them delays its next chunk by 1 ms; or 0 */
+	bool waits;                 /* CATCH_UP: a request is outstanding */
+	bool flush_urgent;          /* an fsync waits for data sent without a barrier */
+	uint64_t barrier;           /* last flush barrier sent */
+	uint64_t acked;             /* last flush barrier acknowledged */
+	uint64_t unflushed;         /* bytes sent after BARRIER */
+	bool barrier_due;           /* data was sent after BARRIER */
+	struct inflight *inflights; /* a ring of CORE_INFLIGHTS_MAX */
+	size_t inflight_first, inflight_count;
+	uint64_t inflight_bytes;
+	uint64_t root_sent, root_acked;
 	bool roots_queued;
 	bool roots_unknown; /* all roots it reported diverged; probe again for older ones */
-	bool again;         /* the local store was reopened during the probe */
-	uint64_t level_mark, level_list; /* barrier and configuration of the last IN_SYNC */
-	uint64_t list_has;               /* number of the last configuration it acknowledged */
+	bool probe_again;   /* the local store was reopened during the probe */
+	uint64_t sync_barrier, sync_config; /* barrier and configuration of the last IN_SYNC */
+	uint64_t config_acked;              /* number of the last configuration it acknowledged */
 };
 
 #define SEGMENT_NONE UINT32_MAX
 
-struct segment_at {
-	uint64_t sent, has; /* lengths: sent to the peer, and durable there */
+struct segment_progress {
+	uint64_t sent, match; /* lengths: sent to the peer, and durable there */
 	bool queued, queued_urgent;
 };
 
 struct segment {
 	struct source_segment info;
-	uint64_t here;    /* local length; 0: deleted, or only on peers */
-	uint64_t durable; /* length that is durable on the leader */
-	uint64_t wanted;  /* length that an fsync waits for; at most LOCAL */
-	uint64_t safe;    /* length that is durable on a quorum */
+	uint64_t local;     /* local length; 0: deleted, or only on peers */
+	uint64_t durable;   /* length that is durable on the leader */
+	uint64_t wanted;    /* length that an fsync waits for; at most LOCAL */
+	uint64_t committed; /* length that is durable on a quorum */
 	struct hash_link link;
-	uint32_t look;                     /* last scan that found it in the store */
-	struct segment_at at[MEMBERS_MAX]; /* by slot */
+	uint32_t scan;                           /* last scan that found it in the store */
+	struct segment_progress at[MEMBERS_MAX]; /* by slot */
 };
 
 struct core {
@@ -141,14 +142,14 @@ struct core {
 
 	enum core_phase phase;
 	uint64_t now_ms;
-	uint64_t alarm_ms;  /* when the election timer expires */
-	uint64_t term_seen; /* highest term reported by any peer */
-	uint64_t term_asked;
-	bool removed;  /* a peer reported that this member was removed */
-	uint32_t heir; /* of a leadership transfer: a peer, this candidate, or 0 */
+	uint64_t election_due_ms; /* when the election timer expires */
+	uint64_t term_seen;       /* highest term reported by any peer */
+	uint64_t pre_vote_term;
+	bool removed;    /* a peer reported that this member was removed */
+	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
 
 	/* As a follower. */
-	uint32_t writer; /* 0: there is none */
+	uint32_t leader; /* 0: there is none */
 	uint64_t heard_ms;
 	uint64_t connection; /* id of the leader's connection */
 
@@ -158,7 +159,7 @@ struct core {
 	struct segment_source *source; /* NULL: it is not open */
 	bool writable;                 /* it is open in the leader's role */
 	bool changed;                  /* since the last scan */
-	uint64_t looked_ms, looked_all_ms;
+	uint64_t scanned_ms, scanned_all_ms;
 	struct work_queue growing; /* segments that were not final at the last scan */
 	bool partial;            /* the last scan was incremental, and may have missed deletions */
 	uint32_t last_number;    /* the greatest number of a segment so far */
@@ -167,11 +168,11 @@ struct core {
 	struct segment *segments;
 	uint32_t segment_count, segment_capacity;
 	struct hash_table by_uuid;
-	uint32_t look;
+	uint32_t scan;
 
 	/* During CATCH_UP. */
-	bool planned;         /* the peers' queues cover all missing data */
-	uint32_t pieces_left; /* segments that are still incomplete */
+	bool planned;           /* the peers' queues cover all missing data */
+	uint32_t segments_left; /* segments that are still incomplete */
 };
 
 /* STATE is the persisted state. -ENOMEM. */
@@ -189,10 +190,10 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret);
 /* SOURCE is NULL while the store is closed. */
 void core_attach(struct core *core, struct segment_source *source, bool writable);
 /* Whether the member is in CATCH_UP, and so still accepts the data that it requested. */
-bool core_gathers(const struct core *core);
+bool core_is_catching_up(const struct core *core);
 /* Whether catch-up is complete. If so, flush the store and call core_finish_catch_up(). */
-bool core_has_gathered(struct core *core);
-void core_gathered(struct core *core);
+bool core_has_caught_up(struct core *core);
+void core_finish_catch_up(struct core *core);
 
 /* ---- Outgoing connections -------------------------------------------------------------------- */
 
@@ -219,25 +220,25 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 /* Whether anything is ready to be sent to NODE. */
 bool core_has_work(struct core *core, uint32_t node);
 /* Handles a reply from NODE. On -EBADMSG, -ENOMEM or -ESTALE, close the connection. */
-MUST_CHECK int core_answered(struct core *core, uint32_t node, const struct message *message,
-			     uint64_t now_ms);
+MUST_CHECK int core_handle_reply(struct core *core, uint32_t node, const struct message *message,
+				 uint64_t now_ms);
 /* CATCH_UP: SEGMENT (or the root log, if NULL) was fetched from NODE and stored up to END. */
-void core_copied(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end);
+void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end);
 
 /* ---- Incoming connections -------------------------------------------------------------------- */
 
 void core_vote(struct core *core, uint32_t from, const struct message *message, uint64_t now_ms,
 	       struct message *ret);
 /* Accepts FROM, on CONNECTION, as the leader of TERM. -ESTALE: state.term is newer. */
-MUST_CHECK int core_led(struct core *core, uint32_t from, uint64_t term, uint64_t connection,
-			uint64_t now_ms);
+MUST_CHECK int core_accept_leader(struct core *core, uint32_t from, uint64_t term,
+				  uint64_t connection, uint64_t now_ms);
 /* Whether CONNECTION still belongs to the leader. If so, resets the election timer. */
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms);
 /* Starts an election at once, because the leader is transferring leadership to this member. */
-void core_succeed(struct core *core);
+void core_timeout_now(struct core *core);
 /* Adopts CONFIG, once all that the leader sent is durable. -ESTALE, or the error of SAVE. */
-MUST_CHECK int core_is_level(struct core *core, uint64_t connection,
-			     const struct member_list *list);
+MUST_CHECK int core_accept_config(struct core *core, uint64_t connection,
+				  const struct cluster_config *config);
 
 /* ---- The leader ------------------------------------------------------------------------------ */
 
@@ -249,30 +250,30 @@ MUST_CHECK int core_want(struct core *core, const struct remote_length *lengths,
 			 bool durable);
 void core_want_root(struct core *core);
 /* The length of SEGMENT that is durable on a quorum; 0 if it is unknown. */
-uint64_t core_safe_length(struct core *core, const struct uuid *segment);
+uint64_t core_committed_length(struct core *core, const struct uuid *segment);
 /* The same, but first refreshes the local length, for data that no fsync has waited for. */
-uint64_t core_look_safe(struct core *core, const struct uuid *segment);
-uint64_t core_safe_root(const struct core *core);
+uint64_t core_refresh_committed(struct core *core, const struct uuid *segment);
+uint64_t core_committed_root(const struct core *core);
 /* Bytes that PEER lacks, as far as this member knows. */
 uint64_t core_behind(const struct core *core, const struct peer *peer);
 /* Whether PEER has the current configuration, and all data found by the last scan. */
 bool core_has_all(const struct core *core, const struct peer *peer);
 /* Whether PEER has replied within the election timeout. */
-bool core_hears(const struct core *core, const struct peer *peer);
+bool core_peer_is_live(const struct core *core, const struct peer *peer);
 /* Makes TIMEOUT_NOW the next message to NODE. This member steps down when it is sent. */
-void core_hand_over(struct core *core, uint32_t node);
+void core_transfer(struct core *core, uint32_t node);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
 /* Whether the reachable peers form a majority without this member. */
 bool core_others_can_elect(const struct core *core);
 
 /* Whether a majority has the current configuration. */
-bool core_list_agreed(const struct core *core);
+bool core_config_committed(const struct core *core);
 /*
  * Installs NEXT, with a new term and number. -EAGAIN: the previous configuration is not committed;
  * or the error of SAVE.
  */
-MUST_CHECK int core_set_list(struct core *core, const struct member_list *next);
+MUST_CHECK int core_set_config(struct core *core, const struct cluster_config *next);
 
 /* ---- Shared by the files of the core --------------------------------------------------------- */
 
@@ -280,12 +281,12 @@ struct peer *core_peer(struct core *core, uint32_t node);
 bool core_is_voter(const struct core *core, uint32_t node);
 MUST_CHECK int core_save(struct core *core, const struct member_state *next);
 /* Assigns a slot in core.peers to each member of the configuration. */
-void core_place_peers(struct core *core);
+void core_assign_slots(struct core *core);
 void core_step_down(struct core *core);
 /* Resets the replication progress of PEER. */
-void core_forget(struct core *core, struct peer *peer);
+void core_reset_peer(struct core *core, struct peer *peer);
 /* Resets PEER and requests its inventory again: the recovery from any replication error. */
-void core_meet_again(struct core *core, struct peer *peer);
+void core_probe_again(struct core *core, struct peer *peer);
 MUST_CHECK int core_push(struct work_queue *queue, const struct work *work);
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid);
@@ -297,18 +298,18 @@ MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *
 				struct segment **ret);
 void core_forget_segments(struct core *core);
 /* Scans the store, and queues work for every peer. */
-void core_look(struct core *core);
+void core_scan(struct core *core);
 
 /* Enters all local segments into the table. -ENOMEM. */
-MUST_CHECK int core_see_store(struct core *core);
-void core_peer_is_level(struct core *core, struct peer *peer);
+MUST_CHECK int core_load_segments(struct core *core);
+void core_set_in_sync(struct core *core, struct peer *peer);
 /* Promotes a learner that has caught up to a voter. */
-void core_promote(struct core *core);
+void core_promote_learner(struct core *core);
 /* Queues IN_SYNC, which carries the current configuration. */
-void core_push_level(struct core *core, struct peer *peer);
+void core_push_in_sync(struct core *core, struct peer *peer);
 
-void core_next_gather(struct core *core, struct peer *peer, struct core_step *ret);
-void core_next_copy(struct core *core, struct peer *peer, struct core_step *ret);
-void core_done_mark(struct core *core, struct peer *peer, uint64_t mark);
+void core_next_catch_up(struct core *core, struct peer *peer, struct core_step *ret);
+void core_next_replication(struct core *core, struct peer *peer, struct core_step *ret);
+void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier);
 
 #endif

@@ -16,9 +16,10 @@ static uint64_t random_below(struct core *core, uint64_t limit)
 	return (core->random * 0x2545f4914f6cdd1d >> 33) % limit;
 }
 
-static void set_alarm(struct core *core)
+static void reset_election_timer(struct core *core)
 {
-	core->alarm_ms = core->now_ms + core->election_ms + random_below(core, core->election_ms);
+	core->election_due_ms =
+		core->now_ms + core->election_ms + random_below(core, core->election_ms);
 }
 
 /* Resets each peer, so that it is sent the first request of the new phase. */
@@ -29,25 +30,25 @@ static void enter(struct core *core, enum core_phase phase)
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
-		core_forget(core, peer);
-		peer->ask_ms = 0;
-		if (peer->phase != PEER_AWAY)
+		core_reset_peer(core, peer);
+		peer->probe_ms = 0;
+		if (peer->phase != PEER_DISCONNECTED)
 			peer->phase = PEER_NEW;
 	}
-	set_alarm(core);
+	reset_election_timer(core);
 }
 
 void core_step_down(struct core *core)
 {
-	if (core->writer == core->node)
-		core->writer = 0;
-	core->heir = 0;
-	enter(core, CORE_FOLLOWS);
+	if (core->leader == core->node)
+		core->leader = 0;
+	core->target = 0;
+	enter(core, CORE_FOLLOWER);
 }
 
-bool core_hears(const struct core *core, const struct peer *peer)
+bool core_peer_is_live(const struct core *core, const struct peer *peer)
 {
-	return peer->phase != PEER_AWAY && peer->heard_ms != UINT64_MAX &&
+	return peer->phase != PEER_DISCONNECTED && peer->heard_ms != UINT64_MAX &&
 	       core->now_ms < peer->heard_ms + core->election_ms;
 }
 
@@ -56,7 +57,7 @@ static unsigned voters_heard(const struct core *core)
 	unsigned count = 0;
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		count += core_hears(core, &core->peers[i]) &&
+		count += core_peer_is_live(core, &core->peers[i]) &&
 			 core_is_voter(core, core->peers[i].node);
 	return count;
 }
@@ -64,12 +65,12 @@ static unsigned voters_heard(const struct core *core)
 bool core_has_majority(const struct core *core)
 {
 	return voters_heard(core) + core_is_voter(core, core->node) >=
-	       member_list_majority(&core->state.list);
+	       cluster_config_majority(&core->state.config);
 }
 
 bool core_others_can_elect(const struct core *core)
 {
-	return voters_heard(core) >= member_list_majority(&core->state.list);
+	return voters_heard(core) >= cluster_config_majority(&core->state.config);
 }
 
 /* ---- The candidate --------------------------------------------------------------------------- */
@@ -80,40 +81,40 @@ static bool is_elected(const struct core *core)
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		votes += core->peers[i].voted && core_is_voter(core, core->peers[i].node);
-	return votes >= member_list_majority(&core->state.list);
+	return votes >= cluster_config_majority(&core->state.config);
 }
 
 static void begin_term(struct core *core)
 {
 	struct member_state next = core->state;
 
-	next.term = core->term_asked;
+	next.term = core->pre_vote_term;
 	next.vote = core->node;
 	if (core_save(core, &next) < 0) {
 		core_step_down(core);
 		return;
 	}
-	core->writer = 0;
+	core->leader = 0;
 	core->connection = 0;
-	enter(core, CORE_RUNS);
+	enter(core, CORE_CANDIDATE);
 }
 
 static void next_phase(struct core *core)
 {
-	if (core->phase == CORE_ASKS && is_elected(core))
+	if (core->phase == CORE_PRE_CANDIDATE && is_elected(core))
 		begin_term(core);
-	if (core->phase == CORE_RUNS && is_elected(core)) {
-		core->writer = core->node;
-		core->heir = 0;
-		enter(core, CORE_GATHERS);
+	if (core->phase == CORE_CANDIDATE && is_elected(core)) {
+		core->leader = core->node;
+		core->target = 0;
+		enter(core, CORE_CATCH_UP);
 	}
 }
 
-static void ask(struct core *core)
+static void start_pre_vote(struct core *core)
 {
-	core->term_asked =
+	core->pre_vote_term =
 		(core->term_seen > core->state.term ? core->term_seen : core->state.term) + 1;
-	enter(core, CORE_ASKS);
+	enter(core, CORE_PRE_CANDIDATE);
 	next_phase(core);
 }
 
@@ -126,49 +127,49 @@ static bool may_run(const struct core *core)
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 {
 	core->now_ms = now_ms;
-	if (core->phase < CORE_GATHERS && now_ms >= core->alarm_ms) {
-		core->heir = 0;
+	if (core->phase < CORE_CATCH_UP && now_ms >= core->election_due_ms) {
+		core->target = 0;
 		if (may_run(core))
-			ask(core);
+			start_pre_vote(core);
 		else
-			set_alarm(core);
+			reset_election_timer(core);
 	}
-	if (core->phase == CORE_LEADS)
-		core_promote(core);
-	*ret = core->phase < CORE_GATHERS ? core->alarm_ms : now_ms + CORE_PING_MS;
+	if (core->phase == CORE_LEADER)
+		core_promote_learner(core);
+	*ret = core->phase < CORE_CATCH_UP ? core->election_due_ms : now_ms + CORE_PING_MS;
 }
 
 /* ---- Leadership transfer --------------------------------------------------------------------- */
 
-void core_hand_over(struct core *core, uint32_t node)
+void core_transfer(struct core *core, uint32_t node)
 {
-	core->heir = node;
+	core->target = node;
 }
 
 /* Steps down at once, since a further heartbeat would cancel the target's election. */
-static void tell_heir(struct core *core, struct core_step *ret)
+static void send_timeout_now(struct core *core, struct core_step *ret)
 {
 	ret->action = CORE_SEND;
-	ret->message = (struct message){.type = MESSAGE_SUCCEED};
+	ret->message = (struct message){.type = MESSAGE_TIMEOUT_NOW};
 	core_step_down(core);
 }
 
-void core_succeed(struct core *core)
+void core_timeout_now(struct core *core)
 {
-	core->writer = 0;
+	core->leader = 0;
 	core->connection = 0;
 	if (!may_run(core))
 		return;
-	core->heir = core->node;
-	ask(core);
+	core->target = core->node;
+	start_pre_vote(core);
 }
 
 /* ---- Connections ----------------------------------------------------------------------------- */
 
 bool core_wants(const struct core *core, uint32_t node)
 {
-	return core->phase != CORE_FOLLOWS && node != core->node &&
-	       member_list_find(&core->state.list, node);
+	return core->phase != CORE_FOLLOWER && node != core->node &&
+	       cluster_config_find(&core->state.config, node);
 }
 
 void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t now_ms)
@@ -178,12 +179,12 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 	core->now_ms = now_ms;
 	if (!peer)
 		return;
-	core_forget(core, peer);
-	peer->mark = peer->answered = 0;
+	core_reset_peer(core, peer);
+	peer->barrier = peer->acked = 0;
 	peer->version = version;
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;
-	peer->ask_ms = 0;
+	peer->probe_ms = 0;
 }
 
 void core_disconnected(struct core *core, uint32_t node)
@@ -193,35 +194,35 @@ void core_disconnected(struct core *core, uint32_t node)
 	if (!peer)
 		return;
 	/* Another peer must supply the data that was planned from this one. */
-	if (core->phase == CORE_GATHERS && peer->phase == PEER_MET)
+	if (core->phase == CORE_CATCH_UP && peer->phase == PEER_PROBED)
 		core->planned = false;
-	core_forget(core, peer);
-	peer->phase = PEER_AWAY;
+	core_reset_peer(core, peer);
+	peer->phase = PEER_DISCONNECTED;
 }
 
 static void vote_message(const struct core *core, struct message *ret)
 {
 	*ret = (struct message){
 		.type = MESSAGE_VOTE,
-		.flags = (core->phase == CORE_ASKS ? MESSAGE_ASKS : 0) |
-			 (core->heir == core->node ? MESSAGE_HEIR : 0),
-		.term = core->phase == CORE_ASKS ? core->term_asked : core->state.term,
-		.list_term = core->state.list.term,
-		.list_number = core->state.list.number,
+		.flags = (core->phase == CORE_PRE_CANDIDATE ? MESSAGE_PRE_VOTE : 0) |
+			 (core->target == core->node ? MESSAGE_TRANSFER : 0),
+		.term = core->phase == CORE_PRE_CANDIDATE ? core->pre_vote_term : core->state.term,
+		.config_term = core->state.config.term,
+		.config_number = core->state.config.number,
 	};
 }
 
 /* The first request of each phase: VOTE or LEAD. */
-static bool next_question(struct core *core, struct peer *peer, struct core_step *ret)
+static bool first_request(struct core *core, struct peer *peer, struct core_step *ret)
 {
-	if (peer->phase != PEER_NEW || core->now_ms < peer->ask_ms)
+	if (peer->phase != PEER_NEW || core->now_ms < peer->probe_ms)
 		return false;
-	if (core->phase < CORE_GATHERS)
+	if (core->phase < CORE_CATCH_UP)
 		vote_message(core, &ret->message);
 	else
 		ret->message = (struct message){.type = MESSAGE_LEAD, .term = core->state.term};
 	ret->action = CORE_SEND;
-	peer->phase = PEER_ASKED;
+	peer->phase = PEER_PROBING;
 	return true;
 }
 
@@ -229,7 +230,7 @@ static void ping(struct core *core, struct peer *peer, struct core_step *ret)
 {
 	uint64_t due = peer->sent_ms + CORE_PING_MS;
 
-	if (core->phase < CORE_GATHERS)
+	if (core->phase < CORE_CATCH_UP)
 		return;
 	if (core->now_ms >= due) {
 		ret->action = CORE_SEND;
@@ -245,19 +246,19 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 
 	core->now_ms = now_ms;
 	*ret = (struct core_step){.action = CORE_WAIT, .until_ms = now_ms + CORE_PING_MS};
-	if (!peer || peer->phase == PEER_AWAY || core->phase == CORE_FOLLOWS) {
+	if (!peer || peer->phase == PEER_DISCONNECTED || core->phase == CORE_FOLLOWER) {
 		ret->action = CORE_CLOSE;
 		return;
 	}
-	if (peer->phase == PEER_NEW && peer->ask_ms > now_ms)
-		ret->until_ms = peer->ask_ms;
-	if (!next_question(core, peer, ret)) {
-		if (core->phase == CORE_GATHERS)
-			core_next_gather(core, peer, ret);
-		else if (core->phase == CORE_LEADS && core->heir == node)
-			tell_heir(core, ret);
-		else if (core->phase == CORE_LEADS)
-			core_next_copy(core, peer, ret);
+	if (peer->phase == PEER_NEW && peer->probe_ms > now_ms)
+		ret->until_ms = peer->probe_ms;
+	if (!first_request(core, peer, ret)) {
+		if (core->phase == CORE_CATCH_UP)
+			core_next_catch_up(core, peer, ret);
+		else if (core->phase == CORE_LEADER && core->target == node)
+			send_timeout_now(core, ret);
+		else if (core->phase == CORE_LEADER)
+			core_next_replication(core, peer, ret);
 	}
 	if (ret->action == CORE_WAIT)
 		ping(core, peer, ret);
@@ -269,24 +270,24 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 
 static void voted(struct core *core, struct peer *peer, const struct message *message)
 {
-	bool asks = message->flags & MESSAGE_ASKS;
+	bool pre_vote = message->flags & MESSAGE_PRE_VOTE;
 
 	if (message->number > core->term_seen)
 		core->term_seen = message->number;
 	core->removed |= (message->flags & MESSAGE_REMOVED) != 0;
-	if (core->phase != (asks ? CORE_ASKS : CORE_RUNS) ||
-	    message->term != (asks ? core->term_asked : core->state.term))
+	if (core->phase != (pre_vote ? CORE_PRE_CANDIDATE : CORE_CANDIDATE) ||
+	    message->term != (pre_vote ? core->pre_vote_term : core->state.term))
 		return; /* a reply to an earlier request */
 	peer->voted = message->flags & MESSAGE_GRANTED;
 	next_phase(core);
 }
 
-static int take_sums(struct peer *peer, const struct message *message, struct slice *tail)
+static int take_digests(struct peer *peer, const struct message *message, struct slice *tail)
 {
-	if (message->to > MESSAGE_ROOT_SUMS_MAX)
+	if (message->to > MESSAGE_ROOT_DIGESTS_MAX)
 		return -EBADMSG;
 	for (uint64_t i = 0; i < message->to; i++) {
-		int r = message_take_root_sum(tail, &peer->roots[i]);
+		int r = message_take_root_digest(tail, &peer->roots[i]);
 		if (r < 0)
 			return r;
 		peer->root_count = (unsigned)i + 1;
@@ -295,21 +296,21 @@ static int take_sums(struct peer *peer, const struct message *message, struct sl
 }
 
 /* The first INVENTORY message carries the roots; all carry segments. */
-static int has(struct core *core, struct peer *peer, const struct message *message)
+static int handle_inventory(struct core *core, struct peer *peer, const struct message *message)
 {
 	struct slice tail = message->tail;
 	size_t slot = (size_t)(peer - core->peers);
 
-	if (peer->phase != PEER_ASKED || core->phase < CORE_GATHERS ||
+	if (peer->phase != PEER_PROBING || core->phase < CORE_CATCH_UP ||
 	    message->term != core->state.term)
 		return 0;
 	if (message->flags & MESSAGE_LATER) {
 		peer->phase = PEER_NEW;
-		peer->ask_ms = core->now_ms + CORE_LATER_MS;
+		peer->probe_ms = core->now_ms + CORE_LATER_MS;
 		return 0;
 	}
-	peer->followed = message->list_term;
-	int r = take_sums(peer, message, &tail);
+	peer->config_term = message->config_term;
+	int r = take_digests(peer, message, &tail);
 	while (r == 0 && tail.size > 0) {
 		struct source_segment info;
 		struct segment *segment;
@@ -317,40 +318,41 @@ static int has(struct core *core, struct peer *peer, const struct message *messa
 		if (r == 0)
 			r = core_add_segment(core, &info, false, &segment);
 		if (r == 0 && segment)
-			segment->at[slot].has = segment->at[slot].sent = info.length;
+			segment->at[slot].match = segment->at[slot].sent = info.length;
 	}
 	if (r < 0 || message->flags & MESSAGE_MORE)
 		return r;
-	if (peer->again)
-		core_meet_again(core, peer);
+	if (peer->probe_again)
+		core_probe_again(core, peer);
 	else
-		peer->phase = PEER_MET;
+		peer->phase = PEER_PROBED;
 	return 0;
 }
 
-int core_answered(struct core *core, uint32_t node, const struct message *message, uint64_t now_ms)
+int core_handle_reply(struct core *core, uint32_t node, const struct message *message,
+		      uint64_t now_ms)
 {
 	struct peer *peer = core_peer(core, node);
 
 	core->now_ms = now_ms;
-	if (!peer || peer->phase == PEER_AWAY)
+	if (!peer || peer->phase == PEER_DISCONNECTED)
 		return -ESTALE;
 	peer->heard_ms = now_ms;
 	switch (message->type) {
 	case MESSAGE_VOTED:
 		voted(core, peer, message);
 		return 0;
-	case MESSAGE_HAVE:
-		return has(core, peer, message);
-	case MESSAGE_DONE:
-		if (message->number > peer->mark)
+	case MESSAGE_INVENTORY:
+		return handle_inventory(core, peer, message);
+	case MESSAGE_ACK:
+		if (message->number > peer->barrier)
 			return -EBADMSG;
-		core_done_mark(core, peer, message->number);
+		core_handle_ack(core, peer, message->number);
 		return 0;
 	case MESSAGE_REFUSED:
 		if (message->term > core->term_seen)
 			core->term_seen = message->term;
-		if (message->term > core->state.term && core->phase != CORE_FOLLOWS)
+		if (message->term > core->state.term && core->phase != CORE_FOLLOWER)
 			core_step_down(core);
 		return -ESTALE;
 	default:
@@ -360,23 +362,25 @@ int core_answered(struct core *core, uint32_t node, const struct message *messag
 
 /* ---- The voter and the follower -------------------------------------------------------------- */
 
-static bool hears_writer(const struct core *core)
+static bool hears_leader(const struct core *core)
 {
-	if (core->phase >= CORE_GATHERS)
+	if (core->phase >= CORE_CATCH_UP)
 		return core_has_majority(core);
-	return core->writer != 0 && core->now_ms < core->heard_ms + core->election_ms;
+	return core->leader != 0 && core->now_ms < core->heard_ms + core->election_ms;
 }
 
 /* Rule 2: the winner must have been in sync with the last leader that acknowledged anything. */
 static bool may_elect(const struct core *core, uint32_t from, const struct message *message)
 {
-	struct member_list list = {.term = message->list_term, .number = message->list_number};
-	bool succeeds = (message->flags & MESSAGE_HEIR) && message->term == core->state.term + 1;
+	struct cluster_config config = {.term = message->config_term,
+					.number = message->config_number};
+	bool succeeds = (message->flags & MESSAGE_TRANSFER) &&
+			message->term == core->state.term + 1;
 
 	/* Voter status is not checked here: the candidate's newer configuration decides it. */
-	if (hears_writer(core) && !succeeds)
+	if (hears_leader(core) && !succeeds)
 		return false;
-	if (member_list_compare(&list, &core->state.list) < 0 &&
+	if (cluster_config_compare(&config, &core->state.config) < 0 &&
 	    !mutated(MUTATE_CLUSTER_ELECTS_BEHIND))
 		return false;
 	return message->term > core->state.term ||
@@ -387,44 +391,46 @@ static bool may_elect(const struct core *core, uint32_t from, const struct messa
 
 static bool was_removed(const struct core *core, uint32_t node, const struct message *message)
 {
-	struct member_list list = {.term = message->list_term, .number = message->list_number};
+	struct cluster_config config = {.term = message->config_term,
+					.number = message->config_number};
 
-	return !member_list_find(&core->state.list, node) &&
-	       member_list_compare(&list, &core->state.list) < 0;
+	return !cluster_config_find(&core->state.config, node) &&
+	       cluster_config_compare(&config, &core->state.config) < 0;
 }
 
 void core_vote(struct core *core, uint32_t from, const struct message *message, uint64_t now_ms,
 	       struct message *ret)
 {
-	bool asks = message->flags & MESSAGE_ASKS;
+	bool pre_vote = message->flags & MESSAGE_PRE_VOTE;
 
 	core->now_ms = now_ms;
-	if (message->term > core->term_seen && !asks)
+	if (message->term > core->term_seen && !pre_vote)
 		core->term_seen = message->term;
 	bool grants = may_elect(core, from, message);
-	if (grants && !asks) {
+	if (grants && !pre_vote) {
 		struct member_state next = core->state;
 		next.term = message->term;
 		next.vote = from;
 		grants = core_save(core, &next) == 0;
 		if (grants) {
-			core->writer = 0;
+			core->leader = 0;
 			core->connection = 0;
 			core_step_down(core);
 		}
 	}
 	*ret = (struct message){.type = MESSAGE_VOTED,
-				.flags = (asks ? MESSAGE_ASKS : 0) |
+				.flags = (pre_vote ? MESSAGE_PRE_VOTE : 0) |
 					 (grants ? MESSAGE_GRANTED : 0) |
 					 (was_removed(core, from, message) ? MESSAGE_REMOVED : 0),
 				.term = message->term,
 				.number = core->state.term};
 }
 
-int core_led(struct core *core, uint32_t from, uint64_t term, uint64_t connection, uint64_t now_ms)
+int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t connection,
+		       uint64_t now_ms)
 {
 	core->now_ms = now_ms;
-	if (term < core->state.term || (term == core->state.term && core->writer == core->node))
+	if (term < core->state.term || (term == core->state.term && core->leader == core->node))
 		return -ESTALE;
 	if (term > core->state.term) {
 		struct member_state next = core->state;
@@ -434,7 +440,7 @@ int core_led(struct core *core, uint32_t from, uint64_t term, uint64_t connectio
 		if (r < 0)
 			return r;
 	}
-	core->writer = from;
+	core->leader = from;
 	core->heard_ms = now_ms;
 	core->connection = connection;
 	core_step_down(core);
@@ -447,24 +453,24 @@ bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms)
 	if (connection != core->connection)
 		return mutated(MUTATE_CLUSTER_ANSWERS_OLD_TERM);
 	core->heard_ms = now_ms;
-	if (core->phase == CORE_FOLLOWS)
-		set_alarm(core);
+	if (core->phase == CORE_FOLLOWER)
+		reset_election_timer(core);
 	else
 		core_step_down(core); /* the leader is alive: abandon the pre-vote */
 	return true;
 }
 
-int core_is_level(struct core *core, uint64_t connection, const struct member_list *list)
+int core_accept_config(struct core *core, uint64_t connection, const struct cluster_config *config)
 {
 	struct member_state next = core->state;
 
 	if (connection != core->connection)
 		return -ESTALE;
-	next.list = *list;
-	if (member_list_compare(list, &core->state.list) == 0)
+	next.config = *config;
+	if (cluster_config_compare(config, &core->state.config) == 0)
 		return 0;
 	int r = core_save(core, &next);
 	if (r == 0)
-		core_place_peers(core);
+		core_assign_slots(core);
 	return r;
 }

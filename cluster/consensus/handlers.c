@@ -5,65 +5,66 @@
 
 #include "base/mutation.h"
 
-#define TAIL_MAX ((size_t)CORE_PIECE_MAX)
+#define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
 
-static int say(struct talk *talk, const struct message *message, struct reterr *err)
+static int send_head(struct handler *handler, const struct message *message, struct reterr *err)
 {
-	return talk->send(talk->send_arg, message, (struct slice){0}, err);
+	return handler->send(handler->send_arg, message, (struct slice){0}, err);
 }
 
-static int say_with(struct talk *talk, const struct message *message, const struct buf *tail,
-		    struct reterr *err)
+static int send_with_tail(struct handler *handler, const struct message *message,
+			  const struct buf *tail, struct reterr *err)
 {
-	return talk->send(talk->send_arg, message, buf_slice(tail), err);
+	return handler->send(handler->send_arg, message, buf_slice(tail), err);
 }
 
-static void lock(const struct talk *talk)
+static void lock(const struct handler *handler)
 {
-	(void)pthread_mutex_lock(talk->lock);
+	(void)pthread_mutex_lock(handler->lock);
 }
 
-static void unlock(const struct talk *talk)
+static void unlock(const struct handler *handler)
 {
-	(void)pthread_mutex_unlock(talk->lock);
+	(void)pthread_mutex_unlock(handler->lock);
 }
 
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
-static int say_level(struct talk *talk, const struct message *message, struct reterr *err)
+static int send_in_sync(struct handler *handler, const struct message *message, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_MAX};
 
-	lock(talk);
-	int r = member_list_write(&talk->core->state.list, &tail);
-	unlock(talk);
-	return r < 0 ? r : say_with(talk, message, &tail, err);
+	lock(handler);
+	int r = cluster_config_write(&handler->core->state.config, &tail);
+	unlock(handler);
+	return r < 0 ? r : send_with_tail(handler, message, &tail, err);
 }
 
-int talk_step(struct talk *talk, struct segment_source *source, const struct core_step *step,
-	      struct buf *tail, struct reterr *err)
+int handler_step(struct handler *handler, struct segment_source *source,
+		 const struct core_step *step, struct buf *tail, struct reterr *err)
 {
 	const struct message *message = &step->message;
 	int r;
 
 	buf_clear(tail);
 
-	if (step->action == CORE_SEND && message->type == MESSAGE_LEVEL)
-		return say_level(talk, message, err);
+	if (step->action == CORE_SEND && message->type == MESSAGE_IN_SYNC)
+		return send_in_sync(handler, message, err);
 	if (step->action == CORE_SEND)
-		return say(talk, message, err);
+		return send_head(handler, message, err);
 	if (!source)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	if (step->action == CORE_BYTES)
-		r = copies_read(source, message, step->size, tail, err);
+		r = replica_read(source, message, step->size, tail, err);
 	else
-		r = copies_read_roots(source, message->from, message->to, tail, err);
-	return r < 0 ? r : say_with(talk, message, tail, err);
+		r = replica_read_roots(source, message->from, message->to, tail, err);
+	return r < 0 ? r : send_with_tail(handler, message, tail, err);
 }
 
 /* Stores data that was requested during leader catch-up. */
-static int gather(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
-		  const struct message *message, struct reterr *err)
+static int store_fetched(struct handler *handler, struct segment_source *source,
+			 struct segment_sink *sink, const struct message *message,
+			 struct reterr *err)
 {
 	bool bytes = message->type == MESSAGE_BYTES;
 	struct source_root root;
@@ -71,61 +72,64 @@ static int gather(struct talk *talk, struct segment_source *source, struct segme
 	if (!sink)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	/* If a newer leader has received our inventory meanwhile, the store must not change. */
-	lock(talk);
-	bool gathers = core_gathers(talk->core);
-	unlock(talk);
-	int r = gathers ? copies_take(source, sink, message, err) : -ESTALE;
+	lock(handler);
+	bool catching_up = core_is_catching_up(handler->core);
+	unlock(handler);
+	int r = catching_up ? replica_apply(source, sink, message, err) : -ESTALE;
 	if (r < 0)
 		return r;
 	source->ops->root(source, &root);
-	lock(talk);
-	core_copied(talk->core, talk->peer, bytes ? &message->segment.uuid : NULL,
-		    bytes ? message->segment.length + message->tail.size : root.seq);
-	unlock(talk);
+	lock(handler);
+	core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
+		     bytes ? message->segment.length + message->tail.size : root.seq);
+	unlock(handler);
 	return 0;
 }
 
-int talk_answered(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
+int handler_reply(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		  const struct message *message, uint64_t now_ms, struct reterr *err)
 {
 	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS)
-		return gather(talk, source, sink, message, err);
-	lock(talk);
-	int r = core_answered(talk->core, talk->peer, message, now_ms);
-	unlock(talk);
+		return store_fetched(handler, source, sink, message, err);
+	lock(handler);
+	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);
+	unlock(handler);
 	return r;
 }
 
 /* ---- Server side ----------------------------------------------------------------------------- */
 
-static int refuse(struct talk *talk, struct reterr *err)
+static int refuse(struct handler *handler, struct reterr *err)
 {
-	lock(talk);
-	struct message message = {.type = MESSAGE_REFUSED, .term = talk->core->state.term};
-	unlock(talk);
-	int r = say(talk, &message, err);
+	lock(handler);
+	struct message message = {.type = MESSAGE_REFUSED, .term = handler->core->state.term};
+	unlock(handler);
+	int r = send_head(handler, &message, err);
 	return r < 0 ? r : -ESTALE;
 }
 
-static int answer_lead(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
-		       const struct message *message, uint64_t now_ms, struct reterr *err)
+static int handle_lead(struct handler *handler, struct segment_source *source,
+		       struct segment_sink *sink, const struct message *message, uint64_t now_ms,
+		       struct reterr *err)
 {
-	struct message have = {.type = MESSAGE_HAVE, .term = message->term};
+	struct message have = {.type = MESSAGE_INVENTORY, .term = message->term};
 
-	lock(talk);
-	int r = core_led(talk->core, talk->peer, message->term, talk->connection, now_ms);
-	have.list_term = talk->core->state.list.term;
-	have.list_number = talk->core->state.list.number;
-	unlock(talk);
+	lock(handler);
+	int r = core_accept_leader(handler->core, handler->peer, message->term, handler->connection,
+				   now_ms);
+	have.config_term = handler->core->state.config.term;
+	have.config_number = handler->core->state.config.number;
+	unlock(handler);
 	if (r < 0)
-		return refuse(talk, err);
+		return refuse(handler, err);
 	if (sink)
-		return copies_tell(source, sink, &have, talk->send, talk->send_arg, err);
+		return replica_send_inventory(source, sink, &have, handler->send, handler->send_arg,
+					      err);
 	have.flags = MESSAGE_LATER;
-	return say(talk, &have, err);
+	return send_head(handler, &have, err);
 }
 
-static int answer_get(struct talk *talk, struct segment_source *source,
+static int handle_get(struct handler *handler, struct segment_source *source,
 		      const struct message *message, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_MAX};
@@ -136,95 +140,96 @@ static int answer_get(struct talk *talk, struct segment_source *source,
 	if (message->to < message->from || message->to - message->from > TAIL_MAX)
 		return -EBADMSG;
 	if (!bytes) {
-		r = copies_read_roots(source, message->from, message->to, &tail, err);
+		r = replica_read_roots(source, message->from, message->to, &tail, err);
 	} else if (source->ops->find(source, &message->uuid, &answer.segment)) {
 		answer.segment.length = message->from;
-		r = copies_read(source, &answer, (size_t)(message->to - message->from), &tail, err);
+		r = replica_read(source, &answer, (size_t)(message->to - message->from), &tail,
+				 err);
 	} else {
 		answer.segment =
 			(struct source_segment){.uuid = message->uuid, .length = message->from};
 	}
-	return r < 0 ? r : say_with(talk, &answer, &tail, err);
+	return r < 0 ? r : send_with_tail(handler, &answer, &tail, err);
 }
 
-static int answer_level(struct talk *talk, struct segment_sink *sink, const struct message *message,
-			struct reterr *err)
+static int handle_in_sync(struct handler *handler, struct segment_sink *sink,
+			  const struct message *message, struct reterr *err)
 {
 	struct slice tail = message->tail;
-	struct member_list list;
+	struct cluster_config config;
 
-	int r = member_list_take(&tail, &list);
+	int r = cluster_config_take(&tail, &config);
 	if (r == 0)
 		r = sink->ops->commit(sink, err);
 	if (r < 0)
 		return r;
-	lock(talk);
-	r = core_is_level(talk->core, talk->connection, &list);
-	unlock(talk);
+	lock(handler);
+	r = core_accept_config(handler->core, handler->connection, &config);
+	unlock(handler);
 	return r;
 }
 
-static int take(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
+static int take(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		const struct message *message, struct reterr *err)
 {
 	switch (message->type) {
 	case MESSAGE_GET:
 	case MESSAGE_GET_ROOTS:
-		return answer_get(talk, source, message, err);
-	case MESSAGE_LEVEL:
-		return answer_level(talk, sink, message, err);
-	case MESSAGE_MARK:
+		return handle_get(handler, source, message, err);
+	case MESSAGE_IN_SYNC:
+		return handle_in_sync(handler, sink, message, err);
+	case MESSAGE_FLUSH:
 		return 0;
 	default:
-		return copies_take(source, sink, message, err);
+		return replica_apply(source, sink, message, err);
 	}
 }
 
-int talk_answer(struct talk *talk, struct segment_source *source, struct segment_sink *sink,
-		const struct message *message, uint64_t now_ms, uint64_t *ret_mark,
-		struct reterr *err)
+int handler_request(struct handler *handler, struct segment_source *source,
+		    struct segment_sink *sink, const struct message *message, uint64_t now_ms,
+		    uint64_t *ret_barrier, struct reterr *err)
 {
-	struct message answer = {.type = MESSAGE_DONE};
+	struct message answer = {.type = MESSAGE_ACK};
 
-	*ret_mark = 0;
+	*ret_barrier = 0;
 	if (message->type == MESSAGE_VOTE) {
-		lock(talk);
-		core_vote(talk->core, talk->peer, message, now_ms, &answer);
-		unlock(talk);
-		return say(talk, &answer, err);
+		lock(handler);
+		core_vote(handler->core, handler->peer, message, now_ms, &answer);
+		unlock(handler);
+		return send_head(handler, &answer, err);
 	}
 	if (message->type == MESSAGE_LEAD)
-		return answer_lead(talk, source, sink, message, now_ms, err);
-	lock(talk);
-	bool follows = core_follows(talk->core, talk->connection, now_ms);
-	if (follows && message->type == MESSAGE_SUCCEED)
-		core_succeed(talk->core);
-	unlock(talk);
+		return handle_lead(handler, source, sink, message, now_ms, err);
+	lock(handler);
+	bool follows = core_follows(handler->core, handler->connection, now_ms);
+	if (follows && message->type == MESSAGE_TIMEOUT_NOW)
+		core_timeout_now(handler->core);
+	unlock(handler);
 	if (!follows)
-		return refuse(talk, err);
-	if (message->type == MESSAGE_SUCCEED)
+		return refuse(handler, err);
+	if (message->type == MESSAGE_TIMEOUT_NOW)
 		return 0;
 	if (message->type == MESSAGE_PING)
-		return say(talk, &answer, err);
+		return send_head(handler, &answer, err);
 	if (!sink)
 		return reterr_set(err, -ESTALE, "the store was closed");
-	int r = take(talk, source, sink, message, err);
-	if (r == 0 && message->type != MESSAGE_CUT)
-		*ret_mark = message->number;
+	int r = take(handler, source, sink, message, err);
+	if (r == 0 && message->type != MESSAGE_TRUNCATE)
+		*ret_barrier = message->number;
 	return r;
 }
 
-int talk_mark(struct talk *talk, struct segment_sink *sink, uint64_t mark, uint64_t now_ms,
-	      struct reterr *err)
+int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
+		  uint64_t now_ms, struct reterr *err)
 {
-	struct message done = {.type = MESSAGE_DONE, .number = mark};
+	struct message done = {.type = MESSAGE_ACK, .number = barrier};
 
 	int r = mutated(MUTATE_CLUSTER_DONE_UNFLUSHED) ? 0 : sink->ops->commit(sink, err);
 	if (r < 0)
 		return r;
 	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */
-	lock(talk);
-	bool follows = core_follows(talk->core, talk->connection, now_ms);
-	unlock(talk);
-	return follows ? say(talk, &done, err) : refuse(talk, err);
+	lock(handler);
+	bool follows = core_follows(handler->core, handler->connection, now_ms);
+	unlock(handler);
+	return follows ? send_head(handler, &done, err) : refuse(handler, err);
 }

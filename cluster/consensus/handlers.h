@@ -17,12 +17,12 @@
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/replica.h"
 
-struct talk {
+struct handler {
 	struct core *core;
 	pthread_mutex_t *lock; /* of the core */
 	uint32_t peer;
 	uint64_t connection; /* server side: unique id of the connection */
-	copies_send_fn *send;
+	replica_send_fn *send;
 	void *send_arg;
 };
 
@@ -32,10 +32,10 @@ struct talk {
  * Performs STEP: CORE_SEND, CORE_BYTES or CORE_ROOTS. SOURCE is NULL while the store is closed.
  * TAIL holds CORE_CHUNK_MAX bytes; reuse it, because fresh memory costs more than the send.
  */
-MUST_CHECK int talk_step(struct talk *talk, struct segment_source *source,
-			 const struct core_step *step, struct buf *tail, struct reterr *err);
+MUST_CHECK int handler_step(struct handler *handler, struct segment_source *source,
+			    const struct core_step *step, struct buf *tail, struct reterr *err);
 /* Handles a reply. After an error, close the connection. */
-MUST_CHECK int talk_answered(struct talk *talk, struct segment_source *source,
+MUST_CHECK int handler_reply(struct handler *handler, struct segment_source *source,
 			     struct segment_sink *sink, const struct message *message,
 			     uint64_t now_ms, struct reterr *err);
 
@@ -45,11 +45,11 @@ MUST_CHECK int talk_answered(struct talk *talk, struct segment_source *source,
  * Handles a request. Pass a nonzero RET_BARRIER to handler_flush(); a later barrier covers earlier
  * ones. -ESTALE: the sender is no longer the leader, and was sent REFUSED.
  */
-MUST_CHECK int talk_answer(struct talk *talk, struct segment_source *source,
-			   struct segment_sink *sink, const struct message *message,
-			   uint64_t now_ms, uint64_t *ret_mark, struct reterr *err);
+MUST_CHECK int handler_request(struct handler *handler, struct segment_source *source,
+			       struct segment_sink *sink, const struct message *message,
+			       uint64_t now_ms, uint64_t *ret_barrier, struct reterr *err);
 /* Flushes SINK and acknowledges BARRIER. May run concurrently with handler_request(). */
-MUST_CHECK int talk_mark(struct talk *talk, struct segment_sink *sink, uint64_t mark,
-			 uint64_t now_ms, struct reterr *err);
+MUST_CHECK int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
+			     uint64_t now_ms, struct reterr *err);
 
 #endif

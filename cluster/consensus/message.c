@@ -22,7 +22,7 @@ enum { SEGMENT_SIZE = 40, ROOT_SIZE = 48 };
 enum field {
 	FLAGS = 1,
 	TERM = 2,
-	LIST = 4, /* its term and its number */
+	CONFIG = 4, /* its term and its number */
 	NUMBER = 8,
 	RANGE = 16,
 	UUID = 32,
@@ -32,22 +32,22 @@ enum field {
 
 static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_HELLO] = RANGE | UUID | TAIL,
-	[MESSAGE_VOTE] = FLAGS | TERM | LIST,
+	[MESSAGE_VOTE] = FLAGS | TERM | CONFIG,
 	[MESSAGE_VOTED] = FLAGS | TERM | NUMBER,
 	[MESSAGE_LEAD] = TERM,
-	[MESSAGE_HAVE] = FLAGS | TERM | LIST | RANGE | TAIL,
+	[MESSAGE_INVENTORY] = FLAGS | TERM | CONFIG | RANGE | TAIL,
 	[MESSAGE_REFUSED] = TERM,
 	[MESSAGE_GET] = RANGE | UUID,
 	[MESSAGE_BYTES] = NUMBER | SEGMENT | TAIL,
 	[MESSAGE_GET_ROOTS] = RANGE,
 	[MESSAGE_ROOTS] = NUMBER | TAIL,
-	[MESSAGE_CUT] = NUMBER,
-	[MESSAGE_GONE] = UUID,
-	[MESSAGE_MARK] = NUMBER,
-	[MESSAGE_LEVEL] = TERM | NUMBER | TAIL,
-	[MESSAGE_DONE] = NUMBER,
+	[MESSAGE_TRUNCATE] = NUMBER,
+	[MESSAGE_DELETE] = UUID,
+	[MESSAGE_FLUSH] = NUMBER,
+	[MESSAGE_IN_SYNC] = TERM | NUMBER | TAIL,
+	[MESSAGE_ACK] = NUMBER,
 	[MESSAGE_PING] = 0,
-	[MESSAGE_SUCCEED] = 0,
+	[MESSAGE_TIMEOUT_NOW] = 0,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */
@@ -88,9 +88,9 @@ static size_t numbers_of(struct message *m, uint64_t *ret[static 8])
 		ret[count++] = &m->flags;
 	if (fields & TERM)
 		ret[count++] = &m->term;
-	if (fields & LIST) {
-		ret[count++] = &m->list_term;
-		ret[count++] = &m->list_number;
+	if (fields & CONFIG) {
+		ret[count++] = &m->config_term;
+		ret[count++] = &m->config_number;
 	}
 	if (fields & NUMBER)
 		ret[count++] = &m->number;
@@ -150,23 +150,23 @@ int message_read(uint8_t type, struct slice payload, struct message *ret)
 
 /* ---- Tails ----------------------------------------------------------------------------------- */
 
-int message_add_root_sum(struct buf *tail, const struct message_root_sum *root)
+int message_add_root_digest(struct buf *tail, const struct message_root_digest *root)
 {
 	uint8_t bytes[8 + HASH_SIZE];
 
 	store_le64(bytes, root->seq);
-	memcpy(bytes + 8, root->sum.bytes, HASH_SIZE);
+	memcpy(bytes + 8, root->digest.bytes, HASH_SIZE);
 	return buf_append(tail, bytes, sizeof(bytes));
 }
 
-int message_take_root_sum(struct slice *tail, struct message_root_sum *ret)
+int message_take_root_digest(struct slice *tail, struct message_root_digest *ret)
 {
 	struct slice bytes;
 
 	if (slice_take(tail, 8 + HASH_SIZE, &bytes) < 0)
 		return -EBADMSG;
 	ret->seq = load_le64(bytes.data);
-	memcpy(ret->sum.bytes, bytes.data + 8, HASH_SIZE);
+	memcpy(ret->digest.bytes, bytes.data + 8, HASH_SIZE);
 	return 0;
 }
 
@@ -221,13 +221,14 @@ int message_take_root(struct slice *tail, struct source_root *ret)
 	return 0;
 }
 
-int message_root_sum(const struct source_root *root, struct message_root_sum *ret)
+int message_root_digest(const struct source_root *root, struct message_root_digest *ret)
 {
 	CLEANUP(buf_done) struct buf bytes = {.max = ROOT_SIZE + SOURCE_ROOT_PAYLOAD_MAX};
 
 	int r = message_add_root(&bytes, root);
 	if (r < 0)
 		return r;
-	*ret = (struct message_root_sum){.seq = root->seq, .sum = hash_of(bytes.data, bytes.size)};
+	*ret = (struct message_root_digest){.seq = root->seq,
+					    .digest = hash_of(bytes.data, bytes.size)};
 	return 0;
 }

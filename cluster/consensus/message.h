@@ -17,7 +17,7 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 2, MESSAGE_VERSION_SUCCEED = 2 };
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 2, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -25,36 +25,36 @@ enum message_type {
 	MESSAGE_VOTE,
 	MESSAGE_VOTED,
 	MESSAGE_LEAD,
-	MESSAGE_HAVE,
+	MESSAGE_INVENTORY,
 	MESSAGE_REFUSED,
 	MESSAGE_GET,
 	MESSAGE_BYTES,
 	MESSAGE_GET_ROOTS,
 	MESSAGE_ROOTS,
-	MESSAGE_CUT,
-	MESSAGE_GONE,
-	MESSAGE_MARK,
-	MESSAGE_LEVEL,
-	MESSAGE_DONE,
+	MESSAGE_TRUNCATE,
+	MESSAGE_DELETE,
+	MESSAGE_FLUSH,
+	MESSAGE_IN_SYNC,
+	MESSAGE_ACK,
 	MESSAGE_PING,
-	MESSAGE_SUCCEED,
+	MESSAGE_TIMEOUT_NOW,
 	MESSAGE_TYPES
 };
 
 enum message_flags {
-	MESSAGE_ASKS = 1,     /* VOTE, VOTED: a pre-vote, which changes no state */
-	MESSAGE_GRANTED = 2,  /* VOTED */
-	MESSAGE_MORE = 4,     /* INVENTORY: continued in the next message */
-	MESSAGE_LATER = 8,    /* INVENTORY: the store is being opened; retry */
-	MESSAGE_REMOVED = 16, /* VOTED: a newer configuration omits the candidate */
-	MESSAGE_HEIR = 32,    /* VOTE: the candidate received TIMEOUT_NOW */
+	MESSAGE_PRE_VOTE = 1,  /* VOTE, VOTED: a pre-vote, which changes no state */
+	MESSAGE_GRANTED = 2,   /* VOTED */
+	MESSAGE_MORE = 4,      /* INVENTORY: continued in the next message */
+	MESSAGE_LATER = 8,     /* INVENTORY: the store is being opened; retry */
+	MESSAGE_REMOVED = 16,  /* VOTED: a newer configuration omits the candidate */
+	MESSAGE_TRANSFER = 32, /* VOTE: the candidate received TIMEOUT_NOW */
 };
 
 struct message {
 	uint8_t type;
 	uint64_t flags;
 	uint64_t term;
-	uint64_t list_term, list_number;
+	uint64_t config_term, config_number;
 	uint64_t number;               /* usually a flush barrier; 0: none */
 	uint64_t from, to;             /* half-open range of bytes, roots or versions */
 	struct uuid uuid;              /* of a segment or a cluster */
@@ -72,15 +72,15 @@ MUST_CHECK int message_read(uint8_t type, struct slice payload, struct message *
 /* ---- Tails ----------------------------------------------------------------------------------- */
 
 /* The tail of INVENTORY: message.to root digests, then segments. */
-struct message_root_sum {
+struct message_root_digest {
 	uint64_t seq;
-	struct hash sum; /* of the whole root */
+	struct hash digest; /* of the whole root */
 };
 
-enum { MESSAGE_ROOT_SUMS_MAX = 32, MESSAGE_SEGMENTS_MAX = 16384 };
+enum { MESSAGE_ROOT_DIGESTS_MAX = 32, MESSAGE_SEGMENTS_MAX = 16384 };
 
-MUST_CHECK int message_add_root_sum(struct buf *tail, const struct message_root_sum *root);
-MUST_CHECK int message_take_root_sum(struct slice *tail, struct message_root_sum *ret);
+MUST_CHECK int message_add_root_digest(struct buf *tail, const struct message_root_digest *root);
+MUST_CHECK int message_take_root_digest(struct slice *tail, struct message_root_digest *ret);
 MUST_CHECK int message_add_segment(struct buf *tail, const struct source_segment *segment);
 MUST_CHECK int message_take_segment(struct slice *tail, struct source_segment *ret);
 
@@ -88,6 +88,6 @@ MUST_CHECK int message_take_segment(struct slice *tail, struct source_segment *r
 MUST_CHECK int message_add_root(struct buf *tail, const struct source_root *root);
 MUST_CHECK int message_take_root(struct slice *tail, struct source_root *ret);
 /* Computes the digest of ROOT. -ENOMEM. */
-MUST_CHECK int message_root_sum(const struct source_root *root, struct message_root_sum *ret);
+MUST_CHECK int message_root_digest(const struct source_root *root, struct message_root_digest *ret);
 
 #endif

@@ -10,17 +10,17 @@
 /* ---- Inventory ------------------------------------------------------------------------------- */
 
 /* Appends the digests of the latest roots, newest first. */
-static int tell_roots(struct segment_source *source, struct buf *tail, uint64_t *ret_count)
+static int list_roots(struct segment_source *source, struct buf *tail, uint64_t *ret_count)
 {
 	struct source_root root;
-	struct message_root_sum sum;
+	struct message_root_digest digest;
 
 	*ret_count = 0;
 	source->ops->root(source, &root);
-	while (root.seq > 0 && *ret_count < MESSAGE_ROOT_SUMS_MAX) {
-		int r = message_root_sum(&root, &sum);
+	while (root.seq > 0 && *ret_count < MESSAGE_ROOT_DIGESTS_MAX) {
+		int r = message_root_digest(&root, &digest);
 		if (r == 0)
-			r = message_add_root_sum(tail, &sum);
+			r = message_add_root_digest(tail, &digest);
 		if (r < 0)
 			return r;
 		++*ret_count;
@@ -30,8 +30,9 @@ static int tell_roots(struct segment_source *source, struct buf *tail, uint64_t 
 	return 0;
 }
 
-int copies_tell(struct segment_source *source, struct segment_sink *sink,
-		const struct message *head, copies_send_fn *send, void *arg, struct reterr *err)
+int replica_send_inventory(struct segment_source *source, struct segment_sink *sink,
+			   const struct message *head, replica_send_fn *send, void *arg,
+			   struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf tail = {.max = 1 << 20};
 	struct message message = *head;
@@ -40,7 +41,7 @@ int copies_tell(struct segment_source *source, struct segment_sink *sink,
 	int r = sink->ops->commit(sink, err);
 	if (r < 0)
 		return r;
-	r = tell_roots(source, &tail, &message.to);
+	r = list_roots(source, &tail, &message.to);
 	for (unsigned count = 0; r == 0 && source->ops->next(source, info.number, &info); count++) {
 		if (count == MESSAGE_SEGMENTS_MAX) {
 			message.flags |= MESSAGE_MORE;
@@ -59,8 +60,8 @@ int copies_tell(struct segment_source *source, struct segment_sink *sink,
 
 /* ---- Reading --------------------------------------------------------------------------------- */
 
-int copies_read(struct segment_source *source, const struct message *message, size_t size,
-		struct buf *tail, struct reterr *err)
+int replica_read(struct segment_source *source, const struct message *message, size_t size,
+		 struct buf *tail, struct reterr *err)
 {
 	int r = buf_reserve(tail, size);
 
@@ -76,8 +77,8 @@ int copies_read(struct segment_source *source, const struct message *message, si
 	return r == -ENOENT ? 0 : r;
 }
 
-int copies_read_roots(struct segment_source *source, uint64_t from, uint64_t to, struct buf *tail,
-		      struct reterr *err)
+int replica_read_roots(struct segment_source *source, uint64_t from, uint64_t to, struct buf *tail,
+		       struct reterr *err)
 {
 	int r = 0;
 
@@ -94,16 +95,16 @@ int copies_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
 
 /* ---- Applying -------------------------------------------------------------------------------- */
 
-static int take_bytes(struct segment_source *source, struct segment_sink *sink,
-		      const struct message *message, struct reterr *err)
+static int apply_bytes(struct segment_source *source, struct segment_sink *sink,
+		       const struct message *message, struct reterr *err)
 {
 	const struct source_segment *segment = &message->segment;
-	struct source_segment here;
+	struct source_segment local;
 	uint64_t offset = segment->length, length = 0;
 
-	if (source->ops->find(source, &segment->uuid, &here) && here.length > 0) {
-		length = here.length;
-		if (here.node != segment->node || here.created_ns != segment->created_ns) {
+	if (source->ops->find(source, &segment->uuid, &local) && local.length > 0) {
+		length = local.length;
+		if (local.node != segment->node || local.created_ns != segment->created_ns) {
 			/* The UUID was reused, so the local segment is obsolete. */
 			int r = offset == 0 ? sink->ops->remove(sink, &segment->uuid, err)
 					    : -ESTALE;
@@ -126,12 +127,12 @@ static int take_bytes(struct segment_source *source, struct segment_sink *sink,
 
 static int differs(const struct source_root *a, const struct source_root *b)
 {
-	struct message_root_sum sums[2];
+	struct message_root_digest digests[2];
 
-	int r = message_root_sum(a, &sums[0]);
+	int r = message_root_digest(a, &digests[0]);
 	if (r == 0)
-		r = message_root_sum(b, &sums[1]);
-	return r < 0 ? r : !hash_equal(&sums[0].sum, &sums[1].sum);
+		r = message_root_digest(b, &digests[1]);
+	return r < 0 ? r : !hash_equal(&digests[0].digest, &digests[1].digest);
 }
 
 /* Appends ROOT to the local root log. */
@@ -150,22 +151,22 @@ static int put_root(struct segment_source *source, struct segment_sink *sink,
 }
 
 /* A conflicting local root was never acknowledged, nor was any later one: truncate there. */
-static int take_root(struct segment_source *source, struct segment_sink *sink,
-		     const struct source_root *root, struct reterr *err)
+static int apply_root(struct segment_source *source, struct segment_sink *sink,
+		      const struct source_root *root, struct reterr *err)
 {
-	struct source_root here;
+	struct source_root local;
 
-	if (source->ops->root_at(source, root->seq, &here, NULL) < 0)
+	if (source->ops->root_at(source, root->seq, &local, NULL) < 0)
 		return put_root(source, sink, root, err);
-	int r = differs(root, &here);
+	int r = differs(root, &local);
 	if (r <= 0 || mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
 		return r < 0 ? r : 0;
 	r = sink->ops->root_cut(sink, root->seq - 1, err);
 	return r < 0 ? r : put_root(source, sink, root, err);
 }
 
-static int take_roots(struct segment_source *source, struct segment_sink *sink, struct slice tail,
-		      struct reterr *err)
+static int apply_roots(struct segment_source *source, struct segment_sink *sink, struct slice tail,
+		       struct reterr *err)
 {
 	/* The data that the roots point to must be durable first. */
 	int r = sink->ops->commit(sink, err);
@@ -174,24 +175,24 @@ static int take_roots(struct segment_source *source, struct segment_sink *sink, 
 		struct source_root root;
 		r = message_take_root(&tail, &root);
 		if (r == 0)
-			r = take_root(source, sink, &root, err);
+			r = apply_root(source, sink, &root, err);
 	}
 	return r;
 }
 
-int copies_take(struct segment_source *source, struct segment_sink *sink,
-		const struct message *message, struct reterr *err)
+int replica_apply(struct segment_source *source, struct segment_sink *sink,
+		  const struct message *message, struct reterr *err)
 {
 	int r;
 
 	switch (message->type) {
 	case MESSAGE_BYTES:
-		return take_bytes(source, sink, message, err);
+		return apply_bytes(source, sink, message, err);
 	case MESSAGE_ROOTS:
-		return take_roots(source, sink, message->tail, err);
-	case MESSAGE_CUT:
+		return apply_roots(source, sink, message->tail, err);
+	case MESSAGE_TRUNCATE:
 		return sink->ops->root_cut(sink, message->number, err);
-	case MESSAGE_GONE:
+	case MESSAGE_DELETE:
 		/* After a power cut, the segment or what replaces it must be here. */
 		r = mutated(MUTATE_CLUSTER_REMOVES_EARLY) ? 0 : sink->ops->commit(sink, err);
 		return r < 0 ? r : sink->ops->remove(sink, &message->uuid, err);

@@ -17,29 +17,29 @@
 #include "cluster/consensus/message.h"
 
 /* Sends MESSAGE, followed by TAIL. */
-typedef int copies_send_fn(void *arg, const struct message *message, struct slice tail,
-			   struct reterr *err);
+typedef int replica_send_fn(void *arg, const struct message *message, struct slice tail,
+			    struct reterr *err);
 
 /* Replies to LEAD: flushes the store, then lists its roots and segments. */
-MUST_CHECK int copies_tell(struct segment_source *source, struct segment_sink *sink,
-			   const struct message *head, copies_send_fn *send, void *arg,
-			   struct reterr *err);
+MUST_CHECK int replica_send_inventory(struct segment_source *source, struct segment_sink *sink,
+				      const struct message *head, replica_send_fn *send, void *arg,
+				      struct reterr *err);
 
 /*
  * Reads up to SIZE bytes of message.segment, from offset message.segment.length, into TAIL. A
  * deleted segment yields none.
  */
-MUST_CHECK int copies_read(struct segment_source *source, const struct message *message,
-			   size_t size, struct buf *tail, struct reterr *err);
+MUST_CHECK int replica_read(struct segment_source *source, const struct message *message,
+			    size_t size, struct buf *tail, struct reterr *err);
 /* Reads the roots [FROM, TO) into TAIL, skipping pruned ones. */
-MUST_CHECK int copies_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
-				 struct buf *tail, struct reterr *err);
+MUST_CHECK int replica_read_roots(struct segment_source *source, uint64_t from, uint64_t to,
+				  struct buf *tail, struct reterr *err);
 
 /*
  * Applies BYTES, ROOTS, TRUNCATE or DELETE, skipping data that is already present. -ESTALE: it
  * would leave a gap; -EBADMSG.
  */
-MUST_CHECK int copies_take(struct segment_source *source, struct segment_sink *sink,
-			   const struct message *message, struct reterr *err);
+MUST_CHECK int replica_apply(struct segment_source *source, struct segment_sink *sink,
+			     const struct message *message, struct reterr *err);
 
 #endif

@@ -9,7 +9,7 @@
 #include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
-enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, GONE_MAX = 4096 };
+enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, DELETED_MAX = 4096 };
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid)
 {
@@ -55,16 +55,16 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 	if (segment && is_same(&segment->info, info))
 		return 0;
 	if (segment && !ours &&
-	    (segment->here > 0 || info->created_ns < segment->info.created_ns)) {
+	    (segment->local > 0 || info->created_ns < segment->info.created_ns)) {
 		*ret = NULL;
 		return 0;
 	}
 	if (segment) {
 		/* No peer has the new segment. Its first bytes make a peer drop the old one. */
 		segment->info = *info;
-		segment->here = segment->durable = segment->wanted = segment->safe = 0;
+		segment->local = segment->durable = segment->wanted = segment->committed = 0;
 		for (unsigned i = 0; i < MEMBERS_MAX; i++)
-			segment->at[i].sent = segment->at[i].has = 0;
+			segment->at[i].sent = segment->at[i].match = 0;
 		return 0;
 	}
 	if (core->segment_count == core->segment_capacity) {
@@ -83,15 +83,15 @@ void core_forget_segments(struct core *core)
 	core->segment_count = 0;
 	core->growing.count = 0;
 	core->last_number = 0;
-	core->looked_all_ms = 0;
+	core->scanned_all_ms = 0;
 	hash_table_done(&core->by_uuid);
 }
 
 /* ---- Work ------------------------------------------------------------------------------------ */
 
-void core_meet_again(struct core *core, struct peer *peer)
+void core_probe_again(struct core *core, struct peer *peer)
 {
-	core_forget(core, peer);
+	core_reset_peer(core, peer);
 	peer->phase = PEER_NEW;
 }
 
@@ -100,35 +100,36 @@ static void push(struct core *core, struct peer *peer, enum work_kind kind, uint
 {
 	const struct work work = {.kind = kind, .segment = segment, .root = root};
 
-	if (peer->phase == PEER_COPIES && core_push(&peer->work, &work) < 0)
-		core_meet_again(core, peer);
+	if (peer->phase == PEER_REPLICATING && core_push(&peer->work, &work) < 0)
+		core_probe_again(core, peer);
 }
 
 static void push_bytes(struct core *core, struct peer *peer, uint32_t number)
 {
 	struct segment *segment = &core->segments[number];
-	struct segment_at *at = &segment->at[peer - core->peers];
+	struct segment_progress *at = &segment->at[peer - core->peers];
 
-	if (peer->phase != PEER_COPIES || at->queued || at->sent >= segment->here)
+	if (peer->phase != PEER_REPLICATING || at->queued || at->sent >= segment->local)
 		return;
 	at->queued = true;
 	push(core, peer, WORK_BYTES, number, 0);
 }
 
 /* Queues a deletion, if PEER has a segment that the local store lacks. */
-static void push_gone(struct core *core, struct peer *peer, uint32_t number)
+static void push_deleted(struct core *core, struct peer *peer, uint32_t number)
 {
-	struct segment_at *at = &core->segments[number].at[peer - core->peers];
+	struct segment_progress *at = &core->segments[number].at[peer - core->peers];
 
-	if (peer->phase != PEER_COPIES || core->segments[number].here > 0 || at->sent == 0)
+	if (peer->phase != PEER_REPLICATING || core->segments[number].local > 0 || at->sent == 0)
 		return;
-	at->sent = at->has = 0;
-	push(core, peer, WORK_GONE, number, 0);
+	at->sent = at->match = 0;
+	push(core, peer, WORK_DELETE, number, 0);
 }
 
 static void push_roots(struct core *core, struct peer *peer)
 {
-	if (peer->phase != PEER_COPIES || peer->roots_queued || peer->root_sent >= core->root.seq)
+	if (peer->phase != PEER_REPLICATING || peer->roots_queued ||
+	    peer->root_sent >= core->root.seq)
 		return;
 	peer->roots_queued = true;
 	push(core, peer, WORK_ROOTS, SEGMENT_NONE, core->root.seq);
@@ -137,61 +138,62 @@ static void push_roots(struct core *core, struct peer *peer)
 /* ---- Reconciling root logs ------------------------------------------------------------------- */
 
 /* Whether the peer's root OTHER matches the local one, or was pruned locally. */
-static bool may_stay(struct core *core, const struct message_root_sum *other)
+static bool may_stay(struct core *core, const struct message_root_digest *other)
 {
 	struct source_root root;
-	struct message_root_sum sum;
+	struct message_root_digest digest;
 
 	if (core->source->ops->root_at(core->source, other->seq, &root, NULL) < 0)
 		return other->seq < core->root.seq;
-	return message_root_sum(&root, &sum) == 0 && hash_equal(&sum.sum, &other->sum);
+	return message_root_digest(&root, &digest) == 0 &&
+	       hash_equal(&digest.digest, &other->digest);
 }
 
 /*
  * Rule 6. Truncates PEER's root log after the newest common root. If a full inventory shows none,
  * PEER drops all roots that it listed, and is probed again.
  */
-static void meet_roots(struct core *core, struct peer *peer)
+static void reconcile_roots(struct core *core, struct peer *peer)
 {
 	uint64_t newest = peer->root_count > 0 ? peer->roots[0].seq : 0, common = 0;
 
 	for (unsigned i = 0; i < peer->root_count && common == 0; i++)
 		if (may_stay(core, &peer->roots[i]))
 			common = peer->roots[i].seq;
-	if (common == 0 && peer->root_count == MESSAGE_ROOT_SUMS_MAX) {
+	if (common == 0 && peer->root_count == MESSAGE_ROOT_DIGESTS_MAX) {
 		common = peer->roots[peer->root_count - 1].seq - 1;
 		peer->roots_unknown = common > 0;
 	}
 	if (common < newest && !mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
-		push(core, peer, WORK_CUT, SEGMENT_NONE, common);
-	peer->root_sent = peer->root_has = common;
+		push(core, peer, WORK_TRUNCATE, SEGMENT_NONE, common);
+	peer->root_sent = peer->root_acked = common;
 }
 
 /* ---- Scanning the store ---------------------------------------------------------------------- */
 
-void core_push_level(struct core *core, struct peer *peer)
+void core_push_in_sync(struct core *core, struct peer *peer)
 {
-	push(core, peer, WORK_LEVEL, SEGMENT_NONE, 0);
+	push(core, peer, WORK_IN_SYNC, SEGMENT_NONE, 0);
 }
 
-static void meet(struct core *core, struct peer *peer)
+static void start_replication(struct core *core, struct peer *peer)
 {
-	peer->phase = PEER_COPIES;
-	meet_roots(core, peer);
+	peer->phase = PEER_REPLICATING;
+	reconcile_roots(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		push_bytes(core, peer, i);
 	if (peer->roots_unknown)
 		return; /* core_next_replication() probes again after the truncation */
 	push_roots(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		push_gone(core, peer, i);
-	core_push_level(core, peer);
-	if (peer->followed == core->state.term)
-		core_peer_is_level(core, peer);
+		push_deleted(core, peer, i);
+	core_push_in_sync(core, peer);
+	if (peer->config_term == core->state.term)
+		core_set_in_sync(core, peer);
 }
 
 /* Enters a local segment into the table, and tracks it if it can still grow. */
-static int see(struct core *core, const struct source_segment *info)
+static int scan_segment(struct core *core, const struct source_segment *info)
 {
 	struct segment *segment;
 
@@ -202,9 +204,9 @@ static int see(struct core *core, const struct source_segment *info)
 	if (r < 0)
 		return r;
 	uint32_t number = (uint32_t)(segment - core->segments);
-	segment->look = core->look;
-	if (info->length > segment->here)
-		segment->here = info->length;
+	segment->scan = core->scan;
+	if (info->length > segment->local)
+		segment->local = info->length;
 	if (info->durable > segment->durable)
 		segment->durable = info->durable;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
@@ -217,16 +219,16 @@ static int see(struct core *core, const struct source_segment *info)
 	return core_push(&core->growing, &open);
 }
 
-int core_see_store(struct core *core)
+int core_load_segments(struct core *core)
 {
 	struct source_segment info = {0};
 	int r = 0;
 
 	core->source->ops->root(core->source, &core->root);
-	core->look++;
+	core->scan++;
 	core->growing.count = 0;
 	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
-		r = see(core, &info);
+		r = scan_segment(core, &info);
 	return r;
 }
 
@@ -234,7 +236,7 @@ int core_see_store(struct core *core)
  * Scans only new and growing segments, since this runs for every published root. -ENOENT: a segment
  * was deleted, which calls for a full scan.
  */
-static int see_growing(struct core *core)
+static int scan_growing(struct core *core)
 {
 	struct source_segment info = {.number = core->last_number};
 	int r = 0;
@@ -244,82 +246,82 @@ static int see_growing(struct core *core)
 		uint32_t number = core->growing.items[core->growing.first].segment;
 		core->growing.first = (core->growing.first + 1) % core->growing.capacity;
 		core->growing.count--;
-		struct source_segment here;
-		r = core->source->ops->find(core->source, &core->segments[number].info.uuid, &here)
-			    ? see(core, &here)
+		struct source_segment local;
+		r = core->source->ops->find(core->source, &core->segments[number].info.uuid, &local)
+			    ? scan_segment(core, &local)
 			    : -ENOENT;
 	}
 	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
-		r = see(core, &info);
+		r = scan_segment(core, &info);
 	return r;
 }
 
 /* Marks the segments that the last full scan did not find, and returns their count. */
-static uint32_t find_gone(struct core *core)
+static uint32_t find_deleted(struct core *core)
 {
 	uint32_t count = 0;
 
 	for (uint32_t i = 0; i < core->segment_count; i++) {
 		struct segment *segment = &core->segments[i];
-		if (segment->look != core->look)
-			segment->here = segment->durable = segment->wanted = 0;
-		count += segment->here == 0;
+		if (segment->scan != core->scan)
+			segment->local = segment->durable = segment->wanted = 0;
+		count += segment->local == 0;
 	}
 	return count;
 }
 
-static void push_all_gone(struct core *core, struct peer *peer)
+static void push_all_deleted(struct core *core, struct peer *peer)
 {
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		push_gone(core, peer, i);
+		push_deleted(core, peer, i);
 }
 
-static int look_at_all(struct core *core)
+static int scan_all(struct core *core)
 {
-	int r = core_see_store(core);
+	int r = core_load_segments(core);
 
 	if (r < 0)
 		return r;
-	core->looked_all_ms = core->now_ms;
+	core->scanned_all_ms = core->now_ms;
 	core->partial = false;
-	uint32_t gone = find_gone(core);
+	uint32_t deleted = find_deleted(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
-		if (peer->phase == PEER_MET && core->phase == CORE_LEADS)
-			meet(core, peer);
+		if (peer->phase == PEER_PROBED && core->phase == CORE_LEADER)
+			start_replication(core, peer);
 		push_roots(core, peer);
-		if (gone > 0)
-			push_all_gone(core, peer);
+		if (deleted > 0)
+			push_all_deleted(core, peer);
 	}
-	if (gone > GONE_MAX && gone > core->segment_count / 2)
+	if (deleted > DELETED_MAX && deleted > core->segment_count / 2)
 		core_attach(core, core->source, core->writable); /* begins a new table */
 	return 0;
 }
 
-static bool somebody_is_met(const struct core *core)
+static bool any_peer_probed(const struct core *core)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		if (core->peers[i].phase == PEER_MET)
+		if (core->peers[i].phase == PEER_PROBED)
 			return true;
 	return false;
 }
 
-void core_look(struct core *core)
+void core_scan(struct core *core)
 {
-	bool all = core->looked_all_ms == 0 || somebody_is_met(core) ||
-		   core->now_ms >= core->looked_all_ms + CORE_LOOK_ALL_MS;
+	bool all = core->scanned_all_ms == 0 || any_peer_probed(core) ||
+		   core->now_ms >= core->scanned_all_ms + CORE_SCAN_ALL_MS;
 
 	core->changed = false;
-	core->looked_ms = core->now_ms;
+	core->scanned_ms = core->now_ms;
 	core->partial = true;
-	int r = all ? -ENOENT : see_growing(core);
+	int r = all ? -ENOENT : scan_growing(core);
 	if (r == -ENOENT)
-		r = look_at_all(core);
+		r = scan_all(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		push_roots(core, &core->peers[i]);
 	if (r < 0) { /* out of memory: retry later */
 		core->changed = true;
-		core->looked_all_ms = 0;
+		core->scanned_all_ms = 0;
 	}
 }
 
@@ -328,14 +330,14 @@ void core_attach(struct core *core, struct segment_source *source, bool writable
 	core->source = source;
 	core->writable = writable;
 	core->changed = true;
-	core->looked_ms = 0;
+	core->scanned_ms = 0;
 	core->root = (struct source_root){0};
 	core->planned = false;
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
-		if (core->peers[i].phase == PEER_ASKED)
-			core->peers[i].again = true;
-		if (core->peers[i].phase > PEER_ASKED)
-			core_meet_again(core, &core->peers[i]);
+		if (core->peers[i].phase == PEER_PROBING)
+			core->peers[i].probe_again = true;
+		if (core->peers[i].phase > PEER_PROBING)
+			core_probe_again(core, &core->peers[i]);
 	}
 }

@@ -27,7 +27,7 @@ static int open_directory(const char *directory, int *ret, struct reterr *err)
 static int decode(struct slice in, struct member_state *ret)
 {
 	struct member_state state = {0};
-	struct slice head, sum;
+	struct slice head, digest;
 
 	if (in.size < HEAD_SIZE + HASH_SIZE)
 		return -EBADMSG;
@@ -36,9 +36,9 @@ static int decode(struct slice in, struct member_state *ret)
 		return -EBADMSG;
 	state.term = load_le64(head.data + MAGIC_SIZE);
 	state.vote = load_le32(head.data + MAGIC_SIZE + 8);
-	if (member_list_take(&in, &state.list) < 0 || in.size != HASH_SIZE ||
-	    slice_take(&in, HASH_SIZE, &sum) < 0 ||
-	    memcmp(sum.data, expected.bytes, HASH_SIZE) != 0)
+	if (cluster_config_take(&in, &state.config) < 0 || in.size != HASH_SIZE ||
+	    slice_take(&in, HASH_SIZE, &digest) < 0 ||
+	    memcmp(digest.data, expected.bytes, HASH_SIZE) != 0)
 		return -EBADMSG;
 	*ret = state;
 	return 0;
@@ -78,11 +78,11 @@ static int encode(const struct member_state *state, struct buf *out)
 	store_le32(head + MAGIC_SIZE + 8, state->vote);
 	int r = buf_append(out, head, sizeof(head));
 	if (r == 0)
-		r = member_list_write(&state->list, out);
+		r = cluster_config_write(&state->config, out);
 	if (r < 0)
 		return r;
-	struct hash sum = hash_of(out->data, out->size);
-	return buf_append(out, sum.bytes, sizeof(sum.bytes));
+	struct hash digest = hash_of(out->data, out->size);
+	return buf_append(out, digest.bytes, sizeof(digest.bytes));
 }
 
 int state_write(const char *directory, const struct member_state *state, struct reterr *err)

@@ -17,7 +17,7 @@ struct member_state {
 	uint64_t term;
 	uint32_t vote; /* the member voted for in TERM, or 0 */
 	/* Its term names the last leader that this member was in sync with; 0 in a new member. */
-	struct member_list list;
+	struct cluster_config config;
 };
 
 /* DIRECTORY is STORE/cluster. -ENOENT; -EBADMSG: corrupt. ERR names the file. */

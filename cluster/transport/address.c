@@ -172,7 +172,7 @@ static int connect_again(const char *text, uint64_t until_ms, int *ret)
 	struct sockaddr_storage name;
 	socklen_t size;
 
-	if (!reached_find(text, &name, &size))
+	if (!address_cache_find(text, &name, &size))
 		return -ENOENT;
 	return connect_one((const struct sockaddr *)&name, size, until_ms, ret);
 }
@@ -191,7 +191,7 @@ static int connect_any(const char *text, const struct addrinfo *addresses, uint6
 		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
 		r = connect_one(one->ai_addr, one->ai_addrlen, now_ms + time_ms / left, ret);
 		if (r == 0)
-			reached_set(text, one->ai_addr, one->ai_addrlen);
+			address_cache_set(text, one->ai_addr, one->ai_addrlen);
 	}
 	return r;
 }

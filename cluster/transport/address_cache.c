@@ -8,58 +8,58 @@
 #include "cluster/consensus/config.h"
 
 /* Replaced members leave stale entries behind. */
-enum { PLACES_MAX = 2 * MEMBERS_MAX };
+enum { ENTRIES_MAX = 2 * MEMBERS_MAX };
 
-static struct place {
+static struct entry {
 	char text[MEMBER_ADDRESS_MAX + 1]; /* "": free */
 	struct sockaddr_storage name;
 	socklen_t size;
-} places[PLACES_MAX];
+} entries[ENTRIES_MAX];
 static unsigned next;                                    /* round-robin victim */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of both */
 
 /* Under LOCK. */
-static struct place *find(const char *text)
+static struct entry *find(const char *text)
 {
-	for (unsigned i = 0; i < PLACES_MAX; i++)
-		if (strcmp(places[i].text, text) == 0)
-			return &places[i];
+	for (unsigned i = 0; i < ENTRIES_MAX; i++)
+		if (strcmp(entries[i].text, text) == 0)
+			return &entries[i];
 	return NULL;
 }
 
-bool reached_find(const char *text, struct sockaddr_storage *ret, socklen_t *ret_size)
+bool address_cache_find(const char *text, struct sockaddr_storage *ret, socklen_t *ret_size)
 {
 	(void)pthread_mutex_lock(&lock);
-	const struct place *place = *text ? find(text) : NULL;
-	if (place) {
-		*ret = place->name;
-		*ret_size = place->size;
+	const struct entry *entry = *text ? find(text) : NULL;
+	if (entry) {
+		*ret = entry->name;
+		*ret_size = entry->size;
 	}
 	(void)pthread_mutex_unlock(&lock);
-	return place != NULL;
+	return entry != NULL;
 }
 
-void reached_set(const char *text, const struct sockaddr *name, socklen_t size)
+void address_cache_set(const char *text, const struct sockaddr *name, socklen_t size)
 {
 	if (strlen(text) > MEMBER_ADDRESS_MAX || size > sizeof(struct sockaddr_storage))
 		return;
 	(void)pthread_mutex_lock(&lock);
-	struct place *place = find(text);
-	if (!place)
-		place = find("");
-	if (!place)
-		place = &places[next++ % PLACES_MAX];
-	(void)snprintf(place->text, sizeof(place->text), "%s", text);
-	memcpy(&place->name, name, size);
-	place->size = size;
+	struct entry *entry = find(text);
+	if (!entry)
+		entry = find("");
+	if (!entry)
+		entry = &entries[next++ % ENTRIES_MAX];
+	(void)snprintf(entry->text, sizeof(entry->text), "%s", text);
+	memcpy(&entry->name, name, size);
+	entry->size = size;
 	(void)pthread_mutex_unlock(&lock);
 }
 
-void reached_forget(const char *text)
+void address_cache_forget(const char *text)
 {
 	(void)pthread_mutex_lock(&lock);
-	struct place *place = find(text);
-	if (place)
-		place->text[0] = '\0';
+	struct entry *entry = find(text);
+	if (entry)
+		entry->text[0] = '\0';
 	(void)pthread_mutex_unlock(&lock);
 }

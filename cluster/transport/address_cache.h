@@ -9,9 +9,9 @@
 #include <sys/socket.h>
 
 /* TEXT is HOST:PORT. False: it is not known. */
-bool reached_find(const char *text, struct sockaddr_storage *ret, socklen_t *ret_size);
-void reached_set(const char *text, const struct sockaddr *name, socklen_t size);
+bool address_cache_find(const char *text, struct sockaddr_storage *ret, socklen_t *ret_size);
+void address_cache_set(const char *text, const struct sockaddr *name, socklen_t size);
 /* Drops an entry after a failed handshake. */
-void reached_forget(const char *text);
+void address_cache_forget(const char *text);
 
 #endif

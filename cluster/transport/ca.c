@@ -54,7 +54,7 @@ static int take_text(BIO *bio, struct buf *ret)
 	char *text;
 	long size = BIO_get_mem_data(bio, &text);
 
-	ret->max = AUTHORITY_PEM_MAX;
+	ret->max = CA_PEM_MAX;
 	buf_clear(ret);
 	return size > 0 ? buf_append(ret, text, (size_t)size) : -ENOMEM;
 }
@@ -120,7 +120,7 @@ static bool set_time(X509 *certificate, int64_t until_s)
 {
 	if (!ASN1_TIME_set(X509_getm_notBefore(certificate), 0))
 		return false;
-	if (until_s == AUTHORITY_FOREVER) /* RFC 5280, 4.1.2.5 */
+	if (until_s == CA_FOREVER) /* RFC 5280, 4.1.2.5 */
 		return ASN1_TIME_set_string(X509_getm_notAfter(certificate), "99991231235959Z") ==
 		       1;
 	return ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)until_s) != NULL;
@@ -146,13 +146,13 @@ static X509 *begin_certificate(EVP_PKEY *key, int64_t until_s)
 	return NULL;
 }
 
-int authority_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf *ret_key,
-		   struct reterr *err)
+int ca_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf *ret_key,
+	    struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1], name[64];
 	CLEANUP(key_done) EVP_PKEY *key = EVP_EC_gen("P-256");
 	CLEANUP(certificate_done)
-	X509 *certificate = key ? begin_certificate(key, AUTHORITY_FOREVER) : NULL;
+	X509 *certificate = key ? begin_certificate(key, CA_FOREVER) : NULL;
 
 	(void)snprintf(name, sizeof(name), "protofs cluster %s", uuid_format(cluster, uuid));
 	if (!certificate || !set_name(X509_get_subject_name(certificate), name) ||
@@ -165,7 +165,7 @@ int authority_make(const struct uuid *cluster, struct buf *ret_certificate, stru
 	return 0;
 }
 
-int authority_request(struct buf *ret_key, struct buf *ret_request, struct reterr *err)
+int ca_request(struct buf *ret_key, struct buf *ret_request, struct reterr *err)
 {
 	CLEANUP(key_done) EVP_PKEY *key = EVP_EC_gen("P-256");
 	CLEANUP(request_done) X509_REQ *request = X509_REQ_new();
@@ -193,15 +193,15 @@ static EVP_PKEY *key_of_request(struct slice text)
 	return NULL;
 }
 
-int authority_sign(struct slice certificate, struct slice key, struct slice request, uint32_t node,
-		   int64_t until_s, struct buf *ret, struct reterr *err)
+int ca_sign(struct slice certificate, struct slice key, struct slice request, uint32_t node,
+	    int64_t until_s, struct buf *ret, struct reterr *err)
 {
 	char name[64];
-	CLEANUP(certificate_done) X509 *authority = certificate_read(certificate);
-	CLEANUP(key_done) EVP_PKEY *authority_key = certificate_read_key(key);
+	CLEANUP(certificate_done) X509 *ca = certificate_read(certificate);
+	CLEANUP(key_done) EVP_PKEY *ca_key = certificate_read_key(key);
 	CLEANUP(key_done) EVP_PKEY *member_key = key_of_request(request);
 
-	if (!authority || !authority_key || X509_check_private_key(authority, authority_key) != 1)
+	if (!ca || !ca_key || X509_check_private_key(ca, ca_key) != 1)
 		return reterr_set(err, -EBADMSG,
 				  "the certificate and the key of the cluster's "
 				  "authority are damaged, or do not belong together");
@@ -210,32 +210,31 @@ int authority_sign(struct slice certificate, struct slice key, struct slice requ
 	CLEANUP(certificate_done) X509 *made = begin_certificate(member_key, until_s);
 	(void)snprintf(name, sizeof(name), CERTIFICATE_NAME_PREFIX "%" PRIu32, node);
 	if (!made || !set_name(X509_get_subject_name(made), name) ||
-	    X509_set_issuer_name(made, X509_get_subject_name(authority)) != 1 ||
+	    X509_set_issuer_name(made, X509_get_subject_name(ca)) != 1 ||
 	    !add_extension(made, NID_basic_constraints, "critical,CA:FALSE") ||
 	    !add_extension(made, NID_key_usage, "critical,digitalSignature") ||
 	    !add_extension(made, NID_ext_key_usage, "serverAuth,clientAuth") ||
-	    X509_sign(made, authority_key, EVP_sha256()) == 0 || write_certificate(made, ret) < 0)
+	    X509_sign(made, ca_key, EVP_sha256()) == 0 || write_certificate(made, ret) < 0)
 		return cannot_make("a certificate", err);
 	return 0;
 }
 
-int authority_fingerprint(struct slice certificate, uint8_t ret[static AUTHORITY_FINGERPRINT_SIZE],
-			  struct reterr *err)
+int ca_fingerprint(struct slice certificate, uint8_t ret[static CA_FINGERPRINT_SIZE],
+		   struct reterr *err)
 {
-	CLEANUP(certificate_done) X509 *authority = certificate_read(certificate);
-	if (!authority || !certificate_fingerprint(authority, ret))
+	CLEANUP(certificate_done) X509 *ca = certificate_read(certificate);
+	if (!ca || !certificate_fingerprint(ca, ret))
 		return reterr_set(err, -EBADMSG,
 				  "the certificate of the cluster's authority is damaged");
 	return 0;
 }
 
-bool certificate_fingerprint(const X509 *certificate,
-			     uint8_t ret[static AUTHORITY_FINGERPRINT_SIZE])
+bool certificate_fingerprint(const X509 *certificate, uint8_t ret[static CA_FINGERPRINT_SIZE])
 {
-	uint8_t sum[EVP_MAX_MD_SIZE];
-	if (X509_digest(certificate, EVP_sha256(), sum, NULL) != 1)
+	uint8_t digest[EVP_MAX_MD_SIZE];
+	if (X509_digest(certificate, EVP_sha256(), digest, NULL) != 1)
 		return false;
-	memcpy(ret, sum, AUTHORITY_FINGERPRINT_SIZE);
+	memcpy(ret, digest, CA_FINGERPRINT_SIZE);
 	return true;
 }
 

@@ -18,8 +18,7 @@
 X509 *certificate_read(struct slice text);
 EVP_PKEY *certificate_read_key(struct slice text);
 
-bool certificate_fingerprint(const X509 *certificate,
-			     uint8_t ret[static AUTHORITY_FINGERPRINT_SIZE]);
+bool certificate_fingerprint(const X509 *certificate, uint8_t ret[static CA_FINGERPRINT_SIZE]);
 /* The member id in the common name, or 0. */
 uint32_t certificate_node(const X509 *certificate);
 

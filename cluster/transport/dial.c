@@ -21,9 +21,9 @@ static int dial(SSL_CTX *context, const char *address, unsigned timeout_ms, stru
 		r = tls_link_new(context, fd, &link, err);
 	if (r < 0)
 		return r;
-	r = tls_link_greet_until(link, TLS_DIALS, until_ms, &why);
+	r = tls_link_handshake_until(link, TLS_CLIENT, until_ms, &why);
 	if (r < 0) {
-		reached_forget(address);
+		address_cache_forget(address);
 		tls_link_public(link)->ops->free(tls_link_public(link));
 		return reterr_set(err, r, "cannot speak with '%.200s': %.250s", address, why.text);
 	}
@@ -48,7 +48,7 @@ int link_dial(const struct identity *identity, const char *address, uint32_t nod
 	if (public->peer != node) {
 		uint32_t peer = public->peer;
 		public->ops->free(public);
-		reached_forget(address);
+		address_cache_forget(address);
 		return reterr_set(err, -EACCES,
 				  "member %u answers at '%.255s', where member %u should be", peer,
 				  address, node);
@@ -57,14 +57,13 @@ int link_dial(const struct identity *identity, const char *address, uint32_t nod
 	return 0;
 }
 
-int link_dial_stranger(const char *address,
-		       const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],
-		       unsigned timeout_ms, struct link **ret, struct reterr *err)
+int link_dial_anonymous(const char *address, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
+			unsigned timeout_ms, struct link **ret, struct reterr *err)
 {
 	struct tls_link *link;
 	SSL_CTX *context;
 
-	int r = tls_context_stranger(&context, err);
+	int r = tls_context_anonymous(&context, err);
 	if (r < 0)
 		return r;
 	r = dial(context, address, timeout_ms, &link, err);

@@ -13,8 +13,8 @@
  * Connects without a client certificate, and pins the server's CA by its FINGERPRINT. -EACCES:
  * another cluster; otherwise as link_dial().
  */
-MUST_CHECK int link_dial_stranger(const char *address,
-				  const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],
-				  unsigned timeout_ms, struct link **ret, struct reterr *err);
+MUST_CHECK int link_dial_anonymous(const char *address,
+				   const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
+				   unsigned timeout_ms, struct link **ret, struct reterr *err);
 
 #endif

@@ -17,14 +17,14 @@
 #include "cluster/transport/tls.h"
 
 enum {
-	GUESTS_MAX = 32,
-	GREETING_MS = 10000, /* for a whole handshake */
-	STRANGERS_MAX = 8,   /* connections without a certificate */
-	PAUSE_MS = 100,      /* when there are no file descriptors left */
+	HANDSHAKES_MAX = 32,
+	HANDSHAKE_MS = 10000, /* for a whole handshake */
+	ANONYMOUS_MAX = 8,    /* connections without a certificate */
+	PAUSE_MS = 100,       /* when there are no file descriptors left */
 };
 
 /* A connection whose handshake is in progress. */
-struct guest {
+struct handshake {
 	struct tls_link *link;
 	int events; /* of poll(2), for which the handshake waits */
 	uint64_t until_ms;
@@ -36,13 +36,13 @@ struct listener {
 	int sockets[ADDRESS_SOCKETS_MAX];
 	int socket_count;
 	uint16_t port;
-	struct guest guests[GUESTS_MAX]; /* the oldest first */
-	int guest_count;
+	struct handshake handshakes[HANDSHAKES_MAX]; /* the oldest first */
+	int handshake_count;
 	bool paused;
 };
 
 /* Process-wide, because links outlive their listener. */
-static atomic_uint strangers;
+static atomic_uint anonymous_links;
 
 int listener_open(const struct identity *identity, struct listener **ret, struct reterr *err)
 {
@@ -79,15 +79,15 @@ void listener_shut(struct listener *listener)
 
 static void dismiss(struct listener *listener, int at)
 {
-	struct guest *guests = listener->guests;
-	listener->guest_count--;
-	memmove(&guests[at], &guests[at + 1],
-		(size_t)(listener->guest_count - at) * sizeof(*guests));
+	struct handshake *handshakes = listener->handshakes;
+	listener->handshake_count--;
+	memmove(&handshakes[at], &handshakes[at + 1],
+		(size_t)(listener->handshake_count - at) * sizeof(*handshakes));
 }
 
-static void turn_away(struct listener *listener, int at)
+static void reject(struct listener *listener, int at)
 {
-	struct link *link = tls_link_public(listener->guests[at].link);
+	struct link *link = tls_link_public(listener->handshakes[at].link);
 	link->ops->free(link);
 	dismiss(listener, at);
 }
@@ -96,8 +96,8 @@ void listener_free(struct listener *listener)
 {
 	if (!listener)
 		return;
-	while (listener->guest_count > 0)
-		turn_away(listener, listener->guest_count - 1);
+	while (listener->handshake_count > 0)
+		reject(listener, listener->handshake_count - 1);
 	for (int i = 0; i < listener->socket_count; i++)
 		fd_close(&listener->sockets[i]);
 	fd_close(&listener->wake);
@@ -106,7 +106,7 @@ void listener_free(struct listener *listener)
 }
 
 /* Drains the accept queue of SOCKET. */
-static void let_in(struct listener *listener, int socket, uint64_t now_ms)
+static void accept_pending(struct listener *listener, int socket, uint64_t now_ms)
 {
 	struct tls_link *link;
 	int fd;
@@ -115,10 +115,10 @@ static void let_in(struct listener *listener, int socket, uint64_t now_ms)
 		address_tune(fd);
 		if (tls_link_new(listener->context, fd, &link, NULL) < 0)
 			break;
-		if (listener->guest_count == GUESTS_MAX)
-			turn_away(listener, 0);
-		listener->guests[listener->guest_count++] = (struct guest){
-			.link = link, .events = POLLIN, .until_ms = now_ms + GREETING_MS};
+		if (listener->handshake_count == HANDSHAKES_MAX)
+			reject(listener, 0);
+		listener->handshakes[listener->handshake_count++] = (struct handshake){
+			.link = link, .events = POLLIN, .until_ms = now_ms + HANDSHAKE_MS};
 	}
 	/* After these errors the socket stays readable, and poll(2) would spin. */
 	listener->paused = fd < 0 && (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
@@ -126,33 +126,33 @@ static void let_in(struct listener *listener, int socket, uint64_t now_ms)
 }
 
 /* Admits a member, or an anonymous client within the limit. */
-static bool welcome(struct tls_link *link)
+static bool admit(struct tls_link *link)
 {
 	if (tls_link_public(link)->peer != 0)
 		return true;
-	if (atomic_fetch_add(&strangers, 1) < STRANGERS_MAX) {
-		tls_link_limit(link, &strangers);
+	if (atomic_fetch_add(&anonymous_links, 1) < ANONYMOUS_MAX) {
+		tls_link_limit(link, &anonymous_links);
 		return true;
 	}
-	(void)atomic_fetch_sub(&strangers, 1);
+	(void)atomic_fetch_sub(&anonymous_links, 1);
 	return false;
 }
 
 /* Advances a handshake. Returns true, and sets RET, when it completes. */
-static bool greet(struct listener *listener, int at, struct link **ret)
+static bool advance(struct listener *listener, int at, struct link **ret)
 {
-	struct guest *guest = &listener->guests[at];
-	int r = tls_link_greet(guest->link, TLS_ANSWERS, NULL);
+	struct handshake *handshake = &listener->handshakes[at];
+	int r = tls_link_handshake(handshake->link, TLS_SERVER, NULL);
 
 	if (r > 0) {
-		guest->events = r;
+		handshake->events = r;
 		return false;
 	}
-	if (r < 0 || !welcome(guest->link)) {
-		turn_away(listener, at);
+	if (r < 0 || !admit(handshake->link)) {
+		reject(listener, at);
 		return false;
 	}
-	*ret = tls_link_public(guest->link);
+	*ret = tls_link_public(handshake->link);
 	dismiss(listener, at);
 	return true;
 }
@@ -162,31 +162,31 @@ static nfds_t list_sockets(const struct listener *listener, struct pollfd *ret)
 {
 	nfds_t count = 0;
 	ret[count++] = (struct pollfd){.fd = listener->wake, .events = POLLIN};
-	for (int i = 0; i < listener->guest_count; i++)
-		ret[count++] = (struct pollfd){.fd = tls_link_socket(listener->guests[i].link),
-					       .events = (short)listener->guests[i].events};
+	for (int i = 0; i < listener->handshake_count; i++)
+		ret[count++] = (struct pollfd){.fd = tls_link_socket(listener->handshakes[i].link),
+					       .events = (short)listener->handshakes[i].events};
 	for (int i = 0; i < listener->socket_count && !listener->paused; i++)
 		ret[count++] = (struct pollfd){.fd = listener->sockets[i], .events = POLLIN};
 	return count;
 }
 
-static int patience_ms(const struct listener *listener, uint64_t now_ms)
+static int poll_timeout_ms(const struct listener *listener, uint64_t now_ms)
 {
 	if (listener->paused)
 		return PAUSE_MS;
-	if (listener->guest_count == 0)
+	if (listener->handshake_count == 0)
 		return -1;
-	uint64_t until_ms = listener->guests[0].until_ms;
+	uint64_t until_ms = listener->handshakes[0].until_ms;
 	return until_ms > now_ms ? (int)(until_ms - now_ms) : 0;
 }
 
 int listener_accept(struct listener *listener, struct link **ret, struct reterr *err)
 {
-	struct pollfd waits[1 + GUESTS_MAX + ADDRESS_SOCKETS_MAX];
+	struct pollfd waits[1 + HANDSHAKES_MAX + ADDRESS_SOCKETS_MAX];
 
 	for (;;) {
 		nfds_t count = list_sockets(listener, waits);
-		int r = poll(waits, count, patience_ms(listener, clock_now_ms()));
+		int r = poll(waits, count, poll_timeout_ms(listener, clock_now_ms()));
 		if (r < 0 && errno != EINTR)
 			return reterr_set(err, -errno, "cannot wait for connections: %s",
 					  strerror(errno));
@@ -195,16 +195,16 @@ int listener_accept(struct listener *listener, struct link **ret, struct reterr 
 		if (waits[0].revents)
 			return reterr_set(err, -ECANCELED, "the listener was shut");
 		uint64_t now_ms = clock_now_ms();
-		int guests = listener->guest_count;
+		int handshakes = listener->handshake_count;
 		listener->paused = false;
 		/* Backwards, because a removal shifts the later entries. */
-		for (int i = guests - 1; i >= 0; i--)
-			if (waits[1 + i].revents && greet(listener, i, ret))
+		for (int i = handshakes - 1; i >= 0; i--)
+			if (waits[1 + i].revents && advance(listener, i, ret))
 				return 0;
-		while (listener->guest_count > 0 && listener->guests[0].until_ms <= now_ms)
-			turn_away(listener, 0);
-		for (nfds_t i = 1 + (nfds_t)guests; i < count; i++)
+		while (listener->handshake_count > 0 && listener->handshakes[0].until_ms <= now_ms)
+			reject(listener, 0);
+		for (nfds_t i = 1 + (nfds_t)handshakes; i < count; i++)
 			if (waits[i].revents)
-				let_in(listener, waits[i].fd, now_ms);
+				accept_pending(listener, waits[i].fd, now_ms);
 	}
 }

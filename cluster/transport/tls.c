@@ -64,7 +64,7 @@ static int gone(struct reterr *err)
 }
 
 /* Under LOCK. Translates a failed SSL call's RESULT into poll events or an error. */
-static int why_not(struct tls_link *link, int result, struct reterr *err)
+static int translate_error(struct tls_link *link, int result, struct reterr *err)
 {
 	int error = errno;
 	switch (SSL_get_error(link->ssl, result)) {
@@ -137,7 +137,7 @@ static int write_some(struct tls_link *link, const uint8_t *data, size_t size, b
 	errno = 0;
 	link->socket.more = more || size > RECORD_SIZE;
 	int result = SSL_write_ex(link->ssl, data, size, ret);
-	int r = result == 1 ? 0 : why_not(link, result, err);
+	int r = result == 1 ? 0 : translate_error(link, result, err);
 	(void)pthread_mutex_unlock(&link->lock);
 	return r;
 }
@@ -235,7 +235,7 @@ static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned
 		ERR_clear_error();
 		errno = 0;
 		int result = SSL_read_ex(link->ssl, data, size, ret);
-		int r = result == 1 ? 0 : why_not(link, result, err);
+		int r = result == 1 ? 0 : translate_error(link, result, err);
 		(void)pthread_mutex_unlock(&link->lock);
 		if (r == 0)
 			return 0;
@@ -265,7 +265,7 @@ static int begin_payload(struct tls_link *link, const struct buf *ret, struct re
 }
 
 /* Swaps buffers with the caller, to avoid a copy. */
-static void hand_over(struct tls_link *link, uint8_t *ret_type, struct buf *ret)
+static void deliver(struct tls_link *link, uint8_t *ret_type, struct buf *ret)
 {
 	struct buf old = *ret;
 
@@ -306,7 +306,7 @@ static int link_receive(struct link *public, unsigned timeout_ms, uint8_t *ret_t
 			return r;
 		payload->size += n;
 	}
-	hand_over(link, ret_type, ret);
+	deliver(link, ret_type, ret);
 	return 0;
 }
 
@@ -363,8 +363,8 @@ int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr 
 
 void tls_link_limit(struct tls_link *link, atomic_uint *count)
 {
-	link->end_ms = clock_now_ms() + TLS_STRANGER_MS;
-	link->frame_max = TLS_FRAME_STRANGER_MAX;
+	link->end_ms = clock_now_ms() + TLS_ANONYMOUS_MS;
+	link->frame_max = TLS_FRAME_ANONYMOUS_MAX;
 	link->counts = count;
 }
 
@@ -392,13 +392,13 @@ static int why_not_trusted(const struct tls_link *link, int r, struct reterr *er
 		X509_verify_cert_error_string(verified));
 }
 
-int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err)
+int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err)
 {
 	ERR_clear_error();
 	errno = 0;
-	int result = side == TLS_DIALS ? SSL_connect(link->ssl) : SSL_accept(link->ssl);
+	int result = side == TLS_CLIENT ? SSL_connect(link->ssl) : SSL_accept(link->ssl);
 	if (result != 1) {
-		int r = why_not(link, result, err);
+		int r = translate_error(link, result, err);
 		return r < 0 ? why_not_trusted(link, r, err) : r;
 	}
 	const X509 *certificate = SSL_get0_peer_certificate(link->ssl);
@@ -410,11 +410,11 @@ int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err
 	return 0;
 }
 
-int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t until_ms,
-			 struct reterr *err)
+int tls_link_handshake_until(struct tls_link *link, enum tls_side side, uint64_t until_ms,
+			     struct reterr *err)
 {
 	int r;
-	while ((r = tls_link_greet(link, side, err)) > 0) {
+	while ((r = tls_link_handshake(link, side, err)) > 0) {
 		r = wait_for(link, r, until_ms);
 		if (r < 0)
 			return reterr_set(err, r, "the other end does not answer: %s",
@@ -424,10 +424,9 @@ int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t unt
 }
 
 /* The CA certificate with FINGERPRINT in the peer's CHAIN, or NULL. */
-static X509 *find_authority(STACK_OF(X509) * chain,
-			    const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE])
+static X509 *find_ca(STACK_OF(X509) * chain, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE])
 {
-	uint8_t found[AUTHORITY_FINGERPRINT_SIZE];
+	uint8_t found[CA_FINGERPRINT_SIZE];
 
 	for (int i = 0; i < sk_X509_num(chain); i++) {
 		X509 *one = sk_X509_value(chain, i);
@@ -438,11 +437,11 @@ static X509 *find_authority(STACK_OF(X509) * chain,
 	return NULL;
 }
 
-static bool is_signed_by(X509 *certificate, X509 *authority)
+static bool is_signed_by(X509 *certificate, X509 *ca)
 {
 	X509_STORE *store = X509_STORE_new();
 	X509_STORE_CTX *check = X509_STORE_CTX_new();
-	bool done = store && check && X509_STORE_add_cert(store, authority) == 1 &&
+	bool done = store && check && X509_STORE_add_cert(store, ca) == 1 &&
 		    X509_STORE_CTX_init(check, store, certificate, NULL) == 1 &&
 		    X509_verify_cert(check) == 1;
 	X509_STORE_CTX_free(check);
@@ -450,13 +449,13 @@ static bool is_signed_by(X509 *certificate, X509 *authority)
 	return done;
 }
 
-int tls_link_check(struct tls_link *link,
-		   const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE], struct reterr *err)
+int tls_link_check(struct tls_link *link, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
+		   struct reterr *err)
 {
 	X509 *certificate = SSL_get0_peer_certificate(link->ssl);
-	X509 *authority = find_authority(SSL_get_peer_cert_chain(link->ssl), fingerprint);
+	X509 *ca = find_ca(SSL_get_peer_cert_chain(link->ssl), fingerprint);
 
-	if (!certificate || !authority || !is_signed_by(certificate, authority))
+	if (!certificate || !ca || !is_signed_by(certificate, ca))
 		return reterr_set(err, -EACCES, "what answers there belongs to another cluster");
 	return 0;
 }

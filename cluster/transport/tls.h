@@ -14,8 +14,8 @@
 #include "cluster/transport/identity.h"
 
 enum {
-	TLS_FRAME_STRANGER_MAX = 8192, /* largest frame from a client without a certificate */
-	TLS_STRANGER_MS = 60000,       /* longest lifetime of its connection */
+	TLS_FRAME_ANONYMOUS_MAX = 8192, /* largest frame from a client without a certificate */
+	TLS_ANONYMOUS_MS = 60000,       /* longest lifetime of its connection */
 };
 
 struct tls_link;
@@ -23,24 +23,24 @@ struct tls_link;
 /* A context with this member's credentials, for both directions. Free with SSL_CTX_free(). */
 MUST_CHECK int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err);
 /* A context without credentials. It verifies nothing: the caller must use tls_link_check(). */
-MUST_CHECK int tls_context_stranger(SSL_CTX **ret, struct reterr *err);
+MUST_CHECK int tls_context_anonymous(SSL_CTX **ret, struct reterr *err);
 
 /* Takes ownership of the connected, non-blocking FD, even on failure. -ENOMEM. */
 MUST_CHECK int tls_link_new(SSL_CTX *context, int fd, struct tls_link **ret, struct reterr *err);
 
-enum tls_side { TLS_DIALS, TLS_ANSWERS };
+enum tls_side { TLS_CLIENT, TLS_SERVER };
 
 /*
  * Advances the handshake without blocking. 0: done, and link.peer is set; positive: poll(2) events
  * to wait for; -EACCES: untrusted; -EPROTO: not TLS; -EPIPE: disconnected.
  */
-MUST_CHECK int tls_link_greet(struct tls_link *link, enum tls_side side, struct reterr *err);
+MUST_CHECK int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr *err);
 /* The same, waiting until it is done. */
-MUST_CHECK int tls_link_greet_until(struct tls_link *link, enum tls_side side, uint64_t until_ms,
-				    struct reterr *err);
+MUST_CHECK int tls_link_handshake_until(struct tls_link *link, enum tls_side side,
+					uint64_t until_ms, struct reterr *err);
 /* Verifies that the server's certificate was issued by the CA with FINGERPRINT. -EACCES. */
 MUST_CHECK int tls_link_check(struct tls_link *link,
-			      const uint8_t fingerprint[static AUTHORITY_FINGERPRINT_SIZE],
+			      const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
 			      struct reterr *err);
 
 /* Applies the limits for anonymous clients. Freeing the link decrements COUNT. */

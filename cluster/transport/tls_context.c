@@ -69,12 +69,12 @@ static int trust(SSL_CTX *context, const struct identity *identity, struct reter
 	int r = read_file(identity, "ca.pem", &text, &pem, err);
 	if (r < 0)
 		return r;
-	X509 *authority = certificate_read(pem);
-	if (!authority)
+	X509 *ca = certificate_read(pem);
+	if (!ca)
 		return damaged(identity, "ca.pem", err);
-	bool done = X509_STORE_add_cert(SSL_CTX_get_cert_store(context), authority) == 1 &&
-		    SSL_CTX_add1_chain_cert(context, authority) == 1;
-	X509_free(authority);
+	bool done = X509_STORE_add_cert(SSL_CTX_get_cert_store(context), ca) == 1 &&
+		    SSL_CTX_add1_chain_cert(context, ca) == 1;
+	X509_free(ca);
 	return done ? 0 : no_memory(err);
 }
 
@@ -114,7 +114,7 @@ int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 	return 0;
 }
 
-int tls_context_stranger(SSL_CTX **ret, struct reterr *err)
+int tls_context_anonymous(SSL_CTX **ret, struct reterr *err)
 {
 	*ret = new_context();
 	if (!*ret)

@@ -11,11 +11,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void take_have(const struct message *message)
 {
 	struct slice tail = message->tail;
-	struct message_root_sum sum;
+	struct message_root_digest digest;
 	struct source_segment segment;
 
 	for (uint64_t i = 0; i < message->to; i++)
-		if (message_take_root_sum(&tail, &sum) < 0)
+		if (message_take_root_digest(&tail, &digest) < 0)
 			return;
 	while (tail.size > 0)
 		if (message_take_segment(&tail, &segment) < 0)
@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	size_t written = message_write(&message, head);
 	invariant(written + message.tail.size == payload.size);
 	invariant(memcmp(head, payload.data, written) == 0);
-	if (message.type == MESSAGE_HAVE)
+	if (message.type == MESSAGE_INVENTORY)
 		take_have(&message);
 	if (message.type == MESSAGE_ROOTS)
 		take_roots(&message);

@@ -12,13 +12,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	CLEANUP(buf_done) struct buf same = {.max = 4096};
 	struct slice in = {.data = data, .size = size};
-	struct member_list list;
-	int r = member_list_take(&in, &list);
+	struct cluster_config config;
+	int r = cluster_config_take(&in, &config);
 	if (r < 0) {
 		invariant(r == -EBADMSG && in.size == size);
 		return 0;
 	}
-	invariant(member_list_write(&list, &same) == 0);
+	invariant(cluster_config_write(&config, &same) == 0);
 	invariant(same.size == size - in.size && memcmp(same.data, data, same.size) == 0);
 	return 0;
 }

@@ -32,7 +32,7 @@ static inline void members_begin(struct members *members, const char *directory)
 
 	*members = (struct members){.directory = directory};
 	ck_assert_int_eq(uuid_random(&members->cluster), 0);
-	int r = authority_make(&members->cluster, &members->certificate, &members->key, &err);
+	int r = ca_make(&members->cluster, &members->certificate, &members->key, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -56,10 +56,9 @@ static inline void members_add(const struct members *members, const char *name, 
 	(void)strcpy(ret->listen, "127.0.0.1:0");
 	(void)strcpy(ret->address, "127.0.0.1:0");
 	ck_assert_int_eq(identity_prepare(store, ret, &err), 0);
-	ck_assert_int_eq(authority_request(&key, &request, &err), 0);
-	ck_assert_int_eq(authority_sign(members_slice(&members->certificate),
-					members_slice(&members->key), members_slice(&request), node,
-					until_s, &certificate, &err),
+	ck_assert_int_eq(ca_request(&key, &request, &err), 0);
+	ck_assert_int_eq(ca_sign(members_slice(&members->certificate), members_slice(&members->key),
+				 members_slice(&request), node, until_s, &certificate, &err),
 			 0);
 	const struct {
 		const char *name;

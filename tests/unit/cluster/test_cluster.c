@@ -65,7 +65,7 @@ static void attach(struct node *node)
 	enum cluster_role role = cluster_role(node->cluster);
 
 	cluster_attach(node->cluster, role, &node->store.source,
-		       role == CLUSTER_WRITES ? NULL : &node->store.sink);
+		       role == CLUSTER_LEADER ? NULL : &node->store.sink);
 	(void)pthread_mutex_lock(&node->world->lock);
 	node->role = role;
 	(void)pthread_cond_broadcast(&node->world->moved);
@@ -84,7 +84,7 @@ static void *serve(void *arg)
 			continue;
 		}
 		node->due = false;
-		node->role = CLUSTER_FOLLOWS;
+		node->role = CLUSTER_FOLLOWER;
 		(void)pthread_mutex_unlock(&world->lock);
 		cluster_detach(node->cluster);
 		attach(node);
@@ -129,15 +129,15 @@ static void stop(struct node *node)
 	(void)pthread_cond_broadcast(&node->world->moved);
 	(void)pthread_mutex_unlock(&node->world->lock);
 	(void)pthread_join(node->thread, NULL);
-	node->role = CLUSTER_FOLLOWS; /* Until it has ended, its thread may set another role. */
+	node->role = CLUSTER_FOLLOWER; /* Until it has ended, its thread may set another role. */
 	cluster_detach(node->cluster);
 	cluster_close(node->cluster);
 	node->cluster = NULL;
 }
 
-static void place(struct node *node, const struct member_list *list)
+static void place(struct node *node, const struct cluster_config *config)
 {
-	struct member_state state = {.list = *list};
+	struct member_state state = {.config = *config};
 	struct reterr err;
 
 	(void)snprintf(node->identity.directory, sizeof(node->identity.directory), "%s/%u",
@@ -156,13 +156,13 @@ static struct member member_of(const struct node *node)
 }
 
 /* The first COUNT are members. WRITER is the one that can be elected, or ANYBODY. */
-static struct world *begin(unsigned count, unsigned writer)
+static struct world *begin(unsigned count, unsigned leader)
 {
 	struct world *world = calloc(1, sizeof(*world));
-	struct member_list list = {.number = 1, .node_last = count, .count = count};
+	struct cluster_config config = {.number = 1, .node_last = count, .count = count};
 
 	ck_assert_ptr_nonnull(world);
-	atomic_store(&candidate, writer);
+	atomic_store(&candidate, leader);
 	temp_dir_make(world->directory);
 	memory_hub_init(&world->hub);
 	(void)pthread_mutex_init(&world->lock, NULL);
@@ -173,10 +173,10 @@ static struct world *begin(unsigned count, unsigned writer)
 		node->identity.node = i;
 		sink_model_init(&node->store);
 		if (i <= count)
-			list.members[i - 1] = member_of(node);
+			config.members[i - 1] = member_of(node);
 	}
 	for (unsigned i = 1; i <= count; i++)
-		place(&world->nodes[i], &list);
+		place(&world->nodes[i], &config);
 	for (unsigned i = 1; i <= count; i++)
 		start(&world->nodes[i]);
 	return world;
@@ -198,19 +198,19 @@ static void end(struct world *world)
 static struct node *writer_besides(struct world *world, const struct node *other)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
-	struct node *writer = NULL;
+	struct node *leader = NULL;
 
 	(void)pthread_mutex_lock(&world->lock);
-	while (!writer && clock_now_ms() < until_ms) {
-		for (unsigned i = 1; i <= NODES && !writer; i++)
-			if (&world->nodes[i] != other && world->nodes[i].role == CLUSTER_WRITES)
-				writer = &world->nodes[i];
-		if (!writer)
+	while (!leader && clock_now_ms() < until_ms) {
+		for (unsigned i = 1; i <= NODES && !leader; i++)
+			if (&world->nodes[i] != other && world->nodes[i].role == CLUSTER_LEADER)
+				leader = &world->nodes[i];
+		if (!leader)
 			wait_until(&world->moved, &world->lock, until_ms);
 	}
 	(void)pthread_mutex_unlock(&world->lock);
-	ck_assert_msg(writer, "there is no writer");
-	return writer;
+	ck_assert_msg(leader, "there is no writer");
+	return leader;
 }
 
 /* Appends a new segment, and says in RET what to wait for. */
@@ -233,35 +233,35 @@ static void write_bytes(struct node *node, size_t size, struct remote_length *re
 
 static int keep(struct node *node, const struct remote_length *length, struct reterr *err)
 {
-	struct remote_keeper *keeper = cluster_keeper(node->cluster);
+	struct remote_keeper *keeper = cluster_barrier(node->cluster);
 
 	return keeper->ops->wait_bytes(keeper, length, 1, NULL, err);
 }
 
 /* On a machine that is slow enough, the others may elect somebody else at any time: then WRITER becomes that one. */
-static bool was_deposed(struct node **writer, int r, const struct reterr *err)
+static bool was_deposed(struct node **leader, int r, const struct reterr *err)
 {
 	if (r != -EROFS && r != -ECANCELED) {
 		ck_assert_msg(r == 0, "%s", err->text);
 		return false;
 	}
-	*writer = writer_besides((*writer)->world, NULL);
+	*leader = writer_besides((*leader)->world, NULL);
 	return true;
 }
 
-static void write_and_keep(struct node **writer, size_t size)
+static void write_and_keep(struct node **leader, size_t size)
 {
 	struct remote_length length;
 	struct reterr err = {0};
 
 	do
-		write_bytes(*writer, size, &length);
-	while (was_deposed(writer, keep(*writer, &length, &err), &err));
+		write_bytes(*leader, size, &length);
+	while (was_deposed(leader, keep(*leader, &length, &err), &err));
 }
 
 static int publish_once(struct node *node, struct reterr *err)
 {
-	struct remote_keeper *keeper = cluster_keeper(node->cluster);
+	struct remote_keeper *keeper = cluster_barrier(node->cluster);
 	struct source_root root;
 
 	node->store.source.ops->root(&node->store.source, &root);
@@ -271,11 +271,11 @@ static int publish_once(struct node *node, struct reterr *err)
 	return keeper->ops->wait_root(keeper, root.seq, NULL, err);
 }
 
-static void publish(struct node **writer)
+static void publish(struct node **leader)
 {
 	struct reterr err = {0};
 
-	while (was_deposed(writer, publish_once(*writer, &err), &err))
+	while (was_deposed(leader, publish_once(*leader, &err), &err))
 		;
 }
 
@@ -315,10 +315,10 @@ START_TEST(one_member_writes_at_once)
 {
 	struct world *world = begin(1, ANYBODY);
 
-	ck_assert_int_eq(world->nodes[1].role, CLUSTER_WRITES);
-	struct node *writer = &world->nodes[1];
-	write_and_keep(&writer, 1000);
-	publish(&writer);
+	ck_assert_int_eq(world->nodes[1].role, CLUSTER_LEADER);
+	struct node *leader = &world->nodes[1];
+	write_and_keep(&leader, 1000);
+	publish(&leader);
 	end(world);
 }
 END_TEST
@@ -327,13 +327,13 @@ END_TEST
 START_TEST(a_removed_segment_is_not_waited_for)
 {
 	struct world *world = begin(1, ANYBODY);
-	struct remote_keeper *keeper = cluster_keeper(world->nodes[1].cluster);
+	struct remote_keeper *keeper = cluster_barrier(world->nodes[1].cluster);
 	const struct remote_length lengths[] = {
 		{.segment = {.bytes = {1}}, .length = 5},
 		{.segment = {.bytes = {2}}, .length = 7},
 	};
 
-	ck_assert_int_eq(world->nodes[1].role, CLUSTER_WRITES);
+	ck_assert_int_eq(world->nodes[1].role, CLUSTER_LEADER);
 	ck_assert_int_eq(keeper->ops->wait_bytes(keeper, lengths, 2, NULL, NULL), 0);
 	end(world);
 }
@@ -342,14 +342,14 @@ END_TEST
 START_TEST(three_members_have_the_same)
 {
 	struct world *world = begin(3, ANYBODY);
-	struct node *writer = writer_besides(world, NULL);
+	struct node *leader = writer_besides(world, NULL);
 
 	for (unsigned i = 0; i < 20; i++)
-		write_and_keep(&writer, 1000 * i + 1);
-	publish(&writer);
-	write_and_keep(&writer, 9 << 20);
+		write_and_keep(&leader, 1000 * i + 1);
+	publish(&leader);
+	write_and_keep(&leader, 9 << 20);
 	for (unsigned i = 1; i <= 3; i++)
-		wait_for_copy(writer, &world->nodes[i]);
+		wait_for_copy(leader, &world->nodes[i]);
 	end(world);
 }
 END_TEST
@@ -372,30 +372,30 @@ START_TEST(another_member_takes_over)
 }
 END_TEST
 
-static struct member_list join(struct world *world, struct node *writer, uint32_t number)
+static struct cluster_config join(struct world *world, struct node *leader, uint32_t number)
 {
 	struct node *node = &world->nodes[number];
 	struct member member = member_of(node);
-	struct member_list list;
+	struct cluster_config config;
 	struct reterr err = {0};
 
-	int r = cluster_add(writer->cluster, &member, &list, &err);
+	int r = cluster_add(leader->cluster, &member, &config, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
-	ck_assert_uint_eq(list.node_last, number);
-	ck_assert_int_eq(cluster_add(writer->cluster, &member, &list, &err), -EEXIST);
-	place(node, &list);
+	ck_assert_uint_eq(config.node_last, number);
+	ck_assert_int_eq(cluster_add(leader->cluster, &member, &config, &err), -EEXIST);
+	place(node, &config);
 	start(node);
-	return list;
+	return config;
 }
 
-static void wait_for_vote(struct node *writer, uint32_t node)
+static void wait_for_vote(struct node *leader, uint32_t node)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 	bool votes = false;
 
 	while (!votes) {
 		struct cluster_status status;
-		cluster_status(writer->cluster, &status);
+		cluster_status(leader->cluster, &status);
 		for (unsigned i = 0; i < status.count; i++)
 			votes |= status.members[i].member.node == node &&
 				 status.members[i].member.votes;
@@ -404,25 +404,25 @@ static void wait_for_vote(struct node *writer, uint32_t node)
 	}
 }
 
-static bool is_level_with(struct node *node, const struct member_list *list)
+static bool is_level_with(struct node *node, const struct cluster_config *config)
 {
 	(void)pthread_mutex_lock(&node->cluster->lock);
-	bool level = member_list_compare(&node->cluster->core.state.list, list) == 0;
+	bool in_sync = cluster_config_compare(&node->cluster->core.state.config, config) == 0;
 	(void)pthread_mutex_unlock(&node->cluster->lock);
-	return level;
+	return in_sync;
 }
 
 /* Waits until all members have the list of WRITER. Then it has a link to each of them, and each can be elected after it. */
-static void wait_until_level(struct node *writer)
+static void wait_until_level(struct node *leader)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
 
-	(void)pthread_mutex_lock(&writer->cluster->lock);
-	const struct member_list list = writer->cluster->core.state.list;
-	(void)pthread_mutex_unlock(&writer->cluster->lock);
-	for (unsigned i = 0; i < list.count; i++) {
-		struct node *node = &writer->world->nodes[list.members[i].node];
-		while (!is_level_with(node, &list)) {
+	(void)pthread_mutex_lock(&leader->cluster->lock);
+	const struct cluster_config config = leader->cluster->core.state.config;
+	(void)pthread_mutex_unlock(&leader->cluster->lock);
+	for (unsigned i = 0; i < config.count; i++) {
+		struct node *node = &leader->world->nodes[config.members[i].node];
+		while (!is_level_with(node, &config)) {
 			ck_assert_msg(clock_now_ms() < until_ms, "member %u stays behind",
 				      node->identity.node);
 			(void)usleep(1000);
@@ -471,26 +471,26 @@ END_TEST
 START_TEST(a_member_that_hangs_keeps_nobody_waiting)
 {
 	struct world *world = begin(3, 1);
-	struct node *writer = writer_besides(world, NULL);
-	struct node *slow = &world->nodes[writer->identity.node % 3 + 1];
+	struct node *leader = writer_besides(world, NULL);
+	struct node *slow = &world->nodes[leader->identity.node % 3 + 1];
 
-	write_and_keep(&writer, 10);
-	(void)pthread_mutex_lock(&slow->cluster->taking);
+	write_and_keep(&leader, 10);
+	(void)pthread_mutex_lock(&slow->cluster->sink_lock);
 	for (unsigned i = 0; i < 3; i++)
-		write_and_keep(&writer, 4 << 20); /* more than may be on the way */
-	(void)pthread_mutex_unlock(&slow->cluster->taking);
-	wait_for_copy(writer, slow);
+		write_and_keep(&leader, 4 << 20); /* more than may be on the way */
+	(void)pthread_mutex_unlock(&slow->cluster->sink_lock);
+	wait_for_copy(leader, slow);
 
 	(void)pthread_mutex_lock(&slow->store.lock);
 	slow->store.error = -ENOSPC;
 	slow->store.calls_left = 0;
 	(void)pthread_mutex_unlock(&slow->store.lock);
 	for (unsigned i = 0; i < 10; i++)
-		write_and_keep(&writer, 1000);
+		write_and_keep(&leader, 1000);
 	(void)pthread_mutex_lock(&slow->store.lock);
 	slow->store.calls_left = UINT64_MAX;
 	(void)pthread_mutex_unlock(&slow->store.lock);
-	wait_for_copy(writer, slow);
+	wait_for_copy(leader, slow);
 	end(world);
 }
 END_TEST
@@ -514,7 +514,7 @@ static bool is_gone(void *arg)
 static void *wait_for_majority(void *arg)
 {
 	struct wait *wait = arg;
-	struct remote_keeper *keeper = cluster_keeper(wait->node->cluster);
+	struct remote_keeper *keeper = cluster_barrier(wait->node->cluster);
 	const struct remote_caller caller = {.gone = is_gone, .arg = &wait->gone};
 
 	wait->result = keeper->ops->wait_bytes(keeper, &wait->length, 1, &caller, &wait->err);
@@ -522,10 +522,10 @@ static void *wait_for_majority(void *arg)
 }
 
 /* Begins a wait on WRITER, whom nobody can reach any more. */
-static void begin_wait(struct node *writer, struct wait *wait)
+static void begin_wait(struct node *leader, struct wait *wait)
 {
-	*wait = (struct wait){.node = writer};
-	write_bytes(writer, 10, &wait->length);
+	*wait = (struct wait){.node = leader};
+	write_bytes(leader, 10, &wait->length);
 	ck_assert_int_eq(pthread_create(&wait->thread, NULL, wait_for_majority, wait), 0);
 }
 
@@ -544,7 +544,7 @@ static void cut(struct node *node, bool is_cut)
 			continue;
 		(void)pthread_mutex_lock(&cluster->lock);
 		for (unsigned j = 0; j < MEMBERS_MAX; j++) {
-			struct link *link = cluster->callers[j].link;
+			struct link *link = cluster->clients[j].link;
 			if (link && (&world->nodes[i] == node || link->peer == node->identity.node))
 				link->ops->shut(link);
 		}
@@ -555,30 +555,30 @@ static void cut(struct node *node, bool is_cut)
 START_TEST(waits_end_when_nothing_can_come)
 {
 	struct world *world = begin(3, 1);
-	struct node *writer = writer_besides(world, NULL);
-	struct remote_keeper *keeper = cluster_keeper(writer->cluster);
+	struct node *leader = writer_besides(world, NULL);
+	struct remote_keeper *keeper = cluster_barrier(leader->cluster);
 	struct wait left, deposed;
 
-	write_and_keep(&writer, 10);
-	wait_until_level(writer); /* A link that is just being made would escape the cut. */
-	cut(writer, true);
+	write_and_keep(&leader, 10);
+	wait_until_level(leader); /* A link that is just being made would escape the cut. */
+	cut(leader, true);
 	atomic_store(&candidate, 2);
-	begin_wait(writer, &left);
-	begin_wait(writer, &deposed);
+	begin_wait(leader, &left);
+	begin_wait(leader, &deposed);
 	atomic_store(&left.gone, true);
 	keeper->ops->caller_left(keeper);
 	(void)pthread_join(left.thread, NULL);
 	ck_assert_int_eq(left.result, -EINTR);
 
-	struct node *second = writer_besides(world, writer);
+	struct node *second = writer_besides(world, leader);
 	write_and_keep(&second, 20);
 	atomic_store(&candidate, ANYBODY);
-	cut(writer, false);
+	cut(leader, false);
 	(void)pthread_join(deposed.thread, NULL);
 	/* Its store may be closed before the wait sees why. */
 	ck_assert_msg(deposed.result == -EROFS || deposed.result == -ECANCELED, "%d: %s",
 		      deposed.result, deposed.err.text);
-	wait_for_copy(second, writer);
+	wait_for_copy(second, leader);
 	end(world);
 }
 END_TEST
@@ -586,14 +586,14 @@ END_TEST
 START_TEST(a_wait_ends_when_the_store_is_closed)
 {
 	struct world *world = begin(3, 1);
-	struct node *writer = writer_besides(world, NULL);
+	struct node *leader = writer_besides(world, NULL);
 	struct wait wait;
 
 	for (unsigned i = 1; i <= 3; i++)
-		if (&world->nodes[i] != writer)
+		if (&world->nodes[i] != leader)
 			stop(&world->nodes[i]);
-	begin_wait(writer, &wait);
-	cluster_detach(writer->cluster);
+	begin_wait(leader, &wait);
+	cluster_detach(leader->cluster);
 	(void)pthread_join(wait.thread, NULL);
 	ck_assert_int_eq(wait.result, -ECANCELED);
 	end(world);

@@ -24,32 +24,32 @@ struct cluster {
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct member_list list;
-static atomic_uint writer;
+static struct cluster_config config;
+static atomic_uint leader;
 static atomic_int add_fails; /* with this */
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 {
 	(void)pthread_mutex_lock(&lock);
 	*ret = (struct cluster_status){
-		.role = cluster->identity.node == writer ? CLUSTER_WRITES : CLUSTER_FOLLOWS,
+		.role = cluster->identity.node == leader ? CLUSTER_LEADER : CLUSTER_FOLLOWER,
 		.term = 5,
-		.writer = writer,
+		.leader = leader,
 		.majority = true,
-		.list_number = list.number,
-		.count = list.count,
+		.config_number = config.number,
+		.count = config.count,
 	};
-	for (unsigned i = 0; i < list.count; i++)
+	for (unsigned i = 0; i < config.count; i++)
 		ret->members[i] = (struct cluster_member_status){
-			.member = list.members[i], .level = true, .behind = i, .heard_ms = 7};
+			.member = config.members[i], .in_sync = true, .behind = i, .heard_ms = 7};
 	(void)pthread_mutex_unlock(&lock);
 }
 
-void cluster_list(struct cluster *cluster, struct member_list *ret)
+void cluster_get_config(struct cluster *cluster, struct cluster_config *ret)
 {
 	(void)cluster;
 	(void)pthread_mutex_lock(&lock);
-	*ret = list;
+	*ret = config;
 	(void)pthread_mutex_unlock(&lock);
 }
 
@@ -59,30 +59,30 @@ struct slice cluster_settings(const struct cluster *cluster)
 	return (struct slice){.size = 0};
 }
 
-int cluster_add(struct cluster *cluster, const struct member *member, struct member_list *ret,
+int cluster_add(struct cluster *cluster, const struct member *member, struct cluster_config *ret,
 		struct reterr *err)
 {
-	if (cluster->identity.node != writer)
-		return reterr_set(err, -EREMCHG, "member %u writes", writer);
+	if (cluster->identity.node != leader)
+		return reterr_set(err, -EREMCHG, "member %u writes", leader);
 	if (add_fails)
 		return reterr_set(err, add_fails, "it fails");
 	(void)pthread_mutex_lock(&lock);
-	struct member *added = &list.members[list.count++];
+	struct member *added = &config.members[config.count++];
 	*added = *member;
-	added->node = ++list.node_last;
-	list.number++;
-	*ret = list;
+	added->node = ++config.node_last;
+	config.number++;
+	*ret = config;
 	(void)pthread_mutex_unlock(&lock);
 	return 0;
 }
 
 int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
-	if (cluster->identity.node != writer)
-		return reterr_set(err, -EREMCHG, "member %u writes", writer);
+	if (cluster->identity.node != leader)
+		return reterr_set(err, -EREMCHG, "member %u writes", leader);
 	(void)pthread_mutex_lock(&lock);
-	bool last = list.count > 0 && list.members[list.count - 1].node == node;
-	list.count -= last;
+	bool last = config.count > 0 && config.members[config.count - 1].node == node;
+	config.count -= last;
 	(void)pthread_mutex_unlock(&lock);
 	return last ? 0 : reterr_set(err, -ENOENT, "there is no member %u", node);
 }
@@ -121,18 +121,18 @@ static void begin(void)
 
 	temp_dir_make(top);
 	members_begin(&members, top);
-	list = (struct member_list){.term = 1, .number = 1, .node_last = 2, .count = 2};
-	writer = 2;
+	config = (struct cluster_config){.term = 1, .number = 1, .node_last = 2, .count = 2};
+	leader = 2;
 	add_fails = 0;
 	for (uint32_t i = 0; i < 2; i++) {
 		struct cluster *cluster = &clusters[i];
 		struct identity *identity = &cluster->identity;
-		members_add(&members, i ? "two" : "one", i + 1, AUTHORITY_FOREVER, identity);
+		members_add(&members, i ? "two" : "one", i + 1, CA_FOREVER, identity);
 		ck_assert_int_eq(listener_open(identity, &cluster->listener, &err), 0);
 		(void)members_address(cluster->listener, identity->address);
 		(void)strcpy(identity->listen, identity->address);
-		list.members[i] = (struct member){.node = i + 1, .store = {{(uint8_t)i}}};
-		(void)strcpy(list.members[i].address, identity->address);
+		config.members[i] = (struct member){.node = i + 1, .store = {{(uint8_t)i}}};
+		(void)strcpy(config.members[i].address, identity->address);
 	}
 	for (int i = 0; i < 2; i++)
 		ck_assert_int_eq(pthread_create(&clusters[i].thread, NULL, serve, &clusters[i]), 0);
@@ -152,27 +152,27 @@ static void end(void)
 static int ask(const struct control_request *request, struct buf *answer, struct reterr *err)
 {
 	const struct identity *identity = &clusters[0].identity;
-	return control_ask(identity, identity->listen, identity->node, request, answer, err);
+	return control_call(identity, identity->listen, identity->node, request, answer, err);
 }
 
 /* A word of the first member, as the machine that gets it reads it. */
-static void invite(uint32_t valid_s, struct invite *ret)
+static void token(uint32_t valid_s, struct join_token *ret)
 {
-	CLEANUP(buf_done) struct buf word = {0};
+	CLEANUP(buf_done) struct buf token_text = {0};
 	struct reterr err = {0};
 
-	int r = ask(&(struct control_request){.type = CONTROL_INVITE, .valid_s = valid_s}, &word,
-		    &err);
+	int r = ask(&(struct control_request){.type = CONTROL_INVITE, .valid_s = valid_s},
+		    &token_text, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
-	ck_assert_int_eq(buf_append(&word, "", 1), 0);
-	r = invite_parse((const char *)word.data, ret, &err);
+	ck_assert_int_eq(buf_append(&token_text, "", 1), 0);
+	r = join_token_parse((const char *)token_text.data, ret, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
-static int join(const struct invite *invite, struct membership *ret, struct reterr *err)
+static int join(const struct join_token *token, struct membership *ret, struct reterr *err)
 {
 	*ret = (struct membership){.identity = {.listen = "127.0.0.1:0", .address = "c:1"}};
-	return membership_join(invite, &(struct uuid){{9}}, ret, err);
+	return membership_join(token, &(struct uuid){{9}}, ret, err);
 }
 
 START_TEST(every_member_tells_its_status)
@@ -184,8 +184,8 @@ START_TEST(every_member_tells_its_status)
 	int r = ask(&(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_int_eq(control_read_status(members_slice(&answer), &status), 0);
-	ck_assert_int_eq(status.role, CLUSTER_FOLLOWS);
-	ck_assert_uint_eq(status.writer, 2);
+	ck_assert_int_eq(status.role, CLUSTER_FOLLOWER);
+	ck_assert_uint_eq(status.leader, 2);
 	ck_assert_uint_eq(status.term, 5);
 	ck_assert_uint_eq(status.count, 2);
 	ck_assert_uint_eq(status.members[1].behind, 1);
@@ -203,7 +203,7 @@ START_TEST(a_status_of_an_older_or_newer_version_is_understood)
 	struct cluster_status status = ours;
 
 	status.count = 1;
-	status.members[0].member = list.members[0];
+	status.members[0].member = config.members[0];
 	ck_assert_int_eq(control_write_status(&status, &bytes), 0);
 	const struct slice older = {.data = bytes.data, .size = bytes.size - version_size};
 	ck_assert_int_eq(control_read_status(older, &status), 0);
@@ -223,23 +223,23 @@ START_TEST(a_word_makes_one_member)
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct reterr err = {0};
 	struct identity identity;
-	struct invite word;
+	struct join_token token_text;
 
-	invite(3600, &word);
-	int r = join(&word, &joined, &err);
+	token(3600, &token_text);
+	int r = join(&token_text, &joined, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(joined.identity.node, 3);
 	ck_assert(uuid_equal(&joined.identity.cluster, &members.cluster));
 	ck_assert_uint_eq(joined.identity.block_size, 65536);
-	ck_assert_str_eq(joined.state.list.members[2].address, "c:1");
-	ck_assert_int_eq(join(&word, &second, &err), -EACCES);
+	ck_assert_str_eq(joined.state.config.members[2].address, "c:1");
+	ck_assert_int_eq(join(&token_text, &second, &err), -EACCES);
 	ck_assert_msg(strstr(err.text, "was used"), "%s", err.text);
 
 	/* What it got makes a store a member. */
 	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
 	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
-	r = control_ask(&identity, clusters[1].identity.address, 2,
-			&(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
+	r = control_call(&identity, clusters[1].identity.address, 2,
+			 &(struct control_request){.type = CONTROL_STATUS}, &answer, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 END_TEST
@@ -251,19 +251,19 @@ START_TEST(another_member_answers)
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct reterr err = {0};
 	struct identity identity;
-	struct invite word;
+	struct join_token token_text;
 	uint32_t node;
 
-	invite(3600, &word);
-	ck_assert_int_eq(join(&word, &joined, &err), 0);
-	ck_assert_int_eq(membership_place(NULL, NULL, &joined.identity, &err), 0);
+	token(3600, &token_text);
+	ck_assert_int_eq(join(&token_text, &joined, &err), 0);
+	ck_assert_int_eq(membership_set_addresses(NULL, NULL, &joined.identity, &err), 0);
 	CLEANUP(fd_close)
 	int deaf = hold_port(joined.identity.listen, sizeof(joined.identity.listen));
 	ck_assert_int_ge(deaf, 0);
 	ck_assert_int_eq(membership_write(&joined, top, &err), 0);
 	ck_assert_int_eq(identity_read(top, &identity, &err), 0);
-	int r = control_ask_any(&identity, &(struct control_request){.type = CONTROL_STATUS}, &node,
-				&answer, &err);
+	int r = control_call_any(&identity, &(struct control_request){.type = CONTROL_STATUS},
+				 &node, &answer, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(node, 1);
 }
@@ -273,10 +273,10 @@ START_TEST(a_word_ends)
 {
 	CLEANUP(membership_done) struct membership joining = {0};
 	struct reterr err = {0};
-	struct invite word;
+	struct join_token token_text;
 
-	invite(0, &word);
-	ck_assert_int_eq(join(&word, &joining, &err), -EACCES);
+	token(0, &token_text);
+	ck_assert_int_eq(join(&token_text, &joining, &err), -EACCES);
 	ck_assert_msg(strstr(err.text, "its time is over"), "%s", err.text);
 }
 END_TEST
@@ -286,14 +286,14 @@ START_TEST(a_word_that_could_not_be_used_stays_good)
 	CLEANUP(membership_done) struct membership failed = {0};
 	CLEANUP(membership_done) struct membership joining = {0};
 	struct reterr err = {0};
-	struct invite word;
+	struct join_token token_text;
 
-	invite(3600, &word);
+	token(3600, &token_text);
 	add_fails = -ENOSPC;
-	ck_assert_int_eq(join(&word, &failed, &err), -ENOSPC);
+	ck_assert_int_eq(join(&token_text, &failed, &err), -ENOSPC);
 	ck_assert_str_eq(err.text, "it fails");
 	add_fails = 0;
-	ck_assert_int_eq(join(&word, &joining, &err), 0);
+	ck_assert_int_eq(join(&token_text, &joining, &err), 0);
 }
 END_TEST
 
@@ -301,13 +301,13 @@ START_TEST(the_oldest_of_many_words_goes)
 {
 	CLEANUP(membership_done) struct membership refused = {0};
 	CLEANUP(membership_done) struct membership joining = {0};
-	struct invite first, second, word;
+	struct join_token first, second, token_text;
 	struct reterr err = {0};
 
-	invite(3600, &first);
-	invite(3700, &second);
-	for (int i = 0; i < INVITES_MAX - 1; i++)
-		invite(7200, &word);
+	token(3600, &first);
+	token(3700, &second);
+	for (int i = 0; i < JOIN_TOKENS_MAX - 1; i++)
+		token(7200, &token_text);
 	ck_assert_int_eq(join(&first, &refused, &err), -EACCES);
 	ck_assert_int_eq(join(&second, &joining, &err), 0);
 }
@@ -321,9 +321,9 @@ START_TEST(the_writer_removes)
 
 	ck_assert_int_eq(ask(&request, &answer, &err), -ENOENT);
 	ck_assert_str_eq(err.text, "there is no member 7");
-	writer = 0;
+	leader = 0;
 	ck_assert_int_eq(ask(&request, &answer, &err), -EREMCHG);
-	writer = 1;
+	leader = 1;
 	request.node = 2;
 	ck_assert_int_eq(ask(&request, &answer, &err), 0);
 
@@ -331,7 +331,7 @@ START_TEST(the_writer_removes)
 	const struct identity *removed = &clusters[1].identity;
 	request = (struct control_request){.type = CONTROL_STATUS};
 	ck_assert_int_eq(
-		control_ask(removed, clusters[0].identity.address, 1, &request, &answer, &err),
+		control_call(removed, clusters[0].identity.address, 1, &request, &answer, &err),
 		-EACCES);
 	ck_assert_msg(strstr(err.text, "was removed"), "%s", err.text);
 }
@@ -341,14 +341,14 @@ START_TEST(strangers_can_only_show_a_word)
 {
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct reterr err = {0};
-	struct invite word;
+	struct join_token token_text;
 
-	invite(3600, &word);
+	token(3600, &token_text);
 	for (int type = CONTROL_TYPE_FIRST; type <= CONTROL_RENEW; type++) {
 		const bool takes_word = type == CONTROL_JOIN || type == CONTROL_RENEW;
 		struct control_request request = {.type = (enum control_type)type,
 						  .address = "c:1"};
-		int r = control_join(&word, &request, &answer, &err);
+		int r = control_join(&token_text, &request, &answer, &err);
 		if (type == CONTROL_DONE || type == CONTROL_FAILED) {
 			ck_assert_int_eq(r, -EPIPE);
 			continue;
@@ -374,9 +374,9 @@ static const char *const bad_words[] = {
 START_TEST(half_a_word_is_none)
 {
 	struct reterr err = {0};
-	struct invite word;
+	struct join_token token_text;
 
-	ck_assert_int_eq(invite_parse(bad_words[_i], &word, &err), -EINVAL);
+	ck_assert_int_eq(join_token_parse(bad_words[_i], &token_text, &err), -EINVAL);
 	ck_assert_str_ne(err.text, "");
 }
 END_TEST

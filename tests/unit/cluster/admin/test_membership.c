@@ -40,7 +40,7 @@ START_TEST(a_place_can_be_reached)
 	struct identity identity = {0};
 	struct reterr err = {0};
 
-	int r = membership_place(places[_i].listen, places[_i].address, &identity, &err);
+	int r = membership_set_addresses(places[_i].listen, places[_i].address, &identity, &err);
 	ck_assert_msg(r == (places[_i].listens ? 0 : -EINVAL), "%d, %s", r, err.text);
 	if (r < 0)
 		return;
@@ -70,13 +70,13 @@ START_TEST(one_that_is_alone_can_move)
 	ck_assert_str_eq(identity.listen, "127.0.0.1:2");
 	ck_assert_uint_eq(identity.node, 7);
 	ck_assert_int_eq(state_read(identity.directory, &state, &err), 0);
-	ck_assert_uint_eq(state.list.count, 1);
-	ck_assert_str_eq(state.list.members[0].address, "b:2");
-	ck_assert(state.list.members[0].votes);
+	ck_assert_uint_eq(state.config.count, 1);
+	ck_assert_str_eq(state.config.members[0].address, "b:2");
+	ck_assert(state.config.members[0].votes);
 
-	state.list.members[1] = (struct member){.node = 8, .address = "c:1"};
-	state.list.count = 2;
-	state.list.node_last = 8;
+	state.config.members[1] = (struct member){.node = 8, .address = "c:1"};
+	state.config.count = 2;
+	state.config.node_last = 8;
 	ck_assert_int_eq(state_write(identity.directory, &state, &err), 0);
 	ck_assert_int_eq(membership_move(store, &place, &err), -EBUSY);
 }

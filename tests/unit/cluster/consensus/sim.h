@@ -39,7 +39,7 @@ struct sim_connection {
 	unsigned from, to;
 	bool cut; /* nothing new goes in; what is on the way still arrives */
 	struct sim_pipe there, back;
-	uint64_t mark; /* that is to be flushed and answered */
+	uint64_t barrier; /* that is to be flushed and answered */
 };
 
 enum sim_store { SIM_CLOSED, SIM_READS, SIM_WRITES };
@@ -229,11 +229,11 @@ static int sim_save(void *arg, const struct member_state *state)
 	if (sim_happens(m->sim, 200))
 		return -EIO;
 	invariant(state->term >= m->disk.term &&
-		  member_list_compare(&state->list, &m->disk.list) >= 0);
+		  cluster_config_compare(&state->config, &m->disk.config) >= 0);
 	m->disk = *state;
 	sim_trace(m->sim, "%u: term %llu, vote %u, list %llu.%llu", m->node,
 		  (unsigned long long)state->term, state->vote,
-		  (unsigned long long)state->list.term, (unsigned long long)state->list.number);
+		  (unsigned long long)state->config.term, (unsigned long long)state->config.number);
 	return 0;
 }
 
@@ -274,7 +274,7 @@ static void sim_stop(struct sim_member *m)
 
 static enum sim_store sim_role(const struct sim_member *m)
 {
-	return m->core.phase == CORE_LEADS ? SIM_WRITES : SIM_READS;
+	return m->core.phase == CORE_LEADER ? SIM_WRITES : SIM_READS;
 }
 
 /* What cmd/ does when the role changes. */
@@ -294,14 +294,14 @@ static void sim_open(struct sim_member *m)
 	}
 }
 
-static struct talk sim_talk(struct sim_member *m, struct sim_end *end, unsigned other)
+static struct handler sim_talk(struct sim_member *m, struct sim_end *end, unsigned other)
 {
-	return (struct talk){.core = &m->core,
-			     .lock = &m->sim->lock,
-			     .peer = m->sim->members[other].node,
-			     .connection = end->connection->number,
-			     .send = sim_send,
-			     .send_arg = end};
+	return (struct handler){.core = &m->core,
+				.lock = &m->sim->lock,
+				.peer = m->sim->members[other].node,
+				.connection = end->connection->number,
+				.send = sim_send,
+				.send_arg = end};
 }
 
 static struct segment_source *sim_source(struct sim_member *m)
@@ -319,7 +319,7 @@ static struct segment_sink *sim_sink(struct sim_member *m)
 static void sim_call(struct sim_member *m, unsigned to)
 {
 	struct sim *sim = m->sim;
-	CLEANUP(buf_done) struct buf tail = {.max = CORE_PIECE_MAX};
+	CLEANUP(buf_done) struct buf tail = {.max = CORE_CHUNK_MAX};
 	struct core_step step;
 
 	if (!m->calls[to] && core_wants(&m->core, sim->members[to].node))
@@ -327,12 +327,12 @@ static void sim_call(struct sim_member *m, unsigned to)
 	for (uint64_t left = 1 + sim_random(sim, 4); m->calls[to] && left > 0; left--) {
 		struct sim_connection *c = m->calls[to];
 		struct sim_end end = {sim, c, &c->there};
-		struct talk talk = sim_talk(m, &end, to);
+		struct handler handler = sim_talk(m, &end, to);
 		core_next(&m->core, sim->members[to].node, sim->now_ms, &step);
 		if (step.action == CORE_WAIT)
 			return;
 		if (step.action == CORE_CLOSE || c->cut ||
-		    talk_step(&talk, sim_source(m), &step, &tail, NULL) < 0) {
+		    handler_step(&handler, sim_source(m), &step, &tail, NULL) < 0) {
 			sim_hang_up(c, sim);
 			return;
 		}
@@ -343,14 +343,14 @@ static void sim_hear(struct sim_connection *c, struct sim *sim)
 {
 	struct sim_member *m = &sim->members[c->from];
 	struct sim_end end = {sim, c, &c->there};
-	struct talk talk = sim_talk(m, &end, c->to);
+	struct handler handler = sim_talk(m, &end, c->to);
 	struct sim_frame frame;
 	struct message message;
 
 	while (m->calls[c->to] == c && sim_take(sim, &c->back, &frame)) {
 		struct slice payload = {frame.payload.data, frame.payload.size};
 		invariant(message_read(frame.type, payload, &message) == 0);
-		int r = talk_answered(&talk, sim_source(m), sim_sink(m), &message, sim->now_ms,
+		int r = handler_reply(&handler, sim_source(m), sim_sink(m), &message, sim->now_ms,
 				      NULL);
 		invariant(r != -EBADMSG);
 		buf_done(&frame.payload);
@@ -363,29 +363,30 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 {
 	struct sim_member *m = &sim->members[c->to];
 	struct sim_end end = {sim, c, &c->back};
-	struct talk talk = sim_talk(m, &end, c->from);
+	struct handler handler = sim_talk(m, &end, c->from);
 	struct sim_frame frame;
 	struct message message;
-	uint64_t mark;
+	uint64_t barrier;
 
 	while (c->number != 0 && sim_take(sim, &c->there, &frame)) {
 		struct slice payload = {frame.payload.data, frame.payload.size};
 		invariant(message_read(frame.type, payload, &message) == 0);
-		int r = talk_answer(&talk, sim_source(m), sim_sink(m), &message, sim->now_ms, &mark,
-				    NULL);
+		int r = handler_request(&handler, sim_source(m), sim_sink(m), &message, sim->now_ms,
+					&barrier, NULL);
 		invariant(r != -EBADMSG);
 		buf_done(&frame.payload);
-		if (mark != 0)
-			c->mark = mark;
+		if (barrier != 0)
+			c->barrier = barrier;
 		if (r < 0 && !c->cut)
 			sim_empty(&c->there), c->cut = true;
 		if (r < 0)
 			return;
 	}
-	if (c->mark != 0 && !sim_happens(sim, 3)) {
-		mark = c->mark;
-		c->mark = 0;
-		if (sim_sink(m) && talk_mark(&talk, sim_sink(m), mark, sim->now_ms, NULL) < 0)
+	if (c->barrier != 0 && !sim_happens(sim, 3)) {
+		barrier = c->barrier;
+		c->barrier = 0;
+		if (sim_sink(m) &&
+		    handler_flush(&handler, sim_sink(m), barrier, sim->now_ms, NULL) < 0)
 			c->cut = true;
 	}
 }
@@ -425,12 +426,12 @@ static void sim_member_round(struct sim_member *m)
 	if (sim_happens(sim, 200))
 		m->paused_until_ms = sim->now_ms + sim_random(sim, 6000);
 	/* At any moment and to anybody: no promise depends on the care with which the program chooses. */
-	if (m->core.phase == CORE_LEADS && sim_happens(sim, 200))
-		core_hand_over(&m->core, sim->members[sim_random(sim, sim->count)].node);
+	if (m->core.phase == CORE_LEADER && sim_happens(sim, 200))
+		core_transfer(&m->core, sim->members[sim_random(sim, sim->count)].node);
 	core_tick(&m->core, sim->now_ms, &due);
-	if (core_has_gathered(&m->core) &&
+	if (core_has_caught_up(&m->core) &&
 	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, NULL) == 0))
-		core_gathered(&m->core);
+		core_finish_catch_up(&m->core);
 	sim_open(m);
 	for (unsigned i = 0; i < sim->count; i++)
 		if (&sim->members[i] != m)
@@ -442,12 +443,12 @@ static void sim_check_writer(struct sim_member *m)
 {
 	struct sim *sim = m->sim;
 
-	if (!m->up || m->core.phase < CORE_GATHERS)
+	if (!m->up || m->core.phase < CORE_CATCH_UP)
 		return;
-	uint32_t *writer = &sim->writers[m->core.state.term % SIM_TERMS_MAX];
-	if (*writer != 0 && *writer != m->node)
+	uint32_t *leader = &sim->writers[m->core.state.term % SIM_TERMS_MAX];
+	if (*leader != 0 && *leader != m->node)
 		sim_fail(sim, "two members are the writer of one term");
-	*writer = m->node;
+	*leader = m->node;
 }
 
 static void sim_round(struct sim *sim)
@@ -469,15 +470,16 @@ static void sim_tell(const struct sim *sim)
 			      "%u: up %d, store %d, phase %d, term %llu, list %llu, writer %u\n",
 			      m->node, sim_runs(m), (int)m->open, (int)m->core.phase,
 			      (unsigned long long)m->disk.term,
-			      (unsigned long long)m->disk.list.number, m->core.writer);
+			      (unsigned long long)m->disk.config.number, m->core.leader);
 		for (unsigned j = 0; j < MEMBERS_MAX; j++) {
 			const struct peer *peer = &m->core.peers[j];
 			if (peer->node)
 				(void)fprintf(
 					stderr,
 					"   %u: phase %d, level %d, work %zu, flights %zu, mark %llu\n",
-					peer->node, (int)peer->phase, peer->level, peer->work.count,
-					peer->flight_count, (unsigned long long)peer->mark);
+					peer->node, (int)peer->phase, peer->in_sync,
+					peer->work.count, peer->inflight_count,
+					(unsigned long long)peer->barrier);
 		}
 	}
 }
@@ -493,11 +495,11 @@ static void sim_leave(struct sim_member *m)
 }
 
 /* As the member NODE of LIST, with an empty store. */
-static void sim_join(struct sim_member *m, uint32_t node, const struct member_list *list)
+static void sim_join(struct sim_member *m, uint32_t node, const struct cluster_config *config)
 {
 	m->node = node;
-	m->disk = (struct member_state){.list = *list};
-	m->disk.list.term = 0;
+	m->disk = (struct member_state){.config = *config};
+	m->disk.config.term = 0;
 	m->out = false;
 	sim_start(m);
 }
@@ -507,7 +509,7 @@ static void sim_join(struct sim_member *m, uint32_t node, const struct member_li
 /* COUNT members, of whom the first VOTERS are in the list. */
 static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned voters)
 {
-	struct member_list list = {.number = 1, .node_last = voters, .count = voters};
+	struct cluster_config config = {.number = 1, .node_last = voters, .count = voters};
 
 	*sim = (struct sim){.traces = getenv("SIM_TRACE"),
 			    .seed = seed,
@@ -516,14 +518,14 @@ static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned vo
 			    .now_ms = 1000000};
 	(void)pthread_mutex_init(&sim->lock, NULL);
 	for (unsigned i = 0; i < voters; i++) {
-		list.members[i] = (struct member){.node = i + 1, .votes = true, .address = "x"};
-		list.members[i].store.bytes[0] = (uint8_t)(i + 1);
+		config.members[i] = (struct member){.node = i + 1, .votes = true, .address = "x"};
+		config.members[i].store.bytes[0] = (uint8_t)(i + 1);
 	}
 	for (unsigned i = 0; i < count; i++) {
 		struct sim_member *m = &sim->members[i];
 		m->sim = sim;
 		m->node = i + 1;
-		m->disk.list = list;
+		m->disk.config = config;
 		sink_model_init(&m->store);
 		m->out = i >= voters;
 		if (!m->out)

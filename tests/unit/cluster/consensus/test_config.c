@@ -9,48 +9,48 @@
 
 enum { LIST_SIZE_MAX = 4096, HEAD_SIZE = 24 };
 
-static struct member_list three(void)
+static struct cluster_config three(void)
 {
-	struct member_list list = {.term = 7, .number = 12, .node_last = 5, .count = 3};
-	for (unsigned i = 0; i < list.count; i++) {
-		struct member *member = &list.members[i];
+	struct cluster_config config = {.term = 7, .number = 12, .node_last = 5, .count = 3};
+	for (unsigned i = 0; i < config.count; i++) {
+		struct member *member = &config.members[i];
 		member->node = 2 * i + 1;
 		member->votes = i < 2;
 		member->store.bytes[0] = (uint8_t)(i + 1);
 		(void)snprintf(member->address, sizeof(member->address), "host%u:7420", i);
 	}
-	return list;
+	return config;
 }
 
-static void encode(const struct member_list *list, struct buf *out)
+static void encode(const struct cluster_config *config, struct buf *out)
 {
 	out->max = LIST_SIZE_MAX;
 	buf_clear(out);
-	ck_assert_int_eq(member_list_write(list, out), 0);
+	ck_assert_int_eq(cluster_config_write(config, out), 0);
 }
 
-static int decode(const struct buf *bytes, struct member_list *ret)
+static int decode(const struct buf *bytes, struct cluster_config *ret)
 {
 	struct slice in = {.data = bytes->data, .size = bytes->size};
-	return member_list_take(&in, ret);
+	return cluster_config_take(&in, ret);
 }
 
 START_TEST(comes_back_as_it_was)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
-	struct member_list list = three(), back;
+	struct cluster_config config = three(), back;
 
-	(void)memset(list.members[0].address, 'x', MEMBER_ADDRESS_MAX);
-	encode(&list, &bytes);
+	(void)memset(config.members[0].address, 'x', MEMBER_ADDRESS_MAX);
+	encode(&config, &bytes);
 	ck_assert_int_eq(buf_append_text(&bytes, "more"), 0);
 	struct slice in = {.data = bytes.data, .size = bytes.size};
-	ck_assert_int_eq(member_list_take(&in, &back), 0);
+	ck_assert_int_eq(cluster_config_take(&in, &back), 0);
 	ck_assert_uint_eq(in.size, 4);
-	ck_assert_int_eq(member_list_compare(&list, &back), 0);
+	ck_assert_int_eq(cluster_config_compare(&config, &back), 0);
 	ck_assert_uint_eq(back.node_last, 5);
 	ck_assert_uint_eq(back.count, 3);
 	for (unsigned i = 0; i < 3; i++) {
-		const struct member *a = &list.members[i], *b = &back.members[i];
+		const struct member *a = &config.members[i], *b = &back.members[i];
 		ck_assert_uint_eq(a->node, b->node);
 		ck_assert(uuid_equal(&a->store, &b->store));
 		ck_assert(a->votes == b->votes);
@@ -62,12 +62,12 @@ END_TEST
 START_TEST(no_prefix_is_a_list)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
-	struct member_list list = three(), back;
+	struct cluster_config config = three(), back;
 
-	encode(&list, &bytes);
+	encode(&config, &bytes);
 	for (size_t size = 0; size < bytes.size; size++) {
 		struct slice in = {.data = bytes.data, .size = size};
-		ck_assert_int_eq(member_list_take(&in, &back), -EBADMSG);
+		ck_assert_int_eq(cluster_config_take(&in, &back), -EBADMSG);
 		ck_assert_uint_eq(in.size, size);
 	}
 }
@@ -76,38 +76,38 @@ END_TEST
 START_TEST(what_cannot_be_is_refused)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
-	struct member_list list, back;
+	struct cluster_config config, back;
 
-	list = three();
-	list.members[1].node = 1; /* twice */
-	encode(&list, &bytes);
+	config = three();
+	config.members[1].node = 1; /* twice */
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	list = three();
-	list.members[0].node = 0;
-	encode(&list, &bytes);
+	config = three();
+	config.members[0].node = 0;
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	list = three();
-	list.node_last = 4;
-	encode(&list, &bytes);
+	config = three();
+	config.node_last = 4;
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	list = three();
-	list.members[2].store = list.members[0].store;
-	encode(&list, &bytes);
+	config = three();
+	config.members[2].store = config.members[0].store;
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	list = three();
-	list.members[2].address[0] = '\n';
-	encode(&list, &bytes);
+	config = three();
+	config.members[2].address[0] = '\n';
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	list = three();
-	list.members[2].address[0] = '\0';
-	encode(&list, &bytes);
+	config = three();
+	config.members[2].address[0] = '\0';
+	encode(&config, &bytes);
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
 
-	list = three();
-	encode(&list, &bytes);
+	config = three();
+	encode(&config, &bytes);
 	bytes.data[HEAD_SIZE + 20] = 2; /* neither votes nor does not */
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
-	encode(&list, &bytes);
+	encode(&config, &bytes);
 	bytes.data[20] = MEMBERS_MAX + 1;
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
 }
@@ -115,33 +115,33 @@ END_TEST
 
 START_TEST(majorities_count_voters)
 {
-	struct member_list list = three();
+	struct cluster_config config = three();
 
-	ck_assert_uint_eq(member_list_majority(&list), 2);
-	list.members[2].votes = true;
-	ck_assert_uint_eq(member_list_majority(&list), 2);
-	list.members[0].votes = list.members[1].votes = false;
-	ck_assert_uint_eq(member_list_majority(&list), 1);
+	ck_assert_uint_eq(cluster_config_majority(&config), 2);
+	config.members[2].votes = true;
+	ck_assert_uint_eq(cluster_config_majority(&config), 2);
+	config.members[0].votes = config.members[1].votes = false;
+	ck_assert_uint_eq(cluster_config_majority(&config), 1);
 }
 END_TEST
 
 START_TEST(the_term_counts_before_the_number)
 {
-	const struct member_list old = {.term = 1, .number = 9}, new = {.term = 2, .number = 1};
-	const struct member_list newer = {.term = 2, .number = 2};
+	const struct cluster_config old = {.term = 1, .number = 9}, new = {.term = 2, .number = 1};
+	const struct cluster_config newer = {.term = 2, .number = 2};
 
-	ck_assert_int_lt(member_list_compare(&old, &new), 0);
-	ck_assert_int_gt(member_list_compare(&newer, &new), 0);
-	ck_assert_int_eq(member_list_compare(&new, &new), 0);
+	ck_assert_int_lt(cluster_config_compare(&old, &new), 0);
+	ck_assert_int_gt(cluster_config_compare(&newer, &new), 0);
+	ck_assert_int_eq(cluster_config_compare(&new, &new), 0);
 }
 END_TEST
 
 START_TEST(members_are_found_by_node)
 {
-	const struct member_list list = three();
+	const struct cluster_config config = three();
 
-	ck_assert_ptr_eq(member_list_find(&list, 3), &list.members[1]);
-	ck_assert_ptr_null(member_list_find(&list, 2));
+	ck_assert_ptr_eq(cluster_config_find(&config, 3), &config.members[1]);
+	ck_assert_ptr_null(cluster_config_find(&config, 2));
 }
 END_TEST
 

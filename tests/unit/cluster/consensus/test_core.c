@@ -35,7 +35,7 @@ struct replacement {
 
 /* A change of the list, by somebody who waits until it has succeeded. */
 struct change {
-	struct sim_member *writer; /* NULL: there is none */
+	struct sim_member *leader; /* NULL: there is none */
 	struct sim_member *member; /* that joins if it is OUT, and else leaves */
 	uint64_t term, number;
 	uint32_t node;
@@ -71,10 +71,10 @@ static bool is_there(struct program *p, struct sim_member *m, const struct uuid 
 
 static bool has_root(struct sim_member *m, const struct source_root *root)
 {
-	struct source_root here;
+	struct source_root local;
 
-	return m->store.source.ops->root_at(&m->store.source, root->seq, &here, NULL) == 0 &&
-	       uuid_equal(&here.segment, &root->segment) && here.offset == root->offset;
+	return m->store.source.ops->root_at(&m->store.source, root->seq, &local, NULL) == 0 &&
+	       uuid_equal(&local.segment, &root->segment) && local.offset == root->offset;
 }
 
 static void check_promises(struct program *p, struct sim_member *m)
@@ -155,7 +155,7 @@ static void sync_all(struct program *p, struct sim_member *m)
 static void publish(struct program *p, struct sim_member *m)
 {
 	const struct uuid *current = &p->segments[m - p->sim.members];
-	uint64_t safe = core_safe_length(&m->core, current);
+	uint64_t safe = core_committed_length(&m->core, current);
 	struct source_root newest;
 
 	if (safe == 0)
@@ -198,32 +198,32 @@ static void replace(struct program *p, struct sim_member *m)
 static void change_list(struct program *p, struct sim_member *m)
 {
 	struct sim_member *other = &p->sim.members[sim_random(&p->sim, p->sim.count)];
-	struct member_list list = m->core.state.list;
+	struct cluster_config config = m->core.state.config;
 	unsigned at = 0;
 
-	while (at < list.count && list.members[at].node != other->node)
+	while (at < config.count && config.members[at].node != other->node)
 		at++;
-	if (other == m || (!other->out && at == list.count))
+	if (other == m || (!other->out && at == config.count))
 		return;
 	uint32_t node = other->node;
 	if (other->out) {
-		node = ++list.node_last;
-		if (list.count == MEMBERS_MAX)
+		node = ++config.node_last;
+		if (config.count == MEMBERS_MAX)
 			return;
-		struct member *added = &list.members[list.count++];
+		struct member *added = &config.members[config.count++];
 		*added = (struct member){.node = node, .address = "x"};
 		store_le32(added->store.bytes, node);
 	} else {
-		for (list.count--; at < list.count; at++)
-			list.members[at] = list.members[at + 1];
+		for (config.count--; at < config.count; at++)
+			config.members[at] = config.members[at + 1];
 	}
-	if (core_set_list(&m->core, &list) < 0)
+	if (core_set_config(&m->core, &config) < 0)
 		return;
 	sim_trace(&p->sim, "%u: %s %u", m->node, other->out ? "adds" : "removes", node);
-	p->change = (struct change){.writer = m,
+	p->change = (struct change){.leader = m,
 				    .member = other,
 				    .term = m->core.state.term,
-				    .number = m->core.state.list.number,
+				    .number = m->core.state.config.number,
 				    .node = node};
 }
 
@@ -232,28 +232,28 @@ static void see_change(struct program *p)
 {
 	struct change *c = &p->change;
 
-	if (!c->writer || !sim_runs(c->writer))
+	if (!c->leader || !sim_runs(c->leader))
 		return;
-	const struct core *core = &c->writer->core;
-	bool same = core->phase == CORE_LEADS && core->state.term == c->term &&
-		    core->state.list.number == c->number;
-	if (same && !core_list_agreed(core))
+	const struct core *core = &c->leader->core;
+	bool same = core->phase == CORE_LEADER && core->state.term == c->term &&
+		    core->state.config.number == c->number;
+	if (same && !core_config_committed(core))
 		return;
 	if (same) {
 		p->changes++;
 		if (c->member->out)
-			sim_join(c->member, c->node, &core->state.list);
+			sim_join(c->member, c->node, &core->state.config);
 		else
 			sim_leave(c->member);
 	}
-	c->writer = NULL;
+	c->leader = NULL;
 }
 
 static void run_program(struct program *p, struct sim_member *m)
 {
 	uint64_t *term = &p->terms[m - p->sim.members];
 
-	if (!sim_runs(m) || m->open != SIM_WRITES || m->core.phase != CORE_LEADS)
+	if (!sim_runs(m) || m->open != SIM_WRITES || m->core.phase != CORE_LEADER)
 		return;
 	if (*term != m->core.state.term) {
 		*term = m->core.state.term;
@@ -299,12 +299,12 @@ static void see_promises(struct program *p)
 		struct sim_member *m = &p->sim.members[promise->member];
 		if (promise->kept || !sim_runs(m))
 			continue;
-		bool ended = m->core.phase != CORE_LEADS || m->core.state.term != promise->term ||
+		bool ended = m->core.phase != CORE_LEADER || m->core.state.term != promise->term ||
 			     m->open != SIM_WRITES;
 		if (!ended && promise->root.seq != 0)
-			promise->kept = core_safe_root(&m->core) >= promise->root.seq;
+			promise->kept = core_committed_root(&m->core) >= promise->root.seq;
 		else if (!ended)
-			promise->kept = core_safe_length(&m->core, &promise->segment) >=
+			promise->kept = core_committed_length(&m->core, &promise->segment) >=
 					promise->length;
 		p->kept += promise->kept;
 		if (promise->kept)
@@ -330,52 +330,53 @@ static void round_of(struct program *p)
 }
 
 /* Somebody whom an older writer has tried to remove or to add may still run. */
-static bool is_member(const struct sim_member *m, const struct sim_member *writer)
+static bool is_member(const struct sim_member *m, const struct sim_member *leader)
 {
-	return !m->out && member_list_find(&writer->disk.list, m->node);
+	return !m->out && cluster_config_find(&leader->disk.config, m->node);
 }
 
 static struct sim_member *settled(struct program *p)
 {
-	struct sim_member *writer = NULL;
+	struct sim_member *leader = NULL;
 
 	for (unsigned i = 0; i < p->sim.count; i++)
 		if (sim_runs(&p->sim.members[i]) && p->sim.members[i].open == SIM_WRITES)
-			writer = &p->sim.members[i];
-	for (unsigned i = 0; writer && i < p->sim.count; i++) {
+			leader = &p->sim.members[i];
+	for (unsigned i = 0; leader && i < p->sim.count; i++) {
 		struct sim_member *m = &p->sim.members[i];
-		if (!is_member(m, writer))
+		if (!is_member(m, leader))
 			continue;
-		if (m != writer && (!sim_runs(m) || m->open != SIM_READS ||
-				    !sink_model_has_all(&m->store, &writer->store, NULL) ||
-				    member_list_compare(&m->disk.list, &writer->disk.list) != 0))
+		if (m != leader &&
+		    (!sim_runs(m) || m->open != SIM_READS ||
+		     !sink_model_has_all(&m->store, &leader->store, NULL) ||
+		     cluster_config_compare(&m->disk.config, &leader->disk.config) != 0))
 			return NULL;
 	}
-	return writer;
+	return leader;
 }
 
 static void run_seed(struct program *p, uint64_t seed, unsigned members)
 {
 	struct reterr err;
-	struct sim_member *writer = NULL;
+	struct sim_member *leader = NULL;
 
 	*p = (struct program){0};
 	sim_init(&p->sim, seed, 5, members);
 	for (unsigned i = 0; i < ROUNDS; i++)
 		round_of(p);
 	p->sim.calm = true;
-	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !writer; i++) {
+	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !leader; i++) {
 		round_of(p);
-		writer = settled(p);
+		leader = settled(p);
 	}
-	if (!writer)
+	if (!leader)
 		sim_tell(&p->sim);
-	if (!writer)
+	if (!leader)
 		sim_fail(&p->sim, "the members do not come to the same");
-	check_promises(p, writer);
+	check_promises(p, leader);
 	for (unsigned i = 0; i < p->sim.count; i++)
-		if (is_member(&p->sim.members[i], writer) &&
-		    !sink_model_agree(&writer->store, &p->sim.members[i].store, &err))
+		if (is_member(&p->sim.members[i], leader) &&
+		    !sink_model_agree(&leader->store, &p->sim.members[i].store, &err))
 			sim_fail(&p->sim, err.text);
 	sim_done(&p->sim);
 }
@@ -403,14 +404,14 @@ END_TEST
 
 static struct sim_member *run_until_settled(struct program *p)
 {
-	struct sim_member *writer = NULL;
+	struct sim_member *leader = NULL;
 
-	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !writer; i++) {
+	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !leader; i++) {
 		round_of(p);
-		writer = settled(p);
+		leader = settled(p);
 	}
-	ck_assert_ptr_nonnull(writer);
-	return writer;
+	ck_assert_ptr_nonnull(leader);
+	return leader;
 }
 
 /* The others have heard the writer a moment ago, and elect its heir all the same. */
@@ -423,15 +424,16 @@ START_TEST(an_heir_writes_before_any_timeout)
 		p = (struct program){0};
 		sim_init(&p.sim, seed, members, members);
 		p.sim.calm = true;
-		struct sim_member *writer = run_until_settled(&p);
-		struct sim_member *heir = &p.sim.members[writer->node % members];
-		const uint64_t began_ms = p.sim.now_ms, term = writer->disk.term;
-		core_hand_over(&writer->core, heir->node);
-		while (heir->core.phase != CORE_LEADS && p.sim.now_ms < began_ms + CORE_ELECTION_MS)
+		struct sim_member *leader = run_until_settled(&p);
+		struct sim_member *target = &p.sim.members[leader->node % members];
+		const uint64_t began_ms = p.sim.now_ms, term = leader->disk.term;
+		core_transfer(&leader->core, target->node);
+		while (target->core.phase != CORE_LEADER &&
+		       p.sim.now_ms < began_ms + CORE_ELECTION_MS)
 			round_of(&p);
-		ck_assert_int_eq(heir->core.phase, CORE_LEADS);
-		ck_assert_uint_eq(heir->disk.term, term + 1);
-		ck_assert_ptr_eq(run_until_settled(&p), heir);
+		ck_assert_int_eq(target->core.phase, CORE_LEADER);
+		ck_assert_uint_eq(target->disk.term, term + 1);
+		ck_assert_ptr_eq(run_until_settled(&p), target);
 		sim_done(&p.sim);
 	}
 }
@@ -474,8 +476,8 @@ START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_momen
 	struct source_segment segment = begin_segment(&p, m);
 	const uint64_t now_ms = p.sim.now_ms;
 	struct peer *peer = core_peer(&m->core, node);
-	core_done_mark(&m->core, peer, peer->mark);
-	for (unsigned i = 0; i < CORE_MARKS_AHEAD; i++) {
+	core_handle_ack(&m->core, peer, peer->barrier);
+	for (unsigned i = 0; i < CORE_BARRIERS_AHEAD; i++) {
 		want_byte(&p, m, &segment);
 		ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
 	}
@@ -483,14 +485,14 @@ START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_momen
 	want_byte(&p, m, &segment);
 	want_byte(&p, m, &segment);
 	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 0);
-	core_done_mark(&m->core, peer, peer->answered + 1);
+	core_handle_ack(&m->core, peer, peer->acked + 1);
 	ck_assert(core_has_work(&m->core, node));
 	ck_assert_uint_eq(count_sent(&m->core, node, now_ms, &size), 1);
 	ck_assert_uint_eq(size, 2);
 
 	want_byte(&p, m, &segment);
-	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS - 1, &size), 0);
-	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_HOLD_MS, &size), 1);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_BATCH_MS - 1, &size), 0);
+	ck_assert_uint_eq(count_sent(&m->core, node, now_ms + CORE_BATCH_MS, &size), 1);
 	sim_done(&p.sim);
 }
 END_TEST
@@ -512,7 +514,7 @@ static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syn
 
 START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 {
-	static const uint8_t piece[CORE_PIECE_BACKGROUND];
+	static const uint8_t piece[CORE_CHUNK_BACKGROUND];
 	static struct program p;
 	struct core_step step;
 
@@ -524,21 +526,22 @@ START_TEST(a_member_that_fills_yields_to_programs_that_sync)
 		ck_assert_int_eq(m->store.sink.ops->append(&m->store.sink, &old, piece,
 							   sizeof(piece), i * sizeof(piece), NULL),
 				 0);
-	struct member_list list = m->core.state.list;
-	list.members[list.count++] = (struct member){.node = ++list.node_last, .address = "x"};
-	ck_assert_int_eq(core_set_list(&m->core, &list), 0);
+	struct cluster_config config = m->core.state.config;
+	config.members[config.count++] =
+		(struct member){.node = ++config.node_last, .address = "x"};
+	ck_assert_int_eq(core_set_config(&m->core, &config), 0);
 	const uint64_t now_ms = p.sim.now_ms;
 	core_connected(&m->core, 2, MESSAGE_VERSION, now_ms);
 	core_next(&m->core, 2, now_ms, &step);
-	const struct message have = {.type = MESSAGE_HAVE, .term = m->core.state.term};
-	ck_assert_int_eq(core_answered(&m->core, 2, &have, now_ms), 0);
+	const struct message have = {.type = MESSAGE_INVENTORY, .term = m->core.state.term};
+	ck_assert_int_eq(core_handle_reply(&m->core, 2, &have, now_ms), 0);
 
 	ck_assert_uint_eq(count_filled(m, now_ms, 0), 3);
 	ck_assert_uint_eq(count_filled(m, now_ms, 2), 1);
 	ck_assert_uint_eq(count_filled(m, now_ms + 1, 0), 0);
 	ck_assert_uint_eq(count_filled(m, now_ms + 2, 1000), 1);
-	ck_assert_uint_eq(count_filled(m, now_ms + 1 + CORE_REST_MAX_MS, 0), 0);
-	ck_assert_uint_eq(count_filled(m, now_ms + 2 + CORE_REST_MAX_MS, 0), 3);
+	ck_assert_uint_eq(count_filled(m, now_ms + 1 + CORE_THROTTLE_MAX_MS, 0), 0);
+	ck_assert_uint_eq(count_filled(m, now_ms + 2 + CORE_THROTTLE_MAX_MS, 0), 3);
 	sim_done(&p.sim);
 }
 END_TEST

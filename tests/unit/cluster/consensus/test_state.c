@@ -16,11 +16,11 @@ static struct member_state example(void)
 	return (struct member_state){
 		.term = 12,
 		.vote = 2,
-		.list = {.term = 11,
-			 .number = 4,
-			 .node_last = 2,
-			 .count = 1,
-			 .members = {{.node = 2, .votes = true, .address = "b:7420"}}},
+		.config = {.term = 11,
+			   .number = 4,
+			   .node_last = 2,
+			   .count = 1,
+			   .members = {{.node = 2, .votes = true, .address = "b:7420"}}},
 	};
 }
 
@@ -38,8 +38,8 @@ START_TEST(comes_back)
 	ck_assert_int_eq(state_read(dir, &back, &err), 0);
 	ck_assert_uint_eq(back.term, 13);
 	ck_assert_uint_eq(back.vote, 2);
-	ck_assert_int_eq(member_list_compare(&back.list, &state.list), 0);
-	ck_assert_str_eq(back.list.members[0].address, "b:7420");
+	ck_assert_int_eq(cluster_config_compare(&back.config, &state.config), 0);
+	ck_assert_str_eq(back.config.members[0].address, "b:7420");
 	temp_dir_remove(dir);
 }
 END_TEST

@@ -116,13 +116,13 @@ START_TEST(a_name_is_remembered)
 
 	listen_somewhere(&listener_one, one);
 	listen_somewhere(&listener_two, two);
-	ck_assert(!reached_find(one, &name, &size));
+	ck_assert(!address_cache_find(one, &name, &size));
 	ck_assert_int_eq(address_connect(one, PATIENCE_MS, &fd, &err), 0);
 	ck_assert_int_eq(port_of_peer(fd), atoi(one + 10));
 	fd_close(&fd);
 
-	ck_assert(reached_find(one, &name, &size));
-	reached_set(two, (const struct sockaddr *)&name, size);
+	ck_assert(address_cache_find(one, &name, &size));
+	address_cache_set(two, (const struct sockaddr *)&name, size);
 	ck_assert_int_eq(address_connect(two, PATIENCE_MS, &fd, &err), 0);
 	ck_assert_int_eq(port_of_peer(fd), atoi(one + 10));
 	fd_close(&fd);
@@ -131,8 +131,8 @@ START_TEST(a_name_is_remembered)
 	ck_assert_int_eq(port_of_peer(fd), atoi(two + 10));
 	fd_close(&fd);
 
-	reached_forget(two);
-	ck_assert(!reached_find(two, &name, &size));
+	address_cache_forget(two);
+	ck_assert(!address_cache_find(two, &name, &size));
 	fd_close(&listener_two);
 }
 END_TEST
@@ -146,11 +146,11 @@ START_TEST(more_names_than_places)
 
 	for (int i = 0; i < 1000; i++) {
 		(void)snprintf(text, sizeof(text), "a:%d", i);
-		reached_set(text, (const struct sockaddr *)&name, sizeof(name));
-		ck_assert(reached_find(text, &found, &size));
+		address_cache_set(text, (const struct sockaddr *)&name, sizeof(name));
+		ck_assert(address_cache_find(text, &found, &size));
 	}
-	ck_assert(!reached_find("a:0", &found, &size));
-	ck_assert(!reached_find("", &found, &size));
+	ck_assert(!address_cache_find("a:0", &found, &size));
+	ck_assert(!address_cache_find("", &found, &size));
 }
 END_TEST
 

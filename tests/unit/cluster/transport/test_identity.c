@@ -31,7 +31,7 @@ START_TEST(comes_back_as_it_was)
 
 	ck_assert(!identity_exists(top));
 	ck_assert_int_eq(identity_read(top, &found, &err), -ENOENT);
-	members_add(&members, "a", 4000000000, AUTHORITY_FOREVER, &written);
+	members_add(&members, "a", 4000000000, CA_FOREVER, &written);
 	ck_assert(identity_exists(store));
 	ck_assert_int_eq(identity_read(store, &found, &err), 0);
 	ck_assert(uuid_equal(&found.cluster, &members.cluster));
@@ -93,7 +93,7 @@ START_TEST(says_what_is_damaged)
 	const struct slice text = {.data = (const uint8_t *)files[_i].text,
 				   .size = strlen(files[_i].text)};
 
-	members_add(&members, "a", 1, AUTHORITY_FOREVER, &identity);
+	members_add(&members, "a", 1, CA_FOREVER, &identity);
 	ck_assert_int_eq(identity_write_file(&identity, "member.conf", text, &err), 0);
 	int r = identity_read(store, &identity, &err);
 	ck_assert_msg(r == (files[_i].says ? -EBADMSG : 0), "%d, %s", r, err.text);

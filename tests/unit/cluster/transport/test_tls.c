@@ -29,8 +29,8 @@ static void begin(void)
 
 	temp_dir_make(top);
 	members_begin(&members, top);
-	members_add(&members, "one", 1, AUTHORITY_FOREVER, &one);
-	members_add(&members, "two", 2, AUTHORITY_FOREVER, &two);
+	members_add(&members, "one", 1, CA_FOREVER, &one);
+	members_add(&members, "two", 2, CA_FOREVER, &two);
 	int r = listener_open(&one, &listener, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	(void)members_address(listener, address);
@@ -160,7 +160,7 @@ START_TEST(another_authority_is_refused)
 	struct identity stranger;
 
 	members_begin(&others, top);
-	members_add(&others, "stranger", 2, AUTHORITY_FOREVER, &stranger);
+	members_add(&others, "stranger", 2, CA_FOREVER, &stranger);
 	ck_assert_int_eq(dial_refused(&stranger, 1, &err), -EACCES);
 	ck_assert_msg(strstr(err.text, "no certificate of this cluster"), "%s", err.text);
 	members_end(&others);
@@ -194,17 +194,16 @@ END_TEST
 START_TEST(a_stranger_is_bounded)
 {
 	static const uint8_t large[16384];
-	uint8_t fingerprint[AUTHORITY_FINGERPRINT_SIZE];
+	uint8_t fingerprint[CA_FINGERPRINT_SIZE];
 	CLEANUP(buf_done) struct buf got = {.max = LINK_FRAME_MAX};
 	struct reterr err = {0};
 	struct answer answer;
 	struct link *a, *b;
 	uint8_t type;
 
-	ck_assert_int_eq(
-		authority_fingerprint(members_slice(&members.certificate), fingerprint, &err), 0);
+	ck_assert_int_eq(ca_fingerprint(members_slice(&members.certificate), fingerprint, &err), 0);
 	answer_begin(&answer);
-	int r = link_dial_stranger(address, fingerprint, PATIENCE_MS, &a, &err);
+	int r = link_dial_anonymous(address, fingerprint, PATIENCE_MS, &a, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	b = answer_end(&answer);
 	ck_assert_uint_eq(a->peer, 1);
@@ -218,7 +217,7 @@ START_TEST(a_stranger_is_bounded)
 
 	fingerprint[0] ^= 1;
 	answer_begin(&answer);
-	ck_assert_int_eq(link_dial_stranger(address, fingerprint, PATIENCE_MS, &a, &err), -EACCES);
+	ck_assert_int_eq(link_dial_anonymous(address, fingerprint, PATIENCE_MS, &a, &err), -EACCES);
 	free_link(answer_end(&answer));
 }
 END_TEST
