@@ -514,7 +514,7 @@ def fsck_tells_of_a_log_that_lacks_a_piece():
         for where in ("segments", "sealed"):
             shutil.rmtree(store / f"{where}/{middle}")
         check_in("the metadata log", store.fsck("--repair", ok=1).err, "what the repair says")
-        check_in("copy its files to a new one", store.fsck(ok=1).err, "what a later check says")
+        check_in("copy the files that it shows to a new one", store.fsck(ok=1).err, "what a later check says")
         check_in("the metadata log", protofs("scrub", store, ok=1).err, "what scrub says")
 
 
