@@ -302,9 +302,9 @@ int subcommand_clone(int argc, char **argv)
 		 "Make it writable, and the one that goes on: whoever uploaded there is refused from "
 		 "then on",
 		 0},
-		{"accept", 'a', NULL, 0,
-		 "Take what is left of a bucket that has lost objects: their segments end there",
-		 0},
+		{"allow-data-loss", 'a', NULL, 0,
+		 "List what the bucket has lost or cannot verify, and clone the rest", 0},
+		{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 		{"node", 'n', "N", 0, "Number of this node, from 1 on (default 1)", 0},
 		{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	};

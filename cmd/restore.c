@@ -38,11 +38,9 @@ struct restore {
 };
 
 static const struct argp_option restore_options[] = {
-	{"accept", 'a', NULL, 0,
-	 "Take segments also without a .sum, or shorter than it, and go on without those that are "
-	 "missing: nobody can tell whether all is there. Of a bucket that has lost objects: "
-	 "take what is left",
-	 0},
+	{"allow-data-loss", 'a', NULL, 0,
+	 "List what is missing, short or without checksums, and restore what exists", 0},
+	{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
 	LAYOUT_OPTION,
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},

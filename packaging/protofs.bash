@@ -7,7 +7,7 @@ _protofs_options() {
 	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --ca-bundle= --server-id='
 	case $1 in
 	init) echo "$common $cloud --block-size= --layout= --node=" ;;
-	clone) echo "$common ${cloud#* } --full --take-over --accept --node= --json" ;;
+	clone) echo "$common ${cloud#* } --full --take-over --allow-data-loss --node= --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
@@ -23,7 +23,7 @@ _protofs_options() {
 	status) echo "$common --json --watch --count=" ;;
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
-	restore) echo "$common --layout= --accept --json" ;;
+	restore) echo "$common --layout= --allow-data-loss --json" ;;
 	cluster) echo "$common --listen= --address= --layout= --leave --mount= --timeout= --for= --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
 	bench) echo "$common --time= --json" ;;

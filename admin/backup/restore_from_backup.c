@@ -118,7 +118,7 @@ static int judge(const struct backup *backup, const struct copy *copy, uint64_t 
 	if (!backup->accept)
 		return reterr_set(err, -ENODATA,
 				  "the copy has %" PRIu64 " bytes, its .sum speaks of %" PRIu64
-				  "; --accept takes what is there",
+				  "; --allow-data-loss takes what is there",
 				  size, sums->length);
 	log_warning("the copy of a segment ends at byte %" PRIu64 ", its .sum at %" PRIu64, size,
 		    sums->length);
@@ -148,7 +148,7 @@ static int judge_rest(const struct backup *backup, const struct uuid *segment,
 			err, -ENODATA,
 			"its .sum covers %" PRIu64 " of %" PRIu64
 			" bytes, and seems to have lost lines; `protofs backup` writes it "
-			"anew, --accept takes all bytes, though nobody can tell whether they "
+			"anew, --allow-data-loss takes all bytes, though nobody can tell whether they "
 			"are whole",
 			sums->length, *size);
 	log_warning("segment %s: %" PRIu64 " bytes behind its sums are taken unverified", uuid,
@@ -176,10 +176,11 @@ static int open_copy(const struct backup *backup, const struct uuid *segment, st
 	if (r != -ENOENT && r != -EBADMSG)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
 	if (!backup->accept)
-		return reterr_set(err, r,
-				  "%s, so nobody can tell whether it is whole; --accept takes it "
-				  "nevertheless",
-				  cause.text);
+		return reterr_set(
+			err, r,
+			"%s, so nobody can tell whether it is whole; --allow-data-loss takes it "
+			"nevertheless",
+			cause.text);
 	if (r == -EBADMSG)
 		log_warning("%s; the segment is taken unverified", cause.text);
 	return 0;
@@ -232,13 +233,13 @@ static int judge_missing(void *arg, const struct uuid *segment, uint64_t size)
 	if (!verdict->accept && size == 0)
 		return reterr_set(
 			verdict->err, -ENODATA,
-			"the copy has no segment %s, which belongs to it; --accept goes on "
+			"the copy has no segment %s, which belongs to it; --allow-data-loss goes on "
 			"without it",
 			uuid);
 	if (!verdict->accept)
 		return reterr_set(verdict->err, -ENODATA,
 				  "the copy has no segment %s, its .sum speaks of %" PRIu64
-				  " bytes; --accept goes on without it",
+				  " bytes; --allow-data-loss goes on without it",
 				  uuid, size);
 	log_warning("the copy has no segment %s%s", uuid, size ? ", only its .sum" : "");
 	return 0;
@@ -279,9 +280,10 @@ static int judge_finished(const struct backup *backup, struct reterr *err)
 	if (!backup->dir.unfinished)
 		return 0;
 	if (!backup->accept)
-		return reterr_set(err, -ENODATA,
-				  "this backup was never finished, so segments may be missing; "
-				  "`protofs backup` finishes it, --accept takes what is there");
+		return reterr_set(
+			err, -ENODATA,
+			"this backup was never finished, so segments may be missing; "
+			"`protofs backup` finishes it, --allow-data-loss takes what is there");
 	log_warning("'%s' was never finished: segments may be missing", backup->dir.path);
 	return 0;
 }
@@ -293,11 +295,12 @@ static int judge_files(const struct backup *backup, struct reterr *err)
 
 	return r < 0 || count == 0 || backup->accept
 		       ? r
-		       : reterr_set(err, -ENODATA,
-				    "%zu small files of space/ would be left out; --accept goes on "
-				    "without them, and `cp` brings them into space/ of the new "
-				    "store's mount",
-				    count);
+		       : reterr_set(
+				 err, -ENODATA,
+				 "%zu small files of space/ would be left out; --allow-data-loss goes on "
+				 "without them, and `cp` brings them into space/ of the new "
+				 "store's mount",
+				 count);
 }
 
 static const struct restore_from_ops backup_ops = {

@@ -553,7 +553,7 @@ def restore_of_a_plain_copy():
         protofs("restore", f"{base}/flat", f"{base}/two")
         check_eq(Pointer.of_json(json.dumps(root(f"{base}/two"))), Pointer(name, 0), "the root of a flat copy")
         shell(f"cp -r {mnt}/space {base}/space")
-        refused("restore", f"{base}/space", f"{base}/three", says=[name, "--accept"])
+        refused("restore", f"{base}/space", f"{base}/three", says=[name, "--allow-data-loss"])
         check(not os.path.exists(f"{base}/three"), "a refused restore has left a store")
         check(not os.path.exists(f"{base}/three.partial"), "a refused restore leaves its directory")
         done = protofs("restore", f"{base}/space", f"{base}/three", "--accept", "--json")
@@ -570,7 +570,7 @@ def restore_of_a_space_directory_names_its_small_files():
         for small in ("config", "notes.txt"):
             write(mnt / f"space/{small}", b"wanted")
         shell(f"cp -r {mnt}/space {base}/space && cp {mnt}/wal/{name}.sum {base}/space/")
-        refused("restore", f"{base}/space", f"{base}/new", says=["'config'", "'notes.txt'", "--accept"])
+        refused("restore", f"{base}/space", f"{base}/new", says=["'config'", "'notes.txt'", "--allow-data-loss"])
         check_eq(os.listdir(base), ["space"], "what the refused restore has left")
         check_in("'config'", protofs("restore", f"{base}/space", f"{base}/new", "--accept").err, "the warning")
 
@@ -588,8 +588,8 @@ def restore_refuses_what_is_not_whole():
 
         cases = {
             "a flipped byte": (lambda b: flip(f"{b}/{segment}", 1_500_000), ["damaged", pointer.segment, 1048576]),
-            "a short copy": (lambda b: cut(f"{b}/{segment}", 2_000_000), [pointer.segment, 2000000, "--accept"]),
-            "no sums": (lambda b: os.unlink(f"{b}/{sums}"), [pointer.segment, "--accept"]),
+            "a short copy": (lambda b: cut(f"{b}/{segment}", 2_000_000), [pointer.segment, 2000000, "--allow-data-loss"]),
+            "no sums": (lambda b: os.unlink(f"{b}/{sums}"), [pointer.segment, "--allow-data-loss"]),
             "sums that are none": (lambda b: write(f"{b}/{sums}", b"nonsense\n"), [pointer.segment]),
             "sums cut short": (lambda b: cut(f"{b}/{sums}", 70), [pointer.segment]),
             "no segment": (lambda b: (os.unlink(f"{b}/{segment}"), os.unlink(f"{b}/{sums}")), ["no segment"]),

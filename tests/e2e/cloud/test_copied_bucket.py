@@ -45,7 +45,7 @@ def a_corrupt_copy_gives_errors_and_no_bytes():
 def clone_names_the_bytes_that_no_checksum_covers():
     with copied_bucket() as (copy, block), Store(init=False) as clone:
         os.unlink(f"{os.path.dirname(block)}/{5 * MIB:020}")
-        check_in(f"{5 * MIB} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--accept").err, "warnings")
+        check_in(f"{5 * MIB} bytes cannot be verified", protofs("clone", f"file://{copy}", clone, "--allow-data-loss").err, "warnings")
 
 
 main()

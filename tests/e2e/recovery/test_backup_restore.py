@@ -368,7 +368,7 @@ def restore_misses_a_segment():
         with Store(init=False) as other:
             done = protofs("restore", target, other.dir, ok=1)
             check_in(gone.segment, done.err, "the message names the segment")
-            check_in("--accept", done.err, "the message says how to go on")
+            check_in("--allow-data-loss", done.err, "the message says how to go on")
             check_in(gone.segment, protofs("restore", target, other.dir, "--accept").err, "the warning")
             check_eq(protofs("cat", other.dir, str(kept), text=False).out, b"kept", "the segment that is there")
 
@@ -399,9 +399,9 @@ def sums_that_were_edited_or_shortened():
             write(path, text)
             other = f"{store.base}/restored{i}"
             done = protofs("restore", f"{store.base}/backup", other, ok=1)
-            for word in (name, ".sum", "--accept"):
+            for word in (name, ".sum", "--allow-data-loss"):
                 check_in(word, done.err, f"restore with sums {text[:60]!r}")
-            protofs("restore", f"{store.base}/backup", f"{other}-accepted", "--accept")
+            protofs("restore", f"{store.base}/backup", f"{other}-accepted", "--allow-data-loss")
             check_eq(protofs("cat", f"{other}-accepted", f"{name}/0", text=False).out, payload, "what was accepted")
         os.unlink(f"{store.base}/backup/wal/{name}")
         write(path, b"")
