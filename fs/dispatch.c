@@ -285,6 +285,22 @@ static void dispatch_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, s
 		reply_xattr(&request, &value, size);
 }
 
+/* The kernel refuses to read trusted.* for ordinary users, but leaves it to the filesystem not to list them. */
+static void hide_trusted(struct buf *names)
+{
+	size_t kept = 0;
+
+	for (size_t at = 0, size; at < names->size; at += size) {
+		const char *name = (const char *)names->data + at;
+		size = strlen(name) + 1;
+		if (strncmp(name, "trusted.", strlen("trusted.")) == 0)
+			continue;
+		memmove(names->data + kept, name, size);
+		kept += size;
+	}
+	names->size = kept;
+}
+
 static void dispatch_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 {
 	struct fs_request request;
@@ -294,6 +310,8 @@ static void dispatch_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 
 	CLEANUP(buf_done) struct buf names = {.max = XATTR_VALUE_MAX};
 	int r = view->listxattr ? view->listxattr(&request, &names) : 0;
+	if (r == 0 && request.uid != 0)
+		hide_trusted(&names);
 	if (r < 0)
 		reply_error(&request, r);
 	else

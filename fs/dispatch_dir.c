@@ -2,23 +2,19 @@
 #include <errno.h>
 #include <string.h>
 
+#include "fs/core/inode_number.h"
 #include "fs/core/listing.h"
 #include "fs/core/open_table.h"
 #include "fs/core/reply.h"
 #include "fs/dispatch.h"
 #include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 
 /* The directory that the directory of REQUEST is in; 0: nobody finds it by a listing. */
-static uint64_t parent_of(struct fs_request *request)
+static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 {
-	const uint64_t id = request->id;
-
-	if (node_kind(id) == NODE_TREE)
-		return view_tree_parent(request);
-	if (node_kind(id) == NODE_SNAP) /* its slot is of this mount only */
-		return 0;
 	if (node_kind(id) == NODE_SEGMENT)
 		return node_offset(id) == NODE_SUBTYPE_ATOMS ? NODE_ATOMS : 0;
 	switch (id) {
@@ -34,8 +30,18 @@ static uint64_t parent_of(struct fs_request *request)
 	case NODE_VIEWS:
 		return NODE_TOP;
 	default:
-		return top_views_parent(request->fs);
+		return top_views_parent(fs);
 	}
+}
+
+MUST_CHECK static int parent_of(struct fs_request *request, uint64_t *ret)
+{
+	if (node_kind(request->id) == NODE_TREE)
+		return view_tree_parent(request, ret);
+	if (node_kind(request->id) == NODE_SNAP)
+		return view_snap_parent(request, ret);
+	*ret = virtual_parent_of(request->fs, request->id);
+	return 0;
 }
 
 /*
@@ -44,8 +50,10 @@ static uint64_t parent_of(struct fs_request *request)
  */
 static int lookup_by_handle(struct fs_request *request, const char *name, struct entry *ret)
 {
-	uint64_t id = strcmp(name, "..") == 0 ? parent_of(request) : request->id;
-	int r = id ? fs_entry_of(request, id, ret) : -ESTALE;
+	uint64_t id = request->id;
+	int r = strcmp(name, "..") == 0 ? parent_of(request, &id) : 0;
+	if (r == 0)
+		r = id ? fs_entry_of(request, id, ret) : -ESTALE;
 	ret->id = id;
 	ret->entry_timeout = FS_NEVER;
 	return r == -ENOENT ? -ESTALE : r;
@@ -85,6 +93,25 @@ void dispatch_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info
 		view->releasedir(&request, opened.handle);
 }
 
+MUST_CHECK static int find_inode_number(struct fs_request *request, uint64_t id, uint64_t *ret)
+{
+	struct entry entry = {.attr.st_ino = inode_number_of(id)};
+	int r = entry.attr.st_ino ? 0 : fs_entry_of(request, id, &entry);
+	*ret = entry.attr.st_ino;
+	return r;
+}
+
+/* Returns the inode numbers of "." and "..". */
+MUST_CHECK static int find_dots(struct fs_request *request, uint64_t *ret_self,
+				uint64_t *ret_parent)
+{
+	uint64_t parent = 0;
+	int r = parent_of(request, &parent);
+	if (r == 0)
+		r = find_inode_number(request, parent ? parent : NODE_TOP, ret_parent);
+	return r < 0 ? r : find_inode_number(request, request->id, ret_self);
+}
+
 static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 			  struct fuse_file_info *info, bool plus)
 {
@@ -96,6 +123,7 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 	struct listing listing = {.req = req, .fs = request.fs, .plus = plus};
 	listing.size = size < FS_SCRATCH_SIZE ? size : FS_SCRATCH_SIZE;
 	listing.data = workers_scratch(listing.size);
+	uint64_t self = 0, parent = 0;
 	int r = 0;
 	if (!listing.data)
 		r = -ENOMEM;
@@ -103,8 +131,10 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 		r = -ENOTDIR;
 	else if (offset < 0)
 		r = -EINVAL;
+	else if (offset < LISTING_DOTS)
+		r = find_dots(&request, &self, &parent);
 	if (r == 0) {
-		uint64_t from = listing_begin(&listing, id, (uint64_t)offset);
+		uint64_t from = listing_begin(&listing, self, parent, (uint64_t)offset);
 		r = view->readdir(&request, info->fh, from, &listing);
 	}
 	/*

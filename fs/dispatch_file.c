@@ -110,6 +110,8 @@ void dispatch_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size
 		r = view->write ? view->write(&request, info->fh, info->flags, data, size,
 					      (uint64_t)offset)
 				: dispatch_refusal(&request, view, "writing");
+	if (r < 0 && info->writepage)
+		mappings_write_failed(&request.fs->mappings, r);
 	if (r < 0)
 		reply_error(&request, r);
 	else

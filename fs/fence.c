@@ -39,27 +39,26 @@ static void report_unseen(struct fs *fs, int r)
 	fs_report(fs, &event);
 }
 
-/* The inode number of a directory of the tree is its node id, also in the mount of an earlier daemon. */
-static bool is_stale(const struct fs_request *request, dev_t device, uint64_t inode)
+/* ID is the node id of a working directory on DEVICE, which may be the mount of an earlier daemon. */
+static bool is_stale(const struct fs_request *request, dev_t device, uint64_t id)
 {
-	if (node_kind(inode) != NODE_TREE)
+	if (node_kind(id) != NODE_TREE)
 		return false;
-	return device == request->fs->device
-		       ? inode != revoked_present_id(&request->fs->revoked, inode)
-		       : process_directory_is_dead(request->pid, device);
+	return device == request->fs->device ? id != revoked_present_id(&request->fs->revoked, id)
+					     : process_directory_is_dead(request->pid, device);
 }
 
 int fence_check(struct fs_request *request)
 {
-	uint64_t inode;
+	uint64_t id;
 	dev_t device;
 
 	if (!request->fs->options.fence_programs || !is_ordinary(request->id))
 		return 0;
-	int r = process_directory(request->pid, &device, &inode);
+	int r = process_directory(request->pid, &device, &id);
 	if (r < 0)
 		report_unseen(request->fs, r);
-	if (r < 0 || !is_stale(request, device, inode))
+	if (r < 0 || !is_stale(request, device, id))
 		return 0;
 	return reterr_set(
 		&request->err, -ESTALE,

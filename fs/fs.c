@@ -192,6 +192,7 @@ static int parts_new(struct fs *fs)
 						.ready = ready,
 						.look = look,
 						.look_ms = INTERRUPT_POLL_MS,
+						.drain = mappings_drain,
 						.ending = stop_waiting,
 						.stuck = session_abort,
 						.arg = fs};
@@ -221,6 +222,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 		return -ENOMEM;
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
+	mappings_init(&fs->mappings);
 	fs->modules = fs_modules;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
@@ -261,6 +263,7 @@ void fs_free(struct fs *fs)
 	revoked_done(&fs->revoked);
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
+	mappings_done(&fs->mappings);
 	free(fs);
 }
 

@@ -356,7 +356,7 @@ static int segment_opendir(struct fs_request *request, struct opened *ret)
 static bool list_atom(struct fs_request *request, const struct atom *atom, struct listing *listing)
 {
 	char name[DECIMAL_SIZE];
-	struct entry entry;
+	struct entry entry = {0};
 
 	if (listing_wants_attr(listing)) {
 		atom_entry(request, atom, &entry);

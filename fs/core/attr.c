@@ -1,5 +1,6 @@
 /* What stat(2) shows: the common part of every view's attributes. */
 #include "fs/core/core.h"
+#include "fs/core/inode_number.h"
 
 enum { ATTR_BLOCK_SIZE = 4096, ATTR_STAT_UNIT = 512 };
 
@@ -32,7 +33,7 @@ static void attr_begin(const struct fs *fs, struct stat *attr, uint64_t id, mode
 {
 	struct timespec time = timespec_of(mtime_ns);
 	*attr = (struct stat){
-		.st_ino = id,
+		.st_ino = inode_number_of(id),
 		.st_mode = mode,
 		.st_nlink = 1,
 		.st_uid = fs->uid,

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <sys/types.h>
 
+#include "fs/core/mappings.h"
 #include "fs/core/revoked.h"
 #include "fs/core/unlinked.h"
 #include "fs/core/view.h"
@@ -44,6 +45,8 @@ struct fs {
 	struct tree *placeholder;  /* the role began with this empty tree (reload.c), or NULL */
 	atomic_bool tree_replaced; /* by that of restored segments, in this mount */
 	struct unlinked unlinked;
+	struct mappings mappings;
+	int drain_error; /* result of mappings_drain() */
 
 	/* ---- Of the mount */
 	const struct module *const *modules; /* FS_MODULES of them */

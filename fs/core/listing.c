@@ -1,9 +1,7 @@
 #include "fs/core/listing.h"
 
+#include "fs/core/inode_number.h"
 #include "fs/core/reply.h"
-
-/* Positions 1 and 2 are behind "." and "..": those of views follow. */
-enum { LISTING_DOTS = 2 };
 
 static bool listing_put(struct listing *listing, const char *name, const struct entry *entry,
 			uint64_t next)
@@ -24,14 +22,14 @@ static bool listing_put(struct listing *listing, const char *name, const struct 
 	return true;
 }
 
-uint64_t listing_begin(struct listing *listing, uint64_t id, uint64_t offset)
+uint64_t listing_begin(struct listing *listing, uint64_t self, uint64_t parent, uint64_t offset)
 {
 	static const char *const dots[LISTING_DOTS] = {".", ".."};
 
 	for (; offset < LISTING_DOTS; offset++) {
 		/* Without a node id: the kernel knows these two. */
 		struct entry entry = {
-			.attr = {.st_ino = offset == 0 ? id : NODE_TOP, .st_mode = S_IFDIR}};
+			.attr = {.st_ino = offset == 0 ? self : parent, .st_mode = S_IFDIR}};
 		if (!listing_put(listing, dots[offset], &entry, offset + 1))
 			break;
 	}
@@ -49,7 +47,8 @@ bool listing_add(struct listing *listing, const char *name, const struct entry *
 		node = node_get(listing->fs->nodes, entry->id);
 	}
 	struct entry plain = *entry;
-	plain.attr.st_ino = entry->id;
+	if (plain.attr.st_ino == 0)
+		plain.attr.st_ino = inode_number_of(entry->id);
 	if (!listing_put(listing, name, &plain, next + LISTING_DOTS)) {
 		if (node)
 			node_unref(listing->fs->nodes, node, 1);

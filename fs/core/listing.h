@@ -9,6 +9,9 @@
  */
 enum { LISTING_NODES_MAX = 128 };
 
+/* Offsets 1 and 2 belong to "." and "..". The offsets of the view follow. */
+enum { LISTING_DOTS = 2 };
+
 struct listing {
 	fuse_req_t req;
 	struct fs *fs;
@@ -21,7 +24,7 @@ struct listing {
 };
 
 /* Adds "." and ".." as far as OFFSET, the kernel's, wants them. Returns the view's offset. */
-uint64_t listing_begin(struct listing *listing, uint64_t id, uint64_t offset);
+uint64_t listing_begin(struct listing *listing, uint64_t self, uint64_t parent, uint64_t offset);
 
 /* The reply did not arrive. */
 void listing_undo(struct listing *listing);

@@ -92,10 +92,11 @@ void reply_error(struct fs_request *request, int result)
  * Tells whether a node is the one that had its id when somebody took a file handle, perhaps in an earlier mount: numbers of
  * segments and allocated ids come again.
  */
-static uint64_t generation_of(const struct fs *fs, uint64_t id)
+static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
 {
+	const uint64_t id = entry->id;
 	enum node_kind kind = node_kind(id);
-	uint32_t generation = 0; /* the kernel keeps so many bits */
+	uint32_t generation = entry->generation; /* the kernel keeps so many bits */
 
 	if (kind == NODE_ALLOCATED && id >= NODE_FIXED_MAX) {
 		generation = (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
@@ -123,7 +124,7 @@ struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *ent
 
 	return (struct fuse_entry_param){
 		.ino = entry->id,
-		.generation = generation_of(fs, entry->id),
+		.generation = generation_of(fs, entry),
 		.attr = entry->attr,
 		.attr_timeout = timeout_of(fs, entry->attr_timeout),
 		.entry_timeout = is_asked ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
@@ -161,10 +162,15 @@ bool reply_entry(struct fs_request *request, const struct entry *entry)
 
 void reply_attr(struct fs_request *request, const struct entry *entry)
 {
-	if (call_finish(request))
-		(void)reply_arrived(request,
-				    fuse_reply_attr(request->req, &entry->attr,
-						    timeout_of(request->fs, entry->attr_timeout)));
+	const double timeout = timeout_of(request->fs, entry->attr_timeout);
+
+	if (protocol_is_statx(workers_request())) {
+		const struct protocol_statx reply =
+			protocol_statx_of(&entry->attr, entry->birth, timeout);
+		(void)reply_data(request, &reply, sizeof(reply));
+	} else if (call_finish(request)) {
+		(void)reply_arrived(request, fuse_reply_attr(request->req, &entry->attr, timeout));
+	}
 }
 
 /* False: the call has ended without a file. */

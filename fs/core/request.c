@@ -32,6 +32,11 @@ void request_wait(struct fs_request *request)
 	leave(request, INTERRUPT_ANY_SIGNAL);
 }
 
+void request_block_cancellable(struct fs_request *request)
+{
+	leave(request, INTERRUPT_CANCELLABLE);
+}
+
 void request_taken(struct fs_request *request)
 {
 	workers_drop_buffers();

@@ -4,19 +4,22 @@
 
 #include "tree/tree.h"
 
-/* Files are left out: to keep one costs a second change in the log, and their OPEN holds them. */
-static bool may_be_in_use(const struct tree_attr *attr)
+/*
+ * Keeping an inode costs a second transaction. An unlinked file or symlink does without: OPEN holds a file, and a path
+ * walk that meets ESTALE is retried and finds ENOENT. After a rename, that single retry could lose the race again.
+ */
+static bool may_be_in_use(const struct tree_attr *attr, bool replaced)
 {
 	return S_ISDIR(attr->mode) ||
-	       (attr->links == 1 && !S_ISREG(attr->mode) && !S_ISLNK(attr->mode));
+	       (attr->links == 1 && (replaced || (!S_ISREG(attr->mode) && !S_ISLNK(attr->mode))));
 }
 
 uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t directory,
-		       const char *name)
+		       const char *name, bool replaced)
 {
 	struct tree_attr attr;
 
-	if (tree_lookup(tree, directory, name, &attr) < 0 || !may_be_in_use(&attr) ||
+	if (tree_lookup(tree, directory, name, &attr) < 0 || !may_be_in_use(&attr, replaced) ||
 	    tree_hold(tree, attr.inode) < 0)
 		return 0;
 	pthread_mutex_lock(&unlinked->lock);

@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 struct tree;
@@ -23,7 +24,7 @@ struct unlinked {
 
 /* NAME is about to be removed or replaced. Returns its inode if that is kept now, or 0. */
 uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t directory,
-		       const char *name);
+		       const char *name, bool replaced);
 /* The kernel has forgotten INODE, or it keeps its name after all. Accepts any inode, and 0. */
 void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t inode);
 

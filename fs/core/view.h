@@ -74,6 +74,9 @@ void request_leave(struct fs_request *request);
 /* The same for an operation whose purpose is to wait: any signal to the caller ends it. */
 void request_wait(struct fs_request *request);
 
+/* Like request_block(), for a command: Ctrl-C also ends it if the caller handles the signal, as a shell does. */
+void request_block_cancellable(struct fs_request *request);
+
 /*
  * Call this when the operation does not need the data of the request any more, and may wait for long. The memory of the request
  * is then used for others.
@@ -107,7 +110,9 @@ struct entry {
 	uint64_t id; /* 0 with an entry_timeout: there is no such name, and the kernel may remember that */
 	double entry_timeout;
 	double attr_timeout;
-	struct stat attr; /* begin with attr_file() or attr_directory() */
+	struct stat attr;      /* begin with attr_file() or attr_directory() */
+	struct timespec birth; /* zero if unknown */
+	uint32_t generation; /* in the tree and its snapshots: distinguishes files that have had the same id */
 };
 
 /* How the kernel treats an open file or directory. Zeroed by the core. */

@@ -354,7 +354,7 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 		return -EINVAL;
 	int r = command_text(data, size, text);
 	if (r == 0) {
-		request_wait(request);
+		request_block_cancellable(request);
 		r = file->command(request, text);
 	}
 	if (r == -EINVAL && request->err.code == 0)

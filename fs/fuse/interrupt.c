@@ -51,12 +51,14 @@ static bool is_to_go(const struct interrupt_wait *wait, uint64_t waited_ms)
 	switch (process_fate(wait->caller)) {
 	case PROCESS_LIVES:
 		return false;
+	case PROCESS_CANCELLED:
+		return wait->mode == INTERRUPT_CANCELLABLE;
 	case PROCESS_DIES:
 		return true;
 	case PROCESS_UNSEEN:
 		break;
 	}
-	return wait->mode == INTERRUPT_KILLABLE && waited_ms >= INTERRUPT_UNSEEN_MS;
+	return wait->mode != INTERRUPT_IF_KILLED && waited_ms >= INTERRUPT_UNSEEN_MS;
 }
 
 static void watch_add(struct interrupt_watch *watch, struct interrupt_wait *wait)

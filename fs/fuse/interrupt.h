@@ -30,6 +30,7 @@ struct fuse_req;
 enum interrupt_mode {
 	INTERRUPT_KILLABLE, /* one that is killed; and one that cannot be seen, after INTERRUPT_UNSEEN_MS */
 	INTERRUPT_IF_KILLED, /* one that is seen to be killed: another one might repeat what must not be done twice */
+	INTERRUPT_CANCELLABLE, /* as KILLABLE, and a caller that handles SIGINT, SIGTERM, SIGHUP or SIGQUIT */
 	INTERRUPT_ANY_SIGNAL, /* any */
 };
 

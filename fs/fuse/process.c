@@ -67,6 +67,8 @@ enum process_fate process_fate(pid_t tid)
 	const uint64_t harmless = signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) |
 				  signal_bit(SIGWINCH) | signal_bit(SIGSTOP) | signal_bit(SIGTSTP) |
 				  signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
+	const uint64_t cancelling = signal_bit(SIGINT) | signal_bit(SIGTERM) | signal_bit(SIGHUP) |
+				    signal_bit(SIGQUIT);
 	char text[STATUS_SIZE];
 
 	if (proc_read(tid, "status", text) < 0)
@@ -77,7 +79,10 @@ enum process_fate process_fate(pid_t tid)
 			    status_number(text, "\nSigIgn:", 16) |
 			    status_number(text, "\nSigCgt:", 16) | harmless;
 	/* The kernel gives SIGKILL to each thread of a process that dies, whatever it dies of. */
-	return pending & ~(survived & ~signal_bit(SIGKILL)) ? PROCESS_DIES : PROCESS_LIVES;
+	if (pending & ~(survived & ~signal_bit(SIGKILL)))
+		return PROCESS_DIES;
+	return pending & cancelling & ~status_number(text, "\nSigBlk:", 16) ? PROCESS_CANCELLED
+									    : PROCESS_LIVES;
 }
 
 bool process_was_killed(pid_t tid)
@@ -94,7 +99,27 @@ bool process_was_killed(pid_t tid)
 	return at && strtoul(at + 1, NULL, 10) & SIGNALED;
 }
 
-int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode)
+/* A FUSE file handle consists of the node id, high half first, and the generation. */
+static int node_id_at(const char *path, uint64_t *ret)
+{
+	enum { FUSE_HANDLE_TYPE = 0x81 };
+	uint32_t words[3] = {0};
+	union {
+		struct file_handle handle;
+		char space[sizeof(struct file_handle) + sizeof(words)];
+	} buffer = {.handle.handle_bytes = sizeof(words)};
+	int mount_id;
+
+	int r = name_to_handle_at(AT_FDCWD, path, &buffer.handle, &mount_id, AT_SYMLINK_FOLLOW);
+	if (r < 0 && errno != EOPNOTSUPP && errno != EOVERFLOW)
+		return -errno;
+	if (r == 0 && buffer.handle.handle_type == FUSE_HANDLE_TYPE)
+		memcpy(words, buffer.space + sizeof(struct file_handle), sizeof(words));
+	*ret = (uint64_t)words[0] << 32 | words[1];
+	return 0;
+}
+
+int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id)
 {
 	struct statx attr;
 	char path[32];
@@ -103,8 +128,7 @@ int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode)
 	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &attr) < 0)
 		return errno == ENOENT ? -ESRCH : -errno;
 	*ret_device = makedev(attr.stx_dev_major, attr.stx_dev_minor);
-	*ret_inode = attr.stx_ino;
-	return 0;
+	return node_id_at(path, ret_id);
 }
 
 bool process_directory_is_dead(pid_t tid, dev_t device)

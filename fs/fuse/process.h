@@ -13,6 +13,7 @@ MUST_CHECK int process_of_thread(pid_t tid, pid_t *ret);
 
 enum process_fate {
 	PROCESS_LIVES,
+	PROCESS_CANCELLED, /* it survives, but has to handle a signal that asks it to stop */
 	PROCESS_DIES, /* a signal is pending that it neither handles, blocks nor ignores, and that ends it */
 	PROCESS_UNSEEN,
 };
@@ -24,7 +25,7 @@ enum process_fate process_fate(pid_t tid);
 bool process_was_killed(pid_t tid);
 
 /* The working directory of the thread TID. Its filesystem is not asked. -ESRCH; -EACCES. */
-MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_inode);
+MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id);
 
 /*
  * Whether that directory, whose filesystem has DEVICE, lies in a FUSE mount that was detached, and whose daemon has ended. A

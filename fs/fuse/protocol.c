@@ -4,7 +4,10 @@
 #include <linux/fuse.h>
 #include <poll.h>
 #include <pthread.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
+
+enum { OPCODE_STATX = 52 };
 
 /* A thread can be cancelled in read(2), and leaves this frame as it is. */
 __attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *protocol, int fd,
@@ -17,6 +20,11 @@ __attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *p
 		return got;
 	if (header->opcode == FUSE_TMPFILE) {
 		header->opcode = FUSE_CREATE;
+	} else if (header->opcode == OPCODE_STATX) {
+		/* Its arguments begin like those of GETATTR, whose padding takes the mark. */
+		struct fuse_getattr_in *getattr = (void *)(header + 1);
+		header->opcode = FUSE_GETATTR;
+		getattr->dummy = OPCODE_STATX;
 	} else if (header->opcode == FUSE_INIT &&
 		   got >= (ssize_t)(sizeof(*header) + sizeof(struct fuse_init_in))) {
 		const struct fuse_init_in *init = (const void *)(header + 1);
@@ -76,4 +84,42 @@ size_t protocol_repeatable(const void *request)
 	default:
 		return 0;
 	}
+}
+
+bool protocol_is_statx(const void *request)
+{
+	const struct fuse_in_header *header = request;
+	return header && header->opcode == FUSE_GETATTR &&
+	       ((const struct fuse_getattr_in *)(header + 1))->dummy == OPCODE_STATX;
+}
+
+static struct statx_timestamp timestamp_of(struct timespec time)
+{
+	return (struct statx_timestamp){.tv_sec = time.tv_sec, .tv_nsec = (uint32_t)time.tv_nsec};
+}
+
+struct protocol_statx protocol_statx_of(const struct stat *attr, struct timespec birth,
+					double timeout)
+{
+	const uint64_t timeout_ms = (uint64_t)(timeout * 1000);
+	const struct statx extended = {
+		.stx_mask = STATX_BASIC_STATS | (birth.tv_sec ? STATX_BTIME : 0),
+		.stx_blksize = (uint32_t)attr->st_blksize,
+		.stx_nlink = (uint32_t)attr->st_nlink,
+		.stx_uid = attr->st_uid,
+		.stx_gid = attr->st_gid,
+		.stx_mode = (uint16_t)attr->st_mode,
+		.stx_ino = attr->st_ino,
+		.stx_size = (uint64_t)attr->st_size,
+		.stx_blocks = (uint64_t)attr->st_blocks,
+		.stx_atime = timestamp_of(attr->st_atim),
+		.stx_btime = timestamp_of(birth),
+		.stx_ctime = timestamp_of(attr->st_ctim),
+		.stx_mtime = timestamp_of(attr->st_mtim),
+		.stx_rdev_major = major(attr->st_rdev),
+		.stx_rdev_minor = minor(attr->st_rdev),
+	};
+	return (struct protocol_statx){.valid_s = timeout_ms / 1000,
+				       .valid_ns = (uint32_t)(timeout_ms % 1000 * 1000000),
+				       .attr = extended};
 }

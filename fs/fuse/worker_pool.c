@@ -24,6 +24,7 @@ enum {
 	WORKERS_LARGE_MAX =
 		8, /* threads with more than that in their buffers that are away at once */
 	WORKERS_TELL_S = 10,    /* how long the kernel may take, at the end, for what it is told */
+	WORKERS_DRAIN_S = 1,    /* how long they run before their waits are cancelled */
 	WORKERS_POSTPONE_S = 1, /* how long a request waits for that before it gives up */
 };
 
@@ -417,6 +418,11 @@ void workers_leave(void)
 		(void)sem_post(&called->called);
 }
 
+const void *workers_request(void)
+{
+	return hand_self->served;
+}
+
 void workers_drop_buffers(void)
 {
 	struct hand *hand = hand_self;
@@ -542,16 +548,42 @@ static void workers_watch(struct workers *workers)
 	}
 }
 
-static void workers_wait(struct workers *workers)
+static void *drain_run(void *arg)
 {
-	workers_watch(workers);
+	struct workers *workers = arg;
+	workers->options.drain(workers->options.arg);
+	workers_notified(workers);
+	return NULL;
+}
+
+/* Ends all notifications. The drain is the last one, and has its own thread so that this one can time it out. */
+static void workers_quiesce(struct workers *workers)
+{
+	pthread_t drain;
+
 	pthread_mutex_lock(&workers->lock);
 	workers->leaving = true;
+	bool draining = !workers->ending; /* otherwise the connection is gone */
+	workers->telling += draining ? 1 : 0;
 	pthread_mutex_unlock(&workers->lock);
+	if (draining && pthread_create(&drain, NULL, drain_run, workers) != 0) {
+		draining = false;
+		(void)drain_run(workers);
+	}
+	/* Give its writes a chance before ENDING cancels what they may wait for. */
+	(void)workers_await_told(workers, WORKERS_DRAIN_S);
 	if (workers->options.ending)
 		workers->options.ending(workers->options.arg);
 	if (!workers_await_told(workers, WORKERS_TELL_S) && workers->options.stuck)
 		workers->options.stuck(workers->options.arg);
+	if (draining)
+		pthread_join(drain, NULL);
+}
+
+static void workers_wait(struct workers *workers)
+{
+	workers_watch(workers);
+	workers_quiesce(workers);
 
 	pthread_mutex_lock(&workers->lock);
 	workers_dismiss(workers);

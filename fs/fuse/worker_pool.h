@@ -32,6 +32,8 @@ struct workers_options {
 	/* Called by the thread of workers_run each LOOK_MS after workers_poll(), until it returns false. */
 	bool (*look)(void *arg);
 	unsigned look_ms;
+	/* Called after workers_stop(), in a thread of its own, while requests are still served. May notify the kernel. */
+	void (*drain)(void *arg);
 	/*
 	 * Called once, by the thread of workers_run, when the end has come and operations are still
 	 * under way: what they wait for beyond this machine must let them go. May be NULL.
@@ -73,6 +75,9 @@ void workers_notified(struct workers *workers);
 
 /* The calling thread, if it is a receiver, is none until its operation returns. */
 void workers_leave(void);
+
+/* The raw request that the calling worker serves. NULL after workers_drop_buffers(). */
+const void *workers_request(void);
 
 /*
  * What the calling thread's request and scratch buffer hold is not needed any more: if that is much, it is

@@ -13,10 +13,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "fs/core/core.h"
+#include "fs/core/inode_number.h"
+#include "fs/core/mappings.h"
 #include "fs/posix/view_access.h"
+#include "fs/posix/view_snap.h"
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
+
+enum { SLOTS = NODE_SNAP_SLOT_MAX + 1 };
 
 struct past {
 	struct past *next;
@@ -28,9 +34,10 @@ struct past {
 };
 
 struct snaps {
+	atomic_bool assigned; /* assign_slots() has succeeded */
 	pthread_mutex_t lock; /* of all below */
 	struct past *pasts;
-	uint32_t slots; /* that were given */
+	uint64_t used[SLOTS / 64]; /* bitmap of the slots assigned in this mount */
 };
 
 static struct snaps *snaps_of(const struct fs_request *request)
@@ -76,20 +83,6 @@ MUST_CHECK static int past_load(const struct fs_request *request, struct past *p
 {
 	return past->tree ? 0
 			  : tree_snapshot_open(present_of(request), &past->snapshot, &past->tree);
-}
-
-/* The past of the node that REQUEST is about; then past_end(). -ESTALE it was given up. */
-MUST_CHECK static int past_get(const struct fs_request *request, struct past **ret)
-{
-	struct snaps *snaps = snaps_of(request);
-
-	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = past_of_slot(snaps, node_snap_slot(request->id));
-	int r = *ret ? past_load(request, *ret) : -ESTALE;
-	if (r == 0)
-		(*ret)->users++;
-	(void)pthread_mutex_unlock(&snaps->lock);
-	return r;
 }
 
 /* L: nobody finds PAST any more. */
@@ -138,35 +131,93 @@ static void pasts_tidy(const struct fs_request *request)
 	}
 }
 
-/* As past_get(), for SNAPSHOT, which gets a slot if it has none. */
+static uint32_t preferred_slot(const struct tree_snapshot *snapshot)
+{
+	return (uint32_t)(snapshot->number % SLOTS);
+}
+
+/* Lock held. Adds a handle for SNAPSHOT. -ENOSPC all slots are used up until the next mount. */
+MUST_CHECK static int past_add(struct snaps *snaps, const struct tree_snapshot *snapshot,
+			       struct past **ret)
+{
+	uint32_t slot = preferred_slot(snapshot);
+	while (snaps->used[slot / 64] >> slot % 64 & 1) {
+		slot = (slot + 1) % SLOTS;
+		if (slot == preferred_slot(snapshot))
+			return -ENOSPC;
+	}
+	struct past *past = malloc(sizeof(*past)), **link = &snaps->pasts;
+	if (!past)
+		return -ENOMEM;
+	while (*link && (*link)->slot > slot)
+		link = &(*link)->next;
+	*past = (struct past){.next = *link, .slot = slot, .snapshot = *snapshot};
+	snaps->used[slot / 64] |= (uint64_t)1 << slot % 64;
+	*ret = *link = past;
+	return 0;
+}
+
+/* Returns the handle of SNAPSHOT with a reference, which past_end() drops. */
 MUST_CHECK static int past_open(const struct fs_request *request,
 				const struct tree_snapshot *snapshot, struct past **ret)
 {
 	struct snaps *snaps = snaps_of(request);
-	int r = 0;
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	struct past *past = past_of_snapshot(snaps, snapshot);
-	if (past) {
-		r = past_load(request, past);
-	} else {
-		past = calloc(1, sizeof(*past));
-		r = past ? tree_snapshot_open(present_of(request), snapshot, &past->tree) : -ENOMEM;
-		if (r == 0 && snaps->slots == NODE_SNAP_SLOT_MAX)
-			r = -ENOSPC; /* until the next mount */
-		if (r == 0) {
-			past->snapshot = *snapshot;
-			past->slot = ++snaps->slots;
-			past->next = snaps->pasts;
-			snaps->pasts = past;
-		} else if (past) {
-			past_free(past);
-		}
-	}
-	if (r == 0) {
-		past->users++;
-		*ret = past;
-	}
+	*ret = past_of_snapshot(snaps, snapshot);
+	int r = *ret ? 0 : past_add(snaps, snapshot, ret);
+	if (r == 0)
+		r = past_load(request, *ret);
+	if (r == 0)
+		(*ret)->users++;
+	(void)pthread_mutex_unlock(&snaps->lock);
+	return r;
+}
+
+struct assignment {
+	struct snaps *snaps;
+	int result;
+};
+
+static bool assign_slot(void *arg, const struct tree_snapshot *snapshot)
+{
+	struct assignment *assignment = arg;
+
+	(void)pthread_mutex_lock(&assignment->snaps->lock);
+	struct past *past = past_of_snapshot(assignment->snaps, snapshot);
+	assignment->result = past ? 0 : past_add(assignment->snaps, snapshot, &past);
+	(void)pthread_mutex_unlock(&assignment->snaps->lock);
+	return assignment->result == 0;
+}
+
+/* At the first access, assigns the slots of all snapshots, oldest first, so that each mount resolves collisions alike. */
+MUST_CHECK static int assign_slots(const struct fs_request *request)
+{
+	struct assignment assignment = {.snaps = snaps_of(request)};
+
+	if (atomic_load(&assignment.snaps->assigned))
+		return 0;
+	int r = tree_snapshots(present_of(request), assign_slot, &assignment);
+	if (r == 0 && assignment.result != -ENOSPC)
+		r = assignment.result;
+	if (r == 0)
+		atomic_store(&assignment.snaps->assigned, true);
+	return r;
+}
+
+/* The past of the node that REQUEST is about; then past_end(). -ESTALE it was given up. */
+MUST_CHECK static int past_get(const struct fs_request *request, struct past **ret)
+{
+	struct snaps *snaps = snaps_of(request);
+
+	int r = assign_slots(request);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&snaps->lock);
+	*ret = past_of_slot(snaps, node_snap_slot(request->id));
+	r = *ret ? past_load(request, *ret) : -ESTALE;
+	if (r == 0)
+		(*ret)->users++;
 	(void)pthread_mutex_unlock(&snaps->lock);
 	return r;
 }
@@ -180,6 +231,24 @@ static void fill(const struct past *past, const struct tree_attr *attr, struct e
 	if (of.inode == TREE_TOP) /* `ls -l snap` says when each was made */
 		of.mtime_ns = of.ctime_ns = past->snapshot.time_ns;
 	view_tree_entry(&of, node_of_snap(past->slot, of.inode), ret);
+	ret->attr.st_ino = inode_number_in_snapshot(past->snapshot.name, of.inode);
+	ret->generation =
+		(uint32_t)hash64_of(&past->snapshot.time_ns, sizeof(past->snapshot.time_ns));
+}
+
+int view_snap_parent(struct fs_request *request, uint64_t *ret)
+{
+	const uint64_t inode = node_snap_inode(request->id);
+	struct past *past;
+	uint64_t parent;
+
+	int r = past_get(request, &past);
+	if (r < 0)
+		return r;
+	r = tree_parent(past->tree, inode, &parent);
+	if (r == 0)
+		*ret = inode == TREE_TOP ? NODE_SNAPS : node_of_snap(past->slot, parent);
+	return past_end(request, past, r);
 }
 
 static int snap_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
@@ -221,7 +290,10 @@ static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode
 {
 	struct filling *filling = arg;
 	const struct past *past = filling->past;
-	struct entry entry = {.id = node_of_snap(past->slot, inode), .attr = {.st_mode = mode}};
+	struct entry entry = {
+		.id = node_of_snap(past->slot, inode),
+		.attr = {.st_ino = inode_number_in_snapshot(past->snapshot.name, inode),
+			 .st_mode = mode}};
 	struct tree_attr attr;
 
 	if (listing_wants_attr(filling->listing)) {
@@ -358,7 +430,9 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 	struct tree_attr attr;
 	struct past *past = NULL; /* gcc does not see that it is set */
 
-	int r = past_open(request, snapshot, &past);
+	int r = assign_slots(request);
+	if (r == 0)
+		r = past_open(request, snapshot, &past);
 	if (r < 0)
 		return r;
 	r = tree_attr(past->tree, TREE_TOP, &attr);
@@ -424,7 +498,9 @@ static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode
 
 	(void)mode;
 	request_leave(request);
-	int r = tree_snapshot_make(present_of(request), name, &snapshot);
+	int r = mappings_write_back(request->fs);
+	if (r == 0)
+		r = tree_snapshot_make(present_of(request), name, &snapshot);
 	if (r == 0)
 		r = sync_snapshots(request);
 	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);

@@ -13,9 +13,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "engine/engine.h"
 #include "fs/core/atime.h"
 #include "fs/core/core.h"
+#include "fs/core/inode_number.h"
 #include "fs/core/xattr.h"
 #include "fs/posix/view_top.h"
 #include "status/members.h"
@@ -97,8 +99,13 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 	ret->id = id;
 	ret->entry_timeout = FS_FOREVER;
 	ret->attr_timeout = attr->settled ? FS_FOREVER : FS_BRIEFLY;
+	ret->birth = timespec_of(attr->birth_ns);
+	/* The inode of a file that was lost in a crash is allocated again. */
+	ret->generation = attr->inode == TREE_TOP
+				  ? 0
+				  : (uint32_t)hash64_of(&attr->birth_ns, sizeof(attr->birth_ns));
 	ret->attr = (struct stat){
-		.st_ino = ret->id,
+		.st_ino = inode_number_of(id),
 		.st_mode = attr->mode,
 		.st_nlink = attr->links,
 		.st_uid = attr->uid,
@@ -179,8 +186,14 @@ static int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	if (setting->valid & (SET_UID | SET_GID) ||
 	    (setting->valid & SET_SIZE && request->uid != 0))
 		set |= TREE_DROP_SETID;
-	if (setting->valid & SET_SIZE)
+	if (setting->valid & SET_SIZE) {
 		request_leave(request);
+	} else if (setting->valid & SET_MTIME &&
+		   mappings_is_tracked(&request->fs->mappings, request->id)) {
+		/* A later writeback of mapped pages would overwrite the time. (A truncation blocks writeback.) */
+		request_leave(request);
+		fs_forget_data(request->fs, request->id);
+	}
 	int r = noted(request,
 		      tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
 	if (r == 0)
@@ -228,17 +241,28 @@ static int tree_node_lookup(struct fs_request *request, const char *name, struct
 }
 
 /* The top directory is never removed. Nobody holds it, so that reload.c can replace the tree while it is open. */
-MUST_CHECK static int hold(const struct fs_request *request)
+MUST_CHECK static int hold(const struct fs_request *request, uint64_t id, int flags)
 {
-	return request->id == NODE_TOP ? 0 : tree_hold(tree_of(request), inode_of(request->id));
+	if (id == NODE_TOP)
+		return 0;
+	int r = tree_hold(tree_of(request), inode_of(id));
+	if (r < 0)
+		return r;
+	r = mappings_track(&request->fs->mappings, id, flags);
+	if (r < 0)
+		tree_release(tree_of(request), inode_of(id));
+	return r;
 }
 
 static int tree_node_opendir(struct fs_request *request, struct opened *ret)
 {
-	/* The views appear in the top directory without a request that the kernel sees. */
-	ret->cache_readdir = ret->keep_cache = request->id != NODE_TOP && keeps_cache(request);
+	/*
+	 * The kernel's readdir cache is shared by all readers. One that started before a name was created can complete the
+	 * cache, and a later reader then misses that name. So the cache is safe for immutable directories only.
+	 */
+	ret->cache_readdir = false;
 	note_access(request, 0, true);
-	return hold(request);
+	return hold(request, request->id, O_RDONLY);
 }
 
 static void tree_node_releasedir(struct fs_request *request, uint64_t handle)
@@ -278,13 +302,13 @@ static bool list_batch(struct fs_request *request, const struct batch *batch, ui
 	for (size_t i = 0; i < batch->count; i++) {
 		const struct listed *listed = &batch->entries[i];
 		struct tree_attr attr;
-		struct entry entry = {.id = id_of(request, listed->inode),
-				      .attr = {.st_mode = listed->mode}};
-		if (listing_wants_attr(listing)) {
-			if (tree_attr(tree_of(request), listed->inode, &attr) < 0)
-				continue; /* removed meanwhile */
+		struct entry entry = {
+			.attr = {.st_ino = inode_number_of(id_of(request, listed->inode)),
+				 .st_mode = listed->mode}};
+		/* If the inode cannot be read, list the name without a node id. Its lookup then reports the error. */
+		if (listing_wants_attr(listing) &&
+		    tree_attr(tree_of(request), listed->inode, &attr) == 0)
 			entry_fill(request, &attr, &entry);
-		}
 		if (!listing_add(listing, listed->name, &entry, base + listed->position))
 			return false;
 	}
@@ -368,13 +392,12 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 static int tree_node_create(struct fs_request *request, const char *name, mode_t mode, int flags,
 			    struct entry *ret, struct opened *ret_opened)
 {
-	(void)flags;
 	int r = make(request, name, S_IFREG | (mode & 07777), 0, NULL, ret);
 	if (r < 0)
 		return r;
 	ret_opened->keep_cache = true;
 	ret_opened->flushless = true;
-	return tree_hold(tree_of(request), inode_of(ret->id));
+	return hold(request, ret->id, flags);
 }
 
 static int tree_node_mknod(struct fs_request *request, const char *name, mode_t mode, dev_t device,
@@ -411,9 +434,11 @@ static int tree_node_link(struct fs_request *request, uint64_t id, const char *n
 }
 
 /* Before NAME in DIRECTORY is removed or replaced. Then removed(). */
-static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name)
+static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
+		     bool replaced)
 {
-	return unlinked_keep(&request->fs->unlinked, tree_of(request), inode_of(directory), name);
+	return unlinked_keep(&request->fs->unlinked, tree_of(request), inode_of(directory), name,
+			     replaced);
 }
 
 /* Passes R on. */
@@ -433,7 +458,7 @@ static int tree_node_unlink(struct fs_request *request, const char *name)
 {
 	if (is_ours(request, request->id, name))
 		return -EISDIR;
-	const uint64_t kept = keep(request, request->id, name);
+	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
 }
 
@@ -441,7 +466,7 @@ static int tree_node_rmdir(struct fs_request *request, const char *name)
 {
 	if (is_ours(request, request->id, name))
 		return -EBUSY;
-	const uint64_t kept = keep(request, request->id, name);
+	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
 }
 
@@ -453,7 +478,7 @@ static int tree_node_move(struct fs_request *request, const char *from, uint64_t
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
 	request_leave(request);
-	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to);
+	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);
 	return removed(request, kept,
 		       tree_rename(tree_of(request), inode_of(request->id), from,
 				   inode_of(directory), to, flags));
@@ -473,12 +498,14 @@ static int tree_node_open(struct fs_request *request, int flags, struct opened *
 	struct tree_attr attr = {.size = 0};
 	unsigned set = TREE_SET_SIZE | (request->uid != 0 ? TREE_DROP_SETID : 0);
 
-	int r = tree_hold(tree_of(request), inode);
+	int r = hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
 		request_leave(request);
 		r = noted(request, tree_set(tree_of(request), inode, set, &attr, &attr));
-		if (r < 0)
+		if (r < 0) {
+			mappings_untrack(&request->fs->mappings, request->id, flags);
 			tree_release(tree_of(request), inode);
+		}
 	}
 	ret->keep_cache = !(flags & O_TRUNC) && keeps_cache(request);
 	ret->flushless = true;
@@ -488,6 +515,7 @@ static int tree_node_open(struct fs_request *request, int flags, struct opened *
 static void tree_node_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)handle;
+	mappings_untrack(&request->fs->mappings, request->id, flags);
 	/* Mostly the kernel has asked for some bytes, and this is no news. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		note_access(request, flags, true);
@@ -499,8 +527,7 @@ static void tree_node_release(struct fs_request *request, uint64_t handle, int f
 /* Also one that is open for writing: a program that has mapped it would die of a read that fails. */
 static bool tree_node_resume(struct fs_request *request, int flags)
 {
-	(void)flags;
-	return hold(request) == 0;
+	return hold(request, request->id, flags) == 0;
 }
 
 /* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
@@ -535,14 +562,13 @@ static int tree_node_read(struct fs_request *request, uint64_t handle, int flags
 	return r;
 }
 
-uint64_t view_tree_parent(struct fs_request *request)
+int view_tree_parent(struct fs_request *request, uint64_t *ret)
 {
 	uint64_t parent;
-
-	request_block(request);
-	return tree_parent(tree_of(request), inode_of(request->id), &parent) < 0
-		       ? 0
-		       : id_of(request, parent);
+	int r = tree_parent(tree_to_look_into(request), inode_of(request->id), &parent);
+	if (r == 0)
+		*ret = id_of(request, parent);
+	return r;
 }
 
 /* Where the bytes are, only a read finds out, and what says so may be in the cloud itself. */
@@ -556,13 +582,14 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 {
 	struct tree_attr attr;
 
-	if (request->uid == 0 || tree_attr(tree_of(request), inode_of(id), &attr) < 0 ||
-	    !(attr.mode & (S_ISUID | S_ISGID)))
+	if (request->uid == 0)
 		return 0;
+	int r = tree_attr(tree_of(request), inode_of(id), &attr);
+	if (r < 0 || !(attr.mode & (S_ISUID | S_ISGID)))
+		return r;
 	if (!request_in_group(request, (gid_t)attr.gid))
 		attr.mode &= ~(uint32_t)S_ISGID;
-	int r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr,
-			 &attr);
+	r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr, &attr);
 	fs_forget_attr(request->fs, id);
 	return r;
 }
@@ -667,8 +694,9 @@ static int tree_node_listxattr(struct fs_request *request, struct buf *ret)
 static bool may_keep_setgid(const struct fs_request *request)
 {
 	struct tree_attr attr;
-	return request->uid == 0 || tree_attr(tree_of(request), inode_of(request->id), &attr) < 0 ||
-	       !(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid);
+	return request->uid == 0 ||
+	       (tree_attr(tree_of(request), inode_of(request->id), &attr) == 0 &&
+		(!(attr.mode & S_ISGID) || request_in_group(request, (gid_t)attr.gid)));
 }
 
 static int tree_node_setxattr(struct fs_request *request, const char *name, const void *value,
@@ -775,7 +803,9 @@ static int module_tree_start(struct fs *fs, struct reterr *err, void **ret_state
 
 int view_tree_flush(struct fs *fs)
 {
-	return tree_flush(fs_state(fs, FS_MODULE_TREE));
+	int mapped = mappings_write_back(fs);
+	int r = tree_flush(fs_state(fs, FS_MODULE_TREE));
+	return r < 0 ? r : mapped;
 }
 
 int view_tree_sweep(struct fs *fs)
@@ -827,8 +857,10 @@ int view_tree_lost(struct fs_request *request, struct buf *ret)
 
 static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 {
-	(void)fs;
 	int r = tree_flush(state);
+	if (r == 0)
+		r = fs->drain_error;
+	fs->drain_error = 0;
 	return r < 0 ? reterr_set(err, r, "files that were written could not be kept: %s",
 				  strerror(-r))
 		     : 0;
@@ -836,7 +868,7 @@ static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 
 static void module_tree_stop(struct fs *fs, void *state)
 {
-	(void)fs;
+	mappings_reset(&fs->mappings);
 	(void)!tree_close(state, NULL); /* module_tree_finish() has told */
 }
 

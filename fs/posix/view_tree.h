@@ -16,7 +16,7 @@ void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *re
 extern const struct view view_tree;
 
 /* The node of the directory that has the directory of REQUEST. 0: it is gone. */
-uint64_t view_tree_parent(struct fs_request *request);
+MUST_CHECK int view_tree_parent(struct fs_request *request, uint64_t *ret);
 
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);

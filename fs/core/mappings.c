@@ -1,0 +1,118 @@
+/* Writeback of shared mappings; mappings.h explains the method. */
+#include "fs/core/mappings.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
+
+void mappings_init(struct mappings *mappings)
+{
+	*mappings = (struct mappings){.count = 0};
+	pthread_mutex_init(&mappings->lock, NULL);
+}
+
+void mappings_done(struct mappings *mappings)
+{
+	free(mappings->ids);
+	pthread_mutex_destroy(&mappings->lock);
+}
+
+/* Lock held. Searches from the end, because most files are open only briefly. */
+static uint64_t *find(const struct mappings *mappings, uint64_t id)
+{
+	for (size_t i = mappings->count; i-- > 0;)
+		if (mappings->ids[i] == id)
+			return &mappings->ids[i];
+	return NULL;
+}
+
+int mappings_track(struct mappings *mappings, uint64_t id, int flags)
+{
+	if ((flags & O_ACCMODE) != O_RDWR)
+		return 0;
+	pthread_mutex_lock(&mappings->lock);
+	int r = array_reserve(&mappings->ids, &mappings->capacity, mappings->count + 1, sizeof(id));
+	if (r == 0)
+		mappings->ids[mappings->count++] = id;
+	pthread_mutex_unlock(&mappings->lock);
+	return r;
+}
+
+void mappings_untrack(struct mappings *mappings, uint64_t id, int flags)
+{
+	if ((flags & O_ACCMODE) != O_RDWR)
+		return;
+	pthread_mutex_lock(&mappings->lock);
+	uint64_t *slot = find(mappings, id);
+	if (slot)
+		*slot = mappings->ids[--mappings->count];
+	pthread_mutex_unlock(&mappings->lock);
+}
+
+void mappings_reset(struct mappings *mappings)
+{
+	pthread_mutex_lock(&mappings->lock);
+	mappings->count = 0;
+	pthread_mutex_unlock(&mappings->lock);
+}
+
+bool mappings_is_tracked(struct mappings *mappings, uint64_t id)
+{
+	pthread_mutex_lock(&mappings->lock);
+	const bool tracked = find(mappings, id) != NULL;
+	pthread_mutex_unlock(&mappings->lock);
+	return tracked;
+}
+
+void mappings_write_failed(struct mappings *mappings, int error)
+{
+	pthread_mutex_lock(&mappings->lock);
+	mappings->failures++;
+	mappings->error = error;
+	pthread_mutex_unlock(&mappings->lock);
+}
+
+MUST_CHECK static int invalidate_tracked(struct fs *fs)
+{
+	struct mappings *mappings = &fs->mappings;
+
+	pthread_mutex_lock(&mappings->lock);
+	const uint64_t failures = mappings->failures;
+	const size_t count = mappings->count;
+	uint64_t *ids = count ? calloc(count, sizeof(*ids)) : NULL;
+	if (ids)
+		memcpy(ids, mappings->ids, count * sizeof(*ids));
+	pthread_mutex_unlock(&mappings->lock);
+	if (!ids)
+		return count ? -ENOMEM : 0;
+
+	/* This fails only if the kernel has evicted the inode, which then has no pages. */
+	for (size_t i = 0; i < count; i++)
+		(void)fuse_lowlevel_notify_inval_inode(fs->session, ids[i], 0, 0);
+	free(ids);
+
+	pthread_mutex_lock(&mappings->lock);
+	int r = mappings->failures == failures ? 0 : mappings->error;
+	pthread_mutex_unlock(&mappings->lock);
+	return r;
+}
+
+int mappings_write_back(struct fs *fs)
+{
+	if (!workers_notify(fs->workers))
+		return -ECANCELED;
+	int r = invalidate_tracked(fs);
+	workers_notified(fs->workers);
+	return r;
+}
+
+void mappings_drain(void *arg)
+{
+	struct fs *fs = arg;
+	fs->drain_error = invalidate_tracked(fs);
+}

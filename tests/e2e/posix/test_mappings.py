@@ -1,0 +1,75 @@
+#!/usr/bin/python3
+"""Snapshots, .ctl/sync and a clean stop include pages dirtied through shared mappings."""
+import mmap
+
+from lib import *
+
+DATA = b"mapped.." * 20000
+
+
+@contextlib.contextmanager
+def dirty_mapping(path):
+    """Any close(2) of the file would write its pages back, so the block must not start a process."""
+    write(path, bytes(len(DATA)), sync=True)
+    fd = os.open(path, os.O_RDWR)
+    try:
+        with mmap.mmap(fd, len(DATA)) as pages:
+            pages[:] = DATA
+            yield pages
+    finally:
+        close_dead(fd)
+
+
+@test
+def a_snapshot_includes_mapped_pages():
+    with Store() as store, store.mount() as mnt, dirty_mapping(mnt / "f") as pages:
+        os.mkdir(mnt / "snap/first")
+        pages[:5] = b"again"
+        os.mkdir(mnt / "snap/second")
+        check_eq(read(mnt / "snap/first/f"), DATA, "the first snapshot")
+        check_eq(read(mnt / "snap/second/f"), b"again" + DATA[5:], "the second snapshot")
+
+
+@test
+def control_files_make_mapped_pages_durable():
+    with temporary_dir() as cloud, Store("--cloud", f"file://{cloud}") as store, store.mount() as mnt:
+        for name, command in (("sync", b"1"), ("sync", b"disk"), ("flush", b"1")):
+            with dirty_mapping(mnt / "f"):
+                write(mnt / f".ctl/{name}", command)
+                mnt.kill9()
+            mnt.start()
+            check_eq(read(mnt / "f"), DATA, f"after {command} to .ctl/{name}")
+
+
+@test
+def a_clean_stop_keeps_mapped_pages():
+    with Store() as store, store.mount() as mnt:
+        with dirty_mapping(mnt / "f"):
+            mnt.terminate()
+        mnt.start()
+        check_eq(read(mnt / "f"), DATA, "the file")
+
+
+@test
+def writeback_does_not_overwrite_a_later_mtime():
+    with Store() as store, store.mount() as mnt:
+        with dirty_mapping(mnt / "f"):
+            os.utime(mnt / "f", (5, 7))
+        mnt.remount()
+        check_eq((os.stat(mnt / "f").st_mtime, read(mnt / "f")), (7, DATA), "the file")
+
+
+@test
+def a_handled_signal_does_not_fail_a_command():
+    libc = ctypes.CDLL(None)  # os.write() would retry after EINTR
+    with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sync", "wb") as control:
+        signal.signal(signal.SIGALRM, lambda *_: None)
+        for _ in range(5):
+            write(mnt / "f", bytes(4 * MIB))
+            signal.setitimer(signal.ITIMER_REAL, 0.001, 0.001)
+            written = libc.write(control.fileno(), b"1", 1)
+            signal.setitimer(signal.ITIMER_REAL, 0)
+            check_eq(written, 1, "the result of write(2)")
+
+
+main()
