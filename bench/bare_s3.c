@@ -1,3 +1,4 @@
+/* The libcurl baseline for the S3 benchmarks; see bare_s3.h. */
 #include "bare_s3.h"
 
 #include <errno.h>

@@ -1,7 +1,4 @@
-/*
- * What one would do without protofs against S3: a loop of libcurl calls that signs what it sends. It shares no code with
- * cloud/, retries nothing and verifies nothing.
- */
+/* The S3 baseline: a loop of signed libcurl requests. It shares no code with cloud/, and neither retries nor verifies. */
 #ifndef PROTOFS_BENCH_BARE_S3_H
 #define PROTOFS_BENCH_BARE_S3_H
 

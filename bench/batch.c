@@ -1,3 +1,4 @@
+/* Runs the sides of a benchmark in alternating batches, and prints the samples; see batch.h. */
 #include "batch.h"
 
 #include <errno.h>

@@ -1,3 +1,4 @@
+/* Issues ProtoDB's system calls; client.h lists the sequence. */
 #include "client.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-"""Scratch directories, stores and mounts that always go away again."""
+"""Scratch directories, stores and mounts that are always cleaned up."""
 
 import contextlib
 import os

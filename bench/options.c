@@ -1,3 +1,4 @@
+/* Parses the command line that the benchmark programs share. */
 #include "options.h"
 
 #include <errno.h>

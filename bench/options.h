@@ -1,4 +1,4 @@
-/* The command line that the programs of bench/ share: PROGRAM VERB [--OPTION VALUE]... */
+/* The command line that the programs of bench/ share: PROGRAM COMMAND [--OPTION VALUE]... */
 #ifndef PROTOFS_BENCH_OPTIONS_H
 #define PROTOFS_BENCH_OPTIONS_H
 

@@ -1,3 +1,4 @@
+/* The baselines on the underlying filesystem; see raw.h. */
 #include "raw.h"
 
 #include <errno.h>

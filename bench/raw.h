@@ -1,5 +1,5 @@
 /*
- * What one would do without protofs, on the file system below: the baselines.
+ * Baselines that use the underlying filesystem directly.
  *
  *   raw_limit   overwrites of a zero-written file, O_DIRECT and O_DSYNC: the device's limit for durable
  *               writes. Each thread has a region of its own.

@@ -1,4 +1,4 @@
-"""What is measured. Each function makes what it needs, measures a group of rows and returns results."""
+"""The local benchmarks. Each function sets up and measures one group of rows, and returns the results."""
 
 import contextlib
 import os

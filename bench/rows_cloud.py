@@ -1,4 +1,4 @@
-"""What is measured of the cloud, on real S3 servers on this machine. Each function returns results, as in rows.py."""
+"""The S3 benchmarks, against servers on this machine. Each function returns results, as in rows.py."""
 
 import contextlib
 import json

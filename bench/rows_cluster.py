@@ -1,4 +1,4 @@
-"""A cluster of three members on this machine, against a store that belongs to none."""
+"""Benchmarks of a three-member cluster on this machine, against a standalone store."""
 
 import contextlib
 import dataclasses

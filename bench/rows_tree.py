@@ -1,4 +1,4 @@
-"""Ordinary files in the top directory of a mount, against the same programs on the file system below."""
+"""Benchmarks of files on a mount, against the same programs on the underlying filesystem."""
 
 import contextlib
 import os

@@ -1,6 +1,6 @@
 /*
- * For LD_PRELOAD: each fsync and fdatasync of the process sleeps for a millisecond first. A store in memory then stands for one on a
- * disk that it shares with nobody, like a volume in a cloud.
+ * An LD_PRELOAD library that delays each fsync and fdatasync by a millisecond. A store in memory then models one on a
+ * dedicated disk, such as a cloud volume.
  */
 #include <sys/prctl.h>
 #include <sys/syscall.h>

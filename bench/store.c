@@ -1,3 +1,4 @@
+/* Creates, fills and removes the store of an engine benchmark. */
 #include "store.h"
 
 #include <errno.h>

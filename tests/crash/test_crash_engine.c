@@ -1,6 +1,6 @@
 /*
- * The power fails after every single operation of random work; what the next start finds is compared with what was
- * promised (tests/lib/engine_model.h).
+ * Cuts the power after each operation of a random workload, and compares the recovered store with what was acknowledged
+ * (tests/lib/engine_model.h).
  *
  *	test_crash_engine                    seeds from 1 on, for PROTOFS_CRASH_SECONDS (15)
  *	test_crash_engine SEED               one seed, every operation

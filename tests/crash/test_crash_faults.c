@@ -1,7 +1,7 @@
 /*
- * The disk fails the Nth call of each kind, once or from then on, while random work goes on as far as it can. Nothing that was
- * acknowledged may be lost, every error has a reason, and when the disk is well again (after a restart, with and
- * without a power cut) the store is too. The same with a disk that is full.
+ * Fails the Nth disk call of each kind, once or permanently, during a random workload; also fills the disk. No
+ * acknowledged data may be lost, every error has a cause, and the store recovers at a restart, with or without a power
+ * cut.
  *
  *	test_crash_faults                          every third call of seed 1, then others, for PROTOFS_CRASH_SECONDS (15)
  *	test_crash_faults SEED                     one seed, every call

@@ -1,10 +1,9 @@
 /*
- * A whole bucket in the hands of an enemy: what a store uploaded, and then objects that are gone, changed, longer, new, listed
- * with other sizes or described wrongly, and manifests whose chain was made right again. It is cloned and the clone read, it
- * is checked against the store, and the store's uploader starts on it.
+ * Fuzzes a whole bucket: objects are removed, changed, extended, added or misdescribed, and manifest chains are forged.
+ * The bucket is then cloned and read, checked against the store, and uploaded to.
  *
- * The input: a byte of flags, then steps. Nothing may crash, hang or leak, requests are bounded, and where no sum
- * was forged a clone reads what was written or an error.
+ * Input: a byte of flags, then steps. Nothing may crash, hang or leak, and requests are bounded. Unless a checksum was
+ * forged, a clone returns the original data or an error.
  */
 #include <errno.h>
 #include <inttypes.h>

@@ -1,6 +1,6 @@
 /*
- * Headers of the cache's files: what decodes has a key, sizes within bounds, and is encoded to what
- * decodes to the same. Each input is also tried with the sum that makes it valid.
+ * Cache file headers: a decoded header has a key and bounded sizes, and round-trips. Each input is also tried with a
+ * valid checksum.
  */
 #include <stdint.h>
 #include <string.h>

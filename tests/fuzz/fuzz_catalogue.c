@@ -1,7 +1,6 @@
 /*
- * Catalogues: any bytes as the file. The first byte of the input says how much is put right
- * beforehand, so that what lies behind the checksums is reached: 1 the header, 2 the records' sums,
- * 4 their slots. Whatever is opened goes on working, and says the same after it was opened again.
+ * Catalogue files. The first byte selects what is made valid beforehand: 1 the header, 2 the records' checksums, 4
+ * their slots. A catalogue that opens must stay usable, and be unchanged after reopening.
  */
 #include <errno.h>
 #include <stdint.h>

@@ -1,4 +1,4 @@
-/* Requests and answers between members and machines that join: what is taken is written with the same bytes, up to what a newer version adds. */
+/* Control and join messages: accepted input re-encodes to the same bytes, except for a newer version's additions. */
 #include <errno.h>
 #include <stdint.h>
 #include <string.h>

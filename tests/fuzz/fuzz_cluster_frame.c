@@ -1,4 +1,4 @@
-/* Messages from other members: what is taken is written with the same bytes, and tails end where they should. */
+/* Peer messages: accepted input re-encodes to the same bytes, and trailing data stays in bounds. */
 #include <errno.h>
 #include <stdint.h>
 #include <string.h>

@@ -1,8 +1,6 @@
 /*
- * The journal, as a hostile disk would have it. The first byte of the input says how much is put
- * right beforehand, so that what lies behind the sums is reached: 1 the header, 2 the sums of
- * records that lie one behind the other. Whatever is opened can be appended to, and tells the same
- * afterwards, and one more.
+ * Journal files. The first byte selects what is made valid beforehand: 1 the header, 2 the checksums of consecutive
+ * records. A journal that opens accepts an append, and then replays the same records plus that one.
  */
 #include <errno.h>
 #include <stdint.h>

@@ -1,4 +1,4 @@
-/* Manifests out of a hostile place: what is taken can be printed and means the same again. */
+/* Manifests from an untrusted remote: accepted input round-trips. */
 #include <errno.h>
 #include <stdint.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Lists of members from other machines: what is taken is written with the same bytes. */
+/* Membership configurations: accepted input re-encodes to the same bytes. */
 #include <errno.h>
 #include <stdint.h>
 #include <string.h>

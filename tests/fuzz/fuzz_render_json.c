@@ -1,4 +1,4 @@
-/* JSON atoms: what renders, renders to itself a second time, and judging alone agrees; and it has a tree. */
+/* JSON atoms: rendering is idempotent and agrees with validation, and a valid atom has a tree. */
 #include <stdint.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* MessagePack atoms: what renders is JSON, and judging alone agrees. */
+/* MessagePack atoms: rendering yields JSON, and agrees with validation. */
 #include <stdint.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* space_root's JSON: what is taken can be printed and means the same again; what is refused has a reason. */
+/* The JSON of space_root: accepted input round-trips, and a rejection has a reason. */
 #include <stdint.h>
 
 #include "base/invariant.h"

@@ -1,8 +1,7 @@
 /*
- * Root logs: any bytes as the first file. The first byte of the input says how much is put right
- * beforehand, so that what lies behind the checksums is reached: 1 the sums, 2 the seqs, 4 the
- * chain, 8 `kept` is the input's last 64 bytes. Whatever is opened can be read to its end, and if
- * it is not damaged it goes on.
+ * The first file of a root log. The first byte selects what is made valid beforehand: 1 the checksums, 2 the sequence
+ * numbers, 4 the chain; with 8, `kept` is the input's last 64 bytes. A log that opens is readable to its end, and
+ * accepts appends unless it is corrupt.
  */
 #include <errno.h>
 #include <stdint.h>

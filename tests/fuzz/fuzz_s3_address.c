@@ -1,7 +1,4 @@
-/*
- * Endpoints, and paths and queries as they are signed: nothing gets into a URL that means something
- * there.
- */
+/* Endpoints, and signed paths and queries: no URL metacharacter is left unescaped. */
 #include <stdint.h>
 #include <string.h>
 

@@ -1,7 +1,4 @@
-/*
- * The table and the index of a sealed part, as a hostile disk would have them: the sums are made to match, so that
- * everything behind them is reached. Input: u16 size of the table, the table, the index.
- */
+/* The table and index of a sealed part, with forged checksums. Input: the table's size as u16, the table, the index. */
 #include <errno.h>
 #include <stddef.h>
 #include <stdint.h>

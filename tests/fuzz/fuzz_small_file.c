@@ -1,4 +1,4 @@
-/* Changes of small files: what decodes stays within its payload and the limits. */
+/* Auxiliary-file records: a decoded record stays within its payload and the limits. */
 #include <stdint.h>
 #include <string.h>
 

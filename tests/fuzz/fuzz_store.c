@@ -1,10 +1,8 @@
 /*
- * A whole store whose files were damaged: it is opened, read to its end, written to, checked, repaired and
- * opened again. Nothing may crash, hang or leak, whatever lies there.
+ * Opens, reads, writes, checks, repairs and reopens a corrupted store. Nothing may crash, hang or leak.
  *
- * The input: a byte of flags, then steps of damage (tests/lib/store_damage.c). Without FORGE no sum is made right, so what
- * is served must be what was written: bytes, sums, frames and roots are compared. With it everything behind the sums
- * is reached.
+ * Input: a byte of flags, then corruption steps (tests/lib/store_damage.c). Without FORGE, all bytes, checksums, frames
+ * and roots served must be the original ones. FORGE recomputes the checksums, to reach the code behind them.
  */
 #include <errno.h>
 #include <stdint.h>

@@ -1,7 +1,4 @@
-/*
- * Records of the uploader's journal, as a damaged disk could bring them. The first byte says whether
- * the sum is put right, so that what lies behind it is reached, too.
- */
+/* Records of the upload journal. The first byte selects whether the checksum is made valid. */
 #include <errno.h>
 #include <stdint.h>
 #include <stdlib.h>

@@ -1,3 +1,4 @@
+/* A disk wrapper with one unreadable block; see bad_sector.h. */
 #include "tests/lib/bad_sector.h"
 
 #include <check.h>

@@ -1,6 +1,6 @@
 /*
- * One block of one file that a disk cannot read: the usual way to lose bytes. As on a real disk, a write of the whole block
- * mends it, one of a part of it fails, and so it does for whoever reads a larger range.
+ * Makes one block of one file unreadable. As on a real disk, overwriting the whole block repairs it, while a partial
+ * write or any read that includes it fails.
  */
 #ifndef PROTOFS_TESTS_LIB_BAD_SECTOR_H
 #define PROTOFS_TESTS_LIB_BAD_SECTOR_H

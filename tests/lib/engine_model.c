@@ -1,3 +1,4 @@
+/* The engine model's record of accepted and acknowledged data; see engine_model.h. */
 #include "tests/lib/engine_model.h"
 
 #include <stdarg.h>

@@ -1,5 +1,5 @@
 /*
- * What a store must hold: random work on an engine, remembered beside it, and compared with what a later open finds.
+ * A model of the engine: runs and records a random workload, and checks a reopened store against the record.
  *
  * The rules that are checked, whatever happened in between:
  *  1. Bytes of a segment that were acknowledged (a commit, a publication, a seal or a close that covers them returned 0) are

@@ -1,3 +1,4 @@
+/* Checks a reopened store against the invariants in engine_model.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,3 +1,4 @@
+/* Generates and executes the engine model's random workload. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

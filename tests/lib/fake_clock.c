@@ -1,3 +1,4 @@
+/* A clock that only the test advances. */
 #include "tests/lib/fake_clock.h"
 
 static const struct fake_clock *fake_of(const struct clock *clock)

@@ -1,3 +1,4 @@
+/* Allocator wrappers that fail the Nth call; see fault_alloc.h. */
 #include "tests/lib/fault_alloc.h"
 
 #include <errno.h>

@@ -1,3 +1,4 @@
+/* A block store wrapper that injects seeded faults; see faulty_store.h. */
 #include "tests/lib/faulty_store.h"
 
 #include <errno.h>

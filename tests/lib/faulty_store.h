@@ -1,6 +1,6 @@
 /*
- * A block store that fails on purpose, by seed: in front of any other, which it does not own. Several
- * may stand in front of one, each a writer with a network of its own.
+ * Injects seeded faults in front of another block store, which it does not own. Several wrappers may share one store,
+ * to model uploaders on separate networks.
  *
  * A call draws its fate first, under a lock, so that one thread and one seed give one history.
  * Chances are in 1/1000.

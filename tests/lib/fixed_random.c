@@ -1,3 +1,4 @@
+/* A seeded replacement for getrandom(2). */
 #include "tests/lib/fixed_random.h"
 
 #include <stdatomic.h>

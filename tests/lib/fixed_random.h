@@ -1,7 +1,4 @@
-/*
- * getrandom(2) out of a seed, in every program that calls this: so that names, and with them what an input means,
- * are the same in each process.
- */
+/* A seeded getrandom(2). Generated names, and thus the meaning of a fuzzer's input, are then the same in every process. */
 #ifndef PROTOFS_TESTS_LIB_FIXED_RANDOM_H
 #define PROTOFS_TESTS_LIB_FIXED_RANDOM_H
 

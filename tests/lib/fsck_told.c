@@ -1,3 +1,4 @@
+/* Runs fsck and captures its findings. */
 #include "tests/lib/fsck_told.h"
 
 #include <check.h>

@@ -1,4 +1,4 @@
-/* fsck as a test wants it: it has to end well, and what it told can be searched. One at a time in a process. */
+/* Runs fsck, asserts that it completes, and captures its findings for searching. Not reentrant. */
 #ifndef PROTOFS_TESTS_LIB_FSCK_TOLD_H
 #define PROTOFS_TESTS_LIB_FSCK_TOLD_H
 

@@ -1,3 +1,4 @@
+/* A block store whose listings, metadata and data can disagree. */
 #include "tests/lib/hostile_place.h"
 
 #include <errno.h>

@@ -1,8 +1,8 @@
 /*
- * A place for blocks that lies: what it lists, says of a block and gives are three things, each of which may be
- * anything. What it was told to keep it keeps, so that it can be filled honestly first.
+ * A block store whose listings, metadata and data can be falsified independently. It stores puts faithfully, so a test
+ * can first fill it with valid objects.
  *
- * Not thread-safe while it is changed. A test without memory stops.
+ * Not thread-safe during changes. Aborts if memory runs out.
  */
 #ifndef PROTOFS_TESTS_LIB_HOSTILE_PLACE_H
 #define PROTOFS_TESTS_LIB_HOSTILE_PLACE_H

@@ -1,7 +1,7 @@
 /*
- * `check` writes a line to a file for every assertion that holds, to say where a test was when it dies, and reads all
- * of them afterwards. Tests that compare millions of bytes spend most of their time on that. Here one in a millisecond
- * is written; whoever needs the exact place of a crash has a debugger and the sanitizers.
+ * `check` records the position of every passing assertion in a file, which dominates the run time of tests that compare
+ * millions of bytes. This wrapper records one per millisecond. A debugger or a sanitizer gives a crash's exact
+ * position.
  *
  * Linked with --wrap=_mark_point.
  */

@@ -1,3 +1,4 @@
+/* Encodes auxiliary-file records as version 0.1.0 did. */
 #include "tests/lib/old_change.h"
 
 #include <check.h>

@@ -1,4 +1,4 @@
-/* Changes of small files, as versions without a tree have recorded them. fs/space/small_file.h has the format. */
+/* Auxiliary-file records of version 0.1.0. fs/space/small_file.h has the format. */
 #ifndef PROTOFS_TESTS_LIB_OLD_CHANGE_H
 #define PROTOFS_TESTS_LIB_OLD_CHANGE_H
 

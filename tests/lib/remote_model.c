@@ -1,3 +1,4 @@
+/* An in-memory remote for engine tests; see remote_model.h. */
 #include "tests/lib/remote_model.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 /*
- * A cloud as the engine sees it: a reader that brings what was copied to it, and a keeper that says
- * yes when it is told to. Both can be made to fail, to lie and to stall.
+ * The remote as the engine sees it: a reader that serves data copied to it, and a durability barrier that the test
+ * releases. Both can fail, return wrong answers or stall.
  *
  * Thread-safe, but for copying and the faults while calls run.
  */

@@ -1,3 +1,4 @@
+/* Allocations that bypass fault injection. */
 #include "tests/lib/sim_alloc.h"
 
 #include <stdlib.h>

@@ -1,6 +1,4 @@
-/*
- * Memory of the test library itself: never failed by fault_alloc.h, and a test that gets none stops.
- */
+/* The test library's own allocations. They are exempt from fault_alloc.h, and abort if memory runs out. */
 #ifndef PROTOFS_TESTS_LIB_SIM_ALLOC_H
 #define PROTOFS_TESTS_LIB_SIM_ALLOC_H
 

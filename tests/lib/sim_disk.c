@@ -1,3 +1,4 @@
+/* The simulated disk's methods, operation counting and fault injection; see sim_disk.h. */
 #include "tests/lib/sim_disk.h"
 
 #include <errno.h>

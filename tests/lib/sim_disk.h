@@ -1,5 +1,5 @@
 /*
- * A simulated disk: struct disk in memory, which remembers what a power cut could still take away.
+ * A simulated disk: an in-memory struct disk that tracks what a power cut could still lose.
  *
  * What is lost. A file keeps every write, truncation and extension since its last flush; sim_disk_crash() decides for each
  * 512-byte sector of each of those writes whether it reached the medium, and up to which of them the file's size

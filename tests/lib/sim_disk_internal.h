@@ -3,7 +3,7 @@
  *
  *   sim_disk.c        struct disk's methods, counting, faults
  *   sim_disk_crash.c  what a power cut leaves; damage
- *   sim_fate.c        who decides that: chance, or one state after the other
+ *   sim_fate.c        chooses a crash state: at random, or by enumeration
  *   sim_names.c       directories: what they show, what is stable, what is not yet
  *   sim_inode.c       files: likewise
  *

@@ -1,3 +1,4 @@
+/* Chooses which unflushed changes survive a simulated power cut: at random, or by enumeration. */
 #include "base/invariant.h"
 #include "tests/lib/sim_disk_internal.h"
 

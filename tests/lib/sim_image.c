@@ -1,3 +1,4 @@
+/* The sparse contents of a simulated file. */
 #include "tests/lib/sim_image.h"
 
 #include <stdbool.h>

@@ -1,3 +1,4 @@
+/* Files of the simulated disk: visible contents, durable contents and unflushed writes. */
 #include <string.h>
 
 #include "base/invariant.h"

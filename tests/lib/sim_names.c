@@ -1,3 +1,4 @@
+/* Directories of the simulated disk: visible entries, durable entries and unsynced changes. */
 #include <errno.h>
 #include <string.h>
 

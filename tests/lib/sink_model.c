@@ -1,3 +1,4 @@
+/* An in-memory replica for cluster tests; see sink_model.h. */
 #include "tests/lib/sink_model.h"
 
 #include <errno.h>

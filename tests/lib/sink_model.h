@@ -1,12 +1,11 @@
 /*
- * A store in memory, both halves of it: a segment_sink that keeps what it is given, and a segment_source of the same
- * segments and roots. It stands for a member of a cluster, and stays when the member's program ends. What was appended and not
- * committed is lost in a crash, or a part of it is. Calls can fail on demand, and two stores can be compared.
+ * An in-memory store for a cluster member, which is both a segment_sink and a segment_source and survives the member's
+ * restarts. A crash loses some or all uncommitted appends. Calls can fail on demand, and two stores can be compared.
  *
  * A store that writes is filled through its sink, too. Of the source, the methods are missing (NULL) that only the uploader
  * needs: sums, first_frame, the journal, parts, disk_used, evict, fence.
  *
- * Thread-safe, but for the functions below. A test without memory stops.
+ * Thread-safe, but for the functions below. Aborts if memory runs out.
  */
 #ifndef PROTOFS_TESTS_LIB_SINK_MODEL_H
 #define PROTOFS_TESTS_LIB_SINK_MODEL_H

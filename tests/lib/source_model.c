@@ -1,3 +1,4 @@
+/* An in-memory segment_source for uploader tests; see source_model.h. */
 #include "tests/lib/source_model.h"
 
 #include <errno.h>

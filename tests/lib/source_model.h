@@ -1,6 +1,6 @@
 /*
- * A segment_source in memory: segments whose bytes follow from a seed, roots, a journal that outlives
- * its user, parts that can be evicted. A test without memory stops.
+ * An in-memory segment_source: seeded segments, roots, evictable parts, and a journal that survives restarts. Aborts if
+ * memory runs out.
  *
  * Thread-safe.
  */

@@ -1,7 +1,7 @@
 /*
- * Damage to a store's files out of the bytes of an input. A step is: what, which file, and what it
- * needs. Places in a file are 16 bits behind its start, before its end or behind where the tables of an
- * open part are, or 24 bits of anywhere: so a fuzzer finds the structures soon.
+ * Corrupts a store's files as a fuzzer's input directs. A step consists of an operation, a file and arguments. An
+ * offset is 16 bits relative to the file's start, its end or an open part's tables, or 24 bits absolute, so that a
+ * fuzzer finds the structures quickly.
  */
 #include <errno.h>
 #include <stdio.h>

@@ -1,4 +1,7 @@
-/* Makes the sums of damaged files right again, so that what lies behind them is reached. docs/internals/formats.md has the places. */
+/*
+ * Recomputes the checksums of corrupted files, so that fuzzing reaches the code behind them. See
+ * docs/internals/formats.md.
+ */
 #include <stdlib.h>
 #include <string.h>
 

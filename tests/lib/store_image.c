@@ -1,3 +1,4 @@
+/* Copies a store's files between disks. */
 #include "tests/lib/store_image.h"
 
 #include <errno.h>

@@ -1,7 +1,4 @@
-/*
- * The files of a store, taken from one disk and put onto another, and damage to them that is read from
- * the input of a fuzzer. A test without memory stops.
- */
+/* Copies a store's files between disks, and corrupts them as a fuzzer's input directs. Aborts if memory runs out. */
 #ifndef PROTOFS_TESTS_LIB_STORE_IMAGE_H
 #define PROTOFS_TESTS_LIB_STORE_IMAGE_H
 

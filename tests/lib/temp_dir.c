@@ -1,3 +1,4 @@
+/* Creates and removes a test's temporary directory. */
 #include "tests/lib/temp_dir.h"
 
 #include <ftw.h>

@@ -1,6 +1,6 @@
 /*
- * Loops over every crash, byte or seed take seconds, and minutes under a sanitizer, which has seen all of the code
- * after some of them. Builds without one go through all.
+ * Exhaustive loops over crashes, bytes or seeds take minutes under a sanitizer, where a sample covers the same code.
+ * THOROUGH is 0 in those builds.
  */
 #ifndef PROTOFS_TESTS_LIB_THOROUGH_H
 #define PROTOFS_TESTS_LIB_THOROUGH_H

@@ -1,8 +1,8 @@
 """
-Clients of one mount that remember what was acknowledged to them, through kills of the daemon, full disks and clouds that
-are away. What they read must be what they wrote; a step that fails must have a reason that somebody caused.
+Clients of one mount that record what was acknowledged to them, across daemon kills, full disks and S3 outages. Reads
+must return what was written, and every error must be explained by an injected fault.
 
-All bytes follow from numbers, so that a long run remembers next to nothing of what it wrote.
+All data is derived from seeds, so a long run needs almost no memory.
 """
 
 import bisect

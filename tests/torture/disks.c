@@ -1,7 +1,7 @@
 /*
- * A store on a disk that dies again and again: several lives, in each of which up to three kinds of calls fail, once or from
- * the Nth on, with EIO or ENOSPC; between the lives the disk is well again, and sometimes the power was cut. The rules are those of
- * tests/lib/engine_model.h. (One fault at a time, every N of it, is tests/crash/test_crash_faults.c.)
+ * Restarts a store repeatedly on a failing disk. In each run, up to three kinds of calls fail with EIO or ENOSPC, once
+ * or from the Nth call on. Between runs the disk recovers, sometimes after a power failure. tests/lib/engine_model.h
+ * has the invariants; tests/crash/test_crash_faults.c tries single faults exhaustively.
  *
  *	disks SEED COUNT SECONDS     COUNT trials from SEED on, or for so many seconds, whichever is longer
  *	disks SEED                   one of them; with a trace of the disk in disks.trace

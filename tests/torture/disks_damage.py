@@ -1,7 +1,9 @@
-"""Silent corruption of each structure of a store: a flipped bit, zeros, swapped or old blocks, files that are cut, gone or too long.
+"""
+Silent corruption of each on-disk structure: flipped bits, zeros, swapped or stale blocks, and truncated, missing or
+extended files.
 
-Rule, for each (structure, kind): no wrong byte is ever served; and if anything that was acknowledged cannot be had, fsck --deep
-says so, the mount says so or refuses, and a file, segment or place is named. What can be mended is mended by --repair.
+Wrong data is never served. If acknowledged data is unavailable, fsck --deep and the mount both report it and name
+the file, segment or offset. --repair fixes whatever is repairable.
 """
 from lib import *
 

@@ -1,4 +1,7 @@
-"""The whole program on a disk whose Nth call fails: every verb either works or says why, and what was acknowledged stays."""
+"""
+Fails the Nth disk call of the whole program. Each subcommand succeeds or reports the cause, and acknowledged data
+survives.
+"""
 import copy
 
 from disks_work import Work

@@ -1,4 +1,5 @@
-"""Work on a mounted store whose disk fails, remembered beside it: what was acknowledged must be there, whatever else was lost.
+"""
+A recorded workload for a mount whose disk fails. Acknowledged data must survive.
 
 The rules are those of tests/lib/engine_model.h, seen through the mount.
 """

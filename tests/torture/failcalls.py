@@ -1,4 +1,4 @@
-"""Failing system calls of a program on files below one directory (failcalls_preload.c), in the hands of a test."""
+"""Controls failcalls_preload.c, which fails a program's system calls on the files below one directory."""
 import mmap
 
 import part

@@ -1,4 +1,4 @@
-"""Names, texts and calls at random on a mount: nothing that a user can say to it may hurt it or what is in it."""
+"""Random names, contents and system calls on a mount. None may harm the daemon or the stored data."""
 import contextlib
 import errno
 import os

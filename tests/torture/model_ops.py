@@ -8,7 +8,7 @@ one that runs the history: it alone kills, mounts, and looks at everything.
 No operation needs another one to have meaning: on a slot that holds no open file it does nothing. So any part of a
 history is a history, which is what shrinking needs.
 
-Data is described, not stored: ["d", tag, size] bytes that say who they are, ["f", tag, size, from, to] a piece of the frame of
+Data is described, not stored: ["d", tag, size] self-identifying bytes, ["f", tag, size, from, to] a piece of the frame of
 such bytes, ["p", segment, n] the text of a root that points at the Nth frame of a segment (behind the last one: at the
 end, which is no frame yet).
 """

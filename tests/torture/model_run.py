@@ -1,4 +1,4 @@
-"""Runs one history on a new store, and follows it with the reference."""
+"""Runs one history on a new store, and checks it against the reference model."""
 import contextlib
 import errno
 import json

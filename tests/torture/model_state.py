@@ -1,12 +1,12 @@
 """
-The reference: what a mount holds, in memory, and what of it a kill -9 may take away.
+The reference model: the contents of a mount, and which of them a kill -9 may lose.
 
 A State is one possibility. An operation's result either fits a state, which gives one or more next states, or it does
 not: Mismatch. After operations that ran at the same time there may be several states, as many as there are orders
 that explain all results.
 
-What a kill -9 may take away. Changes of small files' names form one sequence, `log`: what is left is a prefix of it, and
-never less than what was acknowledged, which is folded into `base`. Bytes and attributes that nobody has flushed ("maybe")
+Name changes of auxiliary files form one sequence, `log`: what is left is a prefix of it, and
+never less than what was acknowledged, which is folded into `base`. Unflushed bytes and attributes ("maybe")
 may be left or not, each for itself, until the file is flushed: by fsync, a rename or a root. A segment keeps a prefix of
 its bytes, never less than `durable`. A published root is there, and all that was written before it. Temporary names, links
 that wait and held roots go.

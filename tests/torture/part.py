@@ -1,8 +1,8 @@
 """
-What the parts of ./dev torture share: their command line and their report.
+The command line and the report that all torture parts share.
 
-A part is a script part_NAME.py that calls run(main, title). MAIN gets a Report and tells it what it tried, what it broke
-on purpose and what failed. See README.md.
+A part is a script part_NAME.py that calls run(main, title). MAIN receives a Report, in which it records its
+attempts, injected faults and failures. See README.md.
 """
 
 import argparse

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
 """
-A cluster in network namespaces whose members are killed, stopped, cut off, unmounted, promoted and replaced at random, alone and together,
-while clients write, and whoever is the writer uploads.
+Kills, pauses, partitions, unmounts, promotes and replaces cluster members at random, while clients write and the
+leader uploads. Each member has its own network namespace.
 
-Each client appends numbered lines to a file of its own, and each line is acknowledged by an fsync. After every change of the
-writer it reads the file there: all lines up to the last acknowledged one must be in it, in order and once. On all members, others
-count up the root under its lock: no number may be acknowledged twice, and the roots must count without a gap. At the end all
-members, and a clone of the cloud, must show the same.
+Each client appends numbered lines to its own file, with an fsync per line. After a failover, the new leader must
+have every acknowledged line, once and in order. Other clients, on all members, increment the root under its lock: no
+number may be acknowledged twice or skipped. At the end, all members and a clone of the bucket must be identical.
 """
 
 import contextlib

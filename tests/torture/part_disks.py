@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Dying disks: calls that fail, structures that rot, disks that are full."""
+"""Disk faults: failing calls, corrupt structures and full disks."""
 import os
 import subprocess
 

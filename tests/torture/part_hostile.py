@@ -1,13 +1,13 @@
 #!/usr/bin/python3
 """
-Hostile bytes: every decoder, whole stores and whole buckets under the fuzzers of tests/fuzz.
+Fuzzes every decoder, whole stores and whole buckets with the targets of tests/fuzz.
 
     part_hostile.py [--seconds N] [--seed N] [--out FILE]
     PROTOFS_FUZZ=DIR part_hostile.py --seconds N      libFuzzer's programs are in DIR, not in the build beside ours
 
 The long form shares the time out between the targets, guided by coverage (libFuzzer with AddressSanitizer and
 UndefinedBehaviorSanitizer); what it finds on its way to more coverage stays in build/fuzz/corpus for the next run. The short form replays
-the corpora in the programs of this build, then inputs made of them by chance, the same ones for one seed: it needs
+the corpora in the programs of this build, then random mutations of them, the same ones for one seed: it needs
 neither clang nor a second build. So does the long form where there is no build of the fuzzers. Both also make
 calls with such names and texts on a mount.
 """

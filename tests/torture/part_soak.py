@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """
-Weeks of work in an hour: writers, publishers, readers, small files and atoms at once, while the daemon is killed, S3 is away
-or slow, the disk is at its limit and the clock jumps. What the daemon takes must be flat in the end: memory, descriptors,
-threads, disk beside what is live, requests. The series and plots of them lie in build/torture.
+Soak test: concurrent writers, publishers and readers, with daemon kills, S3 outages, a nearly full disk and clock
+jumps. The daemon's memory, descriptors, threads, space overhead and request rate must stay flat. The time series and
+their plots go to build/torture.
 """
 
 import functools

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """
-The cloud in bad weather: clients write, publish and read through a mount whose S3 server fails in every way that it has,
-while the daemon is killed and started, clones are made and read, and parts leave the disk. Then the weather clears, and
-the bucket must be the segments, byte for byte, with nothing that was sent in vain.
+Clients use a mount while its S3 server injects every fault it has, the daemon is killed and restarted, clones are
+read, and parts are evicted. After the faults end, the bucket must equal the segments byte for byte, without
+redundant objects.
 """
 
 import contextlib

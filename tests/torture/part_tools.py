@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """
-Tools of others on a mounted store, their results compared with what must be there.
+Runs third-party tools on a mount, and verifies their results.
 
     part_tools.py [--seconds N] [--seed N] [--out FILE]
     TOOLS=fio,restic part_tools.py    only these

@@ -1,3 +1,4 @@
+/* The command line of the guest program; see power.h. */
 #include "power.h"
 
 #include <errno.h>

@@ -12,11 +12,11 @@
  *             seed; a payload is cut from lines of 32 bytes, "<8 digits> <22 digits: offset of the line>\n".
  *   file      the line "<name> <version>\n" repeated; a version that leaves 6 when divided by 7 means "removed"
  *   atom      the line "atom <number>\n" repeated
- *   root      JSON that tells what had been written before
+ *   root      JSON that lists what had been written before
  *
  * Kept outside before it is tried (--sent), a line each: "f <name> <version>", "r <uuid> <offset> <JSON of the root>".
  *
- * Acknowledgements are words without blanks, in the device's log or in a file outside the disk:
+ * Acknowledgements are tokens without blanks, in the device's log or in a file outside the disk:
  *
  *   s:<uuid>:<length>          that much of the segment is durable
  *   f:<name>:<version>         the file has this version, or a newer one

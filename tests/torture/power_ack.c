@@ -1,3 +1,4 @@
+/* Records the guest clients' acknowledgements for the judge; power.h has the format. */
 #include "power.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* Writers of small files, and of atoms by way of atoms/in. */
+/* Guest clients that write auxiliary files, and atoms through atoms/in. */
 #include "power.h"
 
 #include <errno.h>

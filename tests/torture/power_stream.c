@@ -1,3 +1,4 @@
+/* Generates the deterministic data that the guest clients write; power.h has the format. */
 #include "power.h"
 
 #include <inttypes.h>

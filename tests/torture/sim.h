@@ -3,8 +3,8 @@
  *
  *   sim.c         the command line, the seeds, the counts
  *   sim_run.c     one run: its work, its power cuts, what each of them can leave
- *   sim_shrink.c  a run that fails becomes a short one
- *   sim_cloud.c   an uploader, without threads, and the place that outlives the power
+ *   sim_shrink.c  minimizes a failing run
+ *   sim_cloud.c   an uploader, without threads, and a remote that survives power cuts
  */
 #ifndef PROTOFS_TESTS_TORTURE_SIM_H
 #define PROTOFS_TESTS_TORTURE_SIM_H

@@ -1,3 +1,4 @@
+/* Drives the uploader inside the crash simulation; sim_cloud.h lists the invariants. */
 #include "tests/torture/sim_cloud.h"
 
 #include <errno.h>

@@ -1,10 +1,10 @@
 /*
- * The uploader as a guest of the model: its plan is driven step by step, without threads, on a clock that is a number.
- * The place is memory; a power cut does not touch it.
+ * The uploader inside the crash simulation, driven step by step in virtual time. The remote is in memory and survives
+ * power cuts.
  *
  * What is checked at each open:
  *  1. What the uploader's journal knows of was durable: nothing has to be brought back.
- *  2. What the place holds of a segment is a prefix of what the store holds, byte for byte.
+ *  2. What the remote holds of a segment is a prefix of what the store holds, byte for byte.
  *  3. Its newest manifest's root is one of the store's.
  * And at the end (sim_cloud_settle): the uploader gets everything there, nothing of a removed segment is left, and no other
  * owner is met. What was removed is deleted at once: there is no clone.

@@ -1,4 +1,4 @@
-/* A run that fails becomes a short one: steps are taken out as long as what is left fails, too. */
+/* Minimizes a failing run: removes steps for as long as the remainder still fails. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-"""Bad weather over an S3 server: faults drawn from a seed, again and again, until it clears."""
+"""Injects seeded random faults into an S3 server until it is stopped."""
 
 import time
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""atoms/in/: what shells and tools really do to a file becomes atoms, each close with what it closed."""
+"""atoms/in/: files that shells and tools write become atoms, one per close."""
 from lib import *
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""space/: ordinary small files, the rules of segments, and the root file."""
+"""space/: auxiliary files, the rules for segments, and the root file."""
 from lib import *
 
 FILE_MAX = MIB

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Everything in space/ at once: small files, locks, fsyncs and publications, with signals into the waits."""
+"""Everything in space/ at once: auxiliary files, locks, fsyncs and publications, with signals into the waits."""
 import multiprocessing
 import threading
 

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Much goes through and little stays: the daemon's memory has a limit, whatever the size of the input.
+"""
+The daemon's memory is bounded, whatever the size of the input.
 
 STREAM_MB=N sets how much is streamed (768), ATOMS=N how many small atoms are made and listed (400,000).
 """

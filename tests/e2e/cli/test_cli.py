@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Every verb of the program, on a store that is not mounted and through the mount: results, exit codes, messages."""
+"""Every subcommand, on unmounted and mounted stores: results, exit codes and messages."""
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "fsck", "scrub", "backup", "restore",

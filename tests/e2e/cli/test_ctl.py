@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-""".ctl/: what the store says about itself and what it can be told."""
+""".ctl/: status files and control files."""
 from lib import *
 
 TEXTS = ["status", "stats.json", "metrics", "errors", "lost", "roots"]

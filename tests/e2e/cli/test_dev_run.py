@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""`./dev run` and `./dev cluster` in a checkout at ~/protofs, where `git clone` puts it: they hide nothing, and what they print
-works as printed.
+"""
+`./dev run`, `cluster` and `install` in a checkout at ~/protofs: no mount hides files, and the printed commands work.
 
-What it builds is not built again here: `cmake` does nothing, and the program of this build lies where it would put its own."""
+Nothing is built here: `cmake` is a stub, and the program under test stands in for the release build.
+"""
 import socket
 
 import s3_lib

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Every option of a mount does what it says, as -o and as a flag; what cannot be had is refused with a reason."""
+"""Every mount option works with -o and as a flag; unsupported ones are refused with a reason."""
 from lib import *
 
 

@@ -1,4 +1,4 @@
-"""A store and its mount that belong to a user who is not root: fusermount3 mounts it, as on anybody's desktop."""
+"""Stores and mounts of an unprivileged user, who mounts through fusermount3."""
 
 import ctypes
 import os

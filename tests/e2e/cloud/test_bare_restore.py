@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What was uploaded is not hostage: list, get and cat give every segment back, and a fresh store takes them in."""
+"""A bucket can be restored without protofs: list, get and cat rebuild every segment, and a new store imports them."""
 import bare_restore
 from lib import *
 from s3_lib import *

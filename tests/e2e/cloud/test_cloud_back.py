@@ -1,5 +1,8 @@
 #!/usr/bin/python3
-"""A store is mounted while the cloud that has the names of its files is away. Nothing looks deleted, and the mount goes on by itself."""
+"""
+Mounting while the remote that holds the metadata is unreachable: no file appears deleted, and the mount recovers by
+itself.
+"""
 import itertools
 import shutil
 

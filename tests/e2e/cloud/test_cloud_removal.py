@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What is removed here leaves the bucket, too: after bucket_keep, so that clones which still read it stay whole."""
+"""Removed segments are deleted from the bucket after bucket_keep, so that clones can read them until then."""
 import shutil
 
 from cloud_lib import *

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""A store whose cloud is S3: real servers, servers that fail, two owners on one bucket, a bucket that lies.
+"""
+Stores that upload to S3: real servers, failing servers, two owners of one bucket, and corrupt objects.
 
-What S3 does wrong must never be felt by those who write, never be taken for data by those who read, and be told to whoever asks.
+An S3 fault never affects local writes, is never returned as data, and shows in the status.
 """
 import select
 import socket

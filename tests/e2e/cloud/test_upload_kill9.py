@@ -1,6 +1,8 @@
 #!/usr/bin/python3
-"""The uploader dies by kill -9, again and again: nothing that was acknowledged is missing up there in the end, nothing is
-damaged, and nothing is there twice. The bucket is compared byte by byte with the segments by bare_restore.py."""
+"""
+Kills the uploader repeatedly. In the end the bucket holds all acknowledged data, intact and once; bare_restore.py
+compares it with the segments.
+"""
 from collections import Counter
 
 import bare_restore

@@ -1,5 +1,8 @@
 #!/usr/bin/python3
-"""Three members keep one store: followers show what the writer writes, and no acknowledged byte is lost with a member."""
+"""
+Three members replicate one store: followers show the leader's writes, and losing a member loses no acknowledged
+data.
+"""
 from cluster_lib import *
 from failing_disk import WRITE, FailingDisk
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A cluster with a cloud: whoever writes uploads, the next writer goes on in the same place, and the bucket outlives them all."""
+"""A cluster with a bucket: the leader uploads, its successor continues, and the bucket outlives all members."""
 import shutil
 
 from cloud_lib import *

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A database's process that outlives its member's time as the writer undoes nothing. SQLite has test_cluster_sqlite.py."""
+"""A database process that survives on a deposed leader undoes no commit. For SQLite, see test_cluster_sqlite.py."""
 import fcntl
 import mmap
 

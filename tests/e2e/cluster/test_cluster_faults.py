@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A cluster whose members are there, but not well: damaged copies, a slow link, a disk that hangs, clocks that jump, a short pause."""
+"""Degraded members: corrupt replicas, a slow link, a hung disk, clock jumps and a short pause."""
 import concurrent.futures
 import glob
 import ssl

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A writer that is unmounted, or that `protofs cluster promote` replaces, hands over everything, and no timeout is waited for."""
+"""Leadership transfer by unmounting or `protofs cluster promote` keeps all data, and waits for no election timeout."""
 from cluster_lib import *
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A writer stands still for a minute. That takes time and no processor, so it runs beside the other tests of clusters."""
+"""The leader is paused for a minute. This uses no CPU, so it runs in parallel with the other cluster tests."""
 import concurrent.futures
 
 from cluster_lib import *

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A member stays mounted when it becomes the writer or stops being it, and tells programs what they must not count on."""
+"""A member stays mounted across role changes, and fails the operations whose guarantees no longer hold."""
 import concurrent.futures
 import fcntl
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""SQLite keeps what it has committed when the writer of a cluster changes, and what it can read on the other members."""
+"""SQLite keeps its commits across a failover; also what it can read on followers."""
 from cluster_lib import *
 
 # journal_mode and synchronous. SQLite's default is DEFAULT, with which it does not sync the removal of its journal.

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What does not belong to a cluster that works: garbage, bad certificates, a member of another cluster, a number that is taken."""
+"""A cluster rejects garbage, bad certificates, members of other clusters and duplicate member ids."""
 from cluster_lib import *
 
 

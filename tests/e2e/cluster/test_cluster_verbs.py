@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""`protofs cluster`: what people type, what they are told, and what becomes of the words that invite. All members are here."""
+"""The subcommands of `protofs cluster`: arguments, messages and the life cycle of join tokens."""
 import pty
 import select
 import socket

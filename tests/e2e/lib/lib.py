@@ -1,4 +1,5 @@
-"""What the end-to-end tests share: stores, mounts, daemons, frames, pointers and assertions.
+"""
+What the end-to-end tests share: stores, mounts, daemons, frames, pointers and assertions.
 
 A test script looks like this:
 
@@ -19,7 +20,7 @@ Arguments name the tests to run (all by default); -l lists them. Every other kno
 
 Rules that this file keeps for all tests: nothing stays mounted, only processes that a test started are
 killed (by pid), a daemon whose output holds a sanitizer report or a broken invariant fails the test, and no
-test hangs: after TEST_TIMEOUT seconds the watchdog kills the daemons, which frees whoever waits for them.
+test hangs: after TEST_TIMEOUT seconds the watchdog kills the daemons, which unblocks their clients.
 """
 import atexit
 import contextlib

@@ -1,4 +1,5 @@
-"""An S3 server in memory that fails on demand, for what no real server does when asked.
+"""
+An S3 server in memory that fails on demand, for what no real server does when asked.
 
     with FaultServer() as server:
         server.make_bucket("bucket")
@@ -22,7 +23,7 @@ fault strikes, as with an answer that got lost. One fault a request, the oldest 
     stall     at, seconds        stops reading a request's body behind AT bytes, then resets
     cut       at, reset          of a body, AT bytes come, then the connection ends, or is reset
     drip      at, rate           from AT on, a body comes with RATE bytes a second
-    shorter   by                 BY bytes fewer, in the length too: nothing but the sums can tell
+    shorter   by                 BY bytes fewer, in the length too: only checksums detect it
     corrupt   at                 one bit of byte AT is another
     header    set, drop          headers of the answer replaced or dropped
     rival     data, headers      another writer's object is there just before this request

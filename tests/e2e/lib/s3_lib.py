@@ -1,4 +1,4 @@
-"""What tests against S3 share: servers that are started once, and the program's S3 client in a test's hands."""
+"""Fixtures for S3 tests: shared servers, and a driver for protofs's S3 client."""
 import atexit
 import contextlib
 import json

@@ -1,5 +1,5 @@
 /*
- * s3_probe: a block store in the hands of a script.
+ * s3_probe: a command-line driver for a block store.
  *
  *   s3_probe [--OPTION VALUE]... URL COMMAND [ARGUMENT]...      one call
  *   s3_probe [--OPTION VALUE]... URL -                          a command a line from standard input

@@ -1,12 +1,13 @@
-"""Real S3 servers on loopback, for tests and benchmarks: Debian's Ceph RADOS gateway and OpenStack Swift.
+"""
+Real S3 servers on loopback, for tests and benchmarks: Debian's Ceph RADOS gateway and OpenStack Swift.
 
     with s3_servers.Rgw() as server:
         client = server.client()                    # s3_wire.S3
         client.make_bucket("bucket")
         subprocess.run([...], env={**os.environ, **server.environment()})
 
-Ports are chosen free, data live in a directory that goes away, processes are children of this one and die with it.
-Nobody else is spoken to. Nothing here needs root, and nothing but Python's standard library.
+Ports are chosen free, data live in a temporary directory, processes are children of this one and die with it.
+No other host is contacted. Nothing here needs root, and nothing but Python's standard library.
 """
 import contextlib
 import ctypes

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""snap/: the files as they were, until somebody gives them up."""
+"""snap/: a snapshot preserves the files until it is removed."""
 import shutil
 
 from lib import *

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""A byte that flips anywhere in a store is detected and named, or harmless; wrong bytes are never read as right.
+"""
+A byte that flips anywhere in a store is detected and named, or harmless; wrong bytes are never read as right.
 
-FLIPS=N sets how many random places are tried beside the chosen ones (40).
+FLIPS=N sets how many random offsets are tried beside the chosen ones (40).
 """
 from lib import *
 

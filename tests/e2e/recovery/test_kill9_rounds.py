@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Rounds of kill -9 at random instants: every acknowledged byte is there after each of them.
+"""
+Rounds of kill -9 at random instants: every acknowledged byte is there after each of them.
 
 ROUNDS=N sets how many (500), half of them with small parts. The writers of a round, each a thread or a process of its own:
 
@@ -8,7 +9,7 @@ ROUNDS=N sets how many (500), half of them with small parts. The writers of a ro
     in       writes atoms/in/<name>, fsync, reads the link
     put      `protofs put MNT`, every eighth round
 
-What they were told is durable is noted in this process, outside. After the remount the segments must begin with
+This process records their acknowledgements. After the remount the segments must begin with
 what was acknowledged and hold nothing that was not sent; links' atoms and roots must be as they were.
 """
 from lib import *

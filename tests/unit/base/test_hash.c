@@ -1,4 +1,4 @@
-/* XXH3: known sums, the text that xxh128sum prints, and streams that equal one call. */
+/* XXH3: known checksums, the text that xxh128sum prints, and streams that equal one call. */
 #include <check.h>
 #include <errno.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* Errors carry their reason, cut to fit, and nobody has to take it. */
+/* An error carries its message, truncated to fit; the caller may ignore it. */
 #include <check.h>
 #include <errno.h>
 #include <string.h>

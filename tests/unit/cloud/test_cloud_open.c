@@ -1,4 +1,4 @@
-/* URLs of clouds: what they open, and what is said of those that are none. */
+/* Remote URLs: the backend that each opens, and the errors for invalid ones. */
 #include <check.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* Connections between members in one process: frames in memory, with room for as much as a socket has. */
+/* In-memory connections between members in one process, with the buffer capacity of a socket. */
 #ifndef PROTOFS_TESTS_UNIT_CLUSTER_MEMORY_NET_H
 #define PROTOFS_TESTS_UNIT_CLUSTER_MEMORY_NET_H
 

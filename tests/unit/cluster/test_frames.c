@@ -1,4 +1,4 @@
-/* The first message between two members: who is talked to, and what the others are told. */
+/* The handshake between two members: which peers are accepted, and the errors for the others. */
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>

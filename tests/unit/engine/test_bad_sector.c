@@ -1,6 +1,6 @@
 /*
- * A disk that cannot read one block any more, of each structure in turn: the store opens, what can be read is read, and a repair
- * mends it. A block that fails once costs nothing.
+ * A bad sector in each structure in turn: the store opens, the rest stays readable, and a repair fixes it. A transient
+ * read error loses nothing.
  */
 #include <check.h>
 #include <errno.h>

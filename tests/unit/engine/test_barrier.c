@@ -1,4 +1,4 @@
-/* What waits for a keeper, in which order, and what never does; listeners; the fence. */
+/* Which operations wait for the durability barrier, and in which order; listeners; fencing. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>

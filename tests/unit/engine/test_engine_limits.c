@@ -1,4 +1,4 @@
-/* More of everything than the engine keeps at hand. */
+/* Workloads that exceed each of the engine's in-memory limits. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>

@@ -1,4 +1,4 @@
-/* Starts from what should not be there, or is not there: damage is told, and nothing of it is made worse. */
+/* Recovery with unexpected or missing files: corruption is reported, and never made worse. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

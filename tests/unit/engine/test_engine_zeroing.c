@@ -1,4 +1,4 @@
-/* What is written ahead of commits must never meet a commit, nor the end of its part. */
+/* Zero-filling ahead of commits never overlaps a commit or passes the end of its part. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>

@@ -1,4 +1,4 @@
-/* Parts that were given up: their bytes come back verified, and nothing else misses them. */
+/* Evicted parts are read back and verified, and eviction affects nothing else. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>

@@ -1,6 +1,6 @@
 /*
- * A disk that has no room for what it had promised to take: copy on write, thin volumes, network filesystems. Whoever waits is told
- * -ENOSPC, nothing that was acknowledged is lost, and when there is room again the same engine goes on.
+ * ENOSPC in preallocated space, as on copy-on-write, thin or network storage. Waiting threads get -ENOSPC, no
+ * acknowledged data is lost, and the engine resumes when space is free.
  */
 #include <check.h>
 #include <errno.h>

@@ -1,6 +1,6 @@
 /*
- * Who asks for a seal while the background's own attempt is under way, and fails: what he is told is true. The disk holds that
- * attempt back until he is there.
+ * A caller requests a seal while a background attempt is failing, and must get an accurate result. The disk blocks that
+ * attempt until the caller waits.
  */
 #include <check.h>
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* The engine's segments as the uploader is told of them, and as a follower gets them. */
+/* The engine's segments as the uploader sees them, and as a follower receives them. */
 #include <check.h>
 #include <errno.h>
 #include <stdatomic.h>

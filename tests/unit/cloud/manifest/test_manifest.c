@@ -1,3 +1,4 @@
+/* Encoding and parsing of manifests. */
 #include "cloud/manifest/manifest.h"
 
 #include <check.h>

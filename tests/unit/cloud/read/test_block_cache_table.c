@@ -1,4 +1,4 @@
-/* What goes first: a scan must not push out what is wanted again and again. */
+/* Eviction order: a scan must not evict frequently used blocks. */
 #include <check.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The uploader's journal as a witness, and segments that are shorter here than there. */
+/* The upload journal as evidence of local loss: segments that are shorter on disk than in the bucket. */
 #include <unistd.h>
 
 #include "tests/unit/cloud/upload/upload_driver.h"

@@ -1,4 +1,4 @@
-/* What uploading costs, on a clock that is a number; and what the plan does when things go wrong. */
+/* The upload plan in virtual time: its cost and its error handling. */
 #include "tests/lib/fault_alloc.h"
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"

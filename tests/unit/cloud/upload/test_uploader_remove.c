@@ -1,7 +1,7 @@
 /*
- * Segments that are removed, by seed. Heads need segments, as those of the tree do: what no Head needs any more is removed, and
- * its objects follow. Whoever begins from any manifest that is younger than KEEP_MS finds all its objects, and in them a Head that
- * is whole, and never an older one than before. In the end nothing is left but what is needed.
+ * Seeded simulation of segment removal. As in the tree, log headers reference segments, and unreferenced segments and
+ * their objects are deleted. A clone of any manifest younger than KEEP_MS finds all its objects and a complete log
+ * header, never an older one than before. In the end only live objects remain.
  */
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"

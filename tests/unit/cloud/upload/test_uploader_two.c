@@ -1,8 +1,7 @@
 /*
- * Two writers of one place, by seed: a copied store directory, a clone that takes over, a stranger.
- * Requests fail, take effect without an answer, or much later; writers are killed and start again.
- * Nothing is overwritten, the manifests are one chain, every restore point on the way is whole, and
- * in the end one of the two has stopped.
+ * Seeded simulation of two uploaders on one remote: a copied store, a clone that takes over, or an unrelated store.
+ * Requests fail, lose their reply or take effect late, and uploaders restart. Nothing is overwritten, the manifests
+ * form one chain, every restore point is complete, and one uploader ends up fenced.
  */
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"

@@ -1,4 +1,4 @@
-/* Requests of people to running members, over TLS on loopback. What stands behind the members is a list in this file. */
+/* Operator requests to running members, over TLS on loopback, against a stub membership. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <pthread.h>

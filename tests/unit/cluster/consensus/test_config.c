@@ -1,4 +1,4 @@
-/* The codec of the list of members: every prefix, every wrong byte that must not pass. */
+/* The codec of the membership configuration: every truncation and every invalid byte. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /*
- * The rules of the cluster, in virtual time. A program writes on whoever is the writer, and remembers what it was told to be safe.
- * Whatever fails: every later writer has that, and in the end all members have the same.
+ * The consensus protocol in virtual time. A client writes on the current leader and records acknowledgements. Whatever
+ * fails, every later leader has that data, and all members converge.
  *
  * SIM_SEED=n runs one seed.
  */

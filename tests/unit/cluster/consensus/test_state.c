@@ -1,4 +1,4 @@
-/* What a member remembers of elections: it comes back whole, or it is known to be damaged. */
+/* A member's persistent election state is read back intact, or detected as corrupt. */
 #include <check.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* The simulated disk: what was flushed survives every crash, what was not sometimes does not, and faults come when told. */
+/* The simulated disk: flushed data survives every crash, unflushed data may not, and faults occur on demand. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

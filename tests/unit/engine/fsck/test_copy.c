@@ -1,6 +1,6 @@
 /*
- * What a disk has lost of a segment comes back from a copy, whatever it is; where a repair is cut short, the next one finishes it.
- * Nothing is given up while somebody who may have it cannot be asked.
+ * Lost segment data is restored from any copy, and an interrupted repair resumes. Nothing is discarded while a source
+ * that may hold it is unreachable.
  */
 #include <check.h>
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* The check of a store: what an open would refuse is told, what a crash leaves is counted. */
+/* fsck reports what would prevent an open, and counts the leftovers of a crash. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

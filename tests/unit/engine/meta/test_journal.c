@@ -1,4 +1,4 @@
-/* The uploader's journal: what was acknowledged is there, what was torn is not, and damage is told. */
+/* The upload journal keeps acknowledged records, drops torn ones, and reports corruption. */
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>

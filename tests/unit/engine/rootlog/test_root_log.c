@@ -1,4 +1,4 @@
-/* The root log: dense, chained, cut only where nobody was told, and readable while it grows. */
+/* The root log is dense and chained, loses only unacknowledged records, and is readable while it grows. */
 #include "engine/rootlog/root_log.h"
 
 #include <check.h>

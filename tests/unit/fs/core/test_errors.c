@@ -1,4 +1,4 @@
-/* The last errors: which are kept, which are counted, and which the log hears of. */
+/* The list of recent errors: which are kept, counted and logged. */
 #include "fs/core/errors.h"
 
 #include <check.h>

@@ -1,4 +1,4 @@
-/* The small files of stores that an earlier version has written become files of the tree, whole or not at all. */
+/* The auxiliary files of an earlier version's store are imported into the tree atomically. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

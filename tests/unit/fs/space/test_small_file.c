@@ -1,4 +1,4 @@
-/* Changes of small files: what is encoded is decoded; anything else is damage. */
+/* Auxiliary-file records round-trip, and any other input is rejected as corrupt. */
 #include <check.h>
 #include <errno.h>
 #include <stdlib.h>
