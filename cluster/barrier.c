@@ -85,13 +85,12 @@ static int deposed(const struct cluster *cluster, struct reterr *err)
 	if (!leader)
 		return reterr_set(
 			err, -EROFS,
-			"this member is not the writer of its cluster any more, so this data may be lost. "
-			"The others are electing a new writer");
-	return reterr_set(
-		err, -EROFS,
-		"this member is not the writer of its cluster any more, so this data may be lost. "
-		"The writer is member %u, %s",
-		leader->node, leader->address);
+			"this member is no longer the leader of its cluster, so this data may "
+			"be lost. The others are electing a new leader");
+	return reterr_set(err, -EROFS,
+			  "this member is no longer the leader of its cluster, so this data may "
+			  "be lost. The leader is member %u, %s",
+			  leader->node, leader->address);
 }
 
 /* The result of a finished wait: 0 if the data is committed. */
@@ -101,7 +100,9 @@ static int outcome(struct cluster *cluster, struct waiter *waiter, struct reterr
 		return reterr_set(err, -ECANCELED, "the store is being closed");
 	if (!writes(cluster) || cluster->core.state.term != waiter->term)
 		return deposed(cluster, err);
-	return is_committed(cluster, waiter) ? 0 : reterr_set(err, -EINTR, "the caller is gone");
+	return is_committed(cluster, waiter)
+		       ? 0
+		       : reterr_set(err, -EINTR, "the caller was interrupted");
 }
 
 static void leave(struct cluster *cluster, struct waiter *waiter)

@@ -76,8 +76,8 @@ void watchdog_check(struct cluster *cluster)
 		return;
 	core_step_down(&cluster->core);
 	(void)reterr_set(&err, -ETIMEDOUT,
-			 "the disk of this member has not answered for %d seconds, so the others "
-			 "elect another writer. Look at the disk",
+			 "the disk of this member has not answered for %d seconds, so the "
+			 "others elect another leader. Check the disk",
 			 HANGS_MS / 1000);
 	cluster_report(cluster, &err);
 }

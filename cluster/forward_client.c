@@ -47,8 +47,8 @@ static int check_wanted(const struct forwarding *a)
 static int leader_lost(const struct forwarding *a)
 {
 	return reterr_set(a->err, -EIO,
-			  "the writer of the cluster, member %u, was lost before it had answered: "
-			  "what it was asked may be done or not",
+			  "the leader of the cluster, member %u, was lost before it replied: "
+			  "the outcome of the request is unknown",
 			  a->leader.node);
 }
 
@@ -75,8 +75,8 @@ static int find_leader(struct forwarding *a, uint64_t until_ms)
 		if (clock_now_ms() >= until_ms)
 			return reterr_set(
 				a->err, -EROFS,
-				"this member hears from no writer of its cluster, or still copies "
-				"what it lacks: `protofs cluster status` says more");
+				"this member has no contact with a leader of its cluster, or is still catching up: "
+				"`protofs cluster status` says more");
 		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
 	}
 	a->leader = *leader;
@@ -107,10 +107,9 @@ static int wait_for_copy(const struct forwarding *a, const struct request *reque
 	while ((r = check_wanted(a)) == 0 && !has_copy(a->cluster, request, answer)) {
 		r = check_still(a);
 		if (r == 0 && clock_now_ms() >= until_ms)
-			r = reterr_set(
-				a->err, -EIO,
-				"the writer has done what it was asked, but this member gets no "
-				"copy of it: is its disk full?");
+			r = reterr_set(a->err, -EIO,
+				       "the leader has executed the request, but the result is not "
+				       "replicated to this member: is its disk full?");
 		if (r < 0)
 			break;
 		wait_until(&a->cluster->replicated, &a->cluster->lock, clock_now_ms() + POLL_MS);
@@ -237,7 +236,7 @@ int cluster_forward(struct cluster *cluster, const struct request *request,
 	if (r == -EREMCHG)
 		return reterr_set(
 			err, -EROFS,
-			"this member cannot reach the writer of its cluster, member %u at %s",
+			"this member cannot reach the leader of its cluster, member %u at %s",
 			a.leader.node, a.leader.address);
 	*ret_seq = answer.published;
 	if (r == 0 && answer.result.text[0] != '\0')

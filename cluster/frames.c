@@ -26,9 +26,7 @@ int frame_receive(struct link *link, unsigned timeout_ms, struct buf *bytes, str
 	if (r < 0)
 		return r;
 	r = message_read(type, buf_slice(bytes), ret);
-	return r < 0 ? reterr_set(err, r, "member %u has sent something that is no message",
-				  link->peer)
-		     : 0;
+	return r < 0 ? reterr_set(err, r, "member %u has sent a malformed message", link->peer) : 0;
 }
 
 /* The tail of HELLO: the hash of the cloud URL, if there is one. */
@@ -51,11 +49,11 @@ static void compare_clouds(struct cluster *cluster, const struct link *link, str
 	if (ours.size == theirs.size &&
 	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0))
 		return;
-	(void)reterr_set(
-		&why, -EINVAL,
-		"member %u and this one do not name the same cloud, so the upload stops when "
-		"another one writes: give all members the same `cloud =` in cloud.conf",
-		link->peer);
+	(void)reterr_set(&why, -EINVAL,
+			 "member %u and this one do not name the same cloud, so the upload "
+			 "stops after a failover: give all members the same `cloud =` in "
+			 "cloud.conf",
+			 link->peer);
 	cluster_report(cluster, &why);
 }
 

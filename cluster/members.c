@@ -85,10 +85,11 @@ int cluster_check_leader(const struct cluster *cluster, struct reterr *err)
 	if (core->phase == CORE_LEADER)
 		return 0;
 	if (!leader)
-		return reterr_set(err, -EAGAIN,
-				  "the cluster has no writer now, and only the writer can do that. "
-				  "Try again when `protofs cluster status` shows one");
-	return reterr_set(err, -EREMCHG, "only the writer can do that. It is member %u, %s",
+		return reterr_set(
+			err, -EAGAIN,
+			"the cluster has no leader now, and only the leader can do that. Try "
+			"again when `protofs cluster status` shows one");
+	return reterr_set(err, -EREMCHG, "only the leader can do that. It is member %u, %s",
 			  leader->node, leader->address);
 }
 
@@ -106,8 +107,8 @@ static int wait_committed(struct cluster *cluster, struct reterr *err)
 		if (clock_now_ms() >= until_ms || cluster->closing)
 			return reterr_set(
 				err, -EAGAIN,
-				"the newest list of members has not reached a majority of them yet. "
-				"`protofs cluster status` shows who is missing");
+				"the last membership change has not reached a majority yet. `protofs "
+				"cluster status` shows who is missing");
 		wait_until(&cluster->progress, &cluster->lock, until_ms);
 		r = cluster_check_leader(cluster, err);
 	}
@@ -120,17 +121,16 @@ static int change(struct cluster *cluster, const struct cluster_config *next, st
 	int r = core_set_config(&cluster->core, next);
 
 	if (r < 0)
-		return reterr_set(err, r, "the new list of members cannot be saved: %s",
+		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
 				  strerror(-r));
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		(void)pthread_cond_signal(&cluster->clients[i].wake);
 	uint64_t term = cluster->core.state.term;
 	r = wait_committed(cluster, err);
 	if (r == 0 && cluster->core.state.term != term)
-		r = reterr_set(
-			err, -EAGAIN,
-			"there was an election meanwhile. See in `protofs cluster status` whether the list "
-			"has changed");
+		r = reterr_set(err, -EAGAIN,
+			       "there was an election meanwhile. See in `protofs cluster status` "
+			       "whether the membership has changed");
 	return r;
 }
 
@@ -193,7 +193,7 @@ static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *
 	if (node == cluster->core.node)
 		return reterr_set(
 			err, -EBUSY,
-			"member %u is the writer. First make another member the writer, with "
+			"member %u is the leader. First make another member the leader, with "
 			"`protofs cluster promote`",
 			node);
 	for (config.count--; at < config.count; at++)

@@ -27,12 +27,12 @@ static void pause_briefly(struct cluster *cluster)
 static const char *obstacle(const struct core *core, const struct peer *peer, uint64_t since_ms)
 {
 	if (!core_peer_is_live(core, peer) || peer->heard_ms < since_ms)
-		return "the writer does not reach it. Mount its store";
+		return "the leader does not reach it. Mount its store";
 	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
 		return "its version of protofs is too old for that. Upgrade it";
 	if (peer->config_acked == 0 || !core_is_voter(core, peer->node))
-		return "it still copies. Wait until `protofs cluster status` says that it has everything";
-	return core_has_majority(core) ? NULL : "a majority of the members is away";
+		return "it is still catching up. Wait for it with `protofs cluster wait`";
+	return core_has_majority(core) ? NULL : "a majority of the members is unreachable";
 }
 
 /* ---- Draining -------------------------------------------------------------------------------- */
@@ -121,7 +121,8 @@ static int await_leader(struct cluster *cluster, uint64_t until_ms, struct reter
 		if (cluster->closing || clock_now_ms() >= until_ms)
 			return reterr_set(
 				err, -EAGAIN,
-				"the change of the writer has not ended yet. `protofs cluster status` shows how it goes on");
+				"the leadership transfer has not finished yet. `protofs cluster "
+				"status` shows its progress");
 		pause_briefly(cluster);
 	}
 	return cluster_check_leader(cluster, err);
@@ -144,9 +145,9 @@ static int await_ready(struct cluster *cluster, uint32_t node, struct reterr *er
 		if (!why && has_leader(cluster))
 			return 0;
 		if (clock_now_ms() >= began_ms + ANSWER_MS || cluster->closing)
-			return reterr_set(err, -EAGAIN, "member %u cannot be the writer now: %s",
+			return reterr_set(err, -EAGAIN, "member %u cannot be the leader now: %s",
 					  node,
-					  why ? why : "another change of the writer is under way");
+					  why ? why : "another leadership transfer is in progress");
 		pause_briefly(cluster);
 	}
 }
@@ -168,10 +169,10 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	r = await_leader(cluster, until_ms, err);
 	if (r < 0)
 		return r;
-	return reterr_set(
-		err, -EAGAIN,
-		"member %u has not got everything within %d seconds, so member %u stays the writer",
-		node, DRAIN_MS / 1000, core->node);
+	return reterr_set(err, -EAGAIN,
+			  "member %u has not caught up within %d seconds, so member %u stays "
+			  "the leader",
+			  node, DRAIN_MS / 1000, core->node);
 }
 
 int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)

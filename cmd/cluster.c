@@ -62,17 +62,17 @@ static void print_token(const char *token_text)
 static int cluster_invite(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		{"for", 'f', "TIME", 0, "How long the word is good (default 1h)", 0},
+		{"for", 'f', "TIME", 0, "How long the token is valid (default 1h)", 0},
 		{0},
 	};
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse_invite,
 		.args_doc = "WHERE",
-		.doc = "Print a word with which one machine can join the cluster of WHERE, and what to "
-		       "type there.\v"
-		       "The first line is the word; with -q it is the only one. Whoever has it can join, "
-		       "once, so do not let others see it.",
+		.doc = "Print a single-use join token with which one machine can join the "
+		       "cluster of WHERE, and what to type there.\vThe first line is the "
+		       "token; with -q it is the only one. Keep it secret: it grants access "
+		       "to all data.",
 	};
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct invite_args subcommand = {.valid_ms = 3600 * 1000};
@@ -132,9 +132,9 @@ static int cluster_remove_member(int argc, char **argv)
 	static const struct argp argp = {
 		.parser = parse_member,
 		.args_doc = "WHERE MEMBER",
-		.doc = "Remove the member with the number MEMBER from the cluster of WHERE, for good. "
-		       "`protofs cluster status` shows the numbers.\v"
-		       "Its store stays as it is, and can join no cluster again: delete it.",
+		.doc = "Remove the member with the number MEMBER from the cluster of WHERE, "
+		       "permanently. `protofs cluster status` shows the numbers.\vIts store "
+		       "stays as it is, and can join no cluster again: delete it.",
 	};
 	struct member_args subcommand = {.required = 2};
 	struct reterr err = {0};
@@ -152,11 +152,12 @@ static int cluster_promote_member(int argc, char **argv)
 	static const struct argp argp = {
 		.parser = parse_member,
 		.args_doc = "WHERE [MEMBER]",
-		.doc = "Make the member WHERE the writer of its cluster, or the one with the number MEMBER.\v"
-		       "The present writer stops, gives it everything, also what nobody has synced, and "
-		       "stays mounted as a follower. Files that are open there cannot be written any more, so "
-		       "first stop the programs that write. The command returns when the new writer takes "
-		       "changes.",
+		.doc = "Make the member WHERE the leader of its cluster, or the one with the "
+		       "number MEMBER.\vThe current leader stops writing, replicates all "
+		       "data, including unsynced writes, and stays mounted as a follower. "
+		       "Files that are open there cannot be written any more, so first stop "
+		       "the programs that write. The command returns when the new leader "
+		       "accepts writes.",
 	};
 	struct member_args subcommand = {.required = 1};
 	struct reterr err = {0};
@@ -166,11 +167,12 @@ static int cluster_promote_member(int argc, char **argv)
 	if (r == -EPIPE)
 		(void)reterr_set(
 			&err, r,
-			"this member or the writer has hung up: it has ended, or its version of protofs is too old "
-			"for this. `protofs cluster status` shows who writes");
+			"this member or the leader closed the connection: it has exited, or "
+			"its version of protofs is too old for this. `protofs cluster status` "
+			"shows the leader");
 	if (r == 0 && log_shows(LOG_LEVEL_WARNING))
 		(void)printf("member %" PRIu32 " is the writer\n", subcommand.node);
-	return cluster_exit_code("choose the writer in the cluster of", subcommand.slots[0], r,
+	return cluster_exit_code("transfer leadership in the cluster of", subcommand.slots[0], r,
 				 &err);
 }
 
@@ -213,13 +215,15 @@ int subcommand_cluster(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.parser = parse_cluster,
-		.args_doc =
-			"create STORE\ninvite WHERE\njoin STORE WORD\nwait WHERE\nstatus WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE WORD",
-		.doc = "Keep one store on several machines. `protofs cluster ACTION --help` says more of "
-		       "each action.\v"
-		       "create makes STORE the first member of a new cluster; invite prints a word with "
-		       "which another machine can join; wait returns when that one has copied everything; status shows the members; promote makes one of them the writer; remove takes one "
-		       "away; renew gives one a new certificate.",
+		.args_doc = "create STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
+			    "WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE "
+			    "TOKEN",
+		.doc = "Replicate a store across several machines. `protofs cluster ACTION "
+		       "--help` says more of each action.\vcreate makes STORE the first "
+		       "member of a new cluster; invite prints a join token for another "
+		       "machine; wait returns when a member has caught up; status shows the "
+		       "members; promote makes one of them the leader; remove removes one; "
+		       "renew gives one a new certificate.",
 	};
 	char name[64];
 

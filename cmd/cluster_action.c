@@ -26,7 +26,7 @@ int cluster_take_token(char token_text[static CLUSTER_TOKEN_SIZE], struct join_t
 	if (strcmp(token_text, "-") == 0) {
 		do {
 			if (!fgets(token_text, CLUSTER_TOKEN_SIZE, stdin))
-				return reterr_set(err, -EINVAL, "standard input has no word");
+				return reterr_set(err, -EINVAL, "standard input has no join token");
 		} while (token_text[strspn(token_text, BLANKS)] == '\0');
 	}
 	token_text += strspn(token_text, BLANKS);
@@ -40,15 +40,14 @@ int cluster_member_of(const char *where, struct identity *ret, struct reterr *er
 
 	int r = target_store(where, &store, err);
 	if (r == -EINVAL)
-		return reterr_set(err, r, "a mem: store can be no member of a cluster");
+		return reterr_set(err, r, "a mem: store cannot be a member of a cluster");
 	if (r < 0)
 		return r;
 	r = identity_read(store, ret, err);
 	if (r == -ENOENT)
-		(void)reterr_set(
-			err, r,
-			"it is no member of a cluster: `protofs cluster create` founds one, "
-			"`protofs cluster join` joins one");
+		(void)reterr_set(err, r,
+				 "it is not a member of a cluster: `protofs cluster create` founds "
+				 "one, `protofs cluster join` joins one");
 	free(store);
 	return r;
 }

@@ -44,12 +44,11 @@ struct joining {
 	 'l',                                                                                      \
 	 "HOST:PORT",                                                                              \
 	 0,                                                                                        \
-	 "Where it waits for the other members (default: a free port of 127.0.0.1, for members "   \
+	 "Address to listen on (default: a free port of 127.0.0.1, for members "                   \
 	 "on this machine)",                                                                       \
 	 0},                                                                                       \
 	{                                                                                          \
-		"address", 'a', "HOST:PORT", 0, "Where they reach it, if that is another address", \
-			0                                                                          \
+		"address", 'a', "HOST:PORT", 0, "Address to advertise, if it differs", 0           \
 	}
 
 static error_t parse_option(int key, char *arg, struct joining *joining)
@@ -176,8 +175,8 @@ static int found(struct joining *joining, const struct store *store, struct rete
 			       ? r
 			       : reterr_set(
 					 err, r,
-					 "it is a member of a cluster already. If the other members "
-					 "are lost for good, --leave lets it found a new one");
+					 "it is a member of a cluster already. If the other members are "
+					 "permanently lost, --leave lets it found a new one");
 	}
 	int r = engine_check_writable(store->engine, err);
 	if (r == 0)
@@ -236,8 +235,8 @@ int cluster_create(int argc, char **argv)
 		ADDRESS_OPTIONS,
 		LAYOUT_OPTION,
 		{"leave", OPTION_LEAVE, NULL, 0,
-		 "STORE is a member of another cluster, whose other members are lost for good: go on "
-		 "with what it has",
+		 "STORE is a member of another cluster, whose other members are "
+		 "permanently lost: continue with its data",
 		 0},
 		{0},
 	};
@@ -259,7 +258,7 @@ int cluster_create(int argc, char **argv)
 	joining.directory = target_store(joining.slots[0], &store, NULL) == 0 ? store
 									      : joining.slots[0];
 	int r = store_is_memory(joining.directory)
-			? reterr_set(&err, -EINVAL, "a mem: store can be no member")
+			? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
 			: membership_set_addresses(joining.listen, joining.address,
 						   &joining.membership.identity, &err);
 	if (r == 0) /* with --leave, a mistyped path must not create an empty store */
@@ -346,10 +345,10 @@ static int mount_member(const struct joining *joining, struct reterr *err)
 	free(program);
 	if (r == 0)
 		return 0;
-	return reterr_set(
-		err, r,
-		"it has joined, but is not mounted: %s. Mount it with `protofs mount`; `protofs cluster wait` then shows how it copies",
-		r == -EIO ? "see above" : strerror(-r));
+	return reterr_set(err, r,
+			  "it has joined, but is not mounted: %s. Mount it with `protofs "
+			  "mount`; `protofs cluster wait` then shows its progress",
+			  r == -EIO ? "see above" : strerror(-r));
 }
 
 static int join(struct joining *joining, struct reterr *err)
@@ -391,18 +390,20 @@ int cluster_join(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
 		ADDRESS_OPTIONS,
-		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has everything",
+		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
 		 0},
 		{0},
 	};
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse_join,
-		.args_doc = "STORE WORD",
-		.doc = "Make an empty store STORE that is a member of the cluster that has invited. WORD "
-		       "is what `protofs cluster invite` has printed; '-' reads it from standard input, "
-		       "so that the shell does not remember it.\v"
-		       "When it is mounted, it copies everything. Then it votes. With --mount, a terminal shows a progress bar, and the member goes on copying if you end the command.",
+		.args_doc = "STORE TOKEN",
+		.doc = "Make an empty store STORE and add it to a cluster. TOKEN is the join "
+		       "token that `protofs cluster invite` has printed; '-' reads it from "
+		       "standard input, so that the shell does not remember it.\vOnce "
+		       "mounted, it catches up as a learner and then becomes a voter. With "
+		       "--mount, a terminal shows a progress bar, and the member keeps "
+		       "catching up if you interrupt the command.",
 	};
 	struct joining joining = {0};
 	struct reterr err = {0};
@@ -420,9 +421,9 @@ int cluster_join(int argc, char **argv)
 		return cluster_exit_code("join a cluster with", joining.slots[0], r, &err);
 	r = mount_member(&joining, &err);
 	if (r == 0 && isatty(STDERR_FILENO))
-		log_warning(
-			"it copies now, and goes on after ^C. `protofs cluster wait %s` shows the bar again",
-			joining.mountpoint);
+		log_warning("it is catching up, and continues after ^C. `protofs cluster wait %s` "
+			    "shows the bar again",
+			    joining.mountpoint);
 	if (r == 0)
 		r = cluster_await(joining.slots[0], UINT64_MAX, &err);
 	return cluster_exit_code("finish the join of", joining.slots[0], r, &err);

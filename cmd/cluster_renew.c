@@ -32,8 +32,9 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 	}
 	if (key == ARGP_KEY_END && renewal->slots[0] &&
 	    renewal->new_ca == (renewal->slots[1] != NULL))
-		argp_error(state,
-			   "the first member takes --new-authority, and each of the others a WORD");
+		argp_error(
+			state,
+			"the first member takes --new-authority, and each of the others a TOKEN");
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		cluster_hide_token(arg, renewal->token_text);
 	return args_positional(state, key, arg, renewal->slots, key == ARGP_KEY_END ? 1 : 2);
@@ -54,17 +55,19 @@ static int check_others(const struct identity *identity, struct reterr *err)
 				err, -EAGAIN,
 				survey.reach[i] == REACH_FOREIGN
 					? "member %" PRIu32
-					  " has a new authority already: renew this one with a word from there"
+					  " has a new CA already: renew this one with a join token from there"
 					: "member %" PRIu32
-					  " is away, so the others might lose their majority. Mount this one again, and mount or "
-					  "remove that one first. Or unmount all members",
+					  " is unreachable, so the others might lose their majority. Mount this "
+					  "one again, and mount or remove that one first. Or unmount all "
+					  "members",
 				node);
 	}
 	int r = state_read(identity->directory, &state, err);
 	if (r == 0 && state.config.number < survey.status.config_number)
 		return reterr_set(
 			err, -EAGAIN,
-			"the list of members has changed since it was mounted: mount it until it has everything");
+			"the membership has changed since it was last mounted: mount it until "
+			"it is in sync");
 	return r;
 }
 
@@ -132,19 +135,22 @@ int cluster_renew(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
 		{"new-authority", OPTION_NEW_CA, NULL, 0,
-		 "Make a new authority, instead of asking another member. Give this to one member only",
+		 "Create a new CA, instead of asking another member. Give this to one "
+		 "member only",
 		 0},
 		{0},
 	};
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse_renew,
-		.args_doc = "STORE --new-authority\nSTORE WORD",
-		.doc = "Give the member STORE, which must not be mounted, a new key and certificate. It keeps its data.\v"
-		       "To make all old certificates and keys worthless, renew one member with --new-authority, and mount it. "
-		       "Then renew each of the others with a WORD that `protofs cluster invite` has printed there; '-' reads it "
-		       "from standard input. Of three members, renew the writer second, and of five third: the cluster then lacks a "
-		       "majority only for that moment.",
+		.args_doc = "STORE --new-authority\nSTORE TOKEN",
+		.doc = "Give the member STORE, which must not be mounted, a new key and "
+		       "certificate. It keeps its data.\vTo invalidate all old certificates "
+		       "and keys, renew one member with --new-authority, and mount it. Then "
+		       "renew each of the others with a TOKEN that `protofs cluster invite` "
+		       "has printed there; '-' reads it from standard input. Of three "
+		       "members, renew the leader second, and of five third: the cluster "
+		       "then lacks a majority only for that moment.",
 	};
 	struct renewal renewal = {0};
 	struct reterr err = {0};

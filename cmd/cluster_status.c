@@ -253,8 +253,8 @@ int cluster_show_status(int argc, char **argv)
 		.options = options,
 		.parser = parse_status,
 		.args_doc = "WHERE",
-		.doc = "Show the members of the cluster of WHERE: who writes, who lags by how much, "
-		       "which version each one runs, and what to do if something is wrong.",
+		.doc = "Show the members of the cluster of WHERE: the leader, each member's "
+		       "replication lag and version, and what to do if something is wrong.",
 	};
 	struct status_args subcommand = {0};
 	struct reterr err = {0};

@@ -15,9 +15,9 @@ enum { POLL_MS = 200, SILENT_MS = 5000 };
 enum stage { STAGE_NO_LEADER, STAGE_UNREACHED, STAGE_CATCHING_UP, STAGE_DONE };
 
 static const char *const stage_texts[] = {
-	[STAGE_NO_LEADER] = "its cluster has no writer that answers",
-	[STAGE_UNREACHED] = "the writer does not reach it: check its address, and the firewall",
-	[STAGE_CATCHING_UP] = "it still copies",
+	[STAGE_NO_LEADER] = "its cluster has no leader that answers",
+	[STAGE_UNREACHED] = "the leader does not reach it: check its address, and the firewall",
+	[STAGE_CATCHING_UP] = "it is still catching up",
 };
 
 struct catch_up {
@@ -63,7 +63,8 @@ static void show(struct catch_up *catch_up, enum stage stage, uint64_t behind)
 	} else if (stage != STAGE_DONE && !catch_up->notified &&
 		   clock_now_ms() - catch_up->since_ms >= SILENT_MS) {
 		catch_up->notified = true;
-		log_warning("the member copies nothing, as %s. `protofs cluster status` says more",
+		log_warning("the member is not replicating, because %s. `protofs cluster status` "
+			    "says more",
 			    stage_texts[stage]);
 	}
 }
@@ -76,7 +77,7 @@ static int look(const struct identity *identity, struct catch_up *catch_up, stru
 	int r = survey_make(identity, &survey, err);
 	if (r == -ECONNREFUSED || (r == 0 && !survey.mounted))
 		return reterr_set(err, -ENOTCONN,
-				  "its store is not mounted, so it copies nothing: mount it");
+				  "its store is not mounted, so it does not replicate: mount it");
 	if (r < 0)
 		return r;
 	const enum stage stage = stage_of(&survey, identity->node, &behind);
@@ -96,7 +97,7 @@ int cluster_await(const char *where, uint64_t timeout_ms, struct reterr *err)
 	progress_begin("copying", 0);
 	while ((r = look(&identity, &catch_up, err)) == 0 && catch_up.stage != STAGE_DONE) {
 		if (clock_now_ms() - began_ms >= timeout_ms) {
-			r = reterr_set(err, -ETIMEDOUT, "the time is over, and %s",
+			r = reterr_set(err, -ETIMEDOUT, "timed out: %s",
 				       stage_texts[catch_up.stage]);
 			break;
 		}
@@ -135,8 +136,9 @@ int cluster_wait(int argc, char **argv)
 		.options = options,
 		.parser = parse_wait,
 		.args_doc = "WHERE",
-		.doc = "Wait until the member WHERE, which is mounted, has everything and votes.\v"
-		       "A terminal shows a progress bar. The member goes on copying if you end this command.",
+		.doc = "Wait until the member WHERE, which is mounted, has caught up and is "
+		       "a voter.\vA terminal shows a progress bar. The member keeps catching "
+		       "up if you interrupt this command.",
 	};
 	struct wait_args subcommand = {.timeout_ms = UINT64_MAX};
 	struct reterr err = {0};

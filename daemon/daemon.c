@@ -81,7 +81,7 @@ void daemon_ready(struct daemon *daemon)
 	if (chdir("/") < 0)
 		log_warning("cannot leave the working directory: %s", strerror(errno));
 	if (!send_code(daemon, EXIT_CODE_DONE)) {
-		log_warning("the command that was to mount was ended, and so is the mount");
+		log_warning("the mount command was interrupted: unmounting");
 		(void)raise(SIGTERM);
 	}
 }

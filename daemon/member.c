@@ -143,10 +143,10 @@ static void wait_for_role(const struct self *self)
 	} while (notify_sleep(POLL_MS) && clock_now_ms() - start_ms < ROLE_WAIT_MS);
 	if (!notify_sleep(0))
 		return;
-	log_warning(
-		"'%s' can only be read, as its cluster has no writer: mount the stores of "
-		"the other members, or wait for their election. `protofs cluster status` says more",
-		self->serve->store);
+	log_warning("'%s' can only be read, as its cluster has no leader: mount the "
+		    "stores of the other members, or wait for their election. `protofs "
+		    "cluster status` says more",
+		    self->serve->store);
 }
 
 /* Replicates even unsynced data to a quorum, because a clean unmount must lose nothing. */
@@ -154,9 +154,9 @@ static void drain(const struct self *self)
 {
 	(void)!engine_sync_here(self->store.engine, NULL); /* closing the store reports errors */
 	if (!cluster_drain(self->cluster, !self->serve->fs, FS_MEMBER_CACHE_MS + TICK_MS))
-		log_warning("'%s' ends, and a majority of its cluster does not have all "
-			    "of it: if another member writes before this one is mounted "
-			    "again, what nobody has synced is lost",
+		log_warning("'%s' is stopping, and a majority of its cluster does not have all of "
+			    "it: if another member is elected before this one is mounted again, "
+			    "unsynced writes are lost",
 			    self->serve->store);
 }
 
@@ -251,13 +251,13 @@ static int serve_writable(struct self *self, enum cluster_role role, struct rete
 		r = engine_check_writable(self->store.engine, &why);
 		self->disk_failures += atomic_load(&self->disk_failed);
 		if (r == 0 && self->disk_failures >= DISK_FAILURES_MAX)
-			r = reterr_set(&why, -EIO, "its disk has failed again and again");
+			r = reterr_set(&why, -EIO, "its disk has failed repeatedly");
 	}
 	if (r == 0)
 		return code;
-	log_error("'%s' leaves its cluster to the other members, as it cannot write: %s. If its "
-		  "disk is bad, or the store damaged, remove this member with `protofs cluster "
-		  "remove`, and let an empty store join",
+	log_error("'%s' leaves its cluster to the other members, as it cannot write: "
+		  "%s. If its disk is bad, or the store corrupt, remove this member "
+		  "with `protofs cluster remove`, and let an empty store join",
 		  self->serve->store, why.text);
 	return EXIT_CODE_FAILED;
 }
@@ -270,11 +270,11 @@ static int check_intact(struct engine *engine, struct reterr *err)
 	engine_stats(engine, &stats);
 	if (!stats.damaged || !stats.read_only)
 		return 0;
-	return reterr_set(
-		err, -EBADMSG,
-		"this member is damaged: %.280s. Remove it with `protofs cluster remove`, and let "
-		"an empty store join. `-o ro` mounts what is left, without the cluster",
-		stats.read_only_reason);
+	return reterr_set(err, -EBADMSG,
+			  "this member is corrupt: %.280s. Remove it with `protofs cluster "
+			  "remove`, and let an empty store join. `-o ro` mounts what is left, "
+			  "without the cluster",
+			  stats.read_only_reason);
 }
 
 /* Opens, serves and closes one engine. Returns the exit code. */
@@ -287,8 +287,8 @@ static int run_role(void *arg)
 
 	enum cluster_role role = cluster_role(self->cluster);
 	if (self->serve->fs)
-		log_warning("'%s' is opened anew, as this member %s now", store,
-			    role == CLUSTER_LEADER ? "writes" : "follows");
+		log_warning("'%s' is reopened, as this member %s now", store,
+			    role == CLUSTER_LEADER ? "leads" : "follows");
 	options.member = role == CLUSTER_LEADER ? ENGINE_WRITER : ENGINE_FOLLOWER;
 	options.take_over = false;  /* for a member, the option concerns only the cloud */
 	options.strict_root = true; /* the root lock's next holder would miss a deferred root */
@@ -327,9 +327,9 @@ static int check_not_copied(const struct store *store, struct reterr *err)
 	if (!engine_was_moved(store->disk))
 		return 0;
 	return reterr_set(err, -ESTALE,
-			  "it was copied or moved here, and a member of a cluster is one store, "
-			  "once: remove it with `protofs cluster remove`, and let an empty store "
-			  "join");
+			  "it was copied or moved here, and a copy cannot act as a cluster "
+			  "member: remove it with `protofs cluster remove`, and let an empty "
+			  "store join");
 }
 
 static int take_store(const struct serve *serve, struct store *ret, struct reterr *err)

@@ -83,18 +83,16 @@ static void log_state(const struct serve *serve, struct engine *engine)
 	if (stats.recovered)
 		log_info("'%s' was not closed cleanly: recovered", serve->store);
 	if (stats.clone && stats.read_only)
-		log_warning(
-			"'%s' is a clone and read-only: `protofs mount -o take_over` makes it the "
-			"one that goes on, when the store that it was made of no longer does",
-			serve->store);
+		log_warning("'%s' is a clone and read-only: `protofs mount -o take_over` makes it "
+			    "writable, once the original store has stopped",
+			    serve->store);
 	else if (stats.copied && stats.read_only)
-		log_warning(
-			"'%s' was copied or moved and is read-only: `protofs mount -o take_over` "
-			"makes it the one that goes on, if no other copy does",
-			serve->store);
+		log_warning("'%s' was copied or moved and is read-only: `protofs mount -o "
+			    "take_over` makes it writable, if no other copy is in use",
+			    serve->store);
 	else if (serve->role == FS_ROLE_DISK_FULL)
-		log_warning("'%s' is mounted read-only until its disk has room: %s", serve->store,
-			    stats.read_only_reason);
+		log_warning("'%s' is mounted read-only until its disk has free space: %s",
+			    serve->store, stats.read_only_reason);
 	else if (stats.read_only && !serve->options->read_only && serve->role != FS_ROLE_FOLLOWER)
 		log_warning("'%s' is mounted read-only: %s%s", serve->store, stats.read_only_reason,
 			    stats.damaged ? "; unmount it and see `protofs fsck`" : "");
@@ -152,7 +150,7 @@ static int start_http(struct serve *serve, bool first, struct reterr *err)
 
 	if (r == 0 || first)
 		return r;
-	log_warning("nobody is told over HTTP how '%s' is: %s", serve->mountpoint,
+	log_warning("cannot serve the status of '%s' over HTTP: %s", serve->mountpoint,
 		    store_why(err, r));
 	return 0;
 }
@@ -223,7 +221,7 @@ static struct fs_options fs_options_of(const struct serve *serve, const struct s
 static bool reload_metadata(void *fs)
 {
 	static const struct reterr news = {
-		.text = "the cloud answers again, and the names of the files have been read"};
+		.text = "the cloud answers again, and the metadata has been loaded"};
 
 	if (!fs_reload_metadata(fs))
 		return false;
@@ -307,8 +305,8 @@ void serve_report_backlog(const struct serve *serve, struct store *store,
 		(void)snprintf(ret, TEXT_SIZE_LENGTH, "the newest root");
 	else
 		return;
-	log_warning("'%s' ends, and %s of it is not in its cloud yet: the next mount uploads it "
-		    "(`protofs umount --flush` waits for it)",
+	log_warning("'%s' is stopping, and %s of it is not in its cloud yet: the next "
+		    "mount uploads it (`protofs umount --flush` waits for it)",
 		    serve->store, ret);
 }
 
@@ -317,7 +315,8 @@ int serve_begin(const struct serve *serve)
 	(void)signal(SIGPIPE, SIG_IGN);
 	int r = serve->options->auto_unmount ? unmount_watcher_start(serve->mountpoint) : 0;
 	if (r < 0) {
-		log_error("cannot mount '%s': nobody can watch it: %s", serve->store, strerror(-r));
+		log_error("cannot mount '%s': cannot start the unmount watcher: %s", serve->store,
+			  strerror(-r));
 		return EXIT_CODE_FAILED;
 	}
 	notify_block_signals();

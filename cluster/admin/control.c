@@ -93,7 +93,7 @@ static int add_on_leader(struct service *service, struct cluster_config *ret, st
 		return r;
 	struct slice config = buf_slice(&answer);
 	r = cluster_config_take(&config, ret);
-	return r < 0 ? reterr_set(err, r, "the answer of the writer is damaged") : 0;
+	return r < 0 ? reterr_set(err, r, "the leader's reply is malformed") : 0;
 }
 
 /* The id of the member with this STORE, or 0. */
@@ -113,10 +113,11 @@ static int find_renewing(struct service *service, struct cluster_config *ret, st
 	cluster_get_config(service->cluster, ret);
 	if (request->node != 0 && node_of(ret, &request->store) == request->node)
 		return 0;
-	return reterr_set(
-		err, -ENOENT,
-		"the member that has made the word does not know this store. Either it belongs to another cluster, or it was removed, "
-		"or it has joined while that member was away. In the last case, begin again with --new-authority here");
+	return reterr_set(err, -ENOENT,
+			  "the member that issued the join token does not know this store. "
+			  "Either it belongs to another cluster, or it was removed, or it has "
+			  "joined while that member was unreachable. In the last case, begin "
+			  "again with --new-authority here");
 }
 
 /*

@@ -158,8 +158,8 @@ int join_token_redeem(const struct identity *identity,
 		at++;
 	if (r == 0 && at == tokens.count)
 		r = reterr_set(err, -EACCES,
-			       "this word was used, or its time is over: `protofs cluster invite` "
-			       "makes another one");
+			       "this join token was used or has expired: `protofs cluster invite` "
+			       "issues another one");
 	if (r == 0) {
 		*ret_until_s = tokens.issued[at].until_s;
 		tokens.issued[at] = tokens.issued[--tokens.count];
@@ -195,9 +195,9 @@ int join_token_parse(const char *token_text, struct join_token *ret, struct rete
 		    0 ||
 	    hex_parse(slash + 1 + 2 * CA_FINGERPRINT_SIZE, 2 * JOIN_SECRET_SIZE, token.secret,
 		      JOIN_SECRET_SIZE) < 0)
-		return reterr_set(err, -EINVAL,
-				  "this is no word of `protofs cluster invite`, or a part of it is "
-				  "missing");
+		return reterr_set(
+			err, -EINVAL,
+			"this is not a complete join token from `protofs cluster invite`");
 	(void)snprintf(token.address, sizeof(token.address), "%.*s", (int)(slash - token_text),
 		       token_text);
 	int r = address_split(token.address, &address, err);

@@ -287,8 +287,8 @@ static int retire(const struct identity *identity, const struct join_token *toke
 	if (token && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
 		return reterr_set(
 			err, -EKEYREVOKED,
-			"the word comes from the authority %s, which this member has given up. Take a word of a member "
-			"that has the new one",
+			"the join token comes from the CA %s, which this member has retired. "
+			"Use a token from a member that has the new one",
 			next);
 	if (!membership_ca(identity, own) || strcmp(own, next) == 0)
 		return 0;

@@ -61,7 +61,7 @@ int state_read(const char *directory, struct member_state *ret, struct reterr *e
 		return reterr_set(
 			err, -EBADMSG,
 			"%s/" STATE_FILE
-			" is damaged, so this store cannot take part in elections any more. "
+			" is corrupt, so this store cannot take part in elections any more. "
 			"Remove this member from the cluster, and let an empty store join",
 			directory);
 	return 0;

@@ -39,20 +39,20 @@ int address_split(const char *text, struct address *ret, struct reterr *err)
 	size_t length = colon ? (size_t)(colon - text) : 0;
 
 	if (!colon || !is_port(colon + 1))
-		return reterr_set(err, -EINVAL, "'%.255s' is no HOST:PORT, such as server1:7420",
+		return reterr_set(err, -EINVAL, "'%.255s' is not a HOST:PORT, such as server1:7420",
 				  text);
 	if (length >= 2 && host[0] == '[' && host[length - 1] == ']') {
 		host++;
 		length -= 2;
 	} else if (memchr(host, ':', length)) {
-		return reterr_set(
-			err, -EINVAL,
-			"'%.255s': an IPv6 address stands in brackets, such as [::1]:7420", text);
+		return reterr_set(err, -EINVAL,
+				  "'%.255s': an IPv6 address needs brackets, such as [::1]:7420",
+				  text);
 	}
 	if (length == 1 && *host == '*')
 		length = 0;
 	if (length > MEMBER_ADDRESS_MAX || strcspn(host, " \t\r\n/@") < length)
-		return reterr_set(err, -EINVAL, "'%.255s' has no name of a machine before the port",
+		return reterr_set(err, -EINVAL, "'%.255s' has no valid host name before the port",
 				  text);
 	memcpy(ret->host, host, length);
 	ret->host[length] = '\0';
@@ -208,7 +208,8 @@ int address_connect(const char *text, unsigned timeout_ms, int *ret, struct rete
 		return r;
 	r = connect_any(text, addresses, start_ms + timeout_ms, ret);
 	if (r == -ECONNREFUSED)
-		return reterr_set(err, r, "nobody listens at '%.255s': is the store mounted there?",
+		return reterr_set(err, r,
+				  "connection refused at '%.255s': is the store mounted there?",
 				  text);
 	return r < 0 ? reterr_set(err, r, "cannot connect to '%.255s': %s", text, strerror(-r)) : 0;
 }
@@ -260,7 +261,7 @@ static int cannot_listen(int r, const char *text, struct reterr *err)
 			err, r, "another program listens at '%.255s' already: `ss -ltnp` names it",
 			text);
 	case -EADDRNOTAVAIL:
-		return reterr_set(err, r, "'%.255s' is no address of this machine", text);
+		return reterr_set(err, r, "'%.255s' is not an address of this machine", text);
 	case -EACCES:
 		return reterr_set(err, r,
 				  "only root can listen at '%.255s': take a port above 1023", text);

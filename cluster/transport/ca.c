@@ -161,7 +161,7 @@ int ca_make(const struct uuid *cluster, struct buf *ret_certificate, struct buf 
 	    !add_extension(certificate, NID_key_usage, "critical,keyCertSign") ||
 	    X509_sign(certificate, key, EVP_sha256()) == 0 ||
 	    write_certificate(certificate, ret_certificate) < 0 || write_key(key, ret_key) < 0)
-		return cannot_make("an authority", err);
+		return cannot_make("a CA", err);
 	return 0;
 }
 
@@ -202,11 +202,12 @@ int ca_sign(struct slice certificate, struct slice key, struct slice request, ui
 	CLEANUP(key_done) EVP_PKEY *member_key = key_of_request(request);
 
 	if (!ca || !ca_key || X509_check_private_key(ca, ca_key) != 1)
-		return reterr_set(err, -EBADMSG,
-				  "the certificate and the key of the cluster's "
-				  "authority are damaged, or do not belong together");
+		return reterr_set(
+			err, -EBADMSG,
+			"the certificate and the key of the cluster's CA are corrupt, or do "
+			"not belong together");
 	if (!member_key)
-		return reterr_set(err, -EBADMSG, "this is no request for a certificate");
+		return reterr_set(err, -EBADMSG, "the certificate signing request is invalid");
 	CLEANUP(certificate_done) X509 *made = begin_certificate(member_key, until_s);
 	(void)snprintf(name, sizeof(name), CERTIFICATE_NAME_PREFIX "%" PRIu32, node);
 	if (!made || !set_name(X509_get_subject_name(made), name) ||
@@ -224,8 +225,7 @@ int ca_fingerprint(struct slice certificate, uint8_t ret[static CA_FINGERPRINT_S
 {
 	CLEANUP(certificate_done) X509 *ca = certificate_read(certificate);
 	if (!ca || !certificate_fingerprint(ca, ret))
-		return reterr_set(err, -EBADMSG,
-				  "the certificate of the cluster's authority is damaged");
+		return reterr_set(err, -EBADMSG, "the certificate of the cluster's CA is corrupt");
 	return 0;
 }
 

@@ -25,7 +25,8 @@ static int dial(SSL_CTX *context, const char *address, unsigned timeout_ms, stru
 	if (r < 0) {
 		address_cache_forget(address);
 		tls_link_public(link)->ops->free(tls_link_public(link));
-		return reterr_set(err, r, "cannot speak with '%.200s': %.250s", address, why.text);
+		return reterr_set(err, r, "the TLS handshake failed with '%.200s': %.250s", address,
+				  why.text);
 	}
 	*ret = link;
 	return 0;
@@ -75,7 +76,8 @@ int link_dial_anonymous(const char *address, const uint8_t fingerprint[static CA
 	r = tls_link_check(link, fingerprint, &why);
 	if (r < 0) {
 		public->ops->free(public);
-		return reterr_set(err, r, "'%.200s' is not the cluster that has invited: %.200s",
+		return reterr_set(err, r,
+				  "'%.200s' is not the cluster that issued the join token: %.200s",
 				  address, why.text);
 	}
 	*ret = public;

@@ -149,7 +149,7 @@ static int parse(struct slice text, struct identity *identity, struct reterr *er
 		if (slice_take(&text, length, &line) < 0 ||
 		    slice_take(&text, end ? 1 : 0, &newline) < 0 ||
 		    read_line(line, identity, &seen) < 0)
-			return reterr_set(err, -EBADMSG, "line %u is none of protofs", number);
+			return reterr_set(err, -EBADMSG, "line %u is invalid", number);
 	}
 	for (size_t i = 0; i < ARRAY_SIZE(fields); i++)
 		if (!(seen & 1u << i))
@@ -171,7 +171,7 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 	int fd = open(identity.directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	r = fd < 0 ? -errno : io_read_file(fd, MEMBER_CONF, &text);
 	if (r == -ENOENT)
-		return reterr_set(err, r, "'%.300s' is no member of a cluster", store);
+		return reterr_set(err, r, "'%.300s' is not a member of a cluster", store);
 	if (r == -EACCES)
 		return reterr_set(err, r, "'%.300s' belongs to another user, who has to do this",
 				  identity.directory);
@@ -180,7 +180,7 @@ int identity_read(const char *store, struct identity *ret, struct reterr *err)
 				  identity.directory, strerror(-r));
 	r = parse(buf_slice(&text), &identity, &why);
 	if (r < 0)
-		return reterr_set(err, r, "'%.250s/" MEMBER_CONF "' is damaged: %.150s",
+		return reterr_set(err, r, "'%.250s/" MEMBER_CONF "' is corrupt: %.150s",
 				  identity.directory, why.text);
 	*ret = identity;
 	return 0;

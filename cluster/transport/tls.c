@@ -88,7 +88,7 @@ static int translate_error(struct tls_link *link, int result, struct reterr *err
 	if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) > SSL_AD_REASON_OFFSET)
 		return reterr_set(err, -EPIPE, "the other end refuses this connection: %s",
 				  reason ? reason : "it does not say why");
-	return reterr_set(err, -EPROTO, "what came is not TLS 1.3: %s",
+	return reterr_set(err, -EPROTO, "the peer does not speak TLS 1.3: %s",
 			  reason ? reason : "garbage");
 }
 
@@ -155,7 +155,7 @@ static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bo
 		if (r > 0) {
 			r = wait_for(link, r, clock_now_ms() + LINK_SILENCE_MS);
 			if (r == -ETIMEDOUT)
-				(void)reterr_set(err, r, "the other end takes nothing any more");
+				(void)reterr_set(err, r, "the peer has stopped reading");
 		}
 		if (r < 0)
 			return r;
@@ -243,7 +243,7 @@ static int read_some(struct tls_link *link, uint8_t *data, size_t size, unsigned
 			return broken(link, r == -EPROTO ? -EBADMSG : r);
 		r = wait_for(link, r, until_ms);
 		if (r < 0)
-			return reterr_set(err, r, "nothing came for %u ms", timeout_ms);
+			return reterr_set(err, r, "nothing was received for %u ms", timeout_ms);
 	}
 }
 
@@ -406,7 +406,7 @@ int tls_link_handshake(struct tls_link *link, enum tls_side side, struct reterr 
 		return 0;
 	link->link.peer = certificate_node(certificate);
 	if (link->link.peer == 0)
-		return reterr_set(err, -EACCES, "the certificate of the other end is no member's");
+		return reterr_set(err, -EACCES, "the certificate of the other end names no member");
 	return 0;
 }
 

@@ -54,10 +54,10 @@ static int read_file(const struct identity *identity, const char *name, struct b
 
 static int damaged(const struct identity *identity, const char *what, struct reterr *err)
 {
-	return reterr_set(
-		err, -EBADMSG,
-		"%s in '%.250s' is damaged: `protofs cluster renew` gets a new one from another member",
-		what, identity->directory);
+	return reterr_set(err, -EBADMSG,
+			  "%s in '%.250s' is corrupt: `protofs cluster renew` gets a new one "
+			  "from another member",
+			  what, identity->directory);
 }
 
 /* Trusts the CA, and adds it to the chain so that joining machines can pin it. */

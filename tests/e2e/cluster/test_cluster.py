@@ -231,7 +231,7 @@ def a_copy_of_a_member_takes_no_part():
         protofs("umount", mnt)
         run(["cp", "-a", moved, copy])
         for _ in range(2):
-            check_in("a member of a cluster is one store, once", protofs("mount", copy, mnt, ok=1).err, "the reason")
+            check_in("a copy cannot act as a cluster member", protofs("mount", copy, mnt, ok=1).err, "the reason")
             protofs("cluster", "create", copy, ok=None)  # it cannot be talked into it
         protofs("cluster", "create", "--leave", copy)
         protofs("mount", copy, mnt)

@@ -161,7 +161,7 @@ def without_a_writer_readers_go_on_and_writers_are_told():
         with locked(one):
             check_eq(root_of(one), pointer, "the root")
         check_errno(errno.EROFS, "new bytes", new_atom, one, b"1")
-        check_in("writer of its cluster", errors_text(one), "the reason")
+        check_in("leader of its cluster", errors_text(one), "the reason")
         for member in (writer, two):
             member.start()
         cluster.wait_level()

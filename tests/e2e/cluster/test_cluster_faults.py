@@ -115,7 +115,7 @@ def a_member_that_has_lost_data_takes_no_part():
         for path in glob.glob(f"{member.store.dir}/segments/*/*"):
             os.unlink(path)
         said = protofs("mount", member.store, member, ok=1).err
-        check_in("this member is damaged", said, "why it is not mounted")
+        check_in("this member is corrupt", said, "why it is not mounted")
         check_in("cluster remove", said, "what to do")
         write(cluster.writer() / "after", b"the others go on", sync=True)
 

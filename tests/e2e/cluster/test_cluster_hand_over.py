@@ -102,7 +102,7 @@ def who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
         away.mount.umount()
         wait_for(lambda: not all(member["connected"] for member in writer.state()["members"]), "the writer misses it")
         with open(writer / "open", "wb", buffering=0) as file:
-            check_in("the writer does not reach it. Mount its store", promote(away.store, ok=1).err, "a member that is away")
+            check_in("the leader does not reach it. Mount its store", promote(away.store, ok=1).err, "a member that is away")
             check_in("has no member 9", promote(writer, 9, ok=1).err, "a number of nobody")
             promote(writer, "two", ok=2)
             promote(ok=2)

@@ -190,7 +190,7 @@ def a_member_that_is_elected_while_it_starts_is_mounted_as_the_writer():
                 member.mount = member.store.mount()
             list(threads.map(Member.start, cluster.members))
             said = cluster.writer().mount.output()
-            if "has no writer" not in said and "opened anew" not in said:
+            if "has no leader" not in said and "is reopened" not in said:
                 return
         fail(f"the writer was first mounted as a follower: {said}")
 

@@ -62,7 +62,7 @@ def a_store_with_data_becomes_the_first_member():
 def what_is_no_member_says_so():
     with Store() as store, temporary_dir() as base:
         for args in (["status", store], ["invite", store], ["wait", store], ["promote", store], ["remove", store, "2"]):
-            cluster(*args, ok=1, says=["no member", "cluster create"])
+            cluster(*args, ok=1, says=["not a member", "cluster create"])
         cluster("status", f"{base}/none", ok=1, says=["No such file"])
         os.mkdir(f"{base}/full")
         write(f"{base}/full/file", b"x")
@@ -121,7 +121,7 @@ def a_word_makes_one_member():
             check("cluster remove" not in advice and "cluster invite" not in advice, f"needless advice: {advice}")
             cluster("remove", mnt, "3")
             cluster("remove", second, "9", ok=1, says=["no member 9"])
-            cluster("remove", second, "1", ok=1, says=["member 1 is the writer"])
+            cluster("remove", second, "1", ok=1, says=["member 1 is the leader"])
             cluster("remove", second, "2")
             check_eq([m["node"] for m in status(mnt)["members"]], [1], "the members")
             cluster("status", second, ok=1, says=["was removed"])
@@ -174,7 +174,7 @@ def a_terminal_shows_how_a_member_fills_while_the_writer_works():
         writer = members.writer()
         write(writer / "file", random_bytes(MIB) * 128, sync=True)
         new = members.add(slow=0.2)
-        cluster("wait", new, "--timeout", "0", ok=1, says=["the time is over"])
+        cluster("wait", new, "--timeout", "0", ok=1, says=["timed out"])
         ours, theirs = pty.openpty()
         stack.callback(os.close, ours)
         stack.callback(os.close, theirs)
@@ -213,11 +213,11 @@ def words_that_cannot_be_used():
         with store.mount() as mnt:
             word = invite(mnt)
             address, digits = word.split("/")
-            join(f"{base}/x", word[:-1], ok=2, says=["a part of it is missing"])
-            join(f"{base}/x", "", ok=2, says=["no word"])
-            join(f"{base}/x", f"{address}/{'00' * 16}{digits[32:]}", ok=1, says=["not the cluster that has invited"])
-            join(f"{base}/x", f"{address}/{digits[:32]}{'00' * 16}", ok=1, says=["was used, or its time is over"])
-        join(f"{base}/x", word, ok=1, says=["nobody listens", address])
+            join(f"{base}/x", word[:-1], ok=2, says=["not a complete join token"])
+            join(f"{base}/x", "", ok=2, says=["no join token"])
+            join(f"{base}/x", f"{address}/{'00' * 16}{digits[32:]}", ok=1, says=["not the cluster that issued"])
+            join(f"{base}/x", f"{address}/{digits[:32]}{'00' * 16}", ok=1, says=["was used or has expired"])
+        join(f"{base}/x", word, ok=1, says=["connection refused", address])
         with store.mount() as mnt:
             join(f"{base}/x", word)  # a restart has not forgotten it
         check_eq(os.listdir(base), ["x"], "what is there")
@@ -252,7 +252,7 @@ def one_that_is_left_goes_on():
                 mnt.kill9()
                 check_in("--leave", wait_for(lambda: nobody_writes(second), "the end of the writer"), "the advice")
         with temporary_dir() as mnt:
-            check_in("has no writer", protofs("mount", two, mnt).err, "what a mount says that nobody can write to")
+            check_in("has no leader", protofs("mount", two, mnt).err, "what a mount says that nobody can write to")
             protofs("umount", mnt)
         cluster("create", two, ok=1, says=["--leave"])
         cluster("create", f"{two}-mistyped", "--leave", ok=1, says=["No such file"])

@@ -277,7 +277,7 @@ START_TEST(a_word_ends)
 
 	token(0, &token_text);
 	ck_assert_int_eq(join(&token_text, &joining, &err), -EACCES);
-	ck_assert_msg(strstr(err.text, "its time is over"), "%s", err.text);
+	ck_assert_msg(strstr(err.text, "has expired"), "%s", err.text);
 }
 END_TEST
 

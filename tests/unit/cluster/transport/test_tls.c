@@ -274,7 +274,7 @@ START_TEST(another_service_on_the_port_is_named)
 	(void)snprintf(other, sizeof(other), "127.0.0.1:%u", port);
 	ck_assert_int_eq(pthread_create(&thread, NULL, say_garbage, &sockets[0]), 0);
 	ck_assert_int_eq(link_dial(&two, other, 1, PATIENCE_MS, &link, &err), -EPROTO);
-	ck_assert_msg(strstr(err.text, "not TLS"), "%s", err.text);
+	ck_assert_msg(strstr(err.text, "not speak TLS"), "%s", err.text);
 	ck_assert_int_eq(pthread_join(thread, NULL), 0);
 
 	/* And if it says nothing at all. */
