@@ -292,7 +292,9 @@ static int read_unknown(struct engine *e, const struct uuid *uuid)
 		.node = e->superblock.node, .epoch = 1, .state = CATALOGUE_OPEN};
 	struct engine_segment *segment;
 
-	int r = segment_add(e, uuid, 0, part_list_class(e->disk, uuid), &segment);
+	int r = part_list_class(e->disk, uuid);
+	if (r >= 0)
+		r = segment_add(e, uuid, 0, (enum engine_class)r, &segment);
 	return r < 0 ? r : apply_record(segment, &record);
 }
 
@@ -350,7 +352,7 @@ static int load(struct engine *e, struct reterr *err)
 	else if (r < 0)
 		return reterr_set(err, r, "%s", damage.text);
 	r = part_list_segments(e->disk, check_known, e);
-	if (r < 0 && r != -EBADMSG && r != -ENOENT)
+	if (r < 0)
 		return reterr_set(err, r, "segments: cannot be listed: %s", strerror(-r));
 	r = root_log_open(e->disk, atomic_load(&e->read_only), &damage, &e->root_log);
 	if (r == -EBADMSG && e->root_log)

@@ -23,10 +23,15 @@ struct walk {
 /* -ENODATA the stream ends before the header does; -EBADMSG it is none. */
 static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, uint8_t *ret_format)
 {
+	walk->bad = false;
 	if (offset < walk->window_at ||
 	    offset + ENGINE_FRAME_HEADER_SIZE > walk->window_at + walk->window_size) {
 		int r = engine_read(walk->e, walk->segment, walk->window, WALK_WINDOW, offset, 0,
 				    &walk->window_size, NULL);
+		if (r == -EBADMSG) /* perhaps only the read-ahead reached a corrupt chunk */
+			r = engine_read(walk->e, walk->segment, walk->window,
+					ENGINE_FRAME_HEADER_SIZE, offset, 0, &walk->window_size,
+					NULL);
 		walk->window_at = offset;
 		if (r < 0) {
 			walk->window_size = 0;
@@ -68,7 +73,7 @@ static int wal_frames(struct walk *walk, struct part *part, uint64_t end, uint64
 	while (any && *ret < count && offset + ENGINE_FRAME_HEADER_SIZE <= end) {
 		struct engine_frame frame = {.offset = offset};
 		int r = walk_header(walk, offset, &frame.size, &frame.format);
-		if (r == -ENODATA || r == -EBADMSG)
+		if (r == -ENODATA || walk->bad)
 			return 0; /* the stream ends, or its frames do */
 		if (r < 0)
 			return r;

@@ -239,16 +239,16 @@ static int adopt_unknown(void *arg, const struct uuid *uuid)
 			: part_list_has_bytes(f->disk, &f->geometry, uuid);
 	if (r <= 0)
 		return r;
-	r = add_segment(f, &segment);
+	int class = part_list_class(f->disk, uuid);
+	r = class < 0 ? class : add_segment(f, &segment);
 	if (r < 0)
 		return r;
-	segment->record =
-		(struct catalogue_record){.uuid = *uuid,
-					  .number = ++unknown->number_last,
-					  .node = f->superblock.node,
-					  .epoch = 1,
-					  .class = (uint8_t)part_list_class(f->disk, uuid),
-					  .state = CATALOGUE_OPEN};
+	segment->record = (struct catalogue_record){.uuid = *uuid,
+						    .number = ++unknown->number_last,
+						    .node = f->superblock.node,
+						    .epoch = 1,
+						    .class = (uint8_t) class,
+						    .state = CATALOGUE_OPEN};
 	fsck_fixed(f, "segment %s: found %s, adopted as %s", uuid_format(uuid, text),
 		   removed ? "whole, though one of that name was removed" : "without a record",
 		   segment->record.class == ENGINE_CLASS_META ? "a segment of auxiliary files"

@@ -205,15 +205,17 @@ int part_list_has_bytes(struct disk *disk, const struct part_geometry *geometry,
 	return r < 0 ? r : scan.length > 0 || scan.damaged;
 }
 
-enum engine_class part_list_class(struct disk *disk, const struct uuid *segment)
+int part_list_class(struct disk *disk, const struct uuid *segment)
 {
-	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
-	struct disk_file *file;
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE] = {0};
+	struct disk_file *file = NULL;
+	size_t got;
 
-	if (part_file_open(disk, PART_DATA, segment, 0, DISK_READ, &file) < 0)
-		return ENGINE_CLASS_FOREIGN;
-	int r = disk_read_full(file, header, sizeof(header), 0);
+	int r = part_file_open(disk, PART_DATA, segment, 0, DISK_READ, &file);
+	if (r == 0)
+		r = disk_read_around(file, header, sizeof(header), 0, &got, NULL);
 	disk_close(file);
-	return r == 0 && header[8] == ENGINE_FORMAT_SMALL_FILE ? ENGINE_CLASS_META
-							       : ENGINE_CLASS_FOREIGN;
+	if (r < 0 && r != -ENOENT)
+		return r;
+	return header[8] == ENGINE_FORMAT_SMALL_FILE ? ENGINE_CLASS_META : ENGINE_CLASS_FOREIGN;
 }

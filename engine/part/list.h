@@ -70,9 +70,9 @@ MUST_CHECK int part_list_has_bytes(struct disk *disk, const struct part_geometry
 				   const struct uuid *segment);
 
 /*
- * The class of a segment without a record, which is in no other place: foreign, unless it begins as small files do, which would
- * else be gone.
+ * Infers the enum engine_class of a segment that the catalogue has lost: META if its first frame is
+ * an auxiliary file, otherwise FOREIGN. Or returns the disk's error.
  */
-enum engine_class part_list_class(struct disk *disk, const struct uuid *segment);
+MUST_CHECK int part_list_class(struct disk *disk, const struct uuid *segment);
 
 #endif
