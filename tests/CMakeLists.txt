@@ -249,6 +249,13 @@ if(TARGET protofs AND TARGET protofs_engine_shared)
 			$<TARGET_FILE:protofs> $<TARGET_FILE:protofs_engine_shared>)
 endif()
 if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
+	protofs_test(build.abi LABELS build
+		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"
+			${CMAKE_C_COMPILER} $<TARGET_FILE:protofs_engine_shared>)
+	protofs_script(build interfaces build
+		${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/interfaces.py")
+	protofs_test(build.install LABELS build
+		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/install.sh" ${CMAKE_COMMAND} "${CMAKE_BINARY_DIR}")
 	protofs_test(build.consumer LABELS build
 		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/consumer.sh"
 			${CMAKE_COMMAND} "${CMAKE_BINARY_DIR}" ${CMAKE_C_COMPILER})

@@ -21,7 +21,7 @@ class Contents:
     def __init__(self, mnt):
         self.mnt = mnt
         self.atoms, self.segments, self.files, self.roots = {}, {}, {}, {}
-        self.ordinary = {}
+        self.ordinary, self.xattrs = {}, {}
 
     def put(self, data, format="raw"):
         pointer = put(self.mnt, data, format)
@@ -54,7 +54,7 @@ class Contents:
             "atoms": self.atoms,
             "segments": {n: {"size": len(d), "xxh3": xxh3(d)} for n, d in self.segments.items()},
             "ordinary": self.ordinary, "files": {n: base64.b64encode(d).decode() for n, d in self.files.items()},
-            "roots": self.roots,
+            "roots": self.roots, "xattrs": self.xattrs,
         }
 
 
@@ -87,13 +87,24 @@ def small_files_with_a_past(contents):
 
 
 def ordinary_files(contents):
-    """Version 0.1.0, whose top directory lists space/, has none."""
-    if "space" in os.listdir(contents.mnt):
+    """Files, links, an extended attribute, and a snapshot of a removed file. Version 0.1.0 has none of these."""
+    mnt = contents.mnt
+    if not os.path.isdir(f"{mnt}/snap"):
         return
     os.mkdir(f"{contents.mnt}/directory")
     for name, data in (("directory/first", b"the first file\n"), ("large", dull(5, 300_000))):
         write(f"{contents.mnt}/{name}", data, sync=True)
         contents.ordinary[name] = {"size": len(data), "xxh3": xxh3(data)}
+    os.link(f"{mnt}/large", f"{mnt}/hard link")
+    os.symlink("large", f"{mnt}/symlink")
+    os.setxattr(f"{mnt}/large", "user.note", b"kept")
+    contents.xattrs["hard link"] = "kept"
+    write(f"{mnt}/removed", data, sync=True)
+    os.mkdir(f"{mnt}/snap/before")
+    os.unlink(f"{mnt}/removed")
+    for name in ("hard link", "symlink", "snap/before/removed"):
+        contents.ordinary[name] = contents.ordinary["large"]
+    write(f"{mnt}/.ctl/sweep", b"1", os.O_WRONLY)
 
 
 def fill(contents):

@@ -42,6 +42,8 @@ def check_contents(mnt, want, roots=True):
         check_sum(f"{mnt}/wal/{segment}", stream)
     for name, file in want.get("ordinary", {}).items():
         check_sum(f"{mnt}/{name}", file)
+    for name, note in want.get("xattrs", {}).items():
+        check_eq(os.getxattr(f"{mnt}/{name}", "user.note").decode(), note, f"the attribute of {name}")
     files = {name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}
     check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the small files")
     newest = list(want["roots"].values())[-1]

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# The packages hold the manual, the unit's directory and every released header, and the library's package shares no
+# file with that of another SONAME.
+#
+# usage: install.sh CMAKE BUILD_DIR
+set -euo pipefail
+top=$(mktemp -d)
+trap 'rm -rf "$top"' EXIT
+for component in protofs engine engine-dev; do
+	DESTDIR=$top/$component "$1" --install "$2" --prefix /usr --component "$component" >/dev/null
+done
+cd "$top"
+
+ls -d protofs/var/lib/protofs protofs/usr/share/doc/protofs/{README.md,docs/guide/{s3,cluster,backups}.md} \
+	engine-dev/usr/include/protofs-engine/engine/{engine,disk}.h \
+	engine-dev/usr/include/protofs-engine/base/{array,attr,buf,clock,cond,digits,fd,hash,hex,invariant}.h \
+	engine-dev/usr/include/protofs-engine/base/{io,le,mutation,reterr,sleeper,slice,uuid}.h \
+	engine-dev/usr/include/protofs-engine/protofs/{block_store,clock,remote,request,root_log,segment_{sink,source}}.h
+
+soname=$(objdump -p "$(find engine -type f)" | awk '/SONAME/ {print $2}')
+if find engine ! -type d ! -name "$soname" ! -name "$soname.*" | grep .; then
+	echo "these files of the library's package are not named after $soname"
+	exit 1
+fi
