@@ -1,3 +1,6 @@
+/*
+ * The table of FUSE operations, the checks common to all requests, and requests about attributes.
+ */
 #include "fs/dispatch.h"
 
 #include <errno.h>
@@ -45,7 +48,7 @@ bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 	return false;
 }
 
-static bool goes_on(struct fs_request *request, int r)
+static bool proceed(struct fs_request *request, int r)
 {
 	if (r < 0)
 		reply_error(request, r);
@@ -56,14 +59,14 @@ bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t 
 			 struct fuse_file_info *info, const struct view **ret)
 {
 	return dispatch_begin(request, req, id, ret) &&
-	       goes_on(request, info ? open_table_use(request->fs, &info->fh, &request->err) : 0);
+	       proceed(request, info ? open_table_use(request->fs, &info->fh, &request->err) : 0);
 }
 
 bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			   struct fuse_file_info *info, const struct view **ret)
 {
 	return dispatch_begin(request, req, id, ret) &&
-	       goes_on(request,
+	       proceed(request,
 		       info ? open_table_change(request->fs, &info->fh, &request->err) : 0);
 }
 
@@ -106,7 +109,7 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 {
 	if (!request->reply_lost)
 		return;
-	/* It waits for reads that others have begun: not as a receiver. */
+	/* The invalidation waits for pending reads, which other workers must be able to serve. */
 	workers_drop_buffers();
 	workers_leave();
 	fs_forget_data(request->fs, id);
@@ -123,7 +126,7 @@ void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, co
 void dispatch_close(const struct fs_request *request, uint64_t id, struct node *node,
 		    uint64_t handle, int flags)
 {
-	/* Its request is gone: what waits must not arm it. */
+	/* There is no FUSE request any more, so a blocking call must not arm an interrupt. */
 	struct fs_request closing = {
 		.fs = request->fs, .engine = request->engine, .id = id, .node = node};
 	atomic_init(&closing.wait.state, INTERRUPT_ANSWERED);
@@ -138,7 +141,7 @@ static void dispatch_forget_one(struct fs *fs, uint64_t id, uint64_t count)
 		view_tree_forget(fs, id);
 	if (node_kind(id) != NODE_ALLOCATED || id < NODE_FIXED_MAX)
 		return;
-	/* It is there: the kernel holds the references that it returns. */
+	/* The node exists, because the kernel still holds the references that it is returning. */
 	struct node *node = node_get(fs->nodes, id);
 	if (node)
 		node_unref(fs->nodes, node, count + 1);
@@ -237,7 +240,7 @@ static void dispatch_readlink(fuse_req_t req, fuse_ino_t id)
 		(void)reply_data(&request, target.data, target.size);
 }
 
-/* What df shows is the disk that the store lies on, whoever may write there. */
+/* df reports the filesystem that holds the store, including its use by other programs. */
 static void disk_below(const struct fs_request *request, struct statvfs *ret)
 {
 	enum { UNIT = 4096 };
@@ -318,16 +321,14 @@ static void dispatch_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 		reply_xattr(&request, &names, size);
 }
 
-/* A view that keeps none: ours are accepted, since copying tools set what they were shown. */
+/* For views that store no attributes. user.protofs.* is ignored, because copying tools set it. */
 static int refuse_xattr(struct fs_request *request, const char *name)
 {
 	if (xattr_is_ours(name))
 		return 0;
 	/* Others, such as ACLs, are tried by tools that can do without. */
 	if (strncmp(name, "user.", strlen("user.")) == 0)
-		reterr_set(
-			&request->err, -ENOTSUP,
-			"extended attributes are not kept there, but for those that protofs makes");
+		reterr_set(&request->err, -ENOTSUP, "extended attributes cannot be stored there");
 	return -ENOTSUP;
 }
 
@@ -358,9 +359,7 @@ static void dispatch_removexattr(fuse_req_t req, fuse_ino_t id, const char *name
 	reply_error(&request, r);
 }
 
-/*
- * What is left out: the kernel does it by itself or with other requests (ENOSYS once: access, poll, ioctl, bmap).
- */
+/* Omitted: access, poll, ioctl and bmap. After one ENOSYS the kernel uses its defaults. */
 const struct fuse_lowlevel_ops dispatch_ops = {
 	.init = session_init,
 	.lookup = dispatch_lookup,

@@ -1,46 +1,55 @@
-/* Requests on their way to views: what the dispatch files share. */
+/* The dispatcher, which routes FUSE requests to views. Shared by dispatch*.c. */
 #ifndef PROTOFS_FS_DISPATCH_H
 #define PROTOFS_FS_DISPATCH_H
 
 #include "fs/core/core.h"
 
 /*
- * Begins a call for node ID and finds its view. False: there is no such node; the request has been
- * answered ESTALE. Otherwise it ends with a reply_*().
+ * Initializes REQUEST for node ID, and finds its view. If the node does not exist, replies ESTALE
+ * and returns false. Otherwise the caller must end the request with a reply_*() function.
  */
 MUST_CHECK bool dispatch_begin(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 			       const struct view **ret);
 
-/* The same for a request about an open file, whose handle in INFO becomes the view's. False also if the file is stale. */
+/*
+ * The same for an open file. Replaces the handle in INFO by the view's. Also fails if the file is
+ * stale.
+ */
 MUST_CHECK bool dispatch_begin_open(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 				    struct fuse_file_info *info, const struct view **ret);
 /* The same for a change or an fsync. */
 MUST_CHECK bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_t id,
 				      struct fuse_file_info *info, const struct view **ret);
 
-/* What read-only mounts and views refuse before the view is asked: 0 or -EROFS, with its reason. */
+/* -EROFS, with a cause, if the mount or the view is read-only. */
 MUST_CHECK int dispatch_may_write(struct fs_request *request, const struct view *view);
-/* The same, and the fence (fence.h). The bytes of an open file need only the first: the fence was asked when it was opened. */
+/*
+ * Also checks the fence (fence.h). Writes to an open file do not need that, because the open was
+ * checked.
+ */
 MUST_CHECK int dispatch_may_change(struct fs_request *request, const struct view *view);
 
-/* What a change for which VIEW has no operation is answered. WHAT names it: "symbolic links". */
+/*
+ * The error for a modification that VIEW does not implement. WHAT names it, e.g. "symbolic links".
+ */
 int dispatch_refusal(struct fs_request *request, const struct view *view, const char *what);
 
 /*
- * After the reply to a change of the node ID, or of NAME in the directory PARENT. If the caller was killed before it
- * was done, the kernel may have asked meanwhile how things are, and would go on believing that: it is to ask again.
+ * Call after replying to a modification of node ID, or of NAME in PARENT. If the caller was killed
+ * before the operation completed, the kernel may have cached the old state, which these functions
+ * invalidate.
  */
 void dispatch_refresh_node(const struct fs_request *request, uint64_t id);
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name);
 
 /*
- * After a reply that did not arrive: the file ID, opened with HANDLE, is released. NODE is its own if it is an
- * allocated one, and the caller holds a reference.
+ * Releases HANDLE of file ID after the reply to its open was lost. For an allocated id, the caller
+ * holds a reference to NODE.
  */
 void dispatch_close(const struct fs_request *request, uint64_t id, struct node *node,
 		    uint64_t handle, int flags);
 
-/* The fsync of what has none of its own: all that was accepted is durable. */
+/* The default fsync, which commits everything that the engine has accepted. */
 MUST_CHECK int dispatch_sync(struct fs_request *request);
 
 /* dispatch_dir.c */

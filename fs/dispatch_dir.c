@@ -12,7 +12,7 @@
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 
-/* The directory that the directory of REQUEST is in; 0: nobody finds it by a listing. */
+/* The parent of a directory that a view synthesizes, or 0 if no listing shows that directory. */
 static uint64_t virtual_parent_of(const struct fs *fs, uint64_t id)
 {
 	if (node_kind(id) == NODE_SEGMENT)
@@ -45,8 +45,8 @@ MUST_CHECK static int parent_of(struct fs_request *request, uint64_t *ret)
 }
 
 /*
- * "." and ".." come from whoever has a file handle, as an NFS server: of nodes that the kernel has forgotten, or has never
- * heard of since the mount.
+ * The kernel looks up "." and ".." to resolve a file handle, as for NFS, whose inode is not in its
+ * cache.
  */
 static int lookup_by_handle(struct fs_request *request, const char *name, struct entry *ret)
 {
@@ -138,8 +138,8 @@ static void dispatch_list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offs
 		r = view->readdir(&request, info->fh, from, &listing);
 	}
 	/*
-	 * What was listed before an error is worth more than the error, which the next request
-	 * meets again.
+	 * Return the entries listed before an error. The next READDIR resumes there, and reports
+	 * it.
 	 */
 	if (r < 0 && listing.used == 0)
 		reply_error(&request, r);
@@ -182,7 +182,9 @@ void dispatch_fsyncdir(fuse_req_t req, fuse_ino_t id, int datasync, struct fuse_
 	reply_error(&request, view->fsyncdir ? view->fsyncdir(&request) : dispatch_sync(&request));
 }
 
-/* Begins a call that changes a directory: 0 for the view to be asked, or what to answer. WHAT: as for a refusal. */
+/*
+ * Returns 0 if VIEW may modify the directory, or else the error. WHAT is as for dispatch_refusal().
+ */
 static int change_begin(struct fs_request *request, const struct view *view, bool has_operation,
 			const char *what)
 {
@@ -194,7 +196,7 @@ static int change_begin(struct fs_request *request, const struct view *view, boo
 	return r;
 }
 
-/* The kernel leaves the umask to us, since a directory's default ACL takes its place. */
+/* The kernel does not apply the umask, because a default ACL overrides it. */
 static mode_t masked(const struct fs_request *request, const struct view *view, mode_t mode)
 {
 	return view->masks ? mode : mode & ~request->umask;
@@ -221,7 +223,7 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 		reply_error(&request, r);
 		return;
 	}
-	/* The file's view may be another one, and its node may go with the last reference. */
+	/* The new file may belong to another view. Hold its node, in case it has to be released. */
 	struct fs *fs = request.fs;
 	struct node *node = node_kind(entry.id) == NODE_ALLOCATED ? node_get(fs->nodes, entry.id)
 								  : NULL;
@@ -232,7 +234,7 @@ void dispatch_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	dispatch_refresh_name(&request, parent, name);
 }
 
-/* Ends a call that was to make NAME in PARENT, with the result R. */
+/* Replies with R to a request that creates NAME in PARENT. */
 static void reply_made(struct fs_request *request, int r, uint64_t parent, const char *name,
 		       const struct entry *entry)
 {
@@ -340,7 +342,7 @@ void dispatch_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char 
 		return;
 
 	struct entry entry = {0};
-	int r = change_begin(&request, view, view->link != NULL, "second names");
+	int r = change_begin(&request, view, view->link != NULL, "hard links");
 	if (r == 0)
 		r = view->link(&request, id, name, &entry);
 	reply_made(&request, r, parent, name, &entry);

@@ -27,7 +27,7 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 		reply_error(&request, r);
 		return;
 	}
-	/* The reply gives the call's reference back. */
+	/* The reply drops the request's reference. */
 	struct fs *fs = request.fs;
 	struct node *node = request.node;
 	if (node)
@@ -40,7 +40,10 @@ void dispatch_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *info)
 		dispatch_refresh_node(&request, id);
 }
 
-/* A read that may go to the cloud holds up nobody there, and holds no memory before its turn. */
+/*
+ * A read that may fetch from the remote must not stall other requests, nor hold a buffer while it
+ * queues.
+ */
 static void leave_if_remote(struct fs_request *request, const struct view *view)
 {
 	enum node_kind kind = node_kind(request->id);

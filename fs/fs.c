@@ -68,7 +68,7 @@ static void look_at_callers(void *arg)
 	workers_poll(fs->workers);
 }
 
-static bool look(void *arg)
+static bool tick(void *arg)
 {
 	const struct fs *fs = arg;
 	return interrupt_poll(fs->watch);
@@ -187,11 +187,11 @@ static int parts_new(struct fs *fs)
 {
 	const struct interrupt_watch_options watch = {
 		.begin = look_at_callers, .answered = caller_left, .arg = fs};
-	const struct workers_options workers = {.receivers = fs->options.receivers,
+	const struct workers_options workers = {.listeners = fs->options.receivers,
 						.spin_us = fs->options.spin_us,
 						.ready = ready,
-						.look = look,
-						.look_ms = INTERRUPT_POLL_MS,
+						.tick = tick,
+						.tick_ms = INTERRUPT_POLL_MS,
 						.drain = mappings_drain,
 						.ending = stop_waiting,
 						.stuck = session_abort,

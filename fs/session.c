@@ -1,4 +1,4 @@
-/* Mounting: the options of libfuse, what INIT asks of the kernel, and how the loop ends. */
+/* The FUSE session: mount options, capability negotiation, mounting and unmounting. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -20,20 +20,26 @@ enum { MOUNT_OPTIONS_MAX = 16 << 10 };
 void session_init(void *userdata, struct fuse_conn_info *conn)
 {
 	const struct fs *fs = userdata;
-	/* Outside of clusters all locks stay with the kernel, which answers at once: ProtoDB takes one for each root. */
+	/*
+	 * On a standalone mount the kernel keeps all locks, which is faster. ProtoBase takes one
+	 * for each root.
+	 */
 	static const unsigned wanted =
 		FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ASYNC_READ |
 		FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_HANDLE_KILLPRIV |
 		FUSE_CAP_EXPORT_SUPPORT | FUSE_CAP_POSIX_ACL | FUSE_CAP_DONT_MASK;
-	/* Under a mount that outlives its engine, files change beside the kernel: it compares times and sizes before it reads. */
+	/*
+	 * If the role can change, files change unknown to the kernel. It then checks mtime and size
+	 * before each read.
+	 */
 	const unsigned changing = fs->opens ? FUSE_CAP_AUTO_INVAL_DATA : 0;
 	const unsigned member = fs->options.cluster ? FUSE_CAP_FLOCK_LOCKS : 0;
 	/*
-	 * Bytes are verified in memory, so splice gains nothing. Neither way of invalidating data:
-	 * what can change beside the kernel is opened direct_io, and with EXPLICIT_INVAL_DATA a
-	 * file that grows elsewhere reads as zeros. The pieces of an asynchronous direct write would overtake each other
-	 * at the end of a segment, and who reads that way waits where no signal reaches him. A cached symlink would keep its first target
-	 * for ever: roots/current moves with every root.
+	 * Splice gains nothing, because data is verified in memory. Files that change by another
+	 * path use direct_io instead of invalidation: with EXPLICIT_INVAL_DATA their new tail would
+	 * read as zeros. Asynchronous direct I/O would reorder appends to a segment, and makes
+	 * reads uninterruptible. Cached symlinks never expire, but roots/current changes with every
+	 * root.
 	 */
 	static const unsigned unwanted = FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE |
 					 FUSE_CAP_SPLICE_MOVE | FUSE_CAP_AUTO_INVAL_DATA |
@@ -51,7 +57,7 @@ void session_init(void *userdata, struct fuse_conn_info *conn)
 	conn->time_gran = 1;
 }
 
-/* Commas separate options, a backslash takes their meaning. */
+/* Appends an option, escaping commas and backslashes in VALUE. */
 static int option_append(struct buf *out, const char *key, const char *value)
 {
 	int r = buf_printf(out, ",%s", key);
@@ -70,7 +76,9 @@ static int mount_options(const struct fs *fs, struct buf *out)
 	int r = buf_append_text(out, "default_permissions,nosuid,nodev,subtype=protofs");
 	if (r == 0)
 		r = option_append(out, "fsname=", options->store ? options->store : "protofs");
-	/* The kernel would refuse changes by itself, and nobody would learn why. */
+	/*
+	 * A follower is not mounted "ro": the kernel would reject writes without a recorded cause.
+	 */
 	if (r == 0 && options->read_only && options->role != FS_ROLE_FOLLOWER)
 		r = option_append(out, "ro", NULL);
 	if (r == 0 && options->allow_other)
@@ -107,7 +115,7 @@ static void say_nothing(enum fuse_log_level level, const char *format, va_list a
 
 bool fs_takes_option(const char *option)
 {
-	/* It knows only as a whole what it takes. */
+	/* libfuse can validate an option only by creating a session. */
 	fuse_set_log_func(say_nothing);
 	struct fuse_session *session = session_with(NULL, option);
 	fuse_set_log_func(NULL);
@@ -128,7 +136,7 @@ static int session_new(struct fs *fs, struct reterr *err)
 					(const char *)options.data);
 }
 
-/* What is wrong with a mountpoint before libfuse says so in a less helpful way. */
+/* Diagnoses common problems, for which libfuse has less helpful messages. */
 static int mountpoint_check(const char *mountpoint, struct reterr *err)
 {
 	struct stat attr;
@@ -153,8 +161,8 @@ static int mountpoint_check(const char *mountpoint, struct reterr *err)
 }
 
 /*
- * Of what is mounted at the mountpoint now; 0: it cannot be told. AT_STATX_DONT_SYNC: the kernel answers by
- * itself, as it must when we ask about our own mount.
+ * The device now mounted at the mountpoint, or 0 if unknown. AT_STATX_DONT_SYNC avoids a request to
+ * this daemon.
  */
 static dev_t device_there(const struct fs *fs)
 {
@@ -166,8 +174,8 @@ static dev_t device_there(const struct fs *fs)
 }
 
 /*
- * INIT caps the read-ahead at 128 KiB, also what was set before; the bdi does not. The mount's
- * device number is that of its bdi.
+ * INIT caps read-ahead at 128 KiB, so raise it afterwards through the mount's backing device in
+ * sysfs.
  */
 void session_ready(void *arg)
 {
@@ -197,7 +205,7 @@ void session_abort(void *arg)
 	if (r == 0)
 		return;
 	reterr_set(&why, r,
-		   "the kernel holds up the end of the mount, and %s cannot be written: %s; "
+		   "the kernel blocks the unmount, and %s cannot be written: %s; "
 		   "`umount -f` ends it",
 		   path, strerror(-r));
 	fs_report(fs, &why);
@@ -260,8 +268,8 @@ int fs_run(struct fs *fs, struct reterr *err)
 }
 
 /*
- * libfuse unmounts whatever is at the path, unless the connection has ended. Who was unmounted lazily, and serves what is
- * still open, may find another mount there.
+ * Whether another filesystem is now at the mountpoint, as can happen after a lazy unmount. Unless
+ * the connection has ended, libfuse would unmount that one.
  */
 static bool is_replaced(const struct fs *fs)
 {
@@ -273,8 +281,8 @@ static bool is_replaced(const struct fs *fs)
 }
 
 /*
- * Where the connection has ended libfuse believes that somebody has unmounted, and leaves a dead mount. It asks the
- * descriptor: behind this it is one that knows of no end.
+ * libfuse takes an aborted connection for an unmount, and leaves the dead mount behind. It detects
+ * the abort by polling the descriptor, so substitute /dev/null.
  */
 static void hide_abort(const struct fs *fs)
 {
@@ -289,7 +297,6 @@ void session_end(struct fs *fs)
 {
 	if (!fs->session)
 		return;
-	/* Waiters first: their requests belong to the session. */
 	if (fs->aborted && device_there(fs) == fs->device)
 		hide_abort(fs);
 	if (fs->mounted && !is_replaced(fs))

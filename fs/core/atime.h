@@ -1,6 +1,6 @@
 /*
- * Whether reading changes access times on the mount: not if it is mounted noatime or read-only. The kernel does not tell the
- * daemon, and a remount can change it. So this file reads what /proc says.
+ * Whether reads update access times, which they do not under noatime or ro. FUSE does not report
+ * these flags, and a remount can change them, so they are read from the mount table.
  */
 #ifndef PROTOFS_FS_CORE_ATIME_H
 #define PROTOFS_FS_CORE_ATIME_H

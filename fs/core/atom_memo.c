@@ -1,3 +1,4 @@
+/* A direct-mapped cache from node ids to 64-bit values. */
 #include "fs/core/atom_memo.h"
 
 #include <errno.h>
@@ -34,7 +35,7 @@ void atom_memo_free(struct atom_memo *memo)
 	free(memo);
 }
 
-/* Each id has one slot. Those of one segment differ in their low bits only, so all are mixed. */
+/* Fibonacci hashing, because the ids of one segment differ only in their low bits. */
 static struct slot *slot_of(struct atom_memo *memo, uint64_t id)
 {
 	return &memo->slots[id * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SLOT_BITS)];

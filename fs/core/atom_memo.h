@@ -1,8 +1,8 @@
 /*
- * The sizes and formats of a few atoms that were asked for lately, so that the next open or stat need not ask the
- * engine: that may wait for the disk, hence costs a change of threads (crew.h), which is more than all the rest.
+ * Caches the sizes and formats of recently used atoms. Asking the engine may block, and waking
+ * another worker for that costs more than the rest of an open or stat.
  *
- * An atom never changes. Whether its segment is still there is the caller's to ask. Any thread.
+ * Atoms are immutable, but the caller must check that the segment still exists. Thread-safe.
  */
 #ifndef PROTOFS_FS_CORE_ATOM_MEMO_H
 #define PROTOFS_FS_CORE_ATOM_MEMO_H
@@ -17,7 +17,7 @@ struct atom_memo;
 MUST_CHECK int atom_memo_new(struct atom_memo **ret); /* -ENOMEM */
 void atom_memo_free(struct atom_memo *memo);          /* accepts NULL */
 
-/* Notes VALUE for the node ID. The caller chooses what it means. Another node may be forgotten for it. */
+/* Stores an opaque VALUE for node ID, possibly evicting another node. */
 void atom_memo_put(struct atom_memo *memo, uint64_t id, uint64_t value);
 bool atom_memo_get(struct atom_memo *memo, uint64_t id, uint64_t *ret_value);
 

@@ -1,4 +1,4 @@
-/* What stat(2) shows: the common part of every view's attributes. */
+/* Fills struct stat for the nodes that views synthesize. */
 #include "fs/core/core.h"
 #include "fs/core/inode_number.h"
 
@@ -6,7 +6,7 @@ enum { ATTR_BLOCK_SIZE = 4096, ATTR_STAT_UNIT = 512 };
 
 enum { NS_PER_S = 1000000000 };
 
-/* Files may be older than 1970, which the upper half of the numbers is for. */
+/* NS is signed: times before 1970 are negative. */
 static struct timespec timespec_of(uint64_t ns)
 {
 	const int64_t time = (int64_t)ns;

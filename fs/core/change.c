@@ -1,3 +1,4 @@
+/* Applies appends, commits and root publications to the engine, or forwards them to the leader. */
 #include "fs/core/change.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 #include "fs/core/core.h"
 #include "fs/core/flock.h"
 
-/* Then the atoms of a follower go into a new segment. */
+/* At this size, a follower starts a new segment for its atoms. */
 #define ATOMS_SEGMENT_SIZE ((uint64_t)1 << 30)
 
 static bool follows(const struct fs_request *request)
@@ -17,7 +18,7 @@ static bool follows(const struct fs_request *request)
 	return request->fs->options.role == FS_ROLE_FOLLOWER;
 }
 
-static int ask(struct fs_request *request, const struct request *forwarded, uint64_t *ret_seq)
+static int forward(struct fs_request *request, const struct request *forwarded, uint64_t *ret_seq)
 {
 	const struct fs_cluster *cluster = request->fs->options.cluster;
 	const struct remote_caller caller = request_caller(request);
@@ -52,7 +53,7 @@ int change_check_segment(struct fs_request *request, struct engine_segment *segm
 	if (r < 0 || !follows(request) || forwarded.at.length == 0)
 		return r;
 	request_block(request);
-	return ask(request, &forwarded, NULL);
+	return forward(request, &forwarded, NULL);
 }
 
 int change_append(struct fs_request *request, struct engine_segment *segment, uint64_t offset,
@@ -70,7 +71,7 @@ int change_append(struct fs_request *request, struct engine_segment *segment, ui
 		.kind = REQUEST_APPEND, .at = end_of(request, segment), .data = {data, size}};
 	if (offset != CHANGE_AT_END)
 		forwarded.at.length = offset;
-	int r = ask(request, &forwarded, NULL);
+	int r = forward(request, &forwarded, NULL);
 	if (r == -ESTALE)
 		return reterr_set(
 			&request->err, -EPERM,
@@ -92,21 +93,23 @@ int change_commit(struct fs_request *request, struct engine_segment *segment, ui
 		forwarded.at = end_of(request, segment);
 	if (length < forwarded.at.length)
 		forwarded.at.length = length;
-	/* Where nothing was written, no writer is needed. */
+	/* With nothing to commit, succeed even if there is no leader. */
 	if (segment ? forwarded.at.length == 0 : !atomic_load(&request->fs->has_asked))
 		return 0;
-	return ask(request, &forwarded, NULL);
+	return forward(request, &forwarded, NULL);
 }
 
-/* ---- Atoms of a follower: a segment of its own, to which it appends as a client would ---------- */
+/* ---- Atoms on a follower, which appends them to a client segment of its own ----------------- */
 
-/* With the lock. The segment of the last atom, if that still takes bytes, or a new one. */
-static int find_room(struct fs_request *request, struct remote_length *end)
+/*
+ * atoms_lock held. Keeps the current segment if it still accepts appends, or else starts a new one.
+ */
+static int choose_segment(struct fs_request *request, struct remote_length *end)
 {
 	const struct request forwarded = {.kind = REQUEST_APPEND, .at = *end};
 
 	if (end->length > 0 && end->length < ATOMS_SEGMENT_SIZE &&
-	    ask(request, &forwarded, NULL) == 0)
+	    forward(request, &forwarded, NULL) == 0)
 		return 0;
 	request->err.code = 0;
 	end->length = 0;
@@ -133,7 +136,7 @@ static int send_atom(struct fs_request *request, struct remote_length *end, uint
 		r = read(arg, piece + header, count - header,
 			 done + header - ENGINE_FRAME_HEADER_SIZE);
 		if (r == 0)
-			r = ask(request, &forwarded, NULL);
+			r = forward(request, &forwarded, NULL);
 		end->length += count;
 	}
 	free(piece);
@@ -149,14 +152,14 @@ int change_append_atom(struct fs_request *request, uint8_t format, uint64_t size
 		return engine_append_from(request->engine, ENGINE_CLASS_LOG, format, size, read,
 					  arg, ret);
 	pthread_mutex_lock(&request->fs->atoms_lock);
-	int r = find_room(request, end);
+	int r = choose_segment(request, end);
 	const struct engine_pointer pointer = {end->segment, end->length};
 	if (r == 0)
 		r = send_atom(request, end, format, size, read, arg);
 	if (r == 0)
 		*ret = pointer;
 	else
-		end->length = 0; /* nothing may follow a part of an atom */
+		end->length = 0; /* nothing may follow a partial atom */
 	pthread_mutex_unlock(&request->fs->atoms_lock);
 	return r;
 }
@@ -177,7 +180,7 @@ static int publish(struct fs_request *request, const struct flock_base *base,
 	};
 
 	if (follows(request))
-		return ask(request, &forwarded, &root->seq);
+		return forward(request, &forwarded, &root->seq);
 	int r = engine_root_publish_for(request->engine, base->seq, &root->pointer, payload.data,
 					payload.size, &published, &caller, &request->err);
 	root->seq = published.seq;

@@ -1,8 +1,10 @@
 /*
- * The changes that programs can make on any member of a cluster: bytes of segments, atoms, and roots. Alone or as the writer, a
- * mount makes them with its engine. As a follower it asks the writer, and returns when its own copy shows the result.
+ * The modifications that every cluster member accepts: appends to segments, atoms and roots. A
+ * standalone mount or a leader applies them to its engine. A follower forwards them, and returns
+ * once its replica shows the result.
  *
- * Each is like the engine's function that it names, after request_block() or request_leave() on a follower.
+ * Each function behaves like the engine function named. On a follower, call request_block() or
+ * request_leave() first.
  */
 #ifndef PROTOFS_FS_CORE_CHANGE_H
 #define PROTOFS_FS_CORE_CHANGE_H
@@ -30,8 +32,8 @@ MUST_CHECK int change_commit(struct fs_request *request, struct engine_segment *
 			     uint64_t length);
 
 /*
- * engine_root_publish_for. While somebody here has a cluster's root lock, ENGINE_ROOT_EXPECT_ANY stands for the root that he
- * knows: -ENOLCK there is a newer one.
+ * engine_root_publish_for. While a local process holds the cluster's root lock,
+ * ENGINE_ROOT_EXPECT_ANY means the last root that this process saw. -ENOLCK a newer root exists.
  */
 MUST_CHECK int change_publish(struct fs_request *request, uint64_t expected,
 			      const struct engine_pointer *pointer, struct slice payload);

@@ -1,4 +1,4 @@
-/* What the files of the core share. Views include view.h instead. */
+/* The state of a mount, shared by the core and the dispatcher. Views include view.h instead. */
 #ifndef PROTOFS_FS_CORE_CORE_H
 #define PROTOFS_FS_CORE_CORE_H
 
@@ -24,34 +24,34 @@ struct follower;
 struct interrupt_watch;
 
 struct fs {
-	/* ---- Of one role. A mount outside of clusters has only one, unless its disk was full. */
+	/* ---- Per role. A standalone mount has a single role, unless its disk was full. */
 	struct fs_options options; /* defaults filled in; immutable */
 	struct engine *engine;     /* NULL between two roles */
 	bool had_role[FS_ROLES]; /* earlier in this mount; the kernel may still cache their data */
 
-	/* The dispatch: filled when the modules start, immutable from then on, so read without locks. */
+	/* Dispatch tables. Immutable once the modules have started, so read without locks. */
 	const struct view *kinds[NODE_KINDS];
 	const struct view *subtypes[NODE_SUBTYPES];
 	struct node fixed[NODE_FIXED_MAX];
 	_Atomic(void *) states[FS_MODULES]; /* reload.c replaces that of the tree */
 
-	struct follower *follower; /* NULL: this mount does not follow */
+	struct follower *follower; /* NULL unless this member is a follower */
 
-	/* Of a follower: change.c. */
-	atomic_bool has_asked; /* the writer to take bytes */
+	/* Forwarding to the leader (change.c). */
+	atomic_bool has_asked; /* data has been forwarded in this role */
 	pthread_mutex_t atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 
 	struct tree *placeholder;  /* the role began with this empty tree (reload.c), or NULL */
-	atomic_bool tree_replaced; /* by that of restored segments, in this mount */
+	atomic_bool tree_replaced; /* a restore has replaced the tree during this mount */
 	struct unlinked unlinked;
 	struct mappings mappings;
 	int drain_error; /* result of mappings_drain() */
 
-	/* ---- Of the mount */
+	/* ---- Per mount */
 	const struct module *const *modules; /* FS_MODULES of them */
 	uint64_t started_ns;
-	uint64_t errors_before; /* that the engines had met when they came here */
+	uint64_t errors_before; /* errors that engines had counted before their role began */
 	uid_t uid;              /* of all files */
 	gid_t gid;
 
@@ -62,38 +62,35 @@ struct fs {
 	struct interrupt_watch *watch;
 	struct atime_mode *atime_mode;
 	struct flock_table *flocks; /* NULL outside of clusters: the kernel keeps the locks */
-	struct handle_list *opens;  /* NULL if no other engine can follow the first one */
+	struct handle_list *opens;  /* the open-file table; NULL if the role cannot change */
 	struct revoked revoked;
 	atomic_bool fence_missed; /* a caller could not be seen, and that was reported */
 
 	struct fuse_session *session; /* from fs_mount on */
 	struct protocol protocol;
-	bool mounted; /* the thread of fs_mount, fs_run and fs_unmount */
-	bool aborted; /* the same: we have ended the connection ourselves */
+	bool mounted; /* used only by the thread that calls fs_mount, fs_run and fs_unmount */
+	bool aborted; /* likewise; session_abort() has ended the connection */
 	dev_t device; /* of the mount, from fs_mount on; 0: unknown */
 };
 
 extern const struct module *const fs_modules[FS_MODULES];
 
-/* In this role the engine takes no changes of programs, and in a later one it may. */
+/* Whether the engine is read-only in this role, but may be writable in a later one. */
 bool fs_only_reads(const struct fs *fs);
 
 /* The operations that libfuse calls; dispatch*.c. */
 extern const struct fuse_lowlevel_ops dispatch_ops;
 
-/* The choices of INIT; session.c. */
+/* Negotiates capabilities at INIT; session.c. */
 void session_init(void *userdata, struct fuse_conn_info *conn);
-/* What can be set only after INIT. */
+/* Applies the settings that must follow INIT. */
 void session_ready(void *fs);
 /* Detaches the mount, if there is one. */
 void session_end(struct fs *fs);
-/* Ends the connection to the kernel, whatever waits there. */
+/* Aborts the FUSE connection, which fails all pending requests. */
 void session_abort(void *fs);
 
-/*
- * The view that serves ID; for allocated ids by NODE, which is then not NULL. NULL: nothing has
- * that id.
- */
+/* The view that serves ID, or NULL if ID is stale. For an allocated id, NODE is its node. */
 const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct node *node);
 
 #endif

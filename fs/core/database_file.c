@@ -1,3 +1,4 @@
+/* Recognizes database files by magic number, open flags, size and suffix. */
 #include "fs/core/database_file.h"
 
 #include <errno.h>
@@ -7,7 +8,7 @@
 
 #include "tree/tree.h"
 
-enum { DATABASE_SIZE_MIN = 4096 }; /* a file that is only there to be locked is smaller */
+enum { DATABASE_SIZE_MIN = 4096 }; /* lock files are smaller */
 
 enum database_kind database_kind_of(struct tree *tree, uint64_t inode, int flags)
 {
@@ -41,7 +42,7 @@ static bool is_directory(struct tree *tree, uint64_t inode)
 	return tree_attr(tree, inode, &attr) == 0 && S_ISDIR(attr.mode);
 }
 
-static bool look_at_name(void *arg, const char *name, uint64_t inode)
+static bool visit_name(void *arg, const char *name, uint64_t inode)
 {
 	struct search *search = arg;
 	const char *end = strrchr(name, '-');
@@ -59,6 +60,6 @@ int database_side_files(struct tree *tree, database_side_file_fn *fn, void *arg)
 {
 	struct search search = {.tree = tree, .fn = fn, .arg = arg};
 
-	int r = tree_all_names(tree, look_at_name, &search);
+	int r = tree_all_names(tree, visit_name, &search);
 	return r < 0 ? r : search.result;
 }

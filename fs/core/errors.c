@@ -1,3 +1,4 @@
+/* The bounded, deduplicating list of recent errors behind .ctl/errors. */
 #include "fs/core/errors.h"
 
 #include <errno.h>
@@ -12,7 +13,7 @@
 struct error_event {
 	struct reterr what;
 	uint64_t kind;    /* event_kind() */
-	uint64_t time_ns; /* of the last time */
+	uint64_t time_ns; /* of the latest occurrence */
 	uint64_t count;
 };
 
@@ -41,34 +42,34 @@ void error_ring_free(struct error_ring *ring)
 	free(ring);
 }
 
-/* A word that says which file, byte or number: it holds a digit, a slash or a quote. */
-static bool is_particular(const char *word, size_t length)
+/* Whether a token names a particular file or number: it contains a digit, a slash or a quote. */
+static bool is_particular(const char *token, size_t length)
 {
 	for (size_t i = 0; i < length; i++)
-		if (strchr("0123456789/'\"", word[i]))
+		if (strchr("0123456789/'\"", token[i]))
 			return true;
 	return false;
 }
 
-/* The same for events that differ only in what they are about. */
+/* A hash that is equal for events that differ only in such tokens. */
 static uint64_t event_kind(const struct reterr *event)
 {
 	char plain[sizeof(event->text)];
 	size_t size = 0;
 
-	for (const char *word = event->text; *word;) {
-		size_t length = strcspn(word, " ");
-		if (!is_particular(word, length)) {
-			memcpy(plain + size, word, length);
+	for (const char *token = event->text; *token;) {
+		size_t length = strcspn(token, " ");
+		if (!is_particular(token, length)) {
+			memcpy(plain + size, token, length);
 			size += length;
 		}
-		word += length;
-		word += strspn(word, " ");
+		token += length;
+		token += strspn(token, " ");
 	}
 	return hash64_of(plain, size) ^ (uint64_t)(unsigned)event->code;
 }
 
-/* Where EVENT already is; COUNT: nowhere. */
+/* The index of EVENT, or ring->count if it is absent. */
 static size_t find_event(const struct error_ring *ring, const struct reterr *event)
 {
 	for (size_t i = ring->count; i > 0; i--) {
@@ -86,8 +87,8 @@ static void forget_event(struct error_ring *ring, size_t number)
 		(ring->count - number) * sizeof(ring->events[0]));
 }
 
-/* The oldest of the kind that has the most events. */
-static size_t find_least_missed(const struct error_ring *ring)
+/* Chooses the event to evict: the oldest of the most frequent kind. */
+static size_t find_victim(const struct error_ring *ring)
 {
 	size_t found = 0, most = 0;
 
@@ -107,7 +108,7 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 {
 	struct error_event added = {
 		.what = *event, .kind = event_kind(event), .time_ns = time_ns, .count = 1};
-	bool is_news = true;
+	bool should_log = true;
 
 	pthread_mutex_lock(&ring->lock);
 	ring->total++;
@@ -115,16 +116,16 @@ bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_
 	if (known < ring->count) {
 		const struct error_event *before = &ring->events[known];
 		added.count += before->count;
-		/* A clock that was set back is no reason to be silent until then. */
-		is_news = time_ns < before->time_ns ||
-			  time_ns - before->time_ns >= FS_ERRORS_QUIET_NS;
+		/* A clock that was set back must not suppress logging. */
+		should_log = time_ns < before->time_ns ||
+			     time_ns - before->time_ns >= FS_ERRORS_QUIET_NS;
 		forget_event(ring, known);
 	} else if (ring->count == FS_ERRORS_MAX) {
-		forget_event(ring, find_least_missed(ring));
+		forget_event(ring, find_victim(ring));
 	}
 	ring->events[ring->count++] = added;
 	pthread_mutex_unlock(&ring->lock);
-	return is_news;
+	return should_log;
 }
 
 uint64_t error_ring_total(struct error_ring *ring)

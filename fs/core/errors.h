@@ -19,14 +19,13 @@ enum { FS_ERRORS_MAX = 64 }; /* that .ctl/errors shows */
 #define FS_ERRORS_QUIET_NS (60 * UINT64_C(1000000000))
 
 /*
- * Adds EVENT. One that is known is counted and becomes the newest. When there are FS_ERRORS_MAX others, one goes: the
- * oldest of those that say the same of ever other files, bytes or numbers. So what comes again and again neither
- * pushes the others out nor fills the log. True if the log wants to hear of it: it is new, or was not seen for
- * FS_ERRORS_QUIET_NS.
+ * Adds EVENT. A repeated event is counted, and becomes the newest. A full list evicts the oldest
+ * event of its most frequent kind, so a recurring error does not displace the others. Returns true
+ * if EVENT should be logged: it is new, or has not occurred for FS_ERRORS_QUIET_NS.
  */
 bool error_ring_add(struct error_ring *ring, const struct reterr *event, uint64_t time_ns);
 
-/* How many events were added, those that are forgotten included. */
+/* The number of events added, evicted ones included. */
 uint64_t error_ring_total(struct error_ring *ring);
 
 /* One line per event, the newest last: time, errno name, text, how often. -ENOMEM, -EFBIG. */

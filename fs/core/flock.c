@@ -1,3 +1,4 @@
+/* The flock(2) table of a cluster member, and the cluster's root lock; see flock.h. */
 #include "fs/core/flock.h"
 
 #include <errno.h>
@@ -9,11 +10,11 @@
 #include "base/cond.h"
 #include "fs/core/core.h"
 
-enum { LOOK_MS = 50 }; /* whether who waits has got a signal */
+enum { POLL_MS = 50 }; /* how often a waiter checks for an interrupt */
 
 enum flock_state {
-	FLOCK_WAITS, /* for others of this mount */
-	FLOCK_ASKS,  /* the cluster */
+	FLOCK_WAITING,   /* for a local holder */
+	FLOCK_IN_FLIGHT, /* a request to the leader is in flight */
 	FLOCK_HELD,
 };
 
@@ -26,7 +27,7 @@ struct flock_entry {
 };
 
 struct flock_table {
-	pthread_mutex_t lock; /* of all below */
+	pthread_mutex_t lock; /* protects the fields below */
 	pthread_cond_t changed;
 	struct flock_entry *first; /* in the order of their arrival */
 	unsigned count, waiters;
@@ -91,7 +92,10 @@ static struct flock_entry *find_held(const struct flock_table *table, uint64_t n
 	return entry;
 }
 
-/* As in the kernel, those that wait keep nobody out. But the root lock goes in turns, so that no member waits for ever. */
+/*
+ * As in the kernel, waiters block no other request. But the root lock is FIFO, so that no member
+ * starves.
+ */
 static bool must_wait(const struct flock_table *table, const struct flock_entry *entry)
 {
 	bool is_earlier = true;
@@ -100,7 +104,7 @@ static bool must_wait(const struct flock_table *table, const struct flock_entry 
 		if (other == entry)
 			is_earlier = false;
 		else if (other->node == entry->node && (other->exclusive || entry->exclusive) &&
-			 (other->state != FLOCK_WAITS || (is_earlier && is_root_lock(entry))))
+			 (other->state != FLOCK_WAITING || (is_earlier && is_root_lock(entry))))
 			return true;
 	}
 	return false;
@@ -134,7 +138,7 @@ static int wait_for_turn(struct fs_request *request, struct flock_table *table,
 	while (must_wait(table, entry)) {
 		if (table->stopped || request_interrupted(request))
 			return table->stopped ? -ECANCELED : -EINTR;
-		const struct timespec until = cond_deadline(LOOK_MS);
+		const struct timespec until = cond_deadline(POLL_MS);
 		table->waiters++;
 		(void)pthread_cond_clockwait(&table->changed, &table->lock, CLOCK_MONOTONIC,
 					     &until);
@@ -143,8 +147,8 @@ static int wait_for_turn(struct fs_request *request, struct flock_table *table,
 	return 0;
 }
 
-/* The mutex is let go meanwhile. */
-static int ask_cluster(struct fs_request *request, struct flock_table *table, bool wait)
+/* Acquires the cluster's root lock. Releases the mutex meanwhile. */
+static int lock_cluster(struct fs_request *request, struct flock_table *table, bool wait)
 {
 	const struct fs_cluster *cluster = request->fs->options.cluster;
 	const struct remote_caller caller = request_caller(request);
@@ -175,11 +179,11 @@ static int take(struct fs_request *request, struct flock_table *table, struct fl
 	if (r == -ENOLCK)
 		(void)reterr_set(
 			&request->err, r,
-			"a member of a cluster keeps %d locks of flock(2), and %d that are waited for",
+			"a cluster member supports at most %d flock(2) locks and %d waiters",
 			FLOCKS_MAX, FLOCK_WAITERS_MAX);
-	entry->state = FLOCK_ASKS;
+	entry->state = FLOCK_IN_FLIGHT;
 	if (r == 0 && is_root_lock(entry))
-		r = ask_cluster(request, table, wait);
+		r = lock_cluster(request, table, wait);
 	entry->state = FLOCK_HELD;
 	if (r < 0)
 		drop(table, entry);
@@ -195,7 +199,7 @@ void flock_release(struct fs *fs, uint64_t node, uint64_t owner)
 	pthread_mutex_lock(&table->lock);
 	struct flock_entry *entry = find_held(table, node, owner);
 	if (entry && is_root_lock(entry)) {
-		entry->state = FLOCK_ASKS;
+		entry->state = FLOCK_IN_FLIGHT;
 		pthread_mutex_unlock(&table->lock);
 		fs->options.cluster->unlock(fs->options.cluster->arg);
 		pthread_mutex_lock(&table->lock);

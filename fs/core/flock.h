@@ -1,9 +1,10 @@
 /*
- * Locks by flock(2) on a member of a cluster. Elsewhere the kernel keeps them, but it cannot be asked to pass on those of one file
- * only. An exclusive lock on space/space_root.lock is also the cluster's root lock; all others concern this mount alone.
+ * flock(2) on a cluster member. An exclusive lock on space/space_root.lock is also the cluster's
+ * root lock. All other locks are local, but FUSE cannot delegate the locks of one file only.
  *
- * A lock belongs to an open file description, its OWNER, so it is shared by dup and fork, and goes with the last close. It lasts
- * through a change of the member's role. The cluster's root lock does not, which is safe, as a root is published with its base.
+ * A lock belongs to an open file description, its OWNER, so dup and fork share it and the last
+ * close releases it. It survives a role change. The cluster's root lock does not, which is safe
+ * because publishing is a compare-and-swap.
  *
  * Thread-safe. The table's mutex is a leaf.
  */
@@ -15,7 +16,7 @@
 
 enum {
 	FLOCKS_MAX = 65536,
-	FLOCK_WAITERS_MAX = 200, /* each holds a thread of the crew */
+	FLOCK_WAITERS_MAX = 200, /* each occupies a worker */
 };
 
 struct flock_table;
@@ -26,8 +27,8 @@ void flock_table_free(struct flock_table *table); /* accepts NULL */
 void flock_table_stop(struct flock_table *table, bool stopped);
 
 /*
- * Does OP of flock(2) to the node of REQUEST. A change of the mode gives up the old lock first. -EAGAIN with LOCK_NB; -EINTR;
- * -ENOLCK too many.
+ * Applies OP of flock(2) to the request's node. A conversion releases the old lock first. -EAGAIN
+ * with LOCK_NB; -EINTR; -ENOLCK too many locks.
  */
 MUST_CHECK int flock_apply(struct fs_request *request, uint64_t owner, int op);
 void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
@@ -35,13 +36,16 @@ void flock_release(struct fs *fs, uint64_t node, uint64_t owner);
 /* Whether PROCESS has the root lock. */
 bool flock_has_root(struct fs *fs, pid_t process);
 
-/* The root that was the newest when somebody here took the root lock, or that he has published since. */
+/*
+ * The newest root when the local holder took the root lock, or the last one that it has published
+ * since.
+ */
 struct flock_base {
 	uint64_t seq;
 	struct engine_pointer pointer;
 };
 
-/* False: nobody here has the root lock. */
+/* Returns false if no local process holds the root lock. */
 bool flock_get_base(struct fs *fs, struct flock_base *ret);
 void flock_set_base(struct fs *fs, const struct flock_base *base);
 

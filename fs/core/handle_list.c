@@ -1,3 +1,4 @@
+/* An intrusive list that owns the handles of open files. */
 #include "fs/core/handle_list.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 /*
- * A list of things that the kernel has open. The kernel gives up the RELEASE of what was closed just before an unmount, so
- * whatever is still in the list is freed with it.
+ * A list of open handles. The kernel drops pending RELEASE requests at unmount, so the list frees
+ * those that remain.
  *
  * Thread-safe. The lock is a leaf.
  */
@@ -12,14 +12,14 @@
 
 #include "base/attr.h"
 
-/* The things of a list put this first in their own struct. */
+/* The first member of each element. */
 struct handle_link {
 	struct handle_link *next, **from; /* the list's lock */
 };
 
 struct handle_list {
 	void (*free)(struct handle_link *link);
-	pthread_mutex_t lock; /* of all below */
+	pthread_mutex_t lock; /* protects the fields below */
 	struct handle_link *first;
 	size_t count;
 };

@@ -26,7 +26,7 @@ uint64_t inode_number_of(uint64_t id)
 	case NODE_ALLOCATED:
 		return id < NODE_FIXED_MAX ? id : bit(TREE_BITS) + id;
 	case NODE_TREE:
-		return NODE_FIXED_MAX + spread((id & NODE_LIFE_MASK) / NODE_LIFE_ONE,
+		return NODE_FIXED_MAX + spread((id & NODE_INCARNATION_MASK) / NODE_INCARNATION_ONE,
 					       node_tree_inode(id), TREE_BITS);
 	case NODE_ROOT:
 		return bit(TREE_BITS) + bit(ROOT_BITS) + id % bit(ROOT_BITS);

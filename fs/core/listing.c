@@ -1,3 +1,4 @@
+/* Builds the replies to READDIR and READDIRPLUS. */
 #include "fs/core/listing.h"
 
 #include "fs/core/inode_number.h"
@@ -7,16 +8,18 @@ static bool listing_put(struct listing *listing, const char *name, const struct 
 			uint64_t next)
 {
 	char *to = listing->data + listing->used;
-	size_t room = listing->size - listing->used;
+	size_t available = listing->size - listing->used;
 	size_t needed;
 
 	if (listing->plus) {
 		struct fuse_entry_param param = entry_param(listing->fs, entry);
-		needed = fuse_add_direntry_plus(listing->req, to, room, name, &param, (off_t)next);
+		needed = fuse_add_direntry_plus(listing->req, to, available, name, &param,
+						(off_t)next);
 	} else {
-		needed = fuse_add_direntry(listing->req, to, room, name, &entry->attr, (off_t)next);
+		needed = fuse_add_direntry(listing->req, to, available, name, &entry->attr,
+					   (off_t)next);
 	}
-	if (needed > room)
+	if (needed > available)
 		return false;
 	listing->used += needed;
 	return true;

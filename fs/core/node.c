@@ -1,3 +1,4 @@
+/* Encoding of node ids, and the reference-counted table of allocated nodes. */
 #include "fs/core/node.h"
 
 #include <errno.h>
@@ -124,7 +125,7 @@ void node_unref(struct node_table *table, struct node *node, uint64_t count)
 	if (node->id < NODE_FIXED_MAX)
 		return;
 
-	/* Under the lock, so that node_get() finds no node that is on its way out. */
+	/* Under the lock, so that node_get() cannot find a node that is being freed. */
 	pthread_mutex_lock(&table->lock);
 	uint64_t before = atomic_fetch_sub(&node->refs, count);
 	invariant(before >= count);

@@ -1,21 +1,22 @@
 /*
- * Node ids: the 64-bit inode numbers of the mount.
+ * Node ids: the 64-bit names by which the kernel refers to files. inode_number.h derives st_ino
+ * from them.
  *
- * Those of segments, atoms and roots are computed from what they name, so that millions of them
- * cost no memory; the others are allocated and bounded.
+ * Most ids are computed from the object that they name, and cost no memory. The others are
+ * allocated from a bounded table.
  *
- *   63      61 60                36 35                        0
- *   |  view   | segment number     | offset                    |
+ *    63      61 60                36 35                        0
+ *    |  kind   | segment number     | offset                    |
  *
- *   0  allocated: see "The table" below; segment number 0. Id 1 is the top directory.
- *   1  files of a segment, and values in its atoms: offset is an enum node_subtype
- *   2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
- *   5  root: (seq << 1 | by-time) in the lower 61 bits
- *   6  files of snapshots: slot << 45 | the number of the inode
- *   7  files and directories of the tree: NODE_SMALL of those in space/ | life << 45 | the number of the inode
+ *    0  allocated, with segment number 0. Id 1 is the top directory.
+ *    1  files of a segment, and values in its atoms: offset is an enum node_subtype
+ *    2  atom, 3 atom as JSON, 4 atom as frame: the frame's address
+ *    5  root: (seq << 1 | by-time) in the lower 61 bits
+ *    6  file in a snapshot: slot << 45 | inode
+ *    7  file of the tree: NODE_AUXILIARY | incarnation << 45 | inode
  *
- * Segment numbers are the engine's: never reused while it is open, nor by the engine of a member's next
- * role, so an id never changes its meaning within a mount.
+ * The engine reuses no segment number within a mount, even across roles, so an id keeps its
+ * meaning.
  */
 #ifndef PROTOFS_FS_CORE_NODE_H
 #define PROTOFS_FS_CORE_NODE_H
@@ -51,8 +52,9 @@ enum node_subtype {
 	NODE_SUBTYPE_ENTERED = 4,     /* wal/in/<uuid>, once it is a segment */
 	NODE_SUBTYPE_ENTERED_SUM = 5, /* wal/in/<uuid>.sum then */
 	/*
-	 * And up: what is in atoms/<uuid>/<offset>.d/. A value's number in its atom (atom_tree.h) is less than the
-	 * bytes of the atom's frame, so that the sum of both, as an address in the segment, names one value.
+	 * From here up: the values in atoms/<uuid>/<offset>.d/. An atom has fewer values than its
+	 * frame has bytes, so the frame's offset plus the value's index (atom_tree.h) is unique in
+	 * the segment.
 	 */
 	NODE_SUBTYPE_VALUES = 6,
 	NODE_SUBTYPES = 7,
@@ -69,7 +71,7 @@ enum {
 #define NODE_NUMBER_MAX (((uint32_t)1 << NODE_NUMBER_BITS) - 1)
 #define NODE_ROOT_SEQ_MAX (((uint64_t)1 << (NODE_KIND_SHIFT - 1)) - 1)
 
-/* The directories that are always there. Their ids, and their places in the table. */
+/* Nodes that always exist. The id is also the index into the table. */
 enum node_fixed {
 	NODE_TOP = 1,
 	NODE_SPACE,
@@ -90,9 +92,7 @@ enum node_fixed {
 	NODE_FIXED_MAX = 64, /* ids below are fixed */
 };
 
-/*
- * NUMBER and OFFSET within their bounds, which the caller has checked where they come from input.
- */
+/* The caller must have checked the bounds of NUMBER and OFFSET. */
 uint64_t node_make(enum node_kind kind, uint32_t number, uint64_t offset);
 
 static inline enum node_kind node_kind(uint64_t id)
@@ -110,14 +110,17 @@ static inline uint64_t node_offset(uint64_t id)
 	return id & NODE_OFFSET_MAX;
 }
 
-/* Set in the ids of small files, which are files of the tree that are in space/. None ever leaves it. */
+/*
+ * Marks an auxiliary file: a file of the tree whose directory belongs to another module. It never
+ * leaves that directory.
+ */
 #define NODE_SMALL ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
 
-/* The life of a file of the tree: how many of its ids were retired (retired.h). */
-#define NODE_LIFE_ONE ((uint64_t)1 << 45)
-#define NODE_LIFE_MASK (NODE_SMALL - NODE_LIFE_ONE)
+/* The incarnation of a file counts how often its id was revoked (revoked.h). */
+#define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
+#define NODE_INCARNATION_MASK (NODE_SMALL - NODE_INCARNATION_ONE)
 
-/* Of the tree's INODE, whose number has 45 bits. */
+/* The first node id of INODE, which has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)
 {
 	return (uint64_t)NODE_TREE << NODE_KIND_SHIFT | inode;
@@ -125,7 +128,7 @@ static inline uint64_t node_of_tree(uint64_t inode)
 
 static inline uint64_t node_tree_inode(uint64_t id)
 {
-	return id & (NODE_LIFE_ONE - 1);
+	return id & (NODE_INCARNATION_ONE - 1);
 }
 
 static inline bool node_is_small(uint64_t id)
@@ -133,7 +136,7 @@ static inline bool node_is_small(uint64_t id)
 	return node_kind(id) == NODE_TREE && (id & NODE_SMALL);
 }
 
-/* The same INODE as it was in a snapshot. */
+/* Ids of files in snapshots. */
 enum { NODE_SNAP_SHIFT = 45, NODE_SNAP_SLOT_MAX = (1 << (NODE_KIND_SHIFT - NODE_SNAP_SHIFT)) - 1 };
 
 static inline uint64_t node_of_snap(uint32_t slot, uint64_t inode)
@@ -158,9 +161,8 @@ bool node_root_by_time(uint64_t id);
 /* ---- The table ------------------------------------------------------------------------------ */
 
 /*
- * An allocated node; a view puts it first in its own struct. It lives while somebody holds a
- * reference: the directory that lists it (one, dropped when the name goes), the kernel (its
- * lookups), a call under way.
+ * An allocated node, embedded first in a view's own struct. References are held by its directory
+ * entry, by the kernel (one per lookup) and by requests in progress.
  */
 struct node {
 	uint64_t id;
@@ -174,18 +176,16 @@ struct node_table;
 MUST_CHECK int node_table_new(struct node_table **ret);
 /* Accepts NULL. Every node that is left is freed, whatever its references. */
 void node_table_free(struct node_table *table);
-/* The same for the nodes alone, while no request is served. Their ids are not given again. */
+/* Frees all nodes, while no request is being served. Their ids are not reused. */
 void node_table_clear(struct node_table *table);
 
 /*
- * Enters NODE with one reference, the caller's, and gives it an id that no node of this mount had
- * before. -ENOSPC the table is full.
+ * Adds NODE with one reference, the caller's, and an id that is new in this mount. -ENOSPC the
+ * table is full.
  */
 MUST_CHECK int node_add(struct node_table *table, struct node *node, const struct view *view,
 			void (*free_node)(struct node *node));
-/*
- * The same under a fixed id, for good: before the mount only. Such nodes are found without a lock.
- */
+/* Adds a node with a fixed id, before requests are served. Such nodes are found without a lock. */
 void node_add_fixed(struct node_table *table, enum node_fixed id, struct node *node,
 		    const struct view *view);
 

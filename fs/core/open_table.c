@@ -1,3 +1,4 @@
+/* The open-file table, and what a role change does to its entries; see open_table.h. */
 #include "fs/core/open_table.h"
 
 #include <errno.h>
@@ -8,10 +9,10 @@
 #include "fs/core/core.h"
 #include "fs/core/database_file.h"
 
-/* It changes between two roles only. */
+/* Changes only between roles. */
 enum open_state {
-	OPEN_WHOLE,
-	OPEN_READS, /* it was open while this member wrote, and that has ended */
+	OPEN_VALID,
+	OPEN_READ_ONLY, /* opened under a leadership that has ended */
 	OPEN_STALE,
 };
 
@@ -20,7 +21,7 @@ struct open_file {
 	uint64_t id, handle;
 	int flags;
 	enum open_state state;
-	bool is_wal_index; /* of SQLite, and retired */
+	bool is_wal_index; /* a revoked -shm file of SQLite */
 };
 
 void open_table_free_file(struct handle_link *link)
@@ -52,21 +53,21 @@ int open_table_use(const struct fs *fs, uint64_t *handle, struct reterr *err)
 		return 0;
 	const struct open_file *file = file_of(*handle);
 	if (file->state == OPEN_STALE)
-		return reterr_set(err, -ESTALE,
-				  "a program uses a file that it has opened before the store was "
-				  "opened anew: it has to open the file again");
+		return reterr_set(
+			err, -ESTALE,
+			"a program uses a file that it opened before the store was reopened: "
+			"it must open the file again");
 	*handle = file->handle;
 	return 0;
 }
 
 int open_table_change(const struct fs *fs, uint64_t *handle, struct reterr *err)
 {
-	if (fs->opens && file_of(*handle)->state == OPEN_READS)
+	if (fs->opens && file_of(*handle)->state == OPEN_READ_ONLY)
 		return reterr_set(
 			err, -ESTALE,
-			"a program changes or syncs a file that it has opened before this "
-			"member of the cluster stopped writing: what it had not synced "
-			"then may be lost");
+			"a program writes or syncs a file that it opened before this member lost "
+			"leadership: its unsynced changes may be lost");
 	return open_table_use(fs, handle, err);
 }
 
@@ -87,7 +88,7 @@ bool open_table_remove(struct fs *fs, uint64_t *handle)
 	return is_known;
 }
 
-/* Allocated nodes have gone with the last role, but for the fixed ones. */
+/* Allocated nodes, except the fixed ones, were freed with the previous role. */
 static bool resumes(struct fs *fs, const struct open_file *file)
 {
 	struct fs_request request = {.fs = fs, .engine = fs->engine, .id = file->id};
@@ -104,20 +105,20 @@ static bool resumes(struct fs *fs, const struct open_file *file)
 	return !view->release && !view->releasedir;
 }
 
-/* ---- Between two roles. Nobody opens or closes meanwhile, so these take no lock. -------------- */
+/* ---- Between roles. No request is being served, so no lock is needed. ----------------------- */
 
-static bool is_of_earlier_writer(const struct open_file *file)
+static bool is_of_former_leader(const struct open_file *file)
 {
-	return file->state == OPEN_READS && node_kind(file->id) == NODE_TREE;
+	return file->state == OPEN_READ_ONLY && node_kind(file->id) == NODE_TREE;
 }
 
-static int retire_side_file(void *arg, uint64_t inode, bool is_wal_index)
+static int revoke_side_file(void *arg, uint64_t inode, bool is_wal_index)
 {
 	struct fs *fs = arg;
 
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
-		if (!is_of_earlier_writer(file) || node_tree_inode(file->id) != inode)
+		if (!is_of_former_leader(file) || node_tree_inode(file->id) != inode)
 			continue;
 		file->is_wal_index = is_wal_index;
 		int r = revoked_add(&fs->revoked, file->id);
@@ -127,15 +128,15 @@ static int retire_side_file(void *arg, uint64_t inode, bool is_wal_index)
 	return 0;
 }
 
-/* retired.h says why. Other files keep their ids, and so their locks. */
-static int retire_databases(struct fs *fs)
+/* revoked.h gives the reason. Other files keep their ids, and therefore their locks. */
+static int revoke_databases(struct fs *fs)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 	bool has_sqlite = false;
 
 	for (const struct handle_link *link = fs->opens->first; link; link = link->next) {
 		const struct open_file *file = (const struct open_file *)link;
-		if (!is_of_earlier_writer(file))
+		if (!is_of_former_leader(file))
 			continue;
 		const enum database_kind kind =
 			database_kind_of(tree, node_tree_inode(file->id), file->flags);
@@ -146,17 +147,17 @@ static int retire_databases(struct fs *fs)
 		if (r < 0)
 			return r;
 	}
-	return has_sqlite ? database_side_files(tree, retire_side_file, fs) : 0;
+	return has_sqlite ? database_side_files(tree, revoke_side_file, fs) : 0;
 }
 
-static void report_all_retired(struct fs *fs, int r)
+static void report_all_revoked(struct fs *fs, int r)
 {
 	struct reterr event;
 
 	(void)reterr_set(
 		&event, r,
-		"this member has stopped writing, and cannot tell which open files belong to databases (%s). "
-		"So all open files and working directories are stale: open them again",
+		"this member has lost leadership, and cannot identify open databases (%s). "
+		"All open files and working directories are stale: open them again",
 		strerror(-r));
 	fs_report(fs, &event);
 }
@@ -165,12 +166,12 @@ void open_table_resume(struct fs *fs, bool wrote)
 {
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
 		struct open_file *file = (struct open_file *)link;
-		if (wrote && file->state == OPEN_WHOLE)
-			file->state = OPEN_READS;
+		if (wrote && file->state == OPEN_VALID)
+			file->state = OPEN_READ_ONLY;
 	}
-	int r = wrote && fs->placeholder ? -EIO : retire_databases(fs);
+	int r = wrote && fs->placeholder ? -EIO : revoke_databases(fs);
 	if (r < 0)
-		report_all_retired(fs, r);
+		report_all_revoked(fs, r);
 	if (r < 0 || (wrote && fs->options.fence_programs))
 		revoked_add_all(&fs->revoked);
 	for (struct handle_link *link = fs->opens->first; link; link = link->next) {
@@ -189,13 +190,13 @@ void open_table_forget_data(struct fs *fs)
 
 	pthread_mutex_lock(&table->lock);
 	uint64_t *ids = calloc(table->count + 1, sizeof(*ids));
-	if (!ids) { /* the next open of each file drops its bytes */
+	if (!ids) { /* the next open of each file invalidates its pages */
 		pthread_mutex_unlock(&table->lock);
 		return;
 	}
 	for (const struct handle_link *link = table->first; link; link = link->next) {
 		const struct open_file *file = (const struct open_file *)link;
-		if (file->state != OPEN_WHOLE)
+		if (file->state != OPEN_VALID)
 			ids[count++] = file->id;
 	}
 	pthread_mutex_unlock(&table->lock);

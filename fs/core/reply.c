@@ -1,3 +1,4 @@
+/* Converts the results of operations into FUSE replies, and records errors in .ctl/errors. */
 #include "fs/core/reply.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 #include "fs/core/open_table.h"
 #include "fs/fuse/worker_pool.h"
 
-/* What is worth a line in .ctl/errors even if no operation said why. */
+/* These errors are recorded even if the operation gave no cause. */
 static bool error_is_grave(int error)
 {
 	return error == EIO || error == EBADMSG || error == ENOSPC || error == ENOMEM;
@@ -27,29 +28,32 @@ static void error_record(const struct fs_request *request, int error)
 	}
 }
 
-/* The errno that applications see: damage is an I/O error, whose nature is in .ctl/errors. */
+/* Applications see corruption as EIO. The details are in .ctl/errors. */
 static int error_shown(int error)
 {
 	return error == EBADMSG ? EIO : error;
 }
 
-static void call_done(struct fs_request *request)
+static void request_done(struct fs_request *request)
 {
 	if (request->node)
 		node_unref(request->fs->nodes, request->node, 1);
 	request->node = NULL;
 }
 
-/* True: the request is ours to answer. */
-static bool call_finish(struct fs_request *request)
+/* Claims the right to reply. Returns false if an interrupt has already answered the request. */
+static bool request_claim(struct fs_request *request)
 {
 	request->reply_lost = !interrupt_claim(&request->wait);
 	if (request->reply_lost)
-		call_done(request);
+		request_done(request);
 	return !request->reply_lost;
 }
 
-/* Whether the reply of result R arrived. ENOENT: the kernel has given up the request. */
+/*
+ * Returns whether the reply, sent with result R, was delivered. ENOENT means that the kernel
+ * abandoned the request.
+ */
 static bool reply_arrived(struct fs_request *request, int r)
 {
 	if (r < 0 && r != -ENOENT) {
@@ -58,21 +62,23 @@ static bool reply_arrived(struct fs_request *request, int r)
 			   (unsigned long long)request->id, strerror(-r));
 		fs_report(request->fs, &event);
 	}
-	call_done(request);
+	request_done(request);
 	return r == 0;
 }
 
-/* What has waited for the cloud or for a lock when a member's role ended waits on in the next one. */
+/*
+ * Queues a request whose wait was cancelled by a role change, to be served again in the next role.
+ */
 static void postpone(struct fs_request *request)
 {
-	if (!call_finish(request))
+	if (!request_claim(request))
 		return;
 	if (workers_postpone() < 0) {
 		(void)reply_arrived(request, fuse_reply_err(request->req, ECANCELED));
 		return;
 	}
 	fuse_reply_none(request->req);
-	call_done(request);
+	request_done(request);
 }
 
 void reply_error(struct fs_request *request, int result)
@@ -81,22 +87,22 @@ void reply_error(struct fs_request *request, int result)
 		postpone(request);
 		return;
 	}
-	/* That somebody was killed is no news. */
+	/* An interrupted caller is not worth recording. */
 	if (result < 0 && result != -EINTR)
 		error_record(request, -result);
-	if (call_finish(request))
+	if (request_claim(request))
 		(void)reply_arrived(request, fuse_reply_err(request->req, error_shown(-result)));
 }
 
 /*
- * Tells whether a node is the one that had its id when somebody took a file handle, perhaps in an earlier mount: numbers of
- * segments and allocated ids come again.
+ * The generation makes a file handle from an earlier mount stale if its node id has been reused
+ * since.
  */
 static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
 {
 	const uint64_t id = entry->id;
 	enum node_kind kind = node_kind(id);
-	uint32_t generation = entry->generation; /* the kernel keeps so many bits */
+	uint32_t generation = entry->generation; /* the kernel keeps 32 bits */
 
 	if (kind == NODE_ALLOCATED && id >= NODE_FIXED_MAX) {
 		generation = (uint32_t)hash64_of(&fs->started_ns, sizeof(fs->started_ns));
@@ -109,7 +115,10 @@ static uint64_t generation_of(const struct fs *fs, const struct entry *entry)
 	return generation;
 }
 
-/* What another member changes, the kernel learns of by asking. Nothing makes it forget all that a writer has told it. */
+/*
+ * The kernel sees changes by other members only when its caches expire, and a leader can be deposed
+ * at any time.
+ */
 static double timeout_of(const struct fs *fs, double timeout)
 {
 	const double most = fs_only_reads(fs) ? FS_BRIEFLY : FS_MEMBER_CACHE_MS / 1000.0;
@@ -119,21 +128,21 @@ static double timeout_of(const struct fs *fs, double timeout)
 
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
-	/* A small file can be renamed to space_root, which another member replaces. */
-	const bool is_asked = fs->options.cluster && node_is_small(entry->id);
+	/* An auxiliary file can be renamed to a name that other members replace. */
+	const bool revalidate = fs->options.cluster && node_is_small(entry->id);
 
 	return (struct fuse_entry_param){
 		.ino = entry->id,
 		.generation = generation_of(fs, entry),
 		.attr = entry->attr,
 		.attr_timeout = timeout_of(fs, entry->attr_timeout),
-		.entry_timeout = is_asked ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
+		.entry_timeout = revalidate ? FS_NEVER : timeout_of(fs, entry->entry_timeout),
 	};
 }
 
 /*
- * The kernel's reference to an allocated node: before the reply, as its FORGET may come right
- * after.
+ * Takes the kernel's reference to an allocated node. This precedes the reply, which FORGET may
+ * follow at once.
  */
 static struct node *entry_ref(struct fs_request *request, const struct entry *entry)
 {
@@ -153,7 +162,7 @@ static bool entry_arrived(struct fs_request *request, struct node *node, int r)
 
 bool reply_entry(struct fs_request *request, const struct entry *entry)
 {
-	if (!call_finish(request))
+	if (!request_claim(request))
 		return false;
 	struct fuse_entry_param param = entry_param(request->fs, entry);
 	struct node *node = entry_ref(request, entry);
@@ -168,16 +177,16 @@ void reply_attr(struct fs_request *request, const struct entry *entry)
 		const struct protocol_statx reply =
 			protocol_statx_of(&entry->attr, entry->birth, timeout);
 		(void)reply_data(request, &reply, sizeof(reply));
-	} else if (call_finish(request)) {
+	} else if (request_claim(request)) {
 		(void)reply_arrived(request, fuse_reply_attr(request->req, &entry->attr, timeout));
 	}
 }
 
-/* False: the call has ended without a file. */
+/* Returns false if the request has ended without an open file. */
 static bool open_finish(struct fs_request *request, uint64_t id, const struct opened *opened,
 			int flags, struct fuse_file_info *ret)
 {
-	/* The kernel may still have bytes of an earlier writer's that are lost. */
+	/* The page cache may hold data that was lost with an earlier leader. */
 	const bool keeps = !fs_only_reads(request->fs) && !request->fs->had_role[FS_ROLE_LEADER];
 
 	*ret = (struct fuse_file_info){
@@ -193,7 +202,7 @@ static bool open_finish(struct fs_request *request, uint64_t id, const struct op
 		reply_error(request, r);
 		return false;
 	}
-	if (call_finish(request))
+	if (request_claim(request))
 		return true;
 	(void)open_table_remove(request->fs, &ret->fh);
 	return false;
@@ -228,25 +237,25 @@ bool reply_create(struct fs_request *request, const struct entry *entry,
 
 bool reply_data(struct fs_request *request, const void *data, size_t size)
 {
-	return call_finish(request) &&
+	return request_claim(request) &&
 	       reply_arrived(request, fuse_reply_buf(request->req, data, size));
 }
 
 void reply_written(struct fs_request *request, size_t size)
 {
-	if (call_finish(request))
+	if (request_claim(request))
 		(void)reply_arrived(request, fuse_reply_write(request->req, size));
 }
 
 void reply_offset(struct fs_request *request, uint64_t offset)
 {
-	if (call_finish(request))
+	if (request_claim(request))
 		(void)reply_arrived(request, fuse_reply_lseek(request->req, (off_t)offset));
 }
 
 void reply_statfs(struct fs_request *request, const struct statvfs *statfs)
 {
-	if (call_finish(request))
+	if (request_claim(request))
 		(void)reply_arrived(request, fuse_reply_statfs(request->req, statfs));
 }
 
@@ -256,7 +265,7 @@ void reply_xattr(struct fs_request *request, const struct buf *value, size_t siz
 		reply_error(request, -ERANGE);
 		return;
 	}
-	if (!call_finish(request))
+	if (!request_claim(request))
 		return;
 	int r = size == 0 ? fuse_reply_xattr(request->req, value->size)
 			  : fuse_reply_buf(request->req, (const char *)value->data, value->size);

@@ -1,22 +1,22 @@
 /*
- * The end of every request: the one place where -errno becomes the errno of a reply, and where the
- * reason of an error is recorded. Each function ends its call: the node is released, and REQUEST's
- * request must not be touched again.
+ * Replies to requests. Only this module turns -errno into a reply and records the cause of an
+ * error. Each function ends REQUEST: its node is released, and its libfuse request must not be used
+ * again.
  */
 #ifndef PROTOFS_FS_CORE_REPLY_H
 #define PROTOFS_FS_CORE_REPLY_H
 
 #include "fs/core/core.h"
 
-/* ENTRY as the kernel takes it. */
+/* Converts ENTRY for libfuse. */
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry);
 
-/* 0 answers "done"; an error is -errno. */
+/* RESULT is 0 for success, or -errno. */
 void reply_error(struct fs_request *request, int result);
 
 /*
- * The others are for operations that succeeded. A false return: nobody heard of it (the caller was
- * interrupted), what was opened for it must be released.
+ * Replies for successful operations. False means that the reply was not delivered, and that
+ * anything opened for it must be released.
  */
 bool reply_entry(struct fs_request *request, const struct entry *entry);
 void reply_attr(struct fs_request *request, const struct entry *entry);
@@ -27,9 +27,7 @@ bool reply_data(struct fs_request *request, const void *data, size_t size);
 void reply_written(struct fs_request *request, size_t size);
 void reply_offset(struct fs_request *request, uint64_t offset); /* of lseek */
 void reply_statfs(struct fs_request *request, const struct statvfs *statfs);
-/*
- * Of a value, or of its size only if the caller gave no room (SIZE 0). -ERANGE if it is too small.
- */
+/* Replies with VALUE, or with its size alone if SIZE is 0. Replies ERANGE if SIZE is too small. */
 void reply_xattr(struct fs_request *request, const struct buf *value, size_t size);
 
 #endif

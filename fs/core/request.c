@@ -1,4 +1,7 @@
-/* What an operation can ask about its call and its filesystem; see view.h. */
+/*
+ * The services that view.h offers to operations: blocking, caller identity, dispatch tables, cache
+ * invalidation.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -109,14 +112,14 @@ int request_check_writer(struct fs_request *request)
 		return 0;
 	if (cluster)
 		cluster->status(cluster->arg, &status);
-	const struct member_status *writer = members_writer(&status);
-	if (!writer || writer->node == status.node)
-		return reterr_set(&request->err, -EROFS,
-				  "this member of the cluster follows, and %s",
-				  writer ? "will write in a moment" : "none writes now");
+	const struct member_status *leader = members_writer(&status);
+	if (!leader || leader->node == status.node)
+		return reterr_set(&request->err, -EROFS, "this member is a follower, and %s",
+				  leader ? "is about to become the leader"
+					 : "the cluster has no leader");
 	return reterr_set(&request->err, -EROFS,
-			  "this member of the cluster follows: node %u at %s writes", writer->node,
-			  writer->address);
+			  "this member is a follower: node %u at %s is the leader", leader->node,
+			  leader->address);
 }
 
 const struct fs_options *fs_options(const struct fs *fs)
@@ -192,7 +195,7 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 
 int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 {
-	/* The call itself, since its request waits in one place only. */
+	/* Retarget REQUEST rather than copy it, because its interrupt state must not move. */
 	const uint64_t own_id = request->id;
 	struct node *const own_node = request->node;
 
@@ -214,7 +217,7 @@ void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name)
 {
 	if (!workers_notify(fs->workers))
 		return;
-	/* ENOENT: the kernel does not know it. Other failures end with the mount. */
+	/* ENOENT means that the name was not cached. Other errors occur only at unmount. */
 	(void)fuse_lowlevel_notify_inval_entry(fs->session, parent, name, strlen(name));
 	workers_notified(fs->workers);
 }
@@ -237,8 +240,8 @@ void fs_forget_data(struct fs *fs, uint64_t id)
 
 void fs_report(struct fs *fs, const struct reterr *event)
 {
-	bool is_news = error_ring_add(fs->errors, event, clock_wall_ns());
-	if (is_news && fs->options.log)
+	bool should_log = error_ring_add(fs->errors, event, clock_wall_ns());
+	if (should_log && fs->options.log)
 		fs->options.log(fs->options.log_arg, event);
 }
 

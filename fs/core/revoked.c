@@ -1,3 +1,4 @@
+/* The current incarnation of each file whose node id was revoked, in a sorted array. */
 #include "fs/core/revoked.h"
 
 #include <stdlib.h>
@@ -8,16 +9,16 @@
 
 static uint64_t first_id(uint64_t id)
 {
-	return id & ~NODE_LIFE_MASK;
+	return id & ~NODE_INCARNATION_MASK;
 }
 
-static uint64_t later_id(uint64_t id, uint64_t lives)
+static uint64_t later_id(uint64_t id, uint64_t incarnations)
 {
-	return first_id(id) | ((id + lives) & NODE_LIFE_MASK);
+	return first_id(id) | ((id + incarnations) & NODE_INCARNATION_MASK);
 }
 
-/* Where the file of ID is in the table, or would be. */
-static size_t place_of(const struct revoked *revoked, uint64_t id)
+/* The index at which the file of ID is, or would be inserted. */
+static size_t index_of(const struct revoked *revoked, uint64_t id)
 {
 	size_t low = 0, high = revoked->count;
 
@@ -31,42 +32,42 @@ static size_t place_of(const struct revoked *revoked, uint64_t id)
 	return low;
 }
 
-static bool is_at(const struct revoked *revoked, size_t place, uint64_t id)
+static bool is_at(const struct revoked *revoked, size_t index, uint64_t id)
 {
-	return place < revoked->count && first_id(revoked->ids[place]) == first_id(id);
+	return index < revoked->count && first_id(revoked->ids[index]) == first_id(id);
 }
 
 uint64_t revoked_present_id(const struct revoked *revoked, uint64_t id)
 {
-	const size_t place = place_of(revoked, id);
+	const size_t index = index_of(revoked, id);
 
-	return later_id(is_at(revoked, place, id) ? revoked->ids[place] : first_id(id),
-			revoked->lives);
+	return later_id(is_at(revoked, index, id) ? revoked->ids[index] : first_id(id),
+			revoked->incarnations);
 }
 
 int revoked_add(struct revoked *revoked, uint64_t id)
 {
-	const size_t place = place_of(revoked, id);
+	const size_t index = index_of(revoked, id);
 
 	if (id != revoked_present_id(revoked, id))
 		return 0;
-	if (!is_at(revoked, place, id)) {
+	if (!is_at(revoked, index, id)) {
 		int r = array_reserve(&revoked->ids, &revoked->capacity, revoked->count + 1,
 				      sizeof(id));
 		if (r < 0)
 			return r;
-		memmove(revoked->ids + place + 1, revoked->ids + place,
-			(revoked->count - place) * sizeof(id));
+		memmove(revoked->ids + index + 1, revoked->ids + index,
+			(revoked->count - index) * sizeof(id));
 		revoked->count++;
-		revoked->ids[place] = first_id(id);
+		revoked->ids[index] = first_id(id);
 	}
-	revoked->ids[place] = later_id(revoked->ids[place], NODE_LIFE_ONE);
+	revoked->ids[index] = later_id(revoked->ids[index], NODE_INCARNATION_ONE);
 	return 0;
 }
 
 void revoked_add_all(struct revoked *revoked)
 {
-	revoked->lives += NODE_LIFE_ONE;
+	revoked->incarnations += NODE_INCARNATION_ONE;
 }
 
 void revoked_done(struct revoked *revoked)

@@ -1,3 +1,4 @@
+/* Attributes, reads and fsync of a segment that is shown as a file. */
 #include "fs/core/segment_file.h"
 
 #include <errno.h>
@@ -8,7 +9,7 @@
 #include "fs/core/change.h"
 #include "fs/core/xattr.h"
 
-/* Reads that are worth another receiver: below, the copy is shorter than waking one. */
+/* Below this size, copying is faster than waking another worker. */
 enum { SEGMENT_FILE_LONG_READ = 64 << 10, SEGMENT_FILE_STAT_UNIT = 512 };
 
 bool segment_file_may_go(const struct engine_segment_info *info)
@@ -21,7 +22,10 @@ double segment_file_entry_timeout(const struct engine_segment_info *info)
 	return info->final && !segment_file_may_go(info) ? FS_FOREVER : FS_NEVER;
 }
 
-/* Whether SEGMENT, in which none counts, begins with small files nevertheless. Never changes. */
+/*
+ * Whether a segment starts with auxiliary files in the format of 0.1.0, even obsolete ones. The
+ * answer is cached.
+ */
 static bool begins_with_files(struct fs_request *request, uint32_t number)
 {
 	struct atom_memo *memo = fs_state(request->fs, FS_MODULE_ATOMS);
@@ -36,7 +40,7 @@ static bool begins_with_files(struct fs_request *request, uint32_t number)
 	request_block(request);
 	if (!segment ||
 	    engine_read(request->engine, segment, header, sizeof(header), 0, 0, &size, &why) < 0)
-		return true; /* nobody can read it, or tell */
+		return true; /* unreadable, so keep it private */
 	known = header[sizeof(header) - 1] == ENGINE_FORMAT_SMALL_FILE;
 	atom_memo_put(memo, id, known);
 	return known;
@@ -63,7 +67,7 @@ void segment_file_attr(struct fs_request *request, const struct engine_segment_i
 	bool final = info->final;
 	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, mode),
 		  info->length, info->modified_ns);
-	/* Space that is only set aside is not shown. */
+	/* Preallocated space is not shown. */
 	blkcnt_t physical = (blkcnt_t)(info->physical / SEGMENT_FILE_STAT_UNIT);
 	if (physical < entry->attr.st_blocks)
 		entry->attr.st_blocks = physical;
@@ -86,7 +90,7 @@ int segment_file_read(struct fs_request *request, struct engine_segment *segment
 	struct engine_segment_info info;
 	size_t count = 0;
 
-	/* Clients ask for a page of 1 MiB where there are a few bytes. */
+	/* Clients read 1 MiB at a time even if few bytes remain. */
 	engine_segment_info(request->engine, segment, &info);
 	uint64_t left = offset < info.length ? info.length - offset : 0;
 	if (from_disk || (size < left ? size : left) >= SEGMENT_FILE_LONG_READ)

@@ -1,8 +1,8 @@
 /*
- * A whole segment as a file: what space/<uuid> and wal/<uuid> have in common.
+ * A segment shown as a file: the code shared by space/<uuid> and wal/<uuid>.
  *
- * The kernel may keep all of a segment that is `final`. A foreign one never is: a client may go on with a sealed one, and
- * what grows beside an inode must not be in the page cache.
+ * The kernel may cache only a `final` segment, because others can grow by another path. A client
+ * segment is never final: its client may append to it after it was sealed.
  */
 #ifndef PROTOFS_FS_CORE_SEGMENT_FILE_H
 #define PROTOFS_FS_CORE_SEGMENT_FILE_H
@@ -11,26 +11,26 @@
 #include "fs/core/view.h"
 
 /*
- * Whether files of the tree are in it (tree/tree.h): a segment of theirs, or a copy that came back, which has lost its
- * class. Only theirs have ordered UUIDs.
+ * Whether the segment holds data of the tree. A restored copy has lost its class, but only the tree
+ * uses ordered UUIDs.
  */
 bool segment_file_is_trees(const struct engine_segment_info *info);
-/* A sweep of the tree may remove it without telling the kernel. */
+/* Whether garbage collection may remove the segment unknown to the kernel. */
 bool segment_file_may_go(const struct engine_segment_info *info);
 
-/* Of a name that leads to it. */
+/* How long the kernel may cache a name of the segment. */
 double segment_file_entry_timeout(const struct engine_segment_info *info);
 
 /*
- * MODE, for the owner only if the segment holds small files: these have modes of their own. Of one that was
- * copied in, and that a compaction has copied since, its first bytes tell, as long as they are on this disk. May
+ * Returns MODE, restricted to the owner if the segment holds files, which have modes of their own.
+ * A restored segment is judged by its first frame, if that is on the local disk. May call
  * request_block().
  */
 mode_t segment_file_mode(struct fs_request *request, const struct engine_segment_info *info,
 			 mode_t mode);
 
 /*
- * Attributes and timeouts; the id is the call's or ENTRY's own, set by the caller before. MODE as in
+ * Fills the attributes and timeouts of ENTRY, whose id must be set. MODE is as for
  * segment_file_mode().
  */
 void segment_file_attr(struct fs_request *request, const struct engine_segment_info *info,
@@ -44,14 +44,14 @@ MUST_CHECK int segment_file_read(struct fs_request *request, struct engine_segme
 				 int flags, void *data, size_t size, uint64_t offset,
 				 struct slice *ret);
 
-/* struct view's read, of the segment that the call's id names. */
+/* view.read for the segment of the request's node. */
 int segment_file_view_read(struct fs_request *request, uint64_t handle, int flags, void *data,
 			   size_t size, uint64_t offset, struct slice *ret);
 
-/* struct view's fsync of whatever shows bytes of the segment that the call's id names: sync(1) takes any name. */
+/* view.fsync for any node that shows bytes of a segment. */
 int segment_file_fsync(struct fs_request *request, uint64_t handle);
 
-/* struct view's getxattr of it. */
+/* view.getxattr for the segment of the request's node. */
 int segment_file_getxattr(struct fs_request *request, const char *name, struct buf *ret);
 
 #endif

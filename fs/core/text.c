@@ -1,3 +1,4 @@
+/* Serves files whose content is generated at open; see text.h. */
 #include "fs/core/text.h"
 
 #include <errno.h>

@@ -1,7 +1,7 @@
 /*
- * Files whose text is made when they are opened, and does not change for that reader: .ctl/,
- * *.json, *.sum. Such a file's operations are text_open at the end of its own open, text_read,
- * text_release and text_resume.
+ * Files whose content is generated at open, and stays fixed for that reader: .ctl/, *.json, *.sum.
+ * A view calls text_open() at the end of its `open`, and uses the other functions as its
+ * operations.
  */
 #ifndef PROTOFS_FS_CORE_TEXT_H
 #define PROTOFS_FS_CORE_TEXT_H

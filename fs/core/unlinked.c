@@ -1,3 +1,4 @@
+/* Pins unlinked inodes until the kernel forgets them; see unlinked.h. */
 #include "fs/core/unlinked.h"
 
 #include <sys/stat.h>

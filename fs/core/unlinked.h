@@ -1,6 +1,7 @@
 /*
- * Inodes of the tree that have lost their last name, and that programs may use without an OPEN: the kernel opens pipes, sockets and
- * devices by itself, and a working directory is not open at all. They stay until the kernel forgets them.
+ * Keeps inodes that have lost their last link until the kernel forgets them. They can be in use
+ * without an OPEN: as a FIFO, socket or device, as a working directory, or by a path walk that
+ * races with a rename.
  *
  * Thread-safe. The mutex is a leaf.
  */
@@ -14,18 +15,21 @@
 
 struct tree;
 
-enum { UNLINKED_MAX = 1024 }; /* further ones go at once */
+enum { UNLINKED_MAX = 1024 }; /* further inodes are deleted at once */
 
 struct unlinked {
-	pthread_mutex_t lock; /* of all below */
+	pthread_mutex_t lock; /* protects the fields below */
 	atomic_uint count;
 	uint64_t inodes[UNLINKED_MAX];
 };
 
-/* NAME is about to be removed or replaced. Returns its inode if that is kept now, or 0. */
+/*
+ * Call before NAME is removed, or REPLACED by a rename. Returns its inode if that is now pinned, or
+ * else 0.
+ */
 uint64_t unlinked_keep(struct unlinked *unlinked, struct tree *tree, uint64_t directory,
 		       const char *name, bool replaced);
-/* The kernel has forgotten INODE, or it keeps its name after all. Accepts any inode, and 0. */
+/* Unpins INODE after FORGET or a failed removal. Accepts any inode, and 0. */
 void unlinked_drop(struct unlinked *unlinked, struct tree *tree, uint64_t inode);
 
 #endif

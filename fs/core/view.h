@@ -1,14 +1,15 @@
 /*
- * How to write a view: the code behind one kind of file or directory of the mount.
+ * The interface of a view: the code behind one kind of file or directory of the mount.
  *
- * The core finds the view of a request by the bits of the node id, calls one operation of it, and sends the reply. An operation
- * returns its results in its last arguments, and errors as -errno. It never replies itself, and never sees libfuse.
+ * The dispatcher selects a view by the node id, calls one of its operations, and sends the reply.
+ * An operation returns results through its last arguments, and errors as -errno. It never replies
+ * itself, and never uses libfuse.
  *
- * The thread that receives requests also runs the operations. Before an operation may wait, for the disk, a lock or anything
- * else, it calls request_block(). Another thread then receives the next requests. From that moment on, a caller that is killed gets
- * EINTR at once; the operation still finishes its work, and its result is dropped.
+ * The worker that reads a request also runs the operation. Before an operation may block, it calls
+ * request_block() so that another worker reads further requests. From then on a killed caller gets
+ * EINTR at once; the operation still completes, and its result is discarded.
  *
- * An operation can be NULL. Its comment says what the core answers then.
+ * An operation can be NULL. Its comment gives the default.
  */
 #ifndef PROTOFS_FS_CORE_VIEW_H
 #define PROTOFS_FS_CORE_VIEW_H
@@ -35,25 +36,25 @@ struct engine_segment;
 struct engine_segment_info;
 struct handle_list;
 
-/* ---- A call --------------------------------------------------------------------------------- */
+/* ---- Requests ------------------------------------------------------------------------------- */
 
-/* One request on its way through a view. Valid until the operation returns. */
+/* A request in progress. Valid until the operation returns. */
 struct fs_request {
 	struct fs *fs;
 	struct engine *engine;
-	uint64_t id;       /* the node that the operation is about */
-	struct node *node; /* the node with a reference, if it is an allocated one; else NULL */
+	uint64_t id;       /* the target node */
+	struct node *node; /* referenced, if the target is an allocated node; otherwise NULL */
 	uid_t uid;         /* the caller's */
 	gid_t gid;
 	pid_t pid; /* a thread's id: see request_process() */
 	mode_t umask;
 	/*
-	 * The reason of an error, for .ctl/errors. Set it with reterr_set(&call->err, ...) if the errno does not explain itself,
-	 * and pass it to the engine. EIO, EBADMSG and ENOSPC are recorded in any case.
+	 * The cause of an error, for .ctl/errors. Set it with reterr_set() if the errno is not
+	 * self-explanatory, and pass it to the engine. EIO, EBADMSG and ENOSPC are always recorded.
 	 */
 	struct reterr err;
 
-	/* The core's own. */
+	/* Private to the dispatcher. */
 	struct fuse_req *req;
 	struct interrupt_wait wait;
 	bool reply_lost; /* the caller got EINTR, so the kernel does not know the result */
@@ -66,48 +67,54 @@ struct fs_request {
 void request_block(struct fs_request *request);
 
 /*
- * The same for an operation that must not be done twice, such as a write or a rename. A caller that gets EINTR may try again, so
- * only one that is known to be dying gets it.
+ * For an operation that is not idempotent, such as a write or a rename. A caller may retry after
+ * EINTR, so only a caller that is known to be dying is interrupted.
  */
 void request_leave(struct fs_request *request);
 
-/* The same for an operation whose purpose is to wait: any signal to the caller ends it. */
+/* For an operation whose purpose is to wait, such as flock. Any signal interrupts it. */
 void request_wait(struct fs_request *request);
 
 /* Like request_block(), for a command: Ctrl-C also ends it if the caller handles the signal, as a shell does. */
 void request_block_cancellable(struct fs_request *request);
 
 /*
- * Call this when the operation does not need the data of the request any more, and may wait for long. The memory of the request
- * is then used for others.
+ * Like request_leave(), and frees the request's buffers. Call before a long wait that no longer
+ * needs the data.
  */
 void request_taken(struct fs_request *request);
 
 /* True if the caller has got EINTR. An operation can then stop early. */
 bool request_interrupted(const struct fs_request *request);
 
-/* -EROFS on a follower of a cluster, with a reason that names the writer. */
+/* -EROFS on a follower, with a message that names the leader. */
 MUST_CHECK int request_check_writer(struct fs_request *request);
 
 /* Whether the caller is in the group GID. */
 bool request_in_group(const struct fs_request *request, gid_t gid);
 
-/* The caller, for waits for the cloud: they end with -EINTR when it is killed. Valid as long as REQUEST. */
+/*
+ * A cancellation handle for remote waits, which end with -EINTR if the caller is killed. Valid as
+ * long as REQUEST.
+ */
 struct remote_caller request_caller(struct fs_request *request);
 
-/* The process id of the caller. -ESRCH it has ended, or cannot be seen from here. */
+/* The caller's process id. -ESRCH it has exited, or is in an invisible PID namespace. */
 MUST_CHECK int request_process(const struct fs_request *request, pid_t *ret);
 
-/* ---- What operations return ----------------------------------------------------------------- */
+/* ---- Results of operations ------------------------------------------------------------------ */
 
-/* For how many seconds the kernel may answer by itself. */
-#define FS_FOREVER 86400.0 /* for what changes only by requests of the kernel */
+/* Timeouts of the kernel's caches, in seconds. */
+#define FS_FOREVER 86400.0 /* for state that only kernel requests modify */
 #define FS_NEVER 0.0
-/* For directories whose times the daemon changes. Each path leads through them, so 0 would cost a request for each. */
+/*
+ * For directories whose times the daemon changes. Every path walk checks them, so 0 would be
+ * expensive.
+ */
 #define FS_BRIEFLY 0.02
 
 struct entry {
-	uint64_t id; /* 0 with an entry_timeout: there is no such name, and the kernel may remember that */
+	uint64_t id; /* 0 with an entry_timeout is a cacheable negative entry */
 	double entry_timeout;
 	double attr_timeout;
 	struct stat attr;      /* begin with attr_file() or attr_directory() */
@@ -119,8 +126,8 @@ struct entry {
 struct opened {
 	uint64_t handle; /* for the view: a number, or a pointer that RELEASE frees */
 	bool direct_io; /* the kernel caches nothing, and allows no shared mmap. Files of size 0 can be read */
-	bool keep_cache;    /* what the kernel has cached is still true */
-	bool cache_readdir; /* directories: the kernel may keep the listing */
+	bool keep_cache;    /* the page cache is still valid */
+	bool cache_readdir; /* the kernel may cache the listing; for immutable directories only */
 	bool flushless;     /* the kernel need not send FLUSH when the file is closed */
 };
 
@@ -149,9 +156,10 @@ struct setting {
 struct listing;
 
 /*
- * Adds NAME. NEXT is the offset with which a later READDIR goes on behind this name: above 0, and the same as long as the
- * directory is open. Returns false if NAME does not fit; the operation then returns 0. ENTRY needs its id and the type in
- * attr.st_mode, and all the rest only if listing_wants_attr().
+ * Adds NAME. NEXT is the offset at which a later READDIR resumes after it: positive, and stable
+ * while the directory is open. Returns false if NAME does not fit; the operation then returns 0.
+ * Unless listing_wants_attr(), ENTRY needs only its id and the type in attr.st_mode, with the rest
+ * zeroed.
  */
 MUST_CHECK bool listing_add(struct listing *listing, const char *name, const struct entry *entry,
 			    uint64_t next);
@@ -178,10 +186,13 @@ struct view {
 		       struct listing *listing); /* "." and ".." included, or not */
 	void (*releasedir)(struct fs_request *request, uint64_t handle);
 	int (*fsyncdir)(struct fs_request *request); /* NULL: commits everything */
-	/* Makes and opens a file. FLAGS are open(2)'s. NAME is NULL for O_TMPFILE, if the view has UNNAMED files. */
+	/*
+	 * Creates and opens a file with the FLAGS of open(2). NAME is NULL for O_TMPFILE, if the
+	 * view sets `unnamed`.
+	 */
 	int (*create)(struct fs_request *request, const char *name, mode_t mode, int flags,
 		      struct entry *ret, struct opened *ret_opened);
-	/* MODE has a type: of a file, unless the view has SPECIAL_FILES. */
+	/* MODE includes the type, which is S_IFREG unless the view sets `special_files`. */
 	int (*mknod)(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 		     struct entry *ret);
 	int (*mkdir)(struct fs_request *request, const char *name, mode_t mode, struct entry *ret);
@@ -189,11 +200,13 @@ struct view {
 	int (*rmdir)(struct fs_request *request, const char *name);
 	int (*symlink)(struct fs_request *request, const char *name, const char *target,
 		       struct entry *ret);
-	/* Another name for the node ID. NULL: no file has two. */
+	/* Creates a hard link to node ID. NULL: not supported. */
 	int (*link)(struct fs_request *request, uint64_t id, const char *name, struct entry *ret);
 	/* Within one directory; between two the core answers EXDEV. FLAGS are renameat2(2)'s. */
 	int (*rename)(struct fs_request *request, const char *from, const char *to, unsigned flags);
-	/* The same, also between directories: TO becomes a name in DIRECTORY. Takes the place of RENAME. */
+	/*
+	 * Replaces `rename` in views that can rename across directories. TO is a name in DIRECTORY.
+	 */
 	int (*move)(struct fs_request *request, const char *from, uint64_t directory,
 		    const char *to, unsigned flags);
 
@@ -212,11 +225,14 @@ struct view {
 		     size_t size, uint64_t offset);
 	int (*flush)(struct fs_request *request, uint64_t handle); /* NULL: 0 */
 	int (*fsync)(struct fs_request *request, uint64_t handle); /* NULL: commits everything */
-	/* NULL: 0. REQUEST has no caller: uid, gid and pid are 0. Must not commit, since nobody waits for it. */
+	/*
+	 * May be NULL. The uid, gid and pid of REQUEST are 0. Must not commit, because RELEASE is
+	 * asynchronous.
+	 */
 	void (*release)(struct fs_request *request, uint64_t handle, int flags);
 	/*
-	 * A member of a cluster has another role, and the view has started anew: whether a file or directory that was opened with
-	 * FLAGS goes on with its handle. REQUEST is as for RELEASE. NULL: it does if the view has nothing to release.
+	 * After a role change, returns whether a file or directory opened with FLAGS keeps its
+	 * handle. REQUEST is as for `release`. NULL: it does if the view has nothing to release.
 	 */
 	bool (*resume)(struct fs_request *request, int flags);
 	int (*allocate)(struct fs_request *request, int mode, uint64_t offset,
@@ -236,26 +252,35 @@ struct view {
 	int (*getxattr)(struct fs_request *request, const char *name, struct buf *ret);
 	/* Appends each name with its NUL. */
 	int (*listxattr)(struct fs_request *request, struct buf *ret);
-	/* NULL: ENOTSUP, but for our own, which are accepted and change nothing. FLAGS are setxattr(2)'s. */
+	/*
+	 * NULL: ENOTSUP, except that user.protofs.* is accepted and ignored. FLAGS are those of
+	 * setxattr(2).
+	 */
 	int (*setxattr)(struct fs_request *request, const char *name, const void *value,
 			size_t size, int flags);
 	int (*removexattr)(struct fs_request *request, const char *name);
 
-	/* It has pipes, sockets and devices. */
+	/* Supports FIFOs, sockets and devices. */
 	bool special_files;
 	bool unnamed;
-	/* CREATE, MKNOD and MKDIR get the mode as the program gave it, and see to call.umask themselves. */
+	/*
+	 * `create`, `mknod` and `mkdir` get the unmasked mode, and apply the request's umask
+	 * themselves.
+	 */
 	bool masks;
 	/* If a changing operation is NULL, the answer is EROFS instead of EPERM. */
 	bool read_only;
-	/* Also a follower of a cluster is asked for changes. It makes them by change.h, or says request_check_writer(). */
+	/*
+	 * Modifications reach the view on followers too. It forwards them (change.h), or calls
+	 * request_check_writer().
+	 */
 	bool any_member;
 };
 
-/* ---- What the core offers ------------------------------------------------------------------- */
+/* ---- Services for views --------------------------------------------------------------------- */
 
 const struct fs_options *fs_options(const struct fs *fs);
-/* Whether a commit may wait for the cloud, or for other members: what is durable here is not enough then. */
+/* Whether a commit may also wait for the remote or for a quorum. */
 bool fs_commits_elsewhere(const struct fs *fs);
 struct engine *fs_engine(const struct fs *fs);
 struct node_table *fs_nodes(const struct fs *fs);
@@ -274,24 +299,25 @@ uint64_t attr_ns_of(const struct timespec *time);
 void attr_set_time(struct stat *attr, uint64_t mtime_ns);
 void attr_symlink(const struct fs *fs, struct stat *attr, uint64_t id, size_t target_length,
 		  uint64_t mtime_ns);
-/* When this mount began. It is the time of directories and files that have no other. */
+/* The time of mounting, shown by nodes that have no time of their own. */
 uint64_t fs_started_ns(const struct fs *fs);
 
 /* The segment to which a computed node id belongs. NULL: it was removed, and the answer is ENOENT. */
 struct engine_segment *request_segment(const struct fs_request *request);
-/* What the engine says of that segment. -ESTALE it was removed. */
+/* Describes that segment. -ESTALE it was removed. */
 MUST_CHECK int request_segment_info(const struct fs_request *request,
 				    struct engine_segment_info *ret);
 /* Whether some bytes of SEGMENT are only in the cloud. SEGMENT can be NULL. */
 bool request_is_remote(const struct fs_request *request, struct engine_segment *segment);
 
 /*
- * These make the kernel forget a name, or the cached data of a file. They wait for the kernel. So call them after request_block(),
- * without locks, and not for a directory that is part of the current request.
+ * Invalidate a cached name, or the page cache of a file. Both block in the kernel, so call them
+ * after request_block(), without locks, and never for a directory that the current request
+ * involves.
  */
 void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name);
 void fs_forget_data(struct fs *fs, uint64_t id);
-/* The same for its attributes. Does not wait. */
+/* Invalidates cached attributes. Does not block. */
 void fs_forget_attr(struct fs *fs, uint64_t id);
 
 /* The text of .ctl/errors: some lines for each event, the newest last. -ENOMEM, -EFBIG. To add an event, see fs_report(). */
@@ -323,8 +349,8 @@ struct module {
 	 */
 	int (*start)(struct fs *fs, struct reterr *err, void **ret_state);
 	/*
-	 * Called after the last request. Gives the engine what is only in memory. If that fails, ERR says why. A second call does
-	 * nothing. Can be NULL.
+	 * Called after the last request, to pass buffered data to the engine. Idempotent. Can be
+	 * NULL.
 	 */
 	int (*finish)(struct fs *fs, void *state, struct reterr *err);
 	/*
@@ -333,8 +359,8 @@ struct module {
 	 */
 	void (*stop)(struct fs *fs, void *state);
 	/*
-	 * Between two roles it is called in the place of STOP. STATE lets go of the engine and of other modules, and the next START
-	 * finds it in RET_STATE. Can be NULL.
+	 * Called instead of `stop` between two roles. STATE drops its references to the engine and
+	 * to other modules, and the next `start` finds it in RET_STATE. Can be NULL.
 	 */
 	void (*suspend)(struct fs *fs, void *state);
 	/* Called after REQUEST has modified a file or directory of the tree. Can be NULL. */
@@ -356,7 +382,10 @@ void fs_set_subtype(struct fs *fs, enum node_subtype subtype, const struct view 
 /* VIEW serves the fixed directory ID. */
 void fs_add_fixed(struct fs *fs, enum node_fixed id, const struct view *view);
 
-/* Fills RET with the attributes of a node of another view, and lets the kernel remember its name: wal/ shows wal/in so. */
+/*
+ * Fills RET with a cacheable entry for node ID of another view. For example, wal/ looks up wal/in
+ * this way.
+ */
 MUST_CHECK int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret);
 
 #endif

@@ -1,3 +1,4 @@
+/* Computes the user.protofs.* attributes that xattr.h lists. */
 #include "fs/core/xattr.h"
 
 #include <errno.h>
@@ -81,14 +82,14 @@ MUST_CHECK static int put_durable(uint64_t local, uint64_t quorum, uint64_t in_c
 			  in_cloud);
 }
 
-/* How many bytes of SEGMENT from 0 a majority of the cluster has. */
+/* The length of the prefix of SEGMENT that a quorum has. */
 static uint64_t on_majority(const struct fs_request *request, const struct uuid *segment)
 {
 	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
 	return cluster ? cluster->safe_length(cluster->arg, segment) : 0;
 }
 
-/* How many bytes of SEGMENT from 0 are in the cloud. */
+/* The length of the prefix of SEGMENT that has been uploaded. */
 static uint64_t in_cloud(const struct fs_request *request, const struct uuid *segment)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
@@ -116,8 +117,8 @@ int xattr_top_list(struct buf *ret)
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-MUST_CHECK static int hash_sums(struct fs_request *request, struct engine_segment *segment,
-				struct hash_stream *stream)
+MUST_CHECK static int hash_checksums(struct fs_request *request, struct engine_segment *segment,
+				     struct hash_stream *stream)
 {
 	struct engine_sum sums[64];
 	uint64_t from = 0;
@@ -137,9 +138,12 @@ MUST_CHECK static int hash_sums(struct fs_request *request, struct engine_segmen
 	}
 }
 
-/* All of a segment that came with a clone would have to be fetched for it. */
-static bool sum_is_known(struct fs_request *request, struct engine_segment *segment,
-			 struct hash *ret)
+/*
+ * Uses the remote's checksum of a cloned segment, because computing it would fetch the whole
+ * segment.
+ */
+static bool checksum_is_known(struct fs_request *request, struct engine_segment *segment,
+			      struct hash *ret)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct engine_segment_info info;
@@ -155,12 +159,12 @@ MUST_CHECK static int segment_hash(struct fs_request *request, struct engine_seg
 	struct hash_stream *stream;
 	struct hash known;
 	request_block(request);
-	if (sum_is_known(request, segment, &known))
+	if (checksum_is_known(request, segment, &known))
 		return put_hash(&known, ret);
 	int r = hash_stream_new(&stream);
 	if (r < 0)
 		return r;
-	r = hash_sums(request, segment, stream);
+	r = hash_checksums(request, segment, stream);
 	struct hash hash = hash_stream_sum(stream);
 	hash_stream_free(stream);
 	return r < 0 ? r : put_hash(&hash, ret);
@@ -296,7 +300,7 @@ MUST_CHECK static int root_durable(struct fs_request *request, const struct engi
 	struct engine_frame frame;
 	struct engine_segment_info info;
 
-	/* Dangling, or its segment was given up. */
+	/* The root is dangling, or its segment was discarded. */
 	if (!segment)
 		return put_durable(0, 0, 0, ret);
 	request_block(request);
@@ -306,7 +310,7 @@ MUST_CHECK static int root_durable(struct fs_request *request, const struct engi
 	if (r < 0)
 		return r;
 	engine_segment_info(request->engine, segment, &info);
-	/* Without the manifest that names it, a root can not be had from the cloud. */
+	/* A root is recoverable from the remote only once a manifest names it. */
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	bool is_there = cloud && root->seq != 0 && cloud->safe_root(cloud->arg) >= root->seq;
 	return put_durable(frame_below(&frame, info.durable),

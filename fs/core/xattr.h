@@ -24,8 +24,7 @@
 struct engine_root;
 
 /*
- * Whether NAME is one of these. Copying tools set on the copy what they were shown of the original: that is accepted, and
- * changes nothing.
+ * Whether NAME is one of these. Copying tools set them on the copy, which is accepted and ignored.
  */
 bool xattr_is_ours(const char *name);
 
@@ -34,7 +33,7 @@ MUST_CHECK int xattr_segment(struct fs_request *request, struct engine_segment *
 			     const char *name, struct buf *ret);
 MUST_CHECK int xattr_segment_list(struct fs_request *request, struct buf *ret);
 
-/* Of the frame at exactly OFFSET. */
+/* For the frame that starts at OFFSET. */
 MUST_CHECK int xattr_atom(struct fs_request *request, struct engine_segment *segment,
 			  uint64_t offset, const char *name, struct buf *ret);
 MUST_CHECK int xattr_atom_list(struct fs_request *request, struct buf *ret);

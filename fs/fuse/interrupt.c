@@ -1,3 +1,7 @@
+/*
+ * Answers blocked requests with EINTR when their callers are signalled; interrupt.h gives the
+ * rules.
+ */
 #include "fs/fuse/interrupt.h"
 
 #include <errno.h>
@@ -11,9 +15,9 @@
 
 struct interrupt_watch {
 	struct interrupt_watch_options options;
-	pthread_mutex_t lock;         /* a leaf; within it, /proc is looked at */
+	pthread_mutex_t lock;         /* a leaf; held while /proc is read */
 	struct interrupt_wait *first; /* lock */
-	pthread_cond_t less;          /* one was answered, and is not there any more */
+	pthread_cond_t removed;       /* signalled when an answered wait leaves the list */
 };
 
 int interrupt_watch_new(const struct interrupt_watch_options *options, struct interrupt_watch **ret)
@@ -23,7 +27,7 @@ int interrupt_watch_new(const struct interrupt_watch_options *options, struct in
 		return -ENOMEM;
 	watch->options = *options;
 	pthread_mutex_init(&watch->lock, NULL);
-	pthread_cond_init(&watch->less, NULL);
+	pthread_cond_init(&watch->removed, NULL);
 	*ret = watch;
 	return 0;
 }
@@ -32,7 +36,7 @@ void interrupt_watch_free(struct interrupt_watch *watch)
 {
 	if (!watch)
 		return;
-	pthread_cond_destroy(&watch->less);
+	pthread_cond_destroy(&watch->removed);
 	pthread_mutex_destroy(&watch->lock);
 	free(watch);
 }
@@ -43,8 +47,8 @@ static bool interrupt_move(struct interrupt_wait *wait, enum interrupt_state fro
 	return atomic_compare_exchange_strong(&wait->state, &from, to);
 }
 
-/* Whether the caller of WAIT, who got a signal WAITED_MS ago, is to be answered. */
-static bool is_to_go(const struct interrupt_wait *wait, uint64_t waited_ms)
+/* Whether to interrupt WAIT, whose caller was signalled WAITED_MS ago. */
+static bool should_interrupt(const struct interrupt_wait *wait, uint64_t waited_ms)
 {
 	if (wait->mode == INTERRUPT_ANY_SIGNAL)
 		return true;
@@ -94,7 +98,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 	pthread_mutex_lock(&watch->lock);
 	for (struct interrupt_wait *wait = watch->first; wait; wait = next) {
 		next = wait->next;
-		if (!is_to_go(wait, now - wait->signalled_ms) ||
+		if (!should_interrupt(wait, now - wait->signalled_ms) ||
 		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
 		/* Its owner waits until it is taken out: interrupt_claim(). */
@@ -104,7 +108,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 		pthread_mutex_lock(&watch->lock);
 		next = wait->next;
 		watch_remove(wait);
-		pthread_cond_broadcast(&watch->less);
+		pthread_cond_broadcast(&watch->removed);
 		any = true;
 	}
 	bool again = watch->first != NULL;
@@ -127,7 +131,7 @@ static void on_interrupt(fuse_req_t req, void *data)
 
 	if (atomic_load(&wait->signalled))
 		return;
-	if (!is_to_go(wait, 0)) {
+	if (!should_interrupt(wait, 0)) {
 		atomic_store(&wait->signalled, true);
 		watch_add(watch, wait);
 		return;
@@ -164,7 +168,7 @@ bool interrupt_claim(struct interrupt_wait *wait)
 	if (!interrupt_armed(wait))
 		return true;
 	bool ours = interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED);
-	/* Waits for an interrupt that lost against us and still looks at WAIT. */
+	/* Unregistering waits for a callback that lost the race and still uses WAIT. */
 	if (ours)
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 	if (atomic_load(&wait->signalled)) {
@@ -172,7 +176,7 @@ bool interrupt_claim(struct interrupt_wait *wait)
 		if (ours)
 			watch_remove(wait);
 		while (wait->link)
-			pthread_cond_wait(&wait->watch->less, &wait->watch->lock);
+			pthread_cond_wait(&wait->watch->removed, &wait->watch->lock);
 		pthread_mutex_unlock(&wait->watch->lock);
 	}
 	return ours;

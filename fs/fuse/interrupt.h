@@ -24,14 +24,15 @@
 struct fuse_req;
 
 /*
- * Which callers a signal interrupts. A caller in another container cannot be seen from here, so nobody can tell whether
- * the signal has killed it.
+ * Which callers a signal interrupts. A caller in another PID namespace is invisible, so the effect
+ * of its signal is unknown.
  */
 enum interrupt_mode {
 	INTERRUPT_KILLABLE, /* one that is killed; and one that cannot be seen, after INTERRUPT_UNSEEN_MS */
-	INTERRUPT_IF_KILLED, /* one that is seen to be killed: another one might repeat what must not be done twice */
+	/* only a caller known to be killed, which cannot retry the operation */
+	INTERRUPT_IF_KILLED,
 	INTERRUPT_CANCELLABLE, /* as KILLABLE, and a caller that handles SIGINT, SIGTERM, SIGHUP or SIGQUIT */
-	INTERRUPT_ANY_SIGNAL, /* any */
+	INTERRUPT_ANY_SIGNAL, /* every signalled caller */
 };
 
 enum {

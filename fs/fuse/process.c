@@ -1,3 +1,4 @@
+/* Inspects calling processes through /proc: signals, working directories and locks. */
 #include "fs/fuse/process.h"
 
 #include <errno.h>
@@ -18,7 +19,7 @@
 
 enum { STATUS_SIZE = 2048 };
 
-/* /proc/<tid>/status as text; -ESRCH. */
+/* Reads /proc/TID/NAME as a string. -ESRCH. */
 static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 {
 	char path[32];
@@ -36,7 +37,7 @@ static int proc_read(pid_t tid, const char *name, char text[static STATUS_SIZE])
 	return 0;
 }
 
-/* The number of BASE behind KEY, which includes the newline before it; 0 if it is not there. */
+/* Parses the number after KEY, which includes the preceding newline. Returns 0 if KEY is absent. */
 static uint64_t status_number(const char *text, const char *key, int base)
 {
 	const char *line = strstr(text, key);
@@ -63,7 +64,7 @@ static uint64_t signal_bit(int number)
 
 enum process_fate process_fate(pid_t tid)
 {
-	/* What these do by default ends nobody. */
+	/* The default action of these signals does not terminate the process. */
 	const uint64_t harmless = signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) |
 				  signal_bit(SIGWINCH) | signal_bit(SIGSTOP) | signal_bit(SIGTSTP) |
 				  signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
@@ -78,7 +79,7 @@ enum process_fate process_fate(pid_t tid)
 	uint64_t survived = status_number(text, "\nSigBlk:", 16) |
 			    status_number(text, "\nSigIgn:", 16) |
 			    status_number(text, "\nSigCgt:", 16) | harmless;
-	/* The kernel gives SIGKILL to each thread of a process that dies, whatever it dies of. */
+	/* Any fatal signal makes SIGKILL pending in each thread of the process. */
 	if (pending & ~(survived & ~signal_bit(SIGKILL)))
 		return PROCESS_DIES;
 	return pending & cancelling & ~status_number(text, "\nSigBlk:", 16) ? PROCESS_CANCELLED
@@ -92,7 +93,7 @@ bool process_was_killed(pid_t tid)
 
 	if (proc_read(tid, "stat", text) < 0)
 		return false;
-	/* The name before may hold anything, so fields are counted from its end. */
+	/* The command name may contain any character, so count fields from its end. */
 	const char *at = strrchr(text, ')');
 	for (int i = 0; at && i <= FIELDS_BEFORE_FLAGS; i++)
 		at = strchr(at + 1, ' ');
@@ -155,7 +156,7 @@ bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode)
 	char line[128];
 	bool holds = false;
 
-	/* The kernel knows the device: this must not become a request to ourselves. */
+	/* AT_STATX_DONT_SYNC avoids a request to this daemon. */
 	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC, 0, &attr) < 0)
 		return false;
 	FILE *locks = fopen("/proc/locks", "re");

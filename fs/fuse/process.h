@@ -1,4 +1,4 @@
-/* What /proc says about the callers of the mount. */
+/* Information from /proc about the processes that use the mount. */
 #ifndef PROTOFS_FS_FUSE_PROCESS_H
 #define PROTOFS_FS_FUSE_PROCESS_H
 
@@ -14,22 +14,28 @@ MUST_CHECK int process_of_thread(pid_t tid, pid_t *ret);
 enum process_fate {
 	PROCESS_LIVES,
 	PROCESS_CANCELLED, /* it survives, but has to handle a signal that asks it to stop */
-	PROCESS_DIES, /* a signal is pending that it neither handles, blocks nor ignores, and that ends it */
+	PROCESS_DIES, /* a fatal signal is pending that it neither handles, blocks nor ignores */
 	PROCESS_UNSEEN,
 };
 
-/* What becomes of the process of the thread TID, as soon as that leaves the kernel. 0: nobody knows which it is. */
+/*
+ * What pending signals will do to thread TID when it leaves the kernel. TID is 0 for an invisible
+ * caller.
+ */
 enum process_fate process_fate(pid_t tid);
 
-/* Whether the thread TID is on its way out after a deadly signal. */
+/* Whether thread TID is exiting because of a fatal signal. */
 bool process_was_killed(pid_t tid);
 
-/* The working directory of the thread TID. Its filesystem is not asked. -ESRCH; -EACCES. */
+/*
+ * The device and FUSE node id (otherwise 0) of the working directory of TID. Sends no request.
+ * -ESRCH, -EACCES.
+ */
 MUST_CHECK int process_directory(pid_t tid, dev_t *ret_device, uint64_t *ret_id);
 
 /*
- * Whether that directory, whose filesystem has DEVICE, lies in a FUSE mount that was detached, and whose daemon has ended. A
- * filesystem that is still mounted is not asked, as it may hang.
+ * Whether that directory, on DEVICE, is in a detached FUSE mount whose daemon has exited. A
+ * filesystem that is still mounted is not probed, because it may hang.
  */
 bool process_directory_is_dead(pid_t tid, dev_t device);
 
@@ -37,8 +43,8 @@ bool process_directory_is_dead(pid_t tid, dev_t device);
 bool process_sees_all(void);
 
 /*
- * Whether PROCESS holds a lock by flock(2), for itself alone, on the file INODE of the filesystem that is mounted at
- * MOUNTPOINT. The kernel keeps these locks, and no request tells of them.
+ * Whether PROCESS holds an exclusive flock(2) on INODE of the filesystem at MOUNTPOINT, according
+ * to /proc/locks.
  */
 bool process_holds_lock(pid_t process, const char *mountpoint, uint64_t inode);
 

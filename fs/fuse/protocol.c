@@ -1,3 +1,4 @@
+/* The protocol shim: rewrites requests and replies between /dev/fuse and libfuse. */
 #include "fs/fuse/protocol.h"
 
 #include <fcntl.h>
@@ -9,7 +10,9 @@
 
 enum { OPCODE_STATX = 52 };
 
-/* A thread can be cancelled in read(2), and leaves this frame as it is. */
+/*
+ * A thread cancelled in read(2) does not unwind this frame, which would confuse AddressSanitizer.
+ */
 __attribute__((no_sanitize("address"))) ssize_t protocol_read(struct protocol *protocol, int fd,
 							      void *data, size_t size)
 {

@@ -1,5 +1,5 @@
 /*
- * What the kernel can do and libfuse 3.14 does not know. A mount's requests and replies pass through here:
+ * Adds kernel features that libfuse 3.14 lacks, by rewriting the requests and replies of a mount:
  *
  *  - O_TMPFILE comes as a CREATE whose name is PROTOCOL_NO_NAME.
  *  - STATX, which carries birth times, arrives as a GETATTR for which protocol_is_statx() is true.
@@ -15,24 +15,25 @@
 #include <sys/types.h>
 #include <sys/uio.h>
 
-/* No file can have it. */
+/* Not a valid file name. */
 #define PROTOCOL_NO_NAME "/"
 
-/* Of a session; zeroed is new. */
+/* Per-session state, initially zero. */
 struct protocol {
-	atomic_uint_least64_t init; /* the number of the request INIT */
-	atomic_uint flags;          /* that came with it */
+	atomic_uint_least64_t init; /* the unique id of the INIT request */
+	atomic_uint flags;          /* the capabilities that INIT offered */
 };
 
 ssize_t protocol_read(struct protocol *protocol, int fd, void *data, size_t size);
 /*
- * The same for a mount that outlives its threads, whose FD has O_NONBLOCK. A thread that is cancelled in read(2) may have got a
- * request, and its caller would wait for ever. Here it can be cancelled only before; it must enable that again afterwards.
+ * Like protocol_read(), for a session that outlives its workers and whose FD is non-blocking.
+ * Cancellation in read(2) could lose a request and hang its caller, so this function disables
+ * cancellation before it reads.
  */
 ssize_t protocol_read_whole(struct protocol *protocol, int fd, void *data, size_t size);
 ssize_t protocol_write(struct protocol *protocol, int fd, struct iovec *iov, int count);
 
-/* The size of REQUEST if it changes nothing, or only a lock, so that it can be served once more; else 0. */
+/* Returns the size of REQUEST if it is idempotent and can be served again, or else 0. */
 size_t protocol_repeatable(const void *request);
 
 /* The reply to STATX (FUSE 7.39). The protocol lays its attributes out as statx(2) does. */

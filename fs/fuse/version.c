@@ -1,3 +1,4 @@
+/* Checks the version of libfuse, at build time and at run time. */
 #include "fs/fuse/version.h"
 
 #include <errno.h>
@@ -8,7 +9,7 @@
 
 int version_check(struct reterr *err)
 {
-	/* The symbols' versions rule out older libraries but for what the linker cannot see. */
+	/* Symbol versioning rejects most older libraries, but not all. */
 	if (fuse_version() < FUSE_MAKE_VERSION(3, 14) || fuse_version() >= FUSE_MAKE_VERSION(4, 0))
 		return reterr_set(err, -ENOTSUP,
 				  "protofs needs libfuse 3.14 or later of the 3 series, "

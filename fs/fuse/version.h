@@ -1,7 +1,4 @@
-/*
- * The libfuse that this module is written for: the only place, with version.c, that asks for
- * versions.
- */
+/* Selects the libfuse API version. Include this header instead of those of libfuse. */
 #ifndef PROTOFS_FS_FUSE_VERSION_H
 #define PROTOFS_FS_FUSE_VERSION_H
 
@@ -12,11 +9,7 @@
 #include "base/attr.h"
 #include "base/reterr.h"
 
-/*
- * The library that runs must be one that the headers fit: 3.14 or later of the 3 series. Later ones
- * than 3.14 are untested.
- * -ENOTSUP.
- */
+/* -ENOTSUP unless the loaded libfuse is 3.14 or a later 3.x. */
 MUST_CHECK int version_check(struct reterr *err);
 
 /* "libfuse 3.14.0" */

@@ -1,3 +1,4 @@
+/* The threads that read and serve FUSE requests; worker_pool.h shows their states. */
 #include "fs/fuse/worker_pool.h"
 
 #include <errno.h>
@@ -19,33 +20,32 @@ enum {
 	WORKERS_STACK_SIZE = 256 << 10,
 	WORKERS_IDLE_KEEP_S = 1,   /* how long an idle thread keeps its buffers */
 	WORKERS_IDLE_KEEP_MAX = 8, /* how many of them do */
-	SCRATCH_ALIGNMENT = 4096,  /* so that the disk can write there itself */
+	SCRATCH_ALIGNMENT = 4096,  /* for O_DIRECT */
 	WORKERS_LARGE_SIZE = 64 << 10,
-	WORKERS_LARGE_MAX =
-		8, /* threads with more than that in their buffers that are away at once */
-	WORKERS_TELL_S = 10,    /* how long the kernel may take, at the end, for what it is told */
+	WORKERS_LARGE_MAX = 8,  /* blocked workers with larger buffers */
+	WORKERS_NOTIFY_S = 10,  /* how long notifications may delay shutdown */
 	WORKERS_DRAIN_S = 1,    /* how long they run before their waits are cancelled */
-	WORKERS_POSTPONE_S = 1, /* how long a request waits for that before it gives up */
+	WORKERS_POSTPONE_S = 1, /* how long a request waits for them in order to be postponed */
 };
 
-/* One thread. Its fields are its own, but for what names the crew's lock. */
-struct hand {
+/* One thread. Fields are private to it, unless they name the pool's lock. */
+struct worker {
 	struct workers *workers;
 	pthread_t thread;
 	struct fuse_buf request;
-	const void *served; /* the request of its operation; NULL: it was freed */
+	const void *served; /* the current request; NULL once freed */
 	void *scratch;
 	size_t scratch_size;
-	bool is_large;          /* its operation uses more than WORKERS_LARGE_SIZE of its buffers */
-	bool is_large_away;     /* and is counted in crew->large_away */
-	bool is_large_late;     /* and is counted in crew->large_late */
-	bool receiving;         /* counted in crew->receiving */
-	struct hand *next;      /* crew's lock */
-	struct hand *next_idle; /* crew's lock */
-	sem_t called; /* posted when it is taken from the idle ones, as a receiver or for the end */
+	bool is_large;         /* its operation uses more than WORKERS_LARGE_SIZE of its buffers */
+	bool is_large_blocked; /* counted in workers.large_blocked */
+	bool is_large_late;    /* counted in workers.large_late */
+	bool listening;        /* counted in workers.listening */
+	struct worker *next;   /* pool's lock */
+	struct worker *next_idle; /* pool's lock */
+	sem_t wake;               /* wakes an idle worker, to listen or to exit */
 };
 
-/* A request that the end of a run has cancelled. Each has a caller that waits in the kernel, which bounds them. */
+/* A request to be served in the next run. The number of blocked callers bounds the list. */
 struct postponed {
 	struct postponed *next;
 	size_t size;
@@ -55,35 +55,35 @@ struct postponed {
 struct workers {
 	struct workers_options options;
 	struct fuse_session *session;
-	atomic_bool ended; /* there is a reason to end */
-	sem_t called;      /* posted when there is, and by workers_poll() */
-	/* See hand_spin(). */
+	atomic_bool ended; /* the run has to end */
+	sem_t wake;        /* posted when ENDED is set, and by workers_poll() */
+	/* See worker_spin(). */
 	atomic_bool spinning;
-	atomic_bool in_burst; /* the last request came soon after the one before was answered */
-	atomic_uint spins_in_vain;         /* in a row, and then the request came at once */
-	atomic_int_least64_t spin_from_ns; /* nobody polls before */
+	atomic_bool in_burst;    /* the last request came soon after the one before was answered */
+	atomic_uint spin_misses; /* consecutive spins that timed out just before a request came */
+	atomic_int_least64_t spin_from_ns; /* spinning is suspended until then */
 	atomic_bool is_ready;
 	atomic_bool repeats; /* requests of the last run are left */
 
 	pthread_mutex_t lock;  /* a leaf */
-	struct hand *hands;    /* all that were started; lock */
-	struct hand *idle;     /* first who has buffers, and of those who worked last. lock */
-	unsigned idle_keeping; /* of them, who has buffers; lock */
+	struct worker *all;    /* all that were started; lock */
+	struct worker *idle;   /* those with buffers first, the most recently used in front; lock */
+	unsigned idle_keeping; /* idle workers with buffers; lock */
 	unsigned threads;      /* lock */
-	unsigned large_away;   /* lock */
-	unsigned large_late;   /* that asked for their buffer after they had left; lock */
-	pthread_cond_t large_late_less;
-	unsigned receiving; /* lock */
-	unsigned telling;   /* threads that tell the kernel something; lock */
-	pthread_cond_t told;
-	bool leaving;                /* nobody begins to; lock */
+	unsigned large_blocked; /* lock */
+	unsigned large_late;    /* workers that took a large buffer after blocking; lock */
+	pthread_cond_t large_freed;
+	unsigned listening; /* lock */
+	unsigned notifying; /* notifications in progress; lock */
+	pthread_cond_t notified;
+	bool quiescing;              /* no new notification may start; lock */
 	bool ending;                 /* lock */
 	int result;                  /* lock */
 	struct postponed *postponed; /* lock */
 };
 
-/* libfuse hands no context to operations that could lead to their thread. */
-static _Thread_local struct hand *hand_self;
+/* libfuse passes no per-thread context to operations. */
+static _Thread_local struct worker *worker_self;
 
 int workers_new(const struct workers_options *options, struct workers **ret)
 {
@@ -92,9 +92,9 @@ int workers_new(const struct workers_options *options, struct workers **ret)
 		return -ENOMEM;
 	workers->options = *options;
 	pthread_mutex_init(&workers->lock, NULL);
-	pthread_cond_init(&workers->large_late_less, NULL);
-	pthread_cond_init(&workers->told, NULL);
-	sem_init(&workers->called, 0, 0);
+	pthread_cond_init(&workers->large_freed, NULL);
+	pthread_cond_init(&workers->notified, NULL);
+	sem_init(&workers->wake, 0, 0);
 	*ret = workers;
 	return 0;
 }
@@ -108,9 +108,9 @@ void workers_free(struct workers *workers)
 		next = request->next;
 		free(request);
 	}
-	sem_destroy(&workers->called);
-	pthread_cond_destroy(&workers->large_late_less);
-	pthread_cond_destroy(&workers->told);
+	sem_destroy(&workers->wake);
+	pthread_cond_destroy(&workers->large_freed);
+	pthread_cond_destroy(&workers->notified);
 	pthread_mutex_destroy(&workers->lock);
 	free(workers);
 }
@@ -118,13 +118,13 @@ void workers_free(struct workers *workers)
 void workers_stop(struct workers *workers)
 {
 	atomic_store(&workers->ended, true);
-	(void)sem_post(&workers->called);
+	(void)sem_post(&workers->wake);
 }
 
 void workers_resume(struct workers *workers)
 {
 	pthread_mutex_lock(&workers->lock);
-	workers->leaving = workers->ending = false;
+	workers->quiescing = workers->ending = false;
 	atomic_store(&workers->repeats, workers->postponed != NULL);
 	pthread_mutex_unlock(&workers->lock);
 	atomic_store(&workers->ended, false);
@@ -134,16 +134,16 @@ void workers_resume(struct workers *workers)
 
 void workers_poll(struct workers *workers)
 {
-	(void)sem_post(&workers->called);
+	(void)sem_post(&workers->wake);
 }
 
-/* With the lock held: nobody waits for a place any more. */
+/* Lock held. Wakes all waiting workers so that they exit. */
 static void workers_dismiss(struct workers *workers)
 {
 	workers->ending = true;
-	(void)pthread_cond_broadcast(&workers->large_late_less);
-	for (struct hand *hand = workers->idle; hand; hand = hand->next_idle)
-		(void)sem_post(&hand->called);
+	(void)pthread_cond_broadcast(&workers->large_freed);
+	for (struct worker *worker = workers->idle; worker; worker = worker->next_idle)
+		(void)sem_post(&worker->wake);
 	workers->idle = NULL;
 }
 
@@ -157,75 +157,75 @@ static void workers_end(struct workers *workers, int result)
 	workers_stop(workers);
 }
 
-static void hand_free_buffers(struct hand *hand)
+static void worker_free_buffers(struct worker *worker)
 {
-	free(hand->request.mem);
-	hand->request.mem = NULL;
-	hand->served = NULL;
-	free(hand->scratch);
-	hand->scratch = NULL;
-	hand->scratch_size = 0;
+	free(worker->request.mem);
+	worker->request.mem = NULL;
+	worker->served = NULL;
+	free(worker->scratch);
+	worker->scratch = NULL;
+	worker->scratch_size = 0;
 }
 
 /*
- * A burst must not leave its buffers behind: few idle threads keep them, and not for long. KEEPS: it is
- * counted among those.
+ * Sleeps until woken. Frees the buffers first, or after a delay if KEEPS, so that a burst leaves no
+ * memory behind.
  */
-static void hand_idle(struct hand *hand, bool keeps)
+static void worker_idle(struct worker *worker, bool keeps)
 {
 	const struct timespec until = cond_deadline(keeps ? WORKERS_IDLE_KEEP_S * 1000 : 0);
 	int r;
-	while ((r = sem_clockwait(&hand->called, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
+	while ((r = sem_clockwait(&worker->wake, CLOCK_MONOTONIC, &until)) < 0 && errno == EINTR)
 		;
 	if (keeps) {
-		pthread_mutex_lock(&hand->workers->lock);
-		hand->workers->idle_keeping--;
-		pthread_mutex_unlock(&hand->workers->lock);
+		pthread_mutex_lock(&worker->workers->lock);
+		worker->workers->idle_keeping--;
+		pthread_mutex_unlock(&worker->workers->lock);
 	}
 	if (r == 0)
 		return;
-	hand_free_buffers(hand);
-	while (sem_wait(&hand->called) < 0 && errno == EINTR)
+	worker_free_buffers(worker);
+	while (sem_wait(&worker->wake) < 0 && errno == EINTR)
 		;
 }
 
-/* Waits until there is a place among the receivers and takes it. False: the end. */
-static bool hand_join(struct hand *hand)
+/* Waits until a listener is needed, and becomes one. Returns false at shutdown. */
+static bool worker_join(struct worker *worker)
 {
-	struct workers *workers = hand->workers;
+	struct workers *workers = worker->workers;
 
 	pthread_mutex_lock(&workers->lock);
 	bool ending = workers->ending;
-	bool vacant = workers->receiving < workers->options.receivers;
+	bool vacant = workers->listening < workers->options.listeners;
 	bool keeps = !ending && !vacant && workers->idle_keeping < WORKERS_IDLE_KEEP_MAX;
-	if (hand->is_large_away)
-		workers->large_away--;
-	hand->is_large_away = false;
-	if (hand->is_large_late) {
+	if (worker->is_large_blocked)
+		workers->large_blocked--;
+	worker->is_large_blocked = false;
+	if (worker->is_large_late) {
 		workers->large_late--;
-		(void)pthread_cond_signal(&workers->large_late_less);
+		(void)pthread_cond_signal(&workers->large_freed);
 	}
-	hand->is_large_late = false;
+	worker->is_large_late = false;
 	if (!ending && vacant) {
-		workers->receiving++;
+		workers->listening++;
 	} else if (!ending) {
-		/* Whoever frees its buffers is called last. */
-		struct hand **at = &workers->idle;
+		/* Workers without buffers are woken last. */
+		struct worker **at = &workers->idle;
 		while (*at && !keeps)
 			at = &(*at)->next_idle;
-		hand->next_idle = *at;
-		*at = hand;
+		worker->next_idle = *at;
+		*at = worker;
 		workers->idle_keeping += keeps;
 	}
 	pthread_mutex_unlock(&workers->lock);
 	if (!ending && !vacant) {
-		/* Whoever calls it has counted it among the receivers. */
-		hand_idle(hand, keeps);
+		/* The thread that wakes this worker counts it as a listener. */
+		worker_idle(worker, keeps);
 		pthread_mutex_lock(&workers->lock);
 		ending = workers->ending;
 		pthread_mutex_unlock(&workers->lock);
 	}
-	hand->receiving = !ending;
+	worker->listening = !ending;
 	return !ending;
 }
 
@@ -237,24 +237,24 @@ static int64_t now_ns(void)
 }
 
 /*
- * It takes longer to wake a thread on another processor than to serve most requests. So while requests follow each other,
- * one thread polls for the next one, for at most spin_us. On a busy machine that does harm, since somebody else needs the
- * processor, perhaps the caller himself. It shows at once: the thread was put aside while it polled, or the request came
- * as soon as it slept, SPIN_VAIN_MAX times in a row. Then nobody polls for SPIN_PAUSE_NS.
+ * Waking a thread on another CPU takes longer than serving most requests. So during a burst one
+ * worker spins for the next request, for at most spin_us. On a busy machine that steals the CPU,
+ * perhaps from the caller. Spinning therefore pauses for SPIN_PAUSE_NS if the worker was preempted,
+ * or if SPIN_MISSES_MAX times in a row the request came just after the worker went to sleep.
  */
-enum { SPIN_PAUSE_NS = 1000000000, SPIN_ASIDE_NS = 500000, SPIN_VAIN_MAX = 8 };
+enum { SPIN_PAUSE_NS = 1000000000, SPIN_PREEMPTED_NS = 500000, SPIN_MISSES_MAX = 8 };
 
-/* Polls from SINCE_NS on. True: in vain. */
-static bool hand_spin(struct hand *hand, int64_t since_ns)
+/* Spins from SINCE_NS on. Returns true on timeout. */
+static bool worker_spin(struct worker *worker, int64_t since_ns)
 {
-	struct workers *workers = hand->workers;
+	struct workers *workers = worker->workers;
 	struct pollfd device = {.fd = fuse_session_fd(workers->session), .events = POLLIN};
 	const int64_t end_ns = since_ns + (int64_t)workers->options.spin_us * 1000;
 
 	for (int64_t before_ns = since_ns;;) {
 		bool found = poll(&device, 1, 0) != 0;
 		int64_t ns = now_ns();
-		if (ns - before_ns > SPIN_ASIDE_NS)
+		if (ns - before_ns > SPIN_PREEMPTED_NS)
 			atomic_store(&workers->spin_from_ns, ns + SPIN_PAUSE_NS);
 		if (found || ns >= end_ns)
 			return !found;
@@ -263,52 +263,52 @@ static bool hand_spin(struct hand *hand, int64_t since_ns)
 }
 
 /*
- * The frames that a cancelled thread leaves without returning: a sanitizer would keep guarding
- * their variables while the thread ends on the same stack.
+ * Marks frames that a cancelled thread never returns from. AddressSanitizer would leave their stack
+ * poisoned.
  */
 #define CANCELLED_FRAME __attribute__((no_sanitize("address")))
 
-/* The only place where the thread can be cancelled, and nothing is half done there. */
-CANCELLED_FRAME static int hand_receive(struct hand *hand)
+/* The only cancellation point of a worker. */
+CANCELLED_FRAME static int worker_receive(struct worker *worker)
 {
 	int state;
 	pthread_setcancelstate(PTHREAD_CANCEL_ENABLE, &state);
-	int r = fuse_session_receive_buf(hand->workers->session, &hand->request);
+	int r = fuse_session_receive_buf(worker->workers->session, &worker->request);
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 	return r;
 }
 
-/* The next request, as hand_receive() returns it. */
-CANCELLED_FRAME static int hand_await(struct hand *hand)
+/* The next request, as worker_receive() returns it. */
+CANCELLED_FRAME static int worker_await(struct worker *worker)
 {
-	struct workers *workers = hand->workers;
+	struct workers *workers = worker->workers;
 	const int64_t spin_ns = (int64_t)workers->options.spin_us * 1000;
-	bool in_vain = false;
+	bool missed = false;
 
 	if (spin_ns == 0)
-		return hand_receive(hand);
+		return worker_receive(worker);
 	int64_t free_ns = now_ns();
 	if (atomic_load(&workers->in_burst) && free_ns >= atomic_load(&workers->spin_from_ns) &&
 	    !atomic_exchange(&workers->spinning, true)) {
-		in_vain = hand_spin(hand, free_ns);
-		if (!in_vain)
-			atomic_store(&workers->spins_in_vain, 0);
+		missed = worker_spin(worker, free_ns);
+		if (!missed)
+			atomic_store(&workers->spin_misses, 0);
 		atomic_store(&workers->spinning, false);
 	}
 	int64_t slept_ns = now_ns();
-	int r = hand_receive(hand);
+	int r = worker_receive(worker);
 	int64_t ns = now_ns();
 	atomic_store(&workers->in_burst, ns - free_ns < 3 * spin_ns);
-	if (in_vain && ns - slept_ns < spin_ns &&
-	    atomic_fetch_add(&workers->spins_in_vain, 1) + 1 >= SPIN_VAIN_MAX)
+	if (missed && ns - slept_ns < spin_ns &&
+	    atomic_fetch_add(&workers->spin_misses, 1) + 1 >= SPIN_MISSES_MAX)
 		atomic_store(&workers->spin_from_ns, ns + SPIN_PAUSE_NS);
 	return r;
 }
 
 /* Serves a request that the last run has postponed. False: none is left. */
-static bool hand_repeat(struct hand *hand)
+static bool worker_repeat(struct worker *worker)
 {
-	struct workers *workers = hand->workers;
+	struct workers *workers = worker->workers;
 
 	pthread_mutex_lock(&workers->lock);
 	struct postponed *request = atomic_load(&workers->ended) ? NULL : workers->postponed;
@@ -320,26 +320,26 @@ static bool hand_repeat(struct hand *hand)
 	if (!request)
 		return false;
 	const struct fuse_buf buf = {.mem = request->bytes, .size = request->size};
-	hand->is_large = false;
-	hand->served = request->bytes;
+	worker->is_large = false;
+	worker->served = request->bytes;
 	fuse_session_process_buf(workers->session, &buf);
 	free(request);
 	return true;
 }
 
-CANCELLED_FRAME static void *hand_run(void *arg)
+CANCELLED_FRAME static void *worker_run(void *arg)
 {
-	struct hand *hand = arg;
-	struct workers *workers = hand->workers;
+	struct worker *worker = arg;
+	struct workers *workers = worker->workers;
 	int state;
 
-	hand_self = hand;
+	worker_self = worker;
 	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
 
-	while (hand->receiving || hand_join(hand)) {
-		if (atomic_load(&workers->repeats) && hand_repeat(hand))
+	while (worker->listening || worker_join(worker)) {
+		if (atomic_load(&workers->repeats) && worker_repeat(worker))
 			continue;
-		int r = hand_await(hand);
+		int r = worker_await(worker);
 		if (r == -EINTR || r == -EAGAIN)
 			continue;
 		if (r <= 0 || fuse_session_exited(workers->session)) {
@@ -348,134 +348,134 @@ CANCELLED_FRAME static void *hand_run(void *arg)
 			workers_end(workers, unmounted ? 0 : r);
 			break;
 		}
-		hand->is_large = r > WORKERS_LARGE_SIZE;
-		hand->served = hand->request.mem;
-		fuse_session_process_buf(workers->session, &hand->request);
+		worker->is_large = r > WORKERS_LARGE_SIZE;
+		worker->served = worker->request.mem;
+		fuse_session_process_buf(workers->session, &worker->request);
 		if (!atomic_load(&workers->is_ready) && !atomic_exchange(&workers->is_ready, true))
 			workers->options.ready(workers->options.arg);
 	}
 	return NULL;
 }
 
-/* Adds a receiver, with the lock held. A crew that cannot grow goes on with what it has. */
+/* Lock held. Starts a listening worker. On failure the pool continues at its current size. */
 static int workers_add(struct workers *workers)
 {
 	if (workers->threads >= WORKERS_THREADS_MAX)
 		return -EAGAIN;
-	struct hand *hand = calloc(1, sizeof(*hand));
-	if (!hand)
+	struct worker *worker = calloc(1, sizeof(*worker));
+	if (!worker)
 		return -ENOMEM;
-	hand->workers = workers;
-	hand->receiving = true;
-	sem_init(&hand->called, 0, 0);
+	worker->workers = workers;
+	worker->listening = true;
+	sem_init(&worker->wake, 0, 0);
 
 	pthread_attr_t attr;
 	pthread_attr_init(&attr);
 	pthread_attr_setstacksize(&attr, WORKERS_STACK_SIZE);
-	int r = -pthread_create(&hand->thread, &attr, hand_run, hand);
+	int r = -pthread_create(&worker->thread, &attr, worker_run, worker);
 	pthread_attr_destroy(&attr);
 	if (r < 0) {
-		sem_destroy(&hand->called);
-		free(hand);
+		sem_destroy(&worker->wake);
+		free(worker);
 		return r;
 	}
-	hand->next = workers->hands;
-	workers->hands = hand;
+	worker->next = workers->all;
+	workers->all = worker;
 	workers->threads++;
-	workers->receiving++;
+	workers->listening++;
 	return 0;
 }
 
 void workers_leave(void)
 {
-	struct hand *hand = hand_self;
-	if (!hand || !hand->receiving)
+	struct worker *worker = worker_self;
+	if (!worker || !worker->listening)
 		return;
 
-	struct workers *workers = hand->workers;
+	struct workers *workers = worker->workers;
 	pthread_mutex_lock(&workers->lock);
-	if (hand->is_large && workers->large_away >= WORKERS_LARGE_MAX) {
-		/* It waits as a receiver: what does not fit into memory stays in the kernel. */
+	if (worker->is_large && workers->large_blocked >= WORKERS_LARGE_MAX) {
+		/* Block without a replacement, so that further requests stay in the kernel. */
 		pthread_mutex_unlock(&workers->lock);
 		return;
 	}
-	hand->is_large_away = hand->is_large;
-	workers->large_away += hand->is_large ? 1 : 0;
-	hand->receiving = false;
-	workers->receiving--;
-	struct hand *called = NULL;
-	if (workers->receiving == 0 && !workers->ending) {
-		called = workers->idle;
-		if (called) {
-			workers->idle = called->next_idle;
-			workers->receiving++;
+	worker->is_large_blocked = worker->is_large;
+	workers->large_blocked += worker->is_large ? 1 : 0;
+	worker->listening = false;
+	workers->listening--;
+	struct worker *wake = NULL;
+	if (workers->listening == 0 && !workers->ending) {
+		wake = workers->idle;
+		if (wake) {
+			workers->idle = wake->next_idle;
+			workers->listening++;
 		} else {
 			(void)workers_add(workers);
 		}
 	}
 	pthread_mutex_unlock(&workers->lock);
-	if (called)
-		(void)sem_post(&called->called);
+	if (wake)
+		(void)sem_post(&wake->wake);
 }
 
 const void *workers_request(void)
 {
-	return hand_self->served;
+	return worker_self->served;
 }
 
 void workers_drop_buffers(void)
 {
-	struct hand *hand = hand_self;
-	if (!hand || !hand->is_large)
+	struct worker *worker = worker_self;
+	if (!worker || !worker->is_large)
 		return;
-	hand_free_buffers(hand);
-	pthread_mutex_lock(&hand->workers->lock);
-	if (hand->is_large_away)
-		hand->workers->large_away--;
-	hand->is_large_away = false;
-	pthread_mutex_unlock(&hand->workers->lock);
-	hand->is_large = false;
+	worker_free_buffers(worker);
+	pthread_mutex_lock(&worker->workers->lock);
+	if (worker->is_large_blocked)
+		worker->workers->large_blocked--;
+	worker->is_large_blocked = false;
+	pthread_mutex_unlock(&worker->workers->lock);
+	worker->is_large = false;
 }
 
-/* A hand that has left waits for its turn without a buffer, and without holding up others. */
-static void hand_enter_large(struct hand *hand)
+/* Waits until this blocked worker may allocate a large buffer. */
+static void worker_enter_large(struct worker *worker)
 {
-	struct workers *workers = hand->workers;
-	if (hand->is_large_late || hand->is_large_away)
+	struct workers *workers = worker->workers;
+	if (worker->is_large_late || worker->is_large_blocked)
 		return;
 	pthread_mutex_lock(&workers->lock);
 	while (workers->large_late >= WORKERS_LARGE_MAX && !workers->ending)
-		pthread_cond_wait(&workers->large_late_less, &workers->lock);
+		pthread_cond_wait(&workers->large_freed, &workers->lock);
 	workers->large_late++;
-	hand->is_large_late = true;
+	worker->is_large_late = true;
 	pthread_mutex_unlock(&workers->lock);
 }
 
 void *workers_scratch(size_t size)
 {
-	struct hand *hand = hand_self;
-	invariant(hand);
-	if (size > WORKERS_LARGE_SIZE && hand->receiving)
-		hand->is_large = true;
+	struct worker *worker = worker_self;
+	invariant(worker);
+	if (size > WORKERS_LARGE_SIZE && worker->listening)
+		worker->is_large = true;
 	else if (size > WORKERS_LARGE_SIZE)
-		hand_enter_large(hand);
+		worker_enter_large(worker);
 	else
 		size = WORKERS_LARGE_SIZE;
-	if (size > hand->scratch_size) {
-		free(hand->scratch);
-		hand->scratch = aligned_alloc(SCRATCH_ALIGNMENT, (size + SCRATCH_ALIGNMENT - 1) /
-									 SCRATCH_ALIGNMENT *
-									 SCRATCH_ALIGNMENT);
-		hand->scratch_size = hand->scratch ? size : 0;
+	if (size > worker->scratch_size) {
+		free(worker->scratch);
+		worker->scratch = aligned_alloc(SCRATCH_ALIGNMENT, (size + SCRATCH_ALIGNMENT - 1) /
+									   SCRATCH_ALIGNMENT *
+									   SCRATCH_ALIGNMENT);
+		worker->scratch_size = worker->scratch ? size : 0;
 	}
-	return hand->scratch;
+	return worker->scratch;
 }
 
 bool workers_notify(struct workers *workers)
 {
 	pthread_mutex_lock(&workers->lock);
-	bool may = !workers->leaving;
-	workers->telling += may ? 1 : 0;
+	bool may = !workers->quiescing;
+	workers->notifying += may ? 1 : 0;
 	pthread_mutex_unlock(&workers->lock);
 	return may;
 }
@@ -483,48 +483,52 @@ bool workers_notify(struct workers *workers)
 void workers_notified(struct workers *workers)
 {
 	pthread_mutex_lock(&workers->lock);
-	if (--workers->telling == 0)
-		(void)pthread_cond_broadcast(&workers->told);
+	if (--workers->notifying == 0)
+		(void)pthread_cond_broadcast(&workers->notified);
 	pthread_mutex_unlock(&workers->lock);
 }
 
-/* While the receivers still serve what the kernel may wait for. False: it takes too long. */
-static bool workers_await_told(struct workers *workers, unsigned seconds)
+/* Waits for all notifications to return. Returns false on timeout. */
+static bool await_notifications(struct workers *workers, unsigned seconds)
 {
 	const struct timespec until = cond_deadline((uint64_t)seconds * 1000);
 	int r = 0;
 
 	pthread_mutex_lock(&workers->lock);
-	while (workers->telling > 0 && r == 0)
-		r = pthread_cond_clockwait(&workers->told, &workers->lock, CLOCK_MONOTONIC, &until);
-	bool done = workers->telling == 0;
+	while (workers->notifying > 0 && r == 0)
+		r = pthread_cond_clockwait(&workers->notified, &workers->lock, CLOCK_MONOTONIC,
+					   &until);
+	bool done = workers->notifying == 0;
 	pthread_mutex_unlock(&workers->lock);
 	return done;
 }
 
 bool workers_can_postpone(void)
 {
-	const struct hand *hand = hand_self;
+	const struct worker *worker = worker_self;
 
-	if (!hand || !hand->served || protocol_repeatable(hand->served) == 0)
+	if (!worker || !worker->served || protocol_repeatable(worker->served) == 0)
 		return false;
-	pthread_mutex_lock(&hand->workers->lock);
-	const bool leaving = hand->workers->leaving;
-	pthread_mutex_unlock(&hand->workers->lock);
-	/* Who still tells the kernel something may wait for a page or a directory that this request holds. */
-	return leaving && workers_await_told(hand->workers, WORKERS_POSTPONE_S);
+	pthread_mutex_lock(&worker->workers->lock);
+	const bool quiescing = worker->workers->quiescing;
+	pthread_mutex_unlock(&worker->workers->lock);
+	/*
+	 * A pending notification may be waiting for a page or directory that this request has
+	 * locked.
+	 */
+	return quiescing && await_notifications(worker->workers, WORKERS_POSTPONE_S);
 }
 
 int workers_postpone(void)
 {
-	struct workers *workers = hand_self->workers;
-	const size_t size = protocol_repeatable(hand_self->served);
+	struct workers *workers = worker_self->workers;
+	const size_t size = protocol_repeatable(worker_self->served);
 	struct postponed *request = malloc(sizeof(*request) + size);
 
 	if (!request)
 		return -ENOMEM;
 	request->size = size;
-	memcpy(request->bytes, hand_self->served, size);
+	memcpy(request->bytes, worker_self->served, size);
 	pthread_mutex_lock(&workers->lock);
 	request->next = workers->postponed;
 	workers->postponed = request;
@@ -532,19 +536,19 @@ int workers_postpone(void)
 	return 0;
 }
 
-/* Returns when there is a reason to end. */
+/* Runs the periodic callback until the run has to end. */
 static void workers_watch(struct workers *workers)
 {
-	bool looking = false;
+	bool polling = false;
 
 	while (!atomic_load(&workers->ended)) {
-		struct timespec until = cond_deadline(workers->options.look_ms);
-		int r = looking ? sem_clockwait(&workers->called, CLOCK_MONOTONIC, &until)
-				: sem_wait(&workers->called);
+		struct timespec until = cond_deadline(workers->options.tick_ms);
+		int r = polling ? sem_clockwait(&workers->wake, CLOCK_MONOTONIC, &until)
+				: sem_wait(&workers->wake);
 		if (r == 0)
-			looking = true;
+			polling = true;
 		else if (errno == ETIMEDOUT)
-			looking = workers->options.look(workers->options.arg);
+			polling = workers->options.tick(workers->options.arg);
 	}
 }
 
@@ -562,19 +566,19 @@ static void workers_quiesce(struct workers *workers)
 	pthread_t drain;
 
 	pthread_mutex_lock(&workers->lock);
-	workers->leaving = true;
+	workers->quiescing = true;
 	bool draining = !workers->ending; /* otherwise the connection is gone */
-	workers->telling += draining ? 1 : 0;
+	workers->notifying += draining ? 1 : 0;
 	pthread_mutex_unlock(&workers->lock);
 	if (draining && pthread_create(&drain, NULL, drain_run, workers) != 0) {
 		draining = false;
 		(void)drain_run(workers);
 	}
 	/* Give its writes a chance before ENDING cancels what they may wait for. */
-	(void)workers_await_told(workers, WORKERS_DRAIN_S);
+	(void)await_notifications(workers, WORKERS_DRAIN_S);
 	if (workers->options.ending)
 		workers->options.ending(workers->options.arg);
-	if (!workers_await_told(workers, WORKERS_TELL_S) && workers->options.stuck)
+	if (!await_notifications(workers, WORKERS_NOTIFY_S) && workers->options.stuck)
 		workers->options.stuck(workers->options.arg);
 	if (draining)
 		pthread_join(drain, NULL);
@@ -588,23 +592,23 @@ static void workers_wait(struct workers *workers)
 	pthread_mutex_lock(&workers->lock);
 	workers_dismiss(workers);
 	/* No thread starts once it is ending, so the list is complete. */
-	struct hand *hands = workers->hands;
-	workers->hands = NULL;
+	struct worker *all = workers->all;
+	workers->all = NULL;
 	pthread_mutex_unlock(&workers->lock);
 
-	for (struct hand *hand = hands; hand; hand = hand->next)
-		pthread_cancel(hand->thread);
-	while (hands) {
-		struct hand *hand = hands;
-		hands = hand->next;
-		pthread_join(hand->thread, NULL);
-		hand_free_buffers(hand);
-		sem_destroy(&hand->called);
-		free(hand);
+	for (struct worker *worker = all; worker; worker = worker->next)
+		pthread_cancel(worker->thread);
+	while (all) {
+		struct worker *worker = all;
+		all = worker->next;
+		pthread_join(worker->thread, NULL);
+		worker_free_buffers(worker);
+		sem_destroy(&worker->wake);
+		free(worker);
 	}
 	workers->threads = 0;
-	workers->receiving = 0;
-	workers->large_away = 0;
+	workers->listening = 0;
+	workers->large_blocked = 0;
 	workers->large_late = 0;
 }
 
@@ -614,9 +618,9 @@ int workers_run(struct workers *workers, struct fuse_session *session)
 
 	int r = 0;
 	pthread_mutex_lock(&workers->lock);
-	for (unsigned i = 0; i < workers->options.receivers && r == 0; i++)
+	for (unsigned i = 0; i < workers->options.listeners && r == 0; i++)
 		r = workers_add(workers);
-	bool started = workers->receiving > 0;
+	bool started = workers->listening > 0;
 	pthread_mutex_unlock(&workers->lock);
 
 	if (!started)

@@ -1,14 +1,14 @@
 /*
- * The threads of a mount.
+ * The worker pool of a mount, a variant of the Leader/Followers pattern.
  *
- * A few of them, the receivers, wait for requests and serve each one themselves. A receiver whose
- * operation may wait (for the disk, mostly) leaves that role first and goes on with its operation
- * as it is; if nobody would be left to receive, another thread takes the place. So what is fast
- * costs no handover, what is slow costs none either, and nothing that waits holds up others.
+ *    idle --woken--> listening --workers_leave()--> blocked --operation returns--> listening, or idle
  *
- * At most WORKERS_THREADS_MAX operations wait at once, of large reads and writes 8 (and 8 reads from
- * the cloud); then requests stay
- * in the kernel until one is done.
+ * A few listening workers read requests and serve them directly. Before an operation blocks, its
+ * worker stops counting as a listener, and wakes or starts another worker if no listener is left.
+ * So no request changes threads, and a blocked operation delays no other.
+ *
+ * At most WORKERS_THREADS_MAX operations block at once, among them 8 large reads or writes and 8
+ * large remote reads. Further requests stay queued in the kernel.
  */
 #ifndef PROTOFS_FS_FUSE_WORKER_POOL_H
 #define PROTOFS_FS_FUSE_WORKER_POOL_H
@@ -18,28 +18,31 @@
 
 #include "base/attr.h"
 
-/* More than the kernel's requests in the background (max_background), which may all wait. */
+/* Above the kernel's max_background, because all background requests may block. */
 enum { WORKERS_THREADS_MAX = 320 };
 
 struct workers;
 struct fuse_session;
 
 struct workers_options {
-	unsigned receivers; /* at least 1 */
+	unsigned listeners; /* listening workers; at least 1 */
 	unsigned spin_us;
-	/* Called once in each run, by a thread of the crew, when the first request has been answered. */
+	/* Called by a worker once per run, after the first request has been answered. */
 	void (*ready)(void *arg);
-	/* Called by the thread of workers_run each LOOK_MS after workers_poll(), until it returns false. */
-	bool (*look)(void *arg);
-	unsigned look_ms;
+	/*
+	 * After workers_poll(), the thread of workers_run() calls this periodically until it
+	 * returns false.
+	 */
+	bool (*tick)(void *arg);
+	unsigned tick_ms;
 	/* Called after workers_stop(), in a thread of its own, while requests are still served. May notify the kernel. */
 	void (*drain)(void *arg);
 	/*
-	 * Called once, by the thread of workers_run, when the end has come and operations are still
-	 * under way: what they wait for beyond this machine must let them go. May be NULL.
+	 * Called once at shutdown, by the thread of workers_run(), to cancel the remote waits of
+	 * operations. May be NULL.
 	 */
 	void (*ending)(void *arg);
-	/* Called after that if the kernel does not take what it is told: the connection must end. */
+	/* Called after that if a notification is stuck in the kernel. Must abort the connection. */
 	void (*stuck)(void *arg);
 	void *arg;
 };
@@ -48,47 +51,48 @@ MUST_CHECK int workers_new(const struct workers_options *options, struct workers
 void workers_free(struct workers *workers); /* accepts NULL */
 
 /*
- * Serves SESSION with threads of its own until it is unmounted, its device fails or workers_stop was
- * called; operations under way are finished. 0 or -errno.
+ * Serves SESSION until it is unmounted, its device fails or workers_stop() is called. Operations in
+ * progress complete. Returns 0 or -errno.
  */
 MUST_CHECK int workers_run(struct workers *workers, struct fuse_session *session);
 
 /* Async-signal-safe. */
 void workers_stop(struct workers *workers);
 
-/* After workers_run: it can run again, and begins with the requests that were postponed. */
+/* Prepares another workers_run(), which first serves the postponed requests. */
 void workers_resume(struct workers *workers);
-/* Whether this run ends, and the calling thread's request may be served twice. May wait for a second. */
+/* Whether the run is ending and the current request is idempotent. May block for a second. */
 bool workers_can_postpone(void);
-/* That request is served anew in the next run, so it must get no answer now. -ENOMEM. */
+/* Queues the current request for the next run. It must get no reply now. -ENOMEM. */
 MUST_CHECK int workers_postpone(void);
 
-/* From now on LOOK is called. Never waits. */
+/* Starts the periodic callback. Never blocks. */
 void workers_poll(struct workers *workers);
 
 /*
- * Around whatever tells the kernel something by itself. It may wait there for a directory or a page whose holder waits
- * for a request that is still to be received, so the receivers go after it. False: the end has come, nobody need be told.
+ * Bracket each notification to the kernel. A notification can wait for a page or directory that an
+ * unread request has locked, so workers keep serving until all have returned. False: the pool is
+ * stopping; send nothing.
  */
 MUST_CHECK bool workers_notify(struct workers *workers);
 void workers_notified(struct workers *workers);
 
-/* The calling thread, if it is a receiver, is none until its operation returns. */
+/* The calling worker stops counting as a listener until its operation returns. */
 void workers_leave(void);
 
 /* The raw request that the calling worker serves. NULL after workers_drop_buffers(). */
 const void *workers_request(void);
 
 /*
- * What the calling thread's request and scratch buffer hold is not needed any more: if that is much, it is
- * freed, and the thread does not count as one with a large request from here on.
+ * Frees the calling worker's request and scratch buffers if they are large, which lets another
+ * large request block.
  */
 void workers_drop_buffers(void);
 
 /*
- * The calling thread's buffer, of at least SIZE bytes, until its operation ends. NULL without
- * memory. What may wait for long, as for the cloud, asks for more than 64 KiB only after
- * workers_leave(), and then waits here while too many others have such a buffer.
+ * Returns a buffer of at least SIZE bytes, valid until the operation ends, or NULL without memory.
+ * After workers_leave(), a request for more than 64 KiB blocks while too many workers have such a
+ * buffer.
  */
 void *workers_scratch(size_t size);
 

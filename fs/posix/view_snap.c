@@ -1,11 +1,12 @@
 /*
- * snap/: snapshots of all ordinary files. `mkdir` makes one, `rmdir` gives it up, and below it everything is as it was.
+ * snap/: read-only snapshots of the tree. mkdir creates one, and rmdir deletes it.
  *
- * A snapshot that somebody has looked into is a *past*, with a slot. A node id has the slot and the number of the inode. No slot
- * is used twice in a mount, so that an id never means something else.
+ * A snapshot is accessed through a handle, which has a slot number. A node id consists of the slot
+ * and an inode. The slot derives from the snapshot's number, so NFS file handles survive a remount.
+ * No slot is reused within a mount.
  *
- * A snapshot can be given up at any time, also by another member of a cluster, and then a merge drops what it kept. So what was
- * read from it counts only if it is still there afterwards.
+ * A snapshot can be deleted at any time, also by another cluster member, and compaction then
+ * discards its data. So a read is valid only if the snapshot still exists afterwards.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -24,19 +25,19 @@
 
 enum { SLOTS = NODE_SNAP_SLOT_MAX + 1 };
 
-struct past {
-	struct past *next;
+struct snap_handle {
+	struct snap_handle *next;
 	uint32_t slot;
-	unsigned users; /* operations that read it now */
-	bool gone;      /* the last user frees it */
+	unsigned users; /* operations in progress */
+	bool deleted;   /* the snapshot was deleted; the last user frees the handle */
 	struct tree_snapshot snapshot;
-	struct tree *tree; /* NULL: a role has ended, and nobody has looked into it since */
+	struct tree *tree; /* opened on first use in each role */
 };
 
 struct snaps {
 	atomic_bool assigned; /* assign_slots() has succeeded */
-	pthread_mutex_t lock; /* of all below */
-	struct past *pasts;
+	pthread_mutex_t lock; /* protects the fields below */
+	struct snap_handle *handles;
 	uint64_t used[SLOTS / 64]; /* bitmap of the slots assigned in this mount */
 };
 
@@ -45,89 +46,92 @@ static struct snaps *snaps_of(const struct fs_request *request)
 	return fs_state(request->fs, FS_MODULE_SNAP);
 }
 
-static struct tree *present_of(const struct fs_request *request)
+static struct tree *live_tree(const struct fs_request *request)
 {
 	return fs_state(request->fs, FS_MODULE_TREE);
 }
 
-/* ---- Pasts ---------------------------------------------------------------------------------- */
+/* ---- Snapshot handles ----------------------------------------------------------------------- */
 
-/* L: the past that has SLOT; NULL: none. */
-static struct past *past_of_slot(const struct snaps *snaps, uint32_t slot)
+/* Lock held. Returns NULL if no handle has SLOT. */
+static struct snap_handle *handle_of_slot(const struct snaps *snaps, uint32_t slot)
 {
-	struct past *past = snaps->pasts;
-	while (past && past->slot != slot)
-		past = past->next;
-	return past;
+	struct snap_handle *snap = snaps->handles;
+	while (snap && snap->slot != slot)
+		snap = snap->next;
+	return snap;
 }
 
-/* L: the same for SNAPSHOT. */
-static struct past *past_of_snapshot(const struct snaps *snaps,
-				     const struct tree_snapshot *snapshot)
+/* Lock held. Returns NULL if SNAPSHOT has no handle. */
+static struct snap_handle *handle_of_snapshot(const struct snaps *snaps,
+					      const struct tree_snapshot *snapshot)
 {
-	struct past *past = snaps->pasts;
-	while (past && (past->snapshot.number != snapshot->number ||
-			past->snapshot.time_ns != snapshot->time_ns))
-		past = past->next;
-	return past;
+	struct snap_handle *snap = snaps->handles;
+	while (snap && (snap->snapshot.number != snapshot->number ||
+			snap->snapshot.time_ns != snapshot->time_ns))
+		snap = snap->next;
+	return snap;
 }
 
-static void past_free(struct past *past)
+static void handle_free(struct snap_handle *snap)
 {
-	(void)!tree_close(past->tree, NULL); /* nothing was written to it */
-	free(past);
+	(void)!tree_close(snap->tree, NULL); /* nothing was written to it */
+	free(snap);
 }
 
-/* L */
-MUST_CHECK static int past_load(const struct fs_request *request, struct past *past)
+/* Lock held. */
+MUST_CHECK static int handle_load(const struct fs_request *request, struct snap_handle *snap)
 {
-	return past->tree ? 0
-			  : tree_snapshot_open(present_of(request), &past->snapshot, &past->tree);
+	return snap->tree ? 0
+			  : tree_snapshot_open(live_tree(request), &snap->snapshot, &snap->tree);
 }
 
-/* L: nobody finds PAST any more. */
-static void past_forget(struct snaps *snaps, struct past *past)
+/* Lock held. Removes the handle from the list. */
+static void handle_forget(struct snaps *snaps, struct snap_handle *snap)
 {
-	struct past **link = &snaps->pasts;
-	while (*link != past)
+	struct snap_handle **link = &snaps->handles;
+	while (*link != snap)
 		link = &(*link)->next;
-	*link = past->next;
-	past->gone = true;
+	*link = snap->next;
+	snap->deleted = true;
 }
 
-/* Ends a use of PAST whose result is R. Returns that, or -ESTALE if the snapshot was given up. */
-MUST_CHECK static int past_end(const struct fs_request *request, struct past *past, int r)
+/*
+ * Drops a reference. Returns R, the result of the operation, or -ESTALE if the snapshot was deleted
+ * meanwhile.
+ */
+MUST_CHECK static int handle_put(const struct fs_request *request, struct snap_handle *snap, int r)
 {
 	struct snaps *snaps = snaps_of(request);
-	int there = tree_snapshot_check(present_of(request), &past->snapshot);
+	int exists = tree_snapshot_check(live_tree(request), &snap->snapshot);
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	if (there == -ESTALE && !past->gone)
-		past_forget(snaps, past);
-	bool last = --past->users == 0 && past->gone;
+	if (exists == -ESTALE && !snap->deleted)
+		handle_forget(snaps, snap);
+	bool last = --snap->users == 0 && snap->deleted;
 	(void)pthread_mutex_unlock(&snaps->lock);
 	if (last)
-		past_free(past);
-	return there < 0 ? there : r;
+		handle_free(snap);
+	return exists < 0 ? exists : r;
 }
 
-/* Frees the pasts of snapshots that were given up, and that nobody has looked into since. */
-static void pasts_tidy(const struct fs_request *request)
+/* Frees the handles of deleted snapshots. */
+static void free_deleted_handles(const struct fs_request *request)
 {
 	struct snaps *snaps = snaps_of(request);
 
 	for (uint32_t below = UINT32_MAX;;) {
 		(void)pthread_mutex_lock(&snaps->lock);
-		struct past *past = snaps->pasts; /* the greatest slot is the first */
-		while (past && past->slot >= below)
-			past = past->next;
-		if (past)
-			past->users++;
+		struct snap_handle *snap = snaps->handles; /* sorted by descending slot */
+		while (snap && snap->slot >= below)
+			snap = snap->next;
+		if (snap)
+			snap->users++;
 		(void)pthread_mutex_unlock(&snaps->lock);
-		if (!past)
+		if (!snap)
 			return;
-		below = past->slot;
-		(void)!past_end(request, past, 0);
+		below = snap->slot;
+		(void)!handle_put(request, snap, 0);
 	}
 }
 
@@ -137,8 +141,8 @@ static uint32_t preferred_slot(const struct tree_snapshot *snapshot)
 }
 
 /* Lock held. Adds a handle for SNAPSHOT. -ENOSPC all slots are used up until the next mount. */
-MUST_CHECK static int past_add(struct snaps *snaps, const struct tree_snapshot *snapshot,
-			       struct past **ret)
+MUST_CHECK static int handle_add(struct snaps *snaps, const struct tree_snapshot *snapshot,
+				 struct snap_handle **ret)
 {
 	uint32_t slot = preferred_slot(snapshot);
 	while (snaps->used[slot / 64] >> slot % 64 & 1) {
@@ -146,28 +150,28 @@ MUST_CHECK static int past_add(struct snaps *snaps, const struct tree_snapshot *
 		if (slot == preferred_slot(snapshot))
 			return -ENOSPC;
 	}
-	struct past *past = malloc(sizeof(*past)), **link = &snaps->pasts;
-	if (!past)
+	struct snap_handle *snap = malloc(sizeof(*snap)), **link = &snaps->handles;
+	if (!snap)
 		return -ENOMEM;
 	while (*link && (*link)->slot > slot)
 		link = &(*link)->next;
-	*past = (struct past){.next = *link, .slot = slot, .snapshot = *snapshot};
+	*snap = (struct snap_handle){.next = *link, .slot = slot, .snapshot = *snapshot};
 	snaps->used[slot / 64] |= (uint64_t)1 << slot % 64;
-	*ret = *link = past;
+	*ret = *link = snap;
 	return 0;
 }
 
-/* Returns the handle of SNAPSHOT with a reference, which past_end() drops. */
-MUST_CHECK static int past_open(const struct fs_request *request,
-				const struct tree_snapshot *snapshot, struct past **ret)
+/* Returns the handle of SNAPSHOT with a reference, which handle_put() drops. */
+MUST_CHECK static int handle_open(const struct fs_request *request,
+				  const struct tree_snapshot *snapshot, struct snap_handle **ret)
 {
 	struct snaps *snaps = snaps_of(request);
 
 	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = past_of_snapshot(snaps, snapshot);
-	int r = *ret ? 0 : past_add(snaps, snapshot, ret);
+	*ret = handle_of_snapshot(snaps, snapshot);
+	int r = *ret ? 0 : handle_add(snaps, snapshot, ret);
 	if (r == 0)
-		r = past_load(request, *ret);
+		r = handle_load(request, *ret);
 	if (r == 0)
 		(*ret)->users++;
 	(void)pthread_mutex_unlock(&snaps->lock);
@@ -184,8 +188,8 @@ static bool assign_slot(void *arg, const struct tree_snapshot *snapshot)
 	struct assignment *assignment = arg;
 
 	(void)pthread_mutex_lock(&assignment->snaps->lock);
-	struct past *past = past_of_snapshot(assignment->snaps, snapshot);
-	assignment->result = past ? 0 : past_add(assignment->snaps, snapshot, &past);
+	struct snap_handle *snap = handle_of_snapshot(assignment->snaps, snapshot);
+	assignment->result = snap ? 0 : handle_add(assignment->snaps, snapshot, &snap);
 	(void)pthread_mutex_unlock(&assignment->snaps->lock);
 	return assignment->result == 0;
 }
@@ -197,7 +201,7 @@ MUST_CHECK static int assign_slots(const struct fs_request *request)
 
 	if (atomic_load(&assignment.snaps->assigned))
 		return 0;
-	int r = tree_snapshots(present_of(request), assign_slot, &assignment);
+	int r = tree_snapshots(live_tree(request), assign_slot, &assignment);
 	if (r == 0 && assignment.result != -ENOSPC)
 		r = assignment.result;
 	if (r == 0)
@@ -205,8 +209,8 @@ MUST_CHECK static int assign_slots(const struct fs_request *request)
 	return r;
 }
 
-/* The past of the node that REQUEST is about; then past_end(). -ESTALE it was given up. */
-MUST_CHECK static int past_get(const struct fs_request *request, struct past **ret)
+/* Like handle_open(), for the snapshot that contains the request's node. -ESTALE it was deleted. */
+MUST_CHECK static int handle_get(const struct fs_request *request, struct snap_handle **ret)
 {
 	struct snaps *snaps = snaps_of(request);
 
@@ -214,74 +218,74 @@ MUST_CHECK static int past_get(const struct fs_request *request, struct past **r
 	if (r < 0)
 		return r;
 	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = past_of_slot(snaps, node_snap_slot(request->id));
-	r = *ret ? past_load(request, *ret) : -ESTALE;
+	*ret = handle_of_slot(snaps, node_snap_slot(request->id));
+	r = *ret ? handle_load(request, *ret) : -ESTALE;
 	if (r == 0)
 		(*ret)->users++;
 	(void)pthread_mutex_unlock(&snaps->lock);
 	return r;
 }
 
-/* ---- What is in a snapshot ------------------------------------------------------------------ */
+/* ---- Files in a snapshot -------------------------------------------------------------------- */
 
-static void fill(const struct past *past, const struct tree_attr *attr, struct entry *ret)
+static void fill(const struct snap_handle *snap, const struct tree_attr *attr, struct entry *ret)
 {
 	struct tree_attr of = *attr;
 
-	if (of.inode == TREE_TOP) /* `ls -l snap` says when each was made */
-		of.mtime_ns = of.ctime_ns = past->snapshot.time_ns;
-	view_tree_entry(&of, node_of_snap(past->slot, of.inode), ret);
-	ret->attr.st_ino = inode_number_in_snapshot(past->snapshot.name, of.inode);
+	if (of.inode == TREE_TOP) /* so that `ls -l snap` shows creation times */
+		of.mtime_ns = of.ctime_ns = snap->snapshot.time_ns;
+	view_tree_entry(&of, node_of_snap(snap->slot, of.inode), ret);
+	ret->attr.st_ino = inode_number_in_snapshot(snap->snapshot.name, of.inode);
 	ret->generation =
-		(uint32_t)hash64_of(&past->snapshot.time_ns, sizeof(past->snapshot.time_ns));
+		(uint32_t)hash64_of(&snap->snapshot.time_ns, sizeof(snap->snapshot.time_ns));
 }
 
 int view_snap_parent(struct fs_request *request, uint64_t *ret)
 {
 	const uint64_t inode = node_snap_inode(request->id);
-	struct past *past;
+	struct snap_handle *snap;
 	uint64_t parent;
 
-	int r = past_get(request, &past);
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_parent(past->tree, inode, &parent);
+	r = tree_parent(snap->tree, inode, &parent);
 	if (r == 0)
-		*ret = inode == TREE_TOP ? NODE_SNAPS : node_of_snap(past->slot, parent);
-	return past_end(request, past, r);
+		*ret = inode == TREE_TOP ? NODE_SNAPS : node_of_snap(snap->slot, parent);
+	return handle_put(request, snap, r);
 }
 
 static int snap_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	struct tree_attr attr;
-	struct past *past;
+	struct snap_handle *snap;
 
 	(void)handle;
-	int r = past_get(request, &past);
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_attr(past->tree, node_snap_inode(request->id), &attr);
+	r = tree_attr(snap->tree, node_snap_inode(request->id), &attr);
 	if (r == 0)
-		fill(past, &attr, ret);
-	return past_end(request, past, r);
+		fill(snap, &attr, ret);
+	return handle_put(request, snap, r);
 }
 
 static int snap_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct tree_attr attr;
-	struct past *past;
+	struct snap_handle *snap;
 
-	int r = past_get(request, &past);
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_lookup(past->tree, node_snap_inode(request->id), name, &attr);
+	r = tree_lookup(snap->tree, node_snap_inode(request->id), name, &attr);
 	if (r == 0)
-		fill(past, &attr, ret);
-	return past_end(request, past, r);
+		fill(snap, &attr, ret);
+	return handle_put(request, snap, r);
 }
 
 struct filling {
-	const struct past *past;
+	const struct snap_handle *snap;
 	struct listing *listing;
 	int result;
 };
@@ -289,18 +293,18 @@ struct filling {
 static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode, uint64_t position)
 {
 	struct filling *filling = arg;
-	const struct past *past = filling->past;
+	const struct snap_handle *snap = filling->snap;
 	struct entry entry = {
-		.id = node_of_snap(past->slot, inode),
-		.attr = {.st_ino = inode_number_in_snapshot(past->snapshot.name, inode),
+		.id = node_of_snap(snap->slot, inode),
+		.attr = {.st_ino = inode_number_in_snapshot(snap->snapshot.name, inode),
 			 .st_mode = mode}};
 	struct tree_attr attr;
 
 	if (listing_wants_attr(filling->listing)) {
-		filling->result = tree_attr(past->tree, inode, &attr);
+		filling->result = tree_attr(snap->tree, inode, &attr);
 		if (filling->result < 0)
 			return false;
-		fill(past, &attr, &entry);
+		fill(snap, &attr, &entry);
 	}
 	return listing_add(filling->listing, name, &entry, position);
 }
@@ -309,15 +313,15 @@ static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t of
 			struct listing *listing)
 {
 	struct filling filling = {.listing = listing};
-	struct past *past;
+	struct snap_handle *snap;
 
 	(void)handle;
-	int r = past_get(request, &past);
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	filling.past = past;
-	r = tree_list(past->tree, node_snap_inode(request->id), offset, list_name, &filling);
-	return past_end(request, past, r < 0 ? r : filling.result);
+	filling.snap = snap;
+	r = tree_list(snap->tree, node_snap_inode(request->id), offset, list_name, &filling);
+	return handle_put(request, snap, r < 0 ? r : filling.result);
 }
 
 static int snap_open(struct fs_request *request, int flags, struct opened *ret)
@@ -331,51 +335,51 @@ static int snap_open(struct fs_request *request, int flags, struct opened *ret)
 static int snap_read(struct fs_request *request, uint64_t handle, int flags, void *data,
 		     size_t size, uint64_t offset, struct slice *ret)
 {
-	struct past *past;
+	struct snap_handle *snap;
 	size_t count = 0;
 
 	(void)handle;
 	(void)flags;
 	request_block(request);
-	int r = past_get(request, &past);
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_read(past->tree, node_snap_inode(request->id), data, size, offset, &count);
+	r = tree_read(snap->tree, node_snap_inode(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
-	return past_end(request, past, r);
+	return handle_put(request, snap, r);
 }
 
 static int snap_readlink(struct fs_request *request, struct buf *ret)
 {
-	struct past *past;
-	int r = past_get(request, &past);
+	struct snap_handle *snap;
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_readlink(past->tree, node_snap_inode(request->id), ret);
-	return past_end(request, past, r);
+	r = tree_readlink(snap->tree, node_snap_inode(request->id), ret);
+	return handle_put(request, snap, r);
 }
 
 static int snap_getxattr(struct fs_request *request, const char *name, struct buf *ret)
 {
-	struct past *past;
-	int r = past_get(request, &past);
+	struct snap_handle *snap;
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_getxattr(past->tree, node_snap_inode(request->id), name, ret);
-	return past_end(request, past, r);
+	r = tree_getxattr(snap->tree, node_snap_inode(request->id), name, ret);
+	return handle_put(request, snap, r);
 }
 
 static int snap_listxattr(struct fs_request *request, struct buf *ret)
 {
-	struct past *past;
-	int r = past_get(request, &past);
+	struct snap_handle *snap;
+	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_listxattr(past->tree, node_snap_inode(request->id), ret);
-	return past_end(request, past, r);
+	r = tree_listxattr(snap->tree, node_snap_inode(request->id), ret);
+	return handle_put(request, snap, r);
 }
 
-static const struct view view_past = {
+static const struct view view_snapshot = {
 	.name = "a snapshot",
 	.getattr = snap_getattr,
 	.lookup = snap_lookup,
@@ -392,7 +396,7 @@ static const struct view view_past = {
 /* ---- snap/ ---------------------------------------------------------------------------------- */
 
 struct summary {
-	const char *name; /* that is looked for; NULL: none */
+	const char *name; /* to search for, or NULL */
 	struct tree_snapshot found;
 	unsigned count;
 	int64_t newest_ns;
@@ -414,7 +418,7 @@ static int snaps_getattr(struct fs_request *request, const uint64_t *handle, str
 	struct summary summary = {.name = NULL};
 
 	(void)handle;
-	int r = tree_snapshots(present_of(request), summarize, &summary);
+	int r = tree_snapshots(live_tree(request), summarize, &summary);
 	if (r < 0)
 		return r;
 	attr_directory(request->fs, &ret->attr, request->id,
@@ -428,24 +432,24 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 			 struct entry *ret)
 {
 	struct tree_attr attr;
-	struct past *past = NULL; /* gcc does not see that it is set */
+	struct snap_handle *snap = NULL; /* gcc does not see that it is set */
 
 	int r = assign_slots(request);
 	if (r == 0)
-		r = past_open(request, snapshot, &past);
+		r = handle_open(request, snapshot, &snap);
 	if (r < 0)
 		return r;
-	r = tree_attr(past->tree, TREE_TOP, &attr);
+	r = tree_attr(snap->tree, TREE_TOP, &attr);
 	if (r == 0)
-		fill(past, &attr, ret);
-	return past_end(request, past, r);
+		fill(snap, &attr, ret);
+	return handle_put(request, snap, r);
 }
 
 static int snaps_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	struct summary summary = {.name = name};
 
-	int r = tree_snapshots(present_of(request), summarize, &summary);
+	int r = tree_snapshots(live_tree(request), summarize, &summary);
 	if (r < 0)
 		return r;
 	return summary.found.number ? fill_snapshot(request, &summary.found, ret) : -ENOENT;
@@ -467,7 +471,7 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 		return true;
 	int r = fill_snapshot(listing->request, snapshot, &entry);
 	if (r == -ESTALE)
-		return true; /* it was given up meanwhile */
+		return true; /* deleted concurrently */
 	listing->result = r;
 	return listing->result == 0 &&
 	       listing_add(listing->listing, snapshot->name, &entry, snapshot->number);
@@ -479,17 +483,17 @@ static int snaps_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	struct listing_snaps snaps = {.request = request, .listing = listing, .after = offset};
 	(void)handle;
 	if (offset == 0)
-		pasts_tidy(request);
-	int r = tree_snapshots(present_of(request), list_snapshot, &snaps);
+		free_deleted_handles(request);
+	int r = tree_snapshots(live_tree(request), list_snapshot, &snaps);
 	return r < 0 ? r : snaps.result;
 }
 
-/* Who has made a snapshot, or given one up, relies on it. */
+/* The creation or deletion of a snapshot is durable when the system call returns. */
 static int sync_snapshots(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 
-	return tree_sync(present_of(request), TREE_TOP, &caller, &request->err);
+	return tree_sync(live_tree(request), TREE_TOP, &caller, &request->err);
 }
 
 static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode, struct entry *ret)
@@ -500,7 +504,7 @@ static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode
 	request_leave(request);
 	int r = mappings_write_back(request->fs);
 	if (r == 0)
-		r = tree_snapshot_make(present_of(request), name, &snapshot);
+		r = tree_snapshot_make(live_tree(request), name, &snapshot);
 	if (r == 0)
 		r = sync_snapshots(request);
 	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);
@@ -509,8 +513,8 @@ static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode
 static int snaps_rmdir(struct fs_request *request, const char *name)
 {
 	request_leave(request);
-	int r = tree_snapshot_remove(present_of(request), name);
-	pasts_tidy(request);
+	int r = tree_snapshot_remove(live_tree(request), name);
+	free_deleted_handles(request);
 	return r < 0 ? r : sync_snapshots(request);
 }
 
@@ -529,7 +533,7 @@ static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state
 {
 	(void)err;
 	fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
-	fs_set_view(fs, NODE_SNAP, &view_past);
+	fs_set_view(fs, NODE_SNAP, &view_snapshot);
 	if (*ret_state)
 		return 0;
 	struct snaps *snaps = calloc(1, sizeof(*snaps));
@@ -540,15 +544,15 @@ static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state
 	return 0;
 }
 
-/* The slots stay, so that whoever reads a snapshot goes on. */
+/* Handles keep their slots, so that readers continue in the next role. */
 static void module_snap_suspend(struct fs *fs, void *state)
 {
 	const struct snaps *snaps = state;
 
 	(void)fs;
-	for (struct past *past = snaps->pasts; past; past = past->next) {
-		(void)!tree_close(past->tree, NULL);
-		past->tree = NULL;
+	for (struct snap_handle *snap = snaps->handles; snap; snap = snap->next) {
+		(void)!tree_close(snap->tree, NULL);
+		snap->tree = NULL;
 	}
 }
 
@@ -557,10 +561,10 @@ static void module_snap_stop(struct fs *fs, void *state)
 	struct snaps *snaps = state;
 
 	(void)fs;
-	while (snaps->pasts) {
-		struct past *past = snaps->pasts;
-		snaps->pasts = past->next;
-		past_free(past);
+	while (snaps->handles) {
+		struct snap_handle *snap = snaps->handles;
+		snaps->handles = snap->next;
+		handle_free(snap);
 	}
 	(void)pthread_mutex_destroy(&snaps->lock);
 	free(snaps);

@@ -1,8 +1,9 @@
 /*
- * Files and directories of the tree (tree/tree.h). A node id has the inode's number, so that nothing is kept for it here;
- * the top directory has the id that every mount's has.
+ * The view of regular files and directories, backed by tree/tree.h. A node id contains the inode,
+ * so this view keeps no per-node state. The top directory is NODE_TOP.
  *
- * All changes pass through the kernel, so it keeps names, attributes and bytes as long as it likes.
+ * All modifications pass through the kernel, which may therefore cache names, attributes and data
+ * indefinitely.
  */
 #include "fs/posix/view_tree.h"
 
@@ -30,8 +31,8 @@ static struct tree *tree_of(const struct fs_request *request)
 	return fs_state(request->fs, FS_MODULE_TREE);
 }
 
-/* Of a clone, names may be in the cloud: another thread receives requests meanwhile. */
-static struct tree *tree_to_look_into(struct fs_request *request)
+/* Returns the tree for a metadata read. In a clone, that read may block on the remote. */
+static struct tree *tree_for_metadata(struct fs_request *request)
 {
 	struct tree *tree = tree_of(request);
 	if (request->fs->options.cloud && tree_may_wait_for_cloud(tree))
@@ -39,7 +40,7 @@ static struct tree *tree_to_look_into(struct fs_request *request)
 	return tree;
 }
 
-/* What REQUEST leads to from a file or directory of space/ is in space/, too. */
+/* The node id of INODE. It inherits NODE_AUXILIARY from the node of REQUEST. */
 static uint64_t id_of(const struct fs_request *request, uint64_t inode)
 {
 	if (inode == TREE_TOP)
@@ -53,19 +54,21 @@ static uint64_t inode_of(uint64_t id)
 	return id == NODE_TOP ? (uint64_t)TREE_TOP : node_tree_inode(id);
 }
 
-/* Names in the top directory that are ours: nobody makes, removes or replaces them. */
-static bool is_ours(struct fs_request *request, uint64_t directory, const char *name)
+/* Whether NAME is reserved for a view, and so cannot be created, removed or replaced. */
+static bool is_reserved(struct fs_request *request, uint64_t directory, const char *name)
 {
 	return directory == NODE_TOP && name && top_find(request, name) > 0;
 }
 
-/* Until its first change, a tree shows the files of segments that are copied into wal/in/, without the kernel's doing. */
+/*
+ * Until the tree is first modified, a restore through wal/in/ can replace it unknown to the kernel.
+ */
 static bool may_be_replaced(const struct fs_request *request)
 {
 	return !request->fs->options.read_only && !tree_has_own_log(tree_of(request));
 }
 
-/* Whether the bytes and listings that the kernel has are still true. */
+/* Whether the kernel's page cache is still valid. */
 static bool keeps_cache(const struct fs_request *request)
 {
 	return !atomic_load(&request->fs->tree_replaced);
@@ -134,15 +137,18 @@ static void entry_fill(const struct fs_request *request, const struct tree_attr 
 	}
 	if (!node_is_small(ret->id))
 		return;
-	/* A name there can lead to something else without the kernel's doing: to a root, for example. */
+	/*
+	 * Another module owns the name of an auxiliary file, and can rebind it unknown to the
+	 * kernel.
+	 */
 	ret->entry_timeout = FS_NEVER;
 	ret->attr.st_mode &= S_IFMT | 0777;
 	ret->attr.st_uid = request->fs->uid;
 	ret->attr.st_gid = request->fs->gid;
 }
 
-/* Passes R on. What was changed in space/ is durable before the next root. */
-static int noted(const struct fs_request *request, int r)
+/* If R is 0, calls the `changed` hook of each module. Returns R. */
+static int notify_changed(const struct fs_request *request, int r)
 {
 	for (size_t i = 0; r == 0 && i < FS_MODULES; i++)
 		if (request->fs->modules[i]->changed)
@@ -154,7 +160,7 @@ static int tree_node_getattr(struct fs_request *request, const uint64_t *handle,
 {
 	struct tree_attr attr;
 	(void)handle;
-	int r = tree_attr(tree_to_look_into(request), inode_of(request->id), &attr);
+	int r = tree_attr(tree_for_metadata(request), inode_of(request->id), &attr);
 	if (r == 0)
 		entry_fill(request, &attr, ret);
 	return r;
@@ -182,7 +188,7 @@ static int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	(void)handle;
 	for (size_t i = 0; i < ARRAY_SIZE(pairs); i++)
 		set |= setting->valid & pairs[i].ours ? pairs[i].trees : 0;
-	/* Linux takes set-id bits from what is given to somebody else, or cut by who has no privilege. */
+	/* Linux clears the set-id bits on chown, and on truncation by an unprivileged caller. */
 	if (setting->valid & (SET_UID | SET_GID) ||
 	    (setting->valid & SET_SIZE && request->uid != 0))
 		set |= TREE_DROP_SETID;
@@ -194,22 +200,22 @@ static int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 		request_leave(request);
 		fs_forget_data(request->fs, request->id);
 	}
-	int r = noted(request,
-		      tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
+	int r = notify_changed(
+		request, tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
 	if (r == 0)
 		entry_fill(request, &attr, ret);
 	return r;
 }
 
 /*
- * Somebody reads. CACHED: the kernel may have had the bytes already, so that he opens or closes it counts as a read, and the kernel
- * must ask for the attributes again.
+ * Updates the access time. CACHED means that reads may have hit the page cache: the open or close
+ * then counts as the access, and the kernel's attributes are invalidated.
  */
 static void note_access(struct fs_request *request, int flags, bool cached)
 {
 	uint64_t inode = inode_of(request->id);
 
-	/* A backup that reads space/ must not make wal/ grow. */
+	/* A backup that reads auxiliary files must not make the log grow. */
 	if (node_is_small(request->id))
 		return;
 	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
@@ -229,7 +235,7 @@ static int tree_node_lookup(struct fs_request *request, const char *name, struct
 	const int reserved = request->id == NODE_TOP ? top_find(request, name) : 0;
 	if (reserved != 0)
 		return reserved < 0 ? reserved : fs_entry_of(request, (uint64_t)reserved, ret);
-	int r = tree_lookup(tree_to_look_into(request), inode_of(request->id), name, &attr);
+	int r = tree_lookup(tree_for_metadata(request), inode_of(request->id), name, &attr);
 	if (r == -ENOENT) {
 		*ret = (struct entry){.entry_timeout = may_be_replaced(request) ? FS_NEVER
 										: FS_FOREVER};
@@ -272,7 +278,7 @@ static void tree_node_releasedir(struct fs_request *request, uint64_t handle)
 		tree_release(tree_of(request), inode_of(request->id));
 }
 
-/* Names are taken from the tree some at a time, as attributes cannot be asked for while it lists. */
+/* Names are read in batches, because attributes cannot be fetched from within tree_list(). */
 enum { LIST_BATCH = 64 };
 
 struct batch {
@@ -325,7 +331,7 @@ int view_tree_list(struct fs_request *request, uint64_t base, uint64_t offset,
 
 	while (r == 0 && !full) {
 		batch.count = 0;
-		r = tree_list(tree_to_look_into(request), inode_of(request->id), after, note_entry,
+		r = tree_list(tree_for_metadata(request), inode_of(request->id), after, note_entry,
 			      &batch);
 		if (batch.count == 0)
 			break;
@@ -349,13 +355,16 @@ static int tree_node_readdir(struct fs_request *request, uint64_t handle, uint64
 
 static int tree_node_fsyncdir(struct fs_request *request)
 {
-	/* The caller may mean changes that this member took while it wrote, and those may be lost. */
+	/*
+	 * The caller may be syncing changes that this member accepted as leader, and those may be
+	 * lost.
+	 */
 	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
 		return request_check_writer(request);
 	request_block(request);
 	const struct remote_caller caller = request_caller(request);
 	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
-	/* Whoever syncs the mountpoint means all that is below it, also in space/. */
+	/* An fsync of the mountpoint also covers the other views. */
 	for (size_t i = 0; r == 0 && request->id == NODE_TOP && i < FS_MODULES; i++)
 		if (request->fs->modules[i]->sync)
 			r = request->fs->modules[i]->sync(request);
@@ -364,7 +373,7 @@ static int tree_node_fsyncdir(struct fs_request *request)
 	return r;
 }
 
-/* ---- Making and removing -------------------------------------------------------------------- */
+/* ---- Creating and removing ------------------------------------------------------------------ */
 
 MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t mode, dev_t device,
 			   const char *target, struct entry *ret)
@@ -381,9 +390,9 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 		.target = target,
 	};
 
-	if (is_ours(request, request->id, name))
+	if (is_reserved(request, request->id, name))
 		return -EEXIST;
-	int r = noted(request, tree_make(tree_of(request), &wanted, &attr));
+	int r = notify_changed(request, tree_make(tree_of(request), &wanted, &attr));
 	if (r == 0)
 		entry_fill(request, &attr, ret);
 	return r;
@@ -423,7 +432,7 @@ static int tree_node_link(struct fs_request *request, uint64_t id, const char *n
 {
 	struct tree_attr attr;
 
-	if (is_ours(request, request->id, name))
+	if (is_reserved(request, request->id, name))
 		return -EEXIST;
 	if (node_kind(id) != NODE_TREE || node_is_small(id))
 		return -EXDEV;
@@ -433,7 +442,10 @@ static int tree_node_link(struct fs_request *request, uint64_t id, const char *n
 	return r;
 }
 
-/* Before NAME in DIRECTORY is removed or replaced. Then removed(). */
+/*
+ * Pins the inode of NAME before it is removed or REPLACED (unlinked.h). Pass the result to
+ * removed().
+ */
 static uint64_t keep(const struct fs_request *request, uint64_t directory, const char *name,
 		     bool replaced)
 {
@@ -441,12 +453,12 @@ static uint64_t keep(const struct fs_request *request, uint64_t directory, const
 			     replaced);
 }
 
-/* Passes R on. */
+/* Unpins KEPT if the removal has failed. Returns R. */
 static int removed(const struct fs_request *request, uint64_t kept, int r)
 {
 	if (r < 0)
 		unlinked_drop(&request->fs->unlinked, tree_of(request), kept);
-	return noted(request, r);
+	return notify_changed(request, r);
 }
 
 void view_tree_forget(struct fs *fs, uint64_t id)
@@ -456,7 +468,7 @@ void view_tree_forget(struct fs *fs, uint64_t id)
 
 static int tree_node_unlink(struct fs_request *request, const char *name)
 {
-	if (is_ours(request, request->id, name))
+	if (is_reserved(request, request->id, name))
 		return -EISDIR;
 	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_unlink(tree_of(request), inode_of(request->id), name));
@@ -464,7 +476,7 @@ static int tree_node_unlink(struct fs_request *request, const char *name)
 
 static int tree_node_rmdir(struct fs_request *request, const char *name)
 {
-	if (is_ours(request, request->id, name))
+	if (is_reserved(request, request->id, name))
 		return -EBUSY;
 	const uint64_t kept = keep(request, request->id, name, false);
 	return removed(request, kept, tree_rmdir(tree_of(request), inode_of(request->id), name));
@@ -473,7 +485,7 @@ static int tree_node_rmdir(struct fs_request *request, const char *name)
 static int tree_node_move(struct fs_request *request, const char *from, uint64_t directory,
 			  const char *to, unsigned flags)
 {
-	if (is_ours(request, request->id, from) || is_ours(request, directory, to))
+	if (is_reserved(request, request->id, from) || is_reserved(request, directory, to))
 		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
@@ -501,7 +513,7 @@ static int tree_node_open(struct fs_request *request, int flags, struct opened *
 	int r = hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
 		request_leave(request);
-		r = noted(request, tree_set(tree_of(request), inode, set, &attr, &attr));
+		r = notify_changed(request, tree_set(tree_of(request), inode, set, &attr, &attr));
 		if (r < 0) {
 			mappings_untrack(&request->fs->mappings, request->id, flags);
 			tree_release(tree_of(request), inode);
@@ -516,7 +528,7 @@ static void tree_node_release(struct fs_request *request, uint64_t handle, int f
 {
 	(void)handle;
 	mappings_untrack(&request->fs->mappings, request->id, flags);
-	/* Mostly the kernel has asked for some bytes, and this is no news. */
+	/* Usually a READ has already recorded the access. */
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		note_access(request, flags, true);
 	else if (tree_write_waits(tree_of(request), 0))
@@ -524,25 +536,28 @@ static void tree_node_release(struct fs_request *request, uint64_t handle, int f
 	tree_release(tree_of(request), inode_of(request->id));
 }
 
-/* Also one that is open for writing: a program that has mapped it would die of a read that fails. */
+/*
+ * Files open for writing resume too, because a failed read would kill a program that has mapped
+ * one.
+ */
 static bool tree_node_resume(struct fs_request *request, int flags)
 {
 	return hold(request, request->id, flags) == 0;
 }
 
-/* Reads of this size and more take long enough to have another thread receive requests meanwhile. */
+/* A read of at least this size takes long enough to count as blocking. */
 enum { LONG_READ = 64 << 10 };
 
-/* .ctl/errors names the file. */
-static void tell_damage(struct fs_request *request, int r, uint64_t offset)
+/* Names the unreadable file in .ctl/errors. */
+static void report_unreadable(struct fs_request *request, int r, uint64_t offset)
 {
 	CLEANUP(buf_done) struct buf path = {.max = 4096};
 
 	if (tree_path(tree_of(request), inode_of(request->id), &path) == 0)
 		reterr_set(&request->err, r,
 			   "'%.*s', from byte %" PRIu64
-			   " on: what is stored there cannot be read: %s. Other files are not "
-			   "concerned",
+			   " on: the stored data cannot be read: %s. Other files are not "
+			   "affected",
 			   (int)path.size, (const char *)path.data, offset,
 			   r == -EBADMSG ? "it does not match its checksum" : strerror(-r));
 }
@@ -558,26 +573,26 @@ static int tree_node_read(struct fs_request *request, uint64_t handle, int flags
 	int r = tree_read(tree_of(request), inode_of(request->id), data, size, offset, &count);
 	*ret = (struct slice){.data = data, .size = count};
 	if (r == -EBADMSG || r == -EIO)
-		tell_damage(request, r, offset);
+		report_unreadable(request, r, offset);
 	return r;
 }
 
 int view_tree_parent(struct fs_request *request, uint64_t *ret)
 {
 	uint64_t parent;
-	int r = tree_parent(tree_to_look_into(request), inode_of(request->id), &parent);
+	int r = tree_parent(tree_for_metadata(request), inode_of(request->id), &parent);
 	if (r == 0)
 		*ret = id_of(request, parent);
 	return r;
 }
 
-/* Where the bytes are, only a read finds out, and what says so may be in the cloud itself. */
+/* Only the read itself finds out where the data is, and even the extent map may be remote. */
 static bool tree_node_is_remote(struct fs_request *request)
 {
 	return fs_options(request->fs)->cloud != NULL;
 }
 
-/* Before the caller changes the bytes of the node ID by a way on which the kernel does not see to its set-id bits. */
+/* Clears the set-id bits of node ID before a kind of write for which the kernel does not. */
 MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 {
 	struct tree_attr attr;
@@ -595,8 +610,9 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 }
 
 /*
- * The kernel appends at the size that it knows. If an open(2) was under way when this member became the writer, that is the size
- * that it showed as a follower, and the last writer's newest bytes would be overwritten.
+ * Returns the offset for O_APPEND. The kernel uses its cached size, which is stale if an open(2)
+ * overlapped this member's promotion. Appending there would overwrite the previous leader's last
+ * bytes.
  */
 static int end_of(struct fs_request *request, uint64_t *ret)
 {
@@ -620,8 +636,8 @@ static int tree_node_write(struct fs_request *request, uint64_t handle, int flag
 		return r;
 	if (tree_write_waits(tree, size))
 		request_leave(request);
-	return noted(request, tree_write(tree, inode_of(request->id), data, size, offset,
-					 request->uid == 0 ? TREE_KEEP_SETID : 0));
+	return notify_changed(request, tree_write(tree, inode_of(request->id), data, size, offset,
+						  request->uid == 0 ? TREE_KEEP_SETID : 0));
 }
 
 static int tree_node_fsync(struct fs_request *request, uint64_t handle)
@@ -636,8 +652,8 @@ static int tree_node_allocate(struct fs_request *request, int mode, uint64_t off
 	if (r < 0)
 		return r;
 	request_leave(request);
-	return noted(request,
-		     tree_allocate(tree_of(request), inode_of(request->id), mode, offset, size));
+	return notify_changed(request, tree_allocate(tree_of(request), inode_of(request->id), mode,
+						     offset, size));
 }
 
 static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
@@ -661,8 +677,8 @@ static int tree_node_seek(struct fs_request *request, uint64_t offset, int whenc
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
 
-/* Those that the kernel knows. */
-static bool is_kept(const char *name)
+/* Whether NAME is in a namespace that Linux defines. */
+static bool is_supported_xattr(const char *name)
 {
 	static const char *const spaces[] = {"user.", "trusted.", "security.", "system.posix_acl_"};
 
@@ -677,10 +693,13 @@ static int tree_node_getxattr(struct fs_request *request, const char *name, stru
 	int r = request->id == NODE_TOP ? xattr_top(request, name, ret) : -ENODATA;
 	if (r != -ENODATA)
 		return r;
-	if (!is_kept(name))
+	if (!is_supported_xattr(name))
 		return -ENOTSUP;
 	r = tree_getxattr(tree_of(request), inode_of(request->id), name, ret);
-	/* `ls -l` asks for it with each file, unless the first answer is that there are none. With SELinux the kernel answers. */
+	/*
+	 * `ls -l` queries the label of every file until it gets ENOTSUP. With SELinux the kernel
+	 * answers instead.
+	 */
 	return r == -ENODATA && strcmp(name, "security.selinux") == 0 ? -ENOTSUP : r;
 }
 
@@ -690,7 +709,7 @@ static int tree_node_listxattr(struct fs_request *request, struct buf *ret)
 	return r < 0 ? r : tree_listxattr(tree_of(request), inode_of(request->id), ret);
 }
 
-/* Linux takes the set-gid bit when somebody outside the group sets an ACL. */
+/* Linux clears the set-gid bit when a caller outside the group sets an ACL. */
 static bool may_keep_setgid(const struct fs_request *request)
 {
 	struct tree_attr attr;
@@ -703,21 +722,22 @@ static int tree_node_setxattr(struct fs_request *request, const char *name, cons
 			      size_t size, int flags)
 {
 	if (xattr_is_ours(name))
-		return 0; /* of a copy that was made of another mount: it is not true here */
-	if (!is_kept(name))
+		return 0; /* copied from another mount, and meaningless here */
+	if (!is_supported_xattr(name))
 		return -ENOTSUP;
 	if (strcmp(name, "system.posix_acl_access") == 0 && !may_keep_setgid(request))
 		flags |= TREE_XATTR_DROP_SETGID;
-	return noted(request, tree_setxattr(tree_of(request), inode_of(request->id), name, value,
-					    size, flags));
+	return notify_changed(request, tree_setxattr(tree_of(request), inode_of(request->id), name,
+						     value, size, flags));
 }
 
 static int tree_node_removexattr(struct fs_request *request, const char *name)
 {
-	if (!is_kept(name))
+	if (!is_supported_xattr(name))
 		return -ENOTSUP;
-	int r = noted(request, tree_removexattr(tree_of(request), inode_of(request->id), name));
-	/* An ACL that is not there says the same as the mode. */
+	int r = notify_changed(request,
+			       tree_removexattr(tree_of(request), inode_of(request->id), name));
+	/* A missing ACL is equivalent to the mode. */
 	return r == -ENODATA && strncmp(name, "system.", strlen("system.")) == 0 ? 0 : r;
 }
 
@@ -813,7 +833,10 @@ int view_tree_sweep(struct fs *fs)
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
 	int r = tree_flush(tree);
-	/* A restored tree may still be on its way in, and a store of version 0.1.0 stays one. */
+	/*
+	 * Without a log, a restore may be in progress, or the store is in the format of 0.1.0 and
+	 * must stay so.
+	 */
 	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect(tree, true);
 }
 
@@ -828,7 +851,7 @@ bool view_tree_is_damaged(const struct fs *fs)
 {
 	const struct tree *tree = fs->states[FS_MODULE_TREE];
 
-	/* Where the engine takes no change either, its own reason is the better one. */
+	/* If the engine is read-only as well, its reason is the more useful one. */
 	return engine_check_writable(fs->engine, NULL) == 0 && tree_is_damaged(tree) &&
 	       !tree_log_is_unreachable(tree);
 }
@@ -839,14 +862,14 @@ int view_tree_check_readable(const struct fs *fs, struct reterr *err)
 		return 0;
 	return reterr_set(
 		err, -EIO,
-		"no file can be read, since the cloud has not given their names. %s.ctl/errors has the cause",
-		fs->options.cloud ? "The mount asks again by itself; " : "");
+		"no file can be read, since the metadata has not been fetched from the cloud. %s.ctl/errors has the cause",
+		fs->options.cloud ? "The mount retries automatically; " : "");
 }
 
 int view_tree_follow(struct fs *fs, struct reterr *err)
 {
 	int r = tree_follow(fs_state(fs, FS_MODULE_TREE), err);
-	return r == -EAGAIN ? 0 : r; /* nothing new counts yet */
+	return r == -EAGAIN ? 0 : r; /* no complete transaction has arrived */
 }
 
 int view_tree_lost(struct fs_request *request, struct buf *ret)
@@ -861,15 +884,13 @@ static int module_tree_finish(struct fs *fs, void *state, struct reterr *err)
 	if (r == 0)
 		r = fs->drain_error;
 	fs->drain_error = 0;
-	return r < 0 ? reterr_set(err, r, "files that were written could not be kept: %s",
-				  strerror(-r))
-		     : 0;
+	return r < 0 ? reterr_set(err, r, "cannot write back modified files: %s", strerror(-r)) : 0;
 }
 
 static void module_tree_stop(struct fs *fs, void *state)
 {
 	mappings_reset(&fs->mappings);
-	(void)!tree_close(state, NULL); /* module_tree_finish() has told */
+	(void)!tree_close(state, NULL); /* module_tree_finish() has reported any error */
 }
 
 const struct module module_tree = {

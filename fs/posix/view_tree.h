@@ -1,4 +1,4 @@
-/* The files and directories of the tree, the mount's top directory among them. */
+/* The view of regular files and directories, including the top directory of the mount. */
 #ifndef PROTOFS_FS_POSIX_VIEW_TREE_H
 #define PROTOFS_FS_POSIX_VIEW_TREE_H
 
@@ -10,18 +10,21 @@ struct tree_attr;
 /* As tree_open(), with the options of this mount and role. */
 MUST_CHECK int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret);
 
-/* What the kernel is told of a file with ATTR that has the node ID. */
+/* Converts ATTR into the entry of node ID. */
 void view_tree_entry(const struct tree_attr *attr, uint64_t id, struct entry *ret);
 
 extern const struct view view_tree;
 
-/* The node of the directory that has the directory of REQUEST. 0: it is gone. */
+/* Returns the node id of the parent of the request's directory. */
 MUST_CHECK int view_tree_parent(struct fs_request *request, uint64_t *ret);
 
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);
 
-/* What programs have written to files goes to the engine's log; nothing is durable yet. */
+/*
+ * Appends all written data to the log, mapped pages included, without committing it. Call after
+ * request_block().
+ */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 
 /* The same, and then tree_collect(). */
@@ -29,12 +32,15 @@ MUST_CHECK int view_tree_sweep(struct fs *fs);
 /* As tree_await_collection(). */
 void view_tree_await_sweep(struct fs_request *request);
 
-/* Whether the log of files could not be read to its end, so that the files are old or missing, and take no change. */
+/*
+ * Whether the metadata log is corrupt. The tree is then read-only, and files may be outdated or
+ * missing.
+ */
 bool view_tree_is_damaged(const struct fs *fs);
-/* -EIO: no file can be read, as the cloud has not given their log yet. That is no damage. */
+/* -EIO if the metadata has not been fetched from the remote yet. That is not corruption. */
 MUST_CHECK int view_tree_check_readable(const struct fs *fs, struct reterr *err);
 
-/* Shows what has been copied since from the member that writes. */
+/* Applies the transactions that have been replicated from the leader since the last call. */
 MUST_CHECK int view_tree_follow(struct fs *fs, struct reterr *err);
 
 /* READDIR for a view whose own names occupy the offsets up to BASE. */

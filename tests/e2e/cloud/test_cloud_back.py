@@ -44,7 +44,7 @@ def check_files_are_away(mnt):
         check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, mnt / name)
     check_in("no file can be read until the metadata has been fetched", errors_text(mnt), ".ctl/errors")
     status = read_text(mnt / ".ctl/status")
-    check_in("asks again by itself", status, "the status")
+    check_in("retries automatically", status, "the status")
     check("DAMAGED" not in status, f"the status calls it damaged: {status}")
 
 

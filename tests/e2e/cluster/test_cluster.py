@@ -98,7 +98,7 @@ def a_follower_refuses_changes_and_says_who_writes():
         check_errno(errno.EROFS, "a write", append, follower / "file", b"x")
         check_errno(errno.EROFS, "a removal", os.unlink, follower / "file")
         check_errno(errno.EROFS, "a small file", write, follower / "space/new", b"x")
-        check_in(f"at {writer.address} writes", errors_text(follower), "the reason")
+        check_in(f"at {writer.address} is the leader", errors_text(follower), "the reason")
         check_in("follows node", protofs("status", follower).out, "its status")
         check_in(writer.address, protofs("status", follower).out, "its status")
         check_in("protofs_cluster_writes 1", read_text(writer / ".ctl/metrics"), "the writer's metrics")

@@ -130,7 +130,7 @@ def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
         check_errno(errno.ESTALE, "an fsync by a reader", os.fsync, watching)
         check_errno(errno.ESTALE, "an fsync of a directory", os.fsync, folder)
         check_errno(errno.EROFS, "an fsync of the file, opened again", os.fsync, opened(stack, old / "changed"))
-        check_in("before this member of the cluster stopped writing", errors_text(old), "the reason")
+        check_in("before this member lost leadership", errors_text(old), "the reason")
         wait_for(lambda: os.pread(watching, 100, 0) == b"synced", "a reader sees what the cluster has")
         os.posix_fadvise(writing, 0, 0, os.POSIX_FADV_DONTNEED)
         check_eq(os.pread(writing, 100, 0), b"synced", "what the one reads who has written")
