@@ -172,7 +172,7 @@ static int check_names(int top, struct reterr *err)
 
 	if (!directory)
 		return reterr_set(err, -errno, "%s", strerror(errno));
-	while (r == 0 && (entry = readdir(directory))) {
+	for (errno = 0; r == 0 && (entry = readdir(directory)); errno = 0) {
 		const char *name = entry->d_name;
 		if (!is_expected(name))
 			r = reterr_set(
@@ -181,7 +181,7 @@ static int check_names(int top, struct reterr *err)
 				"directory",
 				name);
 	}
-	return r;
+	return r == 0 && errno ? reterr_set(err, -errno, "%s", strerror(errno)) : r;
 }
 
 /* Both have wal/ and roots/, and nobody could tell which store `restore` is to make of them. */

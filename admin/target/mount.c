@@ -51,6 +51,12 @@ static uint64_t durable_bytes(const char *text, uint64_t otherwise)
 	return digits && digits_take(&digits, &value) == 0 ? value : otherwise;
 }
 
+/* A file that was open when its segment went answers ESTALE. */
+static bool is_removed(int r)
+{
+	return r == -ENOENT || r == -ESTALE;
+}
+
 /* Fills FOUND, whose UUID is given. */
 static int look_at_segment(struct mounted *mounted, struct target_segment *found,
 			   struct reterr *err)
@@ -62,14 +68,18 @@ static int look_at_segment(struct mounted *mounted, struct target_segment *found
 			      uuid_format(&found->uuid, uuid));
 	if (length < 0 || (size_t)length >= sizeof(path))
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
-	if (lstat(path, &st) < 0) {
-		if (errno != ENOENT)
-			return target_mount_failed(mounted, -errno, path, err);
+	int r = lstat(path, &st) < 0 ? -errno : 0;
+	if (r == 0)
+		r = target_mount_attribute(path, "user.protofs.state", found->state,
+					   sizeof(found->state));
+	if (r == 0)
+		r = target_mount_attribute(path, "user.protofs.durable", durable, sizeof(durable));
+	if (is_removed(r)) {
 		(void)snprintf(found->state, sizeof(found->state), TARGET_REMOVED);
 		return 0;
 	}
-	target_mount_attribute(path, "user.protofs.state", found->state, sizeof(found->state));
-	target_mount_attribute(path, "user.protofs.durable", durable, sizeof(durable));
+	if (r < 0)
+		return target_mount_failed(mounted, r, path, err);
 	found->length = (uint64_t)st.st_size;
 	found->durable = durable_bytes(durable, found->length);
 	found->modified_ns =
@@ -118,12 +128,6 @@ static int open_segment(struct mounted *mounted, const struct uuid *segment, boo
 	mounted->segment = *segment;
 	mounted->segment_direct = direct;
 	return 0;
-}
-
-/* A file that was open when its segment went answers ESTALE. */
-static bool is_removed(int r)
-{
-	return r == -ENOENT || r == -ESTALE;
 }
 
 static int mounted_read(struct target *target, const struct uuid *segment, void *data, size_t size,
@@ -184,8 +188,8 @@ static bool mounted_sum_known(struct target *target, const struct uuid *segment,
 			 uuid_format(segment, uuid));
 	if (n < 0 || (size_t)n >= sizeof(path))
 		return false;
-	target_mount_attribute(path, "user.protofs.xxh3", text, sizeof(text));
-	return hash_parse(text, ret) == 0;
+	return target_mount_attribute(path, "user.protofs.xxh3", text, sizeof(text)) == 0 &&
+	       hash_parse(text, ret) == 0;
 }
 
 static int mounted_sums(struct target *target, const struct uuid *segment,

@@ -46,7 +46,7 @@ static inline struct mounted *target_mount_of(struct target *target)
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE]);
 
 /* An extended attribute of an absolute path, as text; empty where there is none. */
-void target_mount_attribute(const char *path, const char *name, char *text, size_t size);
+int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
 
 /* WHAT failed with R, which is returned; -ESTALE as -ECANCELED. Where the code hides a reason, .ctl/errors is asked. */
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err);

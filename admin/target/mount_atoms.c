@@ -69,7 +69,9 @@ static int check_format(struct mounted *mounted, const struct source *source,
 	int length = snprintf(path, sizeof(path), "%s/atoms/%s", mounted->views_path, text);
 	if (length < 0 || (size_t)length >= sizeof(path))
 		return reterr_set(err, -ENAMETOOLONG, "the mountpoint's path is too long");
-	target_mount_attribute(path, "user.protofs.format", format, sizeof(format));
+	int r = target_mount_attribute(path, "user.protofs.format", format, sizeof(format));
+	if (r < 0)
+		return target_mount_failed(mounted, r, path, err);
 	if (strcmp(format, render_format_name(source->format)) == 0)
 		return 0;
 	return reterr_set(err, -EINVAL,

@@ -22,10 +22,11 @@ char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_N
 }
 
 /* An extended attribute as text; empty where there is none. */
-void target_mount_attribute(const char *path, const char *name, char *text, size_t size)
+int target_mount_attribute(const char *path, const char *name, char *text, size_t size)
 {
 	ssize_t n = lgetxattr(path, name, text, size - 1);
 	text[n > 0 ? n : 0] = '\0';
+	return n >= 0 || errno == ENODATA || errno == EACCES ? 0 : -errno;
 }
 
 /* ---- Errors --------------------------------------------------------------------------------- */
@@ -85,7 +86,8 @@ int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *p
 
 	(void)snprintf(path, sizeof(path), "wal/%s", uuid_format(&pointer->segment, uuid));
 	if (fstatat(mounted->top, path, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return target_mount_no_segment(&pointer->segment, err);
+		return errno == ENOENT ? target_mount_no_segment(&pointer->segment, err)
+				       : target_mount_failed(mounted, -errno, path, err);
 	return reterr_set(err, -ENOENT,
 			  pointer->offset >= (uint64_t)st.st_size
 				  ? "it points past the end: the segment has %jd bytes"

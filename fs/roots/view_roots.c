@@ -156,25 +156,18 @@ static int roots_lookup(struct fs_request *request, const char *name, struct ent
  */
 enum { POSITION_BY_TIME = 1, POSITION_CURRENT = 2 };
 
-/* What comes before the roots. False: there is no more room. */
-static bool list_fixed(struct fs_request *request, uint64_t offset, struct listing *listing)
-{
-	struct entry entry = {0};
-	if (offset < POSITION_BY_TIME && fs_entry_of(request, NODE_ROOTS_BY_TIME, &entry) == 0 &&
-	    !listing_add(listing, by_time_name, &entry, POSITION_BY_TIME))
-		return false;
-	if (offset < POSITION_CURRENT && current_entry(request, &entry) == 0)
-		return listing_add(listing, current_name, &entry, POSITION_CURRENT);
-	return true;
-}
-
 static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
 	bool full = false;
 	(void)handle;
-	if (!list_fixed(request, offset, listing))
-		return 0;
+	for (uint64_t position = offset + 1; position <= POSITION_CURRENT; position++) {
+		const char *name = position == POSITION_BY_TIME ? by_time_name : current_name;
+		struct entry entry = {0};
+		int r = roots_lookup(request, name, &entry);
+		if (r != -ENOENT && (r < 0 || !listing_add(listing, name, &entry, position)))
+			return r;
+	}
 	if (offset < PENDING_POSITION) {
 		uint64_t after = offset > POSITION_CURRENT ? offset - POSITION_CURRENT : 0;
 		int r = root_list(request, false, after, POSITION_CURRENT, listing, &full);
@@ -268,7 +261,7 @@ MUST_CHECK static int rename_pending(struct fs_request *request, struct pending 
 		int r = name_allowed(request, to);
 		return r < 0 ? r : pending_rename(pendings_of(request->fs), pending, to, stay);
 	}
-	if (stay && engine_root_current(request->engine, &root) == 0)
+	if (stay && engine_root_current(request->engine, &root) != -ENOENT)
 		return -EEXIST;
 	int r = publish(request, pending_wish(pending), pending_base(pending));
 	if (r == 0)

@@ -67,9 +67,8 @@ int space_file_rename(struct fs_request *request, const char *from, const char *
 int space_file_list(struct fs_request *request, uint64_t offset, struct listing *listing)
 {
 	int r = enter(request);
-	/* Damage lasts, and ProtoBase must list its segments all the same. What is only away must not look deleted. */
 	if (r < 0)
-		return space_is_away(space_of(request)) ? r : 0;
+		return r;
 	return leave(request, view_tree_list(request, SPACE_FILES_BEGIN, offset, listing));
 }
 

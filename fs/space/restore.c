@@ -33,11 +33,12 @@ struct restored_file {
 	struct tree_attr attr;
 };
 
-/* False: TREE, which can be NULL, has no small file NAME. */
-static bool find_file(struct tree *tree, const char *name, struct restored_file *ret)
+/* Looks NAME up in space/ of TREE, which can be NULL. Returns 1, 0 if it is absent, or -errno. */
+static int find_file(struct tree *tree, const char *name, struct restored_file *ret)
 {
 	ret->tree = tree;
-	return tree && tree_lookup(tree, TREE_SPACE, name, &ret->attr) == 0;
+	int r = tree ? tree_lookup(tree, TREE_SPACE, name, &ret->attr) : -ENOENT;
+	return r == 0 || r == -ENOENT ? r == 0 : r;
 }
 
 static int read_file(void *arg, void *data, size_t size, uint64_t offset, size_t *ret)
@@ -46,26 +47,34 @@ static int read_file(void *arg, void *data, size_t size, uint64_t offset, size_t
 	return tree_read(file->tree, file->attr.inode, data, size, offset, ret);
 }
 
-static bool are_equal(struct restored_file *a, struct restored_file *b)
+/* Whether both trees have the same file NAME: 1, 0 or -errno. */
+static int are_equal(struct tree *first, struct tree *second, const char *name)
 {
+	struct restored_file a, b;
 	uint8_t bytes[2][16 << 10];
 	size_t sizes[2];
 
-	if (a->attr.size != b->attr.size || a->attr.mode != b->attr.mode ||
-	    a->attr.mtime_ns != b->attr.mtime_ns)
-		return false;
-	for (uint64_t at = 0; at < a->attr.size; at += sizeof(bytes[0])) {
-		if (read_file(a, bytes[0], sizeof(bytes[0]), at, &sizes[0]) < 0 ||
-		    read_file(b, bytes[1], sizeof(bytes[1]), at, &sizes[1]) < 0 ||
-		    memcmp(bytes[0], bytes[1], sizes[0]) != 0)
-			return false;
+	int r = find_file(first, name, &a);
+	if (r > 0)
+		r = find_file(second, name, &b);
+	if (r <= 0)
+		return r;
+	if (a.attr.size != b.attr.size || a.attr.mode != b.attr.mode ||
+	    a.attr.mtime_ns != b.attr.mtime_ns)
+		return 0;
+	for (uint64_t at = 0; at < a.attr.size; at += sizeof(bytes[0])) {
+		r = read_file(&a, bytes[0], sizeof(bytes[0]), at, &sizes[0]);
+		if (r == 0)
+			r = read_file(&b, bytes[1], sizeof(bytes[1]), at, &sizes[1]);
+		if (r < 0 || memcmp(bytes[0], bytes[1], sizes[0]) != 0)
+			return r;
 	}
-	return true;
+	return 1;
 }
 
 struct merging {
 	struct fs_request *request;
-	struct tree *before, *after; /* the segment came; BEFORE can be NULL */
+	struct tree *before, *after; /* without and with the new segment; BEFORE can be NULL */
 	int result;
 };
 
@@ -73,32 +82,35 @@ static bool copy_if_changed(void *arg, const char *name, uint64_t inode, uint32_
 			    uint64_t position)
 {
 	struct merging *merging = arg;
-	struct restored_file old, now = {.tree = merging->after};
+	struct restored_file now = {.tree = merging->after};
 
 	(void)mode;
 	(void)position;
-	merging->result = tree_attr(now.tree, inode, &now.attr);
-	if (merging->result == 0 &&
-	    !(find_file(merging->before, name, &old) && are_equal(&old, &now)))
-		merging->result =
-			space_file_put(merging->request, name, &now.attr, read_file, &now);
-	return merging->result == 0;
+	int r = are_equal(merging->before, merging->after, name);
+	if (r == 0)
+		r = tree_attr(now.tree, inode, &now.attr);
+	if (r == 0)
+		r = space_file_put(merging->request, name, &now.attr, read_file, &now);
+	merging->result = r < 0 ? r : 0;
+	return r >= 0;
 }
 
-/* Only what an earlier segment has brought goes again, and not a file that somebody has made or changed. */
+/* Removes a file only if an earlier segment restored it, and no client has modified it since. */
 static bool remove_if_gone(void *arg, const char *name, uint64_t inode, uint32_t mode,
 			   uint64_t position)
 {
 	struct merging *merging = arg;
-	struct restored_file old, now, ours;
+	struct restored_file now;
 
 	(void)inode;
 	(void)mode;
 	(void)position;
-	if (!find_file(merging->after, name, &now) && find_file(merging->before, name, &old) &&
-	    find_file(space_tree(space_of(merging->request)), name, &ours) &&
-	    are_equal(&old, &ours))
-		merging->result = space_file_unlink(merging->request, name);
+	int r = find_file(merging->after, name, &now);
+	if (r > 0)
+		return true;
+	if (r == 0)
+		r = are_equal(merging->before, space_tree(space_of(merging->request)), name);
+	merging->result = r > 0 ? space_file_unlink(merging->request, name) : r;
 	return merging->result == 0;
 }
 

@@ -286,16 +286,6 @@ enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
 #define POSITION_SEGMENTS ((uint64_t)1 << 32)
 #define POSITION_TEXTS ((uint64_t)1 << 40)
 
-static bool list_root(struct fs_request *request, struct listing *listing)
-{
-	struct space_text *text;
-	struct entry entry;
-	if (space_root_file(request, &text) < 0)
-		return true;
-	entry_of_text(request, text, &entry);
-	return listing_add(listing, root_name, &entry, POSITION_ROOT);
-}
-
 static bool list_segments(struct fs_request *request, uint32_t after, struct listing *listing)
 {
 	struct engine_segment *segment;
@@ -341,8 +331,16 @@ static int space_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 			      !listing_add(listing, lock_name, &entry, POSITION_LOCK)))
 			return r;
 	}
-	if (offset < POSITION_ROOT && !list_root(request, listing))
-		return 0;
+	if (offset < POSITION_ROOT) {
+		struct space_text *text;
+		struct entry entry;
+		int r = space_root_file(request, &text);
+		if (r == 0)
+			entry_of_text(request, text, &entry);
+		if (r != -ENOENT &&
+		    (r < 0 || !listing_add(listing, root_name, &entry, POSITION_ROOT)))
+			return r;
+	}
 	if (offset < POSITION_TEXTS) {
 		uint32_t after = offset > POSITION_SEGMENTS ? (uint32_t)(offset - POSITION_SEGMENTS)
 							    : 0;
