@@ -117,9 +117,9 @@ struct block_cache;
 
 struct block_cache_options {
 	const char *dir; /* the store's directory; the cache is cloud_page_cache/server_<id>/ in it */
-	const char *lent;  /* a second store whose cache is read only; NULL: none */
-	uint32_t server;   /* id */
-	uint64_t size_max; /* bytes of disk, a hard limit; 0: 500 MB */
+	const char *lent;   /* a second store whose cache is read only; NULL: none */
+	const char *server; /* the <id>; NAME_MAX bytes at most, with its prefix */
+	uint64_t size_max;  /* bytes of disk, a hard limit; 0: 500 MB */
 	uint64_t block_size;
 	/*
 	 * Write every block to disk, even if readers must wait. Otherwise a slow disk skips some.

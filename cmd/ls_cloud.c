@@ -88,9 +88,9 @@ static int find_cache(const char *path, const struct settings *settings, struct 
 	store_abandon(&store);
 	if (r < 0)
 		return r;
-	int n = snprintf(listing->cache, sizeof(listing->cache),
-			 "%s/cloud_page_cache/server_%" PRIu64, path,
-			 settings->server_id ? settings->server_id : geometry.node);
+	char number[DECIMAL_SIZE];
+	int n = snprintf(listing->cache, sizeof(listing->cache), "%s/cloud_page_cache/server_%s",
+			 path, settings_server_id(settings, geometry.node, number));
 	return n > 0 && (size_t)n < sizeof(listing->cache)
 		       ? 0
 		       : reterr_set(err, -ENAMETOOLONG, "the store's path is too long");

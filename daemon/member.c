@@ -350,7 +350,7 @@ static int print_settings(const struct settings *settings, struct buf *ret)
 {
 	struct settings shared = *settings;
 
-	shared.server_id = 0; /* each member has its own number */
+	shared.server_id = NULL; /* each member has its own number */
 	return settings->cloud ? settings_print(&shared, ret) : 0;
 }
 

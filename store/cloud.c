@@ -143,10 +143,11 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 	if (r < 0)
 		return r;
 
+	char number[DECIMAL_SIZE];
 	const struct block_cache_options options = {
 		.dir = cloud->temporary[0] ? cloud->temporary : cloud->options.store,
 		.lent = cloud->temporary[0] ? cloud->options.store : NULL,
-		.server = settings->server_id ? (uint32_t)settings->server_id : cloud->options.node,
+		.server = settings_server_id(settings, cloud->options.node, number),
 		.size_max = cache_max(cloud),
 		.block_size = cloud->options.block_size,
 		.keep_all = cloud->options.keep_all,

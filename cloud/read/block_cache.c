@@ -295,7 +295,7 @@ int block_cache_open(const struct block_cache_options *options, struct block_sto
 	cache->below = below;
 	cache->clock = options->clock ? options->clock : clock_system();
 	cache->dir_fd = cache->lent_fd = -1;
-	cache->server = options->server;
+	(void)snprintf(cache->name, sizeof(cache->name), "server_%s", options->server);
 	cache->block_size = options->block_size;
 	cache->buffers_max = (unsigned)buffers;
 	cache->keep_all = options->keep_all;

@@ -10,6 +10,7 @@
 #ifndef PROTOFS_CLOUD_READ_BLOCK_CACHE_H
 #define PROTOFS_CLOUD_READ_BLOCK_CACHE_H
 
+#include <limits.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -59,8 +60,8 @@ struct block_cache {
 	struct block_store *below;
 	const struct clock *clock;
 	int dir_fd;
-	int lent_fd; /* directory of the read-only second cache; -1: none */
-	uint32_t server;
+	int lent_fd;             /* directory of the read-only second cache; -1: none */
+	char name[NAME_MAX + 1]; /* of the directory: server_<id> */
 	uint64_t block_size;
 	unsigned buffers_max;
 	bool keep_all;

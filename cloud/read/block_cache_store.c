@@ -133,9 +133,8 @@ static int enter(int parent_fd, const char *name)
 	return r < 0 ? r : fd;
 }
 
-static int open_dir(const char *dir, uint32_t server)
+static int open_dir(const char *dir, const char *name)
 {
-	char name[32];
 	int store_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (store_fd < 0)
 		return -errno;
@@ -143,7 +142,6 @@ static int open_dir(const char *dir, uint32_t server)
 	(void)close(store_fd);
 	if (all_fd < 0)
 		return all_fd;
-	(void)snprintf(name, sizeof(name), "server_%u", server);
 	int fd = enter(all_fd, name);
 	(void)close(all_fd);
 	return fd;
@@ -250,7 +248,7 @@ static void load_lent(struct block_cache *cache, const char *dir)
 {
 	char path[PATH_MAX];
 
-	int n = snprintf(path, sizeof(path), "%s/cloud_page_cache/server_%u", dir, cache->server);
+	int n = snprintf(path, sizeof(path), "%s/cloud_page_cache/%s", dir, cache->name);
 	if (n < 0 || (size_t)n >= sizeof(path))
 		return;
 	cache->lent_fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -262,16 +260,15 @@ static void load_lent(struct block_cache *cache, const char *dir)
 int cache_load(struct block_cache *cache, const char *dir, const char *lent, struct reterr *err)
 {
 	CLEANUP(findings_done) struct findings findings = {0};
-	int fd = open_dir(dir, cache->server);
+	int fd = open_dir(dir, cache->name);
 	if (fd < 0)
-		return reterr_set(err, fd,
-				  "cannot open the cache %s/cloud_page_cache/server_%u: %s", dir,
-				  cache->server, strerror(-fd));
+		return reterr_set(err, fd, "cannot open the cache %s/cloud_page_cache/%s: %s", dir,
+				  cache->name, strerror(-fd));
 	cache->dir_fd = findings.fd = fd;
 	int r = look_around(cache, &findings);
 	if (r < 0)
-		return reterr_set(err, r, "cannot read the cache %s/cloud_page_cache/server_%u: %s",
-				  dir, cache->server, strerror(-r));
+		return reterr_set(err, r, "cannot read the cache %s/cloud_page_cache/%s: %s", dir,
+				  cache->name, strerror(-r));
 	fill_table(cache, &findings);
 	if (lent)
 		load_lent(cache, lent);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/decimal.h"
 #include "base/digits.h"
 #include "cloud/cloud.h"
 #include "store/config/cloud_url.h"
@@ -106,8 +107,8 @@ const struct option_row option_table[] = {
 	 "A file as ~/.aws/credentials, readable by its owner only"},
 	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
 	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
-	{"server_id", OPTION_NUMBER, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "N",
-	 "Names the cache: cloud_page_cache/server_N (default: the node's number)"},
+	{"server_id", OPTION_ID, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "ID",
+	 "Names the cache: cloud_page_cache/server_ID (default: the node's number)"},
 	{0},
 };
 
@@ -295,6 +296,26 @@ static int set_owner(const struct option_row *option, struct option_owner *owner
 	return 0;
 }
 
+/* A number is stored in its canonical form, so that "07" and "7" name the same thing. */
+static int set_id(const struct option_row *option, char **id, const char *value, struct reterr *err)
+{
+	enum { ID_MAX = 64 };
+	char canonical[DECIMAL_SIZE];
+	uint64_t number;
+
+	if (value[strspn(value, "0123456789")] == '\0') {
+		int r = read_number(option, value, &number, err);
+		return r < 0 ? r : set_text(option, id, decimal_format(number, canonical), err);
+	}
+	for (size_t i = 0; value[i]; i++)
+		if (i == ID_MAX || !(isalnum((unsigned char)value[i]) || strchr("._-", value[i])))
+			return reterr_set(
+				err, -EINVAL,
+				"option %s: at most %d letters, digits, '.', '_' and '-', not '%.100s'",
+				option->name, ID_MAX, value);
+	return set_text(option, id, value, err);
+}
+
 int option_set(const struct option_row *option, void *record, const char *value, struct reterr *err)
 {
 	void *field = field_of(option, record);
@@ -321,6 +342,8 @@ int option_set(const struct option_row *option, void *record, const char *value,
 		return set_owner(option, field, value, err);
 	case OPTION_DURABILITY:
 		return set_durability(field, value, err);
+	case OPTION_ID:
+		return set_id(option, field, value, err);
 	case OPTION_TEXT:
 	case OPTION_PATH:
 	case OPTION_CLOUD:
@@ -342,8 +365,9 @@ union value {
 
 static bool is_text(const struct option_row *option)
 {
-	return option->kind == OPTION_TEXT || option->kind == OPTION_PATH ||
-	       option->kind == OPTION_CLOUD || option->kind == OPTION_ENDPOINT;
+	return option->kind == OPTION_TEXT || option->kind == OPTION_ID ||
+	       option->kind == OPTION_PATH || option->kind == OPTION_CLOUD ||
+	       option->kind == OPTION_ENDPOINT;
 }
 
 static size_t size_of(const struct option_row *option)

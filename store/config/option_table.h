@@ -26,6 +26,7 @@ enum option_kind {
 	OPTION_USER,   /* struct option_owner */
 	OPTION_GROUP,  /* struct option_owner */
 	OPTION_TEXT,   /* char *, owned, as are those below; NULL is "not set" */
+	OPTION_ID,     /* a number between MIN and MAX, or a name; safe as part of a file name */
 	OPTION_PATH,   /* made absolute, since a daemon works elsewhere */
 	OPTION_CLOUD,  /* a URL as cloud_url.h reads it */
 	OPTION_ENDPOINT,   /* the URL of a server */

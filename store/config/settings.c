@@ -113,3 +113,9 @@ int settings_check_member(const struct settings *settings, bool is, struct reter
 			"the default, or cloud: take `local` out of the options and of " SETTINGS_FILE);
 	return 0;
 }
+
+const char *settings_server_id(const struct settings *settings, uint32_t node,
+			       char number[static DECIMAL_SIZE])
+{
+	return settings->server_id ? settings->server_id : decimal_format(node, number);
+}

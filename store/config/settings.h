@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "base/attr.h"
+#include "base/decimal.h"
 #include "base/reterr.h"
 #include "base/slice.h"
 #include "store/config/option_table.h"
@@ -36,7 +37,7 @@ struct settings {
 	uint64_t bucket_keep_ms;
 	uint64_t disk_max;
 	uint64_t cache_max;
-	uint64_t server_id;
+	char *server_id;
 	/*
 	 * The name of a time that came without its unit and was taken as milliseconds, which earlier
 	 * releases did without a word. NULL: none did. Who makes a store refuses it, who mounts one warns.
@@ -98,5 +99,9 @@ MUST_CHECK int settings_print(const struct settings *settings, struct buf *text)
 /* Replaces the file, durably. */
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,
 			     struct reterr *err);
+
+/* The <id> of the cache directory cloud_page_cache/server_<id>: server_id, or NODE printed into NUMBER. */
+const char *settings_server_id(const struct settings *settings, uint32_t node,
+			       char number[static DECIMAL_SIZE]);
 
 #endif

@@ -490,7 +490,7 @@ static void read_clone(struct disk *disk, struct block_store *place, const char 
 		       uint64_t block_size, bool forged)
 {
 	const struct block_cache_options cache_options = {
-		.dir = dir, .server = 1, .size_max = 1 << 20, .block_size = block_size};
+		.dir = dir, .server = "1", .size_max = 1 << 20, .block_size = block_size};
 	const struct cloud_reader_options reader_options = {.block_size = block_size};
 	struct remote_reader *reader = NULL;
 	struct block_cache *cache = NULL;

@@ -94,10 +94,11 @@ def the_files_layout_survives_backup_clone_and_take_over():
         protofs("restore", f"{base}/backup", f"{base}/of-backup")
         protofs("restore", f"{base}/bucket", f"{base}/of-bucket")
         protofs("clone", "--take-over", f"file://{base}/bucket", f"{base}/successor")
-        protofs("clone", f"file://{base}/bucket", f"{base}/clone")
+        protofs("clone", "--server-id", "server-1", f"file://{base}/bucket", f"{base}/clone")
         for name in ("of-backup", "of-bucket", "clone", "successor"):
             with mount_of(f"{base}/{name}") as mnt:
                 check_home(mnt)
+        check_eq(os.listdir(f"{base}/clone/cloud_page_cache"), ["server_server-1"], "the cache of a named server")
 
 
 @test

@@ -57,8 +57,10 @@ static void put_blocks(unsigned count)
 static void open_cache(unsigned blocks)
 {
 	struct reterr err = {0};
-	const struct block_cache_options options = {
-		.dir = dir, .server = 1, .size_max = (uint64_t)blocks * DISK, .block_size = BLOCK};
+	const struct block_cache_options options = {.dir = dir,
+						    .server = "1",
+						    .size_max = (uint64_t)blocks * DISK,
+						    .block_size = BLOCK};
 	int r = block_cache_open(&options, store, &err, &cache);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
@@ -130,7 +132,7 @@ static char *path_of(unsigned number, char path[static 512])
 	char key[BLOCK_KEY_MAX + 1], name[CACHE_FILE_NAME_SIZE];
 	if (!is_kept(key_of(number, key)))
 		return NULL;
-	(void)snprintf(path, 512, "%s/cloud_page_cache/server_%u/%s", dir, cache->server,
+	(void)snprintf(path, 512, "%s/cloud_page_cache/%s/%s", dir, cache->name,
 		       cache_file_name(key, name));
 	return path;
 }
@@ -297,7 +299,7 @@ START_TEST(without_room_it_reads_all_the_same)
 	open_cache(1);
 	block_cache_close(cache);
 	const struct block_cache_options options = {
-		.dir = dir, .server = 1, .size_max = BLOCK, .block_size = BLOCK};
+		.dir = dir, .server = "1", .size_max = BLOCK, .block_size = BLOCK};
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 	for (unsigned i = 0; i < 20; i++) {
 		for (uint64_t at = 0; at < BLOCK; at += 4096)
@@ -406,7 +408,7 @@ START_TEST(what_is_lent_is_only_read)
 
 	temp_dir_make(own);
 	const struct block_cache_options options = {
-		.dir = own, .lent = dir, .server = 1, .size_max = 2 * DISK, .block_size = BLOCK};
+		.dir = own, .lent = dir, .server = "1", .size_max = 2 * DISK, .block_size = BLOCK};
 	ck_assert_int_eq(block_cache_open(&options, store, NULL, &cache), 0);
 	ck_assert_int_eq(unlink(gone), 0); /* by the other one */
 	for (unsigned i = 0; i < 3; i++)
@@ -483,7 +485,7 @@ START_TEST(no_directory)
 {
 	struct reterr err = {0};
 	const struct block_cache_options options = {
-		.dir = "/nonexistent/x", .server = 1, .block_size = BLOCK};
+		.dir = "/nonexistent/x", .server = "1", .block_size = BLOCK};
 	cache = NULL;
 	ck_assert_int_eq(block_cache_open(&options, store, &err, &cache), -ENOENT);
 	ck_assert_ptr_nonnull(strstr(err.text, "/nonexistent/x"));
@@ -822,7 +824,7 @@ static void open_large(unsigned blocks, bool keep_all)
 {
 	const struct block_cache_options options = {
 		.dir = dir,
-		.server = 1,
+		.server = "1",
 		.size_max = (uint64_t)blocks * (LARGE + 4096),
 		.block_size = LARGE,
 		.keep_all = keep_all,
@@ -1158,7 +1160,7 @@ START_TEST(without_memory)
 {
 	char data[100], key[BLOCK_KEY_MAX + 1];
 	const struct block_cache_options options = {
-		.dir = dir, .server = 1, .size_max = 10 * DISK, .block_size = BLOCK};
+		.dir = dir, .server = "1", .size_max = 10 * DISK, .block_size = BLOCK};
 	if (!fault_alloc_available())
 		return;
 	open_cache(10);

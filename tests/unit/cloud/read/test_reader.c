@@ -78,7 +78,7 @@ static void open_reader(uint64_t cache_blocks)
 	struct reterr err = {0};
 	const struct block_cache_options options = {
 		.dir = dir,
-		.server = 1,
+		.server = "1",
 		.size_max = cache_blocks * (BLOCK + 4096),
 		.block_size = BLOCK,
 	};

@@ -113,7 +113,7 @@ START_TEST(the_cloud_has_its_options)
 			      "transfers=16,bandwidth=10M,disk_max=50G,cache_max=2G,"
 			      "endpoint=http://localhost:9000,region=eu-west-1,profile=p,"
 			      "credentials=/etc/p/key,ca_bundle=/ca.pem,virtual_host,take_over,"
-			      "server_id=7",
+			      "server_id=07",
 			      &err),
 		0);
 	const struct settings *s = &options.settings;
@@ -130,7 +130,7 @@ START_TEST(the_cloud_has_its_options)
 	ck_assert_str_eq(s->credentials, "/etc/p/key");
 	ck_assert_str_eq(s->ca_bundle, "/ca.pem");
 	ck_assert(s->virtual_host == OPTION_YES && options.take_over);
-	ck_assert_uint_eq(s->server_id, 7);
+	ck_assert_str_eq(s->server_id, "7");
 	ck_assert_int_eq(settings_check(s, &err), 0);
 }
 END_TEST
@@ -172,6 +172,7 @@ static const struct {
 	{"disk_max=1M", "disk_max"},
 	{"virtual_host=2", "yes or no"},
 	{"server_id=0", "server_id"},
+	{"server_id=a/../b", "server_id"},
 	{"credentials=~/key", "whole path"}, /* only a shell knows what '~' is */
 	{"log=~/log", "whole path"},
 	{"=1", ""},

@@ -72,7 +72,7 @@ START_TEST(what_is_saved_is_loaded)
 	set(&given, "credentials", "/etc/protofs/key");
 	set(&given, "ca_bundle", "/etc/ca.pem");
 	set(&given, "virtual_host", NULL);
-	set(&given, "server_id", "12");
+	set(&given, "server_id", "server-1");
 	ck_assert_int_eq(settings_save(store, &given, &err), 0);
 	ck_assert_int_eq(settings_load(store, &settings, &err), 0);
 
@@ -90,7 +90,7 @@ START_TEST(what_is_saved_is_loaded)
 	ck_assert_str_eq(settings.credentials, "/etc/protofs/key");
 	ck_assert_str_eq(settings.ca_bundle, "/etc/ca.pem");
 	ck_assert_int_eq(settings.virtual_host, OPTION_YES);
-	ck_assert_uint_eq(settings.server_id, 12);
+	ck_assert_str_eq(settings.server_id, "server-1");
 
 	(void)snprintf(path, sizeof(path), "%s/cloud.conf", store);
 	ck_assert_int_eq(stat(path, &st), 0);
