@@ -146,8 +146,7 @@ def jq():
 @test
 def find_and_ls():
     it = Filled.get()
-    views = [it.mnt / name for name in VIEWS]
-    out = run(["find", it.mnt, *views, "-not", "-type", "d"])
+    out = run(["find", it.mnt, "-not", "-type", "d"])
     check_eq(out.err, "", "what find complains about")
     paths = out.out.split("\n")
     atoms = [p for p in paths if re.search(r"/atoms/[0-9a-f-]{36}/\d+$", p)]
@@ -156,7 +155,7 @@ def find_and_ls():
     check(not [p for p in paths if p.endswith((".frame", ".json")) and "/atoms/" in p], "renderings are listed")
     large = run(["find", it.mnt / "atoms", "-type", "f", "-size", "+1000k"]).out.split()
     check_eq(len(large), len([f for f in it.files if os.path.getsize(f) > 1000 * 1024]), "find -size +1000k")
-    out = run(["ls", "-lR", it.mnt, *views])
+    out = run(["ls", "-lR", it.mnt])
     check_eq(out.err, "", "what ls -lR complains about")
 
 

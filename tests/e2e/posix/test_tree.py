@@ -384,7 +384,7 @@ def files_with_a_past(store, target):
             write(mnt / f"space/brief{round_}", b"brief", sync=True)
             if round_:
                 os.unlink(mnt / f"space/brief{round_ - 1}")
-            want = {name: read(mnt / name) for name in os.listdir(mnt)}
+            want = {name: read(mnt / name) for name in file_names(mnt)}
     with store.mount() as mnt:
         shutil.copytree(mnt / "wal", target, ignore=shutil.ignore_patterns("in"))
     return want, {"settings": b"round 2", "brief2": b"brief"}
@@ -395,7 +395,7 @@ def copy_in_and_look(target, mnt, order):
     for name in order(name for name in os.listdir(target) if len(name) == 36):
         run(["cp", f"{target}/{name}", f"{target}/{name}.sum", mnt / "wal/in"])
         os.path.exists(mnt / "large2")
-        found = ({name: read(mnt / name) for name in os.listdir(mnt)},
+        found = ({name: read(mnt / name) for name in file_names(mnt)},
                  {name: read(mnt / f"space/{name}") for name in small_names(mnt)})
     return found
 
