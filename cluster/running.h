@@ -147,7 +147,7 @@ struct cluster {
 	struct peer_server *servers;
 	unsigned server_count;
 	uint64_t connections;
-	struct request_server *server; /* of the writer */
+	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */
 	atomic_uint forwarders;
 	struct locker *lockers, locker; /* FIFO whose head holds the root lock; own entry */

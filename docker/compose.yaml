@@ -3,11 +3,11 @@
 #   docker compose -f docker/compose.yaml up --build --detach
 #   docker compose -f docker/compose.yaml exec a sh -c 'echo hi > /srv/data/hello.txt'
 #   docker compose -f docker/compose.yaml exec b cat /srv/data/hello.txt
-#   docker compose -f docker/compose.yaml kill a      # b or c goes on within seconds
+#   docker compose -f docker/compose.yaml kill a      # b or c takes over within seconds
 #   docker compose -f docker/compose.yaml exec b protofs cluster status /srv/data
 #   docker compose -f docker/compose.yaml up --detach # a comes back, and follows
 #
-# Each member answers a Prometheus at port 9100; grafana.json is a board for it.
+# Each member serves Prometheus metrics on port 9100; grafana.json is a dashboard for them.
 #
 # e2e.containers runs the scripts in network namespaces. This file was not tried with a container engine yet.
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# The health check of compose.yaml: prints what /healthz says, and ends with 0 if programs can work with the mount.
-# The image has no HTTP client, so bash asks.
+# The health check of compose.yaml: prints the body of /healthz, and exits with 0 if the mount is usable.
+# The image has no HTTP client, so this uses /dev/tcp.
 set -euo pipefail
 
 exec 3<>/dev/tcp/127.0.0.1/9100

@@ -27,7 +27,7 @@ static bool update(struct fs *fs)
 {
 	struct reterr err = {0};
 
-	/* reload.c asks the cloud, and reports why it fails. What comes meanwhile is read afterwards. */
+	/* Wait for reload.c, which reports why the remote is unreachable. */
 	if (view_tree_check_readable(fs, NULL) < 0)
 		return false;
 	int r = view_tree_follow(fs, &err);

@@ -9,7 +9,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* WRITTEN is what the writer, which returned R, made of what was read from IN. */
+/* WRITTEN is the re-encoding of IN, and R the encoder's result. */
 static void compare(int r, const struct buf *written, struct slice in)
 {
 	invariant(r == 0 && written->size <= in.size);
@@ -54,7 +54,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			compare(control_write_joined(&joined, &same), &same, in);
 		return 0;
 	default:
-		/* A status has no term of a list, and no greatest number. */
+		/* A status omits the configuration's term and its highest member id. */
 		if (control_read_status(in, &status) == 0)
 			invariant(control_write_status(&status, &same) == 0 &&
 				  control_read_status((struct slice){same.data, same.size},

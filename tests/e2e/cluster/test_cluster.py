@@ -18,7 +18,7 @@ def followers_show_what_the_writer_writes():
         os.symlink("small", writer / "folder/link")
         wait_same([writer, *followers])
 
-        # What a follower has seen it must not believe for long.
+        # A follower's caches expire quickly.
         for n in range(8):
             write(writer / "folder/small", b"%d" % n * (n + 1))
             append(writer / "folder/log", b"line %d\n" % n)
@@ -41,7 +41,7 @@ def followers_show_what_the_writer_writes():
 
 
 def sweep(cluster):
-    """Gives the writer a reason to merge its runs and move its data, and waits until all members have removed the old segments."""
+    """Triggers compaction and garbage collection, and waits until all members have deleted the old segments."""
     write(cluster.writer() / "garbage", bytes(range(256)) * (100 * MIB // 256), sync=True)
     cluster.wait_level()
     os.unlink(cluster.writer() / "garbage")
@@ -51,7 +51,7 @@ def sweep(cluster):
 
 @test
 def followers_show_snapshots():
-    """Also after the writer has merged its runs and moved the data, and never one that was given up."""
+    """Snapshots survive compaction and garbage collection, and deleted ones stay deleted."""
     with Cluster() as cluster:
         writer, follower, kept = cluster.writer(), cluster.followers()[0], {}
         for name in ("monday", "tuesday"):
@@ -185,7 +185,7 @@ def a_writer_that_is_cut_off_acknowledges_nothing():
                 write(old / "alone", b"alone", sync=True)
                 answers.append("fsync has returned")
             except OSError:
-                pass  # it is not the writer any more
+                pass  # it is not the leader any more
         alone = threading.Thread(target=try_to_write, daemon=True)
         alone.start()
         others = [member for member in cluster.members if member is not old]
@@ -222,7 +222,7 @@ def a_writer_whose_disk_fails_gives_way():
 @test
 def a_copy_of_a_member_takes_no_part():
     with Store() as store, temporary_dir() as top:
-        # A store that was moved is at home where it becomes a member.
+        # Founding a cluster adopts a moved store.
         moved, copy, mnt = f"{top}/moved", f"{top}/copy", f"{top}/mnt"
         os.mkdir(mnt)
         run(["cp", "-a", store, moved])
@@ -232,7 +232,7 @@ def a_copy_of_a_member_takes_no_part():
         run(["cp", "-a", moved, copy])
         for _ in range(2):
             check_in("a copy cannot act as a cluster member", protofs("mount", copy, mnt, ok=1).err, "the reason")
-            protofs("cluster", "create", copy, ok=None)  # it cannot be talked into it
+            protofs("cluster", "create", copy, ok=None)  # no option overrides this
         protofs("cluster", "create", "--leave", copy)
         protofs("mount", copy, mnt)
         protofs("umount", mnt)

@@ -53,7 +53,7 @@ def a_fence_stops_whoever_was_there_before_and_nobody_else():
         wait_same(cluster.members)
         watching = opened(stack, bystander / "folder/file", os.O_RDONLY)
         for n in range(2):
-            folder = os.open(old / "folder", os.O_PATH)  # as a working directory, of which the daemon is not told
+            folder = os.open(old / "folder", os.O_PATH)  # like a working directory, which the daemon does not see
             stack.callback(os.close, folder)
             file = opened(stack, old / "folder/file", os.O_RDONLY)
             there_and_back(cluster)
@@ -168,11 +168,11 @@ def postgres_command(program, *args):
 
 @contextlib.contextmanager
 def postgres_server(member):
-    """Yields what asks it. Its socket is an abstract one, which needs no port and no file."""
+    """Yields a query function. The server uses an abstract socket, which needs no port and no file."""
     def ask(sql, ok=0):
         return run(postgres_command("psql", "-h", f"@{member}", "-qAt", "-c", sql, "postgres"), cwd="/", ok=ok)
     with contextlib.suppress(FileNotFoundError):
-        os.unlink(member / "pg/postmaster.pid")  # on another machine, its pid would be nobody's
+        os.unlink(member / "pg/postmaster.pid")  # on another machine, no process would have its pid
     command = postgres_command("postgres", "-D", member / "pg", "-k", f"@{member}", "-h", "", "--shared_buffers=1MB")
     with tempfile.TemporaryFile() as log, subprocess.Popen(command, cwd="/", stdout=log, stderr=log) as server:
         try:
@@ -190,7 +190,7 @@ def postgres_server(member):
 
 
 def check_old_server_undoes_nothing(end_writer):
-    """It is idle when the writer changes, so that it lives on. Its shutdown writes the control file, by the full path."""
+    """It is idle when the leader changes, so that it lives on. Its shutdown writes the control file, by the full path."""
     need_full_run("PostgreSQL")
     if os.getuid() != 0 or not unpacked.postgres_bin():
         skip("it needs PostgreSQL, and root to run that as another user")

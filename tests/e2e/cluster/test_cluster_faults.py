@@ -15,7 +15,7 @@ MARK = b"these bytes will be damaged"
 
 
 def damage(member):
-    """Changes a bit of each MARK on the disk of MEMBER, which is mounted anew, so that it has nothing in memory."""
+    """Flips a bit in each MARK on the disk of MEMBER, and mounts it again to empty its caches."""
     member.mount.umount()
     found = 0
     for where, _, names in os.walk(member.store.dir):
@@ -39,7 +39,7 @@ def write_marked(cluster):
 
 @test
 def damaged_bytes_are_read_from_another_member():
-    """Whichever member has the only whole copy. A new member gets whole bytes from a writer whose own are damaged."""
+    """Any member may hold the only intact copy. A learner gets intact data even from a corrupt leader."""
     with Cluster() as cluster:
         names, content = write_marked(cluster)
         whole, *damaged = cluster.followers() + [cluster.writer()]
@@ -81,10 +81,10 @@ def flip_middle(path):
 
 @test
 def a_member_whose_files_are_broken_shows_the_right_bytes():
-    """Each kind of file is broken in all segments at once, so also in the log that has the names."""
+    """Each kind of file is corrupted in all segments at once, including the metadata log."""
     with Cluster() as cluster:
         names, content = write_marked(cluster)
-        for member in cluster.members:  # so that the segments are sealed everywhere, and nobody adds to them
+        for member in cluster.members:  # so that the segments are sealed on all members
             member.mount.umount()
             member.start()
             cluster.wait_level()
@@ -135,7 +135,7 @@ def what_is_damaged_on_all_members_is_an_error():
 
 
 def fetch(member, pointer, size, asker):
-    """What MEMBER answers to FETCH, if the certificate of the member ASKER asks; None: nobody's."""
+    """MEMBER's reply to FETCH from a client with ASKER's certificate, or with none."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.load_verify_locations(f"{member.store.dir}/cluster/ca.pem")
@@ -231,7 +231,7 @@ def a_burnt_member_is_replaced_while_the_others_restart():
 
 @test
 def clocks_that_jump_lose_nothing():
-    """Each member has a clock of its own, and each writer's is years from that of the one before."""
+    """Each member has a clock of its own, and each leader's is years from that of the one before."""
     with temporary_dir() as top, Cluster() as cluster:
         clocks = {member: WallClock(f"{top}/{n}") for n, member in enumerate(cluster.members)}
         for member, clock in clocks.items():

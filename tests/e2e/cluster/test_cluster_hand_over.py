@@ -94,7 +94,7 @@ def who_cannot_write_is_not_promoted_and_the_writer_is_not_disturbed():
         with open(writer / "open", "wb", buffering=0) as file:
             pause(away.mount.pid)
             try:
-                time.sleep(1)  # for its last answer to arrive; the writer still counts it for a minute
+                time.sleep(1)  # for its last answer to arrive; the leader still counts it for a minute
                 check_in("does not reach it", promote(writer, node, ok=1).err, "a member that hangs")
             finally:
                 os.kill(away.mount.pid, signal.SIGCONT)

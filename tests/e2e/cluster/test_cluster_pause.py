@@ -17,7 +17,7 @@ def a_writer_that_wakes_from_a_pause_of_a_minute_acknowledges_nothing():
             late = pool.submit(os.pwrite, fd, b"stale!", 0)
             new = wait_for(lambda: next((member for member in others if member.role() == "writer"), None), "another writer")
             write(new / "file", b"newest", sync=True)
-            time.sleep(60)  # longer than any timeout of a connection, and than the writer waits for its disk
+            time.sleep(60)  # longer than any timeout of a connection, and than the leader waits for its disk
             check(not late.done(), "the write has ended though its daemon stands still")
         finally:
             os.kill(old.mount.pid, signal.SIGCONT)

@@ -29,7 +29,7 @@ def all_members_get_a_new_authority_and_keep_their_data():
             work.wait(20)
             renew(first, "--new-authority")
             work.wait(20)
-        # It has met that while its mount waited for a writer, and would say it again only after a minute.
+        # It has met that while its mount waited for a leader, and would say it again only after a minute.
         wait_for(lambda: "no certificate of this cluster" in errors_text(first), "the first one says why it is alone", 50)
         wait_for(lambda: b"protofs cluster renew" in read(writer / ".ctl/errors"), "the writer says what to do")
         for member, foreign in ((writer, 1), (first, 2)):
@@ -63,7 +63,7 @@ def old_keys_and_words_are_worthless():
         renew(member, "--new-authority")
         refused("cluster", "status", f"{base}/stolen", says=["no certificate of this cluster"])
         refused("cluster", "join", f"{base}/new", "-", input=word)
-        # Anybody who connects sees the new authority, and can put its fingerprint into the old word.
+        # Any client sees the new CA, and can put its fingerprint into the old join token.
         fresh = word_of(member).strip()
         refused("cluster", "join", f"{base}/new", "-", input=fresh[:-32] + word.strip()[-32:], says=["was used"])
 

@@ -14,7 +14,7 @@ def opened(stack, path, flags=os.O_RDONLY):
 
 
 def cut_off(cluster, old):
-    """Returns the member that writes in its place. OLD does not know of it yet."""
+    """Returns the new leader. OLD does not know of it yet."""
     cluster.network.away = {old}
     others = [member for member in cluster.members if member is not old]
     return wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")

@@ -89,7 +89,7 @@ def a_member_of_another_cluster_at_the_address_of_one_gets_and_gives_nothing():
 
 @test
 def a_second_store_with_the_number_of_a_member_takes_no_part():
-    """Somebody has saved STORE/cluster/ of a lost disk, and puts it into an empty store, which lacks what that member has acknowledged."""
+    """An empty store with the STORE/cluster/ of a lost disk lacks what that member has acknowledged."""
     with Cluster() as cluster, temporary_dir() as mnt:
         gone = cluster.followers()[0]
         node = gone.state()["node"]

@@ -6,7 +6,7 @@ DOCKER = os.path.join(CHECKOUT, "docker")
 
 
 class Service:
-    """Runs the entrypoint that compose.yaml has for NAME, with an address in the place of the name of its host."""
+    """Runs the entrypoint that compose.yaml has for NAME, with an address instead of its host name."""
 
     def __init__(self, lan, base, name):
         self.lan, self.mnt, self.log = lan, f"{base}/{name}.mnt", f"{base}/{name}.log"

@@ -17,7 +17,7 @@
 struct members {
 	const char *directory; /* below which their stores are */
 	struct uuid cluster;
-	struct buf certificate; /* of the authority */
+	struct buf certificate; /* of the CA */
 	struct buf key;
 };
 
@@ -42,7 +42,7 @@ static inline void members_end(struct members *members)
 	buf_done(&members->key);
 }
 
-/* The member NODE, whose certificate is good until UNTIL_S, and who listens on a port that is free. */
+/* Creates member NODE, with a certificate valid until UNTIL_S and a free port. */
 static inline void members_add(const struct members *members, const char *name, uint32_t node,
 			       int64_t until_s, struct identity *ret)
 {

@@ -148,11 +148,11 @@ static struct link *memory_end(struct memory_wire *wire, unsigned side, uint32_t
 
 /* ---- The net --------------------------------------------------------------------------------- */
 
-/* Where a member waits for the others. */
+/* A member's listening endpoint. */
 struct memory_port {
 	struct memory_hub *hub;
 	uint32_t node;
-	bool open, cut; /* CUT: nobody reaches it, and it reaches nobody */
+	bool open, cut; /* CUT: partitioned in both directions */
 	struct link *waiting[MEMORY_NODES_MAX];
 	unsigned count;
 };

@@ -9,7 +9,7 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/memory_net.h"
 
-/* Of whatever has to happen: enough for a machine that is a hundred times slower. */
+/* The timeout of every wait: enough for a machine that is a hundred times slower. */
 enum { PATIENCE_MS = 120000, NODES = 4, ANYBODY = 0 };
 
 /*
@@ -18,7 +18,7 @@ enum { PATIENCE_MS = 120000, NODES = 4, ANYBODY = 0 };
  */
 static atomic_uint candidate;
 
-/* A member, and what cmd/ does for it: a thread opens the store anew when the role changes. */
+/* A member and a stand-in for its daemon, which reopens the store on each role change. */
 struct node {
 	struct world *world;
 	struct cluster *cluster;
@@ -155,7 +155,7 @@ static struct member member_of(const struct node *node)
 	return member;
 }
 
-/* The first COUNT are members. WRITER is the one that can be elected, or ANYBODY. */
+/* The first COUNT are members. Only LEADER can be elected, unless it is ANYBODY. */
 static struct world *begin(unsigned count, unsigned leader)
 {
 	struct world *world = calloc(1, sizeof(*world));
@@ -194,7 +194,7 @@ static void end(struct world *world)
 
 /* ---- What a program does --------------------------------------------------------------------- */
 
-/* The member that writes, when there is one besides OTHER. */
+/* Waits for a leader other than OTHER. */
 static struct node *writer_besides(struct world *world, const struct node *other)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
@@ -238,7 +238,7 @@ static int keep(struct node *node, const struct remote_length *length, struct re
 	return keeper->ops->wait_bytes(keeper, length, 1, NULL, err);
 }
 
-/* On a machine that is slow enough, the others may elect somebody else at any time: then WRITER becomes that one. */
+/* A slow machine can cause an election at any time. LEADER is then set to the winner. */
 static bool was_deposed(struct node **leader, int r, const struct reterr *err)
 {
 	if (r != -EROFS && r != -ECANCELED) {
@@ -323,7 +323,7 @@ START_TEST(one_member_writes_at_once)
 }
 END_TEST
 
-/* Nobody gets its bytes any more, and nobody misses them: the wait ends, and so does that for the segment behind it. */
+/* A deleted segment is never replicated. Its wait must end, and so must the next segment's. */
 START_TEST(a_removed_segment_is_not_waited_for)
 {
 	struct world *world = begin(1, ANYBODY);
@@ -412,7 +412,7 @@ static bool is_level_with(struct node *node, const struct cluster_config *config
 	return in_sync;
 }
 
-/* Waits until all members have the list of WRITER. Then it has a link to each of them, and each can be elected after it. */
+/* Waits until all members have LEADER's configuration, and so are connected and electable. */
 static void wait_until_level(struct node *leader)
 {
 	uint64_t until_ms = clock_now_ms() + PATIENCE_MS;
@@ -467,7 +467,7 @@ START_TEST(a_cluster_grows_and_shrinks)
 }
 END_TEST
 
-/* A follower that takes nothing, and one whose disk is full: the others go on, and later it has all the same. */
+/* A stalled follower and one with a full disk delay no other member, and catch up later. */
 START_TEST(a_member_that_hangs_keeps_nobody_waiting)
 {
 	struct world *world = begin(3, 1);
@@ -521,7 +521,7 @@ static void *wait_for_majority(void *arg)
 	return NULL;
 }
 
-/* Begins a wait on WRITER, whom nobody can reach any more. */
+/* Partitions LEADER, and starts a quorum wait on it. */
 static void begin_wait(struct node *leader, struct wait *wait)
 {
 	*wait = (struct wait){.node = leader};

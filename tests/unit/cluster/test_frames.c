@@ -21,7 +21,7 @@ static int count_frame(struct link *link, uint8_t type, const struct iovec *iov,
 	return 0;
 }
 
-/* Member 2 of the cluster UUID greets, and knows the versions FROM to TO. Only who is accepted gets an answer. */
+/* Member 2 of cluster UUID offers the versions FROM to TO. Only an accepted peer gets a reply. */
 static int greet(struct uuid uuid, uint64_t from, uint64_t to, struct reterr *err)
 {
 	static const struct link_ops ops = {.send = count_frame};

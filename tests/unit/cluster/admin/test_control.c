@@ -13,7 +13,7 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/members.h"
 
-enum { PATIENCE_MS = 120000 }; /* ends only a hang */
+enum { PATIENCE_MS = 120000 }; /* reached only by a hang */
 
 /* ---- A cluster without elections --------------------------------------------------------------- */
 
@@ -26,7 +26,7 @@ struct cluster {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct cluster_config config;
 static atomic_uint leader;
-static atomic_int add_fails; /* with this */
+static atomic_int add_fails; /* the error to inject */
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 {
@@ -109,7 +109,7 @@ static void *serve(void *arg)
 	return NULL;
 }
 
-/* ---- Two members, of which the second one writes ----------------------------------------------- */
+/* ---- Two members, of which the second leads -------------------------------------------------- */
 
 static char top[TEMP_DIR_SIZE];
 static struct members members;
@@ -155,7 +155,7 @@ static int ask(const struct control_request *request, struct buf *answer, struct
 	return control_call(identity, identity->listen, identity->node, request, answer, err);
 }
 
-/* A word of the first member, as the machine that gets it reads it. */
+/* Issues a join token on the first member, and parses it. */
 static void token(uint32_t valid_s, struct join_token *ret)
 {
 	CLEANUP(buf_done) struct buf token_text = {0};
@@ -327,7 +327,7 @@ START_TEST(the_writer_removes)
 	request.node = 2;
 	ck_assert_int_eq(ask(&request, &answer, &err), 0);
 
-	/* And is not spoken with any more. */
+	/* The removed member is refused. */
 	const struct identity *removed = &clusters[1].identity;
 	request = (struct control_request){.type = CONTROL_STATUS};
 	ck_assert_int_eq(

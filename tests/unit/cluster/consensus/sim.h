@@ -1,6 +1,6 @@
 /*
- * A cluster in virtual time, out of a seed: members with stores in memory, and connections that are slow, late or cut. Members lose
- * power, pause, and come back. The rules are those of the program (cluster/consensus/core.h, talk.h); only threads and sockets are missing.
+ * A deterministic cluster simulator: virtual time, in-memory stores, delayed and cut connections,
+ * power cuts and pauses. It drives the production code of cluster/consensus/.
  */
 #ifndef PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
 #define PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
@@ -39,7 +39,7 @@ struct sim_connection {
 	unsigned from, to;
 	bool cut; /* nothing new goes in; what is on the way still arrives */
 	struct sim_pipe there, back;
-	uint64_t barrier; /* that is to be flushed and answered */
+	uint64_t barrier; /* still to be flushed and acknowledged */
 };
 
 enum sim_store { SIM_CLOSED, SIM_READS, SIM_WRITES };
@@ -49,7 +49,7 @@ struct sim;
 struct sim_member {
 	struct sim *sim;
 	uint32_t node;
-	bool up, out; /* OUT: it is no member */
+	bool up, out; /* OUT: not a member */
 	uint64_t paused_until_ms, opens_ms;
 	struct member_state disk;
 	struct sink_model store;
@@ -163,7 +163,7 @@ static void sim_empty(struct sim_pipe *pipe)
 	*pipe = (struct sim_pipe){0};
 }
 
-/* The end that calls has lost the connection. The other end still gets what is on the way. */
+/* The client loses the connection. The server still receives what is in flight. */
 static void sim_hang_up(struct sim_connection *c, struct sim *sim)
 {
 	struct sim_member *caller = &sim->members[c->from];
@@ -277,7 +277,7 @@ static enum sim_store sim_role(const struct sim_member *m)
 	return m->core.phase == CORE_LEADER ? SIM_WRITES : SIM_READS;
 }
 
-/* What cmd/ does when the role changes. */
+/* What the daemon does on a role change. */
 static void sim_open(struct sim_member *m)
 {
 	if (m->open != SIM_CLOSED && m->open != sim_role(m)) {
@@ -425,7 +425,7 @@ static void sim_member_round(struct sim_member *m)
 	}
 	if (sim_happens(sim, 200))
 		m->paused_until_ms = sim->now_ms + sim_random(sim, 6000);
-	/* At any moment and to anybody: no promise depends on the care with which the program chooses. */
+	/* Transfer at any time to any peer: safety must not depend on the choice of the target. */
 	if (m->core.phase == CORE_LEADER && sim_happens(sim, 200))
 		core_transfer(&m->core, sim->members[sim_random(sim, sim->count)].node);
 	core_tick(&m->core, sim->now_ms, &due);
@@ -438,7 +438,7 @@ static void sim_member_round(struct sim_member *m)
 			sim_call(m, i);
 }
 
-/* Nobody else may be the writer of this term. */
+/* At most one leader per term. */
 static void sim_check_writer(struct sim_member *m)
 {
 	struct sim *sim = m->sim;
@@ -484,7 +484,7 @@ static void sim_tell(const struct sim *sim)
 	}
 }
 
-/* For good, with its store. */
+/* Removes the member permanently, with its store. */
 static void sim_leave(struct sim_member *m)
 {
 	if (m->up)
@@ -494,7 +494,7 @@ static void sim_leave(struct sim_member *m)
 	sink_model_init(&m->store);
 }
 
-/* As the member NODE of LIST, with an empty store. */
+/* Starts member NODE of CONFIG with an empty store. */
 static void sim_join(struct sim_member *m, uint32_t node, const struct cluster_config *config)
 {
 	m->node = node;
@@ -506,7 +506,7 @@ static void sim_join(struct sim_member *m, uint32_t node, const struct cluster_c
 
 /* ---- The whole ------------------------------------------------------------------------------- */
 
-/* COUNT members, of whom the first VOTERS are in the list. */
+/* COUNT members, of which the first VOTERS are in the configuration. */
 static void sim_init(struct sim *sim, uint64_t seed, unsigned count, unsigned voters)
 {
 	struct cluster_config config = {.number = 1, .node_last = voters, .count = voters};

@@ -105,7 +105,7 @@ START_TEST(what_cannot_be_is_refused)
 
 	config = three();
 	encode(&config, &bytes);
-	bytes.data[HEAD_SIZE + 20] = 2; /* neither votes nor does not */
+	bytes.data[HEAD_SIZE + 20] = 2; /* not a boolean */
 	ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
 	encode(&config, &bytes);
 	bytes.data[20] = MEMBERS_MAX + 1;

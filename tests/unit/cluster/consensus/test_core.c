@@ -17,7 +17,7 @@ enum {
 	WRITE_MAX = 40,
 };
 
-/* Something that a program waits for, or was told to be safe. */
+/* A write that is pending or acknowledged. */
 struct promise {
 	struct uuid segment;
 	uint64_t length;
@@ -27,13 +27,13 @@ struct promise {
 	uint64_t term;
 };
 
-/* What stands in the place of a segment that a program has removed. */
+/* The data that replaces a deleted segment. */
 struct replacement {
 	struct uuid old, new;
 	uint64_t length;
 };
 
-/* A change of the list, by somebody who waits until it has succeeded. */
+/* A membership change that an operator waits for. */
 struct change {
 	struct sim_member *leader; /* NULL: there is none */
 	struct sim_member *member; /* that joins if it is OUT, and else leaves */
@@ -82,7 +82,7 @@ static void check_promises(struct program *p, struct sim_member *m)
 	for (unsigned i = 0; i < p->promise_count; i++) {
 		const struct promise *promise = &p->promises[i];
 		if (!promise->kept || promise->term > m->core.state.term)
-			continue; /* a writer that has missed its successor's election does no harm */
+			continue; /* a stale leader is harmless */
 		if (promise->root.seq != 0 && !has_root(m, &promise->root))
 			sim_fail(&p->sim, "a writer lacks a root that was acknowledged");
 		if (promise->root.seq == 0 && !is_there(p, m, &promise->segment, promise->length))
@@ -151,7 +151,7 @@ static void sync_all(struct program *p, struct sim_member *m)
 	length->length = 0;
 }
 
-/* As the engine does: a root comes when its bytes are safe. */
+/* Like the engine, publishes a root only after its data is committed. */
 static void publish(struct program *p, struct sim_member *m)
 {
 	const struct uuid *current = &p->segments[m - p->sim.members];
@@ -171,7 +171,7 @@ static void publish(struct program *p, struct sim_member *m)
 	promise(p, m, &(struct promise){.root = root});
 }
 
-/* Puts something else in the place of a segment, as a sweep does. */
+/* Replaces a segment, as garbage collection does. */
 static void replace(struct program *p, struct sim_member *m)
 {
 	struct source_segment old = {0}, new;
@@ -194,7 +194,7 @@ static void replace(struct program *p, struct sim_member *m)
 
 /* ---- Members come and go --------------------------------------------------------------------- */
 
-/* Whoever waited for the change before may have given up. */
+/* The operator may have abandoned the previous change. */
 static void change_list(struct program *p, struct sim_member *m)
 {
 	struct sim_member *other = &p->sim.members[sim_random(&p->sim, p->sim.count)];
@@ -291,7 +291,7 @@ static void run_program(struct program *p, struct sim_member *m)
 	}
 }
 
-/* The waits of the keeper. */
+/* The waits of the durability barrier. */
 static void see_promises(struct program *p)
 {
 	for (unsigned i = 0; i < p->promise_count; i++) {
@@ -329,7 +329,7 @@ static void round_of(struct program *p)
 		run_program(p, &p->sim.members[i]);
 }
 
-/* Somebody whom an older writer has tried to remove or to add may still run. */
+/* A member that an earlier leader tried to add or remove may still be running. */
 static bool is_member(const struct sim_member *m, const struct sim_member *leader)
 {
 	return !m->out && cluster_config_find(&leader->disk.config, m->node);
@@ -414,7 +414,7 @@ static struct sim_member *run_until_settled(struct program *p)
 	return leader;
 }
 
-/* The others have heard the writer a moment ago, and elect its heir all the same. */
+/* Voters elect the transfer target although they have just heard the leader. */
 START_TEST(an_heir_writes_before_any_timeout)
 {
 	static struct program p;
@@ -439,7 +439,7 @@ START_TEST(an_heir_writes_before_any_timeout)
 }
 END_TEST
 
-/* The messages with bytes that the writer sends to NODE now, and the size of the last one. */
+/* Counts the BYTES messages that the leader sends to NODE now, and returns the last one's size. */
 static unsigned count_sent(struct core *core, uint32_t node, uint64_t now_ms, size_t *ret_size)
 {
 	struct core_step step;
@@ -459,7 +459,7 @@ static void want_byte(struct program *p, struct sim_member *m, struct source_seg
 	put(p, m, segment, 1);
 	const struct remote_length length = {.segment = segment->uuid, .length = segment->length};
 	ck_assert_int_eq(core_want(&m->core, &length, 1, false), 0);
-	m->core.changed = false; /* no look at the store finds it */
+	m->core.changed = false; /* prevent a scan from finding it */
 }
 
 START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment)
@@ -497,7 +497,7 @@ START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_momen
 }
 END_TEST
 
-/* How many pieces, up to three, the writer sends to member 2 at this moment, after so many SYNCS of programs. */
+/* Counts the chunks, up to three, that member 2 is sent at once after SYNCS fsyncs. */
 static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syncs)
 {
 	struct core_step step;

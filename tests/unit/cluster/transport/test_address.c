@@ -1,4 +1,4 @@
-/* Addresses as people write them. Nothing here asks a name server: the names are none, or stand in /etc/hosts. */
+/* HOST:PORT addresses. No case needs DNS: each name is invalid or in /etc/hosts. */
 #include <check.h>
 #include <errno.h>
 #include <netinet/in.h>

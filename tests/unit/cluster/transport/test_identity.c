@@ -1,4 +1,4 @@
-/* member.conf: what is written is read, and what is damaged is named. */
+/* member.conf: the round trip, and the diagnostics for a corrupt file. */
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-/* Links over TLS, on loopback: who is let in, and what goes over them. */
+/* Links over TLS on loopback: authentication and framing. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <pthread.h>
@@ -15,7 +15,7 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/unit/cluster/members.h"
 
-enum { PATIENCE_MS = 120000 }; /* ends only a hang */
+enum { PATIENCE_MS = 120000 }; /* reached only by a hang */
 
 static char top[TEMP_DIR_SIZE];
 static struct members members;
@@ -111,7 +111,7 @@ static void expect(struct link *link, uint8_t type, const void *data, size_t siz
 		ck_assert_mem_eq(got.data, data, size);
 }
 
-/* ---- Who is let in ---------------------------------------------------------------------------- */
+/* ---- Authentication -------------------------------------------------------------------------- */
 
 START_TEST(members_know_each_other)
 {
@@ -133,7 +133,7 @@ START_TEST(members_know_each_other)
 }
 END_TEST
 
-/* Dials as IDENTITY while somebody accepts, who has to get a proper member afterwards. */
+/* Dials as IDENTITY. The listener must still accept a real member afterwards. */
 static int dial_refused(const struct identity *identity, uint32_t node, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf got = {.max = 1};
@@ -143,7 +143,7 @@ static int dial_refused(const struct identity *identity, uint32_t node, struct r
 
 	answer_begin(&answer);
 	int r = link_dial(identity, address, node, PATIENCE_MS, &link, err);
-	if (r == 0) { /* with TLS 1.3 a client is told of it later */
+	if (r == 0) { /* a TLS 1.3 client learns of the rejection later */
 		r = link->ops->receive(link, PATIENCE_MS, &type, &got, err);
 		free_link(link);
 	}
@@ -222,11 +222,11 @@ START_TEST(a_stranger_is_bounded)
 }
 END_TEST
 
-/* ---- Who does not even speak TLS -------------------------------------------------------------- */
+/* ---- Peers that do not speak TLS ------------------------------------------------------------- */
 
 START_TEST(silence_and_garbage_keep_nobody_waiting)
 {
-	enum { SILENT = 40 }; /* more than are greeted at once */
+	enum { SILENT = 40 }; /* more than the pending handshakes */
 	struct reterr err = {0};
 	struct link *a, *b;
 	int silent[SILENT], loud;
@@ -390,7 +390,7 @@ static void *receive_one(void *arg)
 	return NULL;
 }
 
-/* The other end reads nothing, and has no room after a while. */
+/* The peer does not read, so the socket's buffer fills. */
 static void *send_without_end(void *arg)
 {
 	struct waiting *waiting = arg;
