@@ -72,4 +72,28 @@ def a_handled_signal_does_not_fail_a_command():
             check_eq(written, 1, "the result of write(2)")
 
 
+@test
+def a_handled_sigint_cancels_a_command():
+    """An interactive shell handles SIGINT, and Ctrl-C must still end its `echo 1 > .ctl/flush`."""
+    program = ("import ctypes, signal; signal.signal(signal.SIGINT, lambda *_: None); print(flush=True); input();"
+               "print(ctypes.CDLL(None).write(2, b'1', 1))")
+
+    def is_cancelled():
+        with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                              stderr=control, bufsize=0) as child:
+            child.stdout.readline()
+            write(mnt / "f", bytes(4 * MIB))
+            pause(mnt.pid)
+            try:
+                child.stdin.write(b"\n")
+                wait_for(lambda: waits_for_daemon(child.pid), "the command to block")
+                child.send_signal(signal.SIGINT)
+            finally:
+                os.kill(mnt.pid, signal.SIGCONT)
+            return int(child.stdout.read()) < 0
+
+    with Store() as store, store.mount() as mnt, open(mnt / ".ctl/sweep", "wb") as control:
+        wait_for(is_cancelled, "EINTR")
+
+
 main()
