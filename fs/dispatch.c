@@ -73,7 +73,7 @@ bool dispatch_begin_change(struct fs_request *request, fuse_req_t req, fuse_ino_
 int dispatch_may_write(struct fs_request *request, const struct view *view)
 {
 	if (request->fs->options.role == FS_ROLE_FOLLOWER)
-		return view->any_member ? 0 : request_check_writer(request);
+		return view->any_member ? 0 : request_check_leader(request);
 	if (request->fs->options.read_only)
 		return reterr_set(&request->err, -EROFS,
 				  "the store is mounted read-only (option ro)");
@@ -111,16 +111,16 @@ void dispatch_refresh_node(const struct fs_request *request, uint64_t id)
 		return;
 	/* The invalidation waits for pending reads, which other workers must be able to serve. */
 	workers_drop_buffers();
-	workers_leave();
-	fs_forget_data(request->fs, id);
+	workers_block();
+	fs_invalidate_data(request->fs, id);
 }
 
 void dispatch_refresh_name(const struct fs_request *request, uint64_t parent, const char *name)
 {
 	if (!request->reply_lost)
 		return;
-	workers_leave();
-	fs_forget_entry(request->fs, parent, name);
+	workers_block();
+	fs_invalidate_entry(request->fs, parent, name);
 }
 
 void dispatch_close(const struct fs_request *request, uint64_t id, struct node *node,

@@ -22,7 +22,7 @@ int fence_check_options(const struct fs_options *options, struct reterr *err)
 
 static bool is_ordinary(uint64_t id)
 {
-	return id == NODE_TOP || (node_kind(id) == NODE_TREE && !node_is_small(id));
+	return id == NODE_TOP || (node_kind(id) == NODE_TREE && !node_is_auxiliary(id));
 }
 
 static void report_unseen(struct fs *fs, int r)
@@ -44,7 +44,7 @@ static bool is_stale(const struct fs_request *request, dev_t device, uint64_t id
 {
 	if (node_kind(id) != NODE_TREE)
 		return false;
-	return device == request->fs->device ? id != revoked_present_id(&request->fs->revoked, id)
+	return device == request->fs->device ? id != revoked_current_id(&request->fs->revoked, id)
 					     : process_directory_is_dead(request->pid, device);
 }
 

@@ -88,8 +88,8 @@ static void ready(void *arg)
 	session_ready(fs);
 	if (!fs->had_role[FS_ROLE_LEADER])
 		return;
-	workers_leave();
-	open_table_forget_data(fs);
+	workers_block();
+	open_table_invalidate(fs);
 }
 
 /* ---- One role -------------------------------------------------------------------------------- */
@@ -158,7 +158,7 @@ void fs_suspend(struct fs *fs)
 	memset(fs->kinds, 0, sizeof(fs->kinds));
 	memset(fs->subtypes, 0, sizeof(fs->subtypes));
 	atomic_store(&fs->unlinked.count, 0);
-	atomic_store(&fs->has_asked, false);
+	atomic_store(&fs->has_forwarded, false);
 	fs->atoms_end = (struct remote_length){.length = 0};
 }
 

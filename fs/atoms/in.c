@@ -306,7 +306,7 @@ static void drop_oldest(struct fs *fs)
 {
 	char name[STAGING_NAME_SIZE];
 	while (staging_drop_oldest(staging_of(fs), name))
-		fs_forget_entry(fs, NODE_ATOMS_IN, name);
+		fs_invalidate_entry(fs, NODE_ATOMS_IN, name);
 }
 
 /*
@@ -370,7 +370,7 @@ MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *f
 	struct link *link;
 	int r = 0;
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->turn);
 	if (file->has_pointer && file->settled == file->changes && staging_file_shown(file) &&
 	    staging_file_name(file, name) == 0 && !is_temporary(name, final)) {

@@ -264,7 +264,7 @@ static void segment_entry(struct fs_request *request, struct engine_segment *seg
 	/*
 	 * What removes a segment says so to the kernel, but for those of files, and an import that fails.
 	 */
-	bool may_go = segment_file_may_go(&info) ||
+	bool may_go = segment_file_is_collectable(&info) ||
 		      (info.class == ENGINE_CLASS_RESTORED && !info.final);
 	ret->entry_timeout = may_go ? FS_NEVER : FS_FOREVER;
 	ret->attr_timeout = info.final ? FS_FOREVER : FS_BRIEFLY;
@@ -481,7 +481,7 @@ static bool is_named(struct fs_request *request, struct engine_segment *segment,
 	struct engine_segment_info info;
 
 	engine_segment_info(request->engine, segment, &info);
-	return segment_shown(request, segment) && !segment_file_is_trees(&info) &&
+	return segment_shown(request, segment) && !segment_file_holds_tree(&info) &&
 	       (is_here || !info.inherited);
 }
 

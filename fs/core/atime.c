@@ -1,3 +1,4 @@
+/* Caches the mount's atime flags, and rereads them when the mount table changes. */
 #include "fs/core/atime.h"
 
 #include <errno.h>
@@ -11,7 +12,7 @@
 #include "process/mountinfo.h"
 
 struct atime_mode {
-	pthread_mutex_t lock; /* a leaf; of all below */
+	pthread_mutex_t lock; /* a leaf; protects the fields below */
 	int mounts; /* /proc/self/mountinfo: it polls as exceptional when a mount has changed */
 	bool known, kept;
 };

@@ -25,7 +25,7 @@ static int forward(struct fs_request *request, const struct request *forwarded, 
 	uint64_t seq;
 
 	if (forwarded->data.size > 0)
-		atomic_store(&request->fs->has_asked, true);
+		atomic_store(&request->fs->has_forwarded, true);
 	return cluster->ask(cluster->arg, forwarded, &caller, ret_seq ? ret_seq : &seq,
 			    &request->err);
 }
@@ -94,7 +94,7 @@ int change_commit(struct fs_request *request, struct engine_segment *segment, ui
 	if (length < forwarded.at.length)
 		forwarded.at.length = length;
 	/* With nothing to commit, succeed even if there is no leader. */
-	if (segment ? forwarded.at.length == 0 : !atomic_load(&request->fs->has_asked))
+	if (segment ? forwarded.at.length == 0 : !atomic_load(&request->fs->has_forwarded))
 		return 0;
 	return forward(request, &forwarded, NULL);
 }

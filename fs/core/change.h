@@ -4,7 +4,7 @@
  * once its replica shows the result.
  *
  * Each function behaves like the engine function named. On a follower, call request_block() or
- * request_leave() first.
+ * request_block_unrepeatable() first.
  */
 #ifndef PROTOFS_FS_CORE_CHANGE_H
 #define PROTOFS_FS_CORE_CHANGE_H

@@ -38,7 +38,7 @@ struct fs {
 	struct follower *follower; /* NULL unless this member is a follower */
 
 	/* Forwarding to the leader (change.c). */
-	atomic_bool has_asked; /* data has been forwarded in this role */
+	atomic_bool has_forwarded; /* data has been forwarded in this role */
 	pthread_mutex_t atoms_lock;
 	struct remote_length atoms_end; /* where the next atom goes; under ATOMS_LOCK */
 

@@ -114,11 +114,11 @@ static inline uint64_t node_offset(uint64_t id)
  * Marks an auxiliary file: a file of the tree whose directory belongs to another module. It never
  * leaves that directory.
  */
-#define NODE_SMALL ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
+#define NODE_AUXILIARY ((uint64_t)1 << (NODE_KIND_SHIFT - 1))
 
 /* The incarnation of a file counts how often its id was revoked (revoked.h). */
 #define NODE_INCARNATION_ONE ((uint64_t)1 << 45)
-#define NODE_INCARNATION_MASK (NODE_SMALL - NODE_INCARNATION_ONE)
+#define NODE_INCARNATION_MASK (NODE_AUXILIARY - NODE_INCARNATION_ONE)
 
 /* The first node id of INODE, which has 45 bits. */
 static inline uint64_t node_of_tree(uint64_t inode)
@@ -131,9 +131,9 @@ static inline uint64_t node_tree_inode(uint64_t id)
 	return id & (NODE_INCARNATION_ONE - 1);
 }
 
-static inline bool node_is_small(uint64_t id)
+static inline bool node_is_auxiliary(uint64_t id)
 {
-	return node_kind(id) == NODE_TREE && (id & NODE_SMALL);
+	return node_kind(id) == NODE_TREE && (id & NODE_AUXILIARY);
 }
 
 /* Ids of files in snapshots. */

@@ -183,7 +183,7 @@ void open_table_resume(struct fs *fs, bool wrote)
 
 /* ---- When the new role serves ---------------------------------------------------------------- */
 
-void open_table_forget_data(struct fs *fs)
+void open_table_invalidate(struct fs *fs)
 {
 	struct handle_list *table = fs->opens;
 	size_t count = 0;
@@ -201,6 +201,6 @@ void open_table_forget_data(struct fs *fs)
 	}
 	pthread_mutex_unlock(&table->lock);
 	for (size_t i = 0; i < count; i++)
-		fs_forget_data(fs, ids[i]);
+		fs_invalidate_data(fs, ids[i]);
 	free(ids);
 }

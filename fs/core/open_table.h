@@ -48,7 +48,7 @@ bool open_table_reads_zeros(const struct fs *fs, uint64_t handle);
  * was leader.
  */
 void open_table_resume(struct fs *fs, bool wrote);
-/* Invalidates the page cache of files from earlier roles. Blocks, as fs_forget_data() does. */
-void open_table_forget_data(struct fs *fs);
+/* Invalidates the page cache of files from earlier roles. Blocks, as fs_invalidate_data() does. */
+void open_table_invalidate(struct fs *fs);
 
 #endif

@@ -129,7 +129,7 @@ static double timeout_of(const struct fs *fs, double timeout)
 struct fuse_entry_param entry_param(const struct fs *fs, const struct entry *entry)
 {
 	/* An auxiliary file can be renamed to a name that other members replace. */
-	const bool revalidate = fs->options.cluster && node_is_small(entry->id);
+	const bool revalidate = fs->options.cluster && node_is_auxiliary(entry->id);
 
 	return (struct fuse_entry_param){
 		.ino = entry->id,

@@ -16,7 +16,7 @@
 
 static void leave(struct fs_request *request, enum interrupt_mode mode)
 {
-	workers_leave();
+	workers_block();
 	interrupt_arm(&request->wait, request->fs->watch, request->req, request->pid, mode);
 }
 
@@ -25,7 +25,7 @@ void request_block(struct fs_request *request)
 	leave(request, INTERRUPT_KILLABLE);
 }
 
-void request_leave(struct fs_request *request)
+void request_block_unrepeatable(struct fs_request *request)
 {
 	leave(request, INTERRUPT_IF_KILLED);
 }
@@ -40,10 +40,10 @@ void request_block_cancellable(struct fs_request *request)
 	leave(request, INTERRUPT_CANCELLABLE);
 }
 
-void request_taken(struct fs_request *request)
+void request_drop_buffers(struct fs_request *request)
 {
 	workers_drop_buffers();
-	request_leave(request);
+	request_block_unrepeatable(request);
 }
 
 static bool is_gone(void *arg)
@@ -103,7 +103,7 @@ bool request_is_remote(const struct fs_request *request, struct engine_segment *
 	return info.remote > 0 || info.asks;
 }
 
-int request_check_writer(struct fs_request *request)
+int request_check_leader(struct fs_request *request)
 {
 	const struct fs_cluster *cluster = request->fs->options.cluster;
 	struct members_status status = {0};
@@ -188,7 +188,7 @@ const struct view *fs_view_of(const struct fs *fs, uint64_t id, const struct nod
 	if (kind == NODE_SEGMENT)
 		return fs->subtypes[node_offset(id) < NODE_SUBTYPE_VALUES ? node_offset(id)
 									  : NODE_SUBTYPE_VALUES];
-	if (kind == NODE_TREE && id != revoked_present_id(&fs->revoked, id))
+	if (kind == NODE_TREE && id != revoked_current_id(&fs->revoked, id))
 		return NULL;
 	return fs->kinds[kind];
 }
@@ -213,7 +213,7 @@ int fs_entry_of(struct fs_request *request, uint64_t id, struct entry *ret)
 	return r;
 }
 
-void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name)
+void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name)
 {
 	if (!workers_notify(fs->workers))
 		return;
@@ -222,7 +222,7 @@ void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name)
 	workers_notified(fs->workers);
 }
 
-void fs_forget_attr(struct fs *fs, uint64_t id)
+void fs_invalidate_attr(struct fs *fs, uint64_t id)
 {
 	if (!workers_notify(fs->workers))
 		return;
@@ -230,7 +230,7 @@ void fs_forget_attr(struct fs *fs, uint64_t id)
 	workers_notified(fs->workers);
 }
 
-void fs_forget_data(struct fs *fs, uint64_t id)
+void fs_invalidate_data(struct fs *fs, uint64_t id)
 {
 	if (!workers_notify(fs->workers))
 		return;

@@ -37,7 +37,7 @@ static bool is_at(const struct revoked *revoked, size_t index, uint64_t id)
 	return index < revoked->count && first_id(revoked->ids[index]) == first_id(id);
 }
 
-uint64_t revoked_present_id(const struct revoked *revoked, uint64_t id)
+uint64_t revoked_current_id(const struct revoked *revoked, uint64_t id)
 {
 	const size_t index = index_of(revoked, id);
 
@@ -49,7 +49,7 @@ int revoked_add(struct revoked *revoked, uint64_t id)
 {
 	const size_t index = index_of(revoked, id);
 
-	if (id != revoked_present_id(revoked, id))
+	if (id != revoked_current_id(revoked, id))
 		return 0;
 	if (!is_at(revoked, index, id)) {
 		int r = array_reserve(&revoked->ids, &revoked->capacity, revoked->count + 1,

@@ -26,7 +26,7 @@ struct revoked {
 };
 
 /* The current id of a file of the tree, given any ID that it has had. */
-uint64_t revoked_present_id(const struct revoked *revoked, uint64_t id);
+uint64_t revoked_current_id(const struct revoked *revoked, uint64_t id);
 
 /* Gives the file a new id, unless ID is already revoked. -ENOMEM. */
 MUST_CHECK int revoked_add(struct revoked *revoked, uint64_t id);

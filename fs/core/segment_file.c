@@ -12,14 +12,14 @@
 /* Below this size, copying is faster than waking another worker. */
 enum { SEGMENT_FILE_LONG_READ = 64 << 10, SEGMENT_FILE_STAT_UNIT = 512 };
 
-bool segment_file_may_go(const struct engine_segment_info *info)
+bool segment_file_is_collectable(const struct engine_segment_info *info)
 {
 	return info->class == ENGINE_CLASS_META || engine_class_is_tree(info->class);
 }
 
 double segment_file_entry_timeout(const struct engine_segment_info *info)
 {
-	return info->final && !segment_file_may_go(info) ? FS_FOREVER : FS_NEVER;
+	return info->final && !segment_file_is_collectable(info) ? FS_FOREVER : FS_NEVER;
 }
 
 /*
@@ -46,7 +46,7 @@ static bool begins_with_files(struct fs_request *request, uint32_t number)
 	return known;
 }
 
-bool segment_file_is_trees(const struct engine_segment_info *info)
+bool segment_file_holds_tree(const struct engine_segment_info *info)
 {
 	return engine_class_is_tree(info->class) ||
 	       (info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid));
@@ -55,7 +55,7 @@ bool segment_file_is_trees(const struct engine_segment_info *info)
 mode_t segment_file_mode(struct fs_request *request, const struct engine_segment_info *info,
 			 mode_t mode)
 {
-	bool is_private = info->small_files || segment_file_is_trees(info);
+	bool is_private = info->small_files || segment_file_holds_tree(info);
 	if (!is_private && info->class == ENGINE_CLASS_RESTORED && info->remote == 0)
 		is_private = begins_with_files(request, info->number);
 	return is_private ? mode & S_IRWXU : mode;

@@ -14,9 +14,9 @@
  * Whether the segment holds data of the tree. A restored copy has lost its class, but only the tree
  * uses ordered UUIDs.
  */
-bool segment_file_is_trees(const struct engine_segment_info *info);
+bool segment_file_holds_tree(const struct engine_segment_info *info);
 /* Whether garbage collection may remove the segment unknown to the kernel. */
-bool segment_file_may_go(const struct engine_segment_info *info);
+bool segment_file_is_collectable(const struct engine_segment_info *info);
 
 /* How long the kernel may cache a name of the segment. */
 double segment_file_entry_timeout(const struct engine_segment_info *info);

@@ -61,8 +61,8 @@ struct fs_request {
 };
 
 /*
- * Call this before the operation may wait, and before it takes locks. This function and the next two differ in which callers a
- * signal interrupts (enum interrupt_mode). If an operation calls several of them, the first one counts.
+ * Call before the operation may block, and before it takes locks. The variants below differ in which signals
+ * interrupt the caller (enum interrupt_mode). Only the first call in an operation counts.
  */
 void request_block(struct fs_request *request);
 
@@ -70,7 +70,7 @@ void request_block(struct fs_request *request);
  * For an operation that is not idempotent, such as a write or a rename. A caller may retry after
  * EINTR, so only a caller that is known to be dying is interrupted.
  */
-void request_leave(struct fs_request *request);
+void request_block_unrepeatable(struct fs_request *request);
 
 /* For an operation whose purpose is to wait, such as flock. Any signal interrupts it. */
 void request_wait(struct fs_request *request);
@@ -79,16 +79,16 @@ void request_wait(struct fs_request *request);
 void request_block_cancellable(struct fs_request *request);
 
 /*
- * Like request_leave(), and frees the request's buffers. Call before a long wait that no longer
+ * Like request_block_unrepeatable(), and frees the request's buffers. Call before a long wait that no longer
  * needs the data.
  */
-void request_taken(struct fs_request *request);
+void request_drop_buffers(struct fs_request *request);
 
 /* True if the caller has got EINTR. An operation can then stop early. */
 bool request_interrupted(const struct fs_request *request);
 
 /* -EROFS on a follower, with a message that names the leader. */
-MUST_CHECK int request_check_writer(struct fs_request *request);
+MUST_CHECK int request_check_leader(struct fs_request *request);
 
 /* Whether the caller is in the group GID. */
 bool request_in_group(const struct fs_request *request, gid_t gid);
@@ -272,7 +272,7 @@ struct view {
 	bool read_only;
 	/*
 	 * Modifications reach the view on followers too. It forwards them (change.h), or calls
-	 * request_check_writer().
+	 * request_check_leader().
 	 */
 	bool any_member;
 };
@@ -315,10 +315,10 @@ bool request_is_remote(const struct fs_request *request, struct engine_segment *
  * after request_block(), without locks, and never for a directory that the current request
  * involves.
  */
-void fs_forget_entry(struct fs *fs, uint64_t parent, const char *name);
-void fs_forget_data(struct fs *fs, uint64_t id);
+void fs_invalidate_entry(struct fs *fs, uint64_t parent, const char *name);
+void fs_invalidate_data(struct fs *fs, uint64_t id);
 /* Invalidates cached attributes. Does not block. */
-void fs_forget_attr(struct fs *fs, uint64_t id);
+void fs_invalidate_attr(struct fs *fs, uint64_t id);
 
 /* The text of .ctl/errors: some lines for each event, the newest last. -ENOMEM, -EFBIG. To add an event, see fs_report(). */
 MUST_CHECK int fs_errors_text(struct fs *fs, struct buf *out);

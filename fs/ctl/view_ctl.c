@@ -188,7 +188,7 @@ static int do_sweep(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
-	int r = view_tree_sweep(request->fs);
+	int r = view_tree_collect(request->fs);
 	return r < 0 ? reterr_set(
 			       &request->err, r,
 			       "the sweep has not ended: %s. No file has changed; `protofs status` says what is wrong",
@@ -207,7 +207,7 @@ static int do_flush(struct fs_request *request, const char *text)
 	if (!cloud || (strcmp(text, "1") != 0 && strcmp(text, "last") != 0))
 		return -EINVAL;
 	if (strcmp(text, "last") == 0)
-		view_tree_await_sweep(request);
+		view_tree_await_collection(request);
 	int r = sync_all(request);
 	if (r == -EROFS && !request_interrupted(request))
 		r = 0; /* what was accepted before is durable: flush says why the rest is not */

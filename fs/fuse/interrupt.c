@@ -101,7 +101,7 @@ bool interrupt_poll(struct interrupt_watch *watch)
 		if (!should_interrupt(wait, now - wait->signalled_ms) ||
 		    !interrupt_move(wait, INTERRUPT_WAITING, INTERRUPT_ANSWERED))
 			continue;
-		/* Its owner waits until it is taken out: interrupt_claim(). */
+		/* WAIT stays valid: interrupt_claim() blocks until it has left the list. */
 		pthread_mutex_unlock(&watch->lock);
 		fuse_req_interrupt_func(wait->req, NULL, NULL);
 		(void)fuse_reply_err(wait->req, EINTR);
@@ -119,10 +119,9 @@ bool interrupt_poll(struct interrupt_watch *watch)
 }
 
 /*
- * Runs with libfuse's lock of REQ held, in the receiver that read the interrupt, or within
- * fuse_req_interrupt_func() if the interrupt came first. There it must not answer, for that frees
- * the lock: interrupt_arm() does. Once WAIT is answered nothing of it is touched: its owner may be gone
- * by then.
+ * Runs with libfuse's lock of REQ held, in the worker that read the interrupt, or inside
+ * fuse_req_interrupt_func() if the interrupt came first. In the latter case interrupt_arm() replies,
+ * because a reply here would free that lock. Once WAIT is answered, its owner may free it.
  */
 static void on_interrupt(fuse_req_t req, void *data)
 {

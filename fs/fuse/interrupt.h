@@ -28,7 +28,7 @@ struct fuse_req;
  * of its signal is unknown.
  */
 enum interrupt_mode {
-	INTERRUPT_KILLABLE, /* one that is killed; and one that cannot be seen, after INTERRUPT_UNSEEN_MS */
+	INTERRUPT_KILLABLE, /* a killed caller, or an invisible one after INTERRUPT_UNSEEN_MS */
 	/* only a caller known to be killed, which cannot retry the operation */
 	INTERRUPT_IF_KILLED,
 	INTERRUPT_CANCELLABLE, /* as KILLABLE, and a caller that handles SIGINT, SIGTERM, SIGHUP or SIGQUIT */

@@ -386,7 +386,7 @@ static int workers_add(struct workers *workers)
 	return 0;
 }
 
-void workers_leave(void)
+void workers_block(void)
 {
 	struct worker *worker = worker_self;
 	if (!worker || !worker->listening)

@@ -1,7 +1,7 @@
 /*
  * The worker pool of a mount, a variant of the Leader/Followers pattern.
  *
- *    idle --woken--> listening --workers_leave()--> blocked --operation returns--> listening, or idle
+ *    idle --woken--> listening --workers_block()--> blocked --operation returns--> listening, or idle
  *
  * A few listening workers read requests and serve them directly. Before an operation blocks, its
  * worker stops counting as a listener, and wakes or starts another worker if no listener is left.
@@ -78,7 +78,7 @@ MUST_CHECK bool workers_notify(struct workers *workers);
 void workers_notified(struct workers *workers);
 
 /* The calling worker stops counting as a listener until its operation returns. */
-void workers_leave(void);
+void workers_block(void);
 
 /* The raw request that the calling worker serves. NULL after workers_drop_buffers(). */
 const void *workers_request(void);
@@ -91,7 +91,7 @@ void workers_drop_buffers(void);
 
 /*
  * Returns a buffer of at least SIZE bytes, valid until the operation ends, or NULL without memory.
- * After workers_leave(), a request for more than 64 KiB blocks while too many workers have such a
+ * After workers_block(), a request for more than 64 KiB blocks while too many workers have such a
  * buffer.
  */
 void *workers_scratch(size_t size);

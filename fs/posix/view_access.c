@@ -65,7 +65,7 @@ int view_access_chmod(struct fs_request *request, mode_t mode, struct entry *ret
 	request_block(request);
 	/* Copying tools set the mode that is there already, which must also work on a follower. */
 	if (read_denied(request, request->id) != denied) {
-		r = request_check_writer(request);
+		r = request_check_leader(request);
 		if (r == 0)
 			r = tree_setxattr(tree, TREE_SPACE, attribute_name(request->id, name),
 					  &denied, sizeof(denied), 0);

@@ -501,7 +501,7 @@ static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode
 	struct tree_snapshot snapshot;
 
 	(void)mode;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	int r = mappings_write_back(request->fs);
 	if (r == 0)
 		r = tree_snapshot_make(live_tree(request), name, &snapshot);
@@ -512,7 +512,7 @@ static int snaps_mkdir(struct fs_request *request, const char *name, mode_t mode
 
 static int snaps_rmdir(struct fs_request *request, const char *name)
 {
-	request_leave(request);
+	request_block_unrepeatable(request);
 	int r = tree_snapshot_remove(live_tree(request), name);
 	free_deleted_handles(request);
 	return r < 0 ? r : sync_snapshots(request);

@@ -92,7 +92,7 @@ int top_find(struct fs_request *request, const char *name)
 		return i < VIEWS ? (int)views[i].id : 0;
 	}
 	/* Earlier versions did not reserve this name, so an existing file keeps it. */
-	request_leave(request);
+	request_block_unrepeatable(request);
 	int r = tree_lookup(fs_state(request->fs, FS_MODULE_TREE), TREE_TOP, name, &attr);
 	return r == -ENOENT ? NODE_VIEWS : r;
 }
@@ -127,7 +127,7 @@ static bool has_roots_or_atoms(struct engine *e)
 		return true;
 	while ((segment = engine_segment_next(e, info.number))) {
 		engine_segment_info(e, segment, &info);
-		if (!segment_file_is_trees(&info) &&
+		if (!segment_file_holds_tree(&info) &&
 		    (info.length > 0 || info.class == ENGINE_CLASS_FOREIGN))
 			return true;
 	}
@@ -148,7 +148,7 @@ int top_list(struct fs_request *request, uint64_t offset, struct listing *listin
 		return r;
 	const bool listed = r > 0;
 	if (atomic_exchange(&top->listed, listed) != listed)
-		fs_forget_attr(request->fs, NODE_TOP);
+		fs_invalidate_attr(request->fs, NODE_TOP);
 	if (!listed)
 		return 0;
 	if (top->layout == LAYOUT_STANDARD)

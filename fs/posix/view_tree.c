@@ -45,8 +45,9 @@ static uint64_t id_of(const struct fs_request *request, uint64_t inode)
 {
 	if (inode == TREE_TOP)
 		return NODE_TOP;
-	const uint64_t id = node_of_tree(inode) | (node_is_small(request->id) ? NODE_SMALL : 0);
-	return revoked_present_id(&request->fs->revoked, id);
+	const uint64_t id = node_of_tree(inode) |
+			    (node_is_auxiliary(request->id) ? NODE_AUXILIARY : 0);
+	return revoked_current_id(&request->fs->revoked, id);
 }
 
 static uint64_t inode_of(uint64_t id)
@@ -135,7 +136,7 @@ static void entry_fill(const struct fs_request *request, const struct tree_attr 
 		ret->entry_timeout = FS_NEVER;
 		ret->attr_timeout = FS_BRIEFLY;
 	}
-	if (!node_is_small(ret->id))
+	if (!node_is_auxiliary(ret->id))
 		return;
 	/*
 	 * Another module owns the name of an auxiliary file, and can rebind it unknown to the
@@ -193,12 +194,12 @@ static int tree_node_setattr(struct fs_request *request, const uint64_t *handle,
 	    (setting->valid & SET_SIZE && request->uid != 0))
 		set |= TREE_DROP_SETID;
 	if (setting->valid & SET_SIZE) {
-		request_leave(request);
+		request_block_unrepeatable(request);
 	} else if (setting->valid & SET_MTIME &&
 		   mappings_is_tracked(&request->fs->mappings, request->id)) {
 		/* A later writeback of mapped pages would overwrite the time. (A truncation blocks writeback.) */
-		request_leave(request);
-		fs_forget_data(request->fs, request->id);
+		request_block_unrepeatable(request);
+		fs_invalidate_data(request->fs, request->id);
 	}
 	int r = notify_changed(
 		request, tree_set(tree_of(request), inode_of(request->id), set, &attr, &attr));
@@ -216,14 +217,14 @@ static void note_access(struct fs_request *request, int flags, bool cached)
 	uint64_t inode = inode_of(request->id);
 
 	/* A backup that reads auxiliary files must not make the log grow. */
-	if (node_is_small(request->id))
+	if (node_is_auxiliary(request->id))
 		return;
 	if (flags & O_NOATIME || !tree_access_counts(tree_of(request), inode) ||
 	    !atime_is_kept(request->fs->atime_mode, request->fs->device))
 		return;
 	tree_accessed(tree_of(request), inode);
 	if (cached)
-		fs_forget_attr(request->fs, request->id);
+		fs_invalidate_attr(request->fs, request->id);
 }
 
 /* ---- Directories ---------------------------------------------------------------------------- */
@@ -246,7 +247,7 @@ static int tree_node_lookup(struct fs_request *request, const char *name, struct
 	return r;
 }
 
-/* The top directory is never removed. Nobody holds it, so that reload.c can replace the tree while it is open. */
+/* Pins an open inode, except the top directory, so that reload.c can replace the tree while it is open. */
 MUST_CHECK static int hold(const struct fs_request *request, uint64_t id, int flags)
 {
 	if (id == NODE_TOP)
@@ -360,7 +361,7 @@ static int tree_node_fsyncdir(struct fs_request *request)
 	 * lost.
 	 */
 	if (request->fs->had_role[FS_ROLE_LEADER] && request->fs->options.role == FS_ROLE_FOLLOWER)
-		return request_check_writer(request);
+		return request_check_leader(request);
 	request_block(request);
 	const struct remote_caller caller = request_caller(request);
 	int r = tree_sync(tree_of(request), inode_of(request->id), &caller, &request->err);
@@ -434,7 +435,7 @@ static int tree_node_link(struct fs_request *request, uint64_t id, const char *n
 
 	if (is_reserved(request, request->id, name))
 		return -EEXIST;
-	if (node_kind(id) != NODE_TREE || node_is_small(id))
+	if (node_kind(id) != NODE_TREE || node_is_auxiliary(id))
 		return -EXDEV;
 	int r = tree_link(tree_of(request), inode_of(id), inode_of(request->id), name, &attr);
 	if (r == 0)
@@ -489,7 +490,7 @@ static int tree_node_move(struct fs_request *request, const char *from, uint64_t
 		return reterr_set(&request->err, -EBUSY, "this name is protofs's own");
 	if (directory != NODE_TOP && node_kind(directory) != NODE_TREE)
 		return -EXDEV;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	const uint64_t kept = flags & RENAME_EXCHANGE ? 0 : keep(request, directory, to, true);
 	return removed(request, kept,
 		       tree_rename(tree_of(request), inode_of(request->id), from,
@@ -512,7 +513,7 @@ static int tree_node_open(struct fs_request *request, int flags, struct opened *
 
 	int r = hold(request, request->id, flags);
 	if (r == 0 && flags & O_TRUNC) {
-		request_leave(request);
+		request_block_unrepeatable(request);
 		r = notify_changed(request, tree_set(tree_of(request), inode, set, &attr, &attr));
 		if (r < 0) {
 			mappings_untrack(&request->fs->mappings, request->id, flags);
@@ -605,7 +606,7 @@ MUST_CHECK static int drop_setid(struct fs_request *request, uint64_t id)
 	if (!request_in_group(request, (gid_t)attr.gid))
 		attr.mode &= ~(uint32_t)S_ISGID;
 	r = tree_set(tree_of(request), inode_of(id), TREE_SET_MODE | TREE_DROP_SETID, &attr, &attr);
-	fs_forget_attr(request->fs, id);
+	fs_invalidate_attr(request->fs, id);
 	return r;
 }
 
@@ -635,7 +636,7 @@ static int tree_node_write(struct fs_request *request, uint64_t handle, int flag
 	if (r < 0)
 		return r;
 	if (tree_write_waits(tree, size))
-		request_leave(request);
+		request_block_unrepeatable(request);
 	return notify_changed(request, tree_write(tree, inode_of(request->id), data, size, offset,
 						  request->uid == 0 ? TREE_KEEP_SETID : 0));
 }
@@ -651,7 +652,7 @@ static int tree_node_allocate(struct fs_request *request, int mode, uint64_t off
 	int r = drop_setid(request, request->id);
 	if (r < 0)
 		return r;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	return notify_changed(request, tree_allocate(tree_of(request), inode_of(request->id), mode,
 						     offset, size));
 }
@@ -664,7 +665,7 @@ static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t 
 	int r = drop_setid(request, to);
 	if (r < 0)
 		return r;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	return tree_copy(tree_of(request), inode_of(request->id), offset, inode_of(to), to_offset,
 			 size, request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
 }
@@ -828,7 +829,7 @@ int view_tree_flush(struct fs *fs)
 	return r < 0 ? r : mapped;
 }
 
-int view_tree_sweep(struct fs *fs)
+int view_tree_collect(struct fs *fs)
 {
 	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
 
@@ -840,7 +841,7 @@ int view_tree_sweep(struct fs *fs)
 	return r < 0 || !tree_has_own_log(tree) ? r : tree_collect(tree, true);
 }
 
-void view_tree_await_sweep(struct fs_request *request)
+void view_tree_await_collection(struct fs_request *request)
 {
 	const struct remote_caller caller = request_caller(request);
 

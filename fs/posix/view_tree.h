@@ -27,10 +27,10 @@ void view_tree_forget(struct fs *fs, uint64_t id);
  */
 MUST_CHECK int view_tree_flush(struct fs *fs);
 
-/* The same, and then tree_collect(). */
-MUST_CHECK int view_tree_sweep(struct fs *fs);
+/* Flushes the tree, and collects its garbage. */
+MUST_CHECK int view_tree_collect(struct fs *fs);
 /* As tree_await_collection(). */
-void view_tree_await_sweep(struct fs_request *request);
+void view_tree_await_collection(struct fs_request *request);
 
 /*
  * Whether the metadata log is corrupt. The tree is then read-only, and files may be outdated or

@@ -52,9 +52,9 @@ static void forget(struct fs_request *request, uint64_t seq, uint64_t time_ns)
 	char name[NAME_SIZE];
 
 	(void)snprintf(name, sizeof(name), "%" PRIu64, seq);
-	fs_forget_entry(request->fs, NODE_ROOTS, name);
+	fs_invalidate_entry(request->fs, NODE_ROOTS, name);
 	(void)snprintf(name, sizeof(name), "%" PRIu64 "-%" PRIu64, time_ns, seq);
-	fs_forget_entry(request->fs, NODE_ROOTS_BY_TIME, name);
+	fs_invalidate_entry(request->fs, NODE_ROOTS_BY_TIME, name);
 }
 
 /* Those from FIRST on, SLICE at most, below KEEP_FROM. TIMES has room for so many. */

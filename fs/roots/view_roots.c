@@ -93,7 +93,7 @@ MUST_CHECK static int publish(struct fs_request *request, const struct wish *wis
 {
 	struct engine_root wanted, newest = {0};
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	int r = wish_resolve(request, wish, &wanted);
 	if (r == 0)
 		r = space_commit_files(request);

@@ -165,7 +165,7 @@ static int draft_publish(struct fs_request *request, struct space_draft *draft)
 	int r = draft_take(draft, &text);
 	if (r != 0)
 		return r == 1 ? 0 : r;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	r = space_root_publish(request, buf_slice(&text), NULL);
 	space_root_changed(request);
 	return r;

@@ -1,7 +1,7 @@
 /*
  * The small files of space/: all names there that are no segment, root or lock. They are files of the tree, in a directory
  * that has no name there, so view_tree.c does the rest. A call that has the id of that directory, or of a file with
- * NODE_SMALL in its id, stays in space/.
+ * NODE_AUXILIARY in its id, stays in space/.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,13 +15,13 @@ MUST_CHECK static int enter(struct fs_request *request)
 {
 	int r = space_import_check(request);
 	if (r == 0)
-		request->id = node_of_tree(TREE_SPACE) | NODE_SMALL;
+		request->id = node_of_tree(TREE_SPACE) | NODE_AUXILIARY;
 	return r;
 }
 
 MUST_CHECK static int enter_to_change(struct fs_request *request)
 {
-	int r = request_check_writer(request);
+	int r = request_check_leader(request);
 	return r < 0 ? r : enter(request);
 }
 
@@ -109,7 +109,7 @@ int space_file_put(struct fs_request *request, const char *name, const struct tr
 					.gid = request->gid};
 	struct tree_attr made;
 
-	int r = request_check_writer(request);
+	int r = request_check_leader(request);
 	if (r == 0)
 		r = space_import_check(request);
 	if (r == 0)

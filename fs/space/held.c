@@ -94,7 +94,7 @@ void space_held_closing(struct fs_request *request, const struct uuid *segment)
 	pthread_mutex_unlock(&space->lock);
 	/* A program that starts when the copy has ended would find no database otherwise, and might begin a new one. */
 	if (hidden && space_holds_root(request)) {
-		request_leave(request);
+		request_block_unrepeatable(request);
 		engine_root_try_dangling(space->engine);
 	}
 }

@@ -297,7 +297,7 @@ int space_accept_loss(struct fs_request *request)
 	struct space *space = space_of(request);
 	int r = 0;
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&space->importing);
 	enum space_import import = atomic_load(&space->import);
 	if (import == SPACE_COMPLETE)

@@ -61,7 +61,7 @@ static int space_publish(struct fs_request *request, enum space_name kind, const
 		if (r != -ENOENT)
 			return r < 0 ? r : -EEXIST;
 	}
-	request_leave(request);
+	request_block_unrepeatable(request);
 	r = read_source(request, kind, from, text, sizeof(text), &size, &file);
 	if (r == 0)
 		r = space_root_publish(request, (struct slice){.data = text, .size = size}, file);
@@ -92,7 +92,7 @@ static int rename_to_lock(struct fs_request *request, enum space_name kind, cons
 	size_t size;
 	char byte;
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	int r = read_source(request, kind, from, &byte, sizeof(byte), &size, &text);
 	space_text_put(space, text);
 	if (r < 0)
@@ -132,7 +132,7 @@ int space_names_rename(struct fs_request *request, const char *from, const char 
 			       ? space_file_rename(request, from, to, flags)
 			       : space_text_rename(space_of(request), from, to, flags);
 	/* The kernel has seen to RENAME_NOREPLACE, and keeps others out of the directory. */
-	request_leave(request);
+	request_block_unrepeatable(request);
 	return kind == SPACE_NAME_FILE ? space_text_of_file(request, from, to)
 				       : space_text_to_file(request, from, to);
 }

@@ -35,7 +35,7 @@ bool space_root_is_settled(const struct fs_request *request)
 
 void space_root_changed(const struct fs_request *request)
 {
-	fs_forget_entry(request->fs, NODE_SPACE, "space_root");
+	fs_invalidate_entry(request->fs, NODE_SPACE, "space_root");
 }
 
 /* The newest root as a file's bytes: the publisher's own, or ours if it gave none. */

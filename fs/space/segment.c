@@ -35,7 +35,7 @@ bool space_segment_is_listed(const struct engine_segment_info *info)
 {
 	bool is_clients = info->class == ENGINE_CLASS_FOREIGN ||
 			  info->class == ENGINE_CLASS_RESTORED;
-	return is_clients && !info->small_files && !segment_file_is_trees(info);
+	return is_clients && !info->small_files && !segment_file_holds_tree(info);
 }
 
 void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
@@ -82,7 +82,7 @@ static int segment_grow(struct fs_request *request, struct engine_segment *segme
 	struct engine_segment_info info;
 	int r = 0;
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	for (;;) {
 		engine_segment_info(request->engine, segment, &info);
 		uint64_t left = length > info.length ? length - info.length : 0;
@@ -307,7 +307,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	    publishes || fs_options(request->fs)->appends_wait ||
 	    fs_options(request->fs)->role == FS_ROLE_FOLLOWER ||
 	    (!anywhere && offset < info.length))
-		request_leave(request);
+		request_block_unrepeatable(request);
 	r = publishes ? space_commit_files(request) : 0;
 	if (r == 0)
 		r = segment_take(request, segment, anywhere, data, size, offset);
@@ -317,7 +317,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
 		return r;
 	if (fs_commits_elsewhere(request->fs))
-		request_taken(request);
+		request_drop_buffers(request);
 	return change_commit(request, segment, UINT64_MAX);
 }
 
@@ -361,7 +361,7 @@ static int refuse_unlink(struct fs_request *request, const struct engine_segment
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	if (!info->small_files && !segment_file_is_trees(info))
+	if (!info->small_files && !segment_file_holds_tree(info))
 		return -EPERM;
 	return reterr_set(
 		&request->err, -EPERM,
@@ -385,11 +385,11 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	}
 	if (!space_segment_is_listed(&info))
 		return refuse_unlink(request, &info);
-	int r = request_check_writer(request);
+	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	bool unprotected = fs_options(request->fs)->noprotect ||
 			   mutated(MUTATE_SEGMENT_UNPROTECTED);
 	r = unprotected ? engine_segment_remove(request->engine, segment)
@@ -404,10 +404,10 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	uuid_format(uuid, name);
 	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
 	/* It may have been removed by another spelling of its name than the one that the kernel keeps. */
-	fs_forget_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
-	fs_forget_entry(request->fs, NODE_WAL, name);
-	fs_forget_entry(request->fs, NODE_WAL, sum_name);
-	fs_forget_entry(request->fs, NODE_ATOMS, name);
+	fs_invalidate_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
+	fs_invalidate_entry(request->fs, NODE_WAL, name);
+	fs_invalidate_entry(request->fs, NODE_WAL, sum_name);
+	fs_invalidate_entry(request->fs, NODE_ATOMS, name);
 	return 0;
 }
 

@@ -148,7 +148,7 @@ MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
 /* Nothing but a request changes the name space_root: the kernel may keep it. */
 bool space_root_is_settled(const struct fs_request *request);
 /*
- * There is another root, by another way than a rename over space_root, of which the kernel knows. After request_leave(),
+ * There is another root, by another way than a rename over space_root, of which the kernel knows. After request_block_unrepeatable(),
  * and not in a change of the directory space/.
  */
 void space_root_changed(const struct fs_request *request);
@@ -255,7 +255,7 @@ void space_note_change(const struct fs_request *request);
 /* No small file was changed since the last space_commit_files(). */
 bool space_is_committed(const struct fs_request *request);
 /*
- * Before a root is published: all small files are durable, as they are now. Only after request_leave() or request_block(), but
+ * Before a root is published: all small files are durable, as they are now. Only after request_block_unrepeatable() or request_block(), but
  * if space_is_committed().
  */
 MUST_CHECK int space_commit_files(struct fs_request *request);

@@ -266,7 +266,7 @@ int space_text_of_file(struct fs_request *request, const char *from, const char 
 	struct space *space = space_of(request);
 	struct space_text *text;
 
-	int r = request_check_writer(request);
+	int r = request_check_leader(request);
 	if (r < 0)
 		return r;
 	r = space_text_copy_file(request, from, &text);

@@ -420,7 +420,7 @@ static void space_stop(struct fs *fs, void *state)
 
 static void on_tree_change(const struct fs_request *request)
 {
-	if (node_is_small(request->id))
+	if (node_is_auxiliary(request->id))
 		space_note_change(request);
 }
 

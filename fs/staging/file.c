@@ -249,7 +249,7 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 
 	(void)handle;
 	(void)flags;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->turn);
 	int r = blob_write(&file->content, data, size, offset);
 	file->changes++;

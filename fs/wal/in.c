@@ -389,7 +389,7 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	bool killed = process_was_killed(request->pid);
 	bool inherited = staging_file_is_inherited(request, handle);
 
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->turn);
 	bool changed = file->settled != file->changes && file->content.size > 0;
 	if (killed && changed)
@@ -422,7 +422,7 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 		      size_t size, uint64_t offset)
 {
 	struct staging_file *file = staging_file_of(request->node);
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->turn);
 	bool entered = file->entered;
 	if (file->resumed)
@@ -504,7 +504,7 @@ static int in_rename(struct fs_request *request, const char *from, const char *t
 	struct staging_file *file = r == 0 ? find(request, to) : NULL;
 	if (!file)
 		return r;
-	request_leave(request);
+	request_block_unrepeatable(request);
 	pthread_mutex_lock(&file->turn);
 	bool complete = is_complete(file);
 	pthread_mutex_unlock(&file->turn);
