@@ -1,7 +1,7 @@
 /*
- * Bytes in. The fast path copies under the segment's lock; whatever needs the disk first (a new
- * part, space, memory) takes the claim APPENDING, which keeps the end of the stream for one appender
- * while the lock is dropped.
+ * The append path. The fast path copies into the write buffer under the segment's lock. An append
+ * that first needs a new part, disk space or memory takes the APPENDING claim, which reserves the
+ * end of the stream while the lock is dropped.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -10,9 +10,9 @@
 #include "base/mutation.h"
 #include "engine/core.h"
 
-/* ---- Parts come and go ---------------------------------------------------------------------- */
+/* ---- Starting and ending parts --------------------------------------------------------------- */
 
-/* The catalogue knows of the part already: from now on bytes can go there. */
+/* Installs a new open part, which the catalogue already records. */
 static int adopt_new_part(struct engine_segment *segment, struct wal *wal)
 {
 	struct part *part;
@@ -27,7 +27,7 @@ static int adopt_new_part(struct engine_segment *segment, struct wal *wal)
 		segment_set_wal(segment, wal);
 		segment_enter(segment, SEGMENT_OPEN);
 		segment->epoch_raised = true;
-		(void)pthread_cond_broadcast(&segment->changed); /* it is open now: see evict.c */
+		(void)pthread_cond_broadcast(&segment->changed); /* eviction waits for this */
 	}
 	segment_unlock(segment);
 	if (r < 0)
@@ -62,7 +62,7 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	uint64_t start = segment->length;
 	if (!segment->registered) {
 		segment->modified_ns = e->clock->wall_ns(e->clock);
-		if (!segment->copied) /* else it has that of the original */
+		if (!segment->copied) /* a replica keeps the original's time */
 			segment->created_ns = segment->modified_ns;
 		segment->born_root = born_root;
 	}
@@ -73,8 +73,8 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	segment_unlock(segment);
 
 	/*
-	 * The record comes before the file: recovery then knows where to look for what a crash
-	 * leaves of it. A record without a file means nothing.
+	 * The record precedes the file, so that recovery knows where to look. A record without a
+	 * file is harmless.
 	 */
 	r = segment_read_head(segment, start, &head, err);
 	if (r == 0 && !mutated(MUTATE_PART_NOT_RECORDED))
@@ -93,14 +93,14 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	if (r < 0)
 		return r;
 	segment_list_open(segment);
-	background_seal(e); /* there may be too many open ones now */
+	background_seal(e); /* enforces the limit on open parts */
 	background_relieve(e);
 	return 0;
 }
 
 /*
- * L, owns APPENDING: the last part never held a byte, and becomes nothing. Sealed, it would leave a
- * table that hides what the next part of the same start holds.
+ * L, owns APPENDING: discards an empty last part. Sealing it would leave a table that shadows the
+ * next part with the same start.
  */
 static void drop_empty_part(struct engine_segment *segment)
 {
@@ -109,7 +109,7 @@ static void drop_empty_part(struct engine_segment *segment)
 
 	segment_unlock(segment);
 	part_path(PART_DATA, &segment->uuid, part->start, path);
-	/* If it stays, the next part or recovery takes it away. */
+	/* If this fails, the next part or recovery removes the file. */
 	(void)!disk_unlink(segment->engine->disk, path);
 	part_unref(part);
 	segment_lock(segment);
@@ -135,11 +135,11 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 	return 0;
 }
 
-/* ---- Room ----------------------------------------------------------------------------------- */
+/* ---- Space ----------------------------------------------------------------------------------- */
 
 /*
- * Owns APPENDING, no lock held. What has to leave the disk may be parts of this segment: whoever seals
- * or evicts them gets APPENDING meanwhile.
+ * Owns APPENDING, no lock held. Releases the claim while it waits, so that sealing and eviction may
+ * work on this segment.
  */
 static int wait_for_room(struct engine_segment *segment)
 {
@@ -148,7 +148,7 @@ static int wait_for_room(struct engine_segment *segment)
 	if (!options->wait_for_room)
 		return -ENOSPC;
 	segment_lock(segment);
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	int r = options->wait_for_room(options->room_arg);
 	segment_lock(segment);
@@ -158,9 +158,8 @@ static int wait_for_room(struct engine_segment *segment)
 }
 
 /*
- * Owns APPENDING, no lock held: whether the store may take more of the disk. 1: it may by now, but the
- * segment's state has changed. Most appends have no ERR: what is in the way is reported, once until there
- * is room again.
+ * Owns APPENDING, no lock held: enforces disk_max. Returns 1 if it waited, so the caller must
+ * recheck the segment. Most appends pass no ERR, so the limit is also reported, once per episode.
  */
 static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 {
@@ -168,7 +167,7 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 	struct reterr why = {0};
 
 	segment_lock(segment);
-	/* What is copied in leaves when it is whole: once begun, it cannot wait for itself. */
+	/* An import is evictable only when complete, so it would wait for itself. */
 	bool exempt = segment_claimed(segment, SEGMENT_RESTORING) ||
 		      (segment_claimed(segment, SEGMENT_IMPORTING) && segment->length > 0);
 	segment_unlock(segment);
@@ -178,23 +177,22 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 	bool waits = used > e->options.disk_max;
 
 	if (!waits || wait_for_room(segment) == 0) {
-		atomic_store(&e->disk_max_told, false);
+		atomic_store(&e->disk_max_reported, false);
 		return waits;
 	}
 	int r = reterr_set(
 		&why, -ENOSPC,
 		"disk_max is reached, and nothing more is written: segments take %" PRIu64
 		" bytes of disk, and may take %" PRIu64
-		" beside the cache. What is not in the cloud yet, or still written to, "
-		"cannot leave",
+		" beside the cache. Data that is not uploaded yet, or is still being written, cannot be evicted",
 		used, e->options.disk_max);
-	if (!atomic_exchange(&e->disk_max_told, true))
+	if (!atomic_exchange(&e->disk_max_reported, true))
 		engine_report(e, &why);
 	return reterr_set(err, r, "%s", why.text);
 }
 
-/* L, owns APPENDING: one step towards room for SIZE bytes, or why there is none. Drops the lock. */
-static int make_room_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
+/* L, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */
+static int ensure_space_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	struct engine *e = segment->engine;
 	struct wal *wal = segment->wal;
@@ -210,7 +208,7 @@ static int make_room_step(struct engine_segment *segment, uint64_t size, struct 
 	}
 	if (segment->open_part == OPEN_PART_POISONED && wal->durable < wal->accepted)
 		return segment_commit(segment, segment->length, true, err);
-	if (segment->open_part == OPEN_PART_POISONED || !wal_has_room(wal, size)) {
+	if (segment->open_part == OPEN_PART_POISONED || !wal_has_space(wal, size)) {
 		r = segment_end_part(segment, err);
 		background_seal(e);
 		return r;
@@ -237,15 +235,16 @@ static int make_room_step(struct engine_segment *segment, uint64_t size, struct 
 	r = wal_buffer(wal, size);
 	if (r != -EAGAIN)
 		return r;
-	/* Everybody may wait with a chunk of his own, which nobody else can take from him. */
+	/* Release our buffers first, or waiting appenders could exhaust the pool. */
 	wal_shrink(wal);
 	segment_unlock(segment);
 	background_flush(e);
 	pool_wait(e->pool, 100);
 	segment_lock(segment);
 	if (atomic_load(&e->disk_full))
-		return reterr_set(err, -ENOSPC,
-				  "the memory is full of bytes that the disk has no room for");
+		return reterr_set(
+			err, -ENOSPC,
+			"the write buffer is full, and the disk has no space to flush it");
 	return 0;
 }
 
@@ -257,21 +256,21 @@ static bool fits_now(const struct engine_segment *segment, uint64_t size)
 }
 
 /* L, owns APPENDING. SIZE at most APPEND_PIECE_MAX. */
-static int make_room(struct engine_segment *segment, uint64_t size, struct reterr *err)
+static int ensure_space(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	int r = 0;
 
 	segment_take(segment, SEGMENT_GROWING);
 	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size))
 		r = segment->state == SEGMENT_REMOVED ? -ENOENT
-						      : make_room_step(segment, size, err);
-	segment_give(segment, SEGMENT_GROWING);
+						      : ensure_space_step(segment, size, err);
+	segment_release(segment, SEGMENT_GROWING);
 	if (r >= 0 && segment->open_part == OPEN_PART_FAILED)
 		return reterr_set(err, -EIO, "the disk failed");
 	return r < 0 ? r : 0;
 }
 
-/* L: waits until no thread keeps the end of the stream for itself. */
+/* L: waits until no other thread has reserved the end of the stream. */
 static void await_end(struct engine_segment *segment)
 {
 	segment_await(segment, SEGMENT_APPENDING | SEGMENT_GROWING);
@@ -289,7 +288,7 @@ static uint64_t iov_total(const struct iovec *iov, int iov_count)
 
 enum wanted { WANT_WRITER = 1, WANT_FLUSHER = 2 };
 
-/* L: after bytes were accepted: lengths and times. Returns which threads should know. */
+/* L: updates lengths and times after an append. Returns the background threads to wake. */
 static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 {
 	struct engine *e = segment->engine;
@@ -325,14 +324,14 @@ static void on_frame(void *arg, uint64_t offset, uint64_t size)
 	wal_note_frame(arg, offset);
 }
 
-/* L: accepts bytes that fit, whatever frames are in them. */
+/* L: appends bytes that fit, regardless of frame boundaries. */
 static void accept_bytes(struct engine_segment *segment, const void *data, size_t size)
 {
 	wal_accept(segment->wal, data, size);
 	frame_scan_feed(&segment->frames, data, size, on_frame, segment->wal);
 }
 
-/* ---- Foreign segments ----------------------------------------------------------------------- */
+/* ---- Client segments ------------------------------------------------------------------------- */
 
 /* L: 0 if clients may append. */
 static int check_takes_bytes(const struct engine_segment *segment, struct reterr *err)
@@ -345,9 +344,9 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 		return reterr_set(err, -EROFS, "the segment is complete, and never changes");
 	if (e->options.member == ENGINE_WRITER && segment->number <= e->number_found &&
 	    !mutated(MUTATE_OLD_SEGMENT_GROWS))
-		return reterr_set(err, -EROFS,
-				  "the segment was begun before the cluster's writer changed or "
-				  "started again, and takes no more bytes: open a new segment");
+		return reterr_set(
+			err, -EROFS,
+			"the segment predates a change or restart of the cluster's leader, and accepts no appends: open a new segment");
 	return 0;
 }
 
@@ -377,7 +376,7 @@ static int append_piece(struct engine_segment *segment, const struct iovec *iov,
 			uint64_t size, unsigned *wanted)
 {
 	if (!fits_now(segment, size)) {
-		int r = make_room(segment, size, NULL);
+		int r = ensure_space(segment, size, NULL);
 		if (r < 0)
 			return r;
 	}
@@ -407,10 +406,7 @@ static int append_iov(struct engine *e, struct engine_segment *segment, const st
 	uint64_t offset = segment->length;
 	if (r == 0 && wanted_offset != ANYWHERE && wanted_offset != offset)
 		r = -ESTALE;
-	/*
-	 * The claim costs a broadcast to all who wait for a commit: only who drops the lock takes
-	 * it.
-	 */
+	/* Releasing the claim wakes all commit waiters, so take it only if the lock will drop. */
 	bool alone = size > APPEND_PIECE_MAX || !fits_now(segment, size);
 	if (alone)
 		segment_take(segment, SEGMENT_APPENDING);
@@ -425,7 +421,7 @@ static int append_iov(struct engine *e, struct engine_segment *segment, const st
 		done += piece.iov_len;
 	}
 	if (alone)
-		segment_give(segment, SEGMENT_APPENDING);
+		segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	if (r < 0)
 		return r;
@@ -450,7 +446,7 @@ int engine_segment_append_at(struct engine *e, struct engine_segment *segment, u
 
 int segment_append_owned(struct engine_segment *segment, const void *data, size_t size)
 {
-	/* struct iovec has no const; nobody writes through it. */
+	/* struct iovec has no const, but the data is only read. */
 	union {
 		const void *in;
 		void *out;
@@ -462,14 +458,14 @@ int segment_append_owned(struct engine_segment *segment, const void *data, size_
 	await_end(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	int r = append_piece(segment, &iov, 1, size, &wanted);
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	if (r == 0)
 		wake_after(segment->engine, size, wanted);
 	return r;
 }
 
-/* ---- Our own segments ----------------------------------------------------------------------- */
+/* ---- Segments of atoms ----------------------------------------------------------------------- */
 
 static int new_own_segment(struct engine *e, enum engine_class class, struct engine_segment **ret)
 {
@@ -478,7 +474,7 @@ static int new_own_segment(struct engine *e, enum engine_class class, struct eng
 	return r < 0 ? r : segment_add(e, &uuid, 0, class, ret);
 }
 
-/* The segment where atoms of CLASS go; OLD, if not NULL, is one that will not do any more. */
+/* The current segment for atoms of CLASS. Rolls over if that is OLD (may be NULL). */
 static int current_segment(struct engine *e, enum engine_class class, struct engine_segment *old,
 			   struct engine_segment **ret)
 {
@@ -499,7 +495,7 @@ static int current_segment(struct engine *e, enum engine_class class, struct eng
 	return r;
 }
 
-/* L: whether an atom of SIZE bytes, header included, still goes here. */
+/* L: whether a frame of SIZE bytes still fits into SEGMENT. */
 static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
 	uint64_t max = segment->engine->options.segment_size_max;
@@ -516,7 +512,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 	return true;
 }
 
-/* Locks the segment that takes an atom of SIZE bytes, with nobody else at its end. */
+/* Locks a segment for an atom of SIZE bytes, with no other append in progress. */
 static int lock_current(struct engine *e, enum engine_class class, uint64_t size,
 			struct engine_segment **ret)
 {
@@ -535,7 +531,7 @@ static int lock_current(struct engine *e, enum engine_class class, uint64_t size
 		}
 		if (segment->open_part == OPEN_PART_FAILED)
 			r = -EIO;
-		/* Small files are one log over all its segments: nothing of it may be durable without what came before. */
+		/* META segments form one log, so the old one must be durable first. */
 		else if (class == ENGINE_CLASS_META && !mutated(MUTATE_META_ROLLS_EARLY))
 			r = segment_commit(segment, segment->length, false, NULL);
 		segment_unlock(segment);
@@ -569,7 +565,7 @@ static int check_append(struct engine *e, enum engine_class class, uint8_t forma
 	return engine_check_writable(e, NULL);
 }
 
-/* L, nobody else at the end: one atom, all or nothing. */
+/* L, no other append in progress: appends one atom, all or nothing. */
 static int append_atom(struct engine_segment *segment, uint8_t format, const struct iovec *iov,
 		       int iov_count, uint64_t payload_size, uint64_t *ret_offset, unsigned *wanted)
 {
@@ -578,8 +574,8 @@ static int append_atom(struct engine_segment *segment, uint8_t format, const str
 
 	if (!fits_now(segment, size)) {
 		segment_take(segment, SEGMENT_APPENDING);
-		int r = make_room(segment, size, NULL);
-		segment_give(segment, SEGMENT_APPENDING);
+		int r = ensure_space(segment, size, NULL);
+		segment_release(segment, SEGMENT_APPENDING);
 		if (r < 0)
 			return r;
 	}
@@ -710,10 +706,10 @@ int engine_append_from(struct engine *e, enum engine_class class, uint8_t format
 	segment_take(segment, SEGMENT_APPENDING);
 	uint64_t offset = segment->length;
 	r = append_pieces(segment, format, size, read, arg);
-	/* A frame that will never be whole ends its segment: nothing can follow it. */
+	/* Nothing can follow an incomplete frame, so the segment ends. */
 	if (r < 0 && segment->length > offset)
 		segment->full = true;
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 	struct uuid uuid = segment->uuid;
 	segment_unlock(segment);
 	if (r < 0)
@@ -735,7 +731,7 @@ static int read_iov(void *arg, void *data, size_t size, uint64_t offset)
 	struct iov_source *source = arg;
 	uint8_t *to = data;
 
-	(void)offset; /* pieces are asked for in order */
+	(void)offset; /* pieces are requested in order */
 	while (size) {
 		invariant(source->at < source->iov_count);
 		const struct iovec *iov = &source->iov[source->at];

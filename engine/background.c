@@ -1,13 +1,11 @@
 /*
- * The three threads that work for nobody in particular:
+ * The engine's three background threads:
  *
- *   flusher  commits what nobody waits for, within flush_interval of its acceptance or at once when
- *            much is pending; publishes a dangling root whose bytes have come; gives memory back
- *            when all is quiet
- *   writer   writes ahead: zeros before small commits and roots, data before large ones, so that the
- *            disk writes while it flushes
- *   sealer   seals ended parts, and ends those that nobody writes to any more; tells the catalogue that
- *            an open part holds bytes
+ *   flusher  commits pending bytes after flush_interval, or earlier under pressure; publishes a
+ *            dangling root once its atom is complete; frees buffers when idle
+ *   writer   pre-zeroes space for small commits and roots, and writes back data ahead of large
+ *            commits, so that writes overlap flushes
+ *   sealer   ends idle parts and seals ended ones; records that an open part holds bytes
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -53,7 +51,7 @@ void background_dirty(struct engine *e)
 	(void)pthread_mutex_unlock(&e->background_lock);
 }
 
-/* Holds background_lock. TIMEOUT_MS 0: without end. */
+/* Holds background_lock. A TIMEOUT_MS of 0 waits indefinitely. */
 static void sleep_locked(struct engine *e, pthread_cond_t *thread, uint64_t timeout_ms)
 {
 	if (timeout_ms == 0) {
@@ -81,20 +79,20 @@ static void shrink_idle(struct engine *e)
 	free(list);
 }
 
-/* What the disk had no room to take back: a crash must not bring it to light. */
-static void forget_refused(struct engine *e)
+/* Invalidates records that failed on a full disk, so that a crash cannot resurrect them. */
+static void forget_failed(struct engine *e)
 {
-	roots_leave_refused(e);
+	roots_invalidate_failed(e);
 	if (atomic_load(&e->removal_refused) && catalogue_mark(e->catalogue, NULL) == 0)
 		atomic_store(&e->removal_refused, false);
 	if (atomic_load(&e->root_refused) || atomic_load(&e->removal_refused))
-		atomic_store(&e->dirty, true); /* there may be room in the next round */
+		atomic_store(&e->dirty, true); /* retry in the next round */
 }
 
 static void flush_all(struct engine *e)
 {
-	forget_refused(e);
-	/* Failures were reported where they happened; whoever waits for the bytes is told again. */
+	forget_failed(e);
+	/* Failures were reported at their source, and a later commit returns them again. */
 	if (commit_all(e, NULL) == -ENOSPC)
 		atomic_store(&e->dirty, true);
 }
@@ -144,7 +142,7 @@ static void *flusher_main(void *arg)
 
 /* ---- Writer --------------------------------------------------------------------------------- */
 
-/* One slice for SEGMENT. Whether there was one. */
+/* Pre-zeroes one slice of SEGMENT. Returns whether there was work. */
 static bool zero_slice(struct engine_segment *segment)
 {
 	uint64_t offset = 0, size = 0;
@@ -199,7 +197,7 @@ static void *writer_main(void *arg)
 
 /* ---- Sealer --------------------------------------------------------------------------------- */
 
-/* L: whether nobody has written for long enough. */
+/* L: whether the open part has been idle long enough to be sealed. */
 static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 {
 	struct wal *wal = segment->wal;
@@ -214,12 +212,12 @@ static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 	return segment->writers == 0 && now_ms - since >= segment->engine->options.idle_seal_ms;
 }
 
-/* L: nobody has APPENDING. */
+/* L: APPENDING must be free. */
 static void end_part(struct engine_segment *segment)
 {
 	segment_take(segment, SEGMENT_APPENDING);
 	(void)!segment_end_part(segment, NULL);
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 }
 
 static void end_idle(struct engine_segment *segment, uint64_t now_ms)
@@ -232,8 +230,8 @@ static void end_idle(struct engine_segment *segment, uint64_t now_ms)
 }
 
 /*
- * The catalogue knew of the part before there was a file. That it holds bytes by now is worth a record where it lives for
- * longer: else a file that is lost looks like one that was never made. No promise depends on it.
+ * Records, best effort, that a long-lived open part holds bytes. The first record predates the
+ * file, so without this one a lost file looks like one that was never created.
  */
 static void witness_bytes(struct engine_segment *segment, uint64_t now_ms)
 {
@@ -251,7 +249,7 @@ static void witness_bytes(struct engine_segment *segment, uint64_t now_ms)
 		segment_unlock(segment);
 		(void)!segment_record(segment, CATALOGUE_OPEN, NULL);
 		segment_lock(segment);
-		segment_give(segment, SEGMENT_APPENDING);
+		segment_release(segment, SEGMENT_APPENDING);
 	}
 	segment_unlock(segment);
 }
@@ -263,9 +261,7 @@ static void seal_ended(struct engine_segment *segment)
 		engine_report(segment->engine, &err);
 }
 
-/*
- * Of more than MAX open parts the one that has been unused for longest; NULL if there are no more.
- */
+/* The least recently used open part if there are more than MAX, or NULL. */
 static struct engine_segment *find_surplus(struct engine_segment **list, size_t count, size_t max)
 {
 	struct engine_segment *oldest = NULL;
@@ -277,9 +273,7 @@ static struct engine_segment *find_surplus(struct engine_segment **list, size_t 
 		const struct wal *wal = list[i]->open_part == OPEN_PART_FAILED ? NULL
 									       : list[i]->wal;
 		open += wal != NULL;
-		/*
-		 * One that the sealer has not seen yet is young. The list begins with the youngest.
-		 */
+		/* A part without a timestamp is new. The list starts with the newest. */
 		uint64_t seen_ms = wal && wal->seen_ms ? wal->seen_ms : UINT64_MAX;
 		if (wal && seen_ms <= oldest_ms && !segment_claimed(list[i], SEGMENT_APPENDING) &&
 		    wal->accepted == wal->durable) {

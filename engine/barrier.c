@@ -1,9 +1,10 @@
 /*
- * Durable here, and then elsewhere: what engine_commit and engine_sync wait for.
+ * The durability barrier: engine_commit and engine_sync wait for the local disk, then for the
+ * remote.
  *
- * The lengths that a caller asked for are fixed first, then told to the keeper and committed on this disk, then waited for
- * at the keeper, which may take as long as the place is away. No lock and no claim is held
- * meanwhile, so that everybody else goes on; the background's own commits never come here.
+ * The requested lengths are fixed, announced to the barrier (struct remote_keeper), committed
+ * locally, and then awaited. That wait lasts as long as the remote is unreachable, so it holds no
+ * lock or claim. Background commits bypass the barrier.
  */
 #include <stdlib.h>
 
@@ -32,8 +33,8 @@ static int lengths_add(struct lengths *lengths, const struct remote_length *leng
 }
 
 /*
- * The bytes of SEGMENT below WANTED (UINT64_MAX: all) that the keeper is to have; none of a removed
- * segment, which nobody misses, nor of an inherited one, which its own store has brought there.
+ * The length to wait for, at most WANTED. False for a removed segment, and for an inherited one,
+ * which its original store has uploaded.
  */
 static bool length_of(struct engine_segment *segment, uint64_t wanted, struct remote_length *ret)
 {
@@ -46,7 +47,7 @@ static bool length_of(struct engine_segment *segment, uint64_t wanted, struct re
 	return !removed && !segment->inherited && ret->length > 0;
 }
 
-/* Before the commit on this disk: the bytes are on their way there while it flushes. */
+/* Lets the transfer overlap the local flush. */
 static void announce(struct remote_keeper *keeper, const struct lengths *lengths)
 {
 	if (keeper->ops->expect && lengths->count > 0)
@@ -61,7 +62,7 @@ static int wait_for(struct remote_keeper *keeper, const struct lengths *lengths,
 	return keeper->ops->wait_bytes(keeper, lengths->items, lengths->count, caller, err);
 }
 
-/* Everything accepted so far that KEEPER does not say it has. */
+/* Collects all appended bytes that are not yet durable remotely. */
 static int collect_all(struct engine *e, struct remote_keeper *keeper, struct lengths *lengths)
 {
 	struct engine_segment *segment;
@@ -77,8 +78,8 @@ static int collect_all(struct engine *e, struct remote_keeper *keeper, struct le
 	return r;
 }
 
-int keeper_sync(struct engine *e, struct remote_keeper *keeper, const struct remote_caller *caller,
-		struct reterr *err)
+int barrier_sync(struct engine *e, struct remote_keeper *keeper, const struct remote_caller *caller,
+		 struct reterr *err)
 {
 	CLEANUP(lengths_done) struct lengths lengths = {0};
 
@@ -136,7 +137,7 @@ int engine_commit_here(struct engine *e, const struct engine_position *positions
 int engine_sync_for(struct engine *e, const struct remote_caller *caller, struct reterr *err)
 {
 	struct remote_keeper *keeper = atomic_load(&e->keeper);
-	return keeper ? keeper_sync(e, keeper, caller, err) : commit_all(e, err);
+	return keeper ? barrier_sync(e, keeper, caller, err) : commit_all(e, err);
 }
 
 int engine_sync_here(struct engine *e, struct reterr *err)

@@ -1,16 +1,14 @@
 /*
- * Group commit. Whoever needs bytes durable first leads: it takes the segment's claim COMMITTING,
- * writes all that has been accepted so far, and wakes those whose bytes it has flushed along.
- * Of those that came too late for that it wakes one, which leads on.
+ * Group commit. The first thread that needs durability becomes the group leader: it takes the
+ * COMMITTING claim, writes all bytes appended so far, and wakes the waiters that its flush covered,
+ * plus one later waiter to lead the next group.
  *
- * When a write or flush fails, the part is poisoned at its last acknowledged byte, and never written
- * to again. The bytes that are not acknowledged are still in memory: they move to a new part that
- * begins there (repair). If that one fails too, before any commit has succeeded, the segment has
- * failed and the store turns read-only.
+ * A failed write or flush poisons the part at its last acknowledged byte, and the file is never
+ * written again. The unacknowledged bytes are still in memory, and move to a new part that starts
+ * there. If that part fails before any commit succeeds, the store turns read-only.
  *
- * A full disk is no such failure, though room was reserved for the bytes when they were accepted: with copy on write, on a thin
- * volume or over a network the promise may not hold. Whoever waits is told -ENOSPC, the bytes stay in
- * memory, and each later commit, at the latest the flusher's next one, tries to repair the part.
+ * -ENOSPC is not such a failure: copy-on-write, thin or network volumes may not honour
+ * preallocation. Waiters get the error, the bytes stay in memory, and each later commit retries.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +19,7 @@
 
 /* ---- One commit ----------------------------------------------------------------------------- */
 
-/* L: the segment is this thread's to commit. The WAL stays the same until commit_end. */
+/* L: makes this thread the group leader. The WAL cannot change until commit_end. */
 static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 {
 	segment_take(segment, SEGMENT_COMMITTING);
@@ -33,7 +31,7 @@ static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 
 static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 {
-	wal_commit_sum(wal);
+	wal_commit_checksum(wal);
 	segment_lock(segment);
 	wal_commit_done(wal);
 	segment->durable = wal->start + wal->durable;
@@ -51,7 +49,7 @@ static void commit_succeeded(struct engine_segment *segment, struct wal *wal)
 	engine_changed(e);
 }
 
-/* The store has met a full disk: told once, until a commit succeeds. */
+/* Reports a full disk, once until a commit succeeds. */
 static void report_full(struct engine_segment *segment)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -59,11 +57,10 @@ static void report_full(struct engine_segment *segment)
 
 	if (atomic_exchange(&segment->engine->disk_full, true))
 		return;
-	(void)reterr_set(&event, -ENOSPC,
-			 "segment %s: the disk, or a quota, has no room for bytes that it had "
-			 "promised to take; they wait in memory, and the store goes on when there "
-			 "is room",
-			 uuid_format(&segment->uuid, text));
+	(void)reterr_set(
+		&event, -ENOSPC,
+		"segment %s: the disk, or a quota, is full despite preallocation; the data stays in memory and is written once there is free space",
+		uuid_format(&segment->uuid, text));
 	engine_report(segment->engine, &event);
 }
 
@@ -86,7 +83,7 @@ static void report_poisoned(struct engine_segment *segment, int result)
 			 "segment %s: the disk failed to write at byte %" PRIu64
 			 " (%s); acknowledged bytes are safe, %s",
 			 uuid_format(&segment->uuid, text), durable, strerror(-result),
-			 failed ? "later ones are lost" : "the segment goes on in a new part");
+			 failed ? "later ones are lost" : "the segment continues in a new part");
 	if (failed)
 		engine_turn_read_only(e, &event);
 	else
@@ -98,7 +95,7 @@ static void commit_failed(struct engine_segment *segment, int result)
 	segment_lock(segment);
 	if (!mutated(MUTATE_FAILED_COMMIT_RETRIED))
 		segment_poison(segment, result);
-	segment_give(segment, SEGMENT_COMMITTING);
+	segment_release(segment, SEGMENT_COMMITTING);
 	segment_unlock(segment);
 	report_poisoned(segment, result);
 }
@@ -124,7 +121,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 		segment_unlock(segment);
 		return false;
 	}
-	struct part *part = segment->parts[segment->part_count - 1]; /* keeps the WAL */
+	struct part *part = segment->parts[segment->part_count - 1]; /* pins the WAL */
 	part_ref(part);
 	wal_data_ahead_claim(wal, committing, &job);
 	segment_unlock(segment);
@@ -133,7 +130,7 @@ bool segment_write_ahead(struct engine_segment *segment)
 
 	segment_lock(segment);
 	wal_data_ahead_done(wal, &job, r);
-	/* At once: a commit that waits for this slice must not go on as if it had been written. */
+	/* Poison now: a commit that waits for this slice must not assume that it was written. */
 	bool poisons = r < 0 && segment->wal == wal;
 	if (poisons)
 		segment_poison(segment, r);
@@ -195,7 +192,7 @@ static int swap_part(struct engine_segment *segment, struct wal *fresh)
 	}
 	struct part **ended = &segment->parts[segment->part_count - 2];
 	if ((*ended)->start == fresh->start) {
-		/* It never held a durable byte: it is no part of the segment any more. */
+		/* It never held a durable byte, so it is dropped from the segment. */
 		part_unref(*ended);
 		*ended = part;
 		segment->part_count--;
@@ -207,7 +204,7 @@ static int swap_part(struct engine_segment *segment, struct wal *fresh)
 }
 
 /*
- * Bytes of the segment from the last MiB boundary to END, which must be durable. For part_sums_new.
+ * Bytes of the segment from the last MiB boundary to END, which must be durable. For part_checksums_new.
  */
 int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **ret,
 		      struct reterr *err)
@@ -232,17 +229,17 @@ int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **re
 	return 0;
 }
 
-/* A part that was made and is not needed: its file goes, with the space that it has. */
+/* Removes an unused new part and frees its space. */
 static void discard_part(struct disk *disk, struct wal *wal)
 {
 	char path[DISK_PATH_MAX];
 
 	part_path(PART_DATA, &wal->segment, wal->start, path);
 	wal_free(wal);
-	(void)!disk_unlink(disk, path); /* else the next part or recovery takes it away */
+	(void)!disk_unlink(disk, path); /* or the next part or recovery will */
 }
 
-/* A new part with room for PENDING bytes. */
+/* Creates a part with space for PENDING bytes. */
 static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_t pending,
 		      struct wal **ret, struct reterr *err)
 {
@@ -255,7 +252,7 @@ static int open_fresh(struct engine *e, const struct wal_origin *origin, uint64_
 	r = wal_reserve(fresh, &space);
 	if (r < 0) {
 		discard_part(e->disk, fresh);
-		return reterr_set(err, r, "no room for the bytes of a part that failed: %s",
+		return reterr_set(err, r, "no space for the bytes of a part that failed: %s",
 				  strerror(-r));
 	}
 	wal_reserved(fresh, &space);
@@ -303,15 +300,15 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 	segment_lock(segment);
 	wal_forget_pending(old->wal);
 	segment_unlock(segment);
-	/* Nothing is acknowledged before this: the catalogue may still have to forget a removal (segment.c). */
+	/* Must precede any acknowledgement: it supersedes a failed removal (segment.c). */
 	r = segment_record(segment, CATALOGUE_OPEN, err);
 	return r == -ENOSPC && reserve_release(e) ? segment_record(segment, CATALOGUE_OPEN, err)
 						  : r;
 }
 
 /*
- * L, owns APPENDING, nobody is COMMITTING, the part is poisoned and no slice of it on its way:
- * continues in a new one. Drops the lock. -ENOSPC: it stays poisoned, to be tried again.
+ * L, owns APPENDING, with no commit or slice in flight: replaces the poisoned part. Drops the lock.
+ * After -ENOSPC the part stays poisoned, for a retry.
  */
 MUST_CHECK static int segment_repair(struct engine_segment *segment, struct reterr *err)
 {
@@ -328,7 +325,7 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 		segment_poison(segment, r); /* the new part, if there is one */
 	else if (r < 0)
 		segment_fail(segment);
-	segment_give(segment, SEGMENT_COMMITTING);
+	segment_release(segment, SEGMENT_COMMITTING);
 	if (r == -ENOSPC) {
 		segment_unlock(segment);
 		report_full(segment);
@@ -347,14 +344,14 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 /* ---- Waiting and leading -------------------------------------------------------------------- */
 
 /*
- * L: brings SEGMENT to where this thread may begin a commit of it. 1: it may; 0: LENGTH bytes are
- * durable; negative: they never will be. OWNS_APPENDING: the caller has that claim.
+ * L: waits until this thread may lead a commit (1), LENGTH bytes are durable (0), or they never
+ * will be (-errno). OWNS_APPENDING: the caller holds that claim.
  */
 static int await_turn(struct engine_segment *segment, uint64_t length, bool owns_appending,
 		      struct reterr *err)
 {
 	for (;;) {
-		/* A removed one: like fsync of a file without a name, whose bytes nobody misses. */
+		/* A removed segment succeeds, like fsync of an unlinked file. */
 		if (segment->durable >= length || segment->state == SEGMENT_REMOVED)
 			return 0;
 		if (segment->open_part == OPEN_PART_FAILED)
@@ -370,10 +367,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 			segment->commits_waiting--;
 			continue;
 		}
-		/*
-		 * Slices on their way read the poisoned part's memory, and write behind what is
-		 * sealed of it.
-		 */
+		/* Slices in flight read the poisoned part's buffers and write past its end. */
 		bool appending = segment_claimed(segment, SEGMENT_APPENDING) && !owns_appending;
 		bool poisoned = segment->open_part == OPEN_PART_POISONED;
 		if (poisoned && (wal_ahead_busy(segment->wal) || appending)) {
@@ -386,7 +380,7 @@ static int await_turn(struct engine_segment *segment, uint64_t length, bool owns
 			segment_take(segment, SEGMENT_APPENDING);
 		int r = segment_repair(segment, err);
 		if (!owns_appending)
-			segment_give(segment, SEGMENT_APPENDING);
+			segment_release(segment, SEGMENT_APPENDING);
 		if (r < 0)
 			return r;
 	}
@@ -405,12 +399,12 @@ int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_ap
 		r = disk_commit(segment->engine->disk, &job, 1);
 		commit_end(segment, wal, r);
 		segment_lock(segment);
-		/* Once more, in a new part: there may be room for that. */
+		/* Retry once in a new part, for which there may be space. */
 		if (r == -ENOSPC && full)
-			return reterr_set(err, r,
-					  "the disk has no room for the segment's bytes "
-					  "from %" PRIu64 " on",
-					  segment->durable);
+			return reterr_set(
+				err, r,
+				"the disk has no space for the segment's bytes from %" PRIu64 " on",
+				segment->durable);
 		full = r == -ENOSPC;
 	}
 }
@@ -439,7 +433,7 @@ int commit_together(struct engine *e, struct engine_position *positions, size_t 
 		n++;
 	}
 
-	/* Without all its segments the root must not go out; what is led goes out in any case. */
+	/* The root needs all its segments. Commits already begun are submitted regardless. */
 	bool with_root = root_job && r >= 0;
 	if (with_root)
 		jobs[n] = *root_job;
@@ -483,7 +477,7 @@ static int commit_one(const struct engine_position *position, struct reterr *err
 	return r;
 }
 
-/* Of several positions of one segment the furthest stays: nobody can lead a segment twice. */
+/* Keeps the furthest position of each segment: a thread cannot claim a segment twice. */
 static size_t merge_positions(struct engine_position *sorted, size_t count)
 {
 	size_t kept = 0;
@@ -497,7 +491,7 @@ static size_t merge_positions(struct engine_position *sorted, size_t count)
 	return kept;
 }
 
-/* A batch in one submission; whatever that could not do is done one by one, which repairs. */
+/* Commits a batch in one submission, then retries failures singly, which repairs them. */
 static int commit_batch(struct engine *e, const struct engine_position *positions, size_t count,
 			struct reterr *err)
 {

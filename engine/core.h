@@ -1,10 +1,9 @@
 /*
- * The engine's inside: what its files share. Nothing outside engine/ includes this.
+ * State and functions shared by the engine's files; private to engine/.
  *
- * Who owns what: docs of each field. Lock order, outermost first: engine.lock, segment.lock, then
- * the leaf locks (pool, page cache, files, catalogue, root log), of which one at a time is held. No
- * lock is held across I/O: whoever needs a segment to itself while it waits for the disk takes one
- * of its claims under the lock. segment_state.h has these, and a segment's states.
+ * Lock order: engine.lock, segment.lock, then one leaf lock (pool, page cache, files, catalogue,
+ * root log). No lock is held across I/O: a thread that needs exclusive access meanwhile takes a
+ * claim on the segment (segment_state.h).
  */
 #ifndef PROTOFS_ENGINE_CORE_H
 #define PROTOFS_ENGINE_CORE_H
@@ -31,34 +30,33 @@ enum {
 	SEGMENT_NUMBER_MAX = (1 << 25) - 1,
 	SEGMENT_LEAF_SIZE = 4096,
 	SEGMENT_LEAVES = (SEGMENT_NUMBER_MAX + 1) / SEGMENT_LEAF_SIZE,
-	OPEN_PARTS_MAX = 64, /* more are sealed, the longest unused first */
-	OPEN_PARTS_HARD_MAX =
-		192, /* whoever opens more seals another one itself: they cost descriptors */
+	OPEN_PARTS_MAX = 64,        /* the sealer seals the excess, in LRU order */
+	OPEN_PARTS_HARD_MAX = 192,  /* beyond this, appenders seal parts themselves */
 	SEALED_OPEN_MAX = 128,      /* sealed parts with open files */
 	APPEND_PIECE_MAX = 1 << 20, /* accepted at once; larger appends go in pieces */
-	FLUSH_SIZE = 8 << 20,       /* pending bytes that start a commit which nobody waits for */
+	FLUSH_SIZE = 8 << 20,       /* pending bytes that trigger a background commit */
 	OWN_CLASSES = 2,
 };
 
 /*
- * A part, as a reader sees it. Reference-counted; START and everything that WAL and SEALED point to
- * is immutable but for what wal.h says.
+ * One file of a segment. Reference-counted. START, *WAL and *SEALED are immutable, except as wal.h
+ * describes.
  */
 struct part {
 	atomic_uint refs;
 	uint64_t start;
-	uint64_t end;    /* of a part that is ended; for the open one the segment's length counts */
-	struct wal *wal; /* open, or ended and not sealed yet; owned */
-	bool bare;       /* of an inherited segment: all of it, elsewhere, without a table */
-	atomic_bool remote;      /* its bytes are elsewhere; table and index are here */
-	atomic_bool copy_told;   /* that damaged bytes of it came from elsewhere */
-	atomic_ullong used_ns;   /* when it was last read, or sealed */
-	atomic_uint beside_size; /* bytes of its table and index; 0: not looked at yet */
-	atomic_ullong kept_size; /* bytes of its end that are in its note; known with BESIDE_SIZE */
+	uint64_t end;              /* once ended; the open part ends at the segment's length */
+	struct wal *wal;           /* open, or ended and not sealed yet; owned */
+	bool bare;                 /* a whole inherited segment: remote, without a table */
+	atomic_bool remote;        /* evicted; table and index stay local */
+	atomic_bool copy_reported; /* a read from another copy has been reported */
+	atomic_ullong used_ns;     /* when it was last read, or sealed */
+	atomic_uint sidecar_size;  /* size of table and index; 0 until measured */
+	atomic_ullong kept_size;   /* bytes kept in its eviction marker; set with the above */
 	/* Under engine.files_lock: */
 	struct sealed *sealed; /* open files of a sealed part; NULL until needed */
 	bool removed;          /* its files are not kept open any more */
-	bool retiring;         /* SEALED goes with its last user, and gets no new ones */
+	bool retiring;         /* SEALED is closed by its last user, and gets no new ones */
 	unsigned sealed_users;
 	uint64_t sealed_used; /* tick of the last use */
 };
@@ -70,37 +68,37 @@ struct engine_segment {
 	uint32_t number;
 	uint32_t node;
 	enum engine_class class;
-	/* It is another store's, and no byte of it is here. segment_set_inherited() sets this as the segment is added. */
+	/* Came with a clone and has no local bytes. Set when the segment is added. */
 	bool inherited;
 
-	/* It has files that nobody has looked at yet. Only the thread that opens the engine uses this (missing.c). */
+	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
 
-	/* Who have found that no root needs it. It grows under PUBLISHING: no root that points into it is judged whole. */
+	/* Removals in progress. Raised under PUBLISHING; blocks new roots that point here. */
 	atomic_uint removers;
-	/* Bytes of it were found damaged here, so the reader is asked for them. read.c sets this for good, without a lock. */
+	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
 	atomic_bool asks;
 
 	pthread_mutex_t lock;   /* of all below */
-	pthread_cond_t changed; /* durable grew, a claim was given back, a part ended */
+	pthread_cond_t changed; /* durable grew, a claim was released, a part ended */
 	/* See segment_state.h, whose functions alone change these five. */
 	enum segment_state state;
 	enum open_part_state open_part;
 	struct wal *wal; /* the last part's, while it is open; owned by that part */
 	unsigned claims; /* enum segment_claim */
-	struct commit_waiter *commit_queue; /* who waits for the end of a commit */
+	struct commit_waiter *commit_queue; /* threads waiting for a commit */
 
 	/* These facts are independent of the state and of each other. Only REGISTERED ever becomes false again. */
 	bool full; /* the next atom goes to a new segment; set by append.c, and at open for the tree's */
-	bool copied;       /* copies.c has begun it since the engine was opened */
+	bool copied;       /* replica.c created it since the open */
 	bool epoch_raised; /* the owner of APPENDING has begun a part since the engine was opened */
 	/* The catalogue has a record of it. Set at open and by segment_record(); it is stable for the owner of APPENDING. */
 	bool registered;
 
 	enum segment_loaded loaded; /* see segment_state.h */
-	unsigned commits_waiting;   /* for a slice that is written ahead: no further one is begun */
+	unsigned commits_waiting;   /* waiting for a writeback slice; blocks further slices */
 	unsigned poisoned_in_a_row; /* open parts, since a commit succeeded */
-	uint64_t seal_retry_ms;     /* not before this, after a failure */
+	uint64_t seal_retry_ms;     /* earliest retry after a failed seal */
 	uint8_t flags; /* CATALOGUE_REMOTE and _FILELESS; while it is FOUND, _BEGUN, too */
 	unsigned writers;
 	uint32_t epoch;
@@ -109,13 +107,14 @@ struct engine_segment {
 	uint64_t sealed;
 	uint64_t created_ns, modified_ns;
 	uint64_t born_root;
-	uint64_t needed, needed_by; /* witness.c: up to here, by which root; 0: the catalogue */
-	uint64_t writers_gone_ms;   /* when the last writer left, or the last append came */
-	struct frame_scan frames;   /* of all accepted bytes; valid in LOADED_FRAMES */
-	uint64_t frames_end;        /* as the catalogue has it, before LOADED_FRAMES */
-	uint64_t remote;            /* bytes of parts that are elsewhere, once they are loaded */
-	uint64_t frame_known;       /* inherited: where some frame begins, see frames.c */
-	struct part **parts;        /* by start; referenced */
+	/* witness.c: required length, and by which root (0: catalogue) */
+	uint64_t needed, needed_by;
+	uint64_t writers_gone_ms; /* when the last writer left, or the last append came */
+	struct frame_scan frames; /* of all accepted bytes; valid in LOADED_FRAMES */
+	uint64_t frames_end;      /* as the catalogue has it, before LOADED_FRAMES */
+	uint64_t remote;          /* bytes of evicted parts, once they are loaded */
+	uint64_t frame_known;     /* inherited: a known frame offset; see frames.c */
+	struct part **parts;      /* by start; referenced */
 	size_t part_count, part_capacity;
 
 	/* Under engine.lock: */
@@ -125,7 +124,7 @@ struct engine_segment {
 };
 
 struct listener {
-	engine_changed_fn *fn; /* NULL: nobody */
+	engine_changed_fn *fn; /* may be NULL */
 	void *arg;
 };
 
@@ -157,32 +156,29 @@ struct engine {
 	struct hash_table by_uuid;
 	struct engine_segment *open_list;
 	unsigned open_count;
-	_Atomic(struct engine_segment *) current[OWN_CLASSES]; /* where atoms go */
-	pthread_mutex_t roll_lock; /* held while a new own segment is made: no I/O happens then */
+	_Atomic(struct engine_segment *) current[OWN_CLASSES]; /* for engine_append */
+	pthread_mutex_t roll_lock; /* serializes changes of CURRENT; no I/O */
 
 	pthread_mutex_t files_lock; /* part.sealed and the two below */
 	struct part **files;        /* parts with open files */
 	size_t file_count;
 	uint64_t files_tick;
 
-	/*
-	 * Roots: under root_lock. PUBLISHING is the flag of the one publisher that waits for the
-	 * disk.
-	 */
+	/* Roots: under root_lock. PUBLISHING is the claim of the one publisher, held across I/O. */
 	pthread_mutex_t root_lock;
 	pthread_cond_t root_changed;
 	bool publishing;
-	atomic_bool has_dangling; /* also read without the lock: every write asks */
+	atomic_bool has_dangling; /* also read without the lock, by every append */
 	struct engine_root dangling;
 	uint64_t dangling_base;             /* seq that was current when it was held */
 	uint64_t roots_dropped;             /* dangling ones, since open */
 	struct engine_pointer root_dropped; /* the last of them */
-	atomic_bool root_refused;           /* see roots_leave_refused */
+	atomic_bool root_refused;           /* see roots_invalidate_failed */
 
-	atomic_bool asked_others;  /* for bytes that are damaged here */
-	atomic_bool disk_max_told; /* that the store is above it */
-	atomic_bool disk_full;     /* a commit met -ENOSPC, and none has succeeded since */
-	/* A full disk has refused a removal, and the catalogue may still hold its record. */
+	atomic_bool asked_others;      /* a corrupt range was read from a peer */
+	atomic_bool disk_max_reported; /* reaching disk_max has been reported */
+	atomic_bool disk_full;         /* a commit met -ENOSPC, and none has succeeded since */
+	/* A removal failed with -ENOSPC, and its record may still be in the catalogue. */
 	atomic_bool removal_refused;
 
 	/* Background threads (background.c): under background_lock. */
@@ -191,7 +187,7 @@ struct engine {
 	pthread_t threads[3]; /* flusher, sealer, writer */
 	unsigned thread_count;
 	bool stop;
-	bool flush_now; /* somebody has much pending, or the pool is empty */
+	bool flush_now; /* much is pending, or the pool is empty */
 	bool seal_now;
 	bool write_now;
 	atomic_bool dirty; /* something was accepted since the flusher last looked */
@@ -201,25 +197,25 @@ struct engine {
 	bool opened_writable; /* immutable after open */
 	bool clone, copied;   /* the same; see identity.c */
 	bool moved;           /* the same; its directory is not the one in which it was made */
-	bool superblock_busy; /* one thread writes it; STATE_CHANGED tells of the end */
+	bool superblock_busy; /* being written; STATE_CHANGED signals the end */
 	pthread_cond_t state_changed;
 	bool damaged, recovered;
 	bool catalogue_damaged; /* from the open on */
 	char read_only_reason[RETERR_TEXT_SIZE];
-	bool needs_room; /* that reason is a full disk */
+	bool needs_space; /* that reason is a full disk */
 	atomic_bool read_only;
 	struct disk_file *reserve; /* see reserve.c; opened once */
 	bool reserve_whole;
 
-	_Atomic(struct remote_keeper *) keeper; /* see keeper.c; NULL: none */
+	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
 
-	/* Who wants to know of changes (listen.c): under listen_lock. */
+	/* Change listeners (listen.c): under listen_lock. */
 	pthread_mutex_t listen_lock;
 	pthread_cond_t listen_idle; /* LISTEN_CALLS became 0 */
 	struct listener listeners[ENGINE_LISTENERS];
-	unsigned listen_calls;                     /* that run now */
-	atomic_uint_least64_t segments_changed_ns; /* when one came or went last */
-	atomic_bool listening; /* there is one: whoever has nobody to tell takes no lock */
+	unsigned listen_calls;                     /* in progress */
+	atomic_uint_least64_t segments_changed_ns; /* last creation or removal */
+	atomic_bool listening;                     /* lock-free check for any listener */
 	atomic_uint_least64_t segments_removed;
 
 	atomic_ulong appends, bytes_appended, commits, commit_waiters, roots_published;
@@ -237,25 +233,27 @@ static inline void segment_unlock(struct engine_segment *segment)
 	(void)pthread_mutex_unlock(&segment->lock);
 }
 
-/* ---- state.c: failures that nobody waits for ------------------------------------------------ */
+/* ---- state.c: error reporting and read-only state -------------------------------------------- */
 
-/* Tells the report callback and counts. Never called with a lock held. */
+/* Counts EVENT and passes it to the report callback. No lock held. */
 void engine_report(struct engine *e, const struct reterr *event);
-/* Whether the engine itself may write: 0, also where programs cannot (ENGINE_FOLLOWER), or -EROFS. */
+/* 0 if the engine may write internally, as a follower may; otherwise -EROFS. */
 MUST_CHECK int engine_check_running(struct engine *e, struct reterr *err);
-/* No more writes. The first reason stays. */
+/* Makes the engine read-only. The first reason is kept. */
 void engine_turn_read_only(struct engine *e, const struct reterr *reason);
-/* The same, and the store is damaged, which only `protofs fsck --repair` changes. */
+/* The same, and marks the store as corrupt until `protofs fsck --repair`. */
 void engine_note_damage(struct engine *e, const struct reterr *what);
 
-/* ---- identity.c: whose store this is --------------------------------------------------------- */
+/* ---- identity.c: copy detection -------------------------------------------------------------- */
 
 /*
- * At open, the superblock read: 0, and e->clone and e->copied are set if the store must not be
- * written to; REASON says why. With take_over it is this directory's from now on, durably.
+ * At open: sets e->clone or e->copied, and REASON, if the store must not be written. With
+ * take_over, binds the store to this directory durably instead.
  */
 MUST_CHECK int identity_check(struct engine *e, struct reterr *reason, struct reterr *err);
-/* Before the first record of a journal: from now on a copy of the directory is known as one. */
+/*
+ * Binds the store to this directory, before its first journal record, so that copies are detected.
+ */
 MUST_CHECK int identity_settle(struct engine *e, struct reterr *err);
 /*
  * Sets bits of the superblock, durably; nothing if they are set. No lock held.
@@ -271,27 +269,27 @@ MUST_CHECK int superblock_require(struct engine *e, uint64_t compat, uint64_t in
  */
 MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t number,
 			   enum engine_class class, struct engine_segment **ret);
-/* The same for one that comes with a clone: nobody ever sees it without that. */
+/* The same for an inherited segment, which becomes visible fully initialized. */
 MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
 				     struct engine_segment **ret);
-/* L, or nobody else knows SEGMENT yet: makes it an inherited one of LENGTH bytes. -ENOMEM. */
+/* L, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
 MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 void segment_free_all(struct engine *e);
 /* As engine_segment_at, removed ones included. */
 struct engine_segment *segment_at_number(struct engine *e, uint32_t number);
-/* Whether there is one of UUID, or was one whose files may be left. */
+/* Whether a segment with UUID exists, or was removed and may have left files. */
 bool segment_is_known(struct engine *e, const struct uuid *uuid);
-/* In and out of the list that the background threads go through. Takes engine.lock. */
+/* Adds to or removes from the background threads' work list. Takes engine.lock. */
 void segment_list_open(struct engine_segment *segment);
 void segment_unlist_open(struct engine_segment *segment);
-/* All of that list, the youngest first, malloc'ed; their number. RET is NULL without memory. */
+/* A malloc'ed copy of that list, newest first; returns its length. RET is NULL without memory. */
 size_t segment_open_list(struct engine *e, struct engine_segment ***ret);
 /* Whether CLASS, of a record, is one of enum engine_class. */
 static inline bool segment_class_is_known(unsigned class)
 {
 	return class <= ENGINE_CLASS_RESTORED || engine_class_is_tree((enum engine_class) class);
 }
-/* L: it may hold small files that count. */
+/* L: whether it may hold live auxiliary files. */
 bool segment_has_files(const struct engine_segment *segment);
 /*
  * Writes the segment's state to the catalogue, durably. Called without its lock, by the owner of a
@@ -308,9 +306,8 @@ MUST_CHECK int segment_remove(struct engine_segment *segment);
  */
 MUST_CHECK int segment_remove_files(struct engine_segment *segment);
 /*
- * Before the first part of SEGMENT: removed segments of the same UUID leave no file in the
- * directories, which are its own now, and no record by which the next open would remove them; nor is
- * a root on its way any more that speaks of them. No lock held.
+ * Before SEGMENT's first part: clears the files and records of removed segments with the same UUID,
+ * and waits for any publication that names them. No lock held.
  */
 MUST_CHECK int segment_clear_way(struct engine_segment *segment, struct reterr *err);
 
@@ -331,7 +328,7 @@ MUST_CHECK int part_acquire_sealed(struct engine *e, const struct uuid *segment,
 void part_release_sealed(struct engine *e, struct part *part, struct sealed *sealed);
 /* Its segment was removed: closes the files, or has their last user do it. */
 void part_files_removed(struct engine *e, struct part *part);
-/* Its bytes are elsewhere from now on: whoever reads it now may finish, nobody else gets the file. */
+/* The part was evicted: current readers may finish, new ones do not get the file. */
 void part_files_evicted(struct engine *e, struct part *part);
 /* Closes all files. */
 void part_close_files(struct engine *e);
@@ -339,44 +336,41 @@ void part_close_files(struct engine *e);
 /* ---- remote.c: bytes that are not on this disk ----------------------------------------------- */
 
 /*
- * Exactly SIZE bytes, which must exist. May take as long as the place is away: no lock held, no claim.
- * -EIO READER is NULL; -EBADMSG the place does not have them; its other errors.
+ * Fetches exactly SIZE bytes, which must exist. May block for long: hold no lock or claim. -EIO
+ * READER is NULL; -EBADMSG the remote lacks them; or the reader's errors.
  */
 MUST_CHECK int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data,
 			   size_t size, uint64_t offset, struct reterr *err);
-/* Whether the byte at OFFSET would be read from elsewhere. Takes the lock. */
+/* Whether reading OFFSET needs the remote. Takes the lock. */
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);
 
 /* ---- restore_tail.c -------------------------------------------------------------------------- */
 
 /*
- * Recovery found no byte of SEGMENT, and somebody may still know of some: it stays in the catalogue
- * until engine_tails_restored.
+ * Recovery found SEGMENT empty. It stays in the catalogue until engine_tails_restored, since its
+ * bytes may be recoverable.
  */
 void segment_set_emptied(struct engine_segment *segment);
 /*
- * Before anything is written: whether the bytes from SEGMENT's end to LENGTH can be had elsewhere, and what
- * is here is the same there. -EBADMSG no; other errors: nobody can tell now.
+ * Checks, without writing, that the remote matches SEGMENT and extends it to LENGTH. -EBADMSG it
+ * does not; other errors are transient.
  */
 MUST_CHECK int restore_tail_probe(struct engine_segment *segment, uint64_t length,
 				  struct reterr *err);
 
 /* ---- witness.c ------------------------------------------------------------------------------- */
 
-/* Of recovery. 1: the last root record is of a torn publication. What is missing is told, or noted. */
-MUST_CHECK int witness_judge(struct engine *e);
+/* Checks roots against recovered segments, and records missing bytes. 1: the last root is torn. */
+MUST_CHECK int witness_check(struct engine *e);
 /*
- * What was noted is brought back, if the engine can append; a failure turns it read-only. Where it cannot, the segments are
- * damaged for this opening.
+ * Fetches the missing bytes; a failure turns the engine read-only. A read-only engine marks the
+ * segments DAMAGED instead.
  */
 void witness_restore(struct engine *e);
 
 /* ---- append.c ------------------------------------------------------------------------------- */
 
-/*
- * L: ends the open part: everything in it is durable afterwards, its bytes wait for the sealer.
- * Drops the lock.
- */
+/* L: commits and ends the open part, and queues it for the sealer. Drops the lock. */
 MUST_CHECK int segment_end_part(struct engine_segment *segment, struct reterr *err);
 
 /*
@@ -388,15 +382,15 @@ MUST_CHECK int segment_append_owned(struct engine_segment *segment, const void *
 /* ---- commit.c ------------------------------------------------------------------------------- */
 
 /*
- * L: returns when LENGTH bytes are durable; leads commits where nobody does. Drops the lock
- * meanwhile. OWNS_APPENDING: the caller has that claim.
+ * L: waits until LENGTH bytes are durable, leading a commit if needed. Drops the lock.
+ * OWNS_APPENDING: the caller holds that claim.
  */
 MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,
 			      struct reterr *err);
-/* Writes one slice of data ahead of its commit. Whether there was one. No lock held. */
+/* Writes back one slice ahead of its commit. Returns whether there was one. No lock held. */
 bool segment_write_ahead(struct engine_segment *segment);
 /*
- * The stream's bytes from the last MiB boundary to END (for part_sums_new), malloc'ed; NULL if
+ * The stream's bytes from the last MiB boundary to END (for part_checksums_new), malloc'ed; NULL if
  * there are none.
  */
 MUST_CHECK int segment_read_head(struct engine_segment *segment, uint64_t end, uint8_t **ret,
@@ -407,8 +401,8 @@ MUST_CHECK int commit_positions(struct engine *e, const struct engine_position *
 /* engine_sync, on this disk. */
 MUST_CHECK int commit_all(struct engine *e, struct reterr *err);
 /*
- * What is accepted and not durable now, sorted by segment, malloc'ed; with TREE also of the tree's segments. The
- * number; SIZE_MAX without memory.
+ * Lists pending positions by segment number, malloc'ed; TREE includes the tree's segments. Returns
+ * the count, or SIZE_MAX without memory.
  */
 size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_position **ret);
 /*
@@ -419,11 +413,11 @@ size_t commit_dirty_positions(struct engine *e, bool tree, struct engine_positio
 MUST_CHECK int commit_together(struct engine *e, struct engine_position *positions, size_t count,
 			       struct disk_job *root_job, struct reterr *err);
 
-/* ---- keeper.c: durable elsewhere, too -------------------------------------------------------- */
+/* ---- barrier.c: remote durability ------------------------------------------------------------ */
 
-/* Returns when all that is accepted now is durable here, and KEEPER has it. No lock held, no claim. */
-MUST_CHECK int keeper_sync(struct engine *e, struct remote_keeper *keeper,
-			   const struct remote_caller *caller, struct reterr *err);
+/* Waits until all appended bytes are durable locally and remotely. No lock or claim held. */
+MUST_CHECK int barrier_sync(struct engine *e, struct remote_keeper *keeper,
+			    const struct remote_caller *caller, struct reterr *err);
 
 /* ---- listen.c -------------------------------------------------------------------------------- */
 
@@ -433,8 +427,8 @@ void engine_changed(struct engine *e);
 /* ---- ended.c: sealing, in the background or asked for --------------------------------------- */
 
 /*
- * Seals all ended parts of SEGMENT. Called without its lock; one thread at a time per segment. Whoever was ASKED for it tries
- * at once, also where another thread has just failed while he waited for it: 0 would tell him that it is done.
+ * Seals all ended parts of SEGMENT; no lock held. ASKED marks an explicit request, which ignores
+ * the retry delay after a failure, so that 0 always means sealed.
  */
 MUST_CHECK int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr *err);
 
@@ -446,9 +440,9 @@ void stage_clear(struct engine *e);
 /* ---- reserve.c: space that sealing and roots fall back on when the disk is full ------------- */
 
 void reserve_open(struct engine *e);
-/* Gives the space back to the file system. Whether there was any. */
+/* Frees the reserved space. Returns whether there was any. */
 bool reserve_release(struct engine *e);
-/* Takes it again once there is room. */
+/* Reserves it again, as far as space allows. */
 void reserve_restore(struct engine *e);
 void reserve_close(struct engine *e);
 
@@ -460,47 +454,47 @@ void reserve_close(struct engine *e);
  */
 MUST_CHECK int segment_load_frames(struct engine_segment *segment, struct reterr *err);
 /*
- * What the stream's frames are like behind a sealed part, by its table and at most 8 bytes of it.
- * LAST is where whole frames end if none begins in the part.
+ * The frame scanner's state after a sealed part, from its table and at most 8 of its bytes. LAST is
+ * the end of complete frames if none starts in the part.
  */
 MUST_CHECK int segment_frames_behind(struct engine_segment *segment, const struct sealed *sealed,
 				     uint64_t last, struct frame_scan *ret, struct reterr *err);
 /*
- * The open part took over what OLD, which it follows, had accepted: notes the frames in it. No lock
- * held, owns APPENDING.
+ * Indexes the frames that the open part took over from the poisoned OLD. No lock held, owns
+ * APPENDING.
  */
 void segment_note_frames(struct engine_segment *segment, const struct wal *old);
 
 /* ---- roots.c -------------------------------------------------------------------------------- */
 
-/* Makes ROOT, whose bytes are elsewhere, the first of an empty log; its seq is what it is. */
+/* Starts an empty log with ROOT, whose bytes are remote, keeping its seq. */
 MUST_CHECK int roots_begin(struct engine *e, const struct engine_root *root, struct reterr *err);
 /* Publishes ROOT as it was published by another member. -EINVAL it does not follow the newest one. */
 MUST_CHECK int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *err);
-/* Takes all roots above SEQ away. */
+/* Drops all roots above SEQ. */
 MUST_CHECK int roots_cut(struct engine *e, uint64_t seq, struct reterr *err);
-/* Publishes ROOT as it was, if it is newer than all and its frame is here. 1: it did. */
+/* Republishes ROOT if it is the newest and its frame is local. Returns 1 if it did. */
 MUST_CHECK int roots_put_back(struct engine *e, const struct engine_root *root, struct reterr *err);
 /*
- * Returns when a root that is on its way now has arrived, or failed. The caller may own APPENDING of a segment
- * without a byte: no publisher waits for that.
+ * Waits for a publication in progress. The caller may own APPENDING of an empty segment, which no
+ * publisher waits for.
  */
 void roots_await_publisher(struct engine *e);
-/* As engine_root_try_dangling(), at a clean close, after which nobody holds it. */
+/* At a clean close: publishes the dangling root, or drops it. */
 void roots_end(struct engine *e);
-/* After a refused root: its record must not be found by the next open. The flusher does what the disk had no room for. */
-void roots_leave_refused(struct engine *e);
+/* Invalidates the record of a failed publication. On a full disk the flusher retries. */
+void roots_invalidate_failed(struct engine *e);
 
 /* ---- missing.c: sealed parts whose files are gone ----------------------------------------------- */
 
-/* Damage: the part of SEGMENT at START has lost its file. */
+/* Reports corruption: the file of the part at START is missing. */
 void segment_note_lost(struct engine_segment *segment, uint64_t start);
-/* At open, before recovery: tells of those that can be found without looking at each. */
+/* At open, before recovery: reports the missing parts that are cheap to detect. */
 void engine_find_lost(struct engine *e);
 
 /* ---- recover.c ------------------------------------------------------------------------------ */
 
-/* Recovers the store. Damage is no error here: the engine is then read-only, and says why. */
+/* Recovers the store. Corruption is not an error, but makes the engine read-only. */
 MUST_CHECK int engine_recover(struct engine *e, struct reterr *err);
 
 /* ---- background.c --------------------------------------------------------------------------- */
@@ -508,13 +502,13 @@ MUST_CHECK int engine_recover(struct engine *e, struct reterr *err);
 MUST_CHECK int background_start(struct engine *e);
 void background_stop(struct engine *e);
 void background_flush(struct engine *e); /* wake the flusher now */
-void background_dirty(struct engine *e); /* something is pending; it has until flush_interval */
+void background_dirty(struct engine *e); /* schedule a background commit */
 void background_seal(struct engine *e);
 /*
  * When the sealer cannot keep up: does some of its work. No lock held; the caller may own an
  * APPENDING.
  */
 void background_relieve(struct engine *e);
-void background_write(struct engine *e); /* zeros or data ahead */
+void background_write(struct engine *e); /* wake the writer thread */
 
 #endif

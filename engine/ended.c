@@ -1,6 +1,6 @@
 /*
- * Ended parts become sealed ones, oldest first, so that each finds the state of the frames in the
- * table before it.
+ * Seals a segment's ended parts, oldest first: each needs the frame state in its predecessor's
+ * table.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -11,7 +11,7 @@
 
 enum { SEAL_RETRY_MS = 60 * 1000 };
 
-/* Where the frames stand at START: what the table of the part before says. */
+/* The frame state at START, from the previous part's table. */
 static int frames_before(struct engine_segment *segment, struct part *before, uint64_t start,
 			 struct seal_request *request, uint8_t *carry, struct reterr *err)
 {
@@ -59,7 +59,7 @@ static struct part *next_ended(struct engine_segment *segment, struct part **ret
 	return NULL;
 }
 
-/* What recovery found may be in memory only. On a full disk that stays so until there is room: then it is not sealed either. */
+/* Recovered bytes may be only in the page cache. Sealing waits until they can be rewritten. */
 static int rewrite_recovered(const struct part *part, struct reterr *err)
 {
 	if (!part->wal->recovered || mutated(MUTATE_TAIL_NOT_REWRITTEN))
@@ -69,13 +69,13 @@ static int rewrite_recovered(const struct part *part, struct reterr *err)
 		     : 0;
 }
 
-static void tell_damage(struct engine *e, const struct reterr *damage)
+static void report_damage(struct engine *e, const struct reterr *damage)
 {
 	struct reterr event;
 
 	(void)reterr_set(
 		&event, -EBADMSG,
-		"%.300s, there or behind it. Look at the disk: `protofs scrub` names the files, and all others can be read",
+		"%.300s, at or after that offset. Check the disk: `protofs scrub` names the files, and all others can be read",
 		damage->text);
 	engine_report(e, &event);
 }
@@ -96,7 +96,10 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 				       .length_min = part->end - part->start,
 				       .cached = part->wal->recovered};
 
-	/* Their readers know where each byte is, and need none of the others. In a log, all behind the damage would be lost. */
+	/*
+	 * These are read by offset, so corruption stays local. In a log it would cost all that
+	 * follows.
+	 */
 	if (segment->class == ENGINE_CLASS_TREE_DATA || segment->class == ENGINE_CLASS_TREE_RUN) {
 		request.written = part->wal->sums;
 		request.epoch = part->wal->epoch;
@@ -115,14 +118,14 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 		r = seal_part(&request, &header, err);
 	free(head);
 	if (r == 0 && damage.code)
-		tell_damage(e, &damage);
+		report_damage(e, &damage);
 	if (r == 0 && header.length != part->end - part->start)
 		r = reterr_set(err, -EBADMSG,
-			       "a sealed part has another length than was acknowledged");
+			       "a sealed part's length differs from the acknowledged length");
 	return r;
 }
 
-/* L: the sealed part takes the place of the ended one. */
+/* L: replaces the ended part by the sealed one. */
 static int replace_part(struct engine_segment *segment, struct part *ended)
 {
 	const struct clock *clock = segment->engine->clock;
@@ -157,7 +160,7 @@ static void seal_failed(struct engine_segment *segment, int result, const struct
 		engine_note_damage(e, err);
 }
 
-/* L: all that is left to say when no ended part is left. Drops the lock. */
+/* L: records the segment as sealed once no ended part is left. Drops the lock. */
 static int all_sealed(struct engine_segment *segment, struct reterr *err)
 {
 	if (segment->wal || segment->state != SEGMENT_OPEN ||
@@ -175,7 +178,7 @@ static int all_sealed(struct engine_segment *segment, struct reterr *err)
 		segment_unlist_open(segment);
 		segment_lock(segment);
 	}
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 	return r;
 }
 
@@ -211,7 +214,7 @@ int segment_seal_ended(struct engine_segment *segment, bool asked, struct reterr
 	}
 	if (r == 0)
 		r = all_sealed(segment, &cause);
-	segment_give(segment, SEGMENT_SEALING);
+	segment_release(segment, SEGMENT_SEALING);
 	segment_unlock(segment);
 	if (r < 0) {
 		seal_failed(segment, r, &cause);
@@ -234,7 +237,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 	if (segment->wal && segment->open_part != OPEN_PART_FAILED) {
 		segment_take(segment, SEGMENT_APPENDING);
 		r = segment_end_part(segment, err);
-		segment_give(segment, SEGMENT_APPENDING);
+		segment_release(segment, SEGMENT_APPENDING);
 	}
 	bool failed = segment->open_part == OPEN_PART_FAILED;
 	segment_unlock(segment);
@@ -244,7 +247,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 		r = segment_seal_ended(segment, true, err);
 	if (r < 0 || was_damaged)
 		return r;
-	/* The sealer may have been faster, and has reported where the damage is. */
+	/* The sealer may already have found and reported corruption. */
 	segment_lock(segment);
 	if (segment->state == SEGMENT_DAMAGED)
 		r = reterr_set(err, -EBADMSG, "a segment is damaged, and cannot be sealed");
@@ -254,7 +257,7 @@ static int seal_segment(struct engine_segment *segment, struct reterr *err)
 
 int engine_seal(struct engine *e, struct engine_segment *segment, struct reterr *err)
 {
-	/* Recovery did not finish what it found. One that turned read-only later goes on sealing. */
+	/* A read-only open has not finished recovery. An engine that fails later still seals. */
 	if (!e->opened_writable)
 		return engine_check_writable(e, err);
 	if (segment)

@@ -1,4 +1,4 @@
-/* Format, open, close and the numbers. */
+/* Formatting, opening and closing a store, and its statistics. */
 #include "engine/engine.h"
 
 #include <errno.h>
@@ -14,20 +14,20 @@
 #define SEGMENT_SIZE_DEFAULT ((uint64_t)1 << 30)
 #define IDLE_SEAL_MS_DEFAULT ((uint64_t)60 * 1000)
 /*
- * Each part has files of its own. Programs may keep a segment open for days and append now and then, which only the writer's
- * engine knows.
+ * Each part costs files. Only the leader knows whether a client keeps a segment open for occasional
+ * appends, so a follower waits longer before it seals.
  */
 #define IDLE_SEAL_FOLLOWER_MS ((uint64_t)3600 * 1000)
 #define CACHE_SIZE_DEFAULT ((uint64_t)8 << 20)
 
 /* ---- Format --------------------------------------------------------------------------------- */
 
-/* A store is told from other files wherever the listing shows its superblock. */
+/* A superblock anywhere in the listing means -EEXIST rather than -ENOTEMPTY. */
 static int check_empty(void *arg, const char *name, bool is_dir)
 {
 	int *found = arg;
 
-	/* An ext4 of its own has lost+found from the start; repair uses it, too. */
+	/* A fresh ext4 has lost+found, which repair also uses. */
 	if (!is_dir && strcmp(name, "lock") == 0)
 		return 0;
 	if (is_dir && strcmp(name, "lost+found") == 0)
@@ -89,7 +89,7 @@ int engine_format(struct disk *disk, const struct engine_format_options *options
 				  "a block has 64 KiB to 64 MiB, in steps of 64 KiB, not %" PRIu64
 				  " bytes",
 				  block);
-	/* Before the lock, whose file would be left among others, and again under it. */
+	/* Check before locking, to leave no lock file in a foreign directory, and again after. */
 	int r = check_unused(disk, err);
 	if (r == 0)
 		r = disk->ops->lock(disk, true, err);
@@ -216,7 +216,7 @@ static int apply_record(struct engine_segment *segment, const struct catalogue_r
 		segment_enter(segment, SEGMENT_SEALED);
 		break;
 	case CATALOGUE_REMOVED:
-	case CATALOGUE_FORGOTTEN: /* no open tells of one */
+	case CATALOGUE_FORGOTTEN: /* never passed by catalogue_open */
 		segment_enter(segment, SEGMENT_REMOVED);
 		break;
 	}
@@ -234,12 +234,12 @@ static int load_record(void *arg, const struct catalogue_record *record)
 			    &segment);
 	if (r < 0)
 		return r == -EEXIST ? -EBADMSG : r;
-	/* The tree goes on in segments of its own after each opening. */
+	/* The tree starts new segments after each open. */
 	segment->full = engine_class_is_tree(segment->class);
 	return apply_record(segment, record);
 }
 
-/* What the superblock says about it: whether this process may write. */
+/* Reads the superblock, and decides whether this process may write. */
 static int load_superblock(struct engine *e, struct reterr *err)
 {
 	struct reterr reason = {0};
@@ -254,7 +254,7 @@ static int load_superblock(struct engine *e, struct reterr *err)
 		(void)reterr_set(&reason, -EROFS,
 				 "it has a feature that this version can only read");
 	if (e->options.read_only)
-		(void)reterr_set(&reason, -EROFS, "it was opened so");
+		(void)reterr_set(&reason, -EROFS, "it was opened read-only");
 	if (reason.code) {
 		memcpy(e->read_only_reason, reason.text, sizeof(e->read_only_reason));
 		atomic_store(&e->read_only, true);
@@ -263,8 +263,8 @@ static int load_superblock(struct engine *e, struct reterr *err)
 }
 
 /*
- * The catalogue may have lost what came after this segment's last record: recovery then finds what it has grown by. Else the next
- * append would begin where it ended once, and take the place of acknowledged bytes. An import never grows.
+ * If the catalogue lost records, a sealed segment may have grown since its last one. Recovery must
+ * find those parts, or the next append would overwrite acknowledged bytes. Imports never grow.
  */
 static int check_grown(struct engine *e, struct engine_segment *segment)
 {
@@ -283,8 +283,8 @@ static int check_grown(struct engine *e, struct engine_segment *segment)
 }
 
 /*
- * A segment without a record can be read: the store is read-only by now, so that nothing is written on a guess. fsck takes it in for
- * good.
+ * Makes a segment without a catalogue record readable. The store is already read-only, so nothing
+ * is written on a guess; fsck adopts the segment permanently.
  */
 static int read_unknown(struct engine *e, const struct uuid *uuid)
 {
@@ -298,7 +298,7 @@ static int read_unknown(struct engine *e, const struct uuid *uuid)
 	return r < 0 ? r : apply_record(segment, &record);
 }
 
-/* What the catalogue has lost, at its end, where it may as well be torn, or by damage, has left its files. */
+/* Checks a segment directory against the catalogue, which may have lost records. */
 static int check_known(void *arg, const struct uuid *uuid)
 {
 	struct engine *e = arg;
@@ -313,18 +313,18 @@ static int check_known(void *arg, const struct uuid *uuid)
 	int r = segment_is_known(e, uuid) ? 0 : part_list_has_bytes(e->disk, &e->geometry, uuid);
 	if (r <= 0)
 		return r;
-	(void)reterr_set(&damage, -EBADMSG,
-			 "catalogue: there is no record of segment %s, which has files; `protofs "
-			 "fsck --repair` takes it in",
-			 uuid_format(uuid, text));
+	(void)reterr_set(
+		&damage, -EBADMSG,
+		"catalogue: there is no record of segment %s, which has files; `protofs fsck --repair` adopts it",
+		uuid_format(uuid, text));
 	e->catalogue_damaged = true;
 	engine_note_damage(e, &damage);
 	return read_unknown(e, uuid);
 }
 
 /*
- * The parts of other segments are listed when they are needed. What cannot be listed now is damage
- * that whoever reads it is told of.
+ * Loads the part lists of evicted segments; others load lazily. After a failure, the next read
+ * retries and returns the error.
  */
 static void load_remote(struct engine *e)
 {
@@ -360,7 +360,7 @@ static int load(struct engine *e, struct reterr *err)
 	else if (r < 0)
 		return reterr_set(err, r, "%s", damage.text);
 	engine_find_lost(e);
-	/* Before recovery, which may need the room: a crash may have left a full disk. */
+	/* Free space first: the crash may have left the disk too full for recovery. */
 	if (!atomic_load(&e->read_only)) {
 		stage_clear(e);
 		reserve_open(e);
@@ -376,7 +376,7 @@ int engine_open(struct disk *disk, const struct engine_options *options, struct 
 {
 	struct engine *e;
 
-	int r = superblock_is_there(disk, err);
+	int r = superblock_exists(disk, err);
 	if (r == 0)
 		r = disk->ops->lock(disk, !(options && options->read_only), err);
 	if (r < 0)
@@ -417,14 +417,14 @@ int engine_close(struct engine *e, struct reterr *err)
 		return 0;
 	background_stop(e);
 	if (e->opened_writable) {
-		r = commit_all(e, err); /* here: nobody waits for a keeper any more */
-		roots_end(e); /* a dangling root's bytes may have come since the flusher looked */
+		r = commit_all(e, err); /* locally, without the durability barrier */
+		roots_end(e);           /* the dangling root may have become complete */
 	}
 	if (e->opened_writable && !atomic_load(&e->read_only)) {
 		int sealed = engine_seal(e, NULL, r == 0 ? err : NULL);
 		if (r == 0)
 			r = sealed;
-		/* Marks: from now on an unreadable last record is damage, not a torn end. */
+		/* Clean-shutdown marks: an unreadable last record is now corrupt, not torn. */
 		if (r == 0)
 			r = root_log_mark(e->root_log, err);
 		if (r == 0)
@@ -436,7 +436,7 @@ int engine_close(struct engine *e, struct reterr *err)
 	return r;
 }
 
-/* ---- Numbers -------------------------------------------------------------------------------- */
+/* ---- Statistics ------------------------------------------------------------------------------ */
 
 static void sum_segments(struct engine *e, struct engine_stats *stats)
 {
@@ -493,7 +493,7 @@ void engine_stats(struct engine *e, struct engine_stats *ret)
 		ret->disk_max = e->options.disk_max;
 		ret->disk_used = engine_disk_used(e);
 		ret->disk_max_stops = ret->disk_used > ret->disk_max &&
-				      atomic_load(&e->disk_max_told);
+				      atomic_load(&e->disk_max_reported);
 	}
 	(void)pthread_mutex_lock(&e->state_lock);
 	ret->recovered = e->recovered;

@@ -1,4 +1,4 @@
-/* The journal as the engine's users see it. One caller at a time. */
+/* The public interface of the upload journal. One caller at a time. */
 #include <errno.h>
 #include <string.h>
 
@@ -9,13 +9,13 @@ int engine_journal_load(struct engine *e, engine_journal_fn *fn, void *arg, stru
 	return journal_load(e->journal, fn, arg, err);
 }
 
-/* A store that has a journal is known by its directory from now on. */
+/* The first record binds the store to its directory (identity.c). */
 static int check_first(struct engine *e, struct reterr *err)
 {
 	int r = engine_check_writable(e, err);
 	if (r < 0 || journal_size(e->journal))
 		return r;
-	r = journal_is_there(e->disk);
+	r = journal_exists(e->disk);
 	if (r < 0)
 		return reterr_set(err, r, "the journal cannot be opened: %s", strerror(-r));
 	return r > 0 ? 0 : identity_settle(e, err);
@@ -27,7 +27,7 @@ int engine_journal_append(struct engine *e, const void *record, size_t size, str
 	if (r < 0)
 		return r;
 	r = journal_append(e->journal, record, size, err);
-	/* Only what is noted here can be carried away, and give room on a full disk. */
+	/* Eviction depends on journalled uploads, so a full disk must not block them. */
 	if (r == -ENOSPC && reserve_release(e)) {
 		r = journal_append(e->journal, record, size, err);
 		reserve_restore(e);

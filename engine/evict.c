@@ -1,23 +1,19 @@
 /*
- * Giving up the files of sealed parts whose bytes can be had elsewhere; what there is to give up.
+ * Eviction of sealed parts that the remote holds, and the accounting of disk usage.
  *
- * The order, and what a crash leaves behind each step:
- *   1. the superblock's and the catalogue's flags   a store that may have such parts, and has none
- *   2. sealed/<uuid>/<start>.remote, and its name   the part is here: it is read here
- *   3. unlink of the part                           it is here or elsewhere; the note is there
+ * The steps, under the SEALING claim, and the state after a crash:
+ *   1. set the superblock and catalogue flags         nothing is evicted yet
+ *   2. write the marker sealed/<uuid>/<start>.remote  the part is still read locally
+ *   3. unlink the part                                the part is local or remote
  *
- * So a part that is missing without a note is damage, as it always was. Table and index stay: what
- * comes from elsewhere is verified by the one, atoms are found by the other.
+ * A part that is missing without an eviction marker is therefore corruption. The table and index
+ * stay, to verify fetched bytes and to find atoms.
  *
- * The engine itself never waits for the place: not to append, to seal or to recover. Of a segment
- * that can grow it may have to read the bytes from the last MiB boundary before the end of its
- * sealed parts on, for the next part's sums, and the last few before that end, for a frame header
- * that goes on there. Whoever puts whole blocks elsewhere reads the unfinished one again. The note of
- * a part holds what it has of these, from the page on in which they begin; that of others is empty. The
- * note's size says where it begins, the table's sums verify it. When the segment has grown, a shorter
- * note takes its place.
- *
- * The claim SEALING is held meanwhile: a segment's sealed parts change under it alone.
+ * Appending, sealing and recovery never wait for the remote. For a segment that can grow they need
+ * the tail of its sealed parts: from the last MiB boundary for the next checksum, and a few bytes
+ * for a split frame header. The uploader also rereads the last partial block. The marker keeps that
+ * tail, from a page boundary, and is otherwise empty. Its size gives its offset, and the table
+ * verifies it. When the segment grows, a shorter marker replaces it.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -28,7 +24,7 @@
 
 enum { SEAL_LARGE_SIZE = 1 << 20 };
 
-/* Of a segment whose sealed parts end at END, and that can grow: bytes below this are needed no more. */
+/* The first offset that must stay local in a growing segment sealed up to END. */
 static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
 {
 	uint64_t mib = end - end % ENGINE_SUM_SIZE;
@@ -41,7 +37,7 @@ static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
 	return block < needed ? block : needed;
 }
 
-/* The byte of PART from whose page on bytes from FROM on are; its end if it has none of them. */
+/* FROM rounded down to a page of PART, and clamped to the part. */
 static uint64_t page_below(const struct part *part, uint64_t from)
 {
 	if (part->end <= from)
@@ -50,14 +46,14 @@ static uint64_t page_below(const struct part *part, uint64_t from)
 	return part->start + inside - inside % PART_PAGE_SIZE;
 }
 
-/* L: from where on the bytes of PART stay here, in its note. Its start: all of them. */
+/* L: the offset from which the marker must keep the bytes of PART. */
 static uint64_t kept_from(const struct engine_segment *segment, const struct part *part, bool final)
 {
 	uint64_t needed = final ? segment->sealed : needed_from(segment, segment->sealed);
 	return page_below(part, needed);
 }
 
-/* L: from where on they are here now. */
+/* L: the offset from which PART is currently local. */
 static uint64_t local_from(const struct part *part)
 {
 	return atomic_load(&part->remote) ? part->end - atomic_load(&part->kept_size) : part->start;
@@ -72,7 +68,7 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 	return NULL;
 }
 
-/* L: 0 if PART may be given up. */
+/* L: 0 if PART may be evicted. */
 static int check_part(struct engine_segment *segment, const struct part *part, bool final,
 		      struct reterr *err)
 {
@@ -83,7 +79,7 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 	    (atomic_load(&part->remote) && atomic_load(&part->kept_size) == 0))
 		return reterr_set(err, -ENOENT, "segment %s: no such part is on this disk", text);
 	if (segment_claimed(segment, SEGMENT_IMPORTING))
-		return reterr_set(err, -EBUSY, "segment %s is still being copied in", text);
+		return reterr_set(err, -EBUSY, "segment %s is still being imported", text);
 	if (part->wal)
 		return reterr_set(err, -EBUSY, "segment %s: the part is not sealed yet", text);
 	if (kept_from(segment, part, final) <= local_from(part))
@@ -93,8 +89,8 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 }
 
 /*
- * L, owns SEALING: the segment has FLAG in the catalogue from now on. An OPEN record needs none, since
- * recovery looks at all parts; the SEALED one that follows has it. Drops the lock.
+ * L, owns SEALING: sets FLAG in the catalogue. An OPEN record is left alone, since recovery lists
+ * all its parts, and the next SEALED record has the flag. Drops the lock.
  */
 static int flag_segment(struct engine_segment *segment, enum catalogue_flags flag,
 			struct reterr *err)
@@ -112,13 +108,13 @@ static int flag_segment(struct engine_segment *segment, enum catalogue_flags fla
 	segment_lock(segment);
 	if (r < 0)
 		segment->flags &= (uint8_t)~flag;
-	segment_give(segment, SEGMENT_APPENDING);
+	segment_release(segment, SEGMENT_APPENDING);
 	return r;
 }
 
-/* The note, with the bytes of the part from KEPT on. */
-static int write_note(struct engine_segment *segment, const struct part *part, uint64_t kept,
-		      struct reterr *err)
+/* Writes the eviction marker, with the part's bytes from KEPT on. */
+static int write_marker(struct engine_segment *segment, const struct part *part, uint64_t kept,
+			struct reterr *err)
 {
 	struct engine *e = segment->engine;
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
@@ -132,8 +128,8 @@ static int write_note(struct engine_segment *segment, const struct part *part, u
 		free(bytes);
 		return r < 0 ? r : -EIO;
 	}
-	part_path(PART_NOTE, &segment->uuid, part->start, path);
-	part_dir(PART_NOTE, &segment->uuid, dir);
+	part_path(PART_MARKER, &segment->uuid, part->start, path);
+	part_dir(PART_MARKER, &segment->uuid, dir);
 	r = disk_replace_file(e->disk, dir, path, bytes, size);
 	if (r == -ENOSPC && reserve_release(e)) {
 		r = disk_replace_file(e->disk, dir, path, bytes, size);
@@ -153,31 +149,31 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 	int r = disk_unlink(e->disk, path);
 	if (r < 0)
 		return reterr_set(err, r, "%s: cannot be removed: %s", path, strerror(-r));
-	/* If its name comes back after a crash, the part is here again: no harm. */
+	/* If a crash undoes the unlink, the part is simply local again. */
 	(void)!disk_sync_dir(e->disk, dir);
 	return 0;
 }
 
-/* Owns SEALING, no lock held. The part may be elsewhere already, and its note be larger than it has to. */
-static int give_up(struct engine_segment *segment, struct part *part, uint64_t kept,
-		   struct reterr *err)
+/* Owns SEALING, no lock held. Evicts PART, or shrinks the marker of an evicted one. */
+static int evict_part(struct engine_segment *segment, struct part *part, uint64_t kept,
+		      struct reterr *err)
 {
 	struct engine *e = segment->engine;
 	bool here = !atomic_load(&part->remote);
 	struct sealed *sealed;
 
-	/* Without a good table and index here nobody could judge what comes back. */
+	/* Fetched bytes can only be verified with an intact table and index. */
 	int r = part_acquire_sealed(e, &segment->uuid, part, err, &sealed);
 	if (r < 0)
 		return r;
 	part_release_sealed(e, part, sealed);
-	r = mutated(MUTATE_EVICT_WITHOUT_NOTE) ? 0 : write_note(segment, part, kept, err);
+	r = mutated(MUTATE_EVICT_WITHOUT_NOTE) ? 0 : write_marker(segment, part, kept, err);
 	if (r == 0 && here)
 		r = unlink_part(e, &segment->uuid, part->start, err);
 	if (r < 0)
 		return r;
 	atomic_store(&part->kept_size, part->end - kept);
-	atomic_store(&part->beside_size, 0); /* the note came to it */
+	atomic_store(&part->sidecar_size, 0); /* measure again, with the marker */
 	part_files_evicted(e, part);
 	if (!here)
 		return 0;
@@ -188,7 +184,7 @@ static int give_up(struct engine_segment *segment, struct part *part, uint64_t k
 	return 0;
 }
 
-/* L: SEALING, when nobody is about to record the state of a sealed segment. */
+/* L: takes SEALING, once no thread is about to record a sealed segment's state. */
 static void take_sealing(struct engine_segment *segment)
 {
 	while (segment_claimed(segment, SEGMENT_SEALING) ||
@@ -197,7 +193,7 @@ static void take_sealing(struct engine_segment *segment)
 	segment_take(segment, SEGMENT_SEALING);
 }
 
-/* In a cluster, another member may have more of any segment, and this one may have to copy it. */
+/* No segment is final in a cluster: another member may hold more of it. */
 static bool is_final(struct engine *e, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
@@ -216,7 +212,7 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	if (r < 0)
 		return r;
 
-	bool final = is_final(e, segment); /* it stays so */
+	bool final = is_final(e, segment); /* never reverts */
 	segment_lock(segment);
 	take_sealing(segment);
 	struct part *part = find_part(segment, start);
@@ -235,11 +231,11 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 		r = flag_segment(segment, CATALOGUE_REMOTE, err);
 		segment_unlock(segment);
 		if (r == 0)
-			r = give_up(segment, part, kept, err);
+			r = evict_part(segment, part, kept, err);
 		part_unref(part);
 		segment_lock(segment);
 	}
-	segment_give(segment, SEGMENT_SEALING);
+	segment_release(segment, SEGMENT_SEALING);
 	segment_unlock(segment);
 	return r;
 }
@@ -253,14 +249,14 @@ int engine_segment_fileless(struct engine *e, struct engine_segment *segment, st
 	segment_lock(segment);
 	take_sealing(segment);
 	r = flag_segment(segment, CATALOGUE_FILELESS, err);
-	segment_give(segment, SEGMENT_SEALING);
+	segment_release(segment, SEGMENT_SEALING);
 	segment_unlock(segment);
 	return r;
 }
 
-/* ---- What there is to give up --------------------------------------------------------------- */
+/* ---- Eviction candidates --------------------------------------------------------------------- */
 
-/* PARTS are sorted by used_ns; the most recently used one goes when there are more than COUNT. */
+/* Inserts into PARTS, sorted by used_ns, keeping the COUNT least recently used. */
 static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 			  const struct engine_part *part)
 {
@@ -276,7 +272,7 @@ static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 	return kept + 1;
 }
 
-/* L: small files and runs are read at each mount, which must not wait for a place that is away. */
+/* L: auxiliary files and runs are evicted last, because every mount reads them. */
 static uint64_t last_use(const struct engine_segment *segment, const struct part *part)
 {
 	bool by_mounts = segment_has_files(segment) || segment->class == ENGINE_CLASS_TREE_RUN ||
@@ -292,7 +288,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 	for (uint32_t number = 0; count && (segment = engine_segment_next(e, number));
 	     number = segment->number) {
 		if (segment_load_parts(segment, NULL) < 0)
-			continue; /* damage, which whoever reads it is told of */
+			continue; /* a read will return the error */
 		bool final = is_final(e, segment);
 		segment_lock(segment);
 		for (size_t i = 0; i < segment->part_count; i++) {
@@ -313,7 +309,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 	return n;
 }
 
-/* L: what could leave of the open part, were it sealed now. */
+/* L: how much of the open part would be evictable if it were sealed now. */
 static uint64_t open_surplus(const struct engine_segment *segment)
 {
 	const struct wal *wal = segment->open_part == OPEN_PART_FAILED ? NULL : segment->wal;
@@ -330,7 +326,7 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 
 	for (size_t i = 0; i < count; i++) {
 		segment_lock(list[i]);
-		/* Each part has files beside it that stay: small ones would cost more than they give. */
+		/* Each part leaves a table and index, so evicting a small one gains nothing. */
 		bool large = open_surplus(list[i]) >= SEAL_LARGE_SIZE;
 		segment_unlock(list[i]);
 		int r = large ? engine_seal(e, list[i], result == 0 ? err : NULL) : 0;
@@ -341,7 +337,7 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 	return result;
 }
 
-/* ---- What is used --------------------------------------------------------------------------- */
+/* ---- Disk usage ------------------------------------------------------------------------------ */
 
 static uint64_t file_size(struct engine *e, const char *path)
 {
@@ -356,11 +352,11 @@ static uint64_t file_size(struct engine *e, const char *path)
 	return size;
 }
 
-/* Table, index and note, looked at once. */
-static uint64_t beside_size(struct engine *e, const struct uuid *segment, struct part *part)
+/* The size of table, index and marker; cached. */
+static uint64_t sidecar_size(struct engine *e, const struct uuid *segment, struct part *part)
 {
 	char path[DISK_PATH_MAX];
-	uint64_t size = atomic_load(&part->beside_size);
+	uint64_t size = atomic_load(&part->sidecar_size);
 
 	if (size || part->bare || part->wal)
 		return size;
@@ -369,12 +365,12 @@ static uint64_t beside_size(struct engine *e, const struct uuid *segment, struct
 	part_path(PART_INDEX, segment, part->start, path);
 	size += file_size(e, path);
 	if (atomic_load(&part->remote)) {
-		part_path(PART_NOTE, segment, part->start, path);
+		part_path(PART_MARKER, segment, part->start, path);
 		uint64_t kept = file_size(e, path);
 		atomic_store(&part->kept_size, kept <= part->end - part->start ? kept : 0);
 		size += kept;
 	}
-	atomic_store(&part->beside_size, (unsigned)size);
+	atomic_store(&part->sidecar_size, (unsigned)size);
 	return size;
 }
 
@@ -401,7 +397,7 @@ static uint64_t segment_used(struct engine *e, struct engine_segment *segment)
 
 	(void)!segment_load_parts(segment, NULL);
 	for (size_t i = 0; (part = part_at(segment, i, &size)); i++) {
-		used += size + beside_size(e, &segment->uuid, part);
+		used += size + sidecar_size(e, &segment->uuid, part);
 		part_unref(part);
 	}
 	return used;

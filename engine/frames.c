@@ -1,6 +1,6 @@
 /*
- * The atoms of a segment: found through the indexes of sealed parts and the first frame of each
- * page of others.
+ * Finds and lists a segment's atoms: by the index of a sealed part, or by following frame headers
+ * from the first frame of a page.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -17,10 +17,10 @@ struct walk {
 	uint64_t window_at;
 	size_t window_size;
 	uint8_t window[WALK_WINDOW];
-	bool bad; /* the last header was none: not to be mistaken for bytes that are damaged */
+	bool bad; /* the last header was invalid, as opposed to unreadable */
 };
 
-/* -ENODATA the stream ends before the header does; -EBADMSG it is none. */
+/* -ENODATA the stream ends inside the header; -EBADMSG invalid or corrupt. */
 static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, uint8_t *ret_format)
 {
 	walk->bad = false;
@@ -45,7 +45,7 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 	return r;
 }
 
-/* L: the first frame of the first page, from the one of FROM on, in which one begins. */
+/* L: the first frame that starts in the page of FROM or a later page. */
 static bool wal_first_frame(const struct wal *wal, uint64_t from, uint64_t *ret)
 {
 	uint64_t page = from > wal->start ? (from - wal->start) / PART_PAGE_SIZE : 0;
@@ -74,7 +74,7 @@ static int wal_frames(struct walk *walk, struct part *part, uint64_t end, uint64
 		struct engine_frame frame = {.offset = offset};
 		int r = walk_header(walk, offset, &frame.size, &frame.format);
 		if (r == -ENODATA || walk->bad)
-			return 0; /* the stream ends, or its frames do */
+			return 0; /* no further frames */
 		if (r < 0)
 			return r;
 		if (offset >= from)
@@ -118,11 +118,11 @@ static struct part *part_from(struct engine_segment *segment, uint64_t from, siz
 	return found;
 }
 
-/* ---- Segments without an index: they are elsewhere, or a member's is damaged ---------------- */
+/* ---- Segments without an index: inherited, or corrupt ---------------------------------------- */
 
 /*
- * Where to begin to follow headers to the first frame at or after FROM: behind the last one that
- * was told, if that is next, so that an enumeration asks nobody; else where the reader says.
+ * A frame offset at or before FROM to scan from. A sequential listing continues from its last
+ * frame, without a remote request; otherwise the reader supplies a hint.
  */
 static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 {
@@ -145,7 +145,7 @@ static int remote_frame_before(struct walk *walk, uint64_t from, uint64_t *ret)
 	return 0;
 }
 
-/* No index of the frames is here, or it is damaged: their headers are followed, and no list of them is kept. */
+/* Lists frames by following their headers, when the index is absent or corrupt. */
 static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame *frames,
 			  size_t count, size_t *ret)
 {
@@ -162,7 +162,7 @@ static int follow_headers(struct walk *walk, uint64_t from, struct engine_frame 
 		struct engine_frame frame = {.offset = offset};
 		r = walk_header(walk, offset, &frame.size, &frame.format);
 		if (r == -ENODATA || walk->bad)
-			return 0; /* the stream ends, or its frames do */
+			return 0; /* no further frames */
 		if (r < 0)
 			return r;
 		if (offset >= from)
@@ -195,7 +195,7 @@ int engine_frames(struct engine *e, struct engine_segment *segment, uint64_t fro
 			break;
 		r = part_frames(&walk, part, end, from, frames + n, count - n, &got);
 		part_unref(part);
-		/* Whoever goes on behind the last one must come to an end. */
+		/* Offsets must increase, or a listing would never end. */
 		if (r == 0 && got && n && frames[n].offset <= frames[n - 1].offset)
 			r = -EBADMSG;
 		n += got;
@@ -237,7 +237,7 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	int r = engine_frames(e, segment, offset, &frame, 1, &n);
 	if (r < 0)
 		return r;
-	/* Behind what damage has left of a segment nobody can say that there is none. */
+	/* Past the point where corruption truncated a segment, absence is unknown. */
 	if (n == 0 && segment_is_damaged(segment))
 		return -EIO;
 	if (n == 0 || frame.offset != offset)
@@ -251,7 +251,7 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	return 0;
 }
 
-/* L: a frame of WAL from which one can walk to the first header that ends behind END. */
+/* L: a frame of WAL from which one can walk to the first header that ends after END. */
 static bool wal_frame_before(const struct wal *wal, uint64_t end, uint64_t *ret)
 {
 	for (uint64_t page = (end - wal->start) / PART_PAGE_SIZE + 1; page-- > 0;) {
@@ -278,7 +278,7 @@ void segment_note_frames(struct engine_segment *segment, const struct wal *old)
 	segment_unlock(segment);
 	while (any && at + ENGINE_FRAME_HEADER_SIZE <= length) {
 		if (walk_header(&walk, at, &size, &format) < 0)
-			return; /* the frames end; or they cannot be read until sealing does it */
+			return; /* end of frames, or unreadable; sealing reindexes */
 		if (at + ENGINE_FRAME_HEADER_SIZE > wal->start) {
 			segment_lock(segment);
 			wal_note_frame(wal, at);
@@ -298,11 +298,11 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 
 	if (last > end)
 		return reterr_set(err, -EBADMSG,
-				  "whole frames are said to end at byte %" PRIu64
-				  ", behind the end of the part at %" PRIu64,
+				  "the table puts the end of the frames at byte %" PRIu64
+				  ", past the end of the part at %" PRIu64,
 				  last, header->start);
 	if (header->frames_bad) {
-		/* Where a part begins its frames may have ended in one before. */
+		/* The frames may already have ended in an earlier part. */
 		frame_scan_init(ret, end, end, NULL);
 		ret->current = ret->next =
 			header->frames_next == header->start ? last : header->frames_next;
@@ -325,7 +325,7 @@ int segment_frames_behind(struct engine_segment *segment, const struct sealed *s
 	return 0;
 }
 
-/* From the table of the last part: most of its bytes may be elsewhere. */
+/* Uses the last part's table, since its bytes may be evicted. */
 int segment_load_frames(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine *e = segment->engine;

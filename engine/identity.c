@@ -1,23 +1,22 @@
 /*
- * Whose store this is.
+ * Detects copies of a store, and updates the superblock.
  *
- * A store that uploads must not do so twice: a copy of its directory, opened beside the original,
- * would write to the same place in the cloud. So the superblock says where the store lives, and one that has a
- * journal, the sign of an uploader, and lies elsewhere is read-only until it is taken over:
+ * A copy opened beside its original would upload to the same remote. The superblock therefore
+ * records the store's location, and a store with an upload journal that is found at another one is
+ * read-only until it is taken over:
  *
  *   inode      of the directory: differs after cp, tar and rsync
- *   volume     differs in a snapshot or a clone of the disk
- *   machine    /etc/machine-id: differs when the disk went to another machine
- *   hardware   differs in the clone of a virtual machine that has kept its machine-id
+ *   volume     differs in a snapshot or clone of the disk
+ *   machine    /etc/machine-id: differs when the disk moves
+ *   hardware   differs in a cloned virtual machine that kept its machine-id
  *
- * What is unknown, now or then, is never different. What an earlier version has not written down is added when the
- * store is opened at home. Also a copy is one whose original a process of this machine has open.
+ * Unknown values never differ, and are filled in at the original location. A store also counts as a
+ * copy if a local process has its original open.
  *
- * A store without a journal may be copied, moved and unpacked at will: nobody else can be harmed, and it is at home
- * where it is opened. So its identity is written again just before its first journal.
+ * A store without a journal may be copied freely; its identity is recorded again just before its
+ * first journal record.
  *
- * A clone is another store's until it is taken over: a bit of the superblock, ro_compat, so that a
- * program that does not know of clones does not write to one either.
+ * A clone is read-only until it is taken over. That is an ro_compat bit, so older versions obey it.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -44,7 +43,7 @@ static bool id_differs(const uint8_t a[static ID_SIZE], const uint8_t b[static I
 	return is_known(a) && is_known(b) && memcmp(a, b, ID_SIZE) != 0;
 }
 
-/* Containers without a machine-id move from one machine to the next: their hardware says nothing. */
+/* Containers without a machine-id migrate, so their hardware id is ignored. */
 static bool machine_differs(const struct disk_identity *a, const struct disk_identity *b)
 {
 	return id_differs(a->machine, b->machine) ||
@@ -64,7 +63,7 @@ static void add_id(uint8_t id[static ID_SIZE], const uint8_t now[static ID_SIZE]
 		memcpy(id, now, ID_SIZE);
 }
 
-/* KNOWN, and what it lacks from HERE, which does not differ. */
+/* KNOWN, with its unknown fields filled in from the matching identity HERE. */
 static struct disk_identity with_missing(struct disk_identity known,
 					 const struct disk_identity *here)
 {
@@ -77,7 +76,7 @@ static struct disk_identity with_missing(struct disk_identity known,
 
 /* ---- Changing the superblock ---------------------------------------------------------------- */
 
-/* Waits for its turn; the superblock as it is. Until change_end nobody else changes it. */
+/* Claims the superblock until change_end, and copies it. */
 static void change_begin(struct engine *e, struct superblock *ret)
 {
 	(void)pthread_mutex_lock(&e->state_lock);
@@ -88,7 +87,7 @@ static void change_begin(struct engine *e, struct superblock *ret)
 	(void)pthread_mutex_unlock(&e->state_lock);
 }
 
-/* NEXT is written if it is not what there is. */
+/* Writes NEXT if it differs, and releases the claim. */
 static int change_end(struct engine *e, const struct superblock *next, struct reterr *err)
 {
 	bool same = next->compat == e->superblock.compat &&
@@ -128,7 +127,7 @@ int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uin
 {
 	int r = require(e, compat, incompat, ro_compat, err);
 
-	/* A full disk is the best reason to give up parts, which needs this first. */
+	/* Eviction needs a feature bit first, so this must work on a full disk. */
 	if (r == -ENOSPC && reserve_release(e)) {
 		r = require(e, compat, incompat, ro_compat, err);
 		reserve_restore(e);
@@ -136,7 +135,7 @@ int superblock_require(struct engine *e, uint64_t compat, uint64_t incompat, uin
 	return r;
 }
 
-/* The store is at home here, and has these bits no more. */
+/* Binds the store to this location, and clears the given feature bits. */
 static int settle(struct engine *e, const struct disk_identity *here, uint64_t ro_compat_clear,
 		  struct reterr *err)
 {
@@ -150,7 +149,7 @@ static int settle(struct engine *e, const struct disk_identity *here, uint64_t r
 
 /* ---- At open and before the first journal --------------------------------------------------- */
 
-/* What an earlier version did not write down. A store works without. */
+/* Fills in identity fields that an older version did not record. Best effort. */
 static void complete(struct engine *e, const struct disk_identity *here)
 {
 	struct disk_identity whole = with_missing(e->superblock.identity, here);
@@ -191,17 +190,17 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 				  strerror(-r));
 	bool clone = sb->ro_compat & SUPERBLOCK_RO_COMPAT_CLONE;
 	long original_user = ops->original_user ? ops->original_user(e->disk) : 0;
-	bool elsewhere = differs(&sb->identity, &here) || original_user;
+	bool remote = differs(&sb->identity, &here) || original_user;
 	if (e->options.take_over && writes)
-		return clone || elsewhere ? settle(e, &here, SUPERBLOCK_RO_COMPAT_CLONE, err) : 0;
+		return clone || remote ? settle(e, &here, SUPERBLOCK_RO_COMPAT_CLONE, err) : 0;
 
-	int journal = journal_is_there(e->disk);
-	if (journal < 0 && elsewhere)
+	int journal = journal_exists(e->disk);
+	if (journal < 0 && remote)
 		return reterr_set(err, journal, "the store's journal cannot be opened: %s",
 				  strerror(-journal));
-	e->moved = elsewhere;
+	e->moved = remote;
 	e->clone = clone;
-	e->copied = elsewhere && journal > 0;
+	e->copied = remote && journal > 0;
 	if (e->copied)
 		explain_copy(&sb->identity, &here, original_user, reason);
 	if (e->clone)
@@ -209,7 +208,7 @@ int identity_check(struct engine *e, struct reterr *reason, struct reterr *err)
 			reason, -EROFS,
 			"it is a clone and read-only until --take-over makes it the successor "
 			"of the original, which must not be in use any more");
-	if (!elsewhere && !clone && writes && journal > 0)
+	if (!remote && !clone && writes && journal > 0)
 		complete(e, &here);
 	return 0;
 }

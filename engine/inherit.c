@@ -1,9 +1,9 @@
 /*
- * Clones: stores that begin with another one's segments, of which no byte is here.
+ * Clones: stores that start with another store's segments, without any local bytes.
  *
- * An inherited segment is one bare part, [0, length), without a table: its bytes come from the
- * reader, which verifies them, and its frames are found by following their headers. Nobody appends
- * to it. The catalogue's record is all there is of it on disk.
+ * An inherited segment is one immutable part, [0, length), that exists on disk only as a catalogue
+ * record. The remote reader supplies and verifies its bytes, and frames are found by following
+ * their headers.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -22,7 +22,7 @@ static int check(const struct engine_inherited *inherited, struct reterr *err)
 	    inherited->length > INHERITED_LENGTH_MAX ||
 	    !segment_class_is_known((unsigned)inherited->class))
 		return reterr_set(err, -EINVAL,
-				  "segment %s of %" PRIu64 " bytes and class %u cannot be",
+				  "segment %s of %" PRIu64 " bytes and class %u is invalid",
 				  uuid_format(&inherited->uuid, text), inherited->length,
 				  (unsigned)inherited->class);
 	return 0;
@@ -93,7 +93,8 @@ static int check_root(struct engine *e, const struct engine_root *root, struct r
 				  root->pointer.offset, text, segment->length);
 	if (root->seq == 0 || root->seq >= (uint64_t)1 << 62 ||
 	    root->payload_size > ENGINE_ROOT_PAYLOAD_MAX)
-		return reterr_set(err, -EINVAL, "%" PRIu64 " is no root's number", root->seq);
+		return reterr_set(err, -EINVAL, "%" PRIu64 " is not a valid root number",
+				  root->seq);
 	return 0;
 }
 
@@ -104,7 +105,7 @@ int engine_make_clone(struct engine *e, const struct engine_root *root, struct r
 		r = check_empty(e, err);
 	if (r == 0 && root)
 		r = check_root(e, root, err);
-	/* First: whatever else a crash leaves, nobody writes to half a clone. */
+	/* Set first, so that a clone interrupted by a crash is never writable. */
 	if (r == 0)
 		r = superblock_require(e, SUPERBLOCK_COMPAT_INHERITS, SUPERBLOCK_INCOMPAT_REMOTE,
 				       SUPERBLOCK_RO_COMPAT_CLONE, err);

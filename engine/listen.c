@@ -1,6 +1,6 @@
 /*
- * Whoever carries a store's bytes away wants to know when there are more. Telling is one call
- * without a lock; ending it waits for the calls that run.
+ * Change notifications for the uploader and for replication. Callbacks run without a lock;
+ * unregistering waits for those in progress.
  */
 #include "engine/core.h"
 

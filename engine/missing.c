@@ -1,7 +1,7 @@
 /*
- * Sealed parts whose files somebody has removed, as far as an open can tell without looking at each: there may be millions. The
- * listing of segments/ shows which segments have lost all of theirs; looked at are those that the newest root needs, and the youngest
- * ones. Of the others whoever reads them is told (sealed.c), and `protofs fsck` finds all.
+ * Detects deleted part files at open, without visiting all of the possibly millions. The listing of
+ * segments/ reveals segments that lost every part; the newest segments and those of the newest root
+ * are inspected. Other losses surface on read (part/sealed.c) or in `protofs fsck`.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 #include "engine/core.h"
 #include "engine/part/list.h"
 
-enum { LOOK_MAX = 64 }; /* segments, beside the root's: each costs a disk some seeks */
+enum { INSPECT_MAX = 64 }; /* besides the root's; each costs a few seeks */
 
 void segment_note_lost(struct engine_segment *segment, uint64_t start)
 {
@@ -21,20 +21,20 @@ void segment_note_lost(struct engine_segment *segment, uint64_t start)
 	engine_note_damage(segment->engine, &damage);
 }
 
-/* Parts of others are elsewhere, or recovery goes through them. */
+/* Other segments have no local parts, or are scanned by recovery. */
 static bool is_here(const struct engine_segment *segment)
 {
 	return segment->state == SEGMENT_SEALED && !segment->inherited && segment->length > 0;
 }
 
-static void look(struct engine_segment *segment)
+static void inspect(struct engine_segment *segment)
 {
 	struct engine *e = segment->engine;
 	struct part_list list;
 
 	segment->listed = false;
 	if (part_list_load(e->disk, &segment->uuid, &list) < 0)
-		return; /* whoever reads it is told */
+		return; /* a read will return the error */
 	if (list.count == 0 || list.items[0].start > 0)
 		segment_note_lost(segment, 0);
 	for (size_t i = 0; i < list.count; i++)
@@ -43,7 +43,7 @@ static void look(struct engine_segment *segment)
 	part_list_done(&list);
 }
 
-static void look_at_root(struct engine *e)
+static void inspect_root(struct engine *e)
 {
 	struct root_record newest;
 
@@ -54,7 +54,7 @@ static void look_at_root(struct engine *e)
 			e, i < newest.barrier_count ? &newest.barrier[i].segment
 						    : &newest.root.pointer.segment);
 		if (segment && is_here(segment) && segment->listed)
-			look(segment);
+			inspect(segment);
 	}
 }
 
@@ -68,8 +68,8 @@ void engine_find_lost(struct engine *e)
 			continue;
 		if (!segment->listed && !(segment->flags & CATALOGUE_REMOTE))
 			segment_note_lost(segment, 0);
-		else if (segment->listed && looked++ < LOOK_MAX)
-			look(segment);
+		else if (segment->listed && looked++ < INSPECT_MAX)
+			inspect(segment);
 	}
-	look_at_root(e);
+	inspect_root(e);
 }

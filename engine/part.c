@@ -145,8 +145,8 @@ struct part *segment_part_at(struct engine_segment *segment, uint64_t offset)
 /* ---- Files of sealed parts ------------------------------------------------------------------ */
 
 /*
- * Takes the part at AT out of the set; its reference and its files are the caller's, to be closed
- * without the lock.
+ * Removes entry AT from the set. The caller gets its reference and files, to close without the
+ * lock.
  */
 static struct part *take_out_locked(struct engine *e, size_t at, struct sealed **ret_sealed)
 {
@@ -158,7 +158,7 @@ static struct part *take_out_locked(struct engine *e, size_t at, struct sealed *
 	return part;
 }
 
-/* Makes room for one more: the longest unused part goes. NULL if all are in use. */
+/* Evicts the least recently used idle entry. NULL if all are in use. */
 static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 {
 	size_t at = e->file_count;
@@ -170,7 +170,7 @@ static struct part *evict_locked(struct engine *e, struct sealed **ret_sealed)
 	return at < e->file_count ? take_out_locked(e, at, ret_sealed) : NULL;
 }
 
-/* Takes PART out of the set if it is there, is not to stay, and is nobody's any more. */
+/* Removes PART from the set if it is retired and unused. */
 static struct part *drop_unwanted_locked(struct engine *e, struct part *part,
 					 struct sealed **ret_sealed)
 {
@@ -196,7 +196,7 @@ static int open_files(struct engine *e, const struct uuid *segment, struct part 
 			  uuid_format(segment, text), part->start);
 }
 
-/* Whether PART's files are open, and its user's now. */
+/* Takes a use of PART's files if they are open. */
 static bool use_locked(struct engine *e, struct part *part, struct sealed **ret)
 {
 	if (!part->sealed || part->retiring)
@@ -223,7 +223,7 @@ int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct par
 		return r;
 
 	(void)pthread_mutex_lock(&e->files_lock);
-	/* A file that was opened just before the part was given up would keep its space. */
+	/* A descriptor opened just before the eviction would pin the part's space. */
 	bool outdated = mine->data && atomic_load(&part->remote);
 	if (!part->sealed && !part->removed && !outdated) {
 		if (e->file_count == SEALED_OPEN_MAX)

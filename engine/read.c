@@ -1,7 +1,7 @@
 /*
- * Bytes out, always verified: what is not yet durable comes from the WAL's memory, everything else
- * in pages that are checked against their sums. Small reads go through the page cache, runs of
- * whole pages straight to the caller.
+ * The read path. Recent bytes come from the write buffer; all others are read in 64 KiB pages and
+ * verified against their checksums. Small reads use the page cache, and runs of whole pages go
+ * straight to the caller.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -11,12 +11,12 @@
 #include "engine/core.h"
 
 /*
- * Runs from here on are not cached: a scan would flush what is hot. Each piece of what is elsewhere
- * costs a call of the reader, which has a cache of its own.
+ * Longer runs bypass the cache, so that a scan does not evict the working set. Remote reads have
+ * their own cache, and pay for each call.
  */
 enum { READ_AROUND_SIZE = 256 << 10, READ_AROUND_REMOTE_SIZE = 2 * PART_PAGE_SIZE };
 
-_Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "what callers are told");
+_Static_assert((int)ENGINE_PAGE_SIZE == (int)PART_PAGE_SIZE, "engine.h exports the page size");
 
 /* The durable bytes of one part, while they are being read. */
 struct source {
@@ -24,14 +24,14 @@ struct source {
 	struct part *part;     /* referenced */
 	struct sealed *sealed; /* NULL: the part's WAL, or a bare part */
 	bool remote;           /* the bytes come from the reader */
-	uint64_t readable;     /* bytes of the part, from its start, that can be had here */
+	uint64_t readable;     /* length of the part's prefix that this source serves */
 	unsigned flags;
 };
 
-static int page_sum(const struct source *source, uint64_t page, struct hash *ret)
+static int page_checksum(const struct source *source, uint64_t page, struct hash *ret)
 {
 	if (source->sealed)
-		return sealed_page_sum(source->sealed, page, ret);
+		return sealed_page_checksum(source->sealed, page, ret);
 	*ret = source->part->wal->sums->pages[page];
 	return 0;
 }
@@ -70,7 +70,7 @@ static int read_local(const struct source *source, uint8_t *data, size_t size, u
 	return 0;
 }
 
-/* The same of a part that is elsewhere, but for its end, which its note may hold. */
+/* Reads an evicted part: remotely, except for the tail in its marker. */
 static int read_remote(const struct source *source, uint8_t *data, size_t size, uint64_t first,
 		       struct reterr *err)
 {
@@ -87,11 +87,12 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 				data, away, source->part->start + at, err);
 	if (r < 0 || away == size)
 		return r;
-	r = disk_read_full(sealed->note, data + away, size - away, at + away - local_from);
-	return r < 0 ? damaged(source, first, "cannot be read from the part's note", err) : 0;
+	r = disk_read_full(sealed->marker, data + away, size - away, at + away - local_from);
+	return r < 0 ? damaged(source, first, "cannot be read from the part's eviction marker", err)
+		     : 0;
 }
 
-/* Whether somebody else may have what this disk has lost. Who asks for the disk's own bytes is told of them. */
+/* Whether a corrupt page may be fetched from a copy. Never with ENGINE_READ_DISK. */
 static bool has_copy(const struct source *source)
 {
 	const struct engine_options *options = &source->segment->engine->options;
@@ -100,7 +101,7 @@ static bool has_copy(const struct source *source)
 	       !(source->flags & ENGINE_READ_DISK);
 }
 
-/* Whether READER, which can be NULL, has the page as the sum WANTED says, which is kept here. */
+/* Fetches a page from READER (may be NULL), and verifies it against the local checksum WANTED. */
 static bool read_copy_of(struct remote_reader *reader, const struct source *source, uint64_t page,
 			 uint8_t *data, const struct hash *wanted)
 {
@@ -113,18 +114,17 @@ static bool read_copy_of(struct remote_reader *reader, const struct source *sour
 	return hash_equal(&got, wanted);
 }
 
-/* Once for a part. Not -EIO, for which a writer would give way: nothing that it writes is in doubt. */
-static void tell_of_others(const struct source *source, const struct reterr *why)
+/* Reports once per part. Not as -EIO, which would make a leader step down needlessly. */
+static void report_peer_read(const struct source *source, const struct reterr *why)
 {
 	struct reterr event;
 
 	atomic_store(&source->segment->engine->asked_others, true);
-	if (atomic_exchange(&source->part->copy_told, true))
+	if (atomic_exchange(&source->part->copy_reported, true))
 		return;
 	reterr_set(
 		&event, -EBADMSG,
-		"%.300s. The bytes were read from another member. Look at the disk, and replace this member: "
-		"`protofs cluster remove`, and let an empty store join",
+		"%.300s. The bytes were read from another member. Check the disk, and replace this member: `protofs cluster remove`, and let an empty store join",
 		why->text);
 	engine_report(source->segment->engine, &event);
 }
@@ -134,7 +134,7 @@ bool engine_has_asked_others(const struct engine *e)
 	return atomic_load(&e->asked_others);
 }
 
-/* A page that is damaged here, as WHY says, from whoever has a copy. */
+/* Fetches a locally corrupt page from a peer or the remote. WHY describes the corruption. */
 static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 		      const struct hash *wanted, const struct reterr *why)
 {
@@ -143,26 +143,25 @@ static bool read_copy(const struct source *source, uint64_t page, uint8_t *data,
 
 	if (!has_copy(source))
 		return false;
-	/* While the place is away this waits: whoever reads next can know. */
+	/* Flag the segment first: this may block, and later readers should expect that. */
 	atomic_store(&source->segment->asks, true);
 	if (read_copy_of(e->options.others, source, page, data, wanted)) {
-		tell_of_others(source, why);
+		report_peer_read(source, why);
 		return true;
 	}
 	if (!read_copy_of(e->options.reader, source, page, data, wanted))
 		return false;
-	if (!atomic_exchange(&source->part->copy_told, true)) {
+	if (!atomic_exchange(&source->part->copy_reported, true)) {
 		reterr_set(
 			&event, -EIO,
-			"%.350s: they were read from the cloud. Look at the disk; `protofs fsck --deep "
-			"--repair` of the unmounted store mends what is here",
+			"%.350s: they were read from the cloud. Check the disk; `protofs fsck --deep --repair` of the unmounted store repairs the local copy",
 			why->text);
 		engine_report(e, &event);
 	}
 	return true;
 }
 
-/* One page that was read into DATA, or that the disk has refused (R) when it was read with others. */
+/* Verifies one page of a run. R is the result of reading the whole run. */
 static int check_page(const struct source *source, uint64_t page, uint8_t *data, int r,
 		      struct reterr *err)
 {
@@ -171,9 +170,10 @@ static int check_page(const struct source *source, uint64_t page, uint8_t *data,
 
 	if (r < 0)
 		r = read_local(source, data, page_size(source, page), page, &why);
-	int known = page_sum(source, page, &wanted);
+	int known = page_checksum(source, page, &wanted);
 	if (known < 0)
-		return reterr_set(err, known, "a page's sum cannot be read: %s", strerror(-known));
+		return reterr_set(err, known, "a page's checksum cannot be read: %s",
+				  strerror(-known));
 	if (r == 0) {
 		struct hash got = hash_of(data, page_size(source, page));
 		if (hash_equal(&got, &wanted) || mutated(MUTATE_PAGE_UNCHECKED))
@@ -193,7 +193,7 @@ static int read_pages(const struct source *source, uint64_t first, uint64_t coun
 {
 	size_t size = (size_t)((count - 1) * PART_PAGE_SIZE) + page_size(source, first + count - 1);
 
-	/* Whom the disk refuses is told by page: each may be had elsewhere. */
+	/* After a read error, go page by page: a copy may supply the bad ones. */
 	bool copy = has_copy(source);
 	int read = source->remote ? read_remote(source, data, size, first, err)
 				  : read_local(source, data, size, first, copy ? NULL : err);
@@ -279,8 +279,8 @@ static int read_source(const struct source *source, uint64_t offset, uint8_t *da
 }
 
 /*
- * What can be read at OFFSET in one go. Either it is in memory: then it is copied, and RET_COPIED
- * says how much; or SOURCE is filled, its part referenced. L.
+ * L: locates OFFSET. Buffered bytes are copied at once and counted in RET_COPIED; otherwise SOURCE
+ * is filled, with a reference to its part.
  */
 static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data, size_t size,
 		  unsigned flags, struct source *source, size_t *ret_copied)
@@ -308,7 +308,7 @@ static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data
 	return 0;
 }
 
-/* A part cannot be opened, as WHY says, so none of its sums is here. Another member verifies the bytes by its own. */
+/* Reads from a peer, relying on its checksums, when the local part cannot be opened. */
 static bool read_of_others(const struct source *source, uint64_t offset, uint8_t *data, size_t size,
 			   const struct reterr *why)
 {
@@ -319,7 +319,7 @@ static bool read_of_others(const struct source *source, uint64_t offset, uint8_t
 	atomic_store(&source->segment->asks, true);
 	if (remote_read(others, &source->segment->uuid, data, size, offset, NULL) < 0)
 		return false;
-	tell_of_others(source, why);
+	report_peer_read(source, why);
 	return true;
 }
 
@@ -390,7 +390,7 @@ static int read_once(struct engine *e, struct engine_segment *segment, uint64_t 
 	return r;
 }
 
-/* Where damage ends a segment its bytes are missing: a copy must not look whole. */
+/* The end of a segment truncated by corruption is an error, so that a copy cannot look complete. */
 static int check_end(struct engine_segment *segment, uint64_t offset, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -400,7 +400,8 @@ static int check_end(struct engine_segment *segment, uint64_t offset, struct ret
 	segment_unlock(segment);
 	if (!missing)
 		return 0;
-	return reterr_set(err, -EIO, "segment %s: damaged: bytes from %" PRIu64 " on cannot be had",
+	return reterr_set(err, -EIO,
+			  "segment %s: damaged: bytes from %" PRIu64 " on are unavailable",
 			  uuid_format(&segment->uuid, text), offset);
 }
 
@@ -422,11 +423,11 @@ int engine_read(struct engine *e, struct engine_segment *segment, void *data, si
 	return r == 0 && *ret == 0 && size > 0 ? check_end(segment, offset, err) : r;
 }
 
-/* ---- Sums ----------------------------------------------------------------------------------- */
+/* ---- Checksums ------------------------------------------------------------------------------- */
 
-/* Where no sum was recorded, as of the last bytes, which no whole MiB covers: over verified bytes. */
-static int computed_sum(struct engine *e, struct engine_segment *segment, uint64_t offset,
-			size_t size, struct hash *ret)
+/* Checksums verified bytes that have no recorded checksum, such as the last partial MiB. */
+static int computed_checksum(struct engine *e, struct engine_segment *segment, uint64_t offset,
+			     size_t size, struct hash *ret)
 {
 	uint8_t *data = malloc(size);
 	size_t got;
@@ -442,14 +443,14 @@ static int computed_sum(struct engine *e, struct engine_segment *segment, uint64
 	return r;
 }
 
-/* The recorded sum of a whole MiB; of a segment that is elsewhere, which has none, that of its bytes. */
-static int whole_sum(struct engine *e, struct engine_segment *segment, uint64_t mib,
-		     struct hash *ret)
+/* The recorded checksum of a whole MiB; computed for an inherited segment. */
+static int whole_checksum(struct engine *e, struct engine_segment *segment, uint64_t mib,
+			  struct hash *ret)
 {
 	struct sealed *sealed;
 
 	if (segment->inherited)
-		return computed_sum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
+		return computed_checksum(e, segment, mib * ENGINE_SUM_SIZE, ENGINE_SUM_SIZE, ret);
 
 	segment_lock(segment);
 	struct part *part = segment_part_at(segment, (mib + 1) * ENGINE_SUM_SIZE - 1);
@@ -462,7 +463,7 @@ static int whole_sum(struct engine *e, struct engine_segment *segment, uint64_t 
 	} else {
 		r = part_acquire_sealed(e, &segment->uuid, part, NULL, &sealed);
 		if (r == 0) {
-			r = sealed_mib_sum(sealed, mib, ret);
+			r = sealed_mib_checksum(sealed, mib, ret);
 			part_release_sealed(e, part, sealed);
 		}
 	}
@@ -488,9 +489,9 @@ int engine_sums(struct engine *e, struct engine_segment *segment, uint64_t from,
 		sum->offset = offset;
 		sum->length = length - offset < ENGINE_SUM_SIZE ? length - offset : ENGINE_SUM_SIZE;
 		if (sum->length == ENGINE_SUM_SIZE)
-			r = whole_sum(e, segment, offset / ENGINE_SUM_SIZE, &sum->hash);
+			r = whole_checksum(e, segment, offset / ENGINE_SUM_SIZE, &sum->hash);
 		else
-			r = computed_sum(e, segment, offset, (size_t)sum->length, &sum->hash);
+			r = computed_checksum(e, segment, offset, (size_t)sum->length, &sum->hash);
 		if (r == 0)
 			n++;
 	}

@@ -1,15 +1,13 @@
 /*
- * Recovery: what a store is after a crash. docs/internals/design.md (Torn or damaged) has the reasons.
+ * Crash recovery.
  *
- * 1. The catalogue says which segments had an open part; only those are looked at. Their parts are
- *    taken in order; one without a valid table is scanned (part_scan.c). Nothing is written in this
- *    step.
- * 2. The roots are judged (witness.c): the last one may be the record of a torn publication, the
- *    others are witnesses of bytes that must be there.
- * 3. Damage, or a witness that is contradicted, leaves the store read-only, as it was found, with
- *    the reason.
- * 4. Otherwise the torn root is cut, and all parts that were scanned are sealed: later bytes begin
- *    new parts, under a new epoch, and later roots a new file.
+ *  1. For each segment that the catalogue lists as open, the parts without a valid table are
+ *     scanned in order (part/scan.c). Nothing is written yet.
+ *  2. The roots are checked (witness.c): the last may be a torn publication, and the others prove
+ *     that certain bytes were durable.
+ *  3. Corruption, or missing durable bytes, leaves the store unchanged and read-only.
+ *  4. Otherwise a torn root is dropped and the scanned parts are sealed. Later bytes go to new
+ *     parts under a new epoch, and later roots to a new file.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -22,10 +20,7 @@
 
 /* ---- One segment ---------------------------------------------------------------------------- */
 
-/*
- * The part's bytes are the segment's from now on. Recovery is single-threaded: no lock needed, but
- * cheap.
- */
+/* Adds a part to the segment. Recovery is single-threaded, but locking is cheap. */
 static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end, struct wal *wal,
 		 bool remote)
 {
@@ -54,9 +49,8 @@ static int adopt(struct engine_segment *segment, uint64_t start, uint64_t end, s
 }
 
 /*
- * Nothing is fetched from elsewhere here: the network may not be up. What the frames need of a part
- * that is not here is read when somebody asks; a part that can be followed by an open one keeps its
- * end here (evict.c).
+ * Never fetches, since the network may be down. The frame state of an evicted part loads lazily,
+ * and one that an open part can follow keeps its tail locally (evict.c).
  */
 static int adopt_sealed(struct engine_segment *segment, const struct sealed *sealed, bool remote)
 {
@@ -73,8 +67,8 @@ static int adopt_sealed(struct engine_segment *segment, const struct sealed *sea
 	if (header->frames_next > end)
 		return r; /* no page was read for it */
 	/*
-	 * A page that cannot be read costs whoever needs it, as if the segment had been sealed: its next append, or a part that
-	 * follows, asks again and is told.
+	 * As in a sealed segment, an unreadable page fails only the operations that need it: the
+	 * next append, or the recovery of a following part.
 	 */
 	if (r != -EBADMSG && r != -EIO)
 		return r;
@@ -96,7 +90,7 @@ static int damage_at(struct engine_segment *segment, uint64_t at, const char *wh
 	return 0;
 }
 
-/* 0 also for damage, which ends the segment: 1 is returned if the next part can follow. */
+/* Returns 1 if another part may follow, or 0 if corruption ends the segment. */
 static int recover_part(struct engine_segment *segment, const struct part_found *found,
 			uint64_t limit)
 {
@@ -141,8 +135,9 @@ static int recover_part(struct engine_segment *segment, const struct part_found 
 		return r;
 	if (scan.damaged)
 		return damage_at(segment, start + scan.length,
-				 scan.refused ? "the disk cannot read what follows"
-					      : "acknowledged bytes do not match their checksum");
+				 scan.unreadable
+					 ? "the disk cannot read what follows"
+					 : "acknowledged bytes do not match their checksum");
 	return 1;
 }
 
@@ -168,7 +163,7 @@ static int recover_parts(struct engine_segment *segment, const struct part_list 
 static int recover_segment(struct engine_segment *segment)
 {
 	struct part_list list;
-	uint64_t recorded = segment->length; /* there were so many when the last part began */
+	uint64_t recorded = segment->length; /* the length when the last part was started */
 
 	segment->length = segment->durable = segment->sealed = 0;
 	segment->loaded = LOADED_FRAMES;
@@ -182,7 +177,9 @@ static int recover_segment(struct engine_segment *segment)
 		return r;
 	if (segment->length < recorded && !mutated(MUTATE_SHORT_SEGMENT_TAKEN))
 		return damage_at(segment, segment->length, "bytes are missing");
-	/* No crash has kept the file of such a part from being made. They may still be elsewhere. */
+	/*
+	 * The part held bytes, so a crash cannot explain their absence. The remote may have them.
+	 */
 	if (segment->flags & CATALOGUE_BEGUN && segment->length == recorded &&
 	    !mutated(MUTATE_LOST_PART_TAKEN))
 		segment->needed = recorded + 1;
@@ -191,7 +188,7 @@ static int recover_segment(struct engine_segment *segment)
 	return 0;
 }
 
-/* ---- The whole ------------------------------------------------------------------------------ */
+/* ---- The whole store ------------------------------------------------------------------------- */
 
 static int recover_open_segments(struct engine *e)
 {
@@ -208,8 +205,8 @@ static int recover_open_segments(struct engine *e)
 }
 
 /*
- * A part that begins at the end never held an acknowledged byte; it would be in the way of `cat`, and
- * holds the space that was reserved for it.
+ * Removes a part that never held an acknowledged byte. It would pin its preallocated space, and
+ * break the concatenation of parts.
  */
 static int unlink_empty_part(const struct engine_segment *segment, struct reterr *err)
 {
@@ -221,9 +218,8 @@ static int unlink_empty_part(const struct engine_segment *segment, struct reterr
 }
 
 /*
- * What a crash left half done. A table that a killed process had just renamed is seen by us, but
- * nobody has synced its name; with the record that comes next the catalogue would rely on it. Its
- * part may not be cut yet.
+ * Finishes interrupted seals. A renamed table may be visible without a durable name, on which the
+ * next catalogue record would rely, and its part may not be truncated yet.
  */
 static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 {
@@ -232,7 +228,7 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 	int r = unlink_empty_part(segment, err);
 	if (r < 0)
 		return r;
-	/* A part that could not take the place of a failed one is gone for us, and must stay so: it begins within another. */
+	/* Make the unlink of a failed replacement part durable: it overlaps another part. */
 	part_dir(PART_DATA, &segment->uuid, path);
 	r = mutated(MUTATE_FOUND_NAMES_NOT_SYNCED) ? 0 : disk_sync_dir(segment->engine->disk, path);
 	if (r < 0)
@@ -256,8 +252,8 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 }
 
 /*
- * An import that a crash cut short is no segment: its source is still where it was. 1: a full disk has kept some from being
- * finished.
+ * Seals recovered segments and removes interrupted imports, whose source still exists. Returns 1 if
+ * a full disk left work undone.
  */
 static int finish_segments(struct engine *e, struct reterr *err)
 {
@@ -267,17 +263,14 @@ static int finish_segments(struct engine *e, struct reterr *err)
 	for (uint32_t number = 1; number <= atomic_load(&e->number_last); number++) {
 		struct engine_segment *segment = segment_at_number(e, number);
 		int r = 0;
-		/* Else the next open does it, or a segment of the same UUID. */
+		/* On failure, the next open or a segment with the same UUID retries. */
 		if (segment && segment->state == SEGMENT_REMOVED)
 			(void)!segment_remove_files(segment);
 		if (!segment || segment->state != SEGMENT_OPEN)
 			continue;
-		/*
-		 * A restored one's epoch stays 1, unless repair had it opened again. One without a byte
-		 * is as if nobody had begun it.
-		 */
+		/* An import has epoch 1 unless a repair reopened it. Empty segments go, too. */
 		bool half = segment->class == ENGINE_CLASS_RESTORED && segment->epoch <= 1;
-		/* Where it cannot be removed now, it must not be sealed as a whole one. */
+		/* An interrupted import must never be sealed as if it were complete. */
 		if (half)
 			segment_take(segment, SEGMENT_IMPORTING);
 		if (half || (segment->length == 0 && !e->options.witnesses)) {
@@ -292,10 +285,7 @@ static int finish_segments(struct engine *e, struct reterr *err)
 			(void)reterr_set(err, r,
 					 "segment %s, which is empty, cannot be removed: %s",
 					 uuid_format(&segment->uuid, text), strerror(-r));
-		/*
-		 * On a full disk the part stays as it is; the background seals it when there is
-		 * room.
-		 */
+		/* On a full disk, the sealer finishes the part later. */
 		if (r < 0 && r != -ENOSPC)
 			return r;
 		full |= r < 0;
@@ -304,9 +294,9 @@ static int finish_segments(struct engine *e, struct reterr *err)
 }
 
 /*
- * A write of a killed process may land after all that we have read: roots go on in a file that it does not know. That file says
- * of the last root that it was acknowledged, so what that root needs must be durable: FINISHED. Else, or without room, the
- * next root begins it.
+ * Starts a new root log file, because a killed process's write may still land in the old one. The
+ * new file implies that the last root was acknowledged, so its dependencies must be durable
+ * (FINISHED). Otherwise, or on a full disk, the next publication starts the file.
  */
 static void leave_root_file(struct engine *e, bool finished)
 {
@@ -322,12 +312,12 @@ int engine_recover(struct engine *e, struct reterr *err)
 {
 	struct reterr cause = {0};
 	int r = recover_open_segments(e);
-	int torn_root = r < 0 ? r : witness_judge(e);
+	int torn_root = r < 0 ? r : witness_check(e);
 	if (torn_root < 0)
 		return reterr_set(err, torn_root, "recovery failed: %s", strerror(-torn_root));
 	if (torn_root && !mutated(MUTATE_TORN_ROOT_KEPT)) {
 		e->recovered = true;
-		/* What it notes needs a little room. */
+		/* Dropping a root needs a little free space. */
 		bool released = reserve_release(e);
 		r = root_log_cut_last(e->root_log, &cause);
 		if (released)

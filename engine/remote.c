@@ -1,6 +1,6 @@
 /*
- * Bytes that are not on this disk. Whoever brings them has verified them as they were when they
- * left; where a table of sums is here, read.c verifies them once more by it.
+ * Reads of evicted and inherited bytes through the remote reader, which verifies them. If the part
+ * has a local table, read.c verifies them again.
  */
 #include <errno.h>
 
@@ -15,7 +15,7 @@ int remote_read(struct remote_reader *reader, const struct uuid *segment, void *
 
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset)
 {
-	(void)!segment_load_parts(segment, NULL); /* damage is for the one who reads */
+	(void)!segment_load_parts(segment, NULL); /* a read will return the error */
 	segment_lock(segment);
 	struct part *part = offset < segment->length ? segment_part_at(segment, offset) : NULL;
 	segment_unlock(segment);

@@ -1,10 +1,9 @@
 /*
- * The store of a follower: segments and roots as another member of the cluster writes them.
+ * Applies the leader's segments and roots to a follower's store.
  *
- * A copy is a segment like any other: it grows at its end, in parts of its own, whose places and seals are not those of the
- * original. Bytes, class, node and time of the first byte are the same.
- *
- * The bytes before a root are durable before the root is written, so its record needs no barrier.
+ * A replica has the original's bytes, class, creator and creation time, but its own part
+ * boundaries. Bytes are committed before the root that needs them, so a replicated root has no
+ * barrier.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -14,7 +13,7 @@
 static int check_follower(struct engine *e, struct reterr *err)
 {
 	if (e->options.member != ENGINE_FOLLOWER)
-		return reterr_set(err, -EINVAL, "only the store of a follower takes copies");
+		return reterr_set(err, -EINVAL, "only a follower accepts replicated data");
 	return engine_check_running(e, err);
 }
 
@@ -49,7 +48,7 @@ static int check_end(struct engine_segment *segment, const struct engine_copied 
 				  : 0;
 }
 
-/* *RET is NULL, or a segment without a byte that a program of this member has made. */
+/* *RET is NULL, or an empty segment that a local client created. */
 static int begin_copy(struct engine *e, const struct engine_copied *copied,
 		      struct engine_segment **ret, struct reterr *err)
 {
@@ -67,7 +66,7 @@ static int begin_copy(struct engine *e, const struct engine_copied *copied,
 	(*ret)->created_ns = copied->created_ns;
 	(*ret)->copied = true;
 	(*ret)->flags = copied->fileless ? CATALOGUE_FILELESS : 0;
-	/* Its first part is of epoch 2: 1 would be that of an import, which is no segment before it is whole. */
+	/* Start at epoch 2: recovery would remove an open import, which has epoch 1. */
 	if (copied->class == ENGINE_CLASS_RESTORED)
 		(*ret)->epoch = 1;
 	segment_unlock(*ret);
@@ -135,7 +134,7 @@ int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr 
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-/* Recovery would take it for damage. A segment that was removed is missed by nobody. */
+/* Recovery treats a root beyond its segment's end as corruption. A removed segment is fine. */
 static int check_reached(struct engine *e, const struct engine_root *root, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &root->pointer.segment);
@@ -170,16 +169,16 @@ int engine_copy_root(struct engine *e, const struct engine_root *root, struct re
 		r = roots_copy(e, root, err);
 	if (r < 0)
 		return r;
-	background_write(e); /* the root log may want zeros ahead */
+	background_write(e); /* to pre-zero the root log */
 	engine_changed(e);
 	return 0;
 }
 
 /*
- * A segment was born before each root that can point into it. What another member publishes in the places of the roots that go
- * must find it so.
+ * Lowers born_root when roots are truncated: a segment must predate every root that can point into
+ * it, including those that reuse the dropped seqs.
  */
-static int bear_earlier(struct engine_segment *segment, uint64_t seq, struct reterr *err)
+static int lower_born_root(struct engine_segment *segment, uint64_t seq, struct reterr *err)
 {
 	int r = 0;
 
@@ -190,13 +189,13 @@ static int bear_earlier(struct engine_segment *segment, uint64_t seq, struct ret
 		segment_unlock(segment);
 		r = segment_record(segment, CATALOGUE_SEALED, err);
 		segment_lock(segment);
-		segment_give(segment, SEGMENT_APPENDING);
+		segment_release(segment, SEGMENT_APPENDING);
 	}
 	segment_unlock(segment);
 	return r;
 }
 
-/* The root that will be the newest one when those above SEQ are gone: SEQ, unless that was lost or pruned. 0: none. */
+/* The newest root up to SEQ that is neither lost nor pruned, or 0. */
 static uint64_t newest_up_to(struct engine *e, uint64_t seq)
 {
 	struct engine_root root;
@@ -221,7 +220,7 @@ int engine_copy_cut_roots(struct engine *e, uint64_t seq, struct reterr *err)
 	r = engine_seal(e, NULL, err);
 	for (uint32_t number = 0; r == 0 && (segment = engine_segment_next(e, number));
 	     number = segment->number)
-		r = bear_earlier(segment, seq, err);
+		r = lower_born_root(segment, seq, err);
 	if (r == 0)
 		r = roots_cut(e, seq, err);
 	if (r == 0)

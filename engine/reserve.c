@@ -1,10 +1,11 @@
+/* A preallocated file, released on a full disk so that seals and publications can finish. */
 #include <errno.h>
 
 #include "base/mutation.h"
 #include "engine/core.h"
 
 #define RESERVE_PATH "reserve"
-/* A sealed table and index of one part and a window of the root log, with room to spare. */
+/* Ample for one part's table and index, plus a window of the root log. */
 #define RESERVE_SIZE ((uint64_t)8 << 20)
 #define RESERVE_SIZE_MIN ((uint64_t)64 << 10)
 
@@ -24,7 +25,7 @@ bool reserve_release(struct engine *e)
 	struct disk_file *file = e->reserve;
 	e->reserve_whole = false;
 	(void)pthread_mutex_unlock(&e->state_lock);
-	/* Also when it is not whole: a full disk may have left it a part. */
+	/* On a full disk the reserve may be partial; release it anyway. */
 	return file && disk_truncate(file, 0) == 0;
 }
 
@@ -35,7 +36,7 @@ void reserve_restore(struct engine *e)
 	(void)pthread_mutex_unlock(&e->state_lock);
 	if (!needed)
 		return;
-	/* Half of it, or a quarter, is better than nothing: a little is what a root and a seal need. */
+	/* Settle for a fraction: a root or a seal needs little. */
 	uint64_t size = RESERVE_SIZE;
 	while (disk_reserve(e->reserve, 0, size) < 0 && size > RESERVE_SIZE_MIN)
 		size /= 2;

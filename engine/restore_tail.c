@@ -197,7 +197,7 @@ int engine_restore_tail(struct engine *e, const struct uuid *uuid, uint64_t leng
 	if (r == 0)
 		r = append_tail(segment, at, length, &at, &why);
 	segment_lock(segment);
-	segment_give(segment, SEGMENT_RESTORING);
+	segment_release(segment, SEGMENT_RESTORING);
 	segment_unlock(segment);
 	if (at > info.durable)
 		report_restored(segment, info.durable, at);

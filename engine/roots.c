@@ -1,16 +1,13 @@
 /*
- * Publication of roots. One publisher at a time holds the PUBLISHING flag while it waits for the
- * disk.
+ * Publication of roots. One publisher at a time holds the PUBLISHING claim across its I/O.
  *
- * 1. The newest root is compared with the expected one.
- * 2. The bytes at the pointer must be a whole frame; otherwise the root is held (dangling) or
- *    refused.
- * 3. Everything accepted and not yet durable is collected: the barrier. What does not fit into the
- *    record is committed first.
- * 4. Segments, their tables and the record go out together; the flushes run in parallel. A record
- *    whose barrier is not met means nothing to recovery.
- * 5. Only when all flushes have returned does anybody see the root, and only then can the next one
- *    go out.
+ *  1. The newest root is compared with the expected one.
+ *  2. The pointer must address a complete frame, or the root is held as dangling or rejected.
+ *  3. The pending lengths of all segments form the record's barrier. Those that do not fit
+ *     into the record are committed first.
+ *  4. Segments and record are written and flushed in parallel. Recovery ignores a record whose
+ *     barrier is not met.
+ *  5. After the last flush the root becomes visible, and the next publication may start.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -28,7 +25,7 @@ static void take_publishing(struct engine *e)
 	(void)pthread_mutex_unlock(&e->root_lock);
 }
 
-static void give_publishing(struct engine *e)
+static void release_publishing(struct engine *e)
 {
 	(void)pthread_mutex_lock(&e->root_lock);
 	e->publishing = false;
@@ -39,17 +36,17 @@ static void give_publishing(struct engine *e)
 void roots_await_publisher(struct engine *e)
 {
 	take_publishing(e);
-	give_publishing(e);
+	release_publishing(e);
 }
 
-/* What POINTER points into, if no remover has decided that nobody needs it. */
+/* The segment of POINTER, unless it is being removed. */
 static struct engine_segment *find_target(struct engine *e, const struct engine_pointer *pointer)
 {
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 	return segment && atomic_load(&segment->removers) == 0 ? segment : NULL;
 }
 
-/* 0: a whole frame begins there; 1: its bytes have not all come; -EINVAL: it never can be one. */
+/* 0: a complete frame starts at POINTER; 1: it is incomplete; -EINVAL: an invalid header. */
 static int check_pointer(struct engine *e, const struct engine_pointer *pointer, struct reterr *err)
 {
 	struct engine_segment *segment = find_target(e, pointer);
@@ -101,8 +98,8 @@ static struct root_record newest(struct engine *e)
 	return record;
 }
 
-/* It was acknowledged, so it never goes without a word. */
-static void give_up_dangling(struct engine *e)
+/* A dangling root was acknowledged, so dropping it is always reported. */
+static void abandon_dangling(struct engine *e)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
@@ -113,16 +110,16 @@ static void give_up_dangling(struct engine *e)
 	e->root_dropped = pointer;
 	(void)pthread_mutex_unlock(&e->root_lock);
 	drop_dangling(e);
-	(void)reterr_set(&event, -ENODATA,
-			 "the root %s/%" PRIu64
-			 " was dropped: nobody has written the bytes that it points at. The newest "
-			 "root is number %" PRIu64,
-			 uuid_format(&pointer.segment, uuid), pointer.offset, newest(e).root.seq);
+	(void)reterr_set(
+		&event, -ENODATA,
+		"the root %s/%" PRIu64
+		" was dropped: the bytes that it points at were never written. The newest root is number %" PRIu64,
+		uuid_format(&pointer.segment, uuid), pointer.offset, newest(e).root.seq);
 	engine_report(e, &event);
 }
 
-/* Owns PUBLISHING. What cannot be left now the flusher tries again. */
-static void leave_refused(struct engine *e)
+/* Owns PUBLISHING. Invalidates a failed record; on error the flusher retries. */
+static void leave_failed(struct engine *e)
 {
 	int r = root_log_leave_failed(e->root_log);
 	if (r == -ENOSPC && reserve_release(e)) {
@@ -132,13 +129,13 @@ static void leave_refused(struct engine *e)
 	atomic_store(&e->root_refused, r == -ENOSPC);
 }
 
-void roots_leave_refused(struct engine *e)
+void roots_invalidate_failed(struct engine *e)
 {
 	if (!atomic_load(&e->root_refused))
 		return;
 	take_publishing(e);
-	leave_refused(e);
-	give_publishing(e);
+	leave_failed(e);
+	release_publishing(e);
 }
 
 /* Steps 3 to 5. ROOT has its final content. */
@@ -166,19 +163,19 @@ static int write_root(struct engine *e, const struct engine_root *root, struct r
 		r = root_log_prepare(e->root_log, &record, &job);
 	if (r == -ENOSPC && reserve_release(e)) {
 		r = root_log_prepare(e->root_log, &record, &job);
-		reserve_restore(e); /* what the root left of it, before an append takes it */
+		reserve_restore(e); /* before an append takes the remaining space */
 	}
 	if (r < 0) {
 		free(positions);
 		return err && err->code
 			       ? r
-			       : reterr_set(err, r, "no room for a root: %s", strerror(-r));
+			       : reterr_set(err, r, "no space for a root: %s", strerror(-r));
 	}
 	job.no_flush = mutated(MUTATE_ROOT_NOT_FLUSHED);
 	r = commit_together(e, positions, count, &job, err);
 	if (mutated(MUTATE_ROOT_DESPITE_FAILURE))
 		r = 0;
-	/* What the record needs goes to new parts where the disk refused it: then it means something. */
+	/* The record is durable. Retrying the failed segments in new parts meets its barrier. */
 	if (r < 0 && job.result == 0)
 		r = commit_positions(e, positions, count, err);
 	free(positions);
@@ -186,18 +183,18 @@ static int write_root(struct engine *e, const struct engine_root *root, struct r
 		r = reterr_set(err, job.result == -ENOSPC ? -ENOSPC : -EIO,
 			       "the disk failed to write the root log: %s", strerror(-job.result));
 	root_log_done(e->root_log, r);
-	/* The publisher goes by what he is told: it must not be there after the next start. */
+	/* A publication that returned an error must not appear after a restart. */
 	if (r < 0)
-		leave_refused(e);
+		leave_failed(e);
 	return r;
 }
 
 /*
- * Step 1 and 2 (WHOLE: the frame is known to be there). 0: ROOT can be published now; 1: it is held
- * until its bytes come; or why not.
+ * Steps 1 and 2; WHOLE: the frame is known to be complete. Returns 0 to publish, 1 if ROOT is held
+ * as dangling, or an error.
  */
-static int judge_owned(struct engine *e, uint64_t expected, bool whole, struct engine_root *root,
-		       struct reterr *err)
+static int validate_root(struct engine *e, uint64_t expected, bool whole, struct engine_root *root,
+			 struct reterr *err)
 {
 	struct root_record last = newest(e);
 
@@ -215,7 +212,7 @@ static int judge_owned(struct engine *e, uint64_t expected, bool whole, struct e
 		return r;
 	root->time_ns = e->clock->wall_ns(e->clock);
 	if (root->time_ns < last.root.time_ns && !mutated(MUTATE_ROOT_TIME_BACKWARDS))
-		root->time_ns = last.root.time_ns; /* the clock went backwards: history does not */
+		root->time_ns = last.root.time_ns; /* stay monotonic if the clock steps back */
 	root->node = e->superblock.node;
 	if (r == 1) {
 		if (e->options.strict_root)
@@ -230,8 +227,8 @@ static int judge_owned(struct engine *e, uint64_t expected, bool whole, struct e
 	return r;
 }
 
-/* Steps 3 to 5, of a root that was judged since PUBLISHING was taken. */
-static int publish_judged(struct engine *e, struct engine_root *root, struct reterr *err)
+/* Steps 3 to 5, for a root validated under the current PUBLISHING claim. */
+static int publish_validated(struct engine *e, struct engine_root *root, struct reterr *err)
 {
 	root->seq = newest(e).root.seq + 1;
 	int r = write_root(e, root, err);
@@ -244,7 +241,7 @@ static int publish_judged(struct engine *e, struct engine_root *root, struct ret
 	return 0;
 }
 
-/* Publishes the held root. 1: there is none, or its bytes have not all come. */
+/* Publishes the dangling root. 1: there is none, or it is still incomplete. */
 static int try_held(struct engine *e, struct reterr *err)
 {
 	(void)pthread_mutex_lock(&e->root_lock);
@@ -255,14 +252,14 @@ static int try_held(struct engine *e, struct reterr *err)
 
 	int r = held ? check_pointer(e, &root.pointer, err) : 1;
 	if (r == 0)
-		r = judge_owned(e, base, true, &root, err);
-	return r == 0 ? publish_judged(e, &root, err) : r;
+		r = validate_root(e, base, true, &root, err);
+	return r == 0 ? publish_validated(e, &root, err) : r;
 }
 
 /*
- * The same, under PUBLISHING, and tells of a failure. The root was acknowledged: what the disk has refused once goes to a new
- * file of the log, and a full disk may have room later. After any other failure it never will be a root, and a client that
- * reads it back must not wait for it.
+ * The same under PUBLISHING, reporting failure. The root was acknowledged, so an I/O error is
+ * retried in a new file, and -ENOSPC later. Any other failure drops it, so that clients stop
+ * waiting for it.
  */
 static int publish_held(struct engine *e)
 {
@@ -281,11 +278,10 @@ static int publish_held(struct engine *e)
 }
 
 /*
- * What is elsewhere is looked at before the flag is taken: it may take minutes. 1: a whole frame
- * begins there, for ever; 0: that is to be judged under the flag; or why it cannot be read.
+ * Checks a remote pointer before PUBLISHING is taken, since a fetch may take minutes. 1: a complete
+ * frame; 0: check it under the claim; or an error.
  */
-static int look_elsewhere(struct engine *e, const struct engine_pointer *pointer,
-			  struct reterr *err)
+static int probe_remote(struct engine *e, const struct engine_pointer *pointer, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &pointer->segment);
 	uint64_t last = pointer->offset + ENGINE_FRAME_HEADER_SIZE - 1;
@@ -298,32 +294,32 @@ static int look_elsewhere(struct engine *e, const struct engine_pointer *pointer
 }
 
 /*
- * With a keeper a root goes out only when the bytes that it stands on are safe there. That may take
- * minutes: nobody keeps PUBLISHING meanwhile, and the root is judged once more.
+ * With a durability barrier, the root's bytes must be durable remotely first. PUBLISHING is
+ * released during that wait, and the root is validated again afterwards.
  */
 static int publish_in_order(struct engine *e, uint64_t expected, struct remote_keeper *keeper,
 			    const struct remote_caller *caller, struct engine_root *root,
 			    struct reterr *err)
 {
 	bool safe = !keeper;
-	int whole = look_elsewhere(e, &root->pointer, err);
+	int whole = probe_remote(e, &root->pointer, err);
 
 	if (whole < 0)
 		return whole;
 	for (;;) {
 		take_publishing(e);
-		/* One whose bytes have come was acknowledged before this one, which may take its place. */
+		/* A completed dangling root was acknowledged earlier, so it goes first. */
 		int r = publish_held(e);
 		if (r == -ENOSPC)
-			(void)reterr_set(err, r, "no room for the root before this one");
+			(void)reterr_set(err, r, "no space for the root before this one");
 		else
-			r = judge_owned(e, expected, whole, root, err);
+			r = validate_root(e, expected, whole, root, err);
 		if (r == 0 && safe)
-			r = publish_judged(e, root, err);
-		give_publishing(e);
+			r = publish_validated(e, root, err);
+		release_publishing(e);
 		if (r != 0 || safe)
 			return r;
-		r = mutated(MUTATE_ROOT_BEFORE_KEEPER) ? 0 : keeper_sync(e, keeper, caller, err);
+		r = mutated(MUTATE_ROOT_BEFORE_KEEPER) ? 0 : barrier_sync(e, keeper, caller, err);
 		if (r < 0)
 			return r;
 		safe = true;
@@ -356,13 +352,12 @@ int engine_root_publish_for(struct engine *e, uint64_t expected,
 		memcpy(root.payload, payload, payload_size);
 
 	r = publish_in_order(e, expected, keeper, caller, &root, err);
-	/* Also if it was refused: the one that was held may have gone out before it. */
+	/* Even on failure: the dangling root may have been published. */
 	engine_changed(e);
 	if (r == 0)
-		background_write(e); /* the root log may want zeros ahead */
+		background_write(e); /* to pre-zero the root log */
 	if (r == 1)
-		background_flush(
-			e); /* its bytes may have come before anybody knew that it waits for them */
+		background_flush(e); /* its atom may have been completed meanwhile */
 	if (r == 0 && keeper)
 		r = keeper->ops->wait_root(keeper, root.seq, caller, err);
 	if (ret && (r >= 0 || r == -ESTALE || r == -EROFS || r == -ECANCELED || r == -EINTR))
@@ -389,7 +384,7 @@ int roots_begin(struct engine *e, const struct engine_root *root, struct reterr 
 {
 	take_publishing(e);
 	int r = begin_log(e, root, err);
-	give_publishing(e);
+	release_publishing(e);
 	return r;
 }
 
@@ -405,7 +400,7 @@ int roots_copy(struct engine *e, const struct engine_root *root, struct reterr *
 	else
 		r = reterr_set(err, -EINVAL, "root %" PRIu64 " does not follow root %" PRIu64,
 			       root->seq, last);
-	give_publishing(e);
+	release_publishing(e);
 	return r;
 }
 
@@ -417,7 +412,7 @@ int roots_cut(struct engine *e, uint64_t seq, struct reterr *err)
 		r = root_log_cut_above(e->root_log, seq);
 		reserve_restore(e);
 	}
-	give_publishing(e);
+	release_publishing(e);
 	return r < 0 ? reterr_set(err, r, "the roots above %" PRIu64 " cannot be dropped: %s", seq,
 				  strerror(-r))
 		     : 0;
@@ -437,8 +432,8 @@ int roots_put_back(struct engine *e, const struct engine_root *root, struct rete
 							});
 	else if (r == -EINVAL)
 		r = 1;
-	give_publishing(e);
-	/* 1: it is there, or its frame is not. */
+	release_publishing(e);
+	/* 1 meant: already present, or no frame */
 	return r < 0 ? r : !r;
 }
 
@@ -448,7 +443,7 @@ void engine_root_try_dangling(struct engine *e)
 		return;
 	take_publishing(e);
 	int r = publish_held(e);
-	give_publishing(e);
+	release_publishing(e);
 	if (r == 0)
 		engine_changed(e);
 }
@@ -462,8 +457,8 @@ void engine_root_drop_dangling(struct engine *e, const struct engine_pointer *po
 	if (r == 1 && engine_root_dangling(e, &held) == 0 &&
 	    held.pointer.offset == pointer->offset &&
 	    uuid_equal(&held.pointer.segment, &pointer->segment))
-		give_up_dangling(e);
-	give_publishing(e);
+		abandon_dangling(e);
+	release_publishing(e);
 	if (r == 0)
 		engine_changed(e);
 }
@@ -474,7 +469,7 @@ void roots_end(struct engine *e)
 
 	if (!atomic_load(&e->read_only) && publish_held(e) == 1 &&
 	    engine_root_dangling(e, &held) == 0)
-		give_up_dangling(e);
+		abandon_dangling(e);
 }
 
 int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segment)
@@ -482,27 +477,26 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 	struct engine_segment_info info;
 	struct engine_root held;
 
-	/* A root that was judged before is out when we have the flag, and a later one finds `removers`. */
+	/* The claim waits out roots already validated; later ones see `removers`. */
 	take_publishing(e);
 	engine_segment_info(e, segment, &info);
 	bool needed = newest(e).root.seq > info.born_root || engine_root_dangling(e, &held) == 0;
 	if (!needed)
 		(void)atomic_fetch_add(&segment->removers, 1);
-	give_publishing(e);
+	release_publishing(e);
 	if (needed)
 		return -EPERM;
 	int r = engine_segment_remove(e, segment);
 	(void)atomic_fetch_sub(&segment->removers, 1);
 	if (r < 0)
-		background_flush(
-			e); /* a root that was held back meanwhile has its segment after all */
+		background_flush(e); /* the segment stays, which may unblock a dangling root */
 	return r;
 }
 
 int engine_root_current(struct engine *e, struct engine_root *ret)
 {
 	struct root_record record;
-	if (root_log_newest_is_refused(e->root_log))
+	if (root_log_newest_is_unreadable(e->root_log))
 		return -EIO;
 	int r = root_log_last(e->root_log, &record);
 	if (r == 0)
@@ -560,7 +554,7 @@ int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run, uint64
 	uint64_t dropped = keep_from > first ? keep_from - first : 0;
 	if (dropped && !dry_run)
 		r = root_log_prune(e->root_log, keep_from, err);
-	give_publishing(e);
+	release_publishing(e);
 	if (ret_dropped)
 		*ret_dropped = r == 0 ? dropped : 0;
 	return r;

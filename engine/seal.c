@@ -1,17 +1,16 @@
 /*
- * Sealing: an ended part becomes byte-exact and never changes again.
+ * Sealing: gives an ended part a checksum table and an atom index, and truncates it to its data.
  *
- * The order, and what a crash leaves behind each step:
- *   1. the index, and the table as .tmp: both flushed at once, then their names
- *                                         no table: the part is still an open one; sealing starts again
- *   2. rename to .table, sync of the directory: the commit point
- *   3. cut of the part to its length, flushed    a valid table and a longer part: step 3 is done again
+ * The steps, and the effect of a crash after each:
+ *   1. flush the index and a temporary table, then their names   still open; sealing restarts
+ *   2. rename the table and sync its directory (commit point)    step 3 is redone
+ *   3. truncate the part and flush it
  *
- * Each flush may cost a small part more than all its bytes. Those of names come last in step 1, when most filesystems have written
- * the names together with the files.
+ * Flushes dominate the cost for a small part. Step 1 syncs names last, when most filesystems have
+ * already written them with the files.
  *
- * All that goes into the table was verified against the part's own entries as they lie on the disk, or comes from the memory from
- * which the part was written.
+ * Every checksum in the table covers bytes verified against the commit table, or comes from the
+ * buffers that were written.
  */
 #include "engine/part/sealed.h"
 
@@ -30,7 +29,7 @@ enum { INDEX_WRITE_SIZE = 64 << 10, LEB128_MAX = 6 };
 
 struct sealing {
 	const struct seal_request *request;
-	struct part_sums *sums;
+	struct part_checksums *sums;
 	struct frame_scan scan;
 	struct disk_file *index;
 	struct hash_stream *index_hash;
@@ -99,7 +98,7 @@ static int on_bytes(void *arg, const void *data, size_t size)
 {
 	struct sealing *s = arg;
 
-	part_sums_feed(s->sums, data, size);
+	part_checksums_feed(s->sums, data, size);
 	frame_scan_feed(&s->scan, data, size, on_frame, s);
 	return s->error;
 }
@@ -115,7 +114,8 @@ static int sealing_init(struct sealing *s, struct reterr *err)
 	if (!s->directory || hash_stream_new(&s->index_hash) < 0)
 		return -ENOMEM;
 	memset(s->directory, 0xff, pages_max * INDEX_ENTRY_SIZE);
-	int r = part_sums_new(request->start, request->geometry.data_size, request->head, &s->sums);
+	int r = part_checksums_new(request->start, request->geometry.data_size, request->head,
+				   &s->sums);
 	if (r < 0)
 		return r;
 	frame_scan_init(&s->scan, request->start, request->header_start, request->header);
@@ -139,7 +139,7 @@ static int sealing_init(struct sealing *s, struct reterr *err)
 
 static void sealing_done(struct sealing *s)
 {
-	part_sums_free(s->sums);
+	part_checksums_free(s->sums);
 	hash_stream_free(s->index_hash);
 	disk_close(s->index);
 	buf_done(&s->pending);
@@ -160,7 +160,7 @@ static int scan_data(struct sealing *s, struct disk_file *data, uint32_t *ret_ep
 				 .arg = s};
 
 	int r = part_scan(&scan);
-	if (r == 0 && scan.refused)
+	if (r == 0 && scan.unreadable)
 		r = -EIO;
 	if (r < 0)
 		return reterr_set(err, r, "segment %s: reading the part at %" PRIu64 " failed: %s",
@@ -241,7 +241,7 @@ static int flush_files(const struct sealing *s, const struct buf *table, const c
 	/* Also if the directory was there: an earlier attempt may have failed to sync its name. */
 	if (r == 0)
 		r = disk_sync_dir(disk, "sealed");
-	/* A table that is there is one with an index. */
+	/* A durable table must imply a durable index. */
 	if (r == 0 && !mutated(MUTATE_INDEX_NAME_NOT_SYNCED))
 		r = disk_sync_dir(disk, dir);
 	return r;
@@ -263,8 +263,7 @@ static int write_table(const struct sealing *s, const struct sealed_header *h)
 	if (r == 0)
 		r = disk_rename(disk, temporary, path);
 	if (r < 0) {
-		(void)!disk_unlink(disk,
-				   temporary); /* its space; else the next attempt empties it */
+		(void)!disk_unlink(disk, temporary); /* frees its space; best effort */
 		return r;
 	}
 	return mutated(MUTATE_RENAME_NOT_SYNCED) ? 0 : disk_sync_dir(disk, dir);
@@ -279,7 +278,7 @@ static int cut_data(struct disk_file *data, const struct uuid *segment, uint64_t
 
 	if (r == 0 && size > length)
 		r = disk_truncate(data, length);
-	/* In any case: whoever cut it before may not have lived to flush it. */
+	/* Always flush: an earlier process may have crashed right after truncating. */
 	if (r == 0)
 		r = disk_flush(data);
 	if (r < 0)
@@ -307,15 +306,15 @@ int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start, uint
 	return r;
 }
 
-/* The disk has damaged the part, as WHY says. Its table tells which pages. */
-static void take_written_sums(struct sealing *s, const struct reterr *why)
+/* The part reads back corrupt. The checksums from write time will identify the bad pages. */
+static void use_written_checksums(struct sealing *s, const struct reterr *why)
 {
-	const struct part_sums *written = s->request->written;
+	const struct part_checksums *written = s->request->written;
 
 	memcpy(s->sums->pages, written->pages,
 	       (size_t)(written->length / PART_PAGE_SIZE) * sizeof(struct hash));
 	memcpy(s->sums->mibs, written->mibs,
-	       (size_t)part_sums_mib_count(written, written->length) * sizeof(struct hash));
+	       (size_t)part_checksums_mib_count(written, written->length) * sizeof(struct hash));
 	s->sums->length = written->length;
 	s->scan.bad = true;
 	*s->request->ret_damage = *why;
@@ -336,17 +335,17 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 	const bool damaged = r == -EBADMSG && request->written &&
 			     request->written->length == request->length_min;
 	if (damaged)
-		take_written_sums(&s, &why);
+		use_written_checksums(&s, &why);
 	else if (r < 0)
 		return reterr_set(err, r, "%s", why.text);
 
-	struct part_sums *sums = s.sums;
+	struct part_checksums *sums = s.sums;
 	struct sealed_header h = {
 		.segment = request->segment,
 		.start = request->start,
 		.length = sums->length,
 		.page_count = (uint32_t)((sums->length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE),
-		.mib_count = (uint32_t)part_sums_mib_count(sums, sums->length),
+		.mib_count = (uint32_t)part_checksums_mib_count(sums, sums->length),
 		.mib_first = sums->mib_first,
 		.frames_first = s.frames_first,
 		.frames_next = s.scan.next,
@@ -356,7 +355,7 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 	};
 	if (sums->length % PART_PAGE_SIZE)
 		sums->pages[sums->length / PART_PAGE_SIZE] =
-			part_sums_tail(damaged ? request->written : sums);
+			part_checksums_tail(damaged ? request->written : sums);
 	r = write_index(&s, &h);
 	if (r == 0 && mutated(MUTATE_CUT_BEFORE_TABLE))
 		r = cut_data(data, &request->segment, request->start, sums->length, err);
@@ -388,12 +387,10 @@ int seal_part(const struct seal_request *request, struct sealed_header *ret, str
 		sealed_close(sealed);
 		if (ret->length < request->length_min)
 			r = reterr_set(err, -EBADMSG,
-				       "%s: its table speaks of %" PRIu64 " bytes, but %" PRIu64
+				       "%s: its table covers %" PRIu64 " bytes, but %" PRIu64
 				       " were acknowledged",
 				       path, ret->length, request->length_min);
-		/*
-		 * Its rename may have been seen by nobody but us: the cut must not come before it.
-		 */
+		/* The table's rename may not be durable yet, and must precede the truncation. */
 		part_dir(PART_TABLE, &request->segment, path);
 		if (r == 0) {
 			r = disk_sync_dir(request->disk, path);

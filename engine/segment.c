@@ -1,6 +1,6 @@
 /*
- * The tables of segments: by number (read without a lock), by UUID, and the list of those with open
- * parts.
+ * Creation, lookup and removal of segments. They are indexed by number (lock-free) and by UUID, and
+ * those with unsealed parts are also on a list.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -130,7 +130,7 @@ int segment_set_inherited(struct engine_segment *segment, uint64_t length)
 	}
 	segment->inherited = true;
 	segment->length = segment->durable = segment->sealed = segment->remote = length;
-	segment->frames_end = length; /* as far as anybody knows without reading it */
+	segment->frames_end = length; /* assumed, to avoid a fetch */
 	segment->loaded = LOADED_PARTS;
 	segment_enter(segment, SEGMENT_SEALED);
 	return 0;
@@ -344,7 +344,7 @@ static uint64_t physical_size(const struct engine_segment *segment)
 	return size - segment->remote;
 }
 
-/* L: own segments grow after they were sealed too, but only the one where atoms go. */
+/* L: of the engine's own sealed segments, only the current one can still grow. */
 static bool is_final(struct engine *e, const struct engine_segment *segment)
 {
 	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
@@ -536,12 +536,13 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 		if (left)
 			r = segment_remove_files(old);
 		segment_lock(old);
-		segment_give(old, SEGMENT_APPENDING);
+		segment_release(old, SEGMENT_APPENDING);
 		segment_unlock(old);
 	}
 	if (r < 0)
 		return reterr_set(
-			err, r, "segment %s: the files of a removed segment of that name stay: %s",
+			err, r,
+			"segment %s: the files of a removed segment of that name cannot be deleted: %s",
 			uuid_format(&segment->uuid, text), strerror(-r));
 	if (was_made_before(segment))
 		roots_await_publisher(segment->engine);
@@ -550,7 +551,7 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 
 enum { REMOVAL_CLAIMS = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
 
-/* Nobody appends, commits or seals any more. -EBUSY it has writers; -ENOENT it was removed. */
+/* Claims the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
 static int take_for_removal(struct engine_segment *segment)
 {
 	int r = 0;
@@ -560,7 +561,7 @@ static int take_for_removal(struct engine_segment *segment)
 	if (segment->state == SEGMENT_REMOVED)
 		r = -ENOENT;
 	else if (segment->writers &&
-		 segment->engine->options.member != ENGINE_FOLLOWER) /* its writer decides */
+		 segment->engine->options.member != ENGINE_FOLLOWER) /* the leader decides */
 		r = -EBUSY;
 	if (r == 0)
 		segment_take(segment, REMOVAL_CLAIMS);
@@ -568,7 +569,7 @@ static int take_for_removal(struct engine_segment *segment)
 	return r;
 }
 
-/* Owns REMOVAL_CLAIMS: the parts are nobody's from now on but their readers'. */
+/* Owns REMOVAL_CLAIMS: drops the parts; current readers keep their references. */
 static void forget_parts(struct engine_segment *segment)
 {
 	struct engine *e = segment->engine;
@@ -594,8 +595,8 @@ static void forget_parts(struct engine_segment *segment)
 }
 
 /*
- * Owns REMOVAL_CLAIMS: whether the segment is there, the next open will tell. Until then it must not take what would be
- * acknowledged.
+ * Owns REMOVAL_CLAIMS: the outcome is unknown until the next open, so the segment must not
+ * acknowledge further writes.
  */
 static void removal_failed(struct engine_segment *segment, const struct reterr *cause)
 {
@@ -607,15 +608,15 @@ static void removal_failed(struct engine_segment *segment, const struct reterr *
 	segment_unlock(segment);
 	(void)reterr_set(
 		&reason, -EIO,
-		"segment %s: nobody knows whether it was removed: %.300s; mount it again to see",
+		"segment %s: the outcome of its removal is unknown: %.300s; mount it again to see",
 		uuid_format(&segment->uuid, text), cause->text);
 	engine_turn_read_only(segment->engine, &reason);
 }
 
 /*
- * Owns REMOVAL_CLAIMS: a full disk has refused the record, but until the catalogue has taken another one a crash may bring it to
- * light. The flusher sees to that. Until then nothing more is acknowledged in the open part, and one that takes its place has a
- * record of its own.
+ * Owns REMOVAL_CLAIMS: the record failed with -ENOSPC, but a crash may resurrect it until the
+ * flusher has written another. The open part is poisoned, so that any further commit needs a new
+ * part and thus a new record.
  */
 static void removal_refused(struct engine_segment *segment)
 {
@@ -634,7 +635,7 @@ static int record_removal(struct engine_segment *segment, struct reterr *err)
 	struct engine *e = segment->engine;
 
 	int r = segment_record(segment, CATALOGUE_REMOVED, err);
-	/* Most who remove something from a full disk want room. */
+	/* Removal must work on a full disk, since it frees space. */
 	if (r == -ENOSPC && reserve_release(e))
 		r = segment_record(segment, CATALOGUE_REMOVED, err);
 	if (r == -ENOSPC)
@@ -666,14 +667,14 @@ int segment_remove(struct engine_segment *segment)
 	if (r == 0) {
 		forget_parts(segment);
 		/*
-		 * It is gone in any case: a segment of the same UUID, or the next open, tries
-		 * again.
+		 * The removal is committed. The next open, or a reuse of the UUID, retries the
+		 * cleanup.
 		 */
 		if (segment->registered)
 			(void)!segment_remove_files(segment);
 	}
 	segment_lock(segment);
-	segment_give(segment, REMOVAL_CLAIMS);
+	segment_release(segment, REMOVAL_CLAIMS);
 	segment_unlock(segment);
 	if (r < 0)
 		return r;

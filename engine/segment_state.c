@@ -1,3 +1,4 @@
+/* State transitions, claims and the commit wait queue of a segment; see segment_state.h. */
 #include "engine/segment_state.h"
 
 #include <errno.h>
@@ -6,7 +7,7 @@
 
 #define FROM(state) (1u << (state))
 
-/* From where a segment may enter a state: the arrows of the picture in segment_state.h. */
+/* The allowed predecessors of each state, as drawn in segment_state.h. */
 static const unsigned may_enter[] = {
 	[SEGMENT_FOUND] = FROM(SEGMENT_NEW) | FROM(SEGMENT_SEALED),
 	[SEGMENT_EMPTIED] = FROM(SEGMENT_OPEN),
@@ -43,7 +44,7 @@ static bool is_shown(enum segment_state state)
 	return state != SEGMENT_NEW && state != SEGMENT_EMPTIED && state != SEGMENT_REMOVED;
 }
 
-/* The time of directories that list segments. */
+/* Updates the mtime of the directories that list segments. */
 static void note_change(const struct engine_segment *segment, enum segment_state state)
 {
 	struct engine *e = segment->engine;
@@ -117,7 +118,7 @@ void segment_fail(struct engine_segment *segment)
 struct commit_waiter {
 	struct sleeper sleeper;
 	uint64_t length;
-	bool leads; /* it was woken to make the next commit, for which the others go on sleeping */
+	bool leads; /* woken to lead the next group commit */
 	struct commit_waiter *next;
 };
 
@@ -153,7 +154,7 @@ void segment_take(struct engine_segment *segment, unsigned claims)
 	segment->claims |= claims;
 }
 
-void segment_give(struct engine_segment *segment, unsigned claims)
+void segment_release(struct engine_segment *segment, unsigned claims)
 {
 	invariant((segment->claims & claims) == claims);
 	segment->claims &= ~claims;
@@ -181,7 +182,7 @@ void segment_await_commit(struct engine_segment *segment, uint64_t length)
 	sleeper_sleep(&waiter.sleeper);
 	sleeper_done(&waiter.sleeper);
 	segment_lock(segment);
-	/* One of the others may have the claim for which this one would have to wait. */
+	/* A sleeping waiter may hold a claim that this thread needs. */
 	if (waiter.leads && !segment_claimed(segment, SEGMENT_COMMITTING) &&
 	    !can_commit(segment, length))
 		wake_commit_queue(segment);

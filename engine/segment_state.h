@@ -1,5 +1,5 @@
 /*
- * What a segment is, what its open part is, and who may change them.
+ * The state machines of a segment and of its open part, and the claims that guard them.
  *
  *                 first part               its last part is sealed
  *      NEW ----------------------> OPEN ----------------------------> SEALED
@@ -30,42 +30,33 @@
  *       ^        |            |
  *       +--------+            +----> FAILED
  *
- * | state    | what holds                                                                          |
- * |----------|-------------------------------------------------------------------------------------|
- * | NONE     | there is no WAL                                                                     |
- * | OPEN     | bytes are accepted and committed                                                    |
- * | POISONED | a write failed: nothing is written here any more, and nothing accepted. Whoever     |
- * |          | commits next moves what is not durable to a new part, which takes this one's place. |
- * |          | Without room for that the part stays POISONED, and the next committer tries again   |
- * | FAILED   | the disk failed again, or nobody knows whether the segment was removed: for good,   |
- * |          | nothing is accepted and nothing becomes durable                                     |
+ *   NONE      there is no WAL
+ *   OPEN      bytes are accepted and committed
+ *   POISONED  a write failed, so the part accepts and writes nothing. The next commit moves the
+ *             pending bytes to a new part; on a full disk, a later commit retries
+ *   FAILED    the disk failed again, or a removal has an unknown outcome; permanent
  *
- * What the catalogue knows as SEALED is read from the disk when somebody needs it, and in this order:
+ * A SEALED segment is loaded lazily, in these stages:
  *
- * | loaded  | what holds                                                                           |
- * |---------|--------------------------------------------------------------------------------------|
- * | NOTHING | PARTS is empty, and FRAMES_END says where whole frames end                           |
- * | PARTS   | PARTS is complete (segment_load_parts). An inherited segment begins here             |
- * | FRAMES  | FRAMES is valid, too (segment_load_frames), as an append needs it. NEW begins here   |
+ *   NOTHING   PARTS is empty, and FRAMES_END is the end of the complete frames
+ *   PARTS     PARTS is complete (segment_load_parts). Inherited segments start here
+ *   FRAMES    FRAMES is valid too (segment_load_frames), as appends require. NEW starts here
  *
- * No lock is held while a thread waits for the disk. Whoever needs a part of the segment to itself
- * meanwhile takes a claim under the segment's lock, and gives it back when it is done. One thread at
- * a time has a claim:
+ * No lock is held across I/O. Instead, a thread takes a claim: an exclusive flag that is set and
+ * cleared under the segment's lock. Only its owner may:
  *
- * | claim      | its owner alone                                                                   |
- * |------------|-----------------------------------------------------------------------------------|
- * | APPENDING  | moves the end of the stream: accepts bytes, begins and ends parts, records that   |
- * | GROWING    | appends next. It keeps this while it waits for room on the disk and has given     |
- * |            | APPENDING back, so that sealing and eviction may work on its segment              |
- * | COMMITTING | writes accepted bytes to the open part, or replaces a poisoned one                |
- * | SEALING    | turns ended parts into sealed ones, and gives up the files of sealed ones         |
- * | IMPORTING  | copies the whole segment in; until it is whole it does not become SEALED          |
- * | RESTORING  | appends bytes that this disk had lost; no limit of the store's size keeps it out  |
+ *   APPENDING   move the end of the stream: accept bytes, and start, end and record parts
+ *   GROWING     append next. Kept while an appender waits for space without APPENDING, so
+ *               that sealing and eviction may work on its segment
+ *   COMMITTING  write accepted bytes to the open part, or replace a poisoned part
+ *   SEALING     seal ended parts and evict sealed ones
+ *   IMPORTING   import the segment, which does not become SEALED until it is complete
+ *   RESTORING   append bytes that this disk had lost, exempt from disk_max
  *
- * Removal takes APPENDING, COMMITTING and SEALING, and keeps them until the files are gone. Claims
- * of several segments are taken in the order of the segments' numbers.
+ * Removal holds APPENDING, COMMITTING and SEALING until the files are gone. Claims on several
+ * segments are taken in order of segment number.
  *
- * All functions here are called with the segment's lock held, or while only one thread knows it.
+ * All functions here need the segment's lock, unless the segment is not yet shared.
  */
 #ifndef PROTOFS_ENGINE_SEGMENT_STATE_H
 #define PROTOFS_ENGINE_SEGMENT_STATE_H
@@ -112,41 +103,42 @@ enum segment_claim {
 };
 
 /*
- * Moves SEGMENT to STATE, whose conditions must hold already. DAMAGED stays until the segment is
- * removed, and REMOVED for ever: whoever finishes other work meanwhile changes neither.
+ * Moves SEGMENT to STATE, whose conditions must already hold. Transitions out of REMOVED, or out of
+ * DAMAGED except to REMOVED, are ignored.
  */
 void segment_enter(struct engine_segment *segment, enum segment_state state);
-/* What the users of engine.h are told. */
+/* The state as engine.h exposes it. */
 enum engine_segment_state segment_public_state(const struct engine_segment *segment);
 
 /* WAL is the open part from now on; NULL: there is none. FAILED stays. */
 void segment_set_wal(struct engine_segment *segment, struct wal *wal);
 /*
- * A write to the open part failed with RESULT: POISONED, or FAILED where the part before had just failed, too. A full disk
- * is not a failing one: -ENOSPC never leads to FAILED.
+ * Handles a failed write: POISONED, or FAILED if the previous part just failed too. -ENOSPC never
+ * leads to FAILED.
  */
 void segment_poison(struct engine_segment *segment, int result);
 void segment_fail(struct engine_segment *segment);
 
-/* Whether somebody has one of CLAIMS. */
+/* Whether any of CLAIMS is held. */
 bool segment_claimed(const struct engine_segment *segment, unsigned claims);
 /* Waits for a change of the segment. Drops the lock meanwhile. */
 void segment_wait(struct engine_segment *segment);
-/* Waits until nobody has one of CLAIMS. Drops the lock meanwhile. */
+/* Waits until all of CLAIMS are free. Drops the lock meanwhile. */
 void segment_await(struct engine_segment *segment, unsigned claims);
 /* The same, and takes them. The caller has none of them. */
 void segment_take(struct engine_segment *segment, unsigned claims);
-/* Gives CLAIMS back, which the caller has, and wakes those who wait. */
-void segment_give(struct engine_segment *segment, unsigned claims);
+/* Releases CLAIMS and wakes the waiters. */
+void segment_release(struct engine_segment *segment, unsigned claims);
 
 /*
- * Somebody else is COMMITTING: sleeps until LENGTH bytes are durable, or until there is another reason to look again. Drops the lock
- * meanwhile. A caller that can begin a commit then must do so, since others may sleep until its end.
+ * While another thread is COMMITTING, sleeps until LENGTH bytes are durable or the state changes.
+ * Drops the lock. A caller that can then lead a commit must do so, since other waiters depend on
+ * it.
  */
 void segment_await_commit(struct engine_segment *segment, uint64_t length);
 /*
- * Gives COMMITTING back after a commit that has succeeded. Returns whom to wake when the lock is dropped: one that leads the next
- * commit, and those whose bytes are durable.
+ * Releases COMMITTING after a successful commit. Returns the threads to wake after unlocking: the
+ * satisfied waiters and the next group leader.
  */
 MUST_CHECK struct sleeper *segment_end_commit(struct engine_segment *segment);
 

@@ -1,4 +1,4 @@
-/* Scratch files for bytes on their way in, and the import of a whole segment out of one. */
+/* Scratch files for incoming data, and the import of whole segments. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -44,7 +44,7 @@ int engine_stage_new(struct engine *e, struct engine_stage **ret)
 
 int engine_stage_write(struct engine_stage *stage, const void *data, size_t size, uint64_t offset)
 {
-	/* struct iovec has no const; nobody writes through it. */
+	/* struct iovec has no const, but the data is only read. */
 	union {
 		const void *in;
 		void *out;
@@ -113,8 +113,8 @@ void stage_clear(struct engine *e)
 
 /* ---- Import --------------------------------------------------------------------------------- */
 
-/* Whether a mount has to look for small files in it. */
-static void judge_content(struct engine_segment *segment, const uint8_t *begin, size_t size)
+/* Decides from the first frame whether mounts must scan the segment for auxiliary files. */
+static void classify_content(struct engine_segment *segment, const uint8_t *begin, size_t size)
 {
 	segment_lock(segment);
 	if (size < ENGINE_FRAME_HEADER_SIZE || begin[8] != ENGINE_FORMAT_SMALL_FILE)
@@ -133,7 +133,7 @@ static int copy_in(struct engine_segment *segment, uint64_t size, engine_source_
 		size_t want = left < APPEND_PIECE_MAX ? (size_t)left : APPEND_PIECE_MAX;
 		r = read(arg, piece, want, done);
 		if (r == 0 && done == 0)
-			judge_content(segment, piece, want);
+			classify_content(segment, piece, want);
 		if (r == 0)
 			r = segment_append_owned(segment, piece, want);
 		done += want;
@@ -182,7 +182,7 @@ int engine_import_from(struct engine *e, const struct uuid *uuid, uint64_t size,
 	r = copy_in(segment, size, read, arg, err);
 	if (r == 0) {
 		segment_lock(segment);
-		segment_give(segment, SEGMENT_IMPORTING);
+		segment_release(segment, SEGMENT_IMPORTING);
 		segment_unlock(segment);
 	}
 	if (r == 0)

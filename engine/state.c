@@ -1,3 +1,4 @@
+/* Error reporting, and the engine's transition to read-only. */
 #include <errno.h>
 #include <string.h>
 
@@ -16,7 +17,7 @@ void engine_turn_read_only(struct engine *e, const struct reterr *reason)
 	bool first = !atomic_load(&e->read_only);
 	if (first) {
 		memcpy(e->read_only_reason, reason->text, sizeof(e->read_only_reason));
-		e->needs_room = reason->code == -ENOSPC;
+		e->needs_space = reason->code == -ENOSPC;
 	}
 	atomic_store(&e->read_only, true);
 	(void)pthread_mutex_unlock(&e->state_lock);
@@ -24,7 +25,7 @@ void engine_turn_read_only(struct engine *e, const struct reterr *reason)
 		engine_report(e, reason);
 }
 
-/* Damage is most often the disk's, but files that were copied one after the other while the store changed do not fit together. */
+/* A store that was copied while in use looks corrupt; name that cause if it was moved. */
 static void add_likely_cause(const struct reterr *found, struct reterr *ret)
 {
 	(void)reterr_set(
@@ -42,13 +43,13 @@ void engine_note_damage(struct engine *e, const struct reterr *found)
 	(void)pthread_mutex_lock(&e->state_lock);
 	if (e->moved && !e->damaged)
 		add_likely_cause(found, &explained);
-	bool tell = !e->damaged && atomic_load(&e->read_only);
-	/* Opened to be read: that it is damaged is the better reason. */
-	if (tell && !e->opened_writable)
+	bool notify = !e->damaged && atomic_load(&e->read_only);
+	/* Corruption is a more useful reason than a read-only open. */
+	if (notify && !e->opened_writable)
 		memcpy(e->read_only_reason, what->text, sizeof(e->read_only_reason));
 	e->damaged = true;
 	(void)pthread_mutex_unlock(&e->state_lock);
-	if (tell)
+	if (notify)
 		engine_report(e, what);
 	else
 		engine_turn_read_only(e, what);
@@ -62,9 +63,9 @@ void engine_fence(struct engine *e, const struct reterr *reason)
 bool engine_needs_room(struct engine *e)
 {
 	(void)pthread_mutex_lock(&e->state_lock);
-	const bool needs_room = e->needs_room && !e->damaged;
+	const bool needs_space = e->needs_space && !e->damaged;
 	(void)pthread_mutex_unlock(&e->state_lock);
-	return needs_room;
+	return needs_space;
 }
 
 int engine_check_writable(struct engine *e, struct reterr *err)

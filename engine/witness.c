@@ -1,14 +1,13 @@
 /*
- * Roots as witnesses of bytes that must be there.
+ * Uses recent roots as proof (witnesses) that certain bytes were durable before a crash.
  *
- * The last root record is the record of a torn publication if its barrier is not met and nothing tells that it was
- * acknowledged. All else that the records name was durable once.
- * What is missing of them may still be elsewhere: if all of it is, and fits to what is here, recovery goes
- * on, and it is brought back as soon as the engine can append (witness_restore). What cannot be had is
- * damage; while nobody can be asked, the store is read-only and waits. In both cases nothing was written, and what is left
- * of the segment is damaged for this opening: it must not look whole, nor an older content be taken for the newest.
+ * The last root is a torn publication if its barrier is not met and nothing shows that it was
+ * acknowledged. All other bytes that roots name were durable. If some are missing and the remote
+ * has them all, recovery continues and witness_restore fetches them. If the remote lacks them, the
+ * store is corrupt; if it is unreachable, the store is read-only. In both cases nothing is written,
+ * and the segment is DAMAGED for this open, so that stale contents cannot pass as current.
  *
- * The catalogue is a witness, too: of the first byte of an open part, all of which is gone (recover.c).
+ * The catalogue likewise proves the first byte of an open part that has vanished (recover.c).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -20,25 +19,25 @@
 
 enum { WHAT_SIZE = 160 };
 
-struct judge {
+struct audit {
 	struct engine *e;
-	/* A question to the place failed: the others would, too, each after a minute. */
+	/* A remote request failed; skip the others, which would each take a minute to time out. */
 	bool away;
 	struct reterr why;
 };
 
-/* Whether anybody may be asked for what is missing. */
-static bool can_ask(const struct judge *judge)
+/* Whether a remote is available for missing bytes. */
+static bool has_remote(const struct audit *audit)
 {
-	const struct engine *e = judge->e;
-	return e->options.witnesses && e->options.reader && !judge->away &&
+	const struct engine *e = audit->e;
+	return e->options.witnesses && e->options.reader && !audit->away &&
 	       !atomic_load(&e->read_only);
 }
 
 /*
- * Whether bytes of a segment below NEEDED, which RECORD relies on, are missing; RET is how many
- * there are. A segment is in the catalogue before a record can name it: one that is not, or was
- * born later, was removed since, on purpose, and witnesses nothing.
+ * Whether the segment is shorter than RECORD needs; RET is its length. Segments are catalogued
+ * before a root names them, so an unknown or younger one was deliberately removed and does not
+ * count.
  */
 static bool is_short(struct engine *e, const struct root_record *record, const struct uuid *uuid,
 		     uint64_t needed, uint64_t *ret)
@@ -50,8 +49,8 @@ static bool is_short(struct engine *e, const struct root_record *record, const s
 }
 
 /*
- * Bytes that damage has taken may have been there: they make no publication a torn one. Before any root
- * is asked, those are needed which the catalogue misses.
+ * Bytes lost to corruption may have been durable, so they do not make a publication torn. At this
+ * point `needed` reflects only the catalogue.
  */
 static bool is_damaged(struct engine *e, const struct uuid *uuid)
 {
@@ -79,23 +78,23 @@ static bool in_barrier(const struct root_record *record, const struct uuid *uuid
 	return false;
 }
 
-/* The header of the frame at POINTER, from this disk or, where that lost it, from elsewhere. */
-static bool read_header(struct judge *judge, struct engine_segment *segment, uint64_t offset,
+/* Reads the frame header at POINTER locally or, if it was lost, remotely. */
+static bool read_header(struct audit *audit, struct engine_segment *segment, uint64_t offset,
 			uint8_t header[static ENGINE_FRAME_HEADER_SIZE])
 {
 	const uint64_t end = offset + ENGINE_FRAME_HEADER_SIZE;
-	struct engine *e = judge->e;
+	struct engine *e = audit->e;
 	size_t got = 0;
 
 	if (segment->durable < end) {
-		if (!can_ask(judge))
+		if (!has_remote(audit))
 			return false;
 		int r = remote_read(e->options.reader, &segment->uuid, header,
-				    ENGINE_FRAME_HEADER_SIZE, offset, &judge->why);
-		judge->away = r < 0 && r != -EBADMSG;
+				    ENGINE_FRAME_HEADER_SIZE, offset, &audit->why);
+		audit->away = r < 0 && r != -EBADMSG;
 		return r == 0;
 	}
-	/* What is elsewhere is not asked for: the network may not be up. */
+	/* Do not fetch evicted bytes: the network may be down. */
 	if (segment_is_remote_at(segment, offset) || segment_is_remote_at(segment, end - 1))
 		return false;
 	return engine_read(e, segment, header, ENGINE_FRAME_HEADER_SIZE, offset, 0, &got, NULL) ==
@@ -104,15 +103,15 @@ static bool read_header(struct judge *judge, struct engine_segment *segment, uin
 }
 
 /* The bytes that the root's frame needs: it was whole when the root was published. */
-static uint64_t frame_end(struct judge *judge, const struct root_record *record)
+static uint64_t frame_end(struct audit *audit, const struct root_record *record)
 {
 	const struct engine_pointer *pointer = &record->root.pointer;
-	struct engine_segment *segment = engine_segment_find(judge->e, &pointer->segment);
+	struct engine_segment *segment = engine_segment_find(audit->e, &pointer->segment);
 	uint64_t end = pointer->offset + ENGINE_FRAME_HEADER_SIZE;
 	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
 
 	if (!segment || segment->born_root >= record->root.seq ||
-	    !read_header(judge, segment, pointer->offset, header))
+	    !read_header(audit, segment, pointer->offset, header))
 		return end;
 	uint64_t size = load_le64(header);
 	return size <= ENGINE_FRAME_PAYLOAD_MAX ? end + size : end;
@@ -133,42 +132,42 @@ static void note(struct engine *e, const struct root_record *record, const struc
 	segment->needed_by = record->root.seq;
 }
 
-static void witness(struct judge *judge, const struct root_record *record)
+static void witness(struct audit *audit, const struct root_record *record)
 {
-	note(judge->e, record, &record->root.pointer.segment, frame_end(judge, record));
+	note(audit->e, record, &record->root.pointer.segment, frame_end(audit, record));
 	for (unsigned i = 0; i < record->barrier_count; i++)
-		note(judge->e, record, &record->barrier[i].segment, record->barrier[i].length);
+		note(audit->e, record, &record->barrier[i].segment, record->barrier[i].length);
 }
 
 /* ---- What is missing ------------------------------------------------------------------------ */
 
-/* 0: all of it can be had; else why not, and RET says more. */
-static int look_elsewhere(struct judge *judge, struct engine_segment *segment, struct reterr *ret)
+/* 0 if the remote has all missing bytes; otherwise an error, detailed in RET. */
+static int probe_remote(struct audit *audit, struct engine_segment *segment, struct reterr *ret)
 {
 	if (segment->state == SEGMENT_DAMAGED)
 		return -EBADMSG;
-	if (can_ask(judge)) {
-		judge->why = (struct reterr){0};
-		int r = restore_tail_probe(segment, segment->needed, &judge->why);
-		judge->away = r < 0 && r != -EBADMSG;
-		*ret = judge->why;
+	if (has_remote(audit)) {
+		audit->why = (struct reterr){0};
+		int r = restore_tail_probe(segment, segment->needed, &audit->why);
+		audit->away = r < 0 && r != -EBADMSG;
+		*ret = audit->why;
 		return r;
 	}
-	if (!judge->away)
+	if (!audit->away)
 		return -EBADMSG;
-	*ret = judge->why;
-	return judge->why.code;
+	*ret = audit->why;
+	return audit->why.code;
 }
 
-static void judge_segment(struct judge *judge, struct engine_segment *segment)
+static void audit_segment(struct audit *audit, struct engine_segment *segment)
 {
 	char text[UUID_TEXT_LENGTH + 1], what[WHAT_SIZE];
 	struct reterr reason, why = {0};
 
-	/* Repair has whatever comes, and is told of the rest then. */
-	if (judge->e->options.repair && segment->state != SEGMENT_DAMAGED)
+	/* A repair takes what it can get, and reports the rest later. */
+	if (audit->e->options.repair && segment->state != SEGMENT_DAMAGED)
 		return;
-	int r = look_elsewhere(judge, segment, &why);
+	int r = probe_remote(audit, segment, &why);
 	if (r == 0)
 		return;
 	bool damaged = r == -EBADMSG;
@@ -182,48 +181,45 @@ static void judge_segment(struct judge *judge, struct engine_segment *segment)
 		(void)snprintf(what, sizeof(what), PART_LOST_TEXT, segment->durable);
 	(void)reterr_set(&reason, damaged ? -EBADMSG : r, "segment %s: %s%s%.220s%s", text, what,
 			 why.text[0] ? "; in the cloud: " : "", why.text,
-			 damaged ? "" : "; mount it again when that is mended");
+			 damaged ? "" : "; mount it again once that is resolved");
 	segment->needed = 0;
 	segment_lock(segment);
 	segment_enter(segment, SEGMENT_DAMAGED);
 	segment_unlock(segment);
 	if (damaged)
-		engine_note_damage(judge->e, &reason);
+		engine_note_damage(audit->e, &reason);
 	else
-		engine_turn_read_only(judge->e, &reason);
+		engine_turn_read_only(audit->e, &reason);
 }
 
-static void judge_missing(struct judge *judge)
+static void audit_missing(struct audit *audit)
 {
 	struct engine_segment *segment;
 
-	for (uint32_t number = 0; (segment = engine_segment_next(judge->e, number));
+	for (uint32_t number = 0; (segment = engine_segment_next(audit->e, number));
 	     number = segment->number)
 		if (segment->needed)
-			judge_segment(judge, segment);
+			audit_segment(audit, segment);
 }
 
-int witness_judge(struct engine *e)
+int witness_check(struct engine *e)
 {
-	struct judge judge = {.e = e};
+	struct audit audit = {.e = e};
 	struct root_record record;
 
 	int r = root_log_last(e->root_log, &record);
 	if (r == -ENOENT)
-		judge_missing(&judge);
+		audit_missing(&audit);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	int torn = !barrier_met(e, &record) && !root_log_last_is_acknowledged(e->root_log) &&
 		   !mutated(MUTATE_BARRIER_NOT_JUDGED);
-	/*
-	 * A pointer into bytes that were durable before the record went out is not part of the
-	 * publication.
-	 */
+	/* A pointer into bytes that were already durable is evidence even in a torn record. */
 	if (!torn || !in_barrier(&record, &record.root.pointer.segment)) {
 		struct root_record bare = record;
 		if (torn)
 			bare.barrier_count = 0;
-		witness(&judge, &bare);
+		witness(&audit, &bare);
 	}
 	/* After a clean stop there was no tail to tear. */
 	for (uint64_t i = 1; e->recovered && i < ROOT_WITNESSES_MAX && record.root.seq > i; i++) {
@@ -232,14 +228,14 @@ int witness_judge(struct engine *e)
 		if (r == 0 && earlier.epoch != record.epoch)
 			break;
 		if (r == -ENOENT || r == -EBADMSG)
-			continue; /* given up, or damage that the log's open has told of */
+			continue; /* pruned, or corruption already reported at open */
 		if (r == -EIO && atomic_load(&e->read_only))
-			continue; /* the same: nothing will be written on its word */
+			continue; /* likewise; nothing will be written */
 		if (r < 0)
 			return r;
-		witness(&judge, &earlier);
+		witness(&audit, &earlier);
 	}
-	judge_missing(&judge);
+	audit_missing(&audit);
 	return torn;
 }
 
@@ -251,7 +247,7 @@ void witness_restore(struct engine *e)
 	     number = segment->number) {
 		uint64_t needed = segment->needed;
 		segment->needed = 0;
-		/* A failure is told there; a read-only engine learns what is short. */
+		/* This reports its own failures, and marks short segments if read-only. */
 		if (needed)
 			(void)!engine_restore_tail(e, &segment->uuid, needed, NULL);
 	}

@@ -1,7 +1,7 @@
 # Completion of protofs(1) for bash.
 # shellcheck shell=bash
 
-# Options of a verb; those that take a value end with '='.
+# Options of a subcommand; those that take a value end with '='.
 _protofs_options() {
 	local common='--help --usage --verbose --quiet'
 	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --ca-bundle= --server-id='
@@ -50,7 +50,7 @@ _protofs_mountpoints() {
 	done </proc/self/mountinfo
 }
 
-# The words that may stand at place COUNT (from 1) after the verb; none: files.
+# Candidates for the subcommand's argument number COUNT (from 1); none means file names.
 _protofs_words() {
 	local verb=$1 count=$2
 	case $verb:$count in

@@ -134,7 +134,7 @@ int store_geometry(const struct store *store, struct store_geometry *ret, struct
 	struct superblock superblock;
 
 	int r = superblock_read(store->disk, &superblock, &cause);
-	int journal = r == 0 ? journal_is_there(store->disk) : r;
+	int journal = r == 0 ? journal_exists(store->disk) : r;
 	if (journal < 0)
 		return explain(journal, &cause, err);
 	*ret = (struct store_geometry){

@@ -52,7 +52,7 @@ static int lock(struct disk *disk, bool repair, struct reterr *err)
 	struct superblock superblock;
 	struct reterr cause = {0};
 
-	int r = superblock_is_there(disk, &cause);
+	int r = superblock_exists(disk, &cause);
 	if (r == 0)
 		r = superblock_read(disk, &superblock, &cause);
 	if (r == 0)

@@ -1,18 +1,16 @@
 /*
- * A commit: the writes of all jobs in parallel, then one flush for each file, in parallel.
+ * A disk commit: the writes of all jobs in parallel, then one flush per file in parallel.
  *
- * 1. Every write is handed out. With a ring: all but the longest are submitted, that one the caller makes
- *    itself, then it collects the others (measured against one submission that waits for all: 4-10 % faster;
- *    linked and drained operations are slower, registered files and buffers gain nothing). Without one: the caller and
- *    the helper threads take one after the other.
- * 2. A job that is a single direct write to a file with nothing else to flush is written RWF_DSYNC, which saves
- *    its flush a round (measured with a part and the root log: 14 % of the commit).
- * 3. When all other writes are over, the remaining files are flushed in the same way. One file: by the caller itself,
- *    since io_uring would only pass it on to a worker thread.
+ *  1. With io_uring, all writes but the longest are submitted, and the caller performs that one
+ *     (4-10 % faster than submitting all; linked or drained operations are slower, registered
+ *     files and buffers gain nothing). Otherwise the caller and a worker pool share the writes.
+ *  2. A single direct write to an otherwise clean file uses RWF_DSYNC, which saves a round trip
+ *     (14 % of a commit of one part and the root log).
+ *  3. The remaining files are flushed in the same way. The caller flushes a lone file itself,
+ *     since io_uring would only pass it to a worker thread.
  *
- * While short commits are made (disk_share.c), the caller makes long writes before step 1, slice by slice.
- *
- * A job whose write failed gets no flush. Nothing is allocated on the way: a commit never fails for want of memory.
+ * While short commits are active (share.c), long writes are issued in slices before step 1. A job
+ * whose write failed is not flushed. A commit never allocates memory.
  */
 #include <errno.h>
 
@@ -22,23 +20,23 @@
 enum {
 	PARTS_MAX = DISK_RING_OPS_MAX,
 	JOBS_MAX = PARTS_MAX / (DISK_WRITES_MAX + 1), /* of one round: all writes and all flushes */
-	JOB_DURABLE = 1, /* a result while we work: nothing is left to do */
+	JOB_DURABLE = 1,                              /* interim result: no flush is needed */
 };
 
 /* What can run in parallel: one write, or the flush of a job's file. */
 struct part {
-	struct disk_job *job;           /* NULL: its result was handed over */
+	struct disk_job *job;           /* NULL once its result is collected */
 	const struct disk_write *write; /* NULL: the flush */
 	struct posix_write progress;
-	bool durable; /* the write brings its own flush, so that nobody waits for it before the end */
+	bool durable; /* RWF_DSYNC: no flush depends on this write */
 	bool over;
 	int result; /* POSIX_WRITE_..., 0 for a flush, or -errno */
 };
 
 struct round {
 	struct posix_disk *disk;
-	struct disk_ring *ring; /* NULL: helper threads */
-	size_t slice;           /* a longer write goes out in slices, before the parts */
+	struct disk_ring *ring; /* NULL: worker threads */
+	size_t slice;           /* longer writes are issued first, in slices */
 	size_t count;
 	struct part parts[PARTS_MAX];
 };
@@ -78,7 +76,7 @@ static void part_prepare(const struct part *part, struct disk_ring_op *ret)
 	};
 }
 
-/* The ring's answer to PART. What it leaves to do is done here. */
+/* Handles a completion, and finishes a short or interrupted operation synchronously. */
 static void part_conclude(struct part *part, int result)
 {
 	int r = part->write ? posix_write_account(&part->progress, result)
@@ -93,7 +91,7 @@ static void part_conclude(struct part *part, int result)
 
 /* ---- Several parts ---- */
 
-/* Submits the parts FIRST to LAST, LAST not included; those that the kernel does not take are made here. */
+/* Submits the operations [FIRST, LAST), and runs any that the kernel rejects synchronously. */
 static void ring_submit(struct round *round, size_t first, size_t last)
 {
 	struct disk_ring_op ops[PARTS_MAX];
@@ -105,7 +103,7 @@ static void ring_submit(struct round *round, size_t first, size_t last)
 		part_run(&round->parts[i]);
 }
 
-/* Waits for the parts, or for those that somebody has to follow. */
+/* Waits for all operations, or only for those that a flush must follow. */
 static void ring_wait(struct round *round, bool durable_too)
 {
 	for (size_t i = 0; i < round->count; i++) {
@@ -119,8 +117,8 @@ static void ring_wait(struct round *round, bool durable_too)
 }
 
 /*
- * The part at the end is the caller's own system call: the longest of the writes that a flush waits for, so that the
- * others are over when it is, and are seen without another call.
+ * Moves the longest write that needs a flush to the end, for the caller to perform. The others then
+ * complete first, and are reaped without a system call.
  */
 static void own_part_last(struct round *round)
 {
@@ -136,7 +134,7 @@ static void own_part_last(struct round *round)
 	*own = copy;
 }
 
-/* Runs the parts from FIRST on. Those that bring their own flush may still be under way at the end. */
+/* Runs the operations from FIRST on. RWF_DSYNC writes may still be in flight on return. */
 static void run_parts(struct round *round, size_t first)
 {
 	size_t count = round->count - first;
@@ -145,7 +143,7 @@ static void run_parts(struct round *round, size_t first)
 	if (count > 1 && !round->ring && round->disk->rings)
 		round->ring = disk_ring_take(round->disk->rings);
 	if (!round->ring) {
-		disk_helpers_run(round->disk->helpers, part_task, &round->parts[first], count);
+		disk_workers_run(round->disk->workers, part_task, &round->parts[first], count);
 		return;
 	}
 	ring_submit(round, first, round->count - 1);
@@ -163,7 +161,7 @@ static bool job_is_single(const struct disk_job *job)
 	       disk_write_size(&job->writes[0]) > 0 && !atomic_load(&file->unflushed);
 }
 
-/* A misaligned caller fails everywhere, not only where the disk would refuse it. */
+/* Rejects misaligned writes on every backend, not only under O_DIRECT. */
 static int job_check(const struct disk_job *job)
 {
 	if (!posix_file_of(job->file)->direct)
@@ -221,7 +219,7 @@ static void settle(struct round *round)
 		else if (!part->write)
 			job->result = JOB_DURABLE;
 		else if (part->durable && part->result != POSIX_WRITE_DURABLE)
-			job->result = 0; /* it had to be continued without */
+			job->result = 0; /* it was resumed without RWF_DSYNC */
 	}
 }
 
@@ -249,7 +247,7 @@ static void run_round(struct posix_disk *disk, struct disk_job *jobs, size_t cou
 	settle(&round);
 
 	for (size_t i = 0; i < count; i++) {
-		/* Only what was to bring its own flush and could not. */
+		/* Flush the jobs whose RWF_DSYNC write fell back to a plain one. */
 		if (jobs[i].result == 0 && !jobs[i].no_flush)
 			jobs[i].result = posix_file_flush(posix_file_of(jobs[i].file));
 		else if (jobs[i].result == JOB_DURABLE)

@@ -1,3 +1,4 @@
+/* Backend-independent disk operations: method wrappers, bad sectors, atomic file replacement. */
 #include "engine/disk.h"
 
 #include <errno.h>
@@ -14,7 +15,7 @@ void disk_free(struct disk *disk)
 		disk->ops->free(disk);
 }
 
-/* To whoever writes, a quota is the size of the disk. */
+/* Callers treat an exhausted quota like a full disk. */
 static int quota_is_space(int r)
 {
 	return r == -EDQUOT ? -ENOSPC : r;
@@ -50,10 +51,10 @@ int disk_read_full(struct disk_file *file, void *data, size_t size, uint64_t off
 enum { REFUSED_BYTE = 0xdb };
 
 /*
- * Whether the disk gives anything: of a store it gives one copy of the superblock. One that gives nothing is not damaged, but away,
- * and whoever took all of it for damage would give all up. Memory, which still has it from the open, is not asked.
+ * Whether the device can read either superblock copy, bypassing the page cache. If not, it is
+ * offline rather than corrupt, and a repair must not discard its data.
  */
-static bool answers(struct disk *disk)
+static bool device_responds(struct disk *disk)
 {
 	uint8_t block[DISK_BLOCK_SIZE];
 	struct disk_file *file;
@@ -76,7 +77,7 @@ static int read_block(struct disk_file *file, uint8_t *data, size_t size, uint64
 	int r = disk_read(file, data, size, offset, ret);
 	if (r == -EIO)
 		r = disk_read(file, data, size, offset, ret);
-	if (r != -EIO || !answers(file->disk))
+	if (r != -EIO || !device_responds(file->disk))
 		return r;
 	memset(data, REFUSED_BYTE, size);
 	*ret = size;

@@ -1,4 +1,4 @@
-/* The lock on a store, and what tells a store from a copy of its directory. */
+/* The store's lock file, and the identity that distinguishes a store from a copy. */
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -112,8 +112,9 @@ static bool has_lock(long pid, uint64_t inode)
 }
 
 /*
- * A snapshot or a clone of the disk has the lock file, too, with the same inode number: who is said to use the store, and does, uses the
- * original. FD is locked by us, and still says who had it before; a copy that was opened before says it in its second line.
+ * Detects a volume snapshot, whose lock file has the original's pid and inode number. We hold the
+ * lock on FD, so if that pid still locks that inode number, it is using the original. A copy that
+ * was opened before has the pid in its second line.
  */
 static long find_original_user(int fd)
 {
@@ -121,16 +122,16 @@ static long find_original_user(int fd)
 	struct stat st;
 	size_t got;
 
-	/* After a restart another process may have that number. */
+	/* Pids are reused after a reboot. */
 	if (fstat(fd, &st) < 0 || st.st_mtime < boot_time() ||
 	    fd_read_at(fd, text, sizeof(text) - 1, 0, &got) < 0)
 		return 0;
-	const char *noted = strstr(text, original_line);
-	long pid = strtol(noted ? noted + strlen(original_line) : text, NULL, 10);
+	const char *has_marker = strstr(text, original_line);
+	long pid = strtol(has_marker ? has_marker + strlen(original_line) : text, NULL, 10);
 	return pid > 0 && pid != getpid() && has_lock(pid, st.st_ino) ? pid : 0;
 }
 
-/* Only tells others who it is: the lock holds without it. */
+/* The pid is informational; the lock works without it. */
 static void write_pid(int fd, long original_user)
 {
 	char text[LOCK_TEXT_SIZE];
@@ -170,7 +171,7 @@ int posix_lock(struct disk *base, bool exclusive, struct reterr *err)
 	return 0;
 }
 
-/* 16 bytes in hexadecimal, as the file PATH has them. OUT stays as it is if there are none, or if we may not read them. */
+/* Reads a 16-byte hexadecimal id from PATH. Leaves OUT unchanged if it is unavailable. */
 static void read_id(const char *path, uint8_t out[static 16])
 {
 	char text[64];
@@ -197,7 +198,7 @@ int posix_identity(struct disk *base, struct disk_identity *ret)
 	if (fstat(posix_disk_of(base)->dir_fd, &st) < 0)
 		return -errno;
 	*ret = (struct disk_identity){.inode = st.st_ino};
-	/* Machines without the file (a container) are not told apart. */
+	/* Containers may lack the file, and then look alike. */
 	read_id("/etc/machine-id", ret->machine);
 	read_id("/sys/class/dmi/id/product_uuid", ret->hardware);
 	posix_volume(posix_disk_of(base)->dir_fd, ret->volume);

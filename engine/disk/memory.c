@@ -21,7 +21,7 @@
 
 enum { PAGE_SIZE = 64 << 10, NODE_COST = 512 };
 
-/* A file's largest offset; keeps every sum below in range. */
+/* The largest file offset; keeps offset arithmetic from overflowing. */
 #define FILE_SIZE_MAX ((uint64_t)1 << 46)
 
 struct node {
@@ -79,7 +79,7 @@ static int space_take(struct memory_disk *disk, uint64_t size)
 	return r;
 }
 
-static void space_give(struct memory_disk *disk, uint64_t size)
+static void space_release(struct memory_disk *disk, uint64_t size)
 {
 	pthread_mutex_lock(&disk->mutex);
 	invariant(disk->used >= size);
@@ -119,7 +119,7 @@ static uint64_t pages_drop(struct node *node, size_t first)
 	return freed;
 }
 
-/* Nobody else refers to NODE. */
+/* NODE must be unreferenced. */
 static void node_free(struct node *node)
 {
 	(void)pages_drop(node, 0);
@@ -169,7 +169,7 @@ static int child_reserve(struct node *dir)
 			     sizeof(*dir->children));
 }
 
-/* There is room: child_reserve() was called. */
+/* child_reserve() must have been called. */
 static void child_insert(struct node *dir, size_t index, struct node *child)
 {
 	memmove((void *)(dir->children + index + 1), (void *)(dir->children + index),
@@ -185,77 +185,77 @@ static void child_remove(struct node *dir, size_t index)
 		(dir->child_count - index) * sizeof(struct node *));
 }
 
-/* A name in the tree: its directory, and where in it the name is or would be. */
-struct place {
+/* The result of a path lookup: the directory, and the name's position in it. */
+struct lookup {
 	struct node *dir;
 	const char *name; /* the path's last component; "" for the store's own directory */
 	size_t index;
 	struct node *node; /* NULL if there is none */
 };
 
-static int place_find(struct memory_disk *disk, const char *path, struct place *ret)
+static int lookup_find(struct memory_disk *disk, const char *path, struct lookup *ret)
 {
 	int r = disk_path_check(path);
 	if (r < 0)
 		return r;
-	struct place place = {.dir = disk->root, .name = path, .node = disk->root};
-	while (*place.name) {
+	struct lookup lookup = {.dir = disk->root, .name = path, .node = disk->root};
+	while (*lookup.name) {
 		char name[DISK_PATH_MAX + 1];
-		size_t length = strcspn(place.name, "/");
-		memcpy(name, place.name, length);
+		size_t length = strcspn(lookup.name, "/");
+		memcpy(name, lookup.name, length);
 		name[length] = '\0';
 
 		bool found;
-		place.index = child_index(place.dir, name, &found);
-		place.node = found ? place.dir->children[place.index] : NULL;
-		if (!place.name[length])
+		lookup.index = child_index(lookup.dir, name, &found);
+		lookup.node = found ? lookup.dir->children[lookup.index] : NULL;
+		if (!lookup.name[length])
 			break;
 		if (!found)
 			return -ENOENT;
-		if (!place.node->is_dir)
+		if (!lookup.node->is_dir)
 			return -ENOTDIR;
-		place.dir = place.node;
-		place.name += length + 1;
+		lookup.dir = lookup.node;
+		lookup.name += length + 1;
 	}
-	*ret = place;
+	*ret = lookup;
 	return 0;
 }
 
-/* Makes the file or directory that PLACE found missing. */
-static int place_create(struct memory_disk *disk, struct place *place, bool is_dir)
+/* Creates the file or directory that a lookup did not find. */
+static int lookup_create(struct memory_disk *disk, struct lookup *lookup, bool is_dir)
 {
 	if (NODE_COST > disk->size_max - disk->used)
 		return -ENOSPC;
-	int r = child_reserve(place->dir);
+	int r = child_reserve(lookup->dir);
 	if (r < 0)
 		return r;
-	struct node *node = node_new(place->name, strlen(place->name), is_dir);
+	struct node *node = node_new(lookup->name, strlen(lookup->name), is_dir);
 	if (!node)
 		return -ENOMEM;
-	child_insert(place->dir, place->index, node);
+	child_insert(lookup->dir, lookup->index, node);
 	disk->used += NODE_COST;
-	place->node = node;
+	lookup->node = node;
 	return 0;
 }
 
 static int remove_name(struct disk *base, const char *path, bool is_dir)
 {
 	struct memory_disk *disk = disk_of(base);
-	struct place place;
+	struct lookup lookup;
 
 	pthread_mutex_lock(&disk->mutex);
-	int r = place_find(disk, path, &place);
-	if (r == 0 && !place.node)
+	int r = lookup_find(disk, path, &lookup);
+	if (r == 0 && !lookup.node)
 		r = -ENOENT;
-	else if (r == 0 && place.node == disk->root)
+	else if (r == 0 && lookup.node == disk->root)
 		r = -EBUSY;
-	else if (r == 0 && place.node->is_dir != is_dir)
+	else if (r == 0 && lookup.node->is_dir != is_dir)
 		r = is_dir ? -ENOTDIR : -EISDIR;
-	else if (r == 0 && place.node->child_count)
+	else if (r == 0 && lookup.node->child_count)
 		r = -ENOTEMPTY;
 	if (r == 0) {
-		child_remove(place.dir, place.index);
-		node_unref(disk, place.node);
+		child_remove(lookup.dir, lookup.index);
+		node_unref(disk, lookup.node);
 	}
 	pthread_mutex_unlock(&disk->mutex);
 	return r;
@@ -274,12 +274,12 @@ static int memory_rmdir(struct disk *disk, const char *path)
 static int memory_mkdir(struct disk *base, const char *path)
 {
 	struct memory_disk *disk = disk_of(base);
-	struct place place;
+	struct lookup lookup;
 
 	pthread_mutex_lock(&disk->mutex);
-	int r = place_find(disk, path, &place);
+	int r = lookup_find(disk, path, &lookup);
 	if (r == 0)
-		r = place.node ? -EEXIST : place_create(disk, &place, true);
+		r = lookup.node ? -EEXIST : lookup_create(disk, &lookup, true);
 	pthread_mutex_unlock(&disk->mutex);
 	return r;
 }
@@ -287,11 +287,11 @@ static int memory_mkdir(struct disk *base, const char *path)
 /* Files only: the engine renames nothing else. */
 static int rename_locked(struct memory_disk *disk, const char *from, const char *to)
 {
-	struct place source;
-	struct place target;
-	int r = place_find(disk, from, &source);
+	struct lookup source;
+	struct lookup target;
+	int r = lookup_find(disk, from, &source);
 	if (r == 0)
-		r = place_find(disk, to, &target);
+		r = lookup_find(disk, to, &target);
 	if (r < 0)
 		return r;
 	if (!source.node)
@@ -333,13 +333,13 @@ static int memory_rename(struct disk *base, const char *from, const char *to)
 static int memory_sync_dir(struct disk *base, const char *path)
 {
 	struct memory_disk *disk = disk_of(base);
-	struct place place;
+	struct lookup lookup;
 
 	pthread_mutex_lock(&disk->mutex);
-	int r = place_find(disk, path, &place);
-	if (r == 0 && !place.node)
+	int r = lookup_find(disk, path, &lookup);
+	if (r == 0 && !lookup.node)
 		r = -ENOENT;
-	else if (r == 0 && !place.node->is_dir)
+	else if (r == 0 && !lookup.node->is_dir)
 		r = -ENOTDIR;
 	pthread_mutex_unlock(&disk->mutex);
 	return r;
@@ -349,21 +349,21 @@ static int memory_sync_dir(struct disk *base, const char *path)
 static int list_next(struct memory_disk *disk, const char *dir, const char *after,
 		     char ret_name[static DISK_PATH_MAX + 1], bool *ret_is_dir)
 {
-	struct place place;
-	int r = place_find(disk, dir, &place);
+	struct lookup lookup;
+	int r = lookup_find(disk, dir, &lookup);
 	if (r < 0)
 		return r;
-	if (!place.node)
+	if (!lookup.node)
 		return -ENOENT;
-	if (!place.node->is_dir)
+	if (!lookup.node->is_dir)
 		return -ENOTDIR;
 	bool found;
-	size_t index = child_index(place.node, after, &found);
+	size_t index = child_index(lookup.node, after, &found);
 	if (found)
 		index++;
-	if (index == place.node->child_count)
+	if (index == lookup.node->child_count)
 		return 0;
-	struct node *child = place.node->children[index];
+	struct node *child = lookup.node->children[index];
 	memcpy(ret_name, child->name, strlen(child->name) + 1);
 	*ret_is_dir = child->is_dir;
 	return 1;
@@ -393,21 +393,21 @@ static int memory_list(struct disk *base, const char *path, disk_list_fn *fn, vo
 static int open_locked(struct memory_disk *disk, const char *path, unsigned flags,
 		       struct node **ret)
 {
-	struct place place;
-	int r = place_find(disk, path, &place);
+	struct lookup lookup;
+	int r = lookup_find(disk, path, &lookup);
 	if (r < 0)
 		return r;
-	if (place.node && place.node->is_dir)
+	if (lookup.node && lookup.node->is_dir)
 		return -EISDIR;
-	if (place.node && (flags & DISK_CREATE) && !(flags & DISK_REPLACE))
+	if (lookup.node && (flags & DISK_CREATE) && !(flags & DISK_REPLACE))
 		return -EEXIST;
-	if (!place.node) {
-		r = flags & DISK_CREATE ? place_create(disk, &place, false) : -ENOENT;
+	if (!lookup.node) {
+		r = flags & DISK_CREATE ? lookup_create(disk, &lookup, false) : -ENOENT;
 		if (r < 0)
 			return r;
 	}
-	place.node->refs++;
-	*ret = place.node;
+	lookup.node->refs++;
+	*ret = lookup.node;
 	return 0;
 }
 
@@ -478,7 +478,7 @@ static int memory_read(struct disk_file *base, void *data, size_t size, uint64_t
 	return 0;
 }
 
-/* Makes room in the page array for the page INDEX. The lock is held for writing. */
+/* Grows the page array to include INDEX. The lock is held for writing. */
 static int pages_extend(struct node *node, size_t index)
 {
 	if (index < node->page_count)
@@ -608,14 +608,14 @@ static int memory_truncate(struct disk_file *base, uint64_t size)
 	pthread_rwlock_wrlock(&node->lock);
 	uint64_t pages = (size + PAGE_SIZE - 1) / PAGE_SIZE;
 	uint64_t freed = pages < node->page_count ? pages_drop(node, (size_t)pages) : 0;
-	/* What lies behind the end in the last page must read as zeros when the file grows again. */
+	/* The rest of the last page must read as zeros if the file grows again. */
 	size_t index = (size_t)(size / PAGE_SIZE);
 	size_t within = (size_t)(size % PAGE_SIZE);
 	if (within && index < node->page_count && node->pages[index] &&
 	    node->pages[index] != reserved_page)
 		memset(node->pages[index] + within, 0, PAGE_SIZE - within);
 	node->size = size;
-	space_give(disk_of(base->disk), freed);
+	space_release(disk_of(base->disk), freed);
 	pthread_rwlock_unlock(&node->lock);
 	return 0;
 }

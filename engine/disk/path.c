@@ -1,3 +1,4 @@
+/* Validation of paths and write alignment, shared by all disk backends. */
 #include "engine/disk/path.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* Checks that every implementation of struct disk makes alike. Private to them. */
+/* Paths and checks shared by all disk backends. */
 #ifndef PROTOFS_ENGINE_DISK_PATH_H
 #define PROTOFS_ENGINE_DISK_PATH_H
 

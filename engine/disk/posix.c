@@ -1,3 +1,4 @@
+/* The disk backend for a directory: opening, reading, preallocation and namespace operations. */
 #include "engine/disk/posix.h"
 
 #include <dirent.h>
@@ -33,7 +34,7 @@ static int open_flags(unsigned flags)
 	return out;
 }
 
-/* A directory can be opened for reading; what is no file at all must not be. */
+/* Rejects anything but a regular file: open(2) also succeeds on a directory. */
 static int check_is_file(int fd)
 {
 	struct stat st;
@@ -45,8 +46,8 @@ static int check_is_file(int fd)
 }
 
 /*
- * Each of our files is written in place, in space that was reserved, and has checksums of its own. Where the filesystem refuses, a
- * write may meet a full disk, which the engine bears.
+ * Disables copy-on-write, best effort: our files are preallocated and have their own checksums.
+ * Without this a write may fail with -ENOSPC, which the engine tolerates.
  */
 static void write_in_place(int fd)
 {
@@ -72,7 +73,7 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 	file->direct = flags & DISK_DIRECT;
 	file->direct_fd = -1;
 	file->once_fd = -1;
-	/* Whoever had it open before may have left something. */
+	/* A previous user may have left dirty pages. */
 	atomic_init(&file->unflushed, true);
 	file->fd = openat(disk->dir_fd, path, open_flags(flags), 0600);
 	r = file->fd < 0 ? -errno : check_is_file(file->fd);
@@ -99,7 +100,7 @@ static int posix_open(struct disk *base, const char *path, unsigned flags, struc
 		(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_RANDOM);
 	if (flags & DISK_READ_FRESH)
 		(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
-	/* Where this fails, reads go the ordinary way. */
+	/* If this fails, reads are buffered. */
 	if ((flags & DISK_READ_ONCE) && !disk->no_direct)
 		file->once_fd =
 			openat(disk->dir_fd, path, O_RDONLY | O_DIRECT | O_CLOEXEC | O_NOFOLLOW);
@@ -122,7 +123,7 @@ static bool is_long_and_aligned(const void *data, size_t size, uint64_t offset)
 	       ((uintptr_t)data | size | (uintptr_t)offset) % DISK_BLOCK_SIZE == 0;
 }
 
-/* Past the page cache, and in slices while short commits are made. */
+/* Reads with O_DIRECT, in slices while short commits are active. */
 static int read_direct(const struct posix_file *file, uint8_t *data, size_t size, uint64_t offset,
 		       size_t *ret)
 {
@@ -148,8 +149,9 @@ static int posix_read(struct disk_file *base, void *data, size_t size, uint64_t 
 
 	if (file->once_fd >= 0 && is_long_and_aligned(data, size, offset)) {
 		/*
-		 * It refuses to go on behind a short read, at the end of the file; and a bad sector has many names here
-		 * (ENODATA, EILSEQ, ...), all of which are EIO in the page cache.
+		 * Any error falls back to a buffered read. O_DIRECT cannot resume after a short
+		 * read, and reports bad sectors as ENODATA, EILSEQ etc., where the page cache
+		 * reports EIO.
 		 */
 		if (read_direct(file, data, size, offset, ret) == 0)
 			return 0;
@@ -166,7 +168,7 @@ static int posix_size(struct disk_file *base, uint64_t *ret)
 	return 0;
 }
 
-/* Space that was reserved and not written to is a hole, too. Where a filesystem does not know its holes, all is data. */
+/* Unwritten extents count as holes. Without SEEK_DATA, everything counts as data. */
 static uint64_t posix_next_data(struct disk_file *base, uint64_t offset)
 {
 	off_t at = lseek(posix_file_of(base)->fd, (off_t)offset, SEEK_DATA);
@@ -201,7 +203,7 @@ static int write_piece(int fd, const char *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* Writes zeros where there are some, or nothing at all, so that nothing is changed. */
+/* Writes zeros over holes and existing zeros only, preserving the contents. */
 static int write_zeros(int fd, uint64_t from, uint64_t to)
 {
 	static const char zeros[RESERVE_PIECE];
@@ -222,7 +224,7 @@ static int write_zeros(int fd, uint64_t from, uint64_t to)
 	return 0;
 }
 
-/* Where the filesystem cannot allocate, zeros are written; a remote or lazy one says only at the flush that it has no room. */
+/* Without fallocate, writes zeros and flushes: some filesystems report -ENOSPC only then. */
 static int reserve(int fd, uint64_t offset, uint64_t size)
 {
 	while (fallocate(fd, 0, (off_t)offset, (off_t)size) < 0) {
@@ -379,7 +381,7 @@ static void posix_free(struct disk *base)
 {
 	struct posix_disk *disk = posix_disk_of(base);
 	disk_rings_free(disk->rings);
-	disk_helpers_free(disk->helpers);
+	disk_workers_free(disk->workers);
 	fd_close(&disk->lock_fd);
 	fd_close(&disk->dir_fd);
 	free(disk);
@@ -409,8 +411,8 @@ static const struct disk_ops posix_ops = {
 };
 
 /*
- * Whether the filesystem takes direct writes of our blocks. Asked once, of a file without a name; where that
- * cannot be made (a read-only or full disk) each file finds out by itself.
+ * Probes O_DIRECT once, on an O_TMPFILE. If that cannot be created (a read-only or full disk), each
+ * file finds out at its first write.
  */
 static bool direct_is_refused(int dir_fd)
 {
@@ -445,7 +447,7 @@ static int posix_setup(struct posix_disk *disk, const char *dir, enum disk_path 
 	if (disk->dir_fd < 0)
 		return reterr_set(err, -errno, "cannot open the directory %s: %s", dir,
 				  strerror(errno));
-	int r = disk_helpers_new(&disk->helpers);
+	int r = disk_workers_new(&disk->workers);
 	if (r == 0 && path != DISK_PATH_THREADS) {
 		r = disk_rings_new(&disk->rings);
 		if (r < 0 && path != DISK_PATH_IO_URING)

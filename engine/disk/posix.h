@@ -1,18 +1,18 @@
 /*
- * Inside disk_posix: a directory of the operating system.
+ * Internals of the disk backend for a directory.
  *
- *   disk_posix.c    names, files, sizes
- *   disk_lock.c     the lock on the store, and what tells a store from its copy
- *   disk_volume.c   what tells a disk from its snapshots and clones
- *   disk_commit.c   the recipe of a commit: all writes in parallel, then one flush a file
- *   disk_write.c    one write, one flush: short, interrupted, refused, failed
- *   disk_share.c    when long reads and writes leave room for short commits
- *   disk_uring.c    submits through io_uring
- *   disk_threads.c  submits through helper threads
+ *   posix.c    names, files, sizes
+ *   lock.c     the store's lock and identity
+ *   volume.c   the volume id, which detects snapshots and clones
+ *   commit.c   parallel writes, then one flush per file
+ *   write.c    short, interrupted and failed writes and flushes
+ *   share.c    slicing long I/O in favour of short commits
+ *   uring.c    submission through io_uring
+ *   threads.c  submission through a worker pool
  *
- * A DISK_DIRECT file has two descriptors: an O_DIRECT one for commits, a buffered one for all else. The
- * kernel drops cached pages under a direct write, so that both see the same bytes. Every flush is an
- * fdatasync of the buffered one, which covers the whole inode.
+ * A DISK_DIRECT file has an O_DIRECT descriptor for commits and a buffered one for everything else.
+ * The kernel invalidates cached pages under a direct write, which keeps them coherent. Every flush
+ * is an fdatasync of the buffered descriptor, and covers the whole inode.
  */
 #ifndef PROTOFS_ENGINE_DISK_POSIX_H
 #define PROTOFS_ENGINE_DISK_POSIX_H
@@ -25,7 +25,7 @@
 #include "base/hash.h"
 #include "engine/disk.h"
 
-struct disk_helpers;
+struct disk_workers;
 struct disk_rings;
 struct disk_ring;
 
@@ -36,11 +36,11 @@ struct posix_disk {
 	int lock_fd;        /* -1 until posix_lock() */
 	long original_user; /* found by posix_lock() */
 	bool no_direct;
-	bool copies_on_write; /* btrfs: unless a file is told not to, a write to reserved space needs new space */
-	struct disk_rings *rings; /* NULL: helpers only */
-	struct disk_helpers *helpers;
+	bool copies_on_write;     /* btrfs: overwrites allocate unless the file is NOCOW */
+	struct disk_rings *rings; /* NULL: workers only */
+	struct disk_workers *workers;
 	const struct clock *clock;
-	atomic_uint_least64_t shared_until_ms; /* disk_share.c */
+	atomic_uint_least64_t shared_until_ms; /* share.c */
 };
 
 struct posix_file {
@@ -51,7 +51,7 @@ struct posix_file {
 	bool direct;   /* opened DISK_DIRECT: writes must be aligned, whichever way they go */
 	/* The kernel took O_DIRECT at open but refused the first write: commits are buffered from then on. */
 	atomic_bool direct_refused;
-	/* Something other than a write that was durable by itself may wait for a flush. */
+	/* The file may have changes that need a flush. */
 	atomic_bool unflushed;
 };
 
@@ -65,12 +65,12 @@ static inline struct posix_file *posix_file_of(struct disk_file *file)
 	return (struct posix_file *)file;
 }
 
-/* ---- disk_commit.c ---- */
+/* ---- commit.c ---- */
 
 int posix_commit(struct disk *disk, struct disk_job *jobs, size_t count);
 int posix_flush(struct disk_file *file);
 
-/* ---- disk_write.c ---- */
+/* ---- write.c ---- */
 
 enum {
 	POSIX_WRITE_GO_ON = 0,   /* make another attempt */
@@ -78,7 +78,7 @@ enum {
 	POSIX_WRITE_DURABLE = 2, /* all written and flushed */
 };
 
-/* A write under way. Between the attempts the fields say how the next one is made. */
+/* A write in progress. The fields describe its next attempt. */
 struct posix_write {
 	struct posix_file *file;
 	const struct disk_write *write;
@@ -94,7 +94,7 @@ bool posix_file_is_direct(const struct posix_file *file);
 
 void posix_write_begin(struct posix_write *w, struct posix_file *file,
 		       const struct disk_write *write, bool durable);
-/* How the first attempt is made, by somebody else. */
+/* Parameters of the first attempt, for submission through io_uring. */
 int posix_write_fd(const struct posix_write *w);
 int posix_write_flags(const struct posix_write *w);
 int posix_write_iov_count(const struct posix_write *w);
@@ -103,32 +103,32 @@ MUST_CHECK int posix_write_account(struct posix_write *w, ssize_t result);
 /* Makes attempts until it is over: POSIX_WRITE_DONE, _DURABLE, or -errno. */
 MUST_CHECK int posix_write_run(struct posix_write *w);
 
-/* Around an fdatasync that somebody else makes; the second says POSIX_WRITE_GO_ON, _DURABLE or -errno. */
+/* Bracket an asynchronous fdatasync. The second returns POSIX_WRITE_GO_ON, _DURABLE or -errno. */
 void posix_flush_begin(struct posix_file *file);
 MUST_CHECK int posix_flush_account(struct posix_file *file, int result);
 MUST_CHECK int posix_file_flush(struct posix_file *file);
 
-/* ---- disk_share.c ---- */
+/* ---- share.c ---- */
 
 enum { POSIX_SHARE_SLICE = 256 << 10 };
 
 /* JOB was committed just now. */
 void posix_share_note(struct posix_disk *disk, const struct disk_job *job);
-/* The most bytes that one request to the disk should have now: POSIX_SHARE_SLICE or SIZE_MAX. */
+/* The current limit on the size of one request: POSIX_SHARE_SLICE or SIZE_MAX. */
 size_t posix_share_slice(const struct posix_disk *disk);
 
-/* ---- disk_lock.c ---- */
+/* ---- lock.c ---- */
 
 int posix_lock(struct disk *disk, bool exclusive, struct reterr *err);
 int posix_identity(struct disk *disk, struct disk_identity *ret);
 long posix_original_user(struct disk *disk);
 
-/* ---- disk_volume.c ---- */
+/* ---- volume.c ---- */
 
 /* An id of the volume that holds DIR_FD. RET stays as it is where nothing is known. */
 void posix_volume(int dir_fd, uint8_t ret[static HASH_SIZE]);
 
-/* ---- disk_uring.c ---- */
+/* ---- uring.c ---- */
 
 enum { DISK_RING_OPS_MAX = 128 };
 
@@ -144,27 +144,27 @@ struct disk_ring_op {
 MUST_CHECK int disk_rings_new(struct disk_rings **ret);
 void disk_rings_free(struct disk_rings *rings); /* accepts NULL; no ring is taken */
 
-/* A ring for the caller alone, until it is put back; waits while all are taken. NULL: none can be made. */
+/* Borrows a ring exclusively, waiting if all are busy. NULL if none can be set up. */
 struct disk_ring *disk_ring_take(struct disk_rings *rings);
-/* Nothing is under way in it. */
+/* No operation may be in flight. */
 void disk_ring_put(struct disk_rings *rings, struct disk_ring *ring);
 
 /*
- * Starts OPS[FIRST] to OPS[LAST], LAST not included, at most DISK_RING_OPS_MAX under way at a time. Returns how many
- * the kernel took; the rest were not begun. The iovecs are in use until disk_ring_wait() has returned each index.
+ * Submits OPS[FIRST, LAST), with at most DISK_RING_OPS_MAX in flight. Returns how many the kernel
+ * accepted. Their iovecs stay borrowed until disk_ring_wait() returns their index.
  */
 MUST_CHECK size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops,
 				   size_t first, size_t last);
-/* Waits for one that is under way. Returns its index; RET is its result, bytes or -errno. */
+/* Waits for one completion and returns its index. RET is a byte count or -errno. */
 size_t disk_ring_wait(struct disk_ring *ring, int *ret);
 
-/* ---- disk_threads.c ---- */
+/* ---- threads.c ---- */
 
 typedef void disk_task_fn(void *arg, size_t index);
 
-MUST_CHECK int disk_helpers_new(struct disk_helpers **ret);
-void disk_helpers_free(struct disk_helpers *helpers); /* accepts NULL; nothing is running */
-/* Calls FN for each index below COUNT, in the caller and idle helpers in parallel; returns after the last. */
-void disk_helpers_run(struct disk_helpers *helpers, disk_task_fn *fn, void *arg, size_t count);
+MUST_CHECK int disk_workers_new(struct disk_workers **ret);
+void disk_workers_free(struct disk_workers *workers); /* accepts NULL; nothing is running */
+/* Calls FN for each index below COUNT, in the caller and idle workers in parallel; returns after the last. */
+void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg, size_t count);
 
 #endif

@@ -1,11 +1,10 @@
 /*
- * Short commits share the disk with long reads and writes.
+ * Protects the latency of short commits from long reads and writes.
  *
- * A commit waits twice for what is in the disk's queue before it: with its writes, and with its flush. A few MiB there take as long
- * as a hundred commits. So while short commits are made, long requests go to the disk in slices, one after the other. At all other
- * times they go whole, which is faster.
- *
- * Each short commit adds to the time for which that holds. So the few that the engine makes by itself cost a stream little.
+ * A commit waits behind the device queue twice, for its writes and for its flush, and a few queued
+ * MiB take as long as a hundred commits. While short commits are active, long requests are
+ * therefore issued in sequential slices; otherwise whole, which is faster. Each short commit
+ * extends that period slightly, so occasional background commits cost a stream little.
  */
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
@@ -24,7 +23,7 @@ void posix_share_note(struct posix_disk *disk, const struct disk_job *job)
 		size += disk_write_size(&job->writes[i]);
 	if (job->no_flush || size > SHORT_SIZE_MAX)
 		return;
-	/* Of two threads that do this at once only one may count, which does no harm. */
+	/* A concurrent update may be lost, which is harmless. */
 	const uint64_t now_ms = disk->clock->now_ms(disk->clock);
 	const uint64_t until_ms = atomic_load(&disk->shared_until_ms);
 	const uint64_t ahead_ms = (until_ms > now_ms ? until_ms - now_ms : 0) + COMMIT_WORTH_MS;

@@ -1,9 +1,9 @@
 /*
- * A few threads that take parts of a task from its caller, so that its system calls run in parallel.
+ * A worker pool that runs the system calls of a commit in parallel when io_uring is unavailable.
  *
- * A task lies on its caller's stack and in the list until its last part is handed out. Whoever runs a part took
- * its index under the mutex and reports back under it, hence nobody touches a task whose parts are all
- * done, and the caller may return. With no helper at all the caller does every part itself.
+ * A task lives on its caller's stack, and stays queued until its last part is taken. Parts are
+ * taken and completed under the mutex, so no worker touches a finished task. The caller also runs
+ * parts, and all of them if there is no worker.
  */
 #include <errno.h>
 #include <pthread.h>
@@ -18,12 +18,12 @@ struct task {
 	disk_task_fn *fn;
 	void *arg;
 	size_t count;
-	size_t next; /* the first part that nobody has taken */
+	size_t next; /* the next part to take */
 	size_t done;
 	struct task *later;
 };
 
-struct disk_helpers {
+struct disk_workers {
 	pthread_mutex_t mutex;   /* guards the rest, and every task in the list */
 	pthread_cond_t wanted;   /* a task with parts to take, or stopping */
 	pthread_cond_t finished; /* a task's last part is done */
@@ -35,12 +35,12 @@ struct disk_helpers {
 };
 
 /* Takes the next part of TASK; the last one takes TASK off the list. The mutex is held. */
-static size_t part_take(struct disk_helpers *helpers, struct task *task)
+static size_t part_take(struct disk_workers *workers, struct task *task)
 {
 	size_t index = task->next++;
 	if (task->next < task->count)
 		return index;
-	struct task **link = &helpers->tasks;
+	struct task **link = &workers->tasks;
 	while (*link != task)
 		link = &(*link)->later;
 	*link = task->later;
@@ -48,47 +48,47 @@ static size_t part_take(struct disk_helpers *helpers, struct task *task)
 }
 
 /* The mutex is held, but not while the part runs. */
-static void part_run(struct disk_helpers *helpers, struct task *task)
+static void part_run(struct disk_workers *workers, struct task *task)
 {
-	size_t index = part_take(helpers, task);
-	pthread_mutex_unlock(&helpers->mutex);
+	size_t index = part_take(workers, task);
+	pthread_mutex_unlock(&workers->mutex);
 	task->fn(task->arg, index);
-	pthread_mutex_lock(&helpers->mutex);
+	pthread_mutex_lock(&workers->mutex);
 	if (++task->done == task->count)
-		pthread_cond_broadcast(&helpers->finished);
+		pthread_cond_broadcast(&workers->finished);
 }
 
-static void *helper_main(void *arg)
+static void *worker_main(void *arg)
 {
-	struct disk_helpers *helpers = arg;
+	struct disk_workers *workers = arg;
 
-	pthread_mutex_lock(&helpers->mutex);
-	while (!helpers->stopping) {
-		if (helpers->tasks) {
-			part_run(helpers, helpers->tasks);
+	pthread_mutex_lock(&workers->mutex);
+	while (!workers->stopping) {
+		if (workers->tasks) {
+			part_run(workers, workers->tasks);
 			continue;
 		}
-		helpers->idle++;
-		pthread_cond_wait(&helpers->wanted, &helpers->mutex);
-		helpers->idle--;
+		workers->idle++;
+		pthread_cond_wait(&workers->wanted, &workers->mutex);
+		workers->idle--;
 	}
-	pthread_mutex_unlock(&helpers->mutex);
+	pthread_mutex_unlock(&workers->mutex);
 	return NULL;
 }
 
-/* Signals are for the program's own threads. The mutex is held. */
-static void helper_start(struct disk_helpers *helpers)
+/* Starts a worker with all signals blocked. The mutex is held. */
+static void worker_start(struct disk_workers *workers)
 {
 	sigset_t all;
 	sigset_t old;
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_SETMASK, &all, &old);
-	if (pthread_create(&helpers->threads[helpers->count], NULL, helper_main, helpers) == 0)
-		helpers->count++;
+	if (pthread_create(&workers->threads[workers->count], NULL, worker_main, workers) == 0)
+		workers->count++;
 	(void)pthread_sigmask(SIG_SETMASK, &old, NULL);
 }
 
-void disk_helpers_run(struct disk_helpers *helpers, disk_task_fn *fn, void *arg, size_t count)
+void disk_workers_run(struct disk_workers *workers, disk_task_fn *fn, void *arg, size_t count)
 {
 	if (count == 0)
 		return;
@@ -98,49 +98,49 @@ void disk_helpers_run(struct disk_helpers *helpers, disk_task_fn *fn, void *arg,
 	}
 	struct task task = {.fn = fn, .arg = arg, .count = count};
 
-	pthread_mutex_lock(&helpers->mutex);
-	struct task **link = &helpers->tasks;
+	pthread_mutex_lock(&workers->mutex);
+	struct task **link = &workers->tasks;
 	while (*link)
 		link = &(*link)->later;
 	*link = &task;
-	if (!helpers->idle && helpers->count < HELPERS_MAX)
-		helper_start(helpers);
-	for (size_t i = 1; i < count && i <= helpers->idle; i++)
-		pthread_cond_signal(&helpers->wanted);
+	if (!workers->idle && workers->count < HELPERS_MAX)
+		worker_start(workers);
+	for (size_t i = 1; i < count && i <= workers->idle; i++)
+		pthread_cond_signal(&workers->wanted);
 	while (task.next < task.count)
-		part_run(helpers, &task);
+		part_run(workers, &task);
 	while (task.done < task.count)
-		pthread_cond_wait(&helpers->finished, &helpers->mutex);
-	pthread_mutex_unlock(&helpers->mutex);
+		pthread_cond_wait(&workers->finished, &workers->mutex);
+	pthread_mutex_unlock(&workers->mutex);
 }
 
-int disk_helpers_new(struct disk_helpers **ret)
+int disk_workers_new(struct disk_workers **ret)
 {
-	struct disk_helpers *helpers = calloc(1, sizeof(*helpers));
-	if (!helpers)
+	struct disk_workers *workers = calloc(1, sizeof(*workers));
+	if (!workers)
 		return -ENOMEM;
-	if (pthread_mutex_init(&helpers->mutex, NULL) != 0 ||
-	    pthread_cond_init(&helpers->wanted, NULL) != 0 ||
-	    pthread_cond_init(&helpers->finished, NULL) != 0) {
-		free(helpers);
+	if (pthread_mutex_init(&workers->mutex, NULL) != 0 ||
+	    pthread_cond_init(&workers->wanted, NULL) != 0 ||
+	    pthread_cond_init(&workers->finished, NULL) != 0) {
+		free(workers);
 		return -ENOMEM;
 	}
-	*ret = helpers;
+	*ret = workers;
 	return 0;
 }
 
-void disk_helpers_free(struct disk_helpers *helpers)
+void disk_workers_free(struct disk_workers *workers)
 {
-	if (!helpers)
+	if (!workers)
 		return;
-	pthread_mutex_lock(&helpers->mutex);
-	helpers->stopping = true;
-	pthread_cond_broadcast(&helpers->wanted);
-	pthread_mutex_unlock(&helpers->mutex);
-	for (unsigned i = 0; i < helpers->count; i++)
-		(void)pthread_join(helpers->threads[i], NULL);
-	(void)pthread_cond_destroy(&helpers->finished);
-	(void)pthread_cond_destroy(&helpers->wanted);
-	(void)pthread_mutex_destroy(&helpers->mutex);
-	free(helpers);
+	pthread_mutex_lock(&workers->mutex);
+	workers->stopping = true;
+	pthread_cond_broadcast(&workers->wanted);
+	pthread_mutex_unlock(&workers->mutex);
+	for (unsigned i = 0; i < workers->count; i++)
+		(void)pthread_join(workers->threads[i], NULL);
+	(void)pthread_cond_destroy(&workers->finished);
+	(void)pthread_cond_destroy(&workers->wanted);
+	(void)pthread_mutex_destroy(&workers->mutex);
+	free(workers);
 }

@@ -1,9 +1,9 @@
 /*
- * A few io_uring instances. A ring belongs to one thread while it is taken, so that nothing in it needs a lock;
- * a semaphore bounds the takers, hence whoever passed it finds a free ring.
+ * A pool of io_uring instances. A thread borrows a ring exclusively, so rings need no locks. A
+ * semaphore bounds the borrowers, so each finds a free ring.
  *
- * A ring whose submission failed is made anew before the next use: what the kernel took is waited for, the
- * rest is the caller's, who makes it in the ordinary way.
+ * After a failed submission, accepted operations are awaited, the caller runs the rest
+ * synchronously, and the ring is recreated before its next use.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -19,7 +19,7 @@ enum { RINGS_MAX = 4 };
 struct disk_ring {
 	struct io_uring uring;
 	atomic_bool taken;
-	/* The rest belongs to who has taken it. */
+	/* The rest belongs to the borrower. */
 	bool ready;
 	bool broken;
 };
@@ -29,7 +29,7 @@ struct disk_rings {
 	struct disk_ring rings[RINGS_MAX];
 };
 
-/* Setting up may be allowed where entering is not (a sandbox), so one empty operation is made. */
+/* Submits a no-op as a probe: a sandbox may allow io_uring_setup but not io_uring_enter. */
 static int ring_init(struct disk_ring *ring)
 {
 	/* Without interrupting the submitter for each completion, where the kernel can (5.19). */
@@ -140,7 +140,7 @@ size_t disk_ring_submit(struct disk_ring *ring, const struct disk_ring_op *ops, 
 	return submitted;
 }
 
-/* What is under way uses memory of our caller, so this never gives up. */
+/* Retries indefinitely, because operations in flight use the caller's memory. */
 size_t disk_ring_wait(struct disk_ring *ring, int *ret)
 {
 	struct io_uring_cqe *cqe;

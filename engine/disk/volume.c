@@ -1,12 +1,12 @@
 /*
- * What tells a volume from its snapshots and clones, which have the same files, inode numbers and filesystem UUID.
+ * A volume id that differs in snapshots and clones, unlike inode numbers and the filesystem UUID.
  *
- *   btrfs, ZFS        the filesystem's id, which has the subvolume or dataset in it
- *   a block device    LVM's UUID; the name of another mapping; the file behind a loop device; else the disk's own id, as its
- *                     maker or the cloud has given it, and the number of the partition
- *   all others        nothing
+ *   btrfs, ZFS     the fsid, which includes the subvolume or dataset
+ *   block device   the LVM UUID, the name of another mapping, a loop device's backing file,
+ *                  or else the disk's serial id and the partition number
+ *   others         none
  *
- * None of these changes with a restart, or when the disk gets another device number.
+ * All of these survive a reboot and a change of device number.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -27,9 +27,9 @@
 
 #define ZFS_SUPER_MAGIC 0x2fc12fc1
 
-enum { DEPTH_MAX = 8 }; /* devices over devices */
+enum { DEPTH_MAX = 8 }; /* of stacked devices */
 
-/* The first line of the file NAME of DEVICE, behind what TEXT has. False: there is none, or it is empty. */
+/* Appends the first line of the sysfs attribute NAME to TEXT. False if absent or empty. */
 static bool add_line(int device, const char *name, char text[static PATH_MAX])
 {
 	size_t used = strlen(text), got = 0;
@@ -42,7 +42,7 @@ static bool add_line(int device, const char *name, char text[static PATH_MAX])
 	return text[used] != '\0';
 }
 
-/* The only device that DEVICE lies on. */
+/* Opens the sole device underlying DEVICE. */
 static int open_slave(int device)
 {
 	CLEANUP(io_close_dir) DIR *dir = io_open_dir(device, "slaves");
@@ -69,7 +69,7 @@ static bool has_prefix(const char *text, const char *prefix)
 	return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* DEVICE, a directory of sysfs, behind what TEXT has. */
+/* Appends the identity of DEVICE, a sysfs directory, to TEXT. */
 static bool describe(int device, unsigned depth, char text[static PATH_MAX])
 {
 	static const char *const ids[] = {"loop/backing_file", "wwid",          "device/wwid",
@@ -82,7 +82,7 @@ static bool describe(int device, unsigned depth, char text[static PATH_MAX])
 		return disk >= 0 && depth < DEPTH_MAX && describe(disk, depth + 1, text);
 	}
 	if (faccessat(device, "dm", F_OK, 0) == 0) {
-		/* What is encrypted is a clone if what it lies on is one. */
+		/* An encrypted device takes the identity of the underlying one. */
 		if (add_line(device, "dm/uuid", text) && has_prefix(text + used, "CRYPT-")) {
 			CLEANUP(fd_close) int slave = open_slave(device);
 			text[used] = '\0';

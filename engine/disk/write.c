@@ -1,9 +1,9 @@
 /*
- * One write and one flush of a file.
+ * A single write or flush of a file.
  *
- * A write is a series of attempts, each one call to the kernel; whoever makes the call (this thread, or a ring)
- * reports its result to posix_write_account(), which judges it. A write that was cut short, or not begun (EINTR,
- * EAGAIN), goes on from where it stopped; without progress it fails. What failed is never made again.
+ * A write is a series of attempts, each a system call or an io_uring operation, whose results go to
+ * posix_write_account(). A short or interrupted write resumes where it stopped, and fails if it
+ * makes no progress. A failed write is never retried.
  */
 #include <errno.h>
 #include <limits.h>
@@ -52,7 +52,7 @@ int posix_write_iov_count(const struct posix_write *w)
 	return w->write->iov_count < IOV_MAX ? w->write->iov_count : IOV_MAX;
 }
 
-/* An attempt without progress, for which there may yet be a reason: the next one tells. */
+/* Counts an attempt without progress, and fails after too many. */
 static int stalled(struct posix_write *w, int code)
 {
 	return ++w->stalls > INTERRUPTIONS_MAX ? code : POSIX_WRITE_GO_ON;
@@ -91,7 +91,7 @@ int posix_write_account(struct posix_write *w, ssize_t result)
 	atomic_store(&w->file->unflushed, true);
 	if (done >= w->size || mutated(MUTATE_SHORT_WRITE_TAKEN))
 		return POSIX_WRITE_DONE;
-	/* A direct write goes on at a boundary: it repeats the first bytes of the block that was cut. */
+	/* A direct write resumes at a block boundary, repeating the partial block. */
 	if (w->direct)
 		done -= done % DISK_BLOCK_SIZE;
 	if (done <= w->done)

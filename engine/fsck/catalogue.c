@@ -279,7 +279,7 @@ static bool has_evicted(const struct fsck *f)
 		if (part_list_load(f->disk, &f->segments[i].record.uuid, &list) < 0)
 			continue;
 		for (size_t k = 0; k < list.count; k++)
-			found |= list.items[k].noted && !list.items[k].data;
+			found |= list.items[k].has_marker && !list.items[k].data;
 		part_list_done(&list);
 	}
 	return found;

@@ -133,8 +133,8 @@ int fsck_restore_open(struct fsck *f, struct part_scan *scan)
 {
 	if (!has_copies(f) || !scan->damaged)
 		return 0;
-	scan->mend = restore_commit;
-	scan->mend_arg = f;
+	scan->repair = restore_commit;
+	scan->repair_arg = f;
 	return part_scan(scan);
 }
 

@@ -23,7 +23,7 @@ static int read_page(struct fsck *f, const struct sealed *sealed, uint64_t at, u
 	if (sealed->data)
 		r = disk_read_full(sealed->data, page, size, at);
 	else if (at >= sealed->local_from)
-		r = disk_read_full(sealed->note, page, size, at - sealed->local_from);
+		r = disk_read_full(sealed->marker, page, size, at - sealed->local_from);
 	else if (f->options.reader)
 		r = fetch_bytes(&cloud, page, size, h->start + at, NULL);
 	else
@@ -70,7 +70,7 @@ static int check_pages(struct fsck *f, const struct sealed *sealed)
 		struct hash wanted, got;
 
 		int read = read_page(f, sealed, at, page, size);
-		r = sealed_page_sum(sealed, i, &wanted);
+		r = sealed_page_checksum(sealed, i, &wanted);
 		fsck_progress(f, size);
 		if (read == 0)
 			f->result.bytes_unverified += size;
@@ -174,11 +174,11 @@ int fsck_check_open(struct fsck *f, struct fsck_segment *segment, uint64_t start
 	if (!scan.damaged)
 		return 0;
 	segment->damaged = true;
-	segment->refused = scan.refused;
+	segment->refused = scan.unreadable;
 	segment->damaged_start = start;
 	fsck_damage(f, "segment %s: damage at byte %" PRIu64 ": %s",
 		    uuid_format(&segment->record.uuid, text), *ret_end,
-		    scan.refused ? "the disk cannot read what follows"
-				 : "acknowledged bytes do not match their checksum");
+		    scan.unreadable ? "the disk cannot read what follows"
+				    : "acknowledged bytes do not match their checksum");
 	return 0;
 }

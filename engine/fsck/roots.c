@@ -289,7 +289,7 @@ static int discard_roots(struct fsck *f, struct reterr *err)
 {
 	lower_births(f, 0);
 	int r = fsck_repair_catalogue(f, err);
-	return r == 0 ? root_log_begin_anew(f->disk, root_fixed, f, err) : r;
+	return r == 0 ? root_log_reset(f->disk, root_fixed, f, err) : r;
 }
 
 int fsck_repair_roots(struct fsck *f, struct reterr *err)

@@ -122,7 +122,7 @@ static int move_to_lost_found(struct fsck *f, const struct uuid *segment, uint64
 	(void)!disk_unlink(f->disk, path);
 	part_path(PART_INDEX, segment, start, path);
 	(void)!disk_unlink(f->disk, path);
-	part_path(PART_NOTE, segment, start, path);
+	part_path(PART_MARKER, segment, start, path);
 	(void)!disk_unlink(f->disk, path);
 	return 0;
 }

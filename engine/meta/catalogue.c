@@ -1,18 +1,15 @@
 /*
- * The catalogue at run time: a table of live records, and one writer at a time.
+ * The segment catalogue at run time: a table of live records, updated by group commit.
  *
- * catalogue_put is a group commit. Callers queue; one of them, the leader, takes a group from the
- * queue, writes it behind the end in one write, flushes once, applies it to the table and wakes the
- * others.
+ * Callers of catalogue_put queue up. The group leader appends a batch with one write and one flush,
+ * applies it to the table, and wakes the others.
  *
- * Bytes, validity and the reader: catalogue_format.c. How the file is written: log_file.h. What this file adds to their
- * invariants:
- *  6. The table is what the acknowledged records of the file say; a group enters it only after its
- *     flush. A file that is BROKEN is replaced by one that is made from the table.
- *  7. RESERVE_RECORDS slots are kept for records that are not OPEN while the disk is full.
+ * catalogue_format.c has the format, and log_file.h the write protocol. Further invariants:
+ *  6. The table reflects acknowledged records only. A BROKEN file is rebuilt from it.
+ *  7. On a full disk, RESERVE_RECORDS slots are kept for records other than OPEN.
  *
- * Lock: `lock` guards the queue and the table. What only the leader uses is guarded by `leading`,
- * which is taken under the lock; I/O happens without the lock.
+ * `lock` guards the queue and the table. The flag `leading` guards the group leader's state during
+ * I/O, which runs without the lock.
  */
 #include "engine/meta/catalogue.h"
 
@@ -30,7 +27,7 @@
 #include "engine/meta/log_file.h"
 
 enum {
-	GROUP_MAX = 64, /* records a flush */
+	GROUP_MAX = 64, /* records per flush */
 	RESERVE_RECORDS = 64,
 	WINDOW_RECORDS = 128, /* reserved at once: 16 KiB */
 	COMPACT_FACTOR = 4,
@@ -93,11 +90,11 @@ static int draft_table(const struct log_file *log, const struct uuid *store,
 	if (r < 0)
 		return r;
 	r = log_file_reserve(ret, catalogue_slot_offset(table->count + WINDOW_RECORDS));
-	/* Room to grow is not worth a failure. */
+	/* Failing to preallocate is not an error. */
 	return r < 0 && r != -ENOSPC ? r : log_file_append(ret, buf.data, buf.size);
 }
 
-/* TABLE becomes the catalogue, which nobody has open. */
+/* Writes TABLE as the catalogue, which must not be open. */
 static int write_table(struct disk *disk, const struct uuid *store,
 		       const struct catalogue_table *table)
 {
@@ -112,7 +109,7 @@ static int write_table(struct disk *disk, const struct uuid *store,
 
 int catalogue_create(struct disk *disk, const struct uuid *store)
 {
-	int r = log_file_is_there(disk, CATALOGUE_PATH);
+	int r = log_file_exists(disk, CATALOGUE_PATH);
 	if (r != 0)
 		return r < 0 ? r : -EEXIST;
 	return write_table(disk, store, &(struct catalogue_table){0});
@@ -154,24 +151,24 @@ static uint64_t slots_used(const struct catalogue *c)
 	return (c->log.end - CATALOGUE_HEADER_SIZE) / CATALOGUE_RECORD_SIZE;
 }
 
-/* -ENOSPC: COUNT slots cannot be had, or an OPEN record would take what is kept for the others. */
-static int make_room(struct log_file *log, size_t count, bool open)
+/* -ENOSPC if COUNT slots are unavailable, or an OPEN record would use the reserve. */
+static int ensure_space(struct log_file *log, size_t count, bool open)
 {
-	if (log_file_has_room(log, (count + RESERVE_RECORDS) * CATALOGUE_RECORD_SIZE))
+	if (log_file_has_space(log, (count + RESERVE_RECORDS) * CATALOGUE_RECORD_SIZE))
 		return 0;
 	int r = log_file_reserve(log, (count + WINDOW_RECORDS) * CATALOGUE_RECORD_SIZE);
-	return r == -ENOSPC && !open && log_file_has_room(log, count * CATALOGUE_RECORD_SIZE) ? 0
-											      : r;
+	return r == -ENOSPC && !open && log_file_has_space(log, count * CATALOGUE_RECORD_SIZE) ? 0
+											       : r;
 }
 
-/* One write and one flush behind the end. */
+/* Appends with one write and one flush. */
 static int append_group(struct catalogue *c, const struct put *group, size_t count)
 {
 	const uint64_t first = slots_used(c);
 
 	if (first + count > CATALOGUE_SLOT_MAX)
 		return -EFBIG;
-	int r = make_room(&c->log, count, group->record.state == CATALOGUE_OPEN);
+	int r = ensure_space(&c->log, count, group->record.state == CATALOGUE_OPEN);
 	if (r < 0)
 		return r;
 
@@ -187,7 +184,7 @@ static int append_group(struct catalogue *c, const struct put *group, size_t cou
 	return r;
 }
 
-/* The table as it will be with GROUP, in a new file. The table itself is only read here. */
+/* Writes the table plus GROUP to a new file, without changing the table. */
 static int rewrite_with(struct catalogue *c, const struct put *group, size_t count)
 {
 	CLEANUP(catalogue_table_done) struct catalogue_table next = {0};
@@ -209,8 +206,8 @@ static int rewrite_with(struct catalogue *c, const struct put *group, size_t cou
 }
 
 /*
- * Behind the end or, where that fails or has failed before, in a new file: with the old one goes whatever is in it of a
- * record that its caller was told is not there.
+ * Appends GROUP or, after a failure, rewrites the file, which also discards any remains of failed
+ * records.
  */
 static int write_group(struct catalogue *c, const struct put *group, size_t count)
 {
@@ -252,12 +249,12 @@ static void finish_group(struct catalogue *c, struct put *group, int result)
 			c->last_is_mark = group->record.state == CATALOGUE_MARK;
 		}
 		group->result = result;
-		group->done = true; /* from here on it may be gone */
+		group->done = true; /* its caller may now free it */
 		group = next;
 	}
 }
 
-/* Worth it, and never necessary: a failure leaves the old file, which may be BROKEN then. */
+/* Best effort: a failure keeps the old file, possibly BROKEN. */
 static void compact(struct catalogue *c)
 {
 	bool large = c->log.end > COMPACT_SIZE_MIN &&
@@ -266,7 +263,7 @@ static void compact(struct catalogue *c)
 		c->last_is_mark = false;
 }
 
-/* Called and left with the lock held, which it gives up for the I/O. */
+/* Commits one group. Called with the lock held; drops it for the I/O. */
 static void lead(struct catalogue *c)
 {
 	struct put *group;
@@ -320,7 +317,7 @@ int catalogue_put(struct catalogue *c, const struct catalogue_record *record, st
 	return r < 0 ? r : put(c, record, err);
 }
 
-/* Takes the lock when nobody leads: then what is the leader's can be read. */
+/* Takes the lock while there is no group leader, so that its state can be read. */
 static void lock_idle(struct catalogue *c)
 {
 	pthread_mutex_lock(&c->lock);
@@ -368,7 +365,7 @@ static int visit(void *arg, const struct catalogue_record *record)
 	int r = catalogue_table_reserve(table, 1);
 	if (r < 0)
 		return r;
-	/* This breaks invariant 5. The later owner has it: the record that it was free again is lost. */
+	/* Invariant 5 is broken: the record that freed the number is lost. The later owner wins. */
 	const struct catalogue_record *old = catalogue_table_find(table, record->number);
 	loading->number_twice |= old && !uuid_equal(&old->uuid, &record->uuid);
 	catalogue_table_apply(table, record);
@@ -388,7 +385,7 @@ static int settle(struct catalogue *c, const struct catalogue_scan *scan)
 	return log_file_settle(&c->log, torn, catalogue_slot_offset(unsure));
 }
 
-/* 0, -EBADMSG with the table filled as far as it goes, or why it cannot be opened at all. */
+/* On -EBADMSG the table holds all records that verify. Other errors fail the open. */
 static int load(struct catalogue *c, struct reterr *err)
 {
 	struct loading loading = {.c = c};
@@ -399,14 +396,14 @@ static int load(struct catalogue *c, struct reterr *err)
 	if (r < 0)
 		return log_file_error(&c->log, err, r, "read");
 	/*
-	 * A mark is overwritten by what comes next: its own flush may have failed, and so it need
-	 * not be settled. After a clean stop nothing at all is written here.
+	 * The next record overwrites a mark, so the mark need not be made durable. After a clean
+	 * shutdown nothing is written here.
 	 */
 	if (scan.last_is_mark && !scan.damaged)
 		scan.end--;
 	c->log.end = catalogue_slot_offset(scan.end);
-	c->log.room = catalogue_slot_offset(scan.slots);
-	c->last_is_mark = scan.last_is_mark && !scan.torn; /* it is cut with a torn end */
+	c->log.allocated = catalogue_slot_offset(scan.slots);
+	c->last_is_mark = scan.last_is_mark && !scan.torn; /* truncated with a torn tail */
 	c->was_torn = scan.torn;
 
 	const struct catalogue_record *twice;
@@ -426,7 +423,7 @@ static int load(struct catalogue *c, struct reterr *err)
 	return r < 0 ? log_file_error(&c->log, err, r, "write") : 0;
 }
 
-static int tell_each(const struct catalogue_table *table, catalogue_each_fn *each, void *arg)
+static int visit_each(const struct catalogue_table *table, catalogue_each_fn *each, void *arg)
 {
 	int r = 0;
 	for (size_t i = 0; i < table->count && r >= 0; i++)
@@ -458,10 +455,10 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 	r = load(c, err);
 	if (r == -EBADMSG)
 		c->log.read_only = true;
-	int told = r == 0 || r == -EBADMSG ? tell_each(&c->table, each, arg) : 0;
-	if (told < 0 || (r < 0 && r != -EBADMSG)) {
+	int visited = r == 0 || r == -EBADMSG ? visit_each(&c->table, each, arg) : 0;
+	if (visited < 0 || (r < 0 && r != -EBADMSG)) {
 		catalogue_close(c);
-		return told < 0 ? told : r;
+		return visited < 0 ? visited : r;
 	}
 	*ret = c;
 	return r;

@@ -1,11 +1,8 @@
 /*
- * The catalogue of segments: what a store opens from, without looking at a single part.
+ * The segment catalogue, which lets a store open without reading its parts: an append-only file of
+ * checksummed records, in which a segment's last record wins. catalogue_format.c has the format.
  *
- * Internal to the engine. An append-only file of checksummed records, the last one of a segment
- * counts; the bytes are described in catalogue_format.c.
- *
- * Threads: put, mark and counts may be called from any thread; open, close, create and rebuild from
- * one at a time.
+ * Threads: put, mark and counts are thread-safe; open, close, create and rebuild are not.
  */
 #ifndef PROTOFS_ENGINE_META_CATALOGUE_H
 #define PROTOFS_ENGINE_META_CATALOGUE_H
@@ -27,16 +24,16 @@
 enum catalogue_state {
 	CATALOGUE_OPEN = 1,    /* an open part begins at part_start: scan it after a crash */
 	CATALOGUE_SEALED = 2,  /* all its parts are sealed */
-	CATALOGUE_REMOVED = 3, /* gone, though its files may still lie there */
-	/* As REMOVED, and its files are gone too: no open tells of it, the number is free again. */
+	CATALOGUE_REMOVED = 3, /* its files may still exist */
+	/* Removed with its files. Not reported at open, and the number is free again. */
 	CATALOGUE_FORGOTTEN = 4,
 };
 
 enum catalogue_flags {
-	CATALOGUE_INHERITED = 1, /* another store's: no part is here, ever */
-	CATALOGUE_REMOTE = 2,    /* parts of it may have been given up (evict.c) */
+	CATALOGUE_INHERITED = 1, /* came with a clone; has no local parts */
+	CATALOGUE_REMOTE = 2,    /* parts may be evicted (evict.c) */
 	CATALOGUE_BEGUN = 4,     /* OPEN: the open part has held durable bytes (background.c) */
-	CATALOGUE_FILELESS = 8,  /* restored, and holds no small file that counts */
+	CATALOGUE_FILELESS = 8,  /* imported, without live auxiliary files */
 };
 
 struct catalogue_record {
@@ -52,7 +49,7 @@ struct catalogue_record {
 	uint64_t created_ns;
 	uint64_t modified_ns;
 	uint64_t born_root;
-	uint64_t frames_next; /* of the frame header behind the last whole frame below length */
+	uint64_t frames_next; /* end of the last complete frame below length */
 };
 
 struct catalogue;
@@ -61,15 +58,11 @@ struct catalogue;
 MUST_CHECK int catalogue_create(struct disk *disk, const struct uuid *store);
 
 /*
- * Opens the catalogue of STORE and tells EACH of every segment once, by its last record, in the
- * order of their numbers, REMOVED ones too. A negative return of EACH ends the open with that
- * value. What a crash tore off at the end is cut (when READ_ONLY: only ignored).
- *
- *  -ENOENT   there is none
- *  -EBADMSG  damage: ERR names the byte. RET is set nevertheless, EACH was told of what still
- *            verifies, and put answers -EROFS.
- *
- * RET is NULL on every other failure.
+ * Opens the catalogue, and calls EACH with every segment's last record, REMOVED included, by
+ * number. An error of EACH fails the open. A torn tail is truncated, or ignored if READ_ONLY.
+ *  -ENOENT   no catalogue
+ *  -EBADMSG  corrupt; ERR has the offset. RET is set but read-only, and EACH saw what verifies
+ * RET is NULL after any other failure.
  */
 typedef int catalogue_each_fn(void *arg, const struct catalogue_record *record);
 MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
@@ -77,25 +70,20 @@ MUST_CHECK int catalogue_open(struct disk *disk, const struct uuid *store, bool 
 			      struct catalogue **ret);
 
 /*
- * Appends RECORD, durable on return; concurrent callers share a flush. Records become durable in
- * the order of the calls. The file is compacted when it has grown to 4 times its live size. After a
- * failed write or flush the catalogue moves to a new file at once: nothing is ever appended behind
- * bytes of unknown state.
- *
- *  -EIO      that failed, too: until a later call succeeds, a crash may bring RECORD to light
- *  -EINVAL   RECORD breaks a rule of the format, or its number is another segment's
- *  -EROFS    opened read-only, or damaged
- *  -ENOSPC   the same, of a full disk; an OPEN record gets it before the others do, so that what is
- *            open can still be sealed
+ * Appends RECORD durably, in call order; concurrent callers share a flush. The file is compacted at
+ * 4 times its live size, and rewritten after a failed write or flush.
+ *  -EIO      the rewrite failed too; until a later call succeeds, a crash may resurrect RECORD
+ *  -ENOSPC   the same on a full disk. OPEN records fail first, so open parts can still be sealed
+ *  -EINVAL   RECORD is invalid, or its number belongs to another segment
+ *  -EROFS    read-only or corrupt
  */
 MUST_CHECK int catalogue_put(struct catalogue *c, const struct catalogue_record *record,
 			     struct reterr *err);
 
 /*
- * Writes a mark at the end, durably, unless the last record is one: for a clean stop. A last record
- * that rots behind its back is then known as damage; without the mark it would read as torn. Nor is
- * anything left of a record whose put has failed.
- * The errors of catalogue_put.
+ * Appends a clean-shutdown mark, unless the last record is one. Bit rot in the preceding record
+ * then reads as corruption, not as a torn write. Also discards the remains of failed puts. Errors
+ * as for catalogue_put.
  */
 MUST_CHECK int catalogue_mark(struct catalogue *c, struct reterr *err);
 
@@ -103,8 +91,8 @@ MUST_CHECK int catalogue_mark(struct catalogue *c, struct reterr *err);
 void catalogue_counts(struct catalogue *c, uint64_t *ret_records, uint64_t *ret_live);
 
 /*
- * Whether something lay behind the last record when C was opened. A crash tears a record that nobody was told of, but rot looks
- * the same where no later record is its witness: then what is known of a segment may be old.
+ * Whether the open found a torn tail. Bit rot in the last record looks the same, so a segment's
+ * record may then be stale.
  */
 MUST_CHECK bool catalogue_was_torn(const struct catalogue *c);
 

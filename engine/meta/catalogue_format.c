@@ -17,7 +17,7 @@
  *       24    4  epoch of its owner
  *       28    1  class
  *       29    1  state: 1 open, 2 sealed, 3 removed, 4 forgotten, 5 mark
- *       30    1  flags; 1: inherited, 2: parts may be elsewhere, 4: the open part has held bytes
+ *       30    1  flags; 1: inherited, 2: parts may be evicted, 4: the open part has held bytes
  *       31    1  zero
  *       32    8  length of the stream; open: the start of the open part
  *       40    8  start of the open part; sealed: of the last part
@@ -27,24 +27,21 @@
  *       72    8  offset of the frame header that follows the last whole frame below length
  *       80    4  i
  *       84    4  group: the slot at which the write began that brought this record
- *       88   24  zero: room for ensemble (8) and pack (16)
+ *       88   24  zero: reserved for ensemble (8) and pack (16)
  *      112   16  XXH3-128 of the store UUID and bytes 0 to 111
  *
- * A record is valid if and only if its checksum matches, it lies in slot i, group <= i, and number,
- * UUID and state are possible. Slots that were never written are zeros: space is reserved ahead.
- * Bytes that this version writes as zeros are not judged.
+ * A record is valid if and only if its checksum matches, it is in slot i, group <= i, and its
+ * number, UUID and state are possible. Unwritten slots are zero. Reserved bytes are ignored. A
+ * segment's last valid record wins; a forgotten one deletes it.
  *
- * The last valid record of a segment counts. A forgotten one takes the segment out.
+ * Reader: the first invalid slot starts a torn tail, unless it is known to have been acknowledged:
+ * a later valid record has a higher group (invariant 1), or the base count includes it (invariant
+ * 2). Then it is corrupt, as is any unreadable block.
  *
- * Reader: read slots from 0. The first one that is not valid is the end, unless there is a witness
- * that it was acknowledged once: a valid record in a later slot whose group lies behind it
- * (invariant 1), or a base count that includes it (invariant 2). With a witness it is damage.
- * Without one everything from it on is torn. A block that the disk refuses to give is damage wherever it lies.
- *
- * Invariants: 1 to 4 are those of log_file.h. One append is a group of records. The records below a record's group were durable
- * before that record was written, while those of its own group may be lost one by one. A mark at the end is not settled, but
- * overwritten: what lies before it is known to have been flushed.
- *  5. A number belongs to one UUID while a record of it is live, and a UUID to one number.
+ * Invariants 1 to 4 are in log_file.h; one append is one group. Records below a record's group were
+ * durable before it was written, while those within a group may be lost individually. A final mark
+ * is overwritten rather than settled, since all that precedes it was flushed.
+ *  5. Among live records, numbers and UUIDs correspond one to one.
  */
 #include "engine/meta/catalogue_format.h"
 
@@ -73,12 +70,12 @@ void catalogue_encode_header(const struct catalogue_header *header,
 	store_le32(bytes + 12, CATALOGUE_RECORD_SIZE);
 	memcpy(bytes + 16, header->store.bytes, sizeof(header->store.bytes));
 	store_le32(bytes + 32, header->base_count);
-	summed_finish(bytes, CATALOGUE_HEADER_SIZE, magic);
+	checksummed_finish(bytes, CATALOGUE_HEADER_SIZE, magic);
 }
 
 int catalogue_decode_header(struct slice in, struct catalogue_header *ret)
 {
-	int r = summed_check(in, CATALOGUE_HEADER_SIZE, magic);
+	int r = checksummed_check(in, CATALOGUE_HEADER_SIZE, magic);
 	if (r < 0)
 		return r;
 	if (load_le32(in.data + 8) != CATALOGUE_VERSION ||
@@ -90,8 +87,8 @@ int catalogue_decode_header(struct slice in, struct catalogue_header *ret)
 	return 0;
 }
 
-/* Bound to its store, so that no record of another one is ever believed. */
-static struct hash record_sum(const uint8_t *bytes, const struct uuid *store)
+/* Includes the store's UUID, so that a record of another store never verifies. */
+static struct hash record_checksum(const uint8_t *bytes, const struct uuid *store)
 {
 	uint8_t input[sizeof(store->bytes) + RECORD_SUM_OFFSET];
 	memcpy(input, store->bytes, sizeof(store->bytes));
@@ -121,7 +118,7 @@ void catalogue_encode(const struct catalogue_entry *entry, const struct uuid *st
 	store_le32(bytes + 80, entry->slot);
 	store_le32(bytes + 84, entry->group);
 
-	struct hash sum = record_sum(bytes, store);
+	struct hash sum = record_checksum(bytes, store);
 	memcpy(bytes + RECORD_SUM_OFFSET, sum.bytes, HASH_SIZE);
 }
 
@@ -139,7 +136,7 @@ int catalogue_decode(struct slice in, const struct uuid *store, struct catalogue
 		return r;
 	if (slice_is_zero(bytes))
 		return -ENOENT;
-	struct hash sum = record_sum(bytes.data, store);
+	struct hash sum = record_checksum(bytes.data, store);
 	if (memcmp(sum.bytes, bytes.data + RECORD_SUM_OFFSET, HASH_SIZE) != 0)
 		return -EBADMSG;
 
@@ -175,12 +172,12 @@ int catalogue_decode(struct slice in, const struct uuid *store, struct catalogue
 int catalogue_check(const struct catalogue_record *record, struct reterr *err)
 {
 	if (uuid_is_zero(&record->uuid))
-		return reterr_set(err, -EINVAL, "a segment's UUID is not zero");
+		return reterr_set(err, -EINVAL, "a segment's UUID must not be zero");
 	if (record->number == 0 || record->number > CATALOGUE_NUMBER_MAX)
-		return reterr_set(err, -EINVAL, "%" PRIu32 " is no segment's number",
+		return reterr_set(err, -EINVAL, "%" PRIu32 " is not a valid segment number",
 				  record->number);
 	if (record->state < CATALOGUE_OPEN || record->state > CATALOGUE_FORGOTTEN)
-		return reterr_set(err, -EINVAL, "%u is no segment's state", record->state);
+		return reterr_set(err, -EINVAL, "%u is not a valid segment state", record->state);
 	return 0;
 }
 
@@ -194,22 +191,22 @@ struct scanner {
 	uint32_t base_count;
 	bool header_damaged;
 	bool end_found;
-	bool refused; /* the disk does not give the block at REFUSED_AT */
-	uint64_t refused_at;
+	bool unreadable; /* a block could not be read */
+	uint64_t unreadable_at;
 	uint64_t witnessed; /* slots below it were acknowledged once */
 	struct catalogue_scan scan;
 };
 
-static void note_refused(struct scanner *s, uint64_t offset, struct slice bytes)
+static void note_unreadable(struct scanner *s, uint64_t offset, struct slice bytes)
 {
-	if (s->refused || !disk_is_refused(bytes.data, bytes.size))
+	if (s->unreadable || !disk_is_refused(bytes.data, bytes.size))
 		return;
-	s->refused = true;
-	s->refused_at = offset;
+	s->unreadable = true;
+	s->unreadable_at = offset;
 }
 
-/* One slot on the way up. Before the end it is visited, behind it only judged as a witness. */
-static int first_look(struct scanner *s, uint64_t slot, struct slice bytes)
+/* First pass: visits slots up to the first invalid one, then only seeks proof of corruption. */
+static int first_pass(struct scanner *s, uint64_t slot, struct slice bytes)
 {
 	struct catalogue_entry entry;
 	int r = catalogue_decode(bytes, s->store, &entry);
@@ -223,7 +220,7 @@ static int first_look(struct scanner *s, uint64_t slot, struct slice bytes)
 	}
 	if (!valid && r != -ENOENT) {
 		s->scan.torn = true;
-		note_refused(s, catalogue_slot_offset(slot), bytes);
+		note_unreadable(s, catalogue_slot_offset(slot), bytes);
 	}
 	if (!valid)
 		return 0;
@@ -237,8 +234,8 @@ static int first_look(struct scanner *s, uint64_t slot, struct slice bytes)
 	return s->scan.last_is_mark ? 0 : s->visit(s->arg, &entry.record);
 }
 
-/* Only in a damaged file: what lies behind the damage. */
-static int second_look(struct scanner *s, uint64_t slot, struct slice bytes)
+/* Second pass, in a corrupt file only: visits the valid records after the corruption. */
+static int second_pass(struct scanner *s, uint64_t slot, struct slice bytes)
 {
 	struct catalogue_entry entry;
 	if (slot < s->scan.end || catalogue_decode(bytes, s->store, &entry) < 0 ||
@@ -248,7 +245,7 @@ static int second_look(struct scanner *s, uint64_t slot, struct slice bytes)
 }
 
 static int for_each_slot(struct scanner *s, uint64_t from,
-			 int (*look)(struct scanner *s, uint64_t slot, struct slice bytes))
+			 int (*inspect)(struct scanner *s, uint64_t slot, struct slice bytes))
 {
 	CLEANUP(buf_done) struct buf chunk = {.max = CHUNK_SIZE};
 	int r = buf_append_zeros(&chunk, CHUNK_SIZE);
@@ -267,7 +264,7 @@ static int for_each_slot(struct scanner *s, uint64_t from,
 		for (; slot < s->scan.slots; slot++) {
 			if (slice_take(&rest, CATALOGUE_RECORD_SIZE, &bytes) < 0)
 				break;
-			r = look(s, slot, bytes);
+			r = inspect(s, slot, bytes);
 			if (r < 0)
 				return r;
 		}
@@ -287,7 +284,7 @@ static int scan_header(struct scanner *s, struct reterr *err)
 	r = disk_read_around(s->file, block.data, CATALOGUE_HEADER_SIZE, 0, &size, NULL);
 	if (r < 0)
 		return r;
-	note_refused(s, 0, (struct slice){.data = block.data, .size = size});
+	note_unreadable(s, 0, (struct slice){.data = block.data, .size = size});
 
 	struct catalogue_header header = {.base_count = 0};
 	r = catalogue_decode_header((struct slice){.data = block.data, .size = size}, &header);
@@ -315,28 +312,28 @@ int catalogue_scan(struct disk_file *file, const struct uuid *store, catalogue_v
 		s.scan.slots = (size - CATALOGUE_HEADER_SIZE) / CATALOGUE_RECORD_SIZE;
 	if (s.scan.slots > CATALOGUE_SLOT_MAX)
 		s.scan.slots = CATALOGUE_SLOT_MAX;
-	/* A last slot that is cut short is as good as none, but must not be appended to. */
+	/* A partial last slot counts as torn, so that nothing is appended after it. */
 	s.scan.torn = size > catalogue_slot_offset(s.scan.slots);
 	s.witnessed = s.base_count;
 	s.scan.settled = s.base_count;
 
-	r = for_each_slot(&s, 0, first_look);
+	r = for_each_slot(&s, 0, first_pass);
 	if (r < 0)
 		return r;
 	if (!s.end_found)
 		s.scan.end = s.scan.slots;
 
 	bool lost = s.scan.end < s.witnessed;
-	s.scan.damaged = s.header_damaged || lost || s.refused;
-	if (lost || s.refused) {
-		r = for_each_slot(&s, s.scan.end, second_look);
+	s.scan.damaged = s.header_damaged || lost || s.unreadable;
+	if (lost || s.unreadable) {
+		r = for_each_slot(&s, s.scan.end, second_pass);
 		if (r < 0)
 			return r;
 	}
-	if (s.refused) {
+	if (s.unreadable) {
 		(void)reterr_set(err, -EBADMSG,
 				 "%s: the disk cannot read the block at byte %" PRIu64,
-				 CATALOGUE_PATH, s.refused_at);
+				 CATALOGUE_PATH, s.unreadable_at);
 	} else if (lost) {
 		(void)reterr_set(err, -EBADMSG,
 				 "%s: the record at byte %" PRIu64

@@ -19,7 +19,7 @@ enum {
 	CATALOGUE_VERSION = 1,
 	CATALOGUE_HEADER_SIZE = 4096,
 	CATALOGUE_RECORD_SIZE = 128,
-	/* Of a record that stands for no segment: a clean stop. */
+	/* The state of a clean-shutdown mark, which describes no segment. */
 	CATALOGUE_MARK = 5,
 };
 
@@ -28,14 +28,14 @@ enum {
 
 struct catalogue_header {
 	struct uuid store;
-	uint32_t base_count; /* the records that the file was born with */
+	uint32_t base_count; /* records written when the file was created */
 };
 
-/* A record, and where it was meant to stand. */
+/* A record with its intended slot. */
 struct catalogue_entry {
 	struct catalogue_record record;
 	uint32_t slot;
-	uint32_t group; /* the first slot of the write that brought it: all below were durable */
+	uint32_t group; /* first slot of its write; all earlier slots were durable */
 };
 
 static inline uint64_t catalogue_slot_offset(uint64_t slot)
@@ -60,18 +60,16 @@ MUST_CHECK int catalogue_check(const struct catalogue_record *record, struct ret
 /* What a file holds. */
 struct catalogue_scan {
 	uint64_t end;      /* the first slot that does not verify, or the number of slots */
-	uint64_t slots;    /* that the file's size has room for */
+	uint64_t slots;    /* capacity at the file's current size */
 	uint64_t settled;  /* slots below it are known to be on the medium */
-	bool torn;         /* bytes that are not zero lie from END on, none of them acknowledged */
+	bool torn;         /* unacknowledged nonzero bytes follow END */
 	bool damaged;      /* acknowledged records are lost; ERR says which byte */
 	bool last_is_mark; /* the record before END */
 };
 
 /*
- * Reads FILE and tells VISIT of every record that counts, in the order of their slots: those below
- * END, and if the file is damaged also those behind it that verify. A negative return of VISIT ends
- * the scan with it. 0, -ENOMEM,
- * -ENOTSUP or the disk's error.
+ * Calls VISIT in slot order for the records below END and, in a corrupt file, for later ones that
+ * verify. Returns 0, VISIT's error, -ENOMEM, -ENOTSUP or the disk's error.
  */
 typedef int catalogue_visit_fn(void *arg, const struct catalogue_record *record);
 MUST_CHECK int catalogue_scan(struct disk_file *file, const struct uuid *store,

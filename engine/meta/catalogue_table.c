@@ -1,3 +1,4 @@
+/* The catalogue's live records, as an array sorted by segment number. */
 #include "engine/meta/catalogue_table.h"
 
 #include <errno.h>

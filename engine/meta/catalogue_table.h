@@ -20,17 +20,14 @@ struct catalogue_table {
 
 void catalogue_table_done(struct catalogue_table *table);
 
-/* Room for MORE records beyond those that there are: -ENOMEM. */
+/* Ensures capacity for MORE additional records. -ENOMEM. */
 MUST_CHECK int catalogue_table_reserve(struct catalogue_table *table, size_t more);
 
 /* NULL if there is none. */
 const struct catalogue_record *catalogue_table_find(const struct catalogue_table *table,
 						    uint32_t number);
 
-/*
- * Takes RECORD as its segment's last one: inserts, replaces, or (FORGOTTEN) removes. A mark changes
- * nothing. Room was reserved.
- */
+/* Inserts, replaces or (FORGOTTEN) removes a record; ignores marks. Needs reserved capacity. */
 void catalogue_table_apply(struct catalogue_table *table, const struct catalogue_record *record);
 
 /* No UUID has two numbers: 0, -ENOMEM, or -EEXIST with one of the two in RET. */

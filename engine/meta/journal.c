@@ -1,8 +1,7 @@
 /*
- * The journal at run time: one file, one writer. Bytes and validity: journal_format.c. How the file is written: log_file.h.
- *
- * The records are not kept in memory. If the file is BROKEN, the next append copies those that were acknowledged from it to a
- * new one.
+ * The upload journal at run time. journal_format.c has the format, and log_file.h the write
+ * protocol. Records are not kept in memory: if the file is BROKEN, the next append copies the
+ * acknowledged ones to a new file.
  */
 #include "engine/meta/journal.h"
 
@@ -20,16 +19,15 @@ enum { WINDOW_SIZE = 64 << 10 };
 
 struct journal {
 	struct uuid store;
-	struct log_file log; /* without a file: not looked at yet, or there is none */
+	struct log_file log; /* has no file until loaded, or if none exists */
 	bool looked;
-	struct journal_scan
-		at;    /* what the file held when it was read; appends go on counting its records */
-	bool appended; /* since it was opened: a clean stop leaves a mark */
+	struct journal_scan at; /* the result of the last scan, advanced by appends */
+	bool appended;          /* since it was opened: a clean stop leaves a mark */
 };
 
-int journal_is_there(struct disk *disk)
+int journal_exists(struct disk *disk)
 {
-	return log_file_is_there(disk, JOURNAL_PATH);
+	return log_file_exists(disk, JOURNAL_PATH);
 }
 
 int journal_new(struct disk *disk, const struct uuid *store, bool read_only, struct journal **ret)
@@ -56,12 +54,12 @@ void journal_free(struct journal *j)
 
 uint64_t journal_size(struct journal *j)
 {
-	return j->log.room;
+	return j->log.allocated;
 }
 
 /* ---- Reading -------------------------------------------------------------------------------- */
 
-/* The records that were acknowledged: a failed append may have left more behind them. */
+/* Iterates over acknowledged records only; a failed append may have left more. */
 struct known {
 	engine_journal_fn *fn; /* may be NULL */
 	void *arg;
@@ -69,7 +67,7 @@ struct known {
 	bool done;
 };
 
-static int tell_known(void *arg, const void *record, size_t size)
+static int visit_known(void *arg, const void *record, size_t size)
 {
 	struct known *known = arg;
 
@@ -80,13 +78,13 @@ static int tell_known(void *arg, const void *record, size_t size)
 	return known->fn ? known->fn(known->arg, record, size) : 0;
 }
 
-/* Tells FN of each of them. -EBADMSG they are not all there any more. */
+/* Calls FN for each acknowledged record. -EBADMSG if some are lost. */
 static int each_known(struct journal *j, engine_journal_fn *fn, void *arg, struct reterr *err)
 {
 	struct known known = {.fn = fn, .arg = arg, .left = j->at.records};
 	struct journal_scan scan;
 
-	int r = journal_scan(j->log.file, &j->store, tell_known, &known, err, &scan);
+	int r = journal_scan(j->log.file, &j->store, visit_known, &known, err, &scan);
 	if (known.done)
 		return 0;
 	return r == 0 && known.left ? -EBADMSG : r;
@@ -111,7 +109,7 @@ int journal_load(struct journal *j, engine_journal_fn *fn, void *arg, struct ret
 		if (r == 0) {
 			j->at = scan;
 			j->log.end = scan.end;
-			j->log.room = scan.size;
+			j->log.allocated = scan.size;
 			j->looked = true;
 			r = scan.damaged ? -EBADMSG : 0;
 		}
@@ -121,8 +119,8 @@ int journal_load(struct journal *j, engine_journal_fn *fn, void *arg, struct ret
 	return 0;
 }
 
-/* Before the first append: what is there, and that it can be appended to. */
-static int look(struct journal *j, struct reterr *err)
+/* Scans the file before the first append. */
+static int inspect(struct journal *j, struct reterr *err)
 {
 	int r = log_file_check_writable(&j->log, err);
 	if (r == 0 && !j->looked)
@@ -130,7 +128,7 @@ static int look(struct journal *j, struct reterr *err)
 	if (r == 0 && j->at.damaged)
 		r = reterr_set(err, -EBADMSG,
 			       "%s is damaged at byte %" PRIu64
-			       "; `protofs fsck --repair` keeps what is before",
+			       "; `protofs fsck --repair` keeps the earlier records",
 			       JOURNAL_PATH, j->at.end);
 	return r;
 }
@@ -174,7 +172,7 @@ static void draft_done(struct draft *draft)
 	log_file_discard(&draft->log);
 }
 
-/* With space for all SIZE bytes that it will have. Its header comes last. */
+/* Starts a replacement file, preallocated to SIZE. Its header is written last. */
 static int draft_begin(struct journal *j, uint64_t size, struct draft *ret)
 {
 	struct uuid seed;
@@ -215,7 +213,7 @@ static int draft_end(struct journal *j, struct draft *draft)
 	return 0;
 }
 
-/* What was acknowledged and RECORD, in a new file. */
+/* Writes the acknowledged records plus RECORD to a new file. */
 static int rewrite_with(struct journal *j, const void *record, size_t size)
 {
 	CLEANUP(draft_done) struct draft draft = {0};
@@ -243,7 +241,7 @@ int journal_replace(struct journal *j, const void *const *records, const size_t 
 			return log_file_error(&j->log, err, -EFBIG, "write");
 		total += journal_record_span(sizes[i]);
 	}
-	/* What is there now must be known if this fails: the next append builds on it. */
+	/* Scan the old file first: if the replacement fails, the next append extends it. */
 	struct reterr ignored;
 	if (!j->looked)
 		(void)!journal_load(j, NULL, NULL, &ignored);
@@ -258,9 +256,9 @@ int journal_replace(struct journal *j, const void *const *records, const size_t 
 /* ---- Appending ------------------------------------------------------------------------------ */
 
 /* -ENOSPC: nothing was written. */
-static int make_room(struct log_file *log, uint64_t size)
+static int ensure_space(struct log_file *log, uint64_t size)
 {
-	if (log_file_has_room(log, size))
+	if (log_file_has_space(log, size))
 		return 0;
 	if (log->end + size > JOURNAL_SIZE_MAX)
 		return -EFBIG;
@@ -270,7 +268,7 @@ static int make_room(struct log_file *log, uint64_t size)
 
 static int append_behind(struct journal *j, enum journal_kind kind, const void *record, size_t size)
 {
-	int r = make_room(&j->log, journal_record_span(size));
+	int r = ensure_space(&j->log, journal_record_span(size));
 	if (r == 0)
 		r = put(&j->log, &j->at, kind, record, size);
 	if (mutated(MUTATE_FAILED_JOURNAL_REUSED))
@@ -283,7 +281,7 @@ int journal_append(struct journal *j, const void *record, size_t size, struct re
 	if (size > ENGINE_JOURNAL_RECORD_MAX)
 		return reterr_set(err, -EFBIG, "a record of the journal has at most %zu bytes",
 				  ENGINE_JOURNAL_RECORD_MAX);
-	int r = look(j, err);
+	int r = inspect(j, err);
 	if (r < 0)
 		return r;
 	/* A file that cannot be settled is BROKEN, and is replaced. */
@@ -319,10 +317,10 @@ static int keep_before_damage(struct journal *j)
 		r = lost_found_copy(j->log.disk, j->log.file, 0, UINT64_MAX, path);
 	if (r == 0)
 		r = draft_begin(j, j->at.end + journal_record_span(0), &draft);
-	/* A file whose header is damaged has no record that could be believed. */
+	/* Without a valid header, no record can be verified. */
 	if (r == 0 && j->at.header.base_size)
 		r = journal_scan(j->log.file, &j->store, draft_add, &draft, NULL, &scan);
-	/* Whoever reads it must not take the last of them for the newest there was. */
+	/* An empty record shows the uploader that later records were lost. */
 	if (r == 0)
 		r = draft_add(&draft, NULL, 0);
 	return r < 0 ? r : draft_end(j, &draft);

@@ -1,5 +1,5 @@
 /*
- * The file `journal`: a log of small records, kept for whoever carries the segments away. Numbers
+ * The file `journal`: a log of small records, in which the uploader keeps its state. Numbers
  * are little-endian.
  *
  *   header, 64 bytes
@@ -19,19 +19,15 @@
  *       32    8  XXH3-64 of the seed and bytes 0 to 31
  *       40       payload, then zeros up to a multiple of 8
  *
- * A record is valid if and only if its header's sum matches, its sequence is that of its place, its
- * kind is known and its payload matches. Behind the last one lie zeros, or nothing.
+ * A record is valid if and only if both checksums match, its sequence matches its position, and its
+ * kind is known. Only zeros follow the last record.
  *
- * Reader: records are taken in order; the first one that is not valid is the end, unless there is a
- * witness that it was acknowledged once: it begins below the size that the file was born with
- * (invariant 2), or somewhere behind it lies the header of a later record (invariant 1). With a
- * witness it is damage, without one the torn end of a write that nobody was told of. A block that the disk refuses to give may hold
- * one, and is damage.
+ * Reader: the first invalid record starts a torn tail, unless it is known to have been
+ * acknowledged: it starts within the file's initial size (invariant 2), or a later record's header
+ * follows (invariant 1). Then it is corrupt, as is any unreadable block. The seed keeps payloads,
+ * stale disk contents and older journals from passing as headers.
  *
- * The seed makes a header unmistakable: neither a payload, nor what the disk held before, nor an
- * older journal can look like one.
- *
- * Invariants: those of log_file.h. One append is one record.
+ * The invariants are in log_file.h; one append is one record.
  */
 #include "engine/meta/journal_format.h"
 
@@ -60,12 +56,12 @@ void journal_encode_header(const struct journal_header *header,
 	memcpy(bytes + 16, header->store.bytes, sizeof(header->store.bytes));
 	store_le64(bytes + 32, header->seed);
 	store_le64(bytes + 40, header->base_size);
-	summed_finish(bytes, JOURNAL_HEADER_SIZE, magic);
+	checksummed_finish(bytes, JOURNAL_HEADER_SIZE, magic);
 }
 
 int journal_decode_header(struct slice in, struct journal_header *ret)
 {
-	int r = summed_check(in, JOURNAL_HEADER_SIZE, magic);
+	int r = checksummed_check(in, JOURNAL_HEADER_SIZE, magic);
 	if (r < 0)
 		return r;
 	if (load_le32(in.data + 8) != JOURNAL_VERSION)
@@ -76,7 +72,7 @@ int journal_decode_header(struct slice in, struct journal_header *ret)
 	return 0;
 }
 
-static uint64_t record_sum(const uint8_t *bytes, uint64_t seed)
+static uint64_t record_checksum(const uint8_t *bytes, uint64_t seed)
 {
 	uint8_t input[8 + RECORD_SUM_OFFSET];
 	store_le64(input, seed);
@@ -91,7 +87,7 @@ void journal_encode_record(const struct journal_record *record, uint64_t seed,
 	store_le32(bytes + 4, (uint32_t)record->kind);
 	store_le64(bytes + 8, record->sequence);
 	memcpy(bytes + 16, record->hash.bytes, HASH_SIZE);
-	store_le64(bytes + RECORD_SUM_OFFSET, record_sum(bytes, seed));
+	store_le64(bytes + RECORD_SUM_OFFSET, record_checksum(bytes, seed));
 }
 
 int journal_decode_record(struct slice in, uint64_t seed, struct journal_record *ret)
@@ -102,11 +98,11 @@ int journal_decode_record(struct slice in, uint64_t seed, struct journal_record 
 		return r;
 	uint32_t size = load_le32(header.data);
 	uint32_t kind = load_le32(header.data + 4);
-	/* Cheap first: the search for witnesses asks at every place. */
+	/* Cheap checks first: the search for later headers tries every offset. */
 	if (size > ENGINE_JOURNAL_RECORD_MAX || (kind != JOURNAL_RECORD && kind != JOURNAL_MARK) ||
 	    (kind == JOURNAL_MARK && size != 0))
 		return -EBADMSG;
-	if (load_le64(header.data + RECORD_SUM_OFFSET) != record_sum(header.data, seed))
+	if (load_le64(header.data + RECORD_SUM_OFFSET) != record_checksum(header.data, seed))
 		return -EBADMSG;
 	*ret = (struct journal_record){.kind = (enum journal_kind)kind,
 				       .size = size,
@@ -208,8 +204,8 @@ static int read_records(struct reader *reader)
 	}
 }
 
-/* Whether BYTES, which lie behind the end, hold the header of a later record, or anything. */
-static void judge_behind(struct journal_scan *scan, struct slice bytes)
+/* Classifies BYTES past the last valid record: zeros, a torn tail, or a later header. */
+static void classify_tail(struct journal_scan *scan, struct slice bytes)
 {
 	for (; bytes.size >= JOURNAL_ALIGN;
 	     bytes.data += JOURNAL_ALIGN, bytes.size -= JOURNAL_ALIGN) {
@@ -223,7 +219,7 @@ static void judge_behind(struct journal_scan *scan, struct slice bytes)
 	}
 }
 
-static int look_behind(struct reader *reader)
+static int scan_tail(struct reader *reader)
 {
 	struct journal_scan *scan = &reader->scan;
 	uint8_t *chunk = malloc(CHUNK_SIZE);
@@ -235,7 +231,7 @@ static int look_behind(struct reader *reader)
 		size_t got;
 		r = disk_read_around(reader->file, chunk, CHUNK_SIZE, at, &got, &scan->damaged);
 		if (r == 0)
-			judge_behind(scan, (struct slice){.data = chunk, .size = got});
+			classify_tail(scan, (struct slice){.data = chunk, .size = got});
 	}
 	free(chunk);
 	return r;
@@ -257,7 +253,7 @@ int journal_scan(struct disk_file *file, const struct uuid *store, engine_journa
 	if (good) {
 		r = read_records(&reader);
 		if (r == 0)
-			r = look_behind(&reader);
+			r = scan_tail(&reader);
 		if (r < 0)
 			return r;
 	}

@@ -25,18 +25,18 @@ enum {
 	JOURNAL_ALIGN = 8,
 };
 
-/* A file is never larger: whoever fills it puts fewer records in the place of all before. */
+/* The size limit; the uploader must compact the journal before it. */
 #define JOURNAL_SIZE_MAX ((uint64_t)1 << 30)
 
 enum journal_kind {
 	JOURNAL_RECORD = 1,
-	JOURNAL_MARK = 2, /* a clean stop: no payload, told to nobody */
+	JOURNAL_MARK = 2, /* clean shutdown: no payload, not passed to callers */
 };
 
 struct journal_header {
 	struct uuid store;
-	uint64_t seed;      /* random; of no two files the same */
-	uint64_t base_size; /* of the file when it got its name, header included */
+	uint64_t seed;      /* random, unique to the file */
+	uint64_t base_size; /* initial size of the file, header included */
 };
 
 struct journal_record {
@@ -67,19 +67,18 @@ MUST_CHECK int journal_decode_record(struct slice in, uint64_t seed, struct jour
 struct journal_scan {
 	struct journal_header header;
 	uint64_t size;     /* of the file */
-	uint64_t end;      /* behind the last valid record */
+	uint64_t end;      /* of the last valid record */
 	uint64_t sequence; /* of the next one */
 	uint64_t records;  /* valid ones, marks left out */
 	uint64_t last_at;  /* where the last valid record begins; 0 there is none */
 	bool last_is_mark;
-	bool torn;    /* bytes that are not zero lie behind END */
+	bool torn;    /* nonzero bytes follow END */
 	bool damaged; /* acknowledged records are lost; ERR says which byte */
 };
 
 /*
- * Reads FILE, of STORE, and tells FN (may be NULL) of every valid record in order. A negative
- * return of FN ends the scan with it. 0, also when it is torn or damaged; -ENOTSUP; -ENOMEM; the disk's
- * error.
+ * Calls FN (may be NULL) for each valid record in order. Returns 0 even if the file is torn or
+ * corrupt; or FN's error, -ENOTSUP, -ENOMEM, or the disk's error.
  */
 MUST_CHECK int journal_scan(struct disk_file *file, const struct uuid *store, engine_journal_fn *fn,
 			    void *arg, struct reterr *err, struct journal_scan *ret);

@@ -1,3 +1,4 @@
+/* Crash-safe appends to a log file and its atomic replacement; log_file.h has the invariants. */
 #include "engine/meta/log_file.h"
 
 #include <errno.h>
@@ -7,7 +8,7 @@
 
 #include "base/invariant.h"
 
-int log_file_is_there(struct disk *disk, const char *path)
+int log_file_exists(struct disk *disk, const char *path)
 {
 	struct disk_file *file;
 	int r = disk_open(disk, path, DISK_READ, &file);
@@ -40,7 +41,7 @@ static int cut_torn(struct log_file *log)
 	if (r == 0)
 		r = disk_flush(log->file);
 	if (r == 0)
-		log->room = log->end;
+		log->allocated = log->end;
 	return r;
 }
 
@@ -69,18 +70,18 @@ int log_file_settle(struct log_file *log, bool torn, uint64_t unsure)
 
 /* ---- Appending ---- */
 
-bool log_file_has_room(const struct log_file *log, uint64_t size)
+bool log_file_has_space(const struct log_file *log, uint64_t size)
 {
-	return log->end + size <= log->room;
+	return log->end + size <= log->allocated;
 }
 
 int log_file_reserve(struct log_file *log, uint64_t size)
 {
-	if (log_file_has_room(log, size))
+	if (log_file_has_space(log, size))
 		return 0;
-	int r = disk_reserve(log->file, log->room, log->end + size - log->room);
+	int r = disk_reserve(log->file, log->allocated, log->end + size - log->allocated);
 	if (r == 0)
-		log->room = log->end + size;
+		log->allocated = log->end + size;
 	return r;
 }
 
@@ -94,8 +95,8 @@ int log_file_append(struct log_file *log, const void *data, size_t size)
 		return r;
 	}
 	log->end += size;
-	if (log->room < log->end)
-		log->room = log->end;
+	if (log->allocated < log->end)
+		log->allocated = log->end;
 	return 0;
 }
 
@@ -136,7 +137,7 @@ int log_file_replace(struct log_file *log, struct log_file *draft)
 	log->file = draft->file;
 	log->state = LOG_FILE_READY;
 	log->end = draft->end;
-	log->room = draft->room;
+	log->allocated = draft->allocated;
 	draft->file = NULL;
 	return 0;
 }

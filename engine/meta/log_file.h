@@ -7,15 +7,16 @@
  *                +-------> BROKEN <------+  a write, a flush or a rename has failed
  *
  * Invariants:
- *  1. An append is flushed before the next one begins. So a record shows that all earlier appends were acknowledged.
- *  2. A new file is written whole under a temporary name, flushed and renamed. What it was born with was durable before anybody
- *     saw it.
- *  3. After a failed write or flush, nothing more is written to that file.
- *  4. Before its first append, a process settles what it has found. It cuts a torn end off, so that no record of it comes back to
- *     life behind a later one. It writes the last append once more, and flushes the file and the directory: if the process before
- *     died of a failed flush, those bytes may be in memory only, and the next append would be their witness.
+ *  1. An append is flushed before the next starts, so a record proves that all earlier appends
+ *     were acknowledged.
+ *  2. A new file is written under a temporary name, flushed and renamed, so its initial
+ *     contents are durable before they are visible.
+ *  3. After a failed write or flush, the file is never written again.
+ *  4. Before its first append, a process settles the file. It truncates a torn tail, whose records
+ *     could otherwise reappear. It rewrites the last append and flushes file and directory,
+ *     because after a failed flush those bytes may exist only in the page cache.
  *
- * Threads: one at a time, but anybody may read `room`.
+ * Threads: one at a time, but any thread may read `allocated`.
  */
 #ifndef PROTOFS_ENGINE_META_LOG_FILE_H
 #define PROTOFS_ENGINE_META_LOG_FILE_H
@@ -30,12 +31,12 @@
 #include "engine/disk.h"
 
 enum log_file_state {
-	LOG_FILE_FOUND, /* as an earlier process has left it, or not there */
-	LOG_FILE_READY, /* takes appends */
-	LOG_FILE_BROKEN, /* nobody knows what a crash brings back. The bytes below `end` can still be read */
+	LOG_FILE_FOUND,  /* as an earlier process has left it, or not there */
+	LOG_FILE_READY,  /* takes appends */
+	LOG_FILE_BROKEN, /* durability unknown; bytes below `end` are still readable */
 };
 
-/* The owner sets the first four fields, and `end` and `room` when it has read the file. */
+/* The owner sets the first four fields, and `end` and `allocated` after reading the file. */
 struct log_file {
 	struct disk *disk;
 	const char *path; /* in the store's own directory */
@@ -44,33 +45,33 @@ struct log_file {
 
 	struct disk_file *file; /* NULL: not open */
 	enum log_file_state state;
-	uint64_t end;       /* where the next append goes */
-	atomic_ullong room; /* bytes of the file that have space */
+	uint64_t end;            /* where the next append goes */
+	atomic_ullong allocated; /* preallocated size */
 };
 
-/* 1 there is a file PATH, 0 there is none; the disk's error. */
-MUST_CHECK int log_file_is_there(struct disk *disk, const char *path);
+/* 1 if PATH exists, 0 if not, or the disk's error. */
+MUST_CHECK int log_file_exists(struct disk *disk, const char *path);
 
 /* The disk's errors. The owner closes `file`. */
 MUST_CHECK int log_file_open(struct log_file *log);
 
 /* 0, or -EROFS with ERR set. */
 MUST_CHECK int log_file_check_writable(const struct log_file *log, struct reterr *err);
-/* Says in ERR that LOG cannot be read, written or what else VERB is. Returns CODE. */
+/* Sets ERR to "cannot VERB <path>", and returns CODE. */
 int log_file_error(const struct log_file *log, struct reterr *err, int code, const char *verb);
 
 /*
- * Invariant 4. TORN: something lies behind the end. The bytes from UNSURE to the end may not be on the medium. LOG is READY
- * afterwards, or BROKEN.
+ * Establishes invariant 4. TORN: bytes follow the end. Bytes from UNSURE on may not be durable.
+ * Leaves LOG READY or BROKEN.
  */
 MUST_CHECK int log_file_settle(struct log_file *log, bool torn, uint64_t unsure);
 
-/* Whether SIZE bytes behind the end have space. */
-bool log_file_has_room(const struct log_file *log, uint64_t size);
-/* Takes that space. After an error LOG is as it was. */
+/* Whether SIZE bytes past the end are preallocated. */
+bool log_file_has_space(const struct log_file *log, uint64_t size);
+/* Preallocates them. On error LOG is unchanged. */
 MUST_CHECK int log_file_reserve(struct log_file *log, uint64_t size);
 
-/* One write behind the end, and one flush. LOG is READY; after an error it is BROKEN. */
+/* Appends with one write and one flush. LOG must be READY; an error makes it BROKEN. */
 MUST_CHECK int log_file_append(struct log_file *log, const void *data, size_t size);
 
 /*
@@ -78,7 +79,10 @@ MUST_CHECK int log_file_append(struct log_file *log, const void *data, size_t si
  * follow, also after an error.
  */
 MUST_CHECK int log_file_draft(const struct log_file *log, struct log_file *ret);
-/* DRAFT takes the place of LOG, durably. After an error LOG has its old file still, and is BROKEN if the name may have moved. */
+/*
+ * Replaces LOG by DRAFT durably. On error LOG keeps its old file, and is BROKEN if the rename may
+ * have happened.
+ */
 MUST_CHECK int log_file_replace(struct log_file *log, struct log_file *draft);
 /* Removes DRAFT and gives its space back, unless it has replaced its log. */
 void log_file_discard(struct log_file *draft);

@@ -1,3 +1,4 @@
+/* Saves the data that a repair discards in the store's lost+found/. */
 #include "engine/meta/lost_found.h"
 
 #include <errno.h>
@@ -12,7 +13,7 @@ int lost_found_path(struct disk *disk, const char *name, char path[static DISK_P
 {
 	int r = disk_mkdir(disk, LOST_FOUND);
 
-	/* Also if it was there: an earlier repair may not have lived to sync it. */
+	/* Sync even if it existed: an earlier repair may have crashed before doing so. */
 	if (r == 0 || r == -EEXIST)
 		r = disk_sync_dir(disk, "");
 	if (r < 0)

@@ -1,4 +1,4 @@
-/* lost+found/ of a store: what a repair takes away is kept there. An ext4 of its own has it from the start. */
+/* The store's lost+found/, which keeps what a repair discards. It may be that of ext4. */
 #ifndef PROTOFS_ENGINE_META_LOST_FOUND_H
 #define PROTOFS_ENGINE_META_LOST_FOUND_H
 
@@ -6,11 +6,11 @@
 
 #define LOST_FOUND "lost+found"
 
-/* PATH is where to keep what is called NAME: a new name, if an earlier repair has kept such a thing. The directory is there. */
+/* Creates the directory if needed, and sets PATH to an unused name based on NAME. */
 MUST_CHECK int lost_found_path(struct disk *disk, const char *name,
 			       char path[static DISK_PATH_MAX]);
 
-/* Bytes [FROM, TO) of FILE, or up to its end, into a new file PATH, durably. Long zeros take no space. */
+/* Durably copies [FROM, TO) of FILE, or up to its end, to the new sparse file PATH. */
 MUST_CHECK int lost_found_copy(struct disk *disk, struct disk_file *file, uint64_t from,
 			       uint64_t to, const char *path);
 

@@ -14,26 +14,24 @@
  *       80    8  creation, nanoseconds since 1970 UTC
  *       88    8  inode of the store's directory when it was made or taken over
  *       96   16  machine-id of the machine at that time
- *      112   16  the volume at that time: XXH3-128 of what disk_volume.c found; zeros: unknown
+ *      112   16  the volume at that time: XXH3-128 of what volume.c found; zeros: unknown
  *      128   16  the machine's hardware (DMI product UUID) at that time; zeros: unknown
- *      144 3936  reserved: written as zeros, not judged by a reader
+ *      144 3936  reserved: written as zeros, ignored by readers
  *     4080   16  XXH3-128 of bytes 0 to 4079
  *
- * A copy is valid if and only if its magic and its checksum match; magic, version and checksum lie
- * at the same place in every version. It can be used if also its version is known, no unknown
- * incompat bit is set and the block size is one that the engine can have.
+ * A copy is valid if and only if its magic and checksum match. Magic, version and checksum keep
+ * their offsets in every version. A copy is usable if its version, incompat bits and block size are
+ * also supported.
  *
- * Reader: take copy 0 if it is valid, else copy 1, else the store is damaged. Only then look at the
- * version: a rotted copy must not read as a newer one.
+ * Reader: use the first valid copy; without one, the store is corrupt. Check the version only
+ * afterwards, so that bit rot cannot pass for a newer format.
  *
  * Invariants:
- *  1. The file is replaced as a whole (temporary name, flush, rename, flush of the directory), so a
- *     crash never leaves half of it; the second copy is there for a sector that rots.
- *  2. Nothing in the store is believed before the superblock was.
- *  3. Copies that are both valid but differ cannot come from invariant 1; copy 0 counts, the other
- *     one is a bad copy.
+ *  1. The file is replaced atomically, so it is never torn; the second copy covers a bad sector.
+ *  2. Nothing else in the store is trusted before the superblock is verified.
+ *  3. If both copies are valid but differ, copy 0 wins and copy 1 counts as bad.
  *
- * protofs.conf is written after it, from the same struct, without the seed, and never read.
+ * protofs.conf is a text rendering without the seed, written afterwards and never read.
  */
 #include "engine/meta/superblock.h"
 
@@ -83,7 +81,7 @@ void superblock_encode(const struct superblock *sb, uint8_t bytes[static SUPERBL
 	memcpy(bytes + SUM_OFFSET, sum.bytes, HASH_SIZE);
 }
 
-/* Magic and checksum; then whatever a version may have put there. */
+/* Checks the fields that all versions share: magic and checksum. */
 static int check_copy(struct slice in, struct slice *ret, struct reterr *err)
 {
 	struct slice copy;
@@ -119,7 +117,7 @@ static int check_features(const struct superblock *sb, struct reterr *err)
 
 	if (sb->block_size < ENGINE_BLOCK_SIZE_MIN || sb->block_size > ENGINE_BLOCK_SIZE_MAX ||
 	    sb->block_size % ENGINE_BLOCK_SIZE_MIN != 0)
-		return reterr_set(err, -EBADMSG, "the block size %" PRIu64 " is none",
+		return reterr_set(err, -EBADMSG, "the block size %" PRIu64 " is invalid",
 				  sb->block_size);
 	return 0;
 }
@@ -272,7 +270,7 @@ static int read_bytes(struct disk *disk, uint8_t bytes[static FILE_SIZE], size_t
 	return 0;
 }
 
-int superblock_is_there(struct disk *disk, struct reterr *err)
+int superblock_exists(struct disk *disk, struct reterr *err)
 {
 	struct superblock sb;
 	struct reterr why = {0};

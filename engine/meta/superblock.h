@@ -1,8 +1,6 @@
 /*
- * What a store says about itself: its identity, its format and the features that it uses.
- *
- * Internal to the engine. The bytes are described at the top of superblock.c. The file `superblock`
- * counts; `protofs.conf` is its readable twin and is never read.
+ * The superblock: a store's identity, format version and feature bits. superblock.c has the format.
+ * `protofs.conf` is a text rendering that is never read back.
  */
 #ifndef PROTOFS_ENGINE_META_SUPERBLOCK_H
 #define PROTOFS_ENGINE_META_SUPERBLOCK_H
@@ -26,18 +24,18 @@ enum {
 };
 
 /* The feature bits that this program knows. */
-#define SUPERBLOCK_COMPAT_INHERITS ((uint64_t)1) /* began with another store's segments; for ever */
-/* The top directory of its mounts is for files: it does not list what protofs has there. */
+#define SUPERBLOCK_COMPAT_INHERITS ((uint64_t)1) /* started as a clone; permanent */
+/* Mounts list the views in the top directory only once these hold data. */
 #define SUPERBLOCK_COMPAT_FILES ((uint64_t)2)
-#define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* another store's, not taken over */
+#define SUPERBLOCK_RO_COMPAT_CLONE ((uint64_t)1) /* a clone, not taken over */
 #define SUPERBLOCK_RO_COMPAT_KNOWN SUPERBLOCK_RO_COMPAT_CLONE
-/* Bytes of segments are elsewhere: who does not know of that takes them for lost. */
+/* Parts may be evicted; an older version would consider them lost. */
 #define SUPERBLOCK_INCOMPAT_REMOTE ((uint64_t)1)
-/* There is a tree of files: who does not know its segments takes their records for damage. */
+/* There is a file tree; an older version would consider its records corrupt. */
 #define SUPERBLOCK_INCOMPAT_TREE ((uint64_t)2)
-/* Extended attributes may be ACLs, or too long for one record: who does not know that would ignore and damage them. */
+/* Extended attributes may be ACLs or span pages; an older version would mishandle them. */
 #define SUPERBLOCK_INCOMPAT_XATTRS ((uint64_t)4)
-/* The tree has runs: who replays its whole log does not find everything. */
+/* The tree has sorted runs, so replaying its log alone is incomplete. */
 #define SUPERBLOCK_INCOMPAT_RUNS ((uint64_t)8)
 #define SUPERBLOCK_INCOMPAT_KNOWN                                                                  \
 	(SUPERBLOCK_INCOMPAT_REMOTE | SUPERBLOCK_INCOMPAT_TREE | SUPERBLOCK_INCOMPAT_XATTRS |      \
@@ -51,14 +49,14 @@ struct superblock {
 	struct uuid store;
 	uint64_t block_size;
 	uint32_t node;
-	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* secret, of hash tables over names from outside */
+	uint8_t seed[SUPERBLOCK_SEED_SIZE]; /* random; older versions seed hash tables with it */
 	uint64_t created_ns;
 	struct disk_identity
 		identity; /* of the directory in which the store was made or taken over */
 
 	/* Not stored; set by superblock_read, ignored by superblock_write. */
 	bool read_only;      /* an unknown ro_compat bit is set */
-	unsigned bad_copies; /* 0, or 1: the other one was used; superblock_write mends it */
+	unsigned bad_copies; /* 0 or 1; superblock_write repairs it */
 };
 
 /*
@@ -76,19 +74,17 @@ MUST_CHECK int superblock_write(struct disk *disk, const struct superblock *sb, 
 
 /*
  * Reads the first copy that verifies.
- * -ENOENT  there is no such file: no store; ERR names `protofs init`
- * -EBADMSG neither copy verifies; ERR says what is wrong with each
- * -EIO     the same, and the disk does not give one of them
- * -ENOTSUP a newer version or unknown incompat bits; ERR names both versions or the bits. RET is
- * set.
+ * -ENOENT  not a store
+ * -EBADMSG neither copy verifies; -EIO if one of them is unreadable
+ * -ENOTSUP a newer version or unknown incompat bits; RET is set
  */
 MUST_CHECK int superblock_read(struct disk *disk, struct superblock *ret, struct reterr *err);
 
 /*
- * 0 or -ENOENT as above, whatever is in it: asked before the lock is taken, whose file would otherwise be left in a
- * directory that is no store.
+ * 0 if the file exists, or -ENOENT. Called before locking, to leave no lock file in a directory
+ * that is not a store.
  */
-MUST_CHECK int superblock_is_there(struct disk *disk, struct reterr *err);
+MUST_CHECK int superblock_exists(struct disk *disk, struct reterr *err);
 
 /*
  * The codec of one copy. superblock_decode: 0, -ENODATA short, -EBADMSG, or -ENOTSUP with RET set.

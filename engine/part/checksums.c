@@ -1,3 +1,4 @@
+/* Incremental checksums of a part, per page and per MiB of its segment. */
 #include "engine/part/checksums.h"
 
 #include <errno.h>
@@ -7,9 +8,10 @@
 #include "engine/engine.h"
 #include "engine/part/format.h"
 
-int part_sums_new(uint64_t start, uint64_t length_max, const void *head, struct part_sums **ret)
+int part_checksums_new(uint64_t start, uint64_t length_max, const void *head,
+		       struct part_checksums **ret)
 {
-	struct part_sums *sums = calloc(1, sizeof(*sums));
+	struct part_checksums *sums = calloc(1, sizeof(*sums));
 	if (!sums)
 		return -ENOMEM;
 	sums->start = start;
@@ -19,7 +21,7 @@ int part_sums_new(uint64_t start, uint64_t length_max, const void *head, struct 
 	sums->mibs = calloc((size_t)(length_max / ENGINE_SUM_SIZE) + 2, sizeof(struct hash));
 	if (!sums->pages || !sums->mibs || hash_stream_new(&sums->page) < 0 ||
 	    hash_stream_new(&sums->mib) < 0) {
-		part_sums_free(sums);
+		part_checksums_free(sums);
 		return -ENOMEM;
 	}
 	if (start % ENGINE_SUM_SIZE)
@@ -28,7 +30,7 @@ int part_sums_new(uint64_t start, uint64_t length_max, const void *head, struct 
 	return 0;
 }
 
-void part_sums_free(struct part_sums *sums)
+void part_checksums_free(struct part_checksums *sums)
 {
 	if (!sums)
 		return;
@@ -39,15 +41,15 @@ void part_sums_free(struct part_sums *sums)
 	free(sums);
 }
 
-/* Feeds STREAM up to the next multiple of UNIT; the sum of each whole unit goes to *SUMS. */
+/* Feeds STREAM, and stores a checksum at each multiple of UNIT. */
 static void feed_units(struct hash_stream *stream, uint64_t position, uint64_t unit,
 		       const uint8_t *data, size_t size, struct hash *sums)
 {
 	while (size) {
-		uint64_t room = unit - position % unit;
-		size_t take = size < room ? size : (size_t)room;
+		uint64_t allocated = unit - position % unit;
+		size_t take = size < allocated ? size : (size_t)allocated;
 		hash_stream_update(stream, data, take);
-		if (take == room) {
+		if (take == allocated) {
 			*sums++ = hash_stream_sum(stream);
 			hash_stream_reset(stream);
 		}
@@ -57,7 +59,7 @@ static void feed_units(struct hash_stream *stream, uint64_t position, uint64_t u
 	}
 }
 
-void part_sums_feed(struct part_sums *sums, const void *data, size_t size)
+void part_checksums_feed(struct part_checksums *sums, const void *data, size_t size)
 {
 	invariant(size <= sums->length_max - sums->length);
 
@@ -69,7 +71,7 @@ void part_sums_feed(struct part_sums *sums, const void *data, size_t size)
 	sums->length += size;
 }
 
-struct hash part_sums_tail(const struct part_sums *sums)
+struct hash part_checksums_tail(const struct part_checksums *sums)
 {
 	return hash_stream_sum(sums->page);
 }

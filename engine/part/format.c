@@ -1,3 +1,4 @@
+/* The geometry and paths of parts, and the codec of commit table entries. */
 #include "engine/part/format.h"
 
 #include <errno.h>
@@ -66,7 +67,7 @@ static const char *const part_suffix[] = {
 	[PART_DATA] = "",
 	[PART_TABLE] = ".table",
 	[PART_INDEX] = ".index",
-	[PART_NOTE] = ".remote",
+	[PART_MARKER] = ".remote",
 };
 
 void part_dir(enum part_file file, const struct uuid *segment, char path[static DISK_PATH_MAX])

@@ -17,7 +17,7 @@
  *   56  u64  XXH3-64 of the 56 bytes before
  *
  * An entry is valid if and only if its last field matches, tag and sequence are this slot's, it
- * begins where the entry before ends, and its data match. The reader's algorithm is in part_scan.c.
+ * begins where the entry before ends, and its data match. The reader's algorithm is in scan.c.
  */
 #ifndef PROTOFS_ENGINE_PART_FORMAT_H
 #define PROTOFS_ENGINE_PART_FORMAT_H
@@ -38,7 +38,7 @@ enum {
 	PART_PAGE_SIZE = 64 << 10,
 };
 
-/* What is said of a part, by its start, whose file somebody or something has removed. */
+/* The diagnostic for a part whose file is missing; takes its start offset. */
 #define PART_LOST_TEXT "the part at byte %" PRIu64 " is missing or empty, but has held bytes"
 
 struct part_geometry {
@@ -65,16 +65,13 @@ struct part_entry {
 uint64_t part_tag(const struct uuid *segment, uint64_t start);
 void part_entry_store(uint8_t bytes[static PART_ENTRY_SIZE], const struct part_entry *entry,
 		      uint64_t tag);
-/*
- * Judges all that can be judged without the data. -ENODATA all zero: never written; -EBADMSG
- * anything else.
- */
+/* Decodes an entry without checking its data. -ENODATA never written; -EBADMSG invalid. */
 MUST_CHECK int part_entry_load(const uint8_t bytes[static PART_ENTRY_SIZE], uint64_t tag,
 			       uint64_t sequence, struct part_entry *ret);
 
 /* Paths below the store: "segments/<uuid>/<start>", "sealed/<uuid>/<start>.table" and so on. */
-/* PART_NOTE: its name says that the part's bytes are elsewhere; it holds the last of them (evict.c). */
-enum part_file { PART_DATA, PART_TABLE, PART_INDEX, PART_NOTE };
+/* The eviction marker records that a part is remote, and holds its tail (evict.c). */
+enum part_file { PART_DATA, PART_TABLE, PART_INDEX, PART_MARKER };
 void part_path(enum part_file file, const struct uuid *segment, uint64_t start,
 	       char path[static DISK_PATH_MAX]);
 /* "segments/<uuid>" and "sealed/<uuid>" */

@@ -1,3 +1,4 @@
+/* The frame header codec, and an incremental scanner of frame boundaries. */
 #include "engine/part/frame.h"
 
 #include "base/invariant.h"

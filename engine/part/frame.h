@@ -40,7 +40,7 @@ struct frame_scan {
 	bool bad;
 };
 
-/* Told of each frame as soon as its header is known, in order. */
+/* Called for each frame, in order, as soon as its header is complete. */
 typedef void frame_scan_fn(void *arg, uint64_t offset, uint64_t size);
 
 /*

@@ -1,3 +1,4 @@
+/* Lists and inspects a segment's part files directly, for recovery and fsck. */
 #include "engine/part/list.h"
 
 #include <errno.h>
@@ -7,15 +8,15 @@
 #include "engine/part/format.h"
 #include "engine/part/scan.h"
 
-/* Names that are none of these are of a seal that a crash cut short. */
+/* Other names are leftovers of an interrupted seal. */
 static bool parse(const char *name, struct part_found *ret)
 {
 	*ret = (struct part_found){0};
 	ret->data = part_name_parse(name, "", &ret->start) == 0;
 	ret->table = !ret->data && part_name_parse(name, ".table", &ret->start) == 0;
-	ret->noted = !ret->data && !ret->table &&
-		     part_name_parse(name, ".remote", &ret->start) == 0;
-	return ret->data || ret->table || ret->noted;
+	ret->has_marker = !ret->data && !ret->table &&
+			  part_name_parse(name, ".remote", &ret->start) == 0;
+	return ret->data || ret->table || ret->has_marker;
 }
 
 static int collect(void *arg, const char *name, bool is_dir)
@@ -40,7 +41,7 @@ static int compare(const void *a, const void *b)
 	return (x->start > y->start) - (x->start < y->start);
 }
 
-/* Of several names of one start one item is left, and none of a note alone. */
+/* Merges the entries with the same start, and drops lone eviction markers. */
 static void merge(struct part_list *list)
 {
 	size_t kept = 0;
@@ -50,7 +51,7 @@ static void merge(struct part_list *list)
 		for (i++; i < list->count && list->items[i].start == found.start; i++) {
 			found.data |= list->items[i].data;
 			found.table |= list->items[i].table;
-			found.noted |= list->items[i].noted;
+			found.has_marker |= list->items[i].has_marker;
 		}
 		if (found.data || found.table)
 			list->items[kept++] = found;
@@ -114,7 +115,7 @@ bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct pa
 	uint64_t size;
 
 	if (!found->table || !found->data)
-		return found->table && !found->noted;
+		return found->table && !found->has_marker;
 	return part_file_size(disk, segment, found->start, &size) == 0 && size == 0;
 }
 
@@ -164,7 +165,7 @@ struct segment_dirs {
 	void *arg;
 };
 
-static int tell_segment(void *arg, const char *name, bool is_dir)
+static int visit_segment(void *arg, const char *name, bool is_dir)
 {
 	const struct segment_dirs *dirs = arg;
 	struct uuid uuid;
@@ -175,7 +176,7 @@ static int tell_segment(void *arg, const char *name, bool is_dir)
 int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg)
 {
 	struct segment_dirs dirs = {.fn = fn, .arg = arg};
-	int r = disk_list(disk, "segments", tell_segment, &dirs);
+	int r = disk_list(disk, "segments", visit_segment, &dirs);
 	return r == -ENOENT ? 0 : r;
 }
 

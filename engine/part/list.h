@@ -12,11 +12,11 @@
 #include "engine/engine.h"
 #include "engine/part/format.h"
 
-/* A start with a part or a table. */
+/* The files found for one start offset. */
 struct part_found {
 	uint64_t start;
 	bool data, table;
-	bool noted; /* as evicted: elsewhere without DATA; with it a crash came before the unlink */
+	bool has_marker; /* has an eviction marker; with DATA, the eviction was interrupted */
 };
 
 struct part_list {
@@ -28,7 +28,7 @@ enum { PART_LIST_MAX = 4 << 20 };
 
 static inline bool part_is_remote(const struct part_found *found)
 {
-	return !found->data && found->table && found->noted;
+	return !found->data && found->table && found->has_marker;
 }
 
 /* 0, also without directories; -E2BIG above PART_LIST_MAX names; -ENOMEM; the disk's errors. */
@@ -42,16 +42,19 @@ MUST_CHECK int part_file_open(struct disk *disk, enum part_file which, const str
 MUST_CHECK int part_file_size(struct disk *disk, const struct uuid *segment, uint64_t start,
 			      uint64_t *ret);
 
-/* Bytes of the parts that are here, not verified; fewer at a gap, or where a part is elsewhere. */
+/* Reads local parts without verification. Short at a gap or an evicted part. */
 MUST_CHECK int part_list_read(struct disk *disk, const struct uuid *segment, uint64_t offset,
 			      void *data, size_t size, size_t *ret);
 
-/* Whether the file of a sealed part is missing or empty, and nobody gave it up. What cannot be opened may be whole. */
+/*
+ * Whether a sealed part's file is missing or empty without an eviction. False if it cannot be
+ * opened.
+ */
 bool part_is_lost(struct disk *disk, const struct uuid *segment, const struct part_found *found);
 
 /*
- * Whether a part begins at or behind LENGTH, where a sealed segment was said to end: it has grown since, or a part was left
- * there that never held a byte.
+ * Whether a part starts at or after LENGTH, the recorded end of a sealed segment. The segment has
+ * then grown, or an empty part was left behind.
  */
 static inline bool part_list_goes_on(const struct part_list *list, uint64_t length)
 {
@@ -59,8 +62,8 @@ static inline bool part_list_goes_on(const struct part_list *list, uint64_t leng
 }
 
 /*
- * Calls FN with each segment that has a directory of parts; a negative return ends it with that value. The catalogue has a record
- * before the first byte is written, and until the directory is durably gone: bytes without a record are damage of the catalogue.
+ * Calls FN for each segment directory, stopping at its first error. A catalogue record outlives the
+ * directory, so bytes without a record mean that the catalogue is corrupt.
  */
 typedef int segment_dir_fn(void *arg, const struct uuid *segment);
 MUST_CHECK int part_list_segments(struct disk *disk, segment_dir_fn *fn, void *arg);

@@ -1,3 +1,4 @@
+/* A fixed-size cache of verified pages, with CLOCK replacement. */
 #include "engine/part/page_cache.h"
 
 #include <errno.h>
@@ -8,10 +9,7 @@
 #include "base/invariant.h"
 #include "engine/part/format.h"
 
-/*
- * CLOCK: a slot is a page; the hand frees the first one that is neither pinned nor used since it
- * came by last.
- */
+/* The clock hand evicts the first slot that is neither pinned nor recently used. */
 struct slot {
 	struct page page; /* first: a pinned page's address leads back here */
 	unsigned pins;
@@ -88,7 +86,7 @@ static void release_locked(struct page_cache *cache, struct slot *slot)
 }
 
 /* An empty slot; NULL if everything is pinned. */
-static struct slot *make_room_locked(struct page_cache *cache)
+static struct slot *evict_locked(struct page_cache *cache)
 {
 	for (uint32_t steps = 0; steps < 2 * cache->slot_count; steps++) {
 		struct slot *slot = &cache->slots[cache->hand];
@@ -116,7 +114,7 @@ int page_cache_add(struct page_cache *cache, const struct page_key *key, uint8_t
 	if (slot) {
 		free(data); /* another reader was faster */
 	} else {
-		slot = make_room_locked(cache);
+		slot = evict_locked(cache);
 		if (!slot) {
 			(void)pthread_mutex_unlock(&cache->lock);
 			free(data);

@@ -1,8 +1,8 @@
 /*
- * Verified pages of parts, in memory under a hard limit. Shared by all segments; any thread.
+ * A bounded, thread-safe cache of verified 64 KiB pages, shared by all segments.
  *
- * A page is immutable: what is cached was durable and matched its sum. Large reads go past the
- * cache (read.c), so that a scan does not flush what is hot.
+ * Cached pages are durable and immutable. Large reads bypass the cache (read.c), so that a scan
+ * does not evict the working set.
  */
 #ifndef PROTOFS_ENGINE_PART_PAGE_CACHE_H
 #define PROTOFS_ENGINE_PART_PAGE_CACHE_H

@@ -1,3 +1,4 @@
+/* The bounded pool of write buffers. */
 #include "engine/part/pool.h"
 
 #include <errno.h>

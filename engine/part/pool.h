@@ -24,7 +24,7 @@ void pool_free(struct pool *pool); /* accepts NULL; all chunks must be back */
  * A chunk aligned for direct I/O, its content undefined. -EAGAIN at the limit; -ENOMEM. Any thread.
  */
 MUST_CHECK int pool_take(struct pool *pool, uint8_t **ret);
-/* Ignores the limit: for moving bytes away from a failing disk. -ENOMEM. */
+/* Ignores the limit; for moving bytes out of a poisoned part. -ENOMEM. */
 MUST_CHECK int pool_take_reserve(struct pool *pool, uint8_t **ret);
 void pool_give(struct pool *pool, uint8_t *chunk);
 /* Waits until a chunk comes back, at most TIMEOUT_MS. */

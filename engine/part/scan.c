@@ -1,15 +1,14 @@
 /*
- * The reader's algorithm for an open part:
+ * Recovers the committed length of an open part from its commit table (format.h).
  *
- * 1. Slots are read in order. A slot is valid if either copy of its entry is (part_format.h), it begins where the slot
- *    before ended, below the limit, and its data match.
- * 2. The first slot that is not ends the part's bytes.
- * 3. If any later slot of either copy holds an entry of this part, the invalid one had been acknowledged (an entry is
- *    submitted only after the flush of the one before it): that is damage. Otherwise it is the torn tail of a
- *    commit that nobody was told of.
- * 4. A file that is shorter than its tables, and holds bytes that no entry covers, was cut: damage.
- * 5. What the disk refuses to give is damage where it may have been acknowledged: an entry's data, or a slot of which no copy
- *    tells that it was never written. One good copy is enough, and what lies behind the end is not asked for.
+ *  1. Slots are read in order. A slot is valid if either copy of its entry is, it starts where its
+ *     predecessor ends and below the limit, and its data match the checksum.
+ *  2. The first invalid slot ends the part.
+ *  3. An entry is submitted only after its predecessor's flush. So if any later slot holds an entry,
+ *     the invalid one was acknowledged and is corrupt. Otherwise it is a torn commit.
+ *  4. A file that is too short for its tables, with bytes that no entry covers, is corrupt.
+ *  5. An unreadable block is corruption if it may have been acknowledged: an entry's data, or a
+ *     slot that neither copy shows as unwritten. Data past the end is not read.
  */
 #include "engine/part/scan.h"
 
@@ -27,10 +26,7 @@ enum {
 
 struct tables {
 	uint8_t *copy[PART_TABLE_COPIES]; /* SLOTS_PER_READ entries each */
-	/*
-	 * Aligned; as much as an entry may have, up to DATA_MAX, and the blocks at both ends. As many of them take memory as
-	 * the largest entry needs.
-	 */
+	/* Aligned; DATA_MAX plus a block at each end. Only the pages in use take memory. */
 	uint8_t *data;
 	uint32_t first; /* slot of the first entry in COPY */
 	uint64_t tag;
@@ -56,8 +52,8 @@ static int read_padded(struct disk_file *file, uint8_t *data, size_t size, uint6
 }
 
 /*
- * The same for whole blocks that are of no use without each other: -EIO at the first one that the disk refuses. To ask for each of
- * many may take hours.
+ * The same, but stops with -EIO at the first unreadable block: retrying many bad sectors can take
+ * hours.
  */
 static int read_all(struct disk_file *file, uint8_t *data, size_t size, uint64_t offset)
 {
@@ -69,9 +65,9 @@ static int read_all(struct disk_file *file, uint8_t *data, size_t size, uint64_t
 		return r;
 	r = 0;
 	for (size_t done = 0; r == 0 && done < size; done += DISK_BLOCK_SIZE) {
-		bool refused = false;
-		r = read_padded(file, data + done, DISK_BLOCK_SIZE, offset + done, &refused);
-		if (refused)
+		bool unreadable = false;
+		r = read_padded(file, data + done, DISK_BLOCK_SIZE, offset + done, &unreadable);
+		if (unreadable)
 			r = -EIO;
 	}
 	return r;
@@ -106,29 +102,29 @@ static int load_slot(const struct tables *tables, unsigned copy, uint32_t slot,
 			       ret);
 }
 
-/* Rule 5: the disk refuses a copy of SLOT, and the other one tells nothing. */
-static bool is_refused(const struct tables *tables, uint32_t slot)
+/* Rule 5: one copy of SLOT is unreadable, and the other is inconclusive. */
+static bool is_unreadable(const struct tables *tables, uint32_t slot)
 {
-	bool refused = false;
+	bool unreadable = false;
 
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
 		struct part_entry entry;
 		if (load_slot(tables, copy, slot, &entry) != -EBADMSG)
 			return false;
-		refused |= disk_is_refused(slot_bytes(tables, copy, slot), PART_ENTRY_SIZE);
+		unreadable |= disk_is_refused(slot_bytes(tables, copy, slot), PART_ENTRY_SIZE);
 	}
-	return refused;
+	return unreadable;
 }
 
-/* Where the bytes of ENTRY lie in tables->data: it begins with the block that holds the first of them. */
+/* The offset of ENTRY's first byte in tables->data, which starts at a block boundary. */
 static size_t skew_of(const struct part_scan *scan, const struct part_entry *entry)
 {
 	return (size_t)((entry->offset - scan->start) % DISK_BLOCK_SIZE);
 }
 
 /*
- * Reads ENTRY's whole blocks from POSITION on, at most PIECE_SIZE bytes of them, to DATA. RET is what there is of its
- * own bytes. -EIO some of them cannot be read.
+ * Reads up to PIECE_SIZE of ENTRY's blocks from POSITION. RET is the entry's share of DATA. -EIO if
+ * unreadable.
  */
 static int read_piece(struct part_scan *scan, const struct part_entry *entry, uint64_t position,
 		      uint8_t *data, struct slice *ret)
@@ -203,7 +199,7 @@ static int deliver(struct part_scan *scan, struct tables *tables, const struct p
 	return r;
 }
 
-/* Whatever else lies in the part is the next one's. */
+/* Whether the scan has reached the start of the next part. */
 static bool has_ended(const struct part_scan *scan)
 {
 	return scan->limit != UINT64_MAX && scan->start + scan->length >= scan->limit;
@@ -223,7 +219,7 @@ static bool candidate(const struct part_scan *scan, const struct tables *tables,
 	return load_slot(tables, copy, slot, ret) == 0 && fits(scan, ret);
 }
 
-/* ENTRY, whose bytes are not the part's, was acknowledged. */
+/* Records that ENTRY was acknowledged but its data is lost. */
 static void note_lost(struct part_scan *scan, const struct part_entry *entry)
 {
 	uint64_t end = entry->offset - scan->start + entry->length;
@@ -238,14 +234,14 @@ static bool same_data(const struct part_entry *a, const struct part_entry *b)
 	return a->offset == b->offset && a->length == b->length && hash_equal(&a->hash, &b->hash);
 }
 
-/* Like check_data(), after the bytes came from elsewhere if the disk has lost them and somebody can mend them. */
-static int check_or_mend(struct part_scan *scan, struct tables *tables,
-			 const struct part_entry *entry, struct hash_stream *stream)
+/* Like check_data(), but first lets the repair callback restore corrupt data. */
+static int check_or_repair(struct part_scan *scan, struct tables *tables,
+			   const struct part_entry *entry, struct hash_stream *stream)
 {
 	int r = check_data(scan, tables, entry, stream);
-	if ((r != -EBADMSG && r != -EIO) || !scan->mend)
+	if ((r != -EBADMSG && r != -EIO) || !scan->repair)
 		return r;
-	int mended = scan->mend(scan->mend_arg, scan, entry);
+	int mended = scan->repair(scan->repair_arg, scan, entry);
 	if (mended == 0)
 		return r;
 	return mended < 0 ? mended : check_data(scan, tables, entry, stream);
@@ -257,18 +253,18 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 {
 	struct part_entry entry[PART_TABLE_COPIES];
 	bool usable[PART_TABLE_COPIES];
-	const struct part_entry *refused = NULL;
+	const struct part_entry *unreadable = NULL;
 
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
 		usable[copy] = candidate(scan, tables, copy, slot, &entry[copy]) &&
 			       !(copy > 0 && mutated(MUTATE_SCAN_ONE_TABLE));
 
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
-		if (!usable[copy] || (refused && same_data(refused, &entry[copy])))
+		if (!usable[copy] || (unreadable && same_data(unreadable, &entry[copy])))
 			continue;
-		int r = check_or_mend(scan, tables, &entry[copy], stream);
+		int r = check_or_repair(scan, tables, &entry[copy], stream);
 		if (r == -EIO)
-			refused = &entry[copy];
+			unreadable = &entry[copy];
 		if (r == -EBADMSG || r == -EIO)
 			continue;
 		if (r == 0)
@@ -283,9 +279,9 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 				     !hash_equal(&entry[0].hash, &entry[1].hash);
 		return 1;
 	}
-	if (refused) {
-		scan->refused = true;
-		note_lost(scan, refused);
+	if (unreadable) {
+		scan->unreadable = true;
+		note_lost(scan, unreadable);
 	}
 	return 0;
 }
@@ -344,13 +340,15 @@ static int scan_slots(struct part_scan *scan, struct tables *tables, struct hash
 			return r;
 		if (r == 0) {
 			scan->copy_damaged = acknowledged_copy_damaged;
-			if (is_refused(tables, slot) && !has_ended(scan)) {
-				scan->damaged = scan->refused = true;
-				scan->later_end = scan->geometry.data_size; /* nobody can tell */
+			if (is_unreadable(tables, slot) && !has_ended(scan)) {
+				scan->damaged = scan->unreadable = true;
+				scan->later_end = scan->geometry.data_size; /* unknown */
 			}
 			return find_later(scan, tables, slot + 1);
 		}
-		/* One torn copy of the last entry is a crash, of an earlier one damage. */
+		/*
+		 * A bad copy is a torn write in the last entry, and corruption in an earlier one.
+		 */
 		acknowledged_copy_damaged |= before;
 	}
 	scan->copy_damaged = acknowledged_copy_damaged;
@@ -358,8 +356,8 @@ static int scan_slots(struct part_scan *scan, struct tables *tables, struct hash
 }
 
 /*
- * The file has its whole size, durably, before a byte is written to it: a shorter one with bytes behind those that the table
- * knows has lost table and all.
+ * Rule 4. The file gets its full size durably before any data, so a shorter file with uncovered
+ * bytes has lost its tables.
  */
 static int check_cut(struct part_scan *scan)
 {
@@ -391,7 +389,7 @@ int part_scan(struct part_scan *scan)
 	scan->epoch = 0;
 	scan->later_end = 0;
 	scan->last_from = 0;
-	scan->damaged = scan->refused = scan->copy_damaged = false;
+	scan->damaged = scan->unreadable = scan->copy_damaged = false;
 
 	tables.copy[0] = malloc(table_bytes);
 	tables.copy[1] = malloc(table_bytes);

@@ -1,4 +1,4 @@
-/* Reads an open part back: which of its bytes were committed. */
+/* Scans an open part to find its committed bytes. */
 #ifndef PROTOFS_ENGINE_PART_SCAN_H
 #define PROTOFS_ENGINE_PART_SCAN_H
 
@@ -14,26 +14,24 @@ struct part_scan {
 	struct uuid segment;
 	uint64_t start;
 	uint64_t limit; /* where the next part starts: entries from there on are ignored; UINT64_MAX none */
-	/*
-	 * Told of the valid bytes in order, in pieces; a negative return ends the scan with it. May be NULL.
-	 */
+	/* Optional. Receives the valid bytes in order; an error ends the scan. */
 	int (*bytes)(void *arg, const void *data, size_t size);
 	void *arg;
 	/*
-	 * Asked for the bytes of ENTRY, which the part has not: 1, they are there now; 0, nobody has them; a negative return ends the
-	 * scan with it. May be NULL.
+	 * Optional. Restores the corrupt data of ENTRY: 1 done, 0 no copy has it. An error ends the
+	 * scan.
 	 */
-	int (*mend)(void *arg, const struct part_scan *scan, const struct part_entry *entry);
-	void *mend_arg;
+	int (*repair)(void *arg, const struct part_scan *scan, const struct part_entry *entry);
+	void *repair_arg;
 	/* out */
 	uint64_t length;    /* valid bytes from the part's start */
 	uint32_t entries;   /* valid ones */
 	uint32_t epoch;     /* of the last valid one */
 	uint64_t last_from; /* where in the part the last valid one begins */
 	bool damaged;       /* the first invalid entry was acknowledged: a later one exists */
-	bool refused; /* when damaged: the disk does not give it, and it may be the last one */
-	uint64_t later_end; /* when damaged: bytes of the part that later entries speak of */
-	bool copy_damaged;  /* an entry was valid in one copy only, with another one behind it */
+	bool unreadable;    /* if damaged: a read failed, possibly of the last entry */
+	uint64_t later_end; /* if damaged: the length that later entries cover */
+	bool copy_damaged;  /* an acknowledged entry was valid in only one copy */
 };
 
 /* 0 also when torn or damaged; -errno of the disk; -ENOMEM. */

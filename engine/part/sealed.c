@@ -1,3 +1,4 @@
+/* Opens a sealed part, and reads its checksum table and atom index; sealed.h has the formats. */
 #include "engine/part/sealed.h"
 
 #include <errno.h>
@@ -7,7 +8,7 @@
 #include "base/mutation.h"
 #include "base/slice.h"
 
-/* Everything that others compute with; a checksum keeps nobody from writing a table of his own. */
+/* Validates all sizes used in arithmetic: a forged table can have a correct checksum. */
 static bool sizes_agree(const struct sealed_header *h, size_t size)
 {
 	if (h->length > PART_BLOCKS * ENGINE_BLOCK_SIZE_MAX || h->start > INT64_MAX ||
@@ -17,7 +18,7 @@ static bool sizes_agree(const struct sealed_header *h, size_t size)
 	uint64_t mib_first = h->start / ENGINE_SUM_SIZE;
 	if (h->mib_first != mib_first || h->mib_count != end / ENGINE_SUM_SIZE - mib_first)
 		return false;
-	/* The header that follows is not whole here, or is no frame's. */
+	/* The next header must be incomplete or invalid. */
 	if (!h->frames_bad && h->frames_next + ENGINE_FRAME_HEADER_SIZE <= end)
 		return false;
 	uint64_t pages = (h->length + PART_PAGE_SIZE - 1) / PART_PAGE_SIZE;
@@ -120,9 +121,9 @@ static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *e
 	uint64_t done = 0;
 	while (r == 0) {
 		size_t got;
-		bool refused = false;
-		r = disk_read_around(sealed->index, piece, PIECE, done, &got, &refused);
-		if (refused)
+		bool unreadable = false;
+		r = disk_read_around(sealed->index, piece, PIECE, done, &got, &unreadable);
+		if (unreadable)
 			r = -EIO;
 		if (r < 0 || got == 0)
 			break;
@@ -141,7 +142,7 @@ static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *e
 	free(piece);
 	if (r == -EBADMSG || r == -ENOENT)
 		return reterr_set(err, -EBADMSG,
-				  "%s: the atom index is %s; `protofs fsck --repair` makes it anew",
+				  "%s: the atom index is %s; `protofs fsck --repair` rebuilds it",
 				  path, r == -ENOENT ? "missing" : "damaged");
 	return r < 0 ? reterr_set(err, r, "%s: %s", path, strerror(-r)) : 0;
 }
@@ -153,19 +154,19 @@ static int part_lost(const struct sealed *sealed, struct reterr *err)
 			  uuid_format(&sealed->header.segment, text), sealed->header.start);
 }
 
-/* The note in the place of the part, which is missing. -EBADMSG nobody gave it up, or it is damaged. */
-static int open_note(struct sealed *sealed, struct disk *disk, struct reterr *err)
+/* Opens the eviction marker of a missing part. -EBADMSG if it is absent or corrupt. */
+static int open_marker(struct sealed *sealed, struct disk *disk, struct reterr *err)
 {
 	const struct sealed_header *h = &sealed->header;
 	char path[DISK_PATH_MAX];
 	uint64_t size = 0;
 
-	part_path(PART_NOTE, &h->segment, h->start, path);
-	int r = disk_open(disk, path, DISK_READ, &sealed->note);
+	part_path(PART_MARKER, &h->segment, h->start, path);
+	int r = disk_open(disk, path, DISK_READ, &sealed->marker);
 	if (r == -ENOENT)
 		return part_lost(sealed, err);
 	if (r == 0)
-		r = disk_size(sealed->note, &size);
+		r = disk_size(sealed->marker, &size);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
 	if (size > h->length || (size && (h->length - size) % PART_PAGE_SIZE))
@@ -182,17 +183,17 @@ static int open_data(struct sealed *sealed, struct disk *disk, struct reterr *er
 	uint64_t size;
 
 	part_path(PART_DATA, &h->segment, h->start, path);
-	/* Long reads past the page cache: who reads them through a mount has them in the kernel's own. */
+	/* Long reads bypass the page cache: the kernel already caches them for the mount. */
 	int r = disk_open(disk, path, DISK_READ | DISK_READ_EXACT | DISK_READ_ONCE, &sealed->data);
 	if (r == -ENOENT)
-		return open_note(sealed, disk, err);
+		return open_marker(sealed, disk, err);
 	if (r == 0)
 		r = disk_size(sealed->data, &size);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
 	if (size == 0)
 		return part_lost(sealed, err);
-	/* Longer: the crash came before the cut. The bytes beyond are never read. */
+	/* A longer file is an interrupted seal; the excess is never read. */
 	if (size < h->length)
 		return reterr_set(err, -EBADMSG, "%s: holds %llu of the sealed part's %llu bytes",
 				  path, (unsigned long long)size, (unsigned long long)h->length);
@@ -224,13 +225,13 @@ void sealed_close(struct sealed *sealed)
 	if (!sealed)
 		return;
 	disk_close(sealed->data);
-	disk_close(sealed->note);
+	disk_close(sealed->marker);
 	disk_close(sealed->table);
 	disk_close(sealed->index);
 	free(sealed);
 }
 
-int sealed_page_sum(const struct sealed *sealed, uint64_t page, struct hash *ret)
+int sealed_page_checksum(const struct sealed *sealed, uint64_t page, struct hash *ret)
 {
 	if (page >= sealed->header.page_count)
 		return -EBADMSG;
@@ -238,7 +239,7 @@ int sealed_page_sum(const struct sealed *sealed, uint64_t page, struct hash *ret
 			      SEALED_HEADER_SIZE + page * HASH_SIZE);
 }
 
-int sealed_mib_sum(const struct sealed *sealed, uint64_t mib, struct hash *ret)
+int sealed_mib_checksum(const struct sealed *sealed, uint64_t mib, struct hash *ret)
 {
 	const struct sealed_header *h = &sealed->header;
 
@@ -264,7 +265,7 @@ static int find_start(const struct sealed *sealed, uint64_t page, uint64_t *ret_
 	enum { ENTRIES = 512 };
 	uint8_t entries[ENTRIES * INDEX_ENTRY_SIZE];
 
-	/* Pages behind a large frame have none: go back in strides of one read. */
+	/* Pages inside a large frame have no entry: go back in strides of one read. */
 	for (uint64_t end = page + 1; end > 0;) {
 		uint64_t first = end > ENTRIES ? end - ENTRIES : 0;
 		size_t size = (size_t)(end - first) * INDEX_ENTRY_SIZE;
@@ -288,7 +289,7 @@ static int find_start(const struct sealed *sealed, uint64_t page, uint64_t *ret_
 	return 0;
 }
 
-/* Takes one LEB128 number. -ENODATA it goes on behind IN; -EBADMSG it is none of ours. */
+/* Parses one LEB128 number. -ENODATA truncated; -EBADMSG out of range. */
 static int take_leb128(struct slice *in, uint64_t *ret)
 {
 	uint64_t value = 0;

@@ -9,8 +9,8 @@
  *   32  u64  start of the part in the stream
  *   40  u64  length of the part
  *   48  u32  number of pages: length / page, rounded up
- *   52  u32  number of MiB sums
- *   56  u64  number of the first MiB with a sum: those that end in (start, start + length]
+ *   52  u32  number of MiB checksums
+ *   56  u64  number of the first MiB with a checksum: those that end in (start, start + length]
  *   64  u64  size of the index
  *   72  16   XXH3-128 of the index
  *   88  u64  offset of the first frame header that ends in the part; it may begin up to 8 bytes before the part
@@ -20,7 +20,7 @@
  *  116  u32  flags; 1: the bytes at the header that follows are no frame
  *  120  8    zero
  *  128  16 * pages     XXH3-128 of each page
- *   ..  16 * MiB sums  XXH3-128 of each of those MiB of the segment
+ *   ..  16 * MiBs      XXH3-128 of each of those MiB of the segment
  *   ..  16   XXH3-128 of all before
  *
  * <start>.index: the atoms of a part.
@@ -31,9 +31,9 @@
  *   ..  8 * pages  for each page {u32 where its first frame's size begins, from 32 on; u32 that frame's offset - start + 8,
  *            or 0xFFFFFFFF if no frame begins in the page}
  *
- * A table is valid if and only if its last sum matches, and UUID and start are those of its name;
- * an index if the table's sum of it matches. The part then has exactly LENGTH bytes, each page with
- * its sum.
+ * A table is valid if and only if its last checksum matches, and UUID and start are those of its name;
+ * an index if the table's checksum of it matches. The part then has exactly LENGTH bytes, each page with
+ * a checksum.
  */
 #ifndef PROTOFS_ENGINE_PART_SEALED_H
 #define PROTOFS_ENGINE_PART_SEALED_H
@@ -94,25 +94,24 @@ MUST_CHECK int sealed_load_table(struct disk *disk, const struct uuid *segment, 
 /* A sealed part, ready to be read. Immutable; any thread. */
 struct sealed {
 	struct sealed_header header;
-	struct disk_file *data; /* NULL: opened without, or the part is noted to be elsewhere */
-	struct disk_file *note; /* of such a part: holds its bytes from LOCAL_FROM on */
-	uint64_t local_from;    /* bytes of the part below are elsewhere; a multiple of a page */
+	struct disk_file *data;   /* NULL if not requested, or evicted */
+	struct disk_file *marker; /* the eviction marker: holds the bytes from LOCAL_FROM on */
+	uint64_t local_from;      /* bytes below it are remote; page-aligned */
 	struct disk_file *table;
 	struct disk_file *index;
 };
 
 /*
- * Opens and verifies table and index. -ENOENT there is no table; -EBADMSG damage: ERR names file
- * and why; -EIO. WITH_DATA: the part itself, too, whose size must be the table's length, unless it
- * is noted that it is elsewhere.
+ * Opens and verifies table and index, and WITH_DATA also the part or its eviction marker. -ENOENT
+ * no table; -EBADMSG corrupt (ERR names the file); -EIO.
  */
 MUST_CHECK int sealed_open(struct disk *disk, const struct uuid *segment, uint64_t start,
 			   bool with_data, struct reterr *err, struct sealed **ret);
 void sealed_close(struct sealed *sealed); /* accepts NULL */
 
-MUST_CHECK int sealed_page_sum(const struct sealed *sealed, uint64_t page, struct hash *ret);
+MUST_CHECK int sealed_page_checksum(const struct sealed *sealed, uint64_t page, struct hash *ret);
 /* MIB is a number from mib_first on, below mib_first + mib_count. */
-MUST_CHECK int sealed_mib_sum(const struct sealed *sealed, uint64_t mib, struct hash *ret);
+MUST_CHECK int sealed_mib_checksum(const struct sealed *sealed, uint64_t mib, struct hash *ret);
 
 /*
  * The frames whose headers end in the part, from the first at or after stream offset FROM: up to
@@ -126,7 +125,7 @@ MUST_CHECK int sealed_last_frame(const struct sealed *sealed, uint64_t *ret_offs
 
 /* ---- Writing: what seal.c does with an ended part ------------------------------------------- */
 
-struct part_sums;
+struct part_checksums;
 
 struct seal_request {
 	struct disk *disk;
@@ -135,33 +134,28 @@ struct seal_request {
 	uint64_t start;
 	uint64_t limit;        /* where the next part starts; UINT64_MAX none */
 	uint64_t length_min;   /* bytes of the part that were acknowledged: fewer is damage */
-	uint64_t header_start; /* where the frame header begins that is the next to come */
+	uint64_t header_start; /* offset of the next frame header */
 	const uint8_t *header; /* its first bytes, as far as they lie before START */
 	bool frames_bad;       /* nothing parses any more since an earlier part */
-	bool cached; /* recovery has just read and verified its bytes: once more, from the page cache */
-	const void *head; /* the segment's bytes from the last MiB boundary to START */
+	bool cached;           /* just read by recovery, so use the page cache */
+	const void *head;      /* the segment's bytes from the last MiB boundary to START */
 	/*
-	 * The sums of the bytes as they were written, if the part may be sealed with them when the disk gives other bytes. Only its
-	 * damaged pages cannot be read then. Its index ends before them. May be NULL.
+	 * Optional checksums from write time. With them, a part that reads back corrupt is still
+	 * sealed: only its corrupt pages are unreadable, and its index ends before them.
 	 */
-	const struct part_sums *written;
+	const struct part_checksums *written;
 	uint32_t epoch;            /* with WRITTEN: that of its entries */
-	struct reterr *ret_damage; /* with WRITTEN: is set if that has happened */
+	struct reterr *ret_damage; /* with WRITTEN: set if corruption was found */
 };
 
 /*
- * Verifies every entry of the part, writes index and table, and cuts the part to its length, in the
- * order that a crash between any two steps can bear. Sealing a part again that has a valid table
- * only redoes the cut.
- * -EBADMSG the part is damaged: nothing was written; ERR names the byte.
+ * Verifies the part, writes index and table, and truncates the part, in a crash-safe order. With a
+ * valid table, only the truncation is redone. -EBADMSG corrupt; ERR has the offset.
  */
 MUST_CHECK int seal_part(const struct seal_request *request, struct sealed_header *ret,
 			 struct reterr *err);
 
-/*
- * The last step of sealing, if a crash has left it out: cuts the file of a sealed part to LENGTH
- * bytes.
- */
+/* Finishes an interrupted seal by truncating the part to LENGTH. */
 MUST_CHECK int seal_cut(struct disk *disk, const struct uuid *segment, uint64_t start,
 			uint64_t length, struct reterr *err);
 

@@ -1,4 +1,4 @@
-/* The open part in memory: its file, the room that it has, the bytes that wait in it. */
+/* The open part of a segment: creation, recovery, preallocation and the write buffer. */
 #include "engine/part/wal.h"
 
 #include <errno.h>
@@ -28,13 +28,11 @@ static int make_memory(struct wal *wal, const void *head)
 		return -ENOMEM;
 	memset(wal->first, 0xff, pages * sizeof(*wal->first));
 	int r = hash_stream_new(&wal->entry_hash);
-	return r < 0 ? r : part_sums_new(wal->start, wal->geometry.data_size, head, &wal->sums);
+	return r < 0 ? r
+		     : part_checksums_new(wal->start, wal->geometry.data_size, head, &wal->sums);
 }
 
-/*
- * The names of the part and of DIR, in which it is. After the flush of the part: most filesystems have written them
- * with it.
- */
+/* Syncs the names of the part and of DIR. Cheap after the part's flush on most filesystems. */
 static int sync_names(struct wal *wal, const char *dir)
 {
 	/* Also if the directory was there: an earlier attempt may have failed to sync its name. */
@@ -53,8 +51,8 @@ static int make_file(struct wal *wal)
 	part_path(PART_DATA, &wal->segment, wal->start, path);
 	int r = disk_mkdir(wal->disk, dir);
 	/*
-	 * What is there is a part that never held a durable byte: of a crash, or poisoned just now.
-	 * That one may still be written to, so that it must not be the same file.
+	 * An existing file never held a durable byte, but may still have writes in flight. Unlink
+	 * it rather than reuse its inode.
 	 */
 	if (r == 0 || r == -EEXIST)
 		r = disk_unlink(wal->disk, path);
@@ -111,7 +109,7 @@ int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *orig
 		r = make_file(wal);
 	if (r < 0) {
 		wal_free(wal);
-		/* Empty as it is, it would be in the way of `cat`. */
+		/* Remove it, so that concatenating the parts still yields the segment. */
 		char path[DISK_PATH_MAX];
 		part_path(PART_DATA, segment, start, path);
 		(void)!disk_unlink(disk, path);
@@ -138,7 +136,7 @@ static int recovered_bytes(void *arg, const void *data, size_t size)
 {
 	struct recovering *r = arg;
 
-	part_sums_feed(r->wal->sums, data, size);
+	part_checksums_feed(r->wal->sums, data, size);
 	frame_scan_feed(r->frames, data, size, recovered_frame, r->wal);
 	return 0;
 }
@@ -185,7 +183,7 @@ int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan, co
 	return 0;
 }
 
-/* Bytes [from, to) of FILE, over themselves. */
+/* Rewrites [FROM, TO) of FILE with its current contents. */
 static int rewrite(struct disk *disk, struct disk_file *file, uint64_t from, uint64_t to,
 		   uint8_t *piece)
 {
@@ -205,8 +203,8 @@ static int rewrite(struct disk *disk, struct disk_file *file, uint64_t from, uin
 }
 
 /*
- * The block of each copy of the table in which the last entry lies, over itself. One that the disk refuses to give, or that the file has
- * lost with its end, is written from the other, which then has that entry: else it would not have been found.
+ * Rewrites the block with the last entry in both table copies. An unreadable or truncated copy is
+ * restored from the other, in which the scan must have found that entry.
  */
 static int rewrite_tables(const struct wal *wal, struct disk_file *file, uint8_t *piece)
 {
@@ -257,7 +255,7 @@ void wal_free(struct wal *wal)
 	for (unsigned i = 0; i < wal->chunk_count; i++)
 		pool_give(wal->pool, wal->chunks[i]);
 	disk_close(wal->file);
-	part_sums_free(wal->sums);
+	part_checksums_free(wal->sums);
 	hash_stream_free(wal->entry_hash);
 	free(wal->first);
 	free(wal->block);
@@ -265,7 +263,7 @@ void wal_free(struct wal *wal)
 	free(wal);
 }
 
-/* ---- Room ----------------------------------------------------------------------------------- */
+/* ---- Space ----------------------------------------------------------------------------------- */
 
 static uint64_t buffer_end(const struct wal *wal)
 {
@@ -274,7 +272,7 @@ static uint64_t buffer_end(const struct wal *wal)
 	return wal->chunk_base + (uint64_t)wal->chunk_count * POOL_CHUNK_SIZE;
 }
 
-bool wal_has_room(const struct wal *wal, uint64_t size)
+bool wal_has_space(const struct wal *wal, uint64_t size)
 {
 	return size <= wal->geometry.data_size - wal->accepted &&
 	       wal_table_needed(wal) <= wal->geometry.table_size;
@@ -282,7 +280,7 @@ bool wal_has_room(const struct wal *wal, uint64_t size)
 
 bool wal_fits(const struct wal *wal, uint64_t size)
 {
-	return wal_has_room(wal, size) && wal->accepted + size <= wal->reserved &&
+	return wal_has_space(wal, size) && wal->accepted + size <= wal->reserved &&
 	       wal_table_needed(wal) <= wal->table_reserved &&
 	       wal->accepted + size <= buffer_end(wal) &&
 	       wal->accepted + size - wal->durable <= WAL_PENDING_MAX;

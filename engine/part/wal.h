@@ -1,27 +1,25 @@
 /*
  * The open part of a segment: bytes wait in memory until a commit has written them, together with
- * one entry of the commit table (part_format.h), and flushed the file once.
+ * one entry of the commit table (format.h), and flushed the file once.
  *
  * Offsets in this file are physical: from the start of the part.
  *
  *     0 ........ buffered ........ durable ........ accepted ........ reserved ........ data_size
  *     on disk    on disk + memory            memory only      promised by the file system
  *
- * Invariants
- * 1. buffered <= durable <= accepted <= reserved <= data_size; buffered is a multiple of a page.
- * 2. The memory of a byte below accepted never changes; it is released only by the commit that made
- *    it durable, or after.
- * 3. At most one commit is prepared at a time: its owner has the segment's claim COMMITTING.
- * 4. No block is in flight twice: data are written ahead only behind the commit in flight, and a
- *    commit waits for the slice that is on its way.
- * 5. Zero-writing ahead never touches a block below ZEROED, a commit never one beyond it while
- *    ZEROING is set; the same holds for the table, its TABLE_ZEROED and TABLE_ZEROING.
- * 6. A part ends, is replaced or removed only when no slice is on its way: nothing is written behind
- *    what was sealed, nor to the next part of that name.
+ * Invariants:
+ *  1. buffered <= durable <= accepted <= reserved <= data_size; buffered is page-aligned.
+ *  2. Buffered bytes below accepted never change, and are freed only once durable.
+ *  3. At most one commit is prepared at a time, by the owner of the COMMITTING claim.
+ *  4. No block is in flight twice: writeback starts after the commit in flight, and a commit
+ *     waits for the writeback slice in flight.
+ *  5. Pre-zeroing never touches a block below ZEROED, nor a commit one above it while ZEROING is
+ *     set. The same holds for TABLE_ZEROED and TABLE_ZEROING.
+ *  6. A part is ended, replaced or removed only with no slice in flight, so no late write can
+ *     reach a sealed part or a successor with the same name.
  *
- * Locks: "L" functions are called with the segment's lock held and do no I/O; the others without
- * it, by the thread that has the segment's claim APPENDING (wal_open, wal_reserve) or COMMITTING
- * (wal_commit_build), or that has claimed a slice of zeros (wal_zero_write).
+ * "L" functions need the segment's lock and do no I/O. The others run without it, under the claim
+ * APPENDING (wal_open, wal_reserve), COMMITTING (wal_commit_build), or on a slice (wal_zero_write).
  */
 #ifndef PROTOFS_ENGINE_PART_WAL_H
 #define PROTOFS_ENGINE_PART_WAL_H
@@ -37,7 +35,7 @@
 enum {
 	WAL_PENDING_MAX = 16 << 20, /* bytes of one part that wait for the disk */
 	WAL_CHUNKS_MAX = WAL_PENDING_MAX / POOL_CHUNK_SIZE + 3,
-	/* Room that is taken ahead of the bytes: as much as there are bytes, within these bounds. */
+	/* Bounds of the preallocation window, which grows with the part. */
 	WAL_WINDOW_MIN = 64 << 10,
 	WAL_WINDOW = 16 << 20,
 	WAL_ZERO_SLICE = 1 << 20, /* one slice at a time: a commit waits for no more */
@@ -46,7 +44,7 @@ enum {
 	WAL_TABLE_WINDOW = 256 << 10,
 	WAL_AHEAD_MIN = 1 << 20, /* pending bytes from which data are written before their commit */
 	WAL_AHEAD_SLICE = 4 << 20,
-	WAL_SMALL_COMMIT = 128 << 10, /* up to here a commit gains from zeros ahead */
+	WAL_SMALL_COMMIT = 128 << 10, /* commits up to this size gain from pre-zeroing */
 };
 
 struct wal {
@@ -54,7 +52,7 @@ struct wal {
 	struct pool *pool;
 	struct disk_file *file;
 	struct part_geometry geometry;
-	uint64_t window; /* the most room that is taken ahead */
+	uint64_t window; /* the largest preallocation */
 	struct uuid segment;
 	uint64_t start; /* stream offset of physical 0 */
 	uint64_t tag;
@@ -62,31 +60,28 @@ struct wal {
 
 	/* Under the segment's lock. */
 	uint64_t buffered, durable, accepted, reserved;
-	uint64_t zeroed; /* data blocks below are written */
-	uint64_t table_reserved,
-		table_zeroed; /* bytes of each table copy that are promised, written */
-	bool table_zeroing;   /* a window from TABLE_ZEROED on is being written */
-	bool zeros_failed;    /* the disk refused some: no more are written ahead */
-	bool zeroing;         /* [zero_from, zero_to) is being written */
+	uint64_t zeroed;                       /* data blocks below are written */
+	uint64_t table_reserved, table_zeroed; /* preallocated and zeroed bytes per table copy */
+	bool table_zeroing;                    /* a window from TABLE_ZEROED on is being written */
+	bool zeros_failed;                     /* pre-zeroing failed and is disabled */
+	bool zeroing;                          /* [zero_from, zero_to) is being written */
 	uint64_t zero_from, zero_to;
-	bool small_commits; /* the last commit was one: zeros ahead pay */
-	/*
-	 * Whole blocks behind the durable bytes that are written already, but neither flushed nor
-	 * in an entry.
-	 */
+	bool small_commits; /* the last commit was small, so pre-zeroing pays */
+	/* Blocks past DURABLE that are written back, but not yet flushed or in an entry. */
 	uint64_t ahead_from, ahead_to;
-	bool ahead_writing; /* a slice that begins at AHEAD_TO is on its way */
+	bool ahead_writing; /* a slice from AHEAD_TO is in flight */
 	bool recovered;   /* by wal_recover: its bytes were just read, they are in the page cache */
 	uint32_t entries; /* slots taken */
 	uint8_t *chunks[WAL_CHUNKS_MAX];
 	unsigned chunk_count;
 	uint64_t chunk_base; /* physical offset of chunks[0]; a multiple of a block */
-	uint8_t *tail; /* instead of chunks while nothing happens: bytes [buffered, durable) */
+	uint8_t *tail;       /* replaces the chunks while idle: bytes [buffered, durable) */
 	uint64_t seen_accepted, seen_ms; /* the flusher's: when it last saw the part grow */
 	uint64_t begun_ms;               /* the sealer's: when it first saw durable bytes */
-	bool witnessed;                  /* the catalogue was told of them */
+	bool witnessed;                  /* the catalogue has CATALOGUE_BEGUN */
 	uint32_t *first; /* per page: offset of its first frame - start + INDEX_BIAS, or INDEX_NO_FRAME */
-	struct part_sums *sums; /* of the durable bytes; advanced by the committer, see part_sums.h */
+	struct part_checksums
+		*sums; /* of the durable bytes; advanced by the committer, see checksums.h */
 
 	/* Of the one commit in flight. */
 	struct iovec iov[WAL_CHUNKS_MAX + 3]; /* all its blocks */
@@ -112,11 +107,11 @@ struct wal_origin {
 	const struct uuid *segment;
 	uint64_t start;
 	uint32_t epoch;
-	const void *head; /* see part_sums_new */
-	uint64_t window; /* the most room that may be taken ahead; less where the disk has little left */
+	const void *head; /* see part_checksums_new */
+	uint64_t window;  /* the largest preallocation; smaller on a nearly full disk */
 };
 
-/* Of a store that may take so many more BYTES of disk: many open parts together take little of that ahead. */
+/* The preallocation window for a store with BYTES left, small enough for many open parts. */
 uint64_t wal_window(uint64_t bytes);
 
 /*
@@ -126,30 +121,28 @@ uint64_t wal_window(uint64_t bytes);
 MUST_CHECK int wal_open(struct disk *disk, struct pool *pool, const struct wal_origin *origin,
 			struct reterr *err, struct wal **ret);
 /*
- * The same for a part that a crash left open: scans it, and holds what it finds for reading, until
- * it is sealed. FRAMES is the state of the frames at START, and at the end of the part afterwards.
- * SCAN tells of torn and damaged entries. No byte is written.
+ * Scans a part that a crash left open, without writing, and serves reads until it is sealed.
+ * Advances FRAMES to the end of the part. SCAN reports torn and corrupt entries.
  */
 struct part_scan;
 MUST_CHECK int wal_recover(struct disk *disk, struct pool *pool, struct part_scan *scan,
 			   const void *head, struct frame_scan *frames, struct wal **ret);
 /*
- * Writes the last commit of a recovered part once more and flushes it: its flush may have failed
- * before the daemon died, and what the page cache still shows is then on no disk. All earlier ones
- * had been flushed before it was written.
+ * Rewrites and flushes the last commit of a recovered part. If its flush failed before the crash,
+ * it exists only in the page cache. Earlier commits are known to be flushed.
  */
 MUST_CHECK int wal_rewrite_last(struct wal *wal);
 void wal_free(struct wal *wal); /* accepts NULL; closes the file, drops what is not durable */
 
 /* L: whether SIZE more bytes can be accepted at once. */
 bool wal_fits(const struct wal *wal, uint64_t size);
-/* L: whether the part has room and slots for SIZE more bytes at all. */
-bool wal_has_room(const struct wal *wal, uint64_t size);
+/* L: whether the part has the capacity and table slots for SIZE more bytes. */
+bool wal_has_space(const struct wal *wal, uint64_t size);
 /* L: adds chunks until SIZE more bytes fit in memory. -EAGAIN the pool is empty; -ENOMEM. */
 MUST_CHECK int wal_buffer(struct wal *wal, uint64_t size);
-/* What wal_reserve has to bring, and has brought. */
+/* The request to wal_reserve, and its result. */
 struct wal_reservation {
-	uint64_t data_from, table_from; /* what there is: zeros ahead may bring more meanwhile */
+	uint64_t data_from, table_from; /* current values; pre-zeroing may raise them */
 	uint64_t data, table;           /* new values of reserved and table_reserved */
 };
 /* L: what SIZE more bytes need. */
@@ -167,33 +160,30 @@ uint64_t wal_memory_start(const struct wal *wal);
 /* L: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
 void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset);
 /*
- * L: nothing has happened for a while, the part has ended, or memory is short: keeps only the last
- * partial page. Nothing while bytes are pending.
+ * L: frees all buffers but the last partial page, when the part is idle or ended, or memory is
+ * short. No effect while bytes are pending.
  */
 void wal_shrink(struct wal *wal);
-/* L: the bytes that are not durable have moved to another part, for good. */
+/* L: drops the pending bytes after they have moved to another part. */
 void wal_forget_pending(struct wal *wal);
 
-/*
- * L: whether a slice that is being written ahead, zeros or data, stands in the way of a commit of
- * all that is accepted.
- */
+/* L: whether a slice of zeros or data in flight blocks a commit. */
 bool wal_ahead_in_the_way(const struct wal *wal);
-/* L: whether any slice is on its way. */
+/* L: whether any slice is in flight. */
 bool wal_ahead_busy(const struct wal *wal);
 
 /* L: fixes what the commit covers: [durable, accepted), which must not be empty. */
 void wal_commit_prepare(struct wal *wal);
 /* Fills JOB with the writes of the prepared commit. */
 void wal_commit_build(struct wal *wal, struct disk_job *job);
-/* After JOB succeeded, before wal_commit_done: takes the sums of what is durable now. */
-void wal_commit_sum(struct wal *wal);
+/* After JOB succeeded, before wal_commit_done: checksums the newly durable bytes. */
+void wal_commit_checksum(struct wal *wal);
 /* L: the commit's bytes are durable. */
 void wal_commit_done(struct wal *wal);
 
 /* L: whether so much is pending that data should be written before their commit. */
 bool wal_data_ahead_wanted(const struct wal *wal, bool committing);
-/* L: claims the next slice. COMMITTING: somebody has that claim. */
+/* L: claims the next writeback slice. COMMITTING: a commit is in flight. */
 void wal_data_ahead_claim(struct wal *wal, bool committing, struct disk_job *job);
 /* L: RESULT of JOB, which the caller has submitted. */
 void wal_data_ahead_done(struct wal *wal, const struct disk_job *job, int result);
@@ -203,8 +193,8 @@ bool wal_zero_wanted(const struct wal *wal);
 /* L: claims the next slice to zero-write. False if there is none. */
 bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, bool *ret_table);
 /*
- * Writes the claimed slice and flushes it, through a descriptor of its own: a failed write-back is
- * reported once to each, and a commit must not miss what was told to us.
+ * Writes and flushes the claimed slice through its own descriptor. Writeback errors are reported
+ * once per descriptor, and a commit must not miss one.
  */
 MUST_CHECK int wal_zero_write(const struct wal *wal, uint64_t offset, uint64_t size, bool table);
 /* L */

@@ -1,4 +1,4 @@
-/* Offsets in blocks, for the files of the WAL alone. */
+/* Block and preallocation arithmetic, private to wal*.c. */
 #ifndef PROTOFS_ENGINE_PART_WAL_BLOCKS_H
 #define PROTOFS_ENGINE_PART_WAL_BLOCKS_H
 
@@ -24,13 +24,13 @@ static inline uint64_t wal_between(uint64_t min, uint64_t value, uint64_t max)
 	return wal_min(value < min ? min : value, max);
 }
 
-/* Room that is taken ahead of the accepted bytes. */
+/* How much to preallocate past the accepted bytes. */
 static inline uint64_t wal_ahead(const struct wal *wal)
 {
 	return wal_between(WAL_WINDOW_MIN, wal_block_ceil(wal->accepted), wal->window);
 }
 
-/* The same behind the first TAKEN bytes of each copy of the table. */
+/* The same after the first TAKEN bytes of each copy of the table. */
 static inline uint64_t wal_table_ahead(uint64_t taken)
 {
 	return wal_between(WAL_TABLE_WINDOW_MIN, taken, WAL_TABLE_WINDOW);

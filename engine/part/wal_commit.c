@@ -1,4 +1,4 @@
-/* What is written to an open part: one commit at a time, and slices of data ahead of it. */
+/* Builds the writes to an open part: one commit at a time, and writeback slices ahead of it. */
 #include "base/invariant.h"
 #include "base/mutation.h"
 #include "engine/part/wal.h"
@@ -44,7 +44,7 @@ void wal_commit_prepare(struct wal *wal)
 	wal->commit_from = wal->durable;
 	wal->commit_to = wal->accepted;
 
-	/* Whole blocks go out of the chunks, the partial one at the end out of a copy. */
+	/* Full blocks are written from the buffers, and the last partial block from a copy. */
 	uint64_t first = wal_block_floor(wal->commit_from);
 	uint64_t whole_end = wal_block_floor(wal->commit_to);
 	bool ahead = wal->ahead_to > wal->ahead_from;
@@ -64,7 +64,7 @@ void wal_commit_prepare(struct wal *wal)
 	}
 	if (!ahead) /* one write */
 		wal->head_count = wal->tail_start = wal->iov_count;
-	/* What is written ahead from now on lies behind this commit. */
+	/* Further writeback starts after this commit. */
 	wal->ahead_from = wal->ahead_to = 0;
 	invariant(wal->iov_count <= (int)ARRAY_SIZE(wal->iov));
 }
@@ -93,7 +93,7 @@ static void hash_piece(void *arg, const void *data, size_t size)
 
 static void sum_piece(void *arg, const void *data, size_t size)
 {
-	part_sums_feed(arg, data, size);
+	part_checksums_feed(arg, data, size);
 }
 
 static struct hash commit_hash(const struct wal *wal)
@@ -143,14 +143,14 @@ void wal_commit_build(struct wal *wal, struct disk_job *job)
 			.offset = part_table_offset(&wal->geometry, copy) + table_block_at};
 }
 
-void wal_commit_sum(struct wal *wal)
+void wal_commit_checksum(struct wal *wal)
 {
 	each_piece(wal, sum_piece, wal->sums);
 }
 
 /*
- * What was just committed is what a cluster sends, and what its followers replay. A direct write has left none of it in the
- * kernel's cache, so the last durable chunk stays while the pool has plenty.
+ * Replication and followers read freshly committed bytes, which a direct write leaves uncached. So
+ * the last durable chunk is kept while the pool has plenty.
  */
 static bool first_chunk_can_go(const struct wal *wal)
 {
@@ -184,7 +184,7 @@ void wal_commit_done(struct wal *wal)
 
 /* ---- Data ahead of their commit ------------------------------------------------------------- */
 
-/* Where the next slice begins: behind the one before, or behind what a commit has in flight. */
+/* The next slice starts after the previous one, or after the commit in flight. */
 static uint64_t ahead_start(const struct wal *wal, bool committing)
 {
 	if (wal->ahead_to > wal->ahead_from)

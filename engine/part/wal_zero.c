@@ -1,4 +1,7 @@
-/* Zeros ahead of small commits. To overwrite them changes no metadata, which a flush would have to write, too. */
+/*
+ * Pre-zeroes an open part for small commits: an overwrite dirties no filesystem metadata, so its
+ * flush is cheaper.
+ */
 #include "engine/part/wal.h"
 #include "engine/part/wal_blocks.h"
 
@@ -11,7 +14,7 @@ static const uint8_t *zeros(void)
 
 static struct iovec zero_iov(uint64_t size)
 {
-	/* struct iovec has no const; nobody writes through it. */
+	/* struct iovec has no const, but the data is only read. */
 	union {
 		const uint8_t *in;
 		void *out;
@@ -103,7 +106,7 @@ void wal_zero_done(struct wal *wal, uint64_t offset, uint64_t size, bool table, 
 	else
 		wal->zeroing = false;
 	if (result < 0) {
-		/* Only speed is lost: a disk that is full or failing says so to the next commit. */
+		/* Only speed is lost: the next commit detects a full or failing disk itself. */
 		wal->zeros_failed = true;
 		return;
 	}

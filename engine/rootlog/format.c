@@ -2,7 +2,7 @@
  * The directory `rootlog/`. Numbers are little-endian.
  *
  *   rootlog/<first>   records from seq <first> (20 digits) on; record n lies at (n - first) * 1024
- *   rootlog/kept      which records are given up
+ *   rootlog/kept      which records are pruned
  *   rootlog/spare     zeros, to become the next file; no content
  *
  * A record, 1024 bytes, four to a block of the disk:
@@ -36,42 +36,33 @@
  *       32   16  zeros
  *       48   16  XXH3-128 of bytes 0 to 47
  *
- * Record n lies in the file with the greatest first <= n, and nowhere else: what an older file
- * holds in slots that belong to a newer one is ignored. It is valid if and only if magic, version,
- * counts and hash are right and its seq is n. A slot that was never written, or was cut, is all
- * zero.
+ * Record n is in the file with the greatest first <= n; overlapping slots of older files are
+ * ignored. It is valid if and only if its magic, version, counts and hash are right and its seq is
+ * n. Unwritten and dropped slots are zero.
  *
- * Reader: read `kept` and the names. In the newest file find the last valid record; none: the last
- * record is the one before that file's first, and must be valid. An invalid slot behind the last
- * valid record is a torn publication and dropped. An invalid slot with a valid record behind it, or
- * one up to `acknowledged`, is damage, as are files that leave a gap. If the barrier of the last
- * record is not met, the record is cut: `kept` says that the one before it was acknowledged, then its slot is zeroed durably.
+ * Reader: find the last valid record in the newest file; if it has none, the record before its
+ * first must be valid. An invalid slot after that is a torn publication. An invalid slot before a
+ * valid record or up to `acknowledged` is corrupt, as is a gap between files. If the last record's
+ * barrier is not met, `kept` acknowledges its predecessor, and its slot is then zeroed durably.
  *
- * A lost record was put by repair where one could not be read any more, or before a later root that came
- * back from elsewhere (root_log_put_after_gap): it has a seq and a time, and nothing else. The hash that stands for its own is the one that the next record names, so the
- * chain goes on; its own previous hash is that of the record before, or what stands for it. Lost records
- * behind `acknowledged` with no real one behind them mean nothing: open replaces them by zeros.
+ * A lost record is a placeholder with only a seq and a time. It replaces an unreadable record, or
+ * fills the gap before a root restored from the remote (root_log_put_after_gap). It carries the
+ * hash that its successor expects, which keeps the chain intact. Open zeroes unacknowledged
+ * placeholders that no real record follows.
  *
- * While `kept` has version 2, records above `acknowledged` mean nothing, and neither do files that begin there: they are about
- * to be cleared away (root_log_cut.c).
+ * While `kept` has version 2, records and files above `acknowledged` are void (truncate.c).
  *
  * Invariants:
- *  1. Record n + 1 is submitted only after the flush of n returned, so at most one slot is ever
- *     torn, the last.
- *  2. A slot that holds bytes of unknown state (a failed write or flush) is not written again by
- *     the process that met the failure: the log goes on at once in a new file that begins at that
- *     very seq, whose name is durable before its first record is. Where the process ends before that,
- *     the record may be there after all, as one may that was in flight when the power went.
- *  3. A block is written with what its older records are already, bit by bit: a torn write cannot
- *     hurt them.
- *  4. Seqs are dense, and each record names the hash of the one before: none can be exchanged or
- *     left out unseen.
- *  5. `kept` is replaced durably before any file is unlinked, and files go from the oldest on. The
- *     last record is never given up.
- *  6. A file is empty (all zero) when it gets its name.
- *  7. Before the first publication of a process the last record's block is written once more and
- *     flushed, and the directory is flushed: what we read may be in memory only, if the process
- *     before this one met a failed flush, and a record behind it would make damage of it.
+ *  1. Record n + 1 is submitted only after the flush of n, so only the last slot can be torn.
+ *  2. After a failed write or flush, the process never rewrites that slot. It continues at the same
+ *     seq in a new file, whose name is durable before its first record. A crash before that may
+ *     resurrect the record, like any write in flight.
+ *  3. A block is rewritten with its older records unchanged, so a torn write cannot harm them.
+ *  4. Seqs are dense and records are hash-chained, so a swap or omission is detected.
+ *  5. `kept` is durable before files are unlinked, oldest first. The last record is never pruned.
+ *  6. A file is all zero when it gets its name.
+ *  7. Before its first publication, a process rewrites the last record's block and flushes file and
+ *     directory: after a failed flush, that record may exist only in the page cache.
  */
 #include "engine/rootlog/format.h"
 
@@ -97,12 +88,12 @@ enum {
 	BARRIER_OFFSET = 128,
 	BARRIER_SIZE = 24,
 	PAYLOAD_OFFSET = 512,
-	KEPT_VERSION_CUT = 2, /* older programs must not take the records above for roots */
+	KEPT_VERSION_CUT = 2, /* keeps older versions from reading truncated roots */
 };
 
 static const char kept_magic[] = "rootkept";
 
-static struct hash record_sum(const uint8_t *bytes)
+static struct hash record_checksum(const uint8_t *bytes)
 {
 	uint8_t copy[ROOT_LOG_RECORD_SIZE];
 	memcpy(copy, bytes, sizeof(copy));
@@ -136,7 +127,7 @@ struct hash root_log_encode(const struct root_record *record, const struct hash 
 	}
 	memcpy(bytes + PAYLOAD_OFFSET, root->payload, root->payload_size);
 
-	struct hash self = record_sum(bytes);
+	struct hash self = record_checksum(bytes);
 	memcpy(bytes + SUM_OFFSET, self.bytes, HASH_SIZE);
 	return self;
 }
@@ -148,7 +139,7 @@ void root_log_encode_lost(uint64_t seq, uint64_t time_ns, const struct hash *pre
 	(void)root_log_encode(&record, previous, bytes);
 	store_le32(bytes + FLAGS_OFFSET, FLAG_LOST);
 	memcpy(bytes + STANDS_FOR_OFFSET, stands_for->bytes, HASH_SIZE);
-	struct hash sum = record_sum(bytes);
+	struct hash sum = record_checksum(bytes);
 	memcpy(bytes + SUM_OFFSET, sum.bytes, HASH_SIZE);
 }
 
@@ -165,7 +156,7 @@ int root_log_decode(struct slice in, struct root_log_entry *ret)
 	uint32_t barrier_count = load_le32(p + 60);
 	uint32_t payload_size = load_le32(p + 64);
 	uint64_t seq = load_le64(p + 8);
-	struct hash self = record_sum(p);
+	struct hash self = record_checksum(p);
 	if ((memcmp(self.bytes, p + SUM_OFFSET, HASH_SIZE) != 0 &&
 	     !mutated(MUTATE_ROOT_UNCHECKED)) ||
 	    load_le32(p + 4) != ROOT_LOG_VERSION || seq == 0 || seq > ROOT_LOG_SEQ_MAX ||
@@ -202,12 +193,12 @@ void root_log_encode_kept(const struct root_log_kept *kept,
 	store_le32(bytes + 8, kept->cut ? KEPT_VERSION_CUT : ROOT_LOG_VERSION);
 	store_le64(bytes + 16, kept->first);
 	store_le64(bytes + 24, kept->acknowledged);
-	summed_finish(bytes, ROOT_LOG_KEPT_SIZE, kept_magic);
+	checksummed_finish(bytes, ROOT_LOG_KEPT_SIZE, kept_magic);
 }
 
 int root_log_decode_kept(struct slice in, struct root_log_kept *ret)
 {
-	int r = summed_check(in, ROOT_LOG_KEPT_SIZE, kept_magic);
+	int r = checksummed_check(in, ROOT_LOG_KEPT_SIZE, kept_magic);
 	if (r < 0)
 		return r;
 	const uint8_t *p = in.data;
@@ -220,7 +211,7 @@ int root_log_decode_kept(struct slice in, struct root_log_kept *ret)
 		.acknowledged = load_le64(p + 24),
 		.cut = version == KEPT_VERSION_CUT,
 	};
-	/* The last record is never given up: what is kept begins at an acknowledged one. */
+	/* The last record is never pruned, so the first kept one was acknowledged. */
 	bool possible = kept.first == 1 || kept.first <= kept.acknowledged;
 	if (kept.first == 0 || !possible || kept.acknowledged > ROOT_LOG_SEQ_MAX)
 		return -EBADMSG;

@@ -26,7 +26,7 @@ enum {
 	ROOT_LOG_KEPT_SIZE = 64,
 };
 
-/* No seq is larger, so that sums of seqs cannot overflow. */
+/* Keeps arithmetic on seqs from overflowing. */
 #define ROOT_LOG_SEQ_MAX ((uint64_t)1 << 62)
 
 /* PREVIOUS is the hash in the record before, all zero for seq 1. Returns RECORD's own hash. */
@@ -41,8 +41,8 @@ void root_log_encode_lost(uint64_t seq, uint64_t time_ns, const struct hash *pre
 /* A record as it was read. */
 struct root_log_entry {
 	struct root_record record;
-	struct hash previous; /* that it names */
-	struct hash self;     /* that the next one names */
+	struct hash previous; /* the predecessor's hash */
+	struct hash self;     /* the hash that the successor carries */
 	bool lost;            /* only a placeholder, made by repair */
 };
 /* 0; -ENODATA short; -ENOENT all zero: never written, or cut; -EBADMSG. */
@@ -50,9 +50,9 @@ MUST_CHECK int root_log_decode(struct slice in, struct root_log_entry *ret);
 
 /* The file "kept". */
 struct root_log_kept {
-	uint64_t first;        /* records below it are given up */
+	uint64_t first;        /* records below it are pruned */
 	uint64_t acknowledged; /* records up to it were durable when the file was written */
-	bool cut;              /* those above it mean nothing, and are about to be cleared away */
+	bool cut;              /* records above it are void: a truncation is in progress */
 };
 void root_log_encode_kept(const struct root_log_kept *kept,
 			  uint8_t bytes[static ROOT_LOG_KEPT_SIZE]);
@@ -61,7 +61,7 @@ MUST_CHECK int root_log_decode_kept(struct slice in, struct root_log_kept *ret);
 
 /* The path of the file that begins with seq FIRST; returns PATH. */
 char *root_log_path(uint64_t first, char path[static ROOT_LOG_PATH_SIZE]);
-/* The seq that NAME (without directory) stands for. -EINVAL if it is none in its only spelling. */
+/* Parses a file name into its first seq. -EINVAL unless canonical. */
 MUST_CHECK int root_log_parse_name(const char *name, uint64_t *ret);
 
 #endif

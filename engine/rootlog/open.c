@@ -1,14 +1,11 @@
 /*
- * Making and opening the root log. Bytes, the reader's algorithm and the invariants:
- * root_log_format.c.
+ * Creates and opens the root log. format.c has the format and the invariants.
  *
- * How the end is found in a file of zero-written space: a binary search finds one valid record
- * whose next slot is not valid; everything behind is then read in order, because damage may have
- * misled the search: a valid record there is a witness of it. What lies far before the end is not
- * read: root_log_check does that.
+ * A binary search finds a valid record followed by an invalid slot. The rest of the file is then
+ * scanned, because corruption may have misled the search. Old records are left to root_log_check.
  *
- * What the disk refuses to give is damage: the log is read, not written. Where that lies right behind the last record that can be
- * read, it may be a newer one, which the older one must not stand for (`refused`).
+ * An unreadable block makes the log read-only. If it directly follows the last readable record, it
+ * may hide a newer root, and the older one must not be served instead (`unreadable`).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -22,8 +19,8 @@
 
 enum {
 	CHUNK_SIZE = 64 << 10,
-	TAIL_RECORDS = 64,                  /* before the end whose chain is checked at each open */
-	SEARCH_MAX = ROOT_LOG_FILE_RECORDS, /* before a damaged end, for one that can be shown */
+	TAIL_RECORDS = 64,                  /* newest records whose hash chain each open checks */
+	SEARCH_MAX = ROOT_LOG_FILE_RECORDS, /* how far back to seek a valid record */
 	LIST_MAX = 2 * ROOT_LOG_FILES_MAX,
 	TRACE_MIN = 16, /* bytes */
 };
@@ -75,7 +72,7 @@ static int compare_firsts(const void *a, const void *b)
 	return (*left > *right) - (*left < *right);
 }
 
-/* The names in order. */
+/* Lists the log's files in order. */
 static int load_files(struct root_log *log, struct reterr *err)
 {
 	struct listing listing = {.log = log};
@@ -103,7 +100,7 @@ static int load_kept(struct root_log *log, struct reterr *err)
 	if (r == 0)
 		r = root_log_decode_kept((struct slice){.data = bytes, .size = size}, &log->kept);
 	if (r < 0) {
-		/* All that is there, then. */
+		/* Fall back to keeping every record. */
 		log->kept = (struct root_log_kept){.first = log->file_count ? log->firsts[0] : 1};
 		return reterr_set(err, -EBADMSG, "%s is %s", ROOT_LOG_KEPT_PATH,
 				  r == -ENOENT ? "missing" : "damaged at byte 0");
@@ -112,8 +109,8 @@ static int load_kept(struct root_log *log, struct reterr *err)
 }
 
 /*
- * No room for a lost file in front of one or between two. What lies before the first record that is kept may be there or
- * not: a removal fails, or a power cut undoes it.
+ * Checks that no file is missing. Pruned files may or may not exist, since an unlink can fail or be
+ * undone by a crash.
  */
 static int check_gaps(const struct root_log *log, struct reterr *err)
 {
@@ -133,20 +130,20 @@ static int check_gaps(const struct root_log *log, struct reterr *err)
 
 /* ---- The end ---- */
 
-/* A file on the way to its last valid record. */
+/* The state of the search for a file's last valid record. */
 struct tail {
 	struct disk_file *file;
 	uint64_t first;
-	uint64_t from; /* slots below it are given up: nobody minds what is in them */
+	uint64_t from; /* slots below it are pruned and ignored */
 	uint64_t slots;
 	struct root_log_entry last; /* the highest valid record; seq 0 if there is none */
 	uint64_t damaged;           /* the first seq that should verify and does not; 0 none */
-	bool traces;                /* something lies behind it that is no record any more */
-	uint64_t refused;           /* the first seq that the disk does not give; 0 none */
-	bool next_refused;          /* the slot behind `last` is one of them */
+	bool traces;                /* remains of a record follow it */
+	uint64_t unreadable;        /* the first unreadable seq, or 0 */
+	bool next_unreadable;       /* the slot after `last` is unreadable */
 };
 
-static bool judge(const struct tail *tail, uint64_t slot, struct slice bytes,
+static bool audit(const struct tail *tail, uint64_t slot, struct slice bytes,
 		  struct root_log_entry *ret)
 {
 	return root_log_decode(bytes, ret) == 0 && ret->record.root.seq == tail->first + slot;
@@ -161,12 +158,12 @@ static int probe(const struct tail *tail, uint64_t slot, struct root_log_entry *
 				 &size, NULL);
 	if (r < 0)
 		return r;
-	return judge(tail, slot, (struct slice){.data = bytes, .size = size}, ret);
+	return audit(tail, slot, (struct slice){.data = bytes, .size = size}, ret);
 }
 
 /*
- * The record that was the last one at the last clean stop is where to begin: usually it still is,
- * and two reads are all. Returns the slot behind it, or the first one that counts.
+ * Starts at the last record of the previous clean shutdown, which usually ends the search in two
+ * reads. Returns the slot after it, or the first kept slot.
  */
 static int search_begin(struct tail *tail, uint64_t acknowledged, uint64_t *ret_low,
 			uint64_t *ret_high)
@@ -206,7 +203,7 @@ static int search_end(struct tail *tail, uint64_t acknowledged, uint64_t *ret_hi
 	return r < 0 ? r : 0;
 }
 
-/* Where a record was: its sums alone are more than a bit that flipped in what was never written. */
+/* Whether a slot has more nonzero bytes than bit flips explain, and so once held a record. */
 static bool is_trace(struct slice bytes)
 {
 	unsigned used = 0;
@@ -218,7 +215,7 @@ static bool is_trace(struct slice bytes)
 	return used >= TRACE_MIN;
 }
 
-/* The first slot behind the last valid record. */
+/* The first slot after the last valid record. */
 static uint64_t next_slot(const struct tail *tail)
 {
 	uint64_t last = tail->last.record.root.seq;
@@ -226,30 +223,30 @@ static uint64_t next_slot(const struct tail *tail)
 }
 
 /*
- * What SLOT says of slot FROM, where no record is: whatever verifies behind it makes it damage, and so does any trace of a
- * record, which was written after the flush of the one in FROM. (Lost records, of which many go out together, have no second
- * sector that could be torn from the first.)
+ * Uses SLOT as evidence about the invalid slot FROM. A later record, or its remains, was written
+ * after FROM was flushed, so FROM is corrupt. (Placeholders are written in batches, but fit one
+ * sector and cannot tear.)
  */
-static void weigh(struct tail *tail, uint64_t from, uint64_t slot, struct slice bytes)
+static void examine_slot(struct tail *tail, uint64_t from, uint64_t slot, struct slice bytes)
 {
 	struct root_log_entry entry;
-	bool valid = judge(tail, slot, bytes, &entry);
-	bool refused = disk_is_refused(bytes.data, bytes.size);
+	bool valid = audit(tail, slot, bytes, &entry);
+	bool unreadable = disk_is_refused(bytes.data, bytes.size);
 	bool trace = !valid && slot > from && is_trace(bytes);
 
 	if (valid)
 		tail->last = entry;
 	if (valid || slot == next_slot(tail))
-		tail->next_refused = refused;
-	if (refused && tail->refused == 0)
-		tail->refused = tail->first + slot;
-	tail->traces |= trace || refused;
-	if (valid || (trace && !refused))
+		tail->next_unreadable = unreadable;
+	if (unreadable && tail->unreadable == 0)
+		tail->unreadable = tail->first + slot;
+	tail->traces |= trace || unreadable;
+	if (valid || (trace && !unreadable))
 		tail->damaged = tail->first + from;
 }
 
-/* Weighs every slot from FROM to the end of the file. */
-static int look_behind(struct tail *tail, uint64_t from)
+/* Examines every slot from FROM to the end of the file. */
+static int scan_tail(struct tail *tail, uint64_t from)
 {
 	uint8_t *chunk = malloc(CHUNK_SIZE);
 	int r = chunk ? 0 : -ENOMEM;
@@ -263,11 +260,11 @@ static int look_behind(struct tail *tail, uint64_t from)
 			r = -EIO; /* the file shrank under us */
 		for (; slot < tail->slots && slice_take(&rest, ROOT_LOG_RECORD_SIZE, &bytes) == 0;
 		     slot++)
-			weigh(tail, from, slot, bytes);
+			examine_slot(tail, from, slot, bytes);
 	}
 	free(chunk);
 	if (tail->damaged == 0)
-		tail->damaged = tail->refused;
+		tail->damaged = tail->unreadable;
 	return r;
 }
 
@@ -287,13 +284,13 @@ static int find_last(struct root_log *log, struct tail *tail)
 		r = search_end(tail, log->kept.acknowledged, &end);
 	}
 	if (r == 0)
-		r = look_behind(tail, end);
+		r = scan_tail(tail, end);
 	disk_close(tail->file);
 	tail->file = NULL;
 	return r;
 }
 
-/* CAUSE: -EIO the disk refuses to give it. */
+/* CAUSE is -EIO if the record is unreadable. */
 static int damage(struct root_log *log, uint64_t seq, int cause, struct reterr *err)
 {
 	uint64_t first, end;
@@ -307,7 +304,7 @@ static int damage(struct root_log *log, uint64_t seq, int cause, struct reterr *
 					: "does not verify, though it was published");
 }
 
-/* From the last record back: each there, and each naming the one before. */
+/* Verifies the hash chain backwards from the last record. */
 static int check_tail(struct root_log *log, struct reterr *err)
 {
 	struct root_log_entry next = log->last, entry;
@@ -327,10 +324,7 @@ static int check_tail(struct root_log *log, struct reterr *err)
 	return 0;
 }
 
-/*
- * Lost records with no real one behind them, which nobody has acknowledged, are what an interruption leaves of
- * root_log_put_after_gap: the last record is the one before them.
- */
+/* Ignores trailing unacknowledged placeholders, left by an interrupted root_log_put_after_gap. */
 static void drop_gap(struct root_log *log, struct tail *tail)
 {
 	const uint64_t end = log->last.record.root.seq;
@@ -373,7 +367,7 @@ static int check_opens(struct root_log *log, uint64_t seq)
 	return r;
 }
 
-/* Fills `last`, however much is damaged; -EBADMSG tells that something is. */
+/* Sets `last` even if the log is corrupt, in which case it returns -EBADMSG. */
 static int load_last(struct root_log *log, struct reterr *err)
 {
 	struct tail tail = {.first = log->firsts[log->file_count - 1]};
@@ -384,16 +378,19 @@ static int load_last(struct root_log *log, struct reterr *err)
 		return reterr_set(err, r, "cannot read %s: %s", ROOT_LOG_DIR, strerror(-r));
 	log->last = tail.last;
 
-	/* A file that was begun says that everything before it was published. */
+	/* A new file proves that all earlier records were published. */
 	uint64_t seq = tail.first - 1;
 	if (log->last.record.root.seq == 0 && seq > 0) {
 		r = root_log_read_record(log, seq, &log->last);
-		/* A whole file that the disk refuses is no damage: an older root in its place would look like a loss. */
-		bool refused = r == -EIO && check_opens(log, seq) == 0;
-		if (refused)
-			tail.refused = seq;
-		tail.next_refused |= refused;
-		if (r < 0 && !refused && r != -EBADMSG && r != -ENOENT && r != -ENODATA)
+		/*
+		 * A file that cannot be opened is an error: serving an older root would look like
+		 * data loss.
+		 */
+		bool unreadable = r == -EIO && check_opens(log, seq) == 0;
+		if (unreadable)
+			tail.unreadable = seq;
+		tail.next_unreadable |= unreadable;
+		if (r < 0 && !unreadable && r != -EBADMSG && r != -ENOENT && r != -ENODATA)
 			return reterr_set(err, r, "cannot read root %" PRIu64 ": %s", seq,
 					  strerror(-r));
 		if (r < 0 && tail.damaged == 0)
@@ -404,17 +401,17 @@ static int load_last(struct root_log *log, struct reterr *err)
 	drop_gap(log, &tail);
 	if (tail.damaged == 0 && log->last.record.root.seq < log->kept.acknowledged)
 		tail.damaged = log->last.record.root.seq + 1;
-	/* A real record lies behind each lost one. */
+	/* A placeholder is always followed by a real record. */
 	if (tail.damaged == 0 && log->last.lost)
 		tail.damaged = log->last.record.root.seq;
-	log->refused = tail.next_refused;
+	log->unreadable = tail.next_unreadable;
 	if (tail.damaged != 0)
-		return damage(log, tail.damaged, tail.damaged == tail.refused ? -EIO : -EBADMSG,
+		return damage(log, tail.damaged, tail.damaged == tail.unreadable ? -EIO : -EBADMSG,
 			      err);
 	return check_tail(log, err);
 }
 
-/* The block in which the last record lies, and nothing behind it: a torn record becomes zeros. */
+/* Loads the last record's block up to that record, so that a torn successor becomes zeros. */
 static int load_block(struct root_log *log)
 {
 	uint64_t last = log->last.record.root.seq;
@@ -425,8 +422,7 @@ static int load_block(struct root_log *log)
 }
 
 /*
- * The root behind the lost records may be torn. It goes first: what is left of it behind a gap that is half cleared would be
- * damage.
+ * Clears a torn root after the placeholders first: behind a half-cleared gap it would look corrupt.
  */
 static int clear_torn(struct root_log *log)
 {
@@ -446,7 +442,7 @@ static int clear_torn(struct root_log *log)
 	return r;
 }
 
-/* Zeros in the place of what drop_gap has dropped, but for the block that `settle` writes. */
+/* Zeroes the slots that drop_gap ignored, except in the block that `settle` writes. */
 static int clear_gap(struct root_log *log)
 {
 	uint64_t last = log->last.record.root.seq, from = 0;
@@ -463,10 +459,7 @@ static int clear_gap(struct root_log *log)
 				   : r;
 }
 
-/*
- * Invariant 7: what we read is on the medium before anything is written behind it. What `kept`
- * calls acknowledged is: whoever wrote that had seen the flushes return.
- */
+/* Establishes invariant 7. Records that `kept` acknowledges are already durable. */
 static int settle(struct root_log *log)
 {
 	char path[ROOT_LOG_PATH_SIZE];

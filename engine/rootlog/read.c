@@ -1,9 +1,8 @@
 /*
- * Reading the root log while it is published to. Bytes and invariants: root_log_format.c.
+ * Reads and checks the root log, concurrently with publication. format.c has the invariants.
  *
- * A reader takes what it needs to know under the lock, then reads without it: a file that prune
- * removes meanwhile is -ENOENT, which is then the truth. Records of the current block come from
- * memory, lest a reader meets a block that is being written.
+ * A reader locates a record under the lock and reads it without; if it is pruned meanwhile, -ENOENT
+ * is correct. Records of the current block come from memory, since that block may be in flight.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -66,9 +65,9 @@ int root_log_read_record(struct root_log *log, uint64_t seq, struct root_log_ent
 	return found ? read_from_file(log, first, seq, ret) : -ENOENT;
 }
 
-bool root_log_newest_is_refused(const struct root_log *log)
+bool root_log_newest_is_unreadable(const struct root_log *log)
 {
-	return log->refused;
+	return log->unreadable;
 }
 
 int root_log_last(struct root_log *log, struct root_record *ret)
@@ -107,7 +106,7 @@ static int get_from_memory(struct root_log *log, uint64_t seq, struct root_recor
 	if (r == 0 && entry.lost)
 		return -ENOENT;
 	if (r < 0 || entry.record.root.seq != seq)
-		return 0; /* the block was read with damage in it: let the disk have the last word */
+		return 0; /* the cached block is corrupt; try the disk */
 	*ret = entry.record;
 	return 1;
 }
@@ -237,7 +236,7 @@ static int check_records(struct checker *c, struct disk_file *file, uint64_t fir
 				     (from - first) * ROOT_LOG_RECORD_SIZE, &size, NULL);
 		if (r < 0)
 			break;
-		/* Behind the end of a file that is too short lies what was never written: zeros. */
+		/* Slots past the end of a short file count as unwritten. */
 		memset(chunk + size, 0, CHUNK_SIZE - size);
 		struct slice rest = {.data = chunk, .size = want * ROOT_LOG_RECORD_SIZE};
 		struct slice bytes;

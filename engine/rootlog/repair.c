@@ -1,19 +1,15 @@
 /*
- * What can be done for a damaged root log. Bytes and invariants: root_log_format.c.
+ * Repairs a corrupt root log. format.c has the format and the invariants.
  *
- * The log is opened read-only, which finds the last record L that verifies (and is no lost one),
- * and then mended on disk:
+ * A read-only open finds L, the last valid record that is not a placeholder. Then:
+ *  1. Records before a missing file are discarded by raising `first`.
+ *  2. Records from `first` to L that are invalid or break the hash chain become placeholders.
+ *  3. `kept` is set to {first, L}, which voids everything after L.
+ *  4. Files after L + 1 or before `first` move to lost+found/.
+ *  5. The slots after L are zeroed, since the next open would take remains for corruption.
  *
- *  1. What lies in front of a missing file is given up: `first` becomes the first seq behind it.
- *  2. Each record from `first` to L that does not verify, or that the next one does not name,
- *     becomes a lost record.
- *  3. `kept` is written: {first, L}. From here on nothing behind L was ever published.
- *  4. Files behind L + 1, and files in front of `first`, move to lost+found/.
- *  5. The slots behind L are zeroed, whatever is left in them: traces there are damage at the next open.
- *
- * Each step can be repeated, and the log is no worse after any of them than before.
- *
- * Where no record can be read, all files move to lost+found/, and an empty log takes their place.
+ * Each step is idempotent and crash-safe. If no record is readable, all files move to lost+found/
+ * and an empty log is created.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -36,7 +32,7 @@ struct repairer {
 	void *arg;
 	struct root_log_kept kept; /* as it will be */
 	uint64_t last;
-	uint64_t *bad; /* seqs of records that are to be written off, ascending */
+	uint64_t *bad; /* seqs to replace by placeholders, ascending */
 	size_t bad_count;
 	size_t bad_capacity;
 	struct root_log_entry
@@ -49,7 +45,7 @@ static void repairer_done(struct repairer *p)
 	free(p->bad);
 }
 
-static void PRINTF_LIKE(2, 3) tell(const struct repairer *p, const char *format, ...)
+static void PRINTF_LIKE(2, 3) notify(const struct repairer *p, const char *format, ...)
 {
 	struct reterr event = {.code = -EBADMSG};
 	va_list args;
@@ -62,7 +58,7 @@ static void PRINTF_LIKE(2, 3) tell(const struct repairer *p, const char *format,
 
 /* ---- lost+found ---- */
 
-/* A seq is published again after a repair, and what was kept of it stays. */
+/* Picks an unused name: a seq can be published, and repaired, again. */
 static int lost_path(const struct repairer *p, uint64_t seq, char path[static DISK_PATH_MAX])
 {
 	char name[DISK_PATH_MAX];
@@ -81,11 +77,11 @@ static bool is_given_up(const struct repairer *p, uint64_t seq)
 }
 
 /*
- * A block that the disk cannot read is only written as a whole: with BYTES in SLOT, and what reads as damage in the others, whose turn
- * comes. -EIO one of them could be read before.
+ * Rewrites an unreadable block whole, with BYTES in SLOT and poison in the other slots, which are
+ * repaired later. -EIO if one of those was readable before.
  */
-static int overwrite_refused(const struct repairer *p, struct disk_file *file, uint64_t first,
-			     uint64_t slot, const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
+static int overwrite_unreadable(const struct repairer *p, struct disk_file *file, uint64_t first,
+				uint64_t slot, const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
 	uint64_t from = slot - slot % ROOT_LOG_BLOCK_RECORDS;
 	uint8_t block[DISK_BLOCK_SIZE];
@@ -105,7 +101,7 @@ static int overwrite_refused(const struct repairer *p, struct disk_file *file, u
 	return disk_write_flush(file, block, sizeof(block), from * ROOT_LOG_RECORD_SIZE);
 }
 
-/* A root behind the last one: the disk has refused to give it when the log was opened. */
+/* Whether this is a root after the last one, which was unreadable at open. */
 static bool is_newer_root(const struct repairer *p, uint64_t seq,
 			  const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
@@ -115,7 +111,7 @@ static bool is_newer_root(const struct repairer *p, uint64_t seq,
 	       entry.record.root.seq == seq && !entry.lost;
 }
 
-/* Overwrites the slot of SEQ; what was in it is copied first. -EAGAIN the disk gives now what it has refused before. */
+/* Saves and overwrites the slot of SEQ. -EAGAIN an earlier read error was transient. */
 static int overwrite(const struct repairer *p, uint64_t seq,
 		     const uint8_t bytes[static ROOT_LOG_RECORD_SIZE])
 {
@@ -129,14 +125,14 @@ static int overwrite(const struct repairer *p, uint64_t seq,
 	uint64_t offset = (seq - first) * ROOT_LOG_RECORD_SIZE;
 	int r = disk_open(p->disk, root_log_path(first, path), DISK_WRITE, &file);
 	if (r < 0)
-		return r == -ENOENT ? 0 : r; /* it moved away */
+		return r == -ENOENT ? 0 : r; /* in lost+found/ */
 	r = disk_read_around(file, old, sizeof(old), offset, &size, NULL);
 	if (r == 0 && disk_is_refused(old, sizeof(old))) {
-		r = overwrite_refused(p, file, first, seq - first, bytes);
+		r = overwrite_unreadable(p, file, first, seq - first, bytes);
 		disk_close(file);
 		return r;
 	}
-	if (r == 0 && p->log->refused && is_newer_root(p, seq, old))
+	if (r == 0 && p->log->unreadable && is_newer_root(p, seq, old))
 		r = -EAGAIN;
 	bool used = memcmp(old, zeros, sizeof(old)) != 0;
 	if (r == 0 && used)
@@ -149,8 +145,8 @@ static int overwrite(const struct repairer *p, uint64_t seq,
 	return r;
 }
 
-/* The file moves away, with all that is in it. */
-static int move_away(const struct repairer *p, uint64_t first)
+/* Moves a whole file to lost+found/. */
+static int move_to_lost_found(const struct repairer *p, uint64_t first)
 {
 	char from[ROOT_LOG_PATH_SIZE], to[DISK_PATH_MAX];
 	int r = lost_path(p, first, to);
@@ -161,7 +157,7 @@ static int move_away(const struct repairer *p, uint64_t first)
 	if (r == 0)
 		r = disk_sync_dir(p->disk, ROOT_LOG_DIR);
 	if (r == 0)
-		tell(p, "%s is moved to %s", from, to);
+		notify(p, "%s is moved to %s", from, to);
 	return r;
 }
 
@@ -177,12 +173,13 @@ static void find_first(struct repairer *p)
 			first = log->firsts[i];
 	}
 	if (first != log->kept.first)
-		tell(p, "the roots before %" PRIu64 " are given up: a file of theirs is missing",
-		     first);
+		notify(p,
+		       "the roots before %" PRIu64 " are discarded: one of their files is missing",
+		       first);
 	p->kept = (struct root_log_kept){.first = first, .acknowledged = p->last};
 }
 
-/* ---- 2: records to be written off ---- */
+/* ---- 2: records to replace by placeholders ---- */
 
 static int add_bad(struct repairer *p, uint64_t seq)
 {
@@ -201,7 +198,7 @@ static int add_bad(struct repairer *p, uint64_t seq)
 	return 0;
 }
 
-static int judge(struct repairer *p, uint64_t seq)
+static int audit(struct repairer *p, uint64_t seq)
 {
 	struct root_log_entry entry;
 	int r = root_log_read_record(p->log, seq, &entry);
@@ -211,10 +208,7 @@ static int judge(struct repairer *p, uint64_t seq)
 	}
 	if (r < 0)
 		return r;
-	/*
-	 * Of two that do not fit the later one is believed: it names the earlier one, not the
-	 * reverse.
-	 */
+	/* On a chain mismatch, trust the later record: it authenticates the earlier one. */
 	if (p->before.record.root.seq != 0 && !hash_equal(&p->before.self, &entry.previous))
 		r = add_bad(p, seq - 1);
 	p->before = entry;
@@ -222,8 +216,8 @@ static int judge(struct repairer *p, uint64_t seq)
 }
 
 /*
- * A record that can be read is bad only if the next one does not name it. -EAGAIN this one is not: the disk has refused to give it
- * before, and nothing is written off until that is over.
+ * Rereads the bad records before discarding them. -EAGAIN if one is now valid and chained, since
+ * the read error was transient.
  */
 static int confirm_bad(const struct repairer *p)
 {
@@ -242,11 +236,11 @@ static int find_bad(struct repairer *p)
 {
 	int r = 0;
 	for (uint64_t seq = p->kept.first; seq <= p->last && r == 0; seq++)
-		r = judge(p, seq);
+		r = audit(p, seq);
 	return r == 0 ? confirm_bad(p) : r;
 }
 
-/* From the last one down, so that the next record is always one that can be read. */
+/* Works backwards, so that each placeholder has a readable successor. */
 static int write_off(struct repairer *p)
 {
 	for (size_t i = p->bad_count; i-- > 0;) {
@@ -256,10 +250,7 @@ static int write_off(struct repairer *p)
 		int r = root_log_read_record(p->log, seq + 1, &next);
 		if (r < 0)
 			return r;
-		/*
-		 * A bad one before this becomes a lost one, and stands for whatever we name here:
-		 * zeros.
-		 */
+		/* A bad predecessor becomes a placeholder for whichever hash is named here. */
 		bool before_is_bad = i > 0 && p->bad[i - 1] == seq - 1;
 		if (!before_is_bad && seq > p->kept.first)
 			r = root_log_read_record(p->log, seq - 1, &before);
@@ -270,7 +261,7 @@ static int write_off(struct repairer *p)
 		r = overwrite(p, seq, bytes);
 		if (r < 0)
 			return r;
-		tell(p, "root %" PRIu64 " cannot be read, and is written off", seq);
+		notify(p, "root %" PRIu64 " cannot be read, and is marked as lost", seq);
 	}
 	return 0;
 }
@@ -284,12 +275,12 @@ static int clear_files(struct repairer *p)
 	for (size_t i = log->file_count; i-- > 0 && r == 0;) {
 		bool in_front = i + 1 < log->file_count && log->firsts[i + 1] <= p->kept.first;
 		if (in_front || log->firsts[i] > p->last + 1)
-			r = move_away(p, log->firsts[i]);
+			r = move_to_lost_found(p, log->firsts[i]);
 	}
 	return r;
 }
 
-/* The seq of the last slot behind the last record in which anything is left; that record's if there is none. */
+/* The seq of the last nonzero slot, at least that of the last record. */
 static int find_end(const struct repairer *p, uint64_t *ret)
 {
 	char path[ROOT_LOG_PATH_SIZE];
@@ -301,7 +292,7 @@ static int find_end(const struct repairer *p, uint64_t *ret)
 		return 0;
 	int r = disk_open(p->disk, root_log_path(first, path), DISK_READ, &file);
 	if (r < 0)
-		return r == -ENOENT ? 0 : r; /* it moved away */
+		return r == -ENOENT ? 0 : r; /* in lost+found/ */
 	uint8_t *chunk = malloc(CHUNK_SIZE);
 	size_t size = chunk ? CHUNK_SIZE : 0;
 	r = chunk ? 0 : -ENOMEM;
@@ -326,13 +317,13 @@ static int clear_end(struct repairer *p, uint64_t acknowledged)
 {
 	uint64_t end;
 	if (acknowledged > p->last)
-		tell(p, "the roots from %" PRIu64 " to %" PRIu64 " are lost", p->last + 1,
-		     acknowledged);
+		notify(p, "the roots from %" PRIu64 " to %" PRIu64 " are lost", p->last + 1,
+		       acknowledged);
 	int r = find_end(p, &end);
-	if (r == 0 && p->log->refused)
-		tell(p, "what the disk cannot read behind root %" PRIu64 " is given up", p->last);
+	if (r == 0 && p->log->unreadable)
+		notify(p, "the unreadable data after root %" PRIu64 " is discarded", p->last);
 	else if (r == 0 && end > p->last)
-		tell(p, "what is left behind root %" PRIu64 " is moved to " LOST_FOUND, p->last);
+		notify(p, "the data after root %" PRIu64 " is moved to " LOST_FOUND, p->last);
 	for (uint64_t seq = end; seq > p->last && r == 0; seq--)
 		r = overwrite(p, seq, zeros);
 	return r;
@@ -349,40 +340,40 @@ static uint64_t find_last(struct root_log *log)
 	return found ? seq : 0;
 }
 
-/* -EAGAIN the disk gives now a newer root than the last one, which it has refused before. */
+/* -EAGAIN if a newer root has become readable since the open. */
 static int confirm_last(struct repairer *p)
 {
 	struct root_log_entry entry;
-	for (uint64_t i = 1; p->log->refused && i <= ROOT_LOG_BLOCK_RECORDS; i++)
+	for (uint64_t i = 1; p->log->unreadable && i <= ROOT_LOG_BLOCK_RECORDS; i++)
 		if (root_log_read_record(p->log, p->last + i, &entry) == 0 && !entry.lost)
 			return -EAGAIN;
 	return 0;
 }
 
-/* Also without a log, when its directory is gone. */
-static int begin_anew(struct repairer *p, struct reterr *err)
+/* Starts an empty log, even if the directory is missing. */
+static int reset_log(struct repairer *p, struct reterr *err)
 {
 	int r = disk_mkdir(p->disk, ROOT_LOG_DIR);
 
 	r = r == -EEXIST ? 0 : r;
-	if (r == 0 && p->log && p->log->refused) {
+	if (r == 0 && p->log && p->log->unreadable) {
 		p->last = p->log->kept.first - 1;
 		r = confirm_last(p);
 	}
 	for (size_t i = 0; p->log && i < p->log->file_count && r == 0; i++)
-		r = move_away(p, p->log->firsts[i]);
+		r = move_to_lost_found(p, p->log->firsts[i]);
 	if (r == 0)
 		r = root_log_put_empty(p->disk);
 	if (r == 0)
-		tell(p, "the log of roots begins anew, and the store has none");
+		notify(p, "the root log is reset, and the store has no root");
 	return r < 0 ? reterr_set(err, r, "cannot repair %s: %s", ROOT_LOG_DIR, strerror(-r)) : 0;
 }
 
-int root_log_begin_anew(struct disk *disk, root_log_found_fn *fixed, void *arg, struct reterr *err)
+int root_log_reset(struct disk *disk, root_log_found_fn *fixed, void *arg, struct reterr *err)
 {
 	CLEANUP(repairer_done) struct repairer p = {.disk = disk, .fixed = fixed, .arg = arg};
 	int r = root_log_open(disk, true, err, &p.log);
-	return p.log ? begin_anew(&p, err) : r;
+	return p.log ? reset_log(&p, err) : r;
 }
 
 static int repair(struct repairer *p, struct reterr *err)
@@ -390,7 +381,7 @@ static int repair(struct repairer *p, struct reterr *err)
 	uint64_t acknowledged = p->log->kept.acknowledged;
 	p->last = find_last(p->log);
 	if (p->last < p->log->kept.first)
-		return begin_anew(p, err);
+		return reset_log(p, err);
 
 	find_first(p);
 	int r = find_bad(p);
@@ -407,7 +398,7 @@ static int repair(struct repairer *p, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "cannot repair %s: %s", ROOT_LOG_DIR, strerror(-r)) : 0;
 }
 
-/* Whether a thorough look finds anything. */
+/* Whether a deep check finds no problem. */
 static int is_sound(struct root_log *log)
 {
 	struct root_log_checked checked;
@@ -420,7 +411,7 @@ int root_log_repair(struct disk *disk, root_log_found_fn *fixed, void *arg, stru
 	CLEANUP(repairer_done) struct repairer p = {.disk = disk, .fixed = fixed, .arg = arg};
 	int r = root_log_open(disk, true, err, &p.log);
 	if (!p.log)
-		return r == -ENOENT ? begin_anew(&p, err) : r;
+		return r == -ENOENT ? reset_log(&p, err) : r;
 	if (r == 0) {
 		int sound = is_sound(p.log);
 		if (sound != 0)

@@ -1,5 +1,5 @@
 /*
- * The publisher's side of the root log. Bytes, validity and invariants: root_log_format.c.
+ * The publisher's side of the root log. Bytes, validity and invariants: format.c.
  *
  * The states of the current file, as the publisher sees them:
  *
@@ -38,7 +38,7 @@ static int prepare_slot(struct root_log *log, uint64_t seq)
 		return r;
 
 	uint64_t index = seq - log->first;
-	r = root_log_make_room(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
+	r = root_log_allocate(log, (index / ROOT_LOG_BLOCK_RECORDS + 1) * DISK_BLOCK_SIZE);
 	if (r < 0 || index % ROOT_LOG_BLOCK_RECORDS != 0)
 		return r;
 
@@ -94,7 +94,7 @@ int root_log_leave_failed(struct root_log *log)
 	return log->poisoned ? root_log_roll(log, log->last.record.root.seq + 1) : 0;
 }
 
-/* ---- A record behind lost ones ---- */
+/* ---- A record after lost ones ---- */
 
 static int write_block_unflushed(struct root_log *log, uint64_t seq)
 {
@@ -105,8 +105,8 @@ static int write_block_unflushed(struct root_log *log, uint64_t seq)
 }
 
 /*
- * Lost records from the last one to SEQ, exclusive, durable on return: if it is interrupted, the next open
- * finds no real record behind them, and takes them away (root_log_open.c).
+ * Durably writes placeholders up to SEQ, exclusive. If no real record follows them, the next open
+ * removes them (open.c).
  */
 static int write_lost(struct root_log *log, uint64_t to)
 {
@@ -169,7 +169,7 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 	log->last = last;
 	log->poisoned = true;
 	pthread_mutex_unlock(&log->lock);
-	/* Lost records may lie behind the last one now. */
+	/* Lost records may follow the last one now. */
 	log->read_only = true;
 	return r;
 }
@@ -177,8 +177,8 @@ int root_log_put_after_gap(struct root_log *log, const struct root_record *recor
 /* ---- A first record with a late seq ---- */
 
 /*
- * Owns "kept". The root's file is written while "kept" says that all roots are cut (root_log_cut.c). Then "kept" says that this
- * root is the first one.
+ * Owns "kept". Writes the root's file while "kept" voids all records (truncate.c), then makes this
+ * root the first.
  */
 static int begin(struct root_log *log, const struct root_record *record)
 {
@@ -218,10 +218,10 @@ int root_log_begin(struct root_log *log, const struct root_record *record)
 	int r = root_log_settle_cut(log);
 	if (r < 0)
 		return r;
-	root_log_keeping_begin(log);
+	root_log_claim_kept(log);
 	r = begin(log, record);
-	root_log_keeping_end(log);
-	/* The empty file in front of it. What cannot be removed now is in nobody's way. */
+	root_log_release_kept(log);
+	/* Remove the empty file before it; a failure is harmless. */
 	if (r == 0)
 		(void)!root_log_prune(log, seq, NULL);
 	return r;
@@ -245,8 +245,8 @@ static int read_previous(struct root_log *log, struct root_log_entry *ret)
 }
 
 /*
- * A record goes out only when the one before it was acknowledged. Once it is cut, nothing else tells: bytes that the one before
- * lacks would make that a torn one in its turn.
+ * Records that the previous root was acknowledged. The last record is the only proof of that, and
+ * without proof, missing bytes would make the previous root look torn too.
  */
 static int note_previous(struct root_log *log)
 {
@@ -255,7 +255,7 @@ static int note_previous(struct root_log *log)
 	return next.acknowledged > log->kept.acknowledged ? root_log_keep(log, &next) : 0;
 }
 
-/* Zeroes the slot of the last record; where that fails, a new file takes its place. */
+/* Zeroes the last record's slot or, failing that, supersedes it with a new file. */
 static int cut_slot(struct root_log *log)
 {
 	uint64_t seq = log->last.record.root.seq;
@@ -270,7 +270,7 @@ static int cut_slot(struct root_log *log)
 bool root_log_last_is_acknowledged(const struct root_log *log)
 {
 	uint64_t seq = log->last.record.root.seq;
-	/* A file behind it was begun only after it had been acknowledged, with its barrier. */
+	/* A later file is started only after the record was acknowledged. */
 	return seq <= log->kept.acknowledged || seq < log->first;
 }
 
@@ -311,16 +311,16 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 	log->last = previous;
 	pthread_mutex_unlock(&log->lock);
 	return !full ? 0
-		     : reterr_set(err, -ENOSPC,
-				  "root %" PRIu64
-				  " was not published, and the disk is too full to note "
-				  "that: make room and mount again",
-				  seq);
+		     : reterr_set(
+			       err, -ENOSPC,
+			       "root %" PRIu64
+			       " was not published, and the disk is too full to record that: free some space and mount again",
+			       seq);
 }
 
-/* ---- Giving up old records ---- */
+/* ---- Pruning ---- */
 
-/* What `kept` would say now with FIRST; whether that is more than it says. */
+/* Computes the next `kept` for FIRST. Returns whether it differs. */
 static bool next_kept(struct root_log *log, uint64_t first, struct root_log_kept *ret)
 {
 	pthread_mutex_lock(&log->lock);
@@ -385,13 +385,13 @@ int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
 {
 	if (log->read_only)
 		return reterr_set(err, -EROFS, "the root log is open for reading only");
-	root_log_keeping_begin(log);
+	root_log_claim_kept(log);
 
 	struct root_log_kept next;
 	int r = 0;
-	uint64_t before = log->kept.first; /* changes only while keeping */
+	uint64_t before = log->kept.first; /* stable while we own "kept" */
 	(void)next_kept(log, keep_from, &next);
-	/* Written anew also where only files are left over: they may go once `kept` is durable. */
+	/* Rewrite `kept` even for leftover files: they may go only once it is durable. */
 	if (next.first != before || has_dropped(log)) {
 		r = root_log_keep(log, &next);
 		if (r < 0)
@@ -400,7 +400,7 @@ int root_log_prune(struct root_log *log, uint64_t keep_from, struct reterr *err)
 		else
 			r = unlink_dropped(log, err);
 	}
-	root_log_keeping_end(log);
+	root_log_release_kept(log);
 	return r;
 }
 
@@ -418,13 +418,13 @@ int root_log_mark(struct root_log *log, struct reterr *err)
 {
 	if (log->read_only)
 		return reterr_set(err, -EROFS, "the root log is open for reading only");
-	root_log_keeping_begin(log);
+	root_log_claim_kept(log);
 
 	struct root_log_kept next;
 	int r = root_log_leave_failed(log);
 	if (r == 0 && next_kept(log, 0, &next))
 		r = root_log_keep(log, &next);
-	root_log_keeping_end(log);
+	root_log_release_kept(log);
 	if (r < 0)
 		return reterr_set(err, r, "cannot write to %s: %s", ROOT_LOG_DIR, strerror(-r));
 	return 0;

@@ -1,12 +1,11 @@
 /*
- * Room for the root log: files, the space ahead of the publisher, the file "kept". Bytes and
- * invariants: root_log_format.c.
+ * Space management of the root log: new files, pre-zeroing, and the file "kept". format.c has the
+ * invariants.
  *
- * Two threads make room: the publisher, when it finds none, and prepare_ahead before that happens.
- * They meet at two flags, so that no block is ever written by both:
- *   zeroing    prepare_ahead writes zeros from `ready` on; the publisher waits before it goes there
- *   spare BUSY one of them works with the spare file; the other one waits (publisher) or leaves
- *   (prepare_ahead)
+ * Space is allocated by prepare_ahead, or by the publisher if it runs out. Two flags keep them from
+ * writing the same block:
+ *   zeroing     prepare_ahead is zeroing from `ready` on; the publisher waits before going there
+ *   spare BUSY  the spare file is in use; the publisher waits, and prepare_ahead skips it
  */
 #include <errno.h>
 #include <string.h>
@@ -19,7 +18,7 @@
 
 enum { ZEROS_SIZE = 64 << 10 };
 
-/* Not const, so that it takes no room in the program's file. */
+/* Not const, so that it goes into .bss. */
 static _Alignas(DISK_BLOCK_SIZE) uint8_t zeros[ZEROS_SIZE];
 
 int root_log_write_zeros(struct disk_file *file, uint64_t from, uint64_t to)
@@ -78,7 +77,7 @@ int root_log_keep(struct root_log *log, const struct root_log_kept *next)
 	return 0;
 }
 
-void root_log_keeping_begin(struct root_log *log)
+void root_log_claim_kept(struct root_log *log)
 {
 	pthread_mutex_lock(&log->lock);
 	while (log->keeping)
@@ -87,7 +86,7 @@ void root_log_keeping_begin(struct root_log *log)
 	pthread_mutex_unlock(&log->lock);
 }
 
-void root_log_keeping_end(struct root_log *log)
+void root_log_release_kept(struct root_log *log)
 {
 	pthread_mutex_lock(&log->lock);
 	log->keeping = false;
@@ -143,7 +142,7 @@ static int spare_take(struct root_log *log, bool wait, enum root_log_spare *ret_
 	return r;
 }
 
-static void spare_give(struct root_log *log, enum root_log_spare state)
+static void spare_release(struct root_log *log, enum root_log_spare state)
 {
 	pthread_mutex_lock(&log->lock);
 	log->spare = state;
@@ -153,7 +152,7 @@ static void spare_give(struct root_log *log, enum root_log_spare state)
 
 /* ---- A new current file ---- */
 
-/* The spare file, or one made now, gets its name. RET_READY is the space that it has. */
+/* Renames the spare file, creating it if needed. RET_READY is its allocated size. */
 static int name_spare(struct root_log *log, const char *path, uint64_t *ret_ready)
 {
 	enum root_log_spare was;
@@ -167,7 +166,7 @@ static int name_spare(struct root_log *log, const char *path, uint64_t *ret_read
 		r = disk_rename(log->disk, ROOT_LOG_SPARE_PATH, path);
 	if (r == 0 && !mutated(MUTATE_ROOT_FILE_NOT_SYNCED))
 		r = disk_sync_dir(log->disk, ROOT_LOG_DIR);
-	spare_give(log, ROOT_LOG_SPARE_NONE);
+	spare_release(log, ROOT_LOG_SPARE_NONE);
 	return r;
 }
 
@@ -176,7 +175,7 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 	char path[ROOT_LOG_PATH_SIZE];
 	struct disk_file *file;
 	uint64_t ready;
-	/* Before a file of the same name can take the old one's place: see write_window. */
+	/* Must precede the reuse of the file's name: see write_window. */
 	pthread_mutex_lock(&log->lock);
 	log->generation++;
 	pthread_mutex_unlock(&log->lock);
@@ -208,7 +207,7 @@ int root_log_roll(struct root_log *log, uint64_t seq)
 	return 0;
 }
 
-int root_log_make_room(struct root_log *log, uint64_t size)
+int root_log_allocate(struct root_log *log, uint64_t size)
 {
 	invariant(size <= ROOT_LOG_FILE_SIZE);
 	pthread_mutex_lock(&log->lock);
@@ -239,7 +238,7 @@ int root_log_make_room(struct root_log *log, uint64_t size)
 
 /* ---- Ahead of the publisher ---- */
 
-/* What prepare_ahead is to write; taken and given back under the lock. */
+/* The range that prepare_ahead zeroes; claimed and released under the lock. */
 struct window {
 	uint64_t first;
 	uint64_t generation;
@@ -268,7 +267,7 @@ static bool window_claim(struct root_log *log, struct window *ret)
 	return needed;
 }
 
-static void window_give(struct root_log *log, const struct window *window, bool done)
+static void window_release(struct root_log *log, const struct window *window, bool done)
 {
 	pthread_mutex_lock(&log->lock);
 	if (done && log->generation == window->generation)
@@ -279,8 +278,8 @@ static void window_give(struct root_log *log, const struct window *window, bool 
 }
 
 /*
- * Through a descriptor of its own: a failed flush is reported once to each descriptor, and the
- * publisher must not miss what was told to us.
+ * Uses its own descriptor: a flush error is reported once per descriptor, and the publisher must
+ * not miss one.
  */
 static int write_window(struct root_log *log, const struct window *window)
 {
@@ -290,7 +289,7 @@ static int write_window(struct root_log *log, const struct window *window)
 			  &file);
 	if (r < 0)
 		return r;
-	/* It may have that name only since the window was claimed, and records where the zeros would go. */
+	/* The name may by now refer to a new file, with records where the zeros would go. */
 	pthread_mutex_lock(&log->lock);
 	bool is_other = log->generation != window->generation;
 	pthread_mutex_unlock(&log->lock);
@@ -310,7 +309,7 @@ static int make_spare(struct root_log *log)
 		return 0; /* the publisher has it */
 	if (was == ROOT_LOG_SPARE_NONE)
 		r = make_file(log->disk, ROOT_LOG_SPARE_PATH, ROOT_LOG_WINDOW_SIZE, true);
-	spare_give(log, r == 0 ? ROOT_LOG_SPARE_READY : ROOT_LOG_SPARE_NONE);
+	spare_release(log, r == 0 ? ROOT_LOG_SPARE_READY : ROOT_LOG_SPARE_NONE);
 	return r;
 }
 
@@ -322,7 +321,7 @@ int root_log_prepare_ahead(struct root_log *log)
 		return 0;
 	if (window_claim(log, &window)) {
 		r = write_window(log, &window);
-		window_give(log, &window, r == 0);
+		window_release(log, &window, r == 0);
 	}
 	int spare = make_spare(log);
 	return r < 0 ? r : spare;

@@ -1,13 +1,12 @@
 /*
- * Roots that are taken away again, since another member of a cluster has others in their places. Bytes and invariants:
- * root_log_format.c.
+ * Truncates a follower's root log where it conflicts with the leader's. format.c has the
+ * invariants.
  *
- * The file "kept" is replaced by one that says "nothing above `acknowledged` means anything". That takes effect at once, and is
- * the only step that counts. What follows can be repeated, by this process or by the next open:
- *
- *  1. An empty file that begins behind the last record gets its name, in the place of whatever had it.
- *  2. Files that begin later are removed.
- *  3. "kept" is replaced by an ordinary one.
+ * The commit point is a "kept" that voids all records above `acknowledged`. The remaining steps are
+ * idempotent, and the next open resumes them:
+ *  1. An empty file is installed after the last record, replacing any of that name.
+ *  2. Later files are removed.
+ *  3. An ordinary "kept" is written.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -18,9 +17,9 @@
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
-/* ---- Clearing away -------------------------------------------------------------------------- */
+/* ---- Cleanup --------------------------------------------------------------------------------- */
 
-/* No file that begins at FROM or later is read any more, nor are zeros written ahead. */
+/* Stops reading and pre-zeroing the files that start at FROM or later. */
 static void forget_files(struct root_log *log, uint64_t from)
 {
 	pthread_mutex_lock(&log->lock);
@@ -70,17 +69,17 @@ static int clear(struct root_log *log)
 	return r;
 }
 
-/* A write of "kept" that failed may have taken effect: the disk is told again what LOG knows. */
+/* A failed write of "kept" may have taken effect, so it is rewritten from memory. */
 int root_log_settle_cut(struct root_log *log)
 {
 	if (!log->unsettled)
 		return 0;
-	root_log_keeping_begin(log);
+	root_log_claim_kept(log);
 	int r = root_log_keep(log, &log->kept);
 	if (r == 0 && log->kept.cut)
 		r = clear(log);
 	log->unsettled = r < 0;
-	root_log_keeping_end(log);
+	root_log_release_kept(log);
 	return r;
 }
 
@@ -151,8 +150,8 @@ int root_log_cut_above(struct root_log *log, uint64_t seq)
 	r = find_new_last(log, seq, &last);
 	if (r < 0)
 		return r;
-	root_log_keeping_begin(log);
+	root_log_claim_kept(log);
 	r = cut(log, &last);
-	root_log_keeping_end(log);
+	root_log_release_kept(log);
 	return r;
 }

@@ -36,8 +36,8 @@ static void walk(const struct sealed *sealed)
 		}
 	}
 	(void)!sealed_last_frame(sealed, &from);
-	(void)!sealed_page_sum(sealed, sealed->header.page_count, &hash);
-	(void)!sealed_mib_sum(sealed, sealed->header.mib_first, &hash);
+	(void)!sealed_page_checksum(sealed, sealed->header.page_count, &hash);
+	(void)!sealed_mib_checksum(sealed, sealed->header.mib_first, &hash);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

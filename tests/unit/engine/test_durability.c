@@ -847,7 +847,7 @@ static void check_evicted(void)
 
 		ck_assert_int_eq(superblock_read(after, &superblock, NULL), 0);
 		if (!is_there(after, PART_DATA)) {
-			ck_assert(is_there(after, PART_NOTE));
+			ck_assert(is_there(after, PART_MARKER));
 			ck_assert(superblock.incompat & SUPERBLOCK_INCOMPAT_REMOTE);
 		}
 		disk_free(after);

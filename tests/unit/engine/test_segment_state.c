@@ -91,7 +91,7 @@ static void *take_both(void *arg)
 	segment_lock(&segment);
 	segment_take(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	*in_time = all_given;
-	segment_give(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
+	segment_release(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	segment_unlock(&segment);
 	return NULL;
 }
@@ -105,12 +105,12 @@ START_TEST(claims_are_taken_when_all_of_them_are_free)
 	segment_take(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	ck_assert_int_eq(pthread_create(&thread, NULL, take_both, &in_time), 0);
 	segment_take(&segment, SEGMENT_COMMITTING); /* nobody waits for this one */
-	segment_give(&segment, SEGMENT_APPENDING);
+	segment_release(&segment, SEGMENT_APPENDING);
 	segment_unlock(&segment);
 	(void)sched_yield();
 	segment_lock(&segment);
 	all_given = true;
-	segment_give(&segment, SEGMENT_SEALING);
+	segment_release(&segment, SEGMENT_SEALING);
 	segment_unlock(&segment);
 	(void)pthread_join(thread, NULL);
 	segment_lock(&segment);
@@ -197,7 +197,7 @@ START_TEST(a_commit_that_fails_wakes_all)
 
 	queue_up(committers, 3);
 	segment_poison(&segment, -EIO);
-	segment_give(&segment, SEGMENT_COMMITTING);
+	segment_release(&segment, SEGMENT_COMMITTING);
 	join(committers, 3);
 	ck_assert_ptr_null(segment.commit_queue);
 }

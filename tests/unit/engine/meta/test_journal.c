@@ -90,10 +90,10 @@ static int replace(const char *a, const char *b)
 
 START_TEST(records_come_back_in_order)
 {
-	ck_assert_int_eq(journal_is_there(disk), 0);
+	ck_assert_int_eq(journal_exists(disk), 0);
 	check_loaded("");
 	ck_assert_int_eq(append("one"), 0);
-	ck_assert_int_eq(journal_is_there(disk), 1);
+	ck_assert_int_eq(journal_exists(disk), 1);
 	ck_assert_int_eq(append(""), 0);
 	ck_assert_int_eq(append("three"), 0);
 	check_loaded("one  three ");
@@ -126,7 +126,7 @@ START_TEST(replace_puts_these_in_the_place_of_all)
 	ck_assert_int_eq(journal_replace(journal, NULL, NULL, 0, NULL), 0);
 	reopen();
 	check_loaded("");
-	ck_assert_int_eq(journal_is_there(disk), 1);
+	ck_assert_int_eq(journal_exists(disk), 1);
 }
 END_TEST
 
