@@ -1,3 +1,4 @@
+/* Checks a caller's working directory for the option fence_programs; see fence.h. */
 #include "fs/fence.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 
 int fence_check_options(const struct fs_options *options, struct reterr *err)
 {
-	/* An ordinary user sees those of his own processes. */
+	/* A user needs no capability to inspect that user's own processes. */
 	const bool serves_others = options->allow_other || geteuid() == 0;
 
 	if (!options->fence_programs || !serves_others || process_sees_all())
@@ -62,7 +63,7 @@ int fence_check(struct fs_request *request)
 		return 0;
 	return reterr_set(
 		&request->err, -ESTALE,
-		"process %d has its working directory from before this member stopped writing, or was mounted anew, so "
+		"process %d has its working directory from before this member stopped writing, or was mounted again, so "
 		"fence_programs lets it change no file: end it, or in a shell, cd \"$PWD\"",
 		(int)request->pid);
 }

@@ -1,4 +1,4 @@
-/* A filesystem from its start to its end; session.c mounts it. */
+/* Creates, suspends, resumes and frees a filesystem and its modules. session.c mounts it. */
 #include "fs/fs.h"
 
 #include <errno.h>
@@ -23,8 +23,8 @@
 #define READ_AHEAD_SIZE_DEFAULT ((uint64_t)8 << 20)
 
 /*
- * On two processors one receiver was faster than two with 1, 4 and 8 clients: what waits leaves the
- * role, so the rest is shorter than waking a second thread.
+ * On two CPUs, one receiver beat two with 1, 4 and 8 clients: a worker that blocks hands over
+ * receiving, and the other requests take less time than waking a second thread.
  */
 static unsigned receivers_default(void)
 {
@@ -42,7 +42,7 @@ static void options_fill(struct fs *fs, const struct fs_options *options)
 	if (fs->options.receivers == 0)
 		fs->options.receivers = receivers_default();
 	if (sysconf(_SC_NPROCESSORS_ONLN) < 2)
-		fs->options.spin_us = 0; /* the caller needs the only one */
+		fs->options.spin_us = 0; /* spinning would starve the caller */
 	if (fs->options.blob_size_max == 0)
 		fs->options.blob_size_max = FS_BLOB_SIZE_MAX_DEFAULT;
 	if (fs->options.read_ahead_size == 0)
@@ -117,7 +117,7 @@ int fs_finish(struct fs *fs, struct reterr *err)
 	int result = 0;
 
 	follower_end(fs->follower);
-	/* One that fails keeps no other from giving the engine what it has, and from ending its threads. */
+	/* Continue after a failure: every module must flush its data and stop its threads. */
 	for (size_t i = 0; i < FS_MODULES; i++) {
 		if (!fs_modules[i]->finish || !fs->states[i])
 			continue;
