@@ -54,6 +54,19 @@ def the_files_of_a_clone_are_checked_through_its_cloud():
 
 
 @test
+def evicted_data_is_not_missing():
+    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket", "--disk-max", "16M") as store:
+        with store.mount() as mnt:
+            fill(mnt)
+            write(mnt / "huge", random_bytes(24 * MIB), sync=True)
+            write(mnt / ".ctl/seal", b"1")
+            flush(mnt)
+            wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
+        store.fsck()
+        check_eq(store.fsck("--cloud").err, "", "findings")
+
+
+@test
 def a_loss_in_the_cloud_is_listed_first():
     with clone_of_files() as (clone, bucket):
         for directory, _, names in os.walk(f"{bucket}/wal"):
