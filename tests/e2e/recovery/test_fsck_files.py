@@ -55,7 +55,8 @@ def the_files_of_a_clone_are_checked_through_its_cloud():
 
 @test
 def evicted_data_is_not_missing():
-    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket", "--disk-max", "16M") as store:
+    small = "--block-size", "64K", "--disk-max", "16M"
+    with temporary_dir() as there, Store("--cloud", f"file://{there}/bucket", *small) as store:
         with store.mount() as mnt:
             fill(mnt)
             write(mnt / "huge", random_bytes(24 * MIB), sync=True)
