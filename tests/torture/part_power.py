@@ -26,10 +26,8 @@ import time
 from pathlib import Path
 
 import part
-
-sys.path.append(str(part.TOP / "tests" / "e2e" / "lib"))
-import power_judge  # noqa: E402
-import power_log  # noqa: E402
+import power_judge
+import power_log
 
 HERE = Path(__file__).resolve().parent
 FILE_SYSTEMS = ("ext4", "xfs")
@@ -39,8 +37,8 @@ DISKS_SIZE = 6 << 30  # what all disks and logs of a run may take
 GUEST_TIMEOUT = 300
 JOBS = 2
 KEPT_MAX = 3  # failed cases of a part that stay on the disk
-# Of so many states the file system below the store may refuse one: what a kernel does not mount says nothing about us.
-REFUSED_ONE_IN = 20
+# The lower filesystem may be damaged in one of this many states. Such a state proves nothing about protofs.
+DAMAGED_ONE_IN = 20
 OPTIONS = {
     "ext4": ["commit=1", "noatime,commit=300", "commit=1,discard", "data=writeback", "data=journal"],
     "xfs": ["noatime", "discard", "noatime,logbsize=256k"],
@@ -49,6 +47,11 @@ OPTIONS = {
 FORMATS = {
     "ext4": [[*"-q -J size=4 -E lazy_itable_init=0,lazy_journal_init=0 -b".split(), size] for size in ("4096", "1024")],
     "xfs": [["-q"], ["-q", "-b", "size=1024"], ["-q", "-m", "reflink=0"]],
+}
+# Commands that corrupt an image but leave it mountable: the root directory gets a wrong link count.
+CORRUPT = {
+    "ext4": ["debugfs", "-w", "-R", "set_inode_field <2> links_count 99"],
+    "xfs": ["xfs_db", "-x", "-c", "sb 0", "-c", "addr rootino", "-c", "write core.nlinkv2 99"],
 }
 # Who works in each life of the daemon. Alone, a writer that forgets its flush is not saved by that of another one.
 ALL = "all"
@@ -150,7 +153,7 @@ class Result:
 
     def __init__(self):
         self.tried, self.injected, self.failures, self.lost = [], [], [], 0
-        self.judged, self.refused = 0, []  # states; why the kernel mounted the file system of some not
+        self.judged, self.damaged = 0, []  # states; the damage of those with a corrupt lower filesystem
         self.acknowledged = 0
 
 
@@ -183,11 +186,11 @@ def judge_image(run, image, promised, sent, about, result, kept):
     result.judged += 1
     try:
         power_judge.judge(case, run.fs, where, promised, sent, about["first_fsck"])
-    except power_judge.Refused as problem:
-        text = f"{about}: not mounted: {problem}"
-        if len(result.refused) < KEPT_MAX:
+    except power_judge.LowerDamaged as problem:
+        text = f"{about}: the lower filesystem is damaged: {problem}"
+        if len(result.damaged) < KEPT_MAX:
             text += f"\n  the disk: {run.keep(image, promised, about)}"
-        result.refused.append(text)
+        result.damaged.append(text)
     except (power_judge.Lost, power_judge.lib.Failure) as problem:
         result.lost += 1
         text = f"{about}: {problem}"
@@ -226,7 +229,10 @@ def judge_record(run, until, result):
                 run.chosen = make_state(run, disk, epoch, state, "chosen"), promised.copy()
             elif time.monotonic() > until:
                 continue
+            damaged = len(result.damaged)
             judge_state(run, disk, epoch, state, sent, result)
+            if state.number == chosen and len(result.damaged) > damaged:
+                run.chosen = None  # no guest can continue on it
             done += 1
         for entry in epoch:
             if power_log.is_write(entry):
@@ -259,16 +265,20 @@ def judge_state(run, disk, epoch, state, sent, result):
 
 
 def judge_is_awake(run, sent):
-    """The last disk, and a byte that was never promised: a judge who does not complain is blind."""
+    """Self-test on the final image: a missing byte counts as a loss, unless the lower filesystem is corrupt."""
     promised = run.promised.copy()
     promised.segments[power_judge.lib.new_uuid()] = 1
     case = str(run.dir / "state")
     copy(run.base, case)
-    try:
-        power_judge.judge(case, run.fs, str(run.dir / "judged"), promised, sent)
-    except power_judge.Lost:
-        return
-    raise RuntimeError("the judge has missed that acknowledged bytes are not there")
+
+    def expect(verdict):
+        with contextlib.suppress(verdict):
+            power_judge.judge(case, run.fs, str(run.dir / "judged"), promised, sent)
+            raise RuntimeError("the judge has missed that acknowledged bytes are not there")
+
+    expect(power_judge.Lost)
+    power_judge.lib.run([*CORRUPT[run.fs], case])
+    expect(power_judge.LowerDamaged)
 
 
 def judge_cut(run, result):
@@ -300,7 +310,7 @@ def one_run(task, until):
             except Exception as error:  # the run itself broke
                 result.failures.append(f"{run.about()}: {type(error).__name__}: {error}")
                 break
-            before, task = run, task.again if time.monotonic() < until else None
+            before, task = run, task.again if run.chosen and time.monotonic() < until else None
     return result
 
 
@@ -310,7 +320,7 @@ def account(report, result):
     for what, count in result.injected:
         report.injected(what, count)
     report.tried("acknowledgements that were checked at the last state of a run", result.acknowledged)
-    for reason in result.refused:
+    for reason in result.damaged:
         report.tried("crash states that the file system itself did not survive")
         report.note(reason)
     report.lost(result.lost)
@@ -387,7 +397,7 @@ def main(report):
     signal.signal(signal.SIGTERM, stop)
     short, long = short_tasks(report), long_tasks(report)
     until = time.monotonic() + (float("inf") if report.short else report.seconds_left())
-    running, judged, refused = [], 0, 0
+    running, judged, damaged = [], 0, 0
     while True:
         # The short form is the beginning of the long one.
         while len(running) < JOBS:
@@ -403,9 +413,9 @@ def main(report):
             running.remove(pipe)
             result = receive(pipe)
             account(report, result)
-            judged, refused = judged + result.judged, refused + len(result.refused)
-    if refused * REFUSED_ONE_IN > judged:
-        report.fail(f"the kernel refused to mount {refused} of {judged} disks: something is wrong with them")
+            judged, damaged = judged + result.judged, damaged + len(result.damaged)
+    if damaged * DAMAGED_ONE_IN > judged:
+        report.fail(f"the lower filesystem is damaged in {damaged} of {judged} images: they are built wrongly")
 
 
 if __name__ == "__main__":

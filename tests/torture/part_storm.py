@@ -399,22 +399,13 @@ def judge_owners(store, mnt, there):
 
 def more_worlds(report, first):
     """tests/unit/cloud/upload/test_uploader_two with seeds that it does not have."""
-    program = find_program("test_uploader_two")
-    if program is None:
-        return
+    program = part.build_dir() / "tests/unit/cloud/upload/test_uploader_two"
     count = 40
     done = subprocess.run([program], env={**os.environ, "UPLOADER_SEED": str(first), "UPLOADER_SEEDS": str(count)},
                           capture_output=True, text=True, check=False)
     report.tried("simulated pairs of owners", 5 * count)
     if done.returncode != 0:
         report.fail(f"UPLOADER_SEED={first} UPLOADER_SEEDS={count} {program}:\n{done.stdout[-3000:]}{done.stderr[-1000:]}")
-
-
-def find_program(name):
-    for folder, _, names in os.walk(part.build_dir() / "tests"):
-        if name in names and os.access(os.path.join(folder, name), os.X_OK):
-            return os.path.join(folder, name)
-    return None
 
 
 # ---- The part ------------------------------------------------------------------------------------

@@ -111,6 +111,8 @@ cut_off() {
 load_modules
 make_disk
 mount -t "$POWER_FS" -o "$POWER_OPTIONS" /dev/dm-0 "$disk" || die "no file system"
+# Log the writes of journal recovery now, while no other flush can overtake this one; see README.md.
+sync /dev/dm-0 || die "cannot flush the disk"
 if [ "$POWER_PHASE" = 0 ]; then
 	"$POWER_PROTOFS" init --block-size 64K "$disk/store" || die "no store"
 fi

@@ -5,7 +5,7 @@ Judges a disk after a power cut: mounts its file system and the store on it, and
     power_judge.py DIR       a case that part_power.py has kept: DIR/image, promised.json, sent, about
 
 Everything acknowledged is there, byte for byte; nothing is there that was not sent; every root is whole, with all that
-had been written before it; the store can be written; fsck --deep is clean. What the clients write is told in power.h.
+had been written before it; the store can be written; fsck --deep is clean. power.h describes what the clients write.
 """
 
 import contextlib
@@ -34,8 +34,8 @@ class Lost(Exception):
     """What was promised is not there, or what is there was never written."""
 
 
-class Refused(Exception):
-    """The kernel does not mount the file system that the store is on."""
+class LowerDamaged(Exception):
+    """The filesystem below the store is corrupt or unmountable, so the image proves nothing about protofs."""
 
 
 def need(condition, text):
@@ -252,7 +252,7 @@ def file_system(image, fs, where):
                           check=False)
     if done.returncode != 0:
         kernel = subprocess.run(["dmesg"], capture_output=True, text=True, check=False).stdout.splitlines()
-        raise Refused("\n  ".join([done.stderr.strip(), "The kernel's last words:", *kernel[-20:]]))
+        raise LowerDamaged("\n  ".join([done.stderr.strip(), "The kernel's last words:", *kernel[-20:]]))
     try:
         yield
     finally:
@@ -287,8 +287,24 @@ def fsck(store):
     need(done.returncode == 0, f"fsck --deep ends with {done.returncode}:\n{done.stdout}{done.stderr}")
 
 
+def check_lower(image, fs):
+    """IMAGE must have been mounted since the cut: the checkers ignore an unreplayed journal, and then report false damage."""
+    checker, damaged = {"xfs": ("xfs_repair", 1), "ext4": ("e2fsck", 4)}[fs]
+    done = lib.run([checker, "-n", "-f", image], ok=None)
+    if done.code & damaged:
+        raise LowerDamaged(f"{checker} -n finds damage:\n{(done.out + done.err)[:2000]}")
+
+
 def judge(image, fs, where, promised, sent, first_fsck=False):
-    """Raises Lost or Refused. WHERE is an empty directory. FIRST_FSCK: also before anything is recovered."""
+    """Raises Lost or LowerDamaged. WHERE is an empty directory. FIRST_FSCK: run fsck before recovery too."""
+    try:
+        judge_store(image, fs, where, promised, sent, first_fsck)
+    except (Lost, lib.Failure, OSError):
+        check_lower(image, fs)
+        raise
+
+
+def judge_store(image, fs, where, promised, sent, first_fsck):
     disk, mnt = f"{where}/disk", f"{where}/mnt"
     os.makedirs(disk, exist_ok=True)
     os.makedirs(mnt, exist_ok=True)
@@ -311,7 +327,7 @@ def main():
         subprocess.run(["cp", "--sparse=always", case / "image", f"{where}/image"], check=True)
         try:
             judge(f"{where}/image", about["fs"], where, promised, Sent(case / "sent"), about["first_fsck"])
-        except (Lost, Refused, lib.Failure) as problem:
+        except (Lost, LowerDamaged, lib.Failure) as problem:
             sys.exit(f"{about}: {problem}")
         finally:
             shutil.copyfile(f"{where}/log", case / "log")
