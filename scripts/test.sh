@@ -56,6 +56,9 @@ suites() {
 run_suites() {
 	local obstacle name mounting='^(e2e|torture)\.'
 	obstacle=$(fuse_obstacle)
+	if ((EUID != 0)) && [[ ! -e /etc/mtab ]]; then
+		obstacle="fusermount3 cannot unmount without /etc/mtab: sudo ln -s ../proc/self/mounts /etc/mtab"
+	fi
 	if [[ -n $obstacle ]]; then
 		for name in $(suites "$@" -R "$mounting"); do
 			outcomes+=("skipped:$1/$name:$obstacle")

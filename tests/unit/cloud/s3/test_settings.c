@@ -386,6 +386,7 @@ START_TEST(a_private_file)
 		ck_assert_int_eq(chown(file, 0, 0), 0);
 	}
 
+	ck_assert_int_eq(chmod(file, 0600), 0);
 	write_file("private", "[default]\n" KEYS("F") "nonsense HUSH\n", 0600);
 	ck_assert_int_eq(load(options), -EINVAL);
 	ck_text("line 4");
