@@ -12,11 +12,11 @@ protofs-engine - a log of immutable atoms with one root pointer, as a C library
 
 # DESCRIPTION
 
-The library is what *protofs*(1) mounts, without the mount. A program appends _atoms_, which never change, and publishes a _root_, the
-pointer to one of them. Publishing a root makes everything durable that was appended before it. After a crash the store is at the
-last published root, whole.
+The library is the storage engine of *protofs*(1), without FUSE. A program appends immutable _atoms_ and publishes a
+_root_, a pointer to one of them. Publishing makes all earlier appends durable, so a crash preserves the last published
+root and its data.
 
-A store is a directory. One process opens it at a time; *protofs* reads what a program wrote, and the other way round.
+A store is a directory with one writing process at a time. The library and *protofs* use the same format.
 
 This program puts an atom into the store _store_, makes it the root, and prints the root's number:
 
@@ -43,17 +43,23 @@ int main(void)
 }
 ```
 
-*protofs init store* makes the store, and *protofs root store log* shows the root. A server that goes on after *engine_close* also calls
-*disk_free*.
+*protofs init store* creates the store, and *protofs root store log* shows the root. A long-running program also calls
+*disk_free* after *engine_close*.
 
-Functions return 0 or a positive value, or a negative _errno_; _struct reterr_ then has the cause as a sentence. The headers describe each
-function, its errors, and who owns what: _engine/engine.h_ the log, _engine/disk.h_ where it lies.
+Functions return a non-negative value or a negative _errno_, with a message in _struct reterr_. _engine/engine.h_ and
+_engine/disk.h_ document each function's errors and ownership rules.
+
+# COMPATIBILITY
+
+The SONAME is *libprotofs_engine.so.1*. Zero-initialize every struct that you pass in, for example with a designated
+initializer: later versions add fields in the space named _reserved_, and take zero as the default.
+
+_protofs/root_log.h_ is deprecated; nothing implements it.
 
 # FILES
 
 _protofs-engine.pc_
-	For *pkg-config*(1). If the library is installed where the system does not look for libraries, the linker option that it
-	gives makes the program find it.
+	For *pkg-config*(1). Adds an rpath if the library is installed outside the system's search path.
 
 # SEE ALSO
 
