@@ -99,7 +99,7 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 }
 
 /*
- * L, owns APPENDING: discards an empty last part. Sealing it would leave a table that shadows the
+ * Segment locked, owns APPENDING: discards an empty last part. Sealing it would leave a table that shadows the
  * next part with the same start.
  */
 static void drop_empty_part(struct engine_segment *segment)
@@ -191,7 +191,7 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 	return reterr_set(err, r, "%s", why.text);
 }
 
-/* L, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */
+/* Segment locked, owns APPENDING: removes one obstacle to appending SIZE bytes. Drops the lock. */
 static int ensure_space_step(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	struct engine *e = segment->engine;
@@ -248,14 +248,14 @@ static int ensure_space_step(struct engine_segment *segment, uint64_t size, stru
 	return 0;
 }
 
-/* L: whether SIZE bytes can be accepted without dropping the lock. */
+/* Segment locked: whether SIZE bytes can be accepted without dropping the lock. */
 static bool fits_now(const struct engine_segment *segment, uint64_t size)
 {
 	return segment->wal && segment->open_part != OPEN_PART_POISONED &&
 	       wal_fits(segment->wal, size);
 }
 
-/* L, owns APPENDING. SIZE at most APPEND_PIECE_MAX. */
+/* Segment locked, owns APPENDING. SIZE at most APPEND_PIECE_MAX. */
 static int ensure_space(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	int r = 0;
@@ -270,7 +270,7 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 	return r < 0 ? r : 0;
 }
 
-/* L: waits until no other thread has reserved the end of the stream. */
+/* Segment locked: waits until no other thread has reserved the end of the stream. */
 static void await_end(struct engine_segment *segment)
 {
 	segment_await(segment, SEGMENT_APPENDING | SEGMENT_GROWING);
@@ -288,7 +288,7 @@ static uint64_t iov_total(const struct iovec *iov, int iov_count)
 
 enum wanted { WANT_WRITER = 1, WANT_FLUSHER = 2 };
 
-/* L: updates lengths and times after an append. Returns the background threads to wake. */
+/* Segment locked: updates lengths and times after an append. Returns the background threads to wake. */
 static unsigned note_accepted(struct engine_segment *segment, uint64_t size)
 {
 	struct engine *e = segment->engine;
@@ -324,7 +324,7 @@ static void on_frame(void *arg, uint64_t offset, uint64_t size)
 	wal_note_frame(arg, offset);
 }
 
-/* L: appends bytes that fit, regardless of frame boundaries. */
+/* Segment locked: appends bytes that fit, regardless of frame boundaries. */
 static void accept_bytes(struct engine_segment *segment, const void *data, size_t size)
 {
 	wal_accept(segment->wal, data, size);
@@ -333,7 +333,7 @@ static void accept_bytes(struct engine_segment *segment, const void *data, size_
 
 /* ---- Client segments ------------------------------------------------------------------------- */
 
-/* L: 0 if clients may append. */
+/* Segment locked: 0 if clients may append. */
 static int check_takes_bytes(const struct engine_segment *segment, struct reterr *err)
 {
 	const struct engine *e = segment->engine;
@@ -371,7 +371,7 @@ static int check_foreign(const struct engine_segment *segment, uint64_t size)
 	return size > ENGINE_FOREIGN_LENGTH_MAX - segment->length ? -EFBIG : 0;
 }
 
-/* L: one piece, all or nothing. */
+/* Segment locked: one piece, all or nothing. */
 static int append_piece(struct engine_segment *segment, const struct iovec *iov, int iov_count,
 			uint64_t size, unsigned *wanted)
 {
@@ -495,7 +495,7 @@ static int current_segment(struct engine *e, enum engine_class class, struct eng
 	return r;
 }
 
-/* L: whether a frame of SIZE bytes still fits into SEGMENT. */
+/* Segment locked: whether a frame of SIZE bytes still fits into SEGMENT. */
 static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
 	uint64_t max = segment->engine->options.segment_size_max;
@@ -565,7 +565,7 @@ static int check_append(struct engine *e, enum engine_class class, uint8_t forma
 	return engine_check_writable(e, NULL);
 }
 
-/* L, no other append in progress: appends one atom, all or nothing. */
+/* Segment locked, no other append in progress: appends one atom, all or nothing. */
 static int append_atom(struct engine_segment *segment, uint8_t format, const struct iovec *iov,
 		       int iov_count, uint64_t payload_size, uint64_t *ret_offset, unsigned *wanted)
 {
@@ -646,7 +646,7 @@ void engine_segment_end(struct engine *e, struct engine_segment *segment)
 	segment_unlock(segment);
 }
 
-/* L, owns APPENDING: header and payload of a large atom, piece by piece. */
+/* Segment locked, owns APPENDING: header and payload of a large atom, piece by piece. */
 static int append_pieces(struct engine_segment *segment, uint8_t format, uint64_t size,
 			 engine_source_fn *read, void *arg)
 {

@@ -197,7 +197,7 @@ static void *writer_main(void *arg)
 
 /* ---- Sealer --------------------------------------------------------------------------------- */
 
-/* L: whether the open part has been idle long enough to be sealed. */
+/* Segment locked: whether the open part has been idle long enough to be sealed. */
 static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 {
 	struct wal *wal = segment->wal;
@@ -212,7 +212,7 @@ static bool is_idle(struct engine_segment *segment, uint64_t now_ms)
 	return segment->writers == 0 && now_ms - since >= segment->engine->options.idle_seal_ms;
 }
 
-/* L: APPENDING must be free. */
+/* Segment locked: APPENDING must be free. */
 static void end_part(struct engine_segment *segment)
 {
 	segment_take(segment, SEGMENT_APPENDING);

@@ -19,7 +19,7 @@
 
 /* ---- One commit ----------------------------------------------------------------------------- */
 
-/* L: makes this thread the group leader. The WAL cannot change until commit_end. */
+/* Segment locked: makes this thread the group leader. The WAL cannot change until commit_end. */
 static void commit_begin(struct engine_segment *segment, struct disk_job *job)
 {
 	segment_take(segment, SEGMENT_COMMITTING);
@@ -152,7 +152,7 @@ static int failed_error(const struct engine_segment *segment, struct reterr *err
 
 /* ---- Repair --------------------------------------------------------------------------------- */
 
-/* L: copies what is not acknowledged from the poisoned WAL to the new one. */
+/* Segment locked: copies what is not acknowledged from the poisoned WAL to the new one. */
 static int move_pending(struct engine_segment *segment, struct wal *from, struct wal *to)
 {
 	uint64_t size = from->accepted - from->durable;
@@ -173,7 +173,7 @@ static int move_pending(struct engine_segment *segment, struct wal *from, struct
 	return 0;
 }
 
-/* L */
+/* Segment locked */
 static int swap_part(struct engine_segment *segment, struct wal *fresh)
 {
 	struct wal *old = segment->wal;
@@ -307,7 +307,7 @@ static int replace_poisoned(struct engine_segment *segment, struct part *old, st
 }
 
 /*
- * L, owns APPENDING, with no commit or slice in flight: replaces the poisoned part. Drops the lock.
+ * Segment locked, owns APPENDING, with no commit or slice in flight: replaces the poisoned part. Drops the lock.
  * After -ENOSPC the part stays poisoned, for a retry.
  */
 MUST_CHECK static int segment_repair(struct engine_segment *segment, struct reterr *err)
@@ -344,7 +344,7 @@ MUST_CHECK static int segment_repair(struct engine_segment *segment, struct rete
 /* ---- Waiting and leading -------------------------------------------------------------------- */
 
 /*
- * L: waits until this thread may lead a commit (1), LENGTH bytes are durable (0), or they never
+ * Segment locked: waits until this thread may lead a commit (1), LENGTH bytes are durable (0), or they never
  * will be (-errno). OWNS_APPENDING: the caller holds that claim.
  */
 static int await_turn(struct engine_segment *segment, uint64_t length, bool owns_appending,

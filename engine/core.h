@@ -272,7 +272,7 @@ MUST_CHECK int segment_add(struct engine *e, const struct uuid *uuid, uint32_t n
 /* The same for an inherited segment, which becomes visible fully initialized. */
 MUST_CHECK int segment_add_inherited(struct engine *e, const struct engine_inherited *inherited,
 				     struct engine_segment **ret);
-/* L, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
+/* Segment locked, or not yet shared: makes SEGMENT an inherited one of LENGTH bytes. -ENOMEM. */
 MUST_CHECK int segment_set_inherited(struct engine_segment *segment, uint64_t length);
 void segment_free_all(struct engine *e);
 /* As engine_segment_at, removed ones included. */
@@ -289,7 +289,7 @@ static inline bool segment_class_is_known(unsigned class)
 {
 	return class <= ENGINE_CLASS_RESTORED || engine_class_is_tree((enum engine_class) class);
 }
-/* L: whether it may hold live auxiliary files. */
+/* Segment locked: whether it may hold live auxiliary files. */
 bool segment_has_files(const struct engine_segment *segment);
 /*
  * Writes the segment's state to the catalogue, durably. Called without its lock, by the owner of a
@@ -316,11 +316,11 @@ MUST_CHECK int segment_clear_way(struct engine_segment *segment, struct reterr *
 MUST_CHECK int part_new(uint64_t start, uint64_t end, struct wal *wal, struct part **ret);
 void part_ref(struct part *part);
 void part_unref(struct part *part); /* frees the WAL with the last reference; accepts NULL */
-/* L: appends to the segment's parts; takes over the reference. */
+/* Segment locked: appends to the segment's parts; takes over the reference. */
 MUST_CHECK int segment_push_part(struct engine_segment *segment, struct part *part);
 /* Loads the list of a segment that was clean at start. Called without the lock; any thread. */
 MUST_CHECK int segment_load_parts(struct engine_segment *segment, struct reterr *err);
-/* L: the part that holds OFFSET < length, referenced; NULL if there is none. */
+/* Segment locked: the part that holds OFFSET < length, referenced; NULL if there is none. */
 struct part *segment_part_at(struct engine_segment *segment, uint64_t offset);
 /* The open files of a sealed part, until part_release_sealed. Any thread, no lock held. */
 MUST_CHECK int part_acquire_sealed(struct engine *e, const struct uuid *segment, struct part *part,
@@ -370,7 +370,7 @@ void witness_restore(struct engine *e);
 
 /* ---- append.c ------------------------------------------------------------------------------- */
 
-/* L: commits and ends the open part, and queues it for the sealer. Drops the lock. */
+/* Segment locked: commits and ends the open part, and queues it for the sealer. Drops the lock. */
 MUST_CHECK int segment_end_part(struct engine_segment *segment, struct reterr *err);
 
 /*
@@ -382,7 +382,7 @@ MUST_CHECK int segment_append_owned(struct engine_segment *segment, const void *
 /* ---- commit.c ------------------------------------------------------------------------------- */
 
 /*
- * L: waits until LENGTH bytes are durable, leading a commit if needed. Drops the lock.
+ * Segment locked: waits until LENGTH bytes are durable, leading a commit if needed. Drops the lock.
  * OWNS_APPENDING: the caller holds that claim.
  */
 MUST_CHECK int segment_commit(struct engine_segment *segment, uint64_t length, bool owns_appending,

@@ -41,7 +41,7 @@ static int frames_before(struct engine_segment *segment, struct part *before, ui
 	return r == 0 && got != size ? -EIO : r;
 }
 
-/* L: the oldest part that is ended and not sealed, referenced, and the one before it. */
+/* Segment locked: the oldest part that is ended and not sealed, referenced, and the one before it. */
 static struct part *next_ended(struct engine_segment *segment, struct part **ret_before)
 {
 	*ret_before = NULL;
@@ -125,7 +125,7 @@ static int seal_one(struct engine_segment *segment, struct part *part, struct pa
 	return r;
 }
 
-/* L: replaces the ended part by the sealed one. */
+/* Segment locked: replaces the ended part by the sealed one. */
 static int replace_part(struct engine_segment *segment, struct part *ended)
 {
 	const struct clock *clock = segment->engine->clock;
@@ -160,7 +160,7 @@ static void seal_failed(struct engine_segment *segment, int result, const struct
 		engine_note_damage(e, err);
 }
 
-/* L: records the segment as sealed once no ended part is left. Drops the lock. */
+/* Segment locked: records the segment as sealed once no ended part is left. Drops the lock. */
 static int all_sealed(struct engine_segment *segment, struct reterr *err)
 {
 	if (segment->wal || segment->state != SEGMENT_OPEN ||

@@ -46,20 +46,20 @@ static uint64_t page_below(const struct part *part, uint64_t from)
 	return part->start + inside - inside % PART_PAGE_SIZE;
 }
 
-/* L: the offset from which the marker must keep the bytes of PART. */
+/* Segment locked: the offset from which the marker must keep the bytes of PART. */
 static uint64_t kept_from(const struct engine_segment *segment, const struct part *part, bool final)
 {
 	uint64_t needed = final ? segment->sealed : needed_from(segment, segment->sealed);
 	return page_below(part, needed);
 }
 
-/* L: the offset from which PART is currently local. */
+/* Segment locked: the offset from which PART is currently local. */
 static uint64_t local_from(const struct part *part)
 {
 	return atomic_load(&part->remote) ? part->end - atomic_load(&part->kept_size) : part->start;
 }
 
-/* L */
+/* Segment locked */
 static struct part *find_part(struct engine_segment *segment, uint64_t start)
 {
 	for (size_t i = 0; i < segment->part_count; i++)
@@ -68,7 +68,7 @@ static struct part *find_part(struct engine_segment *segment, uint64_t start)
 	return NULL;
 }
 
-/* L: 0 if PART may be evicted. */
+/* Segment locked: 0 if PART may be evicted. */
 static int check_part(struct engine_segment *segment, const struct part *part, bool final,
 		      struct reterr *err)
 {
@@ -89,7 +89,7 @@ static int check_part(struct engine_segment *segment, const struct part *part, b
 }
 
 /*
- * L, owns SEALING: sets FLAG in the catalogue. An OPEN record is left alone, since recovery lists
+ * Segment locked, owns SEALING: sets FLAG in the catalogue. An OPEN record is left alone, since recovery lists
  * all its parts, and the next SEALED record has the flag. Drops the lock.
  */
 static int flag_segment(struct engine_segment *segment, enum catalogue_flags flag,
@@ -184,7 +184,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 	return 0;
 }
 
-/* L: takes SEALING, once no thread is about to record a sealed segment's state. */
+/* Segment locked: takes SEALING, once no thread is about to record a sealed segment's state. */
 static void take_sealing(struct engine_segment *segment)
 {
 	while (segment_claimed(segment, SEGMENT_SEALING) ||
@@ -272,7 +272,7 @@ static size_t insert_part(struct engine_part *parts, size_t n, size_t count,
 	return kept + 1;
 }
 
-/* L: auxiliary files and runs are evicted last, because every mount reads them. */
+/* Segment locked: auxiliary files and runs are evicted last, because every mount reads them. */
 static uint64_t last_use(const struct engine_segment *segment, const struct part *part)
 {
 	bool by_mounts = segment_has_files(segment) || segment->class == ENGINE_CLASS_TREE_RUN ||
@@ -309,7 +309,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 	return n;
 }
 
-/* L: how much of the open part would be evictable if it were sealed now. */
+/* Segment locked: how much of the open part would be evictable if it were sealed now. */
 static uint64_t open_surplus(const struct engine_segment *segment)
 {
 	const struct wal *wal = segment->open_part == OPEN_PART_FAILED ? NULL : segment->wal;

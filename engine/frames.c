@@ -45,7 +45,7 @@ static int walk_header(struct walk *walk, uint64_t offset, uint64_t *ret_size, u
 	return r;
 }
 
-/* L: the first frame that starts in the page of FROM or a later page. */
+/* Segment locked: the first frame that starts in the page of FROM or a later page. */
 static bool wal_first_frame(const struct wal *wal, uint64_t from, uint64_t *ret)
 {
 	uint64_t page = from > wal->start ? (from - wal->start) / PART_PAGE_SIZE : 0;
@@ -251,7 +251,7 @@ int engine_frame_at(struct engine *e, struct engine_segment *segment, uint64_t o
 	return 0;
 }
 
-/* L: a frame of WAL from which one can walk to the first header that ends after END. */
+/* Segment locked: a frame of WAL from which one can walk to the first header that ends after END. */
 static bool wal_frame_before(const struct wal *wal, uint64_t end, uint64_t *ret)
 {
 	for (uint64_t page = (end - wal->start) / PART_PAGE_SIZE + 1; page-- > 0;) {

@@ -54,7 +54,7 @@ static size_t next_sealed(const struct part_list *list, size_t at, uint64_t end)
 	return at < list->count && list->items[at].start < end ? at : list->count;
 }
 
-/* L: all or none. */
+/* Segment locked: all or none. */
 static int push_listed(struct engine_segment *segment, const struct part_list *list)
 {
 	uint64_t remote = 0;

@@ -279,7 +279,7 @@ static int read_source(const struct source *source, uint64_t offset, uint8_t *da
 }
 
 /*
- * L: locates OFFSET. Buffered bytes are copied at once and counted in RET_COPIED; otherwise SOURCE
+ * Segment locked: locates OFFSET. Buffered bytes are copied at once and counted in RET_COPIED; otherwise SOURCE
  * is filled, with a reference to its part.
  */
 static int locate(struct engine_segment *segment, uint64_t offset, uint8_t *data, size_t size,

@@ -344,7 +344,7 @@ static uint64_t physical_size(const struct engine_segment *segment)
 	return size - segment->remote;
 }
 
-/* L: of the engine's own sealed segments, only the current one can still grow. */
+/* Segment locked: of the engine's own sealed segments, only the current one can still grow. */
 static bool is_final(struct engine *e, const struct engine_segment *segment)
 {
 	if (segment->state != SEGMENT_SEALED || segment_claimed(segment, SEGMENT_GROWING))
@@ -488,7 +488,7 @@ int segment_remove_files(struct engine_segment *segment)
 	return r;
 }
 
-/* L: it was removed, and its files or its record are not gone. APPENDING removes them. */
+/* Segment locked: it was removed, and its files or its record are not gone. APPENDING removes them. */
 static bool has_leftovers(const struct engine_segment *segment)
 {
 	return segment->state == SEGMENT_REMOVED && segment->registered;

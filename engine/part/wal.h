@@ -18,7 +18,7 @@
  *  6. A part is ended, replaced or removed only with no slice in flight, so no late write can
  *     reach a sealed part or a successor with the same name.
  *
- * "L" functions need the segment's lock and do no I/O. The others run without it, under the claim
+ * Functions that need the segment's lock do no I/O. The others run without it, under the claim
  * APPENDING (wal_open, wal_reserve), COMMITTING (wal_commit_build), or on a slice (wal_zero_write).
  */
 #ifndef PROTOFS_ENGINE_PART_WAL_H
@@ -134,70 +134,70 @@ MUST_CHECK int wal_recover(struct disk *disk, struct pool *pool, struct part_sca
 MUST_CHECK int wal_rewrite_last(struct wal *wal);
 void wal_free(struct wal *wal); /* accepts NULL; closes the file, drops what is not durable */
 
-/* L: whether SIZE more bytes can be accepted at once. */
+/* Segment locked: whether SIZE more bytes can be accepted at once. */
 bool wal_fits(const struct wal *wal, uint64_t size);
-/* L: whether the part has the capacity and table slots for SIZE more bytes. */
+/* Segment locked: whether the part has the capacity and table slots for SIZE more bytes. */
 bool wal_has_space(const struct wal *wal, uint64_t size);
-/* L: adds chunks until SIZE more bytes fit in memory. -EAGAIN the pool is empty; -ENOMEM. */
+/* Segment locked: adds chunks until SIZE more bytes fit in memory. -EAGAIN the pool is empty; -ENOMEM. */
 MUST_CHECK int wal_buffer(struct wal *wal, uint64_t size);
 /* The request to wal_reserve, and its result. */
 struct wal_reservation {
 	uint64_t data_from, table_from; /* current values; pre-zeroing may raise them */
 	uint64_t data, table;           /* new values of reserved and table_reserved */
 };
-/* L: what SIZE more bytes need. */
+/* Segment locked: what SIZE more bytes need. */
 struct wal_reservation wal_reservation_for(const struct wal *wal, uint64_t size);
 /* Reserves it, and a window beyond if that can be had. -ENOSPC. */
 MUST_CHECK int wal_reserve(struct wal *wal, struct wal_reservation *wanted);
-/* L */
+/* Segment locked */
 void wal_reserved(struct wal *wal, const struct wal_reservation *got);
-/* L: copies SIZE bytes, which must fit. */
+/* Segment locked: copies SIZE bytes, which must fit. */
 void wal_accept(struct wal *wal, const void *data, size_t size);
-/* L: a frame begins at stream OFFSET. */
+/* Segment locked: a frame begins at stream OFFSET. */
 void wal_note_frame(struct wal *wal, uint64_t offset);
-/* L: where the bytes in memory begin: at BUFFERED, or whole pages before it. */
+/* Segment locked: where the bytes in memory begin: at BUFFERED, or whole pages before it. */
 uint64_t wal_memory_start(const struct wal *wal);
-/* L: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
+/* Segment locked: copies bytes [offset, offset + size) from memory; they must lie in [wal_memory_start, accepted). */
 void wal_copy(const struct wal *wal, void *data, size_t size, uint64_t offset);
 /*
- * L: frees all buffers but the last partial page, when the part is idle or ended, or memory is
+ * Segment locked: frees all buffers but the last partial page, when the part is idle or ended, or memory is
  * short. No effect while bytes are pending.
  */
 void wal_shrink(struct wal *wal);
-/* L: drops the pending bytes after they have moved to another part. */
+/* Segment locked: drops the pending bytes after they have moved to another part. */
 void wal_forget_pending(struct wal *wal);
 
-/* L: whether a slice of zeros or data in flight blocks a commit. */
+/* Segment locked: whether a slice of zeros or data in flight blocks a commit. */
 bool wal_ahead_in_the_way(const struct wal *wal);
-/* L: whether any slice is in flight. */
+/* Segment locked: whether any slice is in flight. */
 bool wal_ahead_busy(const struct wal *wal);
 
-/* L: fixes what the commit covers: [durable, accepted), which must not be empty. */
+/* Segment locked: fixes what the commit covers: [durable, accepted), which must not be empty. */
 void wal_commit_prepare(struct wal *wal);
 /* Fills JOB with the writes of the prepared commit. */
 void wal_commit_build(struct wal *wal, struct disk_job *job);
 /* After JOB succeeded, before wal_commit_done: checksums the newly durable bytes. */
 void wal_commit_checksum(struct wal *wal);
-/* L: the commit's bytes are durable. */
+/* Segment locked: the commit's bytes are durable. */
 void wal_commit_done(struct wal *wal);
 
-/* L: whether so much is pending that data should be written before their commit. */
+/* Segment locked: whether so much is pending that data should be written before their commit. */
 bool wal_data_ahead_wanted(const struct wal *wal, bool committing);
-/* L: claims the next writeback slice. COMMITTING: a commit is in flight. */
+/* Segment locked: claims the next writeback slice. COMMITTING: a commit is in flight. */
 void wal_data_ahead_claim(struct wal *wal, bool committing, struct disk_job *job);
-/* L: RESULT of JOB, which the caller has submitted. */
+/* Segment locked: RESULT of JOB, which the caller has submitted. */
 void wal_data_ahead_done(struct wal *wal, const struct disk_job *job, int result);
 
-/* L: whether zero-writing should go on now: it starts again when half of the window is used up. */
+/* Segment locked: whether zero-writing should go on now: it starts again when half of the window is used up. */
 bool wal_zero_wanted(const struct wal *wal);
-/* L: claims the next slice to zero-write. False if there is none. */
+/* Segment locked: claims the next slice to zero-write. False if there is none. */
 bool wal_zero_claim(struct wal *wal, uint64_t *ret_offset, uint64_t *ret_size, bool *ret_table);
 /*
  * Writes and flushes the claimed slice through its own descriptor. Writeback errors are reported
  * once per descriptor, and a commit must not miss one.
  */
 MUST_CHECK int wal_zero_write(const struct wal *wal, uint64_t offset, uint64_t size, bool table);
-/* L */
+/* Segment locked */
 void wal_zero_done(struct wal *wal, uint64_t offset, uint64_t size, bool table, int result);
 
 #endif
