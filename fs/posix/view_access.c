@@ -1,6 +1,6 @@
 /*
  * Stores the permissions that chmod(2) has removed from a view, as one byte in the extended
- * attribute "protofs.denied.<fixed node id>" of TREE_SPACE. No path leads to that inode, and as
+ * attribute "protofs.denied.<fixed node id>" of TREE_SPACE. Clients cannot modify that inode, and as
  * part of the tree it reaches followers, clones and backups.
  */
 #include "fs/posix/view_access.h"

@@ -20,6 +20,7 @@
 #include "fs/core/mappings.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_snap.h"
+#include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
 
@@ -240,16 +241,41 @@ static void fill(const struct snap_handle *snap, const struct tree_attr *attr, s
 		(uint32_t)hash64_of(&snap->snapshot.time_ns, sizeof(snap->snapshot.time_ns));
 }
 
+/*
+ * In the standard layout, a directory named space that is copied to the top of a mount merges into
+ * that view. So a snapshot shows the auxiliary files as space/, with the view's present
+ * permissions. -ENOENT if it has none.
+ */
+static int space_entry(struct fs_request *request, const struct snap_handle *snap,
+		       struct entry *ret)
+{
+	struct tree_attr attr;
+
+	int r = top_layout(request->fs) == LAYOUT_STANDARD ? top_has_space_files(snap->tree) : 0;
+	if (r <= 0)
+		return r < 0 ? r : -ENOENT;
+	r = tree_attr(snap->tree, TREE_SPACE, &attr);
+	if (r < 0)
+		return r;
+	attr.mode = S_IFDIR | view_access_mode(request, NODE_SPACE, 0755);
+	attr.uid = request->fs->uid;
+	attr.gid = request->fs->gid;
+	fill(snap, &attr, ret);
+	ret->attr_timeout = FS_NEVER;
+	return 0;
+}
+
 int view_snap_parent(struct fs_request *request, uint64_t *ret)
 {
 	const uint64_t inode = node_snap_inode(request->id);
 	struct snap_handle *snap;
-	uint64_t parent;
+	uint64_t parent = TREE_TOP;
 
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_parent(snap->tree, inode, &parent);
+	if (inode != TREE_SPACE)
+		r = tree_parent(snap->tree, inode, &parent);
 	if (r == 0)
 		*ret = inode == TREE_TOP ? NODE_SNAPS : node_of_snap(snap->slot, parent);
 	return handle_put(request, snap, r);
@@ -264,6 +290,8 @@ static int snap_getattr(struct fs_request *request, const uint64_t *handle, stru
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
+	if (node_snap_inode(request->id) == TREE_SPACE)
+		return handle_put(request, snap, space_entry(request, snap, ret));
 	r = tree_attr(snap->tree, node_snap_inode(request->id), &attr);
 	if (r == 0)
 		fill(snap, &attr, ret);
@@ -281,8 +309,13 @@ static int snap_lookup(struct fs_request *request, const char *name, struct entr
 	r = tree_lookup(snap->tree, node_snap_inode(request->id), name, &attr);
 	if (r == 0)
 		fill(snap, &attr, ret);
+	else if (r == -ENOENT && node_snap_inode(request->id) == TREE_TOP &&
+		 strcmp(name, "space") == 0)
+		r = space_entry(request, snap, ret);
 	return handle_put(request, snap, r);
 }
+
+enum { POSITION_SPACE = 1 }; /* readdir offset after space/; those of files follow */
 
 struct filling {
 	const struct snap_handle *snap;
@@ -306,7 +339,7 @@ static bool list_name(void *arg, const char *name, uint64_t inode, uint32_t mode
 			return false;
 		fill(snap, &attr, &entry);
 	}
-	return listing_add(filling->listing, name, &entry, position);
+	return listing_add(filling->listing, name, &entry, POSITION_SPACE + position);
 }
 
 static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
@@ -319,8 +352,16 @@ static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t of
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
+	if (offset == 0 && node_snap_inode(request->id) == TREE_TOP) {
+		struct entry entry = {0};
+		r = space_entry(request, snap, &entry);
+		if (r != -ENOENT &&
+		    (r < 0 || !listing_add(listing, "space", &entry, POSITION_SPACE)))
+			return handle_put(request, snap, r);
+	}
 	filling.snap = snap;
-	r = tree_list(snap->tree, node_snap_inode(request->id), offset, list_name, &filling);
+	r = tree_list(snap->tree, node_snap_inode(request->id),
+		      offset > 0 ? offset - POSITION_SPACE : 0, list_name, &filling);
 	return handle_put(request, snap, r < 0 ? r : filling.result);
 }
 
@@ -375,7 +416,8 @@ static int snap_listxattr(struct fs_request *request, struct buf *ret)
 	int r = handle_get(request, &snap);
 	if (r < 0)
 		return r;
-	r = tree_listxattr(snap->tree, node_snap_inode(request->id), ret);
+	if (node_snap_inode(request->id) != TREE_SPACE) /* whose attributes are internal */
+		r = tree_listxattr(snap->tree, node_snap_inode(request->id), ret);
 	return handle_put(request, snap, r);
 }
 

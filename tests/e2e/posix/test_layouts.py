@@ -138,6 +138,21 @@ def the_python_package_finds_the_views_of_the_files_layout():
         check_eq(os.listdir(mnt / "space"), ["below"], "the user's space/")
 
 
+@test
+def snapshots_keep_the_files_of_space():
+    with Store() as store, store.mount() as mnt:
+        write(mnt / "file", b"")
+        os.mkdir(mnt / "snap/before")
+        write(mnt / "space/plan", b"plan")
+        os.mkdir(mnt / "snap/after")
+        os.unlink(mnt / "space/plan")
+        write(mnt / ".ctl/sweep", b"1")
+        mnt.remount()
+        check_eq(sorted(run(["find", "-type", "f"], cwd=mnt / "snap").out.split()),
+                 ["./after/file", "./after/space/plan", "./before/file"], "the files of the snapshots")
+        check_eq(read(mnt / "snap/after/space/plan"), b"plan", "the removed file")
+
+
 def open_views(mnt):
     """The views that another user can list."""
     return [name for name in DATA_VIEWS

@@ -293,6 +293,7 @@ def a_file_of_space_whose_names_are_damaged_is_an_error():
         check_in(name, errors_text(mnt), ".ctl/errors names the segment")
         check_errno(errno.EIO, "opening a file that may have been there", read, mnt / "space/small")
         check_errno((errno.EIO, errno.EROFS), "making it anew", write, mnt / "space/small", b"as if it had never been")
+        check_errno(errno.EIO, "a listing that would lack it", os.listdir, mnt / "space")
         publish(mnt, put(mnt, b"roots can be published meanwhile"))
 
 

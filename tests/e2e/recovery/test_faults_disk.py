@@ -567,7 +567,7 @@ def a_mount_that_needs_room_goes_on_when_there_is_some():
             write(mnt / ".ctl/flush", b"1")
             check_in("is not read-only any more", mnt.output(), "what the daemon says")
             for _ in range(2):
-                check_eq({name: read(mnt / name) for name in os.listdir(mnt)}, {"new": b"new", **files}, "the files")
+                check_eq({name: read(mnt / name) for name in file_names(mnt)}, {"new": b"new", **files}, "the files")
                 mnt.remount()
             mnt.umount()
             store.fsck("--deep")
