@@ -1,8 +1,7 @@
 /*
- * protofs backup: what docs/guide/backups.md does with cp and rsync. It reads the root first, then the sums
- * of each segment, then the bytes that the sums cover. Segments only grow, so the copy has everything
- * that the root needs, even while clients write. The copy's root is replaced last: until then, an
- * interrupted backup is still the older one.
+ * protofs backup: an incremental online backup. It reads the root, then each segment's checksums,
+ * then the bytes that they cover. Segments only grow, so the copy has all that the root needs, even
+ * while clients write. The root is replaced last, so an interruption leaves the previous backup.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -19,6 +18,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "base/hash.h"
+#include "base/json_writer.h"
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -30,7 +30,7 @@
 
 enum {
 	LISTINGS_MAX = 10,
-	/* For what nobody synced: three times as long as a mount leaves it by default. */
+	/* Wait for unsynced data for three times the default flush_interval. */
 	PAUSE_MS = 50,
 	PAUSES_MAX = 60,
 };
@@ -44,18 +44,17 @@ struct backup {
 	uint8_t *chunk; /* ENGINE_SUM_SIZE bytes */
 	uint64_t segments, bytes, copied;
 	struct buf listed; /* a struct uuid for each of SEGMENTS */
-	uint64_t damaged;  /* of the segments: they are not whole */
-	uint64_t missed;   /* they cannot be read now, and the copy lacks some of them */
-	uint64_t kept;     /* nor these, of which the copy has all */
-	bool unreadable;   /* what failed last was a read of the store */
+	uint64_t damaged;  /* segments that have lost data */
+	uint64_t missed;   /* unreadable segments whose copy is incomplete */
+	uint64_t kept;     /* unreadable segments whose copy is complete */
+	bool unreadable;   /* the last failure was a read of the store */
 	struct reterr missed_first, kept_first;
 	unsigned pauses; /* so far, of PAUSES_MAX */
-	bool incomplete; /* some of what was written is not on the disk, nor in the backup */
+	bool incomplete; /* some writes are neither durable nor in the backup */
 };
 
 static const struct argp_option backup_options[] = {
-	{"verify", 'V', NULL, 0,
-	 "Read all of the copy back against its sums, not only what was added", 0},
+	{"verify", 'V', NULL, 0, "Verify the checksums of the whole copy, not only of new data", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -76,8 +75,8 @@ static error_t parse_backup(int key, char *arg, struct argp_state *state)
 }
 
 /*
- * How many lines of the older sums still stand. -ESTALE the copy is not an earlier state of this
- * segment: what lies below a whole line never changes, and no segment becomes shorter.
+ * Counts the leading checksums that OLD and NEW share. -ESTALE if the copy is not a prefix of the
+ * segment.
  */
 static int lines_in_common(const struct checksum_file *old, const struct checksum_file *new,
 			   size_t *ret)
@@ -106,7 +105,7 @@ static int mismatch(const struct uuid *segment, uint64_t offset, const char *wha
 			  uuid_format(segment, uuid), offset, what);
 }
 
-/* The bytes of one sum, from the store to FD. */
+/* Copies and verifies the range of one checksum. */
 static int copy_line(struct backup *backup, const struct uuid *segment,
 		     const struct engine_sum *sum, int fd, struct reterr *err)
 {
@@ -117,9 +116,7 @@ static int copy_line(struct backup *backup, const struct uuid *segment,
 	struct hash hash = hash_of(backup->chunk, n);
 	if (r == 0 && (n < length || !hash_equal(&hash, &sum->hash)))
 		r = mismatch(segment, sum->offset,
-			     "these bytes do not match their sum; see "
-			     "`protofs scrub`",
-			     err);
+			     "these bytes do not match their checksum; see `protofs scrub`", err);
 	backup->unreadable = r < 0;
 	if (r < 0)
 		return r;
@@ -132,7 +129,7 @@ static int copy_line(struct backup *backup, const struct uuid *segment,
 	return 0;
 }
 
-/* What the disk of the backup gives back, for the lines from FIRST on. */
+/* Reads the copy back from its disk, and verifies the checksums from FIRST on. */
 static int verify_lines(struct backup *backup, const struct uuid *segment,
 			const struct checksum_file *sums, size_t first, int fd, struct reterr *err)
 {
@@ -153,9 +150,8 @@ static int verify_lines(struct backup *backup, const struct uuid *segment,
 }
 
 /*
- * Brings the copy of SEGMENT from OLD, its sums so far, to NEW. The copy never becomes shorter than
- * OLD says: its last MiB, which has grown, is written over with the same bytes and more, each of
- * them verified before. Whatever ends this in between, OLD still fits.
+ * Extends the copy of SEGMENT from the checksums OLD to NEW. A partial last MiB is overwritten with
+ * the same verified bytes and more, so OLD stays valid if the backup is interrupted.
  */
 static int copy_lines(struct backup *backup, const struct uuid *segment,
 		      const struct checksum_file *old, const struct checksum_file *new, int fd,
@@ -196,11 +192,11 @@ static int copy_lines(struct backup *backup, const struct uuid *segment,
 	if (r == 0)
 		r = verify_lines(backup, segment, new, backup->verify ? 0 : first, fd, err);
 	if (r == 0 && (changed || old->length != new->length))
-		r = backup_dir_write_sums(&backup->dir, segment, new, err);
+		r = backup_dir_write_checksums(&backup->dir, segment, new, err);
 	return r;
 }
 
-/* Says so. What is left of it is worth a copy, unless OLD, the sums of an older one, has more. */
+/* Reports a corrupt segment. Its remainder is copied unless the existing copy, OLD, is longer. */
 static bool damaged_is_wanted(struct backup *backup, const struct target_segment *found,
 			      const struct checksum_file *old)
 {
@@ -215,9 +211,8 @@ static bool damaged_is_wanted(struct backup *backup, const struct target_segment
 }
 
 /*
- * The sums of all that FOUND had when it was listed. What was written just before and nobody synced
- * has none yet: it is durable by itself soon, and who copies a file into the mount and makes a
- * backup expects it there.
+ * The checksums of FOUND up to its listed length. Unsynced bytes have none yet, so this waits for
+ * the background flush: a user expects a file that was just written to be in the backup.
  */
 static int sums_of(struct backup *backup, const struct target_segment *found,
 		   struct checksum_file *ret, struct reterr *err)
@@ -236,10 +231,7 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 		clock_sleep_ms(PAUSE_MS);
 	}
 	(void)uuid_format(&found->uuid, uuid);
-	/*
-	 * All who have wal/UUID.sum open see the sums of the first of them. A root may need what
-	 * they lack.
-	 */
+	/* While wal/UUID.sum is open, all readers share the text of the first open. */
 	if (ret->length < found->durable)
 		return reterr_set(err, -EAGAIN,
 				  "wal/%s.sum is older than the segment: some process has kept it "
@@ -254,8 +246,8 @@ static int sums_of(struct backup *backup, const struct target_segment *found,
 }
 
 /*
- * Whether the copy of FOUND has all of it, which its length tells: segments only grow, and what is in
- * a cloud keeps its name for ever.
+ * Whether the copy of FOUND is complete. The length suffices, since segments only grow and an
+ * uploaded UUID is never reused.
  */
 static bool is_copied(struct backup *backup, const struct target_segment *found)
 {
@@ -264,7 +256,7 @@ static bool is_copied(struct backup *backup, const struct target_segment *found)
 	struct stat st;
 
 	if (strcmp(found->state, TARGET_DAMAGED) == 0 ||
-	    backup_dir_read_sums(&backup->dir, &found->uuid, &sums, &err) < 0)
+	    backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) < 0)
 		return false;
 	bool whole = sums.length > 0 && sums.length == found->length;
 	int fd = whole ? backup_dir_open_segment(&backup->dir, &found->uuid, false, &err) : -1;
@@ -276,10 +268,10 @@ static bool is_copied(struct backup *backup, const struct target_segment *found)
 }
 
 /*
- * Whether the copy of FOUND is right, by the sum of its sums: those of a segment that came with a clone are not computed again, which
- * would fetch all of it.
+ * Whether the copy of FOUND matches the hash over its checksums. This avoids downloading a clone's
+ * inherited segment.
  */
-static bool is_known_right(struct backup *backup, const struct target_segment *found)
+static bool matches_known_checksum(struct backup *backup, const struct target_segment *found)
 {
 	struct hash_stream *stream = NULL;
 	struct checksum_file sums = {0};
@@ -287,7 +279,7 @@ static bool is_known_right(struct backup *backup, const struct target_segment *f
 	struct hash wanted, got;
 
 	bool same =
-		backup_dir_read_sums(&backup->dir, &found->uuid, &sums, &err) == 0 &&
+		backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) == 0 &&
 		sums.length > 0 && sums.length == found->length && hash_stream_new(&stream) == 0 &&
 		backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted);
 	for (size_t i = 0; i < sums.count && same; i++)
@@ -301,7 +293,7 @@ static bool is_known_right(struct backup *backup, const struct target_segment *f
 	return same && is_copied(backup, found);
 }
 
-static void count_right(struct backup *backup, const struct target_segment *found)
+static void count_complete(struct backup *backup, const struct target_segment *found)
 {
 	backup->segments++;
 	backup->bytes += found->length;
@@ -311,7 +303,7 @@ static void count_right(struct backup *backup, const struct target_segment *foun
 static void count_kept(struct backup *backup, const struct target_segment *found)
 {
 	backup->kept++;
-	count_right(backup, found);
+	count_complete(backup, found);
 }
 
 static int copy_readable(struct backup *backup, const struct target_segment *found,
@@ -329,9 +321,9 @@ static int copy_readable(struct backup *backup, const struct target_segment *fou
 		checksum_file_done(&new);
 		return r;
 	}
-	r = backup_dir_read_sums(&backup->dir, segment, &old, &cause);
+	r = backup_dir_read_checksums(&backup->dir, segment, &old, &cause);
 	if (r == -EBADMSG) {
-		log_warning("'%s': %s; the segment is copied anew", backup->dir.path, cause.text);
+		log_warning("'%s': %s; the segment is copied again", backup->dir.path, cause.text);
 		r = 0;
 	}
 	if (r == -ENOENT)
@@ -355,15 +347,15 @@ out:
 	return r;
 }
 
-/* The mount has gone, or this process can do no more: the next segment fares no better. */
+/* Whether R would recur for every further segment. */
 static bool ends_all(int r)
 {
 	return r == -ENOTCONN || r == -ECONNABORTED || r == -ENOMEM || r == -EMFILE || r == -ENFILE;
 }
 
 /*
- * One that cannot be read now, mostly because the cloud is away that has its only bytes, keeps no
- * other from being copied: their only bytes may be here.
+ * An unreadable segment, typically one on an unreachable remote, does not stop the backup: the
+ * other segments may exist only on this disk.
  */
 static int copy_segment(struct backup *backup, const struct target_segment *found,
 			struct reterr *err)
@@ -371,13 +363,13 @@ static int copy_segment(struct backup *backup, const struct target_segment *foun
 	struct reterr cause = {0};
 	char uuid[UUID_TEXT_LENGTH + 1];
 
-	/* Each question may take as long as a cloud that is away is waited for. */
+	/* Avoid another timeout of the remote for each segment. */
 	if (backup->kept && is_copied(backup, found)) {
 		count_kept(backup, found);
 		return 0;
 	}
-	if (is_known_right(backup, found)) {
-		count_right(backup, found);
+	if (matches_known_checksum(backup, found)) {
+		count_complete(backup, found);
 		return 0;
 	}
 	backup->unreadable = false;
@@ -405,7 +397,7 @@ static int copy_segment(struct backup *backup, const struct target_segment *foun
 static int check_root(struct backup *backup, const struct engine_root *root, struct reterr *err)
 {
 	struct checksum_file sums;
-	int r = backup_dir_read_sums(&backup->dir, &root->pointer.segment, &sums, err);
+	int r = backup_dir_read_checksums(&backup->dir, &root->pointer.segment, &sums, err);
 	if (r < 0)
 		return r;
 	if (root->pointer.offset >= sums.length)
@@ -421,9 +413,12 @@ static void print_summary(const struct backup *backup, const struct engine_root 
 	char bytes[TEXT_SIZE_LENGTH], copied[TEXT_SIZE_LENGTH];
 
 	if (backup->json) {
-		(void)printf("{\"root\": %" PRIu64 ", \"segments\": %" PRIu64
-			     ", \"bytes\": %" PRIu64 ", \"copied\": %" PRIu64 "}\n",
-			     root->seq, backup->segments, backup->bytes, backup->copied);
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "root", root->seq);
+		json_name_uint(&w, "segments", backup->segments);
+		json_name_uint(&w, "bytes", backup->bytes);
+		json_name_uint(&w, "copied", backup->copied);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("%" PRIu64 " segments, %s, of which %s were copied; ", backup->segments,
@@ -434,7 +429,7 @@ static void print_summary(const struct backup *backup, const struct engine_root 
 		(void)puts("no root yet");
 }
 
-/* Copies what is there now. RET_REMOVED: some of it went meanwhile. */
+/* Lists and copies all segments. RET_REMOVED: one was removed meanwhile. */
 static int copy_listed(struct backup *backup, bool *ret_removed, struct reterr *err)
 {
 	struct segments segments;
@@ -463,10 +458,10 @@ static int copy_listed(struct backup *backup, bool *ret_removed, struct reterr *
 	return r;
 }
 
-/* What could not be read. The older root stays unless the copy has all of it. */
-static int judge_unread(struct backup *backup, struct reterr *err)
+/* Fails, keeping the previous root, unless the copy has all of the unreadable segments. */
+static int check_unread(struct backup *backup, struct reterr *err)
 {
-	struct reterr away = {0};
+	struct reterr unreachable = {0};
 
 	if (backup->missed == 0) {
 		if (backup->kept)
@@ -475,19 +470,20 @@ static int judge_unread(struct backup *backup, struct reterr *err)
 				    backup->kept, store_why(&backup->kept_first, -EIO));
 		return 0;
 	}
-	bool is_away = cloud_is_away(backup->slots[0], &away);
-	return reterr_set(
-		err, -EIO,
-		"%" PRIu64 " segments cannot be read now, the first is %s; all others are "
-		"copied, and the backup keeps the root that it had. %s%.250s%s",
-		backup->missed, backup->missed_first.text,
-		is_away ? "The cloud is away: " : "See `protofs scrub`", is_away ? away.text : "",
-		is_away ? ". Run it again when it is there" : "");
+	bool is_unreachable = cloud_is_unreachable(backup->slots[0], &unreachable);
+	return reterr_set(err, -EIO,
+			  "%" PRIu64
+			  " segments cannot be read now, the first is %s; all others are "
+			  "copied, and the backup keeps the root that it had. %s%.250s%s",
+			  backup->missed, backup->missed_first.text,
+			  is_unreachable ? "The cloud is unreachable:  " : "See `protofs scrub`",
+			  is_unreachable ? unreachable.text : "",
+			  is_unreachable ? ". Run it again when it is back" : "");
 }
 
 /*
- * The files of a mount move: a sweep writes what is needed of a segment to another one, and then removes it.
- * Where one has gone, the new one may be missing in the listing: it is made again.
+ * Garbage collection relocates live data and then removes the old segment. The new segment may be
+ * missing from the listing, so the pass is repeated after any removal.
  */
 static int copy_segments(struct backup *backup, struct reterr *err)
 {
@@ -500,7 +496,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 		r = reterr_set(err, -EAGAIN,
 			       "segments are removed faster than they can be copied: try again");
 	if (r == 0)
-		r = judge_unread(backup, err);
+		r = check_unread(backup, err);
 	if (r == 0 && backup->damaged)
 		r = reterr_set(
 			err, -EIO,
@@ -510,7 +506,7 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 	return r;
 }
 
-/* What a writer has not closed or synced is in the mount, and in no segment yet. */
+/* Flushes the writes that the daemon still buffers. */
 static void settle(struct backup *backup)
 {
 	struct reterr cause = {0};
@@ -519,13 +515,13 @@ static void settle(struct backup *backup)
 
 	if (r == 0)
 		return;
-	log_error("some of what was written is not on the disk, and not in the backup (%s): mend "
-		  "that, and run it again; all else is copied",
+	log_error("some writes are neither durable nor in the backup (%s): fix that and"
+		  " run it again; all else is copied",
 		  store_why(&cause, r));
 	backup->incomplete = true;
 }
 
-/* A root in DIR is never given up for none: it leads to what somebody may want back. */
+/* Refuses to replace a backup that has a root by one without. */
 static int check_older(struct backup *backup, struct reterr *err)
 {
 	struct engine_root older;
@@ -565,10 +561,10 @@ int subcommand_backup(int argc, char **argv)
 		.options = backup_options,
 		.parser = parse_backup,
 		.args_doc = "WHERE DIR",
-		.doc = "Copy a store into the directory DIR, as plain files, also while it is written to. A "
-		       "DIR that holds an older backup of it gets what is new.\v"
-		       "Everything is verified on the way, and what was added is read back. `protofs "
-		       "restore` makes a store of it, and so does copying into wal/in of a mount.",
+		.doc = "Back up a store, mounted or not, into the directory DIR. An existing"
+		       " backup there is updated incrementally.\vAll data is verified, and "
+		       "new data is read back. Restore it with `protofs restore`, or by "
+		       "copying it into wal/in of a mount.",
 	};
 	struct backup backup = {.listed.max = SIZE_MAX};
 	struct reterr err = {0};

@@ -185,7 +185,7 @@ static int find_point(struct clone *clone, struct reterr *err)
 				  store_why(&cause, r));
 	if (r < 0)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
-	restore_tell_lost(&clone->point);
+	restore_warn_lost(&clone->point);
 	if (clone->point.unverifiable > 0)
 		log_warning("%" PRIu64
 			    " bytes cannot be verified: no manifest has their checksum, and "

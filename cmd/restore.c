@@ -1,7 +1,6 @@
 /*
- * protofs restore: makes a store of a backup or of a bucket's directory. It is built beside its
- * place, under STORE.partial, and takes its name when it is whole, so that no half of a store can be
- * mistaken for one.
+ * protofs restore: creates a store from a backup, a copy of a mount, or a bucket's directory. It is
+ * built as STORE.partial and renamed when complete, so a partial store is never mounted.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -10,6 +9,7 @@
 #include <string.h>
 
 #include "admin/backup/restore_from.h"
+#include "base/json_writer.h"
 #include "cmd/args.h"
 #include "cmd/layout_args.h"
 #include "cmd/subcommand.h"
@@ -31,10 +31,10 @@ struct restore {
 	bool has_layout;
 	enum layout layout;
 	struct restore_from *from;
-	struct destination place;
+	struct destination destination;
 	struct engine *engine;
 	uint64_t total, segments, bytes, unverified;
-	struct reterr *err; /* where the listing's callback leaves its own */
+	struct reterr *err; /* for errors of the listing's callback */
 };
 
 static const struct argp_option restore_options[] = {
@@ -96,7 +96,7 @@ static int add_size(void *arg, const struct uuid *segment, uint64_t size)
 	return 0;
 }
 
-/* ---- All of it ------------------------------------------------------------------------------ */
+/* ---- The store ------------------------------------------------------------------------------- */
 
 static int set_root(struct restore *restore, const struct engine_root *root, struct reterr *err)
 {
@@ -133,7 +133,7 @@ static int fill(struct restore *restore, bool has_root, const struct engine_root
 	const struct engine_options options = {.strict_root = true};
 	struct store store;
 
-	int r = store_disk(restore->place.partial, 0, err, &store);
+	int r = store_disk(restore->destination.partial, 0, err, &store);
 	if (r < 0)
 		return r;
 	r = store_open(&store, &options, err);
@@ -168,10 +168,12 @@ static void print_summary(const struct restore *restore, bool has_root)
 	char bytes[TEXT_SIZE_LENGTH];
 
 	if (restore->json) {
-		(void)printf("{\"segments\": %" PRIu64 ", \"bytes\": %" PRIu64
-			     ", \"unverified\": %" PRIu64 ", \"root\": %s}\n",
-			     restore->segments, restore->bytes, restore->unverified,
-			     has_root ? "true" : "false");
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", restore->segments);
+		json_name_uint(&w, "bytes", restore->bytes);
+		json_name_uint(&w, "unverified", restore->unverified);
+		json_name_bool(&w, "root", has_root);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("%" PRIu64 " segments, %s%s\n", restore->segments,
@@ -192,19 +194,19 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	struct engine_format_options format = {0};
 	if (!restore->has_layout)
 		restore->layout = restore->from->layout;
-	int r = destination_check(restore->slots[1], &restore->place, err);
+	int r = destination_check(restore->slots[1], &restore->destination, err);
 	if (r == 0)
 		r = layout_new_uuid(restore->layout, &format.store);
 	if (r == 0)
-		r = store_make(restore->place.partial, &format, err);
+		r = store_make(restore->destination.partial, &format, err);
 	if (r < 0)
 		return r;
 	r = fill(restore, has_root == 0, &root, err);
 	if (r < 0) {
-		io_remove_tree(restore->place.partial);
+		io_remove_tree(restore->destination.partial);
 		return r;
 	}
-	r = destination_take(&restore->place, err);
+	r = destination_take(&restore->destination, err);
 	if (r < 0)
 		return r;
 	if (has_root < 0)
@@ -216,14 +218,14 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	return 0;
 }
 
-/* -EEXIST it may be two stores: the wrong one would pass for the right one. */
+/* -EEXIST if DIR holds both a backup and a bucket, which may be of different stores. */
 static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = restore->slots[0];
 
 	if (!backup_dir_is_bucket(dir))
 		return restore_from_backup(dir, restore->accept, err, &restore->from);
-	if (backup_dir_is_one(dir))
+	if (backup_dir_is_backup(dir))
 		return reterr_set(
 			err, -EEXIST,
 			"it holds two things: a backup, by roots/current and roots/store, "
@@ -239,9 +241,9 @@ int subcommand_restore(int argc, char **argv)
 		.options = restore_options,
 		.parser = parse_restore,
 		.args_doc = "DIR STORE",
-		.doc = "Make the store STORE of the backup in DIR, of any copy of the files of a mount, or "
-		       "of a bucket's directory, and verify all of it. STORE must not be there yet, or be "
-		       "an empty directory.",
+		.doc = "Create STORE from DIR, which is a backup, a copy of a mount, or a "
+		       "bucket's directory, and verify all data. STORE must be absent or an "
+		       "empty directory.",
 	};
 	struct restore restore = {0};
 	struct reterr err = {0};

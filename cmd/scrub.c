@@ -157,7 +157,7 @@ static bool cloud_is_missing(struct scrub *scrub)
 	struct reterr why = {0};
 
 	if (!scrub->unreachable)
-		scrub->unreachable = cloud_is_away(scrub->path, &why);
+		scrub->unreachable = cloud_is_unreachable(scrub->path, &why);
 	return scrub->unreachable;
 }
 
@@ -242,7 +242,7 @@ static int scrub_all(struct scrub *scrub, struct target *target, struct reterr *
 static void advise(const struct scrub *scrub, const struct target *target)
 {
 	struct reterr why = {0};
-	bool unreachable = scrub->unread && cloud_is_away(scrub->path, &why);
+	bool unreachable = scrub->unread && cloud_is_unreachable(scrub->path, &why);
 
 	if (unreachable)
 		log_error(

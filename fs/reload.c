@@ -39,7 +39,7 @@ bool fs_reload_metadata(struct fs *fs)
 
 	(void)pthread_mutex_lock(&space->importing);
 	const bool done = reload_tree(fs) && space_import(space, NULL) == 0 &&
-			  !space_is_away(space);
+			  !space_is_unreachable(space);
 	(void)pthread_mutex_unlock(&space->importing);
 	return done;
 }
@@ -47,5 +47,5 @@ bool fs_reload_metadata(struct fs *fs)
 bool fs_lacks_metadata(const struct fs *fs)
 {
 	/* The auxiliary files of space/ are unreachable whenever the tree is. */
-	return fs->options.cloud && space_is_away(fs_state(fs, FS_MODULE_SPACE));
+	return fs->options.cloud && space_is_unreachable(fs_state(fs, FS_MODULE_SPACE));
 }

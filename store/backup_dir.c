@@ -1,3 +1,4 @@
+/* Recognizes, reads and writes backup directories. backup_dir.h describes the format. */
 #include "store/backup_dir.h"
 
 #include <ctype.h>
@@ -24,11 +25,11 @@
 
 enum {
 	NAME_SIZE = UUID_TEXT_LENGTH + 8,
-	LIST_LINE_SIZE = UUID_TEXT_LENGTH + 4, /* with quotes, a comma, and what ends the line */
-	DIR_MODE = 0700, /* as a store's: what nobody else may read there, nobody may read here */
+	LIST_LINE_SIZE = UUID_TEXT_LENGTH + 4, /* with quotes, comma and separator */
+	DIR_MODE = 0700,                       /* as private as a store */
 };
 
-/* 2^25 segments is what a store can have. */
+/* A store has at most 2^25 segments. */
 #define LIST_MAX ((size_t)1 << 25)
 #define ROOT_SIZE_MAX (ROOT_PARSE_SIZE_MAX + LIST_MAX * LIST_LINE_SIZE)
 
@@ -86,7 +87,7 @@ static int compare_uuids(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct uuid));
 }
 
-/* What belongs to the backup. A copy by hand has no list, nor has an older backup. */
+/* Reads the segment list. Manual copies and older backups have none. */
 static int read_list(struct backup_dir *dir, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
@@ -119,7 +120,7 @@ static bool is_listed(const struct backup_dir *dir, const struct uuid *segment)
 
 int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err)
 {
-	static const char *const places[] = {"wal", "space", "."};
+	static const char *const candidates[] = {"wal", "space", "."};
 	struct backup_dir dir = {.path = path, .segments = -1};
 	struct stat st;
 
@@ -134,8 +135,8 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 			err, -EINVAL,
 			"it is a store, not a copy of its files; `protofs mount` mounts it");
 	}
-	for (size_t i = 0; i < ARRAY_SIZE(places); i++) {
-		dir.segments = open_below(dir.top, places[i]);
+	for (size_t i = 0; i < ARRAY_SIZE(candidates); i++) {
+		dir.segments = open_below(dir.top, candidates[i]);
 		if (dir.segments != -ENOENT && dir.segments != -ENOTDIR)
 			break;
 	}
@@ -152,7 +153,7 @@ int backup_dir_open(const char *path, struct backup_dir *ret, struct reterr *err
 	return 0;
 }
 
-/* What a backup has, and what mkfs leaves on a disk of its own. */
+/* The names of a backup, and lost+found on a dedicated disk. */
 static bool is_expected(const char *name)
 {
 	static const char *const names[] = {".", "..", "wal", "roots", "lost+found"};
@@ -163,7 +164,7 @@ static bool is_expected(const char *name)
 	return false;
 }
 
-/* Nothing else may be there: whoever mistypes DIR must not find files in his home. */
+/* Refuses a directory with other contents, in case DIR was mistyped. */
 static int check_names(int top, struct reterr *err)
 {
 	CLEANUP(io_close_dir) DIR *directory = io_open_dir(top, ".");
@@ -184,7 +185,7 @@ static int check_names(int top, struct reterr *err)
 	return r == 0 && errno ? reterr_set(err, -errno, "%s", strerror(errno)) : r;
 }
 
-/* Both have wal/ and roots/, and nobody could tell which store `restore` is to make of them. */
+/* A bucket also has wal/ and roots/, so a mixture would be ambiguous for `restore`. */
 static int check_kind(const char *path, struct reterr *err)
 {
 	return backup_dir_is_bucket(path)
@@ -194,7 +195,7 @@ static int check_kind(const char *path, struct reterr *err)
 		       : 0;
 }
 
-/* Of two backups at a time the one with the older root might end last. */
+/* Excludes concurrent backups, of which the one with the older root might finish last. */
 static int lock_top(const struct backup_dir *dir, struct reterr *err)
 {
 	if (flock(dir->top, LOCK_EX | LOCK_NB) == 0)
@@ -208,7 +209,7 @@ static int lock_top(const struct backup_dir *dir, struct reterr *err)
 	return 0;
 }
 
-/* From here on nothing of another store than STORE comes into DIR. */
+/* Binds DIR to STORE, or verifies that it is bound to it. */
 static int claim(const struct backup_dir *dir, const struct uuid *store, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = UUID_TEXT_LENGTH + 2}; /* with CRLF */
@@ -267,7 +268,7 @@ fail:
 	return r;
 }
 
-bool backup_dir_is_one(const char *path)
+bool backup_dir_is_backup(const char *path)
 {
 	int top = open_below(AT_FDCWD, path);
 	bool found = top >= 0 && (faccessat(top, "roots/store", F_OK, 0) == 0 ||
@@ -294,9 +295,8 @@ bool backup_dir_is_bucket(const char *path)
 /* ---- The root ------------------------------------------------------------------------------- */
 
 /*
- * The text with which ROOT was published: what a client's own file holds, or in the root of a backup
- * a member. A pointer in it that is another one than ROOT's was not meant: somebody has edited the
- * file to go back to an older root.
+ * Recovers ROOT's payload: TEXT itself if PUBLISHED, else its member "payload". A payload with
+ * another pointer is dropped, since the operator has edited the file to select an older root.
  */
 static int read_payload(struct slice text, bool published, struct engine_root *root)
 {
@@ -304,7 +304,7 @@ static int read_payload(struct slice text, bool published, struct engine_root *r
 
 	if (published) {
 		if (text.size > sizeof(root->payload))
-			return 0; /* more than a root can have: the pointer is what counts */
+			return 0; /* too large for a payload: restore only the pointer */
 		memcpy(root->payload, text.data, text.size);
 		root->payload_size = (uint32_t)text.size;
 		return 0;
@@ -352,7 +352,7 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 {
 	static const struct {
 		const char *name;
-		bool published; /* by a client, in its own words */
+		bool published; /* the file holds the client's original text */
 	} files[] = {
 		{"roots/current", false},
 		{"current", false},
@@ -442,8 +442,8 @@ static bool parse_name(const char *name, const char *suffix, struct uuid *ret)
 	return uuid_take(&name, ret) == 0 && strcmp(name, suffix) == 0;
 }
 
-int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segment,
-			 struct checksum_file *ret, struct reterr *err)
+int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *segment,
+			      struct checksum_file *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = CHECKSUM_FILE_SIZE_MAX};
 	struct reterr cause = {0};
@@ -460,8 +460,8 @@ int backup_dir_read_sums(const struct backup_dir *dir, const struct uuid *segmen
 		     : 0;
 }
 
-int backup_dir_write_sums(const struct backup_dir *dir, const struct uuid *segment,
-			  const struct checksum_file *sums, struct reterr *err)
+int backup_dir_write_checksums(const struct backup_dir *dir, const struct uuid *segment,
+			       const struct checksum_file *sums, struct reterr *err)
 {
 	size_t size = sums->count * CHECKSUM_FILE_LINE_SIZE;
 	char *text = malloc(size ? size : 1);
@@ -476,7 +476,7 @@ int backup_dir_write_sums(const struct backup_dir *dir, const struct uuid *segme
 	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : 0;
 }
 
-/* Before the first byte of a new segment: none counts yet. Sums that have lost their segment stay. */
+/* Creates an empty .sum before a new segment's first byte. An existing .sum is kept. */
 static int write_no_sums(const struct backup_dir *dir, const struct uuid *segment,
 			 struct reterr *err)
 {
@@ -486,7 +486,7 @@ static int write_no_sums(const struct backup_dir *dir, const struct uuid *segmen
 		return 0;
 	if (errno != ENOENT)
 		return reterr_set(err, -errno, "%s: %s", name, strerror(errno));
-	return backup_dir_write_sums(dir, segment, &(struct checksum_file){0}, err);
+	return backup_dir_write_checksums(dir, segment, &(struct checksum_file){0}, err);
 }
 
 int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *segment, bool write,
@@ -505,7 +505,7 @@ int backup_dir_open_segment(const struct backup_dir *dir, const struct uuid *seg
 	return fd < 0 ? reterr_set(err, -errno, "%s: %s", name, strerror(errno)) : fd;
 }
 
-/* Some systems write names in capitals: such a file must not be passed over. */
+/* Refuses a segment name in upper case, as some filesystems produce, instead of skipping it. */
 static int check_name(const char *name, const char *suffix, struct reterr *err)
 {
 	char lower[NAME_SIZE] = "";
@@ -515,9 +515,7 @@ static int check_name(const char *name, const char *suffix, struct reterr *err)
 		lower[i] = (char)tolower((unsigned char)name[i]);
 	return strlen(name) < sizeof(lower) && parse_name(lower, suffix, &uuid)
 		       ? reterr_set(err, -EINVAL,
-				    "%s: the names of a backup's files are in small letters: "
-				    "rename it",
-				    name)
+				    "%s: file names in a backup are lower case: rename it", name)
 		       : 0;
 }
 
@@ -568,7 +566,7 @@ struct missing {
 	struct reterr *err;
 };
 
-/* Without a list only the sums say that there was something. */
+/* Passes SEGMENT on if its file is missing. Without a list, only a .sum reveals that. */
 static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
 {
 	const struct missing *missing = arg;
@@ -578,7 +576,7 @@ static int pass_missing(void *arg, const struct uuid *segment, uint64_t size)
 	(void)size;
 	if (faccessat(missing->dir->segments, file_name(segment, "", name), F_OK, 0) == 0)
 		return 0;
-	int r = backup_dir_read_sums(missing->dir, segment, &sums, missing->err);
+	int r = backup_dir_read_checksums(missing->dir, segment, &sums, missing->err);
 	if (r == -ENOENT)
 		return missing->fn(missing->arg, segment, 0);
 	if (r < 0)
@@ -604,9 +602,9 @@ int backup_dir_list_missing(const struct backup_dir *dir, backup_dir_fn *fn, voi
 	return r;
 }
 
-/* ---- Small files ---------------------------------------------------------------------------- */
+/* ---- Auxiliary files ------------------------------------------------------------------------- */
 
-/* Only a copy of space/ has one of these: the root, or the lock that is always there. */
+/* Recognizes a copy of space/ by its root or lock file. */
 static bool is_space(const struct backup_dir *dir)
 {
 	return faccessat(dir->segments, "space_root", F_OK, 0) == 0 ||
@@ -639,8 +637,7 @@ int backup_dir_name_files(const struct backup_dir *dir, size_t *ret, struct rete
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		if (!is_small_file(dirfd(directory), entry->d_name))
 			continue;
-		log_warning("'%s' is a small file, not a segment, and is not restored",
-			    entry->d_name);
+		log_warning("'%s' is an auxiliary file, and is not restored", entry->d_name);
 		++*ret;
 	}
 	return errno ? reterr_set(err, -errno, "cannot list its files: %s", strerror(errno)) : 0;

@@ -77,7 +77,7 @@ static int refuse_backup(const char *url, struct reterr *err)
 	static const char scheme[] = "file://";
 	const size_t length = strlen(scheme);
 
-	if (strncmp(url, scheme, length) != 0 || !backup_dir_is_one(url + length))
+	if (strncmp(url, scheme, length) != 0 || !backup_dir_is_backup(url + length))
 		return 0;
 	return reterr_set(err, -EEXIST,
 			  "the cloud '%s': it is the backup of a store; name another directory, as "

@@ -1,4 +1,4 @@
-/* Restoring a backup: each segment is a file, its sums lie beside it. */
+/* Restores from a directory that has a file and a .sum for each segment (store/backup_dir.h). */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -38,15 +38,15 @@ static int backup_list(struct restore_from *from, restore_segment_fn *fn, void *
 	return backup_dir_list(&backup_of(from)->dir, fn, arg, err);
 }
 
-/* ---- One segment, in the engine's pieces ---------------------------------------------------- */
+/* ---- Importing one segment ------------------------------------------------------------------- */
 
-/* The file of a segment on its way in; CHUNK holds the MiB at AT, verified if a sum covers it. */
+/* A segment file being read. CHUNK holds the MiB at AT, verified if a checksum covers it. */
 struct copy {
 	uint8_t *chunk;
 	int fd;
 	struct checksum_file sums;
 	uint64_t at;
-	size_t size; /* of what CHUNK holds */
+	size_t size; /* valid bytes in CHUNK */
 	struct reterr err;
 };
 
@@ -66,12 +66,13 @@ static int load(struct copy *copy, uint64_t at)
 		return 0;
 	const struct engine_sum *sum = &copy->sums.sums[line];
 	if (n < sum->length)
-		return 0; /* shorter than its sums, which was accepted */
+		return 0; /* truncated, which the operator has accepted */
 	struct hash hash = hash_of(copy->chunk, (size_t)sum->length);
 	if (!hash_equal(&hash, &sum->hash))
 		return reterr_set(&copy->err, -EBADMSG,
 				  "the %" PRIu64 " bytes from byte %" PRIu64
-				  " on do not match their sum: the copy is damaged",
+				  " on do not match their checksum: the copy "
+				  "is corrupt",
 				  sum->length, sum->offset);
 	return 0;
 }
@@ -102,9 +103,9 @@ static int read_copy(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* What nobody can vouch for is refused, or counted. SIZE is that of the file. */
-static int judge(const struct backup *backup, const struct copy *copy, uint64_t size,
-		 uint64_t *ret_unverified, struct reterr *err)
+/* Compares the file's SIZE with its .sum. Refuses a short file, and counts unverifiable bytes. */
+static int check_length(const struct backup *backup, const struct copy *copy, uint64_t size,
+			uint64_t *ret_unverified, struct reterr *err)
 {
 	const struct checksum_file *sums = &copy->sums;
 
@@ -117,8 +118,9 @@ static int judge(const struct backup *backup, const struct copy *copy, uint64_t 
 	}
 	if (!backup->accept)
 		return reterr_set(err, -ENODATA,
-				  "the copy has %" PRIu64 " bytes, its .sum speaks of %" PRIu64
-				  "; --allow-data-loss takes what is there",
+				  "the copy has %" PRIu64 " bytes, but its .sum covers %" PRIu64
+				  "; --allow-data-loss "
+				  "restores what exists",
 				  size, sums->length);
 	log_warning("the copy of a segment ends at byte %" PRIu64 ", its .sum at %" PRIu64, size,
 		    sums->length);
@@ -127,31 +129,30 @@ static int judge(const struct backup *backup, const struct copy *copy, uint64_t 
 }
 
 /*
- * What lies behind the sums of a backup was left there by one that was interrupted later. But a .sum that lost lines at its end
- * covers whole MiB, and a segment that belongs to the backup has one line at least.
+ * Bytes beyond the checksums normally stem from a later, interrupted backup, and are skipped. But a
+ * listed segment whose .sum is empty or ends on a MiB boundary may have a truncated .sum.
  */
-static int judge_rest(const struct backup *backup, const struct uuid *segment,
+static int check_rest(const struct backup *backup, const struct uuid *segment,
 		      const struct checksum_file *sums, uint64_t *size, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
 	(void)uuid_format(segment, uuid);
 	if (!backup->dir.has_list || sums->length % ENGINE_SUM_SIZE != 0) {
-		log_warning("segment %s: %" PRIu64 " bytes behind its sums, which an interrupted "
-			    "backup has left, are passed over",
+		log_warning("segment %s: skipping %" PRIu64 " bytes without checksums, left by an "
+			    "interrupted backup",
 			    uuid, *size - sums->length);
 		*size = sums->length;
 		return 0;
 	}
 	if (!backup->accept)
-		return reterr_set(
-			err, -ENODATA,
-			"its .sum covers %" PRIu64 " of %" PRIu64
-			" bytes, and seems to have lost lines; `protofs backup` writes it "
-			"anew, --allow-data-loss takes all bytes, though nobody can tell whether they "
-			"are whole",
-			sums->length, *size);
-	log_warning("segment %s: %" PRIu64 " bytes behind its sums are taken unverified", uuid,
+		return reterr_set(err, -ENODATA,
+				  "its .sum covers %" PRIu64 " of %" PRIu64
+				  " bytes, and seems truncated; `protofs "
+				  "backup` rewrites it, and --allow-data-loss restores the rest "
+				  "unverified",
+				  sums->length, *size);
+	log_warning("segment %s: %" PRIu64 " bytes without checksums are taken unverified", uuid,
 		    *size - sums->length);
 	return 0;
 }
@@ -168,9 +169,9 @@ static int open_copy(const struct backup *backup, const struct uuid *segment, st
 	if (fstat(copy->fd, &st) < 0)
 		return reterr_set(err, -errno, "%s", strerror(errno));
 	*ret_size = (uint64_t)st.st_size;
-	int r = backup_dir_read_sums(&backup->dir, segment, &copy->sums, &cause);
+	int r = backup_dir_read_checksums(&backup->dir, segment, &copy->sums, &cause);
 	if (r == 0 && backup->dir.made && *ret_size > copy->sums.length)
-		return judge_rest(backup, segment, &copy->sums, ret_size, err);
+		return check_rest(backup, segment, &copy->sums, ret_size, err);
 	if (r == 0)
 		return 0;
 	if (r != -ENOENT && r != -EBADMSG)
@@ -178,8 +179,7 @@ static int open_copy(const struct backup *backup, const struct uuid *segment, st
 	if (!backup->accept)
 		return reterr_set(
 			err, r,
-			"%s, so nobody can tell whether it is whole; --allow-data-loss takes it "
-			"nevertheless",
+			"%s, so it cannot be verified; --allow-data-loss restores it anyway",
 			cause.text);
 	if (r == -EBADMSG)
 		log_warning("%s; the segment is taken unverified", cause.text);
@@ -196,7 +196,7 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 	*ret_bytes = *ret_unverified = 0;
 	int r = open_copy(backup, segment, &copy, ret_bytes, err);
 	if (r == 0)
-		r = judge(backup, &copy, *ret_bytes, ret_unverified, err);
+		r = check_length(backup, &copy, *ret_bytes, ret_unverified, err);
 	if (r == 0 && *ret_bytes > 0) {
 		r = engine_import_from(e, segment, *ret_bytes, read_copy, &copy, &cause);
 		if (r < 0)
@@ -208,7 +208,7 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 	return r;
 }
 
-/* ---- The whole ------------------------------------------------------------------------------ */
+/* ---- Checking the directory ------------------------------------------------------------------ */
 
 static void backup_close(struct restore_from *from)
 {
@@ -223,8 +223,8 @@ struct verdict {
 	struct reterr *err;
 };
 
-/* A segment that was removed between the steps of a copy by hand has left its sums, too. */
-static int judge_missing(void *arg, const struct uuid *segment, uint64_t size)
+/* A segment that was removed during a manual copy also leaves only its .sum. */
+static int check_missing(void *arg, const struct uuid *segment, uint64_t size)
 {
 	const struct verdict *verdict = arg;
 	char uuid[UUID_TEXT_LENGTH + 1];
@@ -233,13 +233,14 @@ static int judge_missing(void *arg, const struct uuid *segment, uint64_t size)
 	if (!verdict->accept && size == 0)
 		return reterr_set(
 			verdict->err, -ENODATA,
-			"the copy has no segment %s, which belongs to it; --allow-data-loss goes on "
-			"without it",
+			"the copy has no segment %s, which it lists; --allow-data-loss skips "
+			"it",
 			uuid);
 	if (!verdict->accept)
 		return reterr_set(verdict->err, -ENODATA,
-				  "the copy has no segment %s, its .sum speaks of %" PRIu64
-				  " bytes; --allow-data-loss goes on without it",
+				  "the copy has no segment %s, whose .sum covers %" PRIu64
+				  " bytes; "
+				  "--allow-data-loss skips it",
 				  uuid, size);
 	log_warning("the copy has no segment %s%s", uuid, size ? ", only its .sum" : "");
 	return 0;
@@ -260,22 +261,22 @@ static int count_other(void *arg, const struct uuid *segment, uint64_t size)
 	return 0;
 }
 
-static int tell_others(const struct backup *backup, struct reterr *err)
+static int warn_unlisted(const struct backup *backup, struct reterr *err)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct others others = {0};
 
 	int r = backup_dir_list_others(&backup->dir, count_other, &others, err);
 	if (others.count)
-		log_warning("'%s' has %" PRIu64
-			    " segments more that the store no longer had, or that an interrupted "
-			    "backup has left; they are passed over. The first is %s",
+		log_warning("'%s': skipping %" PRIu64
+			    " segments that were removed from the store, or left"
+			    " by an interrupted backup. The first is %s",
 			    backup->dir.path, others.count, uuid_format(&others.first, uuid));
 	return r;
 }
 
-/* What is there may be whole, but nobody knows what is not. */
-static int judge_finished(const struct backup *backup, struct reterr *err)
+/* An unfinished backup has no segment list, so missing segments cannot be detected. */
+static int check_finished(const struct backup *backup, struct reterr *err)
 {
 	if (!backup->dir.unfinished)
 		return 0;
@@ -288,7 +289,7 @@ static int judge_finished(const struct backup *backup, struct reterr *err)
 	return 0;
 }
 
-static int judge_files(const struct backup *backup, struct reterr *err)
+static int check_files(const struct backup *backup, struct reterr *err)
 {
 	size_t count;
 	int r = backup_dir_name_files(&backup->dir, &count, err);
@@ -297,9 +298,8 @@ static int judge_files(const struct backup *backup, struct reterr *err)
 		       ? r
 		       : reterr_set(
 				 err, -ENODATA,
-				 "%zu small files of space/ would be left out; --allow-data-loss goes on "
-				 "without them, and `cp` brings them into space/ of the new "
-				 "store's mount",
+				 "%zu auxiliary files of space/ would be left out; use "
+				 "--allow-data-loss, then `cp` them into space/ of the new mount",
 				 count);
 }
 
@@ -322,15 +322,15 @@ int restore_from_backup(const char *dir, bool accept, struct reterr *err, struct
 	int r = backup->chunk ? backup_dir_open(dir, &backup->dir, err)
 			      : reterr_set(err, -ENOMEM, "out of memory");
 	if (r == 0)
-		r = judge_finished(backup, err);
+		r = check_finished(backup, err);
 	if (r == 0) {
 		struct verdict verdict = {.accept = accept, .err = err};
-		r = backup_dir_list_missing(&backup->dir, judge_missing, &verdict, err);
+		r = backup_dir_list_missing(&backup->dir, check_missing, &verdict, err);
 	}
 	if (r == 0)
-		r = tell_others(backup, err);
+		r = warn_unlisted(backup, err);
 	if (r == 0)
-		r = judge_files(backup, err);
+		r = check_files(backup, err);
 	if (r < 0) {
 		backup_close(&backup->from);
 		return r;

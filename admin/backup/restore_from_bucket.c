@@ -1,9 +1,9 @@
 /*
- * Restoring the directory of a bucket: what a file:// cloud is, or what any S3 tool has downloaded.
- * Its newest manifest says what is there; blocks and deltas make the segments.
+ * Restores from the directory of a bucket: a file:// remote, or a download by any S3 tool. The
+ * newest manifest lists the segments, which are assembled from blocks and deltas.
  *
- * What an object had when it was put lies in an extended attribute, which few tools download. So the segments are
- * judged by the sums of the manifests, whatever the reader has found of their objects.
+ * Few tools download the metadata that holds an object's checksum, so each segment is verified
+ * against the checksum in the manifest.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -40,7 +40,7 @@ static struct bucket *bucket_of(struct restore_from *from)
 	return (struct bucket *)from;
 }
 
-/* ---- What it holds -------------------------------------------------------------------------- */
+/* ---- Root and segments ----------------------------------------------------------------------- */
 
 static int bucket_root(struct restore_from *from, struct engine_root *ret, struct reterr *err)
 {
@@ -49,7 +49,7 @@ static int bucket_root(struct restore_from *from, struct engine_root *ret, struc
 	if (root->seq == 0)
 		return reterr_set(err, -ENOENT, "its newest manifest names no root");
 	int r = store_segments_root(root, ret, err);
-	ret->seq = 0; /* it gets a number of the new store */
+	ret->seq = 0; /* the new store assigns the seq */
 	return r;
 }
 
@@ -72,7 +72,7 @@ struct fetch {
 	struct reterr err;
 };
 
-/* Where the manifest's bytes end, their sum must be the manifest's. */
+/* Hashes DATA, and compares with the manifest once its length is reached. */
 static int verify(struct fetch *fetch, const uint8_t *data, size_t size)
 {
 	const struct restore_segment *segment = fetch->segment;
@@ -81,8 +81,8 @@ static int verify(struct fetch *fetch, const uint8_t *data, size_t size)
 	if (segment->summed && segment_checksum_differs(&fetch->checksum, &segment->sum))
 		return reterr_set(&fetch->err, -EBADMSG,
 				  "its first %" PRIu64
-				  " bytes do not match the sum that the manifest "
-				  "has of them: an object is damaged",
+				  " bytes do not match the manifest's checksum: an object "
+				  "is corrupt",
 				  segment->length_manifest);
 	return 0;
 }
@@ -144,7 +144,7 @@ static int bucket_import(struct restore_from *from, struct engine *e, const stru
 		     : 0;
 }
 
-/* ---- The whole ------------------------------------------------------------------------------ */
+/* ---- Opening and closing --------------------------------------------------------------------- */
 
 static void bucket_close(struct restore_from *from)
 {
@@ -163,7 +163,7 @@ static const struct restore_from_ops bucket_ops = {
 	.close = bucket_close,
 };
 
-void restore_tell_lost(const struct restore_point *point)
+void restore_warn_lost(const struct restore_point *point)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
@@ -184,7 +184,7 @@ void restore_tell_lost(const struct restore_point *point)
 static int open_bucket(struct bucket *bucket, const char *dir, bool accept, struct reterr *err)
 {
 	char real[PATH_MAX];
-	struct block_store *place;
+	struct block_store *remote;
 
 	if (!realpath(dir, real))
 		return reterr_set(err, -errno, "%s", strerror(errno));
@@ -192,15 +192,15 @@ static int open_bucket(struct bucket *bucket, const char *dir, bool accept, stru
 		bucket->settings.cloud = NULL;
 		return reterr_set(err, -ENOMEM, "out of memory");
 	}
-	int r = store_cloud_open_place(&bucket->settings, STORE_CLOUD_PLACE_THERE, err, &place);
+	int r = store_cloud_open_place(&bucket->settings, STORE_CLOUD_PLACE_THERE, err, &remote);
 	if (r < 0)
 		return r;
-	r = accept ? restore_point_find_left(place, err, &bucket->point)
-		   : restore_point_find(place, true, err, &bucket->point);
-	block_store_free(place);
+	r = accept ? restore_point_find_left(remote, err, &bucket->point)
+		   : restore_point_find(remote, true, err, &bucket->point);
+	block_store_free(remote);
 	if (r < 0)
 		return r;
-	restore_tell_lost(&bucket->point);
+	restore_warn_lost(&bucket->point);
 	const struct store_cloud_options options = {
 		.settings = &bucket->settings,
 		.read_only = true,

@@ -49,7 +49,7 @@ static int select_segment(struct fsck_backup *backup, const struct uuid *segment
 	backup->file = backup_dir_open_segment(&backup->dir, segment, false, err);
 	if (backup->file < 0)
 		return backup->file;
-	int r = backup_dir_read_sums(&backup->dir, segment, &backup->sums, &why);
+	int r = backup_dir_read_checksums(&backup->dir, segment, &backup->sums, &why);
 	if (r < 0 && r != -ENOENT && r != -EBADMSG)
 		return reterr_set(err, r, "%s", why.text);
 	if (r < 0)

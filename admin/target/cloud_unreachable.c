@@ -1,3 +1,4 @@
+/* Probes the remote of a store with one HEAD request. */
 #include "admin/target/cloud_unreachable.h"
 
 #include <errno.h>
@@ -10,21 +11,21 @@
 #include "store/config/settings.h"
 #include "store/store.h"
 
-/* Any request will do: that there is no such object is an answer, too. */
+/* Any key will do, since "not found" also proves that the remote is reachable. */
 static int ask(const struct settings *settings, struct reterr *err)
 {
 	struct block_head head;
-	struct block_store *place;
+	struct block_store *remote;
 
-	int r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_AWAIT, err, &place);
+	int r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_AWAIT, err, &remote);
 	if (r < 0)
 		return r;
-	r = block_store_head(place, "roots/00000000000000000001", &head, err);
-	block_store_free(place);
+	r = block_store_head(remote, "roots/00000000000000000001", &head, err);
+	block_store_free(remote);
 	return r == -ENOENT ? 0 : r;
 }
 
-bool cloud_is_away(const char *path, struct reterr *ret)
+bool cloud_is_unreachable(const char *path, struct reterr *ret)
 {
 	struct settings settings = {0};
 	struct reterr err = {0};
@@ -33,8 +34,9 @@ bool cloud_is_away(const char *path, struct reterr *ret)
 	int r = target_store(path, &store, &err);
 	if (r == 0)
 		r = settings_resolve(store, &settings, &err);
-	bool away = r == 0 && settings.cloud && store_is_in_cloud(store) && ask(&settings, ret) < 0;
+	bool unreachable = r == 0 && settings.cloud && store_is_in_cloud(store) &&
+			   ask(&settings, ret) < 0;
 	settings_done(&settings);
 	free(store);
-	return away;
+	return unreachable;
 }

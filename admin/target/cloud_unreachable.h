@@ -1,4 +1,4 @@
-/* Why bytes that are only in a store's cloud cannot be had: for those who report failed reads. */
+/* Lets subcommands distinguish an unreachable remote from corruption after a failed read. */
 #ifndef PROTOFS_ADMIN_TARGET_CLOUD_UNREACHABLE_H
 #define PROTOFS_ADMIN_TARGET_CLOUD_UNREACHABLE_H
 
@@ -7,9 +7,9 @@
 #include "base/reterr.h"
 
 /*
- * Asks the cloud of the store that PATH names, mounted or not, whether it is there. True: it is not,
- * and RET says why. False also where there is none, or nobody can tell.
+ * Returns true, with the cause in RET, if the remote of the store or mount at PATH does not
+ * respond. Returns false if the store has no remote, or its settings cannot be read.
  */
-bool cloud_is_away(const char *path, struct reterr *ret);
+bool cloud_is_unreachable(const char *path, struct reterr *ret);
 
 #endif

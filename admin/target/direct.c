@@ -1,4 +1,4 @@
-/* WHERE is a store directory that no daemon holds: the engine itself. */
+/* The target for an unmounted store: opens the engine in this process. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,10 +29,10 @@ enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 
 struct direct {
 	struct target target;
-	struct settings settings; /* that the store remembers */
+	struct settings settings; /* from the store's cloud.conf */
 	struct store store;
 	struct engine *engine;
-	struct tree *tree; /* NULL until somebody asks for files */
+	struct tree *tree; /* opened on first use */
 	uint8_t *chunk;    /* CHUNK_SIZE bytes */
 };
 
@@ -90,7 +90,9 @@ static int append_failed(struct direct *direct, const struct source *source, int
 	return reterr_set(err, r, "after %" PRIu64 " bytes read: %s", source->at, strerror(-r));
 }
 
-/* Bytes that come once, of unknown number, wait in the store until all are there and checked. */
+/*
+ * Input of unknown length, such as a pipe, is staged in the store and validated before the append.
+ */
 static int put_staged(struct direct *direct, struct source *source, struct engine_pointer *ret,
 		      struct reterr *err)
 {
@@ -99,7 +101,7 @@ static int put_staged(struct direct *direct, struct source *source, struct engin
 
 	int r = engine_stage_new(direct->engine, &stage);
 	if (r < 0)
-		return reterr_set(err, r, "no place for its bytes in the store: %s", strerror(-r));
+		return reterr_set(err, r, "cannot stage it in the store: %s", strerror(-r));
 	while (n > 0) {
 		uint64_t at = source->at;
 		r = source_next(source, direct->chunk, CHUNK_SIZE, &n, err);
@@ -156,7 +158,7 @@ static int find_segment(struct direct *direct, const struct uuid *uuid, struct e
 	return 0;
 }
 
-/* Says which byte of which segment, where the engine did not. */
+/* Names the segment and offset in ERR, unless the engine has set it. */
 static int read_failed(int r, const struct uuid *uuid, uint64_t offset, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -312,7 +314,7 @@ static int direct_read(struct target *target, const struct uuid *uuid, void *dat
 	return r < 0 ? read_failed(r, uuid, offset, err) : 0;
 }
 
-/* Of what is here the sums are at hand anyway. */
+/* Only for inherited segments: the checksums of local ones are cheap to read. */
 static bool direct_sum_known(struct target *target, const struct uuid *uuid, uint64_t length,
 			     struct hash *ret)
 {
@@ -456,9 +458,9 @@ static int direct_lost(struct target *target, struct buf *ret)
 	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
 }
 
-/* ---- The rest ------------------------------------------------------------------------------- */
+/* ---- Status and opening ---------------------------------------------------------------------- */
 
-/* How fast it grows only a daemon can tell. */
+/* Only a daemon knows the growth rate. */
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
 	const struct status_growth growth = {0};
@@ -474,7 +476,7 @@ static int direct_status(struct target *target, bool json, struct buf *ret, stru
 	const struct cloud_status *shown = settings->cloud ? &cloud : NULL;
 
 	engine_stats(direct_of(target)->engine, &stats);
-	/* That we opened it for reading says nothing about the store. */
+	/* This process opened the engine read-only, but the store is writable. */
 	if (!stats.damaged)
 		stats.read_only = false;
 	int r = json ? status_as_json(&stats, &growth, shown, NULL, now_ns, ret)
@@ -513,10 +515,7 @@ static const struct target_ops direct_ops = {
 	.uuid = direct_uuid,
 };
 
-/*
- * What is put into a store that is to have it in its cloud is not done before it is there; else the
- * cloud is only asked for what is not on the disk.
- */
+/* With durability=cloud, a write must be uploaded. Otherwise the remote is only read. */
 static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)
 {
 	return access == TARGET_WRITE && direct->settings.durability == DURABILITY_CLOUD
@@ -527,12 +526,12 @@ static enum store_cloud_use cloud_use(const struct direct *direct, enum target_a
 static int open_direct(struct direct *direct, const char *path, enum target_access access,
 		       struct reterr *err)
 {
-	/* A dangling root would be gone with this process: it is refused. */
+	/* Refuse a dangling root, which would be lost when this process exits. */
 	struct engine_options options = {
 		.read_only = access == TARGET_READ,
 		.strict_root = true,
 	};
-	/* The other members would not have what is written here. */
+	/* A direct write would bypass replication. */
 	if (access == TARGET_WRITE && identity_exists(path))
 		return reterr_set(err, -EROFS,
 				  "it is a member of a cluster: mount it, and name the mountpoint");
@@ -544,7 +543,7 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 		return r;
 	r = settings_resolve(path, &direct->settings, err);
 	enum store_cloud_use use = cloud_use(direct, access);
-	/* Whoever waits for the cloud is told why. */
+	/* Log why an upload is delayed. */
 	if (use == STORE_CLOUD_UPLOAD)
 		options.report = log_event;
 	if (r == 0)

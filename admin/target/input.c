@@ -1,3 +1,4 @@
+/* Reads the input of `protofs put`, and validates its format incrementally. */
 #include "admin/target/input.h"
 
 #include <errno.h>
@@ -30,7 +31,7 @@ int source_open(const char *name, uint8_t format, struct source *ret, struct ret
 		(void)reterr_set(err, r, "%s", strerror(-r));
 		goto fail;
 	}
-	/* A file of /proc calls itself regular and empty: only reading tells. */
+	/* Files in /proc are regular and report size 0, so they are read as streams. */
 	if (S_ISREG(st.st_mode) && st.st_size > 0 && lseek(source.fd, 0, SEEK_CUR) == 0) {
 		source.sized = true;
 		source.size = (uint64_t)st.st_size;

@@ -1,7 +1,4 @@
-/*
- * What `protofs put` reads an atom from: a file, or standard input under the name "-". JSON and
- * MessagePack are checked on the way, so that no atom calls itself what it is not.
- */
+/* The input of `protofs put`: a file, or "-" for stdin. JSON and MessagePack are validated. */
 #ifndef PROTOFS_ADMIN_TARGET_INPUT_H
 #define PROTOFS_ADMIN_TARGET_INPUT_H
 
@@ -24,7 +21,7 @@ struct source {
 	struct format_check *check; /* of JSON and MessagePack */
 };
 
-/* -errno of open(2); -EISDIR. ERR says it in words, here and below. */
+/* Errors of open(2), and -EISDIR. All functions describe a failure in ERR. */
 MUST_CHECK int source_open(const char *name, uint8_t format, struct source *ret,
 			   struct reterr *err);
 void source_close(struct source *source); /* accepts a zeroed one */
@@ -36,10 +33,7 @@ void source_close(struct source *source); /* accepts a zeroed one */
 MUST_CHECK int source_next(struct source *source, void *data, size_t size, size_t *ret,
 			   struct reterr *err);
 
-/*
- * Checks all of a sized source and begins again at its first byte; source_next then checks no
- * more. -EBADMSG as above.
- */
+/* Validates a sized input and rewinds it. Later reads skip the validation. -EBADMSG as above. */
 MUST_CHECK int source_check(struct source *source, struct reterr *err);
 
 /* Exactly SIZE bytes at OFFSET of a sized source. -ENODATA it became shorter. No check. */

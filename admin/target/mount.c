@@ -1,4 +1,4 @@
-/* WHERE is a mountpoint: the files of the mount, by the paths that everybody may use. */
+/* The target for a mounted store, implemented on the public files of its views. */
 #include "admin/target/mount.h"
 
 #include <errno.h>
@@ -51,7 +51,7 @@ static uint64_t durable_bytes(const char *text, uint64_t otherwise)
 	return digits && digits_take(&digits, &value) == 0 ? value : otherwise;
 }
 
-/* A file that was open when its segment went answers ESTALE. */
+/* An open file of a removed segment returns ESTALE. */
 static bool is_removed(int r)
 {
 	return r == -ENOENT || r == -ESTALE;
@@ -176,7 +176,7 @@ static int mounted_lost(struct target *target, struct buf *ret)
 	return io_read_file(target_mount_of(target)->top, ".ctl/lost", ret);
 }
 
-/* The mount has it from its cloud, where it would have to fetch the bytes. */
+/* For a remote segment, the daemon takes this hash from the manifest. */
 static bool mounted_sum_known(struct target *target, const struct uuid *segment, uint64_t length,
 			      struct hash *ret)
 {
@@ -210,7 +210,7 @@ static int mounted_sums(struct target *target, const struct uuid *segment,
 	return r < 0 ? reterr_set(err, r, "%s: %.400s", path, store_why(&cause, r)) : 0;
 }
 
-/* ---- The rest ------------------------------------------------------------------------------- */
+/* ---- Control files --------------------------------------------------------------------------- */
 
 static int mounted_sync(struct target *target, struct reterr *err)
 {
@@ -230,7 +230,7 @@ static int mounted_settle(struct target *target, struct reterr *err)
 			       ? 0
 			       : target_mount_failed(mounted, -errno, path, err);
 	int r = fd_write(fd, "disk", strlen("disk"));
-	/* -EINVAL: the daemon is an older one, which does not know the word. */
+	/* -EINVAL: an older daemon does not know "disk". */
 	return r == 0 || r == -EINVAL ? 0 : target_mount_failed(mounted, r, path, err);
 }
 

@@ -1,7 +1,4 @@
-/*
- * What the files of WHERE as a mountpoint share; private to target_mount*.c. ERR is set by every
- * function that fails.
- */
+/* Private to mount*.c, the target for a mounted store. Every failing function sets ERR. */
 #ifndef PROTOFS_ADMIN_TARGET_MOUNT_H
 #define PROTOFS_ADMIN_TARGET_MOUNT_H
 
@@ -18,14 +15,14 @@ struct mounted {
 	int top; /* the directory that holds the views, O_PATH */
 	char views_path[PATH_MAX];
 	uint8_t *chunk; /* CHUNK_SIZE bytes, aligned */
-	uint64_t names; /* made so far, each another one */
+	uint64_t names; /* counter for temporary names */
 
 	/* The segment that was read last, or -1. */
 	int segment_fd;
 	struct uuid segment;
 	bool segment_direct;
 
-	/* Lines of .ctl/roots, for who asks for one root after the other. */
+	/* Buffered lines of .ctl/roots, for sequential access. */
 	struct {
 		int fd;
 		uint64_t asked; /* the root that was read last */
@@ -40,23 +37,26 @@ static inline struct mounted *target_mount_of(struct target *target)
 	return (struct mounted *)target;
 }
 
-/* ---- where_mount_shared.c ------------------------------------------------------------------- */
+/* ---- mount_shared.c -------------------------------------------------------------------------- */
 
-/* A name that nobody else has. */
+/* Generates a unique temporary name. */
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE]);
 
-/* An extended attribute of an absolute path, as text; empty where there is none. */
+/* Reads an extended attribute as text, which is empty if absent or private. Returns 0 or -errno. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size);
 
-/* WHAT failed with R, which is returned; -ESTALE as -ECANCELED. Where the code hides a reason, .ctl/errors is asked. */
+/*
+ * Sets ERR for the failure R of WHAT, with the cause from .ctl/errors. Returns R, or -ECANCELED for
+ * -ESTALE.
+ */
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err);
-/* -ENOENT */
+/* Sets ERR and returns -ENOENT. */
 int target_mount_no_segment(const struct uuid *uuid, struct reterr *err);
 /* -ENOENT, saying why there is no atom at POINTER. */
 int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
 			 struct reterr *err);
 
-/* ---- The methods that are not in where_mount.c ---------------------------------------------- */
+/* ---- mount_atoms.c and mount_roots.c --------------------------------------------------------- */
 
 MUST_CHECK int target_mount_put(struct target *target, struct source *source,
 				struct engine_pointer *ret, struct reterr *err);

@@ -1,4 +1,4 @@
-/* Atoms of a mounted store: atoms/in takes them, atoms/<uuid>/<offset> shows them. */
+/* Atoms of a mounted store: written through atoms/in, read from atoms/<uuid>/<offset>. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -54,10 +54,7 @@ static int read_address(struct mounted *mounted, const char *path, struct engine
 	return 0;
 }
 
-/*
- * The mount tells the format by the name, and only where it can check it: else the atom is a raw
- * one.
- */
+/* The daemon falls back to a raw atom if it cannot validate the format that the name implies. */
 static int check_format(struct mounted *mounted, const struct source *source,
 			const struct engine_pointer *pointer, struct reterr *err)
 {
@@ -74,8 +71,7 @@ static int check_format(struct mounted *mounted, const struct source *source,
 		return target_mount_failed(mounted, r, path, err);
 	if (strcmp(format, render_format_name(source->format)) == 0)
 		return 0;
-	return reterr_set(err, -EINVAL,
-			  "the mount did not take it for %s: it became the %s atom %s",
+	return reterr_set(err, -EINVAL, "the mount rejected it as %s: it became the %s atom %s",
 			  render_format_name(source->format), format, text);
 }
 
@@ -106,9 +102,9 @@ int target_mount_put(struct target *target, struct source *source, struct engine
 		r = read_address(mounted, path, ret, err);
 	if (r == 0)
 		r = check_format(mounted, source, ret, err);
-	/* What is incomplete must not become an atom when it is closed. A stale file cannot. */
+	/* Keep the close from appending a partial atom. A stale file appends nothing. */
 	if (r < 0 && ftruncate(fd, 0) < 0 && errno != ESTALE)
-		log_warning("cannot take back what was written to atoms/in: %s", strerror(errno));
+		log_warning("cannot discard the partial file in atoms/in: %s", strerror(errno));
 	(void)unlinkat(mounted->top, path, 0);
 	return r;
 }

@@ -71,7 +71,7 @@ static int read_root(struct mounted *mounted, const char *path, struct engine_ro
 
 /* ---- Many roots: .ctl/roots has a line for each ----------------------------------------------- */
 
-/* Of the line at INDEX of what was read: 0; -ENOENT it is empty. */
+/* Parses the buffered line INDEX. -ENOENT if it is blank. */
 static int parse_line(const struct buf *lines, uint64_t index, struct engine_root *ret)
 {
 	const struct slice line = {.data = lines->data + index * CTL_ROOTS_LINE_SIZE,
@@ -94,7 +94,7 @@ static int read_lines(struct mounted *mounted, uint64_t first_line)
 	return r;
 }
 
-/* Finds the number of the first line by one that is not empty. False: only each root's own file can be read. */
+/* Opens .ctl/roots and derives the seq of its first line. Returns false if it is unusable. */
 static bool open_lines(struct mounted *mounted)
 {
 	struct engine_root root;
@@ -111,7 +111,7 @@ static bool open_lines(struct mounted *mounted)
 	return false;
 }
 
-/* Root SEQ, the neighbour of the one before it. 1 it has to be read from its own file. */
+/* Reads root SEQ during a sequential scan. Returns 1 if the caller must read roots/SEQ instead. */
 static int read_neighbour(struct mounted *mounted, uint64_t seq, struct engine_root *ret)
 {
 	const struct buf *lines = &mounted->roots.lines;
@@ -156,8 +156,8 @@ int target_mount_root(struct target *target, uint64_t seq, struct engine_root *r
 }
 
 /*
- * ROOT's payload, which is what space_root holds if that leads to the same atom and ROOT is the
- * newest one before and after. -EAGAIN it is not, or a newer one waits for its bytes.
+ * Reads ROOT's payload from space_root. -EAGAIN if a newer root, published or dangling, has
+ * replaced it there.
  */
 static int read_payload(struct mounted *mounted, struct engine_root *root, struct reterr *err)
 {
@@ -198,7 +198,7 @@ int target_mount_root_whole(struct target *target, struct engine_root *ret, stru
 	return r == -EAGAIN ? 0 : r;
 }
 
-/* What roots/current is to become: a number is an old root again. */
+/* The symlink target that publishes WANTED: the seq of an old root, or the path of an atom. */
 static void link_target(const struct engine_root *wanted, char *link_text, size_t size)
 {
 	char text[TEXT_POINTER_LENGTH];
@@ -209,7 +209,7 @@ static void link_target(const struct engine_root *wanted, char *link_text, size_
 			       text_pointer(&wanted->pointer, text));
 }
 
-/* A link that waits in roots/ goes with the role of a member. */
+/* A role change of a cluster member drops the pending links. */
 static int rename_failed(struct mounted *mounted, int r, const char *link, struct reterr *err)
 {
 	if (r == -ENOENT && faccessat(mounted->top, link, F_OK, AT_SYMLINK_NOFOLLOW) < 0)
@@ -231,8 +231,8 @@ static int try_publish(struct mounted *mounted, uint64_t expected, const struct 
 		return target_mount_failed(mounted, -errno, "cannot make a link in roots/", err);
 
 	/*
-	 * The link remembers the root of its birth, and the rename checks it: what is read now is
-	 * that one, or it fails.
+	 * The rename fails if the root has changed since the link was created, so this check is
+	 * atomic.
 	 */
 	if (expected != ENGINE_ROOT_EXPECT_ANY) {
 		r = read_root(mounted, "roots/current", &newest, err);

@@ -1,4 +1,6 @@
-/* What the methods of a mounted WHERE share: temporary names, extended attributes, and the words for their errors. */
+/*
+ * Helpers of the target for a mounted store: temporary names, extended attributes, error messages.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -13,7 +15,6 @@
 
 enum { ERRORS_SIZE_MAX = 1 << 20 };
 
-/* A name that nobody else has: the process, and a number that it never repeats. */
 char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_NAME_SIZE])
 {
 	(void)snprintf(name, TARGET_MOUNT_NAME_SIZE, "protofs-%d-%" PRIu64 "-%" PRIx64,
@@ -21,7 +22,6 @@ char *target_mount_name(struct mounted *mounted, char name[static TARGET_MOUNT_N
 	return name;
 }
 
-/* An extended attribute as text; empty where there is none. */
 int target_mount_attribute(const char *path, const char *name, char *text, size_t size)
 {
 	ssize_t n = lgetxattr(path, name, text, size - 1);
@@ -31,7 +31,7 @@ int target_mount_attribute(const char *path, const char *name, char *text, size_
 
 /* ---- Errors --------------------------------------------------------------------------------- */
 
-/* The last event of .ctl/errors, its lines joined: why the mount answered what it did. */
+/* The last event of .ctl/errors, on one line. */
 static void last_event(struct mounted *mounted, char *text, size_t size)
 {
 	CLEANUP(buf_done) struct buf errors = {.max = ERRORS_SIZE_MAX};
@@ -53,17 +53,15 @@ static void last_event(struct mounted *mounted, char *text, size_t size)
 			*c = ' ';
 }
 
-/* WHAT failed with R. Only the codes that hide a reason are looked up. */
 int target_mount_failed(struct mounted *mounted, int r, const char *what, struct reterr *err)
 {
 	char why[RETERR_TEXT_SIZE / 2];
 
 	if (r == -ECANCELED || r == -ESTALE)
-		return reterr_set(
-			err, -ECANCELED,
-			"%s: meanwhile the mount has ended, or has got another role in its "
-			"cluster. This may have been done or not: look, and try again",
-			what);
+		return reterr_set(err, -ECANCELED,
+				  "%s: interrupted by an unmount or a role change. The outcome is "
+				  "unknown: check it before you retry",
+				  what);
 	why[0] = '\0';
 	if (r == -EIO || r == -EBADMSG || r == -ENOSPC || r == -EROFS)
 		last_event(mounted, why, sizeof(why));
@@ -77,7 +75,6 @@ int target_mount_no_segment(const struct uuid *uuid, struct reterr *err)
 	return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
 }
 
-/* Why there is no atom at POINTER. */
 int target_mount_no_atom(struct mounted *mounted, const struct engine_pointer *pointer,
 			 struct reterr *err)
 {

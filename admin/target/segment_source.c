@@ -1,3 +1,4 @@
+/* Adapts a target to the read-only subset of struct segment_source. */
 #include "admin/target/segment_source.h"
 
 #include <errno.h>
@@ -40,7 +41,7 @@ static int source_read(struct segment_source *base, const struct uuid *uuid, voi
 	return target->ops->read(target, uuid, data, size, offset, false, ret, err);
 }
 
-/* A mount does not tell. */
+/* A mount does not report which bytes are local. */
 static bool source_here(struct segment_source *base, const struct uuid *uuid, uint64_t from,
 			uint64_t to)
 {
@@ -62,7 +63,7 @@ static int source_first_frame(struct segment_source *base, const struct uuid *uu
 	return -ENOENT;
 }
 
-/* The others are for those who upload. */
+/* Only the uploader needs the other operations. */
 static const struct segment_source_ops source_ops = {
 	.next = source_next,
 	.find = source_find,

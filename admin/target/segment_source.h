@@ -1,6 +1,6 @@
 /*
- * The segments of WHERE as a segment_source, as far as a check of the cloud needs it: finding and
- * reading them. Of a mounted store nobody is told what is final, so it is nothing to upload from.
+ * A target as a segment_source, for verifying the remote. It finds and reads segments, but does not
+ * know which are final, so it cannot feed an uploader.
  */
 #ifndef PROTOFS_ADMIN_TARGET_SEGMENT_SOURCE_H
 #define PROTOFS_ADMIN_TARGET_SEGMENT_SOURCE_H
@@ -15,7 +15,7 @@ struct target_source {
 	struct segments segments;
 };
 
-/* As they are now: what is written later is not looked at. */
+/* Takes a snapshot of the segment list. */
 MUST_CHECK int target_source_init(struct target_source *ret, struct target *target,
 				  struct reterr *err);
 void target_source_done(struct target_source *source);

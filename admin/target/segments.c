@@ -1,3 +1,4 @@
+/* Collects the segment list of a target into an array. */
 #include "admin/target/segments.h"
 
 #include <errno.h>
@@ -6,7 +7,7 @@
 
 #include "base/buf.h"
 
-/* 2^25 segments is what a store can have. */
+/* A store has at most 2^25 segments. */
 #define SEGMENTS_SIZE_MAX (((size_t)1 << 25) * sizeof(struct target_segment))
 
 struct listing {

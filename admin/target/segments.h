@@ -1,4 +1,4 @@
-/* The segments of WHERE in an array: for verbs that work through all of them. */
+/* The segments of a target as an array, for subcommands that process all of them. */
 #ifndef PROTOFS_ADMIN_TARGET_SEGMENTS_H
 #define PROTOFS_ADMIN_TARGET_SEGMENTS_H
 
@@ -12,8 +12,8 @@
 struct segments {
 	struct target_segment *items;
 	size_t count;
-	uint64_t bytes; /* durable ones, of all */
-	bool removed;   /* others went while they were listed */
+	uint64_t bytes; /* total of durable bytes */
+	bool removed;   /* a segment was removed during the listing */
 };
 
 MUST_CHECK int segments_list(struct target *target, struct segments *ret, struct reterr *err);

@@ -1,3 +1,4 @@
+/* Resolves a path to a target: through the mount if the store is mounted, otherwise directly. */
 #include "admin/target/target.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 #include "process/mountinfo.h"
 #include "store/store.h"
 
-/* PATH is absolute and lies in a mount, but is not its root. */
+/* Refuses an absolute PATH that lies below MOUNTPOINT. */
 static int refuse_inside(const char *path, const char *mountpoint, struct reterr *err)
 {
 	if (strcmp(path, mountpoint) == 0)
@@ -18,7 +19,7 @@ static int refuse_inside(const char *path, const char *mountpoint, struct reterr
 			  mountpoint);
 }
 
-/* 1: the store PATH, if it is one, is not mounted here. */
+/* Returns 1 if PATH is neither a mountpoint nor a mounted store. */
 static int open_mounted(const char *path, struct reterr *err, struct target **ret)
 {
 	struct mountinfo mount;
@@ -53,7 +54,7 @@ static int open_mounted(const char *path, struct reterr *err, struct target **re
 	return r;
 }
 
-/* -EBUSY a daemon holds the store that is not mounted here. */
+/* -EBUSY if a daemon holds the store, but its mount is not visible here. */
 static int target_open(const char *path, enum target_access access, struct reterr *err,
 		       struct target **ret)
 {
@@ -61,7 +62,7 @@ static int target_open(const char *path, enum target_access access, struct reter
 
 	if (store_is_memory(path))
 		return reterr_set(err, -EINVAL,
-				  "a mem: store lives in its mount alone: name the mountpoint");
+				  "a mem: store exists only in its mount: name the mountpoint");
 	int r = mountinfo_resolve(path, &real);
 	if (r < 0)
 		return reterr_set(err, r, "%s", strerror(-r));

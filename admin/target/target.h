@@ -1,9 +1,9 @@
 /*
- * WHERE, the argument of most verbs: a store directory, or the mountpoint of a store. One
- * interface, two implementations: the engine itself (where_direct.c), or the files of the mount
- * (where_mount.c). A store directory that is mounted is reached through its mount.
+ * The target of a subcommand (WHERE in the usage): a store directory or a mountpoint. direct.c
+ * implements it on the engine, and mount.c on the files of the mount. A mounted store is always
+ * accessed through its mount.
  *
- * All methods return 0 or -errno and say in ERR what happened. One thread at a time.
+ * Methods return 0 or -errno, with the cause in ERR. Not thread-safe.
  */
 #ifndef PROTOFS_ADMIN_TARGET_TARGET_H
 #define PROTOFS_ADMIN_TARGET_TARGET_H
@@ -32,9 +32,9 @@ struct target_segment {
 	char state[16]; /* open, sealed, TARGET_DAMAGED, TARGET_REMOVED */
 };
 
-/* Acknowledged bytes from LENGTH on are lost: recovery has found that. */
+/* Recovery found that acknowledged bytes from LENGTH on are lost. */
 #define TARGET_DAMAGED "damaged"
-/* It went while the segments were listed: the rest is 0. */
+/* Removed during the listing. The other fields are 0. */
 #define TARGET_REMOVED "removed"
 
 /* Called for each; a negative return ends the listing with that value. */
@@ -43,8 +43,8 @@ typedef int target_segment_fn(void *arg, const struct target_segment *segment);
 typedef int target_atom_fn(void *arg, uint64_t offset, uint64_t size);
 
 struct target_ops {
-	bool mounted; /* a daemon has the store */
-	/* Frees WHERE, also when it fails. Nothing that sync has made durable is at stake. */
+	bool mounted; /* a daemon serves the store */
+	/* Frees TARGET, also on failure. Synced data is not affected by an error. */
 	int (*close)(struct target *target, struct reterr *err);
 
 	/* Appends an atom; it is durable after sync. */
@@ -52,9 +52,8 @@ struct target_ops {
 		   struct reterr *err);
 	int (*sync)(struct target *target, struct reterr *err);
 	/*
-	 * What others have written to a mount is made durable on its disk as far as it can be, small
-	 * files, too: an error tells of the first that could not. 0 also where this user may not ask
-	 * for it. NULL: nobody else writes.
+	 * Makes other clients' writes locally durable, as far as possible, and returns the first
+	 * error. Returns 0 if this user lacks the permission. NULL if there are no other clients.
 	 */
 	int (*settle)(struct target *target, struct reterr *err);
 
@@ -62,45 +61,44 @@ struct target_ops {
 	int (*cat)(struct target *target, const struct engine_pointer *pointer,
 		   enum target_form form, int fd, struct reterr *err);
 
-	/* In no order; in the order of the stream. */
+	/* Segments are listed in no particular order, atoms by offset. */
 	int (*segments)(struct target *target, target_segment_fn *fn, void *arg,
 			struct reterr *err);
 	int (*atoms)(struct target *target, const struct uuid *segment, target_atom_fn *fn,
 		     void *arg, struct reterr *err);
 
 	/*
-	 * Fewer than SIZE bytes only at the end of the segment. FROM_DISK: what caches hold does
-	 * not count, the disk is read and verified. -EBADMSG or -EIO damage, -ENOENT it was removed.
+	 * Short only at the end of the segment. FROM_DISK bypasses the caches and verifies the
+	 * disk. -EBADMSG or -EIO corruption; -ENOENT the segment was removed.
 	 */
 	int (*read)(struct target *target, const struct uuid *segment, void *data, size_t size,
 		    uint64_t offset, bool from_disk, size_t *ret, struct reterr *err);
-	/* Says which ordinary files have bytes of SEGMENT between FROM and TO: texts, each with a NUL. */
+	/* Appends a NUL-terminated text for each file with data in [FROM, TO) of SEGMENT. */
 	int (*files)(struct target *target, const struct uuid *segment, uint64_t from, uint64_t to,
 		     struct buf *ret);
 	/* As tree_lost(). */
 	int (*lost)(struct target *target, struct buf *ret);
 	/*
-	 * The sum of the per-MiB sums of SEGMENT, which has LENGTH bytes, if nothing has to be fetched for it that a clone has only in
-	 * the cloud. False: nobody knows it.
+	 * The hash over the per-MiB checksums of SEGMENT, which has LENGTH bytes. Returns false if
+	 * it is not available without fetching the segment.
 	 */
 	bool (*sum_known)(struct target *target, const struct uuid *segment, uint64_t length,
 			  struct hash *ret);
-	/* The sums of what is durable. Released by checksum_file_done. */
+	/* The checksums of the durable bytes. Release them with checksum_file_done(). */
 	int (*sums)(struct target *target, const struct uuid *segment, struct checksum_file *ret,
 		    struct reterr *err);
 
 	/*
-	 * The kept roots, FIRST to LAST, without gaps but for those that a repair wrote off; both 0
-	 * if there is none. -ENOENT a seq that is not kept.
+	 * The range of retained roots; both 0 if there is none. Only a repair leaves gaps. ROOT
+	 * returns -ENOENT for a seq that is not retained.
 	 */
 	int (*roots)(struct target *target, uint64_t *ret_first, uint64_t *ret_last,
 		     struct reterr *err);
 	int (*root)(struct target *target, uint64_t seq, struct engine_root *ret,
 		    struct reterr *err);
 	/*
-	 * The newest one, RET->seq 0 if there is none, with its payload. A mount shows that in
-	 * space_root only, and not while a newer root waits there for its bytes: after a second it
-	 * is left out.
+	 * The newest root with its payload; RET->seq is 0 if there is none. On a mount, the payload
+	 * is omitted if a dangling root occupies space_root for more than a second.
 	 */
 	int (*root_whole)(struct target *target, struct engine_root *ret, struct reterr *err);
 
@@ -115,13 +113,13 @@ struct target_ops {
 		     struct reterr *err);
 
 	/*
-	 * Its cloud was found to lack objects of SEGMENT, which a mount uploads again. NULL: nobody uploads. -ENOENT, -EROFS,
-	 * -EACCES: nor does this one.
+	 * Asks the daemon to upload missing objects of SEGMENT again. NULL, -ENOENT, -EROFS or
+	 * -EACCES if this target cannot upload.
 	 */
 	int (*note_gaps)(struct target *target, const struct uuid *segment, struct reterr *err);
 
 	int (*status)(struct target *target, bool json, struct buf *ret, struct reterr *err);
-	/* The store's own. Of a mount it is told to whoever may read it. */
+	/* The store's UUID. Any user who can read the mount can get it. */
 	int (*uuid)(struct target *target, struct uuid *ret, struct reterr *err);
 };
 
@@ -143,7 +141,7 @@ MUST_CHECK int target_open_for(const char *path, enum target_access access, stru
  */
 MUST_CHECK int target_store(const char *path, char **ret, struct reterr *err);
 
-/* Accepts NULL. Warns of what went wrong. */
+/* Accepts NULL. Logs a warning on failure. */
 void target_close(struct target *target);
 
 /* The newest root, RET->seq 0 if there is none. */

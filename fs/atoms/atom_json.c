@@ -1,3 +1,4 @@
+/* Reads an atom from the engine and renders it as JSON. */
 #include "fs/atoms/atom_json.h"
 
 #include <errno.h>
@@ -22,7 +23,7 @@ int atom_json(struct fs_request *request, struct engine_segment *segment,
 		r = engine_read(request->engine, segment, payload.data, (size_t)frame->size,
 				frame->offset + ENGINE_FRAME_HEADER_SIZE, 0, &n, &request->err);
 	if (r == 0 && n < frame->size)
-		r = -EIO; /* a whole frame has its bytes */
+		r = -EIO; /* short read of a complete frame */
 	if (r < 0)
 		return r;
 

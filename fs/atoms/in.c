@@ -1,25 +1,22 @@
 /*
- * atoms/in/: what is written to a name here becomes an atom, and the name a link to it.
+ * atoms/in/: a file that is written here becomes an atom, and its name a symlink to that atom.
  *
- * Bytes are staged. When the process that opened the file closes it (FLUSH: any descriptor that it has
- * of it), and at each fsync, the whole content is appended as an atom if it changed since the last one;
- * the errors of that are returned, and fsync returns when it is durable. Then the name shows a symbolic
- * link to ../<uuid>/<offset>, which is another node: for the kernel the file was replaced. Closes by
- * other processes append nothing, so that `for ...; do cat ...; done > name` is one atom and not one more
- * for each command; what is new when nobody has the file open for writing any more (RELEASE), or when the
- * mount ends after such a close, is appended then. Where /proc does not show who closes, each close
- * counts as the opener's.
+ * Writes are staged. If the content has changed, it is appended as one atom when the opening
+ * process closes any of its descriptors (FLUSH), and at each fsync, which also commits it. These
+ * calls return any error. The name then refers to a new node, a symlink to ../<uuid>/<offset>.
  *
- * A descriptor that is still open goes on writing to the staged content, and the next of these makes
- * another atom and moves the link. Empty content, as in a shell's FLUSH before the first write, and a
- * file without a name make none.
+ * A close by another process appends nothing, so `for ...; do cat ...; done > name` makes one atom.
+ * What remains is appended at the last RELEASE of a writable descriptor, or at the unmount. If
+ * /proc does not identify the closing process, every close counts as the opener's.
  *
- * rsync writes to `.<name>.<6 letters or digits>`, closes, sets mode and times of that name, and
- * renames it. Under such a name the file goes on being shown, while its atom is there already; the
- * link appears with the renaming.
+ * A descriptor that stays open can modify the staged content, which makes another atom and moves
+ * the symlink. Empty or unlinked files make no atom.
  *
- * The format follows the (final) name: *.json is JSON and *.msgpack is MessagePack if the content is
- * one, whole and valid; everything else is raw, which .ctl/errors then says. A content never makes a write fail.
+ * rsync writes `.<name>.XXXXXX`, closes it, sets its mode and times, and renames it. Such a name
+ * stays a regular file until the rename, although its atom exists.
+ *
+ * The final name selects the format: *.json or *.msgpack. Invalid content never fails a write: it
+ * becomes a raw atom, and .ctl/errors reports that.
  */
 #include "fs/atoms/in.h"
 
@@ -40,8 +37,8 @@
 #include "fs/staging/staging.h"
 
 /*
- * Of more than LINKS_MAX links the oldest go; what is left of NAMES_MAX is for files that are written. A name has up to
- * two nodes, its link and its file, which the kernel remembers: others need room in their table, too.
+ * Beyond LINKS_MAX symlinks, the oldest are evicted. The rest of NAMES_MAX is for staged files. A
+ * name takes up to two nodes, and the node table is shared with the other views.
  */
 enum { LINKS_MAX = 100000, NAMES_MAX = 1 << 17 };
 static_assert(4 * NAMES_MAX <= NODE_TABLE_MAX,
@@ -55,13 +52,12 @@ static struct staging *staging_of(const struct fs *fs)
 /* ---- Links ---------------------------------------------------------------------------------- */
 
 /*
- * What a name shows once its content is an atom. Owner and times: whatever was set last. The mode
- * is that of the file, which the kernel does not look at: tools that compare it with the one that
- * they want need not chmod(2) the name.
+ * The symlink that replaces a staged file. It keeps the file's mode, which the kernel ignores, so
+ * that tools which compare modes do not call chmod(2).
  */
 struct link {
 	struct node node;
-	struct engine_pointer pointer; /* fixed before the name shows the link, as is MODE */
+	struct engine_pointer pointer; /* immutable once the link is visible, as is MODE */
 	mode_t mode;
 	atomic_uint uid, gid;
 	atomic_uint_least64_t mtime_ns;
@@ -133,12 +129,10 @@ static const struct view view_link = {
 
 /* ---- From content to atom ------------------------------------------------------------------- */
 
-/*
- * If NAME is a temporary one of rsync's, RET is what it will be renamed to; else NAME itself.
- */
+/* Whether NAME is a temporary name of rsync. RET is the final name in either case. */
 static bool is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 {
-	enum { SUFFIX = 7 }; /* a dot and six */
+	enum { SUFFIX = 7 }; /* a dot and six characters */
 	size_t length = strlen(name);
 
 	(void)snprintf(ret, STAGING_NAME_SIZE, "%s", name);
@@ -152,7 +146,7 @@ static bool is_temporary(const char *name, char ret[static STAGING_NAME_SIZE])
 	return true;
 }
 
-/* In capitals or not: Windows makes no difference. */
+/* Case-insensitive, for names that come from Windows. */
 static bool ends_with(const char *text, const char *end)
 {
 	size_t length = strlen(text), end_length = strlen(end);
@@ -160,8 +154,8 @@ static bool ends_with(const char *text, const char *end)
 }
 
 /*
- * The format that NAME promises, if CONTENT keeps it; else it is raw, and WHY says so: somebody expects to read it as
- * JSON. With the turn held.
+ * The format that NAME implies if CONTENT is valid in it. Otherwise raw, with the reason in WHY.
+ * The caller holds content_lock.
  */
 static uint8_t format_for(const char *name, struct blob *content, struct reterr *why)
 {
@@ -180,7 +174,7 @@ static uint8_t format_for(const char *name, struct blob *content, struct reterr 
 	return ENGINE_FORMAT_RAW;
 }
 
-/* The node that the name will show: made first, so that nothing can fail once there is an atom. */
+/* Allocates the symlink in advance, so that nothing can fail after the append. */
 MUST_CHECK static int link_new(struct fs *fs, struct staging_file *file, struct link **ret)
 {
 	struct stat attr;
@@ -201,7 +195,7 @@ MUST_CHECK static int link_new(struct fs *fs, struct staging_file *file, struct 
 	return 0;
 }
 
-/* Lets the name of FILE show its atom by LINK, whose reference is taken. With the turn held. */
+/* Replaces FILE by LINK, and consumes LINK's reference. The caller holds content_lock. */
 static void show_link(struct fs_request *request, struct staging_file *file, struct link *link)
 {
 	link->pointer = file->pointer;
@@ -209,7 +203,7 @@ static void show_link(struct fs_request *request, struct staging_file *file, str
 		node_unref(fs_nodes(request->fs), &link->node, 1); /* unlinked meanwhile */
 }
 
-/* Appends the content as it is now, and lets the name show the atom. With the turn held. */
+/* Appends the content as an atom, and links the name to it. The caller holds content_lock. */
 MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file *file,
 				const char *name)
 {
@@ -244,13 +238,13 @@ MUST_CHECK static int make_atom(struct fs_request *request, struct staging_file 
 	return 0;
 }
 
-/* For a caller who hears of a failure, which is not tried again behind his back. With the turn held. */
+/* Appends modified content. RELEASE does not retry a failure. The caller holds content_lock. */
 MUST_CHECK static int settle(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE];
 	if (file->settled == file->changes)
 		return 0;
-	/* Nobody could ever find the atom of an unlinked file. */
+	/* The atom of an unlinked file would be unreachable. */
 	if (file->content.size == 0 || staging_file_name(file, name) < 0) {
 		file->has_pointer = false;
 		file->settled = file->changes;
@@ -267,12 +261,12 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	struct staging_file *file = staging_file_of(request->node);
 	(void)handle;
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	int r = settle(request, file);
 	bool has_pointer = file->has_pointer;
 	struct engine_pointer pointer = file->pointer;
 	uint64_t end = pointer.offset + file->frame_size;
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	if (r < 0 || !has_pointer)
 		return r;
 
@@ -282,7 +276,7 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(request, segment, end);
 }
 
-/* The atom is made here, so that what O_SYNC asked for is done here, too. */
+/* The atom is appended here, so O_SYNC takes effect here too. */
 static int file_flush(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
@@ -292,16 +286,16 @@ static int file_flush(struct fs_request *request, uint64_t handle)
 	if (!inherited && staging_file_is_synchronous(file))
 		return file_fsync(request, handle);
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	if (inherited)
 		file->inherited = file->changes;
 	else
 		r = settle(request, file);
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	return r;
 }
 
-/* Here, as the kernel cannot be told to forget a name while it makes or renames one. */
+/* Runs at RELEASE, since invalidating a name during a create or rename would deadlock. */
 static void drop_oldest(struct fs *fs)
 {
 	char name[STAGING_NAME_SIZE];
@@ -310,8 +304,8 @@ static void drop_oldest(struct fs *fs)
 }
 
 /*
- * What has come since the opener's close is appended, but not what he was told is refused. The staged bytes go as soon as
- * nobody can read or write them any more; the kernel may remember the node much longer.
+ * Appends what was written since the opener's close, unless it was already refused. Frees the
+ * staged bytes once they are unreachable, since the kernel may keep the node much longer.
  */
 static void file_release(struct fs_request *request, uint64_t handle, int flags)
 {
@@ -319,15 +313,15 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	int r = 0;
 
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
-	/* Counted out only then: until it has its atom its name must not make room for others. */
+	pthread_mutex_lock(&file->content_lock);
+	/* Append before the release, after which the name can be evicted. */
 	if (handle != STAGING_READER && staging_file_writers(file) == 1 &&
 	    file->rejected != file->changes)
 		r = settle(request, file);
 	if (staging_file_release(file, flags) == 0 && !staging_file_shown(file))
 		blob_done(&file->content);
-	pthread_mutex_unlock(&file->turn);
-	/* Nobody waits for the result. */
+	pthread_mutex_unlock(&file->content_lock);
+	/* RELEASE cannot return an error. */
 	if (r < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
 	drop_oldest(request->fs);
@@ -363,7 +357,7 @@ bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer)
 	return staging_any(staging_of(fs), has_pointer, pointer);
 }
 
-/* The link that a temporary name did not become. */
+/* Creates the symlink that was deferred while FILE had a temporary name. */
 MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE], final[STAGING_NAME_SIZE];
@@ -371,7 +365,7 @@ MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *f
 	int r = 0;
 
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	if (file->has_pointer && file->settled == file->changes && staging_file_shown(file) &&
 	    staging_file_name(file, name) == 0 && !is_temporary(name, final)) {
 		r = link_new(request->fs, file, &link);
@@ -380,15 +374,15 @@ MUST_CHECK static int renamed(struct fs_request *request, struct staging_file *f
 		if (r == 0 && staging_file_opens(file) == 0)
 			blob_done(&file->content);
 	}
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	return r;
 }
 
 static int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	struct staging *box = staging_of(request->fs);
+	struct staging *dir = staging_of(request->fs);
 	int r = staging_rename(request, from, to, flags);
-	struct node *node = r == 0 ? staging_find(box, to) : NULL;
+	struct node *node = r == 0 ? staging_find(dir, to) : NULL;
 	if (!node)
 		return r;
 	if (node->view == &view_file)
@@ -421,11 +415,11 @@ static int module_atoms_in_start(struct fs *fs, struct reterr *err, void **ret_s
 		.size_max = fs_options(fs)->blob_size_max,
 		.mode = 01733,
 	};
-	struct staging *box;
-	int r = staging_new(fs, &options, &box);
+	struct staging *dir;
+	int r = staging_new(fs, &options, &dir);
 	if (r < 0)
 		return reterr_set(err, r, "cannot make atoms/in");
-	*ret_state = box;
+	*ret_state = dir;
 	return 0;
 }
 
@@ -435,7 +429,9 @@ static bool is_left(const struct staging_file *file)
 	       file->rejected != file->changes;
 }
 
-/* Who inherited a file was told that its close went well; of the last one we may not have heard. */
+/*
+ * Appends files whose inherited descriptor was closed successfully, but whose RELEASE never came.
+ */
 static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err)
 {
 	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
@@ -443,9 +439,9 @@ static int module_atoms_in_finish(struct fs *fs, void *state, struct reterr *err
 	int result = 0;
 
 	while ((file = staging_any_file(state, is_left)) != NULL) {
-		pthread_mutex_lock(&file->turn);
+		pthread_mutex_lock(&file->content_lock);
 		int r = settle(&request, file);
-		pthread_mutex_unlock(&file->turn);
+		pthread_mutex_unlock(&file->content_lock);
 		if (r < 0 && result == 0)
 			result = reterr_set(err, r, "%s",
 					    request.err.code ? request.err.text : strerror(-r));

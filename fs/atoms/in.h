@@ -1,4 +1,4 @@
-/* atoms/in/: write a file, get an atom. */
+/* atoms/in/: the staging directory in which written files become atoms. */
 #ifndef PROTOFS_FS_ATOMS_IN_H
 #define PROTOFS_FS_ATOMS_IN_H
 
@@ -7,7 +7,7 @@
 struct engine_pointer;
 struct fs;
 
-/* Whether a name in atoms/in shows the atom at POINTER. */
+/* Whether a symlink in atoms/in refers to the atom at POINTER. */
 bool atoms_in_has(struct fs *fs, const struct engine_pointer *pointer);
 
 #endif

@@ -1,3 +1,4 @@
+/* A reference-counted LRU cache of parsed atoms. */
 #include "fs/atoms/tree_cache.h"
 
 #include <errno.h>
@@ -8,19 +9,19 @@
 
 enum { SLOTS = 32 };
 
-/* What trees may take that nobody uses. One that is larger alone goes with its last user. */
+/* Memory limit of unpinned trees. A larger tree is freed by its last user. */
 #define IDLE_SIZE_MAX ((size_t)64 << 20)
 
 struct kept {
-	struct cached_tree shown; /* first: users have its address */
+	struct cached_tree shown; /* must be first: callers hold its address */
 	size_t size;
-	unsigned users; /* below: the cache's lock */
+	unsigned users; /* Protected by the cache's lock. */
 	bool listed;    /* it is in a slot */
 	uint64_t used;  /* tick of the last use */
 };
 
 struct tree_cache {
-	pthread_mutex_t lock; /* of all below; a leaf */
+	pthread_mutex_t lock; /* leaf lock; protects the fields below */
 	struct kept *slots[SLOTS];
 	size_t size;
 	uint64_t tick;
@@ -54,7 +55,7 @@ void tree_cache_free(struct tree_cache *cache)
 	free(cache);
 }
 
-/* L: takes the tree out of SLOT; its last user frees it. */
+/* Evicts the tree in SLOT, which its last user frees. The caller holds the lock. */
 static void slot_clear(struct tree_cache *cache, struct kept **slot)
 {
 	struct kept *kept = *slot;
@@ -65,7 +66,7 @@ static void slot_clear(struct tree_cache *cache, struct kept **slot)
 		kept_free(kept);
 }
 
-/* L: an empty slot, and room for SIZE bytes in the cache: what was used longest ago goes. */
+/* Evicts in LRU order until a slot and SIZE bytes are free. The caller holds the lock. */
 static struct kept **slot_make(struct tree_cache *cache, size_t size)
 {
 	for (;;) {

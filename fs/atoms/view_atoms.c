@@ -1,14 +1,13 @@
 /*
- * atoms/: a directory for each segment, in it a file for each frame.
+ * atoms/: a directory for each segment, with a file for each frame.
  *
- *   atoms/<uuid>/<offset>        the payload, listed
- *   atoms/<uuid>/<offset>.json   as JSON (render.h), not listed: its size is not known without rendering
- *   atoms/<uuid>/<offset>.frame  header and payload, not listed
- *   atoms/<uuid>/<offset>.d/     its values as files (view_values.c), not listed
+ *   atoms/<uuid>/<offset>        the payload
+ *   atoms/<uuid>/<offset>.json   as JSON; unlisted, since its size is unknown before rendering
+ *   atoms/<uuid>/<offset>.frame  header and payload; unlisted
+ *   atoms/<uuid>/<offset>.d/     its values as files (view_values.c); unlisted
  *
- * Node ids are computed from segment number and offset, listings go on from the last offset: ten
- * million atoms cost no memory here. An atom never changes, so what lies in sealed parts is given
- * to the kernel for good, and names that are not there too; the rest is asked for each time.
+ * Node ids and readdir offsets are computed from segment number and offset, so atoms take no memory
+ * here. The kernel may cache atoms and negative lookups in sealed parts indefinitely.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -31,7 +30,7 @@
 #include "fs/posix/view_access.h"
 #include "status/cloud.h"
 
-/* Bytes of a segment whose listing the kernel may keep. */
+/* The largest segment, in bytes, whose listing the kernel may cache. */
 #define LISTING_KEPT_MAX ((uint64_t)16 << 20)
 
 /* One of the three files of an atom. */
@@ -46,7 +45,7 @@ struct atom {
 
 /* ---- Atoms ---------------------------------------------------------------------------------- */
 
-/* What is known once RET's kind, segment and frame are. */
+/* Fills in the rest of RET, given its kind, segment and frame. */
 static void atom_complete(struct fs_request *request, struct atom *ret)
 {
 	struct engine_segment_info info;
@@ -66,8 +65,9 @@ static uint64_t atom_id(const struct atom *atom)
 	return node_make(atom->kind, engine_segment_number(atom->segment), atom->frame.offset);
 }
 
-/* What keeps a frame's header from being read: only a read of bytes tells. */
-static void ask_why(struct fs_request *request, struct engine_segment *segment, uint64_t offset)
+/* Repeats a failed header read through engine_read(), which gives the cause. */
+static void explain_read_error(struct fs_request *request, struct engine_segment *segment,
+			       uint64_t offset)
 {
 	uint8_t byte;
 	size_t got;
@@ -81,7 +81,7 @@ MUST_CHECK static int atom_find(struct fs_request *request, struct engine_segmen
 {
 	int r = engine_frame_at(request->engine, segment, offset, &ret->frame);
 	if (r == -EIO || r == -EBADMSG)
-		ask_why(request, segment, offset);
+		explain_read_error(request, segment, offset);
 	if (r < 0)
 		return r;
 	ret->kind = kind;
@@ -122,14 +122,14 @@ static uint64_t atom_size(const struct atom *atom)
 	case NODE_ATOM_FRAME:
 		return ENGINE_FRAME_HEADER_SIZE + atom->frame.size;
 	default:
-		return 0; /* JSON: as long as it is read */
+		return 0; /* JSON: read until EOF */
 	}
 }
 
 static void atom_entry(struct fs_request *request, const struct atom *atom, struct entry *ret)
 {
 	ret->id = atom_id(atom);
-	ret->entry_timeout = FS_FOREVER; /* names and ids are the same thing */
+	ret->entry_timeout = FS_FOREVER; /* the name determines the id */
 	ret->attr_timeout = atom->sealed ? FS_FOREVER : FS_NEVER;
 	attr_file(request->fs, &ret->attr, ret->id, atom->mode, atom_size(atom), atom->created_ns);
 }
@@ -145,9 +145,8 @@ static int atom_getattr(struct fs_request *request, const uint64_t *handle, stru
 }
 
 /*
- * Refused, but for what tools like rsync do with a name in atoms/in after they closed it: the name
- * is a link by then, and chmod(2) follows it to here. Mode, owner and times are accepted and change
- * nothing.
+ * Ignores mode, owner and times if a symlink in atoms/in refers to the atom, since rsync sets them
+ * after the close. Anything else is refused.
  */
 static int atom_setattr(struct fs_request *request, const uint64_t *handle,
 			const struct setting *setting, struct entry *ret)
@@ -261,12 +260,10 @@ static void segment_entry(struct fs_request *request, struct engine_segment *seg
 	struct engine_segment_info info;
 	engine_segment_info(request->engine, segment, &info);
 	ret->id = node_make(NODE_SEGMENT, engine_segment_number(segment), NODE_SUBTYPE_ATOMS);
-	/*
-	 * What removes a segment says so to the kernel, but for those of files, and an import that fails.
-	 */
-	bool may_go = segment_file_is_collectable(&info) ||
-		      (info.class == ENGINE_CLASS_RESTORED && !info.final);
-	ret->entry_timeout = may_go ? FS_NEVER : FS_FOREVER;
+	/* Garbage collection and a failed import remove a segment without invalidating its name. */
+	bool removable = segment_file_is_collectable(&info) ||
+			 (info.class == ENGINE_CLASS_RESTORED && !info.final);
+	ret->entry_timeout = removable ? FS_NEVER : FS_FOREVER;
 	ret->attr_timeout = info.final ? FS_FOREVER : FS_BRIEFLY;
 	attr_directory(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0555),
 		       0);
@@ -283,7 +280,9 @@ static int segment_getattr(struct fs_request *request, const uint64_t *handle, s
 	return 0;
 }
 
-/* "<offset>", "<offset>.json", "<offset>.frame", "<offset>.d", whose id is one of the segment's. */
+/*
+ * Parses "<offset>" with an optional ".json", ".frame" or ".d". The last has the kind NODE_SEGMENT.
+ */
 MUST_CHECK static int parse_atom_name(const char *name, enum node_kind *ret_kind,
 				      uint64_t *ret_offset)
 {
@@ -318,7 +317,7 @@ static int segment_lookup(struct fs_request *request, const char *name, struct e
 	if (r < 0)
 		return r;
 	request_block(request);
-	/* Before the search: what is sealed now has no other frames later. */
+	/* Read before the search: a range that is sealed now gains no frames. */
 	engine_segment_info(request->engine, segment, &info);
 	r = atom_find(request, segment, kind == NODE_SEGMENT ? NODE_ATOM : kind, offset, &atom);
 	if (r == 0 && kind == NODE_SEGMENT) {
@@ -333,8 +332,8 @@ static int segment_lookup(struct fs_request *request, const char *name, struct e
 }
 
 /*
- * A listing of what never changes may stay with the kernel, unless it is a huge one: for 10 million names, to keep
- * them costs as much as to list them, and to find them again as much as to ask us.
+ * The kernel may cache the listing of an immutable segment. For millions of names, its cache is no
+ * faster than a new listing.
  */
 static int segment_opendir(struct fs_request *request, struct opened *ret)
 {
@@ -349,10 +348,7 @@ static int segment_opendir(struct fs_request *request, struct opened *ret)
 	return 0;
 }
 
-/*
- * The position behind an atom is its offset + 1: above 0, and where the search for the next one
- * begins.
- */
+/* The readdir offset after an atom is its offset + 1, where the search for the next one begins. */
 static bool list_atom(struct fs_request *request, const struct atom *atom, struct listing *listing)
 {
 	char name[DECIMAL_SIZE];
@@ -424,7 +420,7 @@ static const struct view view_atoms_segment = {
 
 /* ---- atoms/ --------------------------------------------------------------------------------- */
 
-/* A segment without a byte is on no disk and holds no atoms: it is not shown yet. */
+/* An empty segment is not on disk yet, and is not shown. */
 static bool segment_shown(struct fs_request *request, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
@@ -436,7 +432,7 @@ static int atoms_getattr(struct fs_request *request, const uint64_t *handle, str
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	/* How many segments there are is not counted: 1 says that the link count means nothing. */
+	/* A link count of 1 means that subdirectories are not counted. */
 	attr_directory(request->fs, &ret->attr, request->id,
 		       view_access_mode(request, NODE_ATOMS, 0555), 0);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
@@ -458,8 +454,8 @@ static int atoms_lookup(struct fs_request *request, const char *name, struct ent
 	return 0;
 }
 
-/* Whether the cache has all that is not on this disk otherwise, as after `clone --full`. */
-static bool cloud_is_here(struct fs_request *request)
+/* Whether the block cache holds all remote bytes, as after `clone --full`. */
+static bool remote_is_cached(struct fs_request *request)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
 	struct cloud_status status = {0};
@@ -473,10 +469,10 @@ static bool cloud_is_here(struct fs_request *request)
 }
 
 /*
- * Where the atoms of a clone's segment begin only its bytes tell: whoever walks through the mount, to find a name, would
- * fetch them all. So atoms/ does not name what is not here, and wal/ does; atoms/<uuid>/ is there, and can be listed.
+ * Two kinds of segment can be looked up, but are listed only in wal/: those that store files, which
+ * hold no user's atoms, and uncached ones of a clone, which a recursive walk would download.
  */
-static bool is_named(struct fs_request *request, struct engine_segment *segment, bool is_here)
+static bool is_listed(struct fs_request *request, struct engine_segment *segment, bool is_here)
 {
 	struct engine_segment_info info;
 
@@ -485,7 +481,7 @@ static bool is_named(struct fs_request *request, struct engine_segment *segment,
 	       (is_here || !info.inherited);
 }
 
-/* The position behind "in" is 1, behind a segment its number + 1. */
+/* Readdir offsets: 1 after "in", and number + 1 after a segment. */
 static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
@@ -502,12 +498,12 @@ static int atoms_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 	if (offset > NODE_NUMBER_MAX)
 		return 0;
 
-	const bool is_here = cloud_is_here(request);
+	const bool is_here = remote_is_cached(request);
 	uint32_t number = (uint32_t)(offset - 1);
 	struct engine_segment *segment;
 	while ((segment = engine_segment_next(request->engine, number))) {
 		number = engine_segment_number(segment);
-		if (!is_named(request, segment, is_here))
+		if (!is_listed(request, segment, is_here))
 			continue;
 		char name[UUID_TEXT_LENGTH + 1];
 		struct entry entry = {0};

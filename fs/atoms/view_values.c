@@ -1,7 +1,7 @@
 /*
- * What is in an atom, as directories, files and symbolic links. Nothing of it is stored: an operation takes the
- * atom's tree from the cache, or makes it from the atom. An id tells segment, atom and value (enum node_subtype), so
- * that it can always be found again.
+ * Shows the values of an atom as directories, files and symlinks. Each operation takes the parsed
+ * atom from the cache, or parses it. The node id encodes segment, atom and value (enum
+ * node_subtype), so no state is kept per node.
  */
 #include "fs/atoms/view_values.h"
 
@@ -20,7 +20,7 @@
 
 enum { TARGET_SIZE = UUID_TEXT_LENGTH + DECIMAL_SIZE + 2 };
 
-/* The value that a call is about, while its tree is held. */
+/* The value that a request refers to, with its pinned tree. */
 struct found {
 	struct engine_segment *segment;
 	const struct cached_tree *atom;
@@ -36,8 +36,8 @@ static struct tree_cache *cache_of(const struct fs_request *request)
 /* ---- Finding the atom ----------------------------------------------------------------------- */
 
 /*
- * The atom whose frame has the byte ADDRESS. The engine finds frames from a place on: so the search begins before
- * it, and further back if no frame begins there. -ENOENT there is none.
+ * Finds the frame that contains ADDRESS. The engine only scans forward, so the search starts at
+ * increasing distances before it. -ENOENT if there is none.
  */
 MUST_CHECK static int frame_holding(struct fs_request *request, struct engine_segment *segment,
 				    uint64_t address, struct engine_frame *ret)
@@ -95,7 +95,7 @@ static void value_put(struct fs_request *request, struct found *found)
 	tree_cache_put(cache_of(request), found->atom);
 }
 
-/* The value of the call's id; then value_put(). */
+/* Resolves the request's node id. Release the result with value_put(). */
 MUST_CHECK static int value_get(struct fs_request *request, struct found *ret)
 {
 	uint64_t address = node_offset(request->id) - NODE_SUBTYPE_VALUES;
@@ -145,7 +145,7 @@ static size_t link_size(const struct value *value)
 	return (value->depth + 2) * (sizeof("../") - 1) + value->size;
 }
 
-/* An entry of FOUND's kind, with the id of its value NUMBER. */
+/* Fills in the node id and attributes of FOUND. */
 static void value_entry(struct fs_request *request, const struct found *found, struct entry *ret)
 {
 	struct engine_segment_info info;
@@ -205,7 +205,7 @@ static int values_getattr(struct fs_request *request, const uint64_t *handle, st
 	return 0;
 }
 
-/* FOUND, a directory, becomes its entry NUMBER. */
+/* Moves FOUND from a directory to its entry NUMBER. */
 static void found_enter(struct found *found, uint32_t number)
 {
 	found->number = number;

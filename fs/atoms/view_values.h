@@ -6,7 +6,7 @@
 
 struct engine_frame;
 
-/* <offset>.d of the atom FRAME. -EFBIG it lies so far behind in its segment that its values have no node ids. */
+/* The entry <offset>.d of the atom FRAME. -EFBIG if its offset is too large for node ids. */
 MUST_CHECK int values_entry(struct fs_request *request, struct engine_segment *segment,
 			    const struct engine_frame *frame, struct entry *ret);
 

@@ -1,3 +1,4 @@
+/* The bounded in-memory list of symlinks in roots/ that await their rename over `current`. */
 #include "fs/roots/pending.h"
 
 #include <errno.h>
@@ -15,50 +16,50 @@ struct pending {
 	struct node node;             /* first; one reference is the list's */
 	char name[PENDING_NAME_SIZE]; /* lock */
 	char target[TARGET_SIZE];
-	struct wish wish;
+	struct root_spec root_spec;
 	uint64_t base;
 	uint64_t position;
 	uint64_t made_ns;
 };
 
-struct pendings {
+struct pending_table {
 	struct fs *fs;
-	pthread_mutex_t lock;              /* a leaf, but for the node table's */
+	pthread_mutex_t lock;              /* only the node table's lock nests inside */
 	struct pending *list[PENDING_MAX]; /* sorted by position; lock */
 	size_t count;                      /* lock */
-	uint64_t made;                     /* ever; lock */
+	uint64_t made;                     /* links created so far; lock */
 	atomic_uint_least64_t changed_ns;
 };
 
-int wish_parse(const char *target, struct wish *ret)
+int root_spec_parse(const char *target, struct root_spec *ret)
 {
 	static const char atoms[] = "../atoms/";
-	struct wish wish = {0};
+	struct root_spec root_spec = {0};
 
-	if (decimal_parse(target, &wish.seq) == 0) {
-		*ret = wish;
-		return wish.seq > 0 && wish.seq <= NODE_ROOT_SEQ_MAX ? 0 : -EINVAL;
+	if (decimal_parse(target, &root_spec.seq) == 0) {
+		*ret = root_spec;
+		return root_spec.seq > 0 && root_spec.seq <= NODE_ROOT_SEQ_MAX ? 0 : -EINVAL;
 	}
 	if (strncmp(target, atoms, sizeof(atoms) - 1) != 0)
 		return -EINVAL;
 	target += sizeof(atoms) - 1;
 
-	if (uuid_take(&target, &wish.pointer.segment) < 0 || *target != '/' ||
-	    decimal_parse(target + 1, &wish.pointer.offset) < 0 ||
-	    wish.pointer.offset > NODE_OFFSET_MAX)
+	if (uuid_take(&target, &root_spec.pointer.segment) < 0 || *target != '/' ||
+	    decimal_parse(target + 1, &root_spec.pointer.offset) < 0 ||
+	    root_spec.pointer.offset > NODE_OFFSET_MAX)
 		return -EINVAL;
-	*ret = wish;
+	*ret = root_spec;
 	return 0;
 }
 
-int pendings_new(struct fs *fs, struct pendings **ret)
+int pending_table_new(struct fs *fs, struct pending_table **ret)
 {
-	struct pendings *pendings = calloc(1, sizeof(*pendings));
-	if (!pendings)
+	struct pending_table *pending_table = calloc(1, sizeof(*pending_table));
+	if (!pending_table)
 		return -ENOMEM;
-	pendings->fs = fs;
-	pthread_mutex_init(&pendings->lock, NULL);
-	*ret = pendings;
+	pending_table->fs = fs;
+	pthread_mutex_init(&pending_table->lock, NULL);
+	*ret = pending_table;
 	return 0;
 }
 
@@ -95,9 +96,9 @@ static const struct view view_pending = {
 	.readlink = pending_readlink,
 };
 
-const struct wish *pending_wish(const struct pending *pending)
+const struct root_spec *pending_spec(const struct pending *pending)
 {
-	return &pending->wish;
+	return &pending->root_spec;
 }
 
 uint64_t pending_base(const struct pending *pending)
@@ -108,78 +109,79 @@ uint64_t pending_base(const struct pending *pending)
 int pending_entry(struct fs_request *request, const struct pending *pending, struct entry *ret)
 {
 	int r = fs_entry_of(request, pending->node.id, ret);
-	ret->entry_timeout = FS_NEVER; /* the name goes or becomes `current` */
+	ret->entry_timeout = FS_NEVER; /* a rename may turn it into `current` */
 	return r;
 }
 
 /* ---- The list ------------------------------------------------------------------------------- */
 
 /* With the lock held. */
-static struct pending *find(struct pendings *pendings, const char *name)
+static struct pending *find(struct pending_table *pending_table, const char *name)
 {
-	for (size_t i = 0; i < pendings->count; i++) {
-		if (strcmp(pendings->list[i]->name, name) == 0)
-			return pendings->list[i];
+	for (size_t i = 0; i < pending_table->count; i++) {
+		if (strcmp(pending_table->list[i]->name, name) == 0)
+			return pending_table->list[i];
 	}
 	return NULL;
 }
 
-uint64_t pendings_changed_ns(struct pendings *pendings)
+uint64_t pending_table_changed_ns(struct pending_table *pending_table)
 {
-	return atomic_load(&pendings->changed_ns);
+	return atomic_load(&pending_table->changed_ns);
 }
 
-void pendings_changed(struct pendings *pendings)
+void pending_table_changed(struct pending_table *pending_table)
 {
-	atomic_store(&pendings->changed_ns, clock_wall_ns());
+	atomic_store(&pending_table->changed_ns, clock_wall_ns());
 }
 
 /* With the lock held. */
-static void take_out(struct pendings *pendings, struct pending *pending)
+static void take_out(struct pending_table *pending_table, struct pending *pending)
 {
 	size_t i = 0;
-	while (pendings->list[i] != pending)
+	while (pending_table->list[i] != pending)
 		i++;
-	for (pendings->count--; i < pendings->count; i++)
-		pendings->list[i] = pendings->list[i + 1];
-	pendings_changed(pendings);
+	for (pending_table->count--; i < pending_table->count; i++)
+		pending_table->list[i] = pending_table->list[i + 1];
+	pending_table_changed(pending_table);
 }
 
-struct pending *pending_get(struct pendings *pendings, const char *name)
+struct pending *pending_get(struct pending_table *pending_table, const char *name)
 {
-	pthread_mutex_lock(&pendings->lock);
-	struct pending *pending = find(pendings, name);
+	pthread_mutex_lock(&pending_table->lock);
+	struct pending *pending = find(pending_table, name);
 	if (pending)
 		node_ref(&pending->node, 1);
-	pthread_mutex_unlock(&pendings->lock);
+	pthread_mutex_unlock(&pending_table->lock);
 	return pending;
 }
 
-void pending_put(struct pendings *pendings, struct pending *pending)
+void pending_put(struct pending_table *pending_table, struct pending *pending)
 {
-	node_unref(fs_nodes(pendings->fs), &pending->node, 1);
+	node_unref(fs_nodes(pending_table->fs), &pending->node, 1);
 }
 
-void pending_drop(struct pendings *pendings, struct pending *pending)
+void pending_drop(struct pending_table *pending_table, struct pending *pending)
 {
-	pthread_mutex_lock(&pendings->lock);
-	bool listed = find(pendings, pending->name) == pending;
+	pthread_mutex_lock(&pending_table->lock);
+	bool listed = find(pending_table, pending->name) == pending;
 	if (listed)
-		take_out(pendings, pending);
-	pthread_mutex_unlock(&pendings->lock);
+		take_out(pending_table, pending);
+	pthread_mutex_unlock(&pending_table->lock);
 	if (listed)
-		pending_put(pendings, pending);
+		pending_put(pending_table, pending);
 }
 
-int pending_make(struct fs_request *request, struct pendings *pendings, const char *name,
-		 const struct wish *wish, const char *target, uint64_t base, struct entry *ret)
+int pending_make(struct fs_request *request, struct pending_table *pending_table, const char *name,
+		 const struct root_spec *root_spec, const char *target, uint64_t base,
+		 struct entry *ret)
 {
 	struct pending *pending = calloc(1, sizeof(*pending));
 	if (!pending)
 		return -ENOMEM;
 	(void)snprintf(pending->name, sizeof(pending->name), "%s", name);
 	(void)snprintf(pending->target, sizeof(pending->target), "%s", target);
-	pending->wish = *wish;
+	pending->root_spec = *root_spec;
 	pending->base = base;
 	pending->made_ns = clock_wall_ns();
 	int r = node_add(fs_nodes(request->fs), &pending->node, &view_pending, pending_free);
@@ -188,46 +190,47 @@ int pending_make(struct fs_request *request, struct pendings *pendings, const ch
 		return r;
 	}
 
-	pthread_mutex_lock(&pendings->lock);
-	if (find(pendings, name)) {
+	pthread_mutex_lock(&pending_table->lock);
+	if (find(pending_table, name)) {
 		r = -EEXIST;
-	} else if (pendings->count == PENDING_MAX) {
+	} else if (pending_table->count == PENDING_MAX) {
 		r = reterr_set(&request->err, -ENOSPC,
 			       "%d links in roots/ wait for their rename: remove some",
 			       PENDING_MAX);
 	} else {
-		pending->position = PENDING_POSITION + ++pendings->made;
-		pendings->list[pendings->count++] = pending;
+		pending->position = PENDING_POSITION + ++pending_table->made;
+		pending_table->list[pending_table->count++] = pending;
 		node_ref(&pending->node, 1); /* the list's */
-		pendings_changed(pendings);
+		pending_table_changed(pending_table);
 	}
-	pthread_mutex_unlock(&pendings->lock);
+	pthread_mutex_unlock(&pending_table->lock);
 	if (r == 0)
 		r = pending_entry(request, pending, ret);
-	pending_put(pendings, pending);
+	pending_put(pending_table, pending);
 	return r;
 }
 
-int pending_rename(struct pendings *pendings, struct pending *pending, const char *to, bool stay)
+int pending_rename(struct pending_table *pending_table, struct pending *pending, const char *to,
+		   bool stay)
 {
-	pthread_mutex_lock(&pendings->lock);
-	struct pending *there = find(pendings, to);
+	pthread_mutex_lock(&pending_table->lock);
+	struct pending *there = find(pending_table, to);
 	if (there == pending)
 		there = NULL;
 	int r = there && stay ? -EEXIST : 0;
 	if (r == 0) {
 		if (there)
-			take_out(pendings, there);
+			take_out(pending_table, there);
 		(void)snprintf(pending->name, sizeof(pending->name), "%s", to);
-		pendings_changed(pendings);
+		pending_table_changed(pending_table);
 	}
-	pthread_mutex_unlock(&pendings->lock);
+	pthread_mutex_unlock(&pending_table->lock);
 	if (r == 0 && there)
-		pending_put(pendings, there);
+		pending_put(pending_table, there);
 	return r;
 }
 
-void pending_list(struct fs_request *request, struct pendings *pendings, uint64_t offset,
+void pending_list(struct fs_request *request, struct pending_table *pending_table, uint64_t offset,
 		  struct listing *listing)
 {
 	struct pending *all[PENDING_MAX];
@@ -235,31 +238,31 @@ void pending_list(struct fs_request *request, struct pendings *pendings, uint64_
 	size_t count = 0;
 	bool fits = true;
 
-	pthread_mutex_lock(&pendings->lock);
-	for (size_t i = 0; i < pendings->count; i++) {
-		struct pending *pending = pendings->list[i];
+	pthread_mutex_lock(&pending_table->lock);
+	for (size_t i = 0; i < pending_table->count; i++) {
+		struct pending *pending = pending_table->list[i];
 		if (pending->position <= offset)
 			continue;
 		memcpy(names[count], pending->name, PENDING_NAME_SIZE);
 		all[count++] = pending;
 		node_ref(&pending->node, 1);
 	}
-	pthread_mutex_unlock(&pendings->lock);
+	pthread_mutex_unlock(&pending_table->lock);
 
 	for (size_t i = 0; i < count; i++) {
 		struct entry entry = {0};
 		if (fits && pending_entry(request, all[i], &entry) == 0)
 			fits = listing_add(listing, names[i], &entry, all[i]->position);
-		pending_put(pendings, all[i]);
+		pending_put(pending_table, all[i]);
 	}
 }
 
-void pendings_free(struct pendings *pendings)
+void pending_table_free(struct pending_table *pending_table)
 {
-	if (!pendings)
+	if (!pending_table)
 		return;
-	for (size_t i = 0; i < pendings->count; i++)
-		pending_put(pendings, pendings->list[i]);
-	pthread_mutex_destroy(&pendings->lock);
-	free(pendings);
+	for (size_t i = 0; i < pending_table->count; i++)
+		pending_put(pending_table, pending_table->list[i]);
+	pthread_mutex_destroy(&pending_table->lock);
+	free(pending_table);
 }

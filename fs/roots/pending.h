@@ -1,7 +1,4 @@
-/*
- * Links in roots/ that were made and not yet renamed over `current`: in memory only, bounded, all
- * functions from any thread.
- */
+/* Symlinks in roots/ that have not been renamed over `current` yet. Thread-safe. */
 #ifndef PROTOFS_FS_ROOTS_PENDING_H
 #define PROTOFS_FS_ROOTS_PENDING_H
 
@@ -10,55 +7,54 @@
 
 enum { PENDING_MAX = 64, PENDING_NAME_SIZE = 256 };
 
-/* What a link asks to be published. */
-struct wish {
+/* The root that a pending link would publish. */
+struct root_spec {
 	uint64_t seq; /* of the old root; 0: POINTER */
 	struct engine_pointer pointer;
 };
 
 /* `<seq>` or `../atoms/<uuid>/<offset>`; -EINVAL anything else. */
-MUST_CHECK int wish_parse(const char *target, struct wish *ret);
+MUST_CHECK int root_spec_parse(const char *target, struct root_spec *ret);
 
-/* Opaque; all but its name never changes. */
+/* Opaque, and immutable except for its name. */
 struct pending;
-struct pendings;
+struct pending_table;
 
-MUST_CHECK int pendings_new(struct fs *fs, struct pendings **ret);
-void pendings_free(struct pendings *pendings); /* accepts NULL */
+MUST_CHECK int pending_table_new(struct fs *fs, struct pending_table **ret);
+void pending_table_free(struct pending_table *pending_table); /* accepts NULL */
 
 /*
- * BASE is the seq of the newest root, 0 if there is none. RET is the new link's entry. -EEXIST the
- * name is taken;
- * -ENOSPC there are PENDING_MAX.
+ * Creates a link. BASE is the seq of the newest root, or 0. -EEXIST the name is taken; -ENOSPC
+ * there are PENDING_MAX links.
  */
-MUST_CHECK int pending_make(struct fs_request *request, struct pendings *pendings, const char *name,
-			    const struct wish *wish, const char *target, uint64_t base,
-			    struct entry *ret);
+MUST_CHECK int pending_make(struct fs_request *request, struct pending_table *pending_table,
+			    const char *name, const struct root_spec *root_spec, const char *target,
+			    uint64_t base, struct entry *ret);
 
 /* The link called NAME, with a reference that pending_put() gives back; NULL if there is none. */
-struct pending *pending_get(struct pendings *pendings, const char *name);
-void pending_put(struct pendings *pendings, struct pending *pending);
+struct pending *pending_get(struct pending_table *pending_table, const char *name);
+void pending_put(struct pending_table *pending_table, struct pending *pending);
 
-const struct wish *pending_wish(const struct pending *pending);
+const struct root_spec *pending_spec(const struct pending *pending);
 uint64_t pending_base(const struct pending *pending);
 
 /* Takes PENDING off the list, if it is still on it. */
-void pending_drop(struct pendings *pendings, struct pending *pending);
+void pending_drop(struct pending_table *pending_table, struct pending *pending);
 
-/* Another name for it; the link that has it goes, or -EEXIST if it must STAY. */
-MUST_CHECK int pending_rename(struct pendings *pendings, struct pending *pending, const char *to,
-			      bool stay);
+/* Renames PENDING. A link named TO is replaced, or with STAY causes -EEXIST. */
+MUST_CHECK int pending_rename(struct pending_table *pending_table, struct pending *pending,
+			      const char *to, bool stay);
 
 MUST_CHECK int pending_entry(struct fs_request *request, const struct pending *pending,
 			     struct entry *ret);
-void pending_list(struct fs_request *request, struct pendings *pendings, uint64_t offset,
+void pending_list(struct fs_request *request, struct pending_table *pending_table, uint64_t offset,
 		  struct listing *listing);
 
-/* When roots/ changed last by what is not a new root; 0: not since the mount. pendings_changed(): it does now. */
-uint64_t pendings_changed_ns(struct pendings *pendings);
-void pendings_changed(struct pendings *pendings);
+/* Get and update the time of the last change to roots/ other than a publication; 0: none. */
+uint64_t pending_table_changed_ns(struct pending_table *pending_table);
+void pending_table_changed(struct pending_table *pending_table);
 
-/* Positions in listings are above it. */
+/* The readdir offsets of pending links are above this. */
 #define PENDING_POSITION ((uint64_t)1 << 61)
 
 #endif

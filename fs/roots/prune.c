@@ -1,3 +1,4 @@
+/* Implements .ctl/prune: drops old roots, and invalidates their names in the kernel. */
 #include "fs/roots/prune.h"
 
 #include <errno.h>
@@ -10,12 +11,12 @@
 #include "engine/engine.h"
 #include "fs/roots/pending.h"
 
-/* Roots at a time: their names are wanted after they are gone. */
+/* Roots per batch. Their times are read first, to invalidate by-time/ afterwards. */
 enum { SLICE = 4096, NAME_SIZE = 48 };
 
-static const char keep_word[] = "keep ";
+static const char keep_prefix[] = "keep ";
 
-/* The oldest of the newest COUNT roots; numbers whose root was written off do not count. */
+/* The oldest of the newest COUNT roots, skipping those that a repair has discarded. */
 static int first_of_newest(struct engine *e, uint64_t count, uint64_t first, uint64_t last,
 			   uint64_t *ret)
 {
@@ -37,12 +38,12 @@ static int parse(struct engine *e, const char *text, uint64_t first, uint64_t la
 {
 	uint64_t count;
 
-	if (strncmp(text, keep_word, sizeof(keep_word) - 1) != 0) {
-		/* A number that is none yet would drop all but one. */
+	if (strncmp(text, keep_prefix, sizeof(keep_prefix) - 1) != 0) {
+		/* A future seq would drop all roots but one. */
 		int r = decimal_parse(text, ret_keep_from);
 		return r < 0 || *ret_keep_from == 0 || *ret_keep_from > last ? -EINVAL : 0;
 	}
-	if (decimal_parse(text + sizeof(keep_word) - 1, &count) < 0 || count == 0)
+	if (decimal_parse(text + sizeof(keep_prefix) - 1, &count) < 0 || count == 0)
 		return -EINVAL;
 	return first_of_newest(e, count, first, last, ret_keep_from);
 }
@@ -57,7 +58,7 @@ static void forget(struct fs_request *request, uint64_t seq, uint64_t time_ns)
 	fs_invalidate_entry(request->fs, NODE_ROOTS_BY_TIME, name);
 }
 
-/* Those from FIRST on, SLICE at most, below KEEP_FROM. TIMES has room for so many. */
+/* Prunes up to SLICE roots in [FIRST, KEEP_FROM). TIMES is scratch space for SLICE values. */
 static int prune_slice(struct fs_request *request, uint64_t first, uint64_t keep_from,
 		       uint64_t *times)
 {
@@ -65,14 +66,14 @@ static int prune_slice(struct fs_request *request, uint64_t first, uint64_t keep
 
 	for (uint64_t i = 0; i < count; i++) {
 		struct engine_root root;
-		/* One that a repair wrote off has no name. */
+		/* A root that a repair has discarded has no name. */
 		times[i] = engine_root_get(request->engine, first + i, &root) == 0 ? root.time_ns
 										   : 0;
 	}
 	int r = engine_root_prune(request->engine, first + count, false, NULL, &request->err);
 	for (uint64_t i = 0; r == 0 && i < count; i++)
 		forget(request, first + i, times[i]);
-	pendings_changed(fs_state(request->fs, FS_MODULE_ROOTS));
+	pending_table_changed(fs_state(request->fs, FS_MODULE_ROOTS));
 	return r;
 }
 

@@ -5,8 +5,8 @@
 #include "fs/core/view.h"
 
 /*
- * TEXT is the seq of the oldest root to keep, or "keep N": the newest N. The newest one always stays.
- * What the kernel knows of the others is forgotten. -EINVAL it is neither, or there is no such root yet. After request_block().
+ * TEXT is the seq of the oldest root to keep, or "keep N". The newest root is always kept. -EINVAL
+ * for other text or a future seq. Call request_block() first.
  */
 MUST_CHECK int root_prune(struct fs_request *request, const char *text);
 

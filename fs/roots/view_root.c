@@ -18,7 +18,9 @@ enum { SEQ_TEXT_SIZE = 24, TARGET_SIZE = UUID_TEXT_LENGTH + 2 * SEQ_TEXT_SIZE };
 
 /* ---- A root: its file, and the links to it and to its atom ---------------------------------- */
 
-/* Set in the seq of the ids of links: roots/current, roots/<seq>.d. No store gets that far. */
+/*
+ * Flags in the seq of the node ids of roots/current and roots/<seq>.d. No real seq is that large.
+ */
 #define SEQ_CURRENT ((uint64_t)1 << 59)
 #define SEQ_VALUES ((uint64_t)1 << 58)
 
@@ -128,7 +130,7 @@ static int root_getxattr(struct fs_request *request, const char *name, struct bu
 	return xattr_root(request, &root, buf_slice(&text), name, ret);
 }
 
-/* The kernel lets nobody read a link's: whoever was told of them would fail there. */
+/* The kernel refuses to read user attributes of a symlink, so none are listed. */
 static int root_listxattr(struct fs_request *request, struct buf *ret)
 {
 	return node_root_by_time(request->id) ? 0 : xattr_root_list(ret);
@@ -185,7 +187,7 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 void roots_set_time(struct fs_request *request, struct stat *attr)
 {
 	struct engine_root newest = {0};
-	uint64_t changed_ns = pendings_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
+	uint64_t changed_ns = pending_table_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
 
 	if (engine_root_current(request->engine, &newest) == 0 && newest.time_ns > changed_ns)
 		changed_ns = newest.time_ns;

@@ -27,7 +27,7 @@ static const char current_name[] = "current";
 static const char by_time_name[] = "by-time";
 static const char current_values_name[] = "current.d";
 
-/* The name `current`: it may lead elsewhere at any time. -ENOENT there is no root. */
+/* The entry of `current`, which is never cached. -ENOENT if there is no root. */
 MUST_CHECK static int current_entry(struct fs_request *request, struct entry *ret)
 {
 	struct engine_root root;
@@ -62,39 +62,42 @@ MUST_CHECK static int values_entry_of(struct fs_request *request, const char *na
 
 /* ---- Publishing ----------------------------------------------------------------------------- */
 
-/* The pointer that is to be published, and what its publisher said about it. */
-MUST_CHECK static int wish_resolve(struct fs_request *request, const struct wish *wish,
-				   struct engine_root *ret)
+/* Resolves a link's target to the pointer and payload to publish. */
+MUST_CHECK static int root_spec_resolve(struct fs_request *request,
+					const struct root_spec *root_spec, struct engine_root *ret)
 {
 	struct engine_frame frame;
 
-	if (wish->seq > 0) {
-		int r = engine_root_get(request->engine, wish->seq, ret);
+	if (root_spec->seq > 0) {
+		int r = engine_root_get(request->engine, root_spec->seq, ret);
 		if (r == -ENOENT)
-			reterr_set(&request->err, r, "roots/%" PRIu64 " is not kept", wish->seq);
+			reterr_set(&request->err, r, "roots/%" PRIu64 " is not kept",
+				   root_spec->seq);
 		return r;
 	}
 	struct engine_segment *segment =
-		engine_segment_find(request->engine, &wish->pointer.segment);
-	int r = segment ? engine_frame_at(request->engine, segment, wish->pointer.offset, &frame)
+		engine_segment_find(request->engine, &root_spec->pointer.segment);
+	int r = segment ? engine_frame_at(request->engine, segment, root_spec->pointer.offset,
+					  &frame)
 			: -ENOENT;
 	if (r == -ENOENT) {
 		char uuid[UUID_TEXT_LENGTH + 1];
-		reterr_set(&request->err, r,
-			   "atoms/%s/%" PRIu64 " is no atom: it cannot be the root",
-			   uuid_format(&wish->pointer.segment, uuid), wish->pointer.offset);
+		reterr_set(
+			&request->err, r, "atoms/%s/%" PRIu64 " is no atom: it cannot be the root",
+			uuid_format(&root_spec->pointer.segment, uuid), root_spec->pointer.offset);
 	}
-	*ret = (struct engine_root){.pointer = wish->pointer};
+	*ret = (struct engine_root){.pointer = root_spec->pointer};
 	return r;
 }
 
-/* The rename over `current`. Never -ESTALE: the kernel would do such a rename again. */
-MUST_CHECK static int publish(struct fs_request *request, const struct wish *wish, uint64_t base)
+/* Compare-and-swap against the root BASE. A conflict is -EBUSY: the kernel retries on -ESTALE. */
+MUST_CHECK static int publish(struct fs_request *request, const struct root_spec *root_spec,
+			      uint64_t base)
 {
 	struct engine_root wanted, newest = {0};
 
 	request_block_unrepeatable(request);
-	int r = wish_resolve(request, wish, &wanted);
+	int r = root_spec_resolve(request, root_spec, &wanted);
 	if (r == 0)
 		r = space_commit_files(request);
 	if (r < 0)
@@ -114,7 +117,7 @@ MUST_CHECK static int publish(struct fs_request *request, const struct wish *wis
 
 /* ---- roots/ --------------------------------------------------------------------------------- */
 
-static struct pendings *pendings_of(const struct fs *fs)
+static struct pending_table *pending_table_of(const struct fs *fs)
 {
 	return fs_state(fs, FS_MODULE_ROOTS);
 }
@@ -142,18 +145,15 @@ static int roots_lookup(struct fs_request *request, const char *name, struct ent
 		int r = engine_root_get(request->engine, seq, &root);
 		return r < 0 ? r : root_entry(request, node_of_root(seq, false), &root, ret);
 	}
-	struct pending *pending = pending_get(pendings_of(request->fs), name);
+	struct pending *pending = pending_get(pending_table_of(request->fs), name);
 	if (!pending)
 		return values_entry_of(request, name, ret);
 	int r = pending_entry(request, pending, ret);
-	pending_put(pendings_of(request->fs), pending);
+	pending_put(pending_table_of(request->fs), pending);
 	return r;
 }
 
-/*
- * Positions: 1 by-time, 2 current, a root's seq + 2, a pending link's own, which are above all of
- * these.
- */
+/* Readdir offsets: 1 by-time, 2 current, seq + 2 for a root, then the pending links. */
 enum { POSITION_BY_TIME = 1, POSITION_CURRENT = 2 };
 
 static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
@@ -175,11 +175,11 @@ static int roots_readdir(struct fs_request *request, uint64_t handle, uint64_t o
 			return r;
 	}
 	if (!full)
-		pending_list(request, pendings_of(request->fs), offset, listing);
+		pending_list(request, pending_table_of(request->fs), offset, listing);
 	return 0;
 }
 
-/* Names that a pending link may not have: 0 or -errno. */
+/* Returns 0 if a pending link may be called NAME, else -errno. */
 MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 {
 	struct engine_root root;
@@ -193,20 +193,20 @@ MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 		return 0;
 	if (seq > 0 && engine_root_get(request->engine, seq, &root) == 0)
 		return -EEXIST;
-	return reterr_set(&request->err, -EPERM,
-			  "roots/%s: a number is the name of the root that will have it", name);
+	return reterr_set(&request->err, -EPERM, "roots/%s: numeric names are reserved for roots",
+			  name);
 }
 
 static int roots_symlink(struct fs_request *request, const char *name, const char *target,
 			 struct entry *ret)
 {
 	struct engine_root newest = {0};
-	struct wish wish;
+	struct root_spec root_spec;
 
 	int r = name_allowed(request, name);
 	if (r < 0)
 		return r;
-	if (wish_parse(target, &wish) < 0)
+	if (root_spec_parse(target, &root_spec) < 0)
 		return reterr_set(&request->err, -EINVAL,
 				  "a link in roots/ leads to <seq> or to ../atoms/<uuid>/<offset>, "
 				  "not to '%.80s'",
@@ -218,34 +218,33 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 		if (r == 0)
 			return -EEXIST;
 		/* The first root of a store needs no rename: there is nothing to compare with. */
-		r = publish(request, &wish, 0);
+		r = publish(request, &root_spec, 0);
 		return r < 0 ? r : roots_lookup(request, name, ret);
 	}
-	return pending_make(request, pendings_of(request->fs), name, &wish, target, newest.seq,
-			    ret);
+	return pending_make(request, pending_table_of(request->fs), name, &root_spec, target,
+			    newest.seq, ret);
 }
 
-/* What changing NAME, which is no pending link, is answered. */
+/* The error for an attempt to modify NAME, which is not a pending link. */
 MUST_CHECK static int refusal(struct fs_request *request, const char *name)
 {
 	struct entry entry = {0};
 	int r = roots_lookup(request, name, &entry);
 	return r < 0 ? r
-		     : reterr_set(
-			       &request->err, -EROFS,
-			       "roots/%s stays as it is: old roots go with `protofs prune`, a new one "
-			       "is a link that is renamed to roots/current",
-			       name);
+		     : reterr_set(&request->err, -EROFS,
+				  "roots/%s is immutable: drop old roots with `protofs prune`, or "
+				  "rename a symlink to roots/current to publish one",
+				  name);
 }
 
 static int roots_unlink(struct fs_request *request, const char *name)
 {
-	struct pendings *pendings = pendings_of(request->fs);
-	struct pending *pending = pending_get(pendings, name);
+	struct pending_table *pending_table = pending_table_of(request->fs);
+	struct pending *pending = pending_get(pending_table, name);
 	if (!pending)
 		return refusal(request, name);
-	pending_drop(pendings, pending);
-	pending_put(pendings, pending);
+	pending_drop(pending_table, pending);
+	pending_put(pending_table, pending);
 	return 0;
 }
 
@@ -259,24 +258,24 @@ MUST_CHECK static int rename_pending(struct fs_request *request, struct pending 
 		return -EINVAL;
 	if (strcmp(to, current_name) != 0) {
 		int r = name_allowed(request, to);
-		return r < 0 ? r : pending_rename(pendings_of(request->fs), pending, to, stay);
+		return r < 0 ? r : pending_rename(pending_table_of(request->fs), pending, to, stay);
 	}
 	if (stay && engine_root_current(request->engine, &root) != -ENOENT)
 		return -EEXIST;
-	int r = publish(request, pending_wish(pending), pending_base(pending));
+	int r = publish(request, pending_spec(pending), pending_base(pending));
 	if (r == 0)
-		pending_drop(pendings_of(request->fs), pending);
+		pending_drop(pending_table_of(request->fs), pending);
 	return r;
 }
 
 static int roots_rename(struct fs_request *request, const char *from, const char *to,
 			unsigned flags)
 {
-	struct pending *pending = pending_get(pendings_of(request->fs), from);
+	struct pending *pending = pending_get(pending_table_of(request->fs), from);
 	if (!pending)
 		return refusal(request, from);
 	int r = rename_pending(request, pending, to, flags);
-	pending_put(pendings_of(request->fs), pending);
+	pending_put(pending_table_of(request->fs), pending);
 	return r;
 }
 
@@ -293,21 +292,21 @@ static const struct view view_roots = {
 
 static int module_roots_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
-	struct pendings *pendings;
-	int r = pendings_new(fs, &pendings);
+	struct pending_table *pending_table;
+	int r = pending_table_new(fs, &pending_table);
 	if (r < 0)
 		return reterr_set(err, r, "no memory for roots/");
 	fs_set_view(fs, NODE_ROOT, &view_root);
 	fs_add_fixed(fs, NODE_ROOTS, &view_roots);
 	fs_add_fixed(fs, NODE_ROOTS_BY_TIME, &view_roots_by_time);
-	*ret_state = pendings;
+	*ret_state = pending_table;
 	return 0;
 }
 
 static void module_roots_stop(struct fs *fs, void *state)
 {
 	(void)fs;
-	pendings_free(state);
+	pending_table_free(state);
 }
 
 const struct module module_roots = {.start = module_roots_start, .stop = module_roots_stop};

@@ -1,7 +1,7 @@
 /*
- * How copying tools bring a database in. rsync writes each file under a name of its own, `.NAME.XXXXXX`, and renames it.
- * For a segment that name leads to the segment itself from the start, since nothing else in space/ takes as many bytes.
- * So a copy that breaks off has left a part of the segment, and the next one goes on behind it.
+ * Lets rsync copy a database into space/. rsync writes each file as `.NAME.XXXXXX` and renames it.
+ * For a segment, that name is an alias of the segment itself, which avoids a second copy. An
+ * interrupted transfer leaves a prefix of the segment, and the next one extends it.
  */
 #include <ctype.h>
 #include <errno.h>
@@ -30,7 +30,7 @@ static bool copying_parse(const char *name, struct space_copying *ret)
 	return true;
 }
 
-/* With the lock held: where it is; NULL if it is not there. */
+/* Returns the slot of NAME, or NULL. The caller holds space.lock. */
 static struct space_copying *copying_find(struct space *space, const struct space_copying *name)
 {
 	for (size_t i = 0; i < SPACE_COPYING_MAX; i++) {
@@ -49,7 +49,7 @@ bool space_copying_begin(struct space *space, const char *name, struct uuid *ret
 	if (!copying_parse(name, &copying))
 		return false;
 	pthread_mutex_lock(&space->lock);
-	/* Of more than there can be, the oldest was left by somebody who was killed. */
+	/* A full ring overwrites its oldest name, which a killed process has left. */
 	if (!copying_find(space, &copying))
 		space->copying[space->copied++ % SPACE_COPYING_MAX] = copying;
 	pthread_mutex_unlock(&space->lock);

@@ -1,10 +1,10 @@
 /*
- * space_root opened to be written, as `cp`, Python's open(..., "w") and a shell's `>` do. What is written is a draft that
- * only this descriptor shows; the name goes on to lead to the root before it. When the process that opened it closes or
- * syncs it, the draft is published like a file that is renamed over space_root, and the error is the close's. What a
- * process writes that inherited the descriptor is published when the one that opened it closes it, or the last one.
+ * Writing to space_root in place, as `cp` and a shell's `>` do. The bytes go to a draft that only
+ * this descriptor sees, while the name still refers to the previous root. The draft is published
+ * when the opening process closes or syncs it, and that call returns any error. Writes through an
+ * inherited descriptor are published by the opener's close, or by the last release.
  *
- * The handle of the open file is the draft. Its node is the root that was there, or NODE_ROOT_DRAFT if there was none.
+ * The file handle is the draft. The node is the previous root, or NODE_ROOT_DRAFT if there is none.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,9 +16,9 @@
 #include "fs/space/space.h"
 
 struct space_draft {
-	pthread_mutex_t lock; /* a leaf; of TEXT and WRITTEN */
+	pthread_mutex_t lock; /* leaf lock; protects TEXT and WRITTEN */
 	struct buf text;
-	bool written;  /* since somebody tried to publish it */
+	bool written;  /* since the last attempt to publish */
 	pid_t process; /* that opened it; 0: unknown */
 };
 
@@ -55,7 +55,7 @@ int space_draft_open(struct fs_request *request, struct space_text *before, int 
 	if (request_process(request, &draft->process) < 0)
 		draft->process = 0;
 	ret->handle = (uintptr_t)draft;
-	/* The kernel must not show it to those who read the root that was there. */
+	/* The page cache is shared with readers of the previous root. */
 	ret->direct_io = true;
 	return 0;
 }
@@ -76,7 +76,7 @@ static int draft_getattr(struct fs_request *request, const uint64_t *handle, str
 	return 0;
 }
 
-/* With the lock held: to SIZE bytes, with zeros. */
+/* Truncates or zero-extends the draft. The caller holds its lock. */
 static int draft_resize(struct space_draft *draft, uint64_t size)
 {
 	if (size > draft->text.max)
@@ -95,7 +95,7 @@ static int explain_size(struct fs_request *request, int r)
 			   : r;
 }
 
-/* Modes, owners and times are those of the root that it becomes. */
+/* Only the size can be set. Other attributes are ignored. */
 static int draft_setattr(struct fs_request *request, const uint64_t *handle,
 			 const struct setting *setting, struct entry *ret)
 {
@@ -148,7 +148,7 @@ static int draft_write(struct fs_request *request, uint64_t handle, int flags, c
 	return explain_size(request, r);
 }
 
-/* What was written so far; 1: nothing since the last time. Whoever is told of an error is told once. */
+/* Copies the draft to RET. Returns 1 if it is unchanged, so that an error is reported only once. */
 static int draft_take(struct space_draft *draft, struct buf *ret)
 {
 	pthread_mutex_lock(&draft->lock);

@@ -1,7 +1,7 @@
 /*
- * The small files of space/: all names there that are no segment, root or lock. They are files of the tree, in a directory
- * that has no name there, so view_tree.c does the rest. A call that has the id of that directory, or of a file with
- * NODE_AUXILIARY in its id, stays in space/.
+ * Auxiliary files: all names in space/ other than segments, roots and the lock. They are stored in
+ * the tree's hidden directory TREE_SPACE, so requests are forwarded to the tree's view. NODE_AUXILIARY
+ * in their node ids keeps them from being linked or renamed out of space/.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
-/* REQUEST is about that directory until leave(). */
+/* Redirects REQUEST to TREE_SPACE until leave(). */
 MUST_CHECK static int enter(struct fs_request *request)
 {
 	int r = space_import_check(request);
@@ -25,7 +25,7 @@ MUST_CHECK static int enter_to_change(struct fs_request *request)
 	return r < 0 ? r : enter(request);
 }
 
-/* Passes R on. */
+/* Returns R. */
 static int leave(struct fs_request *request, int r)
 {
 	request->id = NODE_SPACE;

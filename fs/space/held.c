@@ -1,16 +1,15 @@
 /*
- * A root that points at bytes which are not written yet. The engine holds it and publishes it when they come. Here
- * is decided who sees it meanwhile, and when nobody is left who could write them:
+ * Dangling roots, which point at an atom that is not written yet. The engine publishes such a root
+ * when the atom arrives. This file decides who sees it meanwhile, and when it is abandoned:
  *
- *   HELD_SHOWN   ProtoDB publishes that way, and its process reads the root back: space_root shows it
- *   HELD_HIDDEN  its segment was not there either: a database is being copied in, the root first. space_root shows
- *                the root before it until all of its bytes are here, but to the tool that copies, which may set the
- *                times of its copy by name. It waits as long as the mount lasts, and is published at the latest when
- *                the copy of its segment is closed
- *   HELD_LEFT    it was shown, and the last one who had its segment open to write has closed it since. It is
- *                dropped, or published if its bytes are there after all
+ *   HELD_SHOWN   space_root shows it: ProtoBase publishes early and reads the root back
+ *   HELD_HIDDEN  its segment is missing too, as when a database is copied in. Only the copying
+ *                thread sees it, to set its times. It waits until the unmount, and is published
+ *                at the latest when the copy of its segment is closed
+ *   HELD_LEFT    it was shown, and the segment's last writable descriptor has been closed since.
+ *                It is published if its atom is complete, and dropped otherwise
  *
- * A root whose segment nobody has open to write goes with the process that published it.
+ * If its segment is not open for writing, a shown root is dropped when its publisher exits.
  */
 #include <errno.h>
 #include <poll.h>
@@ -25,7 +24,7 @@ static bool pointer_equal(const struct engine_pointer *a, const struct engine_po
 	return a->offset == b->offset && uuid_equal(&a->segment, &b->segment);
 }
 
-/* With the lock held: from now on nobody is watched. */
+/* Stops watching the publisher. The caller holds space.lock. */
 static void publisher_forget(struct space_held *held)
 {
 	if (held->publisher > 0)
@@ -34,7 +33,7 @@ static void publisher_forget(struct space_held *held)
 	held->thread = 0;
 }
 
-/* A descriptor that tells of the end of REQUEST's process; 0: it cannot be had. */
+/* Returns a pidfd of the calling process, or 0 on failure. */
 static int publisher_open(const struct fs_request *request)
 {
 	pid_t process;
@@ -51,7 +50,7 @@ static bool publisher_is_gone(const struct space_held *held)
 	return held->publisher > 0 && poll(&wait, 1, 0) == 1;
 }
 
-/* With the lock held: the watcher looks within a second. */
+/* Schedules a check within a second. The caller holds space.lock. */
 static void watch(struct space_held *held)
 {
 	held->watcher_needed = true;
@@ -64,7 +63,7 @@ void space_held_begin(struct fs_request *request, const struct engine_pointer *p
 	struct space_held *held = &space->held;
 
 	pthread_mutex_lock(&space->lock);
-	/* One process publishes again and again: it is looked up once. */
+	/* Reuse the pidfd if the same thread publishes again. */
 	bool known = held->publisher > 0 && held->thread == request->pid &&
 		     !publisher_is_gone(held);
 	pthread_mutex_unlock(&space->lock);
@@ -92,7 +91,9 @@ void space_held_closing(struct fs_request *request, const struct uuid *segment)
 	const bool hidden = is_its && space->held.state == HELD_HIDDEN;
 	space->held.closing |= is_its;
 	pthread_mutex_unlock(&space->lock);
-	/* A program that starts when the copy has ended would find no database otherwise, and might begin a new one. */
+	/*
+	 * Otherwise a program started after the copy would find no database, and might create one.
+	 */
 	if (hidden && space_holds_root(request)) {
 		request_block_unrepeatable(request);
 		engine_root_try_dangling(space->engine);
@@ -104,7 +105,7 @@ void space_held_closed(struct space *space, const struct uuid *segment)
 	struct space_held *held = &space->held;
 
 	pthread_mutex_lock(&space->lock);
-	/* The kernel tells late of a close: one from before the root says nothing about it. */
+	/* RELEASE is asynchronous: ignore one whose close preceded the root. */
 	if (held->state == HELD_SHOWN && held->closing &&
 	    uuid_equal(&held->pointer.segment, segment)) {
 		held->state = HELD_LEFT;
@@ -113,7 +114,7 @@ void space_held_closed(struct space *space, const struct uuid *segment)
 	pthread_mutex_unlock(&space->lock);
 }
 
-/* What ROOT, which the engine holds, is to THREAD; 0: to nobody. */
+/* The state of the dangling ROOT as THREAD sees it. 0 stands for any other thread. */
 static enum held_state held_state(struct space *space, const struct engine_root *root, pid_t thread)
 {
 	struct engine_segment *segment = engine_segment_find(space->engine, &root->pointer.segment);
@@ -153,7 +154,7 @@ int space_held_root(struct fs_request *request, struct engine_root *ret)
 
 /* ---- The watcher ---------------------------------------------------------------------------- */
 
-/* Drops the root that is held if nobody is left who could write its bytes. */
+/* Drops the dangling root if no process remains that could write its atom. */
 static void look(struct space *space)
 {
 	struct engine_root root;
@@ -171,7 +172,7 @@ static void look(struct space *space)
 	pthread_mutex_unlock(&space->lock);
 }
 
-/* L: sleeps while no root is held, and then for a second. False: the mount ends. */
+/* Under space.lock: waits for a dangling root, then one second. Returns false at shutdown. */
 static bool sleep_until_needed(struct space *space)
 {
 	struct space_held *held = &space->held;

@@ -1,10 +1,10 @@
 /*
- * The small files of earlier versions, which kept them in a log of their own: all frames of the class META, and of
- * segments that were copied in. A mount that finds no small files in the tree reads that log, and makes files of the tree
- * of what it says. Their bytes stay where they are, until the tree moves them and removes the old segments.
+ * Imports the auxiliary files of version 0.1.0, which logged them in META segments (and in restored
+ * copies of those). If the tree has no auxiliary files, the mount replays that log into the tree.
+ * The file data stays in the old segments until garbage collection relocates it.
  *
- * A segment's frames are in the order of their seq, and segments follow each other, so sorting the segments is enough.
- * What cannot be read may have been about any of the files. So it is all of them or none, until the loss is accepted.
+ * Sequence numbers ascend within a segment and segments do not overlap, so it suffices to sort the
+ * segments. An unreadable record may concern any file, so it blocks all until the loss is accepted.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -23,8 +23,8 @@ struct source {
 
 struct import {
 	struct space *space;
-	struct tree *tree; /* that gets the files */
-	bool restored;     /* only segments that were copied in count */
+	struct tree *tree; /* receives the files */
+	bool restored;     /* read only restored segments */
 	struct source *sources;
 	size_t count;
 	struct small_table table;
@@ -32,30 +32,29 @@ struct import {
 	enum space_import result;
 };
 
-/* Damage is reported, and what follows is read. */
-static void complain(struct import *import, struct engine_segment *segment, uint64_t offset,
-		     int code, const char *why)
+/* Reports an unreadable record. The replay continues after it. */
+static void report_unreadable(struct import *import, struct engine_segment *segment,
+			      uint64_t offset, int code, const char *why)
 {
 	struct space *space = import->space;
 	char uuid[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
 
-	reterr_set(&event, code,
-		   "a change of a small file of space/, at %s/%llu, cannot be read: %.300s",
-		   uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset,
-		   why);
+	reterr_set(
+		&event, code, "the record of an auxiliary file at %s/%llu cannot be read: %.300s",
+		uuid_format(engine_segment_uuid(segment), uuid), (unsigned long long)offset, why);
 	fs_report(space->fs, &event);
-	/* All that the cloud may have said is that it cannot be asked. */
+	/* A failed fetch from the remote is not corruption. */
 	if (fs_options(space->fs)->cloud && code != -EBADMSG &&
 	    !engine_is_here(segment, offset, offset + 1))
-		import->result = SPACE_AWAY;
+		import->result = SPACE_UNREACHABLE;
 	else if (import->result == SPACE_COMPLETE)
 		import->result = SPACE_DAMAGED;
 }
 
 /*
- * The change in the frame at OFFSET. 1: it is one, with RET_CONTENT its content's place in the
- * stream. 0: it is something else. -ENOENT: no frame begins there. What cannot be read is another error.
+ * Decodes the frame at OFFSET. Returns 1 for a record, with the offset of its content in
+ * RET_CONTENT; 0 for another format; -ENOENT if no frame begins there; or a read error.
  */
 MUST_CHECK static int read_change(struct import *import, struct engine_segment *segment,
 				  uint64_t offset, struct small_file_change *ret,
@@ -87,7 +86,7 @@ MUST_CHECK static int read_change(struct import *import, struct engine_segment *
 	return 1;
 }
 
-/* Applies the changes of SOURCE; or, if FIRST is not NULL, only finds the seq of the first that can be read. */
+/* Replays SEGMENT or, if FIRST is not NULL, only finds the seq of its first readable record. */
 MUST_CHECK static int read_segment(struct import *import, struct engine_segment *segment,
 				   uint64_t *first)
 {
@@ -112,19 +111,20 @@ MUST_CHECK static int read_segment(struct import *import, struct engine_segment 
 			if (found == 1)
 				r = small_table_apply(&import->table, &change, segment, content);
 			else if (found < 0 && !first)
-				complain(import, segment, frames[i].offset, found, why.text);
-			if (found == -ETIMEDOUT) /* so would the rest of it */
+				report_unreadable(import, segment, frames[i].offset, found,
+						  why.text);
+			if (found == -ETIMEDOUT) /* the remaining frames would time out too */
 				return 0;
 		}
 	} while (r == 0 && count > 0);
 	if (r < 0 && r != -ENOMEM && !first)
-		complain(import, segment, from, r, strerror(-r));
+		report_unreadable(import, segment, from, r, strerror(-r));
 	return r == -ENOMEM ? r : 0;
 }
 
 /* ---- Segments -------------------------------------------------------------------------------- */
 
-/* Adds SEGMENT if it may hold changes of small files. */
+/* Adds SEGMENT to the sources if it may hold records of auxiliary files. */
 MUST_CHECK static int consider(struct import *import, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
@@ -137,9 +137,9 @@ MUST_CHECK static int consider(struct import *import, struct engine_segment *seg
 	if (import->restored && info.class != ENGINE_CLASS_RESTORED)
 		return 0;
 	int r = read_change(import, segment, 0, &change, &content, NULL);
-	/* Where frames are known to be, there is one at 0: not of a clone's segment. */
+	/* Only a clone's inherited segment can lack a frame at offset 0. */
 	if (info.class == ENGINE_CLASS_RESTORED && (r == 0 || (r == -ENOENT && info.inherited))) {
-		/* No mount has to ask again. A store that is read-only remembers nothing. */
+		/* Spares later mounts this read. It fails harmlessly on a read-only store. */
 		(void)!engine_segment_fileless(import->space->engine, segment, NULL);
 		return 0;
 	}
@@ -183,7 +183,8 @@ MUST_CHECK static int read_all(struct import *import)
 		import->table.restored = info.class == ENGINE_CLASS_RESTORED;
 		r = read_segment(import, segment, NULL);
 		if (info.state == ENGINE_SEGMENT_DAMAGED)
-			complain(import, segment, info.frames_end, -EIO, "the segment is damaged");
+			report_unreadable(import, segment, info.frames_end, -EIO,
+					  "the segment is damaged");
 	}
 	/* The newest changes may be in a segment that the catalogue has lost. The engine has reported that. */
 	engine_stats(e, &stats);
@@ -192,9 +193,9 @@ MUST_CHECK static int read_all(struct import *import)
 	return r;
 }
 
-/* ---- All of it ------------------------------------------------------------------------------- */
+/* ---- The import ------------------------------------------------------------------------------ */
 
-/* What the table says becomes true. */
+/* Creates the files of the table in the tree. */
 MUST_CHECK static int adopt(const struct import *import)
 {
 	const struct fs *fs = import->space->fs;
@@ -221,7 +222,7 @@ MUST_CHECK static int adopt(const struct import *import)
 	return r;
 }
 
-/* ACCEPTS: what cannot be read is given up. */
+/* ACCEPTS: unreadable records are discarded. */
 MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *err)
 {
 	import->payload = malloc(SMALL_FILE_PAYLOAD_MAX);
@@ -233,7 +234,7 @@ MUST_CHECK static int run(struct import *import, bool accepts, struct reterr *er
 	small_table_done(&import->table);
 	free(import->sources);
 	free(import->payload);
-	return r < 0 ? reterr_set(err, r, "the small files of space/ cannot be read: %s",
+	return r < 0 ? reterr_set(err, r, "the auxiliary files of space/ cannot be read: %s",
 				  strerror(-r))
 		     : 0;
 }
@@ -252,21 +253,21 @@ int space_import(struct space *space, struct reterr *err)
 {
 	struct tree *tree = space_tree(space);
 
-	/* An older content must not pass for the newest one. The tree has reported what is wrong. */
+	/* Stale contents must not be served as current. The tree has reported the cause. */
 	if (tree_log_is_unreachable(tree))
-		atomic_store(&space->import, SPACE_AWAY);
+		atomic_store(&space->import, SPACE_UNREACHABLE);
 	else if (tree_is_damaged(tree) && fs_options(space->fs)->role != FS_ROLE_FOLLOWER)
 		atomic_store(&space->import, SPACE_DAMAGED);
-	else if (tree_has_space(tree)) /* always on a follower: the member that writes imports */
+	else if (tree_has_space(tree)) /* always on a follower: the leader imports */
 		atomic_store(&space->import, SPACE_COMPLETE);
 	else
 		return run_for_mount(space, false, err);
 	return 0;
 }
 
-bool space_is_away(const struct space *space)
+bool space_is_unreachable(const struct space *space)
 {
-	return atomic_load(&space->import) == SPACE_AWAY;
+	return atomic_load(&space->import) == SPACE_UNREACHABLE;
 }
 
 int space_import_restored(struct space *space, struct tree *restored, struct reterr *err)
@@ -282,14 +283,15 @@ int space_import_check(struct fs_request *request)
 
 	if (import == SPACE_COMPLETE)
 		return 0;
-	if (import == SPACE_AWAY)
+	if (import == SPACE_UNREACHABLE)
 		return reterr_set(
 			&request->err, -EIO,
-			"the cloud has not given the small files of space/ yet. The mount asks again by itself");
-	return reterr_set(
-		&request->err, -EIO,
-		"some changes of small files of space/ cannot be read, and nobody knows of which; "
-		"repair the store, or accept what is left of them: `echo space > MNT/.ctl/accept`");
+			"the auxiliary files of space/ have not been fetched from the cloud "
+			"yet; the mount retries automatically");
+	return reterr_set(&request->err, -EIO,
+			  "the log of the auxiliary files in space/ is corrupt, and any of them"
+			  " may be affected; repair the store, or keep what is readable: `echo "
+			  "space > MNT/.ctl/allow-data-loss`");
 }
 
 int space_accept_loss(struct fs_request *request)
@@ -301,13 +303,11 @@ int space_accept_loss(struct fs_request *request)
 	pthread_mutex_lock(&space->importing);
 	enum space_import import = atomic_load(&space->import);
 	if (import == SPACE_COMPLETE)
-		r = reterr_set(&request->err, -EINVAL,
-			       "every change of a file of space/ could be read");
-	else if (import == SPACE_AWAY)
-		r = reterr_set(
-			&request->err, -ETIMEDOUT,
-			"changes of files of space/ are not lost: the cloud was away when they "
-			"were read, and the mount asks it again by itself");
+		r = reterr_set(&request->err, -EINVAL, "no auxiliary file of space/ has lost data");
+	else if (import == SPACE_UNREACHABLE)
+		r = reterr_set(&request->err, -ETIMEDOUT,
+			       "the auxiliary files of space/ are not lost: the cloud is "
+			       "unreachable, and the mount retries automatically");
 	if (r == 0 && tree_has_space(space_tree(space)))
 		atomic_store(&space->import, SPACE_COMPLETE);
 	else if (r == 0)

@@ -1,7 +1,7 @@
 /*
- * space/space_root.lock: an empty file on which clients take the root lock with flock(2). The lock itself is the kernel's, or in
- * a cluster that of flock.c.
- * It is always there, and can be removed: tar does so before it writes its own, which is the same one again.
+ * space/space_root.lock: the empty file on which clients take the root lock with flock(2). The
+ * kernel manages the lock, or fs/core/flock.c in a cluster. Unlinking and recreating the name, as
+ * tar does, yields the same inode.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,7 +16,7 @@ static int lock_getattr(struct fs_request *request, const uint64_t *handle, stru
 	return 0;
 }
 
-/* Clients truncate or touch it, copying tools give it modes and owners; it stays as it is. */
+/* Attributes that clients and copying tools set are accepted and ignored. */
 static int lock_setattr(struct fs_request *request, const uint64_t *handle,
 			const struct setting *setting, struct entry *ret)
 {

@@ -1,4 +1,4 @@
-/* What a rename in space/ means: another name for a small file, a new root, or the end of a copy. */
+/* rename(2) in space/: renames an auxiliary file, publishes a root, or completes a segment copy. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -6,14 +6,14 @@
 #include "codec/root_json.h"
 #include "fs/space/space.h"
 
-/* The name FROM, of the kind KIND, goes: nobody needs it any more. */
+/* Unlinks FROM, a temporary or auxiliary file. */
 static int unlink_source(struct fs_request *request, enum space_name kind, const char *from)
 {
 	return kind == SPACE_NAME_TEMPORARY ? space_text_unlink(space_of(request), from)
 					    : space_file_unlink(request, from);
 }
 
-/* The root is out, whatever becomes of the name that it came from: who was told of a failure would believe the old one. */
+/* The root is published, so a failure is only logged: an error would imply that it is not. */
 static void unlink_published(struct fs_request *request, enum space_name kind, const char *from)
 {
 	struct reterr why;
@@ -71,7 +71,7 @@ static int space_publish(struct fs_request *request, enum space_name kind, const
 	return r;
 }
 
-/* rsync has copied the segment UUID, and gives it its name: the bytes are there already. */
+/* rsync renames its temporary alias of the segment UUID. The data is in the segment already. */
 static int rename_copied(struct fs_request *request, const char *from, const char *to,
 			 const struct uuid *uuid)
 {
@@ -84,7 +84,7 @@ static int rename_copied(struct fs_request *request, const char *from, const cha
 	return 0;
 }
 
-/* Copying tools bring an empty file of their own. */
+/* Copying tools replace the lock with an empty file. */
 static int rename_to_lock(struct fs_request *request, enum space_name kind, const char *from)
 {
 	struct space *space = space_of(request);
@@ -124,14 +124,14 @@ int space_names_rename(struct fs_request *request, const char *from, const char 
 		return rename_to_lock(request, kind, from);
 	if (target == SPACE_NAME_COPYING)
 		return -EEXIST;
-	/* A segment has to be written, as on another filesystem: `mv` and rsync then copy the file. */
+	/* EXDEV makes `mv` and rsync copy the file into the segment. */
 	if (target == SPACE_NAME_SEGMENT)
 		return -EXDEV;
 	if (target == kind)
 		return kind == SPACE_NAME_FILE
 			       ? space_file_rename(request, from, to, flags)
 			       : space_text_rename(space_of(request), from, to, flags);
-	/* The kernel has seen to RENAME_NOREPLACE, and keeps others out of the directory. */
+	/* The kernel has checked RENAME_NOREPLACE, and holds the directory's lock. */
 	request_block_unrepeatable(request);
 	return kind == SPACE_NAME_FILE ? space_text_of_file(request, from, to)
 				       : space_text_to_file(request, from, to);

@@ -1,9 +1,9 @@
 /*
- * The files that come with segments which are copied into wal/in/. Segments come in any order, so each one may change what
- * the restored ones hold together.
+ * Makes visible the files in segments that are restored through wal/in/. Segments arrive in any
+ * order, so the restored tree is reopened after each one.
  *
- * A store that has no files of its own shows all of that, as its next mount would. Otherwise its tree stays. Then only the small
- * files count that the segment has changed, and they are copied into space/.
+ * A store without files of its own switches to the restored tree. Any other store keeps its tree,
+ * and copies into space/ the auxiliary files that the new segment has changed.
  */
 #include <errno.h>
 #include <string.h>
@@ -12,7 +12,7 @@
 #include "fs/posix/view_top.h"
 #include "fs/space/space.h"
 
-/* What the restored segments hold now. RET is NULL if too many of them are still to come. */
+/* Opens the tree of the restored segments. RET is NULL while required segments are missing. */
 MUST_CHECK static int open_restored(struct space *space, struct tree **ret, struct reterr *err)
 {
 	*ret = NULL;
@@ -136,7 +136,7 @@ static bool note_any(void *arg, const char *name, uint64_t inode, uint32_t mode,
 	return false;
 }
 
-static void tell_of_ordinary_files(struct fs_request *request, struct tree *restored)
+static void report_hidden_files(struct fs_request *request, struct tree *restored)
 {
 	struct reterr event;
 	bool any = false;
@@ -149,9 +149,9 @@ static void tell_of_ordinary_files(struct fs_request *request, struct tree *rest
 	fs_report(request->fs, &event);
 }
 
-/* ---- All of it ------------------------------------------------------------------------------ */
+/* ---- Importing a segment --------------------------------------------------------------------- */
 
-/* Small files of version 0.1.0 that the tree has adopted count as its own from here on, also after a crash. */
+/* Logs the auxiliary files imported from version 0.1.0, so that no restored tree replaces them. */
 MUST_CHECK static int claim_adopted(struct fs_request *request)
 {
 	struct tree *tree = space_tree(space_of(request));
@@ -184,7 +184,7 @@ MUST_CHECK static int show(struct fs_request *request, struct tree *before)
 		atomic_store(&request->fs->tree_replaced, true);
 		r = top_check_layout(space_tree(space), top_layout(request->fs), &request->err);
 	} else {
-		tell_of_ordinary_files(request, after);
+		report_hidden_files(request, after);
 		r = merge(request, before, after);
 	}
 	(void)!tree_close(after, NULL);
@@ -209,7 +209,7 @@ int space_restore(struct fs_request *request, const struct uuid *uuid, struct en
 	int shown = r < 0 ? 0 : show(request, before);
 	pthread_mutex_unlock(&space->importing);
 	(void)!tree_close(before, NULL);
-	/* The segment is in, whatever becomes of its files. */
+	/* The segment is restored even if its files cannot be shown. */
 	if (shown < 0) {
 		(void)reterr_set(&why, shown,
 				 "the files of a restored segment cannot be shown: %.300s",

@@ -1,7 +1,6 @@
 /*
- * space/space_root. Every root that was shown is a file of its own that never changes: a reader
- * keeps what it opened, and the kernel may keep its bytes. Which one the name leads to is decided
- * at each lookup.
+ * space/space_root. Each root is a separate immutable file, so an open descriptor and the page
+ * cache stay valid. Each lookup resolves the name to the newest root.
  */
 #include <errno.h>
 #include <string.h>
@@ -14,7 +13,7 @@
 #include "fs/fuse/process.h"
 #include "fs/space/space.h"
 
-/* The root that space_root shows: one that is held until its bytes come is newer than all others. */
+/* The root that space_root shows. A dangling root is newer than all published ones. */
 static int root_newest(struct fs_request *request, struct engine_root *ret)
 {
 	int r = space_held_root(request, ret);
@@ -29,7 +28,10 @@ bool space_holds_root(const struct fs_request *request)
 
 bool space_root_is_settled(const struct fs_request *request)
 {
-	/* With a cloud, or in a cluster, a root can be out although its rename has failed, of which the kernel then learns nothing. */
+	/*
+	 * With replication, a rename can fail after the root was published, unnoticed by the
+	 * kernel.
+	 */
 	return !space_holds_root(request) && !fs_commits_elsewhere(request->fs);
 }
 
@@ -38,7 +40,7 @@ void space_root_changed(const struct fs_request *request)
 	fs_invalidate_entry(request->fs, NODE_SPACE, "space_root");
 }
 
-/* The newest root as a file's bytes: the publisher's own, or ours if it gave none. */
+/* The text of the newest root: the publisher's payload, or a generated one. */
 static int root_text(struct fs_request *request, struct buf *ret, uint64_t *ret_time_ns)
 {
 	struct engine_root root;
@@ -50,7 +52,7 @@ static int root_text(struct fs_request *request, struct buf *ret, uint64_t *ret_
 				     : root_json_print(&root.pointer, ret);
 }
 
-/* FILE is what space_root shows from now on, instead of the one before. */
+/* Makes FILE the current space_root. */
 static void root_show(struct space *space, struct space_text *file)
 {
 	pthread_mutex_lock(&space->lock);
@@ -109,7 +111,7 @@ int space_root_file(struct fs_request *request, struct space_text **ret)
 	return *ret ? 0 : root_file_new(space, &text, time_ns, ret);
 }
 
-/* Whether the caller's process has space_root.lock, as ProtoDB has while it publishes. */
+/* Whether the calling process holds space_root.lock, as ProtoBase does while it publishes. */
 static bool holds_lock(const struct fs_request *request)
 {
 	pid_t process;
@@ -133,8 +135,8 @@ static int root_fence(struct fs_request *request)
 }
 
 /*
- * 0: the segment of POINTER is there; 1: it may come, as somebody copies a database in. A client that holds the lock
- * had it open, before the filesystem was mounted anew: what it will write goes nowhere.
+ * Returns 0 if the segment of POINTER exists, and 1 if it may still be copied in. A client that
+ * holds the lock is not copying: it opened the segment before a remount, and its writes are lost.
  */
 static int check_segment(struct fs_request *request, const struct engine_pointer *pointer)
 {
@@ -145,13 +147,12 @@ static int check_segment(struct fs_request *request, const struct engine_pointer
 	if (!holds_lock(request))
 		return 1;
 	return reterr_set(&request->err, -ENODATA,
-			  "process %d publishes a root in the segment %s, which does not exist: if "
-			  "the filesystem was mounted anew since it opened the segment, it has to "
-			  "open the database again",
+			  "process %d publishes a root in the segment %s, which does not exist:"
+			  " after a remount, it must reopen the database",
 			  (int)request->pid, uuid_format(&pointer->segment, uuid));
 }
 
-/* `mv` explains EINVAL by itself: that a directory cannot be moved into itself. */
+/* Avoids EINVAL, which `mv` reports as moving a directory into itself. */
 static int parse_pointer(struct slice text, struct engine_pointer *ret, struct reterr *err)
 {
 	int r = root_json_parse(text, ret, err);
@@ -170,12 +171,9 @@ int space_root_publish(struct fs_request *request, struct slice text, struct spa
 	int comes = r == 0 ? check_segment(request, &pointer) : r;
 	if (comes < 0)
 		return comes;
-	/* All that was written before the root is durable before it, also what nobody has flushed. */
+	/* Earlier writes, synced or not, must be durable before the root is. */
 	r = space_commit_files(request);
-	/*
-	 * The base is whatever is current now: POSIX gives a rename no other, and the lock orders
-	 * clients.
-	 */
+	/* rename(2) carries no expected value. The root lock serializes the clients. */
 	if (r == 0)
 		r = change_publish(request, ENGINE_ROOT_EXPECT_ANY, &pointer, text);
 	if (r < 0)

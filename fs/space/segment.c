@@ -1,7 +1,6 @@
 /*
- * space/<uuid>: a foreign segment, which clients append to byte by byte. Its bytes are taken as
- * they come; the offset of a write through O_APPEND means nothing, as with every file. Other
- * segments can be opened here for reading, since a root may point into them.
+ * space/<uuid>: a client segment, to which clients append raw bytes. Other segments can be opened
+ * here for reading, since a root may point into them.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +21,7 @@ enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
 
 enum { SEGMENT_MODE = 0644 };
 
-/* Writes that are worth another receiver. */
+/* Writes of this size let another worker receive requests meanwhile. */
 enum { SEGMENT_LONG_WRITE = 64 << 10, SEGMENT_COMPARE_SIZE = 64 << 10 };
 
 static bool segment_is_writable(const struct engine_segment_info *info)
@@ -30,7 +29,7 @@ static bool segment_is_writable(const struct engine_segment_info *info)
 	return info->class == ENGINE_CLASS_FOREIGN && info->state != ENGINE_SEGMENT_DAMAGED;
 }
 
-/* What holds small files is shown by their names: who removes what he does not know must not meet it. */
+/* Segments that store files are not listed, so that `rsync --delete` leaves them alone. */
 bool space_segment_is_listed(const struct engine_segment_info *info)
 {
 	bool is_clients = info->class == ENGINE_CLASS_FOREIGN ||
@@ -45,8 +44,8 @@ void space_segment_entry(struct fs_request *request, const struct engine_segment
 	segment_file_attr(request, info, segment_is_writable(info) ? SEGMENT_MODE : 0444, ret);
 	ret->attr.st_blksize = SEGMENT_BLOCK_SIZE;
 	/*
-	 * Outside of clusters foreign segments grow through this node only, so the kernel sees every change. One
-	 * without a byte may go without the kernel's doing.
+	 * Outside a cluster, a client segment grows only through this node, so the kernel may cache
+	 * its attributes. An empty segment can disappear without a request.
 	 */
 	if (info->class == ENGINE_CLASS_FOREIGN && !fs_options(request->fs)->cluster) {
 		ret->attr_timeout = FS_FOREVER;
@@ -75,7 +74,7 @@ static int segment_getattr(struct fs_request *request, const uint64_t *handle, s
 	return r;
 }
 
-/* With zeros, to LENGTH bytes: copying tools skip them, or make a file as long as it will be. */
+/* Extends SEGMENT with zeros to LENGTH, for copying tools that skip holes or preallocate. */
 static int segment_grow(struct fs_request *request, struct engine_segment *segment, uint64_t length)
 {
 	static const uint8_t zeros[SEGMENT_COMPARE_SIZE];
@@ -92,12 +91,12 @@ static int segment_grow(struct fs_request *request, struct engine_segment *segme
 		r = request_interrupted(request)
 			    ? -EINTR
 			    : change_append(request, segment, info.length, zeros, size);
-		if (r == -ESTALE) /* somebody else has appended meanwhile */
+		if (r == -ESTALE) /* a concurrent append */
 			r = 0;
 	}
 }
 
-/* A segment never gets shorter. Copying tools set owners and modes, which are the same for all. */
+/* A segment never shrinks. Owners and modes, which copying tools set, are ignored. */
 static int segment_setattr(struct fs_request *request, const uint64_t *handle,
 			   const struct setting *setting, struct entry *ret)
 {
@@ -135,12 +134,12 @@ int space_segment_lookup(struct fs_request *request, const struct uuid *uuid, st
 	return 0;
 }
 
-/* An open that can write is a writer until its release. The handle says which is one; any other is a struct rewrite. */
+/* File handles. Any other value points to a struct rewrite, and is writable too. */
 enum { HANDLE_READER = 0, HANDLE_WRITER = 1 };
 
 /*
- * Of a segment that was opened with O_TRUNC and keeps its bytes: somebody copies it once more. What he writes must be what
- * is there, and go on behind it.
+ * A segment opened with O_TRUNC keeps its bytes, on the assumption that it is being copied again.
+ * The writes must repeat the existing bytes, and may extend them.
  */
 struct rewrite {
 	uint64_t length;
@@ -162,7 +161,7 @@ static int rewrite_new(uint64_t length, uint64_t *ret)
 	return 0;
 }
 
-/* Whoever has written less believes that the segment is shorter now. */
+/* Fails if the rewrite is short, since the client would take the segment for truncated. */
 static int rewrite_check(struct fs_request *request, const struct rewrite *rewrite)
 {
 	uint64_t written = rewrite ? atomic_load(&rewrite->written) : 0;
@@ -201,7 +200,7 @@ static int segment_open(struct fs_request *request, int flags, struct opened *re
 	return 0;
 }
 
-/* The cloud keeps what a removed segment was: another one of that name could never be uploaded. */
+/* The remote keeps the objects of a removed segment, so its UUID cannot be reused. */
 static int check_name(struct fs_request *request, const struct uuid *uuid)
 {
 	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
@@ -241,7 +240,7 @@ int space_segment_create(struct fs_request *request, const struct uuid *uuid, in
 	return r;
 }
 
-/* What is written where bytes are already must be the same: a copy that is made again. */
+/* Verifies that an overwrite repeats the existing bytes. */
 static int check_repeated(struct fs_request *request, struct engine_segment *segment,
 			  const uint8_t *data, size_t size, uint64_t offset)
 {
@@ -256,10 +255,12 @@ static int check_repeated(struct fs_request *request, struct engine_segment *seg
 		if (r == 0 && count == 0)
 			r = -EIO;
 		if (r == 0 && memcmp(there, data + done, count) != 0)
-			r = reterr_set(&request->err, -EPERM,
-				       "a segment only grows: in the %zu bytes from %" PRIu64
-				       " on it has others than were to be written",
-				       count, offset + done);
+			r = reterr_set(
+				&request->err, -EPERM,
+				"a segment only grows: the write of %zu bytes at offset %" PRIu64
+				" differs "
+				"from the existing data",
+				count, offset + done);
 	}
 	free(there);
 	return r;
@@ -286,7 +287,10 @@ static int segment_take(struct fs_request *request, struct engine_segment *segme
 		size -= repeated;
 		offset += repeated;
 	}
-	/* The kernel lets one write of a file through at a time, but for that of who was killed in the middle. */
+	/*
+	 * The kernel serializes writes to a file, but that of a killed process may still be
+	 * running.
+	 */
 	int r = change_append(request, segment, anywhere ? CHANGE_AT_END : offset, data, size);
 	return r == -ESTALE ? -EPERM : r;
 }
@@ -301,7 +305,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	if (r < 0)
 		return r;
 	bool anywhere = flags & O_APPEND;
-	/* The first byte of a part makes files. */
+	/* Appending to a segment that is not open creates a part file, and may block. */
 	bool synchronous = (flags & (O_SYNC | O_DSYNC)) != 0, publishes = space_holds_root(request);
 	if (synchronous || size >= SEGMENT_LONG_WRITE || info.state != ENGINE_SEGMENT_OPEN ||
 	    publishes || fs_options(request->fs)->appends_wait ||
@@ -313,7 +317,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 		r = segment_take(request, segment, anywhere, data, size, offset);
 	if (r == 0 && rewrite)
 		atomic_store(&rewrite->written, anywhere ? UINT64_MAX : offset + size);
-	/* The kernel sends no FSYNC behind a direct write. */
+	/* The kernel sends no FSYNC after a direct write. */
 	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
 		return r;
 	if (fs_commits_elsewhere(request->fs))
@@ -333,7 +337,7 @@ static int segment_flush(struct fs_request *request, uint64_t handle)
 	return rewrite_check(request, rewrite);
 }
 
-/* A segment that was begun under another writer takes no more bytes. */
+/* A segment that was created under another leader accepts no more appends. */
 static bool segment_resume(struct fs_request *request, int flags)
 {
 	(void)request;
@@ -363,10 +367,10 @@ static int refuse_unlink(struct fs_request *request, const struct engine_segment
 
 	if (!info->small_files && !segment_file_holds_tree(info))
 		return -EPERM;
-	return reterr_set(
-		&request->err, -EPERM,
-		"space/%s holds small files of space/, or other files, and stays: remove those, by their names",
-		uuid_format(&info->uuid, text));
+	return reterr_set(&request->err, -EPERM,
+			  "space/%s stores files and cannot be removed: remove the files "
+			  "instead",
+			  uuid_format(&info->uuid, text));
 }
 
 int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
@@ -380,7 +384,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	if (info.state == ENGINE_SEGMENT_VOLATILE) {
 		engine_segment_forget(request->engine, segment);
 		engine_segment_info(request->engine, segment, &info);
-		/* Somebody has it open to write, as below, or has written just now. */
+		/* Otherwise it is open for writing, or has just been written to. */
 		return info.state == ENGINE_SEGMENT_REMOVED ? 0 : -EBUSY;
 	}
 	if (!space_segment_is_listed(&info))
@@ -397,13 +401,13 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	if (r == -EPERM)
 		return reterr_set(
 			&request->err, r,
-			"a segment of space/ stays once a root was published after its first "
-			"byte, which may need it; with `-o noprotect` it can be removed");
+			"a published root may need this segment; `-o noprotect` allows its "
+			"removal");
 	if (r < 0)
 		return r;
 	uuid_format(uuid, name);
 	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
-	/* It may have been removed by another spelling of its name than the one that the kernel keeps. */
+	/* The kernel may have cached it under another spelling of its UUID. */
 	fs_invalidate_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
 	fs_invalidate_entry(request->fs, NODE_WAL, name);
 	fs_invalidate_entry(request->fs, NODE_WAL, sum_name);

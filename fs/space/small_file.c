@@ -1,3 +1,4 @@
+/* Decodes and validates the records in which version 0.1.0 logged auxiliary files. */
 #include "fs/space/small_file.h"
 
 #include <errno.h>
@@ -118,19 +119,19 @@ int small_file_decode(struct slice payload, struct small_file_change *ret, struc
 	struct msgpack_item map;
 
 	if (payload.size > SMALL_FILE_PAYLOAD_MAX)
-		return reterr_set(err, -EBADMSG, "a change of a small file has %zu bytes",
+		return reterr_set(err, -EBADMSG, "the record of an auxiliary file has %zu bytes",
 				  payload.size);
 	if (msgpack_take(&payload, &map) < 0 || map.kind != MSGPACK_KIND_MAP || map.count != KEYS)
-		return reterr_set(err, -EBADMSG, "a change of a small file is no map of %d keys",
-				  KEYS);
+		return reterr_set(err, -EBADMSG,
+				  "an auxiliary file's record is not a map of %d keys", KEYS);
 	for (enum small_file_key key = 0; key < KEYS; key++) {
 		if (take_pair(&payload, key, &change) < 0)
 			return reterr_set(err, -EBADMSG,
-					  "a change of a small file has no valid \"%s\"",
+					  "the record of an auxiliary file has no valid \"%s\"",
 					  small_file_keys[key]);
 	}
 	if (payload.size > 0)
-		return reterr_set(err, -EBADMSG, "%zu bytes follow a change of a small file",
+		return reterr_set(err, -EBADMSG, "%zu bytes follow the record of an auxiliary file",
 				  payload.size);
 	*ret = change;
 	return 0;

@@ -1,21 +1,19 @@
 /*
- * The payload of a frame of format 0x87: one change to the small files of space/, as MessagePack. Earlier versions
- * wrote these frames; this one only reads them.
+ * The log record of an auxiliary file in version 0.1.0: the MessagePack payload of a frame of
+ * format 0x87. This version only reads such records.
  *
  *   {"op": str, "seq": uint, "name": str, "mode": uint, "mtime": int, "content": bin}
  *
- *   "set"     the file NAME has MODE (9 bits), MTIME (ns since 1970) and CONTENT, whatever it was
- *             before
- *   "unlink"  there is no file NAME
- *   "rename"  the file NAME is called what CONTENT says, and replaces a file of that name
- *   "reset"   all before SEQ = CONTENT (8 bytes, little-endian) is void: written behind a copy
- *             of all files that begins at that SEQ, so that half a copy changes nothing
- *   "older"   as "set", of a file whose newest change cannot be read: part of a copy that gives
- *             that change up, and void without the reset behind it
+ *   "set"     creates or replaces NAME, with MODE (9 bits), MTIME (ns since 1970) and CONTENT
+ *   "unlink"  removes NAME
+ *   "rename"  renames NAME to CONTENT, replacing a file of that name
+ *   "reset"   voids all records before SEQ = CONTENT (8 bytes, little-endian). It ends a
+ *             compaction that began at that SEQ, so an unfinished compaction has no effect
+ *   "older"   as "set", within a compaction, for a file whose newest record is unreadable.
+ *             It takes effect only with the following reset
  *
- * SEQ grows by one with each change; the changes of a store are one sequence over all its segments.
- * A payload is valid if and only if it is exactly one such map, with the six keys in this order,
- * and within the limits below.
+ * SEQ increases by one with each record, across all segments of a store. A payload is valid if and
+ * only if it is exactly one such map, with the six keys in this order, and within the limits below.
  */
 #ifndef PROTOFS_FS_SPACE_SMALL_FILE_H
 #define PROTOFS_FS_SPACE_SMALL_FILE_H
@@ -56,10 +54,7 @@ struct small_file_change {
 MUST_CHECK int small_file_decode(struct slice payload, struct small_file_change *ret,
 				 struct reterr *err);
 
-/*
- * A name that a file may have: not empty, no '/', not "." or "..", at most SMALL_FILE_NAME_MAX
- * bytes.
- */
+/* Whether NAME has 1 to SMALL_FILE_NAME_MAX bytes and no '/', and is neither "." nor "..". */
 bool small_file_name_ok(const char *name, size_t length);
 
 #endif

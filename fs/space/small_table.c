@@ -1,3 +1,4 @@
+/* Replays version 0.1.0's log of auxiliary files into an in-memory table. */
 #include "fs/space/small_table.h"
 
 #include <stdlib.h>
@@ -26,8 +27,8 @@ static struct small_entry *list_find(const struct small_list *list, const char *
 static void list_remove(struct small_list *list, struct small_entry *entry)
 {
 	invariant(list->count > 0 && list->entries);
-	size_t behind = list->count - (size_t)(entry - list->entries) - 1;
-	memmove(entry, entry + 1, behind * sizeof(*entry));
+	size_t next = list->count - (size_t)(entry - list->entries) - 1;
+	memmove(entry, entry + 1, next * sizeof(*entry));
 	list->count--;
 }
 
@@ -80,14 +81,14 @@ static void table_rename(struct small_table *table, const struct small_file_chan
 	if (!entry || strcmp(change->name, to) == 0)
 		return;
 	table_unlink(table, to);
-	/* It may have moved. */
+	/* The entry may have moved. */
 	entry = list_find(&table->files, change->name);
 	invariant(entry);
 	entry_name(entry, to);
 	entry->seq = change->seq;
 }
 
-/* What was copied since the change SINCE for want of newer contents is what there is. */
+/* Applies the "older" records from seq SINCE on: their compaction has completed. */
 static int table_take_older(struct small_table *table, uint64_t since)
 {
 	struct small_list *older = &table->older;

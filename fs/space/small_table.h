@@ -1,6 +1,6 @@
 /*
- * Which small files a store of an earlier version has: its log holds a frame for each change of one (small_file.h). Apply
- * all changes in their order, and the table holds the files. Not thread-safe.
+ * The auxiliary files of a version 0.1.0 store, rebuilt by applying their log records
+ * (small_file.h) in order. Not thread-safe.
  */
 #ifndef PROTOFS_FS_SPACE_SMALL_TABLE_H
 #define PROTOFS_FS_SPACE_SMALL_TABLE_H
@@ -9,7 +9,7 @@
 
 struct engine_segment;
 
-/* A small file. Its content begins at OFFSET of SEGMENT. */
+/* An auxiliary file. Its content begins at OFFSET of SEGMENT. */
 struct small_entry {
 	char name[SMALL_FILE_NAME_MAX + 1];
 	uint32_t hash; /* of the name */
@@ -18,8 +18,8 @@ struct small_entry {
 	uint64_t size;
 	struct engine_segment *segment;
 	uint64_t offset;
-	uint64_t seq; /* of its last change */
-	bool restored; /* the content is in a segment that was copied in from a backup or another store */
+	uint64_t seq;  /* of its last change */
+	bool restored; /* the content is in a restored segment */
 };
 
 struct small_list {
@@ -34,8 +34,8 @@ struct small_table {
 	/* Contents from an unfinished compaction. They count only if the reset that ends the compaction follows. */
 	struct small_list older;
 	/*
-	 * Set by the caller while it applies the changes of a segment that was copied in. Resets in such a segment are about
-	 * the store that it comes from, and void only contents that were copied in, too.
+	 * Set by the caller while it replays a restored segment. A reset in such a segment concerns
+	 * the original store, so it voids only restored contents.
 	 */
 	bool restored;
 };

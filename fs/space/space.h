@@ -1,18 +1,6 @@
 /*
- * space/: what its files share. A directory, flat, that ProtoDB's FileBlockProvider works in:
- *
- *   view_space.c     the directory: which name is what
- *   space_segment.c  <uuid>: foreign segments, and ours for reading
- *   space_root.c     space_root: the newest root, published by rename
- *   space_text.c     roots as files: those that were shown, and space_root.*.tmp, which may be the next
- *   space_draft.c    space_root, opened to be written
- *   space_held.c     a root whose bytes are not written yet
- *   space_lock.c     space_root.lock
- *   space_rename.c   what a rename there means
- *   space_copying.c  what rsync calls a segment while it copies it
- *   space_files.c    all other names: small files, which are files of the tree
- *   space_import.c   the small files of earlier versions
- *   space_restore.c  the small files of segments that are copied into wal/in/
+ * Internal interface of space/, the flat directory in which ProtoBase keeps its segments and its
+ * root. Any other name there is an auxiliary file, which is stored in the tree.
  */
 #ifndef PROTOFS_FS_SPACE_SPACE_H
 #define PROTOFS_FS_SPACE_SPACE_H
@@ -26,22 +14,22 @@
 
 enum {
 	SPACE_TEXTS_MAX = 1000,          /* temporary names */
-	SPACE_TEXT_SIZE_MAX = 1 << 20,   /* bytes of one */
-	SPACE_TEXTS_SIZE_MAX = 32 << 20, /* of all together */
+	SPACE_TEXT_SIZE_MAX = 1 << 20,   /* bytes per text */
+	SPACE_TEXTS_SIZE_MAX = 32 << 20, /* bytes of all texts */
 };
 
-/* A root as it was published, or a temporary file that may become the next one. In memory only. */
+/* An in-memory file: a published root, or a temporary file that may become the next root. */
 struct space_text {
 	struct node node; /* first */
 	struct space *space;
 
-	/* space.lock */
+	/* Protected by space.lock. */
 	struct space_text *next; /* in the order of creation */
 	uint64_t order;          /* the position in listings */
 	char name[TREE_NAME_MAX + 1];
-	bool linked; /* NAME leads here; holds one reference to the node */
-	bool moved; /* a rename has made a small file of it: whoever opens it must look the name up again */
-	bool frozen; /* was shown as space_root: its bytes never change again */
+	bool linked; /* NAME refers to this text, and holds one reference */
+	bool moved;  /* renamed to an auxiliary file: an open must repeat the lookup */
+	bool frozen; /* published as space_root, and immutable since */
 	uint32_t mode;
 	int64_t mtime_ns;
 	struct buf bytes;
@@ -49,15 +37,15 @@ struct space_text {
 
 enum held_state { HELD_SHOWN, HELD_HIDDEN, HELD_LEFT };
 
-/* What is known of the root that waits for its bytes: see space_held.c. */
+/* A dangling root, whose atom has not been written yet: see held.c. */
 struct space_held {
 	struct engine_pointer pointer;
 	enum held_state state;
-	bool closing;  /* somebody who could write has closed its segment since */
-	pid_t thread;  /* that published it */
-	int publisher; /* its process, by a pidfd; 0: it is not known */
+	bool closing;  /* a writable descriptor of its segment has been closed since */
+	pid_t thread;  /* the publishing thread */
+	int publisher; /* pidfd of the publishing process; 0: unknown */
 
-	pthread_t watcher; /* looks whether that process is still there */
+	pthread_t watcher; /* polls whether the publisher has exited */
 	bool watcher_runs;
 	bool watcher_needed;
 	bool watcher_ends;
@@ -66,52 +54,52 @@ struct space_held {
 
 enum { SPACE_COPYING_MAX = 64, SPACE_COPYING_SUFFIX = 7 /* a dot and six characters */ };
 
-/* A name under which rsync copies a segment: see space_copying.c. */
+/* The temporary name under which rsync copies a segment: see copying.c. */
 struct space_copying {
 	struct uuid segment;
 	char suffix[SPACE_COPYING_SUFFIX];
 };
 
-/* Whether all changes of small files could be read. */
+/* Whether the log of the auxiliary files could be read. */
 enum space_import {
 	SPACE_COMPLETE,
-	SPACE_DAMAGED, /* some could not: until that is accepted, no small file can be used */
-	SPACE_AWAY,    /* nor could the cloud be asked for them: reload.c tries again */
+	SPACE_DAMAGED,     /* corrupt: no auxiliary file is accessible until the loss is accepted */
+	SPACE_UNREACHABLE, /* nor could the cloud be asked for them: reload.c tries again */
 };
 
 struct space {
 	struct fs *fs;
 	struct engine *engine;
 
-	/* Changes of small files so far, and how many of them are durable. */
+	/* Modifications of auxiliary files so far, and how many are durable. */
 	atomic_ullong changes;
 	atomic_ullong durable;
 	_Atomic enum space_import import;
-	pthread_mutex_t importing; /* one import or restore at a time; comes before LOCK */
+	pthread_mutex_t importing; /* serializes imports and restores; taken before LOCK */
 
-	pthread_mutex_t lock; /* a leaf; of all below */
+	pthread_mutex_t lock; /* leaf lock; protects the fields below */
 	struct space_text *texts;
 	uint64_t next_order;
-	uint64_t changed_ns;     /* when a name came or went */
-	struct space_text *root; /* shows the newest root; with a reference */
+	uint64_t changed_ns;     /* the directory's mtime */
+	struct space_text *root; /* the newest root; holds a reference */
 	struct space_held held;
-	bool lock_removed; /* the name space_root.lock, until somebody makes it again */
+	bool lock_removed; /* space_root.lock is unlinked, until a client creates it again */
 	struct space_copying copying[SPACE_COPYING_MAX]; /* a ring */
-	uint64_t copied;                                 /* names so far */
+	uint64_t copied;                                 /* names added to the ring so far */
 };
 
 enum space_name {
 	SPACE_NAME_SEGMENT,
-	SPACE_NAME_COPYING, /* a segment, as rsync calls it while it copies it */
+	SPACE_NAME_COPYING, /* rsync's temporary name for a segment */
 	SPACE_NAME_ROOT,
 	SPACE_NAME_LOCK,
 	SPACE_NAME_TEMPORARY, /* space_root.*.tmp */
 	SPACE_NAME_FILE,
 };
 
-/* RET_UUID: of segments. */
+/* Classifies NAME. Sets RET_UUID if it names a segment. */
 enum space_name space_name_of(struct space *space, const char *name, struct uuid *ret_uuid);
-/* A name has come or gone. Without the lock. */
+/* Updates the directory's mtime. Takes space.lock. */
 void space_touch(struct space *space);
 
 static inline struct space *space_of(const struct fs_request *request)
@@ -124,7 +112,7 @@ static inline struct tree *space_tree(const struct space *space)
 	return fs_state(space->fs, FS_MODULE_TREE);
 }
 
-/* ---- space_segment.c ---- */
+/* ---- segment.c ------------------------------------------------------------------------------- */
 extern const struct view view_space_segment;
 void space_segment_entry(struct fs_request *request, const struct engine_segment_info *info,
 			 struct entry *ret);
@@ -133,116 +121,116 @@ MUST_CHECK int space_segment_lookup(struct fs_request *request, const struct uui
 MUST_CHECK int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
 				    struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int space_segment_unlink(struct fs_request *request, const struct uuid *uuid);
-/* Whether listings show it. */
+/* Whether space/ lists the segment. */
 bool space_segment_is_listed(const struct engine_segment_info *info);
 
-/* ---- space_root.c ---- */
-/*
- * The file that shows the newest root, with a reference for the caller; -ENOENT if there is none.
- */
+/* ---- root.c ---------------------------------------------------------------------------------- */
+/* Returns the file of the newest root, with a reference. -ENOENT if there is no root. */
 MUST_CHECK int space_root_file(struct fs_request *request, struct space_text **ret);
-/* Publishes what TEXT says. FILE, which holds it, is then what space_root shows; NULL: a new file is. */
+/* Publishes the pointer in TEXT. FILE, if not NULL, holds TEXT and becomes space_root. */
 MUST_CHECK int space_root_publish(struct fs_request *request, struct slice text,
 				  struct space_text *file);
 
-/* Nothing but a request changes the name space_root: the kernel may keep it. */
+/* Whether the kernel may cache the name space_root, because only its own requests change it. */
 bool space_root_is_settled(const struct fs_request *request);
 /*
- * There is another root, by another way than a rename over space_root, of which the kernel knows. After request_block_unrepeatable(),
- * and not in a change of the directory space/.
+ * Invalidates the kernel's entry for space_root, after a publication other than by rename. Call it
+ * after request_block_unrepeatable(), and not while the request modifies the directory space/.
  */
 void space_root_changed(const struct fs_request *request);
 
-/* A root is held for bytes that come: the append that brings them publishes it, so it takes with it what a root does. */
+/*
+ * Whether a root is dangling. An append may then publish it, so space_commit_files() comes first.
+ */
 bool space_holds_root(const struct fs_request *request);
 
-/* Extended attributes of FILE while it is what space_root shows: none otherwise. */
+/* FILE has extended attributes only while it is space_root. */
 MUST_CHECK int space_root_getxattr(struct fs_request *request, struct space_text *file,
 				   const char *name, struct buf *ret);
 MUST_CHECK int space_root_listxattr(struct space_text *file, struct buf *ret);
 
-/* ---- space_lock.c ---- */
+/* ---- lock.c ---------------------------------------------------------------------------------- */
 extern const struct view view_space_lock;
-/* Whether space/ shows no such name. The lock itself stays. */
+/* Whether the name is unlinked. The lock itself persists. */
 bool space_lock_is_removed(struct space *space);
 void space_lock_set_removed(struct space *space, bool removed);
 
-/* ---- space_draft.c ---- */
-/* Opens space_root to be written; BEFORE is the root that it shows, or NULL. */
+/* ---- draft.c --------------------------------------------------------------------------------- */
+/* Opens space_root for writing. BEFORE is the current root, or NULL. */
 MUST_CHECK int space_draft_open(struct fs_request *request, struct space_text *before, int flags,
 				struct opened *ret);
-/* Of files that were opened so: the handle, which is never 0, says what is written. */
+/* Serves such descriptors. The handle is the draft, and never 0. */
 extern const struct view view_space_draft;
 
-/* ---- space_held.c ---- */
-/* The engine holds the root at POINTER, which REQUEST has published. HIDDEN: its segment is not there either. */
+/* ---- held.c ---------------------------------------------------------------------------------- */
+/* Records that REQUEST has published a dangling root. HIDDEN: its segment does not exist yet. */
 void space_held_begin(struct fs_request *request, const struct engine_pointer *pointer,
 		      bool hidden);
-/* Somebody closes SEGMENT, to which he could write; and: he was the last. */
+/* Called when a writable descriptor of SEGMENT is closed, and when the last one is released. */
 void space_held_closing(struct fs_request *request, const struct uuid *segment);
 void space_held_closed(struct space *space, const struct uuid *segment);
-/* The root that is held, if space_root is to show it; -ENOENT. May request_block(). */
+/* The dangling root if the caller may see it, else -ENOENT. May call request_block(). */
 MUST_CHECK int space_held_root(struct fs_request *request, struct engine_root *ret);
 MUST_CHECK int space_held_start(struct space *space);
 void space_held_stop(struct space *space); /* also if it was never started */
 
-/* ---- space_rename.c ---- */
+/* ---- rename.c -------------------------------------------------------------------------------- */
 MUST_CHECK int space_names_rename(struct fs_request *request, const char *from, const char *to,
 				  unsigned flags);
 
-/* ---- space_copying.c ---- */
-/* NAME is made: whether it is one under which a tool copies the segment RET. */
+/* ---- copying.c ------------------------------------------------------------------------------- */
+/* Registers NAME and returns true if it is rsync's temporary name for the segment RET. */
 bool space_copying_begin(struct space *space, const char *name, struct uuid *ret);
-/* Whether it was made. */
+/* Whether NAME is registered. */
 bool space_copying_get(struct space *space, const char *name, struct uuid *ret);
 void space_copying_end(struct space *space, const char *name);
 /*
- * Copies bring their modes. What always has the mode SHOWN accepts others, but does not pretend to keep people out:
- * -EPERM.
+ * Segments always have the mode SHOWN, and ignore the chmod of copying tools. -EPERM if that would
+ * leave one readable by users whom SETTING excludes.
  */
 MUST_CHECK int space_check_mode(struct fs_request *request, const struct setting *setting,
 				mode_t shown);
 
-/* ---- space_text.c ---- */
+/* ---- text.c ---------------------------------------------------------------------------------- */
 extern const struct view view_space_text;
-/* One without a name, with one reference, the caller's. */
+/* Creates an unnamed text. The caller holds its only reference. */
 MUST_CHECK int space_text_new(struct space *space, uint32_t mode, struct space_text **ret);
 /* Drops a reference. Accepts NULL. */
 void space_text_put(struct space *space, struct space_text *text);
-/* What NAME leads to, with a reference; or NULL. */
+/* The text called NAME, with a reference, or NULL. */
 struct space_text *space_text_get(struct space *space, const char *name);
-/* The first one with a name from ORDER on, with a reference; or NULL. */
+/* The first named text at or after ORDER, with a reference, or NULL. */
 struct space_text *space_text_from(struct space *space, uint64_t order,
 				   char name[static TREE_NAME_MAX + 1]);
 void space_text_entry(const struct fs_request *request, struct space_text *text, struct entry *ret);
-/* At most SIZE bytes from OFFSET on; their number. */
+/* Reads up to SIZE bytes at OFFSET, and returns their number. */
 size_t space_text_read(struct space_text *text, void *data, size_t size, uint64_t offset);
 
 MUST_CHECK int space_text_create(struct fs_request *request, const char *name, mode_t mode,
 				 struct entry *ret, struct opened *ret_opened);
-/* A text without a name that has the bytes, the mode and the time of the small file NAME. The caller puts RET, also after an error. */
+/* Copies the auxiliary file NAME into an unnamed text. The caller puts RET, also after an error. */
 MUST_CHECK int space_text_copy_file(struct fs_request *request, const char *name,
 				    struct space_text **ret);
-/* Renames between a temporary file and a small file. They copy the bytes, so whoever has FROM open goes on with the old file. */
+/* Rename between a text and an auxiliary file by copying. Open descriptors keep the old file. */
 MUST_CHECK int space_text_to_file(struct fs_request *request, const char *from, const char *to);
 MUST_CHECK int space_text_of_file(struct fs_request *request, const char *from, const char *to);
 MUST_CHECK int space_text_unlink(struct space *space, const char *name);
 MUST_CHECK int space_text_rename(struct space *space, const char *from, const char *to,
 				 unsigned flags);
 
-/* ---- space_files.c: small files by their names; -EIO while they are not imported. ---- */
+/* ---- files.c: auxiliary files by name; -EIO until they are imported -------------------------- */
 MUST_CHECK int space_file_lookup(struct fs_request *request, const char *name, struct entry *ret);
 MUST_CHECK int space_file_create(struct fs_request *request, const char *name, mode_t mode,
 				 int flags, struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int space_file_unlink(struct fs_request *request, const char *name);
 MUST_CHECK int space_file_rename(struct fs_request *request, const char *from, const char *to,
 				 unsigned flags);
-/* At most SIZE bytes of the file, from its begin on. */
+/* Reads up to the first SIZE bytes of the file. */
 MUST_CHECK int space_file_read(struct fs_request *request, const char *name, void *data,
 			       size_t size, size_t *ret);
 /* Reads like tree_read(). */
 typedef int space_read_fn(void *arg, void *data, size_t size, uint64_t offset, size_t *ret);
-/* Makes the file NAME with the mode and time of ATTR, and the bytes that READ gives. It replaces another one at once and whole. */
+/* Atomically creates or replaces NAME, with the mode and time of ATTR and the bytes from READ. */
 MUST_CHECK int space_file_put(struct fs_request *request, const char *name,
 			      const struct tree_attr *attr, space_read_fn *read, void *arg);
 /* Positions are above SPACE_FILES_BEGIN. */
@@ -250,34 +238,39 @@ MUST_CHECK int space_file_put(struct fs_request *request, const char *name,
 MUST_CHECK int space_file_list(struct fs_request *request, uint64_t offset,
 			       struct listing *listing);
 
-/* A small file was changed, or its name. */
+/* Records a modification of an auxiliary file or of its name. */
 void space_note_change(const struct fs_request *request);
-/* No small file was changed since the last space_commit_files(). */
+/* Whether no auxiliary file was modified since the last space_commit_files(). */
 bool space_is_committed(const struct fs_request *request);
 /*
- * Before a root is published: all small files are durable, as they are now. Only after request_block_unrepeatable() or request_block(), but
- * if space_is_committed().
+ * Makes all auxiliary files durable, as is required before a root is published. Unless
+ * space_is_committed(), call request_block_unrepeatable() or request_block() first.
  */
 MUST_CHECK int space_commit_files(struct fs_request *request);
 
-/* ---- space_import.c ---- */
-/* Before the mount, and again with space.importing while space_is_away(). What cannot be read is reported. */
+/* ---- import.c -------------------------------------------------------------------------------- */
+/*
+ * Runs at mount time, and under space.importing while the remote is unreachable. Reports read
+ * errors.
+ */
 MUST_CHECK int space_import(struct space *space, struct reterr *err);
 /* The same for a tree of tree_open_restored(). */
 MUST_CHECK int space_import_restored(struct space *space, struct tree *restored,
 				     struct reterr *err);
-/* Whether the cloud has not given the changes of small files yet. */
-bool space_is_away(const struct space *space);
-/* -EIO some changes could not be read, and nobody has accepted that. */
+/* Whether the import still waits for the remote. */
+bool space_is_unreachable(const struct space *space);
+/* -EIO if the import is incomplete, and the loss has not been accepted. */
 MUST_CHECK int space_import_check(struct fs_request *request);
 /*
- * For .ctl/accept: what could not be read is given up. -EINVAL nothing was lost; -ETIMEDOUT the cloud was away, and may
- * have it.
+ * Discards the unreadable records. -EINVAL nothing is lost; -ETIMEDOUT the remote is unreachable,
+ * and may have them.
  */
 MUST_CHECK int space_accept_loss(struct fs_request *request);
 
-/* ---- space_restore.c ---- */
-/* As engine_import(). The files that the segment brings are there on return; if they cannot be, that is reported. */
+/* ---- restore.c ------------------------------------------------------------------------------- */
+/*
+ * As engine_import(), then makes the segment's files visible. A failure of that is only reported.
+ */
 MUST_CHECK int space_restore(struct fs_request *request, const struct uuid *uuid,
 			     struct engine_stage *stage, uint8_t first_format);
 

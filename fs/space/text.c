@@ -1,7 +1,7 @@
 /*
- * Roots as files, in memory only: the temporary ones (space_root.*.tmp) under which clients write the next root, and each
- * one that was shown as space_root. Who opens a root to write has a draft of the next one (space_draft.c), which is his
- * handle; all others' handles are 0.
+ * In-memory files of space/: the temporary files space_root.*.tmp, in which clients write the next
+ * root, and each root that has been shown as space_root. The handle of a root that is open for
+ * writing is a draft (draft.c). All other handles are 0.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -14,7 +14,7 @@
 #include "fs/core/change.h"
 #include "fs/space/space.h"
 
-/* ---- The list of all ------------------------------------------------------------------------ */
+/* ---- The list of texts ----------------------------------------------------------------------- */
 
 static void text_free(struct node *node)
 {
@@ -64,7 +64,7 @@ void space_text_put(struct space *space, struct space_text *text)
 		node_unref(fs_nodes(space->fs), &text->node, 1);
 }
 
-/* L */
+/* The caller holds space.lock. */
 static struct space_text *find(const struct space *space, const char *name)
 {
 	struct space_text *text = space->texts;
@@ -98,7 +98,7 @@ struct space_text *space_text_from(struct space *space, uint64_t order,
 	return text;
 }
 
-/* L: to SIZE bytes, with zeros. */
+/* Truncates or zero-extends TEXT. The caller holds space.lock. */
 static int resize(struct fs_request *request, struct space_text *text, uint64_t size)
 {
 	struct space *space = text->space;
@@ -108,8 +108,7 @@ static int resize(struct fs_request *request, struct space_text *text, uint64_t 
 		return -ESTALE;
 	if (text->frozen)
 		return reterr_set(&request->err, -EPERM,
-				  "a root that was published stays as it is: write a new one to "
-				  "space_root");
+				  "a published root is immutable: write a new one to space_root");
 	if (size > SPACE_TEXT_SIZE_MAX)
 		return reterr_set(&request->err, -EFBIG,
 				  "space_root.*.tmp are for roots, and have %d MiB at most",
@@ -122,14 +121,13 @@ static int resize(struct fs_request *request, struct space_text *text, uint64_t 
 		all += other->bytes.size;
 	if (all + size - before > SPACE_TEXTS_SIZE_MAX)
 		return reterr_set(&request->err, -ENOSPC,
-				  "the temporary files of space/ fill the memory that is set aside "
-				  "for them");
+				  "the temporary files of space/ exceed their memory limit");
 	return buf_append_zeros(&text->bytes, (size_t)size - before);
 }
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-/* L: gives TEXT the name, and the name's reference. */
+/* Names TEXT, which adds a reference. The caller holds space.lock. */
 static int link_text(struct space *space, struct space_text *text, const char *name,
 		     struct reterr *err)
 {
@@ -163,11 +161,14 @@ int space_text_create(struct fs_request *request, const char *name, mode_t mode,
 	pthread_mutex_unlock(&space->lock);
 	if (r == 0) {
 		space_text_entry(request, text, ret);
-		/* The next request of ProtoDB renames it to space_root, and the next ones read that. But another member may publish. */
+		/*
+		 * ProtoBase renames it to space_root and reads that at once. In a cluster, another
+		 * member may publish first.
+		 */
 		ret->entry_timeout = fs_options(request->fs)->cluster ? FS_NEVER : FS_BRIEFLY;
 	}
 	if (r == 0 && ret_opened) {
-		/* It is written once, and read by whoever opens it next: the kernel need not keep it, nor tell of the close. */
+		/* It is written once, so neither the page cache nor FLUSH is needed. */
 		ret_opened->direct_io = true;
 		ret_opened->flushless = true;
 	}
@@ -271,7 +272,7 @@ int space_text_of_file(struct fs_request *request, const char *from, const char 
 		return r;
 	r = space_text_copy_file(request, from, &text);
 	if (r == 0) {
-		(void)!space_text_unlink(space, to); /* mostly there is none */
+		(void)!space_text_unlink(space, to); /* usually absent */
 		pthread_mutex_lock(&space->lock);
 		r = link_text(space, text, to, &request->err);
 		pthread_mutex_unlock(&space->lock);
@@ -290,7 +291,7 @@ static struct space_text *text_of(const struct fs_request *request)
 
 void space_text_entry(const struct fs_request *request, struct space_text *text, struct entry *ret)
 {
-	/* No entry_timeout: a root appears under a name without the kernel's doing. */
+	/* No entry_timeout: a name can change its root without a request. */
 	*ret = (struct entry){.id = text->node.id, .attr_timeout = FS_FOREVER};
 	pthread_mutex_lock(&text->space->lock);
 	attr_file(request->fs, &ret->attr, text->node.id, text->mode, text->bytes.size,

@@ -1,4 +1,4 @@
-/* space/: the directory that ProtoDB works in. Which name is what, and its listing. */
+/* The directory space/, where ProtoBase keeps its database: dispatches by name, and lists. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -34,13 +34,13 @@ enum space_name space_name_of(struct space *space, const char *name, struct uuid
 		return SPACE_NAME_LOCK;
 	if (is_temporary(name))
 		return SPACE_NAME_TEMPORARY;
-	/* ProtoDB looks for segments by 32 hex digits, too. They are listed with dashes. */
+	/* ProtoBase also looks segments up without the dashes. */
 	if (uuid_parse_typed(name, ret_uuid) == 0)
 		return SPACE_NAME_SEGMENT;
 	return space_copying_get(space, name, ret_uuid) ? SPACE_NAME_COPYING : SPACE_NAME_FILE;
 }
 
-/* The entry of a segment that NAME has led to. The kernel keeps its own name only: with that one it learns of changes. */
+/* Lets the kernel cache only the canonical name of a segment, since only that is invalidated. */
 static int segment_named(const char *name, int r, struct entry *entry)
 {
 	struct uuid uuid;
@@ -72,7 +72,7 @@ static int space_getattr(struct fs_request *request, const uint64_t *handle, str
 	return 0;
 }
 
-/* `rsync -a` sets the directory that it copies into: its time, until the next change. Its owner and its mode stay. */
+/* `rsync -a` sets the attributes of its destination directory. Only the mtime takes effect here. */
 static int space_setattr(struct fs_request *request, const uint64_t *handle,
 			 const struct setting *setting, struct entry *ret)
 {
@@ -91,8 +91,8 @@ static void entry_of_text(struct fs_request *request, struct space_text *text, s
 {
 	space_text_entry(request, text, ret);
 	/*
-	 * Ours goes, but the name's keeps it until the reply; and if another thread takes the name
-	 * away in between, the kernel gets ESTALE for the node and looks again.
+	 * The name's reference keeps the text alive. If another thread unlinks it before the reply,
+	 * the kernel gets ESTALE and repeats the lookup.
 	 */
 	space_text_put(space_of(request), text);
 }
@@ -148,7 +148,7 @@ void space_touch(struct space *space)
 	pthread_mutex_unlock(&space->lock);
 }
 
-/* Passes R on; a success has changed the directory. */
+/* Updates the directory's mtime if R is 0. Returns R. */
 static int space_changed(struct fs_request *request, int r)
 {
 	if (r == 0)
@@ -156,7 +156,7 @@ static int space_changed(struct fs_request *request, int r)
 	return r;
 }
 
-/* There is no root yet: it comes with what is written. */
+/* Creates the first space_root, which is published when it is closed. */
 static int root_create(struct fs_request *request, int flags, struct entry *ret,
 		       struct opened *ret_opened)
 {
@@ -181,7 +181,7 @@ static int lock_create(struct fs_request *request, int flags, struct entry *ret,
 	return fs_entry_of(request, NODE_ROOT_LOCK, ret);
 }
 
-/* The name may have come since the lookup, by somebody who was killed meanwhile: the kernel looks again. */
+/* A killed process may have created the name since the lookup. ESTALE makes the kernel retry. */
 static int created(int r, int flags, const struct opened *opened)
 {
 	return r == -EEXIST && opened && !(flags & O_EXCL) ? -ESTALE : r;
@@ -211,7 +211,7 @@ static int space_create_any(struct fs_request *request, const char *name, mode_t
 		break;
 	}
 	if (space_copying_begin(space_of(request), name, &uuid)) {
-		/* The name is new. The segment may be there already, and longer now. */
+		/* O_EXCL applies to the temporary name. The segment may exist. */
 		r = space_segment_create(request, &uuid, flags & ~O_EXCL, ret, ret_opened);
 		return segment_named(name, r, ret);
 	}
@@ -241,7 +241,7 @@ static int space_unlink_any(struct fs_request *request, const char *name)
 		return space_segment_unlink(request, &uuid);
 	case SPACE_NAME_ROOT:
 		return reterr_set(&request->err, -EPERM,
-				  "space_root stays: a new root takes the place of the old one");
+				  "space_root cannot be removed, only replaced");
 	case SPACE_NAME_LOCK:
 		space_lock_set_removed(space_of(request), true);
 		return 0;
@@ -279,8 +279,8 @@ static int space_fsyncdir(struct fs_request *request)
 /* ---- The listing ----------------------------------------------------------------------------- */
 
 /*
- * Positions: 1 behind the lock, 2 behind the root; then segments by number, then temporary files by the order of their
- * creation, then small files (SPACE_FILES_BEGIN).
+ * Readdir order: the lock, the root, segments by number, temporary files by age, then auxiliary
+ * files (SPACE_FILES_BEGIN).
  */
 enum { POSITION_LOCK = 1, POSITION_ROOT = 2 };
 #define POSITION_SEGMENTS ((uint64_t)1 << 32)
@@ -382,7 +382,7 @@ static int space_start(struct fs *fs, struct reterr *err, void **ret_state)
 	/* From here on space_stop() cleans up. */
 	*ret_state = space;
 
-	/* What earlier mounts have changed is durable here, but may not be elsewhere yet. */
+	/* Modifications of earlier mounts are durable locally, but may not be replicated yet. */
 	if (fs_commits_elsewhere(fs) && fs_options(fs)->role != FS_ROLE_FOLLOWER)
 		atomic_store(&space->changes, 1);
 	int r = space_import(space, err);
@@ -409,7 +409,7 @@ static void space_stop(struct fs *fs, void *state)
 	struct space *space = state;
 
 	space_held_stop(space);
-	/* The nodes outlive us, until the table goes. */
+	/* The nodes outlive this module, until the node table is cleared. */
 	for (struct space_text *text = space->texts; text; text = text->next)
 		text->space = NULL;
 	pthread_cond_destroy(&space->held.watcher_wake);

@@ -1,3 +1,4 @@
+/* A byte buffer that spills from memory to a scratch file. */
 #include "fs/staging/blob.h"
 
 #include <errno.h>
@@ -10,7 +11,7 @@
 /* Memory that all blobs of the process hold. */
 static atomic_size_t blob_memory_total;
 
-/* False: there is no memory for it; the caller stages. */
+/* Returns false if no memory is available. The caller then spills. */
 static bool memory_take(struct blob *blob)
 {
 	if (atomic_fetch_add(&blob_memory_total, BLOB_MEMORY_MAX) <=
@@ -30,7 +31,7 @@ static void memory_give(struct blob *blob)
 	atomic_fetch_sub(&blob_memory_total, BLOB_MEMORY_MAX);
 }
 
-/* Whether bytes up to END can be in memory, which is then there. */
+/* Whether bytes up to END fit in memory, which is allocated if necessary. */
 static bool memory_holds(struct blob *blob, uint64_t end)
 {
 	if (blob->stage || end > BLOB_MEMORY_MAX)

@@ -1,10 +1,9 @@
 /*
- * Bytes on their way in: a file that is being written through atoms/in or wal/in. Small ones stay
- * in memory, larger ones go to a scratch file of the store (engine_stage).
+ * The content of a file that is being written in atoms/in or wal/in. Small contents stay in memory,
+ * and larger ones spill to a scratch file of the store (engine_stage).
  *
- * Not thread-safe: one user at a time. A zeroed blob with ENGINE and SIZE_MAX set is an empty one.
- * Errors are those of the engine's stages, and -EFBIG beyond SIZE_MAX; after an error the content
- * may be partly written, as of any file.
+ * Not thread-safe. A zeroed blob with ENGINE and SIZE_MAX set is empty. Errors are those of the
+ * engine's stages, and -EFBIG beyond SIZE_MAX. A failed write may be partly applied.
  */
 #ifndef PROTOFS_FS_STAGING_BLOB_H
 #define PROTOFS_FS_STAGING_BLOB_H
@@ -19,14 +18,14 @@ struct engine_stage;
 
 enum {
 	BLOB_MEMORY_MAX = 64 << 10,      /* of one blob */
-	BLOB_MEMORY_TOTAL_MAX = 8 << 20, /* of all: beyond it even small ones are staged */
+	BLOB_MEMORY_TOTAL_MAX = 8 << 20, /* of all blobs; beyond it, small ones spill too */
 };
 
 struct blob {
 	struct engine *engine;
 	uint64_t size_max;
 	uint64_t size;
-	uint8_t *memory; /* BLOB_MEMORY_MAX bytes, zero behind SIZE; NULL if empty or staged */
+	uint8_t *memory; /* BLOB_MEMORY_MAX bytes, zero after SIZE; NULL if empty or spilled */
 	struct engine_stage *stage;
 };
 
@@ -38,10 +37,10 @@ MUST_CHECK int blob_read(struct blob *blob, void *data, size_t size, uint64_t of
 MUST_CHECK int blob_source(void *arg, void *data, size_t size, uint64_t offset);
 MUST_CHECK int blob_truncate(struct blob *blob, uint64_t size);
 
-/* All of it in a stage, which stays the blob's. */
+/* Spills the content to a stage, which the blob still owns. */
 MUST_CHECK int blob_to_stage(struct blob *blob, struct engine_stage **ret);
 
-/* Empties it and gives its memory and its stage back. */
+/* Empties the blob, and frees its memory and stage. */
 void blob_done(struct blob *blob);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * Files of an inbox: their content and attributes while they are written. A file can outlive its name and the directory, so
- * its tie to the name and its reference to the inbox are here, too.
+ * Content and attributes of staged files. A file can outlive its name and the module, so it holds a
+ * reference to its directory.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -26,48 +26,48 @@ void staging_name_set_file(struct staging_name *name, struct staging_file *file)
 		file->name = name;
 }
 
-void staging_unref(struct staging *box)
+void staging_unref(struct staging *dir)
 {
-	if (atomic_fetch_sub(&box->refs, 1) > 1)
+	if (atomic_fetch_sub(&dir->refs, 1) > 1)
 		return;
-	pthread_mutex_destroy(&box->lock);
-	free(box);
+	pthread_mutex_destroy(&dir->lock);
+	free(dir);
 }
 
 /* After the last reference. */
 static void file_free(struct node *node)
 {
 	struct staging_file *file = staging_file_of(node);
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	if (file->name)
 		staging_name_set_file(file->name, NULL);
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	blob_done(&file->content);
-	pthread_mutex_destroy(&file->turn);
-	staging_unref(file->box);
+	pthread_mutex_destroy(&file->content_lock);
+	staging_unref(file->dir);
 	free(file);
 }
 
-int staging_file_new(struct fs_request *request, struct staging *box, mode_t mode,
+int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
 		     struct staging_file **ret)
 {
 	struct staging_file *file = calloc(1, sizeof(*file));
 	if (!file)
 		return -ENOMEM;
-	file->box = box;
-	file->content = (struct blob){.engine = request->engine, .size_max = box->options.size_max};
+	file->dir = dir;
+	file->content = (struct blob){.engine = request->engine, .size_max = dir->options.size_max};
 	file->mode = mode & 0777;
 	file->uid = request->uid;
 	file->gid = request->gid;
 	file->mtime_ns = clock_wall_ns();
-	pthread_mutex_init(&file->turn, NULL);
-	int r = node_add(fs_nodes(request->fs), &file->node, box->options.file, file_free);
+	pthread_mutex_init(&file->content_lock, NULL);
+	int r = node_add(fs_nodes(request->fs), &file->node, dir->options.file, file_free);
 	if (r < 0) {
-		pthread_mutex_destroy(&file->turn);
+		pthread_mutex_destroy(&file->content_lock);
 		free(file);
 		return r;
 	}
-	atomic_fetch_add(&box->refs, 1);
+	atomic_fetch_add(&dir->refs, 1);
 	*ret = file;
 	return 0;
 }
@@ -83,76 +83,76 @@ void staging_file_opened(struct fs_request *request, struct staging_file *file, 
 	else
 		ret->handle = request_process(request, &process) == 0 ? (uint64_t)process : 0;
 
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	file->opens++;
 	if (writes(flags)) {
 		file->writers++;
 		file->synchronous |= (flags & (O_SYNC | O_DSYNC)) != 0;
 	}
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 }
 
 unsigned staging_file_release(struct staging_file *file, int flags)
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	invariant(file->opens > 0);
 	unsigned left = --file->opens;
 	if (writes(flags))
 		file->writers--;
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return left;
 }
 
 void staging_file_attr(struct staging_file *file, struct stat *ret)
 {
-	pthread_mutex_lock(&file->box->lock);
-	attr_file(file->box->fs, ret, file->node.id, file->mode, atomic_load(&file->size),
+	pthread_mutex_lock(&file->dir->lock);
+	attr_file(file->dir->fs, ret, file->node.id, file->mode, atomic_load(&file->size),
 		  file->mtime_ns);
 	ret->st_uid = file->uid;
 	ret->st_gid = file->gid;
-	pthread_mutex_unlock(&file->box->lock);
-	ret->st_blksize = 1 << 20; /* Python and cp write in pieces of it */
+	pthread_mutex_unlock(&file->dir->lock);
+	ret->st_blksize = 1 << 20; /* Python and cp use it as their write size */
 }
 
 int staging_file_name(struct staging_file *file, char text[static STAGING_NAME_SIZE])
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	bool named = file->name != NULL;
 	if (named)
 		memcpy(text, file->name->text, STAGING_NAME_SIZE);
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return named ? 0 : -ENOENT;
 }
 
 bool staging_file_shown(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	bool shown = file->name && file->name->node == &file->node;
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return shown;
 }
 
 unsigned staging_file_opens(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	unsigned opens = file->opens;
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return opens;
 }
 
 unsigned staging_file_writers(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	unsigned writers = file->writers;
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return writers;
 }
 
 bool staging_file_is_synchronous(struct staging_file *file)
 {
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	bool synchronous = file->synchronous;
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return synchronous;
 }
 
@@ -174,7 +174,7 @@ int staging_file_getattr(struct fs_request *request, const uint64_t *handle, str
 int staging_file_truncate(struct fs_request *request, struct staging_file *file, uint64_t size)
 {
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	int r = blob_truncate(&file->content, size);
 	if (r == 0) {
 		file->changes++;
@@ -182,7 +182,7 @@ int staging_file_truncate(struct fs_request *request, struct staging_file *file,
 			file->failed = false;
 		atomic_store(&file->size, size);
 	}
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	return r;
 }
 
@@ -198,8 +198,8 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 		if (r < 0)
 			return r;
 	}
-	/* default_permissions: the kernel has judged whether the caller may. */
-	pthread_mutex_lock(&file->box->lock);
+	/* The kernel has checked the caller's permission (default_permissions). */
+	pthread_mutex_lock(&file->dir->lock);
 	if (setting->valid & SET_MODE)
 		file->mode = setting->attr.st_mode & 0777;
 	if (setting->valid & SET_UID)
@@ -210,7 +210,7 @@ int staging_file_setattr(struct fs_request *request, const uint64_t *handle,
 		file->mtime_ns = attr_ns_of(&setting->attr.st_mtim);
 	else if (setting->valid & SET_SIZE)
 		file->mtime_ns = clock_wall_ns();
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	return staging_file_getattr(request, handle, ret);
 }
 
@@ -235,9 +235,9 @@ int staging_file_read(struct fs_request *request, uint64_t handle, int flags, vo
 	(void)handle;
 	(void)flags;
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	int r = blob_read(&file->content, data, size, offset, &n);
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	*ret = (struct slice){.data = data, .size = n};
 	return r;
 }
@@ -250,17 +250,17 @@ int staging_file_write(struct fs_request *request, uint64_t handle, int flags, c
 	(void)handle;
 	(void)flags;
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	int r = blob_write(&file->content, data, size, offset);
 	file->changes++;
 	if (r < 0)
 		file->failed = true;
 	atomic_store(&file->size, file->content.size);
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 
-	pthread_mutex_lock(&file->box->lock);
+	pthread_mutex_lock(&file->dir->lock);
 	file->mtime_ns = clock_wall_ns();
-	pthread_mutex_unlock(&file->box->lock);
+	pthread_mutex_unlock(&file->dir->lock);
 	if (r == -EFBIG)
 		reterr_set(&request->err, r, "a file of more than %llu bytes",
 			   (unsigned long long)file->content.size_max);

@@ -1,19 +1,19 @@
-/* What inbox.c, which has the directory and its names, needs of inbox_file.c, which has the files. */
+/* Shared between the staging directory (staging.c) and its files (file.c). */
 #ifndef PROTOFS_FS_STAGING_INTERNAL_H
 #define PROTOFS_FS_STAGING_INTERNAL_H
 
 #include "base/hash_table.h"
 #include "fs/staging/staging.h"
 
-/* Fields: the inbox's lock. */
+/* A directory entry. Protected by the directory's lock. */
 struct staging_name {
 	char text[STAGING_NAME_SIZE];
-	uint64_t position; /* in listings: grows, so the list is sorted by it */
-	struct node *node; /* what it shows; one reference */
-	/* Whose name it is: NODE, or what NODE was made of. The file clears this when it goes. */
+	uint64_t position; /* readdir offset; the list is sorted by it */
+	struct node *node; /* holds one reference */
+	/* The staged file: NODE, or the one that NODE replaced. Cleared when the file is freed. */
 	struct staging_file *file;
 	struct hash_link link;
-	struct staging_name *before, *behind; /* in the order of positions */
+	struct staging_name *prev, *next; /* in the order of positions */
 };
 
 struct staging {
@@ -24,24 +24,24 @@ struct staging {
 	atomic_uint mode;
 	atomic_uint_least64_t mtime_ns;
 
-	pthread_mutex_t lock; /* a leaf, but for the node table's */
+	pthread_mutex_t lock; /* only the node table's lock nests inside */
 	struct hash_table by_text;
 	struct staging_name *first, *last;
-	struct staging_name *listed; /* where a listing was: the next look begins near it */
+	struct staging_name *listed; /* readdir cursor: the next search starts here */
 	size_t count;
-	size_t done; /* of them, those that show what their files became */
+	size_t done; /* names whose file has been replaced by its result */
 	uint64_t next_position;
 };
 
-/* From now on NAME is the name of FILE, which may be NULL. With the lock held. */
+/* Associates NAME with FILE, which may be NULL. The caller holds the lock. */
 void staging_name_set_file(struct staging_name *name, struct staging_file *file);
 
 /* A file without a name, with one reference. -ENOMEM, -ENOSPC too many nodes. */
-MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *box, mode_t mode,
+MUST_CHECK int staging_file_new(struct fs_request *request, struct staging *dir, mode_t mode,
 				struct staging_file **ret);
-void staging_unref(struct staging *box);
+void staging_unref(struct staging *dir);
 
-/* Counts a descriptor in, and says in RET how it behaves. */
+/* Counts a new descriptor, and fills in RET. */
 void staging_file_opened(struct fs_request *request, struct staging_file *file, int flags,
 			 struct opened *ret);
 MUST_CHECK int staging_file_truncate(struct fs_request *request, struct staging_file *file,

@@ -1,3 +1,4 @@
+/* The names of a staging directory: a hash table for lookup, and a list in readdir order. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -9,206 +10,206 @@
 #include "fs/staging/internal.h"
 
 /* With the lock held. */
-static struct staging_name *find(struct staging *box, const char *text)
+static struct staging_name *find(struct staging *dir, const char *text)
 {
-	return HASH_ENTRY(hash_table_find(&box->by_text, text, strlen(text)), struct staging_name,
+	return HASH_ENTRY(hash_table_find(&dir->by_text, text, strlen(text)), struct staging_name,
 			  link);
 }
 
-/* Whether NAME shows what its file became. With the lock held. */
+/* Whether the file of NAME has been converted. The caller holds the lock. */
 static bool is_done(const struct staging_name *name)
 {
 	return !name->file || name->node != &name->file->node;
 }
 
-static void box_changed(struct staging *box)
+static void box_changed(struct staging *dir)
 {
-	atomic_store(&box->mtime_ns, clock_wall_ns());
+	atomic_store(&dir->mtime_ns, clock_wall_ns());
 }
 
 /* Takes NAME off the table and the list. With the lock held. */
-static void unlist(struct staging *box, struct staging_name *name)
+static void unlist(struct staging *dir, struct staging_name *name)
 {
-	box_changed(box);
-	hash_table_remove(&box->by_text, &name->link);
-	*(name->before ? &name->before->behind : &box->first) = name->behind;
-	*(name->behind ? &name->behind->before : &box->last) = name->before;
-	if (box->listed == name)
-		box->listed = name->before;
-	box->count--;
+	box_changed(dir);
+	hash_table_remove(&dir->by_text, &name->link);
+	*(name->prev ? &name->prev->next : &dir->first) = name->next;
+	*(name->next ? &name->next->prev : &dir->last) = name->prev;
+	if (dir->listed == name)
+		dir->listed = name->prev;
+	dir->count--;
 }
 
-/* Puts NAME on the table, and on the list behind all others. With the lock held. */
-static void enlist(struct staging *box, struct staging_name *name)
+/* Adds NAME to the table and to the end of the list. The caller holds the lock. */
+static void enlist(struct staging *dir, struct staging_name *name)
 {
-	box_changed(box);
-	hash_table_insert(&box->by_text, &name->link, name->text, strlen(name->text));
-	name->position = ++box->next_position;
-	name->before = box->last;
-	name->behind = NULL;
-	*(box->last ? &box->last->behind : &box->first) = name;
-	box->last = name;
-	box->count++;
+	box_changed(dir);
+	hash_table_insert(&dir->by_text, &name->link, name->text, strlen(name->text));
+	name->position = ++dir->next_position;
+	name->prev = dir->last;
+	name->next = NULL;
+	*(dir->last ? &dir->last->next : &dir->first) = name;
+	dir->last = name;
+	dir->count++;
 }
 
 /*
  * Takes NAME out; its node is returned, with the reference that the name held. With the lock
  * held.
  */
-static struct node *take_out(struct staging *box, struct staging_name *name)
+static struct node *take_out(struct staging *dir, struct staging_name *name)
 {
 	struct node *node = name->node;
-	box->done -= is_done(name) ? 1 : 0;
+	dir->done -= is_done(name) ? 1 : 0;
 	staging_name_set_file(name, NULL);
-	unlist(box, name);
+	unlist(dir, name);
 	free(name);
 	return node;
 }
 
 int staging_new(struct fs *fs, const struct staging_options *options, struct staging **ret)
 {
-	struct staging *box = calloc(1, sizeof(*box));
-	if (!box)
+	struct staging *dir = calloc(1, sizeof(*dir));
+	if (!dir)
 		return -ENOMEM;
-	box->fs = fs;
-	atomic_init(&box->refs, 1);
-	box->options = *options;
-	box->mode = options->mode;
-	box->mtime_ns = fs_started_ns(fs);
-	pthread_mutex_init(&box->lock, NULL);
-	node_add_fixed(fs_nodes(fs), options->id, &box->node, options->directory);
-	*ret = box;
+	dir->fs = fs;
+	atomic_init(&dir->refs, 1);
+	dir->options = *options;
+	dir->mode = options->mode;
+	dir->mtime_ns = fs_started_ns(fs);
+	pthread_mutex_init(&dir->lock, NULL);
+	node_add_fixed(fs_nodes(fs), options->id, &dir->node, options->directory);
+	*ret = dir;
 	return 0;
 }
 
-void staging_free(struct staging *box)
+void staging_free(struct staging *dir)
 {
 	struct staging_name *name;
-	if (!box)
+	if (!dir)
 		return;
-	pthread_mutex_lock(&box->lock);
-	while ((name = box->first)) {
-		struct node *node = take_out(box, name);
-		pthread_mutex_unlock(&box->lock);
-		node_unref(fs_nodes(box->fs), node, 1);
-		pthread_mutex_lock(&box->lock);
+	pthread_mutex_lock(&dir->lock);
+	while ((name = dir->first)) {
+		struct node *node = take_out(dir, name);
+		pthread_mutex_unlock(&dir->lock);
+		node_unref(fs_nodes(dir->fs), node, 1);
+		pthread_mutex_lock(&dir->lock);
 	}
-	hash_table_done(&box->by_text);
-	pthread_mutex_unlock(&box->lock);
-	staging_unref(box);
+	hash_table_done(&dir->by_text);
+	pthread_mutex_unlock(&dir->lock);
+	staging_unref(dir);
 }
 
 /* ---- Names ---------------------------------------------------------------------------------- */
 
-struct node *staging_find(struct staging *box, const char *text)
+struct node *staging_find(struct staging *dir, const char *text)
 {
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = find(box, text);
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = find(dir, text);
 	struct node *node = name ? name->node : NULL;
 	if (node)
 		node_ref(node, 1);
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	return node;
 }
 
 bool staging_replace(struct staging_file *file, struct node *node)
 {
-	struct staging *box = file->box;
+	struct staging *dir = file->dir;
 	struct node *old = NULL;
 
-	pthread_mutex_lock(&box->lock);
+	pthread_mutex_lock(&dir->lock);
 	if (file->name) {
-		box->done += is_done(file->name) ? 0 : 1;
+		dir->done += is_done(file->name) ? 0 : 1;
 		old = file->name->node;
 		file->name->node = node;
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	if (old)
-		node_unref(fs_nodes(box->fs), old, 1);
+		node_unref(fs_nodes(dir->fs), old, 1);
 	return old != NULL;
 }
 
-void staging_drop(struct staging *box, const char *text, const struct node *node)
+void staging_drop(struct staging *dir, const char *text, const struct node *node)
 {
 	struct node *dropped = NULL;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = find(box, text);
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = find(dir, text);
 	if (name && name->node == node) {
-		dropped = take_out(box, name);
+		dropped = take_out(dir, name);
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	if (dropped)
-		node_unref(fs_nodes(box->fs), dropped, 1);
+		node_unref(fs_nodes(dir->fs), dropped, 1);
 }
 
-bool staging_drop_oldest(struct staging *box, char ret[static STAGING_NAME_SIZE])
+bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 {
 	struct node *dropped = NULL;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = box->done > box->options.done_max ? box->first : NULL;
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = dir->done > dir->options.done_max ? dir->first : NULL;
 	while (name && !(is_done(name) && !(name->file && name->file->opens > 0)))
-		name = name->behind;
+		name = name->next;
 	if (name) {
 		memcpy(ret, name->text, STAGING_NAME_SIZE);
-		dropped = take_out(box, name);
+		dropped = take_out(dir, name);
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	if (dropped)
-		node_unref(fs_nodes(box->fs), dropped, 1);
+		node_unref(fs_nodes(dir->fs), dropped, 1);
 	return dropped != NULL;
 }
 
-size_t staging_count(struct staging *box, char ret[static STAGING_NAME_SIZE])
+size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE])
 {
-	pthread_mutex_lock(&box->lock);
-	size_t count = box->count;
-	if (box->first)
-		memcpy(ret, box->first->text, STAGING_NAME_SIZE);
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_lock(&dir->lock);
+	size_t count = dir->count;
+	if (dir->first)
+		memcpy(ret, dir->first->text, STAGING_NAME_SIZE);
+	pthread_mutex_unlock(&dir->lock);
 	return count;
 }
 
-bool staging_any(struct staging *box, bool (*match)(const struct node *node, const void *arg),
+bool staging_any(struct staging *dir, bool (*match)(const struct node *node, const void *arg),
 		 const void *arg)
 {
 	bool any = false;
 
-	pthread_mutex_lock(&box->lock);
-	for (struct staging_name *name = box->first; name && !any; name = name->behind)
+	pthread_mutex_lock(&dir->lock);
+	for (struct staging_name *name = dir->first; name && !any; name = name->next)
 		any = match(name->node, arg);
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	return any;
 }
 
-struct staging_file *staging_any_file(struct staging *box,
+struct staging_file *staging_any_file(struct staging *dir,
 				      bool (*match)(const struct staging_file *file))
 {
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = box->first;
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = dir->first;
 	while (name && !(name->file && match(name->file)))
-		name = name->behind;
+		name = name->next;
 	struct staging_file *file = name ? name->file : NULL;
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	return file;
 }
 
 /* ---- The directory -------------------------------------------------------------------------- */
 
-/* The inbox whose directory REQUEST is about. */
-static struct staging *box_of(const struct fs_request *request)
+/* The staging directory that REQUEST refers to. */
+static struct staging *dir_of(const struct fs_request *request)
 {
 	return (struct staging *)request->node;
 }
 
 int staging_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	struct staging *box = box_of(request);
-	uint64_t mtime_ns = atomic_load(&box->mtime_ns);
+	struct staging *dir = dir_of(request);
+	uint64_t mtime_ns = atomic_load(&dir->mtime_ns);
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(request->fs, &ret->attr, request->id, atomic_load(&box->mode), 0);
+	attr_directory(request->fs, &ret->attr, request->id, atomic_load(&dir->mode), 0);
 	attr_set_time(&ret->attr, mtime_ns);
 	return 0;
 }
@@ -216,17 +217,17 @@ int staging_getattr(struct fs_request *request, const uint64_t *handle, struct e
 int staging_setattr(struct fs_request *request, const uint64_t *handle,
 		    const struct setting *setting, struct entry *ret)
 {
-	struct staging *box = box_of(request);
+	struct staging *dir = dir_of(request);
 	if (setting->valid & SET_SIZE)
 		return -EPERM;
 	if (setting->valid & SET_MODE)
-		atomic_store(&box->mode, setting->attr.st_mode & 01777);
+		atomic_store(&dir->mode, setting->attr.st_mode & 01777);
 	if (setting->valid & SET_MTIME)
-		atomic_store(&box->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
+		atomic_store(&dir->mtime_ns, attr_ns_of(&setting->attr.st_mtim));
 	return staging_getattr(request, handle, ret);
 }
 
-/* What a name shows may change at any close, so the kernel asks each time. */
+/* Any close may replace the node of a name, so entries are not cached. */
 MUST_CHECK static int entry_of(struct fs_request *request, struct node *node, struct entry *ret)
 {
 	int r = fs_entry_of(request, node->id, ret);
@@ -236,8 +237,8 @@ MUST_CHECK static int entry_of(struct fs_request *request, struct node *node, st
 
 int staging_lookup(struct fs_request *request, const char *text, struct entry *ret)
 {
-	struct staging *box = box_of(request);
-	struct node *node = staging_find(box, text);
+	struct staging *dir = dir_of(request);
+	struct node *node = staging_find(dir, text);
 	if (!node)
 		return -ENOENT;
 	int r = entry_of(request, node, ret);
@@ -251,17 +252,17 @@ struct listed {
 	struct node *node; /* referenced */
 };
 
-/* Up to COUNT names behind position AFTER. */
-static size_t names_after(struct staging *box, uint64_t after, struct listed *listed, size_t count)
+/* Collects up to COUNT names after the readdir offset AFTER. */
+static size_t names_after(struct staging *dir, uint64_t after, struct listed *listed, size_t count)
 {
 	size_t n = 0;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = box->listed ? box->listed : box->first;
-	while (name && name->before && name->position > after)
-		name = name->before;
-	for (; name && n < count; name = name->behind) {
-		box->listed = name;
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = dir->listed ? dir->listed : dir->first;
+	while (name && name->prev && name->position > after)
+		name = name->prev;
+	for (; name && n < count; name = name->next) {
+		dir->listed = name;
 		if (name->position <= after)
 			continue;
 		memcpy(listed[n].text, name->text, STAGING_NAME_SIZE);
@@ -270,14 +271,14 @@ static size_t names_after(struct staging *box, uint64_t after, struct listed *li
 		node_ref(name->node, 1);
 		n++;
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	return n;
 }
 
 int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		    struct listing *listing)
 {
-	struct staging *box = box_of(request);
+	struct staging *dir = dir_of(request);
 	enum { BATCH = 64 }; /* so that a long list is not walked once for each name */
 	struct listed listed[BATCH];
 	bool fits = true;
@@ -285,7 +286,7 @@ int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset
 
 	(void)handle;
 	while (fits && n == BATCH) {
-		n = names_after(box, offset, listed, BATCH);
+		n = names_after(dir, offset, listed, BATCH);
 		for (size_t i = 0; i < n; i++) {
 			struct entry entry = {0};
 			if (fits && entry_of(request, listed[i].node, &entry) == 0)
@@ -298,8 +299,8 @@ int staging_readdir(struct fs_request *request, uint64_t handle, uint64_t offset
 	return 0;
 }
 
-/* Puts FILE in under TEXT, unless there is one: then RET is that one's node, with a reference. */
-MUST_CHECK static int enter(struct staging *box, const char *text, struct staging_file *file,
+/* Links FILE as TEXT. If that name exists, RET is its node, with a reference. */
+MUST_CHECK static int enter(struct staging *dir, const char *text, struct staging_file *file,
 			    struct node **ret)
 {
 	struct staging_name *name = calloc(1, sizeof(*name));
@@ -308,21 +309,21 @@ MUST_CHECK static int enter(struct staging *box, const char *text, struct stagin
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
 	name->node = &file->node;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *there = find(box, text);
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *there = find(dir, text);
 	int r = there ? -EEXIST : 0;
 	if (there) {
 		*ret = there->node;
 		node_ref(*ret, 1);
-	} else if (box->count >= box->options.names_max) {
+	} else if (dir->count >= dir->options.names_max) {
 		r = -ENOSPC;
 	} else {
 		staging_name_set_file(name, file);
-		enlist(box, name);
+		enlist(dir, name);
 		node_ref(&file->node, 1); /* the name's */
 		name = NULL;
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	free(name);
 	return r;
 }
@@ -344,22 +345,22 @@ MUST_CHECK static int open_existing(struct fs_request *request, struct node *nod
 int staging_create(struct fs_request *request, const char *text, mode_t mode, int flags,
 		   struct entry *ret, struct opened *ret_opened)
 {
-	struct staging *box = box_of(request);
+	struct staging *dir = dir_of(request);
 	struct staging_file *file;
 	struct node *there = NULL;
 
 	if (strlen(text) >= STAGING_NAME_SIZE)
 		return -ENAMETOOLONG;
-	/* Now, and not only when it is closed: shells look at no error of close(2). */
+	/* Fail early, since shells ignore errors of close(2). */
 	int r = change_check(request);
-	if (r == 0 && box->options.allow)
-		r = box->options.allow(request, text);
+	if (r == 0 && dir->options.allow)
+		r = dir->options.allow(request, text);
 	if (r < 0)
 		return r;
-	r = staging_file_new(request, box, mode & ~request->umask, &file);
+	r = staging_file_new(request, dir, mode & ~request->umask, &file);
 	if (r < 0)
 		return r;
-	r = enter(box, text, file, &there);
+	r = enter(dir, text, file, &there);
 	if (r == 0) {
 		if (ret_opened)
 			staging_file_opened(request, file, flags, ret_opened);
@@ -369,7 +370,7 @@ int staging_create(struct fs_request *request, const char *text, mode_t mode, in
 		node_unref(fs_nodes(request->fs), there, 1);
 	} else if (r == -ENOSPC) {
 		reterr_set(&request->err, r, "there are %zu names already: remove some",
-			   box->options.names_max);
+			   dir->options.names_max);
 	}
 	node_unref(fs_nodes(request->fs), &file->node, 1);
 	return r;
@@ -384,14 +385,14 @@ int staging_mknod(struct fs_request *request, const char *text, mode_t mode, dev
 
 int staging_unlink(struct fs_request *request, const char *text)
 {
-	struct staging *box = box_of(request);
+	struct staging *dir = dir_of(request);
 	struct node *node = NULL;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *name = find(box, text);
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *name = find(dir, text);
 	if (name)
-		node = take_out(box, name);
-	pthread_mutex_unlock(&box->lock);
+		node = take_out(dir, name);
+	pthread_mutex_unlock(&dir->lock);
 	if (!node)
 		return -ENOENT;
 	node_unref(fs_nodes(request->fs), node, 1);
@@ -412,28 +413,28 @@ static void swap(struct staging_name *a, struct staging_name *b)
 }
 
 /* NAME is from now on called TEXT. With the lock held. */
-static void rename_to(struct staging *box, struct staging_name *name, const char *text)
+static void rename_to(struct staging *dir, struct staging_name *name, const char *text)
 {
-	unlist(box, name);
+	unlist(dir, name);
 	(void)snprintf(name->text, sizeof(name->text), "%s", text);
-	enlist(box, name); /* at the end: a listing under way may show it twice, never not at all */
+	enlist(dir, name); /* at the end: a concurrent listing may repeat it, but not miss it */
 }
 
 int staging_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
-	struct staging *box = box_of(request);
+	struct staging *dir = dir_of(request);
 	struct node *dropped = NULL;
 
 	if (flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE))
 		return -EINVAL;
 	if (strlen(to) >= STAGING_NAME_SIZE)
 		return -ENAMETOOLONG;
-	int r = box->options.allow ? box->options.allow(request, to) : 0;
+	int r = dir->options.allow ? dir->options.allow(request, to) : 0;
 	if (r < 0)
 		return r;
 
-	pthread_mutex_lock(&box->lock);
-	struct staging_name *source = find(box, from), *target = find(box, to);
+	pthread_mutex_lock(&dir->lock);
+	struct staging_name *source = find(dir, from), *target = find(dir, to);
 	if (!source || (!target && flags & RENAME_EXCHANGE)) {
 		r = -ENOENT;
 	} else if (target && flags & RENAME_NOREPLACE) {
@@ -443,10 +444,10 @@ int staging_rename(struct fs_request *request, const char *from, const char *to,
 			swap(source, target);
 	} else if (source != target) {
 		if (target)
-			dropped = take_out(box, target);
-		rename_to(box, source, to);
+			dropped = take_out(dir, target);
+		rename_to(dir, source, to);
 	}
-	pthread_mutex_unlock(&box->lock);
+	pthread_mutex_unlock(&dir->lock);
 	if (dropped)
 		node_unref(fs_nodes(request->fs), dropped, 1);
 	return r;

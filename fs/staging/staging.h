@@ -1,14 +1,13 @@
 /*
- * An inbox is a directory into which users write files that become something else: in atoms/in an atom, in wal/in a
- * segment. This code keeps the names and the files. The view of the files decides what a file becomes, in its flush, fsync
- * and release operations.
+ * A staging directory holds files until they are converted: to atoms in atoms/in, to segments in
+ * wal/in. This module manages names and contents. The files' view converts them, in its flush,
+ * fsync and release operations.
  *
- * Each name refers to a node. That is first a struct staging_file, and later the node of what the file became. A file knows
- * its name, so that a later write through an open descriptor can change what the name shows. It has no name after it was
- * unlinked or replaced by a rename.
+ * A name refers first to a struct staging_file, and later to the node of the result. The file keeps
+ * its name until an unlink or rename, so a later write through a descriptor can replace the result.
  *
- * Locks: take a file's TURN before the inbox's lock. TURN protects the content of one file, and is held while the engine
- * works on it; so call request_block() before you take it. Only wal/in takes two: the segment's, then that of its .sum.
+ * Lock order: a file's content_lock, then the directory's lock. content_lock is held across engine
+ * calls, so call request_block() first. Only wal/in takes two: the segment's, then its .sum's.
  */
 #ifndef PROTOFS_FS_STAGING_STAGING_H
 #define PROTOFS_FS_STAGING_STAGING_H
@@ -25,14 +24,14 @@ struct staging_name;
 
 struct staging_file {
 	struct node node; /* first */
-	struct staging *box;
-	atomic_uint_least64_t size; /* of the content; can be read without TURN */
+	struct staging *dir;
+	atomic_uint_least64_t size; /* of the content; readable without content_lock */
 
-	/* TURN protects the fields up to ENTERED. */
-	pthread_mutex_t turn;
+	/* Protects the fields up to ENTERED. */
+	pthread_mutex_t content_lock;
 	struct blob content;
 	uint64_t changes; /* how often the content was changed */
-	uint64_t settled; /* the value of CHANGES when the view last made something of the content */
+	uint64_t settled; /* the value of CHANGES when the view last processed the content */
 	bool failed; /* a write has failed since the file was last emptied, so the content has a gap */
 	bool resumed; /* wal/in: it had FAILED and was opened again; the next write may close the gap */
 	uint64_t inherited; /* atoms/in: the value of CHANGES when a process that had not opened the file closed it */
@@ -40,10 +39,10 @@ struct staging_file {
 	bool has_pointer;
 	struct engine_pointer pointer;
 	uint64_t frame_size;
-	uint64_t rejected; /* the value of CHANGES when the content was refused, for example for wrong sums */
-	bool entered; /* wal/in: the content became a segment */
+	uint64_t rejected; /* the value of CHANGES when the content was refused */
+	bool entered;      /* wal/in: the content became a segment */
 
-	/* The inbox's lock protects the fields from here on. */
+	/* The directory's lock protects the remaining fields. */
 	struct staging_name *name;
 	unsigned opens;   /* open descriptors */
 	unsigned writers; /* of these, the ones open for writing */
@@ -63,18 +62,18 @@ struct staging_options {
 	enum node_fixed id;                  /* of the directory */
 	const struct view *directory, *file; /* borrowed */
 	size_t names_max;
-	size_t done_max; /* how many of the names may show what their files became: see staging_drop_oldest() */
+	size_t done_max;   /* limit of converted names: see staging_drop_oldest() */
 	uint64_t size_max; /* of a file */
-	mode_t mode;       /* of the directory, at first */
+	mode_t mode;       /* initial mode of the directory */
 	/* Returns 0 if a file may get NAME, else -errno. NULL allows any name. */
 	int (*allow)(struct fs_request *request, const char *name);
 };
 
-/* Makes the inbox and adds its directory to the mount. -ENOMEM. */
+/* Creates the directory and adds it to the mount. -ENOMEM. */
 MUST_CHECK int staging_new(struct fs *fs, const struct staging_options *options,
 			   struct staging **ret);
 /* Forgets all names. Files that the kernel still refers to stay, without a name. Accepts NULL. */
-void staging_free(struct staging *box);
+void staging_free(struct staging *dir);
 
 /* ---- Operations for the view of the directory ----------------------------------------------- */
 
@@ -130,32 +129,32 @@ enum { STAGING_NAME_SIZE = 256 };
 MUST_CHECK int staging_file_name(struct staging_file *file, char name[static STAGING_NAME_SIZE]);
 
 /*
- * From now on the name of FILE leads to NODE, whose reference passes to the inbox. Returns false if FILE has no name; the
- * reference is then still the caller's.
+ * Points the name of FILE at NODE, and takes over the reference to NODE. Returns false, leaving the
+ * reference with the caller, if FILE has no name.
  */
 MUST_CHECK bool staging_replace(struct staging_file *file, struct node *node);
 
 /* Returns the node of NAME with a new reference, or NULL. */
-struct node *staging_find(struct staging *box, const char *name);
+struct node *staging_find(struct staging *dir, const char *name);
 
 /* Returns how many names there are, and the first one in RET. */
-size_t staging_count(struct staging *box, char ret[static STAGING_NAME_SIZE]);
+size_t staging_count(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
 
 /*
- * If more than DONE_MAX names lead to what their files became, removes the oldest whose file nobody has open, and returns
- * its name in RET. Returns false if there was nothing to remove.
+ * If more than DONE_MAX names are converted, removes the oldest that is not open, and copies it to
+ * RET. Returns whether a name was removed.
  */
-MUST_CHECK bool staging_drop_oldest(struct staging *box, char ret[static STAGING_NAME_SIZE]);
+MUST_CHECK bool staging_drop_oldest(struct staging *dir, char ret[static STAGING_NAME_SIZE]);
 
 /* Returns the first named file for which MATCH returns true, or NULL. Only at the unmount, since it takes no reference. */
-struct staging_file *staging_any_file(struct staging *box,
+struct staging_file *staging_any_file(struct staging *dir,
 				      bool (*match)(const struct staging_file *file));
 
 /* Removes NAME if it still leads to NODE. */
-void staging_drop(struct staging *box, const char *name, const struct node *node);
+void staging_drop(struct staging *dir, const char *name, const struct node *node);
 
-/* Whether MATCH returns true for any node of the inbox. MATCH is called with the inbox's lock held. */
-bool staging_any(struct staging *box, bool (*match)(const struct node *node, const void *arg),
+/* Whether MATCH accepts any node. MATCH runs under the directory's lock. */
+bool staging_any(struct staging *dir, bool (*match)(const struct node *node, const void *arg),
 		 const void *arg);
 
 #endif

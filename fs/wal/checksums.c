@@ -1,8 +1,7 @@
 /*
- * The segment may grow between the stat, the open and the reads of a copying program, which
- * believes the size that it was told. So all who have a .sum open share one text, and while it is
- * open its size is what stat shows: what is copied is whole, and what the segment gained is in the
- * next copy.
+ * Serves wal/<uuid>.sum. A segment may grow between the stat, open and reads of a copying program,
+ * which trusts the size from stat. So all open descriptors share one snapshot of the text, and stat
+ * reports the size of that snapshot while it is open.
  */
 #include "fs/wal/checksums.h"
 
@@ -14,23 +13,23 @@
 
 enum { SUM_BATCH = 64, SUMS_OPEN_MAX = 256 };
 
-/* One open text, in the list of its module. */
-struct sum_text {
-	struct sum_text *next; /* the list's lock */
-	uint32_t number;       /* of the segment */
-	unsigned users;        /* the list's lock */
-	struct buf text;       /* immutable */
+/* The shared text of an open .sum. */
+struct checksum_text {
+	struct checksum_text *next; /* the list's lock */
+	uint32_t number;            /* of the segment */
+	unsigned users;             /* the list's lock */
+	struct buf text;            /* immutable */
 };
 
-struct wal_sums {
-	pthread_mutex_t lock;  /* a leaf */
-	struct sum_text *open; /* lock */
-	unsigned count;        /* lock */
+struct wal_checksums {
+	pthread_mutex_t lock;       /* leaf lock */
+	struct checksum_text *open; /* lock */
+	unsigned count;             /* lock */
 };
 
-int wal_sums_new(struct wal_sums **ret)
+int wal_checksums_new(struct wal_checksums **ret)
 {
-	struct wal_sums *sums = calloc(1, sizeof(*sums));
+	struct wal_checksums *sums = calloc(1, sizeof(*sums));
 	if (!sums)
 		return -ENOMEM;
 	pthread_mutex_init(&sums->lock, NULL);
@@ -38,7 +37,7 @@ int wal_sums_new(struct wal_sums **ret)
 	return 0;
 }
 
-static void sum_text_free(struct sum_text *text)
+static void checksum_text_free(struct checksum_text *text)
 {
 	if (!text)
 		return;
@@ -46,36 +45,36 @@ static void sum_text_free(struct sum_text *text)
 	free(text);
 }
 
-void wal_sums_free(struct wal_sums *sums)
+void wal_checksums_free(struct wal_checksums *sums)
 {
 	if (!sums)
 		return;
 	while (sums->open) {
-		struct sum_text *text = sums->open;
+		struct checksum_text *text = sums->open;
 		sums->open = text->next;
-		sum_text_free(text);
+		checksum_text_free(text);
 	}
 	pthread_mutex_destroy(&sums->lock);
 	free(sums);
 }
 
-static struct wal_sums *sums_of(const struct fs_request *request)
+static struct wal_checksums *sums_of(const struct fs_request *request)
 {
 	return fs_state(request->fs, FS_MODULE_WAL);
 }
 
 /* With the lock held. */
-static struct sum_text *sums_find(struct wal_sums *sums, uint32_t number)
+static struct checksum_text *sums_find(struct wal_checksums *sums, uint32_t number)
 {
-	struct sum_text *text = sums->open;
+	struct checksum_text *text = sums->open;
 	while (text && text->number != number)
 		text = text->next;
 	return text;
 }
 
 /*
- * How many bytes the sums cover. A copy with an empty .sum could not come back through wal/in, so what has just begun is
- * made durable first.
+ * The number of bytes that the checksums cover. wal/in does not accept an empty .sum, so a segment
+ * without a durable byte is committed first.
  */
 static uint64_t covered(struct fs_request *request, const struct engine_segment_info *info)
 {
@@ -85,26 +84,26 @@ static uint64_t covered(struct fs_request *request, const struct engine_segment_
 	if (info->durable > 0 || info->length == 0 || !segment)
 		return info->durable;
 	request_block(request);
-	(void)!engine_sync_here(request->engine, NULL); /* if it fails, writers hear of it */
+	(void)!engine_sync_here(request->engine, NULL); /* a failure is reported to writers */
 	engine_segment_info(request->engine, segment, &now);
 	return now.durable;
 }
 
-void wal_sum_attr(struct fs_request *request, const struct engine_segment_info *info,
-		  struct entry *entry)
+void wal_checksums_attr(struct fs_request *request, const struct engine_segment_info *info,
+			struct entry *entry)
 {
-	struct wal_sums *sums = sums_of(request);
+	struct wal_checksums *sums = sums_of(request);
 	bool final = info->final;
 	uint64_t size = checksum_file_size(covered(request, info));
 
 	if (!final) {
 		pthread_mutex_lock(&sums->lock);
-		const struct sum_text *text = sums_find(sums, info->number);
+		const struct checksum_text *text = sums_find(sums, info->number);
 		if (text)
 			size = text->text.size;
 		pthread_mutex_unlock(&sums->lock);
 	}
-	/* A sum tells whether a file is what somebody takes it for. */
+	/* As private as the segment: a checksum can confirm a guess at its contents. */
 	attr_file(request->fs, &entry->attr, entry->id, segment_file_mode(request, info, 0444),
 		  size, info->modified_ns);
 	entry->entry_timeout = segment_file_entry_timeout(info);
@@ -118,7 +117,7 @@ static int sum_getattr(struct fs_request *request, const uint64_t *handle, struc
 
 	int r = request_segment_info(request, &info);
 	if (r == 0)
-		wal_sum_attr(request, &info, ret);
+		wal_checksums_attr(request, &info, ret);
 	return r;
 }
 
@@ -142,15 +141,15 @@ static int sum_print(struct fs_request *request, struct engine_segment *segment,
 			from = batch[i].offset + batch[i].length;
 		}
 		if (r < 0)
-			return reterr_set(&request->err, r,
-					  "the sums of segment %u from byte %llu on "
-					  "cannot be had",
-					  node_number(request->id), (unsigned long long)from);
+			return reterr_set(
+				&request->err, r,
+				"cannot read the checksums of segment %u from byte %llu on",
+				node_number(request->id), (unsigned long long)from);
 	}
 	return 0;
 }
 
-static int sum_text_new(struct fs_request *request, struct sum_text **ret)
+static int checksum_text_new(struct fs_request *request, struct checksum_text **ret)
 {
 	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
@@ -158,7 +157,7 @@ static int sum_text_new(struct fs_request *request, struct sum_text **ret)
 		return -ESTALE;
 	engine_segment_info(request->engine, segment, &info);
 
-	struct sum_text *text = calloc(1, sizeof(*text));
+	struct checksum_text *text = calloc(1, sizeof(*text));
 	if (!text)
 		return -ENOMEM;
 	text->number = node_number(request->id);
@@ -166,7 +165,7 @@ static int sum_text_new(struct fs_request *request, struct sum_text **ret)
 	text->text.max = CHECKSUM_FILE_SIZE_MAX;
 	int r = sum_print(request, segment, info.durable, &text->text);
 	if (r < 0) {
-		sum_text_free(text);
+		checksum_text_free(text);
 		return r;
 	}
 	*ret = text;
@@ -174,10 +173,10 @@ static int sum_text_new(struct fs_request *request, struct sum_text **ret)
 }
 
 /* The text that is open already, with one more user. */
-static struct sum_text *sums_share(struct wal_sums *sums, uint32_t number)
+static struct checksum_text *sums_share(struct wal_checksums *sums, uint32_t number)
 {
 	pthread_mutex_lock(&sums->lock);
-	struct sum_text *text = sums_find(sums, number);
+	struct checksum_text *text = sums_find(sums, number);
 	if (text)
 		text->users++;
 	pthread_mutex_unlock(&sums->lock);
@@ -187,18 +186,18 @@ static struct sum_text *sums_share(struct wal_sums *sums, uint32_t number)
 static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	(void)flags;
-	struct wal_sums *sums = sums_of(request);
-	struct sum_text *text = sums_share(sums, node_number(request->id));
+	struct wal_checksums *sums = sums_of(request);
+	struct checksum_text *text = sums_share(sums, node_number(request->id));
 
 	if (!text) {
 		request_block(request);
-		int r = sum_text_new(request, &text);
+		int r = checksum_text_new(request, &text);
 		if (r < 0)
 			return r;
-		/* Somebody else may have been faster: then all use theirs. */
-		struct sum_text *unused = NULL;
+		/* If a concurrent open has won the race, use its text. */
+		struct checksum_text *unused = NULL;
 		pthread_mutex_lock(&sums->lock);
-		struct sum_text *theirs = sums_find(sums, text->number);
+		struct checksum_text *theirs = sums_find(sums, text->number);
 		if (theirs) {
 			theirs->users++;
 			unused = text;
@@ -212,7 +211,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 			text = NULL;
 		}
 		pthread_mutex_unlock(&sums->lock);
-		sum_text_free(unused);
+		checksum_text_free(unused);
 	}
 	if (!text)
 		return -ENFILE;
@@ -228,7 +227,7 @@ static int sum_read(struct fs_request *request, uint64_t handle, int flags, void
 	(void)request;
 	(void)flags;
 	(void)data;
-	const struct sum_text *text = (const struct sum_text *)(uintptr_t)handle;
+	const struct checksum_text *text = (const struct checksum_text *)(uintptr_t)handle;
 	uint64_t rest = offset < text->text.size ? text->text.size - offset : 0;
 	*ret = (struct slice){.data = rest > 0 ? text->text.data + offset : NULL,
 			      .size = size < rest ? size : (size_t)rest};
@@ -238,13 +237,13 @@ static int sum_read(struct fs_request *request, uint64_t handle, int flags, void
 static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 {
 	(void)flags;
-	struct wal_sums *sums = sums_of(request);
-	struct sum_text *text = (struct sum_text *)(uintptr_t)handle;
+	struct wal_checksums *sums = sums_of(request);
+	struct checksum_text *text = (struct checksum_text *)(uintptr_t)handle;
 
 	pthread_mutex_lock(&sums->lock);
 	bool last = --text->users == 0;
 	if (last) {
-		struct sum_text **link = &sums->open;
+		struct checksum_text **link = &sums->open;
 		while (*link != text)
 			link = &(*link)->next;
 		*link = text->next;
@@ -252,7 +251,7 @@ static void sum_release(struct fs_request *request, uint64_t handle, int flags)
 	}
 	pthread_mutex_unlock(&sums->lock);
 	if (last)
-		sum_text_free(text);
+		checksum_text_free(text);
 }
 
 const struct view view_wal_sum = {

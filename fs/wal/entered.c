@@ -1,3 +1,4 @@
+/* Serves the unlisted names of wal/in/: imported segments, and the empty directory in/. */
 #include "fs/wal/entered.h"
 
 #include <errno.h>
@@ -7,7 +8,7 @@
 #include "engine/engine.h"
 #include "fs/wal/view_wal.h"
 
-/* ---- A segment that has entered, and its .sum ------------------------------------------------- */
+/* ---- An imported segment and its .sum -------------------------------------------------------- */
 
 /* The view of the same file in wal/. */
 static const struct view *shown_as(const struct fs_request *request)
@@ -107,7 +108,7 @@ static const struct view view_copied = {
 	.readdir = copied_readdir,
 };
 
-/* ---- Both ------------------------------------------------------------------------------------- */
+/* ---- Lookup ---------------------------------------------------------------------------------- */
 
 int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {

@@ -1,10 +1,9 @@
 /*
- * Names that lead somewhere in wal/in/ though no listing shows them, so that copying tools can finish there what they
- * began elsewhere:
+ * Unlisted names in wal/in/ that copying tools need in order to finish:
  *
- *   <uuid>, <uuid>.sum   of a segment that is there. Many tools close a copy, with which it enters, and then set its mode
- *                        and times by its name: that is accepted, and changes nothing
- *   in/                  an empty directory. Whoever copied wal/ as a whole has it, and would make it anew
+ *   <uuid>, <uuid>.sum   an existing segment. Many tools set mode and times by name after the close
+ *                        that imported it. These calls succeed and have no effect
+ *   in/                  an empty directory, which a recursive copy of wal/ contains
  */
 #ifndef PROTOFS_FS_WAL_ENTERED_H
 #define PROTOFS_FS_WAL_ENTERED_H
@@ -14,7 +13,7 @@
 /* -ENOENT if NAME is none of them. */
 MUST_CHECK int wal_entered_lookup(struct fs_request *request, const char *name, struct entry *ret);
 
-/* Enters their views into the dispatch. */
+/* Registers their views. */
 void wal_entered_start(struct fs *fs);
 
 #endif

@@ -1,20 +1,18 @@
 /*
- * wal/in/: copy a segment and its .sum in, and the segment is there again.
+ * wal/in/: restores a segment from a copy of it and of its .sum.
  *
- * Both are staged under their names, in either order, with temporary names and renames if the tool
- * likes it so. When both are complete, the lines of the .sum that lie wholly inside the copy are
- * checked against it; if they match the copy becomes a restored segment and the names go, else it
- * stays here and .ctl/errors says which bytes differ. A copy without .sum waits for its UUID in
- * .ctl/accept. What still waits at the unmount is dropped, and reported.
+ * Both files are staged, in either order, and optionally under temporary names. When both are
+ * complete, the copy is verified against the checksums that lie wholly inside it. On a match it
+ * becomes a restored segment and both names disappear. Otherwise both stay, and .ctl/errors names
+ * the range. A copy without a .sum waits until the operator accepts its UUID through .ctl/. Files
+ * that are still staged at the unmount are dropped and reported.
  *
- * A file is complete when the process that opened it closes it, not when a process that inherited
- * the descriptor does (a shell's `(cat a; cat b) > f`), nor when the closing process was killed in
- * the middle, nor after a write failed; whatever remains open after that is complete when its last
- * descriptor goes, and then only .ctl/errors can tell what came of it. The call that completes the
- * pair (close or rename) does the work and returns its errors.
+ * A file is complete when the process that opened it closes it, unless that process was killed or a
+ * write failed. A close by a child does not count, as in `(cat a; cat b) > f`. The close or rename
+ * that completes a pair imports it and returns any error. Descriptors that outlive the opener
+ * complete the file at the last release, whose errors reach only .ctl/errors.
  *
- * Locks, in this order: entering, the turn of a segment's file, the turn of its .sum, those of
- * inbox.h.
+ * Lock order: import_lock, the segment file's content_lock, that of its .sum, the directory's lock.
  */
 #include "fs/wal/in.h"
 
@@ -41,8 +39,8 @@ enum { NAMES_MAX = 8192 };
 static const char sum_suffix[] = ".sum";
 
 struct wal_in {
-	struct staging *box;
-	pthread_mutex_t entering; /* one segment enters at a time; held while the engine works */
+	struct staging *dir;
+	pthread_mutex_t import_lock; /* serializes imports; held across engine calls */
 	bool finished;
 };
 
@@ -62,7 +60,7 @@ static char *sum_name(const struct uuid *uuid, char name[static SUM_NAME_SIZE])
 	return name;
 }
 
-/* Copying tools write under names of their own and rename; these hold the final one. */
+/* The temporary names of copying tools contain the final name. */
 static bool holds_uuid(const char *name)
 {
 	struct uuid uuid;
@@ -74,7 +72,7 @@ static bool holds_uuid(const char *name)
 	return false;
 }
 
-/* What can never become a segment would be lost. And a segment is never replaced. */
+/* Refuses names that can never become a segment, and those of existing segments. */
 static int allow(struct fs_request *request, const char *name)
 {
 	enum node_subtype subtype;
@@ -83,8 +81,8 @@ static int allow(struct fs_request *request, const char *name)
 	if (!holds_uuid(name))
 		return reterr_set(
 			&request->err, -EINVAL,
-			"wal/in/%s: only copies of segments come in, UUID and UUID.sum in small letters; "
-			"atoms/in takes any file",
+			"wal/in/%s: only UUID and UUID.sum in lower case are accepted; use "
+			"atoms/in for other files",
 			name);
 	if (wal_name_parse(name, &uuid, &subtype) == 0 &&
 	    engine_segment_find(request->engine, &uuid))
@@ -95,7 +93,7 @@ static int allow(struct fs_request *request, const char *name)
 
 /* ---- The check ------------------------------------------------------------------------------ */
 
-/* How far a copy was compared with its sums. */
+/* How much of a copy was verified. */
 struct verdict {
 	uint64_t checked;   /* bytes from 0 */
 	uint64_t unchecked; /* lines that reach beyond the copy */
@@ -111,7 +109,7 @@ MUST_CHECK static int check_line(struct blob *copy, const struct engine_sum *sum
 	return hash_equal(&hash, &sum->hash) ? 0 : -EBADMSG;
 }
 
-/* With the copy's turn held. */
+/* The caller holds the copy's content_lock. */
 MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *uuid,
 				 struct blob *copy, const struct checksum_file *sums,
 				 struct verdict *ret)
@@ -129,19 +127,19 @@ MUST_CHECK static int check_copy(struct fs_request *request, const struct uuid *
 		}
 		r = check_line(copy, sum, data);
 		if (r == -EBADMSG)
-			reterr_set(
-				&request->err, r,
-				"wal/in/%s: bytes %" PRIu64 " to %" PRIu64
-				" are not those of line %zu of its .sum: it stays out; copy it again",
-				uuid_format(uuid, text), sum->offset, sum->offset + sum->length - 1,
-				i + 1);
+			reterr_set(&request->err, r,
+				   "wal/in/%s: bytes %" PRIu64 " to %" PRIu64
+				   " are not those of line %zu of its .sum: not"
+				   " restored; copy it again",
+				   uuid_format(uuid, text), sum->offset,
+				   sum->offset + sum->length - 1, i + 1);
 		ret->checked = sum->offset + sum->length;
 	}
 	free(data);
 	return r;
 }
 
-/* With the turn of the .sum held. */
+/* The caller holds the content_lock of the .sum. */
 MUST_CHECK static int read_sums(struct fs_request *request, const struct uuid *uuid,
 				struct blob *content, struct checksum_file *ret)
 {
@@ -163,10 +161,10 @@ MUST_CHECK static int read_sums(struct fs_request *request, const struct uuid *u
 	return r;
 }
 
-/* ---- Entering ------------------------------------------------------------------------------- */
+/* ---- Importing ------------------------------------------------------------------------------- */
 
-static void say_what_was_not_checked(struct fs_request *request, const struct uuid *uuid,
-				     uint64_t length, const struct verdict *verdict)
+static void report_unverified(struct fs_request *request, const struct uuid *uuid, uint64_t length,
+			      const struct verdict *verdict)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 	struct reterr event;
@@ -187,14 +185,14 @@ static void say_what_was_not_checked(struct fs_request *request, const struct uu
 	fs_report(request->fs, &event);
 }
 
-/* A pair, found and referenced; either may be NULL. */
+/* A staged segment and its .sum, each with a reference. Either may be NULL. */
 struct pair {
 	struct uuid uuid;
 	struct staging_file *segment;
 	struct staging_file *sum;
 };
 
-/* Whether FILE is there as a whole. With its turn held. */
+/* Whether FILE is ready for import. The caller holds its content_lock. */
 static bool is_complete(const struct staging_file *file)
 {
 	return file->settled == file->changes && file->content.size > 0 && !file->failed &&
@@ -202,17 +200,17 @@ static bool is_complete(const struct staging_file *file)
 }
 
 /*
- * A copy that was refused before and is still the same: whoever copies its .sum once more, perhaps
- * before a better copy, did nothing wrong.
+ * Only logs the mismatch of an unchanged copy that was refused before: the client may be copying
+ * the .sum ahead of a corrected segment.
  */
-static int say_again(struct fs_request *request)
+static int report_only(struct fs_request *request)
 {
 	fs_report(request->fs, &request->err);
 	request->err.code = 0;
 	return 0;
 }
 
-/* With both turns held. */
+/* The caller holds both content locks. */
 MUST_CHECK static int check_pair(struct fs_request *request, struct pair *pair, struct verdict *ret)
 {
 	struct checksum_file sums = {0};
@@ -230,9 +228,9 @@ MUST_CHECK static int check_pair(struct fs_request *request, struct pair *pair, 
 	return r;
 }
 
-/* The copy becomes a segment. With both turns held. */
-MUST_CHECK static int take_in(struct fs_request *request, struct pair *pair,
-			      const struct verdict *verdict)
+/* Imports the copy as a segment. The caller holds both content locks. */
+MUST_CHECK static int import_pair(struct fs_request *request, struct pair *pair,
+				  const struct verdict *verdict)
 {
 	struct blob *copy = &pair->segment->content;
 	struct engine_stage *stage;
@@ -247,7 +245,7 @@ MUST_CHECK static int take_in(struct fs_request *request, struct pair *pair,
 	if (r < 0)
 		return r;
 
-	say_what_was_not_checked(request, &pair->uuid, copy->size, verdict);
+	report_unverified(request, &pair->uuid, copy->size, verdict);
 	space_touch(space_of(request));
 	pair->segment->entered = true;
 	blob_done(copy);
@@ -258,8 +256,8 @@ MUST_CHECK static int take_in(struct fs_request *request, struct pair *pair,
 	return 0;
 }
 
-/* With both turns held. ACCEPT: whoever asked for it takes it as it is. */
-MUST_CHECK static int enter_if_complete(struct fs_request *request, struct pair *pair, bool accept)
+/* The caller holds both content locks. ACCEPT: the .sum may be missing. */
+MUST_CHECK static int import_if_complete(struct fs_request *request, struct pair *pair, bool accept)
 {
 	bool sum_complete = pair->sum && is_complete(pair->sum);
 	bool sum_missing = pair->sum ? !sum_complete : !accept;
@@ -268,14 +266,14 @@ MUST_CHECK static int enter_if_complete(struct fs_request *request, struct pair 
 	if (pair->segment->entered)
 		return accept ? -EEXIST : 0;
 	if (sum_missing || (!accept && !is_complete(pair->segment)))
-		return accept ? -EBUSY : 0; /* the other one is still to come */
+		return accept ? -EBUSY : 0; /* the pair is incomplete */
 	int r = check_pair(request, pair, &verdict);
 	if (r == -EBADMSG) {
 		bool known = pair->segment->rejected == pair->segment->changes;
 		pair->segment->rejected = pair->segment->changes;
-		return known && !accept ? say_again(request) : r;
+		return known && !accept ? report_only(request) : r;
 	}
-	return r < 0 ? r : take_in(request, pair, &verdict);
+	return r < 0 ? r : import_pair(request, pair, &verdict);
 }
 
 static void drop(struct fs_request *request, struct staging_file *file)
@@ -283,12 +281,12 @@ static void drop(struct fs_request *request, struct staging_file *file)
 	struct wal_in *in = wal_in_of(request->fs);
 	char name[STAGING_NAME_SIZE];
 	if (file && file->entered && staging_file_name(file, name) == 0)
-		staging_drop(in->box, name, &file->node);
+		staging_drop(in->dir, name, &file->node);
 }
 
 static struct staging_file *find(struct fs_request *request, const char *name)
 {
-	struct node *node = staging_find(wal_in_of(request->fs)->box, name);
+	struct node *node = staging_find(wal_in_of(request->fs)->dir, name);
 	return node ? staging_file_of(node) : NULL;
 }
 
@@ -298,19 +296,19 @@ static void put(struct fs_request *request, struct staging_file *file)
 		node_unref(fs_nodes(request->fs), &file->node, 1);
 }
 
-static void turn_lock(struct staging_file *file)
+static void lock_content(struct staging_file *file)
 {
 	if (file)
-		pthread_mutex_lock(&file->turn);
+		pthread_mutex_lock(&file->content_lock);
 }
 
-static void turn_unlock(struct staging_file *file)
+static void unlock_content(struct staging_file *file)
 {
 	if (file)
-		pthread_mutex_unlock(&file->turn);
+		pthread_mutex_unlock(&file->content_lock);
 }
 
-/* Lets the segment UUID in if its copy and its .sum are complete. 0 also if they are not. */
+/* Imports the segment UUID if its copy and its .sum are complete. Returns 0 if they are not. */
 MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid, bool accept)
 {
 	struct wal_in *in = wal_in_of(request->fs);
@@ -318,7 +316,7 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 	int r = accept ? -ENOENT : 0;
 
 	request_block(request);
-	pthread_mutex_lock(&in->entering);
+	pthread_mutex_lock(&in->import_lock);
 	struct pair pair = {
 		.uuid = *uuid,
 		.segment = find(request, uuid_format(uuid, name)),
@@ -327,15 +325,15 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 	if (pair.segment && accept && staging_file_writers(pair.segment) > 0) {
 		r = -EBUSY;
 	} else if (pair.segment) {
-		turn_lock(pair.segment);
-		turn_lock(pair.sum);
-		r = enter_if_complete(request, &pair, accept);
-		turn_unlock(pair.sum);
-		turn_unlock(pair.segment);
+		lock_content(pair.segment);
+		lock_content(pair.sum);
+		r = import_if_complete(request, &pair, accept);
+		unlock_content(pair.sum);
+		unlock_content(pair.segment);
 		drop(request, pair.segment);
 		drop(request, pair.sum);
 	}
-	pthread_mutex_unlock(&in->entering);
+	pthread_mutex_unlock(&in->import_lock);
 	put(request, pair.segment);
 	put(request, pair.sum);
 	return r;
@@ -356,7 +354,7 @@ int wal_in_accept(struct fs_request *request, const struct uuid *uuid)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/* What to do when FILE, complete as it is, bears its final name: 0 if that is none. */
+/* Attempts the import if the complete FILE has its final name. */
 MUST_CHECK static int named(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE];
@@ -370,11 +368,11 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 
 	/* A bad .sum is refused at its own close, not at the segment's. */
 	struct checksum_file sums = {0};
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	int r = file->content.size > 0 && !file->entered
 			? read_sums(request, &uuid, &file->content, &sums)
 			: 1;
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	if (r == 0) {
 		checksum_file_done(&sums);
 		r = enter(request, &uuid, false);
@@ -385,25 +383,25 @@ MUST_CHECK static int named(struct fs_request *request, struct staging_file *fil
 static int file_flush(struct fs_request *request, uint64_t handle)
 {
 	struct staging_file *file = staging_file_of(request->node);
-	/* What a killed process closes is not what it wanted to write. */
+	/* The copy of a killed process is incomplete. */
 	bool killed = process_was_killed(request->pid);
 	bool inherited = staging_file_is_inherited(request, handle);
 
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	bool changed = file->settled != file->changes && file->content.size > 0;
 	if (killed && changed)
 		file->failed = true;
 	bool complete = changed && !inherited && !file->failed;
 	if (complete)
 		file->settled = file->changes;
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	return complete ? named(request, file) : 0;
 }
 
 /*
- * Whoever writes after a copy that was killed goes on with it: whether it is whole, its .sum tells. Who opens it and
- * writes nothing leaves it as it is.
+ * The first write after an aborted copy resumes it, and the .sum decides whether it is intact. An
+ * open without a write leaves it aborted.
  */
 static int file_open(struct fs_request *request, int flags, struct opened *ret)
 {
@@ -411,9 +409,9 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	bool writes = (flags & O_ACCMODE) != O_RDONLY;
 	if (writes && staging_file_writers(file) == 0) {
 		request_block(request);
-		pthread_mutex_lock(&file->turn);
+		pthread_mutex_lock(&file->content_lock);
 		file->resumed = file->failed;
-		pthread_mutex_unlock(&file->turn);
+		pthread_mutex_unlock(&file->content_lock);
 	}
 	return staging_file_open(request, flags, ret);
 }
@@ -423,19 +421,19 @@ static int file_write(struct fs_request *request, uint64_t handle, int flags, co
 {
 	struct staging_file *file = staging_file_of(request->node);
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	bool entered = file->entered;
 	if (file->resumed)
 		file->failed = file->resumed = false;
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	if (entered)
 		return -EROFS;
 	return staging_file_write(request, handle, flags, data, size, offset);
 }
 
 /*
- * Nothing of a file that waits is durable. Only sync(1) and its like are told: rsync --fsync, which still writes it,
- * would give up the copy, and it is the close that lets it in, durably.
+ * A staged file is not durable, but only read-only descriptors such as sync(1)'s get an error.
+ * `rsync --fsync` would abort before the close, which imports the segment durably.
  */
 static int file_fsync(struct fs_request *request, uint64_t handle)
 {
@@ -445,16 +443,15 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	if (handle != STAGING_READER)
 		return 0;
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	bool entered = file->entered;
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	if (entered || staging_file_name(file, name) < 0)
 		return 0;
-	return reterr_set(
-		&request->err, -EINVAL,
-		"wal/in/%s only waits, and is not durable: a segment enters with its .sum, or when "
-		"its UUID is written to .ctl/accept",
-		name);
+	return reterr_set(&request->err, -EINVAL,
+			  "wal/in/%s is only staged, and not durable: add its .sum, or write "
+			  "its UUID to .ctl/allow-data-loss",
+			  name);
 }
 
 /* For descriptors that outlived the process that opened the file. */
@@ -466,13 +463,13 @@ static void file_release(struct fs_request *request, uint64_t handle, int flags)
 	if (staging_file_writers(file) > 0)
 		return;
 	request_block(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	bool complete = file->settled != file->changes && file->content.size > 0 && !file->failed &&
 			!file->entered;
 	if (complete)
 		file->settled = file->changes;
-	pthread_mutex_unlock(&file->turn);
-	/* Nobody waits for the result. */
+	pthread_mutex_unlock(&file->content_lock);
+	/* RELEASE cannot return an error. */
 	if (complete && named(request, file) < 0 && request->err.code < 0)
 		fs_report(request->fs, &request->err);
 }
@@ -497,7 +494,7 @@ static int in_lookup(struct fs_request *request, const char *name, struct entry 
 	return r == -ENOENT ? wal_entered_lookup(request, name, ret) : r;
 }
 
-/* The renaming stands even if what it completes is refused: the copy stays here under its name. */
+/* The rename takes effect even if the import that it triggers fails. */
 static int in_rename(struct fs_request *request, const char *from, const char *to, unsigned flags)
 {
 	int r = staging_rename(request, from, to, flags);
@@ -505,9 +502,9 @@ static int in_rename(struct fs_request *request, const char *from, const char *t
 	if (!file)
 		return r;
 	request_block_unrepeatable(request);
-	pthread_mutex_lock(&file->turn);
+	pthread_mutex_lock(&file->content_lock);
 	bool complete = is_complete(file);
-	pthread_mutex_unlock(&file->turn);
+	pthread_mutex_unlock(&file->content_lock);
 	if (complete)
 		r = named(request, file);
 	put(request, file);
@@ -538,12 +535,12 @@ static int module_wal_in_start(struct fs *fs, struct reterr *err, void **ret_sta
 		.allow = allow,
 	};
 	struct wal_in *in = calloc(1, sizeof(*in));
-	int r = in ? staging_new(fs, &options, &in->box) : -ENOMEM;
+	int r = in ? staging_new(fs, &options, &in->dir) : -ENOMEM;
 	if (r < 0) {
 		free(in);
 		return reterr_set(err, r, "cannot make wal/in");
 	}
-	pthread_mutex_init(&in->entering, NULL);
+	pthread_mutex_init(&in->import_lock, NULL);
 	wal_entered_start(fs);
 	*ret_state = in;
 	return 0;
@@ -556,15 +553,15 @@ static int module_wal_in_finish(struct fs *fs, void *state, struct reterr *err)
 	struct reterr event;
 
 	(void)err;
-	size_t count = in->finished ? 0 : staging_count(in->box, name);
+	size_t count = in->finished ? 0 : staging_count(in->dir, name);
 	in->finished = true;
 	if (count == 0)
 		return 0;
-	(void)reterr_set(
-		&event, -ENODATA,
-		"wal/in/%s never became a segment and is dropped, with %zu other names there: copy each "
-		"segment in again with its .sum, or write its UUID to .ctl/accept",
-		name, count - 1);
+	(void)reterr_set(&event, -ENODATA,
+			 "wal/in/%s never became a segment and is dropped, with %zu other "
+			 "names: copy each segment again with its .sum, or write its UUID to "
+			 ".ctl/allow-data-loss",
+			 name, count - 1);
 	fs_report(fs, &event);
 	return 0;
 }
@@ -573,8 +570,8 @@ static void module_wal_in_stop(struct fs *fs, void *state)
 {
 	struct wal_in *in = state;
 	(void)fs;
-	staging_free(in->box);
-	pthread_mutex_destroy(&in->entering);
+	staging_free(in->dir);
+	pthread_mutex_destroy(&in->import_lock);
 	free(in);
 }
 

@@ -1,4 +1,4 @@
-/* wal/in/: segments copied in, to restore them. */
+/* wal/in/: the staging directory through which copied segments are restored. */
 #ifndef PROTOFS_FS_WAL_IN_H
 #define PROTOFS_FS_WAL_IN_H
 
@@ -8,9 +8,9 @@ struct fs_request;
 struct uuid;
 
 /*
- * Takes in the staged copy of segment UUID although it has no .sum; one that is there must match
- * still. -ENOENT there is no copy; -EBUSY it is still open for writing; -EBADMSG, -EEXIST and the
- * errors of engine_import. May block.
+ * Imports the staged segment UUID without requiring a .sum; a staged .sum must still match. -ENOENT
+ * no copy; -EBUSY still open for writing; -EBADMSG, -EEXIST and engine_import()'s errors. May
+ * block.
  */
 MUST_CHECK int wal_in_accept(struct fs_request *request, const struct uuid *uuid);
 

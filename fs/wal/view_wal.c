@@ -1,4 +1,4 @@
-/* wal/: every segment, its bytes exactly, and beside each its sums. */
+/* wal/: the raw bytes of every segment as <uuid>, and its checksums as <uuid>.sum. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -55,7 +55,7 @@ static void wal_entry(struct fs_request *request, const struct engine_segment_in
 {
 	*ret = (struct entry){.id = node_make(NODE_SEGMENT, info->number, subtype)};
 	if (subtype == NODE_SUBTYPE_SUM)
-		wal_sum_attr(request, info, ret);
+		wal_checksums_attr(request, info, ret);
 	else
 		segment_file_attr(request, info, 0444, ret);
 }
@@ -83,7 +83,7 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 		return -ENOENT;
 	engine_segment_info(request->engine, segment, &info);
 	if (info.state == ENGINE_SEGMENT_VOLATILE)
-		return -ENOENT; /* it is not there yet: nothing of it is on disk */
+		return -ENOENT; /* still empty, and not on disk */
 	wal_entry(request, &info, subtype, ret);
 	return 0;
 }
@@ -98,7 +98,7 @@ static int wal_getattr(struct fs_request *request, const uint64_t *handle, struc
 	return 0;
 }
 
-/* What LISTING takes of it: modes may cost a read. */
+/* Fills in attributes only if LISTING wants them, since the mode may cost a read. */
 static void wal_entry_listed(struct fs_request *request, const struct engine_segment_info *info,
 			     enum node_subtype subtype, const struct listing *listing,
 			     struct entry *ret)
@@ -111,7 +111,7 @@ static void wal_entry_listed(struct fs_request *request, const struct engine_seg
 	ret->attr.st_mode = S_IFREG;
 }
 
-/* Both files of a segment, the first one only if WITH_FIRST. False: no more room. */
+/* Lists a segment (if WITH_FIRST) and its .sum. Returns false if the reply is full. */
 static bool wal_list_segment(struct fs_request *request, const struct engine_segment_info *info,
 			     bool with_first, struct listing *listing)
 {
@@ -128,8 +128,8 @@ static bool wal_list_segment(struct fs_request *request, const struct engine_seg
 }
 
 /*
- * Positions: 1 behind "in"; 2n behind segment n, 2n + 1 behind its sums. Numbers begin at 1 and
- * only grow, so a listing that goes on while segments come misses none that was there.
+ * Readdir offsets: 1 after "in", 2n after segment n, 2n + 1 after its .sum. Segment numbers only
+ * grow, so a listing misses no segment that existed when it began.
  */
 static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 		       struct listing *listing)
@@ -197,8 +197,8 @@ static const struct view view_wal = {
 static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	(void)err;
-	struct wal_sums *sums;
-	int r = wal_sums_new(&sums);
+	struct wal_checksums *sums;
+	int r = wal_checksums_new(&sums);
 	if (r < 0)
 		return r;
 	fs_add_fixed(fs, NODE_WAL, &view_wal);
@@ -211,7 +211,7 @@ static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 static void wal_stop(struct fs *fs, void *state)
 {
 	(void)fs;
-	wal_sums_free(state);
+	wal_checksums_free(state);
 }
 
 const struct module module_wal = {.start = wal_start, .stop = wal_stop};

@@ -1,4 +1,4 @@
-/* wal/: its names and files, for wal/in/. */
+/* The parts of the view wal/ that wal/in/ reuses. */
 #ifndef PROTOFS_FS_WAL_VIEW_WAL_H
 #define PROTOFS_FS_WAL_VIEW_WAL_H
 
@@ -6,10 +6,10 @@
 #include "fs/core/view.h"
 #include "fs/wal/checksums.h"
 
-/* wal/<uuid>; wal_sum.h has view_wal_sum. */
+/* Serves wal/<uuid>. */
 extern const struct view view_wal_file;
 
-/* What a name in wal/ means, NODE_SUBTYPE_WAL or NODE_SUBTYPE_SUM: -ENOENT if it is of no form that is there. */
+/* Parses "<uuid>" (NODE_SUBTYPE_WAL) or "<uuid>.sum" (NODE_SUBTYPE_SUM). -ENOENT otherwise. */
 MUST_CHECK int wal_name_parse(const char *name, struct uuid *ret_uuid,
 			      enum node_subtype *ret_subtype);
 

@@ -1,4 +1,4 @@
-"""ProtoBase on protofs: every commit is on the disk when it returns.
+"""ProtoBase on protofs: every commit is durable when it returns.
 
     from proto_db import ObjectSpace
     from protofs import Storage
@@ -29,7 +29,7 @@ _NEED_PROTO_DB = {"BlockProvider": ".provider", "Storage": ".storage"}
 
 
 def __getattr__(name: str) -> Any:
-    """Imports what needs proto_db when somebody asks for it."""
+    """Imports the classes that need proto_db on first use."""
     if name not in _NEED_PROTO_DB:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:

@@ -1,4 +1,4 @@
-"""python -m protofs: looks at ProtoBase's objects on a mount. proto_db need not be installed."""
+"""python -m protofs: inspects ProtoBase's objects on a mount. proto_db need not be installed."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ lists, and attributes of objects. In a name, %2F is a slash and %25 a percent si
   python -m protofs ls -l /srv/data shop/customers       names, classes and values
   python -m protofs cat /srv/data shop/customers/ada     an object, as JSON
 
-Exit status: 0 done, 1 it failed or is not there, 2 wrong use.
+Exit status: 0 success, 1 failure or not found, 2 usage error.
 """
 
 
 def parse_arguments(arguments: list[str] | None) -> argparse.Namespace:
-    """What the caller wants; ends the program if that is not clear."""
+    """Parses the command line, and exits on a usage error."""
     parser = argparse.ArgumentParser(
         prog="python -m protofs", description="Find the objects that a ProtoBase program has committed.",
         epilog=EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--version", action="version", version=__version__)
-    verbs = parser.add_subparsers(dest="verb", required=True, metavar="ls|cat")
-    for verb, help_text in (("ls", "list the names in an object"), ("cat", "print an object")):
-        options = verbs.add_parser(verb, help=help_text, description=help_text.capitalize() + ".", epilog=EPILOG,
-                                   formatter_class=argparse.RawDescriptionHelpFormatter)
-        if verb == "ls":
+    commands = parser.add_subparsers(dest="command", required=True, metavar="ls|cat")
+    for command, help_text in (("ls", "list the names in an object"), ("cat", "print an object")):
+        options = commands.add_parser(command, help=help_text, description=help_text.capitalize() + ".",
+                                      epilog=EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter)
+        if command == "ls":
             options.add_argument("-l", "--long", action="store_true", help="with the class or value of each")
         else:
             options.add_argument("-d", "--depth", type=int, default=3, metavar="N",
-                                 help="print objects in objects down to here (3); others as references")
+                                 help="expand nested objects to this depth (default 3)")
         options.add_argument("-r", "--root", type=int, metavar="SEQ", help="as of an older root: see MNT/roots")
         options.add_argument("mountpoint", metavar="MNT", help="where the store is mounted")
         options.add_argument("path", metavar="NAME/NAME...", nargs="?", default="", help="nothing: the databases")
@@ -58,7 +58,7 @@ def short(value: Any) -> str:
 
 
 def list_names(names: Names, path: str, long: bool) -> Iterator[str]:
-    """The lines of ls. What has names of its own ends in a slash."""
+    """The lines of ls. The name of a container ends in a slash."""
     value = names.find(path)
     members = names.members(value)
     if not isinstance(value, (dict, list)):
@@ -106,7 +106,7 @@ def main(arguments: list[str] | None = None) -> int:
         sys.stdout.reconfigure(errors="backslashreplace")  # for text that the terminal's encoding does not have
     try:
         names = Names(Mount(wanted.mountpoint), wanted.root)
-        if wanted.verb == "ls":
+        if wanted.command == "ls":
             pieces = list_names(names, wanted.path, wanted.long)
         else:
             pieces = print_object(names, wanted.path, wanted.depth)
@@ -114,7 +114,7 @@ def main(arguments: list[str] | None = None) -> int:
             sys.stdout.write(piece)
         sys.stdout.flush()
     except BrokenPipeError:
-        # Whoever reads has seen enough. Python would complain once more at its end.
+        # The reader has closed the pipe. Keep the flush at exit from failing again.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     except ProtofsError as error:
         print(f"protofs: {error}", file=sys.stderr)

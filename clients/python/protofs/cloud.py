@@ -1,4 +1,4 @@
-"""What the cloud of a store holds."""
+"""Lists the objects in a store's remote."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from datetime import datetime
 
 from .errors import ProtofsError
 
-USAGE = 2  # the exit code of protofs for what no repetition helps
+USAGE = 2  # the exit code of protofs for a usage error
 
 
 @dataclass(frozen=True)
@@ -21,7 +21,7 @@ class CloudObject:
 
     key: str
     size: int
-    etag: str | None  # None: the place has none, as a directory
+    etag: str | None  # None for a file:// remote
     last_modified: datetime | None
     xxh3: str | None  # of the bytes, as protofs recorded it
     is_cached: bool
@@ -49,10 +49,10 @@ def objects(where: str | os.PathLike[str], *, program: str = "protofs") -> Itera
         except BaseException:
             listing.terminate()
             raise
-        told = listing.stderr.read().strip()
+        message = listing.stderr.read().strip()
     if listing.returncode != 0:
         code = errno.EINVAL if listing.returncode == USAGE else errno.EIO
-        raise ProtofsError(code, f"cannot list the cloud of {path}", path, told.removeprefix("protofs: "))
+        raise ProtofsError(code, f"cannot list the cloud of {path}", path, message.removeprefix("protofs: "))
 
 
 def _parse(found: dict[str, object]) -> CloudObject:

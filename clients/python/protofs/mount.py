@@ -1,4 +1,4 @@
-"""A mounted store: where it is, whether it still is that store, and why something failed there."""
+"""Locates the views of a mounted store, verifies its identity, and adds the daemon's reason to errors."""
 
 from __future__ import annotations
 
@@ -109,15 +109,15 @@ class Mount:
     def _reason(self, code: int, began: float) -> str:
         if code in _DAEMON_ENDED:
             return _ENDED.format(path=self.path)
-        said = self._said(code, began)
-        if not said and code == errno.EROFS:
-            said = self._read_only_reason()
-        if not said and code == errno.EACCES and not os.access(self.space, os.W_OK):
+        reason = self._logged_reason(code, began)
+        if not reason and code == errno.EROFS:
+            reason = self._read_only_reason()
+        if not reason and code == errno.EACCES and not os.access(self.space, os.W_OK):
             owner = os.stat(self.space).st_uid
-            said = f"only user {owner} may write there; `protofs mount -o uid=USER` makes somebody else the owner"
-        return said
+            reason = f"only user {owner} may write there; `protofs mount -o uid=USER` changes the owner"
+        return reason
 
-    def _said(self, code: int, began: float) -> str:
+    def _logged_reason(self, code: int, began: float) -> str:
         """The newest line of .ctl/errors with this errno, if it is not older than the failure."""
         since = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(began)) + f".{int(began * 1000) % 1000:03}"
         for line in reversed(self._read_ctl("errors").splitlines()):
@@ -134,7 +134,7 @@ class Mount:
         return str(reason) if reason else "it is mounted read-only"
 
     def _read_ctl(self, name: str) -> str:
-        """Only the user who mounted the store may read these: others get no reason."""
+        """Best effort: only the owner of the mount can read .ctl/."""
         try:
             with open(os.path.join(self.views, ".ctl", name), encoding="utf-8", errors="replace") as file:
                 return file.read()

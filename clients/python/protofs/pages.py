@@ -1,4 +1,4 @@
-"""Reads segments by pages, and keeps those that were used last."""
+"""An LRU cache of segment pages."""
 
 from __future__ import annotations
 
@@ -8,14 +8,13 @@ import uuid
 from collections import OrderedDict
 
 PAGE_SIZE = 128 << 10
-DIRECT_MIN = 8 * PAGE_SIZE  # larger reads would only drive out the pages that are in use
+DIRECT_MIN = 8 * PAGE_SIZE  # larger reads would only evict the pages that are in use
 
 
 class PageCache:
     """At most SIZE_MAX bytes of the segments in a directory. Thread-safe.
 
-    Bytes of a segment never change, but a segment grows. So a page that was short is read again when somebody
-    needs more of it.
+    Bytes of a segment never change, but a segment grows. So a short page is read again when a caller needs more.
     """
 
     def __init__(self, space: str, size_max: int) -> None:
@@ -56,7 +55,7 @@ class PageCache:
         return page
 
     def _read_file(self, segment: uuid.UUID, offset: int, size: int) -> bytes:
-        """SIZE may come from a damaged header: no more is allocated than there is."""
+        """SIZE may come from a corrupt header, so it is capped at the file size."""
         with open(os.path.join(self._space, str(segment)), "rb", buffering=0) as file:
             size = min(size, max(0, os.fstat(file.fileno()).st_size - offset))
             pieces = []
@@ -67,6 +66,6 @@ class PageCache:
         return b"".join(pieces)
 
     def clear(self) -> None:
-        """Gives the memory back."""
+        """Empties the cache."""
         with self._lock:
             self._pages.clear()

@@ -26,19 +26,19 @@ SEGMENT_SIZE = 1 << 30  # then a new one begins
 
 
 class SegmentStream:
-    """What ``write_streamer`` gives. To close it makes durable what was written; the segment stays open for more."""
+    """The stream of ``write_streamer``. Closing it syncs the segment, which stays open."""
 
     def __init__(self, segment: Segment) -> None:
         self._segment = segment
 
     def seek(self, offset: int) -> int:
-        """A segment only grows. Whoever counts its bytes on their own must have come to the same end."""
+        """Segments are append-only, so OFFSET must be the current end."""
         if offset != self._segment.end:
             raise ValueError(f"segment {self._segment.id} ends at {self._segment.end}, not at {offset}")
         return offset
 
     def write(self, data: bytes) -> int:
-        """Takes all of DATA."""
+        """Appends all of DATA."""
         self._segment.append(data)
         return len(data)
 
@@ -65,13 +65,13 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self.mount = Mount(where)
         self._pages = PageCache(self.mount.space, cache_size)
         self._root_lock = RootLock(self.mount, lock_timeout_s)
-        self._lock = threading.Lock()  # of the change from one segment to the next
+        self._lock = threading.Lock()  # serializes segment rotation
         self._segment = Segment(self.mount)
 
     # What protofs.Storage uses
 
     def append(self, data: bytes) -> tuple[uuid.UUID, int]:
-        """Takes DATA and says where it is. It is durable after the next sync()."""
+        """Appends DATA and returns (segment, offset). It is durable after the next sync()."""
         with self._lock:
             if self._segment.end >= SEGMENT_SIZE or self._segment.is_over():
                 self._begin_segment()
@@ -98,7 +98,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     # ProtoBase's interface
 
     def get_config_data(self) -> configparser.ConfigParser:
-        """What ``space/space.config`` says; nothing if it is not there."""
+        """Parses ``space/space.config``. The result is empty if the file does not exist."""
         config = configparser.ConfigParser()
         with self.mount.explaining("cannot read space.config"):
             # ConfigParser.read() would take any error for a missing file.
@@ -108,7 +108,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         return config
 
     def get_new_wal(self) -> tuple[uuid.UUID, int]:
-        """Begins a new segment, and says at which byte."""
+        """Begins a new segment, and returns (segment, 0)."""
         with self._lock:
             if self._segment.end > 0:
                 self._begin_segment()
@@ -141,8 +141,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
             try:
                 text = _read_root(os.path.join(self.mount.space, "space_root"))
             except FileNotFoundError:
-                # Either nothing was published yet, or the store is unmounted. Whoever took the one for the other would
-                # begin an empty database.
+                # An unmounted store must not pass for one without a root, or ProtoBase would start an empty database.
                 with self.mount.opened_space() as space:
                     try:
                         text = _read_root("space_root", dir_fd=space)

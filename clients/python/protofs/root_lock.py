@@ -1,7 +1,7 @@
-"""The lock that orders those who publish a root: ``space/space_root.lock``.
+"""The lock that serializes root publication: ``space/space_root.lock``.
 
-A process that died has released it. One that hangs has not, so the wait has an end, and it ends with an error: to go
-on without the lock would lose the commits of others.
+A hung process keeps the lock, so the wait has a timeout. The timeout raises an error, since continuing without the lock
+would overwrite concurrent commits.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _POLL_S = 0.002
 
 
 class RootLock:
-    """A context manager. The thread that holds the lock may enter again."""
+    """A reentrant context manager."""
 
     def __init__(self, mount: Mount, timeout_s: float) -> None:
         self.guard = CommitGuard()
@@ -36,8 +36,8 @@ class RootLock:
 
     @property
     def space(self) -> int:
-        """``space/`` of the mount that gave us the lock. After a restart of the daemon it leads nowhere, so nobody
-        publishes with a lock that is gone."""
+        """A descriptor of ``space/`` on the mount that granted the lock. A restart of the daemon invalidates it, which
+        fences a client that has lost the lock."""
         return self._space
 
     def __enter__(self) -> RootLock:
@@ -70,7 +70,7 @@ class RootLock:
     def _take(self, deadline: float) -> None:
         with contextlib.ExitStack() as held:
             space = held.enter_context(self._mount.opened_space())
-            # Who may only read the file can lock it, too: a reader on a clone does no harm.
+            # O_RDONLY suffices for flock, and also works on a read-only clone.
             file = os.open("space_root.lock", os.O_RDONLY, dir_fd=space)
             held.callback(os.close, file)
             while True:
@@ -81,7 +81,7 @@ class RootLock:
                     if time.monotonic() > deadline:
                         raise self._timed_out("another process") from None
                     time.sleep(_POLL_S)
-            # The daemon of a cluster learns of a close only later, and would refuse the next taker meanwhile.
+            # Unlock explicitly: in a cluster, the release after a close is asynchronous.
             held.callback(fcntl.flock, file, fcntl.LOCK_UN)
             self._space = space
             self._held = held.pop_all()

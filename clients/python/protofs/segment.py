@@ -6,8 +6,8 @@ these bytes in this order, whatever fails on the way:
     [0, durable)                       on the disk, flushed
     [durable, durable + pending)       in memory, and perhaps in the file: an fsync of it has not returned yet
 
-After a failure the file is opened anew. What it has of the pending bytes is compared with them and left there, and
-the rest is appended. So a full disk and a restart of the daemon cost no byte.
+After a failure the file is reopened. The pending bytes that it already has are verified, and the rest is appended. So
+neither a full disk nor a restart of the daemon loses data.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from .errors import ProtofsError
 from .mount import Mount
 
 PENDING_MAX = 8 << 20  # bytes; a larger transaction is written while it is being made
-_IDLE_S = 0.1  # no cluster changes its writer in less
+_IDLE_S = 0.1  # a failover takes longer than this
 
 
 class Segment:
@@ -53,9 +53,9 @@ class Segment:
             return durable + len(pending)
 
     def is_over(self) -> bool:
-        """Whether all of it is durable, and it takes no more bytes, as when a cluster has another writer.
+        """Whether the segment is durable and accepts no more appends, as after a failover.
 
-        It is asked before an offset is handed out, since that cannot be taken back.
+        Checked before an offset is returned, since an offset cannot be revoked.
         """
         if time.monotonic() < self._synced_at + _IDLE_S or not 0 < self.durable == self.end:
             return False
@@ -70,7 +70,7 @@ class Segment:
             return False
 
     def append(self, data: bytes) -> int:
-        """Takes DATA and returns its offset. It is durable after the next sync()."""
+        """Buffers DATA and returns its offset. It is durable after the next sync()."""
         check_process(self._pid, self._mount)
         waiting = self.end - self.durable
         if waiting > 0 and waiting + len(data) > PENDING_MAX:
@@ -82,7 +82,7 @@ class Segment:
             return offset
 
     def read_pending(self, offset: int, size: int) -> bytes | None:
-        """Bytes that may not be in the file yet. None: they are."""
+        """Reads from the buffer. Returns None if OFFSET is durable, and must be read from the file."""
         with self._memory:
             durable, pending = self._tail
             start = offset - durable
@@ -118,7 +118,7 @@ class Segment:
         os.fsync(self._file)
 
     def _open(self) -> int:
-        # A file that has durable bytes must be there. To make it anew would lose them.
+        # Recreating a file that had durable bytes would hide their loss.
         flags = os.O_RDWR | os.O_APPEND | (0 if self.durable else os.O_CREAT)
         with self._mount.opened_space() as space:
             return os.open(str(self.id), flags, 0o666, dir_fd=space)
@@ -139,7 +139,7 @@ class Segment:
             try:
                 os.close(self._file)
             except OSError:
-                pass  # The failure before it is the one to tell of.
+                pass  # The caller reports the original error.
             self._file = None
 
     def close(self) -> None:

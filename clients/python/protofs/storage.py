@@ -27,7 +27,7 @@ Result = TypeVar("Result")
 
 
 class Storage(SharedStorage):  # type: ignore[misc]
-    """Keeps every commit: ``ObjectSpace(Storage("/srv/data"))``, where a store is mounted at /srv/data.
+    """Durable storage: ``ObjectSpace(Storage("/srv/data"))``, where a store is mounted at /srv/data.
 
     A commit writes and flushes the atoms, then publishes the root that points at them. When it returns, both are on
     the disk. Thread-safe; several processes may have one each. ``with`` closes it.
@@ -39,7 +39,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         self._closed = False
 
     def push_atom(self, atom: dict[str, Any], format_type: int = FORMAT_JSON) -> Future[AtomPointer]:
-        """Takes an atom and says where it is. It is durable after the next commit or flush_wal()."""
+        """Appends an atom and returns its pointer. It is durable after the next commit or flush_wal()."""
         def push() -> AtomPointer:
             if format_type == FORMAT_JSON:
                 payload = json.dumps(atom).encode()
@@ -68,7 +68,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         return self._run(get)
 
     def push_bytes(self, data: bytes, format_type: int = FORMAT_RAW) -> Future[tuple[uuid.UUID, int]]:
-        """Takes bytes and says where they are: (segment, offset), as StandaloneFileStorage does."""
+        """Appends bytes and returns (segment, offset), as StandaloneFileStorage does."""
         if format_type not in (FORMAT_RAW, FORMAT_JSON, FORMAT_MSGPACK):
             raise ValueError(f"the format is 0, 1 or 2, not {format_type}")
         return self._run(lambda: self._append(data, format_type), OSError)
@@ -78,7 +78,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
         return self.push_bytes(msgpack.packb(data), FORMAT_MSGPACK)
 
     def get_bytes(self, pointer: AtomPointer) -> Future[bytes]:
-        """Reads what push_bytes took, or an atom as it is stored."""
+        """Reads a payload without decoding it."""
         return self._run(lambda: self._read(pointer)[0])
 
     def read_current_root(self) -> AtomPointer | None:

@@ -322,7 +322,7 @@ def restored_small_files_do_not_go_with_their_segment():
             with restored.mount(*options) as mnt:
                 check_eq(sorted(os.listdir(mnt / "space")), ["doc1", "doc2", "space_root.lock"], "what space/ lists")
                 check_errno(errno.EPERM, "rm of the segment of files", os.unlink, mnt / f"space/{segment}")
-                check_in(f"space/{segment} holds small files", errors_text(mnt), "why, and what to do")
+                check_in(f"space/{segment} stores files", errors_text(mnt), "why, and what to do")
                 check_errno((errno.EPERM, errno.EROFS), "rm in wal/", os.unlink, mnt / f"wal/{segment}")
                 if have("rsync"):
                     os.makedirs(f"{store.base}/docs", exist_ok=True)

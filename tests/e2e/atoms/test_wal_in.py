@@ -318,7 +318,7 @@ def what_only_waits_is_not_called_durable():
         segment, data = new_uuid(), sample(MIB)
         write(mnt / f"wal/in/{segment}", data, sync=True)  # as rsync --fsync does: it is not complete yet
         run(["sync", mnt / f"wal/in/{segment}"], ok=1)
-        check_in(f"wal/in/{segment} only waits", errors_text(mnt), "why it is not durable")
+        check_in(f"wal/in/{segment} is only staged", errors_text(mnt), "why it is not durable")
         mnt.umount()
         check_in(f"wal/in/{segment} never became a segment", mnt.output(), "the log")
         mnt.start()

@@ -587,7 +587,7 @@ def restore_refuses_what_is_not_whole():
             os.truncate(path, size)
 
         cases = {
-            "a flipped byte": (lambda b: flip(f"{b}/{segment}", 1_500_000), ["damaged", pointer.segment, 1048576]),
+            "a flipped byte": (lambda b: flip(f"{b}/{segment}", 1_500_000), ["corrupt", pointer.segment, 1048576]),
             "a short copy": (lambda b: cut(f"{b}/{segment}", 2_000_000), [pointer.segment, 2000000, "--allow-data-loss"]),
             "no sums": (lambda b: os.unlink(f"{b}/{sums}"), [pointer.segment, "--allow-data-loss"]),
             "sums that are none": (lambda b: write(f"{b}/{sums}", b"nonsense\n"), [pointer.segment]),

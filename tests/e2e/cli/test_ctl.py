@@ -178,8 +178,8 @@ def what_is_refused_has_a_reason():
                 (errno.EPERM, "space/: no symbolic links", lambda: os.symlink("a", mnt / "space/b")),
                 (errno.EPERM, "space/: no pipes", lambda: os.mknod(mnt / "space/pipe", fifo)),
                 (errno.EPERM, "among the ordinary files only", lambda: os.mkdir(mnt / "space/folder")),
-                (errno.EPERM, "roots/77: a number", lambda: os.symlink("1", mnt / "roots/77")),
-                (errno.EROFS, "roots/1 stays as it is", lambda: os.unlink(mnt / "roots/1")),
+                (errno.EPERM, "roots/77: numeric names", lambda: os.symlink("1", mnt / "roots/77")),
+                (errno.EROFS, "roots/1 is immutable", lambda: os.unlink(mnt / "roots/1")),
                 (errno.EACCES, ".ctl/status can only be read", lambda: os.open(mnt / ".ctl/status", os.O_WRONLY)),
                 (errno.ENOTSUP, "extended attributes", lambda: os.setxattr(mnt / "atoms/in", "user.mine", b"x"))):
             known = len(errors_text(mnt))

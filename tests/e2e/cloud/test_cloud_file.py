@@ -2181,7 +2181,7 @@ def a_bucket_directory_is_restored():
                 put(there, b"and it can be written to")
         # Nothing but the manifest's sum knows what the byte was.
         flip(f"{store.base}/download/wal/{pointer.segment}/{BLOCK:020}", 77)
-        refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "damaged"])
+        refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
 
 
 @test

@@ -273,12 +273,12 @@ START_TEST(damage_waits_to_be_accepted)
 		CLEANUP(buf_done) struct buf errors = {.max = 65536};
 		ck_assert_int_eq(fs_errors_text(fs, &errors), 0);
 		ck_assert_int_eq(buf_append(&errors, "", 1), 0);
-		ck_assert_msg(strstr((const char *)errors.data, "a change of a small file"), "%s",
-			      (const char *)errors.data);
+		ck_assert_msg(strstr((const char *)errors.data, "the record of an auxiliary file"),
+			      "%s", (const char *)errors.data);
 		struct fs_request request = {.fs = fs, .engine = engine, .id = NODE_SPACE};
 		struct entry entry;
 		ck_assert_int_eq(space_file_lookup(&request, "a", &entry), -EIO);
-		ck_assert_msg(strstr(request.err.text, "accept"), "%s", request.err.text);
+		ck_assert_msg(strstr(request.err.text, "allow-data-loss"), "%s", request.err.text);
 		if (mount == 0) {
 			fs_free(fs);
 			store_reopen();
