@@ -10,6 +10,7 @@
 #include "base/fd.h"
 #include "cluster/transport/address.h"
 #include "fs/fs.h"
+#include "status/health.h"
 
 enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
 
@@ -22,18 +23,21 @@ struct http {
 /* ---- Pages ------------------------------------------------------------------------------------ */
 
 /* All return the HTTP status; or below 0 if the page cannot be made. */
-static int make_metrics(struct fs *fs, struct buf *out)
+static int make_metrics(const struct http *http, struct buf *out)
 {
-	int r = fs_ctl_text(fs, "metrics", out);
+	int r = fs_ctl_text(http->fs, "metrics", out);
 	return r < 0 ? r : MHD_HTTP_OK;
 }
 
-static int make_health(struct fs *fs, struct buf *out)
+static int make_health(const struct http *http, struct buf *out)
 {
-	struct reterr err = {0};
-	bool healthy = fs_health(fs, &err) == 0;
-	int r = buf_printf(out, "%s\n", healthy ? "ok" : err.text);
-	return r < 0 ? r : healthy ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE;
+	struct health health;
+
+	fs_health(http->fs, &health);
+	int r = health_as_text(&health, !http->is_public, out);
+	if (r < 0)
+		return r;
+	return health.state == HEALTH_FAILED ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK;
 }
 
 /* TEXT, of which nothing is taken for HTML. */
@@ -72,12 +76,20 @@ static int add_section(struct fs *fs, const char *heading, const char *name, str
 	return r < 0 ? r : buf_append_text(out, "</pre>\n");
 }
 
-static int make_page(struct fs *fs, struct buf *out)
+static int add_headline(struct fs *fs, struct buf *out)
 {
-	struct reterr err = {0};
-	bool healthy = fs_health(fs, &err) == 0;
-	const char *state = healthy ? "All is well." : err.text;
+	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
+	struct health health;
 
+	fs_health(fs, &health);
+	if (health.state == HEALTH_OK)
+		return buf_append_text(out, "All is well.");
+	int r = health_as_text(&health, true, &text);
+	return r < 0 ? r : add_escaped(out, buf_slice(&text));
+}
+
+static int make_page(const struct http *http, struct buf *out)
+{
 	int r = buf_append_text(
 		out,
 		"<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n"
@@ -86,20 +98,20 @@ static int make_page(struct fs *fs, struct buf *out)
 		"<style>body { font-family: sans-serif; margin: 2em } pre { white-space: pre-wrap }"
 		"</style>\n<h1>protofs</h1>\n<p><strong>");
 	if (r == 0)
-		r = add_escaped(out, slice_of_text(state));
+		r = add_headline(http->fs, out);
 	if (r == 0)
 		r = buf_append_text(out, "</strong>\n");
 	if (r == 0)
-		r = add_section(fs, "State", "status", out);
+		r = add_section(http->fs, "State", "status", out);
 	if (r == 0)
-		r = add_section(fs, "Last errors", "errors", out);
+		r = add_section(http->fs, "Last errors", "errors", out);
 	return r < 0 ? r : MHD_HTTP_OK;
 }
 
 static const struct page {
 	const char *path;
 	const char *type;
-	int (*make)(struct fs *fs, struct buf *out);
+	int (*make)(const struct http *http, struct buf *out);
 } pages[] = {
 	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics},
 	{"/healthz", "text/plain; charset=utf-8", make_health},
@@ -170,7 +182,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
 		if (strcmp(url, pages[i].path) != 0)
 			continue;
-		int status = pages[i].make(http->fs, &text);
+		int status = pages[i].make(http, &text);
 		return status < 0 ? refuse(connection, MHD_HTTP_INTERNAL_SERVER_ERROR,
 					   strerror(-status))
 				  : reply(connection, status, pages[i].type, &text);

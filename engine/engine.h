@@ -736,6 +736,8 @@ PROTOFS_API MUST_CHECK int engine_check_writable(struct engine *e, struct reterr
 uint64_t engine_flush_interval_ms(const struct engine *e);
 /* Whether the store is read-only because recovery ran out of space. The next open resumes it. */
 bool engine_needs_room(struct engine *e);
+/* Whether the last commit or root failed with ENOSPC. The engine retries in the background. */
+bool engine_disk_is_full(struct engine *e);
 
 /* ---- Check and repair ----------------------------------------------------------------------- */
 

@@ -68,6 +68,11 @@ bool engine_needs_room(struct engine *e)
 	return needs_space;
 }
 
+bool engine_disk_is_full(struct engine *e)
+{
+	return atomic_load(&e->disk_full) || atomic_load(&e->root_refused);
+}
+
 int engine_check_writable(struct engine *e, struct reterr *err)
 {
 	int r = engine_check_running(e, err);

@@ -198,8 +198,9 @@ void fs_copied(struct fs *fs);
 
 /* Appends what .ctl/NAME says now, one of its texts. Any thread from fs_new to fs_free. -ENOENT; -ENOMEM; -EFBIG. */
 MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
-/* Whether programs can work with the mount: 0, or an error that says what is wrong. The same. */
-MUST_CHECK int fs_health(const struct fs *fs, struct reterr *err);
+/* Evaluates the health of the mount (status/health.h). Callable like fs_ctl_text(). */
+struct health;
+void fs_health(struct fs *fs, struct health *ret);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */
 void fs_report(struct fs *fs, const struct reterr *event);

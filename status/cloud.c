@@ -189,8 +189,7 @@ MUST_CHECK static int text_cache(const struct cloud_status *status, struct buf *
 			  status->cache_read_ahead, status->cache_evictions, status->cache_damaged);
 }
 
-/* What is wrong now, the upload's trouble first. NULL: nothing. */
-static const struct reterr *trouble(const struct cloud_status *status)
+const struct reterr *cloud_status_error(const struct cloud_status *status)
 {
 	if (status->error.code)
 		return &status->error;
@@ -199,7 +198,7 @@ static const struct reterr *trouble(const struct cloud_status *status)
 
 MUST_CHECK static int text_trouble(const struct cloud_status *status, struct buf *out)
 {
-	const struct reterr *error = trouble(status);
+	const struct reterr *error = cloud_status_error(status);
 	const char *name = error ? strerrorname_np(-error->code) : NULL;
 
 	if (!error)
@@ -249,18 +248,23 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 		r = buf_printf(out, ", behind by %s and %.1f s",
 			       text_size(status->bytes_behind, size),
 			       (double)status->ms_behind / 1000);
+	else if (r == 0 && (status->bytes_behind > 0 || status->root_behind))
+		r = buf_printf(out, ", behind by %s",
+			       status->bytes_behind ? text_size(status->bytes_behind, size)
+						    : "the newest root");
 	if (r == 0 && status->segments_removed)
 		r = buf_printf(out, ", %s to be deleted there",
 			       text_size(status->bytes_removed, size));
-	if (r < 0 || !trouble(status))
+	if (r < 0 || !cloud_status_error(status))
 		return r < 0 ? r : buf_append_text(out, "\n");
-	r = buf_append_text(out, " (see .ctl/upload)\ntrouble    ");
+	r = buf_printf(out, "%s\ntrouble    ",
+		       status->state == CLOUD_UNMOUNTED ? "" : " (see .ctl/upload)");
 	return r < 0 ? r : text_trouble(status, out);
 }
 
 int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 {
-	if (!trouble(status))
+	if (!cloud_status_error(status))
 		return 0;
 	int r = buf_printf(out, "now, cloud %s: ", cloud_state_name(status->state));
 	return r < 0 ? r : text_trouble(status, out);
@@ -325,7 +329,7 @@ static int json_requests(const struct cloud_status *status, struct json_writer *
 
 static int json_error(const struct cloud_status *status, struct json_writer *w)
 {
-	const struct reterr *error = trouble(status);
+	const struct reterr *error = cloud_status_error(status);
 	const char *name = error ? strerrorname_np(-error->code) : NULL;
 
 	json_key(w, "error");

@@ -40,6 +40,7 @@ struct cloud_status {
 	uint64_t bytes_uploaded, blocks_uploaded, deltas_uploaded, manifests; /* since the mount */
 	uint64_t manifest; /* number of the newest; 0 none */
 	uint64_t root_seq; /* the newest root that is there; 0 none */
+	bool root_behind;  /* CLOUD_UNMOUNTED only: the store has a newer root */
 	uint64_t in_flight;
 	uint64_t segments_removed, bytes_removed; /* here; they wait for their deletion there */
 	uint64_t retry_ms;                        /* until the next attempt; 0: none is planned */
@@ -57,6 +58,9 @@ struct cloud_status {
  * that does not answer is WAITING long before they give up. NOW_MS: the system's clock.
  */
 void cloud_status_judge(struct cloud_status *status, uint64_t now_ms);
+
+/* The uploader's current error, or else the backend's. NULL if there is none. */
+const struct reterr *cloud_status_error(const struct cloud_status *status);
 
 /* All append to OUT, or to W's: 0; -ENOMEM; -EFBIG. */
 MUST_CHECK int cloud_status_as_text(const struct cloud_status *status, struct buf *out);

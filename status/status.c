@@ -9,8 +9,29 @@
 #include "base/utc.h"
 #include "engine/engine.h"
 #include "status/cloud.h"
+#include "status/health.h"
 #include "status/members.h"
 #include "status/metric.h"
+
+/* The engine's statistics, with `damaged` and `read_only` as users of the mount experience them. */
+static struct engine_stats effective_stats(const struct status_report *report)
+{
+	struct engine_stats stats = report->stats;
+
+	stats.damaged |= report->read_from_peers;
+	if (report->metadata_error.code) {
+		stats.read_only = true;
+		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason), "%.200s",
+			       report->metadata_error.text);
+	} else if (report->role == STATUS_FOLLOWER && !stats.read_only) {
+		stats.read_only = true;
+		(void)snprintf(stats.read_only_reason, sizeof(stats.read_only_reason),
+			       "ordinary files can be changed only on the member of the cluster "
+			       "that writes%s",
+			       stats.damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
+	}
+	return stats;
+}
 
 /* ---- For people ----------------------------------------------------------------------------- */
 
@@ -94,9 +115,8 @@ MUST_CHECK static int text_state(const struct engine_stats *stats, uint64_t now_
 			  stats->recovered ? ", after a crash: recovered" : "");
 }
 
-int status_as_text(const struct engine_stats *stats, const struct status_growth *growth,
-		   const struct cloud_status *cloud, const struct members_status *members,
-		   uint64_t now_ns, struct buf *out)
+MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now_ns,
+				  struct buf *out)
 {
 	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH], uuid[UUID_TEXT_LENGTH + 1];
 
@@ -134,18 +154,28 @@ int status_as_text(const struct engine_stats *stats, const struct status_growth 
 	if (r == 0)
 		r = buf_printf(out, "commits by %s, blocks of %s\n", stats->disk_path,
 			       text_size(stats->block_size, a));
-	if (r == 0)
-		r = text_disk(stats, growth, out);
-	if (r == 0)
-		r = text_disk_max(stats, out);
-	if (r == 0 && cloud)
-		r = cloud_status_as_summary(cloud, out);
-	if (r == 0 && members)
-		r = members_status_as_text(members, out);
-	if (r == 0)
-		r = buf_printf(out, "errors     %" PRIu64 "%s\n", stats->errors,
-			       stats->errors > 0 ? " (see .ctl/errors)" : "");
 	return r;
+}
+
+int status_as_text(const struct status_report *report, struct buf *out)
+{
+	const struct engine_stats stats = effective_stats(report);
+	struct health health;
+
+	health_evaluate(report, &health);
+	int r = text_engine(&stats, report->now_ns, out);
+	if (r == 0)
+		r = text_disk(&stats, &report->growth, out);
+	if (r == 0)
+		r = text_disk_max(&stats, out);
+	if (r == 0 && report->has_cloud)
+		r = cloud_status_as_summary(&report->cloud, out);
+	if (r == 0 && report->has_members)
+		r = members_status_as_text(&report->members, out);
+	if (r == 0)
+		r = buf_printf(out, "errors     %" PRIu64 "%s\nhealth     ", stats.errors,
+			       stats.errors > 0 ? " (see .ctl/errors)" : "");
+	return r < 0 ? r : health_as_text(&health, true, out);
 }
 
 /* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
@@ -206,50 +236,54 @@ static int json_identity(struct json_writer *w, const struct engine_stats *stats
 	return json_name_bool(w, "recovered", stats->recovered);
 }
 
-int status_as_json(const struct engine_stats *stats, const struct status_growth *growth,
-		   const struct cloud_status *cloud, const struct members_status *members,
-		   uint64_t now_ns, struct buf *out)
+int status_as_json(const struct status_report *report, struct buf *out)
 {
+	const struct engine_stats stats = effective_stats(report);
+	struct health health;
 	struct json_writer w = {.out = out, .style = JSON_INDENT_2};
 	struct metric numbers[NUMBERS];
-	char text[32] = "null";
 	double days;
 
-	numbers_of(stats, numbers);
+	health_evaluate(report, &health);
+	numbers_of(&stats, numbers);
 	json_open(&w, JSON_MAP);
-	json_identity(&w, stats, now_ns);
+	json_identity(&w, &stats, report->now_ns);
 	metrics_as_json(numbers, NUMBERS, &w);
-	json_name_string(&w, "read_only_reason", stats->read_only_reason);
-	if (status_days_left(stats, growth, &days))
-		(void)snprintf(text, sizeof(text), "%.1f", days);
-	json_key(&w, "disk_full_days");
-	json_text(&w, text);
-	int r = cloud_status_as_json(cloud, &w);
+	json_name_string(&w, "read_only_reason", stats.read_only_reason);
+	if (status_days_left(&stats, &report->growth, &days)) {
+		json_name_double(&w, "disk_full_days", days, 1);
+	} else {
+		json_key(&w, "disk_full_days");
+		json_text(&w, "null");
+	}
+	health_as_json(&health, &w);
+	int r = cloud_status_as_json(report->has_cloud ? &report->cloud : NULL, &w);
 	if (r == 0)
-		r = members_status_as_json(members, &w);
+		r = members_status_as_json(report->has_members ? &report->members : NULL, &w);
 	if (r == 0)
 		r = json_close(&w, JSON_MAP);
 	return r < 0 ? r : buf_append_text(out, "\n");
 }
 
-int status_as_metrics(const struct engine_stats *stats, const struct status_growth *growth,
-		      const struct cloud_status *cloud, const struct members_status *members,
-		      struct buf *out)
+int status_as_metrics(const struct status_report *report, struct buf *out)
 {
+	const struct engine_stats stats = effective_stats(report);
+	struct health health;
 	struct metric numbers[NUMBERS];
 	double days;
 
-	numbers_of(stats, numbers);
+	health_evaluate(report, &health);
+	numbers_of(&stats, numbers);
 	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
-	if (r == 0 && status_days_left(stats, growth, &days))
+	if (r == 0 && status_days_left(&stats, &report->growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "
 			       "today's rate.\n# TYPE protofs_disk_full_days gauge\n"
 			       "protofs_disk_full_days %.1f\n",
 			       days);
-	if (r == 0 && cloud)
-		r = cloud_status_as_metrics(cloud, out);
-	if (r == 0 && members)
-		r = members_status_as_metrics(members, out);
-	return r;
+	if (r == 0 && report->has_cloud)
+		r = cloud_status_as_metrics(&report->cloud, out);
+	if (r == 0 && report->has_members)
+		r = members_status_as_metrics(&report->members, out);
+	return r < 0 ? r : health_as_metrics(&health, out);
 }

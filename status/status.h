@@ -10,10 +10,9 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-
-struct cloud_status;
-struct engine_stats;
-struct members_status;
+#include "engine/engine.h"
+#include "status/cloud.h"
+#include "status/members.h"
 
 enum { STATUS_TEXT_MAX = 64 << 10 };
 
@@ -27,22 +26,31 @@ struct status_growth {
 bool status_days_left(const struct engine_stats *stats, const struct status_growth *growth,
 		      double *ret_days);
 
-/*
- * All append to OUT: 0; -ENOMEM; -EFBIG. NOW_NS is the wall clock's. CLOUD is NULL for a store
- * without one, MEMBERS for one that belongs to no cluster.
- */
-MUST_CHECK int status_as_text(const struct engine_stats *stats, const struct status_growth *growth,
-			      const struct cloud_status *cloud,
-			      const struct members_status *members, uint64_t now_ns,
-			      struct buf *out);
-MUST_CHECK int status_as_json(const struct engine_stats *stats, const struct status_growth *growth,
-			      const struct cloud_status *cloud,
-			      const struct members_status *members, uint64_t now_ns,
-			      struct buf *out);
-MUST_CHECK int status_as_metrics(const struct engine_stats *stats,
-				 const struct status_growth *growth,
-				 const struct cloud_status *cloud,
-				 const struct members_status *members, struct buf *out);
+/* What the store is expected to do. */
+enum status_role {
+	STATUS_WRITER, /* mounted read-write, alone or as the leader */
+	STATUS_FOLLOWER,
+	STATUS_READER, /* mounted with `ro`, or not mounted */
+};
+
+/* A snapshot of everything that is reported about a store. */
+struct status_report {
+	uint64_t now_ns; /* wall clock */
+	enum status_role role;
+	struct engine_stats stats;
+	struct status_growth growth;
+	bool disk_full;               /* writes or commits fail with ENOSPC */
+	bool read_from_peers;         /* other members had to supply data that is corrupt here */
+	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
+	bool has_cloud, has_members;  /* whether the next two fields are valid */
+	struct cloud_status cloud;
+	struct members_status members;
+};
+
+/* Each appends to OUT. -ENOMEM; -EFBIG. */
+MUST_CHECK int status_as_text(const struct status_report *report, struct buf *out);
+MUST_CHECK int status_as_json(const struct status_report *report, struct buf *out);
+MUST_CHECK int status_as_metrics(const struct status_report *report, struct buf *out);
 
 /*
  * What a daemon remembers to know today's rate: bytes appended, sampled at most once an hour,

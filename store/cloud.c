@@ -380,9 +380,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	struct block_cache_status cache = {0};
 
 	*ret = (struct cloud_status){
-		.durability = settings->durability == DURABILITY_CLOUD ? "cloud"
-			      : cloud->options.member                  ? "quorum"
-								       : "local",
+		.durability = settings_durability(settings, cloud->options.member),
 		.state = CLOUD_READING,
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);

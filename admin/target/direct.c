@@ -18,10 +18,10 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
-#include "status/cloud.h"
 #include "status/status.h"
 #include "store/cloud.h"
 #include "store/config/settings.h"
+#include "store/report.h"
 #include "store/store.h"
 #include "tree/tree.h"
 
@@ -30,6 +30,7 @@ enum { CHUNK_SIZE = 1 << 20, ATOMS_BATCH = 512 };
 struct direct {
 	struct target target;
 	struct settings settings; /* from the store's cloud.conf */
+	bool is_member;           /* of a cluster */
 	struct store store;
 	struct engine *engine;
 	struct tree *tree; /* opened on first use */
@@ -463,24 +464,11 @@ static int direct_lost(struct target *target, struct buf *ret)
 /* Only a daemon knows the growth rate. */
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
-	const struct status_growth growth = {0};
-	uint64_t now_ns = clock_wall_ns();
-	struct engine_stats stats;
+	const struct direct *direct = direct_of(target);
+	struct status_report report;
 
-	const struct settings *settings = &direct_of(target)->settings;
-	struct cloud_status cloud = {
-		.durability = settings->durability == DURABILITY_CLOUD ? "cloud" : "local",
-		.state = CLOUD_UNMOUNTED,
-	};
-	(void)snprintf(cloud.url, sizeof(cloud.url), "%s", settings->cloud ? settings->cloud : "");
-	const struct cloud_status *shown = settings->cloud ? &cloud : NULL;
-
-	engine_stats(direct_of(target)->engine, &stats);
-	/* This process opened the engine read-only, but the store is writable. */
-	if (!stats.damaged)
-		stats.read_only = false;
-	int r = json ? status_as_json(&stats, &growth, shown, NULL, now_ns, ret)
-		     : status_as_text(&stats, &growth, shown, NULL, now_ns, ret);
+	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
 
@@ -531,8 +519,9 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 		.read_only = access == TARGET_READ,
 		.strict_root = true,
 	};
+	direct->is_member = identity_exists(path);
 	/* A direct write would bypass replication. */
-	if (access == TARGET_WRITE && identity_exists(path))
+	if (access == TARGET_WRITE && direct->is_member)
 		return reterr_set(err, -EROFS,
 				  "it is a member of a cluster: mount it, and name the mountpoint");
 	direct->chunk = io_alloc(CHUNK_SIZE);

@@ -21,7 +21,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,13 +28,14 @@
 #include "engine/engine.h"
 #include "fs/core/text.h"
 #include "fs/core/view.h"
+#include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
 #include "fs/space/space.h"
 #include "fs/wal/in.h"
 #include "status/cloud.h"
-#include "status/members.h"
+#include "status/health.h"
 #include "status/status.h"
 
 struct ctl {
@@ -50,109 +50,61 @@ static struct ctl *ctl_of(const struct fs *fs)
 
 /* ---- Texts ---------------------------------------------------------------------------------- */
 
-/* The engine counts its own errors only; here all count that .ctl/errors was told of. */
-static void stats_now(struct fs_request *request, struct engine_stats *ret)
+static struct status_report report_now(struct fs *fs)
 {
-	struct reterr why;
+	struct ctl *ctl = ctl_of(fs);
+	const uint64_t now_ms = clock_now_ms();
+	struct status_report report;
 
-	engine_stats(request->engine, ret);
-	ret->errors = fs_errors_total(request->fs);
-	ret->damaged |= engine_has_asked_others(request->engine) ||
-			view_tree_is_damaged(request->fs);
-	if (view_tree_check_readable(request->fs, &why) < 0) {
-		ret->read_only = true;
-		(void)snprintf(ret->read_only_reason, sizeof(ret->read_only_reason), "%.200s",
-			       why.text);
-	}
-	if (fs_options(request->fs)->role == FS_ROLE_FOLLOWER && !ret->read_only) {
-		ret->read_only = true;
-		(void)snprintf(
-			ret->read_only_reason, sizeof(ret->read_only_reason),
-			"ordinary files can be changed only on the member of the cluster that writes%s",
-			ret->damaged ? ". This one is DAMAGED: see .ctl/errors" : "");
-	}
-}
-
-static struct status_growth growth_now(struct fs_request *request, const struct engine_stats *stats)
-{
-	struct ctl *ctl = ctl_of(request->fs);
-	uint64_t now_ms = clock_now_ms();
+	ctl_report(fs, &report);
 	pthread_mutex_lock(&ctl->lock);
-	status_sample(&ctl->history, now_ms, stats->bytes_stored);
-	struct status_growth growth = status_growth(&ctl->history, now_ms, stats->bytes_stored);
+	status_sample(&ctl->history, now_ms, report.stats.bytes_stored);
+	report.growth = status_growth(&ctl->history, now_ms, report.stats.bytes_stored);
 	pthread_mutex_unlock(&ctl->lock);
-	return growth;
+	return report;
 }
 
-/* RET, filled; NULL if the store has no cloud. */
-static const struct cloud_status *cloud_now(struct fs_request *request, struct cloud_status *ret)
+void fs_health(struct fs *fs, struct health *ret)
 {
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	if (!cloud)
-		return NULL;
-	*ret = (struct cloud_status){0};
-	cloud->status(cloud->arg, ret);
-	return ret;
-}
+	const struct status_report report = report_now(fs);
 
-/* RET, filled; NULL if the store belongs to no cluster. */
-static const struct members_status *members_now(struct fs_request *request,
-						struct members_status *ret)
-{
-	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
-	if (!cluster)
-		return NULL;
-	cluster->status(cluster->arg, ret);
-	ret->fences = fs_options(request->fs)->fence_programs;
-	return ret;
+	health_evaluate(&report, ret);
 }
 
 static int make_status(struct fs_request *request, struct buf *out)
 {
-	struct engine_stats stats;
-	stats_now(request, &stats);
-	struct status_growth growth = growth_now(request, &stats);
-	struct cloud_status cloud;
-	struct members_status members;
-	return status_as_text(&stats, &growth, cloud_now(request, &cloud),
-			      members_now(request, &members), clock_wall_ns(), out);
+	const struct status_report report = report_now(request->fs);
+
+	return status_as_text(&report, out);
 }
 
 static int make_stats(struct fs_request *request, struct buf *out)
 {
-	struct engine_stats stats;
-	stats_now(request, &stats);
-	struct status_growth growth = growth_now(request, &stats);
-	struct cloud_status cloud;
-	struct members_status members;
-	return status_as_json(&stats, &growth, cloud_now(request, &cloud),
-			      members_now(request, &members), clock_wall_ns(), out);
+	const struct status_report report = report_now(request->fs);
+
+	return status_as_json(&report, out);
 }
 
 static int make_metrics(struct fs_request *request, struct buf *out)
 {
-	struct engine_stats stats;
-	stats_now(request, &stats);
-	struct status_growth growth = growth_now(request, &stats);
-	struct cloud_status cloud;
-	struct members_status members;
-	return status_as_metrics(&stats, &growth, cloud_now(request, &cloud),
-				 members_now(request, &members), out);
+	const struct status_report report = report_now(request->fs);
+
+	return status_as_metrics(&report, out);
 }
 
 static int make_errors(struct fs_request *request, struct buf *out)
 {
-	struct cloud_status status;
-	const struct cloud_status *cloud = cloud_now(request, &status);
+	const struct status_report report = report_now(request->fs);
+
 	int r = fs_errors_text(request->fs, out);
-	return r < 0 || !cloud ? r : cloud_status_as_error(cloud, out);
+	return r < 0 || !report.has_cloud ? r : cloud_status_as_error(&report.cloud, out);
 }
 
 static int make_upload(struct fs_request *request, struct buf *out)
 {
-	struct cloud_status status;
-	const struct cloud_status *cloud = cloud_now(request, &status);
-	return cloud ? cloud_status_as_text(cloud, out) : -ENOENT;
+	const struct status_report report = report_now(request->fs);
+
+	return report.has_cloud ? cloud_status_as_text(&report.cloud, out) : -ENOENT;
 }
 
 /* ---- Commands: TEXT is what was written, without the white space around it ------------------- */

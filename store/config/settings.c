@@ -37,6 +37,13 @@ int settings_override(struct settings *settings, const struct settings *over)
 	return 0;
 }
 
+const char *settings_durability(const struct settings *settings, bool is_member)
+{
+	if (settings->durability == DURABILITY_CLOUD)
+		return "cloud";
+	return is_member && settings->durability != DURABILITY_LOCAL ? "quorum" : "local";
+}
+
 struct cloud_policy settings_policy(const struct settings *settings)
 {
 	return (struct cloud_policy){

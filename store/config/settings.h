@@ -57,6 +57,9 @@ MUST_CHECK int settings_set(struct settings *settings, const char *name, const c
 /* What OVER sets takes the place of what SETTINGS has. -ENOMEM. */
 MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
 
+/* What fsync waits for, with the default applied: "local", "quorum" or "cloud". */
+const char *settings_durability(const struct settings *settings, bool is_member);
+
 /* The settings that travel with the store, in its manifests. */
 struct cloud_policy settings_policy(const struct settings *settings);
 /* Fills those that are unset from POLICY, which is untrusted. -EINVAL a value is out of range. */

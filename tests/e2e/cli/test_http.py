@@ -94,7 +94,7 @@ def a_member_is_ill_without_a_writer():
                 first.kill9()
                 code, text = wait_for(lambda: (health(ask_second) or (200,))[0] != 200 and health(ask_second), "503")
                 check_eq(code, 503, text)
-                check_in("no writer", text, "the reason")
+                check_in("no leader", text, "the reason")
                 first.start()
                 for ask in (ask_first, ask_second):
                     wait_for(lambda ask=ask: health(ask) == (200, "ok\n"), "both are well again")

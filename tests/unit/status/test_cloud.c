@@ -171,7 +171,9 @@ START_TEST(the_json_is_json)
 	struct buf out = {.max = STATUS_TEXT_MAX};
 
 	(void)reterr_set(&status.error, -EIO, "it \"said\" \\ no");
-	ck_assert_int_eq(status_as_json(&stats, &growth, &status, NULL, 1, &out), 0);
+	struct status_report report = {
+		.stats = stats, .growth = growth, .has_cloud = true, .cloud = status};
+	ck_assert_int_eq(status_as_json(&report, &out), 0);
 	struct slice json = {.data = out.data, .size = out.size};
 	ck_assert_int_eq(render_atom(ENGINE_FORMAT_JSON, json, NULL, NULL), 0);
 	const char *text = text_of(&out);
@@ -186,11 +188,12 @@ START_TEST(the_json_is_json)
 	size_t size = out.size - 1;
 	for (size_t max = 0; max < size; max++) {
 		struct buf small = {.max = max};
-		ck_assert_int_eq(status_as_json(&stats, &growth, &status, NULL, 1, &small), -EFBIG);
+		ck_assert_int_eq(status_as_json(&report, &small), -EFBIG);
 		buf_done(&small);
 	}
 	buf_clear(&out);
-	ck_assert_int_eq(status_as_json(&stats, &growth, NULL, NULL, 1, &out), 0);
+	report.has_cloud = false;
+	ck_assert_int_eq(status_as_json(&report, &out), 0);
 	has(text_of(&out), "\"cloud\": null");
 	buf_done(&out);
 }

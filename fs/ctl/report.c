@@ -1,0 +1,60 @@
+/*
+ * A write moves from the tree's dirty pages to the engine's buffers, to the disk and to the cloud.
+ * The stages are sampled in that order, so a moving byte may be counted twice but is never missed.
+ */
+#include "fs/ctl/report.h"
+
+#include "base/clock.h"
+#include "fs/core/view.h"
+#include "fs/posix/view_tree.h"
+#include "tree/tree.h"
+
+/* The uploader sees only durable bytes. The cloud also lacks those that are still in memory. */
+static void add_buffered(struct cloud_status *cloud, uint64_t bytes, const struct tree_dirty *dirty)
+{
+	if (cloud->state == CLOUD_READING || (bytes == 0 && dirty->files == 0))
+		return;
+	cloud->bytes_behind += bytes;
+	if (dirty->age_ms > cloud->ms_behind)
+		cloud->ms_behind = dirty->age_ms;
+	if (cloud->state == CLOUD_IDLE)
+		cloud->state = CLOUD_BUSY;
+}
+
+static enum status_role role_of(const struct fs_options *options)
+{
+	if (options->role == FS_ROLE_FOLLOWER)
+		return STATUS_FOLLOWER;
+	return options->read_only ? STATUS_READER : STATUS_WRITER;
+}
+
+void ctl_report(struct fs *fs, struct status_report *ret)
+{
+	const struct fs_options *options = fs_options(fs);
+	struct tree *tree = fs_state(fs, FS_MODULE_TREE);
+	struct engine *engine = fs_engine(fs);
+	struct tree_dirty dirty;
+
+	*ret = (struct status_report){
+		.now_ns = clock_wall_ns(),
+		.role = role_of(options),
+		.disk_full = engine_disk_is_full(engine),
+		.read_from_peers = engine_has_asked_others(engine),
+		.has_cloud = options->cloud != NULL,
+		.has_members = options->cluster != NULL,
+	};
+	tree_dirty(tree, &dirty);
+	engine_stats(engine, &ret->stats);
+	ret->stats.bytes_pending += dirty.bytes;
+	ret->stats.errors = fs_errors_total(fs); /* the engine counts only its own */
+	ret->stats.damaged |= view_tree_is_damaged(fs);
+	(void)!view_tree_check_readable(fs, &ret->metadata_error);
+	if (options->cloud) {
+		options->cloud->status(options->cloud->arg, &ret->cloud);
+		add_buffered(&ret->cloud, ret->stats.bytes_pending, &dirty);
+	}
+	if (options->cluster) {
+		options->cluster->status(options->cluster->arg, &ret->members);
+		ret->members.fences = options->fence_programs;
+	}
+}

@@ -1,0 +1,181 @@
+/* Derives a store's health from its status report, and formats it. */
+#include "status/health.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/json_writer.h"
+#include "status/metric.h"
+#include "status/status.h"
+
+static const char *const state_names[HEALTH_STATES] = {"ok", "degraded", "failed"};
+
+static const struct {
+	const char *name; /* in JSON and metrics */
+	enum health_state state;
+	const char *summary;
+} reasons[HEALTH_REASONS] = {
+	[HEALTH_NO_LEADER] = {"no_leader", HEALTH_FAILED,
+			      "the cluster has no leader: see `protofs cluster status`"},
+	[HEALTH_ROLE_CHANGE] = {"role_change", HEALTH_FAILED, "this member is changing its role"},
+	[HEALTH_LEARNER] = {"learner", HEALTH_FAILED,
+			    "this member is new, and serves stale data until it has caught up"},
+	[HEALTH_NO_QUORUM] = {"no_quorum", HEALTH_FAILED,
+			      "fsync waits for a majority: see `protofs cluster status`"},
+	[HEALTH_DAMAGED] = {"damaged", HEALTH_FAILED, "the store is damaged: run `protofs fsck`"},
+	[HEALTH_METADATA_UNAVAILABLE] = {"metadata_unavailable", HEALTH_FAILED,
+					 "the metadata is not loaded"},
+	[HEALTH_READ_ONLY] = {"read_only", HEALTH_FAILED, "nothing can be written"},
+	[HEALTH_DISK_FULL] = {"disk_full", HEALTH_FAILED, "the disk is full"},
+	[HEALTH_DISK_MAX] = {"disk_max", HEALTH_FAILED,
+			     "disk_max is reached, and nothing can be evicted"},
+	[HEALTH_CLOUD_BLOCKS_FSYNC] = {"cloud_blocks_fsync", HEALTH_FAILED,
+				       "fsync needs the cloud, and uploads fail"},
+	[HEALTH_CLOUD_ERROR] = {"cloud_error", HEALTH_DEGRADED, "cloud transfers fail"},
+	[HEALTH_CLOUD_INCOMPLETE] = {"cloud_incomplete", HEALTH_DEGRADED,
+				     "the cloud copy is incomplete: mount the store "
+				     "and run `protofs flush`"},
+	[HEALTH_CLOUD_UNSET] = {"cloud_unset", HEALTH_DEGRADED,
+				"some data is only in a cloud, and none is configured"},
+	[HEALTH_MEMBER_UNREACHABLE] = {"member_unreachable", HEALTH_DEGRADED,
+				       "a member is unreachable"},
+	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
+				    "corrupt data had to be read from other members"},
+	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
+				 "the disk will be full within two days"},
+};
+
+/* ---- Evaluation ----------------------------------------------------------------------------- */
+
+static void add(struct health *health, enum health_reason reason, const char *cause)
+{
+	health->reasons[reason].applies = true;
+	(void)snprintf(health->reasons[reason].cause, RETERR_TEXT_SIZE, "%s", cause);
+	if (reasons[reason].state > health->state)
+		health->state = reasons[reason].state;
+}
+
+static void check_store(const struct status_report *report, struct health *health)
+{
+	const struct engine_stats *stats = &report->stats;
+	double days;
+
+	if (stats->damaged)
+		add(health, HEALTH_DAMAGED, "");
+	if (report->metadata_error.code)
+		add(health, HEALTH_METADATA_UNAVAILABLE, report->metadata_error.text);
+	if (stats->segments_remote > 0 && !report->has_cloud)
+		add(health, HEALTH_CLOUD_UNSET, "");
+	if (report->read_from_peers)
+		add(health, HEALTH_REPLICA_DAMAGED, "");
+	if (report->role == STATUS_READER)
+		return;
+	if (stats->read_only)
+		add(health, HEALTH_READ_ONLY, stats->read_only_reason);
+	if (stats->disk_max_stops)
+		add(health, HEALTH_DISK_MAX, "");
+	if (report->disk_full)
+		add(health, HEALTH_DISK_FULL, "");
+	else if (stats->disk_max == 0 && status_days_left(stats, &report->growth, &days) &&
+		 days < 2)
+		add(health, HEALTH_DISK_FILLING, "");
+}
+
+static void check_cloud(const struct status_report *report, struct health *health)
+{
+	const struct cloud_status *cloud = &report->cloud;
+	const struct reterr *error = cloud_status_error(cloud);
+	const bool stalled = cloud->state == CLOUD_WAITING || cloud->state == CLOUD_PAUSED ||
+			     cloud->state == CLOUD_FENCED || cloud->state == CLOUD_FAILED;
+	const char *cause = error ? error->text : "";
+
+	if (stalled && strcmp(cloud->durability, "cloud") == 0)
+		add(health, HEALTH_CLOUD_BLOCKS_FSYNC, cause);
+	else if (stalled || error)
+		add(health, HEALTH_CLOUD_ERROR, cause);
+	else if (cloud->state == CLOUD_UNMOUNTED && (cloud->bytes_behind > 0 || cloud->root_behind))
+		add(health, HEALTH_CLOUD_INCOMPLETE, "");
+}
+
+static void check_cluster(const struct status_report *report, struct health *health)
+{
+	const struct members_status *cluster = &report->members;
+
+	if (cluster->writer == 0)
+		add(health, HEALTH_NO_LEADER, "");
+	else if ((cluster->writer == cluster->node) == (report->role == STATUS_FOLLOWER))
+		add(health, HEALTH_ROLE_CHANGE, "");
+	if (members_fills(cluster))
+		add(health, HEALTH_LEARNER, "");
+	if (!cluster->writes)
+		return; /* only the leader is connected to every member */
+	if (!cluster->majority)
+		add(health, HEALTH_NO_QUORUM, "");
+	for (unsigned i = 0; i < cluster->count; i++)
+		if (cluster->members[i].node != cluster->node && !cluster->members[i].connected)
+			add(health, HEALTH_MEMBER_UNREACHABLE, cluster->members[i].address);
+}
+
+void health_evaluate(const struct status_report *report, struct health *ret)
+{
+	*ret = (struct health){.state = HEALTH_OK};
+	check_store(report, ret);
+	if (report->has_cloud)
+		check_cloud(report, ret);
+	if (report->has_members)
+		check_cluster(report, ret);
+}
+
+/* ---- Output --------------------------------------------------------------------------------- */
+
+int health_as_text(const struct health *health, bool causes, struct buf *out)
+{
+	const char *separator = ": ";
+	int r = buf_append_text(out, state_names[health->state]);
+
+	for (size_t i = 0; r == 0 && i < HEALTH_REASONS; i++) {
+		if (!health->reasons[i].applies)
+			continue;
+		r = buf_printf(out, "%s%s", separator, reasons[i].summary);
+		if (r == 0 && causes && health->reasons[i].cause[0])
+			r = buf_printf(out, " (%s)", health->reasons[i].cause);
+		separator = "; ";
+	}
+	return r < 0 ? r : buf_append_text(out, "\n");
+}
+
+void health_as_json(const struct health *health, struct json_writer *w)
+{
+	json_key(w, "health");
+	json_open(w, JSON_MAP);
+	json_name_string(w, "state", state_names[health->state]);
+	json_key(w, "reasons");
+	json_open(w, JSON_ARRAY);
+	for (size_t i = 0; i < HEALTH_REASONS; i++) {
+		if (!health->reasons[i].applies)
+			continue;
+		json_open(w, JSON_MAP);
+		json_name_string(w, "reason", reasons[i].name);
+		json_name_string(w, "text", reasons[i].summary);
+		json_name_string(w, "cause", health->reasons[i].cause);
+		json_close(w, JSON_MAP);
+	}
+	json_close(w, JSON_ARRAY);
+	json_close(w, JSON_MAP);
+}
+
+int health_as_metrics(const struct health *health, struct buf *out)
+{
+	int r = metric_head("protofs_", "health", GAUGE, "1 for the current health state.", out);
+
+	for (size_t i = 0; r == 0 && i < HEALTH_STATES; i++)
+		r = buf_printf(out, "protofs_health{state=\"%s\"} %d\n", state_names[i],
+			       health->state == i);
+	if (r == 0)
+		r = metric_head("protofs_", "health_reason", GAUGE,
+				"1 for each reason that applies.", out);
+	for (size_t i = 0; r == 0 && i < HEALTH_REASONS; i++)
+		r = buf_printf(out, "protofs_health_reason{reason=\"%s\"} %d\n", reasons[i].name,
+			       health->reasons[i].applies);
+	return r;
+}

@@ -1,0 +1,61 @@
+/*
+ * The health of a store. health_evaluate() alone decides it, for `protofs status`, the files in
+ * .ctl/, the metrics, the status page and /healthz.
+ */
+#ifndef PROTOFS_STATUS_HEALTH_H
+#define PROTOFS_STATUS_HEALTH_H
+
+#include <stdbool.h>
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/reterr.h"
+
+struct json_writer;
+struct status_report;
+
+enum health_state {
+	HEALTH_OK,
+	HEALTH_DEGRADED, /* fsync succeeds, but redundancy is reduced or an operator has to act */
+	HEALTH_FAILED,   /* fsync fails or blocks, or reads do not return the current data */
+	HEALTH_STATES,
+};
+
+/* Those that fail a store come first. health.c has the name, state and summary of each. */
+enum health_reason {
+	HEALTH_NO_LEADER,
+	HEALTH_ROLE_CHANGE,
+	HEALTH_LEARNER,
+	HEALTH_NO_QUORUM,
+	HEALTH_DAMAGED,
+	HEALTH_METADATA_UNAVAILABLE,
+	HEALTH_READ_ONLY,
+	HEALTH_DISK_FULL,
+	HEALTH_DISK_MAX,
+	HEALTH_CLOUD_BLOCKS_FSYNC,
+	HEALTH_CLOUD_ERROR,
+	HEALTH_CLOUD_INCOMPLETE,
+	HEALTH_CLOUD_UNSET,
+	HEALTH_MEMBER_UNREACHABLE,
+	HEALTH_REPLICA_DAMAGED,
+	HEALTH_DISK_FILLING,
+	HEALTH_REASONS,
+};
+
+struct health {
+	enum health_state state; /* the worst of the reasons that apply */
+	struct {
+		bool applies;
+		char cause[RETERR_TEXT_SIZE]; /* may be empty; may name files, buckets and hosts */
+	} reasons[HEALTH_REASONS];
+};
+
+void health_evaluate(const struct status_report *report, struct health *ret);
+
+/* Appends one line: "ok", or the state and its reasons, optionally with their CAUSES. */
+MUST_CHECK int health_as_text(const struct health *health, bool causes, struct buf *out);
+/* Writes the member "health" of the open map. */
+void health_as_json(const struct health *health, struct json_writer *w);
+MUST_CHECK int health_as_metrics(const struct health *health, struct buf *out);
+
+#endif

@@ -1,0 +1,50 @@
+/* Builds the status report of an unmounted store from its engine and its upload journal. */
+#include "store/report.h"
+
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "cloud/cloud.h"
+#include "store/config/settings.h"
+#include "store/segments.h"
+#include "store/store.h"
+
+static void add_backlog(struct engine *engine, const struct engine_stats *stats,
+			struct cloud_status *cloud)
+{
+	struct store_segments segments;
+	struct upload_backlog backlog;
+	struct reterr err = {0};
+
+	store_segments_init(&segments, engine);
+	int r = upload_backlog(&segments.source, &stats->store, stats->block_size, &backlog, &err);
+	if (r < 0) {
+		(void)reterr_set(&cloud->error, r, "cannot read the upload journal: %.400s",
+				 store_why(&err, r));
+		return;
+	}
+	cloud->bytes_behind = backlog.bytes;
+	cloud->manifest = backlog.manifest;
+	cloud->root_seq = stats->clone ? stats->roots_last : backlog.root_seq;
+	cloud->root_behind = cloud->root_seq < stats->roots_last;
+	cloud->error = backlog.fenced;
+}
+
+void store_report(struct engine *engine, const struct settings *settings, bool is_member,
+		  struct status_report *ret)
+{
+	*ret = (struct status_report){.now_ns = clock_wall_ns(),
+				      .role = STATUS_READER,
+				      .has_cloud = settings->cloud != NULL};
+	engine_stats(engine, &ret->stats);
+	/* That the caller opened it read-only says nothing about the store. */
+	ret->stats.read_only &= ret->stats.damaged;
+	if (!settings->cloud)
+		return;
+	ret->cloud.state = CLOUD_UNMOUNTED;
+	ret->cloud.durability = settings_durability(settings, is_member);
+	(void)snprintf(ret->cloud.url, sizeof(ret->cloud.url), "%s", settings->cloud);
+	/* A member's journal does not know what other leaders have uploaded. */
+	if (!is_member)
+		add_backlog(engine, &ret->stats, &ret->cloud);
+}
