@@ -2,6 +2,7 @@
 #include "cmd/settings_args.h"
 
 #include "cmd/args.h"
+#include "process/log.h"
 
 error_t settings_flag(struct argp_state *state, int key, const char *value,
 		      struct settings *settings)
@@ -13,8 +14,8 @@ error_t settings_flag(struct argp_state *state, int key, const char *value,
 		return ARGP_ERR_UNKNOWN;
 	if (settings_set(settings, option->name, value, &err) < 0)
 		argp_error(state, "%s", err.text);
-	if (settings->unit_missing)
-		argp_error(state, "option %s: '%s' has no unit: ms, s, min, h, d or w, as in %ss",
-			   settings->unit_missing, value, value);
+	if (settings->unit_missing == option->name)
+		log_warning("%s has no unit and is taken as milliseconds: %sms", option->name,
+			    value);
 	return 0;
 }

@@ -188,7 +188,7 @@ static int check_url(const struct option_row *option, const char *url, struct re
 static int read_path(const struct option_row *option, const char *path, char **ret,
 		     struct reterr *err)
 {
-	if (strncmp(path, "~/", 2) == 0)
+	if (strncmp(path, "~/", 2) == 0 && access("~", F_OK) < 0)
 		return reterr_set(
 			err, -EINVAL,
 			"option %s: '~' means something to shells only: write the whole path",

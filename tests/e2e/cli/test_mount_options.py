@@ -52,11 +52,14 @@ def options_and_flags_are_the_same():
 
 @test
 def a_time_without_its_unit_keeps_its_meaning():
-    """It was in milliseconds before units were asked for: a mount warns, and a new store is not made with one."""
-    with Store(init=False) as store:
-        for verb in ("init", store), ("clone", f"file://{store.base}/none", store):
-            done = protofs(*verb, "--upload-interval", "60", ok=2)
-            check_in("60s", done.err, f"what {verb[0]} says")
+    """It means milliseconds, as in 0.1.0, and draws a warning."""
+    with Store(init=False) as store, Store(init=False) as clone:
+        url = f"file://{store.base}/bucket"
+        for made, verb in (store, ("init", "--cloud", url)), (clone, ("clone", "--take-over", url)):
+            done = protofs(*verb, made, "--upload-interval", "5000", "--durability", "cloud")
+            check_eq(done.err.count("5000ms"), 1, f"warnings of {verb[0]}")
+            check_in("upload_interval = 5000ms", read_text(made / "cloud.conf"), "the saved setting")
+            put(made, b"uploaded")
     with Store() as store, store.mount("flush_interval=700") as mnt:
         check_in("flush_interval has no unit and is taken as milliseconds", read_text(mnt.logs[-1]), "what mount says")
 
