@@ -54,9 +54,14 @@ def counting_server(**options):
         yield server
 
 
-def environment(server):
+def anonymous() -> dict[str, str]:
+    """An environment without credentials, in which `init` sends no request."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith("AWS_")}
-    return kept | {"HOME": "/nonexistent"} | server.environment()
+    return kept | {"HOME": "/nonexistent"}
+
+
+def environment(server):
+    return anonymous() | server.environment()
 
 
 class Segment:
@@ -85,7 +90,7 @@ def filled(b, sizes, *init):
     b.need(sum(sizes))
     with mounts.scratch(b.dir) as top:
         where, mountpoint = top / "store", top / "mnt"
-        mounts.run(b.protofs, "init", *init, where)
+        mounts.run(b.protofs, "init", *init, where, env=anonymous())
         with b.mount(where, mountpoint):
             names = []
             for size in sizes:
@@ -305,7 +310,7 @@ def amplified(b, server, where, write, *options):
 def amplification_of_stream(b):
     size = b.pick(256, 512, 2048) * MIB
     with counting_server(share=True) as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("stream"), top / "store")
+        mounts.run(b.protofs, "init", "--cloud", url("stream"), top / "store", env=anonymous())
         value = amplified(b, server, top / "store", lambda point: Segment(point).write(size))
     return report.figure("cloud-amplify", f"bytes uploaded for each written, {size >> 20} MiB at full speed", "ratio", [value], 1.05)
 
@@ -314,7 +319,7 @@ def amplification_of_commits(b):
     def write(point):
         commit_rate(b, point, b.pick(6_000, 20_000, 60_000))
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("commits"), top / "store")
+        mounts.run(b.protofs, "init", "--cloud", url("commits"), top / "store", env=anonymous())
         value = amplified(b, server, top / "store", write)
     return report.figure("cloud-amplify-commits", "the same, commits of 4 KiB one after the other, an interval of 5 s", "ratio",
                          [value])
@@ -334,7 +339,7 @@ def amplification_of_trickle(b):
             os.fsync(fd)
         os.close(fd)
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--block-size", block, "--cloud", url("trickle"), top / "store")
+        mounts.run(b.protofs, "init", "--block-size", block, "--cloud", url("trickle"), top / "store", env=anonymous())
         value = amplified(b, server, top / "store", write, f"upload_interval={5000 // speed}ms")
     return report.figure("cloud-amplify-trickle", f"the same, a trickle of 5 KiB an interval over two blocks of {block >> 20} MiB",
                          "ratio", [value], 2.1)
@@ -343,7 +348,7 @@ def amplification_of_trickle(b):
 def idle(b):
     seconds = b.pick(10, 60, 60)
     with counting_server() as server, mounts.scratch(b.dir) as top:
-        mounts.run(b.protofs, "init", "--cloud", url("idle"), top / "store")
+        mounts.run(b.protofs, "init", "--cloud", url("idle"), top / "store", env=anonymous())
         with mounted(b, server, top / "store", "upload_interval=100ms") as (point, _):
             Segment(point).write(MIB)
             await_upload(point)
@@ -383,7 +388,7 @@ def memory(b):
     with counting_server() as server, mounts.scratch(b.dir) as top:
         server.fault("stall", at=0, seconds=3600, times=None, method="PUT")
         server.fault("hang", seconds=3600, times=None)
-        mounts.run(b.protofs, "init", "--cloud", url("memory"), top / "store")
+        mounts.run(b.protofs, "init", "--cloud", url("memory"), top / "store", env=anonymous())
         with mounted(b, server, top / "store", "upload_interval=100ms") as (point, pid):
             Segment(point).write(size)
             time.sleep(2)

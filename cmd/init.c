@@ -10,6 +10,7 @@
 #include "process/log.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
+#include "store/probe.h"
 #include "store/store.h"
 
 struct init {
@@ -54,9 +55,9 @@ static int check_settings(const struct init *init, struct reterr *err)
 			err, -EINVAL,
 			"nothing keeps what is uploaded to mem:; only a mem: store can have "
 			"such a cloud, at its mount");
-	int r = init->settings.cloud ? cloud_url_check_new(init->settings.cloud, err) : 0;
-	if (r == 0)
-		r = settings_check(&init->settings, err);
+	if (init->settings.cloud)
+		cloud_url_warn_of_escapes(init->settings.cloud);
+	int r = settings_check(&init->settings, err);
 	return r < 0 ? r : settings_check_member(&init->settings, false, err);
 }
 
@@ -93,6 +94,7 @@ static int run(struct init *init)
 		log_error("cannot make a store in '%s': %s", init->store, store_why(&err, r));
 		return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 	}
+	probe_cloud(init->store, &init->settings, PROBE_INIT);
 	log_info("'%s' is a store now; `protofs mount` mounts it", init->store);
 	return EXIT_CODE_DONE;
 }

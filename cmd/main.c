@@ -23,6 +23,7 @@ struct subcommand {
 static const struct subcommand subcommands[] = {
 	{"init", subcommand_init, "STORE", "create an empty store"},
 	{"mount", subcommand_mount, "STORE MNT", "mount a store"},
+	{"flush", subcommand_flush, "MNT", "wait until everything written is in the cloud"},
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
 	{"put", subcommand_put, "WHERE FILE...", "append files as atoms, print their pointers"},
 	{"cat", subcommand_cat, "WHERE POINTER", "print an atom"},

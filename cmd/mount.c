@@ -15,6 +15,7 @@
 #include "process/log.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
+#include "store/probe.h"
 #include "store/store.h"
 
 struct mount {
@@ -194,6 +195,16 @@ static int check(struct mount *mount)
 	return r == -EINVAL ? EXIT_CODE_USAGE : EXIT_CODE_FAILED;
 }
 
+/* A daemon logs upload errors where the user does not look. In the foreground they go to stderr. */
+static void probe(const struct mount *mount)
+{
+	const struct options *options = &mount->options;
+	const bool shared = options->take_over || options->take_back ||
+			    identity_exists(mount->store);
+
+	probe_cloud(mount->store, &options->settings, shared ? PROBE_MOUNT_SHARED : PROBE_MOUNT);
+}
+
 static int run_remount(struct mount *mount)
 {
 	struct reterr err = {0};
@@ -225,6 +236,7 @@ static int run(struct mount *mount)
 		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
 	};
 	if (serve.daemon) {
+		probe(mount);
 		int r = daemon_fork(serve.daemon);
 		if (r < 0) {
 			log_error("cannot mount '%s': cannot fork: %s", mount->store, strerror(-r));

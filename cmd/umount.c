@@ -102,6 +102,29 @@ static void tell_waiting(const struct mountinfo *mount, pid_t pid)
 		    held_up ? ": " : "", held_up ? why.text : "");
 }
 
+static int report_closed(const struct umount *umount, const char *store,
+			 const struct lock_owner *daemon)
+{
+	if (!daemon->closed) {
+		log_error("'%s' is unmounted, but its daemon could not make everything durable: "
+			  "unsynced data may be lost; its log says why",
+			  store);
+		return EXIT_CODE_FAILED;
+	}
+	if (*daemon->behind && umount->flush) {
+		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
+			  "during the upload; mount it, and unmount it with --flush again",
+			  store, daemon->behind);
+		return EXIT_CODE_FAILED;
+	}
+	if (*daemon->behind)
+		log_warning(
+			"'%s' is unmounted, but %s of it is not in its cloud yet. The next mount "
+			"uploads it; `protofs umount --flush` waits for the upload",
+			store, daemon->behind);
+	return EXIT_CODE_DONE;
+}
+
 /*
  * The daemon, DAEMON if that is known, commits and seals after the mount is gone, and holds the
  * store until it is done.
@@ -135,36 +158,9 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 		clock_sleep_ms(pause_ms);
 		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;
 	}
-	/* 0: nobody can tell. */
-	if (!daemon || lock_owner.pid != daemon)
-		return EXIT_CODE_DONE;
-	if (!lock_owner.closed)
-		log_error("'%s' is unmounted, but its daemon could not make everything durable: "
-			  "what nobody has synced may be lost; its log says why",
-			  store);
-	else if (umount->flush && *lock_owner.behind)
-		log_error("'%s' is unmounted, but %s of it is not in its cloud: that was written "
-			  "during the upload; mount it, and unmount it with --flush again",
-			  store, lock_owner.behind);
-	else
-		return EXIT_CODE_DONE;
-	return EXIT_CODE_FAILED;
-}
-
-/* The mount at PATH, or, as users also name it, the one of the store at PATH. */
-static int find_mount(const char *path, struct mountinfo *ret)
-{
-	char *real;
-	if (store_is_memory(path))
-		return mountinfo_of(path, ret);
-	int r = mountinfo_resolve(path, &real);
-	if (r < 0)
-		return r;
-	r = mountinfo_at(real, ret);
-	if (r == -ENOENT)
-		r = mountinfo_of(real, ret);
-	free(real);
-	return r == -ENOENT ? -EINVAL : r;
+	/* Otherwise the lock file is not known to be the daemon's. */
+	return daemon && lock_owner.pid == daemon ? report_closed(umount, store, &lock_owner)
+						  : EXIT_CODE_DONE;
 }
 
 static int unmount(const struct umount *umount, const struct mountinfo *mount)
@@ -210,13 +206,13 @@ int subcommand_umount(int argc, char **argv)
 		       "MNT may also be the store's own directory.",
 	};
 	struct umount umount = {.wait_ms = WAIT_DEFAULT_MS};
+	struct reterr err = {0};
 	struct mountinfo mount;
 
 	args_parse(&argp, argc, argv, &umount);
-	int r = find_mount(umount.mountpoint, &mount);
+	int r = store_find_mount(umount.mountpoint, &mount, &err);
 	if (r < 0) {
-		log_error("cannot unmount '%s': %s", umount.mountpoint,
-			  r == -EINVAL ? "no store is mounted there" : strerror(-r));
+		log_error("cannot unmount '%s': %s", umount.mountpoint, store_why(&err, r));
 		return EXIT_CODE_FAILED;
 	}
 	int code = umount.flush ? flush_mount(mount.mountpoint) : EXIT_CODE_DONE;

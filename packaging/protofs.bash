@@ -62,7 +62,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount umount put cat ls root status fsck scrub backup restore clone cluster prune bench version'
+	echo 'init mount flush umount put cat ls root status fsck scrub backup restore clone cluster prune bench version'
 }
 
 _protofs() {
@@ -98,7 +98,7 @@ _protofs() {
 	words=$(_protofs_words "$verb" "$place")
 	if [[ -n $words ]]; then
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
-	elif [[ $verb == umount ]]; then
+	elif [[ $verb == umount || $verb == flush ]]; then
 		words=$(_protofs_mountpoints)
 		local IFS=$'\n'
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

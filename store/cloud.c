@@ -85,10 +85,9 @@ static int refuse_backup(const char *url, struct reterr *err)
 			  url);
 }
 
-int store_cloud_open_place(const struct settings *settings, enum store_cloud_place how,
-			   struct reterr *err, struct block_store **ret)
+struct cloud_options store_cloud_backend_options(const struct settings *settings)
 {
-	const struct cloud_options options = {
+	return (struct cloud_options){
 		.s3 =
 			{
 				.endpoint = settings->endpoint,
@@ -98,11 +97,17 @@ int store_cloud_open_place(const struct settings *settings, enum store_cloud_pla
 				.ca_bundle = settings->ca_bundle,
 				.virtual_host = settings->virtual_host == OPTION_YES,
 			},
-		.make = how == STORE_CLOUD_PLACE_MAKE,
-		.await = how == STORE_CLOUD_PLACE_AWAIT,
 	};
+}
+
+int store_cloud_open_place(const struct settings *settings, enum store_cloud_place how,
+			   struct reterr *err, struct block_store **ret)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
 	struct reterr cause = {0};
 
+	options.make = how == STORE_CLOUD_PLACE_MAKE;
+	options.await = how == STORE_CLOUD_PLACE_AWAIT;
 	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
 	if (r < 0)
 		return r;

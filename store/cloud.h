@@ -17,6 +17,7 @@
 #include "base/reterr.h"
 
 struct block_store;
+struct cloud_options;
 struct engine;
 struct engine_options;
 struct fs_cloud;
@@ -105,6 +106,9 @@ const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud);
 void store_cloud_stop(struct store_cloud *cloud);
 /* Accepts NULL. With KEEP_ALL: why not all that was read is on the disk now; else 0. */
 int store_cloud_free(struct store_cloud *cloud);
+
+/* The options of cloud_open() that SETTINGS imply. The strings are borrowed. */
+struct cloud_options store_cloud_backend_options(const struct settings *settings);
 
 /* How a place that is a directory is opened. */
 enum store_cloud_place {

@@ -15,6 +15,7 @@ struct disk;
 struct engine;
 struct engine_format_options;
 struct engine_options;
+struct mountinfo;
 struct settings;
 struct store_cloud;
 
@@ -58,6 +59,12 @@ struct store_geometry {
  */
 MUST_CHECK int store_geometry(const struct store *store, struct store_geometry *ret,
 			      struct reterr *err);
+/* The same for the store at PATH, which need not be open. */
+MUST_CHECK int store_geometry_at(const char *path, struct store_geometry *ret);
+
+/* Finds the mount whose mountpoint or store is PATH. -ENOENT there is none. */
+MUST_CHECK int store_find_mount(const char *path, struct mountinfo *ret, struct reterr *err);
+
 /* That of the store at PATH, which nobody need have opened; false also where it cannot be known. */
 bool store_is_in_cloud(const char *path);
 /* Takes the store for this process before its engine is opened. -EBUSY somebody else has it. */

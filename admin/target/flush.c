@@ -143,8 +143,7 @@ int flush_mount(const char *mountpoint)
 	int r = fd < 0 ? -errno : 0;
 
 	if (r == -ENOENT) {
-		log_error("cannot unmount '%s' with --flush: its store has no cloud to flush to",
-			  mountpoint);
+		log_error("cannot flush '%s': its store has no cloud to flush to", mountpoint);
 		return EXIT_CODE_USAGE;
 	}
 	if (r < 0) {

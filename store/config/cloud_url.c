@@ -10,6 +10,7 @@
 
 #include "base/buf.h"
 #include "base/hex.h"
+#include "process/log.h"
 
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file:";
@@ -34,15 +35,14 @@ static bool is_escape(const char *at)
 	       strncmp(at, "%00", 3) != 0;
 }
 
-int cloud_url_check_new(const char *url, struct reterr *err)
+void cloud_url_warn_of_escapes(const char *url)
 {
-	for (const char *at = url; begins(url, s3_scheme) && *at; at++)
-		if (is_escape(at))
-			return reterr_set(err, -EINVAL,
-					  "option cloud: S3 takes the '%.3s' in '%s' as it stands: "
-					  "write the character that is meant",
-					  at, url);
-	return 0;
+	const char *at = url;
+
+	while (*at && !is_escape(at))
+		at++;
+	if (*at && begins(url, s3_scheme))
+		log_warning("option cloud: S3 takes the '%.3s' in '%s' literally", at, url);
 }
 
 static void decode(char *path)

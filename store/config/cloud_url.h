@@ -22,10 +22,7 @@ MUST_CHECK int cloud_url_print(const char *url, struct buf *out);
 
 /* A name and password before the host: they would end in process lists, messages and the store. */
 bool cloud_url_has_password(const char *url);
-/*
- * For a cloud to which nothing was put yet. -EINVAL an S3 prefix has %20 or the like in it, which somebody may
- * mean otherwise.
- */
-MUST_CHECK int cloud_url_check_new(const char *url, struct reterr *err);
+/* For a new cloud: warns if an S3 prefix contains a percent escape, which is not decoded. */
+void cloud_url_warn_of_escapes(const char *url);
 
 #endif

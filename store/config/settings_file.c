@@ -248,11 +248,8 @@ static int check_place(const char *store, const struct settings *stored,
 			"uploaded to a cloud: write `cloud = URL` into it again, or mount it "
 			"with --cloud URL; to go on without a cloud, write the line `# none`",
 			SETTINGS_FILE);
-	if (given->cloud && !stored->cloud) {
-		int r = cloud_url_check_new(given->cloud, err);
-		if (r < 0)
-			return r;
-	}
+	if (given->cloud && !stored->cloud)
+		cloud_url_warn_of_escapes(given->cloud);
 	if (store && cloud && strcmp(cloud, "mem:") == 0)
 		return reterr_set(
 			err, -EINVAL,

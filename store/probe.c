@@ -1,0 +1,103 @@
+/*
+ * The probe lists the manifests, and reads one if the store has never uploaded. It runs in a child
+ * process under alarm(2), which also bounds name resolution, and which leaves no thread or TLS
+ * state in a caller that is about to fork a daemon.
+ */
+#include "store/probe.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cloud/backend/block_list.h"
+#include "cloud/manifest/chain.h"
+#include "process/log.h"
+#include "store/cloud.h"
+#include "store/config/settings.h"
+#include "store/store.h"
+
+enum { TIMEOUT_S = 3, RETRY_DEADLINE_MS = 500 };
+
+static int take_first(void *arg, const struct block_object *manifest)
+{
+	uint64_t *first = arg;
+
+	*first = manifest->key.position;
+	return -EEXIST; /* ends the listing */
+}
+
+/* OWNER is the store that has to own any manifest; NULL: any store may. */
+static int inspect(struct block_store *remote, const char *url, const struct uuid *owner,
+		   struct reterr *err)
+{
+	CLEANUP(manifest_done) struct manifest manifest = {0};
+	struct hash hash;
+	uint64_t first = 0;
+
+	int r = block_list_manifests(remote, "", take_first, &first, err);
+	if (first == 0)
+		return r;
+	if (!owner)
+		return 0;
+	r = manifest_get(remote, first, err, &manifest, &hash, NULL);
+	if (r == 0 && !uuid_equal(&manifest.owner, owner))
+		log_warning("'%s' already holds another store, uploaded from host %s, so this one "
+			    "cannot upload there. To use that store here, run `protofs clone %s "
+			    "STORE`; otherwise choose an empty prefix",
+			    url, manifest.host, url);
+	return r;
+}
+
+static void probe(const struct store_geometry *store, const struct settings *settings,
+		  enum probe_purpose purpose)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
+	const bool expects_empty = !store->in_cloud && purpose != PROBE_MOUNT_SHARED;
+	struct block_store *remote;
+	struct reterr err = {0};
+
+	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	options.await = store->in_cloud;
+	int r = cloud_open(settings->cloud, &options, &err, &remote);
+	/* The first mount creates a missing directory. */
+	if (r < 0 &&
+	    (purpose != PROBE_INIT || (r == -ENOENT && strncmp(settings->cloud, "file:", 5) == 0)))
+		return;
+	if (r == 0) {
+		r = inspect(remote, settings->cloud, expects_empty ? &store->uuid : NULL, &err);
+		block_store_free(remote);
+	}
+	if (r < 0)
+		log_warning(
+			"cannot access the bucket '%s': %s. Nothing is uploaded%s until that is "
+			"fixed",
+			settings->cloud, store_why(&err, r),
+			settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+}
+
+void probe_cloud(const char *path, const struct settings *settings, enum probe_purpose purpose)
+{
+	struct store_geometry store = {0};
+	sigset_t none;
+	int status = 0;
+
+	if (!settings->cloud || (!store_is_memory(path) && store_geometry_at(path, &store) < 0))
+		return;
+	pid_t child = fork();
+	if (child == 0) {
+		(void)sigemptyset(&none);
+		(void)sigprocmask(SIG_SETMASK, &none, NULL);
+		(void)signal(SIGPIPE, SIG_IGN);
+		(void)signal(SIGALRM, SIG_DFL);
+		(void)alarm(TIMEOUT_S);
+		probe(&store, settings, purpose);
+		_exit(0);
+	}
+	if (child < 0)
+		log_warning("cannot check the bucket '%s': %s", settings->cloud, strerror(errno));
+	else if (waitpid(child, &status, 0) == child && WIFSIGNALED(status))
+		log_warning("the bucket '%s' did not answer within %d s: see `protofs status`",
+			    settings->cloud, TIMEOUT_S);
+}
