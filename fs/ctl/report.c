@@ -38,7 +38,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 	*ret = (struct status_report){
 		.now_ns = clock_wall_ns(),
 		.role = role_of(options),
-		.disk_full = engine_disk_is_full(engine),
+		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.read_from_peers = engine_has_asked_others(engine),
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,

@@ -80,9 +80,9 @@ def metrics_are_prometheus():
                 kinds[typed] = kind
             else:
                 sample, value = line.split()
-                check_eq(sample, name, "the sample follows its TYPE")
-                check(re.fullmatch(r"protofs_[a-z_]+", sample), sample)
-                check_eq(sample.endswith("_total"), kinds[sample] == "counter", f"suffix of {sample}")
+                check_eq(sample.split("{")[0], name, "the sample follows its TYPE")
+                check(re.fullmatch(r'protofs_[a-z_]+(\{[a-z]+="[a-z_]+"\})?', sample), sample)
+                check_eq(name.endswith("_total"), kinds[name] == "counter", f"suffix of {sample}")
                 check(sample not in seen, f"{sample} twice")
                 seen[sample] = float(value)
         check(seen["protofs_appends_total"] >= 1 and len(seen) > 15, f"samples: {seen}")

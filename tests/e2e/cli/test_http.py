@@ -152,6 +152,40 @@ def the_board_for_grafana_shows_metrics_that_exist():
 
 
 @test
+def the_manual_lists_exactly_the_metrics_and_reasons_that_exist():
+    documented = set()
+    for section in read_text(f"{CHECKOUT}/docs/reference/metrics.md").split("Prefix: `")[1:]:
+        cells = " ".join(re.findall(r"^\|(.*?)\|", section, re.MULTILINE))
+        documented |= {section.split("`")[0] + name for name in re.findall(r"`(\w+)`", cells)}
+    with Store() as store:
+        protofs("cluster", "create", store, *listening())
+        with store.mount(f"cloud=file://{store.base}/bucket") as mnt:
+            text = wait_for(lambda: "member_level" in (now := read_text(mnt / ".ctl/metrics")) and now, "a leader")
+    exported = set(re.findall(r"^\w+", text, re.MULTILINE)) | {"protofs_disk_full_days"}  # appears after an hour
+    check_eq(documented ^ exported, set(), "metrics that only one side has")
+    reasons = re.findall(r"`(\w+)` \| (?:failed|degraded)", read_text(f"{CHECKOUT}/docs/operations/running.md"))
+    check_eq(set(reasons) ^ set(re.findall(r'reason="(\w+)"', text)), set(), "reasons that only one side has")
+
+
+@test
+def a_full_disk_is_503_until_space_is_freed():
+    with Store(init=False, at="mem:") as store, asked(store, "size=96M") as (mnt, ask):
+        check_eq(ask("/healthz")[0], 200, "an empty store")
+
+        def is_full():
+            try:
+                append(mnt / "large", random_bytes(MIB))
+            except OSError as error:
+                check_eq(error.errno, errno.ENOSPC, "the error")
+                return ask("/healthz")[::2] == (503, "failed: the disk is full\n")
+            return False
+
+        wait_for(is_full, "503 after ENOSPC")
+        os.unlink(mnt / "large")
+        wait_for(lambda: ask("/healthz")[0] == 200, "200 after the deletion")
+
+
+@test
 def other_machines_get_figures_and_no_names():
     with Store() as store, asked(store, "http_public") as (_, ask):
         check_eq([ask(path, Host="member.example")[0] for path in ("/metrics", "/healthz", "/")], [200, 200, 403], "the answers")
