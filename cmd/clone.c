@@ -11,6 +11,7 @@
 #include <protofs/block_store.h>
 
 #include "admin/backup/restore_from.h"
+#include "base/json_writer.h"
 #include "base/layout.h"
 #include "base/utc.h"
 #include "cloud/cloud.h"
@@ -129,6 +130,19 @@ static int make_clone(const struct clone *clone, struct engine *e, struct reterr
 	return r == -EINVAL ? -EBADMSG : r; /* its bytes are not there */
 }
 
+/* Closes STORE, or abandons it if R is an error. */
+static int finish(struct store *store, int r, struct reterr *err)
+{
+	struct reterr cause = {0};
+
+	if (r < 0) {
+		store_abandon(store);
+		return r;
+	}
+	r = store_close(store, &cause);
+	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+}
+
 static int fill(struct clone *clone, struct reterr *err)
 {
 	struct store store;
@@ -141,13 +155,7 @@ static int fill(struct clone *clone, struct reterr *err)
 		r = inherit(clone, store.engine, &clone->point.segments[i], err);
 	if (r == 0)
 		r = make_clone(clone, store.engine, err);
-	if (r < 0) {
-		store_abandon(&store);
-		return r;
-	}
-	struct reterr cause = {0};
-	r = store_close(&store, &cause);
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+	return finish(&store, r, err);
 }
 
 /* What is there is small: a failure leaves nothing. */
@@ -200,7 +208,6 @@ static int find_point(struct clone *clone, struct reterr *err)
 static int take_over(const struct clone *clone, struct reterr *err)
 {
 	const struct engine_options options = {.take_over = true, .report = log_event};
-	struct reterr cause = {0};
 	struct store store;
 
 	int r = store_disk(clone->slots[1], 0, err, &store);
@@ -210,12 +217,7 @@ static int take_over(const struct clone *clone, struct reterr *err)
 				  &options, err);
 	if (r == 0)
 		r = store_cloud_flush_all(store.cloud, err);
-	if (r < 0) {
-		store_abandon(&store);
-		return r;
-	}
-	r = store_close(&store, &cause);
-	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
+	return finish(&store, r, err);
 }
 
 /* ---- The verb ------------------------------------------------------------------------------- */
@@ -223,17 +225,20 @@ static int take_over(const struct clone *clone, struct reterr *err)
 static void print_summary(const struct clone *clone)
 {
 	const struct restore_point *point = &clone->point;
-	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE], owner[UUID_TEXT_LENGTH + 1];
+	char bytes[TEXT_SIZE_LENGTH], time[UTC_TEXT_SIZE];
 
-	(void)uuid_format(&point->owner, owner);
 	(void)utc_format(point->root.time_ns, time);
 	if (clone->json) {
-		(void)printf("{\"segments\": %zu, \"bytes\": %" PRIu64 ", \"manifest\": %" PRIu64
-			     ", \"root\": %" PRIu64 ", \"block_size\": %" PRIu64
-			     ", \"owner\": \"%s\", \"full\": %s, \"taken_over\": %s}\n",
-			     point->segment_count, clone->bytes, point->manifest, point->root.seq,
-			     point->block_size, owner, clone->full ? "true" : "false",
-			     clone->take_over ? "true" : "false");
+		struct json_writer w = json_line_begin(stdout);
+		json_name_uint(&w, "segments", point->segment_count);
+		json_name_uint(&w, "bytes", clone->bytes);
+		json_name_uint(&w, "manifest", point->manifest);
+		json_name_uint(&w, "root", point->root.seq);
+		json_name_uint(&w, "block_size", point->block_size);
+		json_name_uuid(&w, "owner", &point->owner);
+		json_name_bool(&w, "full", clone->full);
+		json_name_bool(&w, "taken_over", clone->take_over);
+		json_line_end(&w);
 		return;
 	}
 	(void)printf("%zu segments, %s, as of manifest %" PRIu64 "\n", point->segment_count,

@@ -85,7 +85,7 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 {
 	const char *store = store_is_memory(mount->store) ? NULL : mount->store;
 
-	int r = settings_resolve(store, &mount->options.settings, err);
+	int r = settings_resolve(store, store_is_in_cloud, &mount->options.settings, err);
 	return r < 0 ? r
 		     : settings_check_member(&mount->options.settings,
 					     store && identity_exists(store), err);

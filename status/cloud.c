@@ -309,15 +309,6 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
-/* JSON numbers with a fraction, which the writer takes as text. */
-static int json_name_seconds(struct json_writer *w, const char *name, uint64_t ms)
-{
-	char text[32];
-	(void)snprintf(text, sizeof(text), "%" PRIu64 ".%03u", ms / 1000, (unsigned)(ms % 1000));
-	json_key(w, name);
-	return json_text(w, text);
-}
-
 static int json_requests(const struct cloud_status *status, struct json_writer *w)
 {
 	json_key(w, "requests");
@@ -355,8 +346,8 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 	json_name_string(w, "state", cloud_state_name(status->state));
 	json_name_string(w, "durability", status->durability);
 	json_name_bool(w, "conditional", status->conditional);
-	json_name_seconds(w, "seconds_behind", status->ms_behind);
-	json_name_seconds(w, "retry_seconds", status->retry_ms);
+	json_name_double(w, "seconds_behind", (double)status->ms_behind / 1000, 3);
+	json_name_double(w, "retry_seconds", (double)status->retry_ms / 1000, 3);
 	metrics_as_json(numbers, NUMBERS, w);
 	json_requests(status, w);
 	json_error(status, w);

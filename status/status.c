@@ -226,9 +226,9 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 
 static int json_identity(struct json_writer *w, const struct engine_stats *stats, uint64_t now_ns)
 {
-	char uuid[UUID_TEXT_LENGTH + 1], time[UTC_TEXT_SIZE];
+	char time[UTC_TEXT_SIZE];
 
-	json_name_string(w, "store", uuid_format(&stats->store, uuid));
+	json_name_uuid(w, "store", &stats->store);
 	json_name_uint(w, "node", stats->node);
 	json_name_string(w, "disk_path", stats->disk_path);
 	json_name_string(w, "opened", utc_format(stats->opened_ns, time));

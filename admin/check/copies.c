@@ -5,12 +5,13 @@
 
 #include "admin/check/backup.h"
 #include "store/cloud.h"
+#include "store/store.h"
 
 static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr *err)
 {
 	const struct store_geometry *store = &copies->geometry;
 
-	int r = settings_resolve(path, &copies->settings, err);
+	int r = settings_resolve(path, store_is_in_cloud, &copies->settings, err);
 	if (r < 0)
 		return r;
 	if (!copies->settings.cloud) {

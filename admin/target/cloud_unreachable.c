@@ -33,7 +33,7 @@ bool cloud_is_unreachable(const char *path, struct reterr *ret)
 
 	int r = target_store(path, &store, &err);
 	if (r == 0)
-		r = settings_resolve(store, &settings, &err);
+		r = settings_resolve(store, store_is_in_cloud, &settings, &err);
 	bool unreachable = r == 0 && settings.cloud && store_is_in_cloud(store) &&
 			   ask(&settings, ret) < 0;
 	settings_done(&settings);

@@ -530,7 +530,7 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 	int r = store_disk(path, 0, err, &direct->store);
 	if (r < 0)
 		return r;
-	r = settings_resolve(path, &direct->settings, err);
+	r = settings_resolve(path, store_is_in_cloud, &direct->settings, err);
 	enum store_cloud_use use = cloud_use(direct, access);
 	/* Log why an upload is delayed. */
 	if (use == STORE_CLOUD_UPLOAD)

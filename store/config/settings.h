@@ -85,12 +85,14 @@ MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct re
 MUST_CHECK int settings_load(const char *store, struct settings *ret, struct reterr *err);
 /* Whether the store has the file: one without a cloud in it says that there is none. */
 bool settings_are_there(const char *store);
+typedef bool settings_uploaded_fn(const char *store);
 /*
  * What a mount of STORE works with: what it remembers, and before that GIVEN, which it replaces.
  * -EINVAL they do not go together, or GIVEN names another cloud than that to which the store has put
  * something: nothing would be where the store knows it to be. STORE is NULL for a mem: store.
  */
-MUST_CHECK int settings_resolve(const char *store, struct settings *given, struct reterr *err);
+MUST_CHECK int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded,
+				struct settings *given, struct reterr *err);
 /*
  * Lets a store remember the cloud of SETTINGS, which settings_resolve has let through, and how it is reached,
  * if it remembers none or another; else changes nothing.

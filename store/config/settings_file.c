@@ -16,7 +16,6 @@
 #include "process/io.h"
 #include "store/config/cloud_url.h"
 #include "store/config/settings.h"
-#include "store/store.h"
 
 enum {
 	FILE_SIZE_MAX = 16 << 10,
@@ -229,19 +228,19 @@ static bool has_file(const char *store)
 	return fd >= 0 && faccessat(fd, SETTINGS_FILE, F_OK, 0) == 0;
 }
 
-static int check_place(const char *store, const struct settings *stored,
-		       const struct settings *given, struct reterr *err)
+static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
+		     const struct settings *stored, const struct settings *given,
+		     struct reterr *err)
 {
 	bool moved = store && stored->cloud && given->cloud &&
 		     strcmp(stored->cloud, given->cloud) != 0;
-	if (moved && store_is_in_cloud(store))
+	if (moved && has_uploaded(store))
 		return reterr_set(err, -EINVAL,
 				  "its cloud is '%s', and what was uploaded there is not at '%s': "
 				  "copy all objects there, then change the line in %s",
 				  stored->cloud, given->cloud, SETTINGS_FILE);
 	const char *cloud = given->cloud ? given->cloud : stored->cloud;
-	if (!cloud && store && has_file(store) && !settings_are_there(store) &&
-	    store_is_in_cloud(store))
+	if (!cloud && store && has_file(store) && !settings_are_there(store) && has_uploaded(store))
 		return reterr_set(
 			err, -EINVAL,
 			"its %s is empty, as a save that failed leaves it, but it was "
@@ -258,13 +257,14 @@ static int check_place(const char *store, const struct settings *stored,
 	return 0;
 }
 
-int settings_resolve(const char *store, struct settings *given, struct reterr *err)
+int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, struct settings *given,
+		     struct reterr *err)
 {
 	struct settings stored = {0};
 	int r = store ? settings_load(store, &stored, err) : 0;
 
 	if (r == 0)
-		r = check_place(store, &stored, given, err);
+		r = check_url(store, has_uploaded, &stored, given, err);
 	if (r == 0) {
 		r = settings_override(&stored, given);
 		if (r < 0)

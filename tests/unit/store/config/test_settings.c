@@ -290,7 +290,7 @@ START_TEST(a_no_counts_before_a_remembered_yes)
 	set(&settings, "virtual_host", NULL);
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "virtual_host", "no");
-	ck_assert_int_eq(settings_resolve(store, &given, &err), 0);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	ck_assert_int_eq(given.virtual_host, OPTION_NO);
 }
 END_TEST
@@ -317,7 +317,7 @@ START_TEST(what_a_mount_says_counts_before_what_is_remembered)
 	set(&given, "transfers", "5");
 	set(&given, "durability", "local");
 	set(&given, "cloud", "file:///a");
-	ck_assert_int_eq(settings_resolve(store, &given, &err), 0);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///a");
 	ck_assert_uint_eq(given.transfers, 5);
 	ck_assert_int_eq(given.durability, DURABILITY_LOCAL);
@@ -342,15 +342,16 @@ START_TEST(an_emptied_file_is_no_decision)
 		write_file(emptied[i]);
 		ck_assert(!settings_are_there(store));
 		if (i == 0) {
-			ck_assert_int_eq(settings_resolve(store, &given, &err), 0);
+			ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err),
+					 0);
 			make_journal();
 		}
-		ck_assert_int_eq(settings_resolve(store, &given, &err), -EINVAL);
+		ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
 		ck_assert_ptr_nonnull(strstr(err.text, "cloud = URL"));
 	}
 	write_file("# none\n");
 	ck_assert(settings_are_there(store));
-	ck_assert_int_eq(settings_resolve(store, &given, &err), 0);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	io_remove_tree(store);
 	ck_assert_int_eq(mkdir(store, 0700), 0);
 }
@@ -362,11 +363,11 @@ START_TEST(another_cloud_is_refused_once_something_is_in_the_first)
 	set(&settings, "cloud", "file:///a");
 	ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 	set(&given, "cloud", "file:///b");
-	ck_assert_int_eq(settings_resolve(store, &given, &err), 0);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	ck_assert_str_eq(given.cloud, "file:///b");
 
 	make_journal();
-	ck_assert_int_eq(settings_resolve(store, &given, &err), -EINVAL);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "file:///a"));
 	ck_assert_ptr_nonnull(strstr(err.text, "file:///b"));
 	io_remove_tree(store);
@@ -377,10 +378,10 @@ END_TEST
 START_TEST(some_things_need_a_cloud)
 {
 	set(&given, "durability", "cloud");
-	ck_assert_int_eq(settings_resolve(store, &given, &err), -EINVAL);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "needs a bucket"));
 	set(&settings, "disk_max", "1G");
-	ck_assert_int_eq(settings_resolve(NULL, &settings, &err), -EINVAL);
+	ck_assert_int_eq(settings_resolve(NULL, store_is_in_cloud, &settings, &err), -EINVAL);
 	ck_assert_ptr_nonnull(strstr(err.text, "needs a bucket"));
 }
 END_TEST
@@ -388,8 +389,8 @@ END_TEST
 START_TEST(memory_is_no_cloud_for_what_lasts)
 {
 	set(&given, "cloud", "mem:");
-	ck_assert_int_eq(settings_resolve(NULL, &given, &err), 0);
-	ck_assert_int_eq(settings_resolve(store, &given, &err), -EINVAL);
+	ck_assert_int_eq(settings_resolve(NULL, store_is_in_cloud, &given, &err), 0);
+	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), -EINVAL);
 }
 END_TEST
 
