@@ -135,6 +135,6 @@ void notify_replicated(void *arg)
 	(void)pthread_mutex_lock(&reporting);
 	struct fs *fs = atomic_load(&serving);
 	if (fs)
-		fs_copied(fs);
+		fs_replicated(fs);
 	(void)pthread_mutex_unlock(&reporting);
 }

@@ -45,13 +45,13 @@ static int check_writable(int views, struct reterr *err)
 	if (r == 0)
 		r = buf_append(&status, "", 1);
 	if (r < 0)
-		return reterr_set(err, r, "its daemon does not say how it is: %s", strerror(-r));
+		return reterr_set(err, r, "cannot read its status: %s", strerror(-r));
 	const char *reason = strstr((const char *)status.data, mark);
 	if (!reason)
 		return 0;
 	reason += strlen(mark);
 	return reterr_set(err, -EROFS,
-			  "the store itself is read-only (%.*s): unmount it, and mount it anew",
+			  "the store itself is read-only (%.*s): unmount it, and mount it again",
 			  (int)strcspn(reason, "\n"), reason);
 }
 
@@ -81,10 +81,12 @@ int remount(const char *mountpoint, const struct options *options, struct reterr
 	if (r < 0)
 		return r;
 	if (mount(NULL, mountpoint, NULL, flags_of(options), NULL) < 0)
-		return reterr_set(err, -errno, "%s%s", strerror(errno),
-				  errno == EPERM ? ": only root may; unmount it, and mount it anew "
-						   "with the options that it is to have"
-						 : "");
+		return reterr_set(
+			err, -errno, "%s%s", strerror(errno),
+			errno == EPERM
+				? ": only root may; unmount it, and mount it again with the options "
+				  "that it is to have"
+				: "");
 	r = options->read_only ? make_durable(top, views) : 0;
 	return r < 0 ? reterr_set(
 			       err, r,

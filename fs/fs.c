@@ -272,7 +272,7 @@ void fs_stop(struct fs *fs)
 	workers_stop(fs->workers);
 }
 
-void fs_copied(struct fs *fs)
+void fs_replicated(struct fs *fs)
 {
 	if (fs->follower)
 		follower_wake(fs->follower);

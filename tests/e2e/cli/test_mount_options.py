@@ -324,7 +324,7 @@ def a_mount_is_made_read_only_and_back():
         mnt.kill9()
         mnt.remount("ro")
         check_eq(read(mnt / "space/x"), b"x", "what was written before it became read-only, after kill -9")
-        check_in("mount it anew", protofs(store, mnt, "-o", f"rw,{listed}", ok=1).err, "what to do")
+        check_in("mount it again", protofs(store, mnt, "-o", f"rw,{listed}", ok=1).err, "what to do")
 
 
 @test
