@@ -1,6 +1,6 @@
 /*
- * protofs clone: makes a store of what a bucket holds. No byte of a segment is fetched: the store
- * knows the segments, their lengths and the root, and reads the rest when somebody asks for it.
+ * protofs clone: creates a store from a bucket's manifests. The store records the segments, their
+ * lengths and the root, and fetches data on demand.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -86,7 +86,7 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 	return args_positional(state, key, arg, clone->slots, ARRAY_SIZE(clone->slots));
 }
 
-/* ---- Making it ------------------------------------------------------------------------------ */
+/* ---- Building the store ---------------------------------------------------------------------- */
 
 static int inherit(struct clone *clone, struct engine *e, const struct restore_segment *segment,
 		   struct reterr *err)
@@ -127,7 +127,7 @@ static int make_clone(const struct clone *clone, struct engine *e, struct reterr
 	if (r < 0)
 		return r;
 	r = engine_make_clone(e, from->seq ? &root : NULL, err);
-	return r == -EINVAL ? -EBADMSG : r; /* its bytes are not there */
+	return r == -EINVAL ? -EBADMSG : r; /* the root points outside the segments */
 }
 
 /* Closes STORE, or abandons it if R is an error. */
@@ -158,7 +158,7 @@ static int fill(struct clone *clone, struct reterr *err)
 	return finish(&store, r, err);
 }
 
-/* What is there is small: a failure leaves nothing. */
+/* The store holds no data yet, so a failure simply removes it. */
 static int build(struct clone *clone, struct reterr *err)
 {
 	clone->format.block_size = clone->point.block_size;
@@ -204,7 +204,7 @@ static int find_point(struct clone *clone, struct reterr *err)
 
 /* ---- Taking over ---------------------------------------------------------------------------- */
 
-/* Returns when the bucket says so: from then on the other store is refused there. */
+/* Returns once the bucket has a manifest of this store, which fences the previous owner. */
 static int take_over(const struct clone *clone, struct reterr *err)
 {
 	const struct engine_options options = {.take_over = true, .report = log_event};
@@ -220,7 +220,7 @@ static int take_over(const struct clone *clone, struct reterr *err)
 	return finish(&store, r, err);
 }
 
-/* ---- The verb ------------------------------------------------------------------------------- */
+/* ---- The subcommand -------------------------------------------------------------------------- */
 
 static void print_summary(const struct clone *clone)
 {
@@ -263,16 +263,15 @@ static int run(struct clone *clone, struct reterr *err)
 	if (clone->take_over) {
 		r = take_over(clone, err);
 		if (r < 0)
-			log_warning("'%s' is a whole clone, but not taken over; `protofs mount -o "
-				    "take_over` does it",
-				    clone->slots[1]);
+			log_warning(
+				"'%s' was created, but has not taken over; `protofs mount -o take_over` does it",
+				clone->slots[1]);
 	}
 	if (r == 0 && clone->full) {
 		r = clone_fetch(clone->slots[1], err);
 		if (r < 0)
 			log_warning(
-				"'%s' is a whole clone that fetches what is missing as it reads; "
-				"`protofs clone --full` goes on where it stopped",
+				"'%s' was created, but its download is incomplete; `protofs clone --full` resumes it",
 				clone->slots[1]);
 	}
 	if (r < 0)
@@ -284,7 +283,7 @@ static int run(struct clone *clone, struct reterr *err)
 	return 0;
 }
 
-/* A clone of the same cloud, of which more is to be fetched: nothing is made. */
+/* Whether `--full` resumes the download of an existing clone of the same URL. */
 static bool is_to_go_on(const struct clone *clone)
 {
 	struct settings there = {0};
@@ -304,13 +303,11 @@ int subcommand_clone(int argc, char **argv)
 		{"full", OPTION_FULL, NULL, 0,
 		 "Fetch everything now, and keep it in the cache on this disk", 0},
 		{"take-over", OPTION_TAKE_OVER, NULL, 0,
-		 "Make it writable, and the one that goes on: whoever uploaded there is refused from "
-		 "then on",
-		 0},
+		 "Make the clone writable, and fence the bucket's previous owner", 0},
 		{"allow-data-loss", 'a', NULL, 0,
 		 "List what the bucket has lost or cannot verify, and clone the rest", 0},
 		{"accept", 0, NULL, OPTION_ALIAS | OPTION_HIDDEN, NULL, 0},
-		{"node", 'n', "N", 0, "Number of this node, from 1 on (default 1)", 0},
+		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
 		{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	};
 	static struct args_flags flags;
@@ -318,10 +315,11 @@ int subcommand_clone(int argc, char **argv)
 		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), "cloud"),
 		.parser = parse_clone,
 		.args_doc = "URL STORE",
-		.doc = "Make the store STORE of what lies at URL: the newest root there, and every byte "
-		       "that it needs. STORE must not be there yet, or be an empty directory.\v"
-		       "Bytes are fetched when they are read. The clone is read-only until it is taken "
-		       "over. The flags of the cloud are remembered in STORE/cloud.conf.",
+		.doc = "Create STORE from the newest state uploaded to URL. STORE must be absent "
+		       "or an empty directory.\vBytes are fetched when they are read. The clone is"
+		       " read-only until it is taken over. Cloud options are saved in "
+		       "STORE/cloud.conf; durability, upload interval and retention default to the"
+		       " original's.",
 	};
 	struct clone clone = {0};
 	struct reterr err = {0};

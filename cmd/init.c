@@ -1,4 +1,4 @@
-/* protofs init: makes an empty store. */
+/* protofs init: creates an empty store. */
 #include <errno.h>
 #include <string.h>
 
@@ -47,13 +47,13 @@ static error_t parse_init(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* What is wrong together is wrong use, before anything is made. */
+/* Rejects conflicting settings before anything is created. */
 static int check_settings(const struct init *init, struct reterr *err)
 {
 	if (init->settings.cloud && strcmp(init->settings.cloud, "mem:") == 0)
 		return reterr_set(
 			err, -EINVAL,
-			"nothing keeps what is uploaded to mem:; only a mem: store can have "
+			"data uploaded to mem: is lost at unmount; only a mem: store can have "
 			"such a cloud, at its mount");
 	if (init->settings.cloud)
 		cloud_url_warn_of_escapes(init->settings.cloud);
@@ -61,7 +61,7 @@ static int check_settings(const struct init *init, struct reterr *err)
 	return r < 0 ? r : settings_check_member(&init->settings, false, err);
 }
 
-/* Before it is a store: one that has lost the word of its cloud would never upload. */
+/* Runs before the superblock is written, so that a crash leaves no store without its cloud.conf. */
 static int save_settings(void *arg, struct reterr *err)
 {
 	const struct init *init = arg;
@@ -107,16 +107,16 @@ int subcommand_init(int argc, char **argv)
 		 "64K, up to 64M)",
 		 0},
 		LAYOUT_OPTION,
-		{"node", 'n', "N", 0, "Number of this node, from 1 on (default 1)", 0},
+		{"node", 'n', "N", 0, "Id of this node, at least 1 (default 1)", 0},
 	};
 	static struct args_flags flags;
 	const struct argp argp = {
 		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table_cloud(), ""),
 		.parser = parse_init,
 		.args_doc = "STORE",
-		.doc = "Make an empty store in the directory STORE, which must be empty or is made.\v"
-		       "The block size is fixed from then on. What is said of the cloud is remembered in "
-		       "STORE/cloud.conf; a mount's options count before it.",
+		.doc = "Create a store in the directory STORE, which must be empty or absent.\vThe"
+		       " block size is fixed from then on. Cloud options are saved in "
+		       "STORE/cloud.conf, and mount options override them.",
 	};
 	struct init init = {0};
 

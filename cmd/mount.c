@@ -1,4 +1,4 @@
-/* protofs mount: arguments, and what must be true before a store is mounted. */
+/* protofs mount: parses the options, validates store and mountpoint, and starts the daemon. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +22,7 @@ struct mount {
 	const char *slots[2]; /* STORE and MNT as they were given */
 	char *store;          /* absolute, without symlinks; "mem:" */
 	char *mountpoint;
-	char hidden[HIDDEN_TEXT_LENGTH]; /* what lies in it */
+	char hidden[HIDDEN_TEXT_LENGTH]; /* describes the entries that the mount will cover */
 	bool foreground;
 	struct options options;
 };
@@ -80,7 +80,7 @@ static int resolve_store(struct mount *mount, struct reterr *err)
 	return r;
 }
 
-/* A directory that is no store is told so later. */
+/* A directory that is not a store is reported later, when it is opened. */
 static int resolve_settings(struct mount *mount, struct reterr *err)
 {
 	const char *store = store_is_memory(mount->store) ? NULL : mount->store;
@@ -91,7 +91,7 @@ static int resolve_settings(struct mount *mount, struct reterr *err)
 					     store && identity_exists(store), err);
 }
 
-/* What was taken, but may not have been meant. */
+/* Warns of settings that are valid but probably unintended. */
 static void warn(const struct mount *mount)
 {
 	const struct settings *settings = &mount->options.settings;
@@ -110,7 +110,7 @@ static void warn(const struct mount *mount)
 			    mount->store);
 }
 
-/* A dead daemon's mount is removed; a living one's is in the way. */
+/* Removes the stale mount of a dead daemon. -EBUSY a live daemon serves the mountpoint. */
 static int clear_mountpoint(const struct mount *mount, struct reterr *err)
 {
 	struct mountinfo there;
@@ -173,7 +173,7 @@ static int resolve_mountpoint(struct mount *mount, struct reterr *err)
 	return 0;
 }
 
-/* ---- The verb ------------------------------------------------------------------------------- */
+/* ---- The subcommand -------------------------------------------------------------------------- */
 
 static int check(struct mount *mount)
 {
@@ -243,7 +243,7 @@ static int run(struct mount *mount)
 			return EXIT_CODE_FAILED;
 		}
 	}
-	/* Who only wants to look at a member's store needs no cluster for that. */
+	/* A read-only mount of a member's store does not join the cluster. */
 	bool is_member = !store_is_memory(serve.store) && !mount->options.read_only &&
 			 identity_exists(serve.store);
 	code = is_member ? member_run(&serve) : standalone_run(&serve);
@@ -262,10 +262,10 @@ int subcommand_mount(int argc, char **argv)
 		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
 		.parser = parse_mount,
 		.args_doc = "STORE MNT",
-		.doc = "Mount the store in the directory STORE at MNT. STORE may be mem:, which nothing "
-		       "keeps.\v"
-		       "Other options of -o go to FUSE (noexec, noatime, ...). `mount -t "
-		       "fuse.protofs STORE MNT -o ...` and fstab do the same.",
+		.doc = "Mount the store in the directory STORE at MNT. STORE may be mem:, a "
+		       "volatile store in memory.\vOther options of -o go to FUSE (noexec, "
+		       "noatime, ...). `mount -t fuse.protofs STORE MNT -o ...` and fstab do the "
+		       "same.",
 	};
 	struct mount mount = {0};
 

@@ -1,4 +1,4 @@
-/* protofs status: the state of a store, once or again and again. */
+/* protofs status: prints the status report of a store, once or periodically. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,7 +23,7 @@ struct status {
 
 static const struct argp_option status_options[] = {
 	{"json", 'j', NULL, 0, "Print JSON", 0},
-	{"watch", 'w', NULL, 0, "Again each second, until interrupted", 0},
+	{"watch", 'w', NULL, 0, "Repeat every second until interrupted", 0},
 	{"count", 'n', "N", 0, "With --watch: N times", 0},
 	{0},
 };
@@ -46,10 +46,7 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/*
- * WHERE is opened for each snapshot: a store that gets mounted meanwhile is then reached by its
- * mount.
- */
+/* Reopens the target each time, since the store may have been mounted meanwhile. */
 static int print_snapshot(const struct status *status)
 {
 	CLEANUP(buf_done) struct buf text = {.max = TEXT_MAX};
@@ -80,8 +77,7 @@ int subcommand_status(int argc, char **argv)
 		.options = status_options,
 		.parser = parse_status,
 		.args_doc = "WHERE",
-		.doc = "Print the state of a store: sizes, roots, commits, what is not durable yet, and "
-		       "what is wrong.",
+		.doc = "Print a store's health, sizes, roots, pending writes and upload backlog.",
 	};
 	struct status status = {.count = UINT64_MAX};
 

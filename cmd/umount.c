@@ -1,4 +1,4 @@
-/* protofs umount: unmounts, and returns when the next command can have the store. */
+/* protofs umount: unmounts, waits for the daemon to close the store, and reports how it ended. */
 #include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -18,7 +18,7 @@
 enum {
 	OPTION_FLUSH = 256,
 	WAIT_DEFAULT_MS = 60000,
-	WAIT_SILENT_MS = 2000, /* a message then says what takes so long */
+	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
 	POLL_MIN_MS = 1,
 	POLL_MAX_MS = 50,
 };
@@ -33,7 +33,7 @@ struct umount {
 static const struct argp_option umount_options[] = {
 	{"flush", OPTION_FLUSH, NULL, 0, "Wait until everything is in the cloud, then unmount", 0},
 	{"lazy", 'l', NULL, 0,
-	 "Unmount also if files are open: they are served until they are closed", 0},
+	 "Unmount even if files are open: they are served until they are closed", 0},
 	{"wait", 'w', "TIME", 0, "How long to wait for the daemon (default 60s; 0: not at all)", 0},
 	{0},
 };
@@ -56,7 +56,7 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* Zero if nobody can tell which process serves the store, or it has ended. */
+/* The pid of the store's daemon; 0 if it is unknown or has exited. */
 static pid_t daemon_of(const char *store)
 {
 	struct lock_owner lock_owner;
@@ -65,7 +65,7 @@ static pid_t daemon_of(const char *store)
 	return kill(lock_owner.pid, 0) == 0 || errno == EPERM ? lock_owner.pid : 0;
 }
 
-/* Why the daemon PID still has the store, though MOUNT is gone. True: others hold it up. */
+/* Explains why the daemon PID still holds the store. True if another mount is the cause. */
 static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr *ret)
 {
 	struct mountinfo other;
@@ -88,7 +88,7 @@ static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr
 			(int)user, end);
 	else
 		(void)reterr_set(ret, -EBUSY,
-				 "wait until all is durable and nobody uses the mount any more%s",
+				 "wait until all data is durable and no process uses the mount%s",
 				 end);
 	return user > 0;
 }
@@ -126,8 +126,7 @@ static int report_closed(const struct umount *umount, const char *store,
 }
 
 /*
- * The daemon, DAEMON if that is known, commits and seals after the mount is gone, and holds the
- * store until it is done.
+ * After the unmount, DAEMON (0: unknown) holds the store's lock until it has committed and sealed.
  */
 static int wait_closed(const struct umount *umount, const struct mountinfo *mount, pid_t daemon)
 {
@@ -143,7 +142,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 		if (lock_owner_find(store, &lock_owner) < 0)
 			return EXIT_CODE_DONE;
 		if (!lock_owner.held || (daemon && lock_owner.pid != daemon))
-			break; /* closed, or already somebody else's */
+			break; /* closed, or already locked by another process */
 		if (waited_ms >= umount->wait_ms) {
 			(void)explain_held(mount, lock_owner.pid, &why);
 			log_error("'%s' is unmounted, but its store is not closed after %" PRIu64
@@ -171,8 +170,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 
 	if (r == -EBUSY)
 		log_error(
-			"cannot unmount '%s': it is busy: files in it are open, or somebody works "
-			"there; `fuser -vm '%s'` shows who, --lazy unmounts nevertheless",
+			"cannot unmount '%s': it is busy: files in it are open, or it is a working "
+			"directory; see `fuser -vm '%s'`, or use --lazy",
 			mount->mountpoint, mount->mountpoint);
 	else if (r == -EPERM)
 		log_error("cannot unmount '%s': it belongs to another user", mount->mountpoint);
@@ -186,7 +185,7 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 	if (r < 0)
 		return EXIT_CODE_FAILED;
 	if (dead) {
-		/* Who has the store now serves another mount. */
+		/* Any process that holds the lock now serves another mount. */
 		log_info("'%s' was left by a daemon that is gone", mount->mountpoint);
 		return EXIT_CODE_DONE;
 	}

@@ -1,3 +1,4 @@
+/* The monitoring endpoints of a mount, served by libmicrohttpd on its own threads. */
 #include "daemon/http.h"
 
 #include <errno.h>
@@ -16,13 +17,13 @@ enum { PAGE_SIZE_MAX = 1 << 20, CONNECTIONS_MAX = 16, IDLE_S = 10 };
 
 struct http {
 	struct fs *fs;
-	bool is_public;                                  /* other machines can ask */
-	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one for each socket that listens */
+	bool is_public;                                  /* other machines may connect */
+	struct MHD_Daemon *daemons[ADDRESS_SOCKETS_MAX]; /* one per listening socket */
 };
 
 /* ---- Pages ------------------------------------------------------------------------------------ */
 
-/* All return the HTTP status; or below 0 if the page cannot be made. */
+/* Each make_*() returns the HTTP status, or -errno. */
 static int make_metrics(const struct http *http, struct buf *out)
 {
 	int r = fs_ctl_text(http->fs, "metrics", out);
@@ -40,7 +41,7 @@ static int make_health(const struct http *http, struct buf *out)
 	return health.state == HEALTH_FAILED ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK;
 }
 
-/* TEXT, of which nothing is taken for HTML. */
+/* Appends TEXT with HTML metacharacters escaped. */
 static int add_escaped(struct buf *out, struct slice text)
 {
 	int r = 0;
@@ -63,7 +64,7 @@ static int add_escaped(struct buf *out, struct slice text)
 	return r;
 }
 
-/* What .ctl/NAME says, below a heading. */
+/* Appends the contents of .ctl/NAME under a heading. */
 static int add_section(struct fs *fs, const char *heading, const char *name, struct buf *out)
 {
 	CLEANUP(buf_done) struct buf text = {.max = PAGE_SIZE_MAX};
@@ -120,7 +121,7 @@ static const struct page {
 
 /* ---- Requests --------------------------------------------------------------------------------- */
 
-/* Takes the bytes of TEXT. */
+/* Takes ownership of TEXT's bytes. */
 static enum MHD_Result reply(struct MHD_Connection *connection, int status, const char *type,
 			     struct buf *text)
 {
@@ -147,10 +148,7 @@ static enum MHD_Result refuse(struct MHD_Connection *connection, int status, con
 	return reply(connection, status, "text/plain; charset=utf-8", &text);
 }
 
-/*
- * A web page of somebody else can give its own name the address 127.0.0.1, and have the browser of this machine ask. So only
- * requests for an address, or for localhost, are answered.
- */
+/* Defends against DNS rebinding: the Host header must be a literal address or localhost. */
 static bool is_asked_by_address(struct MHD_Connection *connection)
 {
 	const char *host =
@@ -172,13 +170,13 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	(void)state;
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		return refuse(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "only GET");
-	/* Errors name files. Who wants others to see the page puts a proxy with passwords before 127.0.0.1. */
+	/* The page names files, so remote access needs an authenticating proxy. */
 	if (http->is_public && strcmp(url, "/") == 0)
-		return refuse(
-			connection, MHD_HTTP_FORBIDDEN,
-			"other machines can ask here, so there are only /healthz and /metrics");
+		return refuse(connection, MHD_HTTP_FORBIDDEN,
+			      "http_public serves only /healthz and /metrics");
 	if (!http->is_public && !is_asked_by_address(connection))
-		return refuse(connection, MHD_HTTP_FORBIDDEN, "ask for 127.0.0.1 or localhost");
+		return refuse(connection, MHD_HTTP_FORBIDDEN,
+			      "the Host must be an IP or localhost");
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {
 		if (strcmp(url, pages[i].path) != 0)
 			continue;
@@ -190,7 +188,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	return refuse(connection, MHD_HTTP_NOT_FOUND, "/, /healthz or /metrics");
 }
 
-/* ---- Beginning and end ------------------------------------------------------------------------ */
+/* ---- Start and stop -------------------------------------------------------------------------- */
 
 static int start_daemons(struct http *http, const int *sockets, int count)
 {
@@ -201,7 +199,7 @@ static int start_daemons(struct http *http, const int *sockets, int count)
 			(unsigned)CONNECTIONS_MAX, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_S,
 			MHD_OPTION_END);
 		if (!http->daemons[i]) {
-			for (; i < count; i++) /* the others close their own */
+			for (; i < count; i++) /* a started daemon closes its own */
 				(void)close(sockets[i]);
 			return -ENOMEM;
 		}
@@ -218,8 +216,9 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct http *
 	if (!is_public && !address_is_loopback(address))
 		return reterr_set(
 			err, -EINVAL,
-			"http=%.200s: only this machine may ask, so take 127.0.0.1:PORT or "
-			"localhost:PORT. With http_public, all machines may ask for /healthz and /metrics",
+			"http=%.200s: only this machine may connect, so use 127.0.0.1:PORT or "
+			"localhost:PORT. With http_public, any machine may fetch /healthz and "
+			"/metrics",
 			address);
 	struct http *http = calloc(1, sizeof(*http));
 	if (!http)
@@ -231,14 +230,14 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct http *
 		free(http);
 		return count;
 	}
-	/* Signals are for the threads that wait for them. */
+	/* The server's threads inherit this mask, and so handle no signals. */
 	(void)sigfillset(&all);
 	(void)pthread_sigmask(SIG_BLOCK, &all, &before);
 	int r = start_daemons(http, sockets, count);
 	(void)pthread_sigmask(SIG_SETMASK, &before, NULL);
 	if (r < 0) {
 		http_stop(http);
-		return reterr_set(err, r, "cannot answer at '%.200s'", address);
+		return reterr_set(err, r, "cannot serve HTTP at '%.200s'", address);
 	}
 	*ret = http;
 	return 0;

@@ -1,9 +1,9 @@
 /*
- * Tells the programs of this machine how a mount is, over HTTP: `-o http=ADDRESS`.
+ * HTTP monitoring of a mount: `-o http=ADDRESS`.
  *
- *   /metrics   .ctl/metrics, for Prometheus
- *   /healthz   200, or 503 with what is wrong, in a line
- *   /          the state and the last errors, for people
+ *    /metrics   .ctl/metrics, for Prometheus
+ *    /healthz   the health in one line; 503 if it is "failed", else 200
+ *    /          a page with the health, the status and recent errors
  */
 #ifndef PROTOFS_DAEMON_HTTP_H
 #define PROTOFS_DAEMON_HTTP_H
@@ -17,12 +17,12 @@ struct fs;
 struct http;
 
 /*
- * Answers at ADDRESS, HOST:PORT, until http_stop(), which must come before fs_free(). -EINVAL other machines could ask, and it is not IS_PUBLIC; or the
- * errors of address_listen.
+ * Listens on ADDRESS (HOST:PORT) until http_stop(), which must precede fs_free(). -EINVAL the
+ * address is not loopback and IS_PUBLIC is false; the errors of address_listen().
  */
 MUST_CHECK int http_start(const char *address, bool is_public, struct fs *fs, struct http **ret,
 			  struct reterr *err);
-/* Accepts NULL. On return nobody uses FS any more. */
+/* Accepts NULL. On return no server thread uses the filesystem. */
 void http_stop(struct http *http);
 
 #endif

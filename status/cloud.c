@@ -1,3 +1,4 @@
+/* Detects outages from the backend's statistics, and formats the cloud status. */
 #include "status/cloud.h"
 
 #include <errno.h>
@@ -48,14 +49,14 @@ static const char *cloud_state_name(enum cloud_state state)
 	return state < CLOUD_STATES ? state_names[state] : "?";
 }
 
-/* ---- What it comes to ----------------------------------------------------------------------- */
+/* ---- Outage detection ------------------------------------------------------------------------ */
 
 enum {
-	FORGIVEN_MS = 3000, /* a place may refuse for so long before it is called in trouble ... */
-	SILENCE_MS = 5000,  /* ... and say nothing for so long */
+	FORGIVEN_MS = 3000, /* transient errors are hidden for this long */
+	SILENCE_MS = 5000,  /* requests without progress for this long are an outage */
 };
 
-/* A place that was busy for a moment is none in trouble. */
+/* Brief throttling is not reported. */
 static void forgive(struct cloud_status *ret, uint64_t now_ms)
 {
 	const uint64_t since_ms = ret->place.failing_since_ms;
@@ -63,10 +64,7 @@ static void forgive(struct cloud_status *ret, uint64_t now_ms)
 		ret->place.last_error = (struct reterr){0};
 }
 
-/*
- * The uploader hears of a failure when its attempts are over. While nothing moves but calls that wait
- * for their next one, the place is away for whoever looks.
- */
+/* The uploader sees a failure only after its last retry. Report it once all transfers back off. */
 static void note_retries(struct cloud_status *ret, uint64_t now_ms)
 {
 	const uint64_t at_ms = ret->place.next_retry_ms;
@@ -79,7 +77,7 @@ static void note_retries(struct cloud_status *ret, uint64_t now_ms)
 	ret->retry_ms = at_ms > now_ms ? at_ms - now_ms : 1;
 }
 
-/* A call that hangs fails late: until then it is told by nothing that moves. */
+/* A hung request times out late. Until then only the lack of progress reveals it. */
 static void note_silence(struct cloud_status *ret, uint64_t now_ms)
 {
 	const uint64_t moved_ms = ret->place.moved_ms;
@@ -102,15 +100,15 @@ void cloud_status_judge(struct cloud_status *status, uint64_t now_ms)
 	note_silence(status, now_ms);
 }
 
-/* Whether anybody knows how much is not there yet. */
+/* Whether an uploader is running, which measures the lag. */
 static bool is_measured(const struct cloud_status *status)
 {
 	return status->state != CLOUD_READING && status->state != CLOUD_UNMOUNTED;
 }
 
-/* ---- For people ----------------------------------------------------------------------------- */
+/* ---- Text ------------------------------------------------------------------------------------ */
 
-/* Of reads, 0 to 1; 0 while there was none. */
+/* From 0 to 1; 0 before the first read. */
 static double hit_ratio(const struct cloud_status *status)
 {
 	uint64_t reads = status->cache_hits + status->cache_misses;
@@ -270,7 +268,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 	return r < 0 ? r : text_trouble(status, out);
 }
 
-/* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
+/* ---- The table of metrics, and JSON ---------------------------------------------------------- */
 
 static const char metric_prefix[] = "protofs_cloud_";
 
@@ -279,16 +277,16 @@ enum { NUMBERS = 22 };
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
 	const struct metric numbers[NUMBERS] = {
-		{"bytes_behind", GAUGE, "Bytes durable here and not yet there.", s->bytes_behind},
+		{"bytes_behind", GAUGE, "Bytes written and not yet uploaded.", s->bytes_behind},
 		{"bytes_uploaded", COUNTER, "Bytes of blocks and deltas uploaded.",
 		 s->bytes_uploaded},
 		{"blocks_uploaded", COUNTER, "Blocks uploaded.", s->blocks_uploaded},
 		{"deltas_uploaded", COUNTER, "Deltas uploaded.", s->deltas_uploaded},
 		{"manifests", COUNTER, "Manifests uploaded.", s->manifests},
 		{"manifest", GAUGE, "Number of the newest manifest.", s->manifest},
-		{"root_seq", GAUGE, "The newest root that is there.", s->root_seq},
+		{"root_seq", GAUGE, "The newest uploaded root.", s->root_seq},
 		{"in_flight", GAUGE, "Transfers now.", s->in_flight},
-		{"segments_removed", GAUGE, "Removed segments that wait for their deletion there.",
+		{"segments_removed", GAUGE, "Removed segments awaiting deletion.",
 		 s->segments_removed},
 		{"bytes_removed", GAUGE, "Bytes of these segments.", s->bytes_removed},
 		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->place.bytes_sent},
@@ -296,7 +294,7 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		{"retries", COUNTER, "Attempts after the first.", s->place.retries},
 		{"failures", COUNTER, "Attempts that failed.", s->place.failures},
 		{"cache_hits", COUNTER, "Reads that the cache of blocks answered.", s->cache_hits},
-		{"cache_misses", COUNTER, "Reads that went to the place.", s->cache_misses},
+		{"cache_misses", COUNTER, "Reads that went to the cloud.", s->cache_misses},
 		{"cache_evictions", COUNTER, "Blocks that left the cache.", s->cache_evictions},
 		{"cache_damaged", COUNTER, "Blocks of the cache that were damaged.",
 		 s->cache_damaged},
@@ -359,7 +357,7 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 MUST_CHECK static int metric_seconds(const struct cloud_status *status, struct buf *out)
 {
 	int r = metric_head(metric_prefix, "seconds_behind", GAUGE,
-			    "Age of the oldest byte that is not there.", out);
+			    "Age of the oldest byte not yet uploaded.", out);
 	return r < 0 ? r
 		     : buf_printf(out, "protofs_cloud_seconds_behind %.3f\n",
 				  (double)status->ms_behind / 1000);

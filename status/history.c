@@ -1,3 +1,4 @@
+/* Estimates a store's growth rate from hourly samples, and from that when the disk will be full. */
 #include "status/status.h"
 
 #include "engine/engine.h"

@@ -1,3 +1,6 @@
+/*
+ * Formats the cluster status. The released output calls the leader "writer", and in sync "level".
+ */
 #include "status/members.h"
 
 #include <inttypes.h>
@@ -22,7 +25,7 @@ bool members_fills(const struct members_status *status)
 	return false;
 }
 
-/* ---- For people ----------------------------------------------------------------------------- */
+/* ---- Text ------------------------------------------------------------------------------------ */
 
 MUST_CHECK static int text_role(const struct members_status *status, struct buf *out)
 {
@@ -55,7 +58,7 @@ MUST_CHECK static int text_state(const struct members_status *status,
 
 	if (member->node == status->writer)
 		return buf_append_text(out, "writes");
-	if (!status->writes) /* only the writer speaks with all */
+	if (!status->writes) /* only the leader is connected to every member */
 		return buf_append_text(out, "follows");
 	if (!member->connected)
 		return member->heard_ms == UINT64_MAX
@@ -88,7 +91,7 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 	return r;
 }
 
-/* ---- For programs --------------------------------------------------------------------------- */
+/* ---- JSON ------------------------------------------------------------------------------------ */
 
 static int json_member(const struct member_status *member, struct json_writer *w)
 {
@@ -141,7 +144,7 @@ static uint64_t value_level(const struct member_status *member)
 	return member->level;
 }
 
-/* Of all members; the writer alone knows them. */
+/* Per-member metrics, which only the leader knows. */
 MUST_CHECK static int metrics_members(const struct members_status *status, struct buf *out)
 {
 	static const struct {
@@ -149,8 +152,8 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 		uint64_t (*value)(const struct member_status *member);
 	} metrics[] = {
 		{"member_bytes_behind", "Bytes that the member lacks.", value_behind},
-		{"member_connected", "1 if the writer is connected to it.", value_connected},
-		{"member_level", "1 if fsync counts it.", value_level},
+		{"member_connected", "1 if the leader is connected to it.", value_connected},
+		{"member_level", "1 if the member is in sync.", value_level},
 	};
 	int r = 0;
 
@@ -168,10 +171,10 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 int members_status_as_metrics(const struct members_status *status, struct buf *out)
 {
 	const struct metric metrics[] = {
-		{"writes", GAUGE, "1 if this member is the writer.", status->writes},
+		{"writes", GAUGE, "1 if this member is the leader.", status->writes},
 		{"term", GAUGE, "The number of the last election.", status->term},
-		{"writer", GAUGE, "The node that writes; 0: none.", status->writer},
-		{"majority", GAUGE, "1 if the writer is connected to a majority.",
+		{"writer", GAUGE, "Member id of the leader; 0: none.", status->writer},
+		{"majority", GAUGE, "1 if the leader is connected to a majority.",
 		 status->majority},
 		{"members", GAUGE, "How many members there are.", status->count},
 	};

@@ -1,7 +1,4 @@
-/*
- * What a mounted member knows of its cluster: its part of .ctl/status, stats.json and metrics, and of refusals. Filled by
- * whoever mounts (struct fs_cluster); this module knows no cluster.
- */
+/* A member's view of its cluster, as plain data. The daemon fills it through struct fs_cluster. */
 #ifndef PROTOFS_STATUS_MEMBERS_H
 #define PROTOFS_STATUS_MEMBERS_H
 
@@ -19,33 +16,33 @@ struct member_status {
 	uint32_t node;
 	char address[MEMBER_ADDRESS_SIZE];
 	bool votes;
-	/* Known of the others, and by the writer only: */
+	/* Valid on the leader only: */
 	bool connected;
-	bool level;        /* it has all that the writer had when they met, so an fsync counts it */
-	uint64_t behind;   /* bytes that it lacks */
-	uint64_t heard_ms; /* since it was last heard of; UINT64_MAX: never */
+	bool level;        /* it has caught up, and counts towards the quorum of an fsync */
+	uint64_t behind;   /* replication lag in bytes */
+	uint64_t heard_ms; /* age of its last message; UINT64_MAX: none yet */
 };
 
 struct members_status {
-	bool writes;   /* this member is the writer */
-	uint32_t node; /* this member's number */
+	bool writes;
+	uint32_t node; /* this member's id */
 	uint64_t term;
-	uint32_t writer; /* its number; 0: there is none now */
-	bool majority;   /* of a writer: an fsync can end */
-	uint64_t list;   /* the number of the list of members */
+	uint32_t writer; /* member id; 0: there is no leader */
+	bool majority;   /* on the leader: a majority is connected */
+	uint64_t list;   /* version of the membership configuration */
 	bool fences;     /* this member is mounted with fence_programs */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };
 
-/* NULL: there is no writer, or it is not in the list. */
+/* NULL if there is no leader, or it is not in the membership configuration. */
 const struct member_status *members_writer(const struct members_status *status);
-/* Whether this member is new, and has not had everything yet. */
+/* Whether this member has yet to catch up and become a voter. */
 bool members_fills(const struct members_status *status);
 
-/* All append to OUT, or to W's: 0; -ENOMEM; -EFBIG. */
+/* Each appends to OUT or W. -ENOMEM; -EFBIG. */
 MUST_CHECK int members_status_as_text(const struct members_status *status, struct buf *out);
-/* As the member "cluster" of the map that is open; NULL becomes null. */
+/* Writes the member "cluster" of the open map; null if STATUS is NULL. */
 MUST_CHECK int members_status_as_json(const struct members_status *status, struct json_writer *w);
 MUST_CHECK int members_status_as_metrics(const struct members_status *status, struct buf *out);
 

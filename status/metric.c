@@ -1,3 +1,4 @@
+/* Writes tables of metrics as JSON members or in the Prometheus text format. */
 #include "status/metric.h"
 
 #include <inttypes.h>

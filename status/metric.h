@@ -1,4 +1,4 @@
-/* The numbers of a status. JSON and Prometheus get them from one table, and so say the same. */
+/* A figure in a status report. One table feeds both JSON and Prometheus, so they agree. */
 #ifndef PROTOFS_STATUS_METRIC_H
 #define PROTOFS_STATUS_METRIC_H
 
@@ -10,8 +10,8 @@
 
 enum metric_kind {
 	GAUGE,
-	COUNTER, /* Prometheus has it as NAME_total */
-	FLAG,    /* a gauge of 0 or 1, which JSON has as false or true */
+	COUNTER, /* NAME_total in Prometheus */
+	FLAG,    /* a gauge of 0 or 1; a boolean in JSON */
 };
 
 struct metric {
@@ -23,7 +23,7 @@ struct metric {
 
 struct json_writer;
 
-/* As members of the map that is open. W keeps an error. */
+/* Writes members of the open map. Errors stick in W. */
 void metrics_as_json(const struct metric *metrics, size_t count, struct json_writer *w);
 
 /* For Prometheus, with PREFIX before each name. */

@@ -1,3 +1,4 @@
+/* Formats a status report as text, JSON and Prometheus metrics. All three are stable formats. */
 #include "status/status.h"
 
 #include <inttypes.h>
@@ -33,7 +34,7 @@ static struct engine_stats effective_stats(const struct status_report *report)
 	return stats;
 }
 
-/* ---- For people ----------------------------------------------------------------------------- */
+/* ---- Text ------------------------------------------------------------------------------------ */
 
 enum { DURATION_TEXT_SIZE = 32 };
 
@@ -178,7 +179,7 @@ int status_as_text(const struct status_report *report, struct buf *out)
 	return r < 0 ? r : health_as_text(&health, true, out);
 }
 
-/* ---- Numbers: JSON and Prometheus say the same ---------------------------------------------- */
+/* ---- JSON and metrics ------------------------------------------------------------------------ */
 
 enum { NUMBERS = 31 };
 
@@ -200,7 +201,7 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 		{"roots_first", GAUGE, "The oldest kept root.", s->roots_first},
 		{"roots_last", GAUGE, "The newest root.", s->roots_last},
 		{"parts_sealed", COUNTER, "Parts sealed.", s->parts_sealed},
-		{"parts_poisoned", COUNTER, "Parts given up after a disk error.",
+		{"parts_poisoned", COUNTER, "Parts abandoned after a disk error.",
 		 s->parts_poisoned},
 		{"cache_hits", COUNTER, "Reads that the cache answered.", s->cache_hits},
 		{"cache_misses", COUNTER, "Reads that went to the disk.", s->cache_misses},
@@ -208,14 +209,13 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 		{"buffer_bytes", GAUGE, "Memory of bytes that are not durable.", s->buffer_bytes},
 		{"errors", COUNTER, "Errors.", s->errors},
 		{"disk_total_bytes", GAUGE, "Size of the disk.", s->disk_total},
-		{"disk_available_bytes", GAUGE, "What is free of it.", s->disk_available},
+		{"disk_available_bytes", GAUGE, "Free space of the disk.", s->disk_available},
 		{"read_only", FLAG, "1 if nothing can be written.", s->read_only},
 		{"damaged", FLAG, "1 if fsck has work to do.", s->damaged},
-		{"clone", FLAG, "1 if it is another store's and was not taken over.", s->clone},
-		{"copied", FLAG, "1 if its directory is not the one it was made in.", s->copied},
+		{"clone", FLAG, "1 for a clone that has not taken over.", s->clone},
+		{"copied", FLAG, "1 if the store was copied or moved.", s->copied},
 		{"bytes_remote", GAUGE, "Bytes that are in the cloud only.", s->bytes_remote},
-		{"parts_evicted", COUNTER, "Parts given up, as the cloud has them.",
-		 s->parts_evicted},
+		{"parts_evicted", COUNTER, "Parts evicted after their upload.", s->parts_evicted},
 		{"disk_used_bytes", GAUGE, "What disk_max counts; 0 without it.", s->disk_used},
 		{"disk_max_bytes", GAUGE, "What disk_max leaves for segments.", s->disk_max},
 		{"disk_max_stops", FLAG, "1 while writes end with ENOSPC for disk_max.",

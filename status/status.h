@@ -1,7 +1,4 @@
-/*
- * The state of a store as text for people, as JSON and for Prometheus: .ctl/status,
- * .ctl/stats.json, .ctl/metrics and `protofs status`.
- */
+/* The status report of a store, behind `protofs status` and .ctl/{status,stats.json,metrics}. */
 #ifndef PROTOFS_STATUS_STATUS_H
 #define PROTOFS_STATUS_STATUS_H
 
@@ -16,13 +13,13 @@
 
 enum { STATUS_TEXT_MAX = 64 << 10 };
 
-/* How fast the store grows. A zeroed one: not known. */
+/* The growth rate of a store. Zero if unknown. */
 struct status_growth {
 	uint64_t bytes;
-	uint64_t interval_ms; /* in which it grew by them */
+	uint64_t interval_ms;
 };
 
-/* In how many days what is free will be used up. False: not known, or it does not grow. */
+/* Estimates the days until the disk is full. False if the rate is zero or unknown. */
 bool status_days_left(const struct engine_stats *stats, const struct status_growth *growth,
 		      double *ret_days);
 
@@ -52,11 +49,7 @@ MUST_CHECK int status_as_text(const struct status_report *report, struct buf *ou
 MUST_CHECK int status_as_json(const struct status_report *report, struct buf *out);
 MUST_CHECK int status_as_metrics(const struct status_report *report, struct buf *out);
 
-/*
- * What a daemon remembers to know today's rate: bytes appended, sampled at most once an hour,
- * whenever somebody asks. Not thread-safe. A zeroed one is empty; begin it with a sample of 0
- * bytes.
- */
+/* Samples of the store's size, taken on status requests, at most hourly. Not thread-safe. */
 enum { STATUS_SAMPLES_MAX = 25 };
 
 struct status_history {
@@ -67,13 +60,10 @@ struct status_history {
 	uint64_t count;                /* taken so far */
 };
 
-/* BYTES are those appended so far, at NOW_MS of the monotonic clock. */
+/* BYTES is the store's size at NOW_MS of the monotonic clock. */
 void status_sample(struct status_history *history, uint64_t now_ms, uint64_t bytes);
 
-/*
- * The growth from the youngest sample that is at least a day old, or else from the oldest one,
- * until now. Not known within the first minute.
- */
+/* Growth since the newest day-old sample, or else the oldest. Unknown for the first hour. */
 struct status_growth status_growth(const struct status_history *history, uint64_t now_ms,
 				   uint64_t bytes);
 

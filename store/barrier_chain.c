@@ -1,3 +1,4 @@
+/* A durability barrier that waits for two others in turn. Data is safe once the second has it. */
 #include "store/barrier_chain.h"
 
 static struct remote_keeper *first_of(struct remote_keeper *keeper)

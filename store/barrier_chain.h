@@ -1,4 +1,4 @@
-/* What an fsync waits for on a member of a cluster with durability=cloud: first a majority, then the cloud. */
+/* The durability barrier of a leader with durability=cloud: first a majority, then the cloud. */
 #ifndef PROTOFS_STORE_BARRIER_CHAIN_H
 #define PROTOFS_STORE_BARRIER_CHAIN_H
 

@@ -1,3 +1,4 @@
+/* Fills a clone's block cache by reading every remote segment through the engine. */
 #include "store/clone_fetch.h"
 
 #include <errno.h>
@@ -20,10 +21,7 @@ enum {
 	OBJECT_EXTRA = 8192
 };
 
-/*
- * Bytes of all segments, of those of which something is not on this disk, and of the objects that they come
- * in: whole blocks and some deltas at the end of each.
- */
+/* Returns the bytes that are only in the cloud, and estimates the number of their objects. */
 static uint64_t remote_bytes(struct engine *e, uint64_t *ret_objects)
 {
 	struct engine_segment *segment = engine_segment_next(e, 0);
@@ -56,7 +54,7 @@ static int fetch_segment(struct engine *e, struct engine_segment *segment, void 
 		size_t n = 0;
 		int r = engine_read(e, segment, chunk, CHUNK_SIZE, at, 0, &n, &cause);
 		if (r == 0 && n == 0)
-			r = reterr_set(&cause, -ENODATA, "it ends there");
+			r = reterr_set(&cause, -ENODATA, "unexpected end of segment");
 		if (r < 0)
 			return reterr_set(err, r, "segment %s, byte %" PRIu64 ": %.380s",
 					  uuid_format(&info.uuid, uuid), at, store_why(&cause, r));
@@ -93,7 +91,7 @@ static int open_clone(const char *path, const struct settings *settings, struct 
 	return r;
 }
 
-/* With room for what is uploaded later, so that the first new block evicts nothing. */
+/* Raises cache_max to hold all data, with headroom so that later blocks evict nothing at first. */
 static int make_room(const char *path, struct settings *settings, struct reterr *err)
 {
 	struct store store;

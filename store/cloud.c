@@ -1,3 +1,4 @@
+/* Assembles backend, block cache, reader and uploader, and adapts them to the engine and to fs/. */
 #include "store/cloud.h"
 
 #include <errno.h>
@@ -27,26 +28,26 @@
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
 
 enum {
-	CACHE_PART = 10,    /* of disk_max, where cache_max is not set */
-	DISK_PARTS_MIN = 4, /* parts that disk_max must have room for */
+	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
+	DISK_PARTS_MIN = 4, /* parts that must fit into disk_max */
 	PART_BLOCKS = 64,
 	ROOM_WAIT_MS = 30000,
 	FLUSH_SLICE_MS = 200,
 	ROOM_POLL_MS = 10,
-	EVICT_EARLY_PART = 8,        /* of what the store's files may take: eviction begins there */
-	CACHE_TEMPORARY_BLOCKS = 64, /* what a read-only opening keeps */
+	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
+	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
 	HOST_SIZE = 65,
 	PLACE_SIZE = 1024,
 };
 
 struct store_cloud {
-	struct remote_reader reader; /* what the engine gets: connects, then passes on */
+	struct remote_reader reader; /* for the engine: connects lazily, then forwards to BLOCKS */
 	struct fs_cloud fs;
 	struct store_cloud_options options;
-	char *store; /* OPTIONS.store, which the first read needs, however late it comes */
-	char temporary[PATH_MAX]; /* the cache's directory, to be removed; "" none */
+	char *store;              /* an owned copy of options.store */
+	char temporary[PATH_MAX]; /* a cache directory to remove at the end; "": none */
 
-	pthread_mutex_t connecting; /* held while it connects, which speaks to nobody */
+	pthread_mutex_t connecting; /* serializes connecting, which sends no request */
 	atomic_bool connected;
 	atomic_bool stopping;
 	/* Set once, before `connected`. */
@@ -56,7 +57,7 @@ struct store_cloud {
 
 	struct cloud_sums sums;
 
-	/* From store_cloud_start to store_cloud_stop; nobody else is there then. */
+	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
 	struct barrier_chain keepers;
@@ -69,9 +70,9 @@ static struct store_cloud *cloud_of(struct remote_reader *reader)
 	return (struct store_cloud *)reader;
 }
 
-/* ---- Place, cache, reader ------------------------------------------------------------------- */
+/* ---- Backend, cache and reader --------------------------------------------------------------- */
 
-/* Before the first upload: a directory is one or the other, or `restore` could not tell which. */
+/* A directory must not be both a backup and a cloud, or `restore` could not identify it. */
 static int refuse_backup(const char *url, struct reterr *err)
 {
 	static const char scheme[] = "file://";
@@ -270,8 +271,8 @@ int store_cloud_place(struct store_cloud *cloud, struct reterr *err, struct bloc
 /* ---- The engine's reader -------------------------------------------------------------------- */
 
 /*
- * What an empty bucket does not have is not lost: it may be another server's. Whoever believed it would call it damage, or
- * give it up.
+ * Maps -ENOENT to -EIO where a missing object does not prove data loss: an empty bucket may be on
+ * the wrong server. Callers would otherwise report corruption or discard the data.
  */
 static int judge_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
 			 struct reterr *err)
@@ -308,7 +309,7 @@ static int reader_frame_before(struct remote_reader *reader, const struct uuid *
 		     : cloud->blocks->ops->frame_before(cloud->blocks, segment, offset, ret, err);
 }
 
-/* The place first: a fetch that hangs there then lets the others go. */
+/* Stops the backend first, so that a hung fetch releases the readers that wait for it. */
 static void reader_stop(struct remote_reader *reader)
 {
 	struct store_cloud *cloud = cloud_of(reader);
@@ -335,7 +336,7 @@ struct remote_reader *store_cloud_reader(struct store_cloud *cloud)
 	return &cloud->reader;
 }
 
-/* ---- What the mount shows ------------------------------------------------------------------- */
+/* ---- struct fs_cloud ------------------------------------------------------------------------- */
 
 static enum cloud_state state_of(enum uploader_state state)
 {
@@ -416,7 +417,7 @@ static uint64_t fs_safe_length(void *arg, const struct uuid *segment)
 		struct remote_keeper *keeper = uploader_keeper(cloud->uploader);
 		return keeper->ops->safe_length(keeper, segment);
 	}
-	/* Nobody asks the place; but what came from there is there. */
+	/* Without an uploader, only inherited segments are known to be in the remote. */
 	struct engine_segment *found = engine_segment_find(cloud->engine, segment);
 	if (!found)
 		return 0;
@@ -513,7 +514,7 @@ const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud)
 	return &cloud->fs;
 }
 
-/* ---- Life ----------------------------------------------------------------------------------- */
+/* ---- Lifecycle ------------------------------------------------------------------------------- */
 
 int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
 			    struct reterr *err)
@@ -526,7 +527,7 @@ int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size
 	return reterr_set(err, -EINVAL,
 			  "disk_max is %" PRIu64 " bytes, of which cache_max takes %" PRIu64
 			  ", but with blocks of %" PRIu64 " at least %" PRIu64
-			  " must be left: what is still written to stays here",
+			  " must be left: open parts cannot be evicted",
 			  disk_max, settings->cache_max, block_size, parts_min);
 }
 
@@ -565,17 +566,14 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 	return 0;
 }
 
-/* What the store's own files may take of the disk, beside the cache. 0: no limit. */
+/* The share of disk_max that the cache leaves for segments. 0: no limit. */
 static uint64_t parts_max(const struct store_cloud *cloud)
 {
 	uint64_t disk_max = cloud->options.settings->disk_max;
 	return disk_max ? disk_max - cache_max(cloud) : 0;
 }
 
-/*
- * For an append that found the store at its limit. While the upload goes on, so does eviction, and
- * the writer waits for it, also if some segment is damaged; while the place is away he is told so.
- */
+/* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if uploads stall. */
 static int wait_for_room(void *arg)
 {
 	struct store_cloud *cloud = arg;
@@ -624,7 +622,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.upload_interval_ms = settings->upload_interval_ms,
 		.transfers = (unsigned)settings->transfers,
 		.bandwidth = settings->bandwidth,
-		/* Before it is full, so that what is written meanwhile finds room. */
+		/* Start early, so that concurrent writes still find space. */
 		.disk_max = disk_max - disk_max / EVICT_EARLY_PART,
 		.keep_ms = settings->bucket_keep_ms,
 		.store = stats.store,

@@ -1,3 +1,4 @@
+/* Loads the manifest chain once, and looks up segment checksums in it. */
 #include "store/cloud_checksums.h"
 
 #include <stdlib.h>
@@ -26,7 +27,7 @@ void cloud_sums_done(struct cloud_sums *sums)
 	(void)pthread_mutex_destroy(&sums->lock);
 }
 
-/* Whether it is worth while to ask. */
+/* Whether the chain is not loaded and no backoff is in effect. */
 static bool is_due(struct cloud_sums *sums, uint64_t now_ms)
 {
 	(void)pthread_mutex_lock(&sums->lock);
@@ -35,7 +36,7 @@ static bool is_due(struct cloud_sums *sums, uint64_t now_ms)
 	return due;
 }
 
-/* Two who ask at once both read: the second one's is of no use. */
+/* Concurrent callers each read the chain, without the lock. The first result is kept. */
 static void load(struct cloud_sums *sums, struct block_store *place)
 {
 	if (!is_due(sums, clock_now_ms()))

@@ -1,3 +1,4 @@
+/* Validates the directory name for a clone or restore, and renames the finished store to it. */
 #include "store/destination.h"
 
 #include <errno.h>
@@ -9,10 +10,7 @@
 #include "process/io.h"
 #include "store/store.h"
 
-/*
- * A name that rename(2) cannot give to what is built: its directory is elsewhere, or is held there by
- * more than its name. -ENOENT there is nothing of that NAME, which has no slash at its end.
- */
+/* Rejects a NAME (no trailing slash) that rename(2) cannot replace. -ENOENT it does not exist. */
 static int check_name(const char *name, struct reterr *err)
 {
 	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name, *what = NULL;
@@ -25,11 +23,11 @@ static int check_name(const char *name, struct reterr *err)
 	else if (attr.stx_attributes & STATX_ATTR_MOUNT_ROOT)
 		what = "a mountpoint";
 	else if (strcmp(last, ".") == 0 || strcmp(last, "..") == 0)
-		what = "no name of its own";
-	return what ? reterr_set(err, -EBUSY,
-				 "it is %s, and no store can take its place: name a new directory "
-				 "in it",
-				 what)
+		what = "a dot entry";
+	return what ? reterr_set(
+			      err, -EBUSY,
+			      "it is %s, which a store cannot replace: name a new directory in it",
+			      what)
 		    : 0;
 }
 
@@ -41,8 +39,7 @@ int destination_check(const char *name, struct destination *ret, struct reterr *
 
 	if (store_is_memory(name))
 		return reterr_set(err, -EINVAL,
-				  "nothing keeps a mem: store; mount it and copy into "
-				  "wal/in");
+				  "a mem: store is not persistent; mount it and copy into wal/in");
 	while (length > 1 && name[length - 1] == '/')
 		length--;
 	ret->name = name;
@@ -61,14 +58,14 @@ int destination_check(const char *name, struct destination *ret, struct reterr *
 	r = io_dir_is_empty(name); /* rename(2) replaces an empty directory */
 	if (r == -ENOENT || r > 0)
 		return 0;
-	return reterr_set(err, r ? r : -ENOTEMPTY, "the place is taken: %s",
+	return reterr_set(err, r ? r : -ENOTEMPTY, "the destination is taken: %s",
 			  strerror(r ? -r : ENOTEMPTY));
 }
 
 int destination_take(const struct destination *place, struct reterr *err)
 {
 	if (rename(place->partial, place->name) < 0)
-		return reterr_set(err, -errno, "all is in '%.200s', but it cannot be renamed: %s",
+		return reterr_set(err, -errno, "'%.200s' is complete, but cannot be renamed: %s",
 				  place->partial, strerror(errno));
 	int r = io_sync_parent(place->name);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;

@@ -1,7 +1,4 @@
-/*
- * The name of a store that is yet to be built: it is built beside it, under NAME.partial, and takes
- * the name when it is whole, so that no half of a store can be mistaken for one.
- */
+/* Atomic creation of a store: it is built as NAME.partial, and renamed when it is complete. */
 #ifndef PROTOFS_STORE_DESTINATION_H
 #define PROTOFS_STORE_DESTINATION_H
 
@@ -16,12 +13,11 @@ struct destination {
 };
 
 /*
- * Before anything is built: NAME must be free, or an empty directory. -EINVAL it can never be a
- * store's; -ENOTEMPTY it is taken; -EBUSY it is a mountpoint or a symlink; -EEXIST an earlier attempt
- * lies in the way.
+ * NAME must be absent or an empty directory. -EINVAL it is "mem:"; -ENOTEMPTY; -EBUSY it is a
+ * mountpoint or symlink; -EEXIST NAME.partial is left from an earlier attempt.
  */
 MUST_CHECK int destination_check(const char *name, struct destination *ret, struct reterr *err);
-/* The last step, durable. */
+/* Renames the store durably. */
 MUST_CHECK int destination_take(const struct destination *place, struct reterr *err);
 
 #endif

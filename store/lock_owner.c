@@ -1,3 +1,4 @@
+/* Reads and extends a store's lock file; lock_owner.h has the format. */
 #include "store/lock_owner.h"
 
 #include <errno.h>
@@ -29,7 +30,7 @@ int lock_owner_find(const char *path, struct lock_owner *ret)
 	CLEANUP(fd_close) int fd = open_lock(path, O_RDONLY);
 	if (fd < 0)
 		return fd;
-	/* The lock first: who lets it go has written before. */
+	/* Test the lock before reading: the owner writes before it unlocks. */
 	bool held = flock(fd, LOCK_SH | LOCK_NB) < 0;
 	if (held && errno != EWOULDBLOCK)
 		return -errno;
@@ -56,5 +57,5 @@ void lock_owner_closed(const char *path, const char *behind)
 	int n = snprintf(text, sizeof(text), "%s%s%s", closed_line, behind, *behind ? "\n" : "");
 	CLEANUP(fd_close) int fd = open_lock(path, O_WRONLY | O_APPEND);
 	int r = fd < 0 ? fd : fd_write(fd, text, (size_t)n);
-	(void)r; /* there is nobody left to tell */
+	(void)r; /* readers then assume an unclean close */
 }

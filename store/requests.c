@@ -1,3 +1,4 @@
+/* Executes forwarded appends, syncs and root updates on the leader's engine. */
 #include "store/requests.h"
 
 #include <errno.h>
@@ -10,11 +11,10 @@ static int lost(const struct request *request, struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
 
-	return reterr_set(
-		err, -EIO,
-		"the writer of the cluster lacks bytes of space/%s that were not synced before "
-		"the last one was lost, or has removed them: open a new segment",
-		uuid_format(&request->at.segment, text));
+	return reterr_set(err, -EIO,
+			  "the leader lacks bytes of space/%s that were not synced before the last "
+			  "failover, or has removed them: open a new segment",
+			  uuid_format(&request->at.segment, text));
 }
 
 static int begin_segment(const struct store_requests *store, const struct request *request,
@@ -46,7 +46,7 @@ static int append(const struct store_requests *store, const struct request *requ
 	r = engine_segment_check(store->engine, segment, err);
 	if (r == 0 && iov.iov_len > 0)
 		r = engine_segment_append_at(store->engine, segment, request->at.length, &iov, 1);
-	engine_segment_forget(store->engine, segment); /* if it has no byte */
+	engine_segment_forget(store->engine, segment); /* drops the segment if it is empty */
 	return r;
 }
 

@@ -1,4 +1,4 @@
-/* What the writer of a cluster does with its engine for the programs of other members. */
+/* The leader's server for requests that followers forward on behalf of their clients. */
 #ifndef PROTOFS_STORE_REQUESTS_H
 #define PROTOFS_STORE_REQUESTS_H
 

@@ -1,3 +1,4 @@
+/* Implements segment_source and segment_sink on an engine, for upload and replication. */
 #include "store/segments.h"
 
 #include <errno.h>
@@ -67,11 +68,11 @@ static int source_root_at(struct segment_source *source, uint64_t seq, struct so
 
 /* ---- Segments ------------------------------------------------------------------------------- */
 
-/* One that is still being copied in is none yet, and may never be. */
+/* A segment that is still being imported is hidden, since the import may be aborted. */
 static bool is_coming(const struct engine_segment_info *info)
 {
 	return info->class == ENGINE_CLASS_RESTORED && info->state != ENGINE_SEGMENT_SEALED &&
-	       info->epoch <= 1; /* a copy of one counts as it grows */
+	       info->epoch <= 1; /* a replica counts as it grows */
 }
 
 static uint64_t readable(const struct engine_segment_info *info)
@@ -79,7 +80,7 @@ static uint64_t readable(const struct engine_segment_info *info)
 	return is_coming(info) ? 0 : info->length;
 }
 
-/* What the uploader may take. */
+/* The length that may be uploaded. */
 static uint64_t tellable(const struct engine_segment_info *info)
 {
 	if (is_coming(info))
@@ -117,10 +118,7 @@ static bool source_next(struct segment_source *source, uint32_t after, struct so
 	struct engine *e = engine_of(source);
 	struct engine_segment *segment = engine_segment_next(e, after);
 
-	/*
-	 * Those that have no byte yet are told, too: they may get one after segments with higher numbers were seen, and
-	 * whoever goes on behind the last number would never hear of it.
-	 */
+	/* Empty segments are listed too: callers resume after the last number that they saw. */
 	if (!segment)
 		return false;
 	describe(e, segment, ret);
@@ -242,7 +240,7 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 		return r;
 	uint64_t begin = frame.offset;
 	if (count == 0) {
-		/* The header of one that is not whole yet is a header, too. */
+		/* The header of an incomplete frame also counts. */
 		engine_segment_info(e, segment, &info);
 		begin = info.frames_end;
 		if (info.frames_bad || begin < from || begin >= info.length)
@@ -285,7 +283,7 @@ static int source_journal_replace(struct segment_source *source, const void *con
 
 /* ---- The disk ------------------------------------------------------------------------------- */
 
-/* Asked for when the store takes too much of the disk. Where most of that is in parts that are still open, they are ended first. */
+/* Lists eviction candidates. If open parts take most of the space, they are sealed first. */
 static size_t sealed_parts(struct engine *e, struct engine_part *parts, size_t count)
 {
 	size_t n = engine_parts(e, parts, count);
@@ -310,8 +308,8 @@ static bool of_small_files(struct engine *e, const struct engine_part *part)
 }
 
 /*
- * How many of the PARTS may go. Small files, and the names of ordinary ones, are the last of them. They stay until they take a
- * quarter of what the store does: a mount reads them, and must not wait for a place that is away.
+ * Returns how many of PARTS may be evicted. Auxiliary files and metadata come last, and stay until
+ * they take a quarter of the store: mounting reads them, and must not wait for the remote.
  */
 static size_t without_small_files(struct engine *e, const struct engine_part *parts, size_t n)
 {

@@ -1,6 +1,5 @@
 /*
- * The segments and roots of an engine, as the uploader and the cluster see them: a struct segment_source and a struct
- * segment_sink. Each of the two has an instance of its own.
+ * Adapts an engine to segment_source and segment_sink. Uploader and cluster each have an instance.
  */
 #ifndef PROTOFS_STORE_SEGMENTS_H
 #define PROTOFS_STORE_SEGMENTS_H
@@ -11,8 +10,8 @@
 #include "engine/engine.h"
 
 /*
- * What manifests say instead of ENGINE_CLASS_RESTORED where no small file counts. A clone may be unable to look, and
- * would have to take each such segment that it cannot read for one with the newest small files.
+ * The manifests' class for an ENGINE_CLASS_RESTORED segment without live auxiliary files. A clone
+ * that cannot read such a segment would otherwise have to assume that it holds the newest ones.
  */
 enum { CLOUD_CLASS_FILELESS = 4 };
 
@@ -28,7 +27,7 @@ void store_segments_init(struct store_segments *ret, struct engine *engine);
 /* The same for the cluster. */
 void store_segments_init_cluster(struct store_segments *ret, struct engine *engine);
 
-/* ROOT as the engine takes it. -EBADMSG its payload is too large. */
+/* Converts ROOT for the engine. -EBADMSG its payload is too large. */
 MUST_CHECK int store_segments_root(const struct source_root *root, struct engine_root *ret,
 				   struct reterr *err);
 

@@ -1,3 +1,4 @@
+/* Creates, opens and closes stores, and adds advice for the operator to the engine's errors. */
 #include "store/store.h"
 
 #include <errno.h>
@@ -88,7 +89,7 @@ int store_format(const char *path, const struct engine_format_options *options, 
 	if (r == -EEXIST)
 		return reterr_set(err, r, "it holds a store already");
 	if (r == -ENOTEMPTY)
-		return reterr_set(err, r, "%.300s; a store wants an empty directory, or a new one",
+		return reterr_set(err, r, "%.300s; a store needs an empty directory, or a new one",
 				  store_why(&cause, r));
 	return r < 0 ? reterr_set(err, r, "%s", store_why(&cause, r)) : 0;
 }
@@ -103,7 +104,7 @@ int store_make(const char *path, const struct engine_format_options *options, st
 		return reterr_set(err, r, "%s", strerror(-r));
 	r = io_sync_parent(path);
 	r = r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : store_format(path, options, err);
-	/* So that it can be tried again; but not what another init has made there meanwhile. */
+	/* Clean up for a retry, unless a concurrent init has claimed the directory. */
 	if (r < 0 && r != -EEXIST && r != -ENOTEMPTY && r != -EBUSY)
 		io_remove_tree(path);
 	return r;
@@ -189,7 +190,7 @@ int store_lock(struct store *store, bool exclusive, struct reterr *err)
 	return r < 0 ? explain(r, &cause, err) : 0;
 }
 
-/* A part is one file: where it cannot become as long as it has to be, it is never begun. */
+/* Warns if RLIMIT_FSIZE is below the size of a part file, in which case no part can be created. */
 static void warn_of_limit(struct engine *engine)
 {
 	enum { PART_BLOCKS = 65 }; /* and its tables */
@@ -219,7 +220,7 @@ int store_open(struct store *store, const struct engine_options *options, struct
 	return explain(r, &cause, err);
 }
 
-/* Under the store's lock: the cache lies in it. */
+/* Locks the store first, because the block cache is inside it. */
 static int add_cloud(struct store *store, const char *path, const struct settings *settings,
 		     enum store_cloud_use use, const struct engine_options *options,
 		     struct reterr *err)
@@ -250,11 +251,12 @@ void store_cloud_unknown(uint64_t segments, uint64_t bytes, struct reterr *ret)
 {
 	char size[TEXT_SIZE_LENGTH];
 
-	(void)reterr_set(ret, -EIO,
-			 "%s of %" PRIu64
-			 " segments are only in its cloud, and it has no word of where that "
-			 "is: put its " SETTINGS_FILE " back, or mount it with --cloud URL",
-			 text_size(bytes, size), segments);
+	(void)reterr_set(
+		ret, -EIO,
+		"%s of %" PRIu64
+		" segments are only in its cloud, and no cloud is configured: put its " SETTINGS_FILE
+		" back, or mount it with --cloud URL",
+		text_size(bytes, size), segments);
 }
 
 static int open_without_cloud(struct store *store, const char *path,
@@ -282,7 +284,7 @@ int store_open_with_cloud(struct store *store, const char *path, const struct se
 {
 	struct engine_options with = *options;
 
-	/* What the disk of a member has lost comes back from the others. Its journal is as old as its last term. */
+	/* A member refetches lost data from its peers. Its upload journal may be stale. */
 	with.witnesses = options->member == ENGINE_ALONE || !settings->cloud;
 	if (!settings->cloud)
 		return open_without_cloud(store, path, &with, err);
@@ -319,7 +321,7 @@ int store_shut(struct store *store, struct reterr *err)
 
 	store->cloud = NULL;
 	if (r == 0 && kept < 0)
-		r = reterr_set(err, kept, "not all that came from the cloud could be kept here: %s",
+		r = reterr_set(err, kept, "not all downloaded data could be cached: %s",
 			       strerror(-kept));
 	return r;
 }
@@ -327,7 +329,7 @@ int store_shut(struct store *store, struct reterr *err)
 int store_close(struct store *store, struct reterr *err)
 {
 	int r = store_shut(store, err);
-	/* The disk last: with it goes the lock, and the cache lies in the store. */
+	/* The disk goes last: it holds the lock, which also protects the cache. */
 	disk_free(store->disk);
 	*store = (struct store){0};
 	return r;

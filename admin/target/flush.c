@@ -1,3 +1,4 @@
+/* Writes to .ctl/flush in a thread, while the main thread polls stats.json for the progress bar. */
 #include "admin/target/flush.h"
 
 #include <errno.h>
@@ -23,19 +24,16 @@ enum { STATS_SIZE_MAX = 1 << 20, POLL_MS = 100, REASON_SIZE = 512 };
 
 struct flush {
 	const char *mountpoint;
-	int top;          /* the mountpoint */
+	int top;          /* the directory that holds .ctl/ */
 	int fd;           /* .ctl/flush */
 	atomic_bool done; /* the write has returned */
 	int result;       /* what it returned; valid once `done` */
-	bool warned;      /* that the upload is held up */
+	bool warned;      /* of a stalled upload */
 	bool started;     /* progress is shown */
-	uint64_t total;   /* bytes that were behind first */
+	uint64_t total;   /* the largest backlog seen, in bytes */
 };
 
-/*
- * The daemon answers when all is there that was at the call. Once more: what came during the first upload,
- * which may take hours, is soon there, and so is what a sweep writes. A thread of its own, so that progress can be shown.
- */
+/* Flushes twice: the second pass covers writes and garbage collection during a long first one. */
 static void *run_flush(void *arg)
 {
 	struct flush *flush = arg;
@@ -57,7 +55,7 @@ static const char *string_at(yajl_val stats, const char *a, const char *b, const
 	return value ? YAJL_GET_STRING(value) : "";
 }
 
-/* What the cloud says now, as a tree to be freed; NULL: nobody can tell. */
+/* Parses stats.json; the caller frees the tree. NULL on any error. */
 static yajl_val read_stats(const struct flush *flush)
 {
 	CLEANUP(buf_done) struct buf text = {.max = STATS_SIZE_MAX};
@@ -96,7 +94,7 @@ static void show(struct flush *flush)
 	yajl_tree_free(stats);
 }
 
-/* Why the daemon refused, as it shows it itself. */
+/* Logs the cause of a failed flush, as stats.json reports it. */
 static void log_failure(const struct flush *flush)
 {
 	yajl_val stats = read_stats(flush);
@@ -147,11 +145,10 @@ int flush_mount(const char *mountpoint)
 		return EXIT_CODE_USAGE;
 	}
 	if (r < 0) {
-		log_error(
-			"cannot flush '%s': %s", mountpoint,
-			r == -EROFS
-				? "the mount is read-only and uploads nothing. Of the members of a cluster, the one that writes uploads"
-				: strerror(-r));
+		log_error("cannot flush '%s': %s", mountpoint,
+			  r == -EROFS ? "the mount is read-only and uploads nothing. In a cluster, "
+					"run this on the leader"
+				      : strerror(-r));
 		return EXIT_CODE_FAILED;
 	}
 	flush.top = top;

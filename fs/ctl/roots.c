@@ -1,3 +1,4 @@
+/* Reads of .ctl/roots. Lines have a fixed size, so an offset maps directly to a root number. */
 #include "fs/ctl/roots.h"
 
 #include <errno.h>
@@ -9,7 +10,7 @@
 
 _Static_assert((int)CTL_ROOTS_LINE_SIZE >= (int)ROOT_TEXT_MAX, "a line holds any root");
 
-/* The handle is the number of the root in the first line: prune may drop it while the file is open. */
+/* The handle is the number of the first line's root, so that pruning does not shift offsets. */
 int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 {
 	uint64_t last;

@@ -1,3 +1,4 @@
+/* Parses, normalizes and prints cloud URLs. */
 #include "store/config/cloud_url.h"
 
 #include <ctype.h>
@@ -57,7 +58,7 @@ static void decode(char *path)
 	*to = '\0';
 }
 
-/* One slash for several, none at the end. */
+/* Collapses repeated slashes, and drops a trailing one. */
 static void tidy_slashes(char *path)
 {
 	char *to = path;
@@ -92,7 +93,7 @@ static int read_file(const char *typed, char **ret, struct reterr *err)
 	char *plain = strdup(path);
 	if (!plain)
 		return reterr_set(err, -ENOMEM, "out of memory");
-	/* Earlier releases took %20 as three characters: a directory that they have made keeps its name. */
+	/* Earlier releases did not decode escapes, so an existing directory keeps its name. */
 	if (access(plain, F_OK) < 0)
 		decode(plain);
 	tidy_slashes(plain);

@@ -1,3 +1,4 @@
+/* The table of options, and how each kind of value is parsed, copied and printed. */
 #include "store/config/option_table.h"
 
 #include <ctype.h>
@@ -32,51 +33,47 @@
 	}
 
 const struct option_row option_table[] = {
-	FLAG("ro", read_only, "Every change is refused; nothing is written"),
+	FLAG("ro", read_only, "Mount read-only; nothing is written to the store"),
 	{"flush_interval", OPTION_NUMBER, VALUE_TIME, MOUNT(flush_interval_ms), 1, 3600000, "TIME",
-	 "Bytes that nobody waits for are durable after it: 500ms, 1s (default)"},
-	FLAG("noprotect", noprotect, "Segments that a kept root may need can be removed"),
+	 "Unsynced writes become durable after this time (default 1s)"},
+	FLAG("noprotect", noprotect, "Allow removing segments that a retained root may need"),
 	FLAG("strict_root", strict_root,
-	     "A root whose bytes are not there is refused, not held until they come"),
+	     "Reject a root whose data is missing instead of deferring it"),
 	FLAG("fence_root", fence_root,
 	     "Only the process that holds space_root.lock may publish through space/"),
 	{"uid", OPTION_USER, 0, MOUNT(uid), 0, UINT32_MAX - 1, "USER",
 	 "Owner of all files (default: you)"},
 	{"gid", OPTION_GROUP, 0, MOUNT(gid), 0, UINT32_MAX - 1, "GROUP", "Group of all files"},
-	FLAG("allow_other", allow_other,
-	     "Other users may come in, as far as the modes of files let them"),
+	FLAG("allow_other", allow_other, "Allow access by other users, subject to file modes"),
 	FLAG("private_views", private_views,
 	     "With allow_other: close space/, wal/, atoms/, roots/ and snap/ to other users"),
-	FLAG("auto_unmount", auto_unmount, "A mount whose daemon died is removed at once"),
+	FLAG("auto_unmount", auto_unmount, "Unmount automatically if the daemon dies"),
 	{"size", OPTION_NUMBER, VALUE_SIZE, MOUNT(memory_size), MIB, UINT64_MAX, "SIZE",
-	 "Memory that a mem: store may take (default 1G)"},
+	 "Capacity of a mem: store (default 1G)"},
 	{"cache_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(cache_size_max), MIB, UINT64_MAX, "SIZE",
-	 "Memory for verified pages (default 8M)"},
+	 "Size of the page cache (default 8M)"},
 	{"segment_size", OPTION_NUMBER, VALUE_SIZE, MOUNT(segment_size_max), MIB, 64 * GIB, "SIZE",
-	 "Our own segments end there, and a new one begins (default 1G, at most 64G)"},
+	 "Start a new segment at this size (default 1G, at most 64G)"},
 	{"blob_max", OPTION_NUMBER, VALUE_SIZE, MOUNT(blob_size_max), 1, UINT64_MAX, "SIZE",
 	 "The largest atom through atoms/in (default 2G)"},
 	{"read_ahead", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_ahead_size), 4 * KIB, UINT32_MAX,
-	 "SIZE", "What the kernel reads ahead (default 8M)"},
+	 "SIZE", "Kernel readahead (default 8M)"},
 	{"max_read", OPTION_NUMBER, VALUE_SIZE, MOUNT(read_size_max), 4 * KIB, UINT32_MAX, "SIZE",
-	 "The most that the kernel asks for in one request (default 1M)"},
+	 "Largest read request from the kernel (default 1M)"},
 	{"receivers", OPTION_NUMBER, VALUE_COUNT, MOUNT(receivers), 1, 64, "N",
-	 "Threads that wait for requests (default: one for two processors)"},
+	 "FUSE worker threads (default: one per two CPUs)"},
 	{"spin", OPTION_NUMBER, VALUE_COUNT, MOUNT(spin_us), 0, 1000, "MICROSECONDS",
-	 "How long a receiver polls for the next request before it sleeps (default 50)"},
+	 "How long a worker polls for the next request before it sleeps (default 50)"},
 	{"election_timeout", OPTION_NUMBER, VALUE_TIME, MOUNT(election_ms), 1000, 60000, "TIME",
-	 "In a cluster, a writer that is silent for so long is replaced: 1s to 1m (default 1500ms)"},
+	 "Fail over when the leader is silent for this long: 1s to 1m (default 1500ms)"},
 	FLAG("fence_programs", fence_programs,
-	     "When a member stops writing, open files and working directories become stale"),
-	FLAG("take_over", take_over,
-	     "A clone or a copied store becomes writable: the other one must not go on"),
-	FLAG("take_back", take_back,
-	     "So does one that another has taken over from since; by hand, never in fstab"),
-	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE",
-	 "The daemon's messages go to FILE, not to syslog"},
+	     "When a leader steps down, open files and working directories become stale"),
+	FLAG("take_over", take_over, "Make a clone or copied store writable, fencing the original"),
+	FLAG("take_back", take_back, "Make a fenced store writable again; never put this in fstab"),
+	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE", "Log to FILE instead of syslog"},
 	{"http", OPTION_TEXT, 0, MOUNT(http), 0, 0, "HOST:PORT",
-	 "Tell programs of this machine over HTTP how the mount is: 127.0.0.1:9100"},
-	FLAG("http_public", http_public, "Other machines may ask there for /metrics and /healthz"),
+	 "Serve a status page, /metrics and /healthz, e.g. on 127.0.0.1:9100"},
+	FLAG("http_public", http_public, "Let other machines fetch /metrics and /healthz"),
 	FLAG("debug", debug, "Show every request; implies -f"),
 
 	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",
@@ -84,27 +81,27 @@ const struct option_row option_table[] = {
 	{"durability", OPTION_DURABILITY, 0, CLOUD(durability), 0, 0, "LEVEL",
 	 "What fsync waits for: local (default), quorum (default in a cluster), or cloud"},
 	{"upload_interval", OPTION_NUMBER, VALUE_TIME, CLOUD(upload_interval_ms), 1, 86400000,
-	 "TIME", "How long bytes may wait for their upload (default 5s)"},
+	 "TIME", "Longest delay before new data is uploaded (default 5s)"},
 	{"transfers", OPTION_NUMBER, VALUE_COUNT, CLOUD(transfers), 1, CLOUD_TRANSFERS_MAX, "N",
-	 "Transfers at once, up to 64 (default 8)"},
+	 "Concurrent transfers, up to 64 (default 8)"},
 	{"bandwidth", OPTION_NUMBER, VALUE_RATE, CLOUD(bandwidth), KIB, UINT64_MAX, "SIZE",
-	 "Bytes a second that uploads may take (default: all)"},
+	 "Upload limit in bytes per second (default: none)"},
 	{"bucket_keep", OPTION_NUMBER, VALUE_AGE, CLOUD(bucket_keep_ms), 1000, 3650 * DAY_MS, "AGE",
-	 "How long what was removed here stays in the cloud, for older clones (default 1d)"},
+	 "How long the cloud retains removed data, for older clones (default 1d)"},
 	{"disk_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(disk_max), 16 * MIB, UINT64_MAX, "SIZE",
-	 "Above it, what is in the cloud leaves this disk (default: never)"},
+	 "Evict uploaded data above this disk usage (default: never)"},
 	{"cache_max", OPTION_NUMBER, VALUE_SIZE, CLOUD(cache_max), MIB, UINT64_MAX, "SIZE",
-	 "Disk for blocks that were read back (default 500M, or a tenth of disk_max)"},
+	 "Size of the on-disk block cache (default 500M, or a tenth of disk_max)"},
 	{"endpoint", OPTION_ENDPOINT, 0, CLOUD(endpoint), 0, 0, "URL",
 	 "The S3 server (default: AWS_ENDPOINT_URL, the profile's, AWS)"},
 	{"region", OPTION_TEXT, 0, CLOUD(region), 0, 0, "NAME",
-	 "Of the bucket (default: AWS_REGION, the profile's, us-east-1)"},
+	 "The bucket's region (default: AWS_REGION, the profile's, us-east-1)"},
 	{"virtual_host", OPTION_ANSWER, 0, CLOUD(virtual_host), 0, 0, NULL,
-	 "Ask BUCKET.HOST, not HOST/BUCKET"},
+	 "Address BUCKET.HOST, not HOST/BUCKET"},
 	{"profile", OPTION_TEXT, 0, CLOUD(profile), 0, 0, "NAME",
-	 "Of ~/.aws/credentials and config (default: AWS_PROFILE, default)"},
+	 "Profile in ~/.aws (default: AWS_PROFILE, default)"},
 	{"credentials", OPTION_PATH, 0, CLOUD(credentials), 0, 0, "FILE",
-	 "A file as ~/.aws/credentials, readable by its owner only"},
+	 "A file like ~/.aws/credentials, readable by its owner only"},
 	{"ca_bundle", OPTION_PATH, 0, CLOUD(ca_bundle), 0, 0, "FILE",
 	 "Certificates to trust (default: AWS_CA_BUNDLE, the system's)"},
 	{"server_id", OPTION_ID, VALUE_COUNT, CLOUD(server_id), 1, UINT32_MAX, "ID",
@@ -142,7 +139,7 @@ static void *field_of(const struct option_row *option, void *record)
 
 /* ---- Texts ------------------------------------------------------------------------------------ */
 
-/* What cannot stand in a line of cloud.conf as it is, is refused from the start. */
+/* Rejects a value that cloud.conf could not store verbatim. */
 static int check_line(const struct option_row *option, const char *value, struct reterr *err)
 {
 	size_t length = strlen(value), printed = length;
@@ -150,7 +147,7 @@ static int check_line(const struct option_row *option, const char *value, struct
 	for (size_t i = 0; i < length; i++) {
 		if ((unsigned char)value[i] < ' ' || value[i] == ';' || value[i] == 0x7f)
 			return reterr_set(err, -EINVAL,
-					  "option %s: control characters and ';' cannot be in it",
+					  "option %s: control characters and ';' are not allowed",
 					  option->name);
 		printed += option->kind == OPTION_CLOUD && value[i] == '%' ? strlen("25") : 0;
 	}
@@ -184,22 +181,21 @@ static int check_url(const struct option_row *option, const char *url, struct re
 	return 0;
 }
 
-/* Made absolute: a daemon works elsewhere. */
+/* Makes the path absolute, since the daemon changes its working directory. */
 static int read_path(const struct option_row *option, const char *path, char **ret,
 		     struct reterr *err)
 {
 	if (strncmp(path, "~/", 2) == 0 && access("~", F_OK) < 0)
-		return reterr_set(
-			err, -EINVAL,
-			"option %s: '~' means something to shells only: write the whole path",
-			option->name);
+		return reterr_set(err, -EINVAL,
+				  "option %s: only a shell expands '~': write the whole path",
+				  option->name);
 	char *directory = path[0] == '/' ? strdup("") : getcwd(NULL, 0);
 	int n = directory ? asprintf(ret, "%s%s%s", directory, *directory ? "/" : "", path) : -1;
 	free(directory);
 	return n < 0 ? reterr_set(err, -ENOMEM, "out of memory") : 0;
 }
 
-/* RET is the caller's. */
+/* The caller frees *RET. */
 static int read_text(const struct option_row *option, const char *value, char **ret,
 		     struct reterr *err)
 {
@@ -276,7 +272,7 @@ static int read_number(const struct option_row *option, const char *value, uint6
 	return r < 0 ? reterr_set(err, r, "option %s: %s", option->name, cause.text) : r;
 }
 
-/* By number, or by the name that /etc/passwd or /etc/group has. */
+/* Accepts a numeric id, or a user or group name. */
 static int set_owner(const struct option_row *option, struct option_owner *owner, const char *value,
 		     struct reterr *err)
 {
@@ -353,9 +349,9 @@ int option_set(const struct option_row *option, void *record, const char *value,
 	return set_text(option, field, value, err);
 }
 
-/* ---- Of a cloud: settings that are kept ------------------------------------------------------- */
+/* ---- Cloud settings, which are persistent ---------------------------------------------------- */
 
-/* What is in a field. */
+/* A field of struct settings. */
 union value {
 	char *text;
 	uint64_t number;
@@ -411,7 +407,7 @@ void option_clear(const struct option_row *option, struct settings *settings)
 	memset(field_of(option, settings), 0, size_of(option));
 }
 
-/* A value that a reader would take apart is in quotes. */
+/* Quotes a value that contains a quote or a comment character. */
 static int print_text(const struct option_row *option, const char *text, struct buf *out)
 {
 	const char *quote = strchr(text, '"') ? "'" : strpbrk(text, "#'") ? "\"" : "";

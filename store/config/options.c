@@ -1,3 +1,4 @@
+/* Parses -o lists. Each option is ours, is passed on to FUSE, or is ignored. */
 #include "store/config/options.h"
 
 #include <errno.h>
@@ -10,7 +11,7 @@
 
 enum { FUSE_OPTIONS_SIZE_MAX = 4096, SPIN_US_DEFAULT = 50 };
 
-/* Of mount(8) and fstab: they mean nothing to us, or what holds anyway. */
+/* Options of mount(8) and fstab that are irrelevant or always in effect. */
 static const char *const ignored[] = {
 	"rw",
 	"dev",
@@ -44,7 +45,7 @@ static const char *const ignored[] = {
 	"nomand",
 	"iversion",
 	"noiversion",
-	/* Of a mount that is there, as the kernel lists it; a remount repeats them. */
+	/* The kernel lists these for a FUSE mount, and a remount repeats them. */
 	"user_id",
 	"group_id",
 };
@@ -82,7 +83,7 @@ static bool is_ignored(const char *name)
 	return false;
 }
 
-/* 1: it was for FUSE, and is on its list now. */
+/* Returns 1 if the option is FUSE's and was appended to its list. */
 static int pass_on(struct options *options, const char *name, const char *value, struct reterr *err)
 {
 	size_t length = strlen(name);
@@ -96,7 +97,7 @@ static int pass_on(struct options *options, const char *name, const char *value,
 	struct buf *fuse = &options->fuse;
 	size_t begin = fuse->size;
 	if (begin > 0)
-		fuse->data[begin - 1] = ','; /* in place of the NUL */
+		fuse->data[begin - 1] = ','; /* replaces the NUL */
 	int r = buf_printf(fuse, "%s%s%s", name, value ? "=" : "", value ? value : "");
 	if (r == 0)
 		r = buf_append(fuse, "", 1);
@@ -132,7 +133,7 @@ int options_set(struct options *options, const char *name, const char *value, st
 	return r < 0 ? r : 0;
 }
 
-/* Moves *REST behind the next item, which is copied without the spaces before it and its backslashes. */
+/* Copies the next item, unescaped and without leading spaces, and advances *REST past it. */
 static void next_item(const char **rest, char *item)
 {
 	const char *at = *rest + strspn(*rest, " ");

@@ -26,7 +26,7 @@ struct options {
 	bool private_views; /* only the owner may enter the views */
 	bool auto_unmount;
 	bool debug;
-	bool remount; /* as mount(8) says it: the store is mounted there, and is to be with these options */
+	bool remount; /* as in mount(8): apply these options to the existing mount */
 	bool take_over, take_back;
 	struct option_owner uid, gid;
 	uint64_t flush_interval_ms; /* 0 here and below: the engine's, or the mount's, default */
@@ -40,9 +40,9 @@ struct options {
 	uint64_t spin_us;
 	uint64_t election_ms;
 	char *log_path; /* owned; NULL: syslog */
-	char *http;     /* owned; NULL: nobody can ask by HTTP */
+	char *http;     /* owned; NULL: no HTTP server */
 	bool http_public;
-	struct settings settings; /* of the cloud, as far as they were given */
+	struct settings settings; /* the cloud options that were given */
 	const char *unit_missing; /* as in struct settings */
 	struct buf fuse;          /* for FUSE, comma-separated, NUL-terminated if not empty */
 };
@@ -50,14 +50,11 @@ struct options {
 void options_init(struct options *options);
 void options_done(struct options *options);
 
-/*
- * One option. VALUE is NULL if none was given. -EINVAL there is no such option, or not with such a
- * value: ERR says which and what it takes.
- */
+/* VALUE is NULL if none was given. -EINVAL unknown name or invalid value. */
 MUST_CHECK int options_set(struct options *options, const char *name, const char *value,
 			   struct reterr *err);
 
-/* A list as -o takes it: "ro,flush_interval=500ms"; a backslash keeps a comma. */
+/* Parses a list such as "ro,flush_interval=500ms". A backslash escapes a comma. */
 MUST_CHECK int options_parse(struct options *options, const char *list, struct reterr *err);
 
 #endif

@@ -1,3 +1,4 @@
+/* Sets, merges, inherits and validates cloud settings in memory. */
 #include "store/config/settings.h"
 
 #include <errno.h>
@@ -97,8 +98,8 @@ int settings_check(const struct settings *settings, struct reterr *err)
 	if (settings->disk_max)
 		return reterr_set(
 			err, -EINVAL,
-			"disk_max needs a bucket: what leaves the disk must be elsewhere, "
-			"and this store has no cloud=URL");
+			"disk_max needs a bucket: only uploaded data can be evicted, and this store"
+			" has no cloud=URL");
 	return 0;
 }
 

@@ -1,7 +1,6 @@
 /*
- * What a store is told about its cloud. `protofs init` and `protofs clone` take it as flags and the
- * store remembers it in its file cloud.conf; a mount's options count before what is remembered.
- * Never a secret: credentials come from the environment, ~/.aws, or a file that is only named here.
+ * A store's cloud settings. `init` and `clone` save them in cloud.conf, and mount options override
+ * them. They hold no secrets: credentials come from the environment, ~/.aws or a named file.
  */
 #ifndef PROTOFS_STORE_CONFIG_SETTINGS_H
 #define PROTOFS_STORE_CONFIG_SETTINGS_H
@@ -21,7 +20,7 @@ struct cloud_policy;
 
 #define SETTINGS_FILE "cloud.conf"
 
-/* A zeroed one: nothing is set. 0 and NULL are "not set" everywhere. */
+/* 0 and NULL mean "unset". */
 struct settings {
 	char *cloud; /* URL; owned, as are all strings */
 	char *endpoint;
@@ -38,23 +37,17 @@ struct settings {
 	uint64_t disk_max;
 	uint64_t cache_max;
 	char *server_id;
-	/*
-	 * The name of a time that came without its unit and was taken as milliseconds, which earlier
-	 * releases did without a word. NULL: none did. Who makes a store refuses it, who mounts one warns.
-	 */
+	/* The name of a duration that was given without a unit, for a warning; else NULL. */
 	const char *unit_missing;
 };
 
 void settings_done(struct settings *settings);
 
-/*
- * Sets NAME; VALUE is NULL if none was given. -EINVAL there is no such setting, or not with such a
- * value: ERR says which it takes. -ENOMEM.
- */
+/* VALUE is NULL if none was given. -EINVAL unknown name or invalid value; -ENOMEM. */
 MUST_CHECK int settings_set(struct settings *settings, const char *name, const char *value,
 			    struct reterr *err);
 
-/* What OVER sets takes the place of what SETTINGS has. -ENOMEM. */
+/* Copies every field that is set in OVER. -ENOMEM. */
 MUST_CHECK int settings_override(struct settings *settings, const struct settings *over);
 
 /* What fsync waits for, with the default applied: "local", "quorum" or "cloud". */
@@ -69,37 +62,30 @@ MUST_CHECK int settings_inherit(struct settings *settings, const struct cloud_po
 /* Whether anything is set. */
 bool settings_any(const struct settings *settings);
 
-/* Whether they go together. -EINVAL: ERR says what is missing. */
+/* -EINVAL a setting needs a cloud, and there is none. */
 MUST_CHECK int settings_check(const struct settings *settings, struct reterr *err);
 
-/* The same for a store that IS a member of a cluster, or is none. */
+/* -EINVAL a setting conflicts with whether the store IS a cluster member. */
 MUST_CHECK int settings_check_member(const struct settings *settings, bool is, struct reterr *err);
 
-/* TEXT is the file's. -EINVAL it holds what is no setting: ERR names the line. -ENOMEM. */
+/* Parses the contents of cloud.conf. -EINVAL, with the line in ERR; -ENOMEM. */
 MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct reterr *err);
 
-/*
- * What the store in the directory STORE remembers. A store without the file has nothing set.
- * -EINVAL it holds what is no setting: ERR names the line.
- */
+/* Reads STORE's cloud.conf; a missing file sets nothing. Errors as settings_parse(). */
 MUST_CHECK int settings_load(const char *store, struct settings *ret, struct reterr *err);
-/* Whether the store has the file: one without a cloud in it says that there is none. */
+/* Whether cloud.conf exists and is not blank. Such a file without a URL disables the cloud. */
 bool settings_are_there(const char *store);
 typedef bool settings_uploaded_fn(const char *store);
 /*
- * What a mount of STORE works with: what it remembers, and before that GIVEN, which it replaces.
- * -EINVAL they do not go together, or GIVEN names another cloud than that to which the store has put
- * something: nothing would be where the store knows it to be. STORE is NULL for a mem: store.
+ * Completes GIVEN from the saved settings of STORE (NULL for mem:). -EINVAL the settings conflict,
+ * or GIVEN changes the URL although the store HAS_UPLOADED to the old one.
  */
 MUST_CHECK int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded,
 				struct settings *given, struct reterr *err);
-/*
- * Lets a store remember the cloud of SETTINGS, which settings_resolve has let through, and how it is reached,
- * if it remembers none or another; else changes nothing.
- */
+/* Saves the URL and connection options of resolved SETTINGS, if the URL is new. */
 MUST_CHECK int settings_remember(const char *store, const struct settings *settings,
 				 struct reterr *err);
-/* Appends what the file is to hold: what settings_parse reads back. -ENOMEM; -EFBIG. */
+/* Appends the text of cloud.conf. -ENOMEM; -EFBIG. */
 MUST_CHECK int settings_print(const struct settings *settings, struct buf *text);
 /* Replaces the file, durably. */
 MUST_CHECK int settings_save(const char *store, const struct settings *settings,

@@ -1,7 +1,4 @@
-/*
- * The file cloud.conf of a store: `name = value` lines, the names those of the options. The binary
- * superblock says what the store is, this what it is told; only protofs writes it, people may.
- */
+/* Reads and writes cloud.conf: `option = value` lines, which operators may edit. */
 #include <errno.h>
 #include <fcntl.h>
 #include <ini.h>
@@ -19,7 +16,7 @@
 
 enum {
 	FILE_SIZE_MAX = 16 << 10,
-	LINE_MAX_SIZE = 199, /* what inih takes of a line; it drops the rest without a word */
+	LINE_MAX_SIZE = 199, /* inih silently truncates longer lines */
 };
 
 static int open_store(const char *store, struct reterr *err)
@@ -44,10 +41,7 @@ static bool is_blank(char c)
 	return c == ' ' || c == '\t' || c == '\r';
 }
 
-/*
- * As fgets(3). Without the spaces that begin the line: to inih such a line goes on with the value before.
- * Comments are left out, so that they can be long.
- */
+/* As fgets(3). Drops indentation, a continuation to inih, and comments, which may be long. */
 static char *next_line(char *line, int size, void *arg)
 {
 	struct reading *reading = arg;
@@ -73,7 +67,7 @@ static char *next_line(char *line, int size, void *arg)
 	return line;
 }
 
-/* A directory or file whose name has a '#' in it, which earlier releases did not take for a comment. */
+/* An existing path keeps its '#', which earlier releases did not treat as a comment. */
 static bool is_there(const char *value)
 {
 	static const char scheme[] = "file://";
@@ -82,7 +76,7 @@ static bool is_there(const char *value)
 	return *value == '/' && access(value, F_OK) == 0;
 }
 
-/* Where the comment behind VALUE begins, with the spaces before it. NULL there is none. */
+/* The start of a trailing comment, including the blanks before it; NULL if there is none. */
 static char *comment_in(char *value)
 {
 	for (char *at = strchr(value, '#'); at; at = strchr(at + 1, '#')) {
@@ -95,7 +89,7 @@ static char *comment_in(char *value)
 	return NULL;
 }
 
-/* The quote that ends VALUE, which begins with one: only a comment may follow. NULL there is none. */
+/* Finds the match of VALUE's opening quote, which only a comment may follow; else NULL. */
 static char *closing_quote(char *value)
 {
 	char *end = value;
@@ -105,7 +99,7 @@ static char *closing_quote(char *value)
 	return end;
 }
 
-/* Without the quotes around it or the comment behind it. */
+/* Strips quotes and a trailing comment. */
 static char *plain_value(char *value)
 {
 	char *end = *value == '"' || *value == '\'' ? closing_quote(value) : NULL;
@@ -125,7 +119,7 @@ static int on_value(void *arg, const char *section, const char *name, const char
 	char text[LINE_MAX_SIZE + 1];
 
 	if (reading->err.code)
-		return 0; /* inih goes on behind the first error, which is the one to tell */
+		return 0; /* inih continues after an error; keep the first */
 	if (*section) {
 		(void)reterr_set(&reading->err, -EINVAL, "it has no sections such as [%.100s]",
 				 section);
@@ -190,10 +184,9 @@ bool settings_are_there(const char *store)
 
 int settings_print(const struct settings *settings, struct buf *text)
 {
-	int r = buf_append_text(
-		text,
-		"# What this store was told about its cloud: options of `protofs mount`, which count\n"
-		"# before these. No secrets belong here.\n");
+	int r = buf_append_text(text,
+				"# Cloud settings of this store. Options of `protofs mount` take "
+				"precedence\n# over these. No secrets belong here.\n");
 	for (const struct option_row *option = option_table_cloud(); r == 0 && option->name;
 	     option++) {
 		if (!option_is_set(option, settings))
@@ -220,7 +213,7 @@ int settings_save(const char *store, const struct settings *settings, struct ret
 	return r < 0 ? reterr_set(err, r, "cannot write %s: %s", SETTINGS_FILE, strerror(-r)) : 0;
 }
 
-/* ---- Both together -------------------------------------------------------------------------- */
+/* ---- Merging saved and given settings -------------------------------------------------------- */
 
 static bool has_file(const char *store)
 {
@@ -243,17 +236,16 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 	if (!cloud && store && has_file(store) && !settings_are_there(store) && has_uploaded(store))
 		return reterr_set(
 			err, -EINVAL,
-			"its %s is empty, as a save that failed leaves it, but it was "
-			"uploaded to a cloud: write `cloud = URL` into it again, or mount it "
-			"with --cloud URL; to go on without a cloud, write the line `# none`",
+			"its %s is empty, perhaps after a failed save, but it was uploaded to a "
+			"cloud: write `cloud = URL` into it again, or mount it with --cloud URL; to"
+			" continue without a cloud, write the line `# none`",
 			SETTINGS_FILE);
 	if (given->cloud && !stored->cloud)
 		cloud_url_warn_of_escapes(given->cloud);
 	if (store && cloud && strcmp(cloud, "mem:") == 0)
 		return reterr_set(
 			err, -EINVAL,
-			"nothing keeps what is uploaded to mem:, and the store would "
-			"believe that it is there: only a mem: store can have such a cloud");
+			"data uploaded to mem: is lost at unmount: only a mem: store can have such a cloud");
 	return 0;
 }
 

@@ -1,3 +1,4 @@
+/* Parses counts, sizes, rates and durations, and explains why a value is invalid. */
 #include "store/config/value.h"
 
 #include <ctype.h>
@@ -18,7 +19,7 @@ struct unit {
 	uint64_t factor;
 };
 
-/* The first ones are those that messages use, from the smallest on. */
+/* Messages use the first TIMES_PRINTED, which ascend. */
 static const struct unit times[] = {
 	{"ms", 1},
 	{"s", 1000},
@@ -45,7 +46,7 @@ static bool is_time(enum value_unit unit)
 	return unit == VALUE_TIME || unit == VALUE_TIMEOUT || unit == VALUE_AGE;
 }
 
-/* ---- Units: 0 it is none ---------------------------------------------------------------------- */
+/* ---- Unit factors; 0 for an unknown unit ----------------------------------------------------- */
 
 /* K, KB, Ki and KiB are the same. */
 static uint64_t size_factor(const char *name)
@@ -77,7 +78,7 @@ static uint64_t rate_factor(const char *name)
 
 static uint64_t time_factor(const char *name)
 {
-	if (strcmp(name, "M") == 0) /* months, to most */
+	if (strcmp(name, "M") == 0) /* ambiguous: often means months */
 		return 0;
 	for (size_t i = 0; i < ARRAY_SIZE(times); i++)
 		if (strcasecmp(name, times[i].name) == 0)
@@ -106,10 +107,7 @@ static uint64_t factor_of(enum value_unit unit, const char *name)
 
 /* ---- Numbers ---------------------------------------------------------------------------------- */
 
-/*
- * "12", "1.5" or "0.25". Three digits behind the point could be thousands, as half of the world writes
- * them.
- */
+/* At most two decimals: in "1.500" the point could be a thousands separator. */
 static int take_number(const char **text, uint64_t *ret_whole, unsigned *ret_hundredths)
 {
 	int r = digits_take(text, ret_whole);
@@ -128,7 +126,7 @@ static int take_number(const char **text, uint64_t *ret_whole, unsigned *ret_hun
 	return 0;
 }
 
-/* 0; 1 without its unit; -EINVAL; -ERANGE. */
+/* Returns 1 for a time without a unit. -EINVAL; -ERANGE. */
 static int parse(enum value_unit unit, const char *text, uint64_t *ret)
 {
 	uint64_t whole;
@@ -148,9 +146,9 @@ static int parse(enum value_unit unit, const char *text, uint64_t *ret)
 	return unit == VALUE_TIME && !*text;
 }
 
-/* ---- What is told ----------------------------------------------------------------------------- */
+/* ---- Diagnostics ----------------------------------------------------------------------------- */
 
-/* In the largest unit that says it exactly. */
+/* Uses the largest unit that divides VALUE. */
 static const char *print(enum value_unit unit, uint64_t value, char text[static PRINTED_SIZE])
 {
 	const struct unit *units = is_time(unit) ? times : sizes;

@@ -1,7 +1,4 @@
-/*
- * Numbers with units, as users type them: of options, flags and lines of cloud.conf. One reader, so
- * that every place takes the same forms, which docs/reference/protofs.1.scd lists under SIZES AND TIMES.
- */
+/* The parser of numbers with units, in all options and flags. protofs(1) lists the forms. */
 #ifndef PROTOFS_STORE_CONFIG_VALUE_H
 #define PROTOFS_STORE_CONFIG_VALUE_H
 

@@ -609,7 +609,7 @@ def restore_refuses_what_is_not_whole():
             shutil.rmtree(f"{base}/new.partial", ignore_errors=True)
         refused("restore", f"{base}/none", f"{base}/new", says=["No such file"])
         refused("restore", store, f"{base}/new", says=["it is a store"])
-        refused("restore", f"{base}/good", store, says=["the place is taken"])
+        refused("restore", f"{base}/good", store, says=["the destination is taken"])
         os.mkdir(f"{base}/new.partial")
         refused("restore", f"{base}/good", f"{base}/new", says=["new.partial"])
         os.rmdir(f"{base}/new.partial")

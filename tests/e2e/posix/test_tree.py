@@ -547,7 +547,7 @@ def a_damaged_head_does_not_hide_all_files():
                 check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
                 check_errno(errno.EROFS if shown else errno.EIO, "a change", write, mnt / "d", b"d")
                 check_errno(errno.EROFS, "a sweep", write, mnt / ".ctl/sweep", b"1")
-                check_in("the sweep has not ended", errors_text(mnt), "what it says of the sweep")
+                check_in("garbage collection failed", errors_text(mnt), "what it says of the sweep")
             check_in("--from", store.fsck(ok=1).err, "what fsck advises")
             store.fsck("--deep", "--repair", "--from", backup)
             with store.mount() as mnt:
