@@ -19,6 +19,7 @@
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
+#include "store/views.h"
 
 enum { STATS_SIZE_MAX = 1 << 20, POLL_MS = 100, REASON_SIZE = 512 };
 
@@ -135,12 +136,11 @@ static int flush_opened(struct flush *flush)
 int flush_mount(const char *mountpoint)
 {
 	struct flush flush = {.mountpoint = mountpoint};
-	CLEANUP(fd_close) int top = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
-	CLEANUP(fd_close)
-	int fd = top < 0 ? -errno : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
-	int r = fd < 0 ? -errno : 0;
+	CLEANUP(fd_close) int top = views_open(mountpoint, NULL);
+	CLEANUP(fd_close) int fd = top < 0 ? -1 : openat(top, ".ctl/flush", O_WRONLY | O_CLOEXEC);
+	int r = top < 0 ? top : fd < 0 ? -errno : 0;
 
-	if (r == -ENOENT) {
+	if (top >= 0 && r == -ENOENT) {
 		log_error("cannot flush '%s': its store has no cloud to flush to", mountpoint);
 		return EXIT_CODE_USAGE;
 	}

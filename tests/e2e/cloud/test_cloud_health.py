@@ -113,7 +113,7 @@ def pages_in_memory_are_not_in_the_cloud():
 
 @test
 def flush_shows_progress_and_needs_a_mount_with_a_cloud():
-    with with_directory("--block-size", "64K") as store, store.mount(*NEVER, "bandwidth=256K") as mnt:
+    with with_directory("--block-size", "64K", "--layout", "files") as store, store.mount(*NEVER, "bandwidth=256K") as mnt:
 
         def shows_a_bar():
             write(mnt / "file", random_bytes(MIB // 2))
