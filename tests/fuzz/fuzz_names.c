@@ -68,10 +68,10 @@ static void try_bucket(const char *text)
 
 static void try_mount(const char *text)
 {
-	struct wish wish;
-	if (wish_parse(text, &wish) == 0)
-		invariant(wish.seq <= NODE_ROOT_SEQ_MAX && wish.pointer.offset <= NODE_OFFSET_MAX &&
-			  strlen(text) < 80);
+	struct root_spec root_spec;
+	if (root_spec_parse(text, &root_spec) == 0)
+		invariant(root_spec.seq <= NODE_ROOT_SEQ_MAX &&
+			  root_spec.pointer.offset <= NODE_OFFSET_MAX && strlen(text) < 80);
 	if (small_file_name_ok(text, strlen(text)))
 		invariant(*text && !strchr(text, '/') && strcmp(text, ".") != 0 &&
 			  strcmp(text, "..") != 0);

@@ -55,12 +55,12 @@ END_TEST
 
 START_TEST(test_wish)
 {
-	struct wish wish;
-	ck_assert_int_eq(wish_parse("17", &wish), 0);
-	ck_assert_uint_eq(wish.seq, 17);
-	ck_assert_int_eq(wish_parse("../atoms/" UUID_TEXT "/68719476735", &wish), 0);
-	ck_assert_uint_eq(wish.seq, 0);
-	ck_assert_uint_eq(wish.pointer.offset, NODE_OFFSET_MAX);
+	struct root_spec root_spec;
+	ck_assert_int_eq(root_spec_parse("17", &root_spec), 0);
+	ck_assert_uint_eq(root_spec.seq, 17);
+	ck_assert_int_eq(root_spec_parse("../atoms/" UUID_TEXT "/68719476735", &root_spec), 0);
+	ck_assert_uint_eq(root_spec.seq, 0);
+	ck_assert_uint_eq(root_spec.pointer.offset, NODE_OFFSET_MAX);
 
 	static const char *const bad[] = {
 		"",
@@ -75,7 +75,7 @@ START_TEST(test_wish)
 		"../17",
 	};
 	for (size_t i = 0; i < ARRAY_SIZE(bad); i++)
-		ck_assert_msg(wish_parse(bad[i], &wish) == -EINVAL, "%s", bad[i]);
+		ck_assert_msg(root_spec_parse(bad[i], &root_spec) == -EINVAL, "%s", bad[i]);
 
 	/* Every prefix of a good one but those that are good themselves. */
 	static const char good[] = "../atoms/" UUID_TEXT "/102";
@@ -84,7 +84,7 @@ START_TEST(test_wish)
 		memcpy(text, good, n);
 		text[n] = '\0';
 		int want = n >= sizeof(good) - 1 - 2 ? 0 : -EINVAL;
-		ck_assert_msg(wish_parse(text, &wish) == want, "%s", text);
+		ck_assert_msg(root_spec_parse(text, &root_spec) == want, "%s", text);
 	}
 }
 END_TEST

@@ -410,7 +410,7 @@ START_TEST(a_clone_waits_for_its_cloud)
 	append("set", 2, "a", "new");
 	clone_store(&reader);
 	away_reads = 100;
-	ck_assert_int_eq(import_with(&cloud), SPACE_AWAY);
+	ck_assert_int_eq(import_with(&cloud), SPACE_UNREACHABLE);
 	ck_assert(_i > 0 || away_reads >= 98); /* each may take as long as a timeout does */
 	ck_assert_int_eq(accept_loss(&err), -ETIMEDOUT);
 	ck_assert_uint_eq(count_files(), 0);
