@@ -314,7 +314,7 @@ def what_only_waits_is_not_called_durable():
         write(f"{tmp}/report.txt", b"doc")
         run(["mv", f"{tmp}/report.txt", mnt / "wal/in/"], ok=1)
         check_eq(read(f"{tmp}/report.txt"), b"doc", "what mv could not move")
-        check_in("wal/in/report.txt: only copies of segments", errors_text(mnt), "why")
+        check_in("wal/in/report.txt: only UUID and UUID.sum", errors_text(mnt), "why")
         segment, data = new_uuid(), sample(MIB)
         write(mnt / f"wal/in/{segment}", data, sync=True)  # as rsync --fsync does: it is not complete yet
         run(["sync", mnt / f"wal/in/{segment}"], ok=1)
