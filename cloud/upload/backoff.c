@@ -131,7 +131,7 @@ int upload_refuse_empty(struct reterr *err)
 			   "of the same name on another server. Correct the endpoint, the "
 			   "region or the profile, or restore its contents, and the upload "
 			   "resumes. Only if all is to be uploaded there again: `echo cloud > "
-			   "MOUNTPOINT/.ctl/accept`");
+			   "MOUNTPOINT/.ctl/allow-data-loss`");
 	if (err)
 		err->answered = true;
 	return r;
@@ -143,7 +143,7 @@ int upload_refuse_empty_member(struct reterr *err)
 			   "the cloud is empty, though members of this cluster may have "
 			   "uploaded: see that all of them name the same one, and can reach "
 			   "it. If it is new, or all is to be uploaded there again: `echo "
-			   "cloud > MOUNTPOINT/.ctl/accept`");
+			   "cloud > MOUNTPOINT/.ctl/allow-data-loss`");
 	err->answered = true;
 	return r;
 }

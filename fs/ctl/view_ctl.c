@@ -8,11 +8,10 @@
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
- *    accept  a UUID: import that segment from wal/in without its .sum; "space": discard
- *            unreadable changes to files in space/; "cloud": upload to an empty bucket
+ *    allow-data-loss   see data_loss.h; accept is its older name
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
- * Control files read as empty, so that a recursive copy of the mount succeeds.
+ * Most control files read as empty, so that a recursive copy of the mount succeeds.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -24,12 +23,11 @@
 #include "engine/engine.h"
 #include "fs/core/text.h"
 #include "fs/core/view.h"
+#include "fs/ctl/data_loss.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
-#include "fs/space/space.h"
-#include "fs/wal/in.h"
 #include "status/cloud.h"
 #include "status/health.h"
 #include "status/status.h"
@@ -164,17 +162,6 @@ static int do_flush(struct fs_request *request, const char *text)
 	return cloud->flush(cloud->arg, &caller, &request->err);
 }
 
-static int do_accept(struct fs_request *request, const char *text)
-{
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct uuid uuid;
-	if (strcmp(text, "space") == 0)
-		return space_accept_loss(request);
-	if (strcmp(text, "cloud") == 0 && cloud)
-		return cloud->accept_empty(cloud->arg, &request->err);
-	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;
-}
-
 /* ---- Files ---------------------------------------------------------------------------------- */
 
 /* Exactly one of VIEW, MAKE and COMMAND is set. */
@@ -189,6 +176,8 @@ struct ctl_file {
 
 static const struct view view_ctl_roots;
 
+#define LOSS_COMMANDS "the UUID of a segment in wal/in/, or space, or cloud"
+
 static const struct ctl_file ctl_files[] = {
 	{.name = "status", .make = make_status},
 	{.name = "stats.json", .make = make_stats},
@@ -198,15 +187,17 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "roots", .view = &view_ctl_roots},
 	{.name = "sync", .command = do_sync, .takes = "1, or disk"},
 	{.name = "seal", .command = do_seal, .takes = "1"},
-	{.name = "accept",
-	 .command = do_accept,
-	 .takes = "the UUID of a segment in wal/in/, or space"},
+	{.name = "accept", .command = data_loss_allow, .takes = LOSS_COMMANDS},
 	{.name = "prune",
 	 .command = root_prune,
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
 	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},
 	{.name = "sweep", .command = do_sweep, .takes = "1"},
+	{.name = "allow-data-loss",
+	 .make = data_loss_list,
+	 .command = data_loss_allow,
+	 .takes = LOSS_COMMANDS},
 };
 
 static bool is_there(const struct fs *fs, const struct ctl_file *file)
@@ -248,7 +239,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	CLEANUP(buf_done) struct buf text = {.max = STATUS_TEXT_MAX};
 
 	/* The mode bits do not stop root. */
-	if (file->make && (flags & O_ACCMODE) != O_RDONLY)
+	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
 		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);

@@ -339,6 +339,12 @@ MUST_CHECK static int enter(struct fs_request *request, const struct uuid *uuid,
 	return r;
 }
 
+size_t wal_in_count(const struct fs *fs)
+{
+	char first[STAGING_NAME_SIZE];
+	return staging_count(wal_in_of(fs)->dir, first);
+}
+
 int wal_in_accept(struct fs_request *request, const struct uuid *uuid)
 {
 	char text[UUID_TEXT_LENGTH + 1];

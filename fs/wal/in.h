@@ -2,8 +2,11 @@
 #ifndef PROTOFS_FS_WAL_IN_H
 #define PROTOFS_FS_WAL_IN_H
 
+#include <stddef.h>
+
 #include "base/attr.h"
 
+struct fs;
 struct fs_request;
 struct uuid;
 
@@ -13,5 +16,8 @@ struct uuid;
  * block.
  */
 MUST_CHECK int wal_in_accept(struct fs_request *request, const struct uuid *uuid);
+
+/* The number of staged files. */
+size_t wal_in_count(const struct fs *fs);
 
 #endif

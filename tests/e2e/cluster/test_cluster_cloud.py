@@ -143,7 +143,7 @@ def a_cloud_is_added_to_a_cluster():
         cluster.wait_level()
         save(cluster.writer(), files, "with it")
         check_in("do not name the same cloud", cluster.members[0].mount.output(), "the log while only one had it")
-        wait_for(lambda: ".ctl/accept" in upload_text(cluster.writer()), "the question")
+        wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.writer()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
         write(cluster.writer() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
         wait_for(state_is(cluster.writer(), "idle"), "the upload")

@@ -277,6 +277,9 @@ START_TEST(damage_waits_to_be_accepted)
 			      "%s", (const char *)errors.data);
 		struct fs_request request = {.fs = fs, .engine = engine, .id = NODE_SPACE};
 		struct entry entry;
+		buf_clear(&errors);
+		ck_assert_int_eq(fs_ctl_text(fs, "allow-data-loss", &errors), 0);
+		ck_assert(errors.size > 6 && memcmp(errors.data, "space:", 6) == 0);
 		ck_assert_int_eq(space_file_lookup(&request, "a", &entry), -EIO);
 		ck_assert_msg(strstr(request.err.text, "allow-data-loss"), "%s", request.err.text);
 		if (mount == 0) {

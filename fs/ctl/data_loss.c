@@ -1,0 +1,46 @@
+/* Lists the decisions for which a mount waits, and passes the operator's answer on. */
+#include "fs/ctl/data_loss.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "fs/space/space.h"
+#include "fs/wal/in.h"
+#include "status/cloud.h"
+
+int data_loss_list(struct fs_request *request, struct buf *out)
+{
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	const size_t staged = wal_in_count(request->fs);
+	struct cloud_status status = {0};
+	int r = 0;
+
+	if (atomic_load(&space_of(request)->import) == SPACE_DAMAGED)
+		r = buf_append_text(
+			out, "space: discard the unreadable changes to auxiliary files that "
+			     ".ctl/errors lists; any of these files may be old or missing\n");
+	if (cloud)
+		cloud->status(cloud->arg, &status);
+	if (r == 0 && status.error.code == -ENOMEDIUM)
+		r = buf_append_text(
+			out, "cloud: upload to the empty remote; data that only the previous "
+			     "remote had stays missing\n");
+	if (r == 0 && staged > 0)
+		r = buf_printf(out,
+			       "UUID: import that segment without checksums, although it may be "
+			       "incomplete; files waiting in wal/in/: %zu\n",
+			       staged);
+	return r;
+}
+
+int data_loss_allow(struct fs_request *request, const char *text)
+{
+	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
+	struct uuid uuid;
+
+	if (strcmp(text, "space") == 0)
+		return space_accept_loss(request);
+	if (strcmp(text, "cloud") == 0 && cloud)
+		return cloud->accept_empty(cloud->arg, &request->err);
+	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;
+}
