@@ -41,7 +41,7 @@ struct clone {
 	bool json;
 	struct engine_format_options format;
 	struct settings settings;
-	struct destination place;
+	struct destination destination;
 	struct restore_point point;
 	uint64_t bytes; /* of all segments */
 };
@@ -147,7 +147,7 @@ static int fill(struct clone *clone, struct reterr *err)
 {
 	struct store store;
 
-	int r = store_disk(clone->place.partial, 0, err, &store);
+	int r = store_disk(clone->destination.partial, 0, err, &store);
 	if (r < 0)
 		return r;
 	r = store_open(&store, &(struct engine_options){0}, err);
@@ -164,30 +164,30 @@ static int build(struct clone *clone, struct reterr *err)
 	clone->format.block_size = clone->point.block_size;
 	int r = layout_new_uuid(layout_of(&clone->point.owner), &clone->format.store);
 	if (r == 0)
-		r = store_make(clone->place.partial, &clone->format, err);
+		r = store_make(clone->destination.partial, &clone->format, err);
 	if (r < 0)
 		return r;
 	r = fill(clone, err);
 	if (r == 0)
-		r = settings_save(clone->place.partial, &clone->settings, err);
+		r = settings_save(clone->destination.partial, &clone->settings, err);
 	if (r == 0)
-		r = destination_take(&clone->place, err);
+		r = destination_take(&clone->destination, err);
 	if (r < 0)
-		io_remove_tree(clone->place.partial);
+		io_remove_tree(clone->destination.partial);
 	return r;
 }
 
 static int find_point(struct clone *clone, struct reterr *err)
 {
 	struct reterr cause = {0};
-	struct block_store *place;
+	struct block_store *remote;
 
-	int r = store_cloud_open_place(&clone->settings, STORE_CLOUD_PLACE_THERE, err, &place);
+	int r = store_cloud_open_remote(&clone->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
-	r = clone->accept ? restore_point_find_left(place, &cause, &clone->point)
-			  : restore_point_find(place, true, &cause, &clone->point);
-	block_store_free(place);
+	r = clone->accept ? restore_point_find_left(remote, &cause, &clone->point)
+			  : restore_point_find(remote, true, &cause, &clone->point);
+	block_store_free(remote);
 	if (r == -ENOENT)
 		return reterr_set(err, r, "no store was ever uploaded there: %.300s",
 				  store_why(&cause, r));
@@ -251,7 +251,7 @@ static void print_summary(const struct clone *clone)
 
 static int run(struct clone *clone, struct reterr *err)
 {
-	int r = destination_check(clone->slots[1], &clone->place, err);
+	int r = destination_check(clone->slots[1], &clone->destination, err);
 	if (r == 0)
 		r = find_point(clone, err);
 	if (r == 0)
@@ -284,7 +284,7 @@ static int run(struct clone *clone, struct reterr *err)
 }
 
 /* Whether `--full` resumes the download of an existing clone of the same URL. */
-static bool is_to_go_on(const struct clone *clone)
+static bool is_resumed(const struct clone *clone)
 {
 	struct settings there = {0};
 	struct reterr err = {0};
@@ -325,7 +325,7 @@ int subcommand_clone(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &clone);
-	int r = is_to_go_on(&clone) ? clone_fetch(clone.slots[1], &err) : run(&clone, &err);
+	int r = is_resumed(&clone) ? clone_fetch(clone.slots[1], &err) : run(&clone, &err);
 	if (r < 0)
 		log_error("cannot clone '%s' to '%s': %s", clone.slots[0], clone.slots[1],
 			  store_why(&err, r));

@@ -101,8 +101,7 @@ static int list(const char *path, const struct settings *settings, struct listin
 {
 	int r = find_cache(path, settings, listing, err);
 	if (r == 0)
-		r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_THERE, err,
-					   &listing->remote);
+		r = store_cloud_open_remote(settings, STORE_CLOUD_EXISTING, err, &listing->remote);
 	if (r < 0)
 		return r;
 	print_begin(listing->print);

@@ -93,7 +93,7 @@ static bool explain_held(const struct mountinfo *mount, pid_t pid, struct reterr
 	return user > 0;
 }
 
-static void tell_waiting(const struct mountinfo *mount, pid_t pid)
+static void warn_waiting(const struct mountinfo *mount, pid_t pid)
 {
 	struct reterr why;
 	bool held_up = explain_held(mount, pid, &why);
@@ -135,7 +135,7 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 	unsigned pause_ms = POLL_MIN_MS;
 	struct lock_owner lock_owner;
 	struct reterr why;
-	bool told = false;
+	bool warned = false;
 
 	for (;;) {
 		uint64_t waited_ms = clock_now_ms() - start_ms;
@@ -150,9 +150,9 @@ static int wait_closed(const struct umount *umount, const struct mountinfo *moun
 				  store, waited_ms / 1000, (int)lock_owner.pid, why.text);
 			return EXIT_CODE_FAILED;
 		}
-		if (waited_ms >= WAIT_SILENT_MS && !told) {
-			tell_waiting(mount, lock_owner.pid);
-			told = true;
+		if (waited_ms >= WAIT_SILENT_MS && !warned) {
+			warn_waiting(mount, lock_owner.pid);
+			warned = true;
 		}
 		clock_sleep_ms(pause_ms);
 		pause_ms = pause_ms * 2 < POLL_MAX_MS ? pause_ms * 2 : POLL_MAX_MS;

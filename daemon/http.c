@@ -149,7 +149,7 @@ static enum MHD_Result refuse(struct MHD_Connection *connection, int status, con
 }
 
 /* Defends against DNS rebinding: the Host header must be a literal address or localhost. */
-static bool is_asked_by_address(struct MHD_Connection *connection)
+static bool has_literal_host(struct MHD_Connection *connection)
 {
 	const char *host =
 		MHD_lookup_connection_value(connection, MHD_HEADER_KIND, MHD_HTTP_HEADER_HOST);
@@ -174,7 +174,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	if (http->is_public && strcmp(url, "/") == 0)
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
 			      "http_public serves only /healthz and /metrics");
-	if (!http->is_public && !is_asked_by_address(connection))
+	if (!http->is_public && !has_literal_host(connection))
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
 			      "the Host must be an IP or localhost");
 	for (size_t i = 0; i < ARRAY_SIZE(pages); i++) {

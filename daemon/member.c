@@ -67,7 +67,7 @@ static void show_member(const struct cluster_member_status *from, struct member_
 		.node = from->member.node,
 		.votes = from->member.votes,
 		.connected = from->connected,
-		.level = from->in_sync,
+		.in_sync = from->in_sync,
 		.behind = from->behind,
 		.heard_ms = from->heard_ms,
 	};
@@ -84,12 +84,12 @@ static void show_status(void *arg, struct members_status *ret)
 	cluster_status(self->cluster, &status);
 	*ret = (struct members_status){
 		/* A newly elected leader must first reopen its engine. */
-		.writes = status.role == CLUSTER_LEADER && self->serve->role == FS_ROLE_LEADER,
+		.is_leader = status.role == CLUSTER_LEADER && self->serve->role == FS_ROLE_LEADER,
 		.node = self->identity.node,
 		.term = status.term,
-		.writer = status.leader,
+		.leader = status.leader,
 		.majority = status.majority,
-		.list = status.config_number,
+		.config_number = status.config_number,
 		.count = status.count,
 	};
 	for (unsigned i = 0; i < status.count; i++)
@@ -369,7 +369,7 @@ static int create_remote(const struct self *self, struct reterr *err)
 	settings_done(&stored);
 	if (r < 0 || !serve->options->settings.cloud || !is_new)
 		return r;
-	r = store_cloud_open_place(&serve->options->settings, STORE_CLOUD_PLACE_MAKE, err, &remote);
+	r = store_cloud_open_remote(&serve->options->settings, STORE_CLOUD_CREATE, err, &remote);
 	if (r == 0)
 		block_store_free(remote);
 	return r;

@@ -52,35 +52,35 @@ static const char *cloud_state_name(enum cloud_state state)
 /* ---- Outage detection ------------------------------------------------------------------------ */
 
 enum {
-	FORGIVEN_MS = 3000, /* transient errors are hidden for this long */
-	SILENCE_MS = 5000,  /* requests without progress for this long are an outage */
+	GRACE_MS = 3000,   /* transient errors are hidden for this long */
+	SILENCE_MS = 5000, /* requests without progress for this long are an outage */
 };
 
 /* Brief throttling is not reported. */
-static void forgive(struct cloud_status *ret, uint64_t now_ms)
+static void hide_transient_error(struct cloud_status *ret, uint64_t now_ms)
 {
-	const uint64_t since_ms = ret->place.failing_since_ms;
-	if (ret->place.last_error.code == -EAGAIN && now_ms < since_ms + FORGIVEN_MS)
-		ret->place.last_error = (struct reterr){0};
+	const uint64_t since_ms = ret->remote.failing_since_ms;
+	if (ret->remote.last_error.code == -EAGAIN && now_ms < since_ms + GRACE_MS)
+		ret->remote.last_error = (struct reterr){0};
 }
 
 /* The uploader sees a failure only after its last retry. Report it once all transfers back off. */
 static void note_retries(struct cloud_status *ret, uint64_t now_ms)
 {
-	const uint64_t at_ms = ret->place.next_retry_ms;
+	const uint64_t at_ms = ret->remote.next_retry_ms;
 
-	if (ret->state != CLOUD_BUSY || ret->place.retrying == 0 ||
-	    ret->place.retrying < ret->in_flight || !ret->place.last_error.code)
+	if (ret->state != CLOUD_BUSY || ret->remote.retrying == 0 ||
+	    ret->remote.retrying < ret->in_flight || !ret->remote.last_error.code)
 		return;
 	ret->state = CLOUD_WAITING;
-	ret->error = ret->place.last_error;
+	ret->error = ret->remote.last_error;
 	ret->retry_ms = at_ms > now_ms ? at_ms - now_ms : 1;
 }
 
 /* A hung request times out late. Until then only the lack of progress reveals it. */
 static void note_silence(struct cloud_status *ret, uint64_t now_ms)
 {
-	const uint64_t moved_ms = ret->place.moved_ms;
+	const uint64_t moved_ms = ret->remote.moved_ms;
 	const bool uploads = ret->state == CLOUD_BUSY || ret->state == CLOUD_IDLE;
 
 	if ((!uploads && ret->state != CLOUD_READING) || moved_ms == 0 ||
@@ -93,9 +93,9 @@ static void note_silence(struct cloud_status *ret, uint64_t now_ms)
 			 (now_ms - moved_ms) / 1000);
 }
 
-void cloud_status_judge(struct cloud_status *status, uint64_t now_ms)
+void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms)
 {
-	forgive(status, now_ms);
+	hide_transient_error(status, now_ms);
 	note_retries(status, now_ms);
 	note_silence(status, now_ms);
 }
@@ -159,19 +159,19 @@ MUST_CHECK static int text_uploaded(const struct cloud_status *status, struct bu
 
 MUST_CHECK static int text_requests(const struct cloud_status *status, struct buf *out)
 {
-	const struct block_store_status *place = &status->place;
+	const struct block_store_status *remote = &status->remote;
 	char sent[TEXT_SIZE_LENGTH], received[TEXT_SIZE_LENGTH];
 
 	int r = buf_append_text(out, "requests  ");
 	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
-		r = buf_printf(out, "%s %" PRIu64 " %s", i ? "," : "", place->requests[i],
+		r = buf_printf(out, "%s %" PRIu64 " %s", i ? "," : "", remote->requests[i],
 			       request_names[i]);
 	if (r < 0)
 		return r;
 	return buf_printf(out,
 			  "; %" PRIu64 " retries, %" PRIu64 " failures; %s sent, %s received\n",
-			  place->retries, place->failures, text_size(place->bytes_sent, sent),
-			  text_size(place->bytes_received, received));
+			  remote->retries, remote->failures, text_size(remote->bytes_sent, sent),
+			  text_size(remote->bytes_received, received));
 }
 
 MUST_CHECK static int text_cache(const struct cloud_status *status, struct buf *out)
@@ -191,10 +191,10 @@ const struct reterr *cloud_status_error(const struct cloud_status *status)
 {
 	if (status->error.code)
 		return &status->error;
-	return status->place.last_error.code ? &status->place.last_error : NULL;
+	return status->remote.last_error.code ? &status->remote.last_error : NULL;
 }
 
-MUST_CHECK static int text_trouble(const struct cloud_status *status, struct buf *out)
+MUST_CHECK static int text_error(const struct cloud_status *status, struct buf *out)
 {
 	const struct reterr *error = cloud_status_error(status);
 	const char *name = error ? strerrorname_np(-error->code) : NULL;
@@ -210,7 +210,7 @@ MUST_CHECK static int text_trouble(const struct cloud_status *status, struct buf
 int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 {
 	int r = buf_printf(out, "cloud      %s (%s)\nstate      %s\n", status->url,
-			   status->place.place ? status->place.place : "?", state_text(status));
+			   status->remote.place ? status->remote.place : "?", state_text(status));
 	if (r == 0)
 		r = text_behind(status, out);
 	if (r == 0)
@@ -234,7 +234,7 @@ int cloud_status_as_text(const struct cloud_status *status, struct buf *out)
 		r = text_cache(status, out);
 	if (r == 0)
 		r = buf_append_text(out, "error      ");
-	return r < 0 ? r : text_trouble(status, out);
+	return r < 0 ? r : text_error(status, out);
 }
 
 int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
@@ -257,7 +257,7 @@ int cloud_status_as_summary(const struct cloud_status *status, struct buf *out)
 		return r < 0 ? r : buf_append_text(out, "\n");
 	r = buf_printf(out, "%s\ntrouble    ",
 		       status->state == CLOUD_UNMOUNTED ? "" : " (see .ctl/upload)");
-	return r < 0 ? r : text_trouble(status, out);
+	return r < 0 ? r : text_error(status, out);
 }
 
 int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
@@ -265,7 +265,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 	if (!cloud_status_error(status))
 		return 0;
 	int r = buf_printf(out, "now, cloud %s: ", cloud_state_name(status->state));
-	return r < 0 ? r : text_trouble(status, out);
+	return r < 0 ? r : text_error(status, out);
 }
 
 /* ---- The table of metrics, and JSON ---------------------------------------------------------- */
@@ -289,10 +289,10 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		{"segments_removed", GAUGE, "Removed segments awaiting deletion.",
 		 s->segments_removed},
 		{"bytes_removed", GAUGE, "Bytes of these segments.", s->bytes_removed},
-		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->place.bytes_sent},
-		{"bytes_received", COUNTER, "Bytes of bodies received.", s->place.bytes_received},
-		{"retries", COUNTER, "Attempts after the first.", s->place.retries},
-		{"failures", COUNTER, "Attempts that failed.", s->place.failures},
+		{"bytes_sent", COUNTER, "Bytes of bodies sent.", s->remote.bytes_sent},
+		{"bytes_received", COUNTER, "Bytes of bodies received.", s->remote.bytes_received},
+		{"retries", COUNTER, "Attempts after the first.", s->remote.retries},
+		{"failures", COUNTER, "Attempts that failed.", s->remote.failures},
 		{"cache_hits", COUNTER, "Reads that the cache of blocks answered.", s->cache_hits},
 		{"cache_misses", COUNTER, "Reads that went to the cloud.", s->cache_misses},
 		{"cache_evictions", COUNTER, "Blocks that left the cache.", s->cache_evictions},
@@ -312,7 +312,7 @@ static int json_requests(const struct cloud_status *status, struct json_writer *
 	json_key(w, "requests");
 	json_open(w, JSON_MAP);
 	for (size_t i = 0; i < BLOCK_REQUESTS; i++)
-		json_name_uint(w, request_names[i], status->place.requests[i]);
+		json_name_uint(w, request_names[i], status->remote.requests[i]);
 	return json_close(w, JSON_MAP);
 }
 
@@ -340,7 +340,7 @@ int cloud_status_as_json(const struct cloud_status *status, struct json_writer *
 	numbers_of(status, numbers);
 	json_open(w, JSON_MAP);
 	json_name_string(w, "url", status->url);
-	json_name_string(w, "place", status->place.place ? status->place.place : "");
+	json_name_string(w, "place", status->remote.place ? status->remote.place : "");
 	json_name_string(w, "state", cloud_state_name(status->state));
 	json_name_string(w, "durability", status->durability);
 	json_name_bool(w, "conditional", status->conditional);
@@ -376,7 +376,7 @@ int cloud_status_as_metrics(const struct cloud_status *status, struct buf *out)
 				"Requests by kind: they cost money.", out);
 	for (size_t i = 0; r == 0 && i < BLOCK_REQUESTS; i++)
 		r = buf_printf(out, "protofs_cloud_requests_total{kind=\"%s\"} %" PRIu64 "\n",
-			       request_names[i], status->place.requests[i]);
+			       request_names[i], status->remote.requests[i]);
 	if (r == 0)
 		r = metric_head(metric_prefix, "state", GAUGE,
 				"1 for the state that the upload is in.", out);

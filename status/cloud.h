@@ -44,7 +44,7 @@ struct cloud_status {
 	struct reterr error;                      /* code 0: none */
 	bool conditional;                         /* the remote supports conditional writes */
 
-	struct block_store_status place;
+	struct block_store_status remote;
 
 	uint64_t cache_hits, cache_misses, cache_evictions, cache_damaged; /* since the mount */
 	uint64_t cache_blocks, cache_bytes, cache_size_max, cache_read_ahead;
@@ -54,7 +54,7 @@ struct cloud_status {
  * Turns the state into CLOUD_WAITING if the backend's requests hang or are all being retried, long
  * before the uploader sees them fail. NOW_MS is from the monotonic clock.
  */
-void cloud_status_judge(struct cloud_status *status, uint64_t now_ms);
+void cloud_status_detect_outage(struct cloud_status *status, uint64_t now_ms);
 
 /* The uploader's current error, or else the backend's. NULL if there is none. */
 const struct reterr *cloud_status_error(const struct cloud_status *status);

@@ -101,13 +101,13 @@ static void check_cluster(const struct status_report *report, struct health *hea
 {
 	const struct members_status *cluster = &report->members;
 
-	if (cluster->writer == 0)
+	if (cluster->leader == 0)
 		add(health, HEALTH_NO_LEADER, "");
-	else if ((cluster->writer == cluster->node) == (report->role == STATUS_FOLLOWER))
+	else if ((cluster->leader == cluster->node) == (report->role == STATUS_FOLLOWER))
 		add(health, HEALTH_ROLE_CHANGE, "");
-	if (members_fills(cluster))
+	if (members_is_learner(cluster))
 		add(health, HEALTH_LEARNER, "");
-	if (!cluster->writes)
+	if (!cluster->is_leader)
 		return; /* only the leader is connected to every member */
 	if (!cluster->majority)
 		add(health, HEALTH_NO_QUORUM, "");

@@ -9,15 +9,15 @@
 #include "base/text_size.h"
 #include "status/metric.h"
 
-const struct member_status *members_writer(const struct members_status *status)
+const struct member_status *members_leader(const struct members_status *status)
 {
 	for (unsigned i = 0; i < status->count; i++)
-		if (status->writer != 0 && status->members[i].node == status->writer)
+		if (status->leader != 0 && status->members[i].node == status->leader)
 			return &status->members[i];
 	return NULL;
 }
 
-bool members_fills(const struct members_status *status)
+bool members_is_learner(const struct members_status *status)
 {
 	for (unsigned i = 0; i < status->count; i++)
 		if (status->members[i].node == status->node)
@@ -29,26 +29,26 @@ bool members_fills(const struct members_status *status)
 
 MUST_CHECK static int text_role(const struct members_status *status, struct buf *out)
 {
-	const struct member_status *writer = members_writer(status);
+	const struct member_status *leader = members_leader(status);
 
-	if (status->writes)
+	if (status->is_leader)
 		return buf_printf(
 			out, "cluster    this member writes, term %" PRIu64 "%s\n", status->term,
 			status->majority
 				? ""
 				: "; NO MAJORITY: fsync waits until more members are back");
-	if (!writer)
+	if (!leader)
 		return buf_printf(out,
 				  "cluster    this member follows, term %" PRIu64
 				  "; NO WRITER: none can be elected until more members are back\n",
 				  status->term);
-	if (writer->node == status->node)
+	if (leader->node == status->node)
 		return buf_printf(out, "cluster    this member begins to write, term %" PRIu64 "\n",
 				  status->term);
-	return buf_printf(out,
-			  "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
-			  writer->node, status->term,
-			  members_fills(status) ? "; STILL FILLS: it shows an earlier state" : "");
+	return buf_printf(
+		out, "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
+		leader->node, status->term,
+		members_is_learner(status) ? "; STILL FILLS: it shows an earlier state" : "");
 }
 
 MUST_CHECK static int text_state(const struct members_status *status,
@@ -56,15 +56,15 @@ MUST_CHECK static int text_state(const struct members_status *status,
 {
 	char size[TEXT_SIZE_LENGTH];
 
-	if (member->node == status->writer)
+	if (member->node == status->leader)
 		return buf_append_text(out, "writes");
-	if (!status->writes) /* only the leader is connected to every member */
+	if (!status->is_leader) /* only the leader is connected to every member */
 		return buf_append_text(out, "follows");
 	if (!member->connected)
 		return member->heard_ms == UINT64_MAX
 			       ? buf_append_text(out, "AWAY")
 			       : buf_printf(out, "AWAY for %" PRIu64 " s", member->heard_ms / 1000);
-	if (member->level && member->behind == 0)
+	if (member->in_sync && member->behind == 0)
 		return buf_append_text(out, "level");
 	return buf_printf(out, "%s behind", text_size(member->behind, size));
 }
@@ -100,7 +100,7 @@ static int json_member(const struct member_status *member, struct json_writer *w
 	json_name_string(w, "address", member->address);
 	json_name_bool(w, "votes", member->votes);
 	json_name_bool(w, "connected", member->connected);
-	json_name_bool(w, "level", member->level);
+	json_name_bool(w, "level", member->in_sync);
 	json_name_uint(w, "bytes_behind", member->behind);
 	return json_close(w, JSON_MAP);
 }
@@ -111,12 +111,12 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	if (!status)
 		return json_text(w, "null");
 	json_open(w, JSON_MAP);
-	json_name_string(w, "role", status->writes ? "writer" : "follower");
+	json_name_string(w, "role", status->is_leader ? "writer" : "follower");
 	json_name_uint(w, "node", status->node);
 	json_name_uint(w, "term", status->term);
-	json_name_uint(w, "writer", status->writer);
+	json_name_uint(w, "writer", status->leader);
 	json_name_bool(w, "majority", status->majority);
-	json_name_uint(w, "list", status->list);
+	json_name_uint(w, "list", status->config_number);
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)
@@ -139,9 +139,9 @@ static uint64_t value_connected(const struct member_status *member)
 	return member->connected;
 }
 
-static uint64_t value_level(const struct member_status *member)
+static uint64_t value_in_sync(const struct member_status *member)
 {
-	return member->level;
+	return member->in_sync;
 }
 
 /* Per-member metrics, which only the leader knows. */
@@ -153,7 +153,7 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 	} metrics[] = {
 		{"member_bytes_behind", "Bytes that the member lacks.", value_behind},
 		{"member_connected", "1 if the leader is connected to it.", value_connected},
-		{"member_level", "1 if the member is in sync.", value_level},
+		{"member_level", "1 if the member is in sync.", value_in_sync},
 	};
 	int r = 0;
 
@@ -171,13 +171,13 @@ MUST_CHECK static int metrics_members(const struct members_status *status, struc
 int members_status_as_metrics(const struct members_status *status, struct buf *out)
 {
 	const struct metric metrics[] = {
-		{"writes", GAUGE, "1 if this member is the leader.", status->writes},
+		{"writes", GAUGE, "1 if this member is the leader.", status->is_leader},
 		{"term", GAUGE, "The number of the last election.", status->term},
-		{"writer", GAUGE, "Member id of the leader; 0: none.", status->writer},
+		{"writer", GAUGE, "Member id of the leader; 0: none.", status->leader},
 		{"majority", GAUGE, "1 if the leader is connected to a majority.",
 		 status->majority},
 		{"members", GAUGE, "How many members there are.", status->count},
 	};
 	int r = metrics_as_text(metric_prefix, metrics, ARRAY_SIZE(metrics), out);
-	return r < 0 || !status->writes ? r : metrics_members(status, out);
+	return r < 0 || !status->is_leader ? r : metrics_members(status, out);
 }

@@ -18,27 +18,27 @@ struct member_status {
 	bool votes;
 	/* Valid on the leader only: */
 	bool connected;
-	bool level;        /* it has caught up, and counts towards the quorum of an fsync */
+	bool in_sync;      /* it has caught up, and counts towards the quorum of an fsync */
 	uint64_t behind;   /* replication lag in bytes */
 	uint64_t heard_ms; /* age of its last message; UINT64_MAX: none yet */
 };
 
 struct members_status {
-	bool writes;
+	bool is_leader;
 	uint32_t node; /* this member's id */
 	uint64_t term;
-	uint32_t writer; /* member id; 0: there is no leader */
-	bool majority;   /* on the leader: a majority is connected */
-	uint64_t list;   /* version of the membership configuration */
-	bool fences;     /* this member is mounted with fence_programs */
+	uint32_t leader;        /* member id; 0: there is no leader */
+	bool majority;          /* on the leader: a majority is connected */
+	uint64_t config_number; /* version of the membership configuration */
+	bool fences;            /* this member is mounted with fence_programs */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };
 
 /* NULL if there is no leader, or it is not in the membership configuration. */
-const struct member_status *members_writer(const struct members_status *status);
+const struct member_status *members_leader(const struct members_status *status);
 /* Whether this member has yet to catch up and become a voter. */
-bool members_fills(const struct members_status *status);
+bool members_is_learner(const struct members_status *status);
 
 /* Each appends to OUT or W. -ENOMEM; -EFBIG. */
 MUST_CHECK int members_status_as_text(const struct members_status *status, struct buf *out);

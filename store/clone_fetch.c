@@ -15,8 +15,8 @@
 
 enum {
 	CHUNK_SIZE = 1 << 20,
-	ROOM_PART = 8,
-	ROOM_LEAST = 64 << 20,
+	HEADROOM_PART = 8,
+	HEADROOM_MIN = 64 << 20,
 	TAIL_OBJECTS = 8,
 	OBJECT_EXTRA = 8192
 };
@@ -92,7 +92,7 @@ static int open_clone(const char *path, const struct settings *settings, struct 
 }
 
 /* Raises cache_max to hold all data, with headroom so that later blocks evict nothing at first. */
-static int make_room(const char *path, struct settings *settings, struct reterr *err)
+static int grow_cache(const char *path, struct settings *settings, struct reterr *err)
 {
 	struct store store;
 	int r = open_clone(path, settings, &store, err);
@@ -102,7 +102,7 @@ static int make_room(const char *path, struct settings *settings, struct reterr 
 	engine_stats(store.engine, &stats);
 	uint64_t objects, bytes = remote_bytes(store.engine, &objects);
 	r = store_close(&store, err);
-	uint64_t wanted = bytes + bytes / ROOM_PART + objects * OBJECT_EXTRA + ROOM_LEAST;
+	uint64_t wanted = bytes + bytes / HEADROOM_PART + objects * OBJECT_EXTRA + HEADROOM_MIN;
 	if (r < 0 || settings->cache_max >= wanted)
 		return r;
 	settings->cache_max = wanted;
@@ -117,7 +117,7 @@ int clone_fetch(const char *path, struct reterr *err)
 
 	int r = settings_load(path, &settings, err);
 	if (r == 0)
-		r = make_room(path, &settings, err);
+		r = grow_cache(path, &settings, err);
 	if (r == 0)
 		r = open_clone(path, &settings, &store, err);
 	if (r == 0) {

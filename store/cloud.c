@@ -31,13 +31,13 @@ enum {
 	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
 	DISK_PARTS_MIN = 4, /* parts that must fit into disk_max */
 	PART_BLOCKS = 64,
-	ROOM_WAIT_MS = 30000,
+	SPACE_WAIT_MS = 30000,
 	FLUSH_SLICE_MS = 200,
-	ROOM_POLL_MS = 10,
+	SPACE_POLL_MS = 10,
 	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
 	CACHE_TEMPORARY_BLOCKS = 64, /* cache size of a read-only store */
 	HOST_SIZE = 65,
-	PLACE_SIZE = 1024,
+	REMOTE_NAME_SIZE = 1024,
 };
 
 struct store_cloud {
@@ -51,16 +51,16 @@ struct store_cloud {
 	atomic_bool connected;
 	atomic_bool stopping;
 	/* Set once, before `connected`. */
-	struct block_store *place;
+	struct block_store *remote;
 	struct block_cache *cache;
 	struct remote_reader *blocks;
 
-	struct cloud_sums sums;
+	struct cloud_checksums checksums;
 
 	/* Set by store_cloud_start() and cleared by store_cloud_stop(), with no concurrent user. */
 	struct store_segments source;
 	struct uploader_member member;
-	struct barrier_chain keepers;
+	struct barrier_chain barriers;
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
 };
@@ -101,14 +101,14 @@ struct cloud_options store_cloud_backend_options(const struct settings *settings
 	};
 }
 
-int store_cloud_open_place(const struct settings *settings, enum store_cloud_place how,
-			   struct reterr *err, struct block_store **ret)
+int store_cloud_open_remote(const struct settings *settings, enum store_cloud_open_mode how,
+			    struct reterr *err, struct block_store **ret)
 {
 	struct cloud_options options = store_cloud_backend_options(settings);
 	struct reterr cause = {0};
 
-	options.make = how == STORE_CLOUD_PLACE_MAKE;
-	options.await = how == STORE_CLOUD_PLACE_AWAIT;
+	options.make = how == STORE_CLOUD_CREATE;
+	options.await = how == STORE_CLOUD_AWAIT;
 	int r = options.make ? refuse_backup(settings->cloud, err) : 0;
 	if (r < 0)
 		return r;
@@ -158,7 +158,7 @@ static int open_cache(struct store_cloud *cloud, struct reterr *err)
 		.block_size = cloud->options.block_size,
 		.keep_all = cloud->options.keep_all,
 	};
-	return block_cache_open(&options, cloud->place, err, &cloud->cache);
+	return block_cache_open(&options, cloud->remote, err, &cloud->cache);
 }
 
 /* The result of block_cache_close. */
@@ -166,13 +166,13 @@ static int disconnect(struct store_cloud *cloud)
 {
 	cloud_reader_free(cloud->blocks);
 	int r = block_cache_close(cloud->cache);
-	block_store_free(cloud->place);
+	block_store_free(cloud->remote);
 	if (cloud->temporary[0])
 		io_remove_tree(cloud->temporary);
 	cloud->temporary[0] = '\0';
 	cloud->blocks = NULL;
 	cloud->cache = NULL;
-	cloud->place = NULL;
+	cloud->remote = NULL;
 	return r;
 }
 
@@ -218,23 +218,23 @@ static int connect_parts(struct store_cloud *cloud, struct reterr *err)
 		.length_arg = cloud,
 	};
 
-	enum store_cloud_place how = STORE_CLOUD_PLACE_MAKE;
+	enum store_cloud_open_mode how = STORE_CLOUD_CREATE;
 	if (cloud->options.in_cloud || cloud->options.member)
-		how = STORE_CLOUD_PLACE_AWAIT;
+		how = STORE_CLOUD_AWAIT;
 	else if (cloud->options.read_only)
-		how = STORE_CLOUD_PLACE_THERE;
-	int r = store_cloud_open_place(cloud->options.settings, how, err, &cloud->place);
+		how = STORE_CLOUD_EXISTING;
+	int r = store_cloud_open_remote(cloud->options.settings, how, err, &cloud->remote);
 	if (r == 0)
-		r = manifest_verifier_new(cloud->place, lacks_checksums, cloud, &cloud->place);
+		r = manifest_verifier_new(cloud->remote, lacks_checksums, cloud, &cloud->remote);
 	if (r < 0) {
-		cloud->place = NULL;
+		cloud->remote = NULL;
 		return r;
 	}
 	r = open_cache(cloud, err);
 	if (r < 0)
 		cloud->cache = NULL;
 	if (r == 0)
-		r = cloud_reader_new(cloud->cache, cloud->place, &options, &cloud->blocks);
+		r = cloud_reader_new(cloud->cache, cloud->remote, &options, &cloud->blocks);
 	if (r < 0) {
 		cloud->blocks = NULL;
 		(void)disconnect(cloud);
@@ -260,11 +260,11 @@ int store_cloud_connect(struct store_cloud *cloud, struct reterr *err)
 	return r;
 }
 
-int store_cloud_place(struct store_cloud *cloud, struct reterr *err, struct block_store **ret)
+int store_cloud_remote(struct store_cloud *cloud, struct reterr *err, struct block_store **ret)
 {
 	int r = store_cloud_connect(cloud, err);
 	if (r == 0)
-		*ret = cloud->place;
+		*ret = cloud->remote;
 	return r;
 }
 
@@ -274,16 +274,16 @@ int store_cloud_place(struct store_cloud *cloud, struct reterr *err, struct bloc
  * Maps -ENOENT to -EIO where a missing object does not prove data loss: an empty bucket may be on
  * the wrong server. Callers would otherwise report corruption or discard the data.
  */
-static int judge_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
-			 struct reterr *err)
+static int classify_missing(struct store_cloud *cloud, const struct uuid *segment, int r,
+			    struct reterr *err)
 {
 	struct reterr why = {0};
 
 	if (r != -ENOENT || !cloud->options.in_cloud)
 		return r;
-	if (cloud_check_place(cloud->place, &why) == -ENOMEDIUM)
+	if (cloud_check_place(cloud->remote, &why) == -ENOMEDIUM)
 		return reterr_set(err, -EIO, "%s", why.text);
-	if (cloud_is_removed(cloud->place, segment))
+	if (cloud_is_removed(cloud->remote, segment))
 		return reterr_set(err, -EIO,
 				  "the store that uploads there has removed these bytes since this "
 				  "clone was made: make a new clone");
@@ -297,7 +297,7 @@ static int reader_read(struct remote_reader *reader, const struct uuid *segment,
 	int r = store_cloud_connect(cloud, err);
 	if (r == 0)
 		r = cloud->blocks->ops->read(cloud->blocks, segment, data, size, offset, ret, err);
-	return judge_missing(cloud, segment, r, err);
+	return classify_missing(cloud, segment, r, err);
 }
 
 static int reader_frame_before(struct remote_reader *reader, const struct uuid *segment,
@@ -320,7 +320,7 @@ static void reader_stop(struct remote_reader *reader)
 	(void)pthread_mutex_unlock(&cloud->connecting);
 	if (!connected)
 		return;
-	block_store_stop(cloud->place);
+	block_store_stop(cloud->remote);
 	block_cache_stop(cloud->cache);
 	cloud->blocks->ops->stop(cloud->blocks);
 }
@@ -390,13 +390,13 @@ static void fs_status(void *arg, struct cloud_status *ret)
 		.state = CLOUD_READING,
 	};
 	(void)snprintf(ret->url, sizeof(ret->url), "%s", settings->cloud);
-	block_store_status(cloud->place, &ret->place);
-	ret->conditional = ret->place.conditional;
+	block_store_status(cloud->remote, &ret->remote);
+	ret->conditional = ret->remote.conditional;
 	if (cloud->uploader)
 		add_upload(cloud, ret);
 	if (ret->state == CLOUD_FENCED && cloud->options.member) /* its store stays writable */
 		ret->state = CLOUD_FAILED;
-	cloud_status_judge(ret, clock_now_ms());
+	cloud_status_detect_outage(ret, clock_now_ms());
 	block_cache_status(cloud->cache, &cache);
 	ret->cache_hits = cache.hits;
 	ret->cache_misses = cache.misses;
@@ -444,16 +444,16 @@ static bool fs_knows(void *arg, const struct uuid *segment)
 	return cloud->uploader && uploader_knows(cloud->uploader, segment);
 }
 
-bool store_cloud_sum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
-		     struct hash *ret)
+bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
+			  struct hash *ret)
 {
 	return store_cloud_connect(cloud, NULL) == 0 &&
-	       cloud_sums_find(&cloud->sums, cloud->place, segment, length, ret);
+	       cloud_checksums_find(&cloud->checksums, cloud->remote, segment, length, ret);
 }
 
-static bool fs_sum(void *arg, const struct uuid *segment, uint64_t length, struct hash *ret)
+static bool fs_checksum(void *arg, const struct uuid *segment, uint64_t length, struct hash *ret)
 {
-	return store_cloud_sum(arg, segment, length, ret);
+	return store_cloud_checksum(arg, segment, length, ret);
 }
 
 static int flush(struct store_cloud *cloud, uint64_t timeout_ms, const struct remote_caller *caller,
@@ -553,7 +553,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		.safe_length = fs_safe_length,
 		.safe_root = fs_safe_root,
 		.knows = fs_knows,
-		.sum = fs_sum,
+		.sum = fs_checksum,
 		.flush = fs_flush,
 		.note_gaps = fs_note_gaps,
 		.accept_empty = fs_accept_empty,
@@ -561,7 +561,7 @@ int store_cloud_new(const struct store_cloud_options *options, struct reterr *er
 		.arg = cloud,
 	};
 	(void)pthread_mutex_init(&cloud->connecting, NULL);
-	cloud_sums_init(&cloud->sums);
+	cloud_checksums_init(&cloud->checksums);
 	*ret = cloud;
 	return 0;
 }
@@ -574,12 +574,12 @@ static uint64_t parts_max(const struct store_cloud *cloud)
 }
 
 /* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if uploads stall. */
-static int wait_for_room(void *arg)
+static int wait_for_space(void *arg)
 {
 	struct store_cloud *cloud = arg;
 	struct engine *engine = atomic_load(&cloud->engine);
 
-	for (unsigned waited_ms = 0; waited_ms < ROOM_WAIT_MS; waited_ms += ROOM_POLL_MS) {
+	for (unsigned waited_ms = 0; waited_ms < SPACE_WAIT_MS; waited_ms += SPACE_POLL_MS) {
 		struct uploader_status status = {0};
 		struct uploader *uploader = atomic_load(&cloud->uploader);
 		if (!engine || !uploader || atomic_load(&cloud->stopping))
@@ -587,7 +587,7 @@ static int wait_for_room(void *arg)
 		uploader_status(uploader, &status);
 		if (status.held_up)
 			return -ENOSPC;
-		clock_sleep_ms(ROOM_POLL_MS);
+		clock_sleep_ms(SPACE_POLL_MS);
 		if (engine_disk_used(engine) <= parts_max(cloud))
 			return 0;
 	}
@@ -598,7 +598,7 @@ void store_cloud_engine_options(struct store_cloud *cloud, struct engine_options
 {
 	ret->reader = &cloud->reader;
 	ret->disk_max = parts_max(cloud);
-	ret->wait_for_room = wait_for_room;
+	ret->wait_for_room = wait_for_space;
 	ret->room_arg = cloud;
 }
 
@@ -607,12 +607,12 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 {
 	const struct settings *settings = cloud->options.settings;
 	struct engine_stats stats;
-	char host[HOST_SIZE] = "", place[PLACE_SIZE];
+	char host[HOST_SIZE] = "", remote[REMOTE_NAME_SIZE];
 
 	engine_stats(engine, &stats);
 	if (stats.read_only)
 		return 0;
-	(void)snprintf(place, sizeof(place), "%s %s", settings->cloud,
+	(void)snprintf(remote, sizeof(remote), "%s %s", settings->cloud,
 		       settings->endpoint ? settings->endpoint : "");
 	if (gethostname(host, sizeof(host) - 1) < 0)
 		host[0] = '\0';
@@ -627,7 +627,7 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		.keep_ms = settings->bucket_keep_ms,
 		.store = stats.store,
 		.host = host,
-		.place = place,
+		.place = remote,
 		.take_over = take_over,
 		.take_back = take_back,
 		.member = cloud->member,
@@ -637,14 +637,14 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 	};
 	store_segments_init(&cloud->source, engine);
 	struct uploader *uploader = NULL;
-	int r = uploader_start(&cloud->source.source, cloud->place, &options, err, &uploader);
+	int r = uploader_start(&cloud->source.source, cloud->remote, &options, err, &uploader);
 	if (r < 0)
 		return r;
 	atomic_store(&cloud->uploader, uploader);
 	if (settings->durability != DURABILITY_CLOUD)
 		return 0;
-	barrier_chain_init(&cloud->keepers, cloud->member.majority, uploader_keeper(uploader));
-	engine_set_keeper(engine, cloud->member.majority ? &cloud->keepers.keeper
+	barrier_chain_init(&cloud->barriers, cloud->member.majority, uploader_keeper(uploader));
+	engine_set_keeper(engine, cloud->member.majority ? &cloud->barriers.keeper
 							 : uploader_keeper(uploader));
 	return 0;
 }
@@ -682,7 +682,7 @@ int store_cloud_free(struct store_cloud *cloud)
 	if (!cloud)
 		return 0;
 	int r = disconnect(cloud);
-	cloud_sums_done(&cloud->sums);
+	cloud_checksums_done(&cloud->checksums);
 	(void)pthread_mutex_destroy(&cloud->connecting);
 	free(cloud->store);
 	free(cloud);

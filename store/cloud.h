@@ -64,12 +64,12 @@ struct remote_reader *store_cloud_reader(struct store_cloud *cloud);
 void store_cloud_set_engine(struct store_cloud *cloud, struct engine *engine);
 
 /* Connects, and lends the backend to a subcommand that accesses it directly. */
-MUST_CHECK int store_cloud_place(struct store_cloud *cloud, struct reterr *err,
-				 struct block_store **ret);
+MUST_CHECK int store_cloud_remote(struct store_cloud *cloud, struct reterr *err,
+				  struct block_store **ret);
 
-/* As cloud_sums_find(). Also false while the remote is unreachable. */
-bool store_cloud_sum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
-		     struct hash *ret);
+/* As cloud_checksums_find(). Also false while the remote is unreachable. */
+bool store_cloud_checksum(struct store_cloud *cloud, const struct uuid *segment, uint64_t length,
+			  struct hash *ret);
 
 /*
  * Starts the uploader unless ENGINE is read-only. With durability=cloud it becomes the engine's
@@ -105,14 +105,15 @@ int store_cloud_free(struct store_cloud *cloud);
 struct cloud_options store_cloud_backend_options(const struct settings *settings);
 
 /* How a missing file:// directory is treated. */
-enum store_cloud_place {
-	STORE_CLOUD_PLACE_THERE, /* opening fails */
-	STORE_CLOUD_PLACE_MAKE,
-	STORE_CLOUD_PLACE_AWAIT, /* requests fail until it appears */
+enum store_cloud_open_mode {
+	STORE_CLOUD_EXISTING, /* opening fails */
+	STORE_CLOUD_CREATE,
+	STORE_CLOUD_AWAIT, /* requests fail until it appears */
 };
 
 /* Opens only the backend that SETTINGS name. */
-MUST_CHECK int store_cloud_open_place(const struct settings *settings, enum store_cloud_place how,
-				      struct reterr *err, struct block_store **ret);
+MUST_CHECK int store_cloud_open_remote(const struct settings *settings,
+				       enum store_cloud_open_mode how, struct reterr *err,
+				       struct block_store **ret);
 
 #endif

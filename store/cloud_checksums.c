@@ -8,10 +8,10 @@
 
 enum { RETRY_MS = 60000 };
 
-void cloud_sums_init(struct cloud_sums *sums)
+void cloud_checksums_init(struct cloud_checksums *checksums)
 {
-	*sums = (struct cloud_sums){0};
-	(void)pthread_mutex_init(&sums->lock, NULL);
+	*checksums = (struct cloud_checksums){0};
+	(void)pthread_mutex_init(&checksums->lock, NULL);
 }
 
 static void free_chain(struct manifest_chain *chain)
@@ -21,48 +21,48 @@ static void free_chain(struct manifest_chain *chain)
 	free(chain);
 }
 
-void cloud_sums_done(struct cloud_sums *sums)
+void cloud_checksums_done(struct cloud_checksums *checksums)
 {
-	free_chain(sums->chain);
-	(void)pthread_mutex_destroy(&sums->lock);
+	free_chain(checksums->chain);
+	(void)pthread_mutex_destroy(&checksums->lock);
 }
 
 /* Whether the chain is not loaded and no backoff is in effect. */
-static bool is_due(struct cloud_sums *sums, uint64_t now_ms)
+static bool is_due(struct cloud_checksums *checksums, uint64_t now_ms)
 {
-	(void)pthread_mutex_lock(&sums->lock);
-	bool due = !sums->chain && now_ms >= sums->retry_ms;
-	(void)pthread_mutex_unlock(&sums->lock);
+	(void)pthread_mutex_lock(&checksums->lock);
+	bool due = !checksums->chain && now_ms >= checksums->retry_ms;
+	(void)pthread_mutex_unlock(&checksums->lock);
 	return due;
 }
 
 /* Concurrent callers each read the chain, without the lock. The first result is kept. */
-static void load(struct cloud_sums *sums, struct block_store *place)
+static void load(struct cloud_checksums *checksums, struct block_store *remote)
 {
-	if (!is_due(sums, clock_now_ms()))
+	if (!is_due(checksums, clock_now_ms()))
 		return;
 	struct manifest_chain *chain = calloc(1, sizeof(*chain));
-	bool read = chain && manifest_chain_read(place, NULL, chain) == 0;
-	(void)pthread_mutex_lock(&sums->lock);
-	if (read && !sums->chain) {
-		sums->chain = chain;
+	bool read = chain && manifest_chain_read(remote, NULL, chain) == 0;
+	(void)pthread_mutex_lock(&checksums->lock);
+	if (read && !checksums->chain) {
+		checksums->chain = chain;
 		chain = NULL;
 	}
-	sums->retry_ms = clock_now_ms() + RETRY_MS;
-	(void)pthread_mutex_unlock(&sums->lock);
+	checksums->retry_ms = clock_now_ms() + RETRY_MS;
+	(void)pthread_mutex_unlock(&checksums->lock);
 	free_chain(chain);
 }
 
-bool cloud_sums_find(struct cloud_sums *sums, struct block_store *place, const struct uuid *segment,
-		     uint64_t length, struct hash *ret)
+bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
+			  const struct uuid *segment, uint64_t length, struct hash *ret)
 {
-	load(sums, place);
-	(void)pthread_mutex_lock(&sums->lock);
-	const struct chain_segment *found = sums->chain ? manifest_chain_find(sums->chain, segment)
-							: NULL;
+	load(checksums, remote);
+	(void)pthread_mutex_lock(&checksums->lock);
+	const struct chain_segment *found =
+		checksums->chain ? manifest_chain_find(checksums->chain, segment) : NULL;
 	bool known = found && found->segment.summed && found->segment.length == length;
 	if (known)
 		*ret = found->segment.sum;
-	(void)pthread_mutex_unlock(&sums->lock);
+	(void)pthread_mutex_unlock(&checksums->lock);
 	return known;
 }

@@ -15,20 +15,20 @@
 struct block_store;
 struct manifest_chain;
 
-struct cloud_sums {
+struct cloud_checksums {
 	pthread_mutex_t lock;         /* a leaf lock; guards the rest */
 	struct manifest_chain *chain; /* NULL: not loaded yet */
 	uint64_t retry_ms;            /* earliest next attempt after a failed load */
 };
 
-void cloud_sums_init(struct cloud_sums *sums);
-void cloud_sums_done(struct cloud_sums *sums);
+void cloud_checksums_init(struct cloud_checksums *checksums);
+void cloud_checksums_done(struct cloud_checksums *checksums);
 
 /*
  * The hash of the per-MiB checksums of SEGMENT at LENGTH bytes. False if it is unknown. The first
  * call waits for REMOTE. Any thread.
  */
-bool cloud_sums_find(struct cloud_sums *sums, struct block_store *place, const struct uuid *segment,
-		     uint64_t length, struct hash *ret);
+bool cloud_checksums_find(struct cloud_checksums *checksums, struct block_store *remote,
+			  const struct uuid *segment, uint64_t length, struct hash *ret);
 
 #endif

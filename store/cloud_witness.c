@@ -58,7 +58,7 @@ int cloud_witness_restore(struct engine *engine, struct reterr *err)
 
 static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
 {
-	return store_cloud_place(arg, err, ret);
+	return store_cloud_remote(arg, err, ret);
 }
 
 int cloud_witness_learn(struct engine *engine, struct store_cloud *cloud, struct reterr *err)

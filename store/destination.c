@@ -62,11 +62,11 @@ int destination_check(const char *name, struct destination *ret, struct reterr *
 			  strerror(r ? -r : ENOTEMPTY));
 }
 
-int destination_take(const struct destination *place, struct reterr *err)
+int destination_take(const struct destination *destination, struct reterr *err)
 {
-	if (rename(place->partial, place->name) < 0)
+	if (rename(destination->partial, destination->name) < 0)
 		return reterr_set(err, -errno, "'%.200s' is complete, but cannot be renamed: %s",
-				  place->partial, strerror(errno));
-	int r = io_sync_parent(place->name);
+				  destination->partial, strerror(errno));
+	int r = io_sync_parent(destination->name);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }

@@ -18,6 +18,6 @@ struct destination {
  */
 MUST_CHECK int destination_check(const char *name, struct destination *ret, struct reterr *err);
 /* Renames the store durably. */
-MUST_CHECK int destination_take(const struct destination *place, struct reterr *err);
+MUST_CHECK int destination_take(const struct destination *destination, struct reterr *err);
 
 #endif

@@ -69,7 +69,7 @@ static int source_root_at(struct segment_source *source, uint64_t seq, struct so
 /* ---- Segments ------------------------------------------------------------------------------- */
 
 /* A segment that is still being imported is hidden, since the import may be aborted. */
-static bool is_coming(const struct engine_segment_info *info)
+static bool is_importing(const struct engine_segment_info *info)
 {
 	return info->class == ENGINE_CLASS_RESTORED && info->state != ENGINE_SEGMENT_SEALED &&
 	       info->epoch <= 1; /* a replica counts as it grows */
@@ -77,13 +77,13 @@ static bool is_coming(const struct engine_segment_info *info)
 
 static uint64_t readable(const struct engine_segment_info *info)
 {
-	return is_coming(info) ? 0 : info->length;
+	return is_importing(info) ? 0 : info->length;
 }
 
 /* The length that may be uploaded. */
-static uint64_t tellable(const struct engine_segment_info *info)
+static uint64_t uploadable_length(const struct engine_segment_info *info)
 {
-	if (is_coming(info))
+	if (is_importing(info))
 		return 0;
 	return mutated(MUTATE_UPLOAD_NOT_DURABLE) ? info->length : info->durable;
 }
@@ -107,7 +107,7 @@ static void describe(struct engine *e, struct engine_segment *segment, struct so
 		.foreign = info.class == ENGINE_CLASS_FOREIGN,
 		.final = info.final,
 		.inherited = info.inherited,
-		.durable = tellable(&info),
+		.durable = uploadable_length(&info),
 		.length = readable(&info),
 		.created_ns = info.created_ns,
 	};
@@ -134,7 +134,7 @@ static bool source_find(struct segment_source *source, const struct uuid *uuid,
 	if (!segment)
 		return false;
 	engine_segment_info(engine_of(source), segment, &info);
-	if (is_coming(&info))
+	if (is_importing(&info))
 		return false;
 	describe(engine_of(source), segment, ret);
 	return true;

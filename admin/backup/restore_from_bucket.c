@@ -192,7 +192,7 @@ static int open_bucket(struct bucket *bucket, const char *dir, bool accept, stru
 		bucket->settings.cloud = NULL;
 		return reterr_set(err, -ENOMEM, "out of memory");
 	}
-	int r = store_cloud_open_place(&bucket->settings, STORE_CLOUD_PLACE_THERE, err, &remote);
+	int r = store_cloud_open_remote(&bucket->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
 	r = accept ? restore_point_find_left(remote, err, &bucket->point)

@@ -208,7 +208,7 @@ static int check_store(struct cloud_fsck *fsck, struct store *store, uint64_t *r
 
 	engine_stats(store->engine, &in.stats);
 	store_segments_init(&in.source, store->engine);
-	int r = store_cloud_place(store->cloud, err, &in.remote);
+	int r = store_cloud_remote(store->cloud, err, &in.remote);
 	if (r == 0)
 		r = repair_chain(fsck, &in, err);
 	return r < 0 ? r
@@ -260,12 +260,12 @@ static int check_target(struct cloud_fsck *fsck, struct target *target,
 		r = target_source_init(&source, target, err);
 	if (r < 0)
 		return r;
-	enum store_cloud_place how = geometry.in_cloud ? STORE_CLOUD_PLACE_AWAIT
-						       : STORE_CLOUD_PLACE_THERE;
+	enum store_cloud_open_mode how = geometry.in_cloud ? STORE_CLOUD_AWAIT
+							   : STORE_CLOUD_EXISTING;
 	fsck->in_cloud = geometry.in_cloud;
 	fsck->clone = geometry.clone;
 	fsck->target = target;
-	r = store_cloud_open_place(settings, how, err, &remote);
+	r = store_cloud_open_remote(settings, how, err, &remote);
 	if (r == 0) {
 		r = check(fsck, &source.source, remote, geometry.block_size, NULL, ret_left, err);
 		block_store_free(remote);

@@ -16,7 +16,7 @@ static int add_cloud(const char *path, struct fsck_copies *copies, struct reterr
 		return r;
 	if (!copies->settings.cloud) {
 		/* A removed setting opts out of the cloud. A lost file makes it unreachable. */
-		if (!settings_are_there(path))
+		if (!settings_exist(path))
 			copies->readers[copies->count++] = NULL;
 		return 0;
 	}

@@ -17,7 +17,7 @@ static int ask(const struct settings *settings, struct reterr *err)
 	struct block_head head;
 	struct block_store *remote;
 
-	int r = store_cloud_open_place(settings, STORE_CLOUD_PLACE_AWAIT, err, &remote);
+	int r = store_cloud_open_remote(settings, STORE_CLOUD_AWAIT, err, &remote);
 	if (r < 0)
 		return r;
 	r = block_store_head(remote, "roots/00000000000000000001", &head, err);

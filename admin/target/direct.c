@@ -326,7 +326,7 @@ static bool direct_sum_known(struct target *target, const struct uuid *uuid, uin
 	if (!segment || !direct->store.cloud)
 		return false;
 	engine_segment_info(direct->engine, segment, &info);
-	return info.inherited && store_cloud_sum(direct->store.cloud, uuid, length, ret);
+	return info.inherited && store_cloud_checksum(direct->store.cloud, uuid, length, ret);
 }
 
 static int direct_sums(struct target *target, const struct uuid *uuid, struct checksum_file *ret,

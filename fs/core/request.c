@@ -112,7 +112,7 @@ int request_check_leader(struct fs_request *request)
 		return 0;
 	if (cluster)
 		cluster->status(cluster->arg, &status);
-	const struct member_status *leader = members_writer(&status);
+	const struct member_status *leader = members_leader(&status);
 	if (!leader || leader->node == status.node)
 		return reterr_set(&request->err, -EROFS, "this member is a follower, and %s",
 				  leader ? "is about to become the leader"

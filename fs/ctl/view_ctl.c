@@ -111,7 +111,7 @@ MUST_CHECK static int sync_all(struct fs_request *request)
 }
 
 /* For backups: commits the log even if some file's dirty pages cannot be written. */
-MUST_CHECK static int sync_here(struct fs_request *request)
+MUST_CHECK static int sync_locally(struct fs_request *request)
 {
 	int flushed = view_tree_flush(request->fs);
 	int r = engine_sync_here(request->engine, flushed < 0 ? NULL : &request->err);
@@ -121,7 +121,7 @@ MUST_CHECK static int sync_here(struct fs_request *request)
 static int do_sync(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "disk") == 0)
-		return sync_here(request);
+		return sync_locally(request);
 	return strcmp(text, "1") == 0 ? sync_all(request) : -EINVAL;
 }
 
@@ -130,7 +130,7 @@ static int do_seal(struct fs_request *request, const char *text)
 	return strcmp(text, "1") == 0 ? engine_seal(request->engine, NULL, &request->err) : -EINVAL;
 }
 
-static int do_sweep(struct fs_request *request, const char *text)
+static int do_collect(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
@@ -193,14 +193,14 @@ static const struct ctl_file ctl_files[] = {
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
 	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},
-	{.name = "sweep", .command = do_sweep, .takes = "1"},
+	{.name = "sweep", .command = do_collect, .takes = "1"},
 	{.name = "allow-data-loss",
 	 .make = data_loss_list,
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
 };
 
-static bool is_there(const struct fs *fs, const struct ctl_file *file)
+static bool exists(const struct fs *fs, const struct ctl_file *file)
 {
 	return !file->of_cloud || fs_options(fs)->cloud;
 }
@@ -250,7 +250,7 @@ int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
 
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
-		if (ctl_files[i].make && is_there(fs, &ctl_files[i]) &&
+		if (ctl_files[i].make && exists(fs, &ctl_files[i]) &&
 		    strcmp(ctl_files[i].name, name) == 0)
 			return ctl_files[i].make(&request, out);
 	return -ENOENT;
@@ -336,7 +336,7 @@ static int ctl_getattr(struct fs_request *request, const uint64_t *handle, struc
 static int ctl_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++) {
-		if (is_there(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
+		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
 	return -ENOENT;
@@ -348,7 +348,7 @@ static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	(void)handle;
 	for (size_t i = offset; i < ARRAY_SIZE(ctl_files); i++) {
 		struct entry entry = {0};
-		if (!is_there(request->fs, &ctl_files[i]))
+		if (!exists(request->fs, &ctl_files[i]))
 			continue;
 		int r = fs_entry_of(request, id_of(i), &entry);
 		if (r < 0)

@@ -74,7 +74,7 @@ MUST_CHECK int settings_parse(struct slice text, struct settings *ret, struct re
 /* Reads STORE's cloud.conf; a missing file sets nothing. Errors as settings_parse(). */
 MUST_CHECK int settings_load(const char *store, struct settings *ret, struct reterr *err);
 /* Whether cloud.conf exists and is not blank. Such a file without a URL disables the cloud. */
-bool settings_are_there(const char *store);
+bool settings_exist(const char *store);
 typedef bool settings_uploaded_fn(const char *store);
 /*
  * Completes GIVEN from the saved settings of STORE (NULL for mem:). -EINVAL the settings conflict,

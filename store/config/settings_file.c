@@ -68,7 +68,7 @@ static char *next_line(char *line, int size, void *arg)
 }
 
 /* An existing path keeps its '#', which earlier releases did not treat as a comment. */
-static bool is_there(const char *value)
+static bool exists(const char *value)
 {
 	static const char scheme[] = "file://";
 	if (strncmp(value, scheme, strlen(scheme)) == 0)
@@ -108,7 +108,7 @@ static char *plain_value(char *value)
 		return value + 1;
 	}
 	end = comment_in(value);
-	if (end && !is_there(value))
+	if (end && !exists(value))
 		*end = '\0';
 	return value;
 }
@@ -168,7 +168,7 @@ int settings_load(const char *store, struct settings *ret, struct reterr *err)
 	return settings_parse(buf_slice(&text), ret, err);
 }
 
-bool settings_are_there(const char *store)
+bool settings_exist(const char *store)
 {
 	CLEANUP(buf_done) struct buf text = {.max = FILE_SIZE_MAX};
 	CLEANUP(fd_close) int fd = open_store(store, NULL);
@@ -233,7 +233,7 @@ static int check_url(const char *store, settings_uploaded_fn *has_uploaded,
 				  "copy all objects there, then change the line in %s",
 				  stored->cloud, given->cloud, SETTINGS_FILE);
 	const char *cloud = given->cloud ? given->cloud : stored->cloud;
-	if (!cloud && store && has_file(store) && !settings_are_there(store) && has_uploaded(store))
+	if (!cloud && store && has_file(store) && !settings_exist(store) && has_uploaded(store))
 		return reterr_set(
 			err, -EINVAL,
 			"its %s is empty, perhaps after a failed save, but it was uploaded to a "
@@ -276,7 +276,7 @@ int settings_resolve(const char *store, settings_uploaded_fn *has_uploaded, stru
 int settings_remember(const char *store, const struct settings *settings, struct reterr *err)
 {
 	struct settings stored = {0};
-	const struct settings place = {
+	const struct settings remote = {
 		.cloud = settings->cloud,
 		.endpoint = settings->endpoint,
 		.region = settings->region,
@@ -288,7 +288,7 @@ int settings_remember(const char *store, const struct settings *settings, struct
 
 	int r = settings_load(store, &stored, err);
 	if (r == 0 && (!stored.cloud || strcmp(stored.cloud, settings->cloud) != 0)) {
-		r = settings_override(&stored, &place);
+		r = settings_override(&stored, &remote);
 		r = r < 0 ? reterr_set(err, r, "out of memory")
 			  : settings_save(store, &stored, err);
 	}

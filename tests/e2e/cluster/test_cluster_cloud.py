@@ -218,7 +218,7 @@ def what_a_member_with_a_cloud_cannot_do():
     with faulty() as (_, store):
         with cluster_of(store, count=2) as cluster:
             follower, = cluster.followers()
-            refused("umount", follower, "--flush", says=["the one that writes uploads"])
+            refused("umount", follower, "--flush", says=["run this on the leader"])
         with temporary_dir() as mnt:
             refused("mount", store, mnt, "-o", "disk_max=1G", code=2, says=["disk_max", "all data"], env=store.env)
             refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)

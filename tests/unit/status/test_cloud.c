@@ -25,8 +25,8 @@ static struct cloud_status sample(void)
 		.root_seq = 17,
 		.in_flight = 8,
 		.conditional = true,
-		.place = {.place = "s3",
-			  .requests = {[BLOCK_REQUEST_PUT] = 616, [BLOCK_REQUEST_LIST] = 1}},
+		.remote = {.place = "s3",
+			   .requests = {[BLOCK_REQUEST_PUT] = 616, [BLOCK_REQUEST_LIST] = 1}},
 		.cache_hits = 75,
 		.cache_misses = 25,
 		.cache_size_max = 500 << 20,
@@ -72,10 +72,10 @@ START_TEST(a_place_that_does_not_answer_is_waited_for)
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
 
-	status.place.moved_ms = 100000;
-	cloud_status_judge(&status, 104999);
+	status.remote.moved_ms = 100000;
+	cloud_status_detect_outage(&status, 104999);
 	ck_assert_int_eq(status.state, CLOUD_BUSY);
-	cloud_status_judge(&status, 107000);
+	cloud_status_detect_outage(&status, 107000);
 	ck_assert_int_eq(status.state, CLOUD_WAITING);
 	ck_assert_int_eq(cloud_status_as_text(&status, &out), 0);
 	has(text_of(&out), "WAITING: it cannot be reached");
@@ -83,16 +83,16 @@ START_TEST(a_place_that_does_not_answer_is_waited_for)
 
 	/* One that is busy for a moment, as R2 is for a second after each write of a key. */
 	status = sample();
-	status.place.retrying = status.in_flight;
-	status.place.next_retry_ms = 103500;
-	status.place.failing_since_ms = 100000;
-	(void)reterr_set(&status.place.last_error, -EAGAIN, "429 Too Many Requests");
-	status.place.last_error.answered = true;
+	status.remote.retrying = status.in_flight;
+	status.remote.next_retry_ms = 103500;
+	status.remote.failing_since_ms = 100000;
+	(void)reterr_set(&status.remote.last_error, -EAGAIN, "429 Too Many Requests");
+	status.remote.last_error.answered = true;
 	struct cloud_status later = status;
-	cloud_status_judge(&status, 102000);
+	cloud_status_detect_outage(&status, 102000);
 	ck_assert_int_eq(status.state, CLOUD_BUSY);
-	ck_assert_int_eq(status.place.last_error.code, 0);
-	cloud_status_judge(&later, 103000);
+	ck_assert_int_eq(status.remote.last_error.code, 0);
+	cloud_status_detect_outage(&later, 103000);
 	ck_assert_int_eq(later.state, CLOUD_WAITING);
 	ck_assert_uint_eq(later.retry_ms, 500);
 	buf_clear(&out);
@@ -133,7 +133,7 @@ START_TEST(trouble_says_why_and_when_it_is_tried_again)
 
 	/* A read that failed, while the upload has nothing to complain of. */
 	status.error = (struct reterr){0};
-	(void)reterr_set(&status.place.last_error, -EAGAIN, "503 SlowDown");
+	(void)reterr_set(&status.remote.last_error, -EAGAIN, "503 SlowDown");
 	buf_clear(&out);
 	ck_assert_int_eq(cloud_status_as_error(&status, &out), 0);
 	has(text_of(&out), "EAGAIN: 503 SlowDown");

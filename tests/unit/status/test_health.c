@@ -16,7 +16,7 @@ static void reset(void)
 		.has_cloud = true,
 		.cloud = {.durability = "quorum", .state = CLOUD_BUSY, .bytes_behind = 1},
 		.has_members = true,
-		.members = {.writes = true, .node = 1, .writer = 1, .majority = true, .count = 2},
+		.members = {.is_leader = true, .node = 1, .leader = 1, .majority = true, .count = 2},
 	};
 	for (unsigned i = 0; i < 2; i++)
 		report.members.members[i] =
@@ -69,7 +69,7 @@ START_TEST(the_cloud)
 		expect(HEALTH_FAILED, HEALTH_CLOUD_BLOCKS_FSYNC);
 	}
 	report.cloud.state = CLOUD_READING;
-	report.cloud.place.last_error.code = -EACCES;
+	report.cloud.remote.last_error.code = -EACCES;
 	expect(HEALTH_DEGRADED, HEALTH_CLOUD_ERROR);
 	report.cloud.state = CLOUD_UNMOUNTED;
 	expect(HEALTH_DEGRADED, HEALTH_CLOUD_INCOMPLETE);
@@ -81,9 +81,9 @@ END_TEST
 
 START_TEST(the_cluster)
 {
-	report.members.writer = 0;
+	report.members.leader = 0;
 	expect(HEALTH_FAILED, HEALTH_NO_LEADER);
-	report.members.writer = 2;
+	report.members.leader = 2;
 	expect(HEALTH_FAILED, HEALTH_ROLE_CHANGE);
 	report.role = STATUS_FOLLOWER;
 	expect(HEALTH_FAILED, HEALTH_ROLE_CHANGE);

@@ -17,12 +17,12 @@ enum { TEXT_MAX = 4096 };
 static struct members_status sample(void)
 {
 	struct members_status status = {
-		.writes = true,
+		.is_leader = true,
 		.node = 1,
 		.term = 7,
-		.writer = 1,
+		.leader = 1,
 		.majority = true,
-		.list = 4,
+		.config_number = 4,
 		.count = 3,
 	};
 	for (unsigned i = 0; i < status.count; i++) {
@@ -67,7 +67,7 @@ START_TEST(test_text_of_a_follower)
 	struct members_status status = sample();
 	struct buf out = {.max = TEXT_MAX};
 
-	status.writes = false;
+	status.is_leader = false;
 	status.node = 3;
 	status.members[2].votes = true;
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
@@ -79,12 +79,12 @@ START_TEST(test_text_of_a_follower)
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	ck_assert_ptr_nonnull(strstr(text_of(&out), "term 7; STILL FILLS"));
 	buf_clear(&out);
-	status.writer = status.node; /* elected, and not open for it yet */
+	status.leader = status.node; /* elected, and not open for it yet */
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	ck_assert_ptr_nonnull(strstr(text_of(&out), "this member begins to write, term 7\n"));
 	buf_clear(&out);
-	status.writer = 0;
-	ck_assert_ptr_null(members_writer(&status));
+	status.leader = 0;
+	ck_assert_ptr_null(members_leader(&status));
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	ck_assert_ptr_nonnull(strstr(text_of(&out), "NO WRITER"));
 	buf_done(&out);
@@ -112,7 +112,7 @@ START_TEST(test_json_and_metrics)
 	ck_assert_ptr_nonnull(
 		strstr(text, "\nprotofs_cluster_member_bytes_behind{node=\"2\"} 1048576\n"));
 	buf_clear(&out);
-	status.writes = false; /* it knows nothing of the others */
+	status.is_leader = false; /* it knows nothing of the others */
 	ck_assert_int_eq(members_status_as_metrics(&status, &out), 0);
 	ck_assert_ptr_null(strstr(text_of(&out), "member_bytes_behind"));
 	buf_done(&out);

@@ -340,7 +340,7 @@ START_TEST(an_emptied_file_is_no_decision)
 	ck_assert_int_eq(store_format(store, &(struct engine_format_options){0}, &err), 0);
 	for (size_t i = 0; i < ARRAY_SIZE(emptied); i++) {
 		write_file(emptied[i]);
-		ck_assert(!settings_are_there(store));
+		ck_assert(!settings_exist(store));
 		if (i == 0) {
 			ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err),
 					 0);
@@ -350,7 +350,7 @@ START_TEST(an_emptied_file_is_no_decision)
 		ck_assert_ptr_nonnull(strstr(err.text, "cloud = URL"));
 	}
 	write_file("# none\n");
-	ck_assert(settings_are_there(store));
+	ck_assert(settings_exist(store));
 	ck_assert_int_eq(settings_resolve(store, store_is_in_cloud, &given, &err), 0);
 	io_remove_tree(store);
 	ck_assert_int_eq(mkdir(store, 0700), 0);
