@@ -18,6 +18,7 @@
 #include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
+#include "fs/space/space.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
 
@@ -201,6 +202,21 @@ static struct setting setting_of(const struct stat *attr, int flags)
 	return setting;
 }
 
+static int apply_setting(struct fs_request *request, const struct view *view,
+			 const uint64_t *handle, const struct setting *setting, struct entry *ret)
+{
+	if (view_access_is_chmod(request, setting)) {
+		/* The mode is stored in TREE_SPACE, whose inode also marks the import as complete. */
+		int r = space_import_check(request);
+		return r < 0 ? r : view_access_chmod(request, setting->attr.st_mode, ret);
+	}
+	int r = dispatch_may_change(request, view);
+	if (r < 0)
+		return r;
+	return view->setattr ? view->setattr(request, handle, setting, ret)
+			     : dispatch_refusal(request, view, "change of attributes");
+}
+
 static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int flags,
 			     struct fuse_file_info *info)
 {
@@ -211,13 +227,7 @@ static void dispatch_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, i
 
 	struct setting setting = setting_of(attr, flags);
 	struct entry entry = {.id = id};
-	const bool of_view = view_access_is_chmod(&request, &setting);
-	int r = of_view ? view_access_chmod(&request, attr->st_mode, &entry)
-			: dispatch_may_change(&request, view);
-	if (r == 0 && !of_view)
-		r = view->setattr
-			    ? view->setattr(&request, info ? &info->fh : NULL, &setting, &entry)
-			    : dispatch_refusal(&request, view, "change of attributes");
+	int r = apply_setting(&request, view, info ? &info->fh : NULL, &setting, &entry);
 	if (r < 0)
 		reply_error(&request, r);
 	else

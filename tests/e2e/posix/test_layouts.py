@@ -82,6 +82,20 @@ def the_standard_layout_has_all_views_below_one_name_too():
 
 
 @test
+def a_file_that_an_earlier_version_named_protofs_keeps_its_name():
+    """The archive is a backup by the previous release, after `echo mine > MNT/.protofs`."""
+    with temporary_dir() as base:
+        run(["tar", "-C", base, "-xf", f"{CHECKOUT}/tests/e2e/posix/own-protofs-file.tar.xz"])
+        refused("restore", "--layout", "files", f"{base}/backup", f"{base}/store", says=["--layout standard"])
+        protofs("restore", f"{base}/backup", f"{base}/store")
+        with mount_of(f"{base}/store") as mnt:
+            check_eq((os.listdir(mnt), read(mnt / ".protofs")), ([".protofs"], b"mine\n"), "the user's file")
+            protofs("status", mnt)
+            os.rename(mnt / ".protofs", mnt / "moved")
+            check_eq(sorted(os.listdir(mnt / ".protofs")), RESERVED, "the views, once the name is free")
+
+
+@test
 def the_files_layout_survives_backup_clone_and_take_over():
     with temporary_dir() as base, Store("--layout", "files", "--cloud", f"file://{base}/bucket") as store:
         with store.mount() as mnt:
@@ -90,7 +104,7 @@ def the_files_layout_survives_backup_clone_and_take_over():
             for command in ("status", "ls", "scrub"):
                 protofs(command, mnt)
             protofs("backup", mnt, f"{base}/backup")
-            write(mnt / ".protofs/.ctl/flush", b"1")
+            protofs("flush", mnt)
         protofs("restore", f"{base}/backup", f"{base}/of-backup")
         protofs("restore", f"{base}/bucket", f"{base}/of-bucket")
         protofs("clone", "--take-over", f"file://{base}/bucket", f"{base}/successor")
