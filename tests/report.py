@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Sums up test runs: failures and skips with their reasons, then "N passed, N failed, N skipped".
+"""Summarizes test runs: failures and skips with their reasons, then "N passed, N failed, N skipped".
 
 usage: report.py RESULT...
 

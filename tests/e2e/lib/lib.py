@@ -142,6 +142,8 @@ def check_in(needle, haystack, what):
 def check_errno(want, what, function, *args, **kwargs):
     """FUNCTION must fail with errno WANT, or one of them where WANT is a tuple."""
     wants = want if isinstance(want, tuple) else (want,)
+    if os.geteuid() != 0 and {errno.EROFS, errno.EPERM} & set(wants):
+        wants += (errno.EACCES,)  # the kernel checks the mode first; only root is sure to get the daemon's own refusal
     names = " or ".join(errno.errorcode[w] for w in wants)
     try:
         result = function(*args, **kwargs)
@@ -307,6 +309,8 @@ class Daemon:
     def __init__(self, store, mnt, options=(), flags=(), env=None, wrapper=(), timeout=PATIENCE, log=None, program=None):
         if "allow_other" in ",".join(options).split(","):
             need_root("to mount with allow_other")
+        if "strace" in wrapper:
+            need_root("to mount under strace, which disables the setuid bit of fusermount3")
         self.mnt = mnt
         self.log = log or os.path.join(os.path.dirname(mnt), f"daemon-{time.monotonic_ns()}.log")
         command = [*wrapper, program or PROTOFS, "mount", store, mnt, "-f", *flags]
