@@ -164,7 +164,7 @@ static int do_flush(struct fs_request *request, const char *text)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/* Exactly one of VIEW, MAKE and COMMAND is set. */
+/* A file has either its own VIEW, or MAKE for reading, COMMAND for writing, or both. */
 struct ctl_file {
 	const char *name;
 	const struct view *view;
