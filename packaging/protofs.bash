@@ -9,7 +9,7 @@ _protofs_options() {
 	init) echo "$common $cloud --block-size= --layout= --node=" ;;
 	clone) echo "$common ${cloud#* } --full --take-over --allow-data-loss --node= --json" ;;
 	mount)
-		echo "$common $cloud --foreground --allow-other --auto-unmount --blob-max= --cache-size=" \
+		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
 			"--strict-root --uid="
