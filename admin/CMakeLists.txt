@@ -1,1 +1,1 @@
-protofs_module(admin MODULES daemon store)
+protofs_module(admin MODULES store)

@@ -13,10 +13,11 @@ declare -A owners=(
 	['liburing\.h|liburing/.*']="engine bench"
 	['curl/.*|openssl/.*']="cloud cluster bench"
 	['expat\.h']="cloud"
-	['ini\.h']="cloud cmd"
-	['microhttpd\.h']="cmd"
+	['ini\.h']="store"
+	['(libmount/)?libmount\.h']="process"
+	['microhttpd\.h']="daemon cmd"
 	['(fuse3/)?fuse(_.*)?\.h']="fs cmd bench e2e"
-	['yajl/.*']="cloud cluster fs cmd"
+	['yajl/.*']="cloud codec admin cmd"
 	['check\.h']="tests"
 )
 

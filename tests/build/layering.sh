@@ -11,9 +11,15 @@ declare -A may_include=(
 	[cloud]="cloud base"
 	[cluster]="cluster base"
 	[tree]="tree engine base"
-	[fs]="fs tree engine base"
-	[cmd]="cmd fs tree cluster cloud engine base"
+	[codec]="codec engine base"
+	[status]="status codec engine base"
+	[process]="process codec engine base"
+	[fs]="fs process status codec tree engine base"
 )
+may_include[store]="store cloud cluster ${may_include[fs]}"
+may_include[daemon]="daemon ${may_include[store]}"
+may_include[admin]="admin ${may_include[store]}"
+may_include[cmd]="cmd admin ${may_include[daemon]}"
 
 compiler=$1
 source_dir=$2
@@ -26,7 +32,7 @@ trap 'rm -rf "$scratch"' EXIT
 headers() {
 	local module header
 	for module in "${!may_include[@]}"; do
-		for header in "$source_dir/$module"/*.h; do
+		for header in "$source_dir/$module"/{,*/}*.h; do
 			[[ -e $header ]] || continue
 			echo "$module ${header#"$source_dir/"}"
 			break

@@ -1,0 +1,64 @@
+#!/usr/bin/python3
+"""Fails if an include or a linker symbol points from one source folder to a higher one.
+
+usage: folders.py BUILD
+"""
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+TOP = Path(__file__).resolve().parent.parent.parent
+
+# Lowest first. A module's public header lies below its subfolders, and its other top-level files above them.
+LAYERS = """
+    base
+    engine/disk.h engine/engine.h engine/disk engine/meta engine/rootlog engine/part engine engine/fsck
+    cloud/cloud.h cloud/backend cloud/s3 cloud/manifest cloud/read cloud/upload cloud
+    cluster/link.h cluster/consensus cluster/transport cluster cluster/admin
+    tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
+    codec status process
+    fs/fs.h fs/fuse fs/core fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs
+    store/config store
+    daemon
+    admin/target admin/backup admin/check
+    cmd
+""".split()
+MODULES = {layer.split("/")[0] for layer in LAYERS}
+
+
+def rank(file):
+    for layer in file, str(Path(file).parent):
+        if layer in LAYERS:
+            return LAYERS.index(layer)
+    sys.exit(f"{file}: add its folder to LAYERS in {__file__}")
+
+
+def includes(files):
+    for file in files:
+        for header in re.findall(r'^#include "(.*?)"', (TOP / file).read_text(), re.M):
+            if header in files:
+                yield file, header, "#include"
+
+
+def symbols(files, build):
+    sources = {}
+    for file in files:
+        module, name = file.split("/", 1)
+        if file.endswith(".c") and file != "cmd/main.c":
+            sources[f"{module}/CMakeFiles/protofs_{module}_objects.dir/{name}.o"] = file
+    table = re.findall(r"^(\S+): ([a-z]\w*) (\w)", subprocess.check_output(["nm", "-AgP", *sources], cwd=build, text=True), re.M)
+    defined = {symbol: sources[path] for path, symbol, kind in table if kind != "U"}
+    return [(sources[path], defined[symbol], symbol) for path, symbol, kind in table if kind == "U" and symbol in defined]
+
+
+def main(build):
+    files = {str(path.relative_to(TOP)) for module in MODULES for path in (TOP / module).rglob("*.[ch]")}
+    uses = [*includes(files), *symbols(files, build)]
+    upward = sorted(f"{user} uses {used}, which lies above it: {what}" for user, used, what in uses if rank(user) < rank(used))
+    if upward:
+        sys.exit("\n".join(upward))
+    print(f"{len(uses)} includes and symbols, none upward")
+
+
+main(sys.argv[1])
