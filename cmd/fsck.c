@@ -9,13 +9,13 @@
 #include <unistd.h>
 
 #include "admin/check/cloud.h"
+#include "admin/check/files.h"
 #include "admin/check/session.h"
 #include "base/json_writer.h"
 #include "cluster/transport/identity.h"
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
-#include "daemon/member.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "process/mountinfo.h"
@@ -259,7 +259,7 @@ static int refuse_member(const char *store)
 	if (!identity_exists(store))
 		return EXIT_CODE_DONE;
 	log_error("cannot repair '%s'", store);
-	member_advise(store);
+	fsck_advise_member(store);
 	return EXIT_CODE_FAILED;
 }
 
@@ -273,7 +273,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 			"it again after `protofs umount`, or use `protofs backup`",
 			fsck->options.store);
 	if (identity_exists(fsck->options.store)) {
-		member_advise(fsck->options.store);
+		fsck_advise_member(fsck->options.store);
 		return;
 	}
 	if (!fsck->options.repair && result->problems > result->pages_damaged)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "admin/check/cloud.h"
+#include "admin/check/files.h"
 #include "admin/target/cloud_unreachable.h"
 #include "admin/target/segments.h"
 #include "base/hash.h"
@@ -15,7 +16,6 @@
 #include "cmd/args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
-#include "daemon/member.h"
 #include "process/io.h"
 #include "process/log.h"
 #include "process/progress.h"
@@ -254,7 +254,7 @@ static void advise(const struct scrub *scrub, const struct target *target)
 	char *store = NULL;
 	const bool member = target_store(scrub->path, &store, NULL) == 0 && identity_exists(store);
 	if (member)
-		member_advise(store);
+		fsck_advise_member(store);
 	else
 		log_error("'%s' is damaged: restore it from a backup, or unmount it and see "
 			  "`protofs fsck`",

@@ -437,11 +437,3 @@ int member_run(struct serve *serve)
 	log_info("'%s' is unmounted and closed", serve->store);
 	return code;
 }
-
-void member_advise(const char *store)
-{
-	log_error(
-		"'%s' is a member of a cluster, and the others have its data: remove this member with "
-		"`protofs cluster remove`, and let an empty store join",
-		store);
-}

@@ -7,7 +7,4 @@
 /* Opens and serves the store until an unmount or a signal. Logs errors; returns the exit code. */
 MUST_CHECK int member_run(struct serve *serve);
 
-/* Logs how to replace STORE, a corrupt cluster member. */
-void member_advise(const char *store);
-
 #endif

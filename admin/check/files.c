@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "cluster/transport/identity.h"
-#include "daemon/member.h"
 #include "engine/engine.h"
 #include "process/log.h"
 #include "store/config/settings.h"
@@ -94,7 +93,7 @@ static void report_corruption(const struct open_tree *open)
 {
 	log_error("'%s': %s", open->path, open->corruption.text);
 	if (identity_exists(open->path))
-		member_advise(open->path);
+		fsck_advise_member(open->path);
 	else if (open->tree && tree_is_damaged(open->tree))
 		log_error(
 			"'%s': if you have a backup, `protofs fsck --deep --repair --from DIR` may repair that. "
@@ -195,4 +194,12 @@ int fsck_files_truncate_log(struct store *store, const char *path, bool discard,
 			  path);
 	int closed = close_tree(&open, r < 0 ? NULL : err);
 	return r < 0 ? r : closed;
+}
+
+void fsck_advise_member(const char *store)
+{
+	log_error(
+		"'%s' is a member of a cluster, and the others have its data: remove this member with "
+		"`protofs cluster remove`, and let an empty store join",
+		store);
 }

@@ -36,4 +36,7 @@ void fsck_files_name(struct store *store, const char *path, bool use_cloud,
 MUST_CHECK int fsck_files_truncate_log(struct store *store, const char *path, bool discard,
 				       struct reterr *err);
 
+/* Logs how to replace STORE, a corrupt cluster member. */
+void fsck_advise_member(const char *store);
+
 #endif
