@@ -9,7 +9,6 @@ project(protofs
 option(PROTOFS_WERROR "Treat warnings as errors" OFF)
 option(PROTOFS_HARDEN "Build with the usual hardening flags" ON)
 option(PROTOFS_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
-option(PROTOFS_MUTATIONS "Build the switches that break one rule each, for tests of the tests" OFF)
 option(BUILD_TESTING "Build the tests" ON)
 set(PROTOFS_SANITIZE "" CACHE STRING "Sanitizers to build with, as -fsanitize takes them")
 set(PROTOFS_SOVERSION 1)	# of libprotofs_engine.so; tests/build/abi.py guards it

@@ -30,10 +30,6 @@ target_compile_definitions(protofs_options INTERFACE
 	_GNU_SOURCE
 	_FILE_OFFSET_BITS=64)
 
-if(PROTOFS_MUTATIONS)
-	target_compile_definitions(protofs_options INTERFACE PROTOFS_MUTATIONS)
-endif()
-
 # __FILE__ names a file from the root of the project, wherever it was built.
 target_compile_options(protofs_options INTERFACE
 	-ffunction-sections

@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 /* ---- Starting and ending parts --------------------------------------------------------------- */
@@ -67,7 +66,7 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 		segment->born_root = born_root;
 	}
 	/* Durable with the catalogue's record, which comes before the first entry. */
-	if (!segment->epoch_raised && !mutated(MUTATE_EPOCH_NOT_RAISED))
+	if (!segment->epoch_raised)
 		segment->epoch++;
 	uint32_t epoch = segment->epoch;
 	segment_unlock(segment);
@@ -77,7 +76,7 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	 * file is harmless.
 	 */
 	r = segment_read_head(segment, start, &head, err);
-	if (r == 0 && !mutated(MUTATE_PART_NOT_RECORDED))
+	if (r == 0)
 		r = segment_record(segment, CATALOGUE_OPEN, err);
 	const struct wal_origin origin = {.geometry = &e->geometry,
 					  .segment = &segment->uuid,
@@ -342,8 +341,7 @@ static int check_takes_bytes(const struct engine_segment *segment, struct reterr
 		return reterr_set(err, -EROFS, "the segment is damaged; run `protofs fsck`");
 	if (segment->class != ENGINE_CLASS_FOREIGN || segment->inherited)
 		return reterr_set(err, -EROFS, "the segment is complete, and never changes");
-	if (e->options.member == ENGINE_WRITER && segment->number <= e->number_found &&
-	    !mutated(MUTATE_OLD_SEGMENT_GROWS))
+	if (e->options.member == ENGINE_WRITER && segment->number <= e->number_found)
 		return reterr_set(
 			err, -EROFS,
 			"the segment predates a change or restart of the cluster's leader, and accepts no appends: open a new segment");
@@ -532,7 +530,7 @@ static int lock_current(struct engine *e, enum engine_class class, uint64_t size
 		if (segment->open_part == OPEN_PART_FAILED)
 			r = -EIO;
 		/* META segments form one log, so the old one must be durable first. */
-		else if (class == ENGINE_CLASS_META && !mutated(MUTATE_META_ROLLS_EARLY))
+		else if (class == ENGINE_CLASS_META)
 			r = segment_commit(segment, segment->length, false, NULL);
 		segment_unlock(segment);
 		if (r < 0)

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "base/mutation.h"
 #include "engine/core.h"
 
 struct lengths {
@@ -57,7 +56,7 @@ static void announce(struct remote_keeper *keeper, const struct lengths *lengths
 static int wait_for(struct remote_keeper *keeper, const struct lengths *lengths,
 		    const struct remote_caller *caller, struct reterr *err)
 {
-	if (lengths->count == 0 || mutated(MUTATE_KEEPER_NOT_AWAITED))
+	if (lengths->count == 0)
 		return 0;
 	return keeper->ops->wait_bytes(keeper, lengths->items, lengths->count, caller, err);
 }

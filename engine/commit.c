@@ -14,7 +14,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 /* ---- One commit ----------------------------------------------------------------------------- */
@@ -93,8 +92,7 @@ static void report_poisoned(struct engine_segment *segment, int result)
 static void commit_failed(struct engine_segment *segment, int result)
 {
 	segment_lock(segment);
-	if (!mutated(MUTATE_FAILED_COMMIT_RETRIED))
-		segment_poison(segment, result);
+	segment_poison(segment, result);
 	segment_release(segment, SEGMENT_COMMITTING);
 	segment_unlock(segment);
 	report_poisoned(segment, result);

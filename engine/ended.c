@@ -6,7 +6,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 enum { SEAL_RETRY_MS = 60 * 1000 };
@@ -62,7 +61,7 @@ static struct part *next_ended(struct engine_segment *segment, struct part **ret
 /* Recovered bytes may be only in the page cache. Sealing waits until they can be rewritten. */
 static int rewrite_recovered(const struct part *part, struct reterr *err)
 {
-	if (!part->wal->recovered || mutated(MUTATE_TAIL_NOT_REWRITTEN))
+	if (!part->wal->recovered)
 		return 0;
 	int r = wal_rewrite_last(part->wal);
 	return r < 0 ? reterr_set(err, r, "a recovered part cannot be written: %s", strerror(-r))

@@ -19,7 +19,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 enum { SEAL_LARGE_SIZE = 1 << 20 };
@@ -32,8 +31,6 @@ static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
 	uint64_t block = end - end % segment->engine->superblock.block_size;
 	uint64_t needed = header < mib ? header : mib;
 
-	if (mutated(MUTATE_EVICT_UNFINISHED_BLOCK))
-		return needed;
 	return block < needed ? block : needed;
 }
 
@@ -167,7 +164,7 @@ static int evict_part(struct engine_segment *segment, struct part *part, uint64_
 	if (r < 0)
 		return r;
 	part_release_sealed(e, part, sealed);
-	r = mutated(MUTATE_EVICT_WITHOUT_NOTE) ? 0 : write_marker(segment, part, kept, err);
+	r = write_marker(segment, part, kept, err);
 	if (r == 0 && here)
 		r = unlink_part(e, &segment->uuid, part->start, err);
 	if (r < 0)
@@ -207,7 +204,7 @@ int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t star
 	int r = engine_check_running(e, err);
 	if (r == 0)
 		r = segment_load_parts(segment, err);
-	if (r == 0 && !mutated(MUTATE_EVICT_UNFLAGGED))
+	if (r == 0)
 		r = superblock_require(e, 0, SUPERBLOCK_INCOMPAT_REMOTE, 0, err);
 	if (r < 0)
 		return r;

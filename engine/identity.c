@@ -22,7 +22,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 static bool inode_differs(const struct disk_identity *a, const struct disk_identity *b)
@@ -53,8 +52,7 @@ static bool machine_differs(const struct disk_identity *a, const struct disk_ide
 
 static bool differs(const struct disk_identity *a, const struct disk_identity *b)
 {
-	return (inode_differs(a, b) || machine_differs(a, b) || id_differs(a->volume, b->volume)) &&
-	       !mutated(MUTATE_COPY_NOT_NOTICED);
+	return inode_differs(a, b) || machine_differs(a, b) || id_differs(a->volume, b->volume);
 }
 
 static void add_id(uint8_t id[static ID_SIZE], const uint8_t now[static ID_SIZE])

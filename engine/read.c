@@ -7,7 +7,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 /*
@@ -176,7 +175,7 @@ static int check_page(const struct source *source, uint64_t page, uint8_t *data,
 				  strerror(-known));
 	if (r == 0) {
 		struct hash got = hash_of(data, page_size(source, page));
-		if (hash_equal(&got, &wanted) || mutated(MUTATE_PAGE_UNCHECKED))
+		if (hash_equal(&got, &wanted))
 			return 0;
 		r = damaged(source, page, "do not match their checksum", &why);
 	}

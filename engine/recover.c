@@ -13,7 +13,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 #include "engine/part/list.h"
 #include "engine/part/scan.h"
@@ -175,13 +174,12 @@ static int recover_segment(struct engine_segment *segment)
 	part_list_done(&list);
 	if (r <= 0)
 		return r;
-	if (segment->length < recorded && !mutated(MUTATE_SHORT_SEGMENT_TAKEN))
+	if (segment->length < recorded)
 		return damage_at(segment, segment->length, "bytes are missing");
 	/*
 	 * The part held bytes, so a crash cannot explain their absence. The remote may have them.
 	 */
-	if (segment->flags & CATALOGUE_BEGUN && segment->length == recorded &&
-	    !mutated(MUTATE_LOST_PART_TAKEN))
+	if (segment->flags & CATALOGUE_BEGUN && segment->length == recorded)
 		segment->needed = recorded + 1;
 	segment_enter(segment, SEGMENT_OPEN);
 	segment_list_open(segment);
@@ -230,10 +228,10 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 		return r;
 	/* Make the unlink of a failed replacement part durable: it overlaps another part. */
 	part_dir(PART_DATA, &segment->uuid, path);
-	r = mutated(MUTATE_FOUND_NAMES_NOT_SYNCED) ? 0 : disk_sync_dir(segment->engine->disk, path);
+	r = disk_sync_dir(segment->engine->disk, path);
 	if (r < 0)
 		return reterr_set(err, r, "%s: %s", path, strerror(-r));
-	if (segment->sealed && !mutated(MUTATE_FOUND_TABLE_NOT_SYNCED)) {
+	if (segment->sealed) {
 		part_dir(PART_TABLE, &segment->uuid, path);
 		r = disk_sync_dir(segment->engine->disk, path);
 		if (r < 0)
@@ -241,7 +239,7 @@ static int seal_recovered(struct engine_segment *segment, struct reterr *err)
 	}
 	for (size_t i = 0; i < segment->part_count; i++) {
 		const struct part *part = segment->parts[i];
-		if (part->wal || mutated(MUTATE_CUT_NOT_REDONE))
+		if (part->wal)
 			continue;
 		r = seal_cut(segment->engine->disk, &segment->uuid, part->start,
 			     part->end - part->start, err);
@@ -315,7 +313,7 @@ int engine_recover(struct engine *e, struct reterr *err)
 	int torn_root = r < 0 ? r : witness_check(e);
 	if (torn_root < 0)
 		return reterr_set(err, torn_root, "recovery failed: %s", strerror(-torn_root));
-	if (torn_root && !mutated(MUTATE_TORN_ROOT_KEPT)) {
+	if (torn_root) {
 		e->recovered = true;
 		/* Dropping a root needs a little free space. */
 		bool released = reserve_release(e);

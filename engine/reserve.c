@@ -1,7 +1,6 @@
 /* A preallocated file, released on a full disk so that seals and publications can finish. */
 #include <errno.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 #define RESERVE_PATH "reserve"
@@ -11,8 +10,6 @@
 
 void reserve_open(struct engine *e)
 {
-	if (mutated(MUTATE_NO_RESERVE))
-		return;
 	if (disk_open(e->disk, RESERVE_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &e->reserve) <
 	    0)
 		return; /* the store works without; ENOSPC is then met earlier */

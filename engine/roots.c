@@ -13,7 +13,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 static void take_publishing(struct engine *e)
@@ -148,8 +147,6 @@ static int write_root(struct engine *e, const struct engine_root *root, struct r
 
 	if (count == SIZE_MAX)
 		return -ENOMEM;
-	if (mutated(MUTATE_ROOT_WITHOUT_BYTES))
-		count = 0;
 	int r = 0;
 	while (r == 0 && count > ENGINE_ROOT_BARRIER_MAX) {
 		r = commit_positions(e, &positions[count - 1], 1, err);
@@ -158,7 +155,7 @@ static int write_root(struct engine *e, const struct engine_root *root, struct r
 	for (size_t i = 0; r == 0 && i < count; i++)
 		record.barrier[i] = (struct root_barrier){.segment = positions[i].segment->uuid,
 							  .length = positions[i].length};
-	record.barrier_count = mutated(MUTATE_ROOT_WITHOUT_BARRIER) ? 0 : (unsigned)count;
+	record.barrier_count = (unsigned)count;
 	if (r == 0)
 		r = root_log_prepare(e->root_log, &record, &job);
 	if (r == -ENOSPC && reserve_release(e)) {
@@ -171,10 +168,7 @@ static int write_root(struct engine *e, const struct engine_root *root, struct r
 			       ? r
 			       : reterr_set(err, r, "no space for a root: %s", strerror(-r));
 	}
-	job.no_flush = mutated(MUTATE_ROOT_NOT_FLUSHED);
 	r = commit_together(e, positions, count, &job, err);
-	if (mutated(MUTATE_ROOT_DESPITE_FAILURE))
-		r = 0;
 	/* The record is durable. Retrying the failed segments in new parts meets its barrier. */
 	if (r < 0 && job.result == 0)
 		r = commit_positions(e, positions, count, err);
@@ -198,8 +192,7 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 {
 	struct root_record last = newest(e);
 
-	if (expected != ENGINE_ROOT_EXPECT_ANY && expected != last.root.seq &&
-	    !mutated(MUTATE_ROOT_NOT_COMPARED)) {
+	if (expected != ENGINE_ROOT_EXPECT_ANY && expected != last.root.seq) {
 		*root = last.root;
 		return reterr_set(err, -ESTALE,
 				  "the root moved: it is number %" PRIu64 ", not %" PRIu64,
@@ -207,11 +200,11 @@ static int validate_root(struct engine *e, uint64_t expected, bool whole, struct
 	}
 	/* It may have been removed since it was known to be whole. */
 	whole = whole && find_target(e, &root->pointer);
-	int r = whole || mutated(MUTATE_ROOT_DANGLES) ? 0 : check_pointer(e, &root->pointer, err);
+	int r = whole ? 0 : check_pointer(e, &root->pointer, err);
 	if (r < 0)
 		return r;
 	root->time_ns = e->clock->wall_ns(e->clock);
-	if (root->time_ns < last.root.time_ns && !mutated(MUTATE_ROOT_TIME_BACKWARDS))
+	if (root->time_ns < last.root.time_ns)
 		root->time_ns = last.root.time_ns; /* stay monotonic if the clock steps back */
 	root->node = e->superblock.node;
 	if (r == 1) {
@@ -319,7 +312,7 @@ static int publish_in_order(struct engine *e, uint64_t expected, struct remote_k
 		release_publishing(e);
 		if (r != 0 || safe)
 			return r;
-		r = mutated(MUTATE_ROOT_BEFORE_KEEPER) ? 0 : barrier_sync(e, keeper, caller, err);
+		r = barrier_sync(e, keeper, caller, err);
 		if (r < 0)
 			return r;
 		safe = true;

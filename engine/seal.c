@@ -21,7 +21,6 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "base/slice.h"
 #include "engine/part/scan.h"
 
@@ -166,7 +165,7 @@ static int scan_data(struct sealing *s, struct disk_file *data, uint32_t *ret_ep
 		return reterr_set(err, r, "segment %s: reading the part at %" PRIu64 " failed: %s",
 				  uuid_format(&request->segment, text), request->start,
 				  strerror(-r));
-	if ((scan.damaged || scan.length < request->length_min) && !mutated(MUTATE_SEAL_UNCHECKED))
+	if (scan.damaged || scan.length < request->length_min)
 		return reterr_set(err, -EBADMSG,
 				  "segment %s: damage at byte %" PRIu64
 				  ": acknowledged data do not match their checksum",
@@ -233,7 +232,7 @@ static int flush_files(const struct sealing *s, const struct buf *table, const c
 		return r;
 	struct iovec iov = {.iov_base = table->data, .iov_len = table->size};
 	struct disk_job jobs[] = {
-		{.file = s->index, .no_flush = mutated(MUTATE_INDEX_NOT_FLUSHED)},
+		{.file = s->index},
 		{.file = file, .writes = {{.iov = &iov, .iov_count = 1}}, .write_count = 1},
 	};
 	r = disk_commit(disk, jobs, ARRAY_SIZE(jobs));
@@ -242,7 +241,7 @@ static int flush_files(const struct sealing *s, const struct buf *table, const c
 	if (r == 0)
 		r = disk_sync_dir(disk, "sealed");
 	/* A durable table must imply a durable index. */
-	if (r == 0 && !mutated(MUTATE_INDEX_NAME_NOT_SYNCED))
+	if (r == 0)
 		r = disk_sync_dir(disk, dir);
 	return r;
 }
@@ -266,7 +265,7 @@ static int write_table(const struct sealing *s, const struct sealed_header *h)
 		(void)!disk_unlink(disk, temporary); /* frees its space; best effort */
 		return r;
 	}
-	return mutated(MUTATE_RENAME_NOT_SYNCED) ? 0 : disk_sync_dir(disk, dir);
+	return disk_sync_dir(disk, dir);
 }
 
 static int cut_data(struct disk_file *data, const struct uuid *segment, uint64_t start,
@@ -357,8 +356,6 @@ static int seal_fresh(const struct seal_request *request, struct disk_file *data
 		sums->pages[sums->length / PART_PAGE_SIZE] =
 			part_checksums_tail(damaged ? request->written : sums);
 	r = write_index(&s, &h);
-	if (r == 0 && mutated(MUTATE_CUT_BEFORE_TABLE))
-		r = cut_data(data, &request->segment, request->start, sums->length, err);
 	if (r == 0)
 		r = write_table(&s, &h);
 	if (r < 0)

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "engine/core.h"
 
 /* ---- Tables --------------------------------------------------------------------------------- */
@@ -528,8 +527,7 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 	char text[UUID_TEXT_LENGTH + 1];
 	int r = 0;
 
-	while (r == 0 && !mutated(MUTATE_LEFTOVERS_STAY) &&
-	       (old = lock_leftover(segment->engine, &segment->uuid))) {
+	while (r == 0 && (old = lock_leftover(segment->engine, &segment->uuid))) {
 		segment_take(old, SEGMENT_APPENDING);
 		bool left = has_leftovers(old);
 		segment_unlock(old);
@@ -662,7 +660,7 @@ int segment_remove(struct engine_segment *segment)
 		r = take_for_removal(segment);
 	if (r < 0)
 		return r;
-	if (segment->registered && !mutated(MUTATE_REMOVAL_NOT_RECORDED)) /* the claims are ours */
+	if (segment->registered) /* the claims are ours */
 		r = record_removal(segment, &cause);
 	if (r == 0) {
 		forget_parts(segment);

@@ -14,7 +14,6 @@
 #include <stdio.h>
 
 #include "base/le.h"
-#include "base/mutation.h"
 #include "engine/core.h"
 
 enum { WHAT_SIZE = 160 };
@@ -123,7 +122,7 @@ static void note(struct engine *e, const struct root_record *record, const struc
 {
 	uint64_t length;
 
-	if (!is_short(e, record, uuid, needed, &length) || mutated(MUTATE_WITNESS_IGNORED))
+	if (!is_short(e, record, uuid, needed, &length))
 		return;
 	struct engine_segment *segment = engine_segment_find(e, uuid);
 	if (needed <= segment->needed)
@@ -212,8 +211,7 @@ int witness_check(struct engine *e)
 		audit_missing(&audit);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
-	int torn = !barrier_met(e, &record) && !root_log_last_is_acknowledged(e->root_log) &&
-		   !mutated(MUTATE_BARRIER_NOT_JUDGED);
+	int torn = !barrier_met(e, &record) && !root_log_last_is_acknowledged(e->root_log);
 	/* A pointer into bytes that were already durable is evidence even in a torn record. */
 	if (!torn || !in_barrier(&record, &record.root.pointer.segment)) {
 		struct root_record bare = record;

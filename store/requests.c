@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "base/mutation.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 
@@ -80,8 +79,7 @@ static int publish(struct engine *engine, const struct request *request,
 		   const struct remote_caller *caller, uint64_t *ret_seq, struct reterr *err)
 {
 	const struct engine_pointer pointer = {request->at.segment, request->at.length};
-	const bool any = request->base_seq == REQUEST_BASE_ANY ||
-			 mutated(MUTATE_CLUSTER_TRUSTS_LOCK);
+	const bool any = request->base_seq == REQUEST_BASE_ANY;
 	struct engine_root root = {.seq = 0};
 
 	int r = any ? 0 : check_base(engine, request);

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "engine/engine.h"
 
 enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
@@ -85,7 +84,7 @@ static uint64_t uploadable_length(const struct engine_segment_info *info)
 {
 	if (is_importing(info))
 		return 0;
-	return mutated(MUTATE_UPLOAD_NOT_DURABLE) ? info->length : info->durable;
+	return info->durable;
 }
 
 static uint8_t class_of(const struct engine_segment_info *info)

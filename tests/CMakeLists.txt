@@ -247,12 +247,8 @@ protofs_test(build.mount_helper LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/mount_helper.sh"
 		"${CMAKE_SOURCE_DIR}/packaging/mount.protofs")
 
-if(TARGET protofs AND TARGET protofs_engine_shared)
-	protofs_test(build.no_mutations LABELS build
-		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/no_mutations.sh" "${CMAKE_SOURCE_DIR}"
-			$<IF:$<BOOL:${PROTOFS_MUTATIONS}>,ON,OFF>
-			$<TARGET_FILE:protofs> $<TARGET_FILE:protofs_engine_shared>)
-endif()
+protofs_test(build.mutations LABELS build
+	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/mutations/test_runner.py")
 if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
 	protofs_test(build.abi LABELS build
 		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/mutation.h"
 #include "tree/core.h"
 
 /* ---- Opening -------------------------------------------------------------------------------- */
@@ -317,8 +316,7 @@ int tree_replace(struct tree *tree, struct tree *restored)
 MUST_CHECK static int commit(struct tree *tree, const struct remote_caller *caller,
 			     struct reterr *err)
 {
-	return mutated(MUTATE_FILE_FSYNC_NOT_COMMITTED) ? 0
-							: log_commit(tree->log, false, caller, err);
+	return log_commit(tree->log, false, caller, err);
 }
 
 int tree_sync(struct tree *tree, uint64_t inode, const struct remote_caller *caller,

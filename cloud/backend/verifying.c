@@ -7,7 +7,6 @@
 #include <inttypes.h>
 
 #include "base/hash.h"
-#include "base/mutation.h"
 #include "cloud/backend/block_wrapper.h"
 #include "cloud/cloud.h"
 
@@ -24,7 +23,7 @@ static int verify(const char *key, const void *data, size_t size_max, struct blo
 		head->hash = hash;
 		return 0;
 	}
-	if (hash_equal(&hash, &head->hash) || mutated(MUTATE_GET_UNCHECKED))
+	if (hash_equal(&hash, &head->hash))
 		return 0;
 	char want[HASH_TEXT_LENGTH + 1], have[HASH_TEXT_LENGTH + 1];
 	return reterr_set(err, -EBADMSG,

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/backend/block_list.h"
 
 enum { FIRST_READ_SIZE = 65536, FIND_ROUNDS_MAX = 1000 };
@@ -280,7 +279,7 @@ static int step(struct block_store *store, struct manifest_chain *chain, uint64_
 				  "manifest %" PRIu64 " is missing: the chain is broken", n);
 	if (r < 0)
 		return r;
-	if (!hash_equal(&hash, wanted) && !mutated(MUTATE_CHAIN_UNCHECKED))
+	if (!hash_equal(&hash, wanted))
 		r = reterr_set(err, -EBADMSG,
 			       "manifest %" PRIu64 " is not the one that a later one was built on",
 			       n);

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/cloud.h"
 
@@ -59,8 +58,7 @@ static int compare_range(struct cover *c, const struct block_key *a, const struc
 static int check_overlap(struct cover *c, const struct block_key *key)
 {
 	const struct block_key *last = &c->delta;
-	if (last->to == 0 || last->position != key->position || key->from >= last->to ||
-	    mutated(MUTATE_OVERLAP_UNCHECKED))
+	if (last->to == 0 || last->position != key->position || key->from >= last->to)
 		return 0;
 	return compare_range(c, last, key, key->from, key->to < last->to ? key->to : last->to);
 }
@@ -74,8 +72,7 @@ static int check_under_block(struct cover *c, const struct block_key *key)
 	const struct block_key block = {
 		.kind = BLOCK_KEY_BLOCK, .segment = key->segment, .position = key->position};
 	uint64_t covered = c->coverage.blocks - key->position;
-	if (key->position + c->block_size <= c->said->length || key->from >= covered ||
-	    mutated(MUTATE_OVERLAP_UNCHECKED))
+	if (key->position + c->block_size <= c->said->length || key->from >= covered)
 		return 0;
 	return compare_range(c, &block, key, key->from, key->to < covered ? key->to : covered);
 }
@@ -166,7 +163,7 @@ static int cover_segment(struct cover *c)
 		int r = block_list_segment(c->store, &c->said->uuid, "", take_object, c, c->err);
 		if (r < 0)
 			return r;
-		if (c->coverage.length >= c->said->length || mutated(MUTATE_RESTORE_SHORT))
+		if (c->coverage.length >= c->said->length)
 			return 0;
 	}
 	return missing(c);

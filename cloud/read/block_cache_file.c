@@ -13,7 +13,6 @@
 
 #include "base/fd.h"
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cloud/backend/block_key.h"
 
 static const uint8_t magic[8] = {'p', 'r', 'o', 't', 'o', 'b', 'l', 'k'};
@@ -287,8 +286,7 @@ int cache_file_verify(int dir_fd, const struct cache_file *file, uint64_t *sums)
 		r = hash_rest(fd, found.head.size, sums, &hash);
 	if (r < 0)
 		return r;
-	bool same = hash_equal(&hash, &file->head.hash);
-	return same || mutated(MUTATE_CACHE_UNCHECKED) ? 0 : -EBADMSG;
+	return hash_equal(&hash, &file->head.hash) ? 0 : -EBADMSG;
 }
 
 /* The page at AT, whole, into PAGE; RET is its size. */
@@ -301,9 +299,7 @@ static int read_page(int fd, const struct cache_file *file, uint64_t sum, uint64
 	if (r < 0)
 		return r;
 	*ret = size;
-	return got == size && (hash64_of(page, size) == sum || mutated(MUTATE_CACHE_UNCHECKED))
-		       ? 0
-		       : -EBADMSG;
+	return got == size && hash64_of(page, size) == sum ? 0 : -EBADMSG;
 }
 
 /* Reads whole pages directly into DATA, and partial ones through a bounce buffer. */

@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include "base/hash.h"
-#include "base/mutation.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/s3/block_store.h"
 
@@ -92,7 +91,7 @@ static int put_object(struct s3_store *store, const char *key, const void *data,
 	/* Object Lock requires a checksum, and some servers refuse the newer x-amz-checksum-*. */
 	if (sigv4_md5(size ? data : "", size, md5_text))
 		headers[count++] = (struct sigv4_pair){"Content-MD5", md5_text};
-	if (conditional && !mutated(MUTATE_PUT_UNCONDITIONAL))
+	if (conditional)
 		headers[count++] = (struct sigv4_pair){"If-None-Match", "*"};
 	request.call.headers = headers;
 	request.call.header_count = count;

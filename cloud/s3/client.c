@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cloud/s3/secret.h"
 
 enum {
@@ -314,7 +313,7 @@ static bool correct_clock(const struct attempt *attempt, const struct s3_error *
 	/* A reply to HEAD has no body to say so. */
 	bool silent = error->status == 403 && error->code[0] == '\0' &&
 		      (off_s > SKEW_MIN_S || off_s < -SKEW_MIN_S);
-	if (date_s == 0 || !(said || silent) || off_s == 0 || mutated(MUTATE_SKEW_UNCORRECTED))
+	if (date_s == 0 || !(said || silent) || off_s == 0)
 		return false;
 	int64_t skew_s = date_s - wall_s(client);
 	if (skew_s > CLOCK_LIMIT_S || skew_s < -CLOCK_LIMIT_S)

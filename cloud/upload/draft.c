@@ -3,7 +3,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/upload/plan.h"
 
 /* From this many runs on, as many are merged as one list can hold. */
@@ -131,7 +130,7 @@ static struct manifest_segment entry_of(const struct upload_segment *s, bool cha
 		return entry;
 	if (entry.length != upload_covered(s))
 		entry.summed = false;
-	entry.length = mutated(MUTATE_MANIFEST_COUNTS_AHEAD) ? s->durable : upload_covered(s);
+	entry.length = upload_covered(s);
 	entry.ended = upload_ended(s);
 	return entry;
 }
@@ -210,8 +209,7 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	};
 	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));
 	plan->draft.closes = !claim && plan->round.open && plan->round.left == 0 && all;
-	bool whole = (plan->draft.closes && !plan->round.lacks) ||
-		     mutated(MUTATE_ROOT_LISTED_EARLY);
+	bool whole = plan->draft.closes && !plan->round.lacks;
 	if (whole && plan->round.root.seq > chain->root.seq)
 		plan->draft.manifest.root = plan->round.root;
 

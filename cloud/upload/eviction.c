@@ -1,8 +1,6 @@
 /* The state machine that chooses parts for eviction. exec_evict.c does the I/O. */
 #include "cloud/upload/eviction.h"
 
-#include "base/mutation.h"
-
 void upload_eviction_wanted(struct upload_eviction *eviction)
 {
 	if (eviction->state == EVICTION_EVICT)
@@ -20,9 +18,8 @@ static bool may_go(const struct upload_table *table, const struct source_part *p
 	 * bytes.
 	 */
 	bool same = s && s->here && s->number == part->number;
-	bool there = same && !s->lost && s->listed_n > 0 && part->away <= s->full &&
-		     part->end <= s->listed;
-	return there || mutated(MUTATE_EVICT_UNLISTED);
+	return same && !s->lost && s->listed_n > 0 && part->away <= s->full &&
+	       part->end <= s->listed;
 }
 
 void upload_eviction_listed(struct upload_eviction *eviction, const struct upload_table *table,

@@ -9,7 +9,6 @@
 #include <sys/mman.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cloud/backend/block_list.h"
 
 enum {
@@ -94,8 +93,6 @@ static int is_ours(struct upload_io *io, const struct upload_step *step, const c
 		   const struct block_head *head, struct reterr *err)
 {
 	size_t size = (size_t)(step->to - step->from);
-	if (mutated(MUTATE_EXISTING_BLOCK_TAKEN))
-		return 1;
 	if (head->size == size) {
 		struct hash hash = hash_of(io->buffer, size);
 		return hash_equal(&hash, &head->hash);

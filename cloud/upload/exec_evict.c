@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/exec.h"
 
@@ -179,7 +178,7 @@ static void evict_parts(struct upload_io *io, struct upload_eviction *eviction, 
 	     i++) {
 		const struct source_part *part = &eviction->parts[i];
 		struct reterr why = {0};
-		answer = mutated(MUTATE_EVICT_UNASKED) ? ALL_THERE : ask_for(io, part, &look, &why);
+		answer = ask_for(io, part, &look, &why);
 		int r = answer == ALL_THERE ? io->source->ops->evict(io->source, part, &why)
 					    : why.code;
 		if (r == 0)

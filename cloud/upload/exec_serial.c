@@ -7,7 +7,6 @@
 
 #include "base/array.h"
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cloud/backend/block_key.h"
 #include "cloud/upload/exec.h"
 
@@ -151,9 +150,7 @@ static void put_manifest(struct upload_io *io, const struct upload_plan *plan,
 	if (r == 0)
 		ret->bytes = plan->draft.text.size;
 	if (r == -EEXIST) {
-		r = mutated(MUTATE_EXISTING_MANIFEST_TAKEN)
-			    ? 1
-			    : look_at(io->store, step->n, &plan->draft.hash, &ret->err);
+		r = look_at(io->store, step->n, &plan->draft.hash, &ret->err);
 		if (r == 0)
 			r = -EAGAIN; /* deleted again meanwhile */
 	}
@@ -353,8 +350,7 @@ static int compare_chain(struct upload_io *io, const struct upload_plan *plan, b
 	bool mine = uuid_equal(&newest->owner, &plan->store) || is_of_cluster(plan) ||
 		    (upload_is_member(plan) && take_over);
 	struct source_root root;
-	if (is_of_cluster(plan) && newest->term > plan->member.term &&
-	    !mutated(MUTATE_DEPOSED_WRITER_UPLOADS)) {
+	if (is_of_cluster(plan) && newest->term > plan->member.term) {
 		ret->fenced = true;
 		return reterr_set(
 			&ret->err, -EROFS,
@@ -446,7 +442,7 @@ static void hold_back(struct remote_keeper *majority, struct upload_scan *scan)
 			continue;
 		uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
 		segment->final = false;
-		if (safe >= segment->durable || mutated(MUTATE_UPLOAD_BEFORE_MAJORITY))
+		if (safe >= segment->durable)
 			continue;
 		segment->durable = safe;
 		scan->held_back = true;
@@ -518,10 +514,6 @@ static void make_sums(struct upload_io *io, struct upload_draft *draft, struct u
 
 static void save(struct upload_io *io, const struct upload_plan *plan, struct upload_result *ret)
 {
-	if (mutated(MUTATE_MANIFEST_NOT_SAVED) && plan->journal.saving == SAVING_DRAFT)
-		return;
-	if (mutated(MUTATE_DELTA_NOT_SAVED) && plan->journal.saving == SAVING_INTENTS)
-		return;
 	ret->r = io->source->ops->journal_append(io->source, plan->journal.record.data,
 						 plan->journal.record.size, &ret->err);
 	ret->local = ret->r < 0;

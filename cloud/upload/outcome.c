@@ -2,7 +2,6 @@
 #include <errno.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cloud/upload/plan.h"
 
 /* ---- Serial steps --------------------------------------------------------------------------- */
@@ -209,7 +208,7 @@ static void consider_failure(struct upload_plan *plan, uint64_t now_ms,
 				 "another member has written to the cloud meanwhile");
 		plan->overtaken = true;
 		try_later(plan, now_ms, &again);
-	} else if (result->fenced && !mutated(MUTATE_FENCE_IGNORED))
+	} else if (result->fenced)
 		upload_set_fenced(&plan->backoff, result);
 	else if (step->kind == UPLOAD_DELETE && result->r == -EACCES)
 		upload_deltas_refused(plan, now_ms, result);
@@ -256,8 +255,6 @@ void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,
 	struct upload_result result = *told;
 	struct upload_segment *s = transfer ? &plan->table.segments[step->index] : NULL;
 
-	if (step->kind == UPLOAD_BLOCK && !result.fenced && mutated(MUTATE_BLOCK_DONE_UNCONFIRMED))
-		result.r = 0;
 	judge_remote(plan, &result);
 	plan->bytes_uploaded += result.bytes;
 	if (transfer)

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/upload/exec.h"
 
 enum { OWNER_SIZE_MAX = 4096 };
@@ -59,8 +58,6 @@ void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bo
 			struct upload_result *ret)
 {
 	struct manifest owner;
-	if (mutated(MUTATE_OWNER_UNCHECKED))
-		return;
 	int r = read_owner(io->store, &owner, &ret->err);
 	bool none = r == -ENOENT;
 	if (r < 0 && !none) {

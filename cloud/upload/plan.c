@@ -4,8 +4,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
-
 int upload_plan_init(struct upload_plan *plan, const struct upload_plan_options *options)
 {
 	*plan = (struct upload_plan){
@@ -273,7 +271,7 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		return false;
 	ret->kind = UPLOAD_DELETE;
 	ret->from = s->trash;
-	ret->to = mutated(MUTATE_DELTAS_DELETED_EARLY) ? UINT64_MAX : upload_superfluous(s);
+	ret->to = upload_superfluous(s);
 	s->trash_sent = s->trash;
 	s->trash = UPLOAD_NONE;
 	return true;

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "base/mutation.h"
 #include "cloud/upload/plan.h"
 
 /* ---- Which segments ------------------------------------------------------------------------- */
@@ -34,8 +33,6 @@ bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
 {
 	if (!upload_leaves(s) || !upload_is_quiet(s) || !plan->round.open || plan->round.left > 0)
 		return false;
-	if (mutated(MUTATE_GONE_EARLY))
-		return true;
 	return !plan->round.lacks && !plan->round.missed && s->left_in < plan->round.scan;
 }
 

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "cloud/upload/plan.h"
 
 enum {
@@ -222,7 +221,7 @@ bool upload_fence_prepare(struct upload_plan *plan)
 {
 	struct buf *record = &plan->journal.record;
 	plan->journal.fence_noted = true;
-	if (plan->journal.newcomer || upload_is_member(plan) || mutated(MUTATE_FENCE_FORGOTTEN))
+	if (plan->journal.newcomer || upload_is_member(plan))
 		return false;
 	return upload_record_begin(record) == 0 &&
 	       upload_record_fenced(record, plan->backoff.error.text, &plan->place) == 0 &&

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 
 void upload_table_init(struct upload_table *table, uint64_t block_size)
 {
@@ -154,7 +153,7 @@ void upload_segment_see(struct upload_segment *s, const struct source_segment *s
 	s->foreign = seen->foreign;
 	s->final = seen->final || seen->inherited;
 	s->inherited = seen->inherited;
-	if (!s->inherited && !s->lost && !mutated(MUTATE_LOST_BYTES_UNNOTICED) &&
+	if (!s->inherited && !s->lost &&
 	    (seen->durable < upload_covered(s) || seen->durable < s->listed)) {
 		s->lost = true;
 		s->lost_at = seen->durable;

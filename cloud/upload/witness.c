@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cloud/backend/block_list.h"
 #include "cloud/upload/source.h"
 
@@ -27,7 +26,7 @@ static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, voi
 	int r = 0;
 
 	/* Of another owner's chain nothing was ever here. */
-	if (plan->backoff.state == UPLOADER_FENCED || mutated(MUTATE_UPLOAD_WITNESS_IGNORED))
+	if (plan->backoff.state == UPLOADER_FENCED)
 		return 0;
 	for (size_t i = 0; i < plan->table.count && r == 0; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];

@@ -7,7 +7,6 @@
  */
 #include <errno.h>
 
-#include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
 /* Only a peer that was in sync with the same leader can hold acknowledged data that we lack. */
@@ -90,7 +89,6 @@ bool core_is_catching_up(const struct core *core)
 static bool lacks_nothing(struct core *core)
 {
 	return cluster_config_majority(&core->state.config) == 1 ||
-	       mutated(MUTATE_CLUSTER_GATHERS_NOTHING) ||
 	       (core->planned && core->segments_left == 0 && !best_of_roots(core));
 }
 

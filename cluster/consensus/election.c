@@ -4,7 +4,6 @@
  */
 #include <errno.h>
 
-#include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
 /* xorshift64*. Randomized timeouts prevent repeated split votes. */
@@ -380,13 +379,11 @@ static bool may_elect(const struct core *core, uint32_t from, const struct messa
 	/* Voter status is not checked here: the candidate's newer configuration decides it. */
 	if (hears_leader(core) && !succeeds)
 		return false;
-	if (cluster_config_compare(&config, &core->state.config) < 0 &&
-	    !mutated(MUTATE_CLUSTER_ELECTS_BEHIND))
+	if (cluster_config_compare(&config, &core->state.config) < 0)
 		return false;
 	return message->term > core->state.term ||
 	       (message->term == core->state.term &&
-		(core->state.vote == 0 || core->state.vote == from ||
-		 mutated(MUTATE_CLUSTER_VOTES_TWICE)));
+		(core->state.vote == 0 || core->state.vote == from));
 }
 
 static bool was_removed(const struct core *core, uint32_t node, const struct message *message)
@@ -451,7 +448,7 @@ bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms)
 {
 	core->now_ms = now_ms;
 	if (connection != core->connection)
-		return mutated(MUTATE_CLUSTER_ANSWERS_OLD_TERM);
+		return false;
 	core->heard_ms = now_ms;
 	if (core->phase == CORE_FOLLOWER)
 		reset_election_timer(core);

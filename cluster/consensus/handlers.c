@@ -3,8 +3,6 @@
 
 #include <errno.h>
 
-#include "base/mutation.h"
-
 #define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
 
 static int send_head(struct handler *handler, const struct message *message, struct reterr *err)
@@ -224,7 +222,7 @@ int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t b
 {
 	struct message done = {.type = MESSAGE_ACK, .number = barrier};
 
-	int r = mutated(MUTATE_CLUSTER_DONE_UNFLUSHED) ? 0 : sink->ops->commit(sink, err);
+	int r = sink->ops->commit(sink, err);
 	if (r < 0)
 		return r;
 	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */

@@ -5,8 +5,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/mutation.h"
-
 /* ---- Inventory ------------------------------------------------------------------------------- */
 
 /* Appends the digests of the latest roots, newest first. */
@@ -159,7 +157,7 @@ static int apply_root(struct segment_source *source, struct segment_sink *sink,
 	if (source->ops->root_at(source, root->seq, &local, NULL) < 0)
 		return put_root(source, sink, root, err);
 	int r = differs(root, &local);
-	if (r <= 0 || mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
+	if (r <= 0)
 		return r < 0 ? r : 0;
 	r = sink->ops->root_cut(sink, root->seq - 1, err);
 	return r < 0 ? r : put_root(source, sink, root, err);
@@ -194,7 +192,7 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 		return sink->ops->root_cut(sink, message->number, err);
 	case MESSAGE_DELETE:
 		/* After a power cut, the segment or what replaces it must be here. */
-		r = mutated(MUTATE_CLUSTER_REMOVES_EARLY) ? 0 : sink->ops->commit(sink, err);
+		r = sink->ops->commit(sink, err);
 		return r < 0 ? r : sink->ops->remove(sink, &message->uuid, err);
 	default:
 		return -EBADMSG;

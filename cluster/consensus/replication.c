@@ -9,7 +9,6 @@
 #include <errno.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
 /* ---- The commit point ------------------------------------------------------------------------ */
@@ -22,8 +21,7 @@ static uint64_t majority_of(const struct core *core, uint64_t local, const uint6
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
-		bool counts = peer->in_sync || mutated(MUTATE_CLUSTER_COUNTS_BEHIND);
-		if (!counts || !core_is_voter(core, peer->node))
+		if (!peer->in_sync || !core_is_voter(core, peer->node))
 			continue;
 		unsigned at = count++;
 		for (; at > 0 && values[at - 1] < remote[i]; at--)
@@ -104,8 +102,7 @@ static void expedite(struct core *core, struct peer *peer, uint32_t number)
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	const struct work work = {.kind = WORK_BYTES, .segment = number};
 
-	if (peer->phase != PEER_REPLICATING || at->match >= segment->wanted ||
-	    (!peer->in_sync && !mutated(MUTATE_CLUSTER_COUNTS_BEHIND)))
+	if (peer->phase != PEER_REPLICATING || at->match >= segment->wanted || !peer->in_sync)
 		return;
 	if (at->sent >= segment->wanted) {
 		peer->flush_urgent = peer->barrier_due;
@@ -437,7 +434,7 @@ int core_set_config(struct core *core, const struct cluster_config *next)
 {
 	struct member_state state = core->state;
 
-	if (!core_config_committed(core) && !mutated(MUTATE_CLUSTER_CHANGES_EARLY))
+	if (!core_config_committed(core))
 		return -EAGAIN;
 	state.config = *next;
 	state.config.term = state.term;

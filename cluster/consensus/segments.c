@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "cluster/consensus/core.h"
 
 enum { TABLE_CAPACITY_MIN = 256, TABLE_CAPACITY_MAX = 1 << 26, DELETED_MAX = 4096 };
@@ -164,7 +163,7 @@ static void reconcile_roots(struct core *core, struct peer *peer)
 		common = peer->roots[peer->root_count - 1].seq - 1;
 		peer->roots_unknown = common > 0;
 	}
-	if (common < newest && !mutated(MUTATE_CLUSTER_KEEPS_ROOTS))
+	if (common < newest)
 		push(core, peer, WORK_TRUNCATE, SEGMENT_NONE, common);
 	peer->root_sent = peer->root_acked = common;
 }

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "engine/disk/path.h"
 
 void disk_free(struct disk *disk)
@@ -209,10 +208,7 @@ static int write_whole_file(struct disk *disk, const char *path, const void *dat
 	int r = disk_open(disk, path, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &file);
 	if (r < 0)
 		return r;
-	if (mutated(MUTATE_RENAME_BEFORE_FLUSH))
-		r = disk_write(file, data, size, 0);
-	else
-		r = size ? disk_write_flush(file, data, size, 0) : disk_flush(file);
+	r = size ? disk_write_flush(file, data, size, 0) : disk_flush(file);
 	disk_close(file);
 	return r;
 }
@@ -234,7 +230,7 @@ int disk_replace_file(struct disk *disk, const char *dir, const char *path, cons
 		(void)ignored;
 		return r;
 	}
-	return mutated(MUTATE_RENAME_NOT_SYNCED) ? 0 : disk_sync_dir(disk, dir);
+	return disk_sync_dir(disk, dir);
 }
 
 int disk_free_path(struct disk *disk, char path[static DISK_PATH_MAX])

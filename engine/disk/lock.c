@@ -12,7 +12,6 @@
 
 #include "base/fd.h"
 #include "base/hex.h"
-#include "base/mutation.h"
 #include "engine/disk/posix.h"
 
 enum { COMMAND_SIZE = 128, LOCK_TEXT_SIZE = 64 };
@@ -152,9 +151,7 @@ int posix_lock(struct disk *base, bool exclusive, struct reterr *err)
 
 	int r;
 	do {
-		r = mutated(MUTATE_STORE_NOT_LOCKED)
-			    ? 0
-			    : flock(fd, (exclusive ? LOCK_EX : LOCK_SH) | LOCK_NB);
+		r = flock(fd, (exclusive ? LOCK_EX : LOCK_SH) | LOCK_NB);
 	} while (r < 0 && errno == EINTR);
 	if (r < 0) {
 		r = -errno;

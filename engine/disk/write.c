@@ -10,7 +10,6 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "base/mutation.h"
 #include "engine/disk/path.h"
 #include "engine/disk/posix.h"
 
@@ -89,7 +88,7 @@ int posix_write_account(struct posix_write *w, ssize_t result)
 	w->durable = false;
 	/* Set after the write, not before it: a flush that runs meanwhile may not cover it. */
 	atomic_store(&w->file->unflushed, true);
-	if (done >= w->size || mutated(MUTATE_SHORT_WRITE_TAKEN))
+	if (done >= w->size)
 		return POSIX_WRITE_DONE;
 	/* A direct write resumes at a block boundary, repeating the partial block. */
 	if (w->direct)

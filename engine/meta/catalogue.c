@@ -21,7 +21,6 @@
 
 #include "base/buf.h"
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/meta/catalogue_format.h"
 #include "engine/meta/catalogue_table.h"
 #include "engine/meta/log_file.h"
@@ -179,8 +178,6 @@ static int append_group(struct catalogue *c, const struct put *group, size_t cou
 		catalogue_encode(&entry, &c->store, c->buffer + i * CATALOGUE_RECORD_SIZE);
 	}
 	r = log_file_append(&c->log, c->buffer, count * CATALOGUE_RECORD_SIZE);
-	if (mutated(MUTATE_FAILED_CATALOGUE_REUSED))
-		c->log.state = LOG_FILE_READY;
 	return r;
 }
 
@@ -374,8 +371,8 @@ static int visit(void *arg, const struct catalogue_record *record)
 
 static int settle(struct catalogue *c, const struct catalogue_scan *scan)
 {
-	bool torn = scan->torn && !mutated(MUTATE_TORN_CATALOGUE_KEPT);
-	uint64_t unsure = mutated(MUTATE_FOUND_RECORD_NOT_REWRITTEN) ? scan->end : scan->settled;
+	bool torn = scan->torn;
+	uint64_t unsure = scan->settled;
 
 	/* A mark was written after the flush of the file's name, and of all groups before its own. */
 	if (scan->last_is_mark && !torn && unsure >= scan->end) {
@@ -439,10 +436,7 @@ int catalogue_open(struct disk *disk, const struct uuid *store, bool read_only,
 	if (!c)
 		return reterr_set(err, -ENOMEM, "no memory for the catalogue");
 	c->store = *store;
-	c->log = (struct log_file){.disk = disk,
-				   .path = CATALOGUE_PATH,
-				   .read_only = read_only,
-				   .unflushed = mutated(MUTATE_CATALOGUE_NOT_FLUSHED)};
+	c->log = (struct log_file){.disk = disk, .path = CATALOGUE_PATH, .read_only = read_only};
 	c->last = &c->first;
 	(void)pthread_mutex_init(&c->lock, NULL);
 	(void)pthread_cond_init(&c->finished, NULL);

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "engine/meta/journal_format.h"
 #include "engine/meta/log_file.h"
 #include "engine/meta/lost_found.h"
@@ -36,10 +35,7 @@ int journal_new(struct disk *disk, const struct uuid *store, bool read_only, str
 	if (!j)
 		return -ENOMEM;
 	j->store = *store;
-	j->log = (struct log_file){.disk = disk,
-				   .path = JOURNAL_PATH,
-				   .read_only = read_only,
-				   .unflushed = mutated(MUTATE_JOURNAL_NOT_FLUSHED)};
+	j->log = (struct log_file){.disk = disk, .path = JOURNAL_PATH, .read_only = read_only};
 	*ret = j;
 	return 0;
 }
@@ -271,8 +267,6 @@ static int append_behind(struct journal *j, enum journal_kind kind, const void *
 	int r = ensure_space(&j->log, journal_record_span(size));
 	if (r == 0)
 		r = put(&j->log, &j->at, kind, record, size);
-	if (mutated(MUTATE_FAILED_JOURNAL_REUSED))
-		j->log.state = LOG_FILE_READY;
 	return r;
 }
 
@@ -286,7 +280,7 @@ int journal_append(struct journal *j, const void *record, size_t size, struct re
 		return r;
 	/* A file that cannot be settled is BROKEN, and is replaced. */
 	if (j->log.file && j->log.state == LOG_FILE_FOUND)
-		(void)!log_file_settle(&j->log, j->at.torn && !mutated(MUTATE_TORN_JOURNAL_KEPT),
+		(void)!log_file_settle(&j->log, j->at.torn,
 				       j->at.last_at ? j->at.last_at : j->at.end);
 	r = j->log.state == LOG_FILE_READY ? append_behind(j, JOURNAL_RECORD, record, size)
 					   : rewrite_with(j, record, size);

@@ -15,7 +15,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "base/slice.h"
 
 enum {
@@ -63,7 +62,6 @@ static int read_all(struct disk_file *file, uint8_t *data, size_t size, uint64_t
 		memset(data + got, 0, size - got);
 	if (r != -EIO)
 		return r;
-	r = 0;
 	for (size_t done = 0; r == 0 && done < size; done += DISK_BLOCK_SIZE) {
 		bool unreadable = false;
 		r = read_padded(file, data + done, DISK_BLOCK_SIZE, offset + done, &unreadable);
@@ -163,8 +161,7 @@ static int check_data(struct part_scan *scan, struct tables *tables, const struc
 		hash_stream_update(stream, piece.data, piece.size);
 	}
 	struct hash sum = hash_stream_sum(stream);
-	bool same = hash_equal(&sum, &entry->hash) || mutated(MUTATE_SCAN_DATA_UNCHECKED);
-	return same ? 0 : -EBADMSG;
+	return hash_equal(&sum, &entry->hash) ? 0 : -EBADMSG;
 }
 
 /* An entry that was checked and is still in memory. */
@@ -209,7 +206,7 @@ static bool fits(const struct part_scan *scan, const struct part_entry *entry)
 {
 	return entry->offset == scan->start + scan->length && entry->offset < scan->limit &&
 	       entry->length <= scan->geometry.data_size - scan->length &&
-	       (entry->epoch >= scan->epoch || mutated(MUTATE_SCAN_OLD_EPOCH));
+	       entry->epoch >= scan->epoch;
 }
 
 /* Whether COPY of SLOT is valid, all but its data. */
@@ -256,8 +253,7 @@ static int take_slot(struct part_scan *scan, struct tables *tables, uint32_t slo
 	const struct part_entry *unreadable = NULL;
 
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
-		usable[copy] = candidate(scan, tables, copy, slot, &entry[copy]) &&
-			       !(copy > 0 && mutated(MUTATE_SCAN_ONE_TABLE));
+		usable[copy] = candidate(scan, tables, copy, slot, &entry[copy]);
 
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++) {
 		if (!usable[copy] || (unreadable && same_data(unreadable, &entry[copy])))
@@ -304,7 +300,7 @@ static uint32_t next_written(const struct part_scan *scan, uint32_t slot)
 /* Rule 3: does any slot from SLOT on hold an entry of this part? */
 static int find_later(struct part_scan *scan, struct tables *tables, uint32_t slot)
 {
-	for (; slot < scan->geometry.entries_max && !mutated(MUTATE_SCAN_STOPS_AT_GAP); slot++) {
+	for (; slot < scan->geometry.entries_max; slot++) {
 		if (slot - tables->first >= SLOTS_PER_READ) {
 			slot = next_written(scan, slot);
 			if (slot >= scan->geometry.entries_max)

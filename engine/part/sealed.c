@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "base/slice.h"
 
 /* Validates all sizes used in arithmetic: a forged table can have a correct checksum. */
@@ -37,8 +36,7 @@ int sealed_header_load(const void *table, size_t size, struct sealed_header *ret
 		return -ENODATA;
 	struct hash sum = hash_of(bytes, size - HASH_SIZE);
 	if (memcmp(bytes, SEALED_TABLE_MAGIC, SEALED_MAGIC_SIZE) != 0 ||
-	    (memcmp(sum.bytes, bytes + size - HASH_SIZE, HASH_SIZE) != 0 &&
-	     !mutated(MUTATE_TABLE_UNCHECKED)))
+	    memcmp(sum.bytes, bytes + size - HASH_SIZE, HASH_SIZE) != 0)
 		return -EBADMSG;
 	if (load_le32(bytes + 8) != SEALED_VERSION)
 		return -ENOTSUP;
@@ -134,7 +132,7 @@ static int open_index(struct sealed *sealed, struct disk *disk, struct reterr *e
 	}
 	if (r == 0) {
 		struct hash sum = hash_stream_sum(stream);
-		bool same = hash_equal(&sum, &h->index_hash) || mutated(MUTATE_INDEX_UNCHECKED);
+		bool same = hash_equal(&sum, &h->index_hash);
 		if (done != h->index_size || !same)
 			r = -EBADMSG;
 	}

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/part/scan.h"
 #include "engine/part/sealed.h"
 #include "engine/part/wal_blocks.h"
@@ -36,8 +35,8 @@ static int make_memory(struct wal *wal, const void *head)
 static int sync_names(struct wal *wal, const char *dir)
 {
 	/* Also if the directory was there: an earlier attempt may have failed to sync its name. */
-	int r = mutated(MUTATE_SEGMENT_NAME_NOT_SYNCED) ? 0 : disk_sync_dir(wal->disk, "segments");
-	if (r < 0 || mutated(MUTATE_PART_NAME_NOT_SYNCED))
+	int r = disk_sync_dir(wal->disk, "segments");
+	if (r < 0)
 		return r;
 	return disk_sync_dir(wal->disk, dir);
 }

@@ -1,6 +1,5 @@
 /* Builds the writes to an open part: one commit at a time, and writeback slices ahead of it. */
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/part/wal.h"
 #include "engine/part/wal_blocks.h"
 
@@ -124,7 +123,7 @@ void wal_commit_build(struct wal *wal, struct disk_job *job)
 	part_entry_store(wal->table_block + (size_t)in_block * PART_ENTRY_SIZE, &entry, wal->tag);
 	wal->table_iov = (struct iovec){.iov_base = wal->table_block, .iov_len = DISK_BLOCK_SIZE};
 
-	*job = (struct disk_job){.file = wal->file, .no_flush = mutated(MUTATE_COMMIT_NOT_FLUSHED)};
+	*job = (struct disk_job){.file = wal->file};
 	if (wal->head_count)
 		job->writes[job->write_count++] =
 			(struct disk_write){.iov = wal->iov,
@@ -135,8 +134,7 @@ void wal_commit_build(struct wal *wal, struct disk_job *job)
 			(struct disk_write){.iov = wal->iov + wal->tail_start,
 					    .iov_count = wal->iov_count - wal->tail_start,
 					    .offset = wal->tail_offset};
-	unsigned copies = mutated(MUTATE_COMMIT_ONE_TABLE) ? 1 : PART_TABLE_COPIES;
-	for (unsigned copy = 0; copy < copies; copy++)
+	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
 		job->writes[job->write_count++] = (struct disk_write){
 			.iov = &wal->table_iov,
 			.iov_count = 1,

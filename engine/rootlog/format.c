@@ -75,7 +75,6 @@
 #include "base/digits.h"
 #include "base/invariant.h"
 #include "base/le.h"
-#include "base/mutation.h"
 #include "engine/meta/checksummed.h"
 
 enum {
@@ -157,8 +156,7 @@ int root_log_decode(struct slice in, struct root_log_entry *ret)
 	uint32_t payload_size = load_le32(p + 64);
 	uint64_t seq = load_le64(p + 8);
 	struct hash self = record_checksum(p);
-	if ((memcmp(self.bytes, p + SUM_OFFSET, HASH_SIZE) != 0 &&
-	     !mutated(MUTATE_ROOT_UNCHECKED)) ||
+	if (memcmp(self.bytes, p + SUM_OFFSET, HASH_SIZE) != 0 ||
 	    load_le32(p + 4) != ROOT_LOG_VERSION || seq == 0 || seq > ROOT_LOG_SEQ_MAX ||
 	    barrier_count > ENGINE_ROOT_BARRIER_MAX || payload_size > ENGINE_ROOT_PAYLOAD_MAX)
 		return -EBADMSG;

@@ -13,7 +13,6 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
@@ -316,8 +315,7 @@ static int check_tail(struct root_log *log, struct reterr *err)
 		if (r < 0)
 			return reterr_set(err, r, "cannot read root %" PRIu64 ": %s", seq,
 					  strerror(-r));
-		if (!hash_equal(&next.previous, &entry.self) &&
-		    !mutated(MUTATE_ROOT_CHAIN_UNCHECKED))
+		if (!hash_equal(&next.previous, &entry.self))
 			return damage(log, seq + 1, -EBADMSG, err);
 		next = entry;
 	}
@@ -470,8 +468,6 @@ static int settle(struct root_log *log)
 	if (r == 0 && log->last.record.root.seq >= log->first) {
 		bool sure = log->last.record.root.seq <= log->kept.acknowledged && !log->gap_end;
 		r = load_block(log);
-		if (mutated(MUTATE_FOUND_ROOT_NOT_REWRITTEN))
-			return r;
 		if (r < 0 || sure)
 			return r;
 		r = root_log_write_block(log, log->block_seq);

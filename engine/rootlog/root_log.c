@@ -18,7 +18,6 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/rootlog/state.h"
 
 static uint8_t *slot_of(struct root_log *log, uint64_t index)
@@ -77,7 +76,7 @@ void root_log_done(struct root_log *log, int result)
 	if (result == 0)
 		log->last = log->pending;
 	else
-		log->poisoned = !mutated(MUTATE_FAILED_ROOT_REUSED);
+		log->poisoned = true;
 	pthread_mutex_unlock(&log->lock);
 }
 
@@ -280,7 +279,7 @@ int root_log_cut_last(struct root_log *log, struct reterr *err)
 	invariant(!log->prepared);
 	if (seq == 0)
 		return reterr_set(err, -ENOENT, "there is no root to cut");
-	if (root_log_last_is_acknowledged(log) && !mutated(MUTATE_ACKNOWLEDGED_ROOT_CUT)) {
+	if (root_log_last_is_acknowledged(log)) {
 		log->read_only = true;
 		return reterr_set(err, -EBADMSG,
 				  "root %" PRIu64 " was published, "

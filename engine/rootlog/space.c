@@ -12,7 +12,6 @@
 
 #include "base/array.h"
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "engine/rootlog/root_log.h"
 #include "engine/rootlog/state.h"
 
@@ -68,7 +67,7 @@ int root_log_write_kept(struct disk *disk, const struct root_log_kept *kept)
 
 int root_log_keep(struct root_log *log, const struct root_log_kept *next)
 {
-	int r = mutated(MUTATE_PRUNE_WITHOUT_NOTE) ? 0 : root_log_write_kept(log->disk, next);
+	int r = root_log_write_kept(log->disk, next);
 	if (r < 0)
 		return r;
 	pthread_mutex_lock(&log->lock);
@@ -164,7 +163,7 @@ static int name_spare(struct root_log *log, const char *path, uint64_t *ret_read
 		r = make_file(log->disk, ROOT_LOG_SPARE_PATH, *ret_ready, false);
 	if (r == 0)
 		r = disk_rename(log->disk, ROOT_LOG_SPARE_PATH, path);
-	if (r == 0 && !mutated(MUTATE_ROOT_FILE_NOT_SYNCED))
+	if (r == 0)
 		r = disk_sync_dir(log->disk, ROOT_LOG_DIR);
 	spare_release(log, ROOT_LOG_SPARE_NONE);
 	return r;

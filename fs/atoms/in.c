@@ -29,7 +29,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/mutation.h"
 #include "codec/format_check.h"
 #include "fs/core/change.h"
 #include "fs/core/view.h"
@@ -273,7 +272,7 @@ static int file_fsync(struct fs_request *request, uint64_t handle)
 	struct engine_segment *segment = engine_segment_find(request->engine, &pointer.segment);
 	if (!segment)
 		return -EIO;
-	return mutated(MUTATE_ATOM_FSYNC_NOT_COMMITTED) ? 0 : change_commit(request, segment, end);
+	return change_commit(request, segment, end);
 }
 
 /* The atom is appended here, so O_SYNC takes effect here too. */

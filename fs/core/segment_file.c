@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 
-#include "base/mutation.h"
 #include "fs/core/atom_memo.h"
 #include "fs/core/change.h"
 #include "fs/core/xattr.h"
@@ -123,8 +122,7 @@ int segment_file_fsync(struct fs_request *request, uint64_t handle)
 	if (info.durable >= info.length && !fs_commits_elsewhere(request->fs))
 		return 0;
 	request_block(request);
-	return mutated(MUTATE_FSYNC_NOT_COMMITTED) ? 0
-						   : change_commit(request, segment, UINT64_MAX);
+	return change_commit(request, segment, UINT64_MAX);
 }
 
 int segment_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)

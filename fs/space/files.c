@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
@@ -146,7 +145,7 @@ int space_commit_files(struct fs_request *request)
 	unsigned long long changes = atomic_load(&space->changes);
 	unsigned long long durable = atomic_load(&space->durable);
 
-	if (durable >= changes || mutated(MUTATE_ROOT_LEAVES_FILES))
+	if (durable >= changes)
 		return 0;
 	const struct remote_caller caller = request_caller(request);
 	int r = tree_sync_files(space_tree(space_of(request)), TREE_SPACE, &caller, &request->err);

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "fs/core/change.h"
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
@@ -318,7 +317,7 @@ static int segment_write(struct fs_request *request, uint64_t handle, int flags,
 	if (r == 0 && rewrite)
 		atomic_store(&rewrite->written, anywhere ? UINT64_MAX : offset + size);
 	/* The kernel sends no FSYNC after a direct write. */
-	if (r < 0 || !synchronous || mutated(MUTATE_SYNC_WRITE_NOT_COMMITTED))
+	if (r < 0 || !synchronous)
 		return r;
 	if (fs_commits_elsewhere(request->fs))
 		request_drop_buffers(request);
@@ -394,8 +393,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 		return r;
 
 	request_block_unrepeatable(request);
-	bool unprotected = fs_options(request->fs)->noprotect ||
-			   mutated(MUTATE_SEGMENT_UNPROTECTED);
+	bool unprotected = fs_options(request->fs)->noprotect;
 	r = unprotected ? engine_segment_remove(request->engine, segment)
 			: engine_segment_remove_unneeded(request->engine, segment);
 	if (r == -EPERM)

@@ -25,7 +25,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/mutation.h"
 #include "codec/checksum_file.h"
 #include "fs/core/view.h"
 #include "fs/fuse/process.h"
@@ -222,8 +221,6 @@ MUST_CHECK static int check_pair(struct fs_request *request, struct pair *pair, 
 	if (r < 0)
 		return r;
 	r = check_copy(request, &pair->uuid, &pair->segment->content, &sums, ret);
-	if (r == -EBADMSG && mutated(MUTATE_COPY_UNCHECKED))
-		r = 0;
 	checksum_file_done(&sums);
 	return r;
 }

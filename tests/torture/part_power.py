@@ -111,8 +111,6 @@ class Run:
         command = ["linux.uml", "mem=512M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet",
                    f"init={HERE}/power_guest.sh", f"ubd0={self.disk}", f"ubd1={self.log}", f"uml_dir={self.dir}/uml/",
                    "con=null", "con0=fd:0,fd:1", *(f"POWER_{name}={value}" for name, value in settings.items())]
-        if "PROTOFS_MUTATION" in os.environ:  # see base/mutation.h
-            command.append(f"PROTOFS_MUTATION={os.environ['PROTOFS_MUTATION']}")
         with open(self.dir / "console", "wb") as console:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
                                        start_new_session=True)

@@ -15,7 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
 #include "tree/gc/collector.h"
 
 /* A checkpoint is due when the memtable or the log to replay exceeds its limit. */
@@ -210,14 +209,13 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 		r = log_rotate(gc->log);
 	}
 	/* A disk too full for the second header must still get its space back. */
-	const bool flushes = r == 0 && !mutated(MUTATE_TREE_HEAD_NOT_FLUSHED);
-	int second = flushes ? log_commit_local(gc->log) : 0;
-	if (flushes && second == 0)
+	int second = r == 0 ? log_commit_local(gc->log) : 0;
+	if (r == 0 && second == 0)
 		second = log_rotate(gc->log);
 	(void)pthread_mutex_unlock(&gc->log->lock);
 	memtable_free(frozen);
 	run_set_put(set);
-	if (flushes)
+	if (r == 0)
 		r = log_commit(gc->log, true, NULL, NULL);
 	if (r == 0)
 		report_failure(
@@ -280,11 +278,11 @@ static bool is_live(const struct collector *gc, const struct engine_segment_info
 		return false;
 	if (known == gc->log->data)
 		return true;
-	if (atomic_load(&known->staged) > 0 && !mutated(MUTATE_TREE_REMOVES_PLACED))
+	if (atomic_load(&known->staged) > 0)
 		return true;
-	if (known->live > 0 && !mutated(MUTATE_TREE_REMOVES_RUNS_NEEDS))
+	if (known->live > 0)
 		return true;
-	return known->last_reference > gc->log->replay.seq && !mutated(MUTATE_TREE_REMOVES_POINTED);
+	return known->last_reference > gc->log->replay.seq;
 }
 
 /* If the segment is dead, hides it from readers and returns true. */

@@ -13,7 +13,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/mutation.h"
 #include "tree/gc/collector.h"
 
 enum {
@@ -126,7 +125,7 @@ MUST_CHECK static int empty_victims(struct collector *gc)
 	if (r == 0)
 		r = checkpoint(gc, COMPACT_ALL, relocation);
 	bool changed = atomic_load(&gc->log->replay_size) > 0;
-	if (r == 0 && changed && !mutated(MUTATE_TREE_KEEPS_OLD_ADDRESSES))
+	if (r == 0 && changed)
 		r = relocate_changed(relocation);
 	relocation_free(relocation);
 	return r == 0 && changed ? checkpoint(gc, COMPACT_NEWEST, NULL) : r;

@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "tree/index/index.h"
 #include "tree/lsm/run_format.h"
 
@@ -191,7 +190,7 @@ int run_write_end(struct run_writer *writer, struct run **ret)
 		r = append_refs(writer);
 	if (r == 0)
 		r = append_second_copy(writer);
-	if (r == 0 && !mutated(MUTATE_TREE_RUN_NOT_FLUSHED))
+	if (r == 0)
 		r = engine_commit(e, &all, 1, NULL);
 	if (r == 0)
 		r = run_open(writer->index->engine, writer->index->options->report,

@@ -10,8 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/mutation.h"
-
 /* ---- Frames --------------------------------------------------------------------------------- */
 
 /* A buffered, sequential reader of the frames of one segment. */
@@ -274,8 +272,6 @@ static bool map_is_backed(struct tree_log *log, struct slice bytes)
 
 	if (map_parse(bytes, &map) < 0)
 		return false;
-	if (mutated(MUTATE_TREE_WITHOUT_DATA))
-		return true;
 	/* Go backwards: in a growing file, the last extent vouches for the earlier ones. */
 	for (unsigned i = map.count; i-- > 0;) {
 		const struct extent *extent = &map.extents[i];

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/invariant.h"
-#include "base/mutation.h"
 #include "tree/log/log.h"
 
 /* ---- Building ------------------------------------------------------------------------------- */
@@ -73,8 +72,7 @@ static int declare_segment(struct transaction *txn, struct tree_segment *segment
 
 	if (segment == txn->log->data && end > txn->data_referenced)
 		txn->data_referenced = end;
-	if (segment->declared || own_item(txn, item.key, &existing) ||
-	    (mutated(MUTATE_TREE_VICTIM_UNNAMED) && segment->victim))
+	if (segment->declared || own_item(txn, item.key, &existing))
 		return 0;
 	memcpy(value, segment->uuid.bytes, sizeof(segment->uuid.bytes));
 	value[sizeof(segment->uuid.bytes)] = (uint8_t)segment->class;

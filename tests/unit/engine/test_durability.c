@@ -1,7 +1,7 @@
 /*
  * The rules of durability, one test each and nothing around it: what was acknowledged is there after a power cut at any
- * point behind it, whatever of the unflushed sectors and names survives. tests/torture/part_mutation.py breaks each rule
- * by a switch (base/mutation.h) and expects the test of that rule to fail.
+ * point behind it, whatever of the unflushed sectors and names survives. tests/mutations breaks each rule
+ * and expects the test of that rule to fail.
  */
 #include <check.h>
 #include <errno.h>
