@@ -205,7 +205,7 @@ START_TEST(acknowledged_bytes_that_cannot_be_read_are_damage)
 	stop_hard();
 
 	ck_assert_uint_gt(fsck(true).fixed, 0);
-	ck_assert_msg(strstr(fsck_told, "what was behind is in lost+found"), "%s", fsck_told);
+	ck_assert_msg(strstr(fsck_told, "the rest is in lost+found"), "%s", fsck_told);
 	ck_assert_uint_eq(fsck(false).problems, 0);
 	open_engine();
 	ck_assert(!stats().read_only);
