@@ -1522,8 +1522,8 @@ def a_full_clone_that_does_not_fit_says_so():
             mnt.umount()
             small = f"{store.base}/small"
             with small_filesystem(small, 8 * MIB):
-                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["kept", "No space"])
-                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["kept", "No space"])
+                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
+                refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
                 run(["mount", "-o", "remount,size=64m", small])
                 protofs("clone", store.cloud.url, f"{small}/clone", "--full")  # goes on
 
