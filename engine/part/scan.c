@@ -62,6 +62,7 @@ static int read_all(struct disk_file *file, uint8_t *data, size_t size, uint64_t
 		memset(data + got, 0, size - got);
 	if (r != -EIO)
 		return r;
+	r = 0;
 	for (size_t done = 0; r == 0 && done < size; done += DISK_BLOCK_SIZE) {
 		bool unreadable = false;
 		r = read_padded(file, data + done, DISK_BLOCK_SIZE, offset + done, &unreadable);
