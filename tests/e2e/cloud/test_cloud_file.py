@@ -207,7 +207,7 @@ def a_flush_leaves_no_compaction_for_later():
     """Its copy of the small files would be behind again, though nobody has written."""
     with clouded() as store, store.mount() as mnt:
         for _ in range(30):
-            write(mnt / "space/notes", random_bytes(BLOCK))
+            write(mnt / "space/notes", random_bytes(BLOCK), flags=os.O_WRONLY | os.O_CREAT)  # O_TRUNC would log each version
         flush(mnt)
         kept = sum(map(len, wal(mnt).values()))
         check(kept < MIB, f"{kept} bytes of one small file are left to be compacted")
