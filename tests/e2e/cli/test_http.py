@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""-o http=ADDRESS: what monitoring and people of this machine are told of a mount."""
+"""-o http=ADDRESS: the status page, the metrics and the health check."""
 import http.client
 
 from cluster_lib import Cluster, free_port
