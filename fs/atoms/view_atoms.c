@@ -265,7 +265,8 @@ static void segment_entry(struct fs_request *request, struct engine_segment *seg
 			 (info.class == ENGINE_CLASS_RESTORED && !info.final);
 	ret->entry_timeout = removable ? FS_NEVER : FS_FOREVER;
 	ret->attr_timeout = info.final ? FS_FOREVER : FS_BRIEFLY;
-	attr_directory(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0555),
+	/* Not 0555: an ordinary user's rsync -aX cannot fill a read-only directory with xattrs. */
+	attr_directory(request->fs, &ret->attr, ret->id, segment_file_mode(request, &info, 0755),
 		       0);
 	attr_set_time(&ret->attr, info.modified_ns);
 }
@@ -434,7 +435,7 @@ static int atoms_getattr(struct fs_request *request, const uint64_t *handle, str
 	ret->attr_timeout = FS_BRIEFLY;
 	/* A link count of 1 means that subdirectories are not counted. */
 	attr_directory(request->fs, &ret->attr, request->id,
-		       view_access_mode(request, NODE_ATOMS, 0555), 0);
+		       view_access_mode(request, NODE_ATOMS, 0755), 0);
 	attr_set_time(&ret->attr, engine_segments_changed_ns(request->engine));
 	ret->attr.st_nlink = 1;
 	return 0;
