@@ -133,10 +133,10 @@ endforeach()
 # --- tests/e2e, and scripts in tests/crash ---
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
-# Those that start S3 servers or clusters do so one at a time: ten daemons and more each.
+# Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
 set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
-# The longest ones begin first, so that nothing is left to wait for at the end.
-set(long cloud_file cloud_s3 cluster kill9_rounds model mutation power s3_client sim upload_kill9)
+# The other long suites start early too, so that none is left running alone at the end.
+set(long atoms_in client_kill9 cloud_file cluster_pause kill9_rounds model mutation power sim)
 
 # protofs_script(<label> <name> <labels> <command>...)
 function(protofs_script label name labels)
@@ -148,7 +148,7 @@ function(protofs_script label name labels)
 		set_tests_properties(${label}.${name} PROPERTIES COST 100)
 	endif()
 	if(name IN_LIST servers)
-		set_tests_properties(${label}.${name} PROPERTIES RESOURCE_LOCK s3_servers)
+		set_tests_properties(${label}.${name} PROPERTIES RESOURCE_LOCK s3_servers COST 200)
 	endif()
 endfunction()
 

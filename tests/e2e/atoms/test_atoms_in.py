@@ -465,6 +465,7 @@ def the_oldest_links_make_room():
     """Who drops files into atoms/in day and night and never removes a name goes on for ever."""
     if re.search("asan|tsan", PROTOFS):
         skip("takes minutes")
+    need_full_run("a minute")
     kept, count = 100_000, 103_000
     with Store() as store, store.mount() as mnt:
         held = os.open(mnt / "atoms/in/held", os.O_WRONLY | os.O_CREAT)

@@ -545,7 +545,7 @@ def restore_of_a_plain_copy():
         publish(mnt, Pointer(name, 0))
         os.makedirs(f"{base}/copy/roots")
         shell(f"cp -L {mnt}/roots/current {base}/copy/roots/ && cp {mnt}/wal/*.sum {base}/copy/ &&"
-              f" mkdir {base}/copy/wal && mv {base}/copy/*.sum {base}/copy/wal/ && cp {mnt}/wal/*-* {base}/copy/wal/")
+              f" mkdir {base}/copy/wal && mv {base}/copy/*.sum {base}/copy/wal/ && cp -f {mnt}/wal/*-* {base}/copy/wal/")
         protofs("restore", f"{base}/copy", f"{base}/one")
         check_eq(protofs("cat", f"{base}/one", f"{name}/0", "--frame", text=False).out, data[:20_009], "the first atom")
         os.mkdir(f"{base}/flat")

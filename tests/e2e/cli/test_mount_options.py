@@ -125,6 +125,7 @@ def views_that_are_read_only_answer_erofs():
 
 @test
 def owner_and_group():
+    need_root("to write to the files of another user")
     with Store() as store, store.mount("uid=12345", "gid=54321") as mnt:
         pointer = put(mnt, b"x")
         publish(mnt, pointer)
@@ -284,7 +285,7 @@ def a_store_in_memory():
             if daemon.alive():
                 daemon.process.kill()
                 daemon.process.wait()
-            run(["umount", "-l", f"{base}/mnt"], ok=None)
+            detach(f"{base}/mnt")
         check_output(read_text(log), "the daemon")
 
 
@@ -349,13 +350,14 @@ def a_shells_limits_do_not_rule_the_daemon():
         finally:
             protofs("umount", mnt)
         # What only root may raise is named, and ends nobody.
-        run(["bash", "-c", f'ulimit -f 100; exec setpriv --bounding-set=-sys_resource "{PROTOFS}" mount {store} {mnt}'])
+        unprivileged = "setpriv --bounding-set=-sys_resource" if os.geteuid() == 0 else ""
+        run(["bash", "-c", f'ulimit -f 100; exec {unprivileged} "{PROTOFS}" mount {store} {mnt}'])
         try:
             check_errno(errno.EFBIG, "a file that cannot be recorded", write, f"{mnt}/space/x", b"x")
             os.listdir(f"{mnt}/wal")
         finally:
             protofs("umount", mnt)
-        check_in("ulimit", shell(f"ulimit -f 100; exec setpriv --bounding-set=-sys_resource {PROTOFS} put {store} /etc/hostname",
+        check_in("ulimit", shell(f"ulimit -f 100; exec {unprivileged} {PROTOFS} put {store} /etc/hostname",
                                  ok=1).err, "the reason")
 
 

@@ -13,7 +13,7 @@ def end(mountpoint):
     if pid:
         os.kill(pid, signal.SIGTERM)
         wait_for(lambda: not os.path.exists(f"/proc/{pid}") or exe_of(pid) is None, "the daemon to end")
-    run(["umount", "-l", mountpoint], ok=None)
+    detach(mountpoint)
 
 
 @test

@@ -291,6 +291,9 @@ def remove_tree(path):
     for where in reversed(mounted_below(path)):
         detach(where)
     shutil.rmtree(path, ignore_errors=True)
+    if os.path.isdir(path):  # an ordinary user cannot empty a read-only directory
+        subprocess.run(["chmod", "-R", "u+rwX", path], capture_output=True, check=False)
+        shutil.rmtree(path, ignore_errors=True)
 
 
 # ---- Daemons -------------------------------------------------------------------------------------
