@@ -1,7 +1,6 @@
 /*
- * The uploader's journal as a witness. Only durable bytes leave the machine, and the journal says which
- * ones were put, listed by a manifest, or were about to be put: whatever a disk has lost since, these
- * were on it.
+ * Uses the uploader's journal to detect local data loss. Only durable bytes are uploaded, so every
+ * length that the journal records was once on this disk.
  */
 #include <errno.h>
 #include <string.h>
@@ -25,7 +24,7 @@ static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, voi
 {
 	int r = 0;
 
-	/* Of another owner's chain nothing was ever here. */
+	/* A fenced store's journal may describe another owner's bytes. */
 	if (plan->backoff.state == UPLOADER_FENCED)
 		return 0;
 	for (size_t i = 0; i < plan->table.count && r == 0; i++) {
@@ -33,7 +32,7 @@ static int report_all(const struct upload_plan *plan, upload_witness_fn *fn, voi
 		if (!s->lost && s->gone == GONE_NOT && known_length(s) > 0)
 			r = fn(arg, &s->uuid, known_length(s));
 	}
-	/* A manifest in flight may list blocks of which no record tells yet. */
+	/* A manifest in flight may list blocks that are not journaled yet. */
 	for (size_t i = 0; i < plan->draft.manifest.segment_count && r == 0; i++) {
 		const struct manifest_segment *entry = &plan->draft.manifest.segments[i];
 		const struct upload_segment *s = upload_table_find(&plan->table, &entry->uuid);
@@ -63,15 +62,15 @@ int upload_witness(struct segment_source *source, const struct uuid *store, uint
 	struct upload_plan plan = {0};
 
 	int r = upload_open_journal(source, store, block_size, &plan, true, err);
-	/* What it says before its damage was durable as well. */
-	int told = r == 0 || r == -EBADMSG ? report_all(&plan, fn, arg) : 0;
+	/* The records before a corruption are still valid evidence. */
+	int reported = r == 0 || r == -EBADMSG ? report_all(&plan, fn, arg) : 0;
 	if (r == 0 && ret_root)
 		*ret_root = newest_root(&plan);
 	upload_plan_done(&plan);
-	return told < 0 ? told : r;
+	return reported < 0 ? reported : r;
 }
 
-/* ---- Learning, and giving up ---------------------------------------------------------------- */
+/* ---- Recording remote lengths and allowed losses ---- */
 
 static int note(struct segment_source *source, struct upload_segment *s, struct reterr *err)
 {
@@ -109,14 +108,14 @@ static int compare_last(void *arg, const struct block_object *object)
 				      last->err);
 	if (r < 0)
 		return r == -ENOENT ? 0 : r; /* a delta whose block came */
-	/* What cannot be read here is told by whoever brings the rest back. */
+	/* A local read error is reported later, when the tail is restored. */
 	if (upload_read(last->source, &last->segment, at, last->durable, here, NULL) == 0)
 		last->differs |= got != count || memcmp(here, there, count) != 0;
 	return 0;
 }
 
-/* Whether others came here in the place of what was lost: nothing can be brought back then. 1, 0 */
-static int went_on(struct last *last)
+/* Returns 1 if new local bytes have replaced lost ones, which then cannot be restored; else 0. */
+static int has_diverged(struct last *last)
 {
 	if (last->durable == 0)
 		return 0;
@@ -124,7 +123,7 @@ static int went_on(struct last *last)
 	return r < 0 ? r : last->differs;
 }
 
-/* What was given up stays so. */
+/* Journals a segment's remote length, unless its loss was allowed. */
 static int learn(struct segment_source *source, struct upload_plan *plan, struct block_store *place,
 		 const struct manifest_segment *there, struct reterr *err)
 {
@@ -140,7 +139,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 			    .segment = there->uuid,
 			    .durable = here.durable,
 			    .err = err};
-	int r = went_on(&last);
+	int r = has_diverged(&last);
 	if (r == 0)
 		r = upload_table_add(&plan->table, &there->uuid, &s);
 	if (r != 0)
@@ -151,7 +150,7 @@ static int learn(struct segment_source *source, struct upload_plan *plan, struct
 	return note(source, s, err);
 }
 
-/* What the manifests count: to list all objects can take longer than a mount may. */
+/* Uses the manifests only, since listing all objects could delay the mount too long. */
 static int learn_all(struct segment_source *source, struct upload_plan *plan,
 		     struct block_store *place, struct reterr *err)
 {
@@ -162,7 +161,7 @@ static int learn_all(struct segment_source *source, struct upload_plan *plan,
 	for (size_t i = 0; i < chain.count && mine && r == 0; i++)
 		r = learn(source, plan, place, &chain.segments[i].segment, err);
 	manifest_chain_done(&chain);
-	return r == -ENOENT ? 0 : r; /* nobody wrote there yet */
+	return r == -ENOENT ? 0 : r; /* the remote is unused */
 }
 
 int upload_witness_learn(struct segment_source *source, const struct uuid *store,
@@ -187,7 +186,7 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 		     const struct upload_lost *lost, size_t count, size_t *at, struct reterr *err)
 {
 	const size_t end = count - *at < LOST_RECORD_MAX ? count : *at + LOST_RECORD_MAX;
-	bool anew = false;
+	bool needs_full = false;
 
 	CLEANUP(buf_done) struct buf record = {0};
 	int r = upload_record_begin(&record);
@@ -203,13 +202,13 @@ static int note_lost(struct segment_source *source, struct upload_plan *plan,
 		if (lost[*at].there && s->listed > s->lost_at) {
 			s->listed = s->lost_at;
 			s->summed = false;
-			anew = true;
+			needs_full = true;
 		}
 		r = upload_record_note(&record, s);
 	}
-	if (anew)
+	if (needs_full)
 		upload_chain_want_full(&plan->chain);
-	if (r == 0 && anew && plan->chain.n > 0)
+	if (r == 0 && needs_full && plan->chain.n > 0)
 		r = upload_record_chain(&record, &plan->chain);
 	if (r == 0)
 		r = upload_record_end(&record);

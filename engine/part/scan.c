@@ -239,10 +239,10 @@ static int check_or_repair(struct part_scan *scan, struct tables *tables,
 	int r = check_data(scan, tables, entry, stream);
 	if ((r != -EBADMSG && r != -EIO) || !scan->repair)
 		return r;
-	int mended = scan->repair(scan->repair_arg, scan, entry);
-	if (mended == 0)
+	int repaired = scan->repair(scan->repair_arg, scan, entry);
+	if (repaired == 0)
 		return r;
-	return mended < 0 ? mended : check_data(scan, tables, entry, stream);
+	return repaired < 0 ? repaired : check_data(scan, tables, entry, stream);
 }
 
 /* 1: a valid slot, delivered; 0: not valid; negative: the disk's error. */
