@@ -54,7 +54,7 @@ suites() {
 
 # run_suites PRESET CTEST-ARGUMENT...: if this user cannot mount, the suites that mount are skipped with the reason
 run_suites() {
-	local obstacle name mounting='^(e2e|torture)\.'
+	local obstacle name mounting='^(e2e\.|torture\.|build\.interfaces)'
 	obstacle=$(fuse_obstacle)
 	if ((EUID != 0)) && [[ ! -e /etc/mtab ]]; then
 		obstacle="fusermount3 cannot unmount without /etc/mtab: sudo ln -s ../proc/self/mounts /etc/mtab"
