@@ -61,7 +61,7 @@ missing() {
 apt_as_root() {
 	local sudo=()
 	if ((EUID != 0)); then
-		command -v sudo >/dev/null || die "sudo is missing. Install these packages as root, or run ./dev deps as root"
+		command -v sudo >/dev/null || die "sudo is missing. Install the packages as root; ./dev deps GROUP does that"
 		sudo=(sudo)
 	fi
 	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -q -o Acquire::Retries=3 -o DPkg::Lock::Timeout=300 "$@" >&2
@@ -80,8 +80,7 @@ apt_update() {
 apt_install() {
 	local stubs helper result=0
 	apt_update
-	mkdir -p build
-	stubs=$(mktemp -d "$root/build/stubs.XXXXXX")
+	stubs=$(mktemp -d) || exit
 	for helper in deb-systemd-helper deb-systemd-invoke invoke-rc.d update-rc.d; do
 		ln -s /bin/true "$stubs/$helper"
 	done

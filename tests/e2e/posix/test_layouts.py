@@ -84,6 +84,7 @@ def the_standard_layout_has_all_views_below_one_name_too():
 @test
 def a_file_that_an_earlier_version_named_protofs_keeps_its_name():
     """The archive is a backup by the previous release, after `echo mine > MNT/.protofs`."""
+    need_root("to change the archive's top directory, which root owns")
     with temporary_dir() as base:
         run(["tar", "-C", base, "-xf", f"{CHECKOUT}/tests/e2e/posix/own-protofs-file.tar.xz"])
         refused("restore", "--layout", "files", f"{base}/backup", f"{base}/store", says=["--layout standard"])
