@@ -16,13 +16,15 @@ set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
 
-# A limit ends what hangs, and nothing that is slow: on a machine that builds beside it a test takes twenty times as long.
+# Timeouts only catch hangs: on a busy machine a test can take twenty times as long.
 set(timeout_s 1800)
 set(case_s 30)		# of a case that names no limit of its own
 set(case_patience 30)	# multiplies the limit of every case
 
-# Patterns of the suites that `./dev test` leaves to `./dev test --full`: they take minutes, or need a large server.
-set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.cloud_s3 e2e.s3_client)
+# Patterns of the suites that `./dev test` leaves to `./dev test --full`: they are slow, or need more packages.
+set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_kill9 e2e.stream e2e.cloud_s3
+	e2e.s3_client e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
+	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
 list(JOIN full_only "|" full_only)
 
 # protofs_test(<name> LABELS l... COMMAND c...)
