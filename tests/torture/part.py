@@ -10,6 +10,7 @@ import ctypes
 import json
 import os
 import random
+import re
 import sys
 import tempfile
 import time
@@ -104,7 +105,7 @@ def own_mounts():
     # Those of tests that run beside this one came along, and their daemons would live as long as they are here.
     temporary = os.path.realpath(tempfile.gettempdir()) + "/"
     with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
-        mountpoints = [line.split()[4] for line in file]
+        mountpoints = [re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), line.split()[4]) for line in file]
     for mountpoint in reversed(mountpoints):
         if mountpoint.startswith(temporary):
             libc.umount2(os.fsencode(mountpoint), MNT_DETACH)
