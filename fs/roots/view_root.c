@@ -198,7 +198,7 @@ static int by_time_getattr(struct fs_request *request, const uint64_t *handle, s
 {
 	(void)handle;
 	ret->attr_timeout = FS_BRIEFLY;
-	attr_directory(request->fs, &ret->attr, request->id, 0555, 0);
+	attr_directory(request->fs, &ret->attr, request->id, 0755, 0);
 	roots_set_time(request, &ret->attr);
 	return 0;
 }

@@ -22,7 +22,7 @@ TAR = "tar" if os.geteuid() == 0 else "tar --mode=u+w"
 BACKUPS = {
     "tar": (TAR + " --xattrs -C {m} -cf {d}/tar . ./space ./wal ./atoms ./roots ./.ctl",
             "tar --xattrs -xf {d}/tar --strip-components=2 ./wal"),
-    "cp": ("cp -a {m} {d}/cp && cp -a {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/cp", "cp -a {d}/cp/wal/. ."),
+    "cp": ("cp -a {m} {d}/cp && cp -af {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/cp", "cp -a {d}/cp/wal/. ."),
     "rsync": ("rsync -aX {m}/ {m}/space {m}/wal {m}/atoms {m}/roots {m}/.ctl {d}/rsync/", "rsync -aX {d}/rsync/wal/ ."),
     "zip": ("cd {m} && zip -q -r {d}/zip . space wal atoms roots .ctl", "unzip -q -j {d}/zip.zip 'wal/*'"),
     "python3": ("python3 -c 'import shutil; shutil.copytree(\"{m}/wal\", \"{d}/py/wal\", symlinks=True)'",
