@@ -19,6 +19,8 @@ static const struct view *shown_as(const struct fs_request *request)
 static int file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
 	int r = shown_as(request)->getattr(request, handle, ret);
+	/* Copying tools set xattrs after the close, for which the kernel wants write permission. */
+	ret->attr.st_mode |= S_IWUSR;
 	ret->entry_timeout = FS_NEVER;
 	return r;
 }

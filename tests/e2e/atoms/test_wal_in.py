@@ -192,7 +192,6 @@ def a_copy_that_grew():
 
 @test
 def eexist():
-    need_root("to get past the mode of a read-only file")
     with Store() as store, store.mount() as mnt:
         own, data = new_uuid(), sample(MIB)
         append(mnt / f"space/{own}", data)

@@ -181,7 +181,7 @@ def without_sums_it_enters_when_accepted():
         write(mnt / ".ctl/accept", name.encode() + b"\n", os.O_WRONLY)
         wait_for(lambda: os.path.exists(mnt / f"wal/{name}"), "the accepted segment")
         check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment")
-        check_errno(errno.EACCES if os.geteuid() else errno.EEXIST, "copy in a segment that is there", write, mnt / f"wal/in/{name}", data)
+        check_errno(errno.EEXIST, "copy in a segment that is there", write, mnt / f"wal/in/{name}", data)
         mnt.kill9()
         mnt.start()
         check_eq(read(mnt / f"wal/{name}"), data, "the accepted segment after kill -9")
