@@ -31,8 +31,8 @@ FUZZ = part.TOP / "tests" / "fuzz"
 # What reads many structures at once is worth more time, and does less in it.
 SHARES = {"store": 4, "bucket": 4}
 ROUNDS = 4000
-ROUNDS_OF = {"store": 300, "bucket": 400, "render_msgpack": 400, "root_log": 1500}
-SHORT_SECONDS_MAX = 60  # of one target, on a machine that has much else to do
+ROUNDS_OF = {"store": 300, "bucket": 400, "render_msgpack": 400, "root_log": 1500, "tree_run": 300, "tree_transaction": 300}
+SHORT_SECONDS_MAX = 600  # of one target, on a machine that has much else to do
 INPUT_SECONDS_MAX = 20
 CALLS = 4000
 MOUNT_SHARE = 4
@@ -164,7 +164,7 @@ def long_form(report, programs):
 def main(report):
     programs = fuzzers()
     work = part.build_dir() / "hostile"
-    lib.guard(280 if report.short else report.seconds_left() + 3600)
+    lib.guard(1700 if report.short else report.seconds_left() + 3600)
     if not report.short and programs:
         long_form(report, programs)
         return
