@@ -114,7 +114,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 		return r;
 	(void)pthread_rwlock_wrlock(&file->lock);
 	r = file_inode(tree->files, file, &inode);
-	if (r == 0 && size > FILE_SIZE_MAX - range.offset)
+	if (r == 0 && (offset > FILE_SIZE_MAX || size > FILE_SIZE_MAX - offset))
 		r = -EFBIG;
 	if (r == 0 && size > 0)
 		r = file_write(tree->files, file, &inode, &range, data);
