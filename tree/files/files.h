@@ -75,7 +75,8 @@ struct file_table {
 	pthread_mutex_t lock; /* protects the rest; a leaf */
 	struct hash_table by_inode;
 	struct file *dirty, **dirty_end; /* the writeback queue, oldest first */
-	TAILQ_HEAD(, file) written; /* oldest first; a file stays in it until its writeback ends */
+	/* Oldest first. A file stays queued until its writeback ends. */
+	TAILQ_HEAD(file_queue, file) written;
 	size_t dirty_count, written_count;
 };
 
