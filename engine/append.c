@@ -151,6 +151,8 @@ static int wait_for_room(struct engine_segment *segment)
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	int r = options->wait_for_room(options->room_arg);
+	if (r == -ENOSPC && engine_pins_reclaim(segment->engine, 0) == 1)
+		r = 0;
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
@@ -262,8 +264,7 @@ static int ensure_space(struct engine_segment *segment, uint64_t size, struct re
 
 	segment_take(segment, SEGMENT_GROWING);
 	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size))
-		r = segment->state == SEGMENT_REMOVED ? -ENOENT
-						      : ensure_space_step(segment, size, err);
+		r = segment_is_removed(segment) ? -ENOENT : ensure_space_step(segment, size, err);
 	segment_release(segment, SEGMENT_GROWING);
 	if (r >= 0 && segment->open_part == OPEN_PART_FAILED)
 		return reterr_set(err, -EIO, "the disk failed");
@@ -361,7 +362,7 @@ int engine_segment_check(struct engine *e, struct engine_segment *segment, struc
 
 static int check_foreign(const struct engine_segment *segment, uint64_t size)
 {
-	if (segment->state == SEGMENT_REMOVED)
+	if (segment_is_removed(segment))
 		return -ENOENT;
 	int r = check_takes_bytes(segment, NULL);
 	if (r < 0)
@@ -500,8 +501,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
 	uint64_t max = segment->engine->options.segment_size_max;
 
-	if (segment->full || segment->open_part == OPEN_PART_FAILED ||
-	    segment->state == SEGMENT_REMOVED)
+	if (segment->full || segment->open_part == OPEN_PART_FAILED || segment_is_removed(segment))
 		return false;
 	if (segment->length == 0)
 		return true;
@@ -628,7 +628,7 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 	await_end(segment);
 	if (segment->open_part == OPEN_PART_FAILED)
 		r = -EIO;
-	else if (segment->full || segment->state == SEGMENT_REMOVED)
+	else if (segment->full || segment_is_removed(segment))
 		r = -ESTALE;
 	else
 		r = append_atom(segment, format, iov, iov_count, size, ret, &wanted);
