@@ -234,6 +234,11 @@ endforeach()
 protofs_test(build.layering LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/layering.sh"
 		${CMAKE_C_COMPILER} "${CMAKE_SOURCE_DIR}" ${layers})
+# Within a module, the folders are checked whenever the program is relinked.
+add_custom_command(OUTPUT folders.checked DEPENDS protofs build/folders.py
+	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/folders.py" "${CMAKE_BINARY_DIR}"
+	COMMAND ${CMAKE_COMMAND} -E touch folders.checked)
+add_custom_target(folders ALL DEPENDS folders.checked)
 protofs_test(build.includes LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/includes.sh" "${CMAKE_SOURCE_DIR}")
 protofs_test(build.manual LABELS build
@@ -242,12 +247,8 @@ protofs_test(build.mount_helper LABELS build
 	COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/mount_helper.sh"
 		"${CMAKE_SOURCE_DIR}/packaging/mount.protofs")
 
-if(TARGET protofs AND TARGET protofs_engine_shared)
-	protofs_test(build.no_mutations LABELS build
-		COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/build/no_mutations.sh" "${CMAKE_SOURCE_DIR}"
-			$<IF:$<BOOL:${PROTOFS_MUTATIONS}>,ON,OFF>
-			$<TARGET_FILE:protofs> $<TARGET_FILE:protofs_engine_shared>)
-endif()
+protofs_test(build.mutations LABELS build
+	COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/mutations/test_runner.py")
 if(TARGET protofs_engine_shared AND NOT PROTOFS_SANITIZE)
 	protofs_test(build.abi LABELS build
 		COMMAND ${Python3_EXECUTABLE} -B "${CMAKE_CURRENT_SOURCE_DIR}/build/abi.py"

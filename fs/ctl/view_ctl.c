@@ -8,11 +8,10 @@
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
- *    accept  a UUID: import that segment from wal/in without its .sum; "space": discard
- *            unreadable changes to files in space/; "cloud": upload to an empty bucket
+ *    allow-data-loss   see data_loss.h; accept is its older name
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
- * Control files read as empty, so that a recursive copy of the mount succeeds.
+ * Most control files read as empty, so that a recursive copy of the mount succeeds.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -24,12 +23,11 @@
 #include "engine/engine.h"
 #include "fs/core/text.h"
 #include "fs/core/view.h"
+#include "fs/ctl/data_loss.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
-#include "fs/space/space.h"
-#include "fs/wal/in.h"
 #include "status/cloud.h"
 #include "status/health.h"
 #include "status/status.h"
@@ -113,7 +111,7 @@ MUST_CHECK static int sync_all(struct fs_request *request)
 }
 
 /* For backups: commits the log even if some file's dirty pages cannot be written. */
-MUST_CHECK static int sync_here(struct fs_request *request)
+MUST_CHECK static int sync_locally(struct fs_request *request)
 {
 	int flushed = view_tree_flush(request->fs);
 	int r = engine_sync_here(request->engine, flushed < 0 ? NULL : &request->err);
@@ -123,7 +121,7 @@ MUST_CHECK static int sync_here(struct fs_request *request)
 static int do_sync(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "disk") == 0)
-		return sync_here(request);
+		return sync_locally(request);
 	return strcmp(text, "1") == 0 ? sync_all(request) : -EINVAL;
 }
 
@@ -132,7 +130,7 @@ static int do_seal(struct fs_request *request, const char *text)
 	return strcmp(text, "1") == 0 ? engine_seal(request->engine, NULL, &request->err) : -EINVAL;
 }
 
-static int do_sweep(struct fs_request *request, const char *text)
+static int do_collect(struct fs_request *request, const char *text)
 {
 	if (strcmp(text, "1") != 0)
 		return -EINVAL;
@@ -164,20 +162,9 @@ static int do_flush(struct fs_request *request, const char *text)
 	return cloud->flush(cloud->arg, &caller, &request->err);
 }
 
-static int do_accept(struct fs_request *request, const char *text)
-{
-	const struct fs_cloud *cloud = fs_options(request->fs)->cloud;
-	struct uuid uuid;
-	if (strcmp(text, "space") == 0)
-		return space_accept_loss(request);
-	if (strcmp(text, "cloud") == 0 && cloud)
-		return cloud->accept_empty(cloud->arg, &request->err);
-	return uuid_parse_typed(text, &uuid) == 0 ? wal_in_accept(request, &uuid) : -EINVAL;
-}
-
 /* ---- Files ---------------------------------------------------------------------------------- */
 
-/* Exactly one of VIEW, MAKE and COMMAND is set. */
+/* A file has either its own VIEW, or MAKE for reading, COMMAND for writing, or both. */
 struct ctl_file {
 	const char *name;
 	const struct view *view;
@@ -189,6 +176,8 @@ struct ctl_file {
 
 static const struct view view_ctl_roots;
 
+#define LOSS_COMMANDS "the UUID of a segment in wal/in/, or space, or cloud"
+
 static const struct ctl_file ctl_files[] = {
 	{.name = "status", .make = make_status},
 	{.name = "stats.json", .make = make_stats},
@@ -198,18 +187,20 @@ static const struct ctl_file ctl_files[] = {
 	{.name = "roots", .view = &view_ctl_roots},
 	{.name = "sync", .command = do_sync, .takes = "1, or disk"},
 	{.name = "seal", .command = do_seal, .takes = "1"},
-	{.name = "accept",
-	 .command = do_accept,
-	 .takes = "the UUID of a segment in wal/in/, or space"},
+	{.name = "accept", .command = data_loss_allow, .takes = LOSS_COMMANDS},
 	{.name = "prune",
 	 .command = root_prune,
 	 .takes = "the number of the oldest root to keep, or keep N"},
 	{.name = "upload", .make = make_upload, .of_cloud = true},
 	{.name = "flush", .command = do_flush, .takes = "1", .of_cloud = true},
-	{.name = "sweep", .command = do_sweep, .takes = "1"},
+	{.name = "sweep", .command = do_collect, .takes = "1"},
+	{.name = "allow-data-loss",
+	 .make = data_loss_list,
+	 .command = data_loss_allow,
+	 .takes = LOSS_COMMANDS},
 };
 
-static bool is_there(const struct fs *fs, const struct ctl_file *file)
+static bool exists(const struct fs *fs, const struct ctl_file *file)
 {
 	return !file->of_cloud || fs_options(fs)->cloud;
 }
@@ -248,7 +239,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	CLEANUP(buf_done) struct buf text = {.max = STATUS_TEXT_MAX};
 
 	/* The mode bits do not stop root. */
-	if (file->make && (flags & O_ACCMODE) != O_RDONLY)
+	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
 		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);
@@ -259,7 +250,7 @@ int fs_ctl_text(struct fs *fs, const char *name, struct buf *out)
 	struct fs_request request = {.fs = fs, .engine = fs_engine(fs)};
 
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++)
-		if (ctl_files[i].make && is_there(fs, &ctl_files[i]) &&
+		if (ctl_files[i].make && exists(fs, &ctl_files[i]) &&
 		    strcmp(ctl_files[i].name, name) == 0)
 			return ctl_files[i].make(&request, out);
 	return -ENOENT;
@@ -345,7 +336,7 @@ static int ctl_getattr(struct fs_request *request, const uint64_t *handle, struc
 static int ctl_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
 	for (size_t i = 0; i < ARRAY_SIZE(ctl_files); i++) {
-		if (is_there(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
+		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
 	return -ENOENT;
@@ -357,7 +348,7 @@ static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t off
 	(void)handle;
 	for (size_t i = offset; i < ARRAY_SIZE(ctl_files); i++) {
 		struct entry entry = {0};
-		if (!is_there(request->fs, &ctl_files[i]))
+		if (!exists(request->fs, &ctl_files[i]))
 			continue;
 		int r = fs_entry_of(request, id_of(i), &entry);
 		if (r < 0)

@@ -143,7 +143,7 @@ def a_cloud_is_added_to_a_cluster():
         cluster.wait_level()
         save(cluster.writer(), files, "with it")
         check_in("do not name the same cloud", cluster.members[0].mount.output(), "the log while only one had it")
-        wait_for(lambda: ".ctl/accept" in upload_text(cluster.writer()), "the question")
+        wait_for(lambda: ".ctl/allow-data-loss" in upload_text(cluster.writer()), "the question")
         check_eq(store.objects(), {}, "the bucket before the answer")
         write(cluster.writer() / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
         wait_for(state_is(cluster.writer(), "idle"), "the upload")
@@ -218,7 +218,7 @@ def what_a_member_with_a_cloud_cannot_do():
     with faulty() as (_, store):
         with cluster_of(store, count=2) as cluster:
             follower, = cluster.followers()
-            refused("umount", follower, "--flush", says=["the one that writes uploads"])
+            refused("umount", follower, "--flush", says=["run this on the leader"])
         with temporary_dir() as mnt:
             refused("mount", store, mnt, "-o", "disk_max=1G", code=2, says=["disk_max", "all data"], env=store.env)
             refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)
