@@ -286,7 +286,7 @@ enum uploader_state {
 struct uploader_status {
 	enum uploader_state state;
 	uint64_t bytes_behind;   /* durable locally but not uploaded */
-	uint64_t ms_behind;      /* age of the oldest of them */
+	uint64_t ms_behind;      /* age of the oldest change that its newest whole point lacks */
 	uint64_t bytes_uploaded; /* bodies since start */
 	uint64_t blocks_uploaded, deltas_uploaded, manifests;
 	uint64_t manifest;      /* number of the newest; 0 none */

@@ -87,6 +87,8 @@ static uint64_t uploadable_length(const struct engine_segment_info *info)
 	return info->durable;
 }
 
+_Static_assert((int)SOURCE_CLASS_TREE_LOG == (int)ENGINE_CLASS_TREE_LOG, "the class of the log");
+
 static uint8_t class_of(const struct engine_segment_info *info)
 {
 	bool fileless = info->class == ENGINE_CLASS_RESTORED && !info->small_files;

@@ -121,7 +121,7 @@ static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step
 
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (upload_tick_due(plan, now_ms))
+	if (upload_scan_due(plan, now_ms))
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	upload_aim_again(plan, now_ms);
 	if (plan->round.open && plan->round.intents) {
@@ -133,7 +133,9 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 		if (upload_has_news(plan))
 			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
 				   ret);
-		upload_round_close(&plan->round);
+		upload_round_close(plan);
+		if (upload_unpin_take(plan))
+			return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	}
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
@@ -195,6 +197,8 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	if (plan->serial_out)
 		return false;
+	if (upload_unpin_take(plan))
+		return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	if (plan->backoff.state == UPLOADER_FENCED)
 		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
 		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
@@ -226,7 +230,9 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
 
-static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct upload_step *ret)
+/* With URGENT, skips the blocks that the round's point does not need. */
+static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urgent,
+		    struct upload_step *ret)
 {
 	const struct upload_table *table = &plan->table;
 	uint64_t position, end;
@@ -258,7 +264,8 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		s->intent_sent = s->intent_tried = true;
 		return true;
 	}
-	if (s->known && upload_next_block(table, s, &position, &end)) {
+	if (s->known && upload_next_block(table, s, &position, &end) &&
+	    (!urgent || position < s->goal)) {
 		ret->kind = UPLOAD_BLOCK;
 		ret->position = ret->from = position;
 		ret->to = end;
@@ -281,14 +288,16 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	const size_t count = plan->table.active_count;
 	bool passed = false;
-	for (size_t i = 0; i < count; i++) {
+	/* Two passes while a point is incomplete: its blocks go first. */
+	const size_t urgent = plan->round.open && plan->round.left > 0 ? count : 0;
+	for (size_t i = 0; i < urgent + count; i++) {
 		size_t at = (plan->cursor + i) % count;
 		struct upload_segment *s = &plan->table.segments[plan->table.active[at]];
 		if (s->broken && s->broken_until_ms > now_ms) {
 			passed = true;
 			continue;
 		}
-		if (!next_of(plan, s, ret))
+		if (!next_of(plan, s, i < urgent, ret))
 			continue;
 		plan->cursor = at + 1;
 		return true;

@@ -21,6 +21,9 @@
 
 enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };
 
+/* The file tree's classes begin with that of its log, which decides what files a copy shows. */
+enum { SOURCE_CLASS_TREE_LOG = 5 };
+
 /* Bytes covered by one checksum. */
 #define SOURCE_SUM_SIZE ((uint64_t)1 << 20)
 
@@ -28,7 +31,7 @@ struct source_segment {
 	struct uuid uuid;
 	uint32_t number;  /* for the next call of NEXT */
 	uint32_t node;    /* id of the member that created it */
-	uint8_t class;    /* enum engine_class; opaque here */
+	uint8_t class;    /* enum engine_class */
 	bool foreign;     /* client segment: never final, so its last block stays in deltas */
 	bool final;       /* DURABLE is the final length */
 	bool inherited;   /* came with a clone: it was uploaded by its own store */
