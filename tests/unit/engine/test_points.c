@@ -8,7 +8,7 @@
 #include "engine/disk.h"
 #include "engine/engine.h"
 
-enum { SIZE = 10000, LONG_WAIT_MS = 600000 };
+enum { SIZE = 10000, DISK_SIZE = 64 << 20, LONG_WAIT_MS = 600000 };
 
 static const struct uuid first = {{1}}, second = {{2}};
 static struct disk *disk;
@@ -53,14 +53,19 @@ static uint64_t length_in(const struct engine_point *point, const struct uuid *u
 
 static void crash(void)
 {
+	struct engine_fsck_result result;
+
 	engine_abandon(e);
+	ck_assert_int_eq(
+		engine_fsck(disk, &(struct engine_fsck_options){.deep = true}, &result, NULL), 0);
+	ck_assert_uint_eq(result.problems, 0);
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
 	ck_assert_int_eq(engine_check_writable(e, NULL), 0);
 }
 
 static void setup(void)
 {
-	ck_assert_int_eq(disk_memory_new(1u << 30, &disk), 0);
+	ck_assert_int_eq(disk_memory_new(DISK_SIZE, &disk), 0);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &e), 0);
 	old = append(&first, 'o');
@@ -164,6 +169,24 @@ START_TEST(a_full_disk_waits_for_the_uploader_and_breaks_other_pins)
 }
 END_TEST
 
+START_TEST(an_append_breaks_pins_before_it_fails)
+{
+	static char data[1 << 20];
+	const struct iovec iov = {data, sizeof(data)};
+	struct engine_segment *other = append(&second, 'n');
+	size_t count = 0;
+
+	while (engine_segment_append(e, old, &iov, 1, NULL) == 0)
+		count++;
+	struct engine_point *point = take(ENGINE_PIN_BREAKABLE);
+	ck_assert_int_eq(engine_segment_remove(e, old), 0);
+	for (size_t i = 0; i < count / 2; i++)
+		ck_assert_int_eq(engine_segment_append(e, other, &iov, 1, NULL), 0);
+	ck_assert(engine_point_is_broken(point));
+	engine_point_release(point);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("engine: recovery points");
@@ -176,6 +199,7 @@ int main(void)
 	tcase_add_test(tcase, a_retired_segment_stays_removed_after_a_seal_and_a_crash);
 	tcase_add_test(tcase, reusing_a_retired_name_breaks_its_points);
 	tcase_add_test(tcase, a_full_disk_waits_for_the_uploader_and_breaks_other_pins);
+	tcase_add_test(tcase, an_append_breaks_pins_before_it_fails);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_NORMAL);
