@@ -219,8 +219,9 @@ struct engine {
 	char read_only_reason[RETERR_TEXT_SIZE];
 	bool needs_space; /* that reason is a full disk */
 	atomic_bool read_only;
-	struct disk_file *reserve; /* see reserve.c; opened once */
-	bool reserve_whole;
+	struct disk_file *reserve;    /* see reserve.c; opened once */
+	pthread_mutex_t reserve_lock; /* held while the file is resized; a leaf */
+	atomic_ullong reserve_size, reserve_wanted;
 
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
 

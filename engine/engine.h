@@ -368,6 +368,16 @@ PROTOFS_API MUST_CHECK int engine_segment_atom(struct engine *e, struct engine_s
 					       uint8_t format, const struct iovec *iov,
 					       int iov_count, uint64_t *ret);
 PROTOFS_API void engine_segment_end(struct engine *e, struct engine_segment *segment);
+/* Like engine_segment_atom, for a frame that leads to free space: it may use the reserve file. */
+MUST_CHECK int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
+				   const struct iovec *iov, int iov_count, uint64_t *ret);
+typedef int engine_atom_fn(struct engine *e, struct engine_segment *segment, uint8_t format,
+			   const struct iovec *iov, int iov_count, uint64_t *ret);
+/* Resizes the reserve file, as far as space allows. It keeps at least 8 MiB. */
+void engine_reserve_set(struct engine *e, uint64_t size);
+uint64_t engine_reserve_size(const struct engine *e);
+/* The free and total bytes of the disk, as in engine_stats but in constant time. */
+uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total);
 /* Durably sets the incompat feature for file trees. Call it before the first tree segment. */
 PROTOFS_API MUST_CHECK int engine_require_tree(struct engine *e, struct reterr *err);
 /* The same for sorted runs, before the first run. */

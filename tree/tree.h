@@ -48,9 +48,11 @@ struct tree_attr {
 };
 
 struct tree_options {
-	uint32_t uid, gid;  /* owner of a new tree's top directory */
-	bool no_flusher;    /* start no background threads */
-	uint64_t data_size; /* data segment size, for tests; 0: a share of the disk */
+	uint32_t uid, gid;    /* owner of a new tree's top directory */
+	bool no_flusher;      /* start no background threads */
+	uint64_t data_size;   /* data segment size, for tests; 0: a share of the disk */
+	uint64_t garbage_min; /* scales the thresholds of garbage collection; 0: 64 MiB */
+	bool never_waits;     /* fail with -ENOSPC rather than wait for the uploader's pin */
 	/* The store is a cluster follower: the tree is read-only, and tree_follow() updates it. */
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
@@ -213,7 +215,7 @@ MUST_CHECK int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset,
 			 uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
 /* Whether tree_write() of SIZE bytes is likely to wait for the disk now. */
 bool tree_write_waits(const struct tree *tree, size_t size);
-/* fallocate(2). */
+/* fallocate(2). Other writes cannot take the space that it grants. */
 MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 			     uint64_t size);
 /* SEEK_DATA and SEEK_HOLE. -ENXIO. */
@@ -249,6 +251,36 @@ MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
 MUST_CHECK int tree_collect(struct tree *tree, bool always);
+
+struct tree_usage {
+	uint64_t files, snapshots;
+	uint64_t live;     /* data and metadata of files and snapshots; shared bytes count once */
+	uint64_t garbage;  /* the rest of the tree's segments */
+	uint64_t promised; /* granted by tree_allocate(), and not written yet */
+};
+
+/*
+ * The first call scans the metadata. In a large tree, later calls rescan for at most 2 % of the
+ * time, so LIVE and GARBAGE may lag. -EREMOTE: the first scan would have to wait for the cloud.
+ */
+MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
+
+struct tree_estimate {
+	uint64_t live, garbage;
+	uint64_t freed, copied;
+};
+
+/* Computes what tree_collect() with ALWAYS would do, and writes nothing. */
+MUST_CHECK int tree_estimate(struct tree *tree, struct tree_estimate *ret);
+
+struct tree_progress {
+	bool running;
+	uint64_t copied, total;      /* bytes, of the current or last collection */
+	uint64_t collections, freed; /* since the open */
+};
+
+/* Takes no lock. */
+void tree_progress(struct tree *tree, struct tree_progress *ret);
 /* Waits for one attempt at a running or due checkpoint or collection, unless CALLER aborts. */
 void tree_await_collection(struct tree *tree, const struct remote_caller *caller);
 

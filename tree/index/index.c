@@ -89,6 +89,7 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 			r = index_note_snapshot(index, &item);
 	}
 	atomic_store(&index->memtable_size, memtable_size(index->memtable));
+	atomic_fetch_add(&index->changes, 1);
 	(void)pthread_rwlock_unlock(&index->lock);
 	return r;
 }
@@ -137,4 +138,5 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	(void)pthread_mutex_unlock(&index->segments_lock);
 	(void)pthread_rwlock_unlock(&index->lock);
 	atomic_store(&index->seed, atomic_load(&fresh->seed));
+	atomic_fetch_add(&index->changes, 1);
 }

@@ -26,6 +26,12 @@ struct tree_segment {
 	struct tree_segment *next_retired;
 };
 
+/* Whether KEY is that of an inode, other than the two built-in directories. */
+static inline bool key_is_file(struct key key)
+{
+	return key_type(key) == ITEM_INODE && key.object > TREE_TOP && key.object != TREE_SPACE;
+}
+
 enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */
 
 struct tree_index {
@@ -38,6 +44,7 @@ struct tree_index {
 	int64_t opened_ns; /* timestamps of the built-in directories until they are changed */
 	struct block_cache *blocks;
 	atomic_size_t memtable_size;
+	atomic_ullong changes; /* grows whenever the contents change */
 	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */
 	atomic_ullong deletions; /* of directory entries, since such a compaction */
 
@@ -90,6 +97,8 @@ typedef bool item_fn(void *arg, const struct item *item);
 MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
 /* Scans all items, except those of deleted inodes. */
 MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
+/* Scans every version that the present or a snapshot sees. */
+MUST_CHECK int index_retained(struct tree_index *index, item_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */
 MUST_CHECK int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
 /* Like index_inode(), given the results R and ITEM of a lookup. */

@@ -5,6 +5,7 @@
  * Runs are read without a lock. If compaction removes one, the reader retries on the new run set.
  */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -114,6 +115,7 @@ struct batch {
 	struct tree_index *index;
 	struct key from, to; /* inclusive */
 	uint64_t at;
+	struct filter *filter;    /* if not NULL, it selects the versions instead of AT */
 	uint64_t skipped;         /* tombstones, in all batches so far */
 	struct buf items, frozen; /* copied from the memtables */
 	struct run_set *set;
@@ -156,6 +158,22 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 	return r;
 }
 
+/* Also advances NEXT, the key at which an interrupted scan resumes. */
+static bool is_selected(struct batch *batch, const struct version *version, struct key *next)
+{
+	bool unused;
+
+	if (batch->filter) {
+		*next = version->item.key; /* the filter rejects versions that it has seen */
+		return filter_keeps(batch->filter, version, &unused);
+	}
+	if (version->seq > batch->at || key_compare(version->item.key, *next) < 0)
+		return false; /* too new, or superseded */
+	*next = key_after(version->item.key);
+	batch->skipped += version->item.tombstone;
+	return true;
+}
+
 /* Calls FN for the visible version of each key. Returns 1 if FN has ended the scan. */
 MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
 				  item_fn *fn, void *arg)
@@ -168,10 +186,8 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 		r = 0;
 		if (key_compare(key, batch->to) > 0)
 			break;
-		if (version.seq > batch->at || key_compare(key, *next) < 0)
-			continue; /* too new, or superseded */
-		*next = key_after(key);
-		batch->skipped += version.item.tombstone;
+		if (!is_selected(batch, &version, next))
+			continue;
 		if (!version.item.tombstone && !fn(arg, &version.item))
 			return 1;
 	}
@@ -206,12 +222,13 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 
 /* TO is inclusive. */
 MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
-				    item_fn *fn, void *arg)
+				    struct filter *filter, item_fn *fn, void *arg)
 {
 	struct batch batch = {
 		.index = index->present,
 		.from = from,
 		.at = index->at,
+		.filter = filter,
 		.items = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
 		.frozen = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
 	};
@@ -242,7 +259,7 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg)
 {
 	const struct key to = {.object = from.object, .sub = from.sub | ITEM_REST_MAX};
-	return each_of_range(index, from, to, fn, arg);
+	return each_of_range(index, from, to, NULL, fn, arg);
 }
 
 struct all {
@@ -268,7 +285,27 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 {
 	struct all all = {.fn = fn, .arg = arg};
 	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){0}, last, visit_if_live, &all);
+	return each_of_range(index, (struct key){0}, last, NULL, visit_if_live, &all);
+}
+
+int index_retained(struct tree_index *index, item_fn *fn, void *arg)
+{
+	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
+	struct filter filter;
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	const size_t count = index->snapshot_count + 1;
+	uint64_t *read_points = malloc(count * sizeof(*read_points));
+	for (size_t i = 0; read_points && i < count; i++)
+		read_points[i] = i ? index->snapshots[i - 1] : UINT64_MAX;
+	(void)pthread_rwlock_unlock(&index->lock);
+	int r = read_points ? filter_start(&filter, read_points, count, true) : -ENOMEM;
+	if (r == 0) {
+		r = each_of_range(index, (struct key){0}, last, &filter, fn, arg);
+		filter_done(&filter);
+	}
+	free(read_points);
+	return r;
 }
 
 /* ---- Inodes --------------------------------------------------------------------------------- */
