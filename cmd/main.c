@@ -40,6 +40,7 @@ static const struct subcommand subcommands[] = {
 	{"cluster", subcommand_cluster, "create | invite | join | status | remove ...",
 	 "replicate a store across several machines"},
 	{"prune", subcommand_prune, "WHERE", "drop old roots"},
+	{"gc", subcommand_gc, "WHERE", "free the space of deleted data now"},
 	{"bench", subcommand_bench, "[DIR]", "compare durable appends with the disk's limit"},
 	{"version", subcommand_version, "", "print versions"},
 };

@@ -22,6 +22,7 @@ subcommand_fn subcommand_init;
 subcommand_fn subcommand_ls;
 subcommand_fn subcommand_mount;
 subcommand_fn subcommand_prune;
+subcommand_fn subcommand_gc;
 subcommand_fn subcommand_put;
 subcommand_fn subcommand_restore;
 subcommand_fn subcommand_root;

@@ -322,6 +322,8 @@ MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_sta
 
 /* engine_segment_remove, also in a follower's engine. */
 MUST_CHECK int segment_remove(struct engine_segment *segment);
+/* The same, but -EBUSY if the segment is longer than LENGTH_MAX. */
+MUST_CHECK int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max);
 /*
  * Removes the files of a segment that the catalogue says is REMOVED, and then its record. No lock
  * held.

@@ -582,7 +582,7 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 enum { REMOVAL_CLAIMS = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
 
 /* Claims the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
-static int take_for_removal(struct engine_segment *segment)
+static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 {
 	int r = 0;
 
@@ -592,6 +592,8 @@ static int take_for_removal(struct engine_segment *segment)
 		r = -ENOENT;
 	else if (segment->writers &&
 		 segment->engine->options.member != ENGINE_FOLLOWER) /* the leader decides */
+		r = -EBUSY;
+	if (r == 0 && segment->length > length_max)
 		r = -EBUSY;
 	if (r == 0)
 		segment_take(segment, REMOVAL_CLAIMS);
@@ -683,13 +685,18 @@ int engine_segment_remove(struct engine *e, struct engine_segment *segment)
 
 int segment_remove(struct engine_segment *segment)
 {
+	return segment_remove_up_to(segment, UINT64_MAX);
+}
+
+int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
+{
 	struct engine *e = segment->engine;
 	struct reterr cause = {0};
 	int r = engine_check_running(e, NULL);
 	if (r == 0)
 		r = segment_load_parts(segment, NULL);
 	if (r == 0)
-		r = take_for_removal(segment);
+		r = take_for_removal(segment, length_max);
 	if (r < 0)
 		return r;
 	if (segment->registered) /* the claims are ours */

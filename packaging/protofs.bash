@@ -25,6 +25,7 @@ _protofs_options() {
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common --layout= --allow-data-loss --json" ;;
 	cluster) echo "$common --listen= --address= --layout= --leave --mount= --timeout= --for= --json" ;;
+	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
 	bench) echo "$common --time= --json" ;;
 	*) echo "$common" ;;
@@ -62,7 +63,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount put cat ls root status fsck scrub backup restore clone cluster prune bench version'
+	echo 'init mount flush umount put cat ls root status fsck scrub backup restore clone cluster prune gc bench version'
 }
 
 _protofs() {

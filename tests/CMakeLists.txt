@@ -11,7 +11,7 @@
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-set(modules base engine cloud cluster tree codec status fs process store daemon admin cmd)
+set(modules base engine cloud cluster tree codec collect status fs process store daemon admin cmd)
 set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)

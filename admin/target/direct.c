@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/target/gc.h"
 #include "admin/target/input.h"
 #include "admin/target/target.h"
 #include "base/buf.h"
@@ -459,15 +460,53 @@ static int direct_lost(struct target *target, struct buf *ret)
 	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
 }
 
+static int direct_collect(struct target *target, const struct collect_options *options,
+			  struct collect_result *ret, struct reterr *err)
+{
+	struct direct *direct = direct_of(target);
+	const struct tree_options tree_options = {
+		.no_flusher = true,
+		.member = direct->is_member,
+		.only_copy = !direct->is_member && !direct->settings.cloud,
+	};
+	struct collection run = {.engine = direct->engine, .options = *options};
+
+	int r = tree_open(direct->engine, &tree_options, err, &run.tree);
+	if (r < 0)
+		return r;
+	r = target_gc_direct(&run, err);
+	const int closed = tree_close(run.tree, r < 0 ? NULL : err);
+	*ret = run.result;
+	return r < 0 ? r : closed;
+}
+
 /* ---- Status and opening ---------------------------------------------------------------------- */
+
+/* Whether the tree can be opened without a request to the cloud. */
+static bool metadata_is_local(struct engine *e)
+{
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+
+	while ((segment = engine_segment_next(e, info.number))) {
+		engine_segment_info(e, segment, &info);
+		if (info.remote > 0 &&
+		    (info.class == ENGINE_CLASS_TREE_LOG || info.class == ENGINE_CLASS_TREE_RUN ||
+		     info.class == ENGINE_CLASS_RESTORED))
+			return false;
+	}
+	return true;
+}
 
 /* Only a daemon knows the growth rate. */
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
-	const struct direct *direct = direct_of(target);
+	struct direct *direct = direct_of(target);
 	struct status_report report;
 
 	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	if (metadata_is_local(direct->engine) && open_tree(direct) == 0)
+		status_count_files(&report, direct->tree);
 	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
@@ -499,6 +538,7 @@ static const struct target_ops direct_ops = {
 	.root_whole = direct_root_whole,
 	.publish = direct_publish,
 	.prune = direct_prune,
+	.collect = direct_collect,
 	.status = direct_status,
 	.uuid = direct_uuid,
 };

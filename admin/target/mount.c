@@ -12,6 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "admin/target/gc.h"
 #include "base/buf.h"
 #include "base/digits.h"
 #include "base/fd.h"
@@ -283,6 +284,7 @@ static const struct target_ops mounted_ops = {
 	.root_whole = target_mount_root_whole,
 	.publish = target_mount_publish,
 	.prune = target_mount_prune,
+	.collect = target_gc_mounted,
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,

@@ -19,6 +19,8 @@
 #include "engine/engine.h"
 
 struct buf;
+struct collect_options;
+struct collect_result;
 struct source;
 struct target;
 
@@ -111,6 +113,9 @@ struct target_ops {
 		       struct engine_root *ret, struct reterr *err);
 	int (*prune)(struct target *target, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
 		     struct reterr *err);
+	/* As collect_run(), with a progress bar. */
+	int (*collect)(struct target *target, const struct collect_options *options,
+		       struct collect_result *ret, struct reterr *err);
 
 	/*
 	 * Asks the daemon to upload missing objects of SEGMENT again. NULL, -ENOENT, -EROFS or

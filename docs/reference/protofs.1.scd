@@ -7,7 +7,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 # SYNOPSIS
 
 *protofs* *init*|*mount*|*umount*|*flush*|*status* ...++
-*protofs* *put*|*cat*|*ls*|*root*|*prune* ...++
+*protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone* ...++
 *protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
 *protofs* *bench*|*version*
@@ -185,6 +185,14 @@ that of an earlier root, after making all earlier writes durable.
 ## protofs prune TARGET -k|--keep-roots N|AGE [-y|--yes]
 
 Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. Without *--yes*, this is a dry run.
+
+## protofs gc TARGET [-a|--atoms [-f|--force]] [-n|--dry-run]
+
+Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
+
+*--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
+MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten
+minutes old; *--force* declares instead that no open transaction began before it.
 
 # CHECKS AND BACKUPS
 
@@ -377,6 +385,8 @@ These files in _.ctl/_ take commands:
 :  "1" seals all open segments
 |  _sweep_
 :  "1" compacts the metadata and collects garbage
+|  _gc_
+:  "files" or "atoms", optionally with " dry-run", or "atoms force": as *protofs gc*; reading gives the progress or last result
 |  _prune_
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)

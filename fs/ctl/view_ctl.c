@@ -5,6 +5,7 @@
  *    sync    "1": make all writes durable; "disk": locally, whatever the durability level
  *    seal    "1": seal every open part
  *    sweep   "1": compact the metadata and collect garbage
+ *    gc      see gc.h
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
@@ -24,6 +25,7 @@
 #include "fs/core/text.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
+#include "fs/ctl/gc.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
 #include "fs/posix/view_tree.h"
@@ -35,6 +37,7 @@
 struct ctl {
 	pthread_mutex_t lock;          /* a leaf lock */
 	struct status_history history; /* guarded by lock */
+	struct ctl_gc gc;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
@@ -58,6 +61,15 @@ static struct status_report report_now(struct fs *fs)
 	return report;
 }
 
+/* Counting files may read metadata, for which a health check must not wait. */
+static struct status_report full_report(struct fs *fs)
+{
+	struct status_report report = report_now(fs);
+
+	status_count_files(&report, fs_state(fs, FS_MODULE_TREE));
+	return report;
+}
+
 void fs_health(struct fs *fs, struct health *ret)
 {
 	const struct status_report report = report_now(fs);
@@ -67,21 +79,21 @@ void fs_health(struct fs *fs, struct health *ret)
 
 static int make_status(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_text(&report, out);
 }
 
 static int make_stats(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_json(&report, out);
 }
 
 static int make_metrics(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_metrics(&report, out);
 }
@@ -92,6 +104,11 @@ static int make_errors(struct fs_request *request, struct buf *out)
 
 	int r = fs_errors_text(request->fs, out);
 	return r < 0 || !report.has_cloud ? r : cloud_status_as_error(&report.cloud, out);
+}
+
+static int make_gc(struct fs_request *request, struct buf *out)
+{
+	return ctl_gc_describe(&ctl_of(request->fs)->gc, out);
 }
 
 static int make_upload(struct fs_request *request, struct buf *out)
@@ -140,6 +157,11 @@ static int do_collect(struct fs_request *request, const char *text)
 			       "garbage collection failed: %s. No file has changed; `protofs status` says what is wrong",
 			       strerror(-r))
 		     : 0;
+}
+
+static int do_gc(struct fs_request *request, const char *text)
+{
+	return ctl_gc_run(&ctl_of(request->fs)->gc, request, text);
 }
 
 static int do_flush(struct fs_request *request, const char *text)
@@ -198,6 +220,7 @@ static const struct ctl_file ctl_files[] = {
 	 .make = data_loss_list,
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
+	{.name = "gc", .make = make_gc, .command = do_gc, .takes = COLLECT_COMMANDS},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -241,6 +264,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	/* The mode bits do not stop root. */
 	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
 		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
+	request_block(request);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);
 }
@@ -373,6 +397,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	if (!ctl)
 		return reterr_set(err, -ENOMEM, "no memory for .ctl/");
 	pthread_mutex_init(&ctl->lock, NULL);
+	pthread_mutex_init(&ctl->gc.lock, NULL);
 	engine_stats(fs_engine(fs), &stats);
 	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
@@ -386,6 +411,7 @@ static void module_ctl_stop(struct fs *fs, void *state)
 {
 	struct ctl *ctl = state;
 	(void)fs;
+	pthread_mutex_destroy(&ctl->gc.lock);
 	pthread_mutex_destroy(&ctl->lock);
 	free(ctl);
 }

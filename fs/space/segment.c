@@ -372,9 +372,21 @@ static int refuse_unlink(struct fs_request *request, const struct engine_segment
 			  uuid_format(&info->uuid, text));
 }
 
-int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
+void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *info)
 {
 	char name[UUID_TEXT_LENGTH + 1], sum_name[UUID_TEXT_LENGTH + 5];
+
+	uuid_format(&info->uuid, name);
+	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
+	/* The kernel may have cached it under another spelling of its UUID. */
+	fs_invalidate_data(fs, node_make(NODE_SEGMENT, info->number, NODE_SUBTYPE_SPACE));
+	fs_invalidate_entry(fs, NODE_WAL, name);
+	fs_invalidate_entry(fs, NODE_WAL, sum_name);
+	fs_invalidate_entry(fs, NODE_ATOMS, name);
+}
+
+int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
+{
 	struct engine_segment_info info;
 	struct engine_segment *segment = engine_segment_find(request->engine, uuid);
 	if (!segment)
@@ -403,13 +415,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 			"removal");
 	if (r < 0)
 		return r;
-	uuid_format(uuid, name);
-	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
-	/* The kernel may have cached it under another spelling of its UUID. */
-	fs_invalidate_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
-	fs_invalidate_entry(request->fs, NODE_WAL, name);
-	fs_invalidate_entry(request->fs, NODE_WAL, sum_name);
-	fs_invalidate_entry(request->fs, NODE_ATOMS, name);
+	space_segment_invalidate(request->fs, &info);
 	return 0;
 }
 
