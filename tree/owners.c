@@ -202,13 +202,13 @@ MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *se
 		return buf_append_text(
 			ret,
 			"bytes of a removed file or of a snapshot are lost. Clones and restores lack newer files "
-			"until such snapshots are removed, and `echo 1 > MNT/.ctl/sweep` has run\n");
+			"until such snapshots are removed, and `protofs gc MNT` has run\n");
 	for (size_t at = 0; r == 0 && at < owners.size;
 	     at += strlen((const char *)owners.data + at) + 1)
 		r = buf_printf(
 			ret,
 			"bytes of a file are lost: %.300s. Remove it, or copy it from a backup. Then "
-			"`echo 1 > MNT/.ctl/sweep`; until then, clones and restores lack newer files\n",
+			"`protofs gc MNT`; until then, clones and restores lack newer files\n",
 			(const char *)owners.data + at);
 	return r;
 }

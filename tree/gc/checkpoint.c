@@ -220,7 +220,7 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	if (r == 0)
 		report_failure(
 			gc->log, second, "the second record of a checkpoint cannot be written",
-			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` rewrites both");
+			"Nothing is lost, but damage to the first one could hide all files. `protofs gc MNT` rewrites both");
 	return r;
 }
 

@@ -600,7 +600,7 @@ def scrub_names_a_file_at_the_end_of_a_segment():
         check_in("'short'", protofs("scrub", store, ok=1).err, "what scrub of the store names")
         with store.mount() as mnt:
             said = protofs("scrub", mnt, ok=1).err
-            check("'short'" in said and ".ctl/sweep" in said, f"scrub of the mount names no file, or no next step: {said}")
+            check("'short'" in said and "protofs gc" in said, f"scrub of the mount names no file, or no next step: {said}")
 
 
 def files_in(mnt):
