@@ -308,6 +308,13 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	coverage->created_ns = here.created_ns;
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
+	/*
+	 * An elected leader has all uploaded bytes, except of a segment that its peers have collected.
+	 * That never grows again, and the remote keeps its longer copy until it is removed here too.
+	 */
+	if (here.durable < entry->length && is_of_cluster(plan) &&
+	    here.class >= SOURCE_CLASS_TREE_LOG)
+		return 0;
 	if (here.durable < entry->length)
 		return refuse(
 			ret,

@@ -197,13 +197,15 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	if (plan->serial_out)
 		return false;
+	/* Records come first: a caller that the last step has woken may stop the uploader. */
+	const bool fenced = plan->backoff.state == UPLOADER_FENCED;
+	if (fenced ? !plan->journal.fence_noted && upload_fence_prepare(plan)
+		   : plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
+		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
 	if (upload_unpin_take(plan))
 		return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
-	if (plan->backoff.state == UPLOADER_FENCED)
-		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
-		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
-	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
-		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+	if (fenced)
+		return false;
 	if (plan->overtaken && !restart_session(plan))
 		return false;
 	if (plan->eviction.state == EVICTION_EVICT)
@@ -290,7 +292,7 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 	bool passed = false;
 	/* Two passes while a point is incomplete: its blocks go first. */
 	const size_t urgent = plan->round.open && plan->round.left > 0 ? count : 0;
-	for (size_t i = 0; i < urgent + count; i++) {
+	for (size_t i = 0; count > 0 && i < urgent + count; i++) {
 		size_t at = (plan->cursor + i) % count;
 		struct upload_segment *s = &plan->table.segments[plan->table.active[at]];
 		if (s->broken && s->broken_until_ms > now_ms) {

@@ -176,7 +176,7 @@ static void run_leader(void)
 	}
 }
 
-START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
+static void elect(void)
 {
 	static const struct remote_keeper_ops ops = {.safe_length = safe_length,
 						     .safe_root = safe_root};
@@ -184,6 +184,11 @@ START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
 
 	writer_kill(&writer);
 	start((struct uploader_member){.majority = &majority, .alone = true});
+}
+
+START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
+{
+	elect();
 	overwrite();
 	replicated = 0;
 	run_leader();
@@ -191,6 +196,22 @@ START_TEST(a_leader_lists_a_point_once_a_majority_has_all_of_it)
 	replicated = DATA_SIZE;
 	run_leader();
 	ck_assert_uint_eq(remote_state(), 1);
+}
+END_TEST
+
+START_TEST(a_new_leader_goes_on_with_the_stump_of_a_collected_segment)
+{
+	replicated = DATA_SIZE;
+	elect();
+	overwrite();
+	run_leader();
+	overwrite();
+	source.segments[0].removed = false;
+	source.segments[0].info.durable = BLOCK + 1;
+	elect();
+	run_leader();
+	ck_assert_uint_eq(remote_state(), 2);
+	ck_assert(!upload_dirty(writer.plan));
 }
 END_TEST
 
@@ -240,6 +261,7 @@ int main(void)
 	tcase_add_test(tcase, a_restart_keeps_the_time_of_the_point_and_the_lag);
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
+	tcase_add_test(tcase, a_new_leader_goes_on_with_the_stump_of_a_collected_segment);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
