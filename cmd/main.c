@@ -25,6 +25,8 @@ static const struct subcommand subcommands[] = {
 	{"mount", subcommand_mount, "STORE MNT", "mount a store"},
 	{"flush", subcommand_flush, "MNT", "wait until everything written is in the cloud"},
 	{"umount", subcommand_umount, "MNT", "unmount it, and wait until it is closed"},
+	{"snapshot", subcommand_snapshot, "create | list | diff | rollback | delete ...",
+	 "manage snapshots of all files"},
 	{"put", subcommand_put, "WHERE FILE...", "append files as atoms, print their pointers"},
 	{"cat", subcommand_cat, "WHERE POINTER", "print an atom"},
 	{"ls", subcommand_ls, "WHERE [segments | atoms SEGMENT | roots | cloud]",

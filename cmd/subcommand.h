@@ -27,6 +27,7 @@ subcommand_fn subcommand_put;
 subcommand_fn subcommand_restore;
 subcommand_fn subcommand_root;
 subcommand_fn subcommand_scrub;
+subcommand_fn subcommand_snapshot;
 subcommand_fn subcommand_status;
 subcommand_fn subcommand_umount;
 subcommand_fn subcommand_version;

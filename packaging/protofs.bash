@@ -12,9 +12,10 @@ _protofs_options() {
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
-			"--strict-root --uid="
+			"--snapshot-interval= --snapshot-keep= --strict-root --uid="
 		;;
 	umount) echo "$common --flush --lazy --wait=" ;;
+	snapshot) echo "$common --discard --json" ;;
 	put) echo "$common --format=" ;;
 	cat) echo "$common --json --frame" ;;
 	ls) echo "$common --json" ;;
@@ -58,12 +59,13 @@ _protofs_words() {
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
 	cluster:1) echo 'create invite join wait status promote remove renew' ;;
+	snapshot:1) echo 'create list diff rollback delete' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount put cat ls root status fsck scrub backup restore clone cluster prune gc bench version'
+	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone cluster prune gc bench version'
 }
 
 _protofs() {

@@ -59,7 +59,8 @@ struct tree_options {
 	bool member;
 	/* No remote or peer could repair a corrupt log, so tree_close() writes a checkpoint. */
 	bool only_copy;
-	uint64_t term; /* the leader's election term */
+	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
+	uint64_t term;    /* the leader's election term */
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -308,24 +309,58 @@ MUST_CHECK int tree_accept_loss(struct tree *tree, struct reterr *err);
 
 /* ---- Snapshots ------------------------------------------------------------------------------ */
 
+enum { TREE_SNAPSHOTS_MAX = 1 << 15 };
+
 struct tree_snapshot {
 	uint64_t number; /* never reused */
 	int64_t time_ns;
 	char name[TREE_NAME_MAX + 1];
+	bool scheduled; /* made by the schedule, which may also delete it */
 };
 
-/* Snapshots all files, including their dirty pages. -EEXIST, -ENAMETOOLONG, -ENOSPC. */
+/* Snapshots all files, including their dirty pages. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
 MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
 /* -ENOENT. */
 MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
+/* The same pair for the schedule. To the second, a snapshot that a user made does not exist. */
+MUST_CHECK int tree_snapshot_make_scheduled(struct tree *tree, const char *name,
+					    struct tree_snapshot *ret);
+MUST_CHECK int tree_snapshot_remove_scheduled(struct tree *tree, const char *name);
+/* Both take constant time. -ENOENT. */
+MUST_CHECK int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret);
+size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns);
 /* Calls FN for each snapshot, oldest first, until it returns false. */
 typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
 MUST_CHECK int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg);
+/* Likewise for those with a number above AFTER. */
+MUST_CHECK int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn,
+				    void *arg);
 /* Opens a snapshot as a read-only tree with the same inode numbers. Close it before TREE. */
 MUST_CHECK int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot,
 				  struct tree **ret);
 /* -ESTALE: SNAPSHOT was removed. A read from it is valid only if this returns 0 afterwards. */
 MUST_CHECK int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot);
+/* As tree_copy(), where FROM is in SOURCE: TREE or one of its snapshots. -ESTALE: that was removed. */
+MUST_CHECK int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from,
+			      uint64_t from_offset, uint64_t to, uint64_t to_offset, uint64_t size,
+			      unsigned flags, uint64_t *ret);
+
+enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next two functions */
+/*
+ * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
+ * EXCLUSIVE counts the data bytes to which nothing else refers. Scans all metadata.
+ */
+MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
+/*
+ * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
+ * 'M', the path and a NUL for each difference. A directory's path ends in '/'. -ESTALE.
+ */
+MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret);
+/*
+ * Atomically and durably returns all files outside TREE_SPACE to their state in SNAPSHOT. Needs
+ * exclusive use of a TREE without background threads or open files. After an error, close it.
+ */
+MUST_CHECK int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot);
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
 

@@ -53,7 +53,7 @@ static void free_direct(struct direct *direct)
 static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	(void)!tree_close(direct->tree, NULL); /* nothing was changed in it */
+	(void)!tree_close(direct->tree, NULL); /* its changes have been synced */
 	int r = store_close(&direct->store, err);
 	free_direct(direct);
 	return r;
@@ -442,9 +442,30 @@ static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 static int open_tree(struct direct *direct)
 {
 	const struct tree_options options = {.no_flusher = true,
-					     .member = identity_exists(direct->target.path)};
+					     .member = identity_exists(direct->target.path),
+					     .only_copy = !direct->is_member &&
+							  !direct->settings.cloud};
 
 	return direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
+}
+
+int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err)
+{
+	int r = open_tree(direct_of(target));
+
+	*ret = direct_of(target)->tree;
+	if (r == 0 && tree_log_is_unreachable(*ret))
+		return reterr_set(err, -EIO, "its metadata is in the cloud, which is unreachable");
+	if (r == 0 && tree_is_damaged(*ret))
+		return reterr_set(err, -EIO, "its metadata is damaged; `protofs fsck` has details");
+	return r;
+}
+
+int target_direct_upload(struct target *target, struct reterr *err)
+{
+	struct store_cloud *cloud = direct_of(target)->store.cloud;
+
+	return cloud ? store_cloud_flush_all(cloud, err) : 0;
 }
 
 static int direct_files(struct target *target, const struct uuid *segment, uint64_t from,
@@ -546,6 +567,8 @@ static const struct target_ops direct_ops = {
 /* With durability=cloud, a write must be uploaded. Otherwise the remote is only read. */
 static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)
 {
+	if (access == TARGET_UPLOAD)
+		return STORE_CLOUD_UPLOAD;
 	return access == TARGET_WRITE && direct->settings.durability == DURABILITY_CLOUD
 		       ? STORE_CLOUD_UPLOAD
 		       : STORE_CLOUD_READ;
@@ -561,7 +584,7 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 	};
 	direct->is_member = identity_exists(path);
 	/* A direct write would bypass replication. */
-	if (access == TARGET_WRITE && direct->is_member)
+	if (access != TARGET_READ && direct->is_member)
 		return reterr_set(err, -EROFS,
 				  "it is a member of a cluster: mount it, and name the mountpoint");
 	direct->chunk = io_alloc(CHUNK_SIZE);

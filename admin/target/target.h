@@ -23,6 +23,7 @@ struct collect_options;
 struct collect_result;
 struct source;
 struct target;
+struct tree;
 
 enum target_form { TARGET_PAYLOAD, TARGET_JSON, TARGET_FRAME };
 
@@ -134,7 +135,11 @@ struct target {
 	const char *path; /* as the user named it; borrowed, for messages */
 };
 
-enum target_access { TARGET_READ, TARGET_WRITE };
+enum target_access {
+	TARGET_READ,
+	TARGET_WRITE,
+	TARGET_UPLOAD, /* as TARGET_WRITE, and an unmounted store runs its uploader */
+};
 
 /*
  * Opens PATH (borrowed until target_close). Under TARGET_READ nothing is written to a store, not
@@ -157,6 +162,10 @@ MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret
 
 MUST_CHECK int target_direct_open(const char *path, enum target_access access, struct reterr *err,
 				  struct target **ret);
+/* Only for an unmounted TARGET: its tree, borrowed until the close. Refuses a damaged one. */
+MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
+/* Likewise, under TARGET_UPLOAD: waits until the cloud, if there is one, has all durable data. */
+MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
 MUST_CHECK int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret);
 
 #endif

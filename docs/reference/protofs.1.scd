@@ -7,6 +7,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 # SYNOPSIS
 
 *protofs* *init*|*mount*|*umount*|*flush*|*status* ...++
+*protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone* ...++
 *protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
@@ -94,6 +95,10 @@ replace those in _cloud.conf_.
 *private_views*
 	Close atoms, roots, segments, _space/_ and snapshots to other users.
 
+*snapshot_interval*=_AGE_, *snapshot_keep*=_AGE_
+	Take a snapshot in each interval; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
+	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
+
 *auto_unmount*
 	Unmount at once if the daemon dies.
 
@@ -158,6 +163,26 @@ Waits, with a progress bar, until everything written to the mount is in the clou
 ## protofs status TARGET [-w|--watch [-n N]]
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
+
+# SNAPSHOTS
+
+## protofs snapshot create TARGET [NAME] | delete TARGET NAME...
+
+Takes a read-only snapshot of all files and prints its name, by default the time; or deletes snapshots.
+
+## protofs snapshot list TARGET
+
+Lists the snapshots, oldest first, with the data that each holds alone.
+
+## protofs snapshot diff TARGET FROM [TO]
+
+Prints the paths that were added (+), removed (-) or modified (M) between two snapshots, or since _FROM_. Control characters and
+backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, and _base64_ has its bytes.
+
+## protofs snapshot rollback STORE NAME [--discard]
+
+Atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
+stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
 
 # ATOMS AND ROOTS
 

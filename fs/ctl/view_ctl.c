@@ -28,6 +28,7 @@
 #include "fs/ctl/gc.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
+#include "fs/ctl/snapshots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
 #include "status/cloud.h"
@@ -363,7 +364,7 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
-	return -ENOENT;
+	return ctl_snapshots_lookup(request, name, ret);
 }
 
 static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,

@@ -657,17 +657,22 @@ static int tree_node_allocate(struct fs_request *request, int mode, uint64_t off
 						     offset, size));
 }
 
-static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
-			  uint64_t to_offset, uint64_t size, uint64_t *ret)
+int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t from, uint64_t offset,
+		   uint64_t to, uint64_t to_offset, uint64_t size, uint64_t *ret)
 {
-	if (node_kind(to) != NODE_TREE)
-		return -EXDEV;
 	int r = drop_setid(request, to);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	return tree_copy(tree_of(request), inode_of(request->id), offset, inode_of(to), to_offset,
-			 size, request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+	return tree_copy_from(tree_of(request), source, from, offset, inode_of(to), to_offset, size,
+			      request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+}
+
+static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
+			  uint64_t to_offset, uint64_t size, uint64_t *ret)
+{
+	return view_tree_copy(request, tree_of(request), inode_of(request->id), offset, to,
+			      to_offset, size, ret);
 }
 
 static int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)

@@ -7,6 +7,7 @@
 
 #include <pthread.h>
 
+#include "base/hash_table.h"
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
 #include "tree/tree.h"
@@ -54,6 +55,7 @@ struct tree_index {
 	struct run_set *run_set;
 	uint64_t *snapshots; /* their sequence numbers, newest first */
 	size_t snapshot_count;
+	struct hash_table snapshot_names, snapshot_numbers; /* see snapshots.c */
 
 	pthread_mutex_t segments_lock;  /* protects this group */
 	struct tree_segment **segments; /* by number; [0] is NULL */
@@ -73,8 +75,6 @@ MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size
 /* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */
 MUST_CHECK int index_insert(struct tree_index *index, struct slice items, size_t count,
 			    uint64_t seq);
-/* Updates the snapshot list from a SNAPSHOT item or its tombstone. Requires exclusive access. */
-MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
 /* Freezes the memtable, and directs inserts to FRESH. */
 void index_freeze(struct tree_index *index, struct memtable *fresh);
 /* Swaps the run set with *SET, and returns the frozen memtable, which the new runs contain. */
@@ -109,8 +109,27 @@ MUST_CHECK int index_extent_map(struct tree_index *index, uint64_t inode, uint64
 				struct extent_map *ret);
 /* Lists up to MAX keys of memtable items with extents, starting at FROM. Returns the count. */
 size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret);
+/* Returns 0 to continue, 1 to end the scan, or an error. */
+typedef int version_fn(void *arg, const struct version *version);
+/* Scans all stored versions. A concurrent compaction can make it repeat those of the current key. */
+MUST_CHECK int index_versions(struct tree_index *index, version_fn *fn, void *arg);
 bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
 bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
+
+/* ---- Snapshots (snapshots.c) ----------------------------------------------------------------- */
+
+enum { SNAPSHOT_FLAGS_SIZE = 2, SNAPSHOT_SIZE_MAX = 8 + TREE_NAME_MAX + SNAPSHOT_FLAGS_SIZE };
+
+/* Encodes a SNAPSHOT item's value in OUT[SNAPSHOT_SIZE_MAX], and returns its size. */
+size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out);
+bool snapshot_parse(const struct item *item, struct tree_snapshot *ret); /* false: malformed */
+/* Updates the table from a SNAPSHOT item or its tombstone. Requires exclusive access. */
+MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
+void snapshots_free(struct tree_index *index);
+/* These take constant time, and do no I/O. */
+bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret);
+bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
+size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 
 /* ---- Segments (segments.c) ------------------------------------------------------------------- */
 

@@ -13,9 +13,8 @@
 #include "tree/index/index.h"
 
 enum {
-	READ_TRIES_MAX = 8,          /* compaction may remove a run during a read */
-	VERSIONS_SIZE_MAX = 1 << 20, /* all versions of one key in a memtable */
-	BATCH_SIZE = 16 << 10        /* bytes copied from a memtable at a time */
+	READ_TRIES_MAX = 8,   /* compaction may remove a run during a read */
+	BATCH_SIZE = 16 << 10 /* bytes copied from a memtable at a time */
 };
 
 /*
@@ -115,7 +114,7 @@ struct batch {
 	struct tree_index *index;
 	struct key from, to; /* inclusive */
 	uint64_t at;
-	struct filter *filter;    /* if not NULL, it selects the versions instead of AT */
+	version_fn *every;        /* if not NULL, it receives all versions, and AT is ignored */
 	uint64_t skipped;         /* tombstones, in all batches so far */
 	struct buf items, frozen; /* copied from the memtables */
 	struct run_set *set;
@@ -158,22 +157,6 @@ MUST_CHECK static int copy_tables(struct batch *batch)
 	return r;
 }
 
-/* Also advances NEXT, the key at which an interrupted scan resumes. */
-static bool is_selected(struct batch *batch, const struct version *version, struct key *next)
-{
-	bool unused;
-
-	if (batch->filter) {
-		*next = version->item.key; /* the filter rejects versions that it has seen */
-		return filter_keeps(batch->filter, version, &unused);
-	}
-	if (version->seq > batch->at || key_compare(version->item.key, *next) < 0)
-		return false; /* too new, or superseded */
-	*next = key_after(version->item.key);
-	batch->skipped += version->item.tombstone;
-	return true;
-}
-
 /* Calls FN for the visible version of each key. Returns 1 if FN has ended the scan. */
 MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, struct key *next,
 				  item_fn *fn, void *arg)
@@ -186,9 +169,16 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 		r = 0;
 		if (key_compare(key, batch->to) > 0)
 			break;
-		if (!is_selected(batch, &version, next))
+		if (batch->every) {
+			*next = key;
+			r = batch->every(arg, &version);
 			continue;
-		if (!version.item.tombstone && !fn(arg, &version.item))
+		}
+		if (version.seq > batch->at || key_compare(key, *next) < 0)
+			continue; /* too new, or superseded */
+		*next = key_after(key);
+		batch->skipped += version.item.tombstone;
+		if (!version.item.tombstone && fn && !fn(arg, &version.item))
 			return 1;
 	}
 	return r;
@@ -222,15 +212,15 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 
 /* TO is inclusive. */
 MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
-				    struct filter *filter, item_fn *fn, void *arg)
+				    version_fn *every, item_fn *fn, void *arg)
 {
 	struct batch batch = {
 		.index = index->present,
 		.from = from,
 		.at = index->at,
-		.filter = filter,
-		.items = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
-		.frozen = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
+		.every = every,
+		.items = {.max = SIZE_MAX}, /* a key can have a version for each snapshot */
+		.frozen = {.max = SIZE_MAX},
 	};
 	unsigned tries = 0;
 	int r = 0;
@@ -288,10 +278,30 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 	return each_of_range(index, (struct key){0}, last, NULL, visit_if_live, &all);
 }
 
-int index_retained(struct tree_index *index, item_fn *fn, void *arg)
+int index_versions(struct tree_index *index, version_fn *fn, void *arg)
 {
 	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
+	return each_of_range(index, (struct key){0}, last, fn, NULL, arg);
+}
+
+struct retained {
 	struct filter filter;
+	item_fn *fn;
+	void *arg;
+};
+
+static int visit_if_retained(void *arg, const struct version *version)
+{
+	struct retained *retained = arg;
+	bool unused;
+
+	return filter_keeps(&retained->filter, version, &unused) &&
+	       !retained->fn(retained->arg, &version->item);
+}
+
+int index_retained(struct tree_index *index, item_fn *fn, void *arg)
+{
+	struct retained retained = {.fn = fn, .arg = arg};
 
 	(void)pthread_rwlock_rdlock(&index->lock);
 	const size_t count = index->snapshot_count + 1;
@@ -299,10 +309,10 @@ int index_retained(struct tree_index *index, item_fn *fn, void *arg)
 	for (size_t i = 0; read_points && i < count; i++)
 		read_points[i] = i ? index->snapshots[i - 1] : UINT64_MAX;
 	(void)pthread_rwlock_unlock(&index->lock);
-	int r = read_points ? filter_start(&filter, read_points, count, true) : -ENOMEM;
+	int r = read_points ? filter_start(&retained.filter, read_points, count, true) : -ENOMEM;
 	if (r == 0) {
-		r = each_of_range(index, (struct key){0}, last, &filter, fn, arg);
-		filter_done(&filter);
+		r = index_versions(index, visit_if_retained, &retained);
+		filter_done(&retained.filter);
 	}
 	free(read_points);
 	return r;
