@@ -90,6 +90,11 @@ MUST_CHECK static int limit_dirty_memory(struct tree *tree)
 	return r < 0 ? r : 0;
 }
 
+bool tree_make_waits(const struct tree *tree)
+{
+	return atomic_load(&tree->gc->credit) < ITEM_VALUE_MAX;
+}
+
 bool tree_write_waits(const struct tree *tree, size_t size)
 {
 	return size >= (size_t)LONG_PAGES_MIN * PAGE_SIZE_ ||

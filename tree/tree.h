@@ -52,7 +52,7 @@ struct tree_options {
 	bool no_flusher;      /* start no background threads */
 	uint64_t data_size;   /* data segment size, for tests; 0: a share of the disk */
 	uint64_t garbage_min; /* scales the thresholds of garbage collection; 0: 64 MiB */
-	bool never_waits;     /* fail with -ENOSPC rather than wait for the uploader's pin */
+	bool never_waits;     /* fail with -ENOSPC rather than wait for another thread */
 	/* The store is a cluster follower: the tree is read-only, and tree_follow() updates it. */
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
@@ -223,6 +223,8 @@ MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64
 MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
 			 uint64_t *ret);
 
+/* Whether the next creation checks the disk, and so may wait for the collector. */
+bool tree_make_waits(const struct tree *tree);
 /* Whether a write of 1 MiB would fail for lack of space. Collects no garbage. */
 bool tree_is_full(struct tree *tree);
 

@@ -20,6 +20,7 @@
 #include "fs/core/core.h"
 #include "fs/core/inode_number.h"
 #include "fs/core/xattr.h"
+#include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "status/members.h"
 #include "tree/tree.h"
@@ -393,6 +394,8 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 
 	if (is_reserved(request, request->id, name))
 		return -EEXIST;
+	if (tree_make_waits(tree_of(request)))
+		workers_block();
 	int r = notify_changed(request, tree_make(tree_of(request), &wanted, &attr));
 	if (r == 0)
 		entry_fill(request, &attr, ret);

@@ -60,11 +60,18 @@ static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
 
 MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t size)
 {
+	uint64_t total;
+
 	/* Poll, because a running collection frees space long before it releases the lock. */
 	while (!is_granted(gc, use, size)) {
 		if (gc->log->read_only)
 			return -EROFS;
+		(void)engine_disk_available(gc->engine, &total);
+		if (total == 0) /* the disk has failed, and no collection can help */
+			return -ENOSPC;
 		if (pthread_mutex_trylock(&gc->lock) != 0) {
+			if (gc->log->options->never_waits)
+				return free_space_check(gc, use, size);
 			clock_sleep_ms(POLL_MS);
 			continue;
 		}
