@@ -123,6 +123,7 @@ MUST_CHECK static int adopt_all(struct tree *tree, const struct tree_adopted *fi
 	int r = index_get(tree->index, key_of(ITEM_INODE, TREE_SPACE, 0), &item);
 	if (r != -ENOENT)
 		return r;
+	r = 0;
 	for (size_t i = 0; r == 0 && i < count; i++)
 		r = adopt_one(tree, &files[i]);
 	return r < 0 ? r : put_directory(tree);
