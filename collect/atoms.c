@@ -104,7 +104,7 @@ static int remove_victim(struct sweep *sweep, const struct engine_segment_info *
 	struct collection *run = sweep->run;
 
 	if (run->cancelled && run->cancelled(run->arg))
-		return -EINTR;
+		return -ECANCELED;
 	/* Catch up first, so that the segment refuses new roots only for a moment. */
 	int r = marks_update(&sweep->marks, sweep->err);
 	struct engine_segment *segment = engine_segment_at(run->engine, info->number);

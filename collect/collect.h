@@ -50,7 +50,7 @@ struct collection {
 /*
  * Collects, and fills in RUN's result. Sets ERR on every failure; what was freed by then stays so.
  * -EBADMSG a reachable atom is missing or malformed; -EBUSY an open transaction may need the
- * segments; -EAGAIN roots were pruned meanwhile; -EINTR cancelled.
+ * segments; -EAGAIN roots were pruned meanwhile; -ECANCELED.
  */
 MUST_CHECK int collect_run(struct collection *run, struct reterr *err);
 /* May be called by another thread during collect_run(). Does not block. */

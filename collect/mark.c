@@ -115,7 +115,7 @@ static int trace(struct marks *marks, const struct engine_root *root, struct ret
 	while (r == 0 && marks->unread) {
 		const struct mark *mark = marks->unread;
 		if (run->cancelled && run->cancelled(run->arg))
-			return -EINTR;
+			return -ECANCELED;
 		if (marks->table.count > MARKS_MAX)
 			return reterr_set(
 				err, -EFBIG,

@@ -3,12 +3,16 @@
 
 #include <errno.h>
 
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
 
-static bool is_cancelled(void *request)
+/* An unmount or a role change waits for this worker. */
+static bool is_cancelled(void *arg)
 {
-	return request_interrupted(request);
+	const struct fs_request *request = arg;
+	return request_interrupted(request) || workers_are_stopping(request->fs->workers);
 }
 
 static void invalidate(void *arg, const struct engine_segment_info *info)
@@ -54,7 +58,7 @@ int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
 	gc->last.result = run.result;
 	memcpy(gc->last.error, err.text, sizeof(gc->last.error));
 	pthread_mutex_unlock(&gc->lock);
-	if (r == 0 || r == -EINTR)
+	if (r == 0 || r == -ECANCELED)
 		return r;
 	return reterr_set(&request->err, r, "garbage collection failed: %.450s", err.text);
 }

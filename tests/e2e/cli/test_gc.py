@@ -2,6 +2,7 @@
 """protofs gc, and the usage that status and df report."""
 from cloud_lib import *
 from cluster_lib import Cluster
+import protobase_lib as protobase
 
 MIB = 1 << 20
 
@@ -116,6 +117,21 @@ def only_unreachable_atoms_go():
             check(live < segments(mnt) and not dead & segments(mnt), "the segments after a crash")
             check_eq(read(mnt / "file"), b"data", "the file")
         store.fsck()
+
+
+@test
+def one_long_running_client_leaves_collectable_segments():
+    with Store() as store, store.mount() as mnt:
+        protobase.python("""
+import sys
+from protofs import Storage
+with Storage(sys.argv[1]) as storage:
+    for _ in range(9):
+        storage.set_current_root(storage.push_atom({"text": "x" * 2**20}).result())
+""", mnt)
+        prune(mnt)
+        gc(mnt, "--atoms", "--force")
+        check(stats(mnt)["bytes_stored"] < 2 * MIB, "the old commits have stayed")
 
 
 @test
