@@ -89,7 +89,7 @@ static void show_status(void *arg, struct members_status *ret)
 		.term = status.term,
 		.leader = status.leader,
 		.majority = status.majority,
-		.config_number = status.config_number,
+		.config_number = config_number_membership(status.config_number),
 		.count = status.count,
 	};
 	for (unsigned i = 0; i < status.count; i++)
