@@ -70,6 +70,8 @@ struct fs_cluster {
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);
+	/* As cluster_commit_point; returns at once with durability=local. */
+	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;

@@ -134,7 +134,7 @@ endforeach()
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
 # Those that start S3 servers or clusters do so one at a time: ten daemons and more each.
-set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
+set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_points cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
 # The longest ones begin first, so that nothing is left to wait for at the end.
 set(long cloud_file cloud_s3 cluster kill9_rounds model mutation power s3_client sim upload_kill9)
 

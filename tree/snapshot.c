@@ -24,7 +24,7 @@ int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn
 {
 	struct visiting visiting = {.fn = fn, .arg = arg};
 
-	if (tree_log_is_unreachable(tree))
+	if (tree_log_is_unreachable(tree) || log_check_whole(tree->log) < 0)
 		return -EIO;
 	if (after >= ITEM_REST_MAX)
 		return 0;

@@ -47,6 +47,12 @@ struct tree_attr {
 	bool settled; /* false: there are dirty pages, and STORED is an estimate */
 };
 
+enum tree_replica {
+	TREE_REPLICA_NEW,    /* was never in sync with a leader */
+	TREE_REPLICA_BEHIND, /* was in sync earlier */
+	TREE_REPLICA_IN_SYNC,
+};
+
 struct tree_options {
 	uint32_t uid, gid;    /* owner of a new tree's top directory */
 	bool no_flusher;      /* start no background threads */
@@ -61,6 +67,8 @@ struct tree_options {
 	bool only_copy;
 	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
 	uint64_t term;    /* the leader's election term */
+	/* Optional: tells a follower without metadata whether its tree is really empty. */
+	enum tree_replica (*replica)(void *arg);
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;

@@ -29,7 +29,9 @@ void core_advance_point(struct core *core)
 	if (!core->source || !core->writable || !core_config_committed(core))
 		return;
 	core->point_committed = core_point(core);
-	if (!core->point_due || core->target != 0)
+	/* The target of a leadership transfer would lose the election against a newer point. */
+	const struct peer *target = core_peer(core, core->target);
+	if (!core->point_due || (target && target->phase != PEER_DISCONNECTED))
 		return;
 	struct member_state next = core->state;
 	next.config.number += CONFIG_POINT_UNIT;
@@ -88,7 +90,11 @@ static void queue_deletions(struct core *core, struct peer *peer)
 /* Rule 11. A member behind a committed point can neither be elected nor supply a new leader. */
 void core_free_space(struct core *core, struct peer *peer)
 {
-	if (peer->full && core_config_committed(core) && core_compare_point(core, peer) < 0)
+	const bool superseded = peer->config_term == core->state.config.term
+					? peer->point < core->point_committed
+					: core->point_committed > 0 || core_config_committed(core);
+
+	if (peer->full && superseded)
 		queue_deletions(core, peer);
 }
 

@@ -803,6 +803,18 @@ static uint64_t term_of(const struct fs_cluster *cluster)
 	return status.term;
 }
 
+static enum tree_replica replica_state(void *arg)
+{
+	const struct fs_cluster *cluster = ((struct fs *)arg)->options.cluster;
+	struct members_status status = {0};
+
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	if (status.joining)
+		return TREE_REPLICA_NEW;
+	return status.lagging ? TREE_REPLICA_BEHIND : TREE_REPLICA_IN_SYNC;
+}
+
 int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
 	const struct tree_options options = {.uid = fs->uid,
@@ -812,6 +824,7 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 					     .only_copy = !fs->options.cluster &&
 							  !fs->options.cloud,
 					     .term = term_of(fs->options.cluster),
+					     .replica = replica_state,
 					     .report = report,
 					     .arg = fs};
 	return tree_open(fs->engine, &options, err, ret);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/core/change.h"
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
@@ -385,6 +386,33 @@ void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *i
 	fs_invalidate_entry(fs, NODE_ATOMS, name);
 }
 
+static bool has_expired(void *until_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)until_ms;
+}
+
+/*
+ * Gives every electable member the whole segment, in case a failover undoes its removal. The wait
+ * is bounded, because on full disks only the removal lets replication continue.
+ */
+static void prepare_removal(const struct fs_cluster *cluster)
+{
+	enum { WAIT_MS = 5000 };
+	uint64_t until_ms = clock_now_ms() + WAIT_MS;
+	const struct remote_caller timer = {.gone = has_expired, .arg = &until_ms};
+
+	if (cluster)
+		(void)cluster->commit_point(cluster->arg, &timer, NULL);
+}
+
+static int commit_removal(struct fs_request *request)
+{
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
+	const struct remote_caller caller = request_caller(request);
+
+	return cluster ? cluster->commit_point(cluster->arg, &caller, &request->err) : 0;
+}
+
 int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 {
 	struct engine_segment_info info;
@@ -405,6 +433,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 		return r;
 
 	request_block_unrepeatable(request);
+	prepare_removal(fs_options(request->fs)->cluster);
 	bool unprotected = fs_options(request->fs)->noprotect;
 	r = unprotected ? engine_segment_remove(request->engine, segment)
 			: engine_segment_remove_unneeded(request->engine, segment);
@@ -416,7 +445,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 	if (r < 0)
 		return r;
 	space_segment_invalidate(request->fs, &info);
-	return 0;
+	return commit_removal(request);
 }
 
 const struct view view_space_segment = {

@@ -12,6 +12,7 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
@@ -63,7 +64,10 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	(void)pthread_rwlock_unlock(&log->apply_lock);
 }
 
-/* Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older. */
+/*
+ * Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older.
+ * -EINPROGRESS: segments that NEWEST needs have not arrived.
+ */
 MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newest, bool diverged,
 			     struct reterr *err)
 {
@@ -74,6 +78,8 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 	int r = chain_find(log, newest, &newest->replay.segment, &chain, err);
 	if (r == 1)
 		r = header_open_runs(log, newest, &set, err);
+	if (r == 0)
+		r = -EINPROGRESS;
 	if (r == 1) {
 		r = log_new(log->engine, log->options, &fresh);
 		if (r == 0)
@@ -85,6 +91,7 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
 			log_swap(log, fresh);
+			atomic_store(&log->whole, true);
 			r = 1;
 		}
 	}
@@ -99,8 +106,10 @@ MUST_CHECK static int reset_to_empty(struct tree_log *log)
 	struct tree_log *blank;
 
 	int r = log_new(log->engine, log->options, &blank);
-	if (r == 0)
+	if (r == 0) {
+		atomic_store(&log->whole, false);
 		log_swap(log, blank);
+	}
 	log_free(blank);
 	return r < 0 ? r : 1;
 }
@@ -116,6 +125,20 @@ static bool has_runs_of(const struct tree_log *log, const struct log_header *new
 	return true;
 }
 
+MUST_CHECK static int follow_header(struct tree_log *log, const struct log_header *header,
+				    struct reterr *err)
+{
+	int r = catch_up(log, header, err);
+	if (r == -ESTALE)
+		return reload(log, header, true, err);
+	if (r == -EBADMSG) /* real corruption will fail again */
+		return reload(log, header, false, err);
+	/* Switch to newer runs: they empty the memtable, and the leader removes the old ones. */
+	if (r == 0 && (header->replay.seq > log->replay.seq || !has_runs_of(log, header)))
+		return reload(log, header, false, err);
+	return r;
+}
+
 MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
@@ -125,15 +148,32 @@ MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 		return reset_to_empty(log);
 	if (r <= 0)
 		return r;
-	r = catch_up(log, &newest, err);
-	if (r == -ESTALE)
-		return reload(log, &newest, true, err);
-	if (r == -EBADMSG) /* real corruption will fail again */
-		return reload(log, &newest, false, err);
-	/* Switch to newer runs: they empty the memtable, and the leader removes the old ones. */
-	if (r == 0 && (newest.replay.seq > log->replay.seq || !has_runs_of(log, &newest)))
-		return reload(log, &newest, false, err);
+	/* A lagging follower gets newer headers long before their data, so try older ones too. */
+	while ((r = follow_header(log, &newest, err)) == -EINPROGRESS) {
+		const struct uuid below = newest.uuid;
+		r = header_newest(log, &below, &newest, err);
+		if (r <= 0 || memcmp(&newest.uuid, &log->previous, sizeof(below)) < 0)
+			return r < 0 ? r : 0;
+	}
 	return r;
+}
+
+/*
+ * Pins the store's current segments, and returns the previous pin, to be released after the replay.
+ * Files thus stay readable between the leader's deletions and the switch to their replacement.
+ */
+static struct engine_point *renew_pin(struct tree_log *log)
+{
+	struct engine_point *old = log->shown;
+	const uint64_t removals = engine_segments_removed(log->engine);
+
+	if (!log->options->member || (old && old->last == engine_number_last(log->engine) &&
+				      log->shown_removals == removals))
+		return NULL;
+	log->shown_removals = removals;
+	if (engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &log->shown) < 0)
+		log->shown = NULL;
+	return old;
 }
 
 int log_follow(struct tree_log *log, struct reterr *err)
@@ -145,11 +185,42 @@ int log_follow(struct tree_log *log, struct reterr *err)
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)
 		return -EINVAL;
 	(void)pthread_mutex_lock(&log->follow_lock);
+	struct engine_point *old = renew_pin(log);
 	while ((r = follow(log, &why)) == 1)
 		any = true;
 	(void)pthread_mutex_unlock(&log->follow_lock);
+	engine_point_release(old);
 	if (r < 0)
 		return reterr_set(err, r, "%s",
 				  why.code ? why.text : "the metadata log cannot be read");
 	return any ? 0 : -EAGAIN;
+}
+
+static bool has_tree_segments(struct engine *engine)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+
+	while ((segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, segment, &info);
+		if (engine_class_is_tree(info.class))
+			return true;
+	}
+	return false;
+}
+
+int log_check_whole(struct tree_log *log)
+{
+	const struct tree_options *options = log->options;
+
+	if (!options->follows || !options->replica || atomic_load(&log->whole))
+		return 0;
+	const enum tree_replica replica = options->replica(options->arg);
+	if (replica != TREE_REPLICA_IN_SYNC)
+		return replica == TREE_REPLICA_NEW || has_tree_segments(log->engine) ? -EIO : 0;
+	int r = log_follow(log, NULL); /* the data may have arrived only just now */
+	if (r < 0 && r != -EAGAIN)
+		return -EIO;
+	atomic_store(&log->whole, true);
+	return 0;
 }

@@ -34,6 +34,9 @@ struct tree_log {
 
 	pthread_mutex_t follow_lock; /* serializes log_follow() */
 	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */
+	atomic_bool whole;           /* a follower shows a state that its leader once had */
+	struct engine_point *shown;  /* pins that state until a newer one is loaded; may be NULL */
+	uint64_t shown_removals;     /* the engine's counter before SHOWN was taken */
 
 	pthread_mutex_t lock; /* serializes transactions, and protects this group */
 	struct uuid uuid;     /* identifies the tree */
@@ -162,6 +165,8 @@ MUST_CHECK int data_segment_end(struct tree_log *log);
 MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
 /* Whether part of the log or of a run may exist only on the remote. */
 bool log_may_be_remote(struct tree_log *log);
+/* -EIO on a follower that has no whole state, and so must not appear empty. */
+MUST_CHECK int log_check_whole(struct tree_log *log);
 /* Implements tree_follow(). */
 MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */

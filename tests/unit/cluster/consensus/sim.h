@@ -381,7 +381,7 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 		m->was_full |= m->core.full;
 		if (barrier != 0)
 			c->barrier = barrier;
-		if (r < 0 && !c->cut)
+		if (r < 0 && r != -EPIPE)
 			sim_empty(&c->there), c->cut = true;
 		if (r < 0)
 			return;

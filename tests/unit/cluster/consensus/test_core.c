@@ -120,8 +120,11 @@ static void check_whole(struct program *p, struct sim_member *m)
 				    (promise->term == config->term &&
 				     promise->point < config_number_point(config->number));
 		if (promise->kept && before &&
-		    !is_there(p, m, &promise->segment, promise->generation, promise->length))
+		    !is_there(p, m, &promise->segment, promise->generation, promise->length)) {
+			sim_trace(&p->sim, "%u: lacks segment %u", m->node,
+				  sim_name(&promise->segment));
 			sim_fail(&p->sim, "a member has no whole state");
+		}
 	}
 }
 
@@ -408,6 +411,16 @@ static bool is_member(const struct sim_member *m, const struct sim_member *leade
 	return !m->out && cluster_config_find(&leader->disk.config, m->node);
 }
 
+static bool has_obsolete(struct sim_member *m, struct sim_member *leader)
+{
+	struct source_segment info = {0}, other;
+
+	while (m->store.source.ops->next(&m->store.source, info.number, &info))
+		if (!leader->store.source.ops->find(&leader->store.source, &info.uuid, &other))
+			return true;
+	return false;
+}
+
 static struct sim_member *settled(struct program *p)
 {
 	struct sim_member *leader = NULL;
@@ -422,7 +435,7 @@ static struct sim_member *settled(struct program *p)
 		if (m != leader &&
 		    (!sim_runs(m) || m->open != SIM_READS ||
 		     !sink_model_has_all(&m->store, &leader->store, NULL) ||
-		     sink_model_used(&m->store) != sink_model_used(&leader->store) ||
+		     has_obsolete(m, leader) ||
 		     cluster_config_compare(&m->disk.config, &leader->disk.config) != 0))
 			return NULL;
 	}
