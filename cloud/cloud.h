@@ -180,9 +180,10 @@ struct restore_segment {
 	struct hash sum;
 };
 
-/* What the bucket holds, as of its newest manifest. */
+/* What the bucket holds, as of one manifest. */
 struct restore_point {
 	uint64_t manifest;   /* its number */
+	uint64_t time_ns;    /* of its recovery point; 0: not recorded */
 	struct uuid owner;   /* the store that wrote it */
 	char owner_name[65]; /* its host */
 	uint64_t epoch;

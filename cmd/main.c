@@ -39,6 +39,7 @@ static const struct subcommand subcommands[] = {
 	{"backup", subcommand_backup, "WHERE DIR", "back up a store, even while it is in use"},
 	{"restore", subcommand_restore, "DIR STORE", "create a store from a backup"},
 	{"clone", subcommand_clone, "URL STORE", "create a store from its bucket"},
+	{"history", subcommand_history, "URL | DIR", "print the times that --at can restore"},
 	{"cluster", subcommand_cluster, "create | invite | join | status | remove ...",
 	 "replicate a store across several machines"},
 	{"prune", subcommand_prune, "WHERE", "drop old roots"},

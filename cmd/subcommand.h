@@ -18,6 +18,7 @@ subcommand_fn subcommand_clone;
 subcommand_fn subcommand_cluster;
 subcommand_fn subcommand_flush;
 subcommand_fn subcommand_fsck;
+subcommand_fn subcommand_history;
 subcommand_fn subcommand_init;
 subcommand_fn subcommand_ls;
 subcommand_fn subcommand_mount;

@@ -7,7 +7,8 @@ _protofs_options() {
 	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --ca-bundle= --server-id='
 	case $1 in
 	init) echo "$common $cloud --block-size= --layout= --node=" ;;
-	clone) echo "$common ${cloud#* } --full --take-over --allow-data-loss --node= --json" ;;
+	clone) echo "$common ${cloud#* } --at= --full --take-over --allow-data-loss --node= --json" ;;
+	history) echo "$common ${cloud#* } --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
@@ -24,7 +25,7 @@ _protofs_options() {
 	status) echo "$common --json --watch --count=" ;;
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
-	restore) echo "$common --layout= --allow-data-loss --json" ;;
+	restore) echo "$common --at= --layout= --allow-data-loss --json" ;;
 	cluster) echo "$common --listen= --address= --layout= --leave --mount= --timeout= --for= --json" ;;
 	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
@@ -65,7 +66,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone cluster prune gc bench version'
+	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone history cluster prune gc bench version'
 }
 
 _protofs() {

@@ -69,6 +69,8 @@ struct tree_options {
 	uint64_t term;    /* the leader's election term */
 	/* Optional: tells a follower without metadata whether its tree is really empty. */
 	enum tree_replica (*replica)(void *arg);
+	/* Replay even what points to missing data, for tree_owners_of_missing(). Write nothing. */
+	bool assume_data;
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -306,6 +308,8 @@ MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
 /* Appends "'PATH', from byte N on" and a NUL for up to 64 files with data in this range. */
 MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from,
 			   uint64_t to, struct buf *ret);
+/* Likewise for all data that the store lacks. */
+MUST_CHECK int tree_owners_of_missing(struct tree *tree, struct buf *ret);
 /*
  * Describes, a line each, losses that checksums do not reveal: an incomplete log, or files whose
  * data a repair has truncated (up to 64 a segment, as RET allows). An error means "unknown".

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/transport/identity.h"
+#include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/disk.h"
@@ -34,8 +35,9 @@ struct direct {
 	bool is_member;           /* of a cluster */
 	struct store store;
 	struct engine *engine;
-	struct tree *tree; /* opened on first use */
-	uint8_t *chunk;    /* CHUNK_SIZE bytes */
+	struct engine_point *point; /* pinned for a backup */
+	struct tree *tree;          /* opened on first use */
+	uint8_t *chunk;             /* CHUNK_SIZE bytes */
 };
 
 static struct direct *direct_of(struct target *target)
@@ -45,6 +47,7 @@ static struct direct *direct_of(struct target *target)
 
 static void free_direct(struct direct *direct)
 {
+	engine_point_release(direct->point);
 	settings_done(&direct->settings);
 	free(direct->chunk);
 	free(direct);
@@ -153,7 +156,7 @@ static int find_segment(struct direct *direct, const struct uuid *uuid, struct e
 			struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment = engine_segment_find(direct->engine, uuid);
+	struct engine_segment *segment = engine_segment_find_readable(direct->engine, uuid);
 	if (!segment)
 		return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
 	*ret = segment;
@@ -277,6 +280,20 @@ static int direct_segments(struct target *target, target_segment_fn *fn, void *a
 			return r;
 	}
 	return 0;
+}
+
+static int direct_point(struct target *target, struct point_file *ret, struct reterr *err)
+{
+	struct direct *direct = direct_of(target);
+
+	engine_point_release(direct->point);
+	direct->point = NULL;
+	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
+	if (r == 0)
+		r = direct->point->root_unreadable ? -EIO : point_file_of(direct->point, ret);
+	if (r == 0 && engine_point_is_broken(direct->point))
+		r = -EAGAIN;
+	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;
 }
 
 static int direct_atoms(struct target *target, const struct uuid *uuid, target_atom_fn *fn,
@@ -549,6 +566,7 @@ static const struct target_ops direct_ops = {
 	.cat = direct_cat,
 	.segments = direct_segments,
 	.atoms = direct_atoms,
+	.point = direct_point,
 	.read = direct_read,
 	.files = direct_files,
 	.lost = direct_lost,
@@ -563,6 +581,35 @@ static const struct target_ops direct_ops = {
 	.status = direct_status,
 	.uuid = direct_uuid,
 };
+
+static int borrowed_close(struct target *target, struct reterr *err)
+{
+	(void)err;
+	free_direct(direct_of(target));
+	return 0;
+}
+
+int target_of_engine(struct engine *e, struct target **ret)
+{
+	static const struct target_ops ops = {
+		.close = borrowed_close,
+		.segments = direct_segments,
+		.point = direct_point,
+		.read = direct_read,
+		.sum_known = direct_sum_known,
+		.sums = direct_sums,
+		.root_whole = direct_root_whole,
+		.uuid = direct_uuid,
+	};
+	struct direct *direct = calloc(1, sizeof(*direct));
+
+	if (!direct)
+		return -ENOMEM;
+	direct->target = (struct target){.ops = &ops, .path = ""};
+	direct->engine = e;
+	*ret = &direct->target;
+	return 0;
+}
 
 /* With durability=cloud, a write must be uploaded. Otherwise the remote is only read. */
 static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)

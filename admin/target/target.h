@@ -21,6 +21,7 @@
 struct buf;
 struct collect_options;
 struct collect_result;
+struct point_file;
 struct source;
 struct target;
 struct tree;
@@ -69,6 +70,13 @@ struct target_ops {
 			struct reterr *err);
 	int (*atoms)(struct target *target, const struct uuid *segment, target_atom_fn *fn,
 		     void *arg, struct reterr *err);
+
+	/*
+	 * Fills the zeroed RET with a recovery point that is no older than the last call of SEGMENTS.
+	 * Its segments stay readable unless the disk runs short. -ENOENT the mount shows no point.
+	 * A mount leaves the time 0, because it reuses the point of an unchanged store.
+	 */
+	int (*point)(struct target *target, struct point_file *ret, struct reterr *err);
 
 	/*
 	 * Short only at the end of the segment. FROM_DISK bypasses the caches and verifies the
@@ -166,6 +174,8 @@ MUST_CHECK int target_direct_open(const char *path, enum target_access access, s
 MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
 /* Likewise, under TARGET_UPLOAD: waits until the cloud, if there is one, has all durable data. */
 MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
+/* Borrows the open engine E, which may be in use, for backup_run(). */
+MUST_CHECK int target_of_engine(struct engine *e, struct target **ret);
 MUST_CHECK int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret);
 
 #endif
