@@ -295,6 +295,20 @@ static void backup_close(struct restore_from *from)
 	free(backup);
 }
 
+/* Returns -ESTALE if SEGMENT's file was modified more than an hour after the point file. */
+static int check_mtime(void *arg, const struct uuid *segment, uint64_t size)
+{
+	const struct backup *backup = arg;
+	char uuid[UUID_TEXT_LENGTH + 1], name[POINT_FILE_NAME_SIZE];
+	struct stat point, file;
+
+	(void)size;
+	if (fstatat(backup->dir.segments, point_file_name(backup->point.time_ns, name), &point, 0) < 0 ||
+	    fstatat(backup->dir.segments, uuid_format(segment, uuid), &file, 0) < 0)
+		return -errno;
+	return file.st_mtime - 3600 > point.st_mtime ? -ESTALE : 0;
+}
+
 static int choose_point(struct backup *backup, struct reterr *err)
 {
 	const uint64_t at_ns = backup->from.options.at_ns;
@@ -313,6 +327,9 @@ static int choose_point(struct backup *backup, struct reterr *err)
 	if (backup->from.time_ns == 0 || backup->dir.has_list)
 		return 0;
 	r = backup_dir_read_point(&backup->dir, backup->from.time_ns, &backup->point, err);
+	if (r == 0 && !at_ns && backup_dir_list(&backup->dir, check_mtime, backup, NULL) == -ESTALE)
+		log_warning("some segments are much newer than the point that is restored; if they "
+			    "were copied without their point file, delete the files .point-*");
 	if (r == 0 && backup->point.count > 0)
 		qsort(backup->point.segments, backup->point.count, sizeof(*backup->point.segments),
 		      compare_uuids);

@@ -9,7 +9,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 *protofs* *init*|*mount*|*umount*|*flush*|*status* ...++
 *protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
-*protofs* *fsck*|*scrub*|*backup*|*restore*|*clone* ...++
+*protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
 *protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
 *protofs* *bench*|*version*
 
@@ -253,16 +253,20 @@ also reads every object, and makes a mount upload missing ones again. *--quick* 
 ## protofs backup TARGET DIR [-V|--verify]
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
-*--verify*, all of it. The root is replaced last, so an interrupted backup is still the previous one. Segments that the store has
-removed stay in _DIR_, and are restored only if you delete the member "segments" from _roots/current_.
+*--verify*, all of it. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
+it does not need are deleted from _DIR_.
 
-It fails if data is not durable within three seconds (the rest is copied), if a segment is corrupt (the old root stays), or if
+It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
 _DIR_ is in use or belongs to another store.
 
 ## protofs restore DIR STORE
 
 Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory or a downloaded bucket. _STORE_ appears
-only when it is complete. Roots are renumbered, and restored segments are read-only.
+only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
+command names it and fails.
+
+*--at* _WHEN_
+	As for *clone*. A backup holds one state, and a copy of _wal/_ one for each of its point files.
 
 *--allow-data-loss* (also *-a*, *--accept*)
 	List what is missing or unverifiable, and restore the rest: segments without a valid _.sum_, an unfinished first
@@ -276,11 +280,20 @@ Creates a read-only store from the newest state in the cloud. Data is fetched on
 *--full*
 	Fetch everything into the local cache now. Run it again to resume.
 
+*--at* _WHEN_
+	Use the newest state that is not after _WHEN_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
+	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone cannot take over.
+
 *--take-over*
 	Make the clone writable, and fence the previous owner.
 
 *--allow-data-loss* (also *-a*, *--accept*)
 	List the objects that the cloud has lost, and clone the rest. Such a clone cannot take over.
+
+## protofs history URL|DIR
+
+Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes *--json* and the
+options of *THE CLOUD*.
 
 # CLUSTERS
 
@@ -390,7 +403,7 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 |  _space/_
 :  ProtoBase's directory: client segments, _space_root_, its lock, auxiliary files
 |  _wal/_
-:  every segment and its _.sum_ file; segments copied into _wal/in/_ are imported
+:  every segment and its _.sum_ file, as of the recovery point that a listing pins; segments copied into _wal/in/_ are imported
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
 |  _atoms/in/_
