@@ -1,10 +1,11 @@
 /* Parses --at, and reports the time that was restored. */
 #include "cmd/at_args.h"
 
+#include <stdio.h>
+
 #include "base/clock.h"
 #include "base/utc.h"
 #include "codec/time_spec.h"
-#include "process/log.h"
 
 /* The times that `history` prints come from the clock of another machine. */
 #define CLOCK_SKEW_MAX_NS UINT64_C(60000000000)
@@ -30,10 +31,9 @@ void at_json(struct json_writer *w, const char *name, uint64_t time_ns)
 	json_name_string(w, name, time_ns ? utc_format(time_ns, time) : NULL);
 }
 
-void at_report(uint64_t time_ns)
+void at_print(uint64_t time_ns)
 {
 	char time[UTC_TEXT_SIZE];
 
-	if (time_ns)
-		log_info("this is the state of %s", utc_format(time_ns, time));
+	(void)printf("the state of %s\n", utc_format(time_ns, time));
 }

@@ -20,8 +20,9 @@ enum { AT_KEY = 300 };
 /* Returns a positive time in ns. An invalid, ambiguous or future TEXT is a usage error. */
 uint64_t at_argument(struct argp_state *state, const char *text);
 
-/* A TIME_NS of 0 is unknown: at_json() writes null, and at_report() logs nothing. */
+/* Writes null if TIME_NS is 0. */
 void at_json(struct json_writer *w, const char *name, uint64_t time_ns);
-void at_report(uint64_t time_ns);
+/* The line that --at adds to a summary. */
+void at_print(uint64_t time_ns);
 
 #endif

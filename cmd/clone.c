@@ -254,6 +254,8 @@ static void print_summary(const struct clone *clone)
 		(void)printf("root %" PRIu64 ", published %s\n", point->root.seq, time);
 	else
 		(void)puts("no root");
+	if (clone->options.at_ns)
+		at_print(point->time_ns);
 }
 
 static int run(struct clone *clone, struct reterr *err)
@@ -284,9 +286,7 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	print_summary(clone);
-	if (clone->options.at_ns)
-		at_report(clone->point.time_ns);
-	else if (!clone->take_over)
+	if (!clone->take_over && !clone->options.at_ns)
 		log_info("'%s' is read-only until it is mounted with -o take_over",
 			 clone->slots[1]);
 	return 0;

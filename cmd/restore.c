@@ -103,6 +103,8 @@ static void print_summary(const struct restore *restore)
 	}
 	(void)printf("%" PRIu64 " segments, %s%s\n", result->segments,
 		     text_size(result->bytes, bytes), result->has_root ? ", and their root" : "");
+	if (restore->options.at_ns)
+		at_print(restore->from->time_ns);
 	if (result->unverified)
 		(void)printf("%" PRIu64 " bytes lie beyond the sums of the copy: nobody can tell "
 			     "whether they are whole\n",
@@ -136,7 +138,6 @@ static int restore_all(struct restore *restore, struct reterr *err)
 			"one",
 			restore->slots[0], restore->slots[1]);
 	print_summary(restore);
-	at_report(restore->from->time_ns);
 	return 0;
 }
 

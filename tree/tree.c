@@ -123,7 +123,8 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return r;
 	if (r < 0)
 		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
-	if (tree->log->restored || engine_check_writable(tree->engine, NULL) < 0)
+	if (tree->log->restored || tree->options.assume_data ||
+	    engine_check_writable(tree->engine, NULL) < 0)
 		tree->log->read_only = true;
 	if (tree->log->read_only)
 		return 0;

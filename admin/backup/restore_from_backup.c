@@ -303,7 +303,8 @@ static int check_mtime(void *arg, const struct uuid *segment, uint64_t size)
 	struct stat point, file;
 
 	(void)size;
-	if (fstatat(backup->dir.segments, point_file_name(backup->point.time_ns, name), &point, 0) < 0 ||
+	if (fstatat(backup->dir.segments, point_file_name(backup->point.time_ns, name), &point, 0) <
+		    0 ||
 	    fstatat(backup->dir.segments, uuid_format(segment, uuid), &file, 0) < 0)
 		return -errno;
 	return file.st_mtime - 3600 > point.st_mtime ? -ESTALE : 0;

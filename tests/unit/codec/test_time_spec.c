@@ -37,13 +37,27 @@ static const char *const accepted[][2] = {
 };
 
 static const char *const refused[][2] = {
-	{"2026-10-25 02:30", "twice"}, {"2026-03-29 02:30", "does not exist"},
-	{"01/02/2026", "ambiguous"}, {"1.2.26", "ambiguous"}, {"6m", "ambiguous"}, {"1 month ago", "ambiguous"},
-	{"1769868000", "ambiguous"}, {"yesterday", "ambiguous"}, {"14:00 CST", "ambiguous"},
-	{"", "not a valid"}, {"2026-02-29", "not a valid"}, {"2026-01-31T", "not a valid"}, {"2026-01-32:00", "not a valid"},
-	{"24:00", "not a valid"}, {"13pm", "not a valid"}, {"14:00 UTC+01", "not a valid"},
-	{"in 10 minutes", "not a valid"}, {"10 minutes hence", "not a valid"},
-	{"99999999999999999 weeks", "not a valid"}, {"@1769868000000", "not a valid"}, {"9999-01-01", "not a valid"},
+	{"2026-10-25 02:30", "twice"},
+	{"2026-03-29 02:30", "does not exist"},
+	{"01/02/2026", "ambiguous"},
+	{"1.2.26", "ambiguous"},
+	{"6m", "ambiguous"},
+	{"1 month ago", "ambiguous"},
+	{"1769868000", "ambiguous"},
+	{"yesterday", "ambiguous"},
+	{"14:00 CST", "ambiguous"},
+	{"", "not a valid"},
+	{"2026-02-29", "not a valid"},
+	{"2026-01-31T", "not a valid"},
+	{"2026-01-32:00", "not a valid"},
+	{"24:00", "not a valid"},
+	{"13pm", "not a valid"},
+	{"14:00 UTC+01", "not a valid"},
+	{"in 10 minutes", "not a valid"},
+	{"10 minutes hence", "not a valid"},
+	{"99999999999999999 weeks", "not a valid"},
+	{"@1769868000000", "not a valid"},
+	{"9999-01-01", "not a valid"},
 };
 
 static uint64_t utc(const char *text)
@@ -70,7 +84,8 @@ START_TEST(a_spelling_is_refused)
 	uint64_t ns;
 
 	int r = time_spec_parse(refused[_i][0], utc(NOW), &ns, &err);
-	ck_assert_msg(r < 0 && strstr(err.text, refused[_i][1]), "%s: %s", refused[_i][0], err.text);
+	ck_assert_msg(r < 0 && strstr(err.text, refused[_i][1]), "%s: %s", refused[_i][0],
+		      err.text);
 }
 END_TEST
 
