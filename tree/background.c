@@ -138,7 +138,7 @@ static void gc_if_due(struct flusher *flusher)
 	if (gc_is_due(gc))
 		(void)!gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
-	else if (atomic_load(&gc->log->garbage) >= FULL_SIZE && free_space_is_exhausted(gc))
+	else if (atomic_load(&gc->log->garbage) >= FULL_SIZE && tree_is_full(flusher->tree))
 		(void)!gc_run_short(gc);
 	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
 		(void)!gc_run_idle(gc);

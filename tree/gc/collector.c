@@ -207,6 +207,7 @@ int gc_collect(struct collector *gc, const struct goal *goal)
 		r = follow_plan(gc, goal, &plan);
 	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) : 0);
 	plan_done(&plan);
+	free_space_size_reserve(gc);
 	atomic_fetch_add(&gc->freed, size_minus(stored, census_stored(gc)));
 	atomic_fetch_add(&gc->collections, 1);
 	atomic_store(&gc->running, false);
@@ -231,9 +232,8 @@ int gc_run(struct collector *gc, bool always)
 
 int gc_run_short(struct collector *gc)
 {
-	const struct goal goal = {.percent = LIVE_PERCENT_IDLE,
-				  .use = USE_GROWTH,
-				  .size = FULL_SIZE + log_segment_max(gc->log)};
+	const struct goal goal = {
+		.percent = LIVE_PERCENT_IDLE, .use = USE_GROWTH, .size = FULL_SIZE};
 
 	(void)pthread_mutex_lock(&gc->lock);
 	int r = gc_collect(gc, &goal);
