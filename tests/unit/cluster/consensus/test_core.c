@@ -644,6 +644,40 @@ START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_momen
 }
 END_TEST
 
+/* The new bytes are acknowledged before the next point has begun (0), or has arrived (1). */
+START_TEST(a_new_generation_is_committed_only_with_the_next_point)
+{
+	static struct program p;
+	struct core_step step;
+
+	p = (struct program){0};
+	sim_init(&p.sim, 1, 2, 2);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	struct peer *peer = core_peer(&m->core, 3 - m->node);
+	write_more(&p, m);
+	sync_all(&p, m);
+	for (unsigned i = 0; i < 10; i++)
+		round_of(&p);
+	core_scan(&m->core);
+	recopy(&p, m);
+	if (_i == 1)
+		core_scan(&m->core);
+	core_next(&m->core, peer->node, p.sim.now_ms, &step);
+	ck_assert_int_eq(step.action, CORE_BYTES);
+	const struct uuid uuid = step.message.segment.uuid;
+	core_handle_ack(&m->core, peer, peer->barrier);
+	ck_assert_uint_eq(core_committed_length(&m->core, &uuid), 0);
+
+	core_scan(&m->core);
+	core_next(&m->core, peer->node, p.sim.now_ms, &step);
+	ck_assert_int_eq(step.message.type, MESSAGE_IN_SYNC);
+	core_handle_ack(&m->core, peer, peer->barrier);
+	ck_assert_uint_gt(core_committed_length(&m->core, &uuid), 0);
+	sim_done(&p.sim);
+}
+END_TEST
+
 /* Counts the chunks, up to three, that member 2 is sent at once after SYNCS fsyncs. */
 static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syncs)
 {
@@ -696,6 +730,7 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("core");
+	tcase_add_loop_test(tcase, a_new_generation_is_committed_only_with_the_next_point, 0, 2);
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
 	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
 	tcase_add_test(tcase, a_full_follower_drops_its_point_only_once_a_newer_one_is_committed);
