@@ -15,6 +15,7 @@
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
 #include "fs/space/space.h"
+#include "status/members.h"
 
 /* Python's buffers, and so its writes, have this size. */
 enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
@@ -400,8 +401,12 @@ static void prepare_removal(const struct fs_cluster *cluster)
 	enum { WAIT_MS = 5000 };
 	uint64_t until_ms = clock_now_ms() + WAIT_MS;
 	const struct remote_caller timer = {.gone = has_expired, .arg = &until_ms};
+	struct members_status status;
 
-	if (cluster)
+	if (!cluster)
+		return;
+	cluster->status(cluster->arg, &status);
+	if (status.majority)
 		(void)cluster->commit_point(cluster->arg, &timer, NULL);
 }
 
