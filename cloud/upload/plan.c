@@ -313,10 +313,12 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	if (plan->backoff.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
 	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
 		return false;
-	bool found = !plan->no_transfer && may_send(plan, now_ms) && next_upload(plan, now_ms, ret);
-	/* Deletions continue while the remote is full, since they free space. */
-	if (!found && (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC))
-		found = upload_next_removal(plan, now_ms, ret);
+	/* Deletions go first, or steady writes would starve them. A full remote needs them too. */
+	bool found = (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC) &&
+		     upload_next_removal(plan, now_ms, ret);
+	if (!found)
+		found = !plan->no_transfer && may_send(plan, now_ms) &&
+			next_upload(plan, now_ms, ret);
 	plan->transfers_out += found;
 	return found;
 }

@@ -216,6 +216,9 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 	removals->out = false;
 	if (s)
 		s->removal_sent = false;
+	/* The newer manifest may be our own. If it is not, the retry finds that out. */
+	if (result->r == -ESTALE && (plan->chain.n > step->n || plan->draft.state >= DRAFT_PRINTED))
+		return;
 	if (result->r < 0) {
 		removal_failed(plan, now_ms, result);
 		return;

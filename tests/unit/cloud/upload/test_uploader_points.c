@@ -222,6 +222,27 @@ static bool has_objects(const struct uuid *uuid)
 	return left.objects > 0;
 }
 
+START_TEST(our_own_manifest_does_not_delay_a_deletion)
+{
+	struct upload_step step;
+	struct upload_result result;
+
+	overwrite();
+	writer_settle(&writer, &random_state);
+	overwrite();
+	while (writer.plan->removals.due == 0)
+		run(1);
+	overwrite();
+	ck_assert(upload_plan_transfer(writer.plan, now_ms, &step) && step.kind == UPLOAD_REMOVE);
+	writer_settle(&writer, &random_state);
+	upload_exec(&writer.io, writer.plan, &step, &result);
+	ck_assert_int_eq(result.r, -ESTALE);
+	upload_plan_done_step(writer.plan, now_ms, &step, &result);
+	writer_settle(&writer, &random_state);
+	ck_assert(!has_objects(&step.segment));
+}
+END_TEST
+
 /* The collection comes while the take-over is still being checked. */
 START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 {
@@ -262,6 +283,7 @@ int main(void)
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
 	tcase_add_test(tcase, a_new_leader_goes_on_with_the_stump_of_a_collected_segment);
+	tcase_add_test(tcase, our_own_manifest_does_not_delay_a_deletion);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
