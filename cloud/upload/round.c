@@ -5,7 +5,7 @@
 #include "base/invariant.h"
 #include "cloud/upload/plan.h"
 
-enum { NS_PER_MS = 1000000 };
+enum { NS_PER_MS = 1000000, CLASS_TREE_RUN = 7 };
 
 /* ---- The pin -------------------------------------------------------------------------------- */
 
@@ -40,7 +40,7 @@ static enum upload_pin choose_pin(const struct upload_plan *plan, uint64_t now_m
 {
 	if (may_open(plan, now_ms))
 		return PIN_OPEN;
-	if (plan->source.scans == 0)
+	if (!plan->source.looked)
 		return PIN_START;
 	return renewal_due(plan) ? PIN_RENEW : PIN_KEEP;
 }
@@ -90,6 +90,9 @@ static uint64_t age_at_start_ms(const struct upload_plan *plan)
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
 		if (is_behind(s) && s->created_ns > 0 && s->created_ns < oldest_ns)
 			oldest_ns = s->created_ns;
+		/* A run may have replaced the segments that held older changes. */
+		if (is_behind(s) && s->class == CLASS_TREE_RUN && plan->chain.point_ns > 0)
+			oldest_ns = 0;
 	}
 	if (oldest_ns < plan->chain.point_ns)
 		oldest_ns = plan->chain.point_ns;
@@ -106,8 +109,11 @@ static void update_lag(struct upload_plan *plan)
 		source->behind_ms = source->scan.since_ms;
 	if (!behind && !plan->round.open)
 		source->behind_ms = source->earlier_ms = 0;
-	if (source->scan.pin == PIN_START && plan->phase != PHASE_RECOVER)
-		source->earlier_ms = age_at_start_ms(plan);
+	if (source->scan.pin == PIN_START && plan->phase != PHASE_RECOVER) {
+		const uint64_t age_ms = age_at_start_ms(plan);
+		const uint64_t counted_ms = upload_lag_ms(plan, source->scan.began_ms);
+		source->earlier_ms += age_ms > counted_ms ? age_ms - counted_ms : 0;
+	}
 }
 
 uint64_t upload_lag_ms(const struct upload_plan *plan, uint64_t now_ms)

@@ -40,7 +40,7 @@ static inline bool upload_is_readable(enum upload_seen seen)
 /* Whether a scan takes a new point, and why. */
 enum upload_pin {
 	PIN_KEEP,
-	PIN_START, /* the session's first scan: RECOVER compares this state with the remote */
+	PIN_START, /* for a table's first scan: dates the backlog, and RECOVER compares with it */
 	PIN_OPEN,  /* for a new round */
 	PIN_RENEW, /* for what is left of the open round */
 };
