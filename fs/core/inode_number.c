@@ -29,7 +29,9 @@ uint64_t inode_number_of(uint64_t id)
 		return NODE_FIXED_MAX + spread((id & NODE_INCARNATION_MASK) / NODE_INCARNATION_ONE,
 					       node_tree_inode(id), TREE_BITS);
 	case NODE_ROOT:
-		return bit(TREE_BITS) + bit(ROOT_BITS) + id % bit(ROOT_BITS);
+		/* High bits distinguish the links to one root. */
+		return bit(TREE_BITS) + bit(ROOT_BITS) +
+		       spread(id % bit(NODE_KIND_SHIFT) >> ROOT_BITS, id, ROOT_BITS);
 	case NODE_SEGMENT:
 	case NODE_ATOM:
 	case NODE_ATOM_JSON:
