@@ -44,7 +44,8 @@ static void add_checksum(struct fs_request *request, uint64_t time_ns, struct ha
 	if (!segment)
 		return;
 	engine_segment_info(request->engine, segment, &info);
-	const bool needs_remote = info.inherited || (info.final && info.remote > 0);
+	const bool needs_remote = info.inherited ||
+				  (info.remote > 0 && info.state != ENGINE_SEGMENT_OPEN);
 	if (needs_remote || info.modified_ns + RECENT_NS < time_ns || !may_read(request, &info))
 		return;
 	hash_stream_reset(stream);

@@ -45,6 +45,10 @@ def every_uploaded_state_comes_back():
         for options, word in ((["6m"], "ambiguous"), (["2200-01-01"], "future"), (["now", "--take-over"], "take over")):
             check_in(word, protofs("clone", url, f"{base}/new", "--at", *options, ok=2).err, "the refusal")
         check_eq(os.listdir(base), ["bucket"], "what the refusals have left")
+        with Store(init=False) as old:
+            check_in("the state of", protofs("clone", url, old.dir, "--at", states[0][0], "--full").out, "the summary")
+            protofs("backup", old, f"{base}/backup")
+        check_eq(file_at("restore", f"{base}/backup", "now"), versions[0], "a restored backup of the clone")
 
 
 @test
