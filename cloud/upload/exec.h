@@ -58,9 +58,6 @@ int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
 /* exec_scan.c. MAJORITY is NULL outside a cluster. -ENOMEM, -E2BIG. */
 MUST_CHECK int upload_run_scan(struct upload_io *io, struct upload_scan *scan,
 			       struct remote_keeper *majority);
-/* Looks for a segment in the store, and then in the pinned point. */
-enum upload_seen upload_find(struct upload_io *io, const struct uuid *uuid,
-			     struct source_segment *ret);
 void upload_unpin(struct upload_io *io);
 
 /* owner.c. CLAIMING replaces an older session of this store or, with take_over, any owner. */

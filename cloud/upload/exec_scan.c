@@ -10,8 +10,8 @@ void upload_unpin(struct upload_io *io)
 		io->source->ops->point_release(io->source, &io->point);
 }
 
-enum upload_seen upload_find(struct upload_io *io, const struct uuid *uuid,
-			     struct source_segment *ret)
+static enum upload_seen find_segment(struct upload_io *io, const struct uuid *uuid,
+				     struct source_segment *ret)
 {
 	struct segment_source *source = io->source;
 
@@ -96,9 +96,7 @@ static int begin_scan(struct upload_io *io, struct upload_scan *scan)
 		source->ops->root(source, &scan->root);
 		return 0;
 	}
-	int r = source->ops->point_take(
-		source, scan->pin == PIN_START ? SOURCE_PIN_BREAKABLE : SOURCE_PIN_UPLOAD,
-		&io->point);
+	int r = source->ops->point_take(source, SOURCE_PIN_UPLOAD, &io->point);
 	scan->root = io->point.root;
 	scan->point_ns = io->point.time_ns;
 	scan->point_last = io->point.last;
@@ -114,7 +112,7 @@ int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remot
 		hold_back_root(io->source, majority, scan);
 	for (size_t i = 0; i < scan->asked; i++) {
 		const struct uuid uuid = scan->segments[i].uuid;
-		scan->seen[i] = upload_find(io, &uuid, &scan->segments[i]);
+		scan->seen[i] = find_segment(io, &uuid, &scan->segments[i]);
 		scan->segments[i].uuid = uuid;
 	}
 	r = add_new_segments(io, scan);

@@ -282,15 +282,22 @@ static bool was_removed(const struct upload_plan *plan, const struct uuid *segme
 	       upload_table_find(&plan->remembered, segment);
 }
 
+/* Whether a clone that takes over once had all of ENTRY. */
+static bool was_collected(const struct upload_plan *plan, const struct manifest_segment *entry)
+{
+	const struct upload_segment *s = upload_table_find(&plan->remembered, &entry->uuid);
+	return s && s->listed >= entry->length && !plan->take_back && !plan->journal.gap;
+}
+
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
 			   bool mine, struct upload_result *ret)
 {
 	const struct manifest_segment *entry = &plan->chain_read.segments[i].segment;
 	struct restore_coverage *coverage = &plan->coverage[i];
 	struct source_segment here;
-	const enum upload_seen seen = upload_find(io, &entry->uuid, &here);
-	/* A clone may collect an inherited segment while its take-over is still being checked. */
-	if (seen != SEEN_HERE && (mine || seen != SEEN_RETIRED)) {
+	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
+		if (!mine && was_collected(plan, entry))
+			return 0;
 		if (mine && was_removed(plan, &entry->uuid)) {
 			/*
 			 * The disk may have lost it along with journal records. The remote then

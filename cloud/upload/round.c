@@ -26,8 +26,6 @@ static bool needs_pin(const struct upload_plan *plan)
 {
 	if (plan->backoff.state == UPLOADER_FENCED)
 		return false;
-	if (plan->phase == PHASE_RECOVER)
-		return plan->take_over && !upload_is_member(plan);
 	return plan->round.open && !upload_in_backoff(&plan->backoff);
 }
 

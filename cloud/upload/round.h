@@ -40,7 +40,7 @@ static inline bool upload_is_readable(enum upload_seen seen)
 /* Whether a scan takes a new point, and why. */
 enum upload_pin {
 	PIN_KEEP,
-	PIN_START, /* for a table's first scan: dates the backlog, and RECOVER compares with it */
+	PIN_START, /* for a table's first scan, to date the backlog */
 	PIN_OPEN,  /* for a new round */
 	PIN_RENEW, /* for what is left of the open round */
 };

@@ -243,7 +243,7 @@ START_TEST(our_own_manifest_does_not_delay_a_deletion)
 }
 END_TEST
 
-/* The collection comes while the take-over is still being checked. */
+/* A collection and a crash come before the take-over is checked. */
 START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 {
 	const struct uuid orphan = source_model_uuid(1000), inherited = source_model_uuid(1);
@@ -259,8 +259,10 @@ START_TEST(a_take_over_deletes_unlisted_blocks_and_collected_segments)
 			 0);
 	source.segments[0].info.inherited = source.segments[1].info.inherited = true;
 	writer_start(&writer, &source, net, source_model_uuid(2000), ++session, true);
-	run(1);
+	ck_assert_int_eq(upload_load_journal(&source.source, writer.plan, NULL), 0);
 	overwrite();
+	writer_kill(&writer);
+	writer_start(&writer, &source, net, source_model_uuid(2000), ++session, true);
 	writer_settle(&writer, &random_state);
 	ck_assert(has_objects(&orphan) && has_objects(&inherited));
 	run(4 * KEEP_MS / INTERVAL_MS);
