@@ -114,8 +114,6 @@ int engine_copy_append(struct engine *e, const struct engine_copied *copied, con
 		return 0;
 	if (segment)
 		engine_segment_forget(e, segment); /* if it has no byte */
-	if (r == -ENOSPC && engine_pins_reclaim(e, 0) == 1)
-		r = -ESTALE; /* there is space again; the leader resumes from the new length */
 	return reterr_set(err, r, "segment %s: the copy cannot be written: %s",
 			  uuid_format(&copied->uuid, text), cause.code ? cause.text : strerror(-r));
 }
