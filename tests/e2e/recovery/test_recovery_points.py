@@ -105,6 +105,17 @@ def a_listing_pins_its_point_until_its_process_exits():
 
 
 @test
+def a_listing_of_several_replies_has_each_name_once():
+    with Store() as store, store.mount() as mnt:
+        names = [new_uuid() for _ in range(60)]
+        for name in names:
+            append(mnt / f"space/{name}", frame(b"x"), sync=False)
+        point, *rest = sorted(os.listdir(mnt / "wal"))
+        check_eq(rest, sorted(["in", *names, *(f"{name}.sum" for name in names)]), "the listing")
+        check_eq(json.loads(read(mnt / f"wal/{point}"))["segments"], names, "the point")
+
+
+@test
 def a_backup_drops_what_its_point_does_not_name():
     with Store() as store, store.mount() as mnt:
         backup = f"{store.base}/backup"
