@@ -96,18 +96,25 @@ static bool must_notify(const struct cluster *cluster)
 	       (cluster->attached_role != role_of(cluster) || cluster->promoted != 0);
 }
 
-void cluster_wake_threads(struct cluster *cluster)
+/* Returns whether the clock thread has work too. */
+static bool wake_all_but_clock(struct cluster *cluster)
 {
 	barrier_check(cluster);
 	(void)pthread_cond_broadcast(&cluster->progress);
 	if (cluster->phase == cluster->core.phase && cluster->term == cluster->core.state.term &&
 	    cluster->core.phase != CORE_CATCH_UP)
-		return;
+		return false;
 	cluster->phase = cluster->core.phase;
 	cluster->term = cluster->core.state.term;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		(void)pthread_cond_signal(&cluster->clients[i].wake);
-	cluster_wake_clock(cluster);
+	return true;
+}
+
+void cluster_wake_threads(struct cluster *cluster)
+{
+	if (wake_all_but_clock(cluster))
+		cluster_wake_clock(cluster);
 }
 
 /* Flushes the fetched data and becomes the leader. Under LOCK, released during the flush. */
@@ -209,7 +216,8 @@ static void *run_clock(void *arg)
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
 		watchdog_check(cluster);
-		cluster_wake_threads(cluster);
+		if (wake_all_but_clock(cluster))
+			due_ms = clock_now_ms() + 1; /* not at once, or catch-up would spin */
 		bool notifies = must_notify(cluster);
 		cluster->notified |= notifies;
 		(void)pthread_mutex_unlock(&cluster->lock);
