@@ -17,6 +17,12 @@
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
 
+/* A chain may end short of SEGMENT, at a header whose runs contain everything before it. */
+static bool reaches(const struct chain *chain, const struct uuid *segment)
+{
+	return uuid_equal(&chain->headers[chain->count - 1].uuid, segment);
+}
+
 /* Applies new transactions. -ESTALE: the chain from NEWEST does not contain the last applied one. */
 MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *newest,
 			       struct reterr *err)
@@ -27,6 +33,8 @@ MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *ne
 	if (uuid_is_zero(&log->previous))
 		return -ESTALE;
 	int r = chain_find(log, newest, &log->previous, &chain, err);
+	if (r == 1 && !reaches(&chain, &log->previous))
+		r = 0;
 	if (r == 0 || (r == 1 && chain.count > 1 &&
 		       chain.headers[chain.count - 2].previous_end < log->previous_end))
 		r = -ESTALE;
@@ -86,8 +94,10 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 			r = replay_begin(fresh, newest, &chain, set);
 		else
 			run_set_put(set);
+		const uint64_t from =
+			reaches(&chain, &newest->replay.segment) ? newest->replay.offset : 0;
 		if (r == 0)
-			r = chain_replay(fresh, &chain, newest->replay.offset, err);
+			r = chain_replay(fresh, &chain, from, err);
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
 			log_swap(log, fresh);

@@ -427,8 +427,7 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 		const struct uuid before = header.previous;
 		struct engine_segment *segment = engine_segment_find(log->engine, &before);
 		/* The runs contain everything before such a header. */
-		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq &&
-				    !log->options->follows;
+		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq;
 		if (segment)
 			r = header_read(log, segment, false, &header, enough ? NULL : err);
 		if (enough && (r == 0 || is_damage(r)))
