@@ -3,6 +3,7 @@
 # tests/crash      the same, seeing the engine; also scripts
 # tests/fuzz       one program per fuzz_*.c; replays its corpus unless built with libFuzzer
 # tests/e2e        scripts against the program
+# tests/system     the seeded simulation of a whole system
 # tests/torture    the parts of ./dev torture, in their short form, and the programs that they use
 # tests/build      what the build promises: layers, the installed library
 #
@@ -181,6 +182,12 @@ if(TARGET protofs)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	protofs_scripts(e2e e2e)
 	protofs_scripts(crash crash)
+endif()
+
+# --- tests/system ---
+# The sanitizers cannot follow its coroutines. tests/torture/part_system.py runs it.
+if(TARGET protofs AND NOT PROTOFS_SANITIZE)
+	add_subdirectory(system)
 endif()
 
 # --- tests/torture ---
