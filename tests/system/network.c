@@ -109,5 +109,9 @@ void network_isolate(uint32_t node)
 
 bool network_may_drop(const struct machine *m)
 {
-	return world.count > 1 && full[m->node - 1];
+	unsigned ahead = 0;
+
+	for (unsigned i = 0; i < world.count; i++)
+		ahead += cluster_config_compare(&states[i].config, &states[m->node - 1].config) > 0;
+	return full[m->node - 1] && ahead > world.count / 2;
 }

@@ -62,7 +62,7 @@ struct cluster *network_join(struct machine *m);
 void network_leave(const struct machine *m);
 /* Cuts off member NODE, and reconnects all others; 0 is no member. */
 void network_isolate(uint32_t node);
-/* Whether M has reported a full disk since its last recovery point, and so may have dropped it. */
+/* Whether M may drop its recovery point: its disk is full, and a majority has a newer one. */
 bool network_may_drop(const struct machine *m);
 
 /* workload.c. These threads of the leader take its struct machine, and end when it closes. */
