@@ -124,7 +124,7 @@ uint64_t upload_lag_ms(const struct upload_plan *plan, uint64_t now_ms)
 
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms)
 {
-	if (!plan->source.changed)
+	if (!plan->source.changed || plan->source.changed_ms == 0)
 		plan->source.changed_ms = now_ms;
 	plan->source.changed = true;
 }
