@@ -323,7 +323,7 @@ MUST_CHECK static int clear_pages(struct file_table *files, const struct file *f
 							  : CHUNK_PAGES - from;
 	struct transaction txn;
 	struct inode inode;
-	struct extent_map map;
+	struct extent_map map = {.count = 0};
 
 	*ret = first + count;
 	int r = txn_begin(files->log, &txn);
