@@ -21,7 +21,7 @@ lint_tidy() {
 # errno-style function for one that may leave its result unset, and a list node on the stack for an escape.
 lint_cppcheck() {
 	cppcheck --project=build/lint/compile_commands.json --quiet -j "$jobs" \
-		--enable=warning,performance,portability --library=bsd --inline-suppr --error-exitcode=1 \
+		--enable=warning,performance,portability --inline-suppr --error-exitcode=1 \
 		--suppress='*:/usr/include/*' --suppress=internalAstError \
 		--suppress=memleak --suppress=uninitvar --suppress=autoVariables \
 		--cppcheck-build-dir=build/lint/cppcheck
