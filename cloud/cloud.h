@@ -180,9 +180,10 @@ struct restore_segment {
 	struct hash sum;
 };
 
-/* What the bucket holds, as of its newest manifest. */
+/* What the bucket holds, as of one manifest. */
 struct restore_point {
 	uint64_t manifest;   /* its number */
+	uint64_t time_ns;    /* of its recovery point; 0: not recorded */
 	struct uuid owner;   /* the store that wrote it */
 	char owner_name[65]; /* its host */
 	uint64_t epoch;
@@ -286,7 +287,7 @@ enum uploader_state {
 struct uploader_status {
 	enum uploader_state state;
 	uint64_t bytes_behind;   /* durable locally but not uploaded */
-	uint64_t ms_behind;      /* age of the oldest of them */
+	uint64_t ms_behind;      /* age of the oldest change that its newest whole point lacks */
 	uint64_t bytes_uploaded; /* bodies since start */
 	uint64_t blocks_uploaded, deltas_uploaded, manifests;
 	uint64_t manifest;      /* number of the newest; 0 none */

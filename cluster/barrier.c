@@ -26,6 +26,8 @@ static bool writes(const struct cluster *cluster)
 /* Committed data stays committed, so lengths that have passed are not checked again. */
 static bool is_committed(struct cluster *cluster, struct waiter *waiter)
 {
+	if (waiter->point != 0)
+		return cluster->core.point_committed >= waiter->point;
 	if (waiter->root != 0)
 		return core_committed_root(&cluster->core) >= waiter->root;
 	while (waiter->done < waiter->count) {
@@ -37,16 +39,22 @@ static bool is_committed(struct cluster *cluster, struct waiter *waiter)
 	return true;
 }
 
-/* Skips the next length if its segment was deleted meanwhile. Returns whether it did. */
-static bool skip_removed(struct cluster *cluster, struct waiter *waiter)
+/*
+ * If the next segment was removed meanwhile, its data may live on in a replacement, so WAITER must
+ * wait for a whole point. Returns whether it has just begun to.
+ */
+static bool switch_to_point(struct cluster *cluster, struct waiter *waiter)
 {
 	struct segment_source *source = cluster->core.source;
 	struct source_segment info;
 
-	if (waiter->root != 0 || waiter->done == waiter->count || !source ||
-	    source->ops->find(source, &waiter->lengths[waiter->done].segment, &info))
+	if (waiter->point != 0 || waiter->done == waiter->count)
 		return false;
-	waiter->done++;
+	const struct remote_length *length = &waiter->lengths[waiter->done];
+	if (source->ops->find(source, &length->segment, &info) && info.length >= length->length)
+		return false;
+	waiter->point = core_want_point(&cluster->core);
+	peer_clients_wake(cluster);
 	return true;
 }
 
@@ -137,12 +145,26 @@ static int wait_for(struct cluster *cluster, struct waiter *waiter, struct reter
 	waiter->next = cluster->waiters;
 	cluster->waiters = waiter;
 	while (!is_over(cluster, waiter) && !(caller && caller->gone(caller->arg))) {
-		if (!skip_removed(cluster, waiter))
+		if (!switch_to_point(cluster, waiter))
 			sleep_a_while(cluster, waiter);
 	}
 	leave(cluster, waiter);
 	sleeper_done(&waiter->sleeper);
 	return outcome(cluster, waiter, err);
+}
+
+int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
+			 struct reterr *err)
+{
+	struct waiter waiter = {.caller = caller};
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (writes(cluster))
+		waiter.point = core_want_point(&cluster->core);
+	peer_clients_wake(cluster);
+	int r = wait_for(cluster, &waiter, err);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return r;
 }
 
 /* ---- The remote_keeper interface ------------------------------------------------------------- */

@@ -96,18 +96,25 @@ static bool must_notify(const struct cluster *cluster)
 	       (cluster->attached_role != role_of(cluster) || cluster->promoted != 0);
 }
 
-void cluster_wake_threads(struct cluster *cluster)
+/* Returns whether the clock thread has work too. */
+static bool wake_all_but_clock(struct cluster *cluster)
 {
 	barrier_check(cluster);
 	(void)pthread_cond_broadcast(&cluster->progress);
 	if (cluster->phase == cluster->core.phase && cluster->term == cluster->core.state.term &&
 	    cluster->core.phase != CORE_CATCH_UP)
-		return;
+		return false;
 	cluster->phase = cluster->core.phase;
 	cluster->term = cluster->core.state.term;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		(void)pthread_cond_signal(&cluster->clients[i].wake);
-	cluster_wake_clock(cluster);
+	return true;
+}
+
+void cluster_wake_threads(struct cluster *cluster)
+{
+	if (wake_all_but_clock(cluster))
+		cluster_wake_clock(cluster);
 }
 
 /* Flushes the fetched data and becomes the leader. Under LOCK, released during the flush. */
@@ -165,6 +172,36 @@ static void check_removed(struct cluster *cluster)
 	cluster_report(cluster, &err);
 }
 
+/* Under LOCK. */
+static int defer_release(void *arg, struct segment_source *source, const struct source_point *point)
+{
+	struct cluster *cluster = arg;
+	struct spent_point *spent = malloc(sizeof(*spent));
+
+	if (!spent)
+		return -ENOMEM;
+	*spent = (struct spent_point){.source = source, .point = *point, .next = cluster->spent};
+	cluster->spent = spent;
+	cluster->users++;
+	cluster_wake_clock(cluster);
+	return 0;
+}
+
+/* Under LOCK, which is released while files are deleted. */
+static void release_points(struct cluster *cluster)
+{
+	while (cluster->spent) {
+		struct spent_point *spent = cluster->spent;
+		struct store_pin store = {.source = spent->source};
+		cluster->spent = spent->next;
+		(void)pthread_mutex_unlock(&cluster->lock);
+		store.source->ops->point_release(store.source, &spent->point);
+		free(spent);
+		cluster_unpin_store(cluster, &store);
+		(void)pthread_mutex_lock(&cluster->lock);
+	}
+}
+
 static void *run_clock(void *arg)
 {
 	struct cluster *cluster = arg;
@@ -172,12 +209,15 @@ static void *run_clock(void *arg)
 	(void)pthread_mutex_lock(&cluster->lock);
 	while (!cluster->closing) {
 		uint64_t due_ms;
+		release_points(cluster);
 		core_tick(&cluster->core, clock_now_ms(), &due_ms);
+		peer_clients_wake(cluster);
 		finish_catch_up(cluster);
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
 		watchdog_check(cluster);
-		cluster_wake_threads(cluster);
+		if (wake_all_but_clock(cluster))
+			due_ms = clock_now_ms() + 1; /* not at once, or catch-up would spin */
 		bool notifies = must_notify(cluster);
 		cluster->notified |= notifies;
 		(void)pthread_mutex_unlock(&cluster->lock);
@@ -271,6 +311,7 @@ void cluster_detach(struct cluster *cluster)
 	forward_close(cluster);
 	core_attach(&cluster->core, NULL, false);
 	barrier_check(cluster);
+	release_points(cluster);
 	while (cluster->users > 0 && clock_now_ms() < until_ms)
 		wait_until(&cluster->idle, &cluster->lock, until_ms);
 	if (cluster->users > 0)
@@ -375,6 +416,7 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	cluster->net = *net;
 	cluster->locker.node = identity->node;
 	cluster->core.save = save_state;
+	cluster->core.defer_release = defer_release;
 	cluster->core.save_arg = cluster;
 	init_threads(cluster);
 	barrier_init(cluster);

@@ -70,6 +70,9 @@ void cluster_detach(struct cluster *cluster);
 
 /* The durability barrier "quorum", for the leader's fsync. Lives as long as CLUSTER. */
 struct remote_keeper *cluster_barrier(struct cluster *cluster);
+/* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
+MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
+				    struct reterr *err);
 /* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
 struct remote_reader *cluster_peer_reader(struct cluster *cluster);
 
@@ -100,7 +103,7 @@ void cluster_unlock(struct cluster *cluster);
 struct cluster_member_status {
 	struct member member;
 	bool connected;
-	bool in_sync;      /* it has all that the leader had when it connected */
+	bool in_sync;      /* it has caught up, and lacks at most the newest point */
 	uint64_t behind;   /* replication lag in bytes, as the leader sees it */
 	uint64_t heard_ms; /* since its last reply; UINT64_MAX: never */
 };
@@ -120,6 +123,7 @@ struct cluster_status {
 	uint32_t leader;  /* member id, or 0 */
 	bool majority;    /* the leader reaches a quorum, so fsync can succeed */
 	bool catching_up; /* elected, but still fetching data; not sent to other members */
+	bool joining;     /* was never in sync; not sent either */
 	uint64_t config_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];

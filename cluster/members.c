@@ -25,7 +25,8 @@ static void describe_member(struct cluster *cluster, uint64_t time_ms,
 	if (!peer) { /* the local member */
 		ret->connected = true;
 		ret->in_sync = core->phase == CORE_LEADER ||
-			       core->state.config.term == core->state.term;
+			       (core->synced && core->state.config.term == core->state.term &&
+				time_ms < core->heard_ms + core->election_ms);
 		ret->heard_ms = 0;
 		return;
 	}
@@ -38,7 +39,9 @@ static void describe_member(struct cluster *cluster, uint64_t time_ms,
 		return;
 	}
 	ret->connected = peer->phase != PEER_DISCONNECTED;
-	ret->in_sync = peer->config_acked != 0; /* in_sync is set earlier on a reconnect */
+	/* peer->in_sync is set earlier on a reconnect, and drops briefly with every point. */
+	ret->in_sync = peer->config_acked != 0 &&
+		       config_number_point(peer->config_acked) + 1 >= core_point(core);
 	ret->behind = core_behind(core, peer);
 	ret->heard_ms = since(peer->heard_ms, time_ms);
 }
@@ -54,6 +57,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	(void)pthread_mutex_lock(&cluster->lock);
 	ret->role = core->phase == CORE_LEADER ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
 	ret->catching_up = core->phase == CORE_CATCH_UP;
+	ret->joining = config->term == 0;
 	ret->term = core->state.term;
 	if (core->phase == CORE_LEADER || time_ms < core->heard_ms + core->election_ms)
 		ret->leader = core->leader;

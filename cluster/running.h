@@ -88,6 +88,7 @@ struct waiter {
 	const struct remote_length *lengths;
 	size_t count, done; /* lengths in total, and committed so far */
 	uint64_t root;
+	uint32_t point; /* a recovery point to wait for instead, or 0 */
 	uint64_t term;
 	const struct remote_caller *caller;
 	struct sleeper sleeper;
@@ -113,6 +114,13 @@ struct peer_reader {
 	struct remote_reader reader;
 	struct cluster *cluster;
 	atomic_uint answered; /* index of the member that replied last */
+};
+
+/* A recovery point that the clock thread releases outside LOCK. It counts as a user of the store. */
+struct spent_point {
+	struct segment_source *source;
+	struct source_point point;
+	struct spent_point *next;
 };
 
 struct watchdog {
@@ -144,6 +152,7 @@ struct cluster {
 	pthread_cond_t idle;     /* USERS has dropped to 0 */
 	pthread_cond_t progress; /* the configuration or the leader may have changed */
 	struct waiter *waiters;
+	struct spent_point *spent;
 	struct peer_server *servers;
 	unsigned server_count;
 	uint64_t connections;

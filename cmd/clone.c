@@ -16,6 +16,7 @@
 #include "base/utc.h"
 #include "cloud/cloud.h"
 #include "cmd/args.h"
+#include "cmd/at_args.h"
 #include "cmd/settings_args.h"
 #include "cmd/subcommand.h"
 #include "codec/text.h"
@@ -37,7 +38,7 @@ struct clone {
 	const char *slots[2]; /* URL STORE */
 	bool full;
 	bool take_over;
-	bool accept;
+	struct restore_options options;
 	bool json;
 	struct engine_format_options format;
 	struct settings settings;
@@ -63,13 +64,20 @@ static error_t parse_clone(int key, char *arg, struct argp_state *state)
 			(uint32_t)args_value(state, "--node", VALUE_COUNT, arg, 1, UINT32_MAX);
 		return 0;
 	case 'a':
-		clone->accept = true;
+		clone->options.accept = true;
+		return 0;
+	case AT_KEY:
+		clone->options.at_ns = at_argument(state, arg);
 		return 0;
 	case 'j':
 		clone->json = true;
 		return 0;
 	case ARGP_KEY_END:
-		if (clone->accept && clone->take_over)
+		if (clone->options.at_ns && clone->take_over)
+			argp_error(state,
+				   "an earlier state cannot take over its bucket: copy files "
+				   "out of the clone, or restore a backup of it");
+		if (clone->options.accept && clone->take_over)
 			argp_error(state,
 				   "a bucket that has lost something cannot be taken over: "
 				   "restore a backup of the clone, and give it an empty bucket");
@@ -185,15 +193,13 @@ static int find_point(struct clone *clone, struct reterr *err)
 	int r = store_cloud_open_remote(&clone->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
-	r = clone->accept ? restore_point_find_left(remote, &cause, &clone->point)
-			  : restore_point_find(remote, true, &cause, &clone->point);
+	r = restore_choose_point(remote, &clone->options, &cause, &clone->point);
 	block_store_free(remote);
 	if (r == -ENOENT)
 		return reterr_set(err, r, "no store was ever uploaded there: %.300s",
 				  store_why(&cause, r));
 	if (r < 0)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
-	restore_warn_lost(&clone->point);
 	if (clone->point.unverifiable > 0)
 		log_warning("%" PRIu64
 			    " bytes cannot be verified: no manifest has their checksum, and "
@@ -238,6 +244,7 @@ static void print_summary(const struct clone *clone)
 		json_name_uuid(&w, "owner", &point->owner);
 		json_name_bool(&w, "full", clone->full);
 		json_name_bool(&w, "taken_over", clone->take_over);
+		at_json(&w, "time", point->time_ns);
 		json_line_end(&w);
 		return;
 	}
@@ -247,6 +254,8 @@ static void print_summary(const struct clone *clone)
 		(void)printf("root %" PRIu64 ", published %s\n", point->root.seq, time);
 	else
 		(void)puts("no root");
+	if (clone->options.at_ns)
+		at_print(point->time_ns);
 }
 
 static int run(struct clone *clone, struct reterr *err)
@@ -277,7 +286,7 @@ static int run(struct clone *clone, struct reterr *err)
 	if (r < 0)
 		return r;
 	print_summary(clone);
-	if (!clone->take_over)
+	if (!clone->take_over && !clone->options.at_ns)
 		log_info("'%s' is read-only until it is mounted with -o take_over",
 			 clone->slots[1]);
 	return 0;
@@ -289,7 +298,7 @@ static bool is_resumed(const struct clone *clone)
 	struct settings there = {0};
 	struct reterr err = {0};
 
-	if (!clone->full || clone->take_over)
+	if (!clone->full || clone->take_over || clone->options.at_ns)
 		return false;
 	bool same = settings_load(clone->slots[1], &there, &err) == 0 && there.cloud &&
 		    strcmp(there.cloud, clone->settings.cloud) == 0;
@@ -300,6 +309,7 @@ static bool is_resumed(const struct clone *clone)
 int subcommand_clone(int argc, char **argv)
 {
 	static const struct argp_option own[] = {
+		AT_OPTION,
 		{"full", OPTION_FULL, NULL, 0,
 		 "Fetch everything now, and keep it in the cache on this disk", 0},
 		{"take-over", OPTION_TAKE_OVER, NULL, 0,

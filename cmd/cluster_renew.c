@@ -63,7 +63,8 @@ static int check_others(const struct identity *identity, struct reterr *err)
 				node);
 	}
 	int r = state_read(identity->directory, &state, err);
-	if (r == 0 && state.config.number < survey.status.config_number)
+	if (r == 0 && config_number_membership(state.config.number) <
+			      config_number_membership(survey.status.config_number))
 		return reterr_set(
 			err, -EAGAIN,
 			"the membership has changed since it was last mounted: mount it until "

@@ -293,7 +293,7 @@ static void advise(const struct fsck *fsck, struct fsck_session *session,
 		log_error(
 			"'%s': damaged bytes of a sealed part are repaired from a copy: `protofs fsck "
 			"--deep --repair` asks its cloud, if it has one, and with `--from DIR` a "
-			"backup. Without a copy, `echo 1 > MNT/.ctl/sweep` may drop them if no file needs them. If the files are read-only, see `--repair --allow-data-loss`",
+			"backup. Without a copy, `protofs gc MNT` may drop them if no file needs them. If the files are read-only, see `--repair --allow-data-loss`",
 			fsck->options.store);
 }
 

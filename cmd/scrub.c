@@ -261,7 +261,7 @@ static void advise(const struct scrub *scrub, const struct target *target)
 			  target->path);
 	if (!member && target->ops->mounted)
 		log_warning(
-			"before you unmount it, copy what you cannot do without, and write 1 to its .ctl/sweep: "
+			"before you unmount it, copy what you cannot do without, and run `protofs gc` on it: "
 			"the daemon may still hold metadata that the disk has lost");
 	free(store);
 }

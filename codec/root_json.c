@@ -12,11 +12,24 @@
 #include "codec/text.h"
 
 enum { DEPTH_MAX = 16 };
-enum key { SEGMENT, OFFSET, SEQ, TIME, NODE, PAYLOAD, SEGMENTS, UNKNOWN };
+enum key {
+	SEGMENT,
+	OFFSET,
+	SEQ,
+	TIME,
+	NODE,
+	PAYLOAD,
+	SEGMENTS,
+	POINT_TIME,
+	LENGTHS,
+	CHECKSUMS,
+	UNKNOWN
+};
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset", "seq", "time", "node", "payload", "segments",
+	"transaction_id", "offset",   "seq",        "time",    "node",
+	"payload",        "segments", "point_time", "lengths", "checksums",
 };
 
 struct document {
@@ -239,6 +252,46 @@ int root_parse_segments(struct slice text, struct buf *ret)
 	return r;
 }
 
+int root_parse_point_time(struct slice text, uint64_t *ret_ns)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	int r = document_parse(&doc, text);
+	if (r < 0)
+		return r;
+	const char *time = member(&doc, POINT_TIME, STRING);
+	return time ? text_parse_time(time, ret_ns) : -ENOENT;
+}
+
+/* Returns the element of list KEY at offset AT, and advances AT. NULL at the end. */
+static const char *next_element(const struct document *doc, enum key key, size_t *at)
+{
+	if (*at >= doc->text[key].size)
+		return NULL;
+	const char *element = (const char *)doc->text[key].data + *at;
+	*at += strlen(element) + 1;
+	return element;
+}
+
+int root_parse_rows(struct slice text, root_row_fn *fn, void *arg)
+{
+	CLEANUP(document_done) struct document doc = {0};
+	size_t at[3] = {0};
+
+	int r = document_parse(&doc, text);
+	if (r == 0 && doc.type[SEGMENTS] != LIST)
+		r = -EINVAL;
+	while (r == 0) {
+		const char *uuid = next_element(&doc, SEGMENTS, &at[0]);
+		const char *length = next_element(&doc, LENGTHS, &at[1]);
+		const char *checksum = next_element(&doc, CHECKSUMS, &at[2]);
+		if (!uuid && !length && !checksum)
+			break;
+		r = uuid && length && checksum ? fn(arg, uuid, length, checksum) : -EINVAL;
+	}
+	return r;
+}
+
 static void write_pointer(struct json_writer *w, const struct engine_pointer *pointer)
 {
 	json_name_uuid(w, "transaction_id", &pointer->segment);
@@ -253,6 +306,18 @@ void root_json_members(struct json_writer *w, const struct engine_root *root)
 	json_name_uint(w, "seq", root->seq);
 	json_name_string(w, "time", utc_format(root->time_ns, time));
 	json_name_uint(w, "node", root->node);
+}
+
+void root_json_members_with_payload(struct json_writer *w, const struct engine_root *root)
+{
+	char payload[2 * sizeof(root->payload) + 1];
+
+	if (root->seq == 0)
+		return;
+	root_json_members(w, root);
+	if (root->payload_size > 0)
+		json_name_string(w, "payload",
+				 hex_format(root->payload, root->payload_size, payload));
 }
 
 int root_json_print(const struct engine_pointer *pointer, struct buf *out)

@@ -1,9 +1,10 @@
 /*
- * A root as JSON. Three documents share one parser, and each extends the one before:
+ * A root as JSON. Four documents share one parser, and each extends the one before:
  *
  *	space/space_root	{"transaction_id": "<segment UUID>", "offset": N}, as ProtoBase writes it
  *	roots/<seq>		adds "seq", "time" (RFC 3339, UTC) and "node"
- *	a backup's root		adds "payload" (hex) and "segments" (a list of UUIDs)
+ *	a backup's root		adds "payload" (hex), "segments" (a list of UUIDs) and "point_time"
+ *	a point file		adds "lengths" and "checksums" (point_file.h)
  *
  * Unknown members and a byte-order mark are ignored. Every parser returns -EINVAL for malformed
  * text, and can return -ENOMEM.
@@ -33,11 +34,18 @@ MUST_CHECK int root_parse(struct slice text, struct engine_root *ret);
 MUST_CHECK int root_parse_payload(struct slice text, struct engine_root *root);
 /* Appends a struct uuid to RET for each listed segment. -ENOENT there is no list. */
 MUST_CHECK int root_parse_segments(struct slice text, struct buf *ret);
+/* A backup's "point_time". -ENOENT it was not recorded. */
+MUST_CHECK int root_parse_point_time(struct slice text, uint64_t *ret_ns);
+/* Calls FN for each row of a point file's parallel lists, until FN returns an error. */
+typedef int root_row_fn(void *arg, const char *uuid, const char *length, const char *checksum);
+MUST_CHECK int root_parse_rows(struct slice text, root_row_fn *fn, void *arg);
 
 /* Append space_root, and roots/<seq> with its newline. -ENOMEM, -EFBIG. */
 MUST_CHECK int root_json_print(const struct engine_pointer *pointer, struct buf *out);
 MUST_CHECK int root_text_print(const struct engine_root *root, struct buf *out);
 /* Writes the members of roots/<seq> into an open map. */
 void root_json_members(struct json_writer *w, const struct engine_root *root);
+/* Also writes "payload". Writes nothing if ROOT's seq is 0. */
+void root_json_members_with_payload(struct json_writer *w, const struct engine_root *root);
 
 #endif

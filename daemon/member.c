@@ -89,11 +89,15 @@ static void show_status(void *arg, struct members_status *ret)
 		.term = status.term,
 		.leader = status.leader,
 		.majority = status.majority,
-		.config_number = status.config_number,
+		.joining = status.joining,
+		.config_number = config_number_membership(status.config_number),
 		.count = status.count,
 	};
-	for (unsigned i = 0; i < status.count; i++)
+	for (unsigned i = 0; i < status.count; i++) {
 		show_member(&status.members[i], &ret->members[i]);
+		if (ret->members[i].node == ret->node)
+			ret->lagging = !ret->members[i].in_sync;
+	}
 }
 
 static uint64_t safe_length(void *arg, const struct uuid *segment)
@@ -118,6 +122,15 @@ static int lock(void *arg, bool wait, const struct remote_caller *caller)
 static void unlock(void *arg)
 {
 	cluster_unlock(((struct self *)arg)->cluster);
+}
+
+static int commit_point(void *arg, const struct remote_caller *caller, struct reterr *err)
+{
+	const struct self *self = arg;
+
+	if (self->serve->options->settings.durability == DURABILITY_LOCAL)
+		return 0;
+	return cluster_commit_point(self->cluster, caller, err);
 }
 
 static void stop_waiting(void *arg)
@@ -207,6 +220,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .ask = ask,
 					 .lock = lock,
 					 .unlock = unlock,
+					 .commit_point = commit_point,
 					 .stop = stop_waiting,
 					 .arg = self};
 	struct store_segments segments;

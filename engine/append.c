@@ -136,6 +136,17 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 
 /* ---- Space ----------------------------------------------------------------------------------- */
 
+/* Returns whether retired segments gave space back. Waits for the uploader if appends may. */
+static bool reclaim_pinned(struct engine *e)
+{
+	enum { WAIT_MS = 1000 };
+	int r = engine_pins_reclaim(e, 0);
+
+	while (r == -EAGAIN && e->options.wait_for_room)
+		r = engine_pins_reclaim(e, WAIT_MS) < 0 ? -EAGAIN : 1;
+	return r == 1;
+}
+
 /*
  * Owns APPENDING, no lock held. Releases the claim while it waits, so that sealing and eviction may
  * work on this segment.
@@ -150,6 +161,8 @@ static int wait_for_room(struct engine_segment *segment)
 	segment_release(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
 	int r = options->wait_for_room(options->room_arg);
+	if (r == -ENOSPC && reclaim_pinned(segment->engine))
+		r = 0;
 	segment_lock(segment);
 	segment_take(segment, SEGMENT_APPENDING);
 	segment_unlock(segment);
@@ -254,15 +267,30 @@ static bool fits_now(const struct engine_segment *segment, uint64_t size)
 	       wal_fits(segment->wal, size);
 }
 
+/* Segment locked, owns APPENDING, and releases both meanwhile. Returns 0 to retry, or -ENOSPC. */
+static int relieve_full_disk(struct engine_segment *segment, struct reterr *err)
+{
+	segment_release(segment, SEGMENT_APPENDING);
+	segment_unlock(segment);
+	const bool freed = reclaim_pinned(segment->engine);
+	segment_lock(segment);
+	segment_take(segment, SEGMENT_APPENDING);
+	if (freed && err)
+		*err = (struct reterr){0};
+	return freed ? 0 : -ENOSPC;
+}
+
 /* Segment locked, owns APPENDING. SIZE at most APPEND_PIECE_MAX. */
 static int ensure_space(struct engine_segment *segment, uint64_t size, struct reterr *err)
 {
 	int r = 0;
 
 	segment_take(segment, SEGMENT_GROWING);
-	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size))
-		r = segment->state == SEGMENT_REMOVED ? -ENOENT
-						      : ensure_space_step(segment, size, err);
+	while (r >= 0 && segment->open_part != OPEN_PART_FAILED && !fits_now(segment, size)) {
+		r = segment_is_removed(segment) ? -ENOENT : ensure_space_step(segment, size, err);
+		if (r == -ENOSPC)
+			r = relieve_full_disk(segment, err);
+	}
 	segment_release(segment, SEGMENT_GROWING);
 	if (r >= 0 && segment->open_part == OPEN_PART_FAILED)
 		return reterr_set(err, -EIO, "the disk failed");
@@ -359,7 +387,7 @@ int engine_segment_check(struct engine *e, struct engine_segment *segment, struc
 
 static int check_foreign(const struct engine_segment *segment, uint64_t size)
 {
-	if (segment->state == SEGMENT_REMOVED)
+	if (segment_is_removed(segment))
 		return -ENOENT;
 	int r = check_takes_bytes(segment, NULL);
 	if (r < 0)
@@ -498,8 +526,7 @@ static bool takes_atom(struct engine_segment *segment, uint64_t size)
 {
 	uint64_t max = segment->engine->options.segment_size_max;
 
-	if (segment->full || segment->open_part == OPEN_PART_FAILED ||
-	    segment->state == SEGMENT_REMOVED)
+	if (segment->full || segment->open_part == OPEN_PART_FAILED || segment_is_removed(segment))
 		return false;
 	if (segment->length == 0)
 		return true;
@@ -626,7 +653,7 @@ int engine_segment_atom(struct engine *e, struct engine_segment *segment, uint8_
 	await_end(segment);
 	if (segment->open_part == OPEN_PART_FAILED)
 		r = -EIO;
-	else if (segment->full || segment->state == SEGMENT_REMOVED)
+	else if (segment->full || segment_is_removed(segment))
 		r = -ESTALE;
 	else
 		r = append_atom(segment, format, iov, iov_count, size, ret, &wanted);

@@ -38,7 +38,7 @@ static int lengths_add(struct lengths *lengths, const struct remote_length *leng
 static bool length_of(struct engine_segment *segment, uint64_t wanted, struct remote_length *ret)
 {
 	segment_lock(segment);
-	bool removed = segment->state == SEGMENT_REMOVED;
+	bool removed = segment_is_removed(segment);
 	uint64_t length = segment->length;
 	segment_unlock(segment);
 	*ret = (struct remote_length){.segment = segment->uuid,

@@ -74,6 +74,10 @@ struct engine_segment {
 	/* Has a directory that missing.c has not inspected yet. Used only during the open. */
 	bool listed;
 
+	/* 0, or the number of the first point that lacks it. Set under both locks by points.c. */
+	atomic_uint_least64_t retired;
+	struct engine_segment *retired_next; /* under points.lock */
+
 	/* Removals in progress. Raised under PUBLISHING; blocks new roots that point here. */
 	atomic_uint removers;
 	/* Has local corruption, so reads may go remote. Set once by read.c, without a lock. */
@@ -132,6 +136,16 @@ struct segment_leaf {
 	_Atomic(struct engine_segment *) slots[SEGMENT_LEAF_SIZE];
 };
 
+/* Recovery points; see points.c. */
+struct points {
+	pthread_mutex_t lock;   /* of all below */
+	pthread_cond_t changed; /* a point was released, or a purge ended */
+	struct point *newest;
+	struct engine_segment *retired; /* still pinned; newest first */
+	uint64_t taken, purges;         /* since the open */
+	unsigned purging;               /* threads that are deleting segments */
+};
+
 struct engine {
 	struct disk *disk;
 	struct engine_options options;
@@ -148,6 +162,7 @@ struct engine {
 	struct journal *journal; /* one caller at a time */
 	struct pool *pool;
 	struct page_cache *cache;
+	struct points points;
 
 	pthread_mutex_t lock; /* of the tables and lists of segments */
 	_Atomic(struct segment_leaf *) leaves[SEGMENT_LEAVES]; /* by number; read without a lock */
@@ -204,8 +219,9 @@ struct engine {
 	char read_only_reason[RETERR_TEXT_SIZE];
 	bool needs_space; /* that reason is a full disk */
 	atomic_bool read_only;
-	struct disk_file *reserve; /* see reserve.c; opened once */
-	bool reserve_whole;
+	struct disk_file *reserve;    /* see reserve.c; opened once */
+	pthread_mutex_t reserve_lock; /* held while the file is resized; a leaf */
+	atomic_ullong reserve_size, reserve_wanted;
 
 	_Atomic(struct remote_keeper *) keeper; /* the durability barrier, or NULL */
 
@@ -231,6 +247,12 @@ static inline void segment_lock(struct engine_segment *segment)
 static inline void segment_unlock(struct engine_segment *segment)
 {
 	(void)pthread_mutex_unlock(&segment->lock);
+}
+
+/* L: whether it was removed, even if a point keeps it readable. */
+static inline bool segment_is_removed(const struct engine_segment *segment)
+{
+	return segment->state == SEGMENT_REMOVED || atomic_load(&segment->retired) != 0;
 }
 
 /* ---- state.c: error reporting and read-only state -------------------------------------------- */
@@ -300,6 +322,8 @@ MUST_CHECK int segment_record(struct engine_segment *segment, enum catalogue_sta
 
 /* engine_segment_remove, also in a follower's engine. */
 MUST_CHECK int segment_remove(struct engine_segment *segment);
+/* The same, but -EBUSY if the segment is longer than LENGTH_MAX. */
+MUST_CHECK int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max);
 /*
  * Removes the files of a segment that the catalogue says is REMOVED, and then its record. No lock
  * held.
@@ -310,6 +334,20 @@ MUST_CHECK int segment_remove_files(struct engine_segment *segment);
  * and waits for any publication that names them. No lock held.
  */
 MUST_CHECK int segment_clear_way(struct engine_segment *segment, struct reterr *err);
+
+/* Deletes a retired segment that is no longer pinned. No lock held. */
+void segment_purge(struct engine_segment *segment);
+/* As engine_segment_next, retired ones included. */
+struct engine_segment *segment_next_readable(struct engine *e, uint32_t after);
+
+/* ---- points.c: recovery points; no lock held ------------------------------------------------- */
+
+/* Hides SEGMENT, whose removal is durable. Returns true if a point pins it and will purge it. */
+bool points_retire(struct engine_segment *segment);
+/* Purges the retired segments with UUID, and breaks their points. */
+void points_free_uuid(struct engine *e, const struct uuid *uuid);
+/* Breaks all points and detaches them from E. */
+void points_close(struct engine *e, bool purge);
 
 /* ---- part.c: the parts of a segment --------------------------------------------------------- */
 

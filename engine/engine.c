@@ -131,6 +131,8 @@ static void init_locks(struct engine *e)
 	(void)pthread_cond_init(&e->listen_idle, NULL);
 	(void)pthread_cond_init(&e->state_changed, NULL);
 	(void)pthread_cond_init(&e->root_changed, NULL);
+	(void)pthread_mutex_init(&e->points.lock, NULL);
+	cond_init_monotonic(&e->points.changed);
 	cond_init_monotonic(&e->flusher_wake);
 	cond_init_monotonic(&e->sealer_wake);
 	cond_init_monotonic(&e->writer_wake);
@@ -138,6 +140,7 @@ static void init_locks(struct engine *e)
 
 static void destroy(struct engine *e)
 {
+	points_close(e, false);
 	part_close_files(e);
 	segment_free_all(e);
 	free(e->files);
@@ -154,6 +157,8 @@ static void destroy(struct engine *e)
 	(void)pthread_mutex_destroy(&e->background_lock);
 	(void)pthread_mutex_destroy(&e->state_lock);
 	(void)pthread_mutex_destroy(&e->listen_lock);
+	(void)pthread_mutex_destroy(&e->points.lock);
+	(void)pthread_cond_destroy(&e->points.changed);
 	(void)pthread_cond_destroy(&e->listen_idle);
 	(void)pthread_cond_destroy(&e->state_changed);
 	(void)pthread_cond_destroy(&e->root_changed);
@@ -416,6 +421,7 @@ int engine_close(struct engine *e, struct reterr *err)
 	if (!e)
 		return 0;
 	background_stop(e);
+	points_close(e, true);
 	if (e->opened_writable) {
 		r = commit_all(e, err); /* locally, without the durability barrier */
 		roots_end(e);           /* the dangling root may have become complete */

@@ -246,7 +246,7 @@ PROTOFS_API void engine_segment_info(struct engine *e, struct engine_segment *se
 				     struct engine_segment_info *ret);
 /* When a non-empty segment was last added or removed, or 0. Lock-free. */
 PROTOFS_API uint64_t engine_segments_changed_ns(const struct engine *e);
-/* The number of segments removed since the open. Lock-free. */
+/* Counts removals since the open; a retired segment counts again when it is deleted. Lock-free. */
 PROTOFS_API uint64_t engine_segments_removed(const struct engine *e);
 /* Number and UUID of SEGMENT. These take no lock. */
 PROTOFS_API uint32_t engine_segment_number(const struct engine_segment *segment);
@@ -306,6 +306,16 @@ PROTOFS_API MUST_CHECK int engine_segment_remove(struct engine *e, struct engine
  */
 PROTOFS_API MUST_CHECK int engine_segment_remove_unneeded(struct engine *e,
 							  struct engine_segment *segment);
+
+/*
+ * The same for a garbage collector. REACHED is called once no new root can point into SEGMENT, and
+ * returns 1 if a published root needs it, 0, or an error. Returns 1 and removes nothing if the
+ * segment is reached, has writers, has grown beyond LENGTH, or is gone.
+ */
+typedef int engine_reached_fn(void *arg, const struct engine_segment *segment);
+MUST_CHECK int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
+					       uint64_t length, engine_reached_fn *reached,
+					       void *arg);
 
 /*
  * Reads and verifies a range. RET is less than SIZE only at the end of the segment.
@@ -368,6 +378,16 @@ PROTOFS_API MUST_CHECK int engine_segment_atom(struct engine *e, struct engine_s
 					       uint8_t format, const struct iovec *iov,
 					       int iov_count, uint64_t *ret);
 PROTOFS_API void engine_segment_end(struct engine *e, struct engine_segment *segment);
+/* Like engine_segment_atom, for a frame that leads to free space: it may use the reserve file. */
+MUST_CHECK int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
+				   const struct iovec *iov, int iov_count, uint64_t *ret);
+typedef int engine_atom_fn(struct engine *e, struct engine_segment *segment, uint8_t format,
+			   const struct iovec *iov, int iov_count, uint64_t *ret);
+/* Resizes the reserve file, as far as space allows. It keeps at least 8 MiB. */
+void engine_reserve_set(struct engine *e, uint64_t size);
+uint64_t engine_reserve_size(const struct engine *e);
+/* The free and total bytes of the disk, as in engine_stats but in constant time. */
+uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total);
 /* Durably sets the incompat feature for file trees. Call it before the first tree segment. */
 PROTOFS_API MUST_CHECK int engine_require_tree(struct engine *e, struct reterr *err);
 /* The same for sorted runs, before the first run. */
@@ -506,6 +526,60 @@ PROTOFS_API MUST_CHECK int engine_root_since(struct engine *e, uint64_t time_ns,
  */
 PROTOFS_API MUST_CHECK int engine_root_prune(struct engine *e, uint64_t keep_from, bool dry_run,
 					     uint64_t *ret_dropped, struct reterr *err);
+
+/* ---- Recovery points ------------------------------------------------------------------------ */
+
+/*
+ * A recovery point is a root and a set of (segment, durable length) that mount to a whole state,
+ * like a Version of LevelDB. Anything that copies a store copies a point, which pins its segments.
+ *
+ * Removing a pinned segment *retires* it. The removal is durable, and lookups and later points lack
+ * the segment, but it stays readable until no point contains it. Points do not survive the engine.
+ */
+struct engine_point {
+	uint64_t number;         /* from 1 at each open */
+	uint64_t time_ns;        /* the point has all that was durable at this time */
+	uint32_t last;           /* segments with higher numbers were created later */
+	struct engine_root root; /* seq 0: none */
+	bool root_unreadable;    /* there is one, but it is corrupt */
+};
+
+enum engine_pin {
+	ENGINE_PIN_BREAKABLE, /* broken when the disk runs short */
+	/*
+	 * Writers wait for it instead. Taken in constant time, because commits may wait for the
+	 * uploader: lengths are not frozen, but read on each lookup.
+	 */
+	ENGINE_PIN_UPLOAD,
+};
+
+/* Takes and pins a point, without I/O. */
+MUST_CHECK int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point **ret);
+/* Frees the point (accepts NULL) and deletes what only it pinned. Allowed after engine_close. */
+void engine_point_release(struct engine_point *handle);
+/*
+ * Whether the pin is lost: to a full disk, to the reuse of a retired UUID, or to engine_close. Ask
+ * after listing the point, and after a failed read.
+ */
+bool engine_point_is_broken(const struct engine_point *handle);
+/* The point's non-empty segments: the first above number AFTER, by number, and by UUID. */
+bool engine_point_next(const struct engine_point *handle, uint32_t after,
+		       struct engine_position *ret);
+bool engine_point_at(const struct engine_point *handle, uint32_t number,
+		     struct engine_position *ret);
+bool engine_point_find(const struct engine_point *handle, const struct uuid *uuid,
+		       struct engine_position *ret);
+/* Like engine_segment_find, including retired segments. */
+struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid);
+
+/* Disk space used by retired segments. */
+uint64_t engine_pinned_size(struct engine *e);
+/*
+ * Frees some of that space for a caller that needs it: breaks the oldest pins or, if that would not
+ * help, waits up to WAIT_MS for the uploader. Returns 1 if segments were deleted, 0 if no space is
+ * pinned, or -EAGAIN if the uploader still needs it.
+ */
+MUST_CHECK int engine_pins_reclaim(struct engine *e, uint64_t wait_ms);
 
 /* ---- Replication to a follower -------------------------------------------------------------- */
 

@@ -282,7 +282,7 @@ size_t engine_parts(struct engine *e, struct engine_part *parts, size_t count)
 	struct engine_segment *segment;
 	size_t n = 0;
 
-	for (uint32_t number = 0; count && (segment = engine_segment_next(e, number));
+	for (uint32_t number = 0; count && (segment = segment_next_readable(e, number));
 	     number = segment->number) {
 		if (segment_load_parts(segment, NULL) < 0)
 			continue; /* a read will return the error */
@@ -406,7 +406,7 @@ uint64_t engine_disk_used(struct engine *e)
 	uint64_t used = root_log_disk_size(e->root_log) + file_size(e, CATALOGUE_PATH) +
 			journal_size(e->journal);
 
-	for (uint32_t number = 0; (segment = engine_segment_next(e, number));
+	for (uint32_t number = 0; (segment = segment_next_readable(e, number));
 	     number = segment->number)
 		used += segment_used(e, segment);
 	return used;

@@ -1,4 +1,4 @@
-/* A preallocated file, released on a full disk so that seals and publications can finish. */
+/* A preallocated file, released on a full disk for seals, publications, deletions and GC. */
 #include <errno.h>
 
 #include "engine/core.h"
@@ -13,38 +13,98 @@ void reserve_open(struct engine *e)
 	if (disk_open(e->disk, RESERVE_PATH, DISK_WRITE | DISK_CREATE | DISK_REPLACE, &e->reserve) <
 	    0)
 		return; /* the store works without; ENOSPC is then met earlier */
+	(void)pthread_mutex_init(&e->reserve_lock, NULL);
+	atomic_store(&e->reserve_wanted, RESERVE_SIZE);
 	reserve_restore(e);
+}
+
+/* On a full disk the file may hold more than reserve_size, so it is always truncated. */
+static bool shrink(struct engine *e, uint64_t size)
+{
+	(void)pthread_mutex_lock(&e->reserve_lock);
+	if (size < atomic_load(&e->reserve_size))
+		atomic_store(&e->reserve_size, size);
+	int r = disk_truncate(e->reserve, atomic_load(&e->reserve_size));
+	(void)pthread_mutex_unlock(&e->reserve_lock);
+	return r == 0;
 }
 
 bool reserve_release(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->state_lock);
-	struct disk_file *file = e->reserve;
-	e->reserve_whole = false;
-	(void)pthread_mutex_unlock(&e->state_lock);
-	/* On a full disk the reserve may be partial; release it anyway. */
-	return file && disk_truncate(file, 0) == 0;
+	return e->reserve && shrink(e, 0);
 }
 
 void reserve_restore(struct engine *e)
 {
-	(void)pthread_mutex_lock(&e->state_lock);
-	bool needed = e->reserve && !e->reserve_whole;
-	(void)pthread_mutex_unlock(&e->state_lock);
-	if (!needed)
+	const uint64_t wanted = atomic_load(&e->reserve_wanted);
+
+	if (!e->reserve || atomic_load(&e->reserve_size) >= wanted)
 		return;
-	/* Settle for a fraction: a root or a seal needs little. */
-	uint64_t size = RESERVE_SIZE;
-	while (disk_reserve(e->reserve, 0, size) < 0 && size > RESERVE_SIZE_MIN)
-		size /= 2;
-	bool whole = size == RESERVE_SIZE;
-	(void)pthread_mutex_lock(&e->state_lock);
-	e->reserve_whole = whole;
-	(void)pthread_mutex_unlock(&e->state_lock);
+	(void)pthread_mutex_lock(&e->reserve_lock);
+	uint64_t size = atomic_load(&e->reserve_size);
+	/* On a full disk, take what is left in ever smaller pieces. */
+	for (uint64_t piece = wanted - size; size < wanted && piece > 0;
+	     piece = piece / 2 / RESERVE_SIZE_MIN * RESERVE_SIZE_MIN) {
+		if (disk_reserve(e->reserve, size, piece) == 0)
+			size += piece;
+	}
+	atomic_store(&e->reserve_size, size);
+	(void)pthread_mutex_unlock(&e->reserve_lock);
+}
+
+uint64_t engine_disk_available(struct engine *e, uint64_t *ret_total)
+{
+	struct disk_space space;
+
+	if (e->disk->ops->space(e->disk, &space) < 0)
+		space = (struct disk_space){0};
+	*ret_total = space.total;
+	return space.available;
+}
+
+void engine_reserve_set(struct engine *e, uint64_t size)
+{
+	const uint64_t step = RESERVE_SIZE / 4, old = atomic_load(&e->reserve_wanted);
+	const uint64_t wanted = size < RESERVE_SIZE ? RESERVE_SIZE
+						    : (size + step - 1) / step * step;
+	uint64_t total;
+
+	if (!e->reserve || wanted == old || engine_check_writable(e, NULL) < 0)
+		return;
+	/* Growing must not take the space that accepted writes need. */
+	if (wanted > old && wanted - old > engine_disk_available(e, &total) / 4)
+		return;
+	atomic_store(&e->reserve_wanted, wanted);
+	if (wanted < old)
+		(void)shrink(e, wanted);
+	reserve_restore(e);
+}
+
+uint64_t engine_reserve_size(const struct engine *e)
+{
+	return atomic_load(&e->reserve_size);
+}
+
+int engine_reserve_atom(struct engine *e, struct engine_segment *segment, uint8_t format,
+			const struct iovec *iov, int iov_count, uint64_t *ret)
+{
+	enum { TRIES_MAX = 4 }; /* another thread may restore the reserve in between */
+	uint64_t total;
+
+	int r = engine_segment_atom(e, segment, format, iov, iov_count, ret);
+	/* The reserve is no help against disk_max. */
+	if (r != -ENOSPC || engine_disk_available(e, &total) > atomic_load(&e->reserve_wanted))
+		return r;
+	for (int tries = 0; r == -ENOSPC && tries < TRIES_MAX && reserve_release(e); tries++)
+		r = engine_segment_atom(e, segment, format, iov, iov_count, ret);
+	reserve_restore(e);
+	return r;
 }
 
 void reserve_close(struct engine *e)
 {
+	if (e->reserve)
+		(void)pthread_mutex_destroy(&e->reserve_lock);
 	disk_close(e->reserve);
 	e->reserve = NULL;
 }

@@ -486,6 +486,27 @@ int engine_segment_remove_unneeded(struct engine *e, struct engine_segment *segm
 	return r;
 }
 
+int engine_segment_remove_unreached(struct engine *e, struct engine_segment *segment,
+				    uint64_t length, engine_reached_fn *reached, void *arg)
+{
+	int r = engine_check_writable(e, NULL);
+	if (r < 0)
+		return r;
+	take_publishing(e);
+	atomic_fetch_add(&segment->removers, 1);
+	release_publishing(e);
+	r = reached(arg, segment);
+	if (r == 0) {
+		r = segment_remove_up_to(segment, length);
+		if (r == -EBUSY || r == -ENOENT)
+			r = 1;
+	}
+	atomic_fetch_sub(&segment->removers, 1);
+	if (r != 0)
+		background_flush(e); /* for a root that became dangling meanwhile */
+	return r;
+}
+
 int engine_root_current(struct engine *e, struct engine_root *ret)
 {
 	struct root_record record;

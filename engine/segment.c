@@ -28,12 +28,17 @@ static struct engine_segment *find_locked(struct engine *e, const struct uuid *u
 	return newest;
 }
 
-static bool is_visible(struct engine_segment *segment)
+static bool is_readable(struct engine_segment *segment)
 {
 	segment_lock(segment);
-	bool visible = segment->state != SEGMENT_REMOVED;
+	bool readable = segment->state != SEGMENT_REMOVED;
 	segment_unlock(segment);
-	return visible;
+	return readable;
+}
+
+static bool is_visible(struct engine_segment *segment)
+{
+	return atomic_load(&segment->retired) == 0 && is_readable(segment);
 }
 
 static int leaf_for(struct engine *e, uint32_t number, _Atomic(struct engine_segment *) **ret_slot)
@@ -221,6 +226,9 @@ size_t segment_open_list(struct engine *e, struct engine_segment ***ret)
 
 int segment_record(struct engine_segment *segment, enum catalogue_state state, struct reterr *err)
 {
+	/* A retired segment may still be sealed or evicted, which must not undo its removal. */
+	if (atomic_load(&segment->retired) && state != CATALOGUE_FORGOTTEN)
+		return 0;
 	segment_lock(segment);
 	struct part *last = segment->part_count ? segment->parts[segment->part_count - 1] : NULL;
 	/* Without an open part an OPEN record announces the next one. */
@@ -266,6 +274,19 @@ struct engine_segment *engine_segment_find(struct engine *e, const struct uuid *
 	return segment && is_visible(segment) ? segment : NULL;
 }
 
+struct engine_segment *engine_segment_find_readable(struct engine *e, const struct uuid *uuid)
+{
+	struct engine_segment *oldest = NULL;
+
+	/* A successor with the same UUID is empty for as long as the retired segment exists. */
+	(void)pthread_mutex_lock(&e->lock);
+	for (struct engine_segment *s = NULL; (s = with_uuid(e, uuid, s));)
+		if ((!oldest || s->number < oldest->number) && is_readable(s))
+			oldest = s;
+	(void)pthread_mutex_unlock(&e->lock);
+	return oldest;
+}
+
 bool segment_is_known(struct engine *e, const struct uuid *uuid)
 {
 	(void)pthread_mutex_lock(&e->lock);
@@ -288,16 +309,25 @@ struct engine_segment *engine_segment_at(struct engine *e, uint32_t number)
 	return segment && is_visible(segment) ? segment : NULL;
 }
 
-struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
+struct engine_segment *segment_next_readable(struct engine *e, uint32_t after)
 {
 	uint32_t last = atomic_load(&e->number_last);
 
 	for (uint32_t number = after + 1; number <= last; number++) {
 		struct engine_segment *segment = segment_at_number(e, number);
-		if (segment && is_visible(segment))
+		if (segment && is_readable(segment))
 			return segment;
 	}
 	return NULL;
+}
+
+struct engine_segment *engine_segment_next(struct engine *e, uint32_t after)
+{
+	struct engine_segment *segment = segment_next_readable(e, after);
+
+	while (segment && atomic_load(&segment->retired))
+		segment = segment_next_readable(e, segment->number);
+	return segment;
 }
 
 uint32_t engine_number_last(const struct engine *e)
@@ -490,7 +520,7 @@ int segment_remove_files(struct engine_segment *segment)
 /* Segment locked: it was removed, and its files or its record are not gone. APPENDING removes them. */
 static bool has_leftovers(const struct engine_segment *segment)
 {
-	return segment->state == SEGMENT_REMOVED && segment->registered;
+	return segment_is_removed(segment) && segment->registered;
 }
 
 /* A removed segment of UUID whose files are not all gone, locked; NULL if there is none. */
@@ -527,6 +557,8 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 	char text[UUID_TEXT_LENGTH + 1];
 	int r = 0;
 
+	if (was_made_before(segment))
+		points_free_uuid(segment->engine, &segment->uuid);
 	while (r == 0 && (old = lock_leftover(segment->engine, &segment->uuid))) {
 		segment_take(old, SEGMENT_APPENDING);
 		bool left = has_leftovers(old);
@@ -550,16 +582,18 @@ int segment_clear_way(struct engine_segment *segment, struct reterr *err)
 enum { REMOVAL_CLAIMS = SEGMENT_APPENDING | SEGMENT_COMMITTING | SEGMENT_SEALING };
 
 /* Claims the segment against appends, commits and seals. -EBUSY it has writers; -ENOENT removed. */
-static int take_for_removal(struct engine_segment *segment)
+static int take_for_removal(struct engine_segment *segment, uint64_t length_max)
 {
 	int r = 0;
 
 	segment_lock(segment);
 	segment_await(segment, REMOVAL_CLAIMS);
-	if (segment->state == SEGMENT_REMOVED)
+	if (segment_is_removed(segment))
 		r = -ENOENT;
 	else if (segment->writers &&
 		 segment->engine->options.member != ENGINE_FOLLOWER) /* the leader decides */
+		r = -EBUSY;
+	if (r == 0 && segment->length > length_max)
 		r = -EBUSY;
 	if (r == 0)
 		segment_take(segment, REMOVAL_CLAIMS);
@@ -651,18 +685,23 @@ int engine_segment_remove(struct engine *e, struct engine_segment *segment)
 
 int segment_remove(struct engine_segment *segment)
 {
+	return segment_remove_up_to(segment, UINT64_MAX);
+}
+
+int segment_remove_up_to(struct engine_segment *segment, uint64_t length_max)
+{
 	struct engine *e = segment->engine;
 	struct reterr cause = {0};
 	int r = engine_check_running(e, NULL);
 	if (r == 0)
 		r = segment_load_parts(segment, NULL);
 	if (r == 0)
-		r = take_for_removal(segment);
+		r = take_for_removal(segment, length_max);
 	if (r < 0)
 		return r;
 	if (segment->registered) /* the claims are ours */
 		r = record_removal(segment, &cause);
-	if (r == 0) {
+	if (r == 0 && !points_retire(segment)) {
 		forget_parts(segment);
 		/*
 		 * The removal is committed. The next open, or a reuse of the UUID, retries the
@@ -679,4 +718,23 @@ int segment_remove(struct engine_segment *segment)
 	reserve_restore(e);
 	engine_changed(e);
 	return 0;
+}
+
+void segment_purge(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+	const bool writable = engine_check_running(e, NULL) == 0;
+
+	segment_lock(segment);
+	segment_take(segment, REMOVAL_CLAIMS);
+	segment_unlock(segment);
+	forget_parts(segment);
+	if (writable) /* otherwise, or after a failure, the next open deletes the files */
+		(void)!segment_remove_files(segment);
+	segment_lock(segment);
+	segment_release(segment, REMOVAL_CLAIMS);
+	segment_unlock(segment);
+	if (writable)
+		reserve_restore(e);
+	engine_changed(e);
 }

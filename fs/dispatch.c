@@ -19,6 +19,7 @@
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
 #include "fs/space/space.h"
+#include "tree/tree.h"
 
 enum { XATTR_VALUE_MAX = 64 << 10, LINK_TARGET_MAX = 4096 };
 
@@ -266,9 +267,23 @@ static void disk_below(const struct fs_request *request, struct statvfs *ret)
 			.f_bfree = stats.disk_available / UNIT,
 			.f_bavail = stats.disk_available / UNIT,
 		};
-	ret->f_files = NODE_NUMBER_MAX;
-	ret->f_ffree = ret->f_favail = NODE_NUMBER_MAX - stats.segments;
 	ret->f_namemax = NAME_MAX;
+}
+
+/* Counts the inodes in use, and subtracts the space that fallocate has promised. */
+static void add_usage(struct fs_request *request, struct statvfs *disk)
+{
+	struct tree_usage usage;
+
+	request_block(request);
+	if (tree_usage(fs_state(request->fs, FS_MODULE_TREE), &usage) < 0)
+		usage = (struct tree_usage){0}; /* df must work without the metadata too */
+	/* Only space limits the inodes. A larger figure would overflow in 32-bit programs. */
+	disk->f_ffree = disk->f_favail = INT32_MAX;
+	disk->f_files = disk->f_ffree + usage.files;
+	const uint64_t promised = disk->f_frsize ? usage.promised / disk->f_frsize : 0;
+	disk->f_bfree -= promised < disk->f_bfree ? promised : disk->f_bfree;
+	disk->f_bavail -= promised < disk->f_bavail ? promised : disk->f_bavail;
 }
 
 static void dispatch_statfs(fuse_req_t req, fuse_ino_t id)
@@ -280,6 +295,7 @@ static void dispatch_statfs(fuse_req_t req, fuse_ino_t id)
 
 	struct statvfs statfs;
 	disk_below(&request, &statfs);
+	add_usage(&request, &statfs);
 	reply_statfs(&request, &statfs);
 }
 

@@ -198,7 +198,9 @@ void dispatch_copy(fuse_req_t req, fuse_ino_t id, off_t offset, struct fuse_file
 		return;
 	int r = open_table_change(request.fs, &to_info->fh, &request.err);
 	if (r == 0)
-		r = view->copy ? dispatch_may_write(&request, view) : -EXDEV;
+		r = view->copy && node_kind(to) == NODE_TREE
+			    ? dispatch_may_write(&request, request.fs->kinds[NODE_TREE])
+			    : -EXDEV;
 	if (r == 0 && (offset < 0 || to_offset < 0))
 		r = -EINVAL;
 	if (r == 0)

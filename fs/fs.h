@@ -70,6 +70,8 @@ struct fs_cluster {
 		   uint64_t *ret_seq, struct reterr *err);
 	int (*lock)(void *arg, bool wait, const struct remote_caller *caller);
 	void (*unlock)(void *arg);
+	/* As cluster_commit_point; returns at once with durability=local. */
+	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;
@@ -110,6 +112,9 @@ struct fs_options {
 	uint64_t blob_size_max;   /* of an atom written through atoms/in; 0 is the default */
 	uint64_t read_ahead_size; /* bytes; 0 is 8 MiB */
 	uint32_t read_size_max;   /* of one request; 0: what the kernel wants */
+
+	uint64_t snapshot_interval_ms; /* 0: no snapshots are made or deleted automatically */
+	uint64_t snapshot_keep_ms;     /* 0 is 30 days */
 
 	bool appends_wait;                /* an append may block until eviction frees space */
 	const struct fs_cloud *cloud;     /* borrowed until fs_free; NULL: the store has none */

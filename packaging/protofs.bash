@@ -7,14 +7,16 @@ _protofs_options() {
 	local cloud='--cloud= --durability= --upload-interval= --transfers= --bandwidth= --bucket-keep= --disk-max= --cache-max= --endpoint= --region= --virtual-host --profile= --credentials= --ca-bundle= --server-id='
 	case $1 in
 	init) echo "$common $cloud --block-size= --layout= --node=" ;;
-	clone) echo "$common ${cloud#* } --full --take-over --allow-data-loss --node= --json" ;;
+	clone) echo "$common ${cloud#* } --at= --full --take-over --allow-data-loss --node= --json" ;;
+	history) echo "$common ${cloud#* } --json" ;;
 	mount)
 		echo "$common $cloud --foreground --allow-other --private-views --auto-unmount --blob-max= --cache-size=" \
 			"--debug --election-timeout= --take-over --take-back --fence-programs --fence-root --flush-interval= --gid= --http= --http-public --log=" \
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
-			"--strict-root --uid="
+			"--snapshot-interval= --snapshot-keep= --strict-root --uid="
 		;;
 	umount) echo "$common --flush --lazy --wait=" ;;
+	snapshot) echo "$common --discard --json" ;;
 	put) echo "$common --format=" ;;
 	cat) echo "$common --json --frame" ;;
 	ls) echo "$common --json" ;;
@@ -23,8 +25,9 @@ _protofs_options() {
 	status) echo "$common --json --watch --count=" ;;
 	fsck) echo "$common --cloud --deep --repair --from= --allow-data-loss --json" ;;
 	backup) echo "$common --verify --json" ;;
-	restore) echo "$common --layout= --allow-data-loss --json" ;;
+	restore) echo "$common --at= --layout= --allow-data-loss --json" ;;
 	cluster) echo "$common --listen= --address= --layout= --leave --mount= --timeout= --for= --json" ;;
+	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
 	bench) echo "$common --time= --json" ;;
 	*) echo "$common" ;;
@@ -57,12 +60,13 @@ _protofs_words() {
 	ls:2) echo 'segments atoms roots cloud' ;;
 	root:2) echo 'show log set rollback' ;;
 	cluster:1) echo 'create invite join wait status promote remove renew' ;;
+	snapshot:1) echo 'create list diff rollback delete' ;;
 	help:1) _protofs_verbs ;;
 	esac
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount put cat ls root status fsck scrub backup restore clone cluster prune bench version'
+	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone history cluster prune gc bench version'
 }
 
 _protofs() {

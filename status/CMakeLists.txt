@@ -1,1 +1,1 @@
-protofs_module(status MODULES codec engine base)
+protofs_module(status MODULES codec tree engine base)

@@ -45,10 +45,12 @@ MUST_CHECK static int text_role(const struct members_status *status, struct buf 
 	if (leader->node == status->node)
 		return buf_printf(out, "cluster    this member begins to write, term %" PRIu64 "\n",
 				  status->term);
-	return buf_printf(
-		out, "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
-		leader->node, status->term,
-		members_is_learner(status) ? "; STILL FILLS: it shows an earlier state" : "");
+	return buf_printf(out,
+			  "cluster    this member follows node %" PRIu32 ", term %" PRIu64 "%s\n",
+			  leader->node, status->term,
+			  members_is_learner(status) || status->lagging
+				  ? "; STILL FILLS: it shows an earlier state"
+				  : "");
 }
 
 MUST_CHECK static int text_state(const struct members_status *status,

@@ -30,6 +30,8 @@ struct members_status {
 	uint32_t leader;        /* member id; 0: there is no leader */
 	bool majority;          /* on the leader: a majority is connected */
 	uint64_t config_number; /* version of the membership configuration */
+	bool joining;           /* this member was never in sync */
+	bool lagging;           /* this member is not in sync with a leader now */
 	bool fences;            /* this member is mounted with fence_programs */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];

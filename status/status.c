@@ -34,6 +34,11 @@ static struct engine_stats effective_stats(const struct status_report *report)
 	return stats;
 }
 
+void status_count_files(struct status_report *report, struct tree *tree)
+{
+	report->has_usage = !tree_is_damaged(tree) && tree_usage(tree, &report->usage) == 0;
+}
+
 /* ---- Text ------------------------------------------------------------------------------------ */
 
 enum { DURATION_TEXT_SIZE = 32 };
@@ -158,6 +163,24 @@ MUST_CHECK static int text_engine(const struct engine_stats *stats, uint64_t now
 	return r;
 }
 
+MUST_CHECK static int text_usage(const struct status_report *report, struct buf *out)
+{
+	const struct tree_usage *usage = &report->usage;
+	char a[TEXT_SIZE_LENGTH], b[TEXT_SIZE_LENGTH];
+	int r = 0;
+
+	if (report->has_usage)
+		r = buf_printf(out,
+			       "files      %" PRIu64 ", %s live\nsnapshots  %" PRIu64
+			       "\ngarbage    %s\n",
+			       usage->files, text_size(usage->live, a), usage->snapshots,
+			       text_size(usage->garbage, b));
+	if (r == 0 && report->pinned_bytes > 0)
+		r = buf_printf(out, "pinned     %s, until the copies in progress end\n",
+			       text_size(report->pinned_bytes, a));
+	return r;
+}
+
 int status_as_text(const struct status_report *report, struct buf *out)
 {
 	const struct engine_stats stats = effective_stats(report);
@@ -165,6 +188,8 @@ int status_as_text(const struct status_report *report, struct buf *out)
 
 	health_evaluate(report, &health);
 	int r = text_engine(&stats, report->now_ns, out);
+	if (r == 0)
+		r = text_usage(report, out);
 	if (r == 0)
 		r = text_disk(&stats, &report->growth, out);
 	if (r == 0)
@@ -224,6 +249,34 @@ static void numbers_of(const struct engine_stats *s, struct metric ret[static NU
 	memcpy(ret, numbers, sizeof(numbers));
 }
 
+enum { USAGE_NUMBERS = 5 };
+
+/* Returns how many of the numbers, from the first on, are known. */
+static size_t usage_of(const struct status_report *report, struct metric ret[static USAGE_NUMBERS])
+{
+	const struct tree_usage *usage = &report->usage;
+	const struct metric numbers[USAGE_NUMBERS] = {
+		{"pinned_bytes", GAUGE, "Removed data that a copy still reads.",
+		 report->pinned_bytes},
+		{"files", GAUGE, "Files, directories and other inodes.", usage->files},
+		{"snapshots", GAUGE, "Snapshots.", usage->snapshots},
+		{"live_bytes", GAUGE, "Data that files and snapshots use.", usage->live},
+		{"garbage_bytes", GAUGE, "Data that no file or snapshot uses.", usage->garbage},
+	};
+	memcpy(ret, numbers, sizeof(numbers));
+	return report->has_usage ? USAGE_NUMBERS : 1;
+}
+
+static void json_usage(struct json_writer *w, const struct status_report *report)
+{
+	struct metric numbers[USAGE_NUMBERS];
+	const size_t known = usage_of(report, numbers);
+
+	metrics_as_json(numbers, known, w);
+	for (size_t i = known; i < USAGE_NUMBERS; i++)
+		json_name_string(w, numbers[i].name, NULL);
+}
+
 static int json_identity(struct json_writer *w, const struct engine_stats *stats, uint64_t now_ns)
 {
 	char time[UTC_TEXT_SIZE];
@@ -249,6 +302,7 @@ int status_as_json(const struct status_report *report, struct buf *out)
 	json_open(&w, JSON_MAP);
 	json_identity(&w, &stats, report->now_ns);
 	metrics_as_json(numbers, NUMBERS, &w);
+	json_usage(&w, report);
 	json_name_string(&w, "read_only_reason", stats.read_only_reason);
 	if (status_days_left(&stats, &report->growth, &days)) {
 		json_name_double(&w, "disk_full_days", days, 1);
@@ -269,12 +323,14 @@ int status_as_metrics(const struct status_report *report, struct buf *out)
 {
 	const struct engine_stats stats = effective_stats(report);
 	struct health health;
-	struct metric numbers[NUMBERS];
+	struct metric numbers[NUMBERS], usage[USAGE_NUMBERS];
 	double days;
 
 	health_evaluate(report, &health);
 	numbers_of(&stats, numbers);
 	int r = metrics_as_text("protofs_", numbers, NUMBERS, out);
+	if (r == 0)
+		r = metrics_as_text("protofs_", usage, usage_of(report, usage), out);
 	if (r == 0 && status_days_left(&stats, &report->growth, &days))
 		r = buf_printf(out,
 			       "# HELP protofs_disk_full_days Days until the disk is full at "

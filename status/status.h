@@ -10,6 +10,7 @@
 #include "engine/engine.h"
 #include "status/cloud.h"
 #include "status/members.h"
+#include "tree/tree.h"
 
 enum { STATUS_TEXT_MAX = 64 << 10 };
 
@@ -42,7 +43,13 @@ struct status_report {
 	bool has_cloud, has_members;  /* whether the next two fields are valid */
 	struct cloud_status cloud;
 	struct members_status members;
+	uint64_t pinned_bytes; /* of removed segments that a copy in progress still reads */
+	bool has_usage;        /* whether the next field is valid */
+	struct tree_usage usage;
 };
+
+/* Adds TREE's usage to REPORT, unless its metadata is damaged or remote. May read the disk. */
+void status_count_files(struct status_report *report, struct tree *tree);
 
 /* Each appends to OUT. -ENOMEM; -EFBIG. */
 MUST_CHECK int status_as_text(const struct status_report *report, struct buf *out);

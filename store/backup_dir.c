@@ -15,8 +15,9 @@
 
 #include "base/buf.h"
 #include "base/fd.h"
-#include "base/hex.h"
+#include "base/utc.h"
 #include "cloud/backend/block_key.h"
+#include "codec/point_file.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
 #include "engine/engine.h"
@@ -100,6 +101,8 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 	else if (r == 0)
 		r = -ENOENT;
 	dir->has_list = r == 0;
+	if (dir->has_list && root_parse_point_time(buf_slice(&text), &dir->time_ns) < 0)
+		dir->time_ns = 0;
 	if (dir->list.size > 0)
 		qsort(dir->list.data, dir->list.size / sizeof(struct uuid), sizeof(struct uuid),
 		      compare_uuids);
@@ -210,7 +213,7 @@ static int lock_top(const struct backup_dir *dir, struct reterr *err)
 }
 
 /* Binds DIR to STORE, or verifies that it is bound to it. */
-static int claim(const struct backup_dir *dir, const struct uuid *store, struct reterr *err)
+static int claim(struct backup_dir *dir, const struct uuid *store, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = UUID_TEXT_LENGTH + 2}; /* with CRLF */
 	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
@@ -218,7 +221,8 @@ static int claim(const struct backup_dir *dir, const struct uuid *store, struct 
 
 	uuid_format(store, uuid)[UUID_TEXT_LENGTH] = '\n';
 	int r = roots < 0 ? roots : io_read_file(roots, "store", &text);
-	if (r == -ENOENT)
+	dir->adopted = r == -ENOENT;
+	if (dir->adopted)
 		r = io_replace_file(roots, "store", uuid, sizeof(uuid), 0644);
 	else if (r == 0 &&
 		 (text.size < UUID_TEXT_LENGTH || memcmp(text.data, uuid, UUID_TEXT_LENGTH) != 0))
@@ -393,18 +397,16 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 }
 
 /* The root as the mount shows it, if there is one, followed by what only a backup needs. */
-static int print_root(const struct engine_root *root, struct slice segments, struct buf *out)
+static int print_root(const struct engine_root *root, uint64_t time_ns, struct slice segments,
+		      struct buf *out)
 {
 	struct json_writer w = {.out = out, .style = JSON_LINE};
-	char payload[2 * sizeof(root->payload) + 1], uuid[UUID_TEXT_LENGTH + 1];
+	char time[UTC_TEXT_SIZE], uuid[UUID_TEXT_LENGTH + 1];
 	struct uuid segment;
 
 	json_open(&w, JSON_MAP);
-	if (root->seq > 0)
-		root_json_members(&w, root);
-	if (root->seq > 0 && root->payload_size > 0)
-		json_name_string(&w, "payload",
-				 hex_format(root->payload, root->payload_size, payload));
+	root_json_members_with_payload(&w, root);
+	json_name_string(&w, "point_time", utc_format(time_ns, time));
 	json_key(&w, "segments");
 	json_open(&w, JSON_ARRAY);
 	for (size_t at = 0; at < segments.size; at += sizeof(segment)) {
@@ -416,16 +418,59 @@ static int print_root(const struct engine_root *root, struct slice segments, str
 	return w.error;
 }
 
-int backup_dir_write_root(const struct backup_dir *dir, const struct engine_root *root,
+int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root, uint64_t time_ns,
 			  struct slice segments, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
 	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
 
-	int r = roots < 0 ? roots : print_root(root, segments, &text);
+	int r = roots < 0 ? roots : print_root(root, time_ns, segments, &text);
 	if (r == 0)
 		r = io_replace_file(roots, "current", text.data, text.size, 0644);
-	return r < 0 ? reterr_set(err, r, "roots/current: %s", strerror(-r)) : 0;
+	return r < 0 ? reterr_set(err, r, "roots/current: %s", strerror(-r)) : read_list(dir, err);
+}
+
+/* ---- Recovery points ------------------------------------------------------------------------ */
+
+int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns, uint64_t *ret_oldest_ns,
+		      uint64_t *ret_newest_ns, struct reterr *err)
+{
+	const struct dirent *entry;
+	uint64_t time_ns;
+
+	*ret_oldest_ns = dir->time_ns;
+	*ret_newest_ns = dir->time_ns <= at_ns ? dir->time_ns : 0;
+	if (dir->made || dir->has_list)
+		return 0;
+	CLEANUP(io_close_dir) DIR *directory = io_open_dir(dir->segments, ".");
+	if (!directory)
+		return reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno));
+	for (errno = 0; (entry = readdir(directory)); errno = 0) {
+		if (!point_file_parse_name(entry->d_name, &time_ns))
+			continue;
+		if (*ret_oldest_ns == 0 || time_ns < *ret_oldest_ns)
+			*ret_oldest_ns = time_ns;
+		if (time_ns <= at_ns && time_ns > *ret_newest_ns)
+			*ret_newest_ns = time_ns;
+	}
+	return errno ? reterr_set(err, -errno, "cannot list its segments: %s", strerror(errno)) : 0;
+}
+
+int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns, struct point_file *ret,
+			  struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
+	char name[POINT_FILE_NAME_SIZE];
+
+	int r = io_read_file(dir->segments, point_file_name(time_ns, name), &text);
+	if (r == 0)
+		r = text.size > 0 ? point_file_parse(buf_slice(&text), ret) : -EINVAL;
+	ret->time_ns = time_ns;
+	if (r == -EINVAL)
+		return reterr_set(
+			err, -EBADMSG,
+			"%s is truncated or corrupt: copy wal/ again, or delete this file", name);
+	return r < 0 ? reterr_set(err, r, "%s: %s", name, strerror(-r)) : 0;
 }
 
 /* ---- Segments ------------------------------------------------------------------------------- */
@@ -559,6 +604,31 @@ int backup_dir_list_others(const struct backup_dir *dir, backup_dir_fn *fn, void
 	return list_files(dir, "", false, fn, arg, err);
 }
 
+static int drop_segment(void *arg, const struct uuid *segment, uint64_t size)
+{
+	static const char *const suffixes[] = {"", ".sum"};
+	const struct backup_dir *dir = arg;
+	char name[NAME_SIZE];
+
+	(void)size;
+	for (size_t i = 0; i < ARRAY_SIZE(suffixes); i++)
+		if (unlinkat(dir->segments, file_name(segment, suffixes[i], name), 0) < 0 &&
+		    errno != ENOENT)
+			return -errno;
+	return 0;
+}
+
+int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err)
+{
+	int r = list_files(dir, "", false, drop_segment, dir, NULL);
+	if (r == 0)
+		r = list_files(dir, ".sum", false, drop_segment, dir, NULL);
+	return r < 0 ? reterr_set(err, r,
+				  "the backup is complete, but obsolete segments remain: %s",
+				  strerror(-r))
+		     : 0;
+}
+
 struct missing {
 	const struct backup_dir *dir;
 	backup_dir_fn *fn;
@@ -620,7 +690,8 @@ static bool is_small_file(int at, const char *name)
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++)
 		if (strcmp(name, others[i]) == 0)
 			return false;
-	return !parse_name(name, "", &uuid) && !parse_name(name, ".sum", &uuid) &&
+	return !point_file_parse_name(name, &(uint64_t){0}) && !parse_name(name, "", &uuid) &&
+	       !parse_name(name, ".sum", &uuid) &&
 	       fstatat(at, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode);
 }
 

@@ -1,8 +1,8 @@
 /*
  * A backup directory. It consists of plain files, laid out like a copy of a mount's views.
  *
- *   roots/current   the root as the mount shows it, plus "payload" (the published text, in hex)
- *                   and "segments" (the UUIDs that belong to the backup)
+ *   roots/current   the root as the mount shows it, plus "payload" (the published text, in hex),
+ *                   "segments" (the UUIDs that belong to the backup) and "point_time"
  *   roots/store     the UUID of the store; written first
  *   wal/<uuid>      a segment, byte for byte
  *   wal/<uuid>.sum  its checksums (codec/checksum_file.h)
@@ -11,8 +11,9 @@
  * data is durable. So if roots/store exists, bytes beyond the checksums stem from an interrupted
  * backup and are ignored. In a manual copy they are restored.
  *
- * Unlisted segments were removed or rolled back in the store, or stem from an interrupted backup.
- * Their files are kept but not restored. A manual copy has no list, so all its segments count.
+ * Unlisted segments stem from an interrupted backup. They are not restored, and the next backup
+ * deletes them. A manual copy has point files instead of a list (codec/point_file.h); without any,
+ * all its segments count.
  *
  * A reader also accepts the root as `current`, `space_root` or `space/space_root`, the segments in
  * space/ or in the directory itself, and a copy of a mount that has its views in .protofs/.
@@ -32,6 +33,7 @@
 #include "codec/checksum_file.h"
 
 struct engine_root;
+struct point_file;
 
 struct backup_dir {
 	const char *path;   /* borrowed */
@@ -41,7 +43,9 @@ struct backup_dir {
 	bool of_mount;      /* a recursive copy of a mount, so other names are ordinary files */
 	enum layout layout; /* of the original store, if recorded */
 	bool unfinished;    /* no backup has completed: roots/current is missing */
-	bool has_list;      /* when reading */
+	bool adopted;       /* when writing: roots/store was missing */
+	uint64_t time_ns;   /* of the backup; 0 if not recorded */
+	bool has_list;      /* LIST is known */
 	struct buf list;    /* of struct uuid, sorted */
 };
 
@@ -62,9 +66,22 @@ void backup_dir_close(struct backup_dir *dir); /* accepts one that failed to ope
 /* Only RET->pointer is always set. -ENOENT there is no root; -EBADMSG it is malformed. */
 MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret,
 				    struct reterr *err);
-/* The last step of a backup, durable: ROOT, whose seq may be 0, and SEGMENTS, each a struct uuid. */
-MUST_CHECK int backup_dir_write_root(const struct backup_dir *dir, const struct engine_root *root,
-				     struct slice segments, struct reterr *err);
+/* Commits a backup durably: ROOT, whose seq may be 0, and SEGMENTS, each a struct uuid. */
+MUST_CHECK int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root,
+				     uint64_t time_ns, struct slice segments, struct reterr *err);
+/* Deletes the files of the segments that the committed backup does not list. */
+MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
+
+/*
+ * The times of the oldest recovery point, and of the newest that is not after AT_NS; 0 if there is
+ * none. A backup has one point, and a manual copy has one for each point file.
+ */
+MUST_CHECK int backup_dir_points(const struct backup_dir *dir, uint64_t at_ns,
+				 uint64_t *ret_oldest_ns, uint64_t *ret_newest_ns,
+				 struct reterr *err);
+/* Reads a point file of a manual copy into the zeroed RET. -EBADMSG it is malformed. */
+MUST_CHECK int backup_dir_read_point(const struct backup_dir *dir, uint64_t time_ns,
+				     struct point_file *ret, struct reterr *err);
 
 /* -ENOENT the .sum is missing; -EBADMSG it is malformed. Release RET with checksum_file_done(). */
 MUST_CHECK int backup_dir_read_checksums(const struct backup_dir *dir, const struct uuid *segment,

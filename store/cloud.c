@@ -180,7 +180,7 @@ static uint64_t segment_length(void *arg, const struct uuid *uuid)
 {
 	struct store_cloud *cloud = arg;
 	struct engine *engine = atomic_load(&cloud->engine);
-	struct engine_segment *segment = engine ? engine_segment_find(engine, uuid) : NULL;
+	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
 	struct engine_segment_info info;
 
 	if (!segment)
@@ -194,7 +194,7 @@ static bool lacks_checksums(void *arg, const struct uuid *uuid, uint64_t *ret_le
 {
 	struct store_cloud *cloud = arg;
 	struct engine *engine = atomic_load(&cloud->engine);
-	struct engine_segment *segment = engine ? engine_segment_find(engine, uuid) : NULL;
+	struct engine_segment *segment = engine ? engine_segment_find_readable(engine, uuid) : NULL;
 	struct engine_segment_info info;
 
 	if (!segment)

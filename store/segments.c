@@ -87,6 +87,8 @@ static uint64_t uploadable_length(const struct engine_segment_info *info)
 	return info->durable;
 }
 
+_Static_assert((int)SOURCE_CLASS_TREE_LOG == (int)ENGINE_CLASS_TREE_LOG, "the class of the log");
+
 static uint8_t class_of(const struct engine_segment_info *info)
 {
 	bool fileless = info->class == ENGINE_CLASS_RESTORED && !info->small_files;
@@ -158,7 +160,7 @@ static int no_segment(const struct uuid *uuid, struct reterr *err)
 static int read_segment(struct engine *e, const struct uuid *uuid, void *data, size_t size,
 			uint64_t offset, unsigned flags, size_t *ret, struct reterr *err)
 {
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
 	struct engine_segment_info info;
 
 	if (!segment)
@@ -189,7 +191,7 @@ static int source_read_own(struct segment_source *source, const struct uuid *uui
 static bool source_here(struct segment_source *source, const struct uuid *uuid, uint64_t from,
 			uint64_t to)
 {
-	struct engine_segment *segment = engine_segment_find(engine_of(source), uuid);
+	struct engine_segment *segment = engine_segment_find_readable(engine_of(source), uuid);
 	return segment && engine_is_here(segment, from, to);
 }
 
@@ -197,7 +199,7 @@ static int source_sums(struct segment_source *source, const struct uuid *uuid, u
 		       uint64_t length, struct hash *hashes, size_t count, size_t *ret)
 {
 	struct engine *e = engine_of(source);
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
 	struct engine_sum sums[SUMS_BATCH];
 	size_t done = 0;
 
@@ -227,7 +229,7 @@ static int source_first_frame(struct segment_source *source, const struct uuid *
 			      uint64_t to, uint64_t *ret)
 {
 	struct engine *e = engine_of(source);
-	struct engine_segment *segment = engine_segment_find(e, uuid);
+	struct engine_segment *segment = engine_segment_find_readable(e, uuid);
 	struct engine_segment_info info;
 	struct engine_frame frame;
 	size_t count = 0;
@@ -350,7 +352,7 @@ static int source_evict(struct segment_source *source, const struct source_part 
 			struct reterr *err)
 {
 	struct engine *e = engine_of(source);
-	struct engine_segment *segment = engine_segment_find(e, &part->segment);
+	struct engine_segment *segment = engine_segment_find_readable(e, &part->segment);
 
 	if (!segment || engine_segment_number(segment) != part->number)
 		return no_segment(&part->segment, err);
@@ -360,6 +362,69 @@ static int source_evict(struct segment_source *source, const struct source_part 
 static void source_fence(struct segment_source *source, const struct reterr *reason)
 {
 	engine_fence(engine_of(source), reason);
+}
+
+/* ---- Recovery points ------------------------------------------------------------------------ */
+
+static int source_point_take(struct segment_source *source, enum source_pin pin,
+			     struct source_point *ret)
+{
+	struct engine_point *point;
+
+	int r = engine_point_take(
+		engine_of(source),
+		pin == SOURCE_PIN_UPLOAD ? ENGINE_PIN_UPLOAD : ENGINE_PIN_BREAKABLE, &point);
+	if (r < 0)
+		return r;
+	*ret = (struct source_point){.number = point->number,
+				     .time_ns = point->time_ns,
+				     .last = point->last,
+				     .pin = point};
+	describe_root(&point->root, &ret->root);
+	return 0;
+}
+
+static void source_point_release(struct segment_source *source, struct source_point *point)
+{
+	(void)source;
+	engine_point_release(point->pin);
+	*point = (struct source_point){0};
+}
+
+static bool source_point_broken(struct segment_source *source, const struct source_point *point)
+{
+	(void)source;
+	return engine_point_is_broken(point->pin);
+}
+
+static void describe_position(struct engine *e, const struct engine_position *position,
+			      struct source_segment *ret)
+{
+	describe(e, position->segment, ret);
+	ret->final = ret->final && ret->durable == position->length;
+	ret->durable = position->length;
+}
+
+static bool source_point_next(struct segment_source *source, const struct source_point *point,
+			      uint32_t after, struct source_segment *ret)
+{
+	struct engine_position position;
+
+	if (!engine_point_next(point->pin, after, &position))
+		return false;
+	describe_position(engine_of(source), &position, ret);
+	return true;
+}
+
+static bool source_point_find(struct segment_source *source, const struct source_point *point,
+			      const struct uuid *uuid, struct source_segment *ret)
+{
+	struct engine_position position;
+
+	if (!engine_point_find(point->pin, uuid, &position))
+		return false;
+	describe_position(engine_of(source), &position, ret);
+	return true;
 }
 
 static const struct segment_source_ops source_ops = {
@@ -382,6 +447,11 @@ static const struct segment_source_ops source_ops = {
 	.disk_used = source_disk_used,
 	.evict = source_evict,
 	.fence = source_fence,
+	.point_take = source_point_take,
+	.point_release = source_point_release,
+	.point_broken = source_point_broken,
+	.point_next = source_point_next,
+	.point_find = source_point_find,
 };
 
 /* ---- The sink ------------------------------------------------------------------------------- */

@@ -3,6 +3,7 @@
 # tests/crash      the same, seeing the engine; also scripts
 # tests/fuzz       one program per fuzz_*.c; replays its corpus unless built with libFuzzer
 # tests/e2e        scripts against the program
+# tests/system     the seeded simulation of a whole system
 # tests/torture    the parts of ./dev torture, in their short form, and the programs that they use
 # tests/build      what the build promises: layers, the installed library
 #
@@ -11,7 +12,7 @@
 pkg_check_modules(CHECK REQUIRED IMPORTED_TARGET check)
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 
-set(modules base engine cloud cluster tree codec status fs process store daemon admin cmd)
+set(modules base engine cloud cluster tree codec collect status fs process store daemon admin cmd)
 set(skip_code 77)
 
 protofs_include_root(tests "${CMAKE_CURRENT_SOURCE_DIR}" tests_root)
@@ -136,7 +137,7 @@ endforeach()
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
 # Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
-set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
+set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_points cluster_renew cluster_roles cluster_sqlite cluster_strangers dev_run s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in client_kill9 cloud_file cluster_pause kill9_rounds model mutation power sim)
 
@@ -183,6 +184,12 @@ if(TARGET protofs)
 	set_target_properties(s3_probe PROPERTIES RUNTIME_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/tests/e2e")
 	protofs_scripts(e2e e2e)
 	protofs_scripts(crash crash)
+endif()
+
+# --- tests/system ---
+# The sanitizers cannot follow its coroutines. tests/torture/part_system.py runs it.
+if(TARGET protofs AND NOT PROTOFS_SANITIZE)
+	add_subdirectory(system)
 endif()
 
 # --- tests/torture ---

@@ -100,6 +100,10 @@ static int set(struct tree *tree, struct file *file, unsigned flags, const struc
 		r = file_inode(tree->files, file, &inode);
 		if (r == 0)
 			r = file_truncate(tree->files, file, wanted->size);
+		if (r == 0 && wanted->size <= inode.size) {
+			const struct range beyond = {wanted->size, FILE_SIZE_MAX - wanted->size};
+			r = promise_release(tree->gc, file->inode, &beyond);
+		}
 	}
 	if (r < 0 || !(flags & ~(unsigned)TREE_SET_SIZE))
 		return r;

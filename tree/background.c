@@ -7,7 +7,7 @@
 #include "base/cond.h"
 #include "tree/core.h"
 
-enum { PAUSE_S = 60, ROUND_MS = 1000, FULL_DISK_GARBAGE_MIN = 1 << 20 };
+enum { PAUSE_S = 60, ROUND_MS = 1000, IDLE_ROUNDS = 3, PROMISE_ROUNDS = 10 };
 
 struct flusher {
 	struct tree *tree;
@@ -22,6 +22,8 @@ struct flusher {
 	uint64_t seq; /* log.seq at the end of the last round */
 	/* State of the collector thread: */
 	bool checkpoint_failed;
+	uint64_t changes;       /* index.changes at the last round */
+	unsigned idle;          /* rounds since then */
 	int pause;              /* rounds to skip after a failure */
 	atomic_bool collecting; /* a round is running */
 	atomic_uint rounds;     /* completed rounds */
@@ -34,7 +36,31 @@ int tree_checkpoint(struct tree *tree, bool always)
 
 bool tree_is_full(struct tree *tree)
 {
-	return free_space_is_exhausted(tree->gc);
+	const uint64_t reclaimable = atomic_load(&tree->gc->reclaimable);
+	return free_space_for(tree->gc, USE_GROWTH) < FULL_SIZE - (int64_t)reclaimable;
+}
+
+int tree_usage(struct tree *tree, struct tree_usage *ret)
+{
+	return tree->log->state == TREE_UNREACHABLE
+		       ? -EREMOTE
+		       : usage_get(tree->gc, tree->flusher != NULL, ret);
+}
+
+int tree_estimate(struct tree *tree, struct tree_estimate *ret)
+{
+	return plan_estimate(tree->gc, ret);
+}
+
+void tree_progress(struct tree *tree, struct tree_progress *ret)
+{
+	struct collector *gc = tree->gc;
+
+	*ret = (struct tree_progress){.running = atomic_load(&gc->running),
+				      .copied = atomic_load(&gc->copied),
+				      .collections = atomic_load(&gc->collections),
+				      .freed = atomic_load(&gc->freed)};
+	ret->total = size_max(ret->copied, atomic_load(&gc->to_copy));
 }
 
 int tree_collect(struct tree *tree, bool always)
@@ -107,15 +133,44 @@ static void gc_if_due(struct flusher *flusher)
 	report_once(flusher, r, &flusher->checkpoint_failed, "cannot write a metadata checkpoint",
 		    "Nothing is lost, but memory use and mount time grow. Retrying every minute");
 	flusher->pause = r < 0 ? PAUSE_S : 0;
+	if (r < 0 || engine_check_writable(gc->engine, NULL) < 0)
+		return;
+	if (gc_is_due(gc))
+		(void)!gc_run(gc, false); /* after a failure, the last case retries */
 	/* On a full disk, deleted files must free their space even if no further write arrives. */
-	const bool urgent = atomic_load(&gc->log->garbage) >= FULL_DISK_GARBAGE_MIN &&
-			    free_space_is_exhausted(gc);
-	if (r == 0 && (urgent || gc_is_due(gc)))
-		(void)!gc_run(gc, urgent); /* retried when there is more garbage */
+	else if (atomic_load(&gc->log->garbage) >= FULL_SIZE && tree_is_full(flusher->tree))
+		(void)!gc_run_short(gc);
+	else if (flusher->idle % PAUSE_S == IDLE_ROUNDS)
+		(void)!gc_run_idle(gc);
+}
+
+/* Keeps the reserve, the promises and the cached usage in step with the files. */
+static void update_accounts(struct flusher *flusher)
+{
+	struct collector *gc = flusher->tree->gc;
+	const uint64_t changes = atomic_load(&gc->index->changes);
+
+	flusher->idle = changes == flusher->changes ? flusher->idle + 1 : 0;
+	flusher->changes = changes;
+	if (atomic_load(&gc->recount_wanted)) {
+		(void)!usage_recount(gc); /* after a failure, the old counts remain */
+		atomic_store(&gc->recount_wanted, false);
+	}
+	if (flusher->idle > IDLE_ROUNDS + 1 && flusher->idle % PAUSE_S != 0)
+		return;
+	free_space_size_reserve(gc);
+	if (atomic_load(&gc->promised) > 0 &&
+	    (flusher->idle == 1 || atomic_load(&flusher->rounds) % PROMISE_ROUNDS == 0 ||
+	     free_space_is_exhausted(gc))) {
+		(void)pthread_mutex_lock(&gc->lock);
+		promises_recount(gc, true);
+		(void)pthread_mutex_unlock(&gc->lock);
+	}
 }
 
 static void gc_round(struct flusher *flusher)
 {
+	update_accounts(flusher);
 	atomic_store(&flusher->collecting, true);
 	gc_if_due(flusher);
 	atomic_store(&flusher->collecting, false);

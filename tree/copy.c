@@ -15,26 +15,47 @@ enum {
 
 struct copy {
 	struct tree *tree;
+	struct tree *source;    /* of FROM: TREE, or one of its snapshots */
 	struct file *from, *to; /* may be the same */
 	uint64_t from_offset, to_offset, size;
 };
 
+/* The source file, if it needs a lock of its own. A file in a snapshot never changes. */
+static struct file *other_file(const struct copy *copy)
+{
+	return copy->source == copy->tree && copy->from != copy->to ? copy->from : NULL;
+}
+
 /* Locks in order of inode number, so that concurrent copies cannot deadlock. */
 static void lock_both(const struct copy *copy)
 {
-	struct file *first = copy->from->inode < copy->to->inode ? copy->from : copy->to;
-	struct file *second = first == copy->from ? copy->to : copy->from;
+	struct file *other = other_file(copy);
 
-	(void)pthread_rwlock_wrlock(&first->lock);
-	if (second != first)
-		(void)pthread_rwlock_wrlock(&second->lock);
+	if (other && other->inode < copy->to->inode)
+		(void)pthread_rwlock_wrlock(&other->lock);
+	(void)pthread_rwlock_wrlock(&copy->to->lock);
+	if (other && other->inode > copy->to->inode)
+		(void)pthread_rwlock_wrlock(&other->lock);
 }
 
 static void unlock_both(const struct copy *copy)
 {
-	(void)pthread_rwlock_unlock(&copy->from->lock);
-	if (copy->to != copy->from)
-		(void)pthread_rwlock_unlock(&copy->to->lock);
+	struct file *other = other_file(copy);
+
+	if (other)
+		(void)pthread_rwlock_unlock(&other->lock);
+	(void)pthread_rwlock_unlock(&copy->to->lock);
+}
+
+/* -ESTALE: the source is a deleted snapshot, whose versions may be gone. Stable under log.lock. */
+MUST_CHECK static int check_source(const struct copy *copy)
+{
+	struct tree_snapshot snapshot;
+
+	if (copy->source == copy->tree)
+		return 0;
+	return snapshot_by_number(copy->tree->index, copy->source->index->at, &snapshot) ? 0
+											 : -ESTALE;
 }
 
 /* Returns the bytes that can be cloned: whole pages, and a partial one that ends both files. */
@@ -57,7 +78,7 @@ MUST_CHECK static int share_extents(const struct copy *copy, uint64_t from, unsi
 	while (pages > 0) {
 		unsigned first = (unsigned)(from % CHUNK_PAGES), count = CHUNK_PAGES - first;
 		count = count < pages ? count : pages;
-		int r = index_extent_map(copy->tree->index, copy->from->inode, from / CHUNK_PAGES,
+		int r = index_extent_map(copy->source->index, copy->from->inode, from / CHUNK_PAGES,
 					 &source);
 		if (r < 0)
 			return r;
@@ -110,6 +131,8 @@ MUST_CHECK static int share_some(const struct copy *copy, uint64_t *first, uint6
 	if (r < 0)
 		return r;
 	r = index_inode(copy->tree->index, copy->to->inode, &inode);
+	if (r == 0)
+		r = check_source(copy);
 	for (int i = 0; r == 0 && i < CHUNKS_AT_ONCE && next < end; i++) {
 		uint64_t chunk_end = (next / CHUNK_PAGES + 1) * CHUNK_PAGES;
 		uint64_t piece_end = chunk_end < end ? chunk_end : end;
@@ -137,7 +160,7 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	struct inode from, to;
 
 	*ret = 0;
-	int r = file_inode(tree->files, copy->from, &from);
+	int r = file_inode(copy->source->files, copy->from, &from);
 	if (r == 0)
 		r = file_inode(tree->files, copy->to, &to);
 	if (r < 0)
@@ -149,7 +172,7 @@ MUST_CHECK static int share(struct copy *copy, uint64_t *ret)
 	uint64_t size = shareable(copy, from.size, to.size);
 	if (size == 0)
 		return 0;
-	r = writeback_file(tree->files, copy->from);
+	r = writeback_file(copy->source->files, copy->from);
 	if (r == 0)
 		r = writeback_file(tree->files, copy->to);
 	uint64_t first = copy->to_offset / PAGE_SIZE_;
@@ -167,7 +190,9 @@ MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64
 	uint8_t *bytes = malloc(size);
 	if (!bytes)
 		return -ENOMEM;
-	int r = tree_read(copy->tree, copy->from->inode, bytes, size, copy->from_offset, &size);
+	int r = tree_read(copy->source, copy->from->inode, bytes, size, copy->from_offset, &size);
+	if (r == 0)
+		r = check_source(copy);
 	if (r == 0 && size > 0)
 		r = tree_write(copy->tree, copy->to->inode, bytes, size, copy->to_offset, flags);
 	free(bytes);
@@ -175,18 +200,21 @@ MUST_CHECK static int copy_bytes(const struct copy *copy, unsigned flags, uint64
 	return r;
 }
 
-int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
-	      uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
+int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from, uint64_t from_offset,
+		   uint64_t to, uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
 {
-	struct copy copy = {
-		.tree = tree, .from_offset = from_offset, .to_offset = to_offset, .size = size};
+	struct copy copy = {.tree = tree,
+			    .source = source,
+			    .from_offset = from_offset,
+			    .to_offset = to_offset,
+			    .size = size};
 	struct inode inode;
 
 	if (size > FILE_SIZE_MAX || to_offset > FILE_SIZE_MAX - size)
 		return -EFBIG;
 	int r = free_space_take(tree->gc, ITEM_VALUE_MAX);
 	if (r == 0)
-		r = file_get(tree->files, from, &copy.from);
+		r = file_get(source->files, from, &copy.from);
 	if (r < 0)
 		return r;
 	r = file_get(tree->files, to, &copy.to);
@@ -203,6 +231,12 @@ int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t t
 			r = copy_bytes(&copy, flags, ret);
 		file_put(tree->files, copy.to);
 	}
-	file_put(tree->files, copy.from);
+	file_put(source->files, copy.from);
 	return r;
+}
+
+int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset, uint64_t to,
+	      uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret)
+{
+	return tree_copy_from(tree, tree, from, from_offset, to, to_offset, size, flags, ret);
 }

@@ -117,7 +117,7 @@ int tree_check_names(const struct tree *tree, uint64_t directory)
 {
 	if (tree->log->state == TREE_NAMELESS && directory == TREE_TOP)
 		return -EIO;
-	return tree->log->state == TREE_UNREACHABLE ? -EIO : 0;
+	return tree->log->state == TREE_UNREACHABLE ? -EIO : log_check_whole(tree->log->present);
 }
 
 int tree_list(struct tree *tree, uint64_t directory, uint64_t after, tree_list_fn *fn, void *arg)

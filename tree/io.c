@@ -90,10 +90,16 @@ MUST_CHECK static int limit_dirty_memory(struct tree *tree)
 	return r < 0 ? r : 0;
 }
 
+bool tree_make_waits(const struct tree *tree)
+{
+	return atomic_load(&tree->gc->credit) < ITEM_VALUE_MAX;
+}
+
 bool tree_write_waits(const struct tree *tree, size_t size)
 {
 	return size >= (size_t)LONG_PAGES_MIN * PAGE_SIZE_ ||
-	       files_size(tree->files) > MEMORY_MAX / 2;
+	       files_size(tree->files) > MEMORY_MAX / 2 ||
+	       atomic_load(&tree->gc->credit) < (int64_t)size;
 }
 
 int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size, uint64_t offset,
@@ -107,7 +113,7 @@ int tree_write(struct tree *tree, uint64_t number, const void *data, size_t size
 	if (r == 0)
 		r = limit_dirty_memory(tree);
 	if (r == 0)
-		r = free_space_take(tree->gc, size);
+		r = free_space_take_write(tree->gc, number, &range);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
@@ -134,8 +140,8 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 		return -EOPNOTSUPP;
 	if (size == 0 || size > FILE_SIZE_MAX || offset > FILE_SIZE_MAX - size)
 		return size == 0 ? -EINVAL : -EFBIG;
-	/* No space is reserved, but programs rely on ENOSPC for a size that cannot fit. */
-	int r = mode & FALLOC_FL_PUNCH_HOLE ? 0 : free_space_take(tree->gc, size);
+	int r = mode & FALLOC_FL_PUNCH_HOLE ? promise_release(tree->gc, number, &range)
+					    : free_space_promise(tree->gc, number, &range);
 	if (r == 0)
 		r = file_get(tree->files, number, &file);
 	if (r < 0)
@@ -145,6 +151,8 @@ int tree_allocate(struct tree *tree, uint64_t number, int mode, uint64_t offset,
 	(void)pthread_rwlock_unlock(&file->lock);
 	if (r == 0)
 		r = drop_privileges(tree, file, 0);
+	if (r == 0 && mode & FALLOC_FL_ZERO_RANGE) /* for the holes that it has made */
+		r = free_space_promise(tree->gc, number, &range);
 	file_put(tree->files, file);
 	return r;
 }

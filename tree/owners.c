@@ -189,6 +189,30 @@ int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from, ui
 	return r;
 }
 
+static uint64_t stored_length(struct tree *tree, const struct tree_segment *segment)
+{
+	struct engine_segment *there = segment ? segment->engine : NULL;
+	struct engine_segment_info info = {.length = 0};
+
+	if (there)
+		engine_segment_info(tree->engine, there, &info);
+	return info.length;
+}
+
+int tree_owners_of_missing(struct tree *tree, struct buf *ret)
+{
+	int r = 0;
+
+	for (uint32_t i = 1; r == 0 && i < segments_count(tree->index); i++) {
+		const struct tree_segment *segment = segment_by_number(tree->index, i);
+		const uint64_t length = stored_length(tree, segment);
+
+		if (segment && length < segment->runs_end)
+			r = tree_owners(tree, &segment->uuid, length, UINT64_MAX, ret);
+	}
+	return r;
+}
+
 /* ---- Data lost when a repair truncated a segment --------------------------------------------- */
 
 /* Describes the files whose extents point beyond LENGTH, the end of SEGMENT. */
@@ -202,13 +226,13 @@ MUST_CHECK static int name_lost(struct tree *tree, const struct tree_segment *se
 		return buf_append_text(
 			ret,
 			"bytes of a removed file or of a snapshot are lost. Clones and restores lack newer files "
-			"until such snapshots are removed, and `echo 1 > MNT/.ctl/sweep` has run\n");
+			"until such snapshots are removed, and `protofs gc MNT` has run\n");
 	for (size_t at = 0; r == 0 && at < owners.size;
 	     at += strlen((const char *)owners.data + at) + 1)
 		r = buf_printf(
 			ret,
 			"bytes of a file are lost: %.300s. Remove it, or copy it from a backup. Then "
-			"`echo 1 > MNT/.ctl/sweep`; until then, clones and restores lack newer files\n",
+			"`protofs gc MNT`; until then, clones and restores lack newer files\n",
 			(const char *)owners.data + at);
 	return r;
 }
@@ -225,13 +249,10 @@ int tree_lost(struct tree *tree, struct buf *ret)
 	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
 	     i++) {
 		const struct tree_segment *segment = segment_by_number(tree->index, i);
-		struct engine_segment *there = segment ? segment->engine : NULL;
-		struct engine_segment_info info = {.length = 0};
+		const uint64_t length = stored_length(tree, segment);
 
-		if (there)
-			engine_segment_info(tree->engine, there, &info);
-		if (segment && info.length < segment->runs_end)
-			r = name_lost(tree, segment, info.length, ret);
+		if (segment && length < segment->runs_end)
+			r = name_lost(tree, segment, length, ret);
 	}
 	return ret->size > 0 ? 0 : r;
 }

@@ -7,59 +7,70 @@
 
 #include "tree/core.h"
 
-enum { SNAPSHOT_HEADER_SIZE = 8 };
-
 struct visiting {
 	tree_snapshot_fn *fn;
 	void *arg;
 };
 
-/* The value: s64 time, name. */
 static bool visit(void *arg, const struct item *item)
 {
 	const struct visiting *visiting = arg;
-	struct tree_snapshot snapshot = {.number = key_rest(item->key)};
+	struct tree_snapshot snapshot;
 
-	if (item->value.size <= SNAPSHOT_HEADER_SIZE ||
-	    item->value.size > SNAPSHOT_HEADER_SIZE + TREE_NAME_MAX)
-		return true;
-	snapshot.time_ns = (int64_t)load_le64(item->value.data);
-	memcpy(snapshot.name, item->value.data + SNAPSHOT_HEADER_SIZE,
-	       item->value.size - SNAPSHOT_HEADER_SIZE);
-	return visiting->fn(visiting->arg, &snapshot);
+	return !snapshot_parse(item, &snapshot) || visiting->fn(visiting->arg, &snapshot);
+}
+
+int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn, void *arg)
+{
+	struct visiting visiting = {.fn = fn, .arg = arg};
+
+	if (tree_log_is_unreachable(tree) || log_check_whole(tree->log) < 0)
+		return -EIO;
+	if (after >= ITEM_REST_MAX)
+		return 0;
+	return index_each(tree->index, key_of(ITEM_SNAPSHOT, 0, after + 1), visit, &visiting);
 }
 
 int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg)
 {
-	struct visiting visiting = {.fn = fn, .arg = arg};
-
-	if (tree_log_is_unreachable(tree))
-		return -EIO;
-	return index_each(tree->index, key_of(ITEM_SNAPSHOT, 0, 0), visit, &visiting);
+	return tree_snapshots_after(tree, 0, fn, arg);
 }
 
-struct finding {
-	const char *name;
-	uint64_t number; /* 0: not found */
-};
-
-static bool find(void *arg, const struct tree_snapshot *snapshot)
+size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns)
 {
-	struct finding *finding = arg;
-	if (strcmp(snapshot->name, finding->name) != 0)
-		return true;
-	finding->number = snapshot->number;
-	return false;
+	return snapshots_count(tree->index, ret_newest_ns);
 }
 
-int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret)
+static bool skip(void *arg, const struct tree_snapshot *snapshot)
 {
-	struct finding finding = {.name = name};
-	uint8_t value[SNAPSHOT_HEADER_SIZE + TREE_NAME_MAX + 1];
+	(void)arg;
+	(void)snapshot;
+	return true;
+}
+
+/* The table of a damaged tree is incomplete if its SNAPSHOT items cannot be read. */
+MUST_CHECK static int why_absent(struct tree *tree, int otherwise)
+{
+	int r = tree_is_damaged(tree) ? tree_snapshots(tree, skip, NULL) : 0;
+	return r < 0 ? r : otherwise;
+}
+
+int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret)
+{
+	if (snapshot_by_name(tree->index, name, ret))
+		return 0;
+	return why_absent(tree, -ENOENT);
+}
+
+MUST_CHECK static int make(struct tree *tree, const char *name, bool scheduled,
+			   struct tree_snapshot *ret)
+{
+	uint8_t value[SNAPSHOT_SIZE_MAX];
 	size_t size = strlen(name);
+	struct tree_snapshot existing;
 	struct transaction txn;
 
-	if (size > TREE_NAME_MAX)
+	if (size + (scheduled ? SNAPSHOT_FLAGS_SIZE : 0) > TREE_NAME_MAX)
 		return -ENAMETOOLONG;
 	int r = free_space_take(tree->gc, sizeof(value));
 	if (r == 0)
@@ -68,51 +79,67 @@ int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot
 		r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	*ret = (struct tree_snapshot){.number = txn.seq, .time_ns = inode_now_ns()};
-	memcpy(ret->name, name, size);
-	store_le64(value, (uint64_t)ret->time_ns);
-	memcpy(value + SNAPSHOT_HEADER_SIZE, name, size + 1);
-	r = tree_snapshots(tree, find, &finding);
-	if (r == 0 && finding.number)
-		r = -EEXIST;
-	if (r == 0)
-		r = txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value,
-			    SNAPSHOT_HEADER_SIZE + size);
-	return txn_end(&txn, r);
+	if (snapshot_by_name(tree->index, name, &existing))
+		return txn_end(&txn, -EEXIST);
+	if (tree->index->snapshot_count >= TREE_SNAPSHOTS_MAX)
+		return txn_end(&txn, -EMLINK);
+	*ret = (struct tree_snapshot){
+		.number = txn.seq, .time_ns = inode_now_ns(), .scheduled = scheduled};
+	memcpy(ret->name, name, size + 1);
+	size = snapshot_store(ret, value);
+	return txn_end(&txn, txn_put(&txn, key_of(ITEM_SNAPSHOT, 0, txn.seq), value, size));
 }
 
-int tree_snapshot_remove(struct tree *tree, const char *name)
+int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret)
 {
-	struct finding finding = {.name = name};
+	return make(tree, name, false, ret);
+}
+
+int tree_snapshot_make_scheduled(struct tree *tree, const char *name, struct tree_snapshot *ret)
+{
+	return make(tree, name, true, ret);
+}
+
+MUST_CHECK static int remove_named(struct tree *tree, const char *name, bool only_scheduled)
+{
+	struct tree_snapshot snapshot;
 	struct transaction txn;
 
 	int r = txn_begin(tree->log, &txn);
 	if (r < 0)
 		return r;
-	r = tree_snapshots(tree, find, &finding);
-	if (r == 0 && finding.number == 0)
-		r = -ENOENT;
-	if (r == 0)
-		r = txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, finding.number));
-	return txn_end(&txn, r);
+	if (!snapshot_by_name(tree->index, name, &snapshot) ||
+	    (only_scheduled && !snapshot.scheduled))
+		return txn_end(&txn, -ENOENT);
+	return txn_end(&txn, txn_delete(&txn, key_of(ITEM_SNAPSHOT, 0, snapshot.number)));
+}
+
+int tree_snapshot_remove(struct tree *tree, const char *name)
+{
+	return remove_named(tree, name, false);
+}
+
+int tree_snapshot_remove_scheduled(struct tree *tree, const char *name)
+{
+	return remove_named(tree, name, true);
 }
 
 /* Compares the time too: after a failover, the number of an uncommitted snapshot can be reused. */
 int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot)
 {
-	struct item_copy item;
+	struct tree_snapshot found;
 
-	int r = index_get(tree->index, key_of(ITEM_SNAPSHOT, 0, snapshot->number), &item);
-	if (r == 0 && (item.value.size <= SNAPSHOT_HEADER_SIZE ||
-		       (int64_t)load_le64(item.value.data) != snapshot->time_ns))
-		r = -ENOENT;
-	return r == -ENOENT ? -ESTALE : r;
+	if (!snapshot_by_number(tree->index, snapshot->number, &found))
+		return why_absent(tree, -ESTALE);
+	return found.time_ns == snapshot->time_ns ? 0 : -ESTALE;
 }
 
 int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot, struct tree **ret)
 {
-	int r = tree_log_is_unreachable(tree) ? -EIO
-					      : tree_blank(tree->engine, &tree->options, ret);
+	struct tree_options options = tree->options;
+
+	options.is_snapshot = true;
+	int r = tree_log_is_unreachable(tree) ? -EIO : tree_blank(tree->engine, &options, ret);
 	if (r < 0)
 		return r;
 	(*ret)->log->present = tree->log;

@@ -123,7 +123,8 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 		return r;
 	if (r < 0)
 		turn_read_only(tree, r, why.code ? why.text : "its log cannot be read");
-	if (tree->log->restored || engine_check_writable(tree->engine, NULL) < 0)
+	if (tree->log->restored || tree->options.assume_data ||
+	    engine_check_writable(tree->engine, NULL) < 0)
 		tree->log->read_only = true;
 	if (tree->log->read_only)
 		return 0;
@@ -132,6 +133,7 @@ MUST_CHECK static int tree_fill(struct tree *tree)
 	owners_report_lost(tree);
 	(void)gc_count_live(tree->gc);
 	r = tree_has_own_log(tree) ? remove_orphans(tree) : 0;
+	promises_recount(tree->gc, false);
 	if (r < 0 || tree->options.no_flusher)
 		return r;
 	return flusher_start(tree, &tree->flusher);
@@ -307,6 +309,8 @@ int tree_replace(struct tree *tree, struct tree *restored)
 	if (!busy && !same)
 		take_restored(tree, restored);
 	(void)pthread_mutex_unlock(&tree->log->lock);
+	if (!busy && !same)
+		promises_recount(tree->gc, false);
 	(void)pthread_mutex_unlock(&tree->gc->lock);
 	return busy ? -EBUSY : 0;
 }
@@ -371,8 +375,7 @@ MUST_CHECK static int last_checkpoint(struct tree *tree)
 {
 	if (!tree->options.only_copy || !tree->log->segment ||
 	    atomic_load(&tree->log->replay_size) == 0 ||
-	    engine_check_writable(tree->engine, NULL) < 0 ||
-	    free_space_check(tree->gc, 2 * atomic_load(&tree->index->memtable_size)) < 0)
+	    engine_check_writable(tree->engine, NULL) < 0 || !free_space_fits_checkpoint(tree->gc))
 		return 0;
 	(void)pthread_mutex_lock(&tree->gc->lock);
 	int r = log_commit(tree->log, true, NULL, NULL); /* in case of a kill below */
@@ -386,6 +389,7 @@ int tree_close(struct tree *tree, struct reterr *err)
 {
 	if (!tree)
 		return 0;
+	atomic_store(&tree->gc->stopping, true);
 	flusher_stop(tree->flusher);
 	int r = tree->log->read_only ? 0 : tree_flush(tree);
 	if (r < 0)

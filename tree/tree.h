@@ -47,17 +47,30 @@ struct tree_attr {
 	bool settled; /* false: there are dirty pages, and STORED is an estimate */
 };
 
+enum tree_replica {
+	TREE_REPLICA_NEW,    /* was never in sync with a leader */
+	TREE_REPLICA_BEHIND, /* was in sync earlier */
+	TREE_REPLICA_IN_SYNC,
+};
+
 struct tree_options {
-	uint32_t uid, gid;  /* owner of a new tree's top directory */
-	bool no_flusher;    /* start no background threads */
-	uint64_t data_size; /* data segment size, for tests; 0: a share of the disk */
+	uint32_t uid, gid;    /* owner of a new tree's top directory */
+	bool no_flusher;      /* start no background threads */
+	uint64_t data_size;   /* data segment size, for tests; 0: a share of the disk */
+	uint64_t garbage_min; /* scales the thresholds of garbage collection; 0: 64 MiB */
+	bool never_waits;     /* fail with -ENOSPC rather than wait for another thread */
 	/* The store is a cluster follower: the tree is read-only, and tree_follow() updates it. */
 	bool follows;
 	/* The store is a cluster member, so the tail of a segment may be lost in a failover. */
 	bool member;
 	/* No remote or peer could repair a corrupt log, so tree_close() writes a checkpoint. */
 	bool only_copy;
-	uint64_t term; /* the leader's election term */
+	bool is_snapshot; /* set by tree_snapshot_open(): the tree needs no index of its own */
+	uint64_t term;    /* the leader's election term */
+	/* Optional: tells a follower without metadata whether its tree is really empty. */
+	enum tree_replica (*replica)(void *arg);
+	/* Replay even what points to missing data, for tree_owners_of_missing(). Write nothing. */
+	bool assume_data;
 	/* Receives failures that no caller waits for. Called from any thread. */
 	void (*report)(void *arg, const struct reterr *event);
 	void *arg;
@@ -213,13 +226,15 @@ MUST_CHECK int tree_copy(struct tree *tree, uint64_t from, uint64_t from_offset,
 			 uint64_t to_offset, uint64_t size, unsigned flags, uint64_t *ret);
 /* Whether tree_write() of SIZE bytes is likely to wait for the disk now. */
 bool tree_write_waits(const struct tree *tree, size_t size);
-/* fallocate(2). */
+/* fallocate(2). Other writes cannot take the space that it grants. */
 MUST_CHECK int tree_allocate(struct tree *tree, uint64_t inode, int mode, uint64_t offset,
 			     uint64_t size);
 /* SEEK_DATA and SEEK_HOLE. -ENXIO. */
 MUST_CHECK int tree_seek(struct tree *tree, uint64_t inode, uint64_t offset, int whence,
 			 uint64_t *ret);
 
+/* Whether the next creation checks the disk, and so may wait for the collector. */
+bool tree_make_waits(const struct tree *tree);
 /* Whether a write of 1 MiB would fail for lack of space. Collects no garbage. */
 bool tree_is_full(struct tree *tree);
 
@@ -249,6 +264,36 @@ MUST_CHECK int tree_checkpoint(struct tree *tree, bool always);
 
 /* Collects garbage if that is worthwhile, or if ALWAYS. Also runs in the background. */
 MUST_CHECK int tree_collect(struct tree *tree, bool always);
+
+struct tree_usage {
+	uint64_t files, snapshots;
+	uint64_t live;     /* data and metadata of files and snapshots; shared bytes count once */
+	uint64_t garbage;  /* the rest of the tree's segments */
+	uint64_t promised; /* granted by tree_allocate(), and not written yet */
+};
+
+/*
+ * The first call scans the metadata. In a large tree, later calls rescan for at most 2 % of the
+ * time, so LIVE and GARBAGE may lag. -EREMOTE: the first scan would have to wait for the cloud.
+ */
+MUST_CHECK int tree_usage(struct tree *tree, struct tree_usage *ret);
+
+struct tree_estimate {
+	uint64_t live, garbage;
+	uint64_t freed, copied;
+};
+
+/* Computes what tree_collect() with ALWAYS would do, and writes nothing. */
+MUST_CHECK int tree_estimate(struct tree *tree, struct tree_estimate *ret);
+
+struct tree_progress {
+	bool running;
+	uint64_t copied, total;      /* bytes, of the current or last collection */
+	uint64_t collections, freed; /* since the open */
+};
+
+/* Takes no lock. */
+void tree_progress(struct tree *tree, struct tree_progress *ret);
 /* Waits for one attempt at a running or due checkpoint or collection, unless CALLER aborts. */
 void tree_await_collection(struct tree *tree, const struct remote_caller *caller);
 
@@ -263,6 +308,8 @@ MUST_CHECK int tree_path(struct tree *tree, uint64_t inode, struct buf *ret);
 /* Appends "'PATH', from byte N on" and a NUL for up to 64 files with data in this range. */
 MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64_t from,
 			   uint64_t to, struct buf *ret);
+/* Likewise for all data that the store lacks. */
+MUST_CHECK int tree_owners_of_missing(struct tree *tree, struct buf *ret);
 /*
  * Describes, a line each, losses that checksums do not reveal: an incomplete log, or files whose
  * data a repair has truncated (up to 64 a segment, as RET allows). An error means "unknown".
@@ -276,24 +323,58 @@ MUST_CHECK int tree_accept_loss(struct tree *tree, struct reterr *err);
 
 /* ---- Snapshots ------------------------------------------------------------------------------ */
 
+enum { TREE_SNAPSHOTS_MAX = 1 << 15 };
+
 struct tree_snapshot {
 	uint64_t number; /* never reused */
 	int64_t time_ns;
 	char name[TREE_NAME_MAX + 1];
+	bool scheduled; /* made by the schedule, which may also delete it */
 };
 
-/* Snapshots all files, including their dirty pages. -EEXIST, -ENAMETOOLONG, -ENOSPC. */
+/* Snapshots all files, including their dirty pages. -EEXIST, -ENAMETOOLONG, -ENOSPC, -EMLINK. */
 MUST_CHECK int tree_snapshot_make(struct tree *tree, const char *name, struct tree_snapshot *ret);
 /* -ENOENT. */
 MUST_CHECK int tree_snapshot_remove(struct tree *tree, const char *name);
+/* The same pair for the schedule. To the second, a snapshot that a user made does not exist. */
+MUST_CHECK int tree_snapshot_make_scheduled(struct tree *tree, const char *name,
+					    struct tree_snapshot *ret);
+MUST_CHECK int tree_snapshot_remove_scheduled(struct tree *tree, const char *name);
+/* Both take constant time. -ENOENT. */
+MUST_CHECK int tree_snapshot_find(struct tree *tree, const char *name, struct tree_snapshot *ret);
+size_t tree_snapshot_count(struct tree *tree, int64_t *ret_newest_ns);
 /* Calls FN for each snapshot, oldest first, until it returns false. */
 typedef bool tree_snapshot_fn(void *arg, const struct tree_snapshot *snapshot);
 MUST_CHECK int tree_snapshots(struct tree *tree, tree_snapshot_fn *fn, void *arg);
+/* Likewise for those with a number above AFTER. */
+MUST_CHECK int tree_snapshots_after(struct tree *tree, uint64_t after, tree_snapshot_fn *fn,
+				    void *arg);
 /* Opens a snapshot as a read-only tree with the same inode numbers. Close it before TREE. */
 MUST_CHECK int tree_snapshot_open(struct tree *tree, const struct tree_snapshot *snapshot,
 				  struct tree **ret);
 /* -ESTALE: SNAPSHOT was removed. A read from it is valid only if this returns 0 afterwards. */
 MUST_CHECK int tree_snapshot_check(struct tree *tree, const struct tree_snapshot *snapshot);
+/* As tree_copy(), where FROM is in SOURCE: TREE or one of its snapshots. -ESTALE: that was removed. */
+MUST_CHECK int tree_copy_from(struct tree *tree, struct tree *source, uint64_t from,
+			      uint64_t from_offset, uint64_t to, uint64_t to_offset, uint64_t size,
+			      unsigned flags, uint64_t *ret);
+
+enum { TREE_REPORT_MAX = 1 << 30 }; /* limit on the output of the next two functions */
+/*
+ * Appends "NUMBER TIME_NS EXCLUSIVE SCHEDULED NAME" and a NUL for each snapshot, oldest first.
+ * EXCLUSIVE counts the data bytes to which nothing else refers. Scans all metadata.
+ */
+MUST_CHECK int tree_snapshot_list(struct tree *tree, struct buf *ret);
+/*
+ * Compares the snapshots with the numbers FROM and TO, where 0 is the present. Appends '+', '-' or
+ * 'M', the path and a NUL for each difference. A directory's path ends in '/'. -ESTALE.
+ */
+MUST_CHECK int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret);
+/*
+ * Atomically and durably returns all files outside TREE_SPACE to their state in SNAPSHOT. Needs
+ * exclusive use of a TREE without background threads or open files. After an error, close it.
+ */
+MUST_CHECK int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot);
 
 /* ---- Extended attributes -------------------------------------------------------------------- */
 

@@ -34,22 +34,29 @@ struct restore_from_ops {
 	void (*close)(struct restore_from *from);
 };
 
-struct restore_from {
-	const struct restore_from_ops *ops;
-	enum layout
-		layout; /* of the original store; LAYOUT_STANDARD if the copy does not record it */
+struct restore_options {
+	bool accept;    /* restore what exists of incomplete or unverifiable segments */
+	uint64_t at_ns; /* choose the newest recovery point that is not after it; 0: the newest */
 };
 
-/* ACCEPT: also restore incomplete or unverifiable segments. */
-MUST_CHECK int restore_from_backup(const char *dir, bool accept, struct reterr *err,
-				   struct restore_from **ret);
+struct restore_from {
+	const struct restore_from_ops *ops;
+	struct restore_options options;
+	uint64_t time_ns;   /* of the chosen point; 0 if not recorded */
+	enum layout layout; /* of the original store; LAYOUT_STANDARD if not recorded */
+};
 
+/* -ERANGE no point is as old as OPTIONS ask. */
+MUST_CHECK int restore_from_backup(const char *dir, const struct restore_options *options,
+				   struct reterr *err, struct restore_from **ret);
+MUST_CHECK int restore_from_bucket(const char *dir, const struct restore_options *options,
+				   struct reterr *err, struct restore_from **ret);
+
+struct block_store;
 struct restore_point;
-/* Logs a warning for each segment that has lost objects. */
-void restore_warn_lost(const struct restore_point *point);
-
-/* ACCEPT: truncate a segment at its first missing object, instead of failing. */
-MUST_CHECK int restore_from_bucket(const char *dir, bool accept, struct reterr *err,
-				   struct restore_from **ret);
+/* Finds the point of REMOTE that OPTIONS select, and warns of each segment that has lost objects. */
+MUST_CHECK int restore_choose_point(struct block_store *remote,
+				    const struct restore_options *options, struct reterr *err,
+				    struct restore_point *ret);
 
 #endif

@@ -19,6 +19,7 @@
 #include "admin/backup/restore_from.h"
 #include "base/hash.h"
 #include "cloud/cloud.h"
+#include "cloud/manifest/history.h"
 #include "cloud/manifest/segment_checksum.h"
 #include "engine/engine.h"
 #include "process/log.h"
@@ -163,7 +164,7 @@ static const struct restore_from_ops bucket_ops = {
 	.close = bucket_close,
 };
 
-void restore_warn_lost(const struct restore_point *point)
+static void warn_lost(const struct restore_point *point)
 {
 	char uuid[UUID_TEXT_LENGTH + 1];
 
@@ -181,7 +182,23 @@ void restore_warn_lost(const struct restore_point *point)
 	}
 }
 
-static int open_bucket(struct bucket *bucket, const char *dir, bool accept, struct reterr *err)
+int restore_choose_point(struct block_store *remote, const struct restore_options *options,
+			 struct reterr *err, struct restore_point *ret)
+{
+	int r;
+
+	if (options->at_ns)
+		r = history_find(remote, options->at_ns, options->accept, err, ret);
+	else if (options->accept)
+		r = restore_point_find_left(remote, err, ret);
+	else
+		r = restore_point_find(remote, true, err, ret);
+	if (r == 0)
+		warn_lost(ret);
+	return r;
+}
+
+static int open_bucket(struct bucket *bucket, const char *dir, struct reterr *err)
 {
 	char real[PATH_MAX];
 	struct block_store *remote;
@@ -195,12 +212,10 @@ static int open_bucket(struct bucket *bucket, const char *dir, bool accept, stru
 	int r = store_cloud_open_remote(&bucket->settings, STORE_CLOUD_EXISTING, err, &remote);
 	if (r < 0)
 		return r;
-	r = accept ? restore_point_find_left(remote, err, &bucket->point)
-		   : restore_point_find(remote, true, err, &bucket->point);
+	r = restore_choose_point(remote, &bucket->from.options, err, &bucket->point);
 	block_store_free(remote);
 	if (r < 0)
 		return r;
-	restore_warn_lost(&bucket->point);
 	const struct store_cloud_options options = {
 		.settings = &bucket->settings,
 		.read_only = true,
@@ -210,18 +225,21 @@ static int open_bucket(struct bucket *bucket, const char *dir, bool accept, stru
 	return r < 0 ? r : store_cloud_connect(bucket->cloud, err);
 }
 
-int restore_from_bucket(const char *dir, bool accept, struct reterr *err, struct restore_from **ret)
+int restore_from_bucket(const char *dir, const struct restore_options *options, struct reterr *err,
+			struct restore_from **ret)
 {
 	struct bucket *bucket = calloc(1, sizeof(*bucket));
 	if (!bucket)
 		return reterr_set(err, -ENOMEM, "out of memory");
 	bucket->from.ops = &bucket_ops;
-	int r = open_bucket(bucket, dir, accept, err);
+	bucket->from.options = *options;
+	int r = open_bucket(bucket, dir, err);
 	if (r < 0) {
 		bucket_close(&bucket->from);
 		return r;
 	}
 	bucket->from.layout = layout_of(&bucket->point.owner);
+	bucket->from.time_ns = bucket->point.time_ns;
 	*ret = &bucket->from;
 	return 0;
 }

@@ -5,12 +5,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/target/gc.h"
 #include "admin/target/input.h"
 #include "admin/target/target.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/transport/identity.h"
+#include "codec/point_file.h"
 #include "codec/render.h"
 #include "codec/text.h"
 #include "engine/disk.h"
@@ -33,8 +35,9 @@ struct direct {
 	bool is_member;           /* of a cluster */
 	struct store store;
 	struct engine *engine;
-	struct tree *tree; /* opened on first use */
-	uint8_t *chunk;    /* CHUNK_SIZE bytes */
+	struct engine_point *point; /* pinned for a backup */
+	struct tree *tree;          /* opened on first use */
+	uint8_t *chunk;             /* CHUNK_SIZE bytes */
 };
 
 static struct direct *direct_of(struct target *target)
@@ -44,6 +47,7 @@ static struct direct *direct_of(struct target *target)
 
 static void free_direct(struct direct *direct)
 {
+	engine_point_release(direct->point);
 	settings_done(&direct->settings);
 	free(direct->chunk);
 	free(direct);
@@ -52,7 +56,7 @@ static void free_direct(struct direct *direct)
 static int direct_close(struct target *target, struct reterr *err)
 {
 	struct direct *direct = direct_of(target);
-	(void)!tree_close(direct->tree, NULL); /* nothing was changed in it */
+	(void)!tree_close(direct->tree, NULL); /* its changes have been synced */
 	int r = store_close(&direct->store, err);
 	free_direct(direct);
 	return r;
@@ -152,7 +156,7 @@ static int find_segment(struct direct *direct, const struct uuid *uuid, struct e
 			struct reterr *err)
 {
 	char text[UUID_TEXT_LENGTH + 1];
-	struct engine_segment *segment = engine_segment_find(direct->engine, uuid);
+	struct engine_segment *segment = engine_segment_find_readable(direct->engine, uuid);
 	if (!segment)
 		return reterr_set(err, -ENOENT, "there is no segment %s", uuid_format(uuid, text));
 	*ret = segment;
@@ -276,6 +280,20 @@ static int direct_segments(struct target *target, target_segment_fn *fn, void *a
 			return r;
 	}
 	return 0;
+}
+
+static int direct_point(struct target *target, struct point_file *ret, struct reterr *err)
+{
+	struct direct *direct = direct_of(target);
+
+	engine_point_release(direct->point);
+	direct->point = NULL;
+	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
+	if (r == 0)
+		r = direct->point->root_unreadable ? -EIO : point_file_of(direct->point, ret);
+	if (r == 0 && engine_point_is_broken(direct->point))
+		r = -EAGAIN;
+	return r < 0 ? reterr_set(err, r, "cannot take a recovery point: %s", strerror(-r)) : 0;
 }
 
 static int direct_atoms(struct target *target, const struct uuid *uuid, target_atom_fn *fn,
@@ -441,9 +459,30 @@ static int direct_prune(struct target *target, uint64_t keep_from, bool dry_run,
 static int open_tree(struct direct *direct)
 {
 	const struct tree_options options = {.no_flusher = true,
-					     .member = identity_exists(direct->target.path)};
+					     .member = identity_exists(direct->target.path),
+					     .only_copy = !direct->is_member &&
+							  !direct->settings.cloud};
 
 	return direct->tree ? 0 : tree_open(direct->engine, &options, NULL, &direct->tree);
+}
+
+int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err)
+{
+	int r = open_tree(direct_of(target));
+
+	*ret = direct_of(target)->tree;
+	if (r == 0 && tree_log_is_unreachable(*ret))
+		return reterr_set(err, -EIO, "its metadata is in the cloud, which is unreachable");
+	if (r == 0 && tree_is_damaged(*ret))
+		return reterr_set(err, -EIO, "its metadata is damaged; `protofs fsck` has details");
+	return r;
+}
+
+int target_direct_upload(struct target *target, struct reterr *err)
+{
+	struct store_cloud *cloud = direct_of(target)->store.cloud;
+
+	return cloud ? store_cloud_flush_all(cloud, err) : 0;
 }
 
 static int direct_files(struct target *target, const struct uuid *segment, uint64_t from,
@@ -459,15 +498,53 @@ static int direct_lost(struct target *target, struct buf *ret)
 	return r < 0 ? r : tree_lost(direct_of(target)->tree, ret);
 }
 
+static int direct_collect(struct target *target, const struct collect_options *options,
+			  struct collect_result *ret, struct reterr *err)
+{
+	struct direct *direct = direct_of(target);
+	const struct tree_options tree_options = {
+		.no_flusher = true,
+		.member = direct->is_member,
+		.only_copy = !direct->is_member && !direct->settings.cloud,
+	};
+	struct collection run = {.engine = direct->engine, .options = *options};
+
+	int r = tree_open(direct->engine, &tree_options, err, &run.tree);
+	if (r < 0)
+		return r;
+	r = target_gc_direct(&run, err);
+	const int closed = tree_close(run.tree, r < 0 ? NULL : err);
+	*ret = run.result;
+	return r < 0 ? r : closed;
+}
+
 /* ---- Status and opening ---------------------------------------------------------------------- */
+
+/* Whether the tree can be opened without a request to the cloud. */
+static bool metadata_is_local(struct engine *e)
+{
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+
+	while ((segment = engine_segment_next(e, info.number))) {
+		engine_segment_info(e, segment, &info);
+		if (info.remote > 0 &&
+		    (info.class == ENGINE_CLASS_TREE_LOG || info.class == ENGINE_CLASS_TREE_RUN ||
+		     info.class == ENGINE_CLASS_RESTORED))
+			return false;
+	}
+	return true;
+}
 
 /* Only a daemon knows the growth rate. */
 static int direct_status(struct target *target, bool json, struct buf *ret, struct reterr *err)
 {
-	const struct direct *direct = direct_of(target);
+	struct direct *direct = direct_of(target);
 	struct status_report report;
 
 	store_report(direct->engine, &direct->settings, direct->is_member, &report);
+	if (metadata_is_local(direct->engine) && open_tree(direct) == 0)
+		status_count_files(&report, direct->tree);
 	int r = json ? status_as_json(&report, ret) : status_as_text(&report, ret);
 	return r < 0 ? reterr_set(err, r, "%s", strerror(-r)) : 0;
 }
@@ -489,6 +566,7 @@ static const struct target_ops direct_ops = {
 	.cat = direct_cat,
 	.segments = direct_segments,
 	.atoms = direct_atoms,
+	.point = direct_point,
 	.read = direct_read,
 	.files = direct_files,
 	.lost = direct_lost,
@@ -499,13 +577,45 @@ static const struct target_ops direct_ops = {
 	.root_whole = direct_root_whole,
 	.publish = direct_publish,
 	.prune = direct_prune,
+	.collect = direct_collect,
 	.status = direct_status,
 	.uuid = direct_uuid,
 };
 
+static int borrowed_close(struct target *target, struct reterr *err)
+{
+	(void)err;
+	free_direct(direct_of(target));
+	return 0;
+}
+
+int target_of_engine(struct engine *e, struct target **ret)
+{
+	static const struct target_ops ops = {
+		.close = borrowed_close,
+		.segments = direct_segments,
+		.point = direct_point,
+		.read = direct_read,
+		.sum_known = direct_sum_known,
+		.sums = direct_sums,
+		.root_whole = direct_root_whole,
+		.uuid = direct_uuid,
+	};
+	struct direct *direct = calloc(1, sizeof(*direct));
+
+	if (!direct)
+		return -ENOMEM;
+	direct->target = (struct target){.ops = &ops, .path = ""};
+	direct->engine = e;
+	*ret = &direct->target;
+	return 0;
+}
+
 /* With durability=cloud, a write must be uploaded. Otherwise the remote is only read. */
 static enum store_cloud_use cloud_use(const struct direct *direct, enum target_access access)
 {
+	if (access == TARGET_UPLOAD)
+		return STORE_CLOUD_UPLOAD;
 	return access == TARGET_WRITE && direct->settings.durability == DURABILITY_CLOUD
 		       ? STORE_CLOUD_UPLOAD
 		       : STORE_CLOUD_READ;
@@ -521,7 +631,7 @@ static int open_direct(struct direct *direct, const char *path, enum target_acce
 	};
 	direct->is_member = identity_exists(path);
 	/* A direct write would bypass replication. */
-	if (access == TARGET_WRITE && direct->is_member)
+	if (access != TARGET_READ && direct->is_member)
 		return reterr_set(err, -EROFS,
 				  "it is a member of a cluster: mount it, and name the mountpoint");
 	direct->chunk = io_alloc(CHUNK_SIZE);

@@ -12,9 +12,11 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "admin/target/gc.h"
 #include "base/buf.h"
 #include "base/digits.h"
 #include "base/fd.h"
+#include "codec/point_file.h"
 #include "codec/text.h"
 #include "process/io.h"
 #include "store/store.h"
@@ -96,9 +98,11 @@ static int mounted_segments(struct target *target, target_segment_fn *fn, void *
 	CLEANUP(io_close_dir) DIR *directory = io_open_dir(mounted->top, "wal");
 	if (!directory)
 		return target_mount_failed(mounted, -errno, "wal", err);
+	mounted->point_ns = 0;
 	for (errno = 0; (entry = readdir(directory)); errno = 0) {
 		struct target_segment found = {0};
-		if (uuid_parse(entry->d_name, &found.uuid) < 0)
+		if (point_file_parse_name(entry->d_name, &mounted->point_ns) ||
+		    uuid_parse(entry->d_name, &found.uuid) < 0)
 			continue;
 		int r = look_at_segment(mounted, &found, err);
 		if (r == 0)
@@ -107,6 +111,23 @@ static int mounted_segments(struct target *target, target_segment_fn *fn, void *
 			return r;
 	}
 	return errno ? target_mount_failed(mounted, -errno, "wal", err) : 0;
+}
+
+static int mounted_point(struct target *target, struct point_file *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
+	struct mounted *mounted = target_mount_of(target);
+	char path[64], name[POINT_FILE_NAME_SIZE];
+
+	if (mounted->point_ns == 0)
+		return -ENOENT;
+	(void)snprintf(path, sizeof(path), "wal/%s", point_file_name(mounted->point_ns, name));
+	int r = io_read_file(mounted->top, path, &text);
+	if (is_removed(r))
+		return -ENOENT;
+	if (r == 0)
+		r = point_file_parse(buf_slice(&text), ret);
+	return r < 0 ? target_mount_failed(mounted, r, path, err) : 0;
 }
 
 static int open_segment(struct mounted *mounted, const struct uuid *segment, bool direct,
@@ -273,6 +294,7 @@ static const struct target_ops mounted_ops = {
 	.cat = target_mount_cat,
 	.segments = mounted_segments,
 	.atoms = target_mount_atoms,
+	.point = mounted_point,
 	.read = mounted_read,
 	.files = mounted_files,
 	.lost = mounted_lost,
@@ -283,6 +305,7 @@ static const struct target_ops mounted_ops = {
 	.root_whole = target_mount_root_whole,
 	.publish = target_mount_publish,
 	.prune = target_mount_prune,
+	.collect = target_gc_mounted,
 	.note_gaps = mounted_note_gaps,
 	.status = mounted_status,
 	.uuid = mounted_uuid,

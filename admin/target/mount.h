@@ -14,8 +14,9 @@ struct mounted {
 	char *mountpoint;
 	int top; /* the directory that holds the views, O_PATH */
 	char views_path[PATH_MAX];
-	uint8_t *chunk; /* CHUNK_SIZE bytes, aligned */
-	uint64_t names; /* counter for temporary names */
+	uint8_t *chunk;    /* CHUNK_SIZE bytes, aligned */
+	uint64_t names;    /* counter for temporary names */
+	uint64_t point_ns; /* of the point file in the last listing of wal/, or 0 */
 
 	/* The segment that was read last, or -1. */
 	int segment_fd;

@@ -19,8 +19,12 @@
 #include "engine/engine.h"
 
 struct buf;
+struct collect_options;
+struct collect_result;
+struct point_file;
 struct source;
 struct target;
+struct tree;
 
 enum target_form { TARGET_PAYLOAD, TARGET_JSON, TARGET_FRAME };
 
@@ -68,6 +72,13 @@ struct target_ops {
 		     void *arg, struct reterr *err);
 
 	/*
+	 * Fills the zeroed RET with a recovery point that is no older than the last call of SEGMENTS.
+	 * Its segments stay readable unless the disk runs short. -ENOENT the mount shows no point.
+	 * A mount leaves the time 0, because it reuses the point of an unchanged store.
+	 */
+	int (*point)(struct target *target, struct point_file *ret, struct reterr *err);
+
+	/*
 	 * Short only at the end of the segment. FROM_DISK bypasses the caches and verifies the
 	 * disk. -EBADMSG or -EIO corruption; -ENOENT the segment was removed.
 	 */
@@ -111,6 +122,9 @@ struct target_ops {
 		       struct engine_root *ret, struct reterr *err);
 	int (*prune)(struct target *target, uint64_t keep_from, bool dry_run, uint64_t *ret_dropped,
 		     struct reterr *err);
+	/* As collect_run(), with a progress bar. */
+	int (*collect)(struct target *target, const struct collect_options *options,
+		       struct collect_result *ret, struct reterr *err);
 
 	/*
 	 * Asks the daemon to upload missing objects of SEGMENT again. NULL, -ENOENT, -EROFS or
@@ -129,7 +143,11 @@ struct target {
 	const char *path; /* as the user named it; borrowed, for messages */
 };
 
-enum target_access { TARGET_READ, TARGET_WRITE };
+enum target_access {
+	TARGET_READ,
+	TARGET_WRITE,
+	TARGET_UPLOAD, /* as TARGET_WRITE, and an unmounted store runs its uploader */
+};
 
 /*
  * Opens PATH (borrowed until target_close). Under TARGET_READ nothing is written to a store, not
@@ -152,6 +170,12 @@ MUST_CHECK int target_root_newest(struct target *target, struct engine_root *ret
 
 MUST_CHECK int target_direct_open(const char *path, enum target_access access, struct reterr *err,
 				  struct target **ret);
+/* Only for an unmounted TARGET: its tree, borrowed until the close. Refuses a damaged one. */
+MUST_CHECK int target_direct_tree(struct target *target, struct tree **ret, struct reterr *err);
+/* Likewise, under TARGET_UPLOAD: waits until the cloud, if there is one, has all durable data. */
+MUST_CHECK int target_direct_upload(struct target *target, struct reterr *err);
+/* Borrows the open engine E, which may be in use, for backup_run(). */
+MUST_CHECK int target_of_engine(struct engine *e, struct target **ret);
 MUST_CHECK int target_mount_open(const char *mountpoint, struct reterr *err, struct target **ret);
 
 #endif

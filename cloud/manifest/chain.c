@@ -29,8 +29,7 @@ static int note_first(void *arg, const struct block_object *manifest)
 	return -EEXIST; /* one is enough */
 }
 
-/* Finds the first manifest after N; 0 if there is none. */
-static int first_behind(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
+int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err, uint64_t *ret)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	uint64_t first = 0;
@@ -78,7 +77,7 @@ static int search_behind(struct block_store *store, uint64_t low, struct reterr 
 		uint64_t at = low + (high - low) / 2;
 		if (doubling && step < high - low)
 			at = low + step;
-		int r = first_behind(store, at, err, &next);
+		int r = manifest_find_next(store, at, err, &next);
 		if (r < 0)
 			return r;
 		doubling = doubling && next > 0;
@@ -107,7 +106,7 @@ int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t
 	}
 	/* With an active uploader there is always a newer one, so bound the search. */
 	for (unsigned round = 0; round < FIND_ROUNDS_MAX; round++) {
-		int r = first_behind(store, n, err, &next);
+		int r = manifest_find_next(store, n, err, &next);
 		if (r < 0)
 			return r;
 		if (next == 0 && n == 0)

@@ -52,6 +52,9 @@ struct manifest_chain {
  * -ENOENT there is none; the errors of the store.
  */
 MUST_CHECK int manifest_find_newest(struct block_store *store, struct reterr *err, uint64_t *ret);
+/* Finds the first manifest after N; 0 if there is none. */
+MUST_CHECK int manifest_find_next(struct block_store *store, uint64_t n, struct reterr *err,
+				  uint64_t *ret);
 
 /* Reads manifest N. -ENOENT; -EBADMSG invalid, or has another number. RET_HEAD may be NULL. */
 MUST_CHECK int manifest_get(struct block_store *store, uint64_t n, struct reterr *err,

@@ -103,6 +103,8 @@ static int put_manifest(struct json_writer *w, const struct manifest *m)
 	}
 	json_name_uint(w, "block_size", m->block_size);
 	put_policy(w, &m->policy);
+	if (m->point_ns > 0)
+		json_name_uint(w, "point_time", m->point_ns);
 	if (m->since == 0) {
 		json_name_bool(w, "full", true);
 	} else if (m->since != m->n - 1) {

@@ -58,6 +58,7 @@ struct manifest {
 	uint64_t term;       /* in which it was elected */
 	uint64_t block_size;
 	struct cloud_policy policy;
+	uint64_t point_ns; /* time of the newest whole recovery point; 0: none, or not recorded */
 	struct source_root root;           /* seq 0: none yet */
 	struct manifest_segment *segments; /* by UUID, each once */
 	size_t segment_count;

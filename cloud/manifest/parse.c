@@ -32,6 +32,7 @@ enum member {
 	MEMBER_SYNCHRONOUS,
 	MEMBER_INTERVAL,
 	MEMBER_KEEP,
+	MEMBER_POINT_TIME,
 	MEMBER_FULL,
 	MEMBER_SINCE,
 	MEMBER_SINCE_HASH,
@@ -76,6 +77,7 @@ static const struct member_rule rules[MEMBER_UNKNOWN] = {
 	[MEMBER_SYNCHRONOUS] = {"synchronous", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_INTERVAL] = {"interval_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_KEEP] = {"keep_ms", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
+	[MEMBER_POINT_TIME] = {"point_time", AT_TOP, KIND_NUMBER, UINT64_MAX, false},
 	[MEMBER_FULL] = {"full", AT_TOP, KIND_TRUE, 0, false},
 	[MEMBER_SINCE] = {"since", AT_TOP, KIND_NUMBER, BLOCK_KEY_POSITION_MAX, false},
 	[MEMBER_SINCE_HASH] = {"since_hash", AT_TOP, KIND_STRING, 0, false},
@@ -182,6 +184,8 @@ static uint64_t *number_of(struct parse *p, uint64_t *other)
 		return &m->policy.interval_ms;
 	case MEMBER_KEEP:
 		return &m->policy.keep_ms;
+	case MEMBER_POINT_TIME:
+		return &m->point_ns;
 	case MEMBER_SINCE:
 		return &m->since;
 	case MEMBER_ROOT_SEQ:

@@ -280,6 +280,7 @@ static int fill(const struct manifest_chain *chain, const struct restore_coverag
 	}
 	*ret = (struct restore_point){
 		.manifest = chain->newest.n,
+		.time_ns = chain->newest.point_ns,
 		.owner = chain->newest.owner,
 		.epoch = chain->newest.epoch,
 		.block_size = chain->newest.block_size,
@@ -327,25 +328,30 @@ static void add_advice(struct reterr *err, bool missing_object)
 				 : "");
 }
 
-static int find(struct block_store *store, bool check_tails, bool accept, struct reterr *err,
-		struct restore_point *ret)
+/* N is the manifest, or 0 for the newest one and the objects uploaded after it. */
+static int find(struct block_store *store, uint64_t n, bool check_tails, bool accept,
+		struct reterr *err, struct restore_point *ret)
 {
 	struct manifest_chain chain = {.count = 0};
 	struct restore_coverage *coverage = NULL;
 	struct restore_point point = {.manifest = 0};
-	int r = manifest_chain_read(store, err, &chain);
+	int r = n ? manifest_chain_read_at(store, n, err, &chain)
+		  : manifest_chain_read(store, err, &chain);
 	if (r == 0)
 		r = cover_all(store, &chain, check_tails, accept, err, &coverage);
 	bool missing_object = r > 0;
 	if (missing_object)
 		r = -EBADMSG;
+	for (size_t i = 0; r == 0 && n > 0 && i < chain.count; i++)
+		if (coverage[i].length > chain.segments[i].segment.length)
+			coverage[i].length = chain.segments[i].segment.length;
 	if (r == 0)
 		r = fill(&chain, coverage, err, &point);
 	if (r == 0)
 		r = check_root(&point, err);
 	free(coverage);
 	manifest_chain_done(&chain);
-	if (r == -EBADMSG && err)
+	if (r == -EBADMSG && err && n == 0)
 		add_advice(err, missing_object);
 	if (r < 0) {
 		restore_point_done(&point);
@@ -358,13 +364,19 @@ static int find(struct block_store *store, bool check_tails, bool accept, struct
 int restore_point_find(struct block_store *store, bool check_tails, struct reterr *err,
 		       struct restore_point *ret)
 {
-	return find(store, check_tails, false, err, ret);
+	return find(store, 0, check_tails, false, err, ret);
 }
 
 int restore_point_find_left(struct block_store *store, struct reterr *err,
 			    struct restore_point *ret)
 {
-	return find(store, true, true, err, ret);
+	return find(store, 0, true, true, err, ret);
+}
+
+int restore_point_at(struct block_store *store, uint64_t n, struct reterr *err,
+		     struct restore_point *ret)
+{
+	return find(store, n, false, true, err, ret);
 }
 
 void restore_point_done(struct restore_point *point)

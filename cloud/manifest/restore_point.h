@@ -31,4 +31,11 @@ struct restore_coverage {
 MUST_CHECK int restore_cover(struct block_store *store, const struct manifest_chain *chain,
 			     bool check_tails, struct reterr *err, struct restore_coverage **ret);
 
+/*
+ * Exactly the state that manifest N lists, without later bytes. As in restore_point_find_left(), a
+ * segment ends at its first missing object.
+ */
+MUST_CHECK int restore_point_at(struct block_store *store, uint64_t n, struct reterr *err,
+				struct restore_point *ret);
+
 #endif

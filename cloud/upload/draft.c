@@ -8,34 +8,50 @@
 /* From this many runs on, as many are merged as one list can hold. */
 enum { RUNS_CROWDED = MANIFEST_RUNS_MAX / 2 };
 
+/*
+ * The length to list for S. A mount follows the tree's log, so that moves only from point to point:
+ * no manifest has a log header without its runs, or a change of files after the point's time.
+ */
+static uint64_t listable(const struct upload_plan *plan, const struct upload_segment *s)
+{
+	const uint64_t covered = upload_covered(s);
+	if (s->class != SOURCE_CLASS_TREE_LOG)
+		return covered;
+	if (!upload_round_reached(&plan->round) || s->goal < s->listed)
+		return s->listed;
+	return s->goal < covered ? s->goal : covered;
+}
+
+static bool is_change(const struct upload_plan *plan, const struct upload_segment *s)
+{
+	const uint64_t length = listable(plan, s);
+	return s->active && upload_unlisted(s) &&
+	       (length > s->listed || length == upload_covered(s));
+}
+
 bool upload_manifest_due(const struct upload_plan *plan, uint64_t now_ms)
 {
 	if (!plan->round.open)
 		return false;
-	if (plan->round.left == 0)
+	if (upload_round_reached(&plan->round))
 		return true;
 	if (now_ms < plan->draft.confirmed_ms + plan->interval_ms ||
 	    now_ms < plan->round.tick_ms + plan->interval_ms)
 		return false;
 	/* During a long round, list the progress so far. */
 	for (size_t i = 0; i < plan->table.active_count; i++)
-		if (upload_unlisted(&plan->table.segments[plan->table.active[i]]))
+		if (is_change(plan, &plan->table.segments[plan->table.active[i]]))
 			return true;
 	return false;
 }
 
-static bool is_change(const struct upload_segment *s)
-{
-	return s->active && upload_unlisted(s);
-}
-
 bool upload_has_news(const struct upload_plan *plan)
 {
-	bool news = plan->round.left > 0 ||
+	bool news = !upload_round_reached(&plan->round) ||
 		    (!plan->round.lacks && plan->round.root.seq > plan->chain.root.seq);
 	for (size_t i = 0; i < plan->table.active_count && !news; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		news = is_change(s) || upload_goes(plan, s);
+		news = is_change(plan, s) || upload_goes(plan, s);
 	}
 	return news;
 }
@@ -79,7 +95,7 @@ static int choose_runs(const struct upload_plan *plan, size_t changes, bool all)
 	uint64_t live[MANIFEST_RUNS_MAX + 1] = {0};
 	for (size_t i = 0; i < plan->table.count; i++) {
 		const struct upload_segment *s = &plan->table.segments[i];
-		if (s->listed_n > 0 && !(all && is_change(s)))
+		if (s->listed_n > 0 && !(all && is_change(plan, s)))
 			live[runs_before(chain, s->listed_n)]++;
 	}
 	const bool crowded = chain->run_count >= RUNS_CROWDED;
@@ -113,7 +129,8 @@ static int compare(const void *a, const void *b)
 }
 
 /* The manifest entry for S: changed, or repeated. */
-static struct manifest_segment entry_of(const struct upload_segment *s, bool change)
+static struct manifest_segment entry_of(const struct upload_plan *plan,
+					const struct upload_segment *s, bool change)
 {
 	/* A live segment is always listed with at least one byte. */
 	if (!change && s->listed == 0)
@@ -128,10 +145,9 @@ static struct manifest_segment entry_of(const struct upload_segment *s, bool cha
 	};
 	if (!change)
 		return entry;
-	if (entry.length != upload_covered(s))
-		entry.summed = false;
-	entry.length = upload_covered(s);
-	entry.ended = upload_ended(s);
+	entry.length = listable(plan, s);
+	entry.summed = s->summed && entry.length == s->listed;
+	entry.ended = upload_ended(s) && entry.length == upload_covered(s);
 	return entry;
 }
 
@@ -157,14 +173,14 @@ static int fill(struct upload_plan *plan, uint64_t since, size_t changes_max, si
 		const struct upload_segment *s =
 			&table->segments[only_changes ? table->active[i] : i];
 		const bool goes = going_max > 0 && s->active && upload_goes(plan, s);
-		const bool change = !goes && is_change(s) && changes_max > 0;
+		const bool change = !goes && is_change(plan, s) && changes_max > 0;
 		if (!goes && !change && !is_repeated(s, since))
 			continue;
 		going_max -= goes;
 		changes_max -= change;
 		draft->segments[draft->segment_count++] =
 			goes ? (struct manifest_segment){.uuid = s->uuid, .gone = true}
-			     : entry_of(s, change);
+			     : entry_of(plan, s, change);
 	}
 	qsort(draft->segments, draft->segment_count, sizeof(*draft->segments), compare);
 	plan->draft.sum = calloc(draft->segment_count + 1, sizeof(*plan->draft.sum));
@@ -185,7 +201,7 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 	size_t changes = 0, going = 0;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		changes += is_change(s);
+		changes += is_change(plan, s);
 		going += upload_goes(plan, s);
 	}
 	bool all = changes <= UPLOAD_CHANGES_MAX;
@@ -205,13 +221,16 @@ int upload_draft_prepare(struct upload_plan *plan, bool claim)
 		.term = plan->member.term,
 		.block_size = plan->table.block_size,
 		.policy = plan->policy,
+		.point_ns = chain->point_ns,
 		.root = chain->root,
 	};
 	memcpy(plan->draft.manifest.host, plan->host, sizeof(plan->host));
-	plan->draft.closes = !claim && plan->round.open && plan->round.left == 0 && all;
+	plan->draft.closes = !claim && upload_round_reached(&plan->round) && all;
 	bool whole = plan->draft.closes && !plan->round.lacks;
 	if (whole && plan->round.root.seq > chain->root.seq)
 		plan->draft.manifest.root = plan->round.root;
+	if (whole && plan->round.point_ns > chain->point_ns)
+		plan->draft.manifest.point_ns = plan->round.point_ns;
 
 	uint64_t since = chain->n;
 	if (run_due(plan)) {
@@ -324,11 +343,6 @@ static bool note_listed(struct upload_plan *plan, const struct manifest_segment 
 	s->sum = entry->sum;
 	if (!change)
 		return false;
-	/* If the target was reached, the remaining bytes are no older than the target. */
-	if (plan->round.open && entry->length >= s->target)
-		s->behind_ms = plan->round.aimed_ms;
-	if (entry->length >= s->durable)
-		s->behind_ms = 0;
 	bool first = s->listed_n <= newest_run(&plan->chain);
 	s->listed = entry->length;
 	s->listed_ended = entry->ended;
@@ -355,10 +369,12 @@ void upload_draft_confirmed(struct upload_plan *plan, uint64_t now_ms)
 	chain->hash = plan->draft.hash;
 	chain->epoch = draft->epoch;
 	chain->root = draft->root;
+	chain->point_ns = draft->point_ns;
 	chain->owner = draft->owner;
 	plan->draft.confirmed_ms = now_ms;
 	upload_eviction_wanted(&plan->eviction);
-	upload_round_listed(plan, plan->draft.closes);
+	if (plan->draft.closes)
+		upload_round_close(plan);
 	upload_removals_listed(plan, now_ms, waited);
 	if (draft->since == 0)
 		upload_forget_gone(plan);
@@ -391,6 +407,7 @@ void upload_chain_resume(struct upload_plan *plan, const struct manifest_chain *
 		chain->hash = read->hash;
 		chain->epoch = read->newest.epoch;
 		chain->root = read->newest.root;
+		chain->point_ns = read->newest.point_ns;
 		chain->run_count = read->run_count;
 		memcpy(chain->runs, read->runs, sizeof(chain->runs));
 	}

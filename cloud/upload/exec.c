@@ -19,6 +19,7 @@ enum {
 
 void upload_io_done(struct upload_io *io)
 {
+	upload_unpin(io);
 	free(io->buffer);
 	io->buffer = NULL;
 }

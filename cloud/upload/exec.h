@@ -39,7 +39,8 @@ struct upload_io {
 	 */
 	struct upload_gate *reading, *sending;
 
-	uint8_t *buffer; /* one block, allocated on first use; aligned for O_DIRECT */
+	uint8_t *buffer;           /* one block, allocated on first use; aligned for O_DIRECT */
+	struct source_point point; /* held by the thread that runs the serial steps */
 };
 
 /* A serial step may use the fields of PLAN that plan.h reserves for it; a transfer uses none. */
@@ -53,6 +54,11 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 /* Marks RET as fenced, naming WHAT collided and the owner of manifest N. Returns -EROFS. */
 int upload_report_owner(struct upload_io *io, uint64_t n, const char *what,
 			struct upload_result *ret);
+
+/* exec_scan.c. MAJORITY is NULL outside a cluster. -ENOMEM, -E2BIG. */
+MUST_CHECK int upload_run_scan(struct upload_io *io, struct upload_scan *scan,
+			       struct remote_keeper *majority);
+void upload_unpin(struct upload_io *io);
 
 /* owner.c. CLAIMING replaces an older session of this store or, with take_over, any owner. */
 void upload_check_owner(struct upload_io *io, const struct upload_plan *plan, bool claiming,

@@ -7,7 +7,7 @@
 
 #include "base/array.h"
 #include "base/invariant.h"
-#include "cloud/backend/block_key.h"
+#include "cloud/backend/block_list.h"
 #include "cloud/upload/exec.h"
 
 /* ---- Naming the owner ---- */
@@ -282,6 +282,13 @@ static bool was_removed(const struct upload_plan *plan, const struct uuid *segme
 	       upload_table_find(&plan->remembered, segment);
 }
 
+/* Whether a clone that takes over once had all of ENTRY. */
+static bool was_collected(const struct upload_plan *plan, const struct manifest_segment *entry)
+{
+	const struct upload_segment *s = upload_table_find(&plan->remembered, &entry->uuid);
+	return s && s->listed >= entry->length && !plan->take_back && !plan->journal.gap;
+}
+
 static int compare_segment(struct upload_io *io, const struct upload_plan *plan, size_t i,
 			   bool mine, struct upload_result *ret)
 {
@@ -289,6 +296,8 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	struct restore_coverage *coverage = &plan->coverage[i];
 	struct source_segment here;
 	if (!io->source->ops->find(io->source, &entry->uuid, &here)) {
+		if (!mine && was_collected(plan, entry))
+			return 0;
 		if (mine && was_removed(plan, &entry->uuid)) {
 			/*
 			 * The disk may have lost it along with journal records. The remote then
@@ -306,6 +315,13 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 	coverage->created_ns = here.created_ns;
 	if (mine && plan->journal.gap && !upload_is_member(plan))
 		return compare_after_gap(io, entry, &here, coverage);
+	/*
+	 * An elected leader has all uploaded bytes, except of a segment that its peers have collected.
+	 * That never grows again, and the remote keeps its longer copy until it is removed here too.
+	 */
+	if (here.durable < entry->length && is_of_cluster(plan) &&
+	    here.class >= SOURCE_CLASS_TREE_LOG)
+		return 0;
 	if (here.durable < entry->length)
 		return refuse(
 			ret,
@@ -396,6 +412,24 @@ static bool has_inherited(struct segment_source *source)
 	return false;
 }
 
+/* Collects the segments that have objects but are in no manifest, as many as the table can take. */
+static int note_unlisted(void *arg, const struct block_object *object)
+{
+	struct upload_plan *plan = arg;
+	struct upload_unlisted *list = &plan->unlisted;
+	const struct manifest_chain *chain = &plan->chain_read;
+	const struct uuid *uuid = &object->key.segment;
+
+	if ((list->count > 0 && uuid_equal(&list->uuids[list->count - 1], uuid)) ||
+	    manifest_chain_find(chain, uuid) || manifest_chain_is_gone(chain, uuid) ||
+	    chain->count + chain->gone + list->count >= UPLOAD_SEGMENTS_MAX / 2)
+		return 0;
+	int r = array_reserve(&list->uuids, &list->capacity, list->count + 1, sizeof(*list->uuids));
+	if (r == 0)
+		list->uuids[list->count++] = *uuid;
+	return r;
+}
+
 static void recover(struct upload_io *io, struct upload_plan *plan, const struct upload_step *step,
 		    struct upload_result *ret)
 {
@@ -414,82 +448,13 @@ static void recover(struct upload_io *io, struct upload_plan *plan, const struct
 		r = -ENOMEM;
 	if (r == 0)
 		r = compare_chain(io, plan, step->claiming, ret);
+	/* After a repair of this disk, unlisted objects may be the only copy of what it lost. */
+	if (r == 0 && !plan->journal.gap)
+		r = block_list_segment(io->store, NULL, "", note_unlisted, plan, &ret->err);
 	ret->r = r;
 }
 
 /* ---- The source ----------------------------------------------------------------------------- */
-
-/* Reserves space for one more segment. */
-static int grow_scan(struct upload_scan *scan)
-{
-	if (scan->count < scan->capacity)
-		return 0;
-	if (scan->count >= UPLOAD_SEGMENTS_MAX)
-		return -E2BIG;
-	return array_reserve(&scan->segments, &scan->capacity, scan->count + 1,
-			     sizeof(*scan->segments));
-}
-
-/*
- * Limits the scan to what a majority has. No segment is marked as ended: a former leader may hold
- * more of it, and contributes that if it is elected again.
- */
-static void hold_back(struct remote_keeper *majority, struct upload_scan *scan)
-{
-	for (size_t i = 0; i < scan->count; i++) {
-		struct source_segment *segment = &scan->segments[i];
-		if ((i < scan->asked && scan->seen[i] != SEEN_HERE) || segment->inherited)
-			continue;
-		uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
-		segment->final = false;
-		if (safe >= segment->durable)
-			continue;
-		segment->durable = safe;
-		scan->held_back = true;
-	}
-}
-
-static void hold_back_root(struct segment_source *source, struct remote_keeper *majority,
-			   struct upload_scan *scan)
-{
-	uint64_t safe = majority->ops->safe_root(majority);
-
-	scan->held_back = safe < scan->root.seq;
-	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, NULL) < 0)
-		scan->root = (struct source_root){.seq = 0};
-}
-
-static void run_scan(struct upload_io *io, struct upload_plan *plan, struct upload_result *ret)
-{
-	struct segment_source *source = io->source;
-	struct upload_scan *scan = &plan->source.scan;
-	struct source_segment segment;
-	uint32_t after = scan->after;
-	scan->removals = source->ops->removals(source);
-	/* Read the root first, so that the lengths cover everything it references. */
-	source->ops->root(source, &scan->root);
-	if (upload_is_member(plan))
-		hold_back_root(source, plan->member.majority, scan);
-	for (size_t i = 0; i < scan->asked; i++) {
-		struct uuid uuid = scan->segments[i].uuid;
-		const bool found = source->ops->find(source, &uuid, &scan->segments[i]);
-		scan->seen[i] = found ? SEEN_HERE : SEEN_NOT;
-		if (!found && source->ops->removed(source, &uuid))
-			scan->seen[i] = SEEN_REMOVED;
-		scan->segments[i].uuid = uuid;
-	}
-	while (source->ops->next(source, after, &segment)) {
-		ret->r = grow_scan(scan);
-		if (ret->r < 0) {
-			ret->local = true;
-			return;
-		}
-		scan->segments[scan->count++] = segment;
-		after = segment.number;
-	}
-	if (upload_is_member(plan))
-		hold_back(plan->member.majority, scan);
-}
 
 /* A checksum that cannot be computed is omitted. The read error is reported by a later step. */
 static void make_sums(struct upload_io *io, struct upload_draft *draft, struct upload_result *ret)
@@ -524,7 +489,11 @@ void upload_exec_serial(struct upload_io *io, struct upload_plan *plan,
 {
 	switch ((int)step->kind) {
 	case UPLOAD_SCAN:
-		run_scan(io, plan, ret);
+		ret->r = upload_run_scan(io, &plan->source.scan, plan->member.majority);
+		ret->local = ret->r < 0;
+		break;
+	case UPLOAD_UNPIN:
+		upload_unpin(io);
 		break;
 	case UPLOAD_SAVE:
 		save(io, plan, ret);

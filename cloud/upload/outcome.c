@@ -64,6 +64,8 @@ static void serial_done(struct upload_plan *plan, uint64_t now_ms, const struct 
 	case UPLOAD_SCAN:
 		r = upload_scan_take(plan, now_ms);
 		break;
+	case UPLOAD_UNPIN:
+		break;
 	case UPLOAD_SAVE:
 		upload_saved(plan);
 		break;
@@ -238,7 +240,7 @@ static bool ends_backoff(const struct upload_plan *plan, enum upload_kind kind)
 {
 	const bool speaks = kind >= UPLOAD_BLOCK ||
 			    (kind >= UPLOAD_RECOVER && kind != UPLOAD_SUM && kind < UPLOAD_PARTS);
-	return speaks || (plan->backoff.local && kind != UPLOAD_SCAN);
+	return speaks || (plan->backoff.local && kind != UPLOAD_SCAN && kind != UPLOAD_UNPIN);
 }
 
 void upload_plan_done_step(struct upload_plan *plan, uint64_t now_ms,

@@ -121,7 +121,7 @@ static bool verify(struct upload_plan *plan, uint64_t now_ms, struct upload_step
 
 static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_step *ret)
 {
-	if (upload_tick_due(plan, now_ms))
+	if (upload_scan_due(plan, now_ms))
 		return out(plan, now_ms, upload_scan_prepare(plan, now_ms), UPLOAD_SCAN, ret);
 	upload_aim_again(plan, now_ms);
 	if (plan->round.open && plan->round.intents) {
@@ -133,7 +133,9 @@ static bool next_run(struct upload_plan *plan, uint64_t now_ms, struct upload_st
 		if (upload_has_news(plan))
 			return out(plan, now_ms, upload_draft_prepare(plan, false), UPLOAD_SUM,
 				   ret);
-		upload_round_close(&plan->round);
+		upload_round_close(plan);
+		if (upload_unpin_take(plan))
+			return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
 	}
 	if (upload_some_due(plan))
 		return save(plan, now_ms, SAVING_SOME, ret);
@@ -195,11 +197,15 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	if (plan->serial_out)
 		return false;
-	if (plan->backoff.state == UPLOADER_FENCED)
-		return !plan->journal.fence_noted && upload_fence_prepare(plan) &&
-		       out(plan, now_ms, 0, UPLOAD_SAVE, ret);
-	if (plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
+	/* Records come first: a caller that the last step has woken may stop the uploader. */
+	const bool fenced = plan->backoff.state == UPLOADER_FENCED;
+	if (fenced ? !plan->journal.fence_noted && upload_fence_prepare(plan)
+		   : plan->journal.saving != SAVING_NOTHING && now_ms >= plan->backoff.retry_ms)
 		return out(plan, now_ms, 0, UPLOAD_SAVE, ret);
+	if (upload_unpin_take(plan))
+		return out(plan, now_ms, 0, UPLOAD_UNPIN, ret);
+	if (fenced)
+		return false;
 	if (plan->overtaken && !restart_session(plan))
 		return false;
 	if (plan->eviction.state == EVICTION_EVICT)
@@ -226,7 +232,9 @@ bool upload_plan_serial(struct upload_plan *plan, uint64_t now_ms, struct upload
 
 /* ---- Transfers ------------------------------------------------------------------------------ */
 
-static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct upload_step *ret)
+/* With URGENT, skips the blocks that the round's point does not need. */
+static bool next_of(struct upload_plan *plan, struct upload_segment *s, bool urgent,
+		    struct upload_step *ret)
 {
 	const struct upload_table *table = &plan->table;
 	uint64_t position, end;
@@ -258,7 +266,8 @@ static bool next_of(struct upload_plan *plan, struct upload_segment *s, struct u
 		s->intent_sent = s->intent_tried = true;
 		return true;
 	}
-	if (s->known && upload_next_block(table, s, &position, &end)) {
+	if (s->known && upload_next_block(table, s, &position, &end) &&
+	    (!urgent || position < s->goal)) {
 		ret->kind = UPLOAD_BLOCK;
 		ret->position = ret->from = position;
 		ret->to = end;
@@ -281,14 +290,16 @@ static bool next_upload(struct upload_plan *plan, uint64_t now_ms, struct upload
 {
 	const size_t count = plan->table.active_count;
 	bool passed = false;
-	for (size_t i = 0; i < count; i++) {
+	/* Two passes while a point is incomplete: its blocks go first. */
+	const size_t urgent = plan->round.open && plan->round.left > 0 ? count : 0;
+	for (size_t i = 0; count > 0 && i < urgent + count; i++) {
 		size_t at = (plan->cursor + i) % count;
 		struct upload_segment *s = &plan->table.segments[plan->table.active[at]];
 		if (s->broken && s->broken_until_ms > now_ms) {
 			passed = true;
 			continue;
 		}
-		if (!next_of(plan, s, ret))
+		if (!next_of(plan, s, i < urgent, ret))
 			continue;
 		plan->cursor = at + 1;
 		return true;
@@ -302,10 +313,12 @@ bool upload_plan_transfer(struct upload_plan *plan, uint64_t now_ms, struct uplo
 	if (plan->backoff.state == UPLOADER_FENCED || plan->phase != PHASE_RUN || plan->overtaken ||
 	    !verified(plan, now_ms) || (!plan->conditional && !plan->owner_fresh))
 		return false;
-	bool found = !plan->no_transfer && may_send(plan, now_ms) && next_upload(plan, now_ms, ret);
-	/* Deletions continue while the remote is full, since they free space. */
-	if (!found && (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC))
-		found = upload_next_removal(plan, now_ms, ret);
+	/* Deletions go first, or steady writes would starve them. A full remote needs them too. */
+	bool found = (!upload_in_backoff(&plan->backoff) || plan->backoff.error.code == -ENOSPC) &&
+		     upload_next_removal(plan, now_ms, ret);
+	if (!found)
+		found = !plan->no_transfer && may_send(plan, now_ms) &&
+			next_upload(plan, now_ms, ret);
 	plan->transfers_out += found;
 	return found;
 }

@@ -4,8 +4,8 @@
  * driver guards the plan with one lock, which it releases for I/O.
  *
  * Transfers run in parallel. Serial steps run one at a time, and the running one has exclusive use
- * of source.scan, draft, journal.record, journal.records, chain_read, coverage and eviction. Every
- * other field is written by one file, named in cloud/README.md.
+ * of source.scan, draft, journal.record, journal.records, chain_read, coverage, unlisted and
+ * eviction. Every other field is written by one file, named in cloud/README.md.
  *
  * A session lasts from start to stop or crash, and has these phases:
  *    RECOVER  read the state from the remote: the journal is missing, or another leader has written
@@ -50,6 +50,12 @@ enum upload_emptiness {
 	EMPTY_IS_MEANT, /* the operator confirmed; lasts until the first manifest */
 };
 
+/* Segments that an earlier owner began to upload, and never listed. */
+struct upload_unlisted {
+	struct uuid *uuids;
+	size_t count, capacity;
+};
+
 struct upload_plan {
 	/* Options. */
 	struct uuid store;
@@ -89,6 +95,7 @@ struct upload_plan {
 	struct upload_backoff backoff;
 	struct manifest_chain chain_read; /* RECOVER */
 	struct restore_coverage *coverage;
+	struct upload_unlisted unlisted;
 
 	/* Steps in flight. */
 	bool serial_out;

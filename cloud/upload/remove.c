@@ -31,9 +31,9 @@ void upload_set_gone(struct upload_plan *plan, struct upload_segment *s, enum up
 
 bool upload_goes(const struct upload_plan *plan, const struct upload_segment *s)
 {
-	if (!upload_leaves(s) || !upload_is_quiet(s) || !plan->round.open || plan->round.left > 0)
+	if (!upload_leaves(s) || !upload_is_quiet(s) || !upload_round_reached(&plan->round))
 		return false;
-	return !plan->round.lacks && !plan->round.missed && s->left_in < plan->round.scan;
+	return !plan->round.lacks && s->left_in < plan->round.scan;
 }
 
 /* The newest full manifest. Readers need none before it. */
@@ -216,6 +216,9 @@ void upload_removal_done(struct upload_plan *plan, uint64_t now_ms, const struct
 	removals->out = false;
 	if (s)
 		s->removal_sent = false;
+	/* The newer manifest may be our own. If it is not, the retry finds that out. */
+	if (result->r == -ESTALE && (plan->chain.n > step->n || plan->draft.state >= DRAFT_PRINTED))
+		return;
 	if (result->r < 0) {
 		removal_failed(plan, now_ms, result);
 		return;

@@ -6,7 +6,7 @@
  * clones of earlier manifests. So do the manifests before the last full list.
  *
  * Ages come from the remote's own timestamps, so no restart, lost journal or wrong local clock
- * causes an early deletion. Deletions run one at a time, when there is nothing to upload.
+ * causes an early deletion. Deletions run one at a time, beside the uploads.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_REMOVE_H
 #define PROTOFS_CLOUD_UPLOAD_REMOVE_H

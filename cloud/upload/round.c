@@ -5,11 +5,126 @@
 #include "base/invariant.h"
 #include "cloud/upload/plan.h"
 
+enum { NS_PER_MS = 1000000, CLASS_TREE_RUN = 7 };
+
+/* ---- The pin -------------------------------------------------------------------------------- */
+
+/* Whether a round may begin, if there is work for it. */
+static bool may_open(const struct upload_plan *plan, uint64_t now_ms)
+{
+	const struct upload_round *round = &plan->round;
+	if (plan->phase != PHASE_RUN)
+		return false;
+	if (round->open)
+		return round->missed && plan->draft.state == DRAFT_NONE;
+	return round->wanted > round->ended || round->tick_ms == 0 ||
+	       now_ms >= round->tick_ms + plan->interval_ms;
+}
+
+/* Writers may wait for a round's pin, so it is held only while the upload works. */
+static bool needs_pin(const struct upload_plan *plan)
+{
+	if (plan->backoff.state == UPLOADER_FENCED)
+		return false;
+	return plan->round.open && !upload_in_backoff(&plan->backoff);
+}
+
+static bool renewal_due(const struct upload_plan *plan)
+{
+	return plan->round.open && !plan->source.pinned && needs_pin(plan);
+}
+
+static enum upload_pin choose_pin(const struct upload_plan *plan, uint64_t now_ms)
+{
+	if (may_open(plan, now_ms))
+		return PIN_OPEN;
+	if (!plan->source.looked)
+		return PIN_START;
+	return renewal_due(plan) ? PIN_RENEW : PIN_KEEP;
+}
+
+bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms)
+{
+	return upload_tick_due(plan, now_ms) || renewal_due(plan);
+}
+
+bool upload_unpin_take(struct upload_plan *plan)
+{
+	if (!plan->source.pinned || needs_pin(plan))
+		return false;
+	plan->source.pinned = false;
+	return true;
+}
+
+/* ---- Lag ------------------------------------------------------------------------------------ */
+
+static bool is_behind(const struct upload_segment *s)
+{
+	return s->here && s->needed > upload_safe(s);
+}
+
+static bool remote_is_behind(const struct upload_plan *plan)
+{
+	bool behind = plan->source.root.seq > plan->chain.root.seq;
+	for (size_t i = 0; i < plan->table.active_count && !behind; i++)
+		behind = is_behind(&plan->table.segments[plan->table.active[i]]);
+	return behind;
+}
+
+/* The running scan has found new bytes or a new root. */
+static void note_change(struct upload_plan *plan)
+{
+	if (plan->round.later_ms == 0)
+		plan->round.later_ms = plan->source.scan.since_ms;
+}
+
+/* Bounds the age of what the last session left: it postdates its segment and the remote's point. */
+static uint64_t age_at_start_ms(const struct upload_plan *plan)
+{
+	const uint64_t now_ns = plan->source.scan.point_ns;
+	uint64_t oldest_ns = now_ns;
+
+	for (size_t i = 0; i < plan->table.active_count; i++) {
+		const struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
+		if (is_behind(s) && s->created_ns > 0 && s->created_ns < oldest_ns)
+			oldest_ns = s->created_ns;
+		/* A run may have replaced the segments that held older changes. */
+		if (is_behind(s) && s->class == CLASS_TREE_RUN && plan->chain.point_ns > 0)
+			oldest_ns = 0;
+	}
+	if (oldest_ns < plan->chain.point_ns)
+		oldest_ns = plan->chain.point_ns;
+	return now_ns > oldest_ns ? (now_ns - oldest_ns) / NS_PER_MS : 0;
+}
+
+/* After a scan. Removals do not lower the lag: only a whole point does. */
+static void update_lag(struct upload_plan *plan)
+{
+	struct upload_source *source = &plan->source;
+	const bool behind = remote_is_behind(plan);
+
+	if (behind && source->behind_ms == 0)
+		source->behind_ms = source->scan.since_ms;
+	if (!behind && !plan->round.open)
+		source->behind_ms = source->earlier_ms = 0;
+	if (source->scan.pin == PIN_START && plan->phase != PHASE_RECOVER) {
+		const uint64_t age_ms = age_at_start_ms(plan);
+		const uint64_t counted_ms = upload_lag_ms(plan, source->scan.began_ms);
+		source->earlier_ms += age_ms > counted_ms ? age_ms - counted_ms : 0;
+	}
+}
+
+uint64_t upload_lag_ms(const struct upload_plan *plan, uint64_t now_ms)
+{
+	const struct upload_source *source = &plan->source;
+	return source->behind_ms > 0 ? source->earlier_ms + now_ms - source->behind_ms : 0;
+}
+
 /* ---- Scans ---------------------------------------------------------------------------------- */
 
 void upload_plan_changed(struct upload_plan *plan, uint64_t now_ms)
 {
-	if (!plan->source.changed)
+	if (!plan->source.changed || plan->source.changed_ms == 0)
 		plan->source.changed_ms = now_ms;
 	plan->source.changed = true;
 }
@@ -64,6 +179,8 @@ int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms)
 	scan->since_ms = plan->source.changed && plan->source.changed_ms > 0
 				 ? plan->source.changed_ms
 				 : now_ms;
+	scan->pin = choose_pin(plan, now_ms);
+	plan->source.pinned |= scan->pin != PIN_KEEP;
 	plan->source.changed = false;
 	plan->source.scans++;
 	return 0;
@@ -86,7 +203,9 @@ void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *s)
 	plan->round.missed |= s->pending;
 	s->here = false;
 	s->intent_to = s->intent_sent ? s->intent_to : 0;
-	s->target = s->goal = 0;
+	s->target = 0;
+	if (s->pending)
+		s->goal = 0;
 	upload_note_progress(&plan->round, s);
 	upload_note_repaired(&plan->backoff, s);
 	upload_set_gaps(&plan->backoff, s, GAPS_UNKNOWN);
@@ -121,10 +240,20 @@ static int add_segment(struct upload_plan *plan, const struct uuid *uuid,
 	return 0;
 }
 
-static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how,
-		    uint64_t now_ms)
+/* Whether the point still needs the retired segment S, and a majority has those bytes. */
+static bool is_still_needed(const struct upload_plan *plan, const struct upload_segment *s,
+			    const struct source_segment *seen)
+{
+	if (plan->source.scan.pin == PIN_OPEN)
+		return true;
+	return s->pending && (s->durable >= s->goal || seen->durable >= s->goal);
+}
+
+static int take_one(struct upload_plan *plan, struct source_segment *seen, enum upload_seen how)
 {
 	struct upload_segment *s = upload_table_find(&plan->table, &seen->uuid);
+	if (how == SEEN_RETIRED)
+		how = s && is_still_needed(plan, s, seen) ? SEEN_HERE : SEEN_REMOVED;
 	if (how != SEEN_HERE) {
 		invariant(s);
 		if (how == SEEN_REMOVED)
@@ -136,18 +265,26 @@ static int take_one(struct upload_plan *plan, struct source_segment *seen, enum 
 	/* Uploaded bytes were on a majority, even if this leader has not learned that yet. */
 	if (s && upload_is_member(plan) && seen->durable < upload_covered(s))
 		seen->durable = upload_covered(s);
-	if (seen->durable == 0 && (!s || !s->here))
+	if (seen->durable == 0 && seen->length == 0 && (!s || !s->here))
 		return 0; /* it costs nothing until its first byte */
 	if (s && !seen->inherited && came_back(plan, s, seen)) {
 		upload_note_repaired(&plan->backoff, s);
 		if (s->gone != GONE_NOT)
 			upload_set_gone(plan, s, GONE_BACK);
+		plan->round.missed |= s->pending;
 		upload_segment_returned(s);
 	}
 	int r = s ? 0 : add_segment(plan, &seen->uuid, &s);
 	if (r < 0)
 		return r;
-	upload_segment_see(s, seen, now_ms);
+	if (seen->length > s->needed)
+		note_change(plan);
+	upload_segment_see(s, seen);
+	if (s->pending && s->target < s->goal &&
+	    s->durable >= s->goal) { /* a majority has it now */
+		s->target = s->durable;
+		plan->round.intents = true;
+	}
 	plan->source.losses += s->lost && s->unsaved;
 	if (s->lost && s->lost_at > 0) {
 		upload_note_lost(&plan->backoff, s);
@@ -186,19 +323,24 @@ void upload_aim_again(struct upload_plan *plan, uint64_t now_ms)
 		aim(plan);
 }
 
-static void open_snapshot(struct upload_plan *plan, uint64_t now_ms)
+static void open_round(struct upload_plan *plan, uint64_t now_ms)
 {
 	aim(plan);
 	plan->round.open = true;
 	plan->round.scan = plan->source.scans;
 	plan->round.began_ms = plan->source.scan.began_ms;
+	plan->round.point_ns = plan->source.scan.point_ns;
+	plan->round.later_ms = 0;
 	plan->round.root = plan->source.root;
 	plan->round.tick_ms = now_ms;
 	plan->round.left = 0;
 	plan->round.lacks = plan->round.missed = false;
 	for (size_t i = 0; i < plan->table.active_count; i++) {
 		struct upload_segment *s = &plan->table.segments[plan->table.active[i]];
-		s->goal = s->target;
+		const bool later = s->here && s->number > plan->source.scan.point_last;
+		if (later)
+			plan->round.later_ms = plan->round.began_ms;
+		s->goal = later ? 0 : s->here ? s->needed : upload_covered(s);
 		s->pending = s->here && upload_progress(s) < s->goal;
 		plan->round.left += s->pending;
 		if (s->broken)
@@ -210,12 +352,11 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 {
 	struct upload_scan *scan = &plan->source.scan;
 	int r = 0;
+	if (scan->root.seq > plan->source.root.seq)
+		note_change(plan);
 	plan->source.root = scan->root;
-	if (plan->source.root.seq > plan->chain.root.seq && plan->source.root_behind_ms == 0)
-		plan->source.root_behind_ms = scan->since_ms;
 	for (size_t i = 0; i < scan->count && r == 0; i++)
-		r = take_one(plan, &scan->segments[i], i < scan->asked ? scan->seen[i] : SEEN_HERE,
-			     scan->since_ms);
+		r = take_one(plan, &scan->segments[i], i < scan->asked ? scan->seen[i] : SEEN_HERE);
 	if (r < 0)
 		return r;
 	scan->after = known_up_to(scan);
@@ -231,8 +372,9 @@ int upload_scan_take(struct upload_plan *plan, uint64_t now_ms)
 	upload_table_settle(&plan->table);
 	upload_eviction_wanted(&plan->eviction);
 	plan->source.taken_ms = now_ms;
-	if (upload_tick_due(plan, now_ms))
-		open_snapshot(plan, now_ms);
+	update_lag(plan);
+	if (scan->pin == PIN_OPEN && upload_tick_due(plan, now_ms))
+		open_round(plan, now_ms);
 	return 0;
 }
 
@@ -263,12 +405,8 @@ bool upload_dirty(const struct upload_plan *plan)
 
 bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms)
 {
-	if (plan->round.open || plan->phase != PHASE_RUN)
-		return false;
-	if (plan->round.wanted > plan->round.ended)
-		return true;
-	return (plan->round.tick_ms == 0 || now_ms >= plan->round.tick_ms + plan->interval_ms) &&
-	       upload_dirty(plan);
+	return may_open(plan, now_ms) &&
+	       (plan->round.open || plan->round.wanted > plan->round.ended || upload_dirty(plan));
 }
 
 void upload_note_progress(struct upload_round *round, struct upload_segment *s)
@@ -290,22 +428,22 @@ void upload_round_without(struct upload_round *round, struct upload_segment *s)
 	round->lacks = true;
 }
 
-void upload_round_close(struct upload_round *round)
+bool upload_round_reached(const struct upload_round *round)
 {
-	round->open = false;
-	round->ended = round->scan;
-	if (!round->lacks)
-		round->closed = round->scan;
+	return round->open && round->left == 0 && !round->missed;
 }
 
-void upload_round_listed(struct upload_plan *plan, bool closes)
+void upload_round_close(struct upload_plan *plan)
 {
-	if (plan->source.root.seq <= plan->chain.root.seq)
-		plan->source.root_behind_ms = 0;
-	else if (closes)
-		plan->source.root_behind_ms = plan->round.began_ms;
-	if (closes)
-		upload_round_close(&plan->round);
+	struct upload_round *round = &plan->round;
+	round->open = false;
+	round->ended = round->scan;
+	if (round->lacks)
+		return;
+	round->closed = round->scan;
+	plan->source.behind_ms = plan->source.earlier_ms = 0;
+	if (remote_is_behind(plan))
+		plan->source.behind_ms = round->later_ms > 0 ? round->later_ms : round->began_ms;
 }
 
 void upload_round_needless(struct upload_round *round, const struct upload_source *source)

@@ -1,9 +1,12 @@
 /*
  * Scans of the local store, and upload rounds.
  *
- * A round starts with a scan, which sets each segment's goal to its durable length. The scan's root
- * may be listed only when all goals are reached. The round is open until a manifest closes it, or
- * until it turns out to have nothing new.
+ * A round copies one recovery point. Its opening scan pins the point and sets each segment's goal.
+ * The root, the tree's log and removals are listed only when all goals are reached. The round is
+ * open until a manifest closes it, or until it turns out to have nothing new.
+ *
+ * The pin is released during a failure, and renewed afterwards. If a segment was deleted before it
+ * reached its goal, the point can never be whole, and a new round replaces the open one.
  */
 #ifndef PROTOFS_CLOUD_UPLOAD_ROUND_H
 #define PROTOFS_CLOUD_UPLOAD_ROUND_H
@@ -24,15 +27,33 @@ enum { UPLOAD_INTENTS_MAX = 4096 /* deltas in one record */ };
 
 enum upload_seen {
 	SEEN_HERE,
-	SEEN_NOT, /* unreadable, perhaps permanently */
+	SEEN_NOT,     /* unreadable, perhaps permanently */
+	SEEN_RETIRED, /* removed, but pinned */
 	SEEN_REMOVED,
 };
 
+static inline bool upload_is_readable(enum upload_seen seen)
+{
+	return seen == SEEN_HERE || seen == SEEN_RETIRED;
+}
+
+/* Whether a scan takes a new point, and why. */
+enum upload_pin {
+	PIN_KEEP,
+	PIN_START, /* for a table's first scan, to date the backlog */
+	PIN_OPEN,  /* for a new round */
+	PIN_RENEW, /* for what is left of the open round */
+};
+
 struct upload_scan {
+	enum upload_pin pin;
+	uint64_t point_ns; /* of the new point, if any */
+	uint32_t point_last;
 	struct source_root root;
-	uint32_t after;                  /* segments above it are new */
-	struct source_segment *segments; /* first the requested ones, then new ones */
-	enum upload_seen *seen;          /* of those asked for */
+	uint32_t after; /* segments above it are new */
+	/* First the requested ones, then new ones. LENGTH is what a point needs of each. */
+	struct source_segment *segments;
+	enum upload_seen *seen; /* of those asked for */
 	size_t asked, count, capacity;
 	bool all;          /* all that are known were asked for */
 	bool held_back;    /* the source has more, which no majority has yet */
@@ -53,18 +74,22 @@ struct upload_source {
 	bool ask_all;            /* a full scan is needed */
 	uint64_t losses;         /* losses found that the journal did not record */
 	struct source_root root; /* the newest known */
-	uint64_t root_behind_ms; /* since when it is newer than the chain's; 0: it is not */
+	bool pinned;             /* a point may be held */
+	uint64_t behind_ms;  /* time of the oldest change that the remote's point lacks; 0: none */
+	uint64_t earlier_ms; /* the age that it already had when the session began */
 };
 
 struct upload_round {
 	bool open;
 	uint64_t scan; /* the scan that started it */
 	uint64_t began_ms;
+	uint64_t point_ns;
+	uint64_t later_ms; /* time of the first change after the point; 0: none yet */
 	struct source_root root;
 	size_t left;       /* segments that have not reached their goal */
 	bool intents;      /* deltas remain to be planned */
 	bool lacks;        /* a segment is unreadable, so the root is withheld */
-	bool missed;       /* a segment was removed before it reached its goal */
+	bool missed;       /* a segment was deleted before it reached its goal */
 	uint64_t ended;    /* the newest scan whose round is over */
 	uint64_t closed;   /* the newest one whose round is in a manifest, all of it */
 	uint64_t wanted;   /* the scan whose round a caller waits for */
@@ -74,6 +99,12 @@ struct upload_round {
 
 bool upload_dirty(const struct upload_plan *plan);
 bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms);
+/* Whether a round is due, or the open one needs its pin again. */
+bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms);
+/* True if the pin must be released now, which the caller does. */
+bool upload_unpin_take(struct upload_plan *plan);
+/* The age of the oldest scanned change that the remote's newest whole point lacks. */
+uint64_t upload_lag_ms(const struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_prepare(struct upload_plan *plan, uint64_t now_ms);
 MUST_CHECK int upload_scan_take(struct upload_plan *plan, uint64_t now_ms);
 /* After a failed scan, nothing may be reported as fully uploaded until the next one. */
@@ -85,9 +116,9 @@ void upload_scan_pause(struct upload_source *source, uint64_t until_ms);
 void upload_note_progress(struct upload_round *round, struct upload_segment *segment);
 /* Lets the round end without SEGMENT. The root may reference it, and is withheld. */
 void upload_round_without(struct upload_round *round, struct upload_segment *segment);
-void upload_round_close(struct upload_round *round);
-/* The chain has a new manifest. CLOSES: that completes the round. */
-void upload_round_listed(struct upload_plan *plan, bool closes);
+/* Whether the open round has uploaded all that it can of its point. */
+bool upload_round_reached(const struct upload_round *round);
+void upload_round_close(struct upload_plan *plan);
 /* All that the last scan saw is in the remote, so it needs no round. */
 void upload_round_needless(struct upload_round *round, const struct upload_source *source);
 /* The table was cleared: the round ends, and the next scan begins with the first segment. */
@@ -96,7 +127,7 @@ void upload_round_forget(struct upload_round *round, struct upload_source *sourc
 void upload_note_unreadable(struct upload_plan *plan, struct upload_segment *segment);
 /*
  * During a long round, raises the targets once per interval, so that newer bytes are uploaded and
- * listed too. Only the root waits for the round's end.
+ * listed too. The root and the tree's log wait for the round's end.
  */
 void upload_aim_again(struct upload_plan *plan, uint64_t now_ms);
 /* Plans the next deltas and writes their journal RECORD. Returns 1, or 0 if there are none. */

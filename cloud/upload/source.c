@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SUMS_AT_ONCE = 256 };
+enum { SUMS_AT_ONCE = 256, INHERITED_AT_ONCE = 32768 };
 
 /* ---- The bytes of segments ------------------------------------------------------------------ */
 
@@ -122,11 +122,56 @@ static int load_record(void *arg, const void *record, size_t size)
 				load->err);
 }
 
+/* Journals the next inherited segments above *AFTER that are not remembered. Returns their number. */
+static int remember_some(struct segment_source *source, struct upload_plan *plan, uint32_t *after,
+			 struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf record = {0};
+	struct source_segment segment;
+	struct upload_segment *s;
+	int count = 0;
+
+	int r = upload_record_begin(&record);
+	while (r == 0 && count < INHERITED_AT_ONCE && source->ops->next(source, *after, &segment)) {
+		*after = segment.number;
+		if (!segment.inherited || upload_table_find(&plan->remembered, &segment.uuid))
+			continue;
+		r = upload_table_add(&plan->remembered, &segment.uuid, &s);
+		if (r < 0)
+			return r;
+		s->listed = segment.durable;
+		r = upload_record_segment(&record, s);
+		count++;
+	}
+	if (r == 0)
+		r = upload_record_end(&record);
+	if (r == 0 && count > 0)
+		r = source->ops->journal_append(source, record.data, record.size, err);
+	return r < 0 ? r : count;
+}
+
+/*
+ * A clone is writable before RECOVER has checked its take-over. This record distinguishes a segment
+ * that it has collected by then from one that it never had.
+ */
+static int remember_inherited(struct segment_source *source, struct upload_plan *plan,
+			      struct reterr *err)
+{
+	uint32_t after = 0;
+	int r = plan->take_over && !plan->journal.has_chain;
+
+	while (r > 0)
+		r = remember_some(source, plan, &after, err);
+	return r;
+}
+
 int upload_load_journal(struct segment_source *source, struct upload_plan *plan, struct reterr *err)
 {
 	struct load load = {.plan = plan, .err = err};
 	int r = source->ops->journal_load(source, load_record, &load, err);
-	return r < 0 ? r : upload_plan_loaded(plan, err);
+	if (r >= 0)
+		r = upload_plan_loaded(plan, err);
+	return r < 0 ? r : remember_inherited(source, plan, err);
 }
 
 int upload_open_journal(struct segment_source *source, const struct uuid *store,

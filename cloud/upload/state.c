@@ -377,11 +377,27 @@ static int learn_gone(struct upload_plan *plan, const struct chain_segment *list
 	return 0;
 }
 
+/* Unless the next scan finds the segment, it is marked as gone and deleted like any other. */
+static int learn_unlisted(struct upload_plan *plan, const struct uuid *uuid)
+{
+	struct upload_segment *s;
+	int r = upload_table_add(&plan->table, uuid, &s);
+	if (r < 0 || s->lost)
+		return r;
+	s->known = true;
+	s->created_ns = UPLOAD_NONE;
+	s->doubt = UPLOAD_AHEAD * plan->table.block_size;
+	s->trash = 0;
+	return 0;
+}
+
 void upload_read_done(struct upload_plan *plan)
 {
 	manifest_chain_done(&plan->chain_read);
 	free(plan->coverage);
 	plan->coverage = NULL;
+	free(plan->unlisted.uuids);
+	plan->unlisted = (struct upload_unlisted){0};
 }
 
 int upload_recovered(struct upload_plan *plan)
@@ -398,6 +414,8 @@ int upload_recovered(struct upload_plan *plan)
 		r = learn(plan, &read->segments[i], &plan->coverage[i]);
 	for (size_t i = 0; i < read->gone && r == 0; i++)
 		r = learn_gone(plan, &read->segments[read->count + i]);
+	for (size_t i = 0; i < plan->unlisted.count && r == 0; i++)
+		r = learn_unlisted(plan, &plan->unlisted.uuids[i]);
 	if (r < 0)
 		return r;
 	upload_chain_resume(plan, read);

@@ -13,6 +13,7 @@
 enum upload_kind {
 	/* Serial. */
 	UPLOAD_SCAN,    /* read the local root and segment lengths */
+	UPLOAD_UNPIN,   /* release the recovery point */
 	UPLOAD_SAVE,    /* append the record to the journal */
 	UPLOAD_COMPACT, /* replace the journal */
 	UPLOAD_RECOVER,

@@ -140,8 +140,7 @@ void upload_table_settle(struct upload_table *table)
 	table->active_count = kept;
 }
 
-void upload_segment_see(struct upload_segment *s, const struct source_segment *seen,
-			uint64_t now_ms)
+void upload_segment_see(struct upload_segment *s, const struct source_segment *seen)
 {
 	/* Auxiliary files may have been copied out of it, and the copy may not be uploaded yet. */
 	if (!s->here && s->listed == 0)
@@ -161,8 +160,7 @@ void upload_segment_see(struct upload_segment *s, const struct source_segment *s
 	}
 	if (seen->durable > s->durable)
 		s->durable = seen->durable;
-	if (s->durable > s->listed && s->behind_ms == 0)
-		s->behind_ms = now_ms;
+	s->needed = seen->length > s->durable ? seen->length : s->durable;
 }
 
 bool upload_is_another(const struct upload_segment *s, const struct source_segment *seen)
@@ -179,7 +177,7 @@ void upload_segment_returned(struct upload_segment *s)
 		s->doubt = UPLOAD_NONE;
 		s->trash = 0;
 	}
-	s->durable = 0;
+	s->durable = s->needed = 0;
 	s->lost = true;
 	s->lost_at = 0;
 	s->unsaved = true;

@@ -58,7 +58,8 @@ struct upload_segment {
 	uint32_t number;
 	uint8_t class;
 	bool here, foreign, final, inherited;
-	uint64_t durable;
+	uint64_t durable; /* what may be uploaded */
+	uint64_t needed;  /* what a point needs; more while a cluster's majority lags */
 	/* Journaled. 0: never on this disk; UPLOAD_NONE: not recorded by an older version. */
 	uint64_t created_ns;
 
@@ -91,10 +92,9 @@ struct upload_segment {
 	uint64_t target; /* how far the next delta reaches */
 
 	/* The open round. */
-	uint64_t goal; /* the length that the round needs */
+	uint64_t goal; /* its length in the round's point */
 	bool pending;  /* GOAL is not reached */
 
-	uint64_t behind_ms;            /* time of the oldest unlisted byte; 0: none */
 	bool broken;                   /* it could not be read here, and is left alone ... */
 	uint64_t broken_until_ms;      /* ... until then */
 	unsigned remote_read_failures; /* consecutive failures to read evicted bytes */
@@ -143,8 +143,7 @@ void upload_table_settle(struct upload_table *table);
 void upload_table_forget(struct upload_table *table, struct upload_segment *segment);
 
 /* Applies a scan result. Sets LOST if the segment is shorter than what was uploaded. */
-void upload_segment_see(struct upload_segment *segment, const struct source_segment *seen,
-			uint64_t now_ms);
+void upload_segment_see(struct upload_segment *segment, const struct source_segment *seen);
 
 /* Bytes from 0 that objects cover. */
 uint64_t upload_covered(const struct upload_segment *segment);

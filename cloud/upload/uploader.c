@@ -164,12 +164,11 @@ static void transfer(struct uploader *u, struct upload_io *io, const struct uplo
 	struct upload_result result = {.r = -ECANCELED};
 	if (step->kind < UPLOAD_DELETE)
 		wait_bandwidth(u, step->to - step->from);
-	else if (step->kind == UPLOAD_REMOVE) /* charged afterwards, when its size is known */
-		wait_bandwidth(u, 0);
 	if (!u->stopping) {
 		pthread_mutex_unlock(&u->lock);
 		upload_exec(io, &u->plan, step, &result);
 		pthread_mutex_lock(&u->lock);
+		/* Deletions are charged afterwards, and do not queue behind blocks. */
 		(void)take_bandwidth(u, result.deleted * DELETE_SIZE);
 	}
 	upload_plan_done_step(&u->plan, uploader_now_ms(u), step, &result);

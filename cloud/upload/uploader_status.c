@@ -244,7 +244,6 @@ struct remote_keeper *uploader_keeper(struct uploader *u)
 struct behind {
 	struct uuid uuid;
 	uint64_t listed, durable;
-	uint64_t since_ms;
 };
 
 struct behinds {
@@ -263,14 +262,12 @@ static void copy_behind(struct uploader *u, struct behinds *ret)
 		const struct upload_segment *s = &table->segments[table->active[i]];
 		if (!s->here)
 			continue;
-		ret->segments[ret->count++] = (struct behind){.uuid = s->uuid,
-							      .listed = upload_safe(s),
-							      .durable = s->durable,
-							      .since_ms = s->behind_ms};
+		ret->segments[ret->count++] = (struct behind){
+			.uuid = s->uuid, .listed = upload_safe(s), .durable = s->durable};
 	}
 }
 
-/* Counts BYTES that are behind since SINCE_MS (0: since the last change). */
+/* Counts BYTES that are behind. SINCE_MS is the oldest change not yet scanned, or 0. */
 static void count_behind(struct uploader_status *status, uint64_t bytes, uint64_t since_ms,
 			 uint64_t now_ms)
 {
@@ -317,8 +314,7 @@ static void measure(struct uploader *u, const struct behinds *behinds, uint64_t 
 		if (source->ops->find(source, &b->uuid, &segment))
 			durable = segment.durable;
 		if (durable > b->listed)
-			count_behind(ret, durable - b->listed,
-				     b->since_ms > 0 ? b->since_ms : changed_ms, now_ms);
+			count_behind(ret, durable - b->listed, changed_ms, now_ms);
 	}
 	for (uint32_t after = behinds->after; source->ops->next(source, after, &segment);
 	     after = segment.number)
@@ -346,6 +342,7 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 	uint64_t changed_ms = plan->source.changed ? plan->source.changed_ms : 0;
 	*ret = (struct uploader_status){
 		.state = state_of(plan),
+		.ms_behind = upload_lag_ms(plan, now_ms),
 		.bytes_uploaded = plan->bytes_uploaded,
 		.blocks_uploaded = plan->blocks_uploaded,
 		.deltas_uploaded = plan->deltas_uploaded,
@@ -363,8 +360,6 @@ void uploader_status(struct uploader *u, struct uploader_status *ret)
 		ret->error = plan->backoff.error;
 	else if (damage->broken > 0 || damage->gaps_left > 0)
 		ret->error = damage->broken > 0 ? damage->broken_why : damage->gaps_why;
-	if (plan->source.root_behind_ms > 0 && now_ms > plan->source.root_behind_ms)
-		ret->ms_behind = now_ms - plan->source.root_behind_ms;
 	copy_behind(u, &behinds);
 	/* Report FENCED only once the source is read-only. */
 	if (plan->backoff.state == UPLOADER_FENCED && !u->fence_reported) {

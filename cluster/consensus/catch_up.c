@@ -9,14 +9,14 @@
 
 #include "cluster/consensus/core.h"
 
-/* Only a peer that was in sync with the same leader can hold acknowledged data that we lack. */
+/* Only a peer at the same point can hold acknowledged data that we lack. */
 static bool counts(const struct core *core, const struct peer *peer)
 {
-	return peer->phase == PEER_PROBED && peer->config_term == core->state.config.term;
+	return peer->phase == PEER_PROBED && core_compare_point(core, peer) == 0;
 }
 
 /*
- * Peers that followed a newer leader do not count: they did not elect this member, and may be the
+ * Peers at a newer point do not count: they did not elect this member, and may be the
  * only ones of their majority that have replied.
  */
 static bool majority_probed(const struct core *core)
@@ -25,9 +25,18 @@ static bool majority_probed(const struct core *core)
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		count += core->peers[i].phase == PEER_PROBED &&
-			 core->peers[i].config_term <= core->state.config.term &&
+			 core_compare_point(core, &core->peers[i]) <= 0 &&
 			 core_is_voter(core, core->peers[i].node);
 	return count >= cluster_config_majority(&core->state.config);
+}
+
+bool core_is_outranked(const struct core *core)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core->peers[i].phase == PEER_PROBED &&
+		    core_compare_point(core, &core->peers[i]) > 0)
+			return !majority_probed(core);
+	return false;
 }
 
 /* The peer with the longest copy of SEGMENT, if that is longer than the local one. */
@@ -107,7 +116,7 @@ void core_finish_catch_up(struct core *core)
 
 	/* The new term makes this configuration supersede all others. */
 	next.config.term = next.term;
-	next.config.number++;
+	next.config.number = config_number_membership(next.config.number) + 1;
 	if (core->phase != CORE_CATCH_UP)
 		return;
 	if (core_save(core, &next) < 0)

@@ -30,6 +30,23 @@ struct cluster_config {
 	struct member members[MEMBERS_MAX]; /* sorted by id */
 };
 
+/*
+ * The low half of a configuration's number counts elections and membership changes, and the high
+ * half the recovery points of its term. Version 0.2 stores and compares the number as a whole, so
+ * it votes correctly among newer members; as a leader, it stays at one point.
+ */
+#define CONFIG_POINT_UNIT ((uint64_t)1 << 32)
+
+static inline uint32_t config_number_point(uint64_t number)
+{
+	return (uint32_t)(number / CONFIG_POINT_UNIT);
+}
+
+static inline uint64_t config_number_membership(uint64_t number)
+{
+	return number % CONFIG_POINT_UNIT;
+}
+
 /* NULL if NODE is not a member. */
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node);
 /* The quorum size: more than half of the voters. */

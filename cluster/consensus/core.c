@@ -36,6 +36,7 @@ int core_init(struct core *core, uint32_t node, const struct member_state *state
 void core_done(struct core *core)
 {
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		core_unpin(core, &core->peers[i]);
 		free(core->peers[i].inflights);
 		free(core->peers[i].work.items);
 		free(core->peers[i].urgent.items);
@@ -100,6 +101,7 @@ void core_reset_peer(struct core *core, struct peer *peer)
 {
 	size_t slot = (size_t)(peer - core->peers);
 
+	core_unpin(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		core->segments[i].at[slot] = (struct segment_progress){0};
 	peer->voted = peer->in_sync = peer->waits = peer->flush_urgent = peer->barrier_due = false;

@@ -41,7 +41,7 @@ enum {
 	CORE_ELECTION_MS = 1500, /* the default of core.election_ms */
 	CORE_PING_MS = 250,
 	CORE_SCAN_MS = 20,        /* interval of scans for data that no fsync waits for */
-	CORE_SCAN_ALL_MS = 1000,  /* interval of full scans, which find deletions */
+	CORE_SCAN_ALL_MS = 1000,  /* interval of full scans while nothing is removed */
 	CORE_LATER_MS = 50,       /* retry interval while a peer reopens its store */
 	CORE_BARRIERS_AHEAD = 4,  /* unacknowledged; then urgent data is batched */
 	CORE_BATCH_MS = 3,        /* longest delay of such a batch */
@@ -52,6 +52,7 @@ enum {
 	CORE_INFLIGHTS_MAX = 512,
 	CORE_UNFLUSHED_MAX = 2 << 20, /* bytes between two flush barriers */
 	CORE_ROOTS_CHUNK = 256,
+	CORE_POINTS_MAX = 1 << 30, /* per term; then an election restarts the count */
 };
 
 enum core_phase { CORE_FOLLOWER, CORE_PRE_CANDIDATE, CORE_CANDIDATE, CORE_CATCH_UP, CORE_LEADER };
@@ -82,12 +83,14 @@ struct peer {
 	enum peer_phase phase;
 	uint64_t version;  /* negotiated protocol version */
 	bool voted;        /* for this member, in this phase */
-	bool in_sync;      /* counts towards the quorum of an fsync */
+	bool in_sync;      /* has the current point, so it counts for an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
 	uint64_t sent_ms;
 	uint64_t probe_ms; /* no probe before this time: the peer is reopening its store */
 
 	uint64_t config_term; /* term of the last leader that it was in sync with */
+	uint32_t point;       /* its point in that term, as of its inventory */
+	bool full;            /* its disk */
 	struct message_root_digest
 		roots[MESSAGE_ROOT_DIGESTS_MAX]; /* its latest roots, newest first */
 	unsigned root_count;
@@ -111,12 +114,18 @@ struct peer {
 	bool probe_again;   /* the local store was reopened during the probe */
 	uint64_t sync_barrier, sync_config; /* barrier and configuration of the last IN_SYNC */
 	uint64_t config_acked;              /* number of the last configuration it acknowledged */
+
+	bool round_due;                     /* it needs the current configuration */
+	struct source_point pinned;         /* of the round in progress, if any */
+	struct cluster_config round_config; /* as of the start of the last round */
 };
 
 #define SEGMENT_NONE UINT32_MAX
 
 struct segment_progress {
 	uint64_t sent, match; /* lengths: sent to the peer, and durable there */
+	uint64_t pinned;      /* length in the pinned point; sent even after a removal */
+	bool obsolete;        /* the peer holds a removed generation of this UUID */
 	bool queued, queued_urgent;
 };
 
@@ -126,6 +135,8 @@ struct segment {
 	uint64_t durable;   /* length that is durable on the leader */
 	uint64_t wanted;    /* length that an fsync waits for; at most LOCAL */
 	uint64_t committed; /* length that is durable on a quorum */
+	uint32_t born;      /* nothing of it is committed before this point */
+	uint32_t removed;   /* the point that records its removal, or 0 */
 	struct hash_link link;
 	uint32_t scan;                           /* last scan that found it in the store */
 	struct segment_progress at[MEMBERS_MAX]; /* by slot */
@@ -136,6 +147,9 @@ struct core {
 	struct member_state state; /* as persisted */
 	/* Persists STATE. On failure the transition that needed it is abandoned. */
 	int (*save)(void *arg, const struct member_state *state);
+	/* Optional: takes over POINT, whose release may delete files. Also gets SAVE_ARG. */
+	int (*defer_release)(void *arg, struct segment_source *source,
+			     const struct source_point *point);
 	void *save_arg;
 	uint64_t random;
 	uint64_t election_ms; /* election timeout, randomized up to twice this value */
@@ -152,6 +166,13 @@ struct core {
 	uint32_t leader; /* 0: there is none */
 	uint64_t heard_ms;
 	uint64_t connection; /* id of the leader's connection */
+	bool synced;         /* IN_SYNC has arrived since the last LEAD */
+	bool full;           /* a write has met ENOSPC since the last IN_SYNC */
+
+	/* As the leader. */
+	bool point_due;           /* a removal is not yet recorded by a point */
+	uint32_t point_committed; /* newest point that a majority has */
+	uint64_t root_committed;  /* newest root committed at earlier points */
 
 	struct peer peers[MEMBERS_MAX];
 
@@ -160,6 +181,7 @@ struct core {
 	bool writable;                 /* it is open in the leader's role */
 	bool changed;                  /* since the last scan */
 	uint64_t scanned_ms, scanned_all_ms;
+	uint64_t removals;         /* the store's counter, before the last full scan */
 	struct work_queue growing; /* segments that were not final at the last scan */
 	bool partial;            /* the last scan was incremental, and may have missed deletions */
 	uint32_t last_number;    /* the greatest number of a segment so far */
@@ -187,7 +209,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret);
 
 /* ---- The store ------------------------------------------------------------------------------- */
 
-/* SOURCE is NULL while the store is closed. */
+/* SOURCE is NULL while the store is closed. Releases the points of the previous source. */
 void core_attach(struct core *core, struct segment_source *source, bool writable);
 /* Whether the member is in CATCH_UP, and so still accepts the data that it requested. */
 bool core_is_catching_up(const struct core *core);
@@ -217,6 +239,8 @@ struct core_step {
 };
 /* Returns the next action on the connection to NODE. The core regards it as performed. */
 void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_step *ret);
+/* The last step could not be performed: starts again from the inventory of NODE. */
+void core_restart_replication(struct core *core, uint32_t node);
 /* Whether anything is ready to be sent to NODE. */
 bool core_has_work(struct core *core, uint32_t node);
 /* Handles a reply from NODE. On -EBADMSG, -ENOMEM or -ESTALE, close the connection. */
@@ -249,9 +273,16 @@ MUST_CHECK int core_accept_config(struct core *core, uint64_t connection,
 MUST_CHECK int core_want(struct core *core, const struct remote_length *lengths, size_t count,
 			 bool durable);
 void core_want_root(struct core *core);
+/* Returns a point that covers all durable data and removals so far; see core.point_committed. */
+uint32_t core_want_point(struct core *core);
+/* The point of this member's configuration. */
+uint32_t core_point(const struct core *core);
 /* The length of SEGMENT that is durable on a quorum; 0 if it is unknown. */
 uint64_t core_committed_length(struct core *core, const struct uuid *segment);
-/* The same, but first refreshes the local length, for data that no fsync has waited for. */
+/*
+ * The same, but first refreshes the local length, for data that no fsync has waited for. UINT64_MAX
+ * once the segment's removal is committed.
+ */
 uint64_t core_refresh_committed(struct core *core, const struct uuid *segment);
 uint64_t core_committed_root(const struct core *core);
 /* Bytes that PEER lacks, as far as this member knows. */
@@ -291,8 +322,8 @@ MUST_CHECK int core_push(struct work_queue *queue, const struct work *work);
 
 struct segment *core_segment(struct core *core, const struct uuid *uuid);
 /*
- * Finds or adds the segment INFO. If its UUID is in use with another creator or creation time, the
- * local (OURS) segment wins, and otherwise the newer one. RET is NULL if INFO loses.
+ * Finds or adds the segment INFO. Another creator or creation time means another generation. The
+ * local one (OURS) wins, and otherwise the one that was entered first. RET is NULL if INFO loses.
  */
 MUST_CHECK int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
 				struct segment **ret);
@@ -300,13 +331,28 @@ void core_forget_segments(struct core *core);
 /* Scans the store, and queues work for every peer. */
 void core_scan(struct core *core);
 
-/* Enters all local segments into the table. -ENOMEM. */
+/* Enters all local segments into the table, and marks the removed ones. -ENOMEM. */
 MUST_CHECK int core_load_segments(struct core *core);
 void core_set_in_sync(struct core *core, struct peer *peer);
 /* Promotes a learner that has caught up to a voter. */
 void core_promote_learner(struct core *core);
-/* Queues IN_SYNC, which carries the current configuration. */
-void core_push_in_sync(struct core *core, struct peer *peer);
+void core_advance_committed(struct core *core, struct segment *segment);
+/* These do nothing unless PEER is REPLICATING. */
+void core_queue(struct core *core, struct peer *peer, enum work_kind kind, uint32_t segment,
+		uint64_t root);
+void core_queue_bytes(struct core *core, struct peer *peer, uint32_t number);
+
+/* Below 0, 0 or above 0, as the inventory of PEER is of an older, the same or a newer point. */
+int core_compare_point(const struct core *core, const struct peer *peer);
+/* Notes that the current point is committed, and then begins the next one if that is due. */
+void core_advance_point(struct core *core);
+bool core_round_is_due(const struct peer *peer);
+void core_begin_round(struct core *core, struct peer *peer);
+void core_unpin(struct core *core, struct peer *peer);
+/* Queues deletions ahead of all data if the disk of PEER is full, and if that is safe. */
+void core_free_space(struct core *core, struct peer *peer);
+/* Whether catch-up lacks a majority, while a peer with a newer point could lead instead. */
+bool core_is_outranked(const struct core *core);
 
 void core_next_catch_up(struct core *core, struct peer *peer, struct core_step *ret);
 void core_next_replication(struct core *core, struct peer *peer, struct core_step *ret);

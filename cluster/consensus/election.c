@@ -25,7 +25,9 @@ static void reset_election_timer(struct core *core)
 static void enter(struct core *core, enum core_phase phase)
 {
 	core->phase = phase;
-	core->planned = false;
+	core->planned = core->point_due = false;
+	core->point_committed = 0;
+	core->root_committed = 0;
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
@@ -133,8 +135,15 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 		else
 			reset_election_timer(core);
 	}
-	if (core->phase == CORE_LEADER)
+	if (core->phase == CORE_CATCH_UP && now_ms >= core->election_due_ms &&
+	    core_is_outranked(core))
+		core_step_down(core);
+	if (core->phase == CORE_LEADER && core_point(core) >= CORE_POINTS_MAX)
+		core_step_down(core);
+	if (core->phase == CORE_LEADER) {
 		core_promote_learner(core);
+		core_advance_point(core);
+	}
 	*ret = core->phase < CORE_CATCH_UP ? core->election_due_ms : now_ms + CORE_PING_MS;
 }
 
@@ -309,8 +318,12 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 		return 0;
 	}
 	peer->config_term = message->config_term;
+	peer->point = config_number_point(message->config_number);
+	peer->full = message->flags & MESSAGE_FULL;
+	/* Rule 4. Other peers are probed again when the store is reopened for writing. */
+	const bool relevant = core->phase == CORE_LEADER || core_compare_point(core, peer) == 0;
 	int r = take_digests(peer, message, &tail);
-	while (r == 0 && tail.size > 0) {
+	while (r == 0 && relevant && tail.size > 0) {
 		struct source_segment info;
 		struct segment *segment;
 		r = message_take_segment(&tail, &info);
@@ -318,6 +331,8 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 			r = core_add_segment(core, &info, false, &segment);
 		if (r == 0 && segment)
 			segment->at[slot].match = segment->at[slot].sent = info.length;
+		else if (r == 0)
+			core_segment(core, &info.uuid)->at[slot].obsolete = true;
 	}
 	if (r < 0 || message->flags & MESSAGE_MORE)
 		return r;
@@ -440,6 +455,7 @@ int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t
 	core->leader = from;
 	core->heard_ms = now_ms;
 	core->connection = connection;
+	core->synced = false;
 	core_step_down(core);
 	return 0;
 }
@@ -464,10 +480,12 @@ int core_accept_config(struct core *core, uint64_t connection, const struct clus
 	if (connection != core->connection)
 		return -ESTALE;
 	next.config = *config;
-	if (cluster_config_compare(config, &core->state.config) == 0)
-		return 0;
-	int r = core_save(core, &next);
-	if (r == 0)
+	int r = cluster_config_compare(config, &core->state.config) == 0 ? 0
+									 : core_save(core, &next);
+	if (r == 0) {
 		core_assign_slots(core);
+		core->synced = true;
+		core->full = false;
+	}
 	return r;
 }

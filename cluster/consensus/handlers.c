@@ -33,7 +33,8 @@ static int send_in_sync(struct handler *handler, const struct message *message, 
 	CLEANUP(buf_done) struct buf tail = {.max = TAIL_MAX};
 
 	lock(handler);
-	int r = cluster_config_write(&handler->core->state.config, &tail);
+	const struct peer *peer = core_peer(handler->core, handler->peer);
+	int r = peer ? cluster_config_write(&peer->round_config, &tail) : -ESTALE;
 	unlock(handler);
 	return r < 0 ? r : send_with_tail(handler, message, &tail, err);
 }
@@ -56,6 +57,13 @@ int handler_step(struct handler *handler, struct segment_source *source,
 		r = replica_read(source, message, step->size, tail, err);
 	else
 		r = replica_read_roots(source, message->from, message->to, tail, err);
+	if (r == 0 && step->action == CORE_BYTES && tail->size < step->size) {
+		/* The segment was just removed. An ACK must not count for bytes never sent. */
+		lock(handler);
+		core_restart_replication(handler->core, handler->peer);
+		unlock(handler);
+		return 0;
+	}
 	return r < 0 ? r : send_with_tail(handler, message, tail, err);
 }
 
@@ -106,6 +114,18 @@ static int refuse(struct handler *handler, struct reterr *err)
 	return r < 0 ? r : -ESTALE;
 }
 
+/* Returns R, the result of a write. The next inventory reports a full disk. */
+static int note_full(struct handler *handler, int r)
+{
+	if (r == -ENOSPC || r == -EDQUOT) {
+		lock(handler);
+		handler->core->full = true;
+		handler->core->synced = false;
+		unlock(handler);
+	}
+	return r;
+}
+
 static int handle_lead(struct handler *handler, struct segment_source *source,
 		       struct segment_sink *sink, const struct message *message, uint64_t now_ms,
 		       struct reterr *err)
@@ -117,6 +137,7 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 				   now_ms);
 	have.config_term = handler->core->state.config.term;
 	have.config_number = handler->core->state.config.number;
+	have.flags = handler->core->full ? MESSAGE_FULL : 0;
 	unlock(handler);
 	if (r < 0)
 		return refuse(handler, err);
@@ -214,7 +235,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	int r = take(handler, source, sink, message, err);
 	if (r == 0 && message->type != MESSAGE_TRUNCATE)
 		*ret_barrier = message->number;
-	return r;
+	return note_full(handler, r);
 }
 
 int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
@@ -224,7 +245,7 @@ int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t b
 
 	int r = sink->ops->commit(sink, err);
 	if (r < 0)
-		return r;
+		return note_full(handler, r);
 	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */
 	lock(handler);
 	bool follows = core_follows(handler->core, handler->connection, now_ms);

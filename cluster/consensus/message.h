@@ -48,6 +48,7 @@ enum message_flags {
 	MESSAGE_LATER = 8,     /* INVENTORY: the store is being opened; retry */
 	MESSAGE_REMOVED = 16,  /* VOTED: a newer configuration omits the candidate */
 	MESSAGE_TRANSFER = 32, /* VOTE: the candidate received TIMEOUT_NOW */
+	MESSAGE_FULL = 64,     /* INVENTORY: replication has filled the disk */
 };
 
 struct message {

@@ -61,6 +61,7 @@ int replica_send_inventory(struct segment_source *source, struct segment_sink *s
 int replica_read(struct segment_source *source, const struct message *message, size_t size,
 		 struct buf *tail, struct reterr *err)
 {
+	struct source_segment now;
 	int r = buf_reserve(tail, size);
 
 	while (r == 0 && size > 0) {
@@ -72,6 +73,10 @@ int replica_read(struct segment_source *source, const struct message *message, s
 		tail->size += done;
 		size -= done;
 	}
+	/* Reads go by UUID, so these bytes may belong to a new generation. */
+	if (source->ops->find(source, &message->segment.uuid, &now) &&
+	    now.created_ns != message->segment.created_ns)
+		buf_clear(tail);
 	return r == -ENOENT ? 0 : r;
 }
 

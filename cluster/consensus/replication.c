@@ -31,15 +31,20 @@ static uint64_t majority_of(const struct core *core, uint64_t local, const uint6
 	return majority <= count ? values[majority - 1] : 0;
 }
 
-/* The committed length never shrinks, even across membership changes (rule 8). */
-static void advance_committed(struct core *core, struct segment *segment)
+/*
+ * The committed length never shrinks, even across membership changes (rule 8). It is durable on the
+ * leader too, so that every later point contains it.
+ */
+void core_advance_committed(struct core *core, struct segment *segment)
 {
 	uint64_t remote[MEMBERS_MAX];
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		remote[i] = segment->at[i].match;
 	uint64_t committed = majority_of(core, segment->durable, remote);
-	if (committed > segment->committed)
+	if (committed > segment->durable)
+		committed = segment->durable;
+	if (committed > segment->committed && segment->born <= core_point(core))
 		segment->committed = committed;
 }
 
@@ -50,13 +55,31 @@ uint64_t core_committed_length(struct core *core, const struct uuid *uuid)
 	return segment ? segment->committed : 0;
 }
 
+/* The uploader may still be copying a removed segment from a point that it has pinned. */
+static uint64_t committed_of_removed(struct core *core, const struct uuid *uuid)
+{
+	const struct segment *segment = core_segment(core, uuid);
+
+	if (cluster_config_majority(&core->state.config) == 1)
+		return UINT64_MAX;
+	if (core->removals != core->source->ops->removals(core->source))
+		return segment ? segment->committed : 0;
+	const uint32_t point = segment && segment->removed ? segment->removed
+							   : core_point(core) + core->point_due;
+	if (point > 0 ? core->point_committed >= point : core_config_committed(core))
+		return UINT64_MAX;
+	return segment ? segment->committed : 0;
+}
+
 uint64_t core_refresh_committed(struct core *core, const struct uuid *uuid)
 {
 	struct source_segment info;
 	struct segment *segment;
 
-	if (!core->source || !core->writable || !core->source->ops->find(core->source, uuid, &info))
+	if (!core->source || !core->writable)
 		return 0;
+	if (!core->source->ops->find(core->source, uuid, &info))
+		return committed_of_removed(core, uuid);
 	if (cluster_config_majority(&core->state.config) == 1)
 		return info.durable;
 	segment = core_segment(core, uuid);
@@ -64,7 +87,7 @@ uint64_t core_refresh_committed(struct core *core, const struct uuid *uuid)
 		return 0;
 	if (info.durable > segment->durable)
 		segment->durable = info.durable;
-	advance_committed(core, segment);
+	core_advance_committed(core, segment);
 	return segment->committed;
 }
 
@@ -74,7 +97,8 @@ uint64_t core_committed_root(const struct core *core)
 
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		remote[i] = core->peers[i].root_acked;
-	return majority_of(core, core->root.seq, remote);
+	const uint64_t seq = majority_of(core, core->root.seq, remote);
+	return seq > core->root_committed ? seq : core->root_committed;
 }
 
 uint64_t core_behind(const struct core *core, const struct peer *peer)
@@ -117,24 +141,23 @@ static void expedite(struct core *core, struct peer *peer, uint32_t number)
 
 static int want(struct core *core, const struct remote_length *length, bool durable)
 {
-	struct segment *segment = core_segment(core, &length->segment);
+	struct source_segment info;
+	struct segment *segment;
 
-	if (!segment || segment->local == 0) {
-		struct source_segment info;
-		if (!core->source ||
-		    !core->source->ops->find(core->source, &length->segment, &info))
-			return 0; /* it was removed */
-		int r = core_add_segment(core, &info, true, &segment);
-		if (r < 0)
-			return r;
-	}
+	/* The table may still describe an earlier generation. */
+	if (!core->source || !core->source->ops->find(core->source, &length->segment, &info) ||
+	    info.length < length->length)
+		return 0; /* it was removed */
+	int r = core_add_segment(core, &info, true, &segment);
+	if (r < 0)
+		return r;
 	if (length->length > segment->local)
 		segment->local = length->length;
 	if (durable && length->length > segment->durable)
 		segment->durable = length->length;
 	if (length->length > segment->wanted)
 		segment->wanted = length->length;
-	advance_committed(core, segment);
+	core_advance_committed(core, segment);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		expedite(core, &core->peers[i], (uint32_t)(segment - core->segments));
 	return 0;
@@ -148,6 +171,7 @@ int core_want(struct core *core, const struct remote_length *lengths, size_t cou
 		r = want(core, &lengths[i], durable);
 	for (unsigned i = 0; durable && i < MEMBERS_MAX; i++)
 		core->peers[i].syncs += !core->peers[i].in_sync &&
+					core->peers[i].config_acked == 0 &&
 					core->peers[i].syncs < CORE_THROTTLE_MAX_MS;
 	return r;
 }
@@ -159,13 +183,13 @@ void core_want_root(struct core *core)
 }
 
 /*
- * PEER will no longer vote for a candidate that lacks this term's data, so it counts for quorums.
+ * PEER will no longer vote for a candidate that lacks the current point, so it counts for quorums.
  */
 void core_set_in_sync(struct core *core, struct peer *peer)
 {
 	peer->in_sync = true;
 	for (uint32_t i = 0; i < core->segment_count; i++) {
-		advance_committed(core, &core->segments[i]);
+		core_advance_committed(core, &core->segments[i]);
 		if (core->segments[i].wanted > core->segments[i].committed)
 			expedite(core, peer, i);
 	}
@@ -206,6 +230,7 @@ static void send_bytes(struct core *core, struct peer *peer, uint32_t number, ui
 		.size = (size_t)size,
 	};
 	ret->message.segment.length = at->sent;
+	at->obsolete = false; /* the first bytes replace another generation */
 	at->sent += size;
 	peer->unflushed += size;
 	peer->barrier_due = true;
@@ -274,8 +299,9 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 	case WORK_BYTES: {
 		struct segment *segment = &core->segments[work->segment];
 		struct segment_progress *at = &segment->at[peer - core->peers];
-		if (at->sent < segment->local) {
-			send_bytes(core, peer, work->segment, segment->local, CORE_CHUNK_BACKGROUND,
+		const uint64_t limit = segment->local > 0 ? segment->local : at->pinned;
+		if (at->sent < limit) {
+			send_bytes(core, peer, work->segment, limit, CORE_CHUNK_BACKGROUND,
 				   peer->work.count == 1, ret);
 			if (peer->syncs > 0 && ret->size == CORE_CHUNK_BACKGROUND)
 				peer->throttle_until_ms = core->now_ms + peer->syncs;
@@ -292,8 +318,9 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 		core->changed |= core->root.seq > work->root;
 		return false;
 	case WORK_DELETE:
-		if (core->segments[work->segment].local > 0)
-			return false; /* its UUID was reused, and may have been sent already */
+		if (!core->segments[work->segment].at[peer - core->peers].obsolete)
+			return false; /* a new generation has replaced it */
+		core->segments[work->segment].at[peer - core->peers].obsolete = false;
 		*message = (struct message){.type = MESSAGE_DELETE,
 					    .uuid = core->segments[work->segment].info.uuid};
 		break;
@@ -305,7 +332,8 @@ static bool begin_work(struct core *core, struct peer *peer, const struct work *
 					    .term = core->state.term,
 					    .number = next_barrier(peer)};
 		peer->sync_barrier = message->number;
-		peer->sync_config = core->state.config.number;
+		peer->sync_config = peer->round_config.number;
+		core_unpin(core, peer);
 		break;
 	}
 	ret->action = CORE_SEND;
@@ -352,7 +380,10 @@ void core_next_replication(struct core *core, struct peer *peer, struct core_ste
 		return;
 	if (peer->phase == PEER_PROBED || (core->changed && core->now_ms >= scan_ms))
 		core_scan(core);
-	else if (core->changed && scan_ms < ret->until_ms)
+	if (core_round_is_due(peer))
+		core_begin_round(core, peer);
+	scan_ms = core->scanned_ms + CORE_SCAN_MS;
+	if (core->changed && scan_ms < ret->until_ms)
 		ret->until_ms = scan_ms;
 	if (peer->phase != PEER_REPLICATING || peer->inflight_bytes >= CORE_INFLIGHT_BYTES_MAX ||
 	    peer->inflight_count == CORE_INFLIGHTS_MAX)
@@ -376,7 +407,7 @@ bool core_has_work(struct core *core, uint32_t node)
 	if (!peer || peer->throttle_until_ms != 0)
 		return false;
 	return (peer->work.count > 0 || peer->flush_urgent || core->target == node ||
-		(peer->urgent.count > 0 && !is_batching(peer)));
+		core_round_is_due(peer) || (peer->urgent.count > 0 && !is_batching(peer)));
 }
 
 /* ---- Acknowledgements ------------------------------------------------------------------------ */
@@ -393,7 +424,7 @@ static void ack_inflight(struct core *core, struct peer *peer, const struct infl
 	/* Ignore chunks of a segment that was deleted meanwhile. */
 	if (inflight->end > at->match && inflight->end <= at->sent)
 		at->match = inflight->end;
-	advance_committed(core, segment);
+	core_advance_committed(core, segment);
 }
 
 void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier)
@@ -409,8 +440,9 @@ void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier)
 	if (peer->sync_barrier != 0 && barrier >= peer->sync_barrier) {
 		peer->sync_barrier = 0;
 		peer->config_acked = peer->sync_config;
-		if (!peer->in_sync)
+		if (!peer->in_sync && config_number_point(peer->config_acked) == core_point(core))
 			core_set_in_sync(core, peer);
+		core_advance_point(core);
 	}
 }
 
@@ -443,10 +475,8 @@ int core_set_config(struct core *core, const struct cluster_config *next)
 	if (r < 0)
 		return r;
 	core_assign_slots(core);
-	if (core->source && core->writable)
-		core_scan(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		core_push_in_sync(core, &core->peers[i]);
+		core->peers[i].round_due = true;
 	return 0;
 }
 

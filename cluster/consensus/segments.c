@@ -1,6 +1,6 @@
 /*
  * The progress table: each segment's length on each member, from store scans and inventories. A
- * scan queues each peer's work in the order of rule 7: data, then roots, then deletions.
+ * scan queues each peer's work in the order of rule 7: data, then roots. points.c adds deletions.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -45,6 +45,32 @@ static bool is_same(const struct source_segment *a, const struct source_segment 
 	return a->node == b->node && a->created_ns == b->created_ns;
 }
 
+static void mark_removed(struct core *core, struct segment *segment)
+{
+	if (segment->local > 0 && core->writable) {
+		core->point_due = true;
+		segment->removed = core_point(core) + 1;
+	}
+	segment->local = segment->wanted = 0;
+}
+
+/* Nothing that PEER was sent of segment NUMBER counts for the next generation. */
+static void forget_generation(struct core *core, struct peer *peer, uint32_t number)
+{
+	struct segment_progress *at = &core->segments[number].at[peer - core->peers];
+
+	if (at->sent < at->pinned)
+		core_restart_replication(core, peer->node);
+	at->obsolete |= at->sent > 0;
+	at->sent = at->match = at->pinned = 0;
+	for (size_t i = 0; i < peer->inflight_count; i++) {
+		struct inflight *inflight =
+			&peer->inflights[(peer->inflight_first + i) % CORE_INFLIGHTS_MAX];
+		if (inflight->segment == number)
+			inflight->end = 0;
+	}
+}
+
 int core_add_segment(struct core *core, const struct source_segment *info, bool ours,
 		     struct segment **ret)
 {
@@ -53,17 +79,20 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 	*ret = segment;
 	if (segment && is_same(&segment->info, info))
 		return 0;
-	if (segment && !ours &&
-	    (segment->local > 0 || info->created_ns < segment->info.created_ns)) {
+	if (segment && !ours) {
 		*ret = NULL;
 		return 0;
 	}
 	if (segment) {
 		/* No peer has the new segment. Its first bytes make a peer drop the old one. */
+		mark_removed(core, segment);
 		segment->info = *info;
-		segment->local = segment->durable = segment->wanted = segment->committed = 0;
+		segment->durable = segment->committed = 0;
+		segment->born = core_point(core) + core->point_due;
+		segment->removed = 0;
 		for (unsigned i = 0; i < MEMBERS_MAX; i++)
-			segment->at[i].sent = segment->at[i].match = 0;
+			forget_generation(core, &core->peers[i],
+					  (uint32_t)(segment - core->segments));
 		return 0;
 	}
 	if (core->segment_count == core->segment_capacity) {
@@ -72,7 +101,7 @@ int core_add_segment(struct core *core, const struct source_segment *info, bool 
 			return r;
 	}
 	*ret = &core->segments[core->segment_count];
-	**ret = (struct segment){.info = *info};
+	**ret = (struct segment){.info = *info, .born = core_point(core) + core->point_due};
 	link_segment(core, core->segment_count++);
 	return 0;
 }
@@ -94,8 +123,8 @@ void core_probe_again(struct core *core, struct peer *peer)
 	peer->phase = PEER_NEW;
 }
 
-static void push(struct core *core, struct peer *peer, enum work_kind kind, uint32_t segment,
-		 uint64_t root)
+void core_queue(struct core *core, struct peer *peer, enum work_kind kind, uint32_t segment,
+		uint64_t root)
 {
 	const struct work work = {.kind = kind, .segment = segment, .root = root};
 
@@ -103,7 +132,7 @@ static void push(struct core *core, struct peer *peer, enum work_kind kind, uint
 		core_probe_again(core, peer);
 }
 
-static void push_bytes(struct core *core, struct peer *peer, uint32_t number)
+void core_queue_bytes(struct core *core, struct peer *peer, uint32_t number)
 {
 	struct segment *segment = &core->segments[number];
 	struct segment_progress *at = &segment->at[peer - core->peers];
@@ -111,27 +140,16 @@ static void push_bytes(struct core *core, struct peer *peer, uint32_t number)
 	if (peer->phase != PEER_REPLICATING || at->queued || at->sent >= segment->local)
 		return;
 	at->queued = true;
-	push(core, peer, WORK_BYTES, number, 0);
-}
-
-/* Queues a deletion, if PEER has a segment that the local store lacks. */
-static void push_deleted(struct core *core, struct peer *peer, uint32_t number)
-{
-	struct segment_progress *at = &core->segments[number].at[peer - core->peers];
-
-	if (peer->phase != PEER_REPLICATING || core->segments[number].local > 0 || at->sent == 0)
-		return;
-	at->sent = at->match = 0;
-	push(core, peer, WORK_DELETE, number, 0);
+	core_queue(core, peer, WORK_BYTES, number, 0);
 }
 
 static void push_roots(struct core *core, struct peer *peer)
 {
-	if (peer->phase != PEER_REPLICATING || peer->roots_queued ||
+	if (peer->phase != PEER_REPLICATING || peer->roots_queued || peer->roots_unknown ||
 	    peer->root_sent >= core->root.seq)
 		return;
 	peer->roots_queued = true;
-	push(core, peer, WORK_ROOTS, SEGMENT_NONE, core->root.seq);
+	core_queue(core, peer, WORK_ROOTS, SEGMENT_NONE, core->root.seq);
 }
 
 /* ---- Reconciling root logs ------------------------------------------------------------------- */
@@ -164,30 +182,23 @@ static void reconcile_roots(struct core *core, struct peer *peer)
 		peer->roots_unknown = common > 0;
 	}
 	if (common < newest)
-		push(core, peer, WORK_TRUNCATE, SEGMENT_NONE, common);
+		core_queue(core, peer, WORK_TRUNCATE, SEGMENT_NONE, common);
 	peer->root_sent = peer->root_acked = common;
 }
 
 /* ---- Scanning the store ---------------------------------------------------------------------- */
 
-void core_push_in_sync(struct core *core, struct peer *peer)
-{
-	push(core, peer, WORK_IN_SYNC, SEGMENT_NONE, 0);
-}
-
 static void start_replication(struct core *core, struct peer *peer)
 {
 	peer->phase = PEER_REPLICATING;
+	peer->round_due = true;
+	core_free_space(core, peer);
 	reconcile_roots(core, peer);
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		push_bytes(core, peer, i);
+		core_queue_bytes(core, peer, i);
 	if (peer->roots_unknown)
 		return; /* core_next_replication() probes again after the truncation */
-	push_roots(core, peer);
-	for (uint32_t i = 0; i < core->segment_count; i++)
-		push_deleted(core, peer, i);
-	core_push_in_sync(core, peer);
-	if (peer->config_term == core->state.term)
+	if (core_compare_point(core, peer) == 0)
 		core_set_in_sync(core, peer);
 }
 
@@ -209,7 +220,7 @@ static int scan_segment(struct core *core, const struct source_segment *info)
 	if (info->durable > segment->durable)
 		segment->durable = info->durable;
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
-		push_bytes(core, &core->peers[i], number);
+		core_queue_bytes(core, &core->peers[i], number);
 	if (info->number > core->last_number)
 		core->last_number = info->number;
 	if (info->final)
@@ -224,10 +235,14 @@ int core_load_segments(struct core *core)
 	int r = 0;
 
 	core->source->ops->root(core->source, &core->root);
+	core->removals = core->source->ops->removals(core->source);
 	core->scan++;
 	core->growing.count = 0;
 	while (r == 0 && core->source->ops->next(core->source, info.number, &info))
 		r = scan_segment(core, &info);
+	for (uint32_t i = 0; r == 0 && i < core->segment_count; i++)
+		if (core->segments[i].scan != core->scan)
+			mark_removed(core, &core->segments[i]);
 	return r;
 }
 
@@ -255,24 +270,17 @@ static int scan_growing(struct core *core)
 	return r;
 }
 
-/* Marks the segments that the last full scan did not find, and returns their count. */
-static uint32_t find_deleted(struct core *core)
+/* Whether the table consists mostly of removed segments, and a new one would abort no round. */
+static bool should_rebuild(const struct core *core)
 {
-	uint32_t count = 0;
+	uint32_t deleted = 0;
 
-	for (uint32_t i = 0; i < core->segment_count; i++) {
-		struct segment *segment = &core->segments[i];
-		if (segment->scan != core->scan)
-			segment->local = segment->durable = segment->wanted = 0;
-		count += segment->local == 0;
-	}
-	return count;
-}
-
-static void push_all_deleted(struct core *core, struct peer *peer)
-{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		if (core->peers[i].pinned.pin)
+			return false;
 	for (uint32_t i = 0; i < core->segment_count; i++)
-		push_deleted(core, peer, i);
+		deleted += core->segments[i].local == 0 && core->segments[i].removed != 0;
+	return deleted > DELETED_MAX && deleted > core->segment_count / 2;
 }
 
 static int scan_all(struct core *core)
@@ -283,16 +291,12 @@ static int scan_all(struct core *core)
 		return r;
 	core->scanned_all_ms = core->now_ms;
 	core->partial = false;
-	uint32_t deleted = find_deleted(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
 		if (peer->phase == PEER_PROBED && core->phase == CORE_LEADER)
 			start_replication(core, peer);
-		push_roots(core, peer);
-		if (deleted > 0)
-			push_all_deleted(core, peer);
 	}
-	if (deleted > DELETED_MAX && deleted > core->segment_count / 2)
+	if (should_rebuild(core))
 		core_attach(core, core->source, core->writable); /* begins a new table */
 	return 0;
 }
@@ -308,6 +312,7 @@ static bool any_peer_probed(const struct core *core)
 void core_scan(struct core *core)
 {
 	bool all = core->scanned_all_ms == 0 || any_peer_probed(core) ||
+		   core->removals != core->source->ops->removals(core->source) ||
 		   core->now_ms >= core->scanned_all_ms + CORE_SCAN_ALL_MS;
 
 	core->changed = false;
@@ -322,10 +327,16 @@ void core_scan(struct core *core)
 		core->changed = true;
 		core->scanned_all_ms = 0;
 	}
+	core_advance_point(core);
 }
 
 void core_attach(struct core *core, struct segment_source *source, bool writable)
 {
+	for (unsigned i = 0; i < MEMBERS_MAX; i++)
+		core_unpin(core, &core->peers[i]);
+	/* Without the old table, a removal could go unnoticed. */
+	core->point_due |= core->phase == CORE_LEADER && core->writable;
+	core->root_committed = 0;
 	core->source = source;
 	core->writable = writable;
 	core->changed = true;

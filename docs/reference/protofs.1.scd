@@ -7,8 +7,9 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 # SYNOPSIS
 
 *protofs* *init*|*mount*|*umount*|*flush*|*status* ...++
-*protofs* *put*|*cat*|*ls*|*root*|*prune* ...++
-*protofs* *fsck*|*scrub*|*backup*|*restore*|*clone* ...++
+*protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
+*protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
+*protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
 *protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
 *protofs* *bench*|*version*
 
@@ -94,6 +95,10 @@ replace those in _cloud.conf_.
 *private_views*
 	Close atoms, roots, segments, _space/_ and snapshots to other users.
 
+*snapshot_interval*=_AGE_, *snapshot_keep*=_AGE_
+	Take a snapshot in each interval; in a cluster, on the leader. Keep the newest 24, then one an hour for a day, one a day
+	for 30 days, and one a week, up to the age *snapshot_keep* (default 30d). Snapshots made by users are never deleted.
+
 *auto_unmount*
 	Unmount at once if the daemon dies.
 
@@ -159,6 +164,26 @@ Waits, with a progress bar, until everything written to the mount is in the clou
 
 Prints health, sizes, roots, commits and what is not yet durable or uploaded. *--watch* repeats that every second, or _N_ times.
 
+# SNAPSHOTS
+
+## protofs snapshot create TARGET [NAME] | delete TARGET NAME...
+
+Takes a read-only snapshot of all files and prints its name, by default the time; or deletes snapshots.
+
+## protofs snapshot list TARGET
+
+Lists the snapshots, oldest first, with the data that each holds alone.
+
+## protofs snapshot diff TARGET FROM [TO]
+
+Prints the paths that were added (+), removed (-) or modified (M) between two snapshots, or since _FROM_. Control characters and
+backslashes appear as octal escapes. In JSON, a name that is not UTF-8 is null, and _base64_ has its bytes.
+
+## protofs snapshot rollback STORE NAME [--discard]
+
+Atomically returns the files of an unmounted store to a snapshot, and waits for the upload. Snapshots, atoms, roots and _space/_
+stay. Without *--discard*, the present is first saved as a snapshot. Cluster members are refused.
+
 # ATOMS AND ROOTS
 
 ## protofs put TARGET [-f|--format raw|json|msgpack] FILE...
@@ -185,6 +210,14 @@ that of an earlier root, after making all earlier writes durable.
 ## protofs prune TARGET -k|--keep-roots N|AGE [-y|--yes]
 
 Drops all roots but the newest _N_, or those younger than _AGE_. The newest always stays. Without *--yes*, this is a dry run.
+
+## protofs gc TARGET [-a|--atoms [-f|--force]] [-n|--dry-run]
+
+Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
+
+*--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
+MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten
+minutes old; *--force* declares instead that no open transaction began before it.
 
 # CHECKS AND BACKUPS
 
@@ -220,16 +253,20 @@ also reads every object, and makes a mount upload missing ones again. *--quick* 
 ## protofs backup TARGET DIR [-V|--verify]
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
-*--verify*, all of it. The root is replaced last, so an interrupted backup is still the previous one. Segments that the store has
-removed stay in _DIR_, and are restored only if you delete the member "segments" from _roots/current_.
+*--verify*, all of it. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
+it does not need are deleted from _DIR_.
 
-It fails if data is not durable within three seconds (the rest is copied), if a segment is corrupt (the old root stays), or if
+It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
 _DIR_ is in use or belongs to another store.
 
 ## protofs restore DIR STORE
 
 Creates a verified store from a backup, a plain copy of a mount, a ProtoBase directory or a downloaded bucket. _STORE_ appears
-only when it is complete. Roots are renumbered, and restored segments are read-only.
+only when it is complete. Roots are renumbered, and restored segments are read-only. If a file cannot be restored, the
+command names it and fails.
+
+*--at* _WHEN_
+	As for *clone*. A backup holds one state, and a copy of _wal/_ one for each of its point files.
 
 *--allow-data-loss* (also *-a*, *--accept*)
 	List what is missing or unverifiable, and restore the rest: segments without a valid _.sum_, an unfinished first
@@ -243,11 +280,20 @@ Creates a read-only store from the newest state in the cloud. Data is fetched on
 *--full*
 	Fetch everything into the local cache now. Run it again to resume.
 
+*--at* _WHEN_
+	Use the newest state that is not after _WHEN_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
+	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone cannot take over.
+
 *--take-over*
 	Make the clone writable, and fence the previous owner.
 
 *--allow-data-loss* (also *-a*, *--accept*)
 	List the objects that the cloud has lost, and clone the rest. Such a clone cannot take over.
+
+## protofs history URL|DIR
+
+Prints the times of the oldest and the newest state that *--at* can restore from a bucket or a backup. Takes *--json* and the
+options of *THE CLOUD*.
 
 # CLUSTERS
 
@@ -357,7 +403,7 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 |  _space/_
 :  ProtoBase's directory: client segments, _space_root_, its lock, auxiliary files
 |  _wal/_
-:  every segment and its _.sum_ file; segments copied into _wal/in/_ are imported
+:  every segment and its _.sum_ file, as of the recovery point that a listing pins; segments copied into _wal/in/_ are imported
 |  _atoms/<uuid>/<offset>_
 :  an atom; also with _.json_, _.frame_ or _.d_
 |  _atoms/in/_
@@ -377,6 +423,8 @@ These files in _.ctl/_ take commands:
 :  "1" seals all open segments
 |  _sweep_
 :  "1" compacts the metadata and collects garbage
+|  _gc_
+:  "files" or "atoms", optionally with " dry-run", or "atoms force": as *protofs gc*; reading gives the progress or last result
 |  _prune_
 :  "keep _N_", or the oldest root to keep
 |  _allow-data-loss_ (also _accept_)

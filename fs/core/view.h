@@ -240,7 +240,7 @@ struct view {
 	/* SEEK_DATA and SEEK_HOLE. NULL: EINVAL, and tools read all of it */
 	int (*seek)(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret);
 	/*
-	 * copy_file_range(2) to the node TO, which may be of another view. RET: how many bytes. NULL or EXDEV: the kernel reads and
+	 * copy_file_range(2) to the node TO, which is a file of the tree. RET: how many bytes. NULL or EXDEV: the kernel reads and
 	 * writes.
 	 */
 	int (*copy)(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,

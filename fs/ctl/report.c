@@ -40,6 +40,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.role = role_of(options),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
 		.read_from_peers = engine_has_asked_others(engine),
+		.pinned_bytes = engine_pinned_size(engine),
 		.has_cloud = options->cloud != NULL,
 		.has_members = options->cluster != NULL,
 	};

@@ -5,6 +5,7 @@
  *    sync    "1": make all writes durable; "disk": locally, whatever the durability level
  *    seal    "1": seal every open part
  *    sweep   "1": compact the metadata and collect garbage
+ *    gc      see gc.h
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
@@ -24,8 +25,10 @@
 #include "fs/core/text.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
+#include "fs/ctl/gc.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
+#include "fs/ctl/snapshots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
 #include "status/cloud.h"
@@ -35,6 +38,7 @@
 struct ctl {
 	pthread_mutex_t lock;          /* a leaf lock */
 	struct status_history history; /* guarded by lock */
+	struct ctl_gc gc;
 };
 
 static struct ctl *ctl_of(const struct fs *fs)
@@ -58,6 +62,15 @@ static struct status_report report_now(struct fs *fs)
 	return report;
 }
 
+/* Counting files may read metadata, for which a health check must not wait. */
+static struct status_report full_report(struct fs *fs)
+{
+	struct status_report report = report_now(fs);
+
+	status_count_files(&report, fs_state(fs, FS_MODULE_TREE));
+	return report;
+}
+
 void fs_health(struct fs *fs, struct health *ret)
 {
 	const struct status_report report = report_now(fs);
@@ -67,21 +80,21 @@ void fs_health(struct fs *fs, struct health *ret)
 
 static int make_status(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_text(&report, out);
 }
 
 static int make_stats(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_json(&report, out);
 }
 
 static int make_metrics(struct fs_request *request, struct buf *out)
 {
-	const struct status_report report = report_now(request->fs);
+	const struct status_report report = full_report(request->fs);
 
 	return status_as_metrics(&report, out);
 }
@@ -92,6 +105,11 @@ static int make_errors(struct fs_request *request, struct buf *out)
 
 	int r = fs_errors_text(request->fs, out);
 	return r < 0 || !report.has_cloud ? r : cloud_status_as_error(&report.cloud, out);
+}
+
+static int make_gc(struct fs_request *request, struct buf *out)
+{
+	return ctl_gc_describe(&ctl_of(request->fs)->gc, out);
 }
 
 static int make_upload(struct fs_request *request, struct buf *out)
@@ -140,6 +158,11 @@ static int do_collect(struct fs_request *request, const char *text)
 			       "garbage collection failed: %s. No file has changed; `protofs status` says what is wrong",
 			       strerror(-r))
 		     : 0;
+}
+
+static int do_gc(struct fs_request *request, const char *text)
+{
+	return ctl_gc_run(&ctl_of(request->fs)->gc, request, text);
 }
 
 static int do_flush(struct fs_request *request, const char *text)
@@ -198,6 +221,7 @@ static const struct ctl_file ctl_files[] = {
 	 .make = data_loss_list,
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
+	{.name = "gc", .make = make_gc, .command = do_gc, .takes = COLLECT_COMMANDS},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -241,6 +265,7 @@ static int file_open(struct fs_request *request, int flags, struct opened *ret)
 	/* The mode bits do not stop root. */
 	if (!file->command && (flags & O_ACCMODE) != O_RDONLY)
 		return reterr_set(&request->err, -EACCES, ".ctl/%s can only be read", file->name);
+	request_block(request);
 	int r = file->make ? file->make(request, &text) : 0;
 	return r < 0 ? r : text_open(request, &text, ret);
 }
@@ -339,7 +364,7 @@ static int ctl_lookup(struct fs_request *request, const char *name, struct entry
 		if (exists(request->fs, &ctl_files[i]) && strcmp(name, ctl_files[i].name) == 0)
 			return fs_entry_of(request, id_of(i), ret);
 	}
-	return -ENOENT;
+	return ctl_snapshots_lookup(request, name, ret);
 }
 
 static int ctl_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
@@ -373,6 +398,7 @@ static int module_ctl_start(struct fs *fs, struct reterr *err, void **ret_state)
 	if (!ctl)
 		return reterr_set(err, -ENOMEM, "no memory for .ctl/");
 	pthread_mutex_init(&ctl->lock, NULL);
+	pthread_mutex_init(&ctl->gc.lock, NULL);
 	engine_stats(fs_engine(fs), &stats);
 	status_sample(&ctl->history, clock_now_ms(), stats.bytes_stored);
 	fs_add_fixed(fs, NODE_CTL, &view_ctl);
@@ -386,6 +412,7 @@ static void module_ctl_stop(struct fs *fs, void *state)
 {
 	struct ctl *ctl = state;
 	(void)fs;
+	pthread_mutex_destroy(&ctl->gc.lock);
 	pthread_mutex_destroy(&ctl->lock);
 	free(ctl);
 }

@@ -121,6 +121,11 @@ void workers_stop(struct workers *workers)
 	(void)sem_post(&workers->wake);
 }
 
+bool workers_are_stopping(const struct workers *workers)
+{
+	return atomic_load(&workers->ended);
+}
+
 void workers_resume(struct workers *workers)
 {
 	pthread_mutex_lock(&workers->lock);

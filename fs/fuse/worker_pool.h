@@ -59,6 +59,9 @@ MUST_CHECK int workers_run(struct workers *workers, struct fuse_session *session
 /* Async-signal-safe. */
 void workers_stop(struct workers *workers);
 
+/* Whether the run is ending, so that a long operation should give up. Takes no lock. */
+bool workers_are_stopping(const struct workers *workers);
+
 /* Prepares another workers_run(), which first serves the postponed requests. */
 void workers_resume(struct workers *workers);
 /* Whether the run is ending and the current request is idempotent. May block for a second. */

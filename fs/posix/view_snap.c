@@ -1,16 +1,11 @@
 /*
  * snap/: read-only snapshots of the tree. mkdir creates one, and rmdir deletes it.
  *
- * A snapshot is accessed through a handle, which has a slot number. A node id consists of the slot
- * and an inode. The slot derives from the snapshot's number, so NFS file handles survive a remount.
- * No slot is reused within a mount.
- *
  * A snapshot can be deleted at any time, also by another cluster member, and compaction then
  * discards its data. So a read is valid only if the snapshot still exists afterwards.
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,33 +13,23 @@
 #include "fs/core/core.h"
 #include "fs/core/inode_number.h"
 #include "fs/core/mappings.h"
+#include "fs/posix/snap_handles.h"
+#include "fs/posix/snap_schedule.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_snap.h"
 #include "fs/posix/view_top.h"
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
 
-enum { SLOTS = NODE_SNAP_SLOT_MAX + 1 };
-
-struct snap_handle {
-	struct snap_handle *next;
-	uint32_t slot;
-	unsigned users; /* operations in progress */
-	bool deleted;   /* the snapshot was deleted; the last user frees the handle */
-	struct tree_snapshot snapshot;
-	struct tree *tree; /* opened on first use in each role */
-};
-
 struct snaps {
-	atomic_bool assigned; /* assign_slots() has succeeded */
-	pthread_mutex_t lock; /* protects the fields below */
-	struct snap_handle *handles;
-	uint64_t used[SLOTS / 64]; /* bitmap of the slots assigned in this mount */
+	struct snap_handles *handles;
+	struct snap_schedule *schedule; /* NULL if this role runs none */
 };
 
-static struct snaps *snaps_of(const struct fs_request *request)
+static struct snap_handles *handles_of(const struct fs_request *request)
 {
-	return fs_state(request->fs, FS_MODULE_SNAP);
+	const struct snaps *snaps = fs_state(request->fs, FS_MODULE_SNAP);
+	return snaps->handles;
 }
 
 static struct tree *live_tree(const struct fs_request *request)
@@ -52,179 +37,16 @@ static struct tree *live_tree(const struct fs_request *request)
 	return fs_state(request->fs, FS_MODULE_TREE);
 }
 
-/* ---- Snapshot handles ----------------------------------------------------------------------- */
-
-/* Lock held. Returns NULL if no handle has SLOT. */
-static struct snap_handle *handle_of_slot(const struct snaps *snaps, uint32_t slot)
-{
-	struct snap_handle *snap = snaps->handles;
-	while (snap && snap->slot != slot)
-		snap = snap->next;
-	return snap;
-}
-
-/* Lock held. Returns NULL if SNAPSHOT has no handle. */
-static struct snap_handle *handle_of_snapshot(const struct snaps *snaps,
-					      const struct tree_snapshot *snapshot)
-{
-	struct snap_handle *snap = snaps->handles;
-	while (snap && (snap->snapshot.number != snapshot->number ||
-			snap->snapshot.time_ns != snapshot->time_ns))
-		snap = snap->next;
-	return snap;
-}
-
-static void handle_free(struct snap_handle *snap)
-{
-	(void)!tree_close(snap->tree, NULL); /* nothing was written to it */
-	free(snap);
-}
-
-/* Lock held. */
-MUST_CHECK static int handle_load(const struct fs_request *request, struct snap_handle *snap)
-{
-	return snap->tree ? 0
-			  : tree_snapshot_open(live_tree(request), &snap->snapshot, &snap->tree);
-}
-
-/* Lock held. Removes the handle from the list. */
-static void handle_forget(struct snaps *snaps, struct snap_handle *snap)
-{
-	struct snap_handle **link = &snaps->handles;
-	while (*link != snap)
-		link = &(*link)->next;
-	*link = snap->next;
-	snap->deleted = true;
-}
-
-/*
- * Drops a reference. Returns R, the result of the operation, or -ESTALE if the snapshot was deleted
- * meanwhile.
- */
-MUST_CHECK static int handle_put(const struct fs_request *request, struct snap_handle *snap, int r)
-{
-	struct snaps *snaps = snaps_of(request);
-	int exists = tree_snapshot_check(live_tree(request), &snap->snapshot);
-
-	(void)pthread_mutex_lock(&snaps->lock);
-	if (exists == -ESTALE && !snap->deleted)
-		handle_forget(snaps, snap);
-	bool last = --snap->users == 0 && snap->deleted;
-	(void)pthread_mutex_unlock(&snaps->lock);
-	if (last)
-		handle_free(snap);
-	return exists < 0 ? exists : r;
-}
-
-/* Frees the handles of deleted snapshots. */
-static void free_deleted_handles(const struct fs_request *request)
-{
-	struct snaps *snaps = snaps_of(request);
-
-	for (uint32_t below = UINT32_MAX;;) {
-		(void)pthread_mutex_lock(&snaps->lock);
-		struct snap_handle *snap = snaps->handles; /* sorted by descending slot */
-		while (snap && snap->slot >= below)
-			snap = snap->next;
-		if (snap)
-			snap->users++;
-		(void)pthread_mutex_unlock(&snaps->lock);
-		if (!snap)
-			return;
-		below = snap->slot;
-		(void)!handle_put(request, snap, 0);
-	}
-}
-
-static uint32_t preferred_slot(const struct tree_snapshot *snapshot)
-{
-	return (uint32_t)(snapshot->number % SLOTS);
-}
-
-/* Lock held. Adds a handle for SNAPSHOT. -ENOSPC all slots are used up until the next mount. */
-MUST_CHECK static int handle_add(struct snaps *snaps, const struct tree_snapshot *snapshot,
-				 struct snap_handle **ret)
-{
-	uint32_t slot = preferred_slot(snapshot);
-	while (snaps->used[slot / 64] >> slot % 64 & 1) {
-		slot = (slot + 1) % SLOTS;
-		if (slot == preferred_slot(snapshot))
-			return -ENOSPC;
-	}
-	struct snap_handle *snap = malloc(sizeof(*snap)), **link = &snaps->handles;
-	if (!snap)
-		return -ENOMEM;
-	while (*link && (*link)->slot > slot)
-		link = &(*link)->next;
-	*snap = (struct snap_handle){.next = *link, .slot = slot, .snapshot = *snapshot};
-	snaps->used[slot / 64] |= (uint64_t)1 << slot % 64;
-	*ret = *link = snap;
-	return 0;
-}
-
-/* Returns the handle of SNAPSHOT with a reference, which handle_put() drops. */
-MUST_CHECK static int handle_open(const struct fs_request *request,
-				  const struct tree_snapshot *snapshot, struct snap_handle **ret)
-{
-	struct snaps *snaps = snaps_of(request);
-
-	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = handle_of_snapshot(snaps, snapshot);
-	int r = *ret ? 0 : handle_add(snaps, snapshot, ret);
-	if (r == 0)
-		r = handle_load(request, *ret);
-	if (r == 0)
-		(*ret)->users++;
-	(void)pthread_mutex_unlock(&snaps->lock);
-	return r;
-}
-
-struct assignment {
-	struct snaps *snaps;
-	int result;
-};
-
-static bool assign_slot(void *arg, const struct tree_snapshot *snapshot)
-{
-	struct assignment *assignment = arg;
-
-	(void)pthread_mutex_lock(&assignment->snaps->lock);
-	struct snap_handle *snap = handle_of_snapshot(assignment->snaps, snapshot);
-	assignment->result = snap ? 0 : handle_add(assignment->snaps, snapshot, &snap);
-	(void)pthread_mutex_unlock(&assignment->snaps->lock);
-	return assignment->result == 0;
-}
-
-/* At the first access, assigns the slots of all snapshots, oldest first, so that each mount resolves collisions alike. */
-MUST_CHECK static int assign_slots(const struct fs_request *request)
-{
-	struct assignment assignment = {.snaps = snaps_of(request)};
-
-	if (atomic_load(&assignment.snaps->assigned))
-		return 0;
-	int r = tree_snapshots(live_tree(request), assign_slot, &assignment);
-	if (r == 0 && assignment.result != -ENOSPC)
-		r = assignment.result;
-	if (r == 0)
-		atomic_store(&assignment.snaps->assigned, true);
-	return r;
-}
-
-/* Like handle_open(), for the snapshot that contains the request's node. -ESTALE it was deleted. */
+/* Takes the handle of the snapshot that contains the request's node. */
 MUST_CHECK static int handle_get(const struct fs_request *request, struct snap_handle **ret)
 {
-	struct snaps *snaps = snaps_of(request);
+	return snap_handle_of_slot(handles_of(request), live_tree(request),
+				   node_snap_slot(request->id), ret);
+}
 
-	int r = assign_slots(request);
-	if (r < 0)
-		return r;
-	(void)pthread_mutex_lock(&snaps->lock);
-	*ret = handle_of_slot(snaps, node_snap_slot(request->id));
-	r = *ret ? handle_load(request, *ret) : -ESTALE;
-	if (r == 0)
-		(*ret)->users++;
-	(void)pthread_mutex_unlock(&snaps->lock);
-	return r;
+MUST_CHECK static int handle_put(const struct fs_request *request, struct snap_handle *snap, int r)
+{
+	return snap_handle_put(handles_of(request), live_tree(request), snap, r);
 }
 
 /* ---- Files in a snapshot -------------------------------------------------------------------- */
@@ -367,10 +189,51 @@ static int snap_readdir(struct fs_request *request, uint64_t handle, uint64_t of
 
 static int snap_open(struct fs_request *request, int flags, struct opened *ret)
 {
-	(void)request;
+	if (flags & (O_WRONLY | O_RDWR))
+		return -EROFS;
 	ret->keep_cache = true;
 	ret->flushless = true;
-	return flags & (O_WRONLY | O_RDWR) ? -EROFS : 0;
+	return snap_slot_pin(handles_of(request), node_snap_slot(request->id));
+}
+
+static void snap_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	(void)handle;
+	(void)flags;
+	snap_slot_unpin(handles_of(request), node_snap_slot(request->id));
+}
+
+/* The handles last as long as the mount. */
+static bool snap_resume(struct fs_request *request, int flags)
+{
+	(void)request;
+	(void)flags;
+	return true;
+}
+
+static int snap_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
+{
+	struct snap_handle *snap;
+
+	request_block(request);
+	int r = handle_get(request, &snap);
+	if (r < 0)
+		return r;
+	r = tree_seek(snap->tree, node_snap_inode(request->id), offset, whence, ret);
+	return handle_put(request, snap, r);
+}
+
+static int snap_copy(struct fs_request *request, uint64_t offset, uint64_t to, uint64_t to_offset,
+		     uint64_t size, uint64_t *ret)
+{
+	struct snap_handle *snap;
+
+	int r = handle_get(request, &snap);
+	if (r < 0)
+		return r;
+	r = view_tree_copy(request, snap->tree, node_snap_inode(request->id), offset, to, to_offset,
+			   size, ret);
+	return handle_put(request, snap, r);
 }
 
 static int snap_read(struct fs_request *request, uint64_t handle, int flags, void *data,
@@ -427,7 +290,11 @@ static const struct view view_snapshot = {
 	.lookup = snap_lookup,
 	.readdir = snap_readdir,
 	.open = snap_open,
+	.release = snap_release,
+	.resume = snap_resume,
 	.read = snap_read,
+	.seek = snap_seek,
+	.copy = snap_copy,
 	.readlink = snap_readlink,
 	.getxattr = snap_getxattr,
 	.listxattr = snap_listxattr,
@@ -437,35 +304,17 @@ static const struct view view_snapshot = {
 
 /* ---- snap/ ---------------------------------------------------------------------------------- */
 
-struct summary {
-	const char *name; /* to search for, or NULL */
-	struct tree_snapshot found;
-	unsigned count;
-	int64_t newest_ns;
-};
-
-static bool summarize(void *arg, const struct tree_snapshot *snapshot)
-{
-	struct summary *summary = arg;
-
-	summary->count++;
-	summary->newest_ns = snapshot->time_ns;
-	if (summary->name && strcmp(summary->name, snapshot->name) == 0)
-		summary->found = *snapshot;
-	return true;
-}
-
 static int snaps_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
-	struct summary summary = {.name = NULL};
+	int64_t newest_ns;
 
 	(void)handle;
-	int r = tree_snapshots(live_tree(request), summarize, &summary);
-	if (r < 0)
-		return r;
+	if (tree_log_is_unreachable(live_tree(request)))
+		return -EIO;
+	const size_t count = tree_snapshot_count(live_tree(request), &newest_ns);
 	attr_directory(request->fs, &ret->attr, request->id,
-		       view_access_mode(request, NODE_SNAPS, 0755), summary.count);
-	attr_set_time(&ret->attr, (uint64_t)summary.newest_ns);
+		       view_access_mode(request, NODE_SNAPS, 0755), (unsigned)count);
+	attr_set_time(&ret->attr, (uint64_t)newest_ns);
 	ret->attr_timeout = FS_BRIEFLY;
 	return 0;
 }
@@ -476,9 +325,7 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 	struct tree_attr attr;
 	struct snap_handle *snap = NULL; /* gcc does not see that it is set */
 
-	int r = assign_slots(request);
-	if (r == 0)
-		r = handle_open(request, snapshot, &snap);
+	int r = snap_handle_of(handles_of(request), live_tree(request), snapshot, &snap);
 	if (r < 0)
 		return r;
 	r = tree_attr(snap->tree, TREE_TOP, &attr);
@@ -489,18 +336,15 @@ static int fill_snapshot(struct fs_request *request, const struct tree_snapshot 
 
 static int snaps_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
-	struct summary summary = {.name = name};
+	struct tree_snapshot snapshot;
 
-	int r = tree_snapshots(live_tree(request), summarize, &summary);
-	if (r < 0)
-		return r;
-	return summary.found.number ? fill_snapshot(request, &summary.found, ret) : -ENOENT;
+	int r = tree_snapshot_find(live_tree(request), name, &snapshot);
+	return r < 0 ? r : fill_snapshot(request, &snapshot, ret);
 }
 
 struct listing_snaps {
 	struct fs_request *request;
 	struct listing *listing;
-	uint64_t after;
 	int result;
 };
 
@@ -509,8 +353,6 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 	struct listing_snaps *listing = arg;
 	struct entry entry = {0};
 
-	if (snapshot->number <= listing->after)
-		return true;
 	int r = fill_snapshot(listing->request, snapshot, &entry);
 	if (r == -ESTALE)
 		return true; /* deleted concurrently */
@@ -522,11 +364,9 @@ static bool list_snapshot(void *arg, const struct tree_snapshot *snapshot)
 static int snaps_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
 			 struct listing *listing)
 {
-	struct listing_snaps snaps = {.request = request, .listing = listing, .after = offset};
+	struct listing_snaps snaps = {.request = request, .listing = listing};
 	(void)handle;
-	if (offset == 0)
-		free_deleted_handles(request);
-	int r = tree_snapshots(live_tree(request), list_snapshot, &snaps);
+	int r = tree_snapshots_after(live_tree(request), offset, list_snapshot, &snaps);
 	return r < 0 ? r : snaps.result;
 }
 
@@ -556,7 +396,6 @@ static int snaps_rmdir(struct fs_request *request, const char *name)
 {
 	request_block_unrepeatable(request);
 	int r = tree_snapshot_remove(live_tree(request), name);
-	free_deleted_handles(request);
 	return r < 0 ? r : sync_snapshots(request);
 }
 
@@ -576,26 +415,35 @@ static int module_snap_start(struct fs *fs, struct reterr *err, void **ret_state
 	(void)err;
 	fs_add_fixed(fs, NODE_SNAPS, &view_snaps);
 	fs_set_view(fs, NODE_SNAP, &view_snapshot);
-	if (*ret_state)
-		return 0;
-	struct snaps *snaps = calloc(1, sizeof(*snaps));
+	if (!*ret_state)
+		*ret_state = calloc(1, sizeof(struct snaps));
+	struct snaps *snaps = *ret_state;
 	if (!snaps)
 		return -ENOMEM;
-	(void)pthread_mutex_init(&snaps->lock, NULL);
-	*ret_state = snaps;
+	int r = snaps->handles ? 0 : snap_handles_new(&snaps->handles);
+	if (r < 0 || fs->options.snapshot_interval_ms == 0 || fs->options.read_only ||
+	    fs_only_reads(fs))
+		return r;
+	return snap_schedule_start(fs, snaps->handles, &snaps->schedule);
+}
+
+static int module_snap_finish(struct fs *fs, void *state, struct reterr *err)
+{
+	struct snaps *snaps = state;
+
+	(void)fs;
+	(void)err;
+	snap_schedule_stop(snaps->schedule);
+	snaps->schedule = NULL;
 	return 0;
 }
 
-/* Handles keep their slots, so that readers continue in the next role. */
 static void module_snap_suspend(struct fs *fs, void *state)
 {
 	const struct snaps *snaps = state;
 
 	(void)fs;
-	for (struct snap_handle *snap = snaps->handles; snap; snap = snap->next) {
-		(void)!tree_close(snap->tree, NULL);
-		snap->tree = NULL;
-	}
+	snap_handles_suspend(snaps->handles);
 }
 
 static void module_snap_stop(struct fs *fs, void *state)
@@ -603,14 +451,11 @@ static void module_snap_stop(struct fs *fs, void *state)
 	struct snaps *snaps = state;
 
 	(void)fs;
-	while (snaps->handles) {
-		struct snap_handle *snap = snaps->handles;
-		snaps->handles = snap->next;
-		handle_free(snap);
-	}
-	(void)pthread_mutex_destroy(&snaps->lock);
+	snap_handles_free(snaps->handles);
 	free(snaps);
 }
 
-const struct module module_snap = {
-	.start = module_snap_start, .stop = module_snap_stop, .suspend = module_snap_suspend};
+const struct module module_snap = {.start = module_snap_start,
+				   .finish = module_snap_finish,
+				   .stop = module_snap_stop,
+				   .suspend = module_snap_suspend};

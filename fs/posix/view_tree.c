@@ -20,6 +20,7 @@
 #include "fs/core/core.h"
 #include "fs/core/inode_number.h"
 #include "fs/core/xattr.h"
+#include "fs/fuse/worker_pool.h"
 #include "fs/posix/view_top.h"
 #include "status/members.h"
 #include "tree/tree.h"
@@ -393,6 +394,8 @@ MUST_CHECK static int make(struct fs_request *request, const char *name, mode_t 
 
 	if (is_reserved(request, request->id, name))
 		return -EEXIST;
+	if (tree_make_waits(tree_of(request)))
+		workers_block();
 	int r = notify_changed(request, tree_make(tree_of(request), &wanted, &attr));
 	if (r == 0)
 		entry_fill(request, &attr, ret);
@@ -657,17 +660,22 @@ static int tree_node_allocate(struct fs_request *request, int mode, uint64_t off
 						     offset, size));
 }
 
-static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
-			  uint64_t to_offset, uint64_t size, uint64_t *ret)
+int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t from, uint64_t offset,
+		   uint64_t to, uint64_t to_offset, uint64_t size, uint64_t *ret)
 {
-	if (node_kind(to) != NODE_TREE)
-		return -EXDEV;
 	int r = drop_setid(request, to);
 	if (r < 0)
 		return r;
 	request_block_unrepeatable(request);
-	return tree_copy(tree_of(request), inode_of(request->id), offset, inode_of(to), to_offset,
-			 size, request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+	return tree_copy_from(tree_of(request), source, from, offset, inode_of(to), to_offset, size,
+			      request->uid == 0 ? TREE_KEEP_SETID : 0, ret);
+}
+
+static int tree_node_copy(struct fs_request *request, uint64_t offset, uint64_t to,
+			  uint64_t to_offset, uint64_t size, uint64_t *ret)
+{
+	return view_tree_copy(request, tree_of(request), inode_of(request->id), offset, to,
+			      to_offset, size, ret);
 }
 
 static int tree_node_seek(struct fs_request *request, uint64_t offset, int whence, uint64_t *ret)
@@ -795,6 +803,18 @@ static uint64_t term_of(const struct fs_cluster *cluster)
 	return status.term;
 }
 
+static enum tree_replica replica_state(void *arg)
+{
+	const struct fs_cluster *cluster = ((struct fs *)arg)->options.cluster;
+	struct members_status status = {0};
+
+	if (cluster)
+		cluster->status(cluster->arg, &status);
+	if (status.joining)
+		return TREE_REPLICA_NEW;
+	return status.lagging ? TREE_REPLICA_BEHIND : TREE_REPLICA_IN_SYNC;
+}
+
 int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 {
 	const struct tree_options options = {.uid = fs->uid,
@@ -804,6 +824,7 @@ int view_tree_open(struct fs *fs, struct reterr *err, struct tree **ret)
 					     .only_copy = !fs->options.cluster &&
 							  !fs->options.cloud,
 					     .term = term_of(fs->options.cluster),
+					     .replica = replica_state,
 					     .report = report,
 					     .arg = fs};
 	return tree_open(fs->engine, &options, err, ret);

@@ -18,6 +18,11 @@ extern const struct view view_tree;
 /* Returns the node id of the parent of the request's directory. */
 MUST_CHECK int view_tree_parent(struct fs_request *request, uint64_t *ret);
 
+/* copy_file_range(2) from inode FROM of SOURCE, the tree or a snapshot, to the tree's node TO. */
+MUST_CHECK int view_tree_copy(struct fs_request *request, struct tree *source, uint64_t from,
+			      uint64_t offset, uint64_t to, uint64_t to_offset, uint64_t size,
+			      uint64_t *ret);
+
 /* The kernel has forgotten the node ID. */
 void view_tree_forget(struct fs *fs, uint64_t id);
 

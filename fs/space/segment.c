@@ -10,10 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "fs/core/change.h"
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
 #include "fs/space/space.h"
+#include "status/members.h"
 
 /* Python's buffers, and so its writes, have this size. */
 enum { SEGMENT_BLOCK_SIZE = 1 << 20 };
@@ -372,9 +374,52 @@ static int refuse_unlink(struct fs_request *request, const struct engine_segment
 			  uuid_format(&info->uuid, text));
 }
 
-int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
+void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *info)
 {
 	char name[UUID_TEXT_LENGTH + 1], sum_name[UUID_TEXT_LENGTH + 5];
+
+	uuid_format(&info->uuid, name);
+	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
+	/* The kernel may have cached it under another spelling of its UUID. */
+	fs_invalidate_data(fs, node_make(NODE_SEGMENT, info->number, NODE_SUBTYPE_SPACE));
+	fs_invalidate_entry(fs, NODE_WAL, name);
+	fs_invalidate_entry(fs, NODE_WAL, sum_name);
+	fs_invalidate_entry(fs, NODE_ATOMS, name);
+}
+
+static bool has_expired(void *until_ms)
+{
+	return clock_now_ms() >= *(const uint64_t *)until_ms;
+}
+
+/*
+ * Gives every electable member the whole segment, in case a failover undoes its removal. The wait
+ * is bounded, because on full disks only the removal lets replication continue.
+ */
+static void prepare_removal(const struct fs_cluster *cluster)
+{
+	enum { WAIT_MS = 5000 };
+	uint64_t until_ms = clock_now_ms() + WAIT_MS;
+	const struct remote_caller timer = {.gone = has_expired, .arg = &until_ms};
+	struct members_status status;
+
+	if (!cluster)
+		return;
+	cluster->status(cluster->arg, &status);
+	if (status.majority)
+		(void)cluster->commit_point(cluster->arg, &timer, NULL);
+}
+
+static int commit_removal(struct fs_request *request)
+{
+	const struct fs_cluster *cluster = fs_options(request->fs)->cluster;
+	const struct remote_caller caller = request_caller(request);
+
+	return cluster ? cluster->commit_point(cluster->arg, &caller, &request->err) : 0;
+}
+
+int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
+{
 	struct engine_segment_info info;
 	struct engine_segment *segment = engine_segment_find(request->engine, uuid);
 	if (!segment)
@@ -393,6 +438,7 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 		return r;
 
 	request_block_unrepeatable(request);
+	prepare_removal(fs_options(request->fs)->cluster);
 	bool unprotected = fs_options(request->fs)->noprotect;
 	r = unprotected ? engine_segment_remove(request->engine, segment)
 			: engine_segment_remove_unneeded(request->engine, segment);
@@ -403,14 +449,8 @@ int space_segment_unlink(struct fs_request *request, const struct uuid *uuid)
 			"removal");
 	if (r < 0)
 		return r;
-	uuid_format(uuid, name);
-	snprintf(sum_name, sizeof(sum_name), "%s.sum", name);
-	/* The kernel may have cached it under another spelling of its UUID. */
-	fs_invalidate_data(request->fs, node_make(NODE_SEGMENT, info.number, NODE_SUBTYPE_SPACE));
-	fs_invalidate_entry(request->fs, NODE_WAL, name);
-	fs_invalidate_entry(request->fs, NODE_WAL, sum_name);
-	fs_invalidate_entry(request->fs, NODE_ATOMS, name);
-	return 0;
+	space_segment_invalidate(request->fs, &info);
+	return commit_removal(request);
 }
 
 const struct view view_space_segment = {

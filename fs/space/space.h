@@ -121,6 +121,8 @@ MUST_CHECK int space_segment_lookup(struct fs_request *request, const struct uui
 MUST_CHECK int space_segment_create(struct fs_request *request, const struct uuid *uuid, int flags,
 				    struct entry *ret, struct opened *ret_opened);
 MUST_CHECK int space_segment_unlink(struct fs_request *request, const struct uuid *uuid);
+/* Drops a removed segment from the kernel's caches, except for its name in space/. May block. */
+void space_segment_invalidate(struct fs *fs, const struct engine_segment_info *info);
 /* Whether space/ lists the segment. */
 bool space_segment_is_listed(const struct engine_segment_info *info);
 

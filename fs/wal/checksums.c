@@ -10,6 +10,8 @@
 #include <stdlib.h>
 
 #include "codec/checksum_file.h"
+#include "fs/wal/pins.h"
+#include "fs/wal/state.h"
 
 enum { SUM_BATCH = 64, SUMS_OPEN_MAX = 256 };
 
@@ -60,7 +62,7 @@ void wal_checksums_free(struct wal_checksums *sums)
 
 static struct wal_checksums *sums_of(const struct fs_request *request)
 {
-	return fs_state(request->fs, FS_MODULE_WAL);
+	return wal_state_of(request)->checksums;
 }
 
 /* With the lock held. */
@@ -115,10 +117,10 @@ static int sum_getattr(struct fs_request *request, const uint64_t *handle, struc
 	(void)handle;
 	struct engine_segment_info info;
 
-	int r = request_segment_info(request, &info);
-	if (r == 0)
-		wal_checksums_attr(request, &info, ret);
-	return r;
+	if (!wal_segment(request, node_number(request->id), &info))
+		return -ESTALE;
+	wal_checksums_attr(request, &info, ret);
+	return 0;
 }
 
 /* The lines of the first LENGTH bytes of SEGMENT. */
@@ -151,11 +153,10 @@ static int sum_print(struct fs_request *request, struct engine_segment *segment,
 
 static int checksum_text_new(struct fs_request *request, struct checksum_text **ret)
 {
-	struct engine_segment *segment = request_segment(request);
 	struct engine_segment_info info;
+	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
 	if (!segment)
 		return -ESTALE;
-	engine_segment_info(request->engine, segment, &info);
 
 	struct checksum_text *text = calloc(1, sizeof(*text));
 	if (!text)
@@ -189,6 +190,7 @@ static int sum_open(struct fs_request *request, int flags, struct opened *ret)
 	struct wal_checksums *sums = sums_of(request);
 	struct checksum_text *text = sums_share(sums, node_number(request->id));
 
+	(void)wal_pins_opened(request);
 	if (!text) {
 		request_block(request);
 		int r = checksum_text_new(request, &text);

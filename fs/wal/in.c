@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #include "codec/checksum_file.h"
+#include "codec/point_file.h"
 #include "fs/core/view.h"
 #include "fs/fuse/process.h"
 #include "fs/space/space.h"
@@ -40,6 +41,9 @@ static const char sum_suffix[] = ".sum";
 struct wal_in {
 	struct staging *dir;
 	pthread_mutex_t import_lock; /* serializes imports; held across engine calls */
+	/* The last discarded point file, with a reference, and its time. Under import_lock. */
+	struct staging_file *point;
+	uint64_t point_ns;
 	bool finished;
 };
 
@@ -77,7 +81,7 @@ static int allow(struct fs_request *request, const char *name)
 	enum node_subtype subtype;
 	struct uuid uuid;
 
-	if (!holds_uuid(name))
+	if (!holds_uuid(name) && !strstr(name, POINT_FILE_PREFIX))
 		return reterr_set(
 			&request->err, -EINVAL,
 			"wal/in/%s: only UUID and UUID.sum in lower case are accepted; use "
@@ -357,14 +361,51 @@ int wal_in_accept(struct fs_request *request, const struct uuid *uuid)
 
 /* ---- Files ---------------------------------------------------------------------------------- */
 
+/*
+ * A recursive copy of wal/ includes a point file, which is of no use here. Its name still resolves,
+ * for tools that set times after the close.
+ */
+static void discard_point(struct fs_request *request, struct staging_file *file, const char *name,
+			  uint64_t time_ns)
+{
+	struct wal_in *in = wal_in_of(request->fs);
+
+	node_ref(&file->node, 1);
+	pthread_mutex_lock(&in->import_lock);
+	struct staging_file *previous = in->point;
+	in->point = file;
+	in->point_ns = time_ns;
+	pthread_mutex_unlock(&in->import_lock);
+	staging_drop(in->dir, name, &file->node);
+	put(request, previous);
+}
+
+static int lookup_point(struct fs_request *request, uint64_t time_ns, struct entry *ret)
+{
+	struct wal_in *in = wal_in_of(request->fs);
+
+	request_block(request);
+	pthread_mutex_lock(&in->import_lock);
+	const uint64_t id = in->point && in->point_ns == time_ns ? in->point->node.id : 0;
+	pthread_mutex_unlock(&in->import_lock);
+	int r = id ? fs_entry_of(request, id, ret) : -ENOENT;
+	ret->entry_timeout = FS_NEVER;
+	return r;
+}
+
 /* Attempts the import if the complete FILE has its final name. */
 MUST_CHECK static int named(struct fs_request *request, struct staging_file *file)
 {
 	char name[STAGING_NAME_SIZE];
 	enum node_subtype subtype;
 	struct uuid uuid;
+	uint64_t time_ns;
 
-	if (staging_file_name(file, name) < 0 || wal_name_parse(name, &uuid, &subtype) < 0)
+	if (staging_file_name(file, name) < 0)
+		return 0;
+	if (point_file_parse_name(name, &time_ns))
+		discard_point(request, file, name, time_ns);
+	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return 0;
 	if (subtype == NODE_SUBTYPE_WAL)
 		return enter(request, &uuid, false);
@@ -493,7 +534,11 @@ static const struct view view_file = {
 
 static int in_lookup(struct fs_request *request, const char *name, struct entry *ret)
 {
+	uint64_t time_ns;
+
 	int r = staging_lookup(request, name, ret);
+	if (r == -ENOENT && point_file_parse_name(name, &time_ns))
+		return lookup_point(request, time_ns, ret);
 	return r == -ENOENT ? wal_entered_lookup(request, name, ret) : r;
 }
 
@@ -572,7 +617,8 @@ static int module_wal_in_finish(struct fs *fs, void *state, struct reterr *err)
 static void module_wal_in_stop(struct fs *fs, void *state)
 {
 	struct wal_in *in = state;
-	(void)fs;
+	if (in->point)
+		node_unref(fs_nodes(fs), &in->point->node, 1);
 	staging_free(in->dir);
 	pthread_mutex_destroy(&in->import_lock);
 	free(in);

@@ -1,12 +1,20 @@
-/* wal/: the raw bytes of every segment as <uuid>, and its checksums as <uuid>.sum. */
+/*
+ * wal/: the raw bytes of every segment as <uuid>, and its checksums as <uuid>.sum. A listing shows a
+ * recovery point and pins it (pins.h). The files keep growing, but its point file has their lengths.
+ */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/le.h"
 #include "fs/core/segment_file.h"
 #include "fs/core/xattr.h"
 #include "fs/posix/view_access.h"
 #include "fs/posix/view_tree.h"
+#include "fs/wal/pins.h"
+#include "fs/wal/state.h"
+#include "fs/wal/view_point.h"
 #include "fs/wal/view_wal.h"
 
 static const char wal_sum_suffix[] = ".sum";
@@ -20,10 +28,10 @@ static int wal_file_getattr(struct fs_request *request, const uint64_t *handle, 
 	(void)handle;
 	struct engine_segment_info info;
 
-	int r = request_segment_info(request, &info);
-	if (r == 0)
-		segment_file_attr(request, &info, 0444, ret);
-	return r;
+	if (!wal_segment(request, node_number(request->id), &info))
+		return -ESTALE;
+	segment_file_attr(request, &info, 0444, ret);
+	return 0;
 }
 
 static int wal_file_open(struct fs_request *request, int flags, struct opened *ret)
@@ -31,19 +39,41 @@ static int wal_file_open(struct fs_request *request, int flags, struct opened *r
 	(void)flags;
 	struct engine_segment_info info;
 
-	int r = request_segment_info(request, &info);
-	if (r == 0)
-		segment_file_open(&info, ret);
-	return r;
+	if (!wal_segment(request, node_number(request->id), &info))
+		return -ESTALE;
+	segment_file_open(&info, ret);
+	ret->handle = wal_pins_opened(request);
+	return 0;
+}
+
+static int wal_file_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			 size_t size, uint64_t offset, struct slice *ret)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
+
+	if (!segment)
+		return -ESTALE;
+	if (handle)
+		wal_pins_renew(request, handle);
+	return segment_file_read(request, segment, flags, data, size, offset, ret);
+}
+
+static int wal_file_getxattr(struct fs_request *request, const char *name, struct buf *ret)
+{
+	struct engine_segment_info info;
+	struct engine_segment *segment = wal_segment(request, node_number(request->id), &info);
+
+	return segment ? xattr_segment(request, segment, name, ret) : -ESTALE;
 }
 
 const struct view view_wal_file = {
 	.name = "wal/<uuid>",
 	.getattr = wal_file_getattr,
 	.open = wal_file_open,
-	.read = segment_file_view_read,
+	.read = wal_file_read,
 	.fsync = segment_file_fsync,
-	.getxattr = segment_file_getxattr,
+	.getxattr = wal_file_getxattr,
 	.listxattr = xattr_segment_list,
 	.read_only = true,
 };
@@ -58,6 +88,10 @@ static void wal_entry(struct fs_request *request, const struct engine_segment_in
 		wal_checksums_attr(request, info, ret);
 	else
 		segment_file_attr(request, info, 0444, ret);
+	/* A retired segment keeps its generation, or the kernel would fail its open files. */
+	ret->generation = load_le32(info->uuid.bytes);
+	if (!engine_segment_at(request->engine, info->number))
+		ret->entry_timeout = ret->attr_timeout = FS_NEVER;
 }
 
 int wal_name_parse(const char *name, struct uuid *ret_uuid, enum node_subtype *ret_subtype)
@@ -73,15 +107,19 @@ static int wal_lookup(struct fs_request *request, const char *name, struct entry
 	struct engine_segment_info info;
 	enum node_subtype subtype;
 	struct uuid uuid;
+	uint64_t time_ns;
 
 	if (strcmp(name, "in") == 0)
 		return fs_entry_of(request, NODE_WAL_IN, ret);
+	if (point_file_parse_name(name, &time_ns)) {
+		const uint64_t id = wal_pins_lookup(request, time_ns);
+		return id ? fs_entry_of(request, id, ret) : -ENOENT;
+	}
 	if (wal_name_parse(name, &uuid, &subtype) < 0)
 		return -ENOENT;
-	struct engine_segment *segment = engine_segment_find(request->engine, &uuid);
-	if (!segment)
+	const struct engine_segment *segment = engine_segment_find_readable(request->engine, &uuid);
+	if (!segment || !wal_segment(request, engine_segment_number(segment), &info))
 		return -ENOENT;
-	engine_segment_info(request->engine, segment, &info);
 	if (info.state == ENGINE_SEGMENT_VOLATILE)
 		return -ENOENT; /* still empty, and not on disk */
 	wal_entry(request, &info, subtype, ret);
@@ -120,66 +158,108 @@ static bool wal_list_segment(struct fs_request *request, const struct engine_seg
 
 	uuid_format(&info->uuid, name);
 	wal_entry_listed(request, info, NODE_SUBTYPE_WAL, listing, &entry);
-	if (with_first && !listing_add(listing, name, &entry, (uint64_t)info->number * 2))
+	if (with_first && !listing_add(listing, name, &entry, (uint64_t)info->number * 2 + 1))
 		return false;
 	strcat(name, wal_sum_suffix);
 	wal_entry_listed(request, info, NODE_SUBTYPE_SUM, listing, &entry);
-	return listing_add(listing, name, &entry, (uint64_t)info->number * 2 + 1);
+	return listing_add(listing, name, &entry, (uint64_t)info->number * 2 + 2);
 }
 
 /*
- * Readdir offsets: 1 after "in", 2n after segment n, 2n + 1 after its .sum. Segment numbers only
- * grow, so a listing misses no segment that existed when it began.
+ * A copy of wal/ must include the data that is still buffered. If the commit fails, the segments
+ * stay readable, since copying them is how a failing store is rescued.
  */
-static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
-		       struct listing *listing)
-{
-	(void)handle;
-	if (offset == 0) {
-		struct entry entry;
-		int r = fs_entry_of(request, NODE_WAL_IN, &entry);
-		if (r < 0)
-			return r;
-		if (!listing_add(listing, "in", &entry, 1))
-			return 0;
-	}
-	uint32_t after = (uint32_t)(offset / 2);
-	bool half = offset >= 2 && offset % 2 == 0;
-	if (half)
-		after--;
-
-	struct engine_segment *segment;
-	while ((segment = engine_segment_next(request->engine, after)) != NULL) {
-		struct engine_segment_info info;
-		engine_segment_info(request->engine, segment, &info);
-		bool first = !(half && info.number == after + 1);
-		after = info.number;
-		half = false;
-		if (info.state != ENGINE_SEGMENT_VOLATILE &&
-		    !wal_list_segment(request, &info, first, listing))
-			break;
-	}
-	return 0;
-}
-
-/*
- * A copy of wal/ must include the file data that is still buffered. If the flush fails, the
- * segments stay readable, since copying them is how a failing store is rescued.
- */
-static int wal_opendir(struct fs_request *request, struct opened *ret)
+static void commit_writes(struct fs_request *request)
 {
 	struct reterr event;
 
-	(void)ret;
 	if (fs_options(request->fs)->read_only)
-		return 0;
-	request_block(request);
+		return;
 	int r = view_tree_flush(request->fs);
+	const int synced = engine_sync_here(request->engine, NULL);
+	atomic_store(&wal_state_of(request)->unsynced, synced < 0);
+	if (r == 0)
+		r = synced;
 	if (r < 0 && r != -EROFS) {
 		(void)reterr_set(&event, r, "wal/ lacks the latest writes to files: %s",
 				 strerror(-r));
 		fs_report(request->fs, &event);
 	}
+}
+
+/* Takes the listing's point, and lists its file. Returns 1 if the reply is full. */
+static int wal_list_point(struct fs_request *request, uint64_t lease, struct listing *listing)
+{
+	char name[POINT_FILE_NAME_SIZE];
+	struct wal_point *point;
+	struct entry entry;
+
+	request_block(request);
+	commit_writes(request);
+	int r = wal_pins_take(request, lease, &point);
+	if (r < 0 || !point)
+		return r;
+	r = fs_entry_of(request, point->node.id, &entry);
+	if (r == 0)
+		r = !listing_add(listing, point_file_name(point->time_ns, name), &entry, 1);
+	node_unref(fs_nodes(request->fs), &point->node, 1);
+	return r;
+}
+
+/*
+ * Describes the next segment of a listing. Besides those of its point, it has the live segments
+ * that garbage collection cannot remove during a copy, and those that need rescuing.
+ */
+static bool wal_next(struct fs_request *request, uint64_t lease, uint32_t after,
+		     struct engine_segment_info *ret)
+{
+	struct engine_segment *pinned, *live;
+	const bool all = !wal_pins_next(request, lease, after, &pinned) ||
+			 atomic_load(&wal_state_of(request)->unsynced);
+	const uint32_t end = pinned ? engine_segment_number(pinned) : UINT32_MAX;
+
+	while ((live = engine_segment_next(request->engine, after)) &&
+	       engine_segment_number(live) < end) {
+		engine_segment_info(request->engine, live, ret);
+		const bool stays = !segment_file_is_collectable(ret) ||
+				   ret->state == ENGINE_SEGMENT_DAMAGED;
+		if (ret->state != ENGINE_SEGMENT_VOLATILE && (all || stays))
+			return true;
+		after = ret->number;
+	}
+	if (pinned)
+		engine_segment_info(request->engine, pinned, ret);
+	return pinned != NULL;
+}
+
+/* Readdir offsets: 1 after the point file, 2 after "in", 2n + 1 after segment n, 2n + 2 after its .sum. */
+static int wal_readdir(struct fs_request *request, uint64_t handle, uint64_t offset,
+		       struct listing *listing)
+{
+	struct engine_segment_info info;
+	struct entry entry;
+
+	int r = offset == 0 ? wal_list_point(request, handle, listing) : 0;
+	if (r == 0 && offset < 2) {
+		r = fs_entry_of(request, NODE_WAL_IN, &entry);
+		if (r == 0)
+			r = !listing_add(listing, "in", &entry, 2);
+	}
+	uint32_t after = offset < 2 ? 0 : (uint32_t)(offset / 2 - 1);
+	while (r == 0 && wal_next(request, handle, after, &info)) {
+		r = !wal_list_segment(request, &info, offset <= (uint64_t)info.number * 2, listing);
+		after = info.number;
+	}
+	return r < 0 ? r : 0;
+}
+
+/* The handle numbers the listing's lease. Handles outlive a role, and so the module's state. */
+static int wal_opendir(struct fs_request *request, struct opened *ret)
+{
+	static atomic_uint_least64_t opened;
+
+	(void)request;
+	ret->handle = atomic_fetch_add(&opened, 1) + 1;
 	return 0;
 }
 
@@ -194,24 +274,44 @@ static const struct view view_wal = {
 
 /* ---- The module ------------------------------------------------------------------------------ */
 
+static void wal_stop(struct fs *fs, void *state)
+{
+	struct wal_state *wal = state;
+
+	(void)fs;
+	wal_pins_free(wal->pins);
+	wal_checksums_free(wal->checksums);
+	free(wal);
+}
+
 static int wal_start(struct fs *fs, struct reterr *err, void **ret_state)
 {
 	(void)err;
-	struct wal_checksums *sums;
-	int r = wal_checksums_new(&sums);
-	if (r < 0)
+	struct wal_state *wal = calloc(1, sizeof(*wal));
+	if (!wal)
+		return -ENOMEM;
+	int r = wal_checksums_new(&wal->checksums);
+	if (r == 0)
+		r = wal_pins_new(fs, &view_wal_point, &wal->pins);
+	if (r < 0) {
+		wal_stop(fs, wal);
 		return r;
+	}
 	fs_add_fixed(fs, NODE_WAL, &view_wal);
 	fs_set_subtype(fs, NODE_SUBTYPE_WAL, &view_wal_file);
 	fs_set_subtype(fs, NODE_SUBTYPE_SUM, &view_wal_sum);
-	*ret_state = sums;
+	*ret_state = wal;
 	return 0;
 }
 
-static void wal_stop(struct fs *fs, void *state)
+static int wal_finish(struct fs *fs, void *state, struct reterr *err)
 {
+	const struct wal_state *wal = state;
+
 	(void)fs;
-	wal_checksums_free(state);
+	(void)err;
+	wal_pins_finish(wal->pins);
+	return 0;
 }
 
-const struct module module_wal = {.start = wal_start, .stop = wal_stop};
+const struct module module_wal = {.start = wal_start, .finish = wal_finish, .stop = wal_stop};

@@ -21,6 +21,9 @@
 
 enum { SOURCE_ROOT_PAYLOAD_MAX = 512 };
 
+/* The file tree's classes begin with that of its log, which decides what files a copy shows. */
+enum { SOURCE_CLASS_TREE_LOG = 5 };
+
 /* Bytes covered by one checksum. */
 #define SOURCE_SUM_SIZE ((uint64_t)1 << 20)
 
@@ -28,7 +31,7 @@ struct source_segment {
 	struct uuid uuid;
 	uint32_t number;  /* for the next call of NEXT */
 	uint32_t node;    /* id of the member that created it */
-	uint8_t class;    /* enum engine_class; opaque here */
+	uint8_t class;    /* enum engine_class */
 	bool foreign;     /* client segment: never final, so its last block stays in deltas */
 	bool final;       /* DURABLE is the final length */
 	bool inherited;   /* came with a clone: it was uploaded by its own store */
@@ -59,6 +62,16 @@ struct source_part {
 	uint64_t size;    /* disk space that eviction frees */
 	uint64_t used_ns; /* when it was last read or written, as far as known */
 };
+
+/* A pinned recovery point. engine.h describes it, and the two kinds of pins. */
+struct source_point {
+	uint64_t number, time_ns;
+	uint32_t last; /* segments with higher numbers were created later */
+	struct source_root root;
+	void *pin; /* the source's own; NULL: no point is held */
+};
+
+enum source_pin { SOURCE_PIN_BREAKABLE, SOURCE_PIN_UPLOAD };
 
 struct segment_source;
 
@@ -152,6 +165,22 @@ struct segment_source_ops {
 	/* Like READ, without falling back to other copies on corruption. For replication. */
 	int (*read_own)(struct segment_source *source, const struct uuid *segment, void *data,
 			size_t size, uint64_t offset, size_t *ret, struct reterr *err);
+
+	/*
+	 * Recovery points. NEXT and FIND omit a removed segment at once, but it can be read while a
+	 * point contains it. RELEASE may delete files and call the listener. It zeroes POINT, and
+	 * accepts a zeroed one.
+	 */
+	int (*point_take)(struct segment_source *source, enum source_pin pin,
+			  struct source_point *ret);
+	void (*point_release)(struct segment_source *source, struct source_point *point);
+	/* Whether the pin is lost. Ask after listing the point, and after a failed read. */
+	bool (*point_broken)(struct segment_source *source, const struct source_point *point);
+	/* Like NEXT and FIND, for the point's non-empty segments. DURABLE is the length in it. */
+	bool (*point_next)(struct segment_source *source, const struct source_point *point,
+			   uint32_t after, struct source_segment *ret);
+	bool (*point_find)(struct segment_source *source, const struct source_point *point,
+			   const struct uuid *uuid, struct source_segment *ret);
 };
 
 #define SOURCE_RECORD_MAX ((size_t)8 << 20)

@@ -17,7 +17,7 @@ LAYERS = """
     cloud/cloud.h cloud/backend cloud/s3 cloud/manifest cloud/read cloud/upload cloud
     cluster/link.h cluster/consensus cluster/transport cluster cluster/admin
     tree/tree.h tree/lsm tree/index tree/log tree/files tree/gc tree tree/check
-    codec status process
+    codec collect status process
     fs/fs.h fs/fuse fs/core fs/posix fs/space fs/staging fs/atoms fs/wal fs/roots fs/ctl fs
     store/config store
     daemon

@@ -9,8 +9,10 @@
 #include "base/buf.h"
 #include "base/digits.h"
 #include "base/invariant.h"
+#include "codec/point_file.h"
 #include "codec/root_json.h"
 #include "codec/text.h"
+#include "codec/time_spec.h"
 #include "engine/engine.h"
 #include "process/mountinfo.h"
 #include "store/config/options.h"
@@ -90,6 +92,15 @@ static void try_root(struct slice text)
 	buf_done(&written);
 }
 
+static void try_point(struct slice text)
+{
+	CLEANUP(point_file_done) struct point_file point = {0};
+	CLEANUP(buf_done) struct buf printed = {.max = POINT_FILE_SIZE_MAX};
+
+	if (point_file_parse(text, &point) == 0)
+		invariant(point_file_print(&point, &printed) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	if (size == 0 || size > 65536)
@@ -106,6 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	case 1:
 		try_numbers(text);
+		(void)!time_spec_parse(text, UINT64_C(1) << 60, &(uint64_t){0}, NULL);
 		break;
 	case 2:
 		try_options(text);
@@ -115,6 +127,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		break;
 	default:
 		try_root(rest);
+		try_point(rest);
 		break;
 	}
 	free(text);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "codec/atom_pointers.h"
 #include "codec/atom_tree.h"
 #include "codec/format_check.h"
 #include "codec/render.h"
@@ -14,6 +15,13 @@ static int read_slice(void *arg, void *data, size_t size, uint64_t offset)
 {
 	const struct slice *payload = arg;
 	memcpy(data, payload->data + offset, size);
+	return 0;
+}
+
+static int ignore_pointer(void *arg, const struct engine_pointer *pointer)
+{
+	(void)arg;
+	(void)pointer;
 	return 0;
 }
 
@@ -64,6 +72,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	/* Only rendering accepts Python's non-finite numbers. */
 	invariant((checked == 0) == renders ||
 		  (renders && (memmem(data, size, "NaN", 3) || memmem(data, size, "Infinity", 8))));
+	invariant(atom_pointers(ENGINE_FORMAT_JSON, payload, ignore_pointer, NULL, NULL) < 0 ||
+		  renders);
 
 	int r = render_atom(ENGINE_FORMAT_JSON, payload, &first, &err);
 	invariant(r == 0 || err.code == r);

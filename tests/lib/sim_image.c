@@ -1,6 +1,7 @@
 /* The sparse contents of a simulated file. */
 #include "tests/lib/sim_image.h"
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -10,11 +11,26 @@
 /* Stands for a page that is allocated and all zero. */
 static uint8_t zero_page[SIM_PAGE_SIZE];
 
+/* Images share their pages, and copy one before they write to it. */
+struct page {
+	uint8_t bytes[SIM_PAGE_SIZE];
+	atomic_uint users;
+};
+
+static atomic_uint *page_users(void *page)
+{
+	return &((struct page *)page)->users;
+}
+
+static void page_put(uint8_t *page)
+{
+	if (page != zero_page && atomic_fetch_sub(page_users(page), 1) == 1)
+		sim_free(page);
+}
+
 static void page_free(struct sim_image *image, size_t index)
 {
-	uint8_t *page = image->pages[index];
-	if (page != zero_page)
-		sim_free(page);
+	page_put(image->pages[index]);
 	image->pages[index] = NULL;
 	image->allocated -= SIM_PAGE_SIZE;
 }
@@ -60,7 +76,8 @@ static void pages_extend(struct sim_image *image, size_t count)
 
 static uint8_t *page_copy(const uint8_t *from)
 {
-	uint8_t *page = sim_malloc(SIM_PAGE_SIZE);
+	uint8_t *page = sim_malloc(sizeof(struct page));
+	atomic_init(page_users(page), 1);
 	memcpy(page, from, SIM_PAGE_SIZE);
 	return page;
 }
@@ -71,7 +88,9 @@ void sim_image_copy(struct sim_image *to, const struct sim_image *from)
 	pages_extend(to, from->page_count);
 	for (size_t i = page_next(from, 0); i < from->page_count; i = page_next(from, i + 1)) {
 		uint8_t *page = from->pages[i];
-		to->pages[i] = page != zero_page ? page_copy(page) : page;
+		if (page != zero_page)
+			(void)atomic_fetch_add(page_users(page), 1);
+		to->pages[i] = page;
 	}
 }
 
@@ -110,8 +129,11 @@ static void page_write(struct sim_image *image, size_t index, const uint8_t *dat
 	uint8_t *page = image->pages[index];
 	if (!data && page == zero_page)
 		return;
-	if (page == zero_page)
-		page = image->pages[index] = page_copy(zero_page);
+	if (page == zero_page || atomic_load(page_users(page)) > 1) {
+		image->pages[index] = page_copy(page);
+		page_put(page);
+		page = image->pages[index];
+	}
 	if (data)
 		memcpy(page + within, data, size);
 	else

@@ -110,6 +110,10 @@ static void write_survive(const struct sim_event *event, struct sim_image *image
 {
 	uint64_t end = event->offset + event->length;
 	uint64_t at = event->offset;
+	if (!fate->choices && fate->sectors_percent == 100 && at < end) {
+		sim_image_write(image, event->data, event->length, at);
+		return;
+	}
 	while (at < end) {
 		uint64_t next = (at / DISK_SECTOR_SIZE + 1) * DISK_SECTOR_SIZE;
 		if (next > end)

@@ -9,6 +9,12 @@
 #include "base/invariant.h"
 #include "tests/lib/fault_alloc.h"
 
+struct sink_model_point {
+	struct sink_model_point *older;
+	uint32_t number, count;
+	struct source_segment segments[]; /* as in sink_model.segments */
+};
+
 static struct sink_model *of_source(struct segment_source *source)
 {
 	return (struct sink_model *)source;
@@ -34,6 +40,30 @@ static struct sink_model_segment *find(const struct sink_model *m, const struct 
 		if (m->segments[i].info.number > 0 && uuid_equal(&m->segments[i].info.uuid, uuid))
 			return &m->segments[i];
 	return NULL;
+}
+
+/* Also finds a removed segment that a point pins. */
+static const struct sink_model_segment *find_readable(const struct sink_model *m,
+						      const struct uuid *uuid)
+{
+	const struct sink_model_segment *s = find(m, uuid);
+
+	for (const struct sink_model_point *p = m->points; !s && p && p->number > m->points_broken;
+	     p = p->older)
+		for (uint32_t i = 0; i < p->count; i++)
+			if (p->segments[i].durable > 0 && uuid_equal(&p->segments[i].uuid, uuid))
+				s = &m->segments[i];
+	return s;
+}
+
+uint64_t sink_model_used(const struct sink_model *model)
+{
+	uint64_t used = 0;
+
+	for (uint32_t i = 0; i < model->count; i++)
+		if (model->segments[i].info.number > 0)
+			used += model->segments[i].info.length;
+	return used;
 }
 
 static uint64_t newest(const struct sink_model *m)
@@ -112,7 +142,7 @@ static int model_read(struct segment_source *source, const struct uuid *uuid, vo
 	int r = 0;
 
 	pthread_mutex_lock(&m->lock);
-	const struct sink_model_segment *s = find(m, uuid);
+	const struct sink_model_segment *s = find_readable(m, uuid);
 	if (!s) {
 		r = reterr_set(err, -ENOENT, "there is no such segment");
 	} else {
@@ -142,7 +172,80 @@ static void model_listen(struct segment_source *source, segment_source_changed_f
 	pthread_mutex_unlock(&m->lock);
 }
 
+static uint64_t model_removals(struct segment_source *source)
+{
+	struct sink_model *m = of_source(source);
+
+	pthread_mutex_lock(&m->lock);
+	const uint64_t removals = m->removals;
+	pthread_mutex_unlock(&m->lock);
+	return removals;
+}
+
+static int model_point_take(struct segment_source *source, enum source_pin pin,
+			    struct source_point *ret)
+{
+	struct sink_model *m = of_source(source);
+
+	(void)pin;
+	pthread_mutex_lock(&m->lock);
+	struct sink_model_point *p = grown(NULL, sizeof(*p) + m->count * sizeof(*p->segments));
+	p->older = m->points;
+	p->number = ++m->points_taken;
+	p->count = m->count;
+	for (uint32_t i = 0; i < m->count; i++)
+		p->segments[i] = m->segments[i].info.number > 0 ? m->segments[i].info
+								: (struct source_segment){0};
+	m->points = p;
+	*ret = (struct source_point){.number = p->number, .last = p->count, .pin = p};
+	pthread_mutex_unlock(&m->lock);
+	return 0;
+}
+
+static void model_point_release(struct segment_source *source, struct source_point *point)
+{
+	struct sink_model *m = of_source(source);
+
+	pthread_mutex_lock(&m->lock);
+	struct sink_model_point **link = &m->points;
+	while (*link && *link != point->pin)
+		link = &(*link)->older;
+	if (*link)
+		*link = (*link)->older;
+	pthread_mutex_unlock(&m->lock);
+	free(point->pin);
+	*point = (struct source_point){0};
+}
+
+static bool model_point_broken(struct segment_source *source, const struct source_point *point)
+{
+	struct sink_model *m = of_source(source);
+
+	pthread_mutex_lock(&m->lock);
+	const bool broken = point->number <= m->points_broken;
+	pthread_mutex_unlock(&m->lock);
+	return broken;
+}
+
+static bool model_point_next(struct segment_source *source, const struct source_point *point,
+			     uint32_t after, struct source_segment *ret)
+{
+	const struct sink_model_point *p = point->pin;
+
+	(void)source;
+	while (after < p->count && p->segments[after].durable == 0)
+		after++;
+	if (after < p->count)
+		*ret = p->segments[after];
+	return after < p->count;
+}
+
 static const struct segment_source_ops source_ops = {
+	.removals = model_removals,
+	.point_take = model_point_take,
+	.point_release = model_point_release,
+	.point_broken = model_point_broken,
+	.point_next = model_point_next,
 	.root = model_newest_root,
 	.root_at = model_root_at,
 	.next = model_next,
@@ -183,6 +286,8 @@ static int end(struct sink_model *m, int r)
 
 static struct sink_model_segment *add(struct sink_model *m, const struct source_segment *like)
 {
+	if (find_readable(m, &like->uuid))
+		m->points_broken = m->points_taken;
 	m->segments = grown(m->segments, (m->count + 1) * sizeof(*m->segments));
 	struct sink_model_segment *s = &m->segments[m->count++];
 	*s = (struct sink_model_segment){
@@ -213,6 +318,8 @@ static int model_append(struct segment_sink *sink, const struct source_segment *
 		return end(m, reterr_set(err, -ESTALE, "another segment of that name is here"));
 	if (size == 0)
 		return end(m, 0);
+	if (m->space > 0 && sink_model_used(m) + size > m->space)
+		return end(m, reterr_set(err, -ENOSPC, "the model's disk is full"));
 	if (!s)
 		s = add(m, segment);
 	if (length + size > s->capacity) {
@@ -255,7 +362,10 @@ static int model_remove(struct segment_sink *sink, const struct uuid *uuid, stru
 	if (r < 0)
 		return r;
 	struct sink_model_segment *s = find(m, uuid);
-	if (s)
+	m->removals += s != NULL;
+	if (s && m->points)
+		s->info.number = 0; /* its bytes may be pinned */
+	else if (s)
 		forget(s);
 	return end(m, 0);
 }
@@ -307,6 +417,7 @@ void sink_model_init(struct sink_model *model)
 
 void sink_model_done(struct sink_model *model)
 {
+	invariant(!model->points);
 	for (uint32_t i = 0; i < model->count; i++)
 		free(model->segments[i].data);
 	free(model->segments);

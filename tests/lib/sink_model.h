@@ -32,6 +32,11 @@ struct sink_model {
 	uint32_t count;
 	struct source_root *roots; /* oldest first; their numbers are consecutive */
 	size_t root_count;
+	uint64_t removals;
+	uint32_t points_taken;
+	uint32_t points_broken; /* the points up to this number have lost their pins */
+	struct sink_model_point *points;
+	uint64_t space; /* appends fail with -ENOSPC beyond so many bytes; 0: no limit */
 
 	/* So many more calls of the sink that change something succeed. Then they fail with ERROR and change nothing. */
 	uint64_t calls_left; /* UINT64_MAX: all succeed */
@@ -44,6 +49,8 @@ struct sink_model {
 
 void sink_model_init(struct sink_model *model);
 void sink_model_done(struct sink_model *model);
+/* The bytes of all segments that are not removed. */
+uint64_t sink_model_used(const struct sink_model *model);
 
 /*
  * Loses power. What was committed stays; of the rest of each segment, a beginning stays whose length follows from SEED, and

@@ -142,6 +142,9 @@ static const struct source_model_segment *look(struct source_model *m, const str
 {
 	pthread_mutex_lock(&m->lock);
 	const struct source_model_segment *s = find(m, uuid);
+	for (unsigned i = 0; !s && i < m->count; i++)
+		if (m->segments[i].pinned && uuid_equal(&m->segments[i].info.uuid, uuid))
+			s = &m->segments[i];
 	if (s)
 		*copy = *s;
 	pthread_mutex_unlock(&m->lock);
@@ -361,6 +364,53 @@ static void model_fence(struct segment_source *source, const struct reterr *reas
 	pthread_mutex_unlock(&m->lock);
 }
 
+/* ---- Recovery points ------------------------------------------------------------------------ */
+
+static int model_point_take(struct segment_source *source, enum source_pin pin,
+			    struct source_point *ret)
+{
+	struct source_model *m = model_of(source);
+	(void)pin;
+	pthread_mutex_lock(&m->lock);
+	m->points++;
+	*ret = (struct source_point){.number = m->points,
+				     .time_ns = m->points,
+				     .last = m->count,
+				     .root = m->root,
+				     .pin = m};
+	for (unsigned i = 0; m->pins && i < m->count; i++)
+		m->segments[i].pinned = !m->segments[i].removed;
+	pthread_mutex_unlock(&m->lock);
+	return 0;
+}
+
+static void model_point_release(struct segment_source *source, struct source_point *point)
+{
+	struct source_model *m = model_of(source);
+	pthread_mutex_lock(&m->lock);
+	for (unsigned i = 0; m->pins && i < m->count; i++)
+		m->segments[i].pinned = false;
+	pthread_mutex_unlock(&m->lock);
+	*point = (struct source_point){0};
+}
+
+/* Only tests without threads use pins, so nothing is retired during a scan. */
+static bool model_point_next(struct segment_source *source, const struct source_point *point,
+			     uint32_t after, struct source_segment *ret)
+{
+	return model_next(source, after, ret) && ret->number <= point->last;
+}
+
+static bool model_point_find(struct segment_source *source, const struct source_point *point,
+			     const struct uuid *uuid, struct source_segment *ret)
+{
+	struct source_model_segment copy;
+	if (!look(model_of(source), uuid, &copy) || copy.info.number > point->last)
+		return false;
+	*ret = copy.info;
+	return true;
+}
+
 static const struct segment_source_ops model_ops = {
 	.root = model_root,
 	.root_at = model_root_at,
@@ -380,6 +430,10 @@ static const struct segment_source_ops model_ops = {
 	.disk_used = model_disk_used,
 	.evict = model_evict,
 	.fence = model_fence,
+	.point_take = model_point_take,
+	.point_release = model_point_release,
+	.point_next = model_point_next,
+	.point_find = model_point_find,
 };
 
 /* ---- The model ------------------------------------------------------------------------------ */

@@ -20,6 +20,7 @@ struct source_model_segment {
 	uint64_t fork_at; /* ... and from here on, a multiple of 8, of fork_salt */
 	uint64_t fork_salt;
 	bool removed;
+	bool pinned;      /* by the point: it can be read even if it is removed */
 	bool hidden;      /* FIND and NEXT do not tell of it, though it is there: it is damaged */
 	bool unreadable;  /* read fails with -EIO */
 	uint64_t evicted; /* bytes from 0 whose parts are gone; reads of them still work */
@@ -57,6 +58,9 @@ struct source_model {
 	void *changed_arg;
 	struct reterr fenced; /* code 0: it is not */
 	_Atomic unsigned fences;
+
+	bool pins;       /* false: a point is broken by the first removal */
+	uint64_t points; /* taken so far; also the time of the newest, of which one is held at most */
 
 	uint64_t part_size; /* sealed parts have it; 0: there are none */
 	_Atomic unsigned evictions;

@@ -114,10 +114,10 @@ static unsigned runs_to_compact(const struct collector *gc, enum compaction comp
 {
 	const struct run_set *set = gc->index->run_set;
 	uint64_t size = memtable_size(gc->index->frozen) / 2; /* estimated size as a run */
-	const uint64_t size_max = compaction == COMPACT_SMALL ? ITEMS_SIZE : UINT64_MAX;
+	const uint64_t limit = compaction == COMPACT_SMALL ? ITEMS_SIZE : UINT64_MAX;
 	unsigned count = 0;
 
-	while (count < set->count && ((set->runs[count]->name.length <= size && size <= size_max) ||
+	while (count < set->count && ((set->runs[count]->name.length <= size && size <= limit) ||
 				      set->count - count >= RUNS_MAX))
 		size += set->runs[count++]->name.length;
 	return count;
@@ -137,7 +137,7 @@ MUST_CHECK static int write_version(struct run_writer *writer, struct filter *fi
 					      .item = {.key = version->item.key, .tombstone = true},
 					      .seq = filter->tombstone_seq});
 	if (r == 0 && relocation)
-		r = relocate_item(relocation, &version->item, value);
+		relocate_item(relocation, &version->item, value);
 	return r < 0 ? r : run_write(writer, version);
 }
 
@@ -220,16 +220,35 @@ MUST_CHECK static int publish(struct collector *gc, struct run *run, unsigned co
 	if (r == 0)
 		report_failure(
 			gc->log, second, "the second record of a checkpoint cannot be written",
-			"Nothing is lost, but damage to the first one could hide all files. `echo 1 > MNT/.ctl/sweep` rewrites both");
+			"Nothing is lost, but damage to the first one could hide all files. `protofs gc MNT` rewrites both");
 	return r;
 }
 
 /* ---- Removing ------------------------------------------------------------------------------- */
 
+/* Runs count a shared byte once for each extent. Returns a tighter bound, and sets gc.largest. */
+static uint64_t sum_live(struct collector *gc)
+{
+	uint64_t sum = 0, largest = 0;
+
+	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
+		const struct tree_segment *segment = segment_by_number(gc->index, i);
+		struct engine_segment_info info;
+		if (!segment || !segment->engine)
+			continue;
+		engine_segment_info(gc->engine, segment->engine, &info);
+		sum += size_min(segment->live, info.length);
+		largest = size_max(largest,
+				   size_min(segment->live, size_minus(info.length, info.remote)));
+	}
+	atomic_store(&gc->largest, largest);
+	return sum;
+}
+
 uint64_t gc_count_live(struct collector *gc)
 {
 	const struct run_set *set = gc->index->run_set;
-	uint64_t sum = 0, size = 0;
+	uint64_t size = 0;
 
 	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
 		struct tree_segment *segment = segment_by_number(gc->index, i);
@@ -247,9 +266,9 @@ uint64_t gc_count_live(struct collector *gc)
 			segment->live += ref->bytes;
 			if (ref->end > segment->runs_end)
 				segment->runs_end = ref->end;
-			sum += ref->bytes;
 		}
 	}
+	const uint64_t sum = sum_live(gc);
 	atomic_store(&gc->runs_size, size);
 	atomic_store(&gc->live, sum + size);
 	return sum + size;
@@ -264,12 +283,43 @@ static bool is_run_of(const struct run_set *set, const struct uuid *uuid)
 	return false;
 }
 
+/* Only the tree writes these formats, so the first frame distinguishes its segments from a client's. */
+static enum engine_class class_by_format(struct collector *gc, struct engine_segment *segment)
+{
+	uint8_t header[ENGINE_FRAME_HEADER_SIZE];
+
+	if (segment_read(gc->engine, segment, header, sizeof(header), 0) < 0)
+		return ENGINE_CLASS_RESTORED;
+	switch (header[ENGINE_FRAME_HEADER_SIZE - 1]) {
+	case FORMAT_LOG_HEADER:
+		return ENGINE_CLASS_TREE_LOG;
+	case FORMAT_DATA:
+		return ENGINE_CLASS_TREE_DATA;
+	case FORMAT_BLOCK:
+		return ENGINE_CLASS_TREE_RUN;
+	default:
+		return ENGINE_CLASS_RESTORED;
+	}
+}
+
+bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine_segment_info *info,
+	     const struct tree_segment *known)
+{
+	if (info->class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info->uuid)) {
+		if (known)
+			info->class = known->class;
+		else if (info->state == ENGINE_SEGMENT_SEALED) /* not while it is being imported */
+			info->class = class_by_format(gc, segment);
+	}
+	/* After the import, the auxiliary segments of 0.1.0 belong to the tree. */
+	return engine_class_is_tree(info->class) ||
+	       (info->class == ENGINE_CLASS_META && index_has_space(gc->index));
+}
+
 /* Under log.lock, after gc_count_live(). KNOWN is the segment's table entry, or NULL. */
 static bool is_live(const struct collector *gc, const struct engine_segment_info *info,
 		    const struct tree_segment *known)
 {
-	if (info->inherited)
-		return true;
 	if (info->class == ENGINE_CLASS_TREE_RUN)
 		return is_run_of(gc->index->run_set, &info->uuid);
 	if (log_is_replayed(gc->log, info->class, &info->uuid))
@@ -316,11 +366,11 @@ static void remove_dead_segments(struct collector *gc)
 	while ((segment = engine_segment_next(gc->engine, number))) {
 		number = engine_segment_number(segment);
 		engine_segment_info(gc->engine, segment, &info);
-		/* After the import, the auxiliary segments of 0.1.0 belong to the tree. */
-		bool ours = engine_class_is_tree(info.class) ||
-			    (info.class == ENGINE_CLASS_META && index_has_space(gc->index));
+		if (info.class == ENGINE_CLASS_LOG || info.class == ENGINE_CLASS_FOREIGN)
+			continue;
+		struct tree_segment *known = segment_by_uuid(gc->index, &info.uuid, &at);
 		/* After a failure, the next checkpoint retries. */
-		if (ours && detach_if_dead(gc, &info, segment_by_uuid(gc->index, &info.uuid, &at)))
+		if (gc_owns(gc, segment, &info, known) && detach_if_dead(gc, &info, known))
 			(void)!engine_segment_remove(gc->engine, segment);
 	}
 }

@@ -1,27 +1,22 @@
 /*
  * Garbage collection reclaims segments that are only partly live. All under gc.lock:
  *
- *  1. Compact all runs. This removes dead segments, and yields the live bytes of the others.
- *  2. If much garbage remains, choose mostly dead segments as victims. Compact again, and
- *     relocate their live data on the way, so that no run points into them.
- *  3. Concurrent transactions have copied old extents. Rewrite each such map in a transaction.
- *  4. A last checkpoint moves the replay point past the old maps, and removes the victims.
+ *  1. Compact all runs, which removes dead segments. Take a census, and plan the victims.
+ *  2. Copy the live data of as many victims as the free space allows.
+ *  3. Compact again, and point the extents at the copies.
+ *  4. Concurrent transactions have copied old extents. Rewrite each such map in a transaction.
+ *     Another checkpoint moves the replay point past the old maps, and removes the victims.
+ *  5. Repeat from step 2 until the goal is reached or the plan is exhausted.
  *
- * A map that step 3 misses keeps its victim until the next collection. That costs space but never
- * data, because only a checkpoint decides which segments are dead.
+ * An extent that these steps miss keeps its victim until the next collection. That costs space but
+ * never data, because only a checkpoint decides which segments are dead.
  */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "tree/gc/collector.h"
 
-enum {
-	VICTIM_PERCENT = 60,          /* a segment with a smaller live share is a victim */
-	VICTIM_SIZE_ALWAYS = 4 << 20, /* and so is any segment below this size */
-};
-
-/* Less garbage than this does not justify a collection. */
-#define GARBAGE_MIN ((uint64_t)64 << 20)
+enum { GARBAGE_MIN = 64 << 20, PIN_WAIT_MS = 100 };
 
 int gc_new(struct file_table *files, struct collector **ret)
 {
@@ -33,7 +28,10 @@ int gc_new(struct file_table *files, struct collector **ret)
 	gc->log = files->log;
 	gc->index = files->index;
 	gc->engine = files->log->engine;
+	gc->garbage_min = gc->log->options->garbage_min ? gc->log->options->garbage_min
+							: GARBAGE_MIN;
 	(void)pthread_mutex_init(&gc->lock, NULL);
+	(void)pthread_mutex_init(&gc->usage_lock, NULL);
 	return 0;
 }
 
@@ -43,77 +41,89 @@ void gc_free(struct collector *gc)
 		return;
 	free(gc->read_points);
 	(void)pthread_mutex_destroy(&gc->lock);
+	(void)pthread_mutex_destroy(&gc->usage_lock);
 	free(gc);
 }
 
-/* ---- Victims -------------------------------------------------------------------------------- */
+/* ---- Goals ----------------------------------------------------------------------------------- */
 
-/* Returns the total size of the tree's segments. */
-static uint64_t count_stored(struct collector *gc)
+/* Frees retired segments: breaks a pin, or waits for the uploader. False if none can be freed. */
+static bool reclaim_pinned(struct collector *gc)
 {
-	struct engine_segment_info info;
-	struct engine_segment *segment;
-	uint32_t number = 0;
-	uint64_t stored = 0;
+	const bool waits = !gc->log->options->never_waits;
+	int r;
 
-	while ((segment = engine_segment_next(gc->engine, number))) {
-		number = engine_segment_number(segment);
-		engine_segment_info(gc->engine, segment, &info);
-		if (engine_class_is_tree(info.class))
-			stored += info.length;
-	}
-	return stored;
+	do
+		r = engine_pins_reclaim(gc->engine, waits ? PIN_WAIT_MS : 0);
+	while (r == -EAGAIN && waits && !atomic_load(&gc->stopping));
+	return r == 1;
 }
 
-/* Requires log.lock. Log segments that replay still needs are never victims. */
-static bool is_victim(struct collector *gc, struct tree_segment *segment)
+bool gc_reaches(struct collector *gc, const struct goal *goal)
 {
-	struct engine_segment_info info;
-
-	if (!segment->engine || segment == gc->log->data ||
-	    log_is_replayed(gc->log, segment->class, &segment->uuid))
+	if (goal->size == 0)
 		return false;
-	engine_segment_info(gc->engine, segment->engine, &info);
-	return !info.inherited && (segment->live * 100 < info.length * VICTIM_PERCENT ||
-				   info.length < VICTIM_SIZE_ALWAYS);
-}
-
-/* Marks victims whose live data fits in half of the free space. Returns false if there are none. */
-static bool choose_victims(struct collector *gc)
-{
-	struct engine_stats stats;
-	bool any = false;
-
-	engine_stats(gc->engine, &stats);
-	uint64_t budget = stats.disk_available / 2;
-	(void)pthread_mutex_lock(&gc->log->lock);
-	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
-		struct tree_segment *segment = segment_by_number(gc->index, i);
-		if (!segment)
-			continue;
-		segment->victim = is_victim(gc, segment) && segment->live <= budget;
-		if (segment->victim)
-			budget -= segment->live;
-		any |= segment->victim;
+	/* Unless a writer is waiting, retired segments may take their time. */
+	if (!atomic_load(&gc->writer_collects))
+		return free_space_for(gc, goal->use) >=
+		       (int64_t)goal->size - (int64_t)engine_pinned_size(gc->engine);
+	while (free_space_for(gc, goal->use) < (int64_t)goal->size) {
+		if (!reclaim_pinned(gc)) /* the last pin may have gone just now */
+			return free_space_for(gc, goal->use) >= (int64_t)goal->size;
 	}
-	(void)pthread_mutex_unlock(&gc->log->lock);
-	return any;
+	return true;
 }
 
-/* ---- Collecting ------------------------------------------------------------------------------ */
+/* ---- Steps ----------------------------------------------------------------------------------- */
 
-/* Ends the open data segment if it is mostly garbage, so that it can become a victim. */
-MUST_CHECK static int end_garbage(struct collector *gc)
+/* Marks up to COUNT_MAX remaining victims whose live data fits in BUDGET. False if none does. */
+static bool mark_victims(struct collector *gc, struct plan *plan, uint64_t budget, size_t count_max)
 {
-	struct engine_segment_info info;
+	uint64_t size = 0, spans = 0;
+	size_t count = 0;
 
-	(void)pthread_mutex_lock(&gc->log->lock);
-	const struct tree_segment *data = gc->log->data;
-	(void)pthread_mutex_unlock(&gc->log->lock);
-	if (!data)
-		return 0;
-	engine_segment_info(gc->engine, data->engine, &info);
-	return data->live * 100 < info.length * VICTIM_PERCENT ? data_segment_end(gc->log) : 0;
+	for (size_t i = 0; i < plan->count && count < count_max; i++) {
+		struct candidate *victim = &plan->victims[i];
+		if (size + victim->live > budget ||
+		    (count > 0 && spans + victim->spans > SPANS_MAX / 2)) {
+			if (count > 0) /* a worse victim must not fill the gap */
+				break;
+			continue;
+		}
+		victim->segment->victim = true;
+		size += victim->live;
+		spans += victim->spans;
+		count++;
+	}
+	atomic_store(&gc->claimed, size);
+	atomic_store(&gc->credit, 0);
+	return count > 0;
+}
+
+/* The reserve file is the last resort, because other commits may fail while it is in use. */
+static bool choose_victims(struct collector *gc, struct plan *plan)
+{
+	do {
+		const struct budget budget = free_space_budget(gc);
+		if (mark_victims(gc, plan, budget.step, SIZE_MAX) ||
+		    mark_victims(gc, plan, budget.single, 1))
+			return true;
+	} while (reclaim_pinned(gc));
+	return mark_victims(gc, plan, free_space_budget(gc).reserve, 1);
+}
+
+/* Drops the marked victims from PLAN. Each gets one attempt, so that no block is fetched twice. */
+static void drop_victims(struct plan *plan)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < plan->count; i++) {
+		const struct candidate victim = plan->victims[i];
+		if (!victim.segment->victim && victim.segment->engine)
+			plan->victims[count++] = victim;
+		victim.segment->victim = false;
+	}
+	plan->count = count;
 }
 
 /* Steps 2 to 4. */
@@ -122,6 +132,7 @@ MUST_CHECK static int empty_victims(struct collector *gc)
 	struct relocation *relocation = NULL;
 
 	int r = relocation_new(gc, &relocation);
+	atomic_store(&gc->claimed, 0);
 	if (r == 0)
 		r = checkpoint(gc, COMPACT_ALL, relocation);
 	bool changed = atomic_load(&gc->log->replay_size) > 0;
@@ -131,28 +142,132 @@ MUST_CHECK static int empty_victims(struct collector *gc)
 	return r == 0 && changed ? checkpoint(gc, COMPACT_NEWEST, NULL) : r;
 }
 
-MUST_CHECK static int collect(struct collector *gc, bool always)
+/* Copies must not go into a victim. */
+MUST_CHECK static int end_open_victim(struct collector *gc, const struct plan *plan)
 {
-	int r = checkpoint(gc, COMPACT_ALL, NULL);
-	if (r < 0)
-		return r;
-	uint64_t live = gc_count_live(gc);
-	if (!always && count_stored(gc) <= live + live / 2 + GARBAGE_MIN)
-		return 0;
-	r = end_garbage(gc);
-	return r == 0 && choose_victims(gc) ? empty_victims(gc) : r;
+	for (size_t i = 0; i < plan->count; i++) {
+		if (plan->victims[i].open)
+			return data_segment_end(gc->log);
+	}
+	return 0;
+}
+
+MUST_CHECK static int follow_plan(struct collector *gc, const struct goal *goal, struct plan *plan)
+{
+	int r = end_open_victim(gc, plan);
+
+	atomic_store(&gc->to_copy, plan->copied);
+	while (r == 0 && plan->count > 0 && !atomic_load(&gc->stopping) && !gc_reaches(gc, goal)) {
+		r = choose_victims(gc, plan) ? empty_victims(gc) : -ENOSPC;
+		drop_victims(plan);
+	}
+	return r;
+}
+
+/* ---- Collections ----------------------------------------------------------------------------- */
+
+static uint64_t gain_of(const struct plan *plan)
+{
+	uint64_t gain = 0;
+
+	for (size_t i = 0; i < plan->count; i++)
+		gain += plan->victims[i].length - plan->victims[i].live;
+	return gain;
+}
+
+/* The garbage that a tree tolerates while it is being written, and at rest. */
+static uint64_t busy_limit(const struct collector *gc, uint64_t live)
+{
+	return live / 2 + gc->garbage_min;
+}
+
+static uint64_t idle_limit(const struct collector *gc, uint64_t live)
+{
+	return live / 5 + gc->garbage_min / 8 * 3;
+}
+
+int gc_collect(struct collector *gc, const struct goal *goal)
+{
+	const uint64_t stored = census_stored(gc);
+	struct plan plan = {.count = 0};
+
+	atomic_store(&gc->copied, 0);
+	atomic_store(&gc->to_copy, 0);
+	atomic_store(&gc->running, true);
+	atomic_store(&gc->log->garbage, 0);
+	gc->idle_recount_at = gc->retry_ms = 0;
+	/* A memtable that a failed checkpoint left frozen lacks the latest deletions. */
+	int r = gc->index->frozen ? checkpoint(gc, COMPACT_NEWEST, NULL) : 0;
+	if (r == 0)
+		r = checkpoint(gc, COMPACT_ALL, NULL);
+	if (r == 0)
+		r = plan_make(gc, goal->percent, &plan);
+	if (r == 0 && (goal->percent != LIVE_PERCENT_BUSY ||
+		       plan.census.garbage > busy_limit(gc, plan.census.live)))
+		r = follow_plan(gc, goal, &plan);
+	atomic_store(&gc->reclaimable, r == 0 ? gain_of(&plan) : 0);
+	plan_done(&plan);
+	free_space_size_reserve(gc);
+	atomic_fetch_add(&gc->freed, size_minus(stored, census_stored(gc)));
+	atomic_fetch_add(&gc->collections, 1);
+	atomic_store(&gc->running, false);
+	return r;
 }
 
 int gc_run(struct collector *gc, bool always)
 {
+	const struct goal goal = {.percent = always ? LIVE_PERCENT_IDLE : LIVE_PERCENT_BUSY};
 	int r = 0;
 
 	if (gc->log->read_only)
 		return -EROFS;
 	(void)pthread_mutex_lock(&gc->lock);
-	atomic_store(&gc->log->garbage, 0); /* a failure is retried when there is more garbage */
-	if (always || count_stored(gc) > GARBAGE_MIN)
-		r = collect(gc, always);
+	atomic_store(&gc->log->garbage, 0);
+	gc->idle_recount_at = 0;
+	if (always || census_stored(gc) > gc->garbage_min)
+		r = gc_collect(gc, &goal);
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
+int gc_run_short(struct collector *gc)
+{
+	const struct goal goal = {
+		.percent = LIVE_PERCENT_IDLE, .use = USE_GROWTH, .size = FULL_SIZE};
+
+	(void)pthread_mutex_lock(&gc->lock);
+	int r = gc_collect(gc, &goal);
+	(void)pthread_mutex_unlock(&gc->lock);
+	return r;
+}
+
+/* Under gc.lock. log.garbage is an upper bound, so a census is needed only when it has grown. */
+MUST_CHECK static int collect_idle(struct collector *gc)
+{
+	const uint64_t estimate = atomic_load(&gc->log->garbage);
+	struct census census;
+
+	if (estimate < gc->idle_recount_at || census_stored(gc) <= idle_limit(gc, 0))
+		return 0;
+	int r = census_take(gc, NULL, 0, &census);
+	if (r < 0)
+		return r;
+	if (census.garbage <= idle_limit(gc, census.live)) {
+		/* A deletion also lowers the limit. */
+		gc->idle_recount_at =
+			estimate + (idle_limit(gc, census.live) - census.garbage) / 2 + 1;
+		return 0;
+	}
+	r = gc_collect(gc, &(struct goal){.percent = LIVE_PERCENT_IDLE});
+	if (r == 0) /* what is left cannot be collected, for example because it is corrupt */
+		gc->idle_recount_at = gc->garbage_min / 8 + 1;
+	return r;
+}
+
+int gc_run_idle(struct collector *gc)
+{
+	(void)pthread_mutex_lock(&gc->lock);
+	int r = collect_idle(gc);
 	(void)pthread_mutex_unlock(&gc->lock);
 	return r;
 }
@@ -160,5 +275,5 @@ int gc_run(struct collector *gc, bool always)
 bool gc_is_due(struct collector *gc)
 {
 	uint64_t changed = atomic_load(&gc->log->garbage);
-	return changed > GARBAGE_MIN && changed > atomic_load(&gc->live) / 2;
+	return changed > gc->garbage_min && changed > atomic_load(&gc->live) / 2;
 }

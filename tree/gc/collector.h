@@ -3,35 +3,140 @@
 #define PROTOFS_TREE_GC_COLLECTOR_H
 
 #include "tree/files/files.h"
+#include "tree/lsm/span_set.h"
+
+enum {
+	/* A segment with a smaller live share is a victim: under load, at rest, and on a full disk. */
+	LIVE_PERCENT_BUSY = 60,
+	LIVE_PERCENT_IDLE = 90,
+	LIVE_PERCENT_FULL = 99,
+	SPANS_MAX = 1 << 22, /* in memory at a time */
+	FULL_SIZE = 1 << 20, /* a disk is full if files cannot grow by this much */
+};
+
+static inline uint64_t size_min(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+static inline uint64_t size_max(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+static inline uint64_t size_minus(uint64_t a, uint64_t b)
+{
+	return a > b ? a - b : 0;
+}
+
+/* Bytes in the tree's segments. LIVE includes METADATA. */
+struct census {
+	uint64_t live, metadata, garbage;
+};
+
+/* The last count for tree_usage(). */
+struct usage {
+	bool known;
+	struct census census;
+	uint64_t files;
+	int64_t files_added; /* log.files_added at that time; likewise the next two */
+	uint64_t generation, collections;
+	uint64_t counted_ms, took_ms;
+};
 
 struct collector {
 	struct engine *engine;
 	struct tree_index *index;
 	struct tree_log *log;
-	const struct file_table *files;
+	struct file_table *files;
+	uint64_t garbage_min;
+	atomic_bool stopping; /* the tree is closing: end after the current step */
+
 	atomic_ullong runs_size;
-	atomic_ullong live;  /* RUNS_SIZE plus the bytes to which runs point */
+	atomic_ullong live;     /* RUNS_SIZE plus an upper bound on the bytes to which runs point */
+	atomic_ullong largest;  /* the most of those in one local segment */
+	atomic_ullong promised; /* upper bound on the holes that fallocate has granted */
+	atomic_ullong claimed;  /* bytes that the current step has yet to copy */
+	atomic_ullong reclaimable; /* garbage that the last collection did not need to free */
 	atomic_llong credit; /* bytes that free_space_take() may grant without checking the disk */
-	atomic_llong last_forced_ns; /* when a full disk last forced a collection */
+	atomic_bool writer_collects; /* the holder of LOCK is a writer that lacks space */
+
+	atomic_bool running; /* see struct tree_progress */
+	atomic_ullong copied, to_copy, collections, freed;
+
+	pthread_mutex_t usage_lock; /* protects USAGE; a leaf */
+	struct usage usage;
+	atomic_bool recount_wanted;
 
 	pthread_mutex_t lock; /* serializes checkpoints and collections, and protects the rest */
 	struct replay_point frozen_at; /* end of the last transaction in the frozen memtable */
 	uint64_t *read_points;         /* as of that moment: see struct filter */
 	size_t read_point_count;
+	uint64_t retry_ms;        /* until then, a writer does not repeat a futile collection */
+	uint64_t idle_recount_at; /* below this log.garbage, an idle tree is within its limit */
 };
+
+/* What a write is for. free_space.c says how much of the disk each may take. */
+enum space_use { USE_GROWTH, USE_OVERWRITE, USE_PROMISED };
+
+/* Empty the segments that are less than PERCENT live. If SIZE is not 0, stop once USE has it. */
+struct goal {
+	unsigned percent;
+	enum space_use use;
+	uint64_t size;
+};
+
+/* admission.c. Call one, with no lock held, before accepting bytes. Deletions skip it. -ENOSPC. */
+MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
+MUST_CHECK int free_space_take_write(struct collector *gc, uint64_t inode,
+				     const struct range *range);
+/* Sets space aside for the holes in RANGE. */
+MUST_CHECK int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range);
 
 /* collector.c. gc_run() implements tree_collect(). */
 MUST_CHECK int gc_new(struct file_table *files, struct collector **ret);
 void gc_free(struct collector *gc); /* accepts NULL */
 MUST_CHECK int gc_run(struct collector *gc, bool always);
+MUST_CHECK int gc_run_short(struct collector *gc); /* until the disk is no longer full */
+MUST_CHECK int gc_run_idle(struct collector *gc); /* if there is too much garbage for an idle tree */
 bool gc_is_due(struct collector *gc);
+/* Both require gc.lock. For a waiting writer, gc_reaches() first reclaims pinned segments. */
+MUST_CHECK int gc_collect(struct collector *gc, const struct goal *goal);
+bool gc_reaches(struct collector *gc, const struct goal *goal);
 
-/* relocate.c. A relocation remembers which pages it has copied out of victim segments. */
+/* plan.c */
+struct candidate {
+	struct tree_segment *segment;
+	uint64_t length, live, spans;
+	bool open, replayed; /* the open data segment; a log segment that a mount would replay */
+};
+
+struct plan {
+	struct census census;
+	struct candidate *victims; /* the best first */
+	size_t count;
+	uint64_t copied, kept; /* live bytes of the victims; garbage in the other segments */
+};
+
+/* Requires gc.lock. Call plan_done() also after a failure. */
+MUST_CHECK int plan_make(struct collector *gc, unsigned percent, struct plan *ret);
+void plan_done(struct plan *plan);
+MUST_CHECK int plan_estimate(struct collector *gc, struct tree_estimate *ret);
+
+/* census.c. Also adds to LIVE and SPANS of the COUNT SEGMENTS, which are indexed by number. */
+MUST_CHECK int census_take(struct collector *gc, struct candidate *segments, size_t count,
+			   struct census *ret);
+uint64_t census_stored(struct collector *gc); /* the total size of the tree's segments */
+/* Implements tree_usage(). With HAS_THREAD, it may set gc.recount_wanted instead of counting. */
+MUST_CHECK int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret);
+MUST_CHECK int usage_recount(struct collector *gc);
+
+/* relocate.c. Copies the live data of the victims. The caller frees RET, also after a failure. */
 struct relocation;
 MUST_CHECK int relocation_new(struct collector *gc, struct relocation **ret);
 void relocation_free(struct relocation *relocation); /* accepts NULL */
-/* If ITEM points into victims, copies that data and rebuilds ITEM in VALUE[INODE_SIZE_MAX]. */
-MUST_CHECK int relocate_item(struct relocation *relocation, struct item *item, uint8_t *value);
+/* If ITEM points to data that was copied, rebuilds ITEM in VALUE[INODE_SIZE_MAX]. */
+void relocate_item(const struct relocation *relocation, struct item *item, uint8_t *value);
 /* Likewise for the items in the memtable, with a transaction each. Requires gc.lock. */
 MUST_CHECK int relocate_changed(struct relocation *relocation);
 
@@ -47,11 +152,32 @@ bool checkpoint_is_due(const struct collector *gc);
 bool compaction_claim(struct collector *gc);
 /* Recomputes the live bytes of each segment, and returns gc.live. Requires gc.lock. */
 uint64_t gc_count_live(struct collector *gc);
+/* Whether SEGMENT is the tree's. If so, INFO gets the class that it had before a restore. */
+bool gc_owns(struct collector *gc, struct engine_segment *segment, struct engine_segment_info *info,
+	     const struct tree_segment *known);
 
-/* free_space.c. Call it, with no lock held, before accepting SIZE bytes. Deletions skip it. */
-MUST_CHECK int free_space_take(struct collector *gc, uint64_t size);
-/* Likewise, but always checks the disk and never collects garbage. Both may return -ENOSPC. */
-MUST_CHECK int free_space_check(struct collector *gc, uint64_t size);
+/* promise.c. With -ENOSPC, RET_SIZE is the free space that the promise needs. */
+MUST_CHECK int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
+			    uint64_t *ret_size);
+MUST_CHECK int promise_release(struct collector *gc, uint64_t inode, const struct range *range);
+MUST_CHECK int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
+				enum space_use *ret);
+/* Updates gc.promised unless a read fails. PRUNE deletes fulfilled promises. Requires gc.lock. */
+void promises_recount(struct collector *gc, bool prune);
+
+/* free_space.c. None of these waits or collects. A negative amount is a shortage. */
+int64_t free_space_for(struct collector *gc, enum space_use use);
+/* Checks the disk, and renews the credit that free_space_debit() spends. -ENOSPC. */
+MUST_CHECK int free_space_check(struct collector *gc, enum space_use use, uint64_t size);
+bool free_space_debit(struct collector *gc, uint64_t size);
 bool free_space_is_exhausted(struct collector *gc);
+bool free_space_fits_checkpoint(struct collector *gc);
+/* What the collector may copy: in a normal step, for a single victim, and with the reserve file. */
+struct budget {
+	uint64_t step, single, reserve;
+};
+struct budget free_space_budget(struct collector *gc);
+/* Has the engine allocate enough for a compaction and one victim. */
+void free_space_size_reserve(struct collector *gc);
 
 #endif

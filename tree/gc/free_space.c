@@ -1,70 +1,115 @@
 /*
- * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
- * checked first. One check grants credit for many writes, and leaves a reserve.
+ * Divides the free space of the disk. A use may take only what lies to the right of its mark:
+ *
+ *   | reserve file | working space | promised by fallocate | headroom |  rest
+ *   ^ deletions    ^ collector     ^ USE_PROMISED          ^ USE_OVERWRITE
+ *                                                                     ^ USE_GROWTH
+ *
+ * Files cannot grow into the headroom, so overwrites that have used it up leave garbage to collect.
  */
 #include <errno.h>
 
 #include "tree/gc/collector.h"
 
-/* The most that is granted between two checks of the disk. */
-#define CREDIT_MAX ((int64_t)16 << 20)
+enum {
+	CREDIT_MAX = 16 << 20,    /* the most that is granted between two checks of the disk */
+	OVERHEAD_SIZE = 512 << 10 /* preallocation of the segments that a checkpoint starts */
+};
 
-/* Hard limit on the memtable, far above the size at which a checkpoint is due. */
-enum { ITEMS_SIZE_MAX = 128 << 20 };
-
-/* The reserve for deletions and for garbage collection, which writes before it frees. */
-static uint64_t reserved_size(struct collector *gc, uint64_t total)
+/* What a full compaction writes before it frees anything. */
+static uint64_t compaction_size(struct collector *gc)
 {
-	return 2 * data_segment_max(total) + atomic_load(&gc->runs_size);
+	return atomic_load(&gc->runs_size) + 2 * atomic_load(&gc->index->memtable_size) +
+	       OVERHEAD_SIZE;
 }
 
-/* Returns false if SIZE more bytes do not fit. Otherwise RET is the space that would remain. */
-static bool fits(struct collector *gc, uint64_t size, uint64_t *ret)
+/* Enough to empty any segment, also a larger one that was written on another disk. */
+static uint64_t victims_size(struct collector *gc, uint64_t total)
 {
-	struct engine_stats stats;
+	const uint64_t segment = data_segment_max(total);
+	return segment + size_max(segment, size_min(atomic_load(&gc->largest), total / 8));
+}
 
-	engine_stats(gc->engine, &stats);
-	uint64_t wanted = size + files_size(gc->files) + reserved_size(gc, stats.disk_total);
-	*ret = stats.disk_available - wanted;
-	return wanted <= stats.disk_available;
+/* With the metadata and checksum tables that the promised bytes will need. */
+static uint64_t promised_size(struct collector *gc, uint64_t total)
+{
+	const uint64_t size = atomic_load(&gc->promised);
+	return size + size / 64 + size / data_segment_max(total) * (OVERHEAD_SIZE / 2);
+}
+
+/* The free bytes that USE must leave. */
+static uint64_t floor_of(struct collector *gc, enum space_use use, uint64_t total)
+{
+	return files_size(gc->files) + compaction_size(gc) +
+	       size_max(victims_size(gc, total), atomic_load(&gc->claimed)) +
+	       (use == USE_PROMISED ? 0 : promised_size(gc, total)) +
+	       (use == USE_GROWTH ? data_segment_max(total) : 0);
+}
+
+int64_t free_space_for(struct collector *gc, enum space_use use)
+{
+	uint64_t total;
+	const uint64_t available = engine_disk_available(gc->engine, &total);
+
+	return (int64_t)size_min(available, INT64_MAX) - (int64_t)floor_of(gc, use, total);
 }
 
 bool free_space_is_exhausted(struct collector *gc)
 {
-	uint64_t spare;
-	return !fits(gc, 1 << 20, &spare);
+	return free_space_for(gc, USE_GROWTH) < FULL_SIZE;
 }
 
-int free_space_check(struct collector *gc, uint64_t size)
+bool free_space_fits_checkpoint(struct collector *gc)
 {
-	uint64_t spare;
-
-	if (!fits(gc, size, &spare)) {
-		atomic_store(&gc->credit, 0);
-		return -ENOSPC;
-	}
-	uint64_t more = spare / 2;
-	atomic_store(&gc->credit, more < (uint64_t)CREDIT_MAX ? (int64_t)more : CREDIT_MAX);
-	return 0;
+	return free_space_for(gc, USE_PROMISED) >= 0;
 }
 
-int free_space_take(struct collector *gc, uint64_t size)
+bool free_space_debit(struct collector *gc, uint64_t size)
 {
-	/* Stall a caller that creates items faster than checkpoints write them. */
-	if (atomic_load(&gc->index->memtable_size) > ITEMS_SIZE_MAX) {
-		int r = checkpoint_run(gc, false);
-		if (r < 0)
-			return r;
-	}
-	if (atomic_fetch_sub(&gc->credit, (int64_t)size) >= (int64_t)size)
-		return 0;
-	int r = free_space_check(gc, size);
-	if (r != -ENOSPC)
-		return r;
-	/* Garbage collection may free space, but is slow: try it at most once a second. */
-	long long now = inode_now_ns(), last = atomic_load(&gc->last_forced_ns);
-	if (now - last < 1000000000 ||
-	    !atomic_compare_exchange_strong(&gc->last_forced_ns, &last, now))
-		return r;
-	return gc_run(gc, true) < 0 ? r : free_space_check(gc, size);
+	return atomic_fetch_sub(&gc->credit, (int64_t)size) >= (int64_t)size;
+}
+
+int free_space_check(struct collector *gc, enum space_use use, uint64_t size)
+{
+	const int64_t spare = free_space_for(gc, use);
+	const bool fits = spare >= (int64_t)size;
+	const uint64_t more = fits && use == USE_GROWTH ? ((uint64_t)spare - size) / 2 : 0;
+
+	atomic_store(&gc->credit, (int64_t)size_min(more, CREDIT_MAX));
+	return fits ? 0 : -ENOSPC;
+}
+
+struct budget free_space_budget(struct collector *gc)
+{
+	enum { STEP_SEGMENTS = 8, STEP_COMPACTIONS = 16 };
+	struct engine_stats stats;
+
+	engine_stats(gc->engine, &stats);
+	const uint64_t segment = data_segment_max(stats.disk_total);
+	const uint64_t compaction = compaction_size(gc);
+	const uint64_t usable =
+		size_minus(stats.disk_available, files_size(gc->files) + compaction + segment / 4);
+	/* Leave half to the writers, and copy enough to outweigh the compaction. */
+	const uint64_t wanted =
+		size_min(size_max(usable / 2, victims_size(gc, stats.disk_total)),
+			 size_max(STEP_SEGMENTS * segment, STEP_COMPACTIONS * compaction));
+	/* Under disk_max, eviction makes space while a victim is being copied. */
+	const bool evicts = stats.disk_max && size_minus(stats.disk_max, stats.disk_used) < usable;
+
+	return (struct budget){
+		.step = size_min(usable, wanted),
+		.single = evicts ? UINT64_MAX : usable,
+		.reserve = size_minus(stats.disk_available + engine_reserve_size(gc->engine),
+				      compaction + OVERHEAD_SIZE),
+	};
+}
+
+/* A small store keeps a small reserve, whatever the size of its disk. */
+void free_space_size_reserve(struct collector *gc)
+{
+	enum { STORED_SHARE = 16 };
+
+	engine_reserve_set(gc->engine,
+			   compaction_size(gc) + size_min(log_segment_max(gc->log),
+							  census_stored(gc) / STORED_SHARE));
 }

@@ -19,9 +19,10 @@ int index_new(struct engine *e, const struct tree_options *options, struct tree_
 	index->opened_ns = inode_now_ns();
 	(void)pthread_rwlock_init(&index->lock, NULL);
 	(void)pthread_mutex_init(&index->segments_lock, NULL);
-	int r = memtable_new(&index->memtable);
-	if (r == 0)
-		r = run_set_new(NULL, NULL, 0, &index->run_set);
+	int r = run_set_new(NULL, NULL, 0, &index->run_set);
+	if (r < 0 || options->is_snapshot)
+		return r;
+	r = memtable_new(&index->memtable);
 	return r < 0 ? r : block_cache_new(&index->blocks);
 }
 
@@ -33,37 +34,11 @@ void index_free(struct tree_index *index)
 	memtable_free(index->frozen);
 	run_set_put(index->run_set);
 	block_cache_free(index->blocks);
-	free(index->snapshots);
+	snapshots_free(index);
 	segments_free(index);
 	(void)pthread_rwlock_destroy(&index->lock);
 	(void)pthread_mutex_destroy(&index->segments_lock);
 	free(index);
-}
-
-int index_note_snapshot(struct tree_index *index, const struct item *item)
-{
-	uint64_t seq = key_rest(item->key);
-	size_t at = 0;
-
-	while (at < index->snapshot_count && index->snapshots[at] > seq)
-		at++;
-	bool there = at < index->snapshot_count && index->snapshots[at] == seq;
-	if (there == !item->tombstone)
-		return 0;
-	if (there) {
-		index->snapshot_count--;
-		memmove(&index->snapshots[at], &index->snapshots[at + 1],
-			(index->snapshot_count - at) * sizeof(seq));
-		return 0;
-	}
-	uint64_t *snapshots = realloc(index->snapshots, (index->snapshot_count + 1) * sizeof(seq));
-	if (!snapshots)
-		return -ENOMEM;
-	memmove(&snapshots[at + 1], &snapshots[at], (index->snapshot_count - at) * sizeof(seq));
-	snapshots[at] = seq;
-	index->snapshots = snapshots;
-	index->snapshot_count++;
-	return 0;
 }
 
 int index_reserve(struct tree_index *index, size_t count, size_t size)
@@ -89,6 +64,7 @@ int index_insert(struct tree_index *index, struct slice items, size_t count, uin
 			r = index_note_snapshot(index, &item);
 	}
 	atomic_store(&index->memtable_size, memtable_size(index->memtable));
+	atomic_fetch_add(&index->changes, 1);
 	(void)pthread_rwlock_unlock(&index->lock);
 	return r;
 }
@@ -124,11 +100,15 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	fresh->memtable = index->memtable;
 	fresh->run_set = index->run_set;
 	fresh->snapshots = index->snapshots;
+	fresh->snapshot_names = index->snapshot_names;
+	fresh->snapshot_numbers = index->snapshot_numbers;
 	fresh->segments = index->segments;
 	fresh->segment_count = index->segment_count;
 	index->memtable = new_.memtable;
 	index->run_set = new_.run_set;
 	index->snapshots = new_.snapshots;
+	index->snapshot_names = new_.snapshot_names;
+	index->snapshot_numbers = new_.snapshot_numbers;
 	index->snapshot_count = new_.snapshot_count;
 	index->segments = new_.segments;
 	index->segment_count = new_.segment_count;
@@ -137,4 +117,5 @@ void index_swap(struct tree_index *index, struct tree_index *fresh)
 	(void)pthread_mutex_unlock(&index->segments_lock);
 	(void)pthread_rwlock_unlock(&index->lock);
 	atomic_store(&index->seed, atomic_load(&fresh->seed));
+	atomic_fetch_add(&index->changes, 1);
 }

@@ -7,6 +7,7 @@
 
 #include <pthread.h>
 
+#include "base/hash_table.h"
 #include "tree/lsm/inode.h"
 #include "tree/lsm/run.h"
 #include "tree/tree.h"
@@ -26,6 +27,12 @@ struct tree_segment {
 	struct tree_segment *next_retired;
 };
 
+/* Whether KEY is that of an inode, other than the two built-in directories. */
+static inline bool key_is_file(struct key key)
+{
+	return key_type(key) == ITEM_INODE && key.object > TREE_TOP && key.object != TREE_SPACE;
+}
+
 enum { TOMBSTONES_MANY = 1024 }; /* fewer do not slow a scan noticeably */
 
 struct tree_index {
@@ -38,6 +45,7 @@ struct tree_index {
 	int64_t opened_ns; /* timestamps of the built-in directories until they are changed */
 	struct block_cache *blocks;
 	atomic_size_t memtable_size;
+	atomic_ullong changes; /* grows whenever the contents change */
 	atomic_ullong skipped; /* tombstones passed by scans that met many; see compaction_claim() */
 	atomic_ullong deletions; /* of directory entries, since such a compaction */
 
@@ -47,6 +55,7 @@ struct tree_index {
 	struct run_set *run_set;
 	uint64_t *snapshots; /* their sequence numbers, newest first */
 	size_t snapshot_count;
+	struct hash_table snapshot_names, snapshot_numbers; /* see snapshots.c */
 
 	pthread_mutex_t segments_lock;  /* protects this group */
 	struct tree_segment **segments; /* by number; [0] is NULL */
@@ -66,8 +75,6 @@ MUST_CHECK int index_reserve(struct tree_index *index, size_t count, size_t size
 /* Atomically inserts the COUNT encoded ITEMS of transaction SEQ. */
 MUST_CHECK int index_insert(struct tree_index *index, struct slice items, size_t count,
 			    uint64_t seq);
-/* Updates the snapshot list from a SNAPSHOT item or its tombstone. Requires exclusive access. */
-MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
 /* Freezes the memtable, and directs inserts to FRESH. */
 void index_freeze(struct tree_index *index, struct memtable *fresh);
 /* Swaps the run set with *SET, and returns the frozen memtable, which the new runs contain. */
@@ -90,6 +97,8 @@ typedef bool item_fn(void *arg, const struct item *item);
 MUST_CHECK int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg);
 /* Scans all items, except those of deleted inodes. */
 MUST_CHECK int index_all(struct tree_index *index, item_fn *fn, void *arg);
+/* Scans every version that the present or a snapshot sees. */
+MUST_CHECK int index_retained(struct tree_index *index, item_fn *fn, void *arg);
 /* -ESTALE: the inode does not exist. */
 MUST_CHECK int index_inode(struct tree_index *index, uint64_t number, struct inode *ret);
 /* Like index_inode(), given the results R and ITEM of a lookup. */
@@ -100,8 +109,27 @@ MUST_CHECK int index_extent_map(struct tree_index *index, uint64_t inode, uint64
 				struct extent_map *ret);
 /* Lists up to MAX keys of memtable items with extents, starting at FROM. Returns the count. */
 size_t index_recent_maps(struct tree_index *index, struct key from, size_t max, struct key *ret);
+/* Returns 0 to continue, 1 to end the scan, or an error. */
+typedef int version_fn(void *arg, const struct version *version);
+/* Scans all stored versions. A concurrent compaction can make it repeat those of the current key. */
+MUST_CHECK int index_versions(struct tree_index *index, version_fn *fn, void *arg);
 bool index_has_space(struct tree_index *index); /* TREE_SPACE is known to have an inode item */
 bool index_is_remote(struct tree_index *index); /* part of a run is not on the local disk */
+
+/* ---- Snapshots (snapshots.c) ----------------------------------------------------------------- */
+
+enum { SNAPSHOT_FLAGS_SIZE = 2, SNAPSHOT_SIZE_MAX = 8 + TREE_NAME_MAX + SNAPSHOT_FLAGS_SIZE };
+
+/* Encodes a SNAPSHOT item's value in OUT[SNAPSHOT_SIZE_MAX], and returns its size. */
+size_t snapshot_store(const struct tree_snapshot *snapshot, uint8_t *out);
+bool snapshot_parse(const struct item *item, struct tree_snapshot *ret); /* false: malformed */
+/* Updates the table from a SNAPSHOT item or its tombstone. Requires exclusive access. */
+MUST_CHECK int index_note_snapshot(struct tree_index *index, const struct item *item);
+void snapshots_free(struct tree_index *index);
+/* These take constant time, and do no I/O. */
+bool snapshot_by_name(struct tree_index *index, const char *name, struct tree_snapshot *ret);
+bool snapshot_by_number(struct tree_index *index, uint64_t number, struct tree_snapshot *ret);
+size_t snapshots_count(struct tree_index *index, int64_t *ret_newest_ns);
 
 /* ---- Segments (segments.c) ------------------------------------------------------------------- */
 

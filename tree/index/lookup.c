@@ -5,6 +5,7 @@
  * Runs are read without a lock. If compaction removes one, the reader retries on the new run set.
  */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -12,9 +13,8 @@
 #include "tree/index/index.h"
 
 enum {
-	READ_TRIES_MAX = 8,          /* compaction may remove a run during a read */
-	VERSIONS_SIZE_MAX = 1 << 20, /* all versions of one key in a memtable */
-	BATCH_SIZE = 16 << 10        /* bytes copied from a memtable at a time */
+	READ_TRIES_MAX = 8,   /* compaction may remove a run during a read */
+	BATCH_SIZE = 16 << 10 /* bytes copied from a memtable at a time */
 };
 
 /*
@@ -114,6 +114,7 @@ struct batch {
 	struct tree_index *index;
 	struct key from, to; /* inclusive */
 	uint64_t at;
+	version_fn *every;        /* if not NULL, it receives all versions, and AT is ignored */
 	uint64_t skipped;         /* tombstones, in all batches so far */
 	struct buf items, frozen; /* copied from the memtables */
 	struct run_set *set;
@@ -168,11 +169,16 @@ MUST_CHECK static int each_merged(struct batch *batch, struct merge *merge, stru
 		r = 0;
 		if (key_compare(key, batch->to) > 0)
 			break;
+		if (batch->every) {
+			*next = key;
+			r = batch->every(arg, &version);
+			continue;
+		}
 		if (version.seq > batch->at || key_compare(key, *next) < 0)
 			continue; /* too new, or superseded */
 		*next = key_after(key);
 		batch->skipped += version.item.tombstone;
-		if (!version.item.tombstone && !fn(arg, &version.item))
+		if (!version.item.tombstone && fn && !fn(arg, &version.item))
 			return 1;
 	}
 	return r;
@@ -206,14 +212,15 @@ MUST_CHECK static int each_of_batch(struct batch *batch, struct key *next, item_
 
 /* TO is inclusive. */
 MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, struct key to,
-				    item_fn *fn, void *arg)
+				    version_fn *every, item_fn *fn, void *arg)
 {
 	struct batch batch = {
 		.index = index->present,
 		.from = from,
 		.at = index->at,
-		.items = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
-		.frozen = {.max = 4 * BATCH_SIZE + VERSIONS_SIZE_MAX},
+		.every = every,
+		.items = {.max = SIZE_MAX}, /* a key can have a version for each snapshot */
+		.frozen = {.max = SIZE_MAX},
 	};
 	unsigned tries = 0;
 	int r = 0;
@@ -242,7 +249,7 @@ MUST_CHECK static int each_of_range(struct tree_index *index, struct key from, s
 int index_each(struct tree_index *index, struct key from, item_fn *fn, void *arg)
 {
 	const struct key to = {.object = from.object, .sub = from.sub | ITEM_REST_MAX};
-	return each_of_range(index, from, to, fn, arg);
+	return each_of_range(index, from, to, NULL, fn, arg);
 }
 
 struct all {
@@ -268,7 +275,47 @@ int index_all(struct tree_index *index, item_fn *fn, void *arg)
 {
 	struct all all = {.fn = fn, .arg = arg};
 	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
-	return each_of_range(index, (struct key){0}, last, visit_if_live, &all);
+	return each_of_range(index, (struct key){0}, last, NULL, visit_if_live, &all);
+}
+
+int index_versions(struct tree_index *index, version_fn *fn, void *arg)
+{
+	const struct key last = {.object = TREE_INODE_MAX, .sub = UINT64_MAX};
+	return each_of_range(index, (struct key){0}, last, fn, NULL, arg);
+}
+
+struct retained {
+	struct filter filter;
+	item_fn *fn;
+	void *arg;
+};
+
+static int visit_if_retained(void *arg, const struct version *version)
+{
+	struct retained *retained = arg;
+	bool unused;
+
+	return filter_keeps(&retained->filter, version, &unused) &&
+	       !retained->fn(retained->arg, &version->item);
+}
+
+int index_retained(struct tree_index *index, item_fn *fn, void *arg)
+{
+	struct retained retained = {.fn = fn, .arg = arg};
+
+	(void)pthread_rwlock_rdlock(&index->lock);
+	const size_t count = index->snapshot_count + 1;
+	uint64_t *read_points = malloc(count * sizeof(*read_points));
+	for (size_t i = 0; read_points && i < count; i++)
+		read_points[i] = i ? index->snapshots[i - 1] : UINT64_MAX;
+	(void)pthread_rwlock_unlock(&index->lock);
+	int r = read_points ? filter_start(&retained.filter, read_points, count, true) : -ENOMEM;
+	if (r == 0) {
+		r = index_versions(index, visit_if_retained, &retained);
+		filter_done(&retained.filter);
+	}
+	free(read_points);
+	return r;
 }
 
 /* ---- Inodes --------------------------------------------------------------------------------- */

@@ -22,7 +22,7 @@ MUST_CHECK static int append(struct run_writer *writer, uint8_t format, const vo
 	const struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
 	uint64_t offset;
 
-	int r = engine_segment_atom(writer->index->engine, writer->segment, format, &iov, 1,
+	int r = engine_reserve_atom(writer->index->engine, writer->segment, format, &iov, 1,
 				    &offset);
 	if (r < 0)
 		return r;
@@ -153,7 +153,7 @@ MUST_CHECK static int repeat_frame(const struct run_writer *writer, uint8_t *pay
 	invariant(iov.iov_len <= TAIL_FRAME_MAX);
 	r = segment_read(e, writer->segment, payload, iov.iov_len, *offset + sizeof(header));
 	*offset += sizeof(header) + iov.iov_len;
-	return r < 0 ? r : engine_segment_atom(e, writer->segment, header[8], &iov, 1, &unused);
+	return r < 0 ? r : engine_reserve_atom(e, writer->segment, header[8], &iov, 1, &unused);
 }
 
 /* The copy lies beyond the length that the run's handle records. */
@@ -165,7 +165,7 @@ MUST_CHECK static int append_second_copy(const struct run_writer *writer)
 
 	if (!payload)
 		return -ENOMEM;
-	int r = engine_segment_atom(writer->index->engine, writer->segment, FORMAT_GAP, &gap, 1,
+	int r = engine_reserve_atom(writer->index->engine, writer->segment, FORMAT_GAP, &gap, 1,
 				    &unused);
 	for (uint64_t offset = 0; r == 0 && offset < writer->name.length;)
 		r = repeat_frame(writer, payload, &offset);

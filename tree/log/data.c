@@ -1,17 +1,6 @@
 /* Appends file pages to the open data segment, and starts a new segment when that one is full. */
 #include "tree/log/log.h"
 
-/* A data segment is a small share of the disk, because space is reclaimed in whole segments. */
-#define DATA_SIZE_MIN ((uint64_t)16 << 20)
-#define DATA_SIZE_MAX ((uint64_t)1 << 30)
-enum { DATA_DISK_SHARE = 64 };
-
-uint64_t data_segment_max(uint64_t disk_total)
-{
-	uint64_t size = disk_total / DATA_DISK_SHARE;
-	return size < DATA_SIZE_MIN ? DATA_SIZE_MIN : size > DATA_SIZE_MAX ? DATA_SIZE_MAX : size;
-}
-
 /* Requires data_lock. */
 MUST_CHECK static int end_segment(struct tree_log *log)
 {
@@ -42,7 +31,6 @@ int data_segment_end(struct tree_log *log)
 MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct tree_segment **ret)
 {
 	struct engine_segment_info info;
-	struct engine_stats stats;
 
 	if (log->data) {
 		engine_segment_info(log->engine, log->data->engine, &info);
@@ -51,7 +39,7 @@ MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct t
 			return 0;
 		}
 	}
-	engine_stats(log->engine, &stats);
+	const uint64_t size_max = log_segment_max(log);
 	int r = end_segment(log);
 	if (r == 0)
 		r = segment_begin(log->index, ENGINE_CLASS_TREE_DATA, ret);
@@ -59,15 +47,14 @@ MUST_CHECK static int data_segment(struct tree_log *log, uint64_t size, struct t
 		return r;
 	(void)pthread_mutex_lock(&log->lock);
 	log->data = *ret;
-	log->data_max = log->options->data_size ? log->options->data_size
-						: data_segment_max(stats.disk_total);
+	log->data_max = log->options->data_size ? log->options->data_size : size_max;
 	log->data_referenced = 0;
 	(void)pthread_mutex_unlock(&log->lock);
 	return 0;
 }
 
-int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
-	       uint64_t *ret)
+MUST_CHECK static int stage(struct tree_log *log, engine_atom_fn *append, const struct iovec *iov,
+			    int count, size_t pages, uint64_t *ret)
 {
 	struct tree_segment *segment;
 	uint64_t offset, size = ENGINE_FRAME_HEADER_SIZE;
@@ -77,8 +64,7 @@ int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t 
 	(void)pthread_mutex_lock(&log->data_lock);
 	int r = data_segment(log, size, &segment);
 	if (r == 0)
-		r = engine_segment_atom(log->engine, segment->engine, FORMAT_DATA, iov, count,
-					&offset);
+		r = append(log->engine, segment->engine, FORMAT_DATA, iov, count, &offset);
 	if (r == 0)
 		atomic_fetch_add(&segment->staged, pages);
 	(void)pthread_mutex_unlock(&log->data_lock);
@@ -86,6 +72,18 @@ int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t 
 		return r;
 	*ret = pointer_make(segment->number, offset + ENGINE_FRAME_HEADER_SIZE);
 	return 0;
+}
+
+int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
+	       uint64_t *ret)
+{
+	return stage(log, engine_segment_atom, iov, count, pages, ret);
+}
+
+int data_stage_copy(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
+		    uint64_t *ret)
+{
+	return stage(log, engine_reserve_atom, iov, count, pages, ret);
 }
 
 void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages)

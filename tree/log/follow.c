@@ -12,9 +12,16 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tree/log/log.h"
 #include "tree/log/replay.h"
+
+/* A chain may end short of SEGMENT, at a header whose runs contain everything before it. */
+static bool reaches(const struct chain *chain, const struct uuid *segment)
+{
+	return uuid_equal(&chain->headers[chain->count - 1].uuid, segment);
+}
 
 /* Applies new transactions. -ESTALE: the chain from NEWEST does not contain the last applied one. */
 MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *newest,
@@ -26,6 +33,8 @@ MUST_CHECK static int catch_up(struct tree_log *log, const struct log_header *ne
 	if (uuid_is_zero(&log->previous))
 		return -ESTALE;
 	int r = chain_find(log, newest, &log->previous, &chain, err);
+	if (r == 1 && !reaches(&chain, &log->previous))
+		r = 0;
 	if (r == 0 || (r == 1 && chain.count > 1 &&
 		       chain.headers[chain.count - 2].previous_end < log->previous_end))
 		r = -ESTALE;
@@ -63,7 +72,10 @@ void log_swap(struct tree_log *log, struct tree_log *fresh)
 	(void)pthread_rwlock_unlock(&log->apply_lock);
 }
 
-/* Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older. */
+/*
+ * Rebuilds the state from NEWEST. Only if the log has DIVERGED may the result be older.
+ * -EINPROGRESS: segments that NEWEST needs have not arrived.
+ */
 MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newest, bool diverged,
 			     struct reterr *err)
 {
@@ -74,17 +86,22 @@ MUST_CHECK static int reload(struct tree_log *log, const struct log_header *newe
 	int r = chain_find(log, newest, &newest->replay.segment, &chain, err);
 	if (r == 1)
 		r = header_open_runs(log, newest, &set, err);
+	if (r == 0)
+		r = -EINPROGRESS;
 	if (r == 1) {
 		r = log_new(log->engine, log->options, &fresh);
 		if (r == 0)
 			r = replay_begin(fresh, newest, &chain, set);
 		else
 			run_set_put(set);
+		const uint64_t from =
+			reaches(&chain, &newest->replay.segment) ? newest->replay.offset : 0;
 		if (r == 0)
-			r = chain_replay(fresh, &chain, newest->replay.offset, err);
+			r = chain_replay(fresh, &chain, from, err);
 		bool whole = r == 0 && fresh->seq >= complete_from(&chain);
 		if (whole && (diverged || fresh->seq >= log->seq)) {
 			log_swap(log, fresh);
+			atomic_store(&log->whole, true);
 			r = 1;
 		}
 	}
@@ -99,8 +116,10 @@ MUST_CHECK static int reset_to_empty(struct tree_log *log)
 	struct tree_log *blank;
 
 	int r = log_new(log->engine, log->options, &blank);
-	if (r == 0)
+	if (r == 0) {
+		atomic_store(&log->whole, false);
 		log_swap(log, blank);
+	}
 	log_free(blank);
 	return r < 0 ? r : 1;
 }
@@ -116,6 +135,20 @@ static bool has_runs_of(const struct tree_log *log, const struct log_header *new
 	return true;
 }
 
+MUST_CHECK static int follow_header(struct tree_log *log, const struct log_header *header,
+				    struct reterr *err)
+{
+	int r = catch_up(log, header, err);
+	if (r == -ESTALE)
+		return reload(log, header, true, err);
+	if (r == -EBADMSG) /* real corruption will fail again */
+		return reload(log, header, false, err);
+	/* Switch to newer runs: they empty the memtable, and the leader removes the old ones. */
+	if (r == 0 && (header->replay.seq > log->replay.seq || !has_runs_of(log, header)))
+		return reload(log, header, false, err);
+	return r;
+}
+
 MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 {
 	struct log_header newest;
@@ -125,15 +158,32 @@ MUST_CHECK static int follow(struct tree_log *log, struct reterr *err)
 		return reset_to_empty(log);
 	if (r <= 0)
 		return r;
-	r = catch_up(log, &newest, err);
-	if (r == -ESTALE)
-		return reload(log, &newest, true, err);
-	if (r == -EBADMSG) /* real corruption will fail again */
-		return reload(log, &newest, false, err);
-	/* Switch to newer runs: they empty the memtable, and the leader removes the old ones. */
-	if (r == 0 && (newest.replay.seq > log->replay.seq || !has_runs_of(log, &newest)))
-		return reload(log, &newest, false, err);
+	/* A lagging follower gets newer headers long before their data, so try older ones too. */
+	while ((r = follow_header(log, &newest, err)) == -EINPROGRESS) {
+		const struct uuid below = newest.uuid;
+		r = header_newest(log, &below, &newest, err);
+		if (r <= 0 || memcmp(&newest.uuid, &log->previous, sizeof(below)) < 0)
+			return r < 0 ? r : 0;
+	}
 	return r;
+}
+
+/*
+ * Pins the store's current segments, and returns the previous pin, to be released after the replay.
+ * Files thus stay readable between the leader's deletions and the switch to their replacement.
+ */
+static struct engine_point *renew_pin(struct tree_log *log)
+{
+	struct engine_point *old = log->shown;
+	const uint64_t removals = engine_segments_removed(log->engine);
+
+	if (!log->options->member || (old && old->last == engine_number_last(log->engine) &&
+				      log->shown_removals == removals))
+		return NULL;
+	log->shown_removals = removals;
+	if (engine_point_take(log->engine, ENGINE_PIN_BREAKABLE, &log->shown) < 0)
+		log->shown = NULL;
+	return old;
 }
 
 int log_follow(struct tree_log *log, struct reterr *err)
@@ -145,11 +195,42 @@ int log_follow(struct tree_log *log, struct reterr *err)
 	if (!log->options->follows || log->state == TREE_UNREACHABLE)
 		return -EINVAL;
 	(void)pthread_mutex_lock(&log->follow_lock);
+	struct engine_point *old = renew_pin(log);
 	while ((r = follow(log, &why)) == 1)
 		any = true;
 	(void)pthread_mutex_unlock(&log->follow_lock);
+	engine_point_release(old);
 	if (r < 0)
 		return reterr_set(err, r, "%s",
 				  why.code ? why.text : "the metadata log cannot be read");
 	return any ? 0 : -EAGAIN;
+}
+
+static bool has_tree_segments(struct engine *engine)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+
+	while ((segment = engine_segment_next(engine, info.number))) {
+		engine_segment_info(engine, segment, &info);
+		if (engine_class_is_tree(info.class))
+			return true;
+	}
+	return false;
+}
+
+int log_check_whole(struct tree_log *log)
+{
+	const struct tree_options *options = log->options;
+
+	if (!options->follows || !options->replica || atomic_load(&log->whole))
+		return 0;
+	const enum tree_replica replica = options->replica(options->arg);
+	if (replica != TREE_REPLICA_IN_SYNC)
+		return replica == TREE_REPLICA_NEW || has_tree_segments(log->engine) ? -EIO : 0;
+	int r = log_follow(log, NULL); /* the data may have arrived only just now */
+	if (r < 0 && r != -EAGAIN)
+		return -EIO;
+	atomic_store(&log->whole, true);
+	return 0;
 }

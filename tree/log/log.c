@@ -45,6 +45,7 @@ void log_free(struct tree_log *log)
 		return;
 	index_free(log->index);
 	buf_done(&log->adopted);
+	engine_point_release(log->shown);
 	for (size_t i = 0; i < ARRAY_SIZE(log->span_buffers); i++)
 		free(atomic_load(&log->span_buffers[i]));
 	(void)pthread_mutex_destroy(&log->lock);
@@ -71,6 +72,25 @@ void report_failure(struct tree_log *log, int r, const char *what, const char *t
 }
 
 /* ---- Writing -------------------------------------------------------------------------------- */
+
+/* A segment is a small share of the disk, because space is reclaimed in whole segments. */
+uint64_t data_segment_max(uint64_t disk_total)
+{
+	enum { LEAST = 256 << 10, USUAL = 16 << 20, MOST = 1 << 30, SHARE = 64 };
+	const uint64_t size = disk_total / SHARE;
+
+	if (size >= USUAL)
+		return size < MOST ? size : MOST;
+	return 2 * size < LEAST ? LEAST : 2 * size < USUAL ? 2 * size : USUAL;
+}
+
+uint64_t log_segment_max(const struct tree_log *log)
+{
+	uint64_t total;
+
+	(void)engine_disk_available(log->engine, &total);
+	return data_segment_max(total);
+}
 
 /* Starts a segment. Requires log.lock, which also keeps the run set stable. */
 MUST_CHECK static int log_begin(struct tree_log *log)
@@ -101,12 +121,13 @@ MUST_CHECK static int log_begin(struct tree_log *log)
 	for (unsigned i = 0; i < log->index->run_set->count; i++)
 		header.runs[i] = log->index->run_set->runs[i]->name;
 	const struct iovec iov = {.iov_base = bytes, .iov_len = log_header_store(&header, bytes)};
-	r = engine_segment_atom(log->engine, segment->engine, FORMAT_LOG_HEADER, &iov, 1, &offset);
+	r = engine_reserve_atom(log->engine, segment->engine, FORMAT_LOG_HEADER, &iov, 1, &offset);
 	if (r < 0)
 		return r;
 	log->replay = header.replay;
 	segment->declared = true;
 	log->segment = segment;
+	log->end_max = log_segment_max(log);
 	atomic_store(&log->owned, true);
 	log->end = offset + ENGINE_FRAME_HEADER_SIZE + iov.iov_len;
 	return 0;
@@ -141,8 +162,9 @@ MUST_CHECK static int append(struct tree_log *log, const struct transaction *txn
 		{.iov_base = txn->data.data, .iov_len = txn->data.size},
 		{.iov_base = txn->items.data, .iov_len = txn->items.size},
 	};
-	r = engine_segment_atom(log->engine, log->segment->engine, FORMAT_TRANSACTION, iov,
-				ARRAY_SIZE(iov), ret);
+	engine_atom_fn *append_atom = txn->releases ? engine_reserve_atom : engine_segment_atom;
+	r = append_atom(log->engine, log->segment->engine, FORMAT_TRANSACTION, iov, ARRAY_SIZE(iov),
+			ret);
 	if (r == 0)
 		log_account(log, txn->data.size + txn->items.size, header);
 	if (r == 0)
@@ -179,6 +201,9 @@ int log_append_adopted(struct tree_log *log)
 int log_append(struct tree_log *log, const struct transaction *txn, uint64_t *ret)
 {
 	int r = log_append_adopted(log);
+	/* The log holds file data, so the collector must be able to empty its segments too. */
+	if (r == 0 && log->segment && log->end > log->end_max && log_commit_local(log) == 0)
+		r = log_rotate(log);
 	return r < 0 ? r : append(log, txn, ret);
 }
 

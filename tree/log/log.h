@@ -29,10 +29,14 @@ struct tree_log {
 	atomic_bool owned;
 	atomic_ullong replay_size; /* bytes that the next mount would replay */
 	atomic_ullong garbage; /* estimate of the bytes freed since the last garbage collection */
+	atomic_llong files_added; /* inodes created minus inodes deleted, since the open */
 	_Atomic(uint8_t *) span_buffers[8]; /* idle buffers for long reads of data segments */
 
 	pthread_mutex_t follow_lock; /* serializes log_follow() */
 	pthread_rwlock_t apply_lock; /* shared by a follower's file reads; exclusive for replay */
+	atomic_bool whole;           /* a follower shows a state that its leader once had */
+	struct engine_point *shown;  /* pins that state until a newer one is loaded; may be NULL */
+	uint64_t shown_removals;     /* the engine's counter before SHOWN was taken */
 
 	pthread_mutex_t lock; /* serializes transactions, and protects this group */
 	struct uuid uuid;     /* identifies the tree */
@@ -40,6 +44,7 @@ struct tree_log {
 	uint64_t inode_last;
 	struct tree_segment *segment; /* the open log segment; NULL until one is needed */
 	uint64_t end;                 /* of its last transaction */
+	uint64_t end_max;             /* the log is rotated beyond this */
 	struct uuid previous;         /* the preceding log segment */
 	uint64_t previous_end;        /* its valid length */
 	/* Ended segments from this number on may be durable only locally. 0: there are none. */
@@ -77,7 +82,9 @@ struct transaction {
 	uint64_t added;             /* bytes of other segments that it maps into a file */
 	uint64_t freed;             /* bytes that it unmaps */
 	uint64_t seq;
-	bool adopts; /* deferred in log.adopted until the next ordinary transaction */
+	int files_added;
+	bool releases; /* it leads to free space, so it may use the engine's reserve */
+	bool adopts;   /* deferred in log.adopted until the next ordinary transaction */
 };
 
 /* Takes log.lock. -EROFS: the tree is read-only. */
@@ -113,6 +120,9 @@ void report_event(struct tree_log *log, const struct reterr *event);
 /* If R is an error, reports "WHAT: cause. THEN". */
 void report_failure(struct tree_log *log, int r, const char *what, const char *then);
 uint64_t log_last_seq(struct tree_log *log);
+/* The size limit of data and log segments: on a disk of this size, and on the store's. */
+uint64_t data_segment_max(uint64_t disk_total);
+uint64_t log_segment_max(const struct tree_log *log);
 /* Adds a transaction of SIZE bytes to log.replay_size and log.garbage. */
 void log_account(struct tree_log *log, uint64_t size, const uint8_t *header);
 /*
@@ -140,12 +150,14 @@ enum { STAGE_PAGES_MAX = 2 * CHUNK_PAGES }; /* in one frame */
 /* Appends a frame, and pins its segment until data_unstage() was called for PAGES pages. */
 MUST_CHECK int data_stage(struct tree_log *log, const struct iovec *iov, int count, size_t pages,
 			  uint64_t *ret_pointer);
+/* The same for the collector, which may use the engine's reserve. */
+MUST_CHECK int data_stage_copy(struct tree_log *log, const struct iovec *iov, int count,
+			       size_t pages, uint64_t *ret_pointer);
 void data_unstage(struct tree_log *log, uint64_t pointer, size_t pages);
 /* Flushes the open data segment. A failure surfaces in the next fsync of its bytes. */
 void data_commit_local(struct tree_log *log);
 /* Ends the open data segment. Flushes it first, because an fsync flushes only the open one. */
 MUST_CHECK int data_segment_end(struct tree_log *log);
-uint64_t data_segment_max(uint64_t disk_total);
 
 /* ---- Replay (replay.c, follow.c) ------------------------------------------------------------- */
 
@@ -153,6 +165,8 @@ uint64_t data_segment_max(uint64_t disk_total);
 MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
 /* Whether part of the log or of a run may exist only on the remote. */
 bool log_may_be_remote(struct tree_log *log);
+/* -EIO on a follower that has no whole state, and so must not appear empty. */
+MUST_CHECK int log_check_whole(struct tree_log *log);
 /* Implements tree_follow(). */
 MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */

@@ -235,7 +235,8 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 int header_open_runs(struct tree_log *log, const struct log_header *header, struct run_set **ret,
 		     struct reterr *err)
 {
-	return open_runs(log, header, is_copied(log, header), ret, err);
+	return open_runs(log, header, is_copied(log, header) && !log->options->assume_data, ret,
+			 err);
 }
 
 /* ---- Replay --------------------------------------------------------------------------------- */
@@ -258,6 +259,8 @@ static bool has_bytes(struct tree_log *log, uint32_t number, uint64_t end)
 {
 	struct tree_segment *segment = segment_by_number(log->index, number);
 
+	if (segment && log->options->assume_data && end > segment->runs_end)
+		segment->runs_end = end;
 	/* Data that a run references was durable. Its loss damages a file, but not the log. */
 	return segment && ((!log->options->follows && end <= segment->runs_end) ||
 			   segment_has(log, segment, end));
@@ -424,8 +427,7 @@ int chain_find(struct tree_log *log, const struct log_header *newest, const stru
 		const struct uuid before = header.previous;
 		struct engine_segment *segment = engine_segment_find(log->engine, &before);
 		/* The runs contain everything before such a header. */
-		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq &&
-				    !log->options->follows;
+		const bool enough = header.run_count > 0 && header.seq == newest->replay.seq;
 		if (segment)
 			r = header_read(log, segment, false, &header, enough ? NULL : err);
 		if (enough && (r == 0 || is_damage(r)))

@@ -41,6 +41,7 @@ static int add_item(struct transaction *txn, const struct item *item)
 
 int txn_delete(struct transaction *txn, struct key key)
 {
+	txn->releases = true;
 	return add_item(txn, &(struct item){.key = key, .tombstone = true});
 }
 
@@ -176,10 +177,10 @@ static void resolve_pointers(struct tree_log *log, uint8_t *map, size_t size, ui
 #define SNAPSHOT_BYTES ((uint64_t)1 << 43)
 
 /*
- * Estimates the bytes that TXN unmaps, from the old inodes, which are cached. A transaction that
+ * Counts files and estimates unmapped bytes, from the cached old inodes. A transaction that
  * adds pages has one inode, and added bytes by which it does not grow have overwritten others.
  */
-static uint64_t freed_bytes(const struct transaction *txn)
+static void account(struct transaction *txn)
 {
 	struct slice rest = {.data = txn->items.data, .size = txn->items.size};
 	struct item_copy before;
@@ -190,14 +191,19 @@ static uint64_t freed_bytes(const struct transaction *txn)
 		/* Only a collection can find out how much a snapshot has pinned. */
 		if (item.tombstone && item.key.object == 0 && key_type(item.key) == ITEM_SNAPSHOT)
 			bytes += SNAPSHOT_BYTES;
-		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE ||
-		    index_get(txn->log->index, item.key, &before) < 0)
+		if (item.key.object == 0 || key_type(item.key) != ITEM_INODE)
+			continue;
+		const int r = index_get(txn->log->index, item.key, &before);
+		if (key_is_file(item.key))
+			txn->files_added += !item.tombstone - (r != -ENOENT);
+		if (r < 0)
 			continue;
 		uint64_t had = inode_stored(before.value) + txn->added;
 		uint64_t has = item.tombstone ? 0 : inode_stored(item.value);
 		bytes += had > has ? had - has : 0;
 	}
-	return bytes;
+	txn->freed = bytes;
+	txn->releases |= bytes > 0 && txn->data.size == 0;
 }
 
 int txn_apply(struct tree_log *log, struct buf *items, uint64_t seq, uint32_t segment,
@@ -247,7 +253,7 @@ static int log_and_apply(struct transaction *txn)
 	uint64_t offset = 0;
 
 	int r = index_reserve(log->index, txn->count, txn->items.size);
-	txn->freed = freed_bytes(txn);
+	account(txn);
 	if (r == 0)
 		r = txn->adopts ? defer_adopted(txn) : log_append(log, txn, &offset);
 	if (r < 0)
@@ -255,6 +261,7 @@ static int log_and_apply(struct transaction *txn)
 	r = txn_apply(log, &txn->items, txn->seq, log->segment ? log->segment->number : 0, offset);
 	invariant(r == 0);
 	log->seq = txn->seq;
+	atomic_fetch_add(&log->files_added, txn->files_added);
 	log->data_referenced = txn->data_referenced;
 	return 0;
 }

@@ -12,8 +12,9 @@
  *   NAME       directory, hash            u64 inode, u8 type (of a mode, >> 12), name; inode 0: see dirent.c
  *   TARGET     inode, 0                   the target of a symbolic link
  *   SEGMENT    0, number                  16 UUID, u8 class; declares a number for pointers
- *   SNAPSHOT   0, sequence number         s64 time in ns, name
+ *   SNAPSHOT   0, sequence number         s64 time in ns, name; then the bytes 0, 1 if the schedule made it
  *   ORPHAN     0, inode                   empty; the file was unlinked while open
+ *   PROMISE    0, inode                   u64 sequence number; {u64 first page, u64 end} for each range of fallocate
  *
  * In the log and in runs an item is {u64 object, u64 type << 56 | rest, u16 length, value}.
  * The length 0xffff marks a tombstone.
@@ -37,6 +38,7 @@ enum item_type {
 	ITEM_SEGMENT = 5,
 	ITEM_SNAPSHOT = 6,
 	ITEM_ORPHAN = 7,
+	ITEM_PROMISE = 8,
 };
 
 enum {

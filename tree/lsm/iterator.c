@@ -98,6 +98,20 @@ int merge_next(struct merge *merge, struct version *ret)
 
 /* ---- The compaction filter ------------------------------------------------------------------- */
 
+size_t read_points_from(const uint64_t *read_points, size_t count, uint64_t seq)
+{
+	size_t low = 0, high = count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+		if (read_points[middle] >= seq)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
 int filter_start(struct filter *filter, const uint64_t *read_points, size_t read_point_count,
 		 bool all)
 {
@@ -106,7 +120,7 @@ int filter_start(struct filter *filter, const uint64_t *read_points, size_t read
 		.read_point_count = read_point_count,
 		.all = all,
 		.key = {.object = UINT64_MAX, .sub = UINT64_MAX},
-		.dead = calloc(read_point_count, sizeof(bool)),
+		.dead = calloc(read_point_count, sizeof(*filter->dead)),
 	};
 	return filter->dead ? 0 : -ENOMEM;
 }
@@ -120,17 +134,33 @@ void filter_done(struct filter *filter)
 static void begin_key(struct filter *filter, struct key key)
 {
 	if (key.object != filter->key.object)
-		memset(filter->dead, 0, filter->read_point_count * sizeof(bool));
+		filter->dead_count = 0;
 	filter->key = key;
 	filter->served = 0;
 	filter->tombstone = false;
+}
+
+/* Counts the read points of RANGE at which the inode exists. */
+static void count_viewers(struct filter *filter, struct read_range range)
+{
+	filter->viewers = range.end - range.first;
+	filter->viewer = range.first;
+	for (size_t i = 0; i < filter->dead_count; i++) {
+		const struct read_range *dead = &filter->dead[i];
+		const size_t first = dead->first > range.first ? dead->first : range.first;
+		const size_t end = dead->end < range.end ? dead->end : range.end;
+		if (first >= end)
+			continue;
+		filter->viewers -= end - first;
+		if (first == filter->viewer)
+			filter->viewer = end;
+	}
 }
 
 bool filter_keeps(struct filter *filter, const struct version *version, bool *ret_tombstone)
 {
 	const struct item *item = &version->item;
 	bool is_inode = item->key.object != 0 && key_type(item->key) == ITEM_INODE;
-	bool seen = false;
 
 	*ret_tombstone = false;
 	if (key_compare(item->key, filter->key) != 0)
@@ -138,15 +168,18 @@ bool filter_keeps(struct filter *filter, const struct version *version, bool *re
 	/* A run has its own table of segment references. */
 	if (item->key.object == 0 && key_type(item->key) == ITEM_SEGMENT)
 		return false;
-	for (; filter->served < filter->read_point_count &&
-	       filter->read_points[filter->served] >= version->seq;
-	     filter->served++) {
-		if (is_inode)
-			filter->dead[filter->served] = item->tombstone;
-		seen = seen || is_inode || !filter->dead[filter->served];
-	}
-	if (!seen)
+	const struct read_range range = {.first = filter->served,
+					 .end = read_points_from(filter->read_points,
+								 filter->read_point_count,
+								 version->seq)};
+	if (range.end <= range.first)
 		return false;
+	filter->served = range.end;
+	count_viewers(filter, range);
+	if (filter->viewers == 0)
+		return false;
+	if (is_inode && item->tombstone)
+		filter->dead[filter->dead_count++] = range;
 	if (item->tombstone && filter->all) {
 		filter->tombstone = true;
 		filter->tombstone_seq = version->seq;

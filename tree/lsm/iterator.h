@@ -47,6 +47,14 @@ MUST_CHECK int merge_start(struct merge *merge);
 /* Returns 1, or 0 at the end. RET is valid until the next call. */
 MUST_CHECK int merge_next(struct merge *merge, struct version *ret);
 
+/* Returns how many of the descending READ_POINTS are at least SEQ. */
+size_t read_points_from(const uint64_t *read_points, size_t count, uint64_t seq);
+
+/* The read points with the indexes [FIRST, END). */
+struct read_range {
+	size_t first, end;
+};
+
 /*
  * The compaction filter. A read point is a sequence number, and sees the newest version up to it. A
  * version is kept if some read point sees it, unless its inode is deleted at that point.
@@ -57,8 +65,12 @@ struct filter {
 	bool all; /* no older run remains, so final tombstones can be dropped */
 
 	struct key key;
-	size_t served;  /* read points that have found their version of KEY */
-	bool *dead;     /* per read point: the inode of KEY is deleted */
+	size_t served; /* read points that have found their version of KEY */
+	/* The read points at which the inode of KEY is deleted. A rollback can revive an inode. */
+	struct read_range *dead;
+	size_t dead_count;
+	/* How many read points see the version that was last kept, and the index of the first. */
+	size_t viewers, viewer;
 	bool tombstone; /* one was withheld, and is needed if an older version is kept */
 	uint64_t tombstone_seq;
 };

@@ -22,7 +22,11 @@ from .segment import Segment
 
 CACHE_SIZE = 64 << 20
 LOCK_TIMEOUT_S = 60.0
-SEGMENT_SIZE = 1 << 30  # then a new one begins
+# Segments are small, because one reachable atom keeps a whole one from `protofs gc --atoms`. They grow to a share of
+# what the process has written, because a bucket holds a limited number of them.
+SEGMENT_SIZE = 4 << 20
+SEGMENT_SIZE_MAX = 1 << 30
+SEGMENT_SHARE = 1024
 
 
 class SegmentStream:
@@ -67,13 +71,15 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
         self._root_lock = RootLock(self.mount, lock_timeout_s)
         self._lock = threading.Lock()  # serializes segment rotation
         self._segment = Segment(self.mount)
+        self._written = 0  # bytes in earlier segments
 
     # What protofs.Storage uses
 
     def append(self, data: bytes) -> tuple[uuid.UUID, int]:
         """Appends DATA and returns (segment, offset). It is durable after the next sync()."""
         with self._lock:
-            if self._segment.end >= SEGMENT_SIZE or self._segment.is_over():
+            size = max(SEGMENT_SIZE, min(self._written // SEGMENT_SHARE, SEGMENT_SIZE_MAX))
+            if self._segment.end >= size or self._segment.is_over():
                 self._begin_segment()
             return self._segment.id, self._segment.append(data)
 
@@ -93,6 +99,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
 
     def _begin_segment(self) -> None:
         self._segment.close()
+        self._written += self._segment.end
         self._segment = Segment(self.mount)
 
     # ProtoBase's interface

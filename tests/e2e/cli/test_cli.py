@@ -3,7 +3,7 @@
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "fsck", "scrub", "backup", "restore",
-         "clone", "cluster", "prune", "bench", "flush", "version")
+         "clone", "history", "cluster", "prune", "gc", "bench", "flush", "snapshot", "version")
 
 
 @contextlib.contextmanager

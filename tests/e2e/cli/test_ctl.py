@@ -3,7 +3,7 @@
 from lib import *
 
 TEXTS = ["status", "stats.json", "metrics", "errors", "lost", "roots"]
-COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "allow-data-loss"]
+COMMANDS = ["sync", "prune", "seal", "accept", "sweep", "gc", "allow-data-loss"]
 
 
 def command(mnt, name, data):

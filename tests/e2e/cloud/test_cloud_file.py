@@ -1623,7 +1623,8 @@ def what_is_new_is_backed_up_while_the_cloud_is_away():
             check_eq(protofs("cat", other, str(pointer)).out, "the only copy", "the restored atom")
             other.fsck("--deep")
         protofs("backup", store, half)  # the cloud is back
-        check_eq(read(f"{half}/roots/current"), read(f"{whole}/roots/current"), "the root when all is there")
+        roots = [json.loads(read(f"{target}/roots/current")) | {"point_time": None} for target in (half, whole)]
+        check_eq(roots[0], roots[1], "the root when all is there")
 
 
 @test

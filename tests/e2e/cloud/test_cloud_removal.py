@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Removed segments are deleted from the bucket after bucket_keep, so that clones can read them until then."""
+import glob
 import shutil
 
 from cloud_lib import *
@@ -89,6 +90,30 @@ def a_bucket_that_refuses_to_delete_is_told_of_once():
         state = wait_for(lambda: (now := cloud_of(mnt)["state"]) != "busy" and now, "the end of the upload")
         check_eq(state, "idle", "the state")
         check(any(name in key for key in store.objects()), "what cannot be deleted has gone")
+
+
+@test
+def the_upload_completes_states_while_collections_outrun_it():
+    with temporary_dir() as bucket, store_in(f"file://{bucket}/b") as store:
+        with store.mount(QUICK, "bandwidth=512K") as mnt:
+            versions = []
+
+            def overwrite_until_a_point():
+                versions.append(random_bytes(1 << 20))
+                write(f"{mnt}/new", versions[-1])
+                os.rename(f"{mnt}/new", f"{mnt}/file")
+                write(f"{mnt}/.ctl/sweep", b"1")
+                newest = sorted(glob.glob(f"{bucket}/b/roots/*"))[-1:]
+                return newest and json.loads(read(newest[0])).get("point_time", 0) > began
+
+            began = 0
+            overwrite_until_a_point()
+            began = time.time_ns()
+            wait_for(overwrite_until_a_point, "a point that has the file", timeout=120)
+            with Store(init=False) as clone:
+                protofs("clone", f"file://{bucket}/b", clone.dir)
+                with clone.mount() as there:
+                    check(read(f"{there}/file") in versions, "the clone's file was never written")
 
 
 main()

@@ -239,7 +239,8 @@ class Cluster:
         """
         def agrees(member, state):
             own = member.state()
-            return own and (own["term"], own["list"]) == (state["term"], state["list"])
+            # Version 0.2 also shows the recovery point, in the high half of the number.
+            return own and own["term"] == state["term"] and (own["list"] - state["list"]) % (1 << 32) == 0
 
         def level():
             state = self.writer().state()

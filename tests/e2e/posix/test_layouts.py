@@ -67,6 +67,9 @@ def a_root_that_was_copied_after_its_segment_yields_to_the_older_one():
         run(["cp", "-a", mnt / "space", mnt / "wal", copy])
         publish(mnt, put(mnt, b"newer"))
         run(["cp", "-a", "--no-preserve=mode", mnt / "roots", copy])
+        protofs("restore", copy, f"{store.base}/point")
+        check_in(str(older), protofs("root", f"{store.base}/point", "show").out, "the root of the recovery point")
+        shell(f"rm -f {copy}/wal/.point-*")
         check_in("older root", protofs("restore", copy, f"{store.base}/new").err, "the warning")
         check_in(str(older), protofs("root", f"{store.base}/new", "show").out, "the root")
 

@@ -600,7 +600,7 @@ def scrub_names_a_file_at_the_end_of_a_segment():
         check_in("'short'", protofs("scrub", store, ok=1).err, "what scrub of the store names")
         with store.mount() as mnt:
             said = protofs("scrub", mnt, ok=1).err
-            check("'short'" in said and ".ctl/sweep" in said, f"scrub of the mount names no file, or no next step: {said}")
+            check("'short'" in said and "protofs gc" in said, f"scrub of the mount names no file, or no next step: {said}")
 
 
 def files_in(mnt):
@@ -683,12 +683,14 @@ def an_accepted_loss_reaches_the_cloud():
             check_eq(files_in(mnt), {"a": b"a", "d": b"d"}, "the files of a clone")
 
 
-def copies_of(store):
+def copies_of(store, lost=None):
     """What a restored backup and a clone of STORE show, and what they report."""
     with temporary_dir() as there:
         shutil.copytree(store.dir, f"{there}/uploader")
         protofs("backup", store, f"{there}/backup")
-        protofs("restore", f"{there}/backup", f"{there}/restored")
+        if lost:
+            refused("restore", f"{there}/backup", f"{there}/restored", says=[lost])
+        protofs("restore", f"{there}/backup", f"{there}/restored", *(["--allow-data-loss"] if lost else []))
         with Store(init=False, at=f"{there}/uploader") as uploader, uploader.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / ".ctl/flush", b"1")
         protofs("clone", f"file://{there}/bucket", f"{there}/clone")
@@ -721,7 +723,7 @@ def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
             for verb in ["fsck"], ["fsck", "--deep", "--repair"], ["scrub"]:
                 said = protofs(*verb, store, ok=1).err
                 check(named in said and "'whole'" not in said, f"{verb} names other files than the one that was cut: {said}")
-            for shown, errors in copies_of(store):
+            for shown, errors in copies_of(store, lost="'cut'"):
                 check_eq(shown["whole"], files["whole"], "an older file in a copy")
                 check_in("its files may be much older", errors, "what a copy says")
             with store.mount() as mnt:

@@ -235,7 +235,7 @@ def what_was_copied_in_just_before_is_in_the_backup():
 
 @test
 def what_is_not_in_the_backup_is_told_by_its_exit_code():
-    """By another user, who cannot ask the mount to sync."""
+    """By another user, who cannot write to .ctl/sync: listing wal/ commits, so nothing is left out."""
     if os.geteuid() != 0:
         skip("needs root to become another user")
     with Store() as store, store.mount("flush_interval=1h,allow_other") as mnt:
@@ -246,8 +246,8 @@ def what_is_not_in_the_backup_is_told_by_its_exit_code():
         append(mnt / f"space/{name}", frame(b"is on the disk"))
         append(mnt / f"space/{name}", frame(b"waits"), sync=False)
         program = shutil.copy(PROTOFS, store.base)
-        done = run([program, "backup", mnt.path, f"{store.base}/his"], ok=1, user=65534, group=65534, extra_groups=[])
-        check_in("not on the disk yet", done.err, "what backup says")
+        run([program, "backup", mnt.path, f"{store.base}/his"], user=65534, group=65534, extra_groups=[])
+        check_eq(read(f"{store.base}/his/wal/{name}"), frame(b"is on the disk") + frame(b"waits"), "the segment")
 
 
 def restored_small_file(target, name):
@@ -291,16 +291,18 @@ def what_a_store_was_taken_back_from_is_not_restored():
         discarded, older = set(segments_in(mnt / "wal")), read(f"{target}/roots/current")
         take_back(store, mnt, snapshot)
         write(mnt / "space/config", b"good")
-        protofs("backup", mnt, target)
         shutil.copytree(target, half)
+        protofs("backup", mnt, target)
+        check_eq(segments_in(f"{target}/wal"), segments_in(mnt / "wal"), "the segments in the backup")
+        shutil.copytree(target, half, dirs_exist_ok=True)  # as if it had ended before it deleted any
         discarded -= set(segments_in(mnt / "wal"))
         with Store(init=False) as other:
-            warning = protofs("restore", target, other.dir).err
+            warning = protofs("restore", half, other.dir).err
             check(any(name in warning for name in discarded), f"restore names none of {discarded}: {warning}")
             check_eq(other.segments(), segments_in(mnt / "wal"), "the restored segments")
             other.fsck("--deep")
         check_eq(restored_small_file(target, "config"), b"good", "the small file")
-        # One that ends before its last step leaves the older backup, whole.
+        # One that ends before it replaces the root leaves the older backup, whole.
         write(f"{half}/roots/current", older)
         check_eq(restored_small_file(half, "config"), b"bad 4", "the small file in the older backup")
 
@@ -563,7 +565,7 @@ def small_files_that_move_during_a_backup():
         (old,) = set(segments_in(mnt / "wal")) - {large}
         with stopped_backup(mnt, target, large):
             deadline = time.monotonic() + PATIENCE
-            while os.path.exists(mnt / f"wal/{old}"):
+            while old in os.listdir(mnt / "wal"):
                 check(time.monotonic() < deadline, "no sweep has moved the small files")
                 write(mnt / "space/busy", random_bytes(8 * MIB), sync=True)
         with Store(init=False) as other:
@@ -654,7 +656,7 @@ def a_segment_that_is_removed_while_it_is_read():
             scrub.send_signal(signal.SIGCONT)
             found = json.loads(scrub.communicate(timeout=PATIENCE)[0])
         check_eq((scrub.returncode, found["problems"]), (0, 0), "exit code and problems")
-        check(found["bytes"] < len(content), "scrub was not stopped in time")
+        check(found["bytes"] >= len(content), "scrub could not finish the segment that its listing had pinned")
 
 
 @test

@@ -417,10 +417,10 @@ def leave_room(disk, free_kib):
 def a_full_disk_refuses_changes_of_small_files_at_once():
     """What was accepted is in the backup, and after the next mount."""
     with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
-        write(mnt / "space/file", b"old")
+        write(mnt / "space/file", b"old and more")
         mnt.remount()  # from now on the first change needs room of its own
         leave_room(disk, 0)
-        check_errno(errno.ENOSPC, "truncate", os.truncate, mnt / "space/file", 0)
+        os.truncate(mnt / "space/file", 3)  # it frees space, so it may use the reserve
         check_errno(errno.ENOSPC, "an append", append, mnt / "space/file", b"more")
         check_eq(read(mnt / "space/file"), b"old", "the file")
         protofs("backup", mnt, f"{store.base}/backup")

@@ -375,6 +375,56 @@ START_TEST(a_merge_reaches_followers_without_a_change)
 }
 END_TEST
 
+static void rewrite_and_collect(struct history *history, uint64_t inode)
+{
+	write_file(history, inode);
+	note_state(history);
+	ck_assert_int_eq(tree_collect(history->leader.tree, true), 0);
+}
+
+START_TEST(a_follower_keeps_a_whole_state_between_two_points)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
+	struct history *history = calloc(1, sizeof(*history));
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+	struct tree_attr attr;
+
+	ck_assert_ptr_nonnull(history);
+	history->random = 1;
+	member_new(&history->leader, 1, false);
+	member_new(&history->follower, 2, true);
+	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
+	rewrite_and_collect(history, attr.inode);
+	copy(history, true);
+
+	/* It restarts with the next point's log, but without its runs. */
+	rewrite_and_collect(history, attr.inode);
+	while ((segment = engine_segment_next(history->leader.engine, info.number))) {
+		engine_segment_info(history->leader.engine, segment, &info);
+		if (info.class == ENGINE_CLASS_TREE_LOG)
+			(void)copy_atoms(history, segment, 1);
+	}
+	ck_assert_int_eq(tree_close(history->follower.tree, NULL), 0);
+	tree_start(&history->follower, true);
+	check_follower(history);
+
+	/* The deletions arrive before it has replayed the replacement. */
+	copy(history, true);
+	ck_assert_int_eq(engine_sync(history->follower.engine, NULL), 0);
+	remove_gone(history);
+	ck_assert_uint_eq(state_of(history->follower.tree), history->states[history->shown]);
+	ck_assert_uint_gt(engine_pinned_size(history->follower.engine), 0);
+	catch_up(history);
+	ck_assert_uint_eq(engine_pinned_size(history->follower.engine), 0);
+	member_close(&history->leader);
+	member_close(&history->follower);
+	disk_free(history->leader.disk);
+	disk_free(history->follower.disk);
+	free(history);
+}
+END_TEST
+
 /* ---- Readers meanwhile ---------------------------------------------------------------------- */
 
 struct reading {
@@ -448,6 +498,7 @@ int main(void)
 	tcase_add_loop_test(tests, a_follower_shows_what_the_writer_had, 1, THOROUGH ? 40 : 4);
 	tcase_add_loop_test(tests, what_a_lost_writer_had_alone_goes, 0, LOST_KINDS);
 	tcase_add_test(tests, a_merge_reaches_followers_without_a_change);
+	tcase_add_test(tests, a_follower_keeps_a_whole_state_between_two_points);
 	tcase_add_test(tests, a_read_has_the_bytes_of_one_change);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

@@ -83,7 +83,8 @@ static bool live(struct story *s, struct writer *w)
 				return true;
 			if (!writer_step(w, &s->random))
 				now_ms += INTERVAL_MS / 2;
-			if (!upload_dirty(w->plan) && w->plan->phase == PHASE_RUN)
+			if (!w->plan->source.changed && !upload_dirty(w->plan) &&
+			    w->plan->phase == PHASE_RUN)
 				break;
 		}
 	}

@@ -636,7 +636,7 @@ START_TEST(test_what_the_place_knows_keeps_its_class)
 		seen.class = (uint8_t)(i + 1);
 		s->here = i == 1;
 		s->full = s->listed = i == 3 ? BLOCK : 0;
-		upload_segment_see(s, &seen, 0);
+		upload_segment_see(s, &seen);
 		ck_assert_uint_eq(s->class, classes[i]);
 	}
 	rig_down(&rig);

@@ -234,6 +234,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	world.place = watch_new();
 	now_ms = 1000000;
 	source_model_init(&world.source, 2 * BLOCK);
+	world.source.pins = seed % 2 == 0;
 	const unsigned trouble = kind == FAULTY ? 30 : 0;
 	const struct faulty_options options = {.seed = seed, .before = trouble, .after = trouble};
 	ck_assert_int_eq(faulty_store_new(&world.place->base, &options, &world.net), 0);

@@ -49,7 +49,8 @@ struct sim;
 struct sim_member {
 	struct sim *sim;
 	uint32_t node;
-	bool up, out; /* OUT: not a member */
+	bool up, out;  /* OUT: not a member */
+	bool was_full; /* since its last configuration, so it may have dropped its point */
 	uint64_t paused_until_ms, opens_ms;
 	struct member_state disk;
 	struct sink_model store;
@@ -230,6 +231,8 @@ static int sim_save(void *arg, const struct member_state *state)
 		return -EIO;
 	invariant(state->term >= m->disk.term &&
 		  cluster_config_compare(&state->config, &m->disk.config) >= 0);
+	if (cluster_config_compare(&state->config, &m->disk.config) > 0)
+		m->was_full = false;
 	m->disk = *state;
 	sim_trace(m->sim, "%u: term %llu, vote %u, list %llu.%llu", m->node,
 		  (unsigned long long)state->term, state->vote,
@@ -375,9 +378,10 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 					&barrier, NULL);
 		invariant(r != -EBADMSG);
 		buf_done(&frame.payload);
+		m->was_full |= m->core.full;
 		if (barrier != 0)
 			c->barrier = barrier;
-		if (r < 0 && !c->cut)
+		if (r < 0 && r != -EPIPE)
 			sim_empty(&c->there), c->cut = true;
 		if (r < 0)
 			return;
@@ -425,6 +429,12 @@ static void sim_member_round(struct sim_member *m)
 	}
 	if (sim_happens(sim, 200))
 		m->paused_until_ms = sim->now_ms + sim_random(sim, 6000);
+	if (sim_happens(sim, 100))
+		m->store.points_broken = m->store.points_taken;
+	if (sim_happens(sim, 100))
+		m->store.space = sink_model_used(&m->store) + 1;
+	if (sim_happens(sim, 30))
+		m->store.space = 0;
 	/* Transfer at any time to any peer: safety must not depend on the choice of the target. */
 	if (m->core.phase == CORE_LEADER && sim_happens(sim, 200))
 		core_transfer(&m->core, sim->members[sim_random(sim, sim->count)].node);

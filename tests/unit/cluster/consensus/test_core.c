@@ -1,8 +1,8 @@
 /*
  * The consensus protocol in virtual time. A client writes on the current leader and records acknowledgements. Whatever
- * fails, every later leader has that data, and all members converge.
+ * fails, every later leader has that data and no removed segment, each follower keeps a whole state, and all converge.
  *
- * SIM_SEED=n runs one seed.
+ * SIM_SEED=n runs one seed, and SIM_SEEDS=n that many.
  */
 #include <check.h>
 
@@ -20,7 +20,10 @@ enum {
 /* A write that is pending or acknowledged. */
 struct promise {
 	struct uuid segment;
+	uint64_t generation; /* the segment's creation time, which is unique */
 	uint64_t length;
+	uint32_t removal;        /* the point that commits its removal; 0: it is a write */
+	uint32_t point;          /* at which it was acknowledged */
 	struct source_root root; /* seq 0: it is about bytes */
 	bool kept;
 	unsigned member; /* where it waits, and in which term */
@@ -29,8 +32,8 @@ struct promise {
 
 /* The data that replaces a deleted segment. */
 struct replacement {
-	struct uuid old, new;
-	uint64_t length;
+	uint64_t old;              /* a generation */
+	struct source_segment new; /* empty if the client has discarded the data */
 };
 
 /* A membership change that an operator waits for. */
@@ -55,17 +58,27 @@ struct program {
 
 /* ---- What must be there ---------------------------------------------------------------------- */
 
-static bool is_there(struct program *p, struct sim_member *m, const struct uuid *uuid,
-		     uint64_t length)
+static uint64_t durable_length(struct sim_member *m, const struct uuid *uuid, uint64_t generation)
 {
 	struct source_segment info;
 
-	if (m->store.source.ops->find(&m->store.source, uuid, &info) && info.durable >= length)
+	return m->store.source.ops->find(&m->store.source, uuid, &info) &&
+			       info.created_ns == generation
+		       ? info.durable
+		       : 0;
+}
+
+static bool is_there(struct program *p, struct sim_member *m, const struct uuid *uuid,
+		     uint64_t generation, uint64_t length)
+{
+	if (durable_length(m, uuid, generation) >= length)
 		return true;
-	for (unsigned i = 0; i < p->replacement_count; i++)
-		if (uuid_equal(&p->replacements[i].old, uuid) &&
-		    is_there(p, m, &p->replacements[i].new, p->replacements[i].length))
+	for (unsigned i = 0; i < p->replacement_count; i++) {
+		const struct source_segment *new = &p->replacements[i].new;
+		if (p->replacements[i].old == generation &&
+		    is_there(p, m, &new->uuid, new->created_ns, new->length))
 			return true;
+	}
 	return false;
 }
 
@@ -85,10 +98,33 @@ static void check_promises(struct program *p, struct sim_member *m)
 			continue; /* a stale leader is harmless */
 		if (promise->root.seq != 0 && !has_root(m, &promise->root))
 			sim_fail(&p->sim, "a writer lacks a root that was acknowledged");
-		if (promise->root.seq == 0 && !is_there(p, m, &promise->segment, promise->length))
+		if (promise->removal &&
+		    durable_length(m, &promise->segment, promise->generation) > 0)
+			sim_fail(&p->sim, "a removed segment has returned");
+		if (promise->root.seq == 0 &&
+		    !is_there(p, m, &promise->segment, promise->generation, promise->length))
 			sim_trace(&p->sim, "segment %u to %llu", sim_name(&promise->segment),
 				  (unsigned long long)promise->length),
 				sim_fail(&p->sim, "a writer lacks bytes that were acknowledged");
+	}
+}
+
+/* At all times, a member has the data that was acknowledged before its point, or a replacement. */
+static void check_whole(struct program *p, struct sim_member *m)
+{
+	const struct cluster_config *config = &m->disk.config;
+
+	for (unsigned i = 0; !m->out && !m->was_full && i < p->promise_count; i++) {
+		const struct promise *promise = &p->promises[i];
+		const bool before = promise->term < config->term ||
+				    (promise->term == config->term &&
+				     promise->point < config_number_point(config->number));
+		if (promise->kept && before &&
+		    !is_there(p, m, &promise->segment, promise->generation, promise->length)) {
+			sim_trace(&p->sim, "%u: lacks segment %u", m->node,
+				  sim_name(&promise->segment));
+			sim_fail(&p->sim, "a member has no whole state");
+		}
 	}
 }
 
@@ -102,6 +138,7 @@ static void put(struct program *p, struct sim_member *m, struct source_segment *
 
 	for (size_t i = 0; i < size; i++)
 		bytes[i] = (uint8_t)sim_random(&p->sim, 256);
+	m->store.space = 0;
 	invariant(sink->ops->append(sink, segment, bytes, size, segment->length, NULL) == 0);
 	segment->length += size;
 }
@@ -142,12 +179,17 @@ static void write_more(struct program *p, struct sim_member *m)
 static void sync_all(struct program *p, struct sim_member *m)
 {
 	struct remote_length *length = &p->lengths[m - p->sim.members];
+	struct source_segment info;
 
-	if (length->length == 0)
+	if (length->length == 0 ||
+	    !m->store.source.ops->find(&m->store.source, &length->segment, &info))
 		return;
 	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
 	invariant(core_want(&m->core, length, 1, true) == 0);
-	promise(p, m, &(struct promise){.segment = length->segment, .length = length->length});
+	promise(p, m,
+		&(struct promise){.segment = length->segment,
+				  .generation = info.created_ns,
+				  .length = length->length});
 	length->length = 0;
 }
 
@@ -175,7 +217,7 @@ static void publish(struct program *p, struct sim_member *m)
 static void replace(struct program *p, struct sim_member *m)
 {
 	struct source_segment old = {0}, new;
-	uint32_t skip = (uint32_t)sim_random(&p->sim, 8);
+	uint32_t skip = (uint32_t)sim_random(&p->sim, m->store.count + 1);
 
 	if (p->replacement_count == PROMISES_MAX)
 		return;
@@ -186,10 +228,34 @@ static void replace(struct program *p, struct sim_member *m)
 	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
 	invariant(m->store.sink.ops->commit(&m->store.sink, NULL) == 0);
 	p->replacements[p->replacement_count++] =
-		(struct replacement){.old = old.uuid, .new = new.uuid, .length = new.length};
+		(struct replacement){.old = old.created_ns, .new = new};
 	sim_trace(&p->sim, "%u: segment %u replaces %u", m->node, sim_name(&new.uuid),
 		  sim_name(&old.uuid));
 	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
+	if (sim_random(&p->sim, 4) == 0)
+		promise(p, m,
+			&(struct promise){.segment = old.uuid,
+					  .generation = old.created_ns,
+					  .removal = core_want_point(&m->core)});
+}
+
+/* Removes the current segment and reuses its UUID. The clock may have gone back meanwhile. */
+static void recopy(struct program *p, struct sim_member *m)
+{
+	struct source_segment old, new = begin_segment(p, m);
+
+	new.uuid = p->segments[m - p->sim.members];
+	if (p->replacement_count == PROMISES_MAX ||
+	    !m->store.source.ops->find(&m->store.source, &new.uuid, &old))
+		return;
+	new.created_ns += sim_random(&p->sim, 4) << 32;
+	p->replacements[p->replacement_count++] = (struct replacement){.old = old.created_ns};
+	sim_trace(&p->sim, "%u: segment %u is copied in again", m->node, sim_name(&old.uuid));
+	invariant(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL) == 0);
+	put(p, m, &new, 1 + sim_random(&p->sim, WRITE_MAX));
+	p->lengths[m - p->sim.members] =
+		(struct remote_length){.segment = new.uuid, .length = new.length};
+	sync_all(p, m);
 }
 
 /* ---- Members come and go --------------------------------------------------------------------- */
@@ -269,7 +335,12 @@ static void run_program(struct program *p, struct sim_member *m)
 	case 1:
 	case 11:
 	case 12:
-		replace(p, m);
+		if (sim_random(&p->sim, 1 + p->sim.seed % 4 * 3) ==
+		    0) /* vary the length of points */
+			replace(p, m);
+		break;
+	case 13:
+		recopy(p, m);
 		break;
 	case 6:
 	case 10:
@@ -303,9 +374,12 @@ static void see_promises(struct program *p)
 			     m->open != SIM_WRITES;
 		if (!ended && promise->root.seq != 0)
 			promise->kept = core_committed_root(&m->core) >= promise->root.seq;
+		else if (!ended && promise->removal)
+			promise->kept = m->core.point_committed >= promise->removal;
 		else if (!ended)
 			promise->kept = core_committed_length(&m->core, &promise->segment) >=
 					promise->length;
+		promise->point = core_point(&m->core);
 		p->kept += promise->kept;
 		if (promise->kept)
 			sim_trace(&p->sim, "%u: segment %u to %llu, root %llu is safe", m->node,
@@ -325,6 +399,8 @@ static void round_of(struct program *p)
 	sim_round(&p->sim);
 	see_promises(p);
 	see_change(p);
+	if (sim_random(&p->sim, 4) == 0)
+		check_whole(p, &p->sim.members[sim_random(&p->sim, p->sim.count)]);
 	for (unsigned i = 0; i < p->sim.count && !p->sim.calm; i++)
 		run_program(p, &p->sim.members[i]);
 }
@@ -333,6 +409,16 @@ static void round_of(struct program *p)
 static bool is_member(const struct sim_member *m, const struct sim_member *leader)
 {
 	return !m->out && cluster_config_find(&leader->disk.config, m->node);
+}
+
+static bool has_obsolete(struct sim_member *m, struct sim_member *leader)
+{
+	struct source_segment info = {0}, other;
+
+	while (m->store.source.ops->next(&m->store.source, info.number, &info))
+		if (!leader->store.source.ops->find(&leader->store.source, &info.uuid, &other))
+			return true;
+	return false;
 }
 
 static struct sim_member *settled(struct program *p)
@@ -349,6 +435,7 @@ static struct sim_member *settled(struct program *p)
 		if (m != leader &&
 		    (!sim_runs(m) || m->open != SIM_READS ||
 		     !sink_model_has_all(&m->store, &leader->store, NULL) ||
+		     has_obsolete(m, leader) ||
 		     cluster_config_compare(&m->disk.config, &leader->disk.config) != 0))
 			return NULL;
 	}
@@ -365,6 +452,8 @@ static void run_seed(struct program *p, uint64_t seed, unsigned members)
 	for (unsigned i = 0; i < ROUNDS; i++)
 		round_of(p);
 	p->sim.calm = true;
+	for (unsigned i = 0; i < p->sim.count; i++)
+		p->sim.members[i].store.space = 0;
 	for (unsigned i = 0; i < ROUNDS_TO_SETTLE && !leader; i++) {
 		round_of(p);
 		leader = settled(p);
@@ -384,10 +473,11 @@ static void run_seed(struct program *p, uint64_t seed, unsigned members)
 START_TEST(nothing_acknowledged_is_lost)
 {
 	static struct program program;
-	const char *only = getenv("SIM_SEED");
+	const char *only = getenv("SIM_SEED"), *count = getenv("SIM_SEEDS");
+	const uint64_t seeds = count ? strtoull(count, NULL, 10) : only ? 1 : SEEDS;
 	uint64_t first = only ? strtoull(only, NULL, 10) : 0, kept = 0, writers = 0, changes = 0;
 
-	for (uint64_t seed = first; seed < (only ? first + 1 : SEEDS); seed++) {
+	for (uint64_t seed = first; seed < first + seeds; seed++) {
 		run_seed(&program, seed, 1 + 2 * (unsigned)(seed % 3));
 		kept += program.kept;
 		writers += program.writers;
@@ -398,7 +488,7 @@ START_TEST(nothing_acknowledged_is_lost)
 			      (unsigned long long)kept, (unsigned long long)writers,
 			      (unsigned long long)changes);
 	if (!only)
-		ck_assert_uint_gt(kept, SEEDS);
+		ck_assert_uint_gt(kept, seeds);
 }
 END_TEST
 
@@ -436,6 +526,63 @@ START_TEST(an_heir_writes_before_any_timeout)
 		ck_assert_ptr_eq(run_until_settled(&p), target);
 		sim_done(&p.sim);
 	}
+}
+END_TEST
+
+/* Replaces the only segment of M, if there is one, by one of WRITE_MAX bytes. */
+static void rewrite(struct program *p, struct sim_member *m)
+{
+	struct source_segment old = {0}, new = begin_segment(p, m);
+
+	(void)m->store.source.ops->next(&m->store.source, 0, &old);
+	put(p, m, &new, WRITE_MAX);
+	ck_assert_int_eq(m->store.sink.ops->commit(&m->store.sink, NULL), 0);
+	ck_assert_int_eq(m->store.sink.ops->remove(&m->store.sink, &old.uuid, NULL), 0);
+}
+
+START_TEST(a_full_follower_drops_its_point_only_once_a_newer_one_is_committed)
+{
+	static struct program p;
+
+	sim_init(&p.sim, 1, 3, 3);
+	p.sim.calm = true;
+	struct sim_member *leader = run_until_settled(&p);
+	struct sim_member *full = &p.sim.members[leader->node % 3];
+	struct sim_member *other = &p.sim.members[full->node % 3];
+	rewrite(&p, leader);
+	(void)run_until_settled(&p);
+	full->store.space = WRITE_MAX;
+	other->paused_until_ms = UINT64_MAX;
+	rewrite(&p, leader);
+	for (unsigned i = 0; i < 100; i++)
+		round_of(&p);
+	ck_assert(full->core.full && !full->core.synced);
+	ck_assert_uint_eq(full->store.removals, 0);
+	other->paused_until_ms = 0;
+	(void)run_until_settled(&p);
+	ck_assert(!full->core.full && full->core.synced);
+	sim_done(&p.sim);
+}
+END_TEST
+
+/* Every segment is removed before a round can end, so only the pin lets the followers advance. */
+START_TEST(followers_advance_under_constant_collection)
+{
+	static struct program p;
+
+	sim_init(&p.sim, 1, 3, 3);
+	p.sim.calm = true;
+	struct sim_member *leader = run_until_settled(&p);
+	for (unsigned i = 0; i < 200; i++) {
+		rewrite(&p, leader);
+		core_scan(&leader->core);
+		round_of(&p);
+	}
+	for (unsigned i = 0; i < 3; i++) {
+		ck_assert_uint_gt(core_point(&p.sim.members[i].core), 10);
+		ck_assert_uint_lt(sink_model_used(&p.sim.members[i].store) / WRITE_MAX, 20);
+	}
+	sim_done(&p.sim);
 }
 END_TEST
 
@@ -497,6 +644,40 @@ START_TEST(urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_momen
 }
 END_TEST
 
+/* The new bytes are acknowledged before the next point has begun (0), or has arrived (1). */
+START_TEST(a_new_generation_is_committed_only_with_the_next_point)
+{
+	static struct program p;
+	struct core_step step;
+
+	p = (struct program){0};
+	sim_init(&p.sim, 1, 2, 2);
+	p.sim.calm = true;
+	struct sim_member *m = run_until_settled(&p);
+	struct peer *peer = core_peer(&m->core, 3 - m->node);
+	write_more(&p, m);
+	sync_all(&p, m);
+	for (unsigned i = 0; i < 10; i++)
+		round_of(&p);
+	core_scan(&m->core);
+	recopy(&p, m);
+	if (_i == 1)
+		core_scan(&m->core);
+	core_next(&m->core, peer->node, p.sim.now_ms, &step);
+	ck_assert_int_eq(step.action, CORE_BYTES);
+	const struct uuid uuid = step.message.segment.uuid;
+	core_handle_ack(&m->core, peer, peer->barrier);
+	ck_assert_uint_eq(core_committed_length(&m->core, &uuid), 0);
+
+	core_scan(&m->core);
+	core_next(&m->core, peer->node, p.sim.now_ms, &step);
+	ck_assert_int_eq(step.message.type, MESSAGE_IN_SYNC);
+	core_handle_ack(&m->core, peer, peer->barrier);
+	ck_assert_uint_gt(core_committed_length(&m->core, &uuid), 0);
+	sim_done(&p.sim);
+}
+END_TEST
+
 /* Counts the chunks, up to three, that member 2 is sent at once after SYNCS fsyncs. */
 static unsigned count_filled(struct sim_member *m, uint64_t now_ms, unsigned syncs)
 {
@@ -549,8 +730,11 @@ END_TEST
 int main(void)
 {
 	TCase *tcase = tcase_create("core");
+	tcase_add_loop_test(tcase, a_new_generation_is_committed_only_with_the_next_point, 0, 2);
 	tcase_add_test(tcase, nothing_acknowledged_is_lost);
 	tcase_add_test(tcase, an_heir_writes_before_any_timeout);
+	tcase_add_test(tcase, a_full_follower_drops_its_point_only_once_a_newer_one_is_committed);
+	tcase_add_test(tcase, followers_advance_under_constant_collection);
 	tcase_add_test(tcase,
 		       urgent_bytes_gather_behind_a_few_marks_until_an_answer_or_for_a_moment);
 	tcase_add_test(tcase, a_member_that_fills_yields_to_programs_that_sync);

@@ -1,0 +1,615 @@
+/*
+ * A backup moves from one whole recovery point to the next:
+ *
+ * 1. Pin a point of the store.
+ * 2. Append to each segment's copy what it lacks. The previous point stays restorable.
+ * 3. Replace roots/current, which names the new point's root, segments and time.
+ * 4. Delete the segments that it does not name.
+ */
+#include "admin/backup/backup.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "admin/target/cloud_unreachable.h"
+#include "admin/target/segments.h"
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/hash.h"
+#include "codec/point_file.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "process/progress.h"
+#include "store/backup_dir.h"
+#include "store/store.h"
+
+enum {
+	ATTEMPTS_MAX = 10,
+	PAUSE_MS = 50,
+	PAUSES_MAX = 60,
+};
+
+struct backup {
+	const struct backup_options *options;
+	struct backup_result result;
+	struct target *target;
+	struct backup_dir dir;
+	uint8_t *chunk;    /* ENGINE_SUM_SIZE bytes */
+	struct buf listed; /* a struct uuid for each segment of RESULT */
+	uint64_t damaged;  /* segments that have lost data */
+	uint64_t missed;   /* unreadable segments whose copy is incomplete */
+	uint64_t kept;     /* unreadable segments whose copy is complete */
+	bool unreadable;   /* the last failure was a read of the store */
+	struct reterr missed_first, kept_first;
+	unsigned pauses; /* so far, of PAUSES_MAX */
+};
+
+static bool is_damaged(const struct target_segment *segment)
+{
+	return strcmp(segment->state, TARGET_DAMAGED) == 0;
+}
+
+/*
+ * Counts the leading checksums that OLD and NEW share. -ESTALE if the copy is not a prefix of the
+ * segment.
+ */
+static int lines_in_common(const struct checksum_file *old, const struct checksum_file *new,
+			   size_t *ret)
+{
+	size_t same = 0;
+
+	if (old->length > new->length)
+		return -ESTALE;
+	while (same < old->count &&
+	       old->sums[same].length == new->sums[same].length &&hash_equal(&old->sums[same].hash,
+									     &new->sums[same].hash))
+		same++;
+	/* Only the last line, of a MiB that was not full yet, may have been replaced. */
+	if (same + 1 < old->count ||
+	    (same < old->count && old->sums[same].length >= new->sums[same].length))
+		return -ESTALE;
+	*ret = same;
+	return 0;
+}
+
+static int mismatch(const struct uuid *segment, uint64_t offset, const char *what,
+		    struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	return reterr_set(err, -EBADMSG, "segment %s, byte %" PRIu64 ": %s",
+			  uuid_format(segment, uuid), offset, what);
+}
+
+/* Copies and verifies the range of one checksum. */
+static int copy_line(struct backup *backup, const struct uuid *segment,
+		     const struct engine_sum *sum, int fd, struct reterr *err)
+{
+	size_t length = (size_t)sum->length, n = 0;
+
+	int r = backup->target->ops->read(backup->target, segment, backup->chunk, length,
+					  sum->offset, false, &n, err);
+	struct hash hash = hash_of(backup->chunk, n);
+	if (r == 0 && (n < length || !hash_equal(&hash, &sum->hash)))
+		r = mismatch(segment, sum->offset,
+			     "these bytes do not match their checksum; see `protofs scrub`", err);
+	backup->unreadable = r < 0;
+	if (r < 0)
+		return r;
+	r = fd_write(fd, backup->chunk, length);
+	if (r < 0)
+		return reterr_set(err, r, "cannot write to '%.200s': %s", backup->dir.path,
+				  strerror(-r));
+	backup->result.copied += length;
+	progress_add(length);
+	return 0;
+}
+
+/* Reads the copy back from its disk, and verifies the checksums from FIRST on. */
+static int verify_lines(struct backup *backup, const struct uuid *segment,
+			const struct checksum_file *sums, size_t first, int fd, struct reterr *err)
+{
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+	for (size_t i = first; i < sums->count; i++) {
+		const struct engine_sum *sum = &sums->sums[i];
+		size_t length = (size_t)sum->length, n = 0;
+		int r = fd_read_at(fd, backup->chunk, length, sum->offset, &n);
+		if (r < 0)
+			return reterr_set(err, r, "cannot read '%.200s' back: %s", backup->dir.path,
+					  strerror(-r));
+		struct hash hash = hash_of(backup->chunk, n);
+		if (n < length || !hash_equal(&hash, &sum->hash))
+			return mismatch(segment, sum->offset,
+					"the copy does not hold what was written to it", err);
+	}
+	return 0;
+}
+
+/*
+ * Extends the copy of SEGMENT from the checksums OLD to NEW. A partial last MiB is overwritten with
+ * the same verified bytes and more, so OLD stays valid if the backup is interrupted.
+ */
+static int copy_lines(struct backup *backup, const struct uuid *segment,
+		      const struct checksum_file *old, const struct checksum_file *new, int fd,
+		      struct reterr *err)
+{
+	struct stat st;
+	size_t first = 0;
+
+	int r = lines_in_common(old, new, &first);
+	if (r < 0) {
+		char uuid[UUID_TEXT_LENGTH + 1];
+		return reterr_set(
+			err, r,
+			"segment %s in '%.150s' is not an earlier state of this one: back up "
+			"to another directory",
+			uuid_format(segment, uuid), backup->dir.path);
+	}
+	if (fstat(fd, &st) < 0)
+		return reterr_set(err, -errno, "%s", strerror(errno));
+	while (first > 0 &&
+	       new->sums[first - 1].offset + new->sums[first - 1].length > (uint64_t)st.st_size)
+		first--;
+	uint64_t start = first ? new->sums[first - 1].offset + new->sums[first - 1].length : 0;
+	progress_add(start);
+	bool changed = (uint64_t)st.st_size != new->length || first < new->count;
+	if (lseek(fd, (off_t)start, SEEK_SET) < 0)
+		return reterr_set(err, -errno, "cannot write to '%.200s': %s", backup->dir.path,
+				  strerror(errno));
+	for (size_t i = first; r == 0 && i < new->count; i++)
+		r = copy_line(backup, segment, &new->sums[i], fd, err);
+	off_t end = (off_t)(new->length);
+	if (r == 0 && st.st_size > end && ftruncate(fd, end) < 0)
+		r = reterr_set(err, -errno, "cannot write to '%.200s': %s", backup->dir.path,
+			       strerror(errno));
+	if (r == 0 && changed && fsync(fd) < 0)
+		r = reterr_set(err, -errno, "cannot make '%.200s' durable: %s", backup->dir.path,
+			       strerror(errno));
+	if (r == 0)
+		r = verify_lines(backup, segment, new, backup->options->verify ? 0 : first, fd,
+				 err);
+	if (r == 0 && (changed || old->length != new->length))
+		r = backup_dir_write_checksums(&backup->dir, segment, new, err);
+	return r;
+}
+
+/* Reports a corrupt segment. Its remainder is copied unless the existing copy, OLD, is longer. */
+static bool damaged_is_wanted(struct backup *backup, const struct target_segment *found,
+			      const struct checksum_file *old)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	bool wanted = found->length > 0 && old->length <= found->length;
+
+	backup->damaged++;
+	log_error("segment %s is damaged at byte %" PRIu64 ": %s", uuid_format(&found->uuid, uuid),
+		  found->length,
+		  wanted ? "only what is before it is copied" : "its copy stays as it is");
+	return wanted;
+}
+
+/*
+ * The checksums of at least FOUND's length. While wal/UUID.sum is open, all readers share the text
+ * of the first open, so this waits briefly for another reader to finish.
+ */
+static int sums_of(struct backup *backup, const struct target_segment *found,
+		   struct checksum_file *ret, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	for (;;) {
+		int r = backup->target->ops->sums(backup->target, &found->uuid, ret, err);
+		if (r < 0 || ret->length >= found->length || is_damaged(found))
+			return r;
+		if (backup->pauses == PAUSES_MAX)
+			break;
+		checksum_file_done(ret);
+		backup->pauses++;
+		clock_sleep_ms(PAUSE_MS);
+	}
+	return reterr_set(err, -EAGAIN,
+			  "wal/%s.sum is older than the segment: some process has kept it "
+			  "open; end that one and run it again",
+			  uuid_format(&found->uuid, uuid));
+}
+
+/*
+ * Whether the copy of FOUND is complete. The length suffices, since segments only grow and an
+ * uploaded UUID is never reused.
+ */
+static bool is_copied(struct backup *backup, const struct target_segment *found)
+{
+	struct checksum_file sums = {0};
+	struct reterr err = {0};
+	struct stat st;
+
+	if (is_damaged(found) ||
+	    backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) < 0)
+		return false;
+	bool whole = sums.length > 0 && sums.length == found->length;
+	int fd = whole ? backup_dir_open_segment(&backup->dir, &found->uuid, false, &err) : -1;
+	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length &&
+		(!backup->options->verify ||
+		 verify_lines(backup, &found->uuid, &sums, 0, fd, &err) == 0);
+	fd_close(&fd);
+	checksum_file_done(&sums);
+	return whole;
+}
+
+/*
+ * Whether the copy of FOUND matches the hash over its checksums. This avoids downloading a clone's
+ * inherited segment.
+ */
+static bool matches_known_checksum(struct backup *backup, const struct target_segment *found)
+{
+	struct hash_stream *stream = NULL;
+	struct checksum_file sums = {0};
+	struct reterr err = {0};
+	struct hash wanted, got;
+
+	bool same =
+		backup_dir_read_checksums(&backup->dir, &found->uuid, &sums, &err) == 0 &&
+		sums.length > 0 && sums.length == found->length && hash_stream_new(&stream) == 0 &&
+		backup->target->ops->sum_known(backup->target, &found->uuid, sums.length, &wanted);
+	for (size_t i = 0; i < sums.count && same; i++)
+		hash_stream_update(stream, sums.sums[i].hash.bytes, HASH_SIZE);
+	if (same) {
+		got = hash_stream_sum(stream);
+		same = hash_equal(&got, &wanted);
+	}
+	hash_stream_free(stream);
+	checksum_file_done(&sums);
+	return same && is_copied(backup, found);
+}
+
+static void count_complete(struct backup *backup, const struct target_segment *found)
+{
+	backup->result.segments++;
+	backup->result.bytes += found->length;
+	progress_add(found->length);
+}
+
+static void count_kept(struct backup *backup, const struct target_segment *found)
+{
+	backup->kept++;
+	count_complete(backup, found);
+}
+
+static int copy_readable(struct backup *backup, const struct target_segment *found,
+			 struct reterr *err)
+{
+	const struct uuid *segment = &found->uuid;
+	bool damaged = is_damaged(found);
+	struct checksum_file old = {0}, new = {0};
+	struct reterr cause = {0};
+	int fd = -1;
+
+	int r = sums_of(backup, found, &new, err);
+	backup->unreadable = r < 0;
+	if (r < 0 || (new.count == 0 && !damaged)) {
+		checksum_file_done(&new);
+		return r;
+	}
+	r = backup_dir_read_checksums(&backup->dir, segment, &old, &cause);
+	if (r == -EBADMSG) {
+		log_warning("'%s': %s; the segment is copied again", backup->dir.path, cause.text);
+		r = 0;
+	}
+	if (r == -ENOENT)
+		r = 0;
+	if (r < 0)
+		(void)reterr_set(err, r, "%s", store_why(&cause, r));
+	if (r == 0 && damaged && !damaged_is_wanted(backup, found, &old))
+		goto out;
+	if (r == 0)
+		r = fd = backup_dir_open_segment(&backup->dir, segment, true, err);
+	if (r >= 0)
+		r = copy_lines(backup, segment, &old, &new, fd, err);
+	if (r == 0) {
+		backup->result.segments++;
+		backup->result.bytes += new.length;
+	}
+out:
+	fd_close(&fd);
+	checksum_file_done(&old);
+	checksum_file_done(&new);
+	return r;
+}
+
+/* Whether R would recur for every further segment. */
+static bool ends_all(int r)
+{
+	return r == -ENOTCONN || r == -ECONNABORTED || r == -ENOMEM || r == -EMFILE || r == -ENFILE;
+}
+
+/*
+ * An unreadable segment, typically one on an unreachable remote, does not stop the backup: the
+ * other segments may exist only on this disk.
+ */
+static int copy_segment(struct backup *backup, const struct target_segment *found,
+			struct reterr *err)
+{
+	struct reterr cause = {0};
+	char uuid[UUID_TEXT_LENGTH + 1];
+
+	/* Avoid another timeout of the remote for each segment. */
+	if (backup->kept && is_copied(backup, found)) {
+		count_kept(backup, found);
+		return 0;
+	}
+	if (matches_known_checksum(backup, found)) {
+		count_complete(backup, found);
+		return 0;
+	}
+	backup->unreadable = false;
+	int r = copy_readable(backup, found, &cause);
+	if (r == 0 || r == -ENOENT)
+		return r;
+	const char *why = store_why(&cause, r);
+	if (!backup->unreadable || ends_all(r))
+		return reterr_set(err, r, "%s", why);
+	(void)uuid_format(&found->uuid, uuid);
+	if (is_copied(backup, found)) {
+		if (!backup->kept)
+			backup->kept_first = cause;
+		count_kept(backup, found);
+		return 0;
+	}
+	log_error("not copied: %s", why);
+	if (!backup->missed)
+		(void)reterr_set(&backup->missed_first, r, "%s", uuid);
+	backup->missed++;
+	return 0;
+}
+
+/* The root must point into copied bytes. */
+static int check_root(struct backup *backup, const struct engine_root *root, struct reterr *err)
+{
+	struct checksum_file sums;
+	int r = backup_dir_read_checksums(&backup->dir, &root->pointer.segment, &sums, err);
+	if (r < 0)
+		return r;
+	if (root->pointer.offset >= sums.length)
+		r = reterr_set(err, -ENODATA,
+			       "root %" PRIu64 " points past what is durable of its segment",
+			       root->seq);
+	checksum_file_done(&sums);
+	return r;
+}
+
+/* Replaces SEGMENTS by those of POINT. Damaged ones stay as listed, so that they are reported. */
+static int restrict_to(const struct point_file *point, struct segments *segments)
+{
+	struct segments chosen = {
+		.items = calloc(segments->count + point->count + 1, sizeof(*chosen.items))};
+
+	if (!chosen.items)
+		return -ENOMEM;
+	for (size_t i = 0; i < segments->count; i++)
+		if (is_damaged(&segments->items[i]))
+			chosen.items[chosen.count++] = segments->items[i];
+	const size_t damaged = chosen.count;
+	for (size_t i = 0; i < point->count; i++) {
+		const struct point_segment *segment = &point->segments[i];
+		size_t same = 0;
+		while (same < damaged && !uuid_equal(&chosen.items[same].uuid, &segment->uuid))
+			same++;
+		if (same == damaged)
+			chosen.items[chosen.count++] = (struct target_segment){
+				.uuid = segment->uuid, .length = segment->length};
+		chosen.bytes += segment->length;
+	}
+	segments_done(segments);
+	*segments = chosen;
+	return 0;
+}
+
+/*
+ * Lists the segments to copy, and sets the result's root and time. An older daemon shows no point:
+ * there, a root and a later listing form one, provided that no listed segment is removed.
+ */
+static int take_point(struct backup *backup, struct segments *segments, struct reterr *err)
+{
+	CLEANUP(point_file_done) struct point_file point = {0};
+	struct target *target = backup->target;
+
+	int r = target->ops->root_whole(target, &backup->result.root, err);
+	if (r == 0)
+		r = segments_list(target, segments, err);
+	if (r < 0)
+		return r;
+	r = target->ops->point(target, &point, err);
+	for (size_t i = 0; r == -ENOENT && i < segments->count; i++)
+		if (!is_damaged(&segments->items[i]))
+			segments->items[i].length = segments->items[i].durable;
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	backup->result.root = point.root;
+	if (point.time_ns)
+		backup->result.time_ns = point.time_ns;
+	return restrict_to(&point, segments);
+}
+
+/* Refuses to replace a backup that has a root by one without. */
+static int check_older(struct backup *backup, struct reterr *err)
+{
+	struct engine_root older;
+	int r = backup_dir_read_root(&backup->dir, &older, NULL);
+
+	return r == -ENOENT ? 0
+			    : reterr_set(err, -EEXIST,
+					 "it holds a root, and the store has none: name another "
+					 "directory");
+}
+
+/* Takes a point and copies it. RET_BROKEN: its pin did not hold. */
+static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *err)
+{
+	CLEANUP(segments_done) struct segments segments = {0};
+
+	int r = take_point(backup, &segments, err);
+	if (r == 0 && backup->result.root.seq == 0)
+		r = check_older(backup, err);
+	if (r < 0)
+		return r;
+	*ret_broken = segments.removed;
+	backup->result.segments = backup->result.bytes = backup->damaged = 0;
+	backup->missed = backup->kept = 0;
+	buf_clear(&backup->listed);
+	progress_begin("copying", segments.bytes);
+	for (size_t i = 0; r == 0 && i < segments.count; i++) {
+		const uint64_t before = backup->result.segments;
+		r = copy_segment(backup, &segments.items[i], err);
+		if (r == -ENOENT) {
+			*ret_broken = true;
+			r = 0;
+		}
+		if (r == 0 && backup->result.segments > before)
+			r = buf_append(&backup->listed, &segments.items[i].uuid,
+				       sizeof(struct uuid));
+		if (r == 0 && backup->options->copied)
+			r = backup->options->copied(backup->options->arg);
+	}
+	progress_end();
+	return r;
+}
+
+/* Fails, keeping the previous root, unless the copy has all of the unreadable segments. */
+static int check_unread(struct backup *backup, struct reterr *err)
+{
+	struct reterr unreachable = {0};
+
+	if (backup->missed == 0) {
+		if (backup->kept)
+			log_warning("%" PRIu64 " segments were not compared, since some cannot be "
+				    "read now; the backup has all of them. The first: %s",
+				    backup->kept, store_why(&backup->kept_first, -EIO));
+		return 0;
+	}
+	bool is_unreachable = cloud_is_unreachable(backup->target->path, &unreachable);
+	return reterr_set(err, -EIO,
+			  "%" PRIu64
+			  " segments cannot be read now, the first is %s; all others are "
+			  "copied, and the backup keeps the root that it had. %s%.250s%s",
+			  backup->missed, backup->missed_first.text,
+			  is_unreachable ? "The cloud is unreachable:  " : "See `protofs scrub`",
+			  is_unreachable ? unreachable.text : "",
+			  is_unreachable ? ". Run it again when it is back" : "");
+}
+
+/* A full disk breaks the pin. The next attempt copies only what is still missing. */
+static int copy_segments(struct backup *backup, struct reterr *err)
+{
+	bool broken = true;
+	int r = 0;
+
+	for (unsigned i = 0; r == 0 && broken && i < ATTEMPTS_MAX; i++)
+		r = copy_point(backup, &broken, err);
+	if (r == 0 && broken)
+		r = reterr_set(err, -EAGAIN,
+			       "segments are removed faster than they can be copied: try again");
+	if (r == 0)
+		r = check_unread(backup, err);
+	if (r == 0 && backup->damaged)
+		r = reterr_set(
+			err, -EIO,
+			"the store has lost a part of %" PRIu64
+			" segments; the backup keeps the root that it had. See `protofs fsck`",
+			backup->damaged);
+	return r;
+}
+
+/* Flushes the writes that the daemon still buffers. */
+static void settle(struct backup *backup)
+{
+	struct reterr cause = {0};
+	int r = backup->target->ops->settle ? backup->target->ops->settle(backup->target, &cause)
+					    : 0;
+
+	if (r == 0)
+		return;
+	log_error("some writes are neither durable nor in the backup (%s): fix that and"
+		  " run it again; all else is copied",
+		  store_why(&cause, r));
+	backup->result.incomplete = true;
+}
+
+static int count_segment(void *arg, const struct uuid *segment, uint64_t size)
+{
+	(void)segment;
+	(void)size;
+	++*(uint64_t *)arg;
+	return 0;
+}
+
+static bool has_lost_files(struct target *target)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
+	int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
+
+	/* Other users may not ask, and version 0.1.0 has no files. */
+	return lost.size > 0 || (r < 0 && r != -EACCES && r != -ENOENT);
+}
+
+/* Deletes what the new point does not name, unless it may be the last copy of something. */
+static int drop_obsolete(struct backup *backup, struct reterr *err)
+{
+	uint64_t count = 0;
+
+	int r = backup_dir_list_others(&backup->dir, count_segment, &count, err);
+	if (r < 0)
+		return r;
+	if (count > 0 && backup->dir.adopted)
+		log_warning("'%s' has %" PRIu64
+			    " segments that this store lacks; the next backup deletes them",
+			    backup->dir.path, count);
+	else if (count > 0 && has_lost_files(backup->target))
+		log_warning("keeping %" PRIu64
+			    " old segments, since the store may have lost data; see "
+			    "`protofs scrub`",
+			    count);
+	else
+		r = backup_dir_drop_others(&backup->dir, err);
+	return r;
+}
+
+static int advance(struct backup *backup, struct reterr *err)
+{
+	struct backup_result *result = &backup->result;
+
+	result->time_ns = clock_wall_ns();
+	settle(backup);
+	int r = copy_segments(backup, err);
+	if (r == 0 && result->root.seq)
+		r = check_root(backup, &result->root, err);
+	if (r == 0)
+		r = backup_dir_write_root(&backup->dir, &result->root, result->time_ns,
+					  buf_slice(&backup->listed), err);
+	return r < 0 ? r : drop_obsolete(backup, err);
+}
+
+int backup_run(struct target *target, const char *dir, const struct backup_options *options,
+	       struct backup_result *ret, struct reterr *err)
+{
+	struct backup backup = {.options = options, .target = target, .listed.max = SIZE_MAX};
+	struct uuid store;
+
+	int r = target->ops->uuid(target, &store, err);
+	if (r == 0)
+		r = backup_dir_make(dir, &store, &backup.dir, err);
+	if (r < 0)
+		return r;
+	backup.chunk = io_alloc(ENGINE_SUM_SIZE);
+	r = backup.chunk ? advance(&backup, err) : -ENOMEM;
+	backup_dir_close(&backup.dir);
+	free(backup.chunk);
+	buf_done(&backup.listed);
+	if (r == 0)
+		*ret = backup.result;
+	return r;
+}

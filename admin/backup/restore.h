@@ -1,0 +1,19 @@
+/* Fills an empty store from a backup, a copy of a mount or a bucket. */
+#ifndef PROTOFS_ADMIN_BACKUP_RESTORE_H
+#define PROTOFS_ADMIN_BACKUP_RESTORE_H
+
+#include "admin/backup/restore_from.h"
+
+struct restore_result {
+	uint64_t segments, bytes, unverified;
+	bool has_root;
+};
+
+/*
+ * Imports the segments and the root of FROM into E. Logs each file that cannot be restored, and then
+ * fails unless FROM allows data loss. After a failure, the store must be discarded.
+ */
+MUST_CHECK int restore_run(struct restore_from *from, struct engine *e, struct restore_result *ret,
+			   struct reterr *err);
+
+#endif

@@ -1,0 +1,126 @@
+/* The collection blocks the main thread, so a second thread draws its progress bar. */
+#include "admin/target/gc.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <sys/file.h>
+
+#include "admin/target/mount.h"
+#include "base/clock.h"
+#include "base/fd.h"
+#include "collect/report.h"
+#include "process/io.h"
+#include "process/progress.h"
+
+enum { POLL_MS = 50, REPORT_SIZE_MAX = 64 << 10 };
+
+static const char control[] = ".ctl/gc";
+
+struct bar {
+	const struct collection *run; /* in this process, or NULL */
+	int top;                      /* otherwise the directory that holds .ctl/ */
+	pthread_t thread;
+	bool started;
+	atomic_bool ended;
+};
+
+static int read_report(int top, struct collect_report *ret)
+{
+	CLEANUP(buf_done) struct buf text = {.max = REPORT_SIZE_MAX};
+
+	int r = io_read_file(top, control, &text);
+	if (r == 0)
+		r = buf_append(&text, "", 1);
+	return r < 0 ? r : collect_report_parse((const char *)text.data, ret);
+}
+
+static void *draw(void *arg)
+{
+	static const char *const titles[COLLECT_PHASES] = {
+		[COLLECT_MARKING] = "marking atoms",
+		[COLLECT_REMOVING] = "removing segments",
+		[COLLECT_FILES] = "compacting files",
+	};
+	struct bar *bar = arg;
+	uint64_t phase = COLLECT_PHASES;
+
+	for (; !atomic_load(&bar->ended); clock_sleep_ms(POLL_MS)) {
+		struct collect_report report = {0};
+		if (bar->run)
+			report.progress = collect_progress(bar->run);
+		else if (read_report(bar->top, &report) < 0)
+			continue;
+		if (report.progress.done == 0 && report.progress.total == 0)
+			continue;
+		if (report.progress.phase != phase) {
+			phase = report.progress.phase;
+			progress_end();
+			progress_begin(titles[phase], report.progress.total);
+		}
+		progress_total(report.progress.total);
+		progress_at(report.progress.done);
+	}
+	progress_end();
+	return NULL;
+}
+
+/* If the thread cannot be created, there is no bar. */
+static void bar_start(struct bar *bar)
+{
+	bar->started = pthread_create(&bar->thread, NULL, draw, bar) == 0;
+}
+
+static void bar_stop(struct bar *bar)
+{
+	atomic_store(&bar->ended, true);
+	if (bar->started)
+		(void)pthread_join(bar->thread, NULL);
+}
+
+int target_gc_direct(struct collection *run, struct reterr *err)
+{
+	struct bar bar = {.run = run};
+
+	bar_start(&bar);
+	int r = collect_run(run, err);
+	bar_stop(&bar);
+	return r;
+}
+
+static int explain(struct mounted *mounted, int r, struct reterr *err)
+{
+	if (r == -ENOENT)
+		return reterr_set(err, r, "its daemon is an older version: mount it again");
+	if (r == -EROFS)
+		return reterr_set(err, r,
+				  "the mount is read-only. In a cluster, run this on the leader");
+	if (r == -EWOULDBLOCK || r == -EBUSY)
+		return reterr_set(err, r, "another collection is running");
+	return target_mount_failed(mounted, r, control, err);
+}
+
+int target_gc_mounted(struct target *target, const struct collect_options *options,
+		      struct collect_result *ret, struct reterr *err)
+{
+	struct mounted *mounted = target_mount_of(target);
+	const char *command = collect_command(options);
+	struct bar bar = {.top = mounted->top};
+	struct collect_report report = {0};
+	CLEANUP(fd_close) int fd = openat(mounted->top, control, O_WRONLY | O_CLOEXEC);
+
+	/* The lock keeps a second command from replacing the report before it is read. */
+	if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) < 0)
+		return explain(mounted, -errno, err);
+	bar_start(&bar);
+	const int r = fd_write(fd, command, strlen(command));
+	bar_stop(&bar);
+	const int reported = read_report(mounted->top, &report);
+	(void)flock(fd, LOCK_UN); /* in a cluster, the release after a close is asynchronous */
+	if (r < 0 && report.error[0])
+		return reterr_set(err, r, "%s", report.error);
+	if (r < 0 || reported < 0)
+		return explain(mounted, r < 0 ? r : reported, err);
+	*ret = report.result;
+	return 0;
+}

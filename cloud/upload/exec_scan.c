@@ -1,0 +1,128 @@
+/* Executes scans of the local store, and holds the pin of the round's recovery point. */
+#include <errno.h>
+
+#include "base/array.h"
+#include "cloud/upload/exec.h"
+
+void upload_unpin(struct upload_io *io)
+{
+	if (io->point.pin)
+		io->source->ops->point_release(io->source, &io->point);
+}
+
+static enum upload_seen find_segment(struct upload_io *io, const struct uuid *uuid,
+				     struct source_segment *ret)
+{
+	struct segment_source *source = io->source;
+
+	if (source->ops->find(source, uuid, ret))
+		return SEEN_HERE;
+	if (!source->ops->removed(source, uuid))
+		return SEEN_NOT;
+	return io->point.pin && source->ops->point_find(source, &io->point, uuid, ret)
+		       ? SEEN_RETIRED
+		       : SEEN_REMOVED;
+}
+
+/* The next segment. A scan that opens a round also finds those retired since its point. */
+static bool next_segment(struct upload_io *io, const struct upload_scan *scan, uint32_t after,
+			 struct source_segment *ret)
+{
+	struct segment_source *source = io->source;
+	struct source_segment retired;
+
+	const bool found = source->ops->next(source, after, ret);
+	if (scan->pin != PIN_OPEN || !source->ops->point_next(source, &io->point, after, &retired))
+		return found;
+	if (!found || retired.number < ret->number)
+		*ret = retired;
+	return true;
+}
+
+static int add_new_segments(struct upload_io *io, struct upload_scan *scan)
+{
+	struct source_segment segment;
+
+	for (uint32_t after = scan->after; next_segment(io, scan, after, &segment);
+	     after = segment.number) {
+		if (scan->count == scan->capacity && scan->count >= UPLOAD_SEGMENTS_MAX)
+			return -E2BIG;
+		int r = array_reserve(&scan->segments, &scan->capacity, scan->count + 1,
+				      sizeof(*scan->segments));
+		if (r < 0)
+			return r;
+		scan->segments[scan->count++] = segment;
+	}
+	return 0;
+}
+
+/*
+ * Limits SEGMENT to what a majority has. It is never marked as ended: a former leader may hold more
+ * of it, and contributes that if it is elected again.
+ */
+static void hold_back(struct remote_keeper *majority, struct upload_scan *scan,
+		      struct source_segment *segment)
+{
+	uint64_t safe = majority->ops->safe_length(majority, &segment->uuid);
+	segment->final = false;
+	if (safe >= segment->durable)
+		return;
+	segment->durable = safe;
+	scan->held_back = true;
+	/* The root is held back along with its atoms. Files need all of the point's bytes. */
+	if (segment->class < SOURCE_CLASS_TREE_LOG)
+		segment->length = safe;
+}
+
+static void hold_back_root(struct segment_source *source, struct remote_keeper *majority,
+			   struct upload_scan *scan)
+{
+	uint64_t safe = majority->ops->safe_root(majority);
+
+	scan->held_back = safe < scan->root.seq;
+	if (scan->held_back && source->ops->root_at(source, safe, &scan->root, NULL) < 0)
+		scan->root = (struct source_root){.seq = 0};
+}
+
+/* Reads the root before any length, so that the lengths cover everything that it references. */
+static int begin_scan(struct upload_io *io, struct upload_scan *scan)
+{
+	struct segment_source *source = io->source;
+
+	if (scan->pin != PIN_KEEP)
+		upload_unpin(io);
+	scan->removals = source->ops->removals(source);
+	if (scan->pin == PIN_KEEP) {
+		source->ops->root(source, &scan->root);
+		return 0;
+	}
+	int r = source->ops->point_take(source, SOURCE_PIN_UPLOAD, &io->point);
+	scan->root = io->point.root;
+	scan->point_ns = io->point.time_ns;
+	scan->point_last = io->point.last;
+	return r;
+}
+
+int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remote_keeper *majority)
+{
+	int r = begin_scan(io, scan);
+	if (r < 0)
+		return r;
+	if (majority)
+		hold_back_root(io->source, majority, scan);
+	for (size_t i = 0; i < scan->asked; i++) {
+		const struct uuid uuid = scan->segments[i].uuid;
+		scan->seen[i] = find_segment(io, &uuid, &scan->segments[i]);
+		scan->segments[i].uuid = uuid;
+	}
+	r = add_new_segments(io, scan);
+	for (size_t i = 0; r == 0 && i < scan->count; i++) {
+		struct source_segment *segment = &scan->segments[i];
+		if (i < scan->asked && !upload_is_readable(scan->seen[i]))
+			continue;
+		segment->length = segment->durable;
+		if (majority && !segment->inherited)
+			hold_back(majority, scan, segment);
+	}
+	return r;
+}

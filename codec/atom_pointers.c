@@ -1,0 +1,110 @@
+/* Renders an atom as compact JSON, which validates both formats, and searches that for pointers. */
+#include "codec/atom_pointers.h"
+
+#include <errno.h>
+#include <string.h>
+#include <yajl/yajl_parse.h>
+
+#include "base/digits.h"
+#include "base/invariant.h"
+#include "codec/render_impl.h"
+
+/* An open map or array. */
+struct container {
+	enum { KEY_OTHER, KEY_SEGMENT, KEY_OFFSET } key; /* of the next value */
+	enum { OFFSET_ABSENT, OFFSET_VALID, OFFSET_INVALID } offset;
+	bool has_segment;
+	struct engine_pointer pointer;
+};
+
+struct search {
+	atom_pointer_fn *fn;
+	void *arg;
+	struct reterr *err;
+	int result;
+	unsigned depth;
+	struct container open[JSON_DEPTH_MAX + 1];
+};
+
+static int on_key(void *arg, const unsigned char *text, size_t size)
+{
+	struct search *search = arg;
+	const struct slice key = {.data = text, .size = size};
+
+	search->open[search->depth].key = slice_is_text(key, "transaction_id") ? KEY_SEGMENT
+					  : slice_is_text(key, "offset")       ? KEY_OFFSET
+									       : KEY_OTHER;
+	return true;
+}
+
+static int on_scalar(void *arg, const char *text, size_t size)
+{
+	struct search *search = arg;
+	struct container *map = &search->open[search->depth];
+	char value[UUID_TEXT_LENGTH + 1] = "";
+
+	if (size < sizeof(value))
+		memcpy(value, text, size);
+	if (map->key == KEY_SEGMENT)
+		map->has_segment = uuid_parse_typed(value, &map->pointer.segment) == 0;
+	if (map->key == KEY_OFFSET)
+		map->offset = digits_parse(value, &map->pointer.offset) == 0 ? OFFSET_VALID
+									     : OFFSET_INVALID;
+	return true;
+}
+
+static int on_string(void *arg, const unsigned char *text, size_t size)
+{
+	return on_scalar(arg, (const char *)text, size);
+}
+
+static int on_open(void *arg)
+{
+	struct search *search = arg;
+
+	invariant(search->depth < JSON_DEPTH_MAX); /* the renderer has checked it */
+	search->open[++search->depth] = (struct container){0};
+	return true;
+}
+
+static int on_close(void *arg)
+{
+	struct search *search = arg;
+	const struct container *map = &search->open[search->depth--];
+
+	if (map->has_segment && map->offset == OFFSET_VALID)
+		search->result = search->fn(search->arg, &map->pointer);
+	if (map->has_segment && map->offset == OFFSET_INVALID)
+		search->result =
+			reterr_set(search->err, -EBADMSG, "a pointer has an invalid offset");
+	return search->result >= 0;
+}
+
+int atom_pointers(uint8_t format, struct slice payload, atom_pointer_fn *fn, void *arg,
+		  struct reterr *err)
+{
+	static const yajl_callbacks callbacks = {
+		.yajl_number = on_scalar,
+		.yajl_string = on_string,
+		.yajl_start_map = on_open,
+		.yajl_map_key = on_key,
+		.yajl_end_map = on_close,
+		.yajl_start_array = on_open,
+		.yajl_end_array = on_close,
+	};
+	CLEANUP(buf_done) struct buf text = {.max = 4 * ATOM_POINTERS_PAYLOAD_MAX};
+	struct json_writer w = {.out = &text, .style = JSON_COMPACT};
+	struct search search = {.fn = fn, .arg = arg, .err = err};
+
+	int r = format == ENGINE_FORMAT_JSON ? render_json(payload, &w, err)
+					     : render_msgpack(payload, &w, err);
+	if (r < 0)
+		return w.too_deep ? reterr_set(err, r, "it is nested too deeply") : r;
+	yajl_handle yajl = yajl_alloc(&callbacks, NULL, &search);
+	if (!yajl)
+		return -ENOMEM;
+	(void)yajl_config(yajl, yajl_dont_validate_strings, 1);
+	r = yajl_parse(yajl, text.data, text.size) == yajl_status_error ? -EBADMSG : search.result;
+	yajl_free(yajl);
+	return r;
+}

@@ -1,0 +1,110 @@
+/* Builds, prints and parses the description of a recovery point. */
+#include "codec/point_file.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/digits.h"
+#include "codec/root_json.h"
+
+static const char no_checksum[HASH_TEXT_LENGTH + 1] = "--------------------------------";
+
+char *point_file_name(uint64_t time_ns, char name[static POINT_FILE_NAME_SIZE])
+{
+	(void)snprintf(name, POINT_FILE_NAME_SIZE, POINT_FILE_PREFIX "%" PRIu64, time_ns);
+	return name;
+}
+
+bool point_file_parse_name(const char *name, uint64_t *ret_time_ns)
+{
+	const size_t prefix = strlen(POINT_FILE_PREFIX);
+
+	return strncmp(name, POINT_FILE_PREFIX, prefix) == 0 && name[prefix] != '0' &&
+	       digits_parse(name + prefix, ret_time_ns) == 0;
+}
+
+int point_file_add(struct point_file *file, const struct point_segment *segment)
+{
+	int r = array_reserve(&file->segments, &file->capacity, file->count + 1, sizeof(*segment));
+	if (r == 0)
+		file->segments[file->count++] = *segment;
+	return r;
+}
+
+int point_file_of(const struct engine_point *point, struct point_file *file)
+{
+	struct engine_position at;
+	int r = 0;
+
+	file->time_ns = point->time_ns;
+	file->root = point->root;
+	for (uint32_t after = 0; r == 0 && engine_point_next(point, after, &at);) {
+		const struct point_segment segment = {
+			.uuid = *engine_segment_uuid(at.segment),
+			.length = at.length,
+		};
+		after = engine_segment_number(at.segment);
+		r = point_file_add(file, &segment);
+	}
+	return r;
+}
+
+void point_file_done(struct point_file *file)
+{
+	free(file->segments);
+	*file = (struct point_file){0};
+}
+
+int point_file_print(const struct point_file *file, struct buf *out)
+{
+	struct json_writer w = {.out = out, .style = JSON_LINE};
+	char text[UUID_TEXT_LENGTH + 1];
+
+	json_open(&w, JSON_MAP);
+	root_json_members_with_payload(&w, &file->root);
+	json_key(&w, "segments");
+	json_open(&w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++)
+		json_string(&w, slice_of_text(uuid_format(&file->segments[i].uuid, text)), false);
+	json_close(&w, JSON_ARRAY);
+	json_key(&w, "lengths");
+	json_open(&w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++) {
+		(void)snprintf(text, sizeof(text), "%" PRIu64, file->segments[i].length);
+		json_text(&w, text);
+	}
+	json_close(&w, JSON_ARRAY);
+	json_key(&w, "checksums");
+	json_open(&w, JSON_ARRAY);
+	for (size_t i = 0; i < file->count; i++) {
+		const struct point_segment *segment = &file->segments[i];
+		const char *hex = segment->has_checksum ? hash_format(&segment->checksum, text)
+							: no_checksum;
+		json_string(&w, slice_of_text(hex), false);
+	}
+	json_close(&w, JSON_ARRAY);
+	json_line_end(&w);
+	return w.error;
+}
+
+static int add_row(void *arg, const char *uuid, const char *length, const char *checksum)
+{
+	struct point_segment segment = {.has_checksum = strcmp(checksum, no_checksum) != 0};
+
+	if (uuid_parse(uuid, &segment.uuid) < 0 || digits_parse(length, &segment.length) < 0 ||
+	    (segment.has_checksum && hash_parse(checksum, &segment.checksum) < 0))
+		return -EINVAL;
+	return point_file_add(arg, &segment);
+}
+
+int point_file_parse(struct slice text, struct point_file *file)
+{
+	int r = root_parse(text, &file->root);
+	if (r == 0)
+		r = root_parse_payload(text, &file->root);
+	return r < 0 && r != -ENOENT ? r : root_parse_rows(text, add_row, file);
+}

@@ -1,0 +1,44 @@
+/*
+ * wal/.point-<ns> describes a recovery point, so that a copy of wal/ records which prefixes of its
+ * segments form a whole state. The name has the point's time. The text is a root (root_json.h) with
+ * three parallel lists: "segments", "lengths" and "checksums".
+ */
+#ifndef PROTOFS_CODEC_POINT_FILE_H
+#define PROTOFS_CODEC_POINT_FILE_H
+
+#include "base/buf.h"
+#include "base/hash.h"
+#include "base/slice.h"
+#include "engine/engine.h"
+
+#define POINT_FILE_PREFIX ".point-"
+#define POINT_FILE_SIZE_MAX ((size_t)3 << 30) /* for 2^25 segments */
+enum { POINT_FILE_NAME_SIZE = sizeof(POINT_FILE_PREFIX) + 20 };
+
+struct point_segment {
+	struct uuid uuid;
+	uint64_t length;
+	bool has_checksum;
+	struct hash checksum; /* XXH3-128 of the XXH3-128s of each MiB below LENGTH */
+};
+
+struct point_file {
+	uint64_t time_ns;        /* from the name; not part of the text */
+	struct engine_root root; /* seq 0: none */
+	struct point_segment *segments;
+	size_t count, capacity;
+};
+
+char *point_file_name(uint64_t time_ns, char name[static POINT_FILE_NAME_SIZE]);
+bool point_file_parse_name(const char *name, uint64_t *ret_time_ns);
+
+/* These fill a zeroed FILE, which needs point_file_done() even after a failure. */
+MUST_CHECK int point_file_add(struct point_file *file, const struct point_segment *segment);
+MUST_CHECK int point_file_of(const struct engine_point *point, struct point_file *file);
+MUST_CHECK int point_file_parse(struct slice text, struct point_file *file); /* -EINVAL */
+void point_file_done(struct point_file *file);
+
+/* Appends the text. Its size does not depend on which checksums are known. */
+MUST_CHECK int point_file_print(const struct point_file *file, struct buf *out);
+
+#endif

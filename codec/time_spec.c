@@ -1,0 +1,320 @@
+/* A recursive-descent parser of times. Each take_*() advances its cursor only if it returns true. */
+#include "codec/time_spec.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <stdbool.h>
+#include <string.h>
+#include <strings.h>
+#include <time.h>
+
+#include "base/digits.h"
+
+enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
+
+#define SECONDS_MAX (INT64_MAX / NS_PER_S)
+
+static int invalid(struct reterr *err)
+{
+	return reterr_set(err, -EINVAL,
+			  "not a valid time; write \"10 minutes ago\", \"yesterday 14:00\", "
+			  "\"2026-01-31 14:00\", 2026-01-31T14:00:00+01:00 or @SECONDS");
+}
+
+static int ambiguous(struct reterr *err, const char *advice)
+{
+	return reterr_set(err, -EINVAL, "ambiguous: %s", advice);
+}
+
+/* ---- Tokens --------------------------------------------------------------------------------- */
+
+static const char *skip(const char *at)
+{
+	return at + strspn(at, " \t\r\n");
+}
+
+static bool take_char(const char **at, char c)
+{
+	if (**at != c)
+		return false;
+	++*at;
+	return true;
+}
+
+/* Takes one of the space-separated WORDS. */
+static bool take_word(const char **at, const char *words)
+{
+	const char *start = skip(*at);
+
+	for (size_t n = 0; *words; words = skip(words + n)) {
+		n = strcspn(words, " ");
+		if (strncasecmp(start, words, n) == 0 && !isalpha((unsigned char)start[n])) {
+			*at = start + n;
+			return true;
+		}
+	}
+	return false;
+}
+
+static bool take_digits(const char **at, int least, int most, int *ret)
+{
+	int count = 0, value = 0;
+
+	for (; count < most && isdigit((unsigned char)(*at)[count]); count++)
+		value = value * 10 + ((*at)[count] - '0');
+	if (count < least)
+		return false;
+	*at += count;
+	*ret = value;
+	return true;
+}
+
+/* Consumes an optional decimal fraction after one of MARKS, and returns it in billionths. */
+static uint64_t fraction(const char **at, const char *marks)
+{
+	uint64_t value = 0;
+
+	if (strspn(*at, marks) != 1 || !isdigit((unsigned char)(*at)[1]))
+		return 0;
+	++*at;
+	for (uint64_t unit = NS_PER_S / 10; isdigit((unsigned char)**at); unit /= 10, ++*at)
+		value += (uint64_t)(**at - '0') * unit;
+	return value;
+}
+
+/* ---- Relative times ------------------------------------------------------------------------- */
+
+/* Takes a number and its unit. RET_NS saturates. */
+static bool take_span(const char **at, uint64_t *ret_ns, bool *ambiguous_unit)
+{
+	static const struct {
+		const char *names;
+		uint64_t seconds;
+	} units[] = {
+		{"s sec secs second seconds", 1}, {"min mins minute minutes", MINUTE},
+		{"h hr hrs hour hours", HOUR},    {"d day days", DAY},
+		{"w wk week weeks", WEEK},        {"m mo month months y year years", 0},
+	};
+	const char *next = skip(*at);
+	uint64_t whole = 1;
+
+	if (!take_word(&next, "a an one") && digits_take(&next, &whole) < 0)
+		return false;
+	const uint64_t part = fraction(&next, ".");
+	for (size_t i = 0; i < ARRAY_SIZE(units); i++) {
+		const uint64_t seconds = units[i].seconds;
+		if (!take_word(&next, units[i].names))
+			continue;
+		*ambiguous_unit = *ambiguous_unit || seconds == 0;
+		*ret_ns = seconds && whole < SECONDS_MAX / seconds
+				  ? (whole * NS_PER_S + part) * seconds
+				  : UINT64_MAX;
+		*at = next;
+		return true;
+	}
+	return false;
+}
+
+/* Returns 1 if AT does not begin like a relative time. */
+static int parse_relative(const char *at, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
+{
+	bool any = take_word(&at, "now"), ambiguous_unit = false;
+	uint64_t span_ns;
+
+	at = skip(at);
+	(void)take_char(&at, '-');
+	while (take_span(&at, &span_ns, &ambiguous_unit)) {
+		if (ambiguous_unit)
+			return ambiguous(err,
+					 "\"m\" may be minutes or months, and months and years "
+					 "vary in length; write \"min\" or \"days\"");
+		if (span_ns > now_ns)
+			return invalid(err);
+		now_ns -= span_ns;
+		any = true;
+		(void)take_word(&at, "and ,");
+	}
+	if (!any)
+		return 1;
+	(void)take_word(&at, "ago");
+	if (*skip(at))
+		return invalid(err);
+	*ret_ns = now_ns;
+	return 0;
+}
+
+/* ---- Absolute times ------------------------------------------------------------------------- */
+
+struct civil {
+	struct tm date;
+	bool has_date, has_clock, has_zone;
+	bool yesterday;
+	int clock_s, zone_s; /* since midnight; east of UTC */
+	uint64_t ns;
+};
+
+static bool take_date(const char **at, struct tm *ret)
+{
+	static const char *const formats[] = {"%Y-%m-%d", "%Y/%m/%d", "%d %b %Y", "%b %d, %Y",
+					      "%b %d %Y"};
+
+	for (size_t i = 0; i < ARRAY_SIZE(formats); i++) {
+		struct tm date = {0};
+		const char *end = strptime(*at, formats[i], &date);
+		if (!end || isdigit((unsigned char)*end) || date.tm_year < 70)
+			continue;
+		const int day = date.tm_mday;
+		if (timegm(&date) < 0 || date.tm_mday != day)
+			return false; /* such as 30 February */
+		*ret = date;
+		*at = end;
+		return true;
+	}
+	return false;
+}
+
+static bool take_clock(const char **at, struct civil *civil)
+{
+	const char *next = skip(*at);
+	int hour, minute = 0, second = 0;
+
+	if (take_word(at, "noon")) {
+		civil->clock_s = 12 * HOUR;
+		return true;
+	}
+	if (!take_digits(&next, 1, 2, &hour))
+		return false;
+	const bool has_minute = take_char(&next, ':');
+	if (has_minute && !take_digits(&next, 2, 2, &minute))
+		return false;
+	if (take_char(&next, ':')) {
+		if (!take_digits(&next, 2, 2, &second))
+			return false;
+		civil->ns = fraction(&next, ".,");
+	}
+	const bool pm = take_word(&next, "pm p.m."), twelve = pm || take_word(&next, "am a.m.");
+	if (twelve ? hour < 1 || hour > 12 : !has_minute || hour > 23)
+		return false;
+	if (minute > 59 || second > 60)
+		return false;
+	if (twelve)
+		hour = hour % 12 + (pm ? 12 : 0);
+	civil->clock_s = hour * HOUR + minute * MINUTE + second;
+	*at = next;
+	return true;
+}
+
+static bool take_offset(const char **at, int *ret_s)
+{
+	const char *next = skip(*at);
+	const bool west = take_char(&next, '-');
+	int hours, minutes = 0;
+
+	if ((!west && !take_char(&next, '+')) || !take_digits(&next, 2, 2, &hours))
+		return false;
+	const bool colon = take_char(&next, ':');
+	if ((!take_digits(&next, 2, 2, &minutes) && colon) || hours > 23 || minutes > 59)
+		return false;
+	*ret_s = (west ? -1 : 1) * (hours * HOUR + minutes * MINUTE);
+	*at = next;
+	return true;
+}
+
+static long local_offset(time_t time)
+{
+	struct tm local;
+	return localtime_r(&time, &local) ? local.tm_gmtoff : 0;
+}
+
+/* Converts a local TIME to UTC, by trying the offsets of the day before and the day after. */
+static int local_to_utc(time_t *time, struct reterr *err)
+{
+	const long before = local_offset(*time - DAY), after = local_offset(*time + DAY);
+	const bool fits_before = local_offset(*time - before) == before;
+	const bool fits_after = local_offset(*time - after) == after;
+
+	if (fits_before && fits_after && before != after)
+		return ambiguous(err,
+				 "the clocks were set back, so this local time occurred twice; "
+				 "add its UTC offset, such as +01:00");
+	if (!fits_before && !fits_after)
+		return reterr_set(err, -EINVAL,
+				  "the clocks were set forward, so this local time does not exist");
+	*time -= fits_before ? before : after;
+	return 0;
+}
+
+static int resolve(struct civil *civil, time_t now, uint64_t *ret_ns, struct reterr *err)
+{
+	tzset();
+	const time_t today = now + (civil->has_zone ? civil->zone_s : local_offset(now));
+	time_t time = civil->has_date ? timegm(&civil->date) : today - today % DAY;
+
+	time += civil->clock_s - civil->zone_s - (civil->yesterday ? DAY : 0);
+	int r = civil->has_zone ? 0 : local_to_utc(&time, err);
+	if (r < 0)
+		return r;
+	if (time < 0 || time >= SECONDS_MAX)
+		return invalid(err);
+	*ret_ns = (uint64_t)time * NS_PER_S + civil->ns;
+	return 0;
+}
+
+/* Takes "today" or "yesterday". */
+static bool take_day(const char **at, struct civil *civil)
+{
+	civil->yesterday = take_word(at, "yesterday");
+	return civil->yesterday || take_word(at, "today");
+}
+
+static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
+{
+	struct civil civil = {0};
+
+	const bool has_day = take_day(&at, &civil);
+	civil.has_date = !has_day && take_date(&at, &civil.date);
+	const bool needs_clock = take_word(&at, "t at ,") || !civil.has_date;
+	civil.has_clock = take_clock(&at, &civil);
+	civil.has_zone = take_word(&at, "z utc gmt") ||
+			 (civil.has_clock && take_offset(&at, &civil.zone_s));
+	if (!has_day && !civil.has_date)
+		(void)take_day(&at, &civil);
+	at = skip(at);
+	if (civil.has_clock && !civil.has_zone && isalpha((unsigned char)*at))
+		return ambiguous(err, "write the time zone as UTC, or as an offset such as +01:00");
+	if (has_day && !civil.has_clock && !*at)
+		return ambiguous(err, "add a time of day, or write \"24 hours ago\"");
+	if (*at || (needs_clock && !civil.has_clock))
+		return invalid(err);
+	return resolve(&civil, (time_t)(now_ns / NS_PER_S), ret_ns, err);
+}
+
+static int parse_unix(const char *at, uint64_t *ret_ns, struct reterr *err)
+{
+	uint64_t seconds;
+
+	if (digits_take(&at, &seconds) < 0 || seconds >= SECONDS_MAX)
+		return invalid(err);
+	const uint64_t ns = fraction(&at, ".");
+	if (*skip(at))
+		return invalid(err);
+	*ret_ns = seconds * NS_PER_S + ns;
+	return 0;
+}
+
+int time_spec_parse(const char *text, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
+{
+	const char *at = skip(text);
+	const size_t digits = strspn(at, "0123456789");
+
+	if (take_char(&at, '@'))
+		return parse_unix(at, ret_ns, err);
+	int r = parse_relative(at, now_ns, ret_ns, err);
+	if (r <= 0)
+		return r;
+	if (digits > 0 && !*skip(at + digits))
+		return ambiguous(err, "add a unit, or write Unix time as @SECONDS");
+	if (digits > 0 && digits < 4 && strspn(at + digits, "/.-") > 0)
+		return ambiguous(err, "the order of day and month varies; write YYYY-MM-DD");
+	return parse_absolute(at, now_ns, ret_ns, err);
+}

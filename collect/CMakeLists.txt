@@ -1,0 +1,1 @@
+protofs_module(collect MODULES codec tree engine base LIBRARIES PkgConfig::YAJL)

@@ -1,0 +1,335 @@
+/*
+ * Recovery points, and the removed segments that they pin; engine.h has the contract.
+ *
+ * A point is a cut through two orders: it contains the segments that were created before it and not
+ * retired before it. No per-segment reference counts are needed, and commits take no part.
+ *
+ * The cut is made first, and lengths are read afterwards, in any order. That suffices, because a
+ * root is published, and a log segment of the tree is created, only when its dependencies are
+ * durable, and because a segment is removed only when its replacement is durable.
+ *
+ * Lock order: points.lock, then segment.lock or the root log's.
+ */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/array.h"
+#include "base/cond.h"
+#include "engine/core.h"
+
+struct point {
+	struct engine_point public; /* first; immutable */
+	struct engine *engine;      /* NULL once that is closed */
+	enum engine_pin pin;
+	atomic_bool broken;
+	struct point *older; /* under points.lock */
+	/* Frozen lengths, by segment number. Unused with ENGINE_PIN_UPLOAD. */
+	struct engine_position *positions;
+	size_t count, capacity;
+};
+
+static void points_lock(struct engine *e)
+{
+	(void)pthread_mutex_lock(&e->points.lock);
+}
+
+static void points_unlock(struct engine *e)
+{
+	(void)pthread_mutex_unlock(&e->points.lock);
+}
+
+static bool contains(const struct point *point, const struct engine_segment *segment)
+{
+	const uint64_t retired = atomic_load(&segment->retired);
+
+	return !atomic_load(&point->broken) && segment->number <= point->public.last &&
+	       (retired == 0 || point->public.number < retired);
+}
+
+/* Under points.lock: the oldest point of kind PIN that contains SEGMENT, or NULL. */
+static struct point *pinned_by(const struct engine_segment *segment, enum engine_pin pin)
+{
+	struct point *oldest = NULL;
+
+	for (struct point *point = segment->engine->points.newest; point; point = point->older)
+		if (point->pin == pin && contains(point, segment))
+			oldest = point;
+	return oldest;
+}
+
+static bool is_pinned(const struct engine_segment *segment)
+{
+	return pinned_by(segment, ENGINE_PIN_BREAKABLE) || pinned_by(segment, ENGINE_PIN_UPLOAD);
+}
+
+/* ---- Retired segments ----------------------------------------------------------------------- */
+
+bool points_retire(struct engine_segment *segment)
+{
+	struct engine *e = segment->engine;
+
+	points_lock(e);
+	segment_lock(segment);
+	const bool pinned = segment->durable > 0 && is_pinned(segment);
+	atomic_store(&segment->retired, e->points.taken + 1);
+	segment_unlock(segment);
+	if (pinned) {
+		segment->retired_next = e->points.retired;
+		e->points.retired = segment;
+		atomic_store(&e->segments_changed_ns, e->clock->wall_ns(e->clock));
+		(void)atomic_fetch_add(&e->segments_removed, 1);
+	}
+	points_unlock(e);
+	return pinned;
+}
+
+/* Under points.lock, which it drops: deletes the retired segments that no point contains. */
+static void purge_unpinned(struct engine *e)
+{
+	struct engine_segment *unpinned = NULL, *segment;
+
+	for (struct engine_segment **link = &e->points.retired; (segment = *link);) {
+		if (is_pinned(segment)) {
+			link = &segment->retired_next;
+			continue;
+		}
+		*link = segment->retired_next;
+		segment->retired_next = unpinned;
+		unpinned = segment;
+	}
+	if (unpinned) {
+		e->points.purging++;
+		points_unlock(e);
+		for (segment = unpinned; segment; segment = segment->retired_next)
+			segment_purge(segment);
+		points_lock(e);
+		e->points.purging--;
+		e->points.purges++;
+	}
+	(void)pthread_cond_broadcast(&e->points.changed);
+}
+
+/* Under points.lock. */
+static void break_points_with(const struct engine_segment *segment)
+{
+	for (struct point *point = segment->engine->points.newest; point; point = point->older)
+		if (contains(point, segment))
+			atomic_store(&point->broken, true);
+}
+
+void points_free_uuid(struct engine *e, const struct uuid *uuid)
+{
+	points_lock(e);
+	for (struct engine_segment *s = e->points.retired; s; s = s->retired_next)
+		if (uuid_equal(&s->uuid, uuid))
+			break_points_with(s);
+	purge_unpinned(e);
+	while (e->points.purging > 0)
+		(void)pthread_cond_wait(&e->points.changed, &e->points.lock);
+	points_unlock(e);
+}
+
+void points_close(struct engine *e, bool purge)
+{
+	points_lock(e);
+	for (struct point *point = e->points.newest; point; point = point->older) {
+		atomic_store(&point->broken, true);
+		point->engine = NULL;
+	}
+	e->points.newest = NULL;
+	if (purge)
+		purge_unpinned(e);
+	points_unlock(e);
+}
+
+/* ---- Space ---------------------------------------------------------------------------------- */
+
+static uint64_t local_size(struct engine_segment *segment)
+{
+	struct engine_segment_info info;
+
+	engine_segment_info(segment->engine, segment, &info);
+	return info.physical;
+}
+
+uint64_t engine_pinned_size(struct engine *e)
+{
+	uint64_t size = 0;
+
+	points_lock(e);
+	for (struct engine_segment *s = e->points.retired; s; s = s->retired_next)
+		size += local_size(s);
+	points_unlock(e);
+	return size;
+}
+
+/*
+ * Under points.lock: the earliest retired segment whose space returns if its points are broken, or
+ * NULL. RET_UPLOAD: the uploader pins space.
+ */
+static struct engine_segment *reclaimable(struct engine *e, bool *ret_upload)
+{
+	struct engine_segment *earliest = NULL;
+
+	*ret_upload = false;
+	for (struct engine_segment *s = e->points.retired; s; s = s->retired_next) {
+		if (local_size(s) == 0)
+			continue;
+		if (pinned_by(s, ENGINE_PIN_UPLOAD))
+			*ret_upload = true;
+		else
+			earliest = s;
+	}
+	return earliest;
+}
+
+int engine_pins_reclaim(struct engine *e, uint64_t wait_ms)
+{
+	const struct timespec until = cond_deadline(wait_ms);
+	bool upload;
+	int r = 1;
+
+	points_lock(e);
+	for (const uint64_t purges = e->points.purges; r == 1 && purges == e->points.purges;) {
+		const struct engine_segment *segment = reclaimable(e, &upload);
+		if (e->points.purging > 0) {
+			(void)pthread_cond_wait(&e->points.changed, &e->points.lock);
+		} else if (segment) {
+			break_points_with(segment);
+			purge_unpinned(e);
+		} else if (!upload) {
+			r = 0;
+		} else if (pthread_cond_timedwait(&e->points.changed, &e->points.lock, &until)) {
+			r = -EAGAIN;
+		}
+	}
+	points_unlock(e);
+	return r;
+}
+
+/* ---- Points --------------------------------------------------------------------------------- */
+
+/* The durable length of SEGMENT (may be NULL) now, or 0 if POINT does not contain it. */
+static uint64_t current_length(const struct point *point, struct engine_segment *segment)
+{
+	if (!segment || !contains(point, segment))
+		return 0;
+	segment_lock(segment);
+	/* An import counts once it is complete. The replica of one has a later epoch. */
+	const bool importing = segment->class == ENGINE_CLASS_RESTORED &&
+			       segment->state == SEGMENT_OPEN && segment->epoch <= 1;
+	const uint64_t length = importing || segment->state == SEGMENT_REMOVED ? 0
+									       : segment->durable;
+	segment_unlock(segment);
+	return length;
+}
+
+static int freeze_lengths(struct point *point)
+{
+	for (uint32_t number = 1; number <= point->public.last; number++) {
+		struct engine_segment *segment = segment_at_number(point->engine, number);
+		const uint64_t length = current_length(point, segment);
+		if (length == 0)
+			continue;
+		int r = array_reserve(&point->positions, &point->capacity, point->count + 1,
+				      sizeof(*point->positions));
+		if (r < 0)
+			return r;
+		point->positions[point->count++] = (struct engine_position){segment, length};
+	}
+	return 0;
+}
+
+int engine_point_take(struct engine *e, enum engine_pin pin, struct engine_point **ret)
+{
+	struct point *point = calloc(1, sizeof(*point));
+	if (!point)
+		return -ENOMEM;
+	point->engine = e;
+	point->pin = pin;
+	points_lock(e);
+	point->public.number = ++e->points.taken;
+	point->public.time_ns = e->clock->wall_ns(e->clock);
+	point->public.root_unreadable = engine_root_current(e, &point->public.root) == -EIO;
+	point->public.last = atomic_load(&e->number_last);
+	point->older = e->points.newest;
+	e->points.newest = point;
+	points_unlock(e);
+
+	int r = pin == ENGINE_PIN_UPLOAD ? 0 : freeze_lengths(point);
+	if (r < 0)
+		engine_point_release(&point->public);
+	else
+		*ret = &point->public;
+	return r;
+}
+
+void engine_point_release(struct engine_point *handle)
+{
+	struct point *point = (struct point *)handle;
+	if (!point)
+		return;
+	struct engine *e = point->engine;
+	if (e) {
+		points_lock(e);
+		struct point **link = &e->points.newest;
+		while (*link != point)
+			link = &(*link)->older;
+		*link = point->older;
+		purge_unpinned(e);
+		points_unlock(e);
+	}
+	free(point->positions);
+	free(point);
+}
+
+bool engine_point_is_broken(const struct engine_point *handle)
+{
+	return atomic_load(&((const struct point *)handle)->broken);
+}
+
+static int compare_number(const void *number, const void *position)
+{
+	const uint32_t a = *(const uint32_t *)number;
+	const uint32_t b = ((const struct engine_position *)position)->segment->number;
+	return (a > b) - (a < b);
+}
+
+bool engine_point_at(const struct engine_point *handle, uint32_t number,
+		     struct engine_position *ret)
+{
+	const struct point *point = (const struct point *)handle;
+
+	if (!point->engine)
+		return false;
+	if (point->pin == ENGINE_PIN_UPLOAD) {
+		ret->segment = segment_at_number(point->engine, number);
+		ret->length = current_length(point, ret->segment);
+		return ret->length > 0;
+	}
+	if (point->count == 0)
+		return false;
+	const struct engine_position *found =
+		bsearch(&number, point->positions, point->count, sizeof(*found), compare_number);
+	if (found)
+		*ret = *found;
+	return found != NULL;
+}
+
+bool engine_point_next(const struct engine_point *handle, uint32_t after,
+		       struct engine_position *ret)
+{
+	while (after < handle->last)
+		if (engine_point_at(handle, ++after, ret))
+			return true;
+	return false;
+}
+
+bool engine_point_find(const struct engine_point *handle, const struct uuid *uuid,
+		       struct engine_position *ret)
+{
+	struct engine *e = ((const struct point *)handle)->engine;
+	const struct engine_segment *segment = e ? engine_segment_find_readable(e, uuid) : NULL;
+
+	return segment && engine_point_at(handle, segment->number, ret);
+}

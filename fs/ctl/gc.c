@@ -1,0 +1,75 @@
+/* Runs a collection in the worker that serves the write to .ctl/gc. */
+#include "fs/ctl/gc.h"
+
+#include <errno.h>
+
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
+#include "fs/posix/view_tree.h"
+#include "fs/space/space.h"
+
+/* An unmount or a role change waits for this worker. */
+static bool is_cancelled(void *arg)
+{
+	const struct fs_request *request = arg;
+	return request_interrupted(request) || workers_are_stopping(request->fs->workers);
+}
+
+static void invalidate(void *arg, const struct engine_segment_info *info)
+{
+	const struct fs_request *request = arg;
+	char name[UUID_TEXT_LENGTH + 1];
+
+	space_touch(space_of(request));
+	fs_invalidate_entry(request->fs, NODE_SPACE, uuid_format(&info->uuid, name));
+	space_segment_invalidate(request->fs, info);
+}
+
+int ctl_gc_run(struct ctl_gc *gc, struct fs_request *request, const char *text)
+{
+	struct collection run = {
+		.engine = request->engine,
+		.tree = fs_state(request->fs, FS_MODULE_TREE),
+		.member = fs_options(request->fs)->cluster != NULL,
+		.cancelled = is_cancelled,
+		.removed = invalidate,
+		.arg = request,
+	};
+	struct reterr err = {0};
+
+	int r = collect_command_parse(text, &run.options);
+	if (r < 0)
+		return r;
+	pthread_mutex_lock(&gc->lock);
+	const bool busy = gc->running != NULL;
+	if (!busy)
+		gc->running = &run;
+	pthread_mutex_unlock(&gc->lock);
+	if (busy)
+		return reterr_set(&request->err, -EBUSY, "another collection is running");
+
+	/* Pages that find no space stay dirty, and need the collection all the more. */
+	(void)!view_tree_flush(request->fs);
+	r = collect_run(&run, &err);
+
+	pthread_mutex_lock(&gc->lock);
+	gc->running = NULL;
+	gc->has_run = true;
+	gc->last.result = run.result;
+	memcpy(gc->last.error, err.text, sizeof(gc->last.error));
+	pthread_mutex_unlock(&gc->lock);
+	if (r == 0 || r == -ECANCELED)
+		return r;
+	return reterr_set(&request->err, r, "garbage collection failed: %.450s", err.text);
+}
+
+int ctl_gc_describe(struct ctl_gc *gc, struct buf *out)
+{
+	pthread_mutex_lock(&gc->lock);
+	const bool any = gc->running || gc->has_run;
+	const struct collect_report report =
+		gc->running ? (struct collect_report){.progress = collect_progress(gc->running)}
+			    : gc->last;
+	pthread_mutex_unlock(&gc->lock);
+	return any ? collect_report_print(&report, out) : 0;
+}

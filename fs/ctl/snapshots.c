@@ -1,0 +1,88 @@
+/* Serves the list of snapshots and their differences; see snapshots.h. */
+#include "fs/ctl/snapshots.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/decimal.h"
+#include "fs/core/text.h"
+#include "tree/tree.h"
+
+struct query {
+	struct node node; /* first */
+	bool is_diff;
+	uint64_t from, to;
+};
+
+static int query_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
+{
+	(void)handle;
+	attr_file(request->fs, &ret->attr, request->node->id, 0400, 0, fs_started_ns(request->fs));
+	return 0;
+}
+
+static int query_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	const struct query *query = (const struct query *)request->node;
+	struct tree *tree = fs_state(request->fs, FS_MODULE_TREE);
+	CLEANUP(buf_done) struct buf text = {.max = TREE_REPORT_MAX};
+
+	if (open_changes(flags))
+		return -EACCES;
+	request_block(request);
+	int r = tree_flush(tree);
+	/* The list must work on a full disk, where it shows what to delete. */
+	if (!query->is_diff)
+		r = tree_snapshot_list(tree, &text);
+	else if (r == 0 || query->to != 0)
+		r = tree_snapshot_diff(tree, query->from, query->to, &text);
+	return r < 0 ? r : text_open(request, &text, ret);
+}
+
+static const struct view view_query = {
+	.name = "snapshot query of .ctl",
+	.getattr = query_getattr,
+	.open = query_open,
+	.read = text_read,
+	.release = text_release,
+};
+
+static bool parse_diff(const char *name, uint64_t *ret_from, uint64_t *ret_to)
+{
+	static const char prefix[] = "snapshot-diff-";
+
+	if (strncmp(name, prefix, strlen(prefix)) != 0)
+		return false;
+	name += strlen(prefix);
+	return decimal_take(&name, ret_from) == 0 && name[0] == '-' &&
+	       decimal_parse(name + 1, ret_to) == 0;
+}
+
+static void query_free(struct node *node)
+{
+	free(node);
+}
+
+int ctl_snapshots_lookup(struct fs_request *request, const char *name, struct entry *ret)
+{
+	uint64_t from = 0, to = 0;
+	const bool is_diff = parse_diff(name, &from, &to);
+
+	if (!is_diff && strcmp(name, "snapshot-list") != 0)
+		return -ENOENT;
+	struct query *query = malloc(sizeof(*query));
+	if (!query)
+		return -ENOMEM;
+	*query = (struct query){.is_diff = is_diff, .from = from, .to = to};
+	int r = node_add(fs_nodes(request->fs), &query->node, &view_query, query_free);
+	if (r < 0) {
+		free(query);
+		return r;
+	}
+	/* The request holds the node until the kernel does. The fixed node .ctl/ needs no reference. */
+	request->node = &query->node;
+	ret->id = query->node.id;
+	ret->entry_timeout = FS_FOREVER;
+	return query_getattr(request, NULL, ret);
+}

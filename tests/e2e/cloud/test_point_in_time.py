@@ -1,0 +1,89 @@
+#!/usr/bin/python3
+"""`clone --at`, `restore --at` and `history`."""
+from lib import *
+
+
+def now():
+    return "@%d.%09d" % divmod(time.time_ns(), 10**9)
+
+
+def upload(mnt, data, collect=True):
+    """Returns a time at which the bucket's newest state has DATA."""
+    write(mnt / "file", data, sync=True)
+    if collect:
+        write(mnt / ".ctl/sweep", b"1", os.O_WRONLY)
+    protofs("flush", mnt)
+    return now()
+
+
+def file_at(command, source, when):
+    with Store(init=False) as store:
+        protofs(command, source, store.dir, "--at", when)
+        with store.mount() as mnt:
+            return read(mnt / "file") if "file" in os.listdir(mnt) else None
+
+
+def history(source):
+    return json.loads(protofs("history", source, "--json").out)
+
+
+@test
+def every_uploaded_state_comes_back():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        bucket, url = f"{base}/bucket", f"file://{base}/bucket"
+        with store.mount() as mnt:
+            versions = [random_bytes(size) for size in (100, 200_000, 300_000)]
+            states = [(upload(mnt, data, collect=data is versions[-1]), data) for data in versions]
+            os.unlink(mnt / "file")
+            protofs("flush", mnt)
+        for when, data in [*states, ("now", None)]:
+            check_eq(file_at("clone", url, when), data, f"the clone of {when}")
+            check_eq(file_at("restore", bucket, when), data, f"the restore of {when}")
+        check_eq(history(url), history(bucket), "the range by URL and by directory")
+        check_in(history(url)["oldest"], protofs("history", url).out, "the range as text")
+        refused("clone", url, f"{base}/new", "--at", "2 days ago", says=["earliest", history(url)["oldest"]])
+        for options, word in ((["6m"], "ambiguous"), (["2200-01-01"], "future"), (["now", "--take-over"], "take over")):
+            check_in(word, protofs("clone", url, f"{base}/new", "--at", *options, ok=2).err, "the refusal")
+        check_eq(os.listdir(base), ["bucket"], "what the refusals have left")
+        with Store(init=False) as old:
+            check_in("the state of", protofs("clone", url, old.dir, "--at", states[0][0], "--full").out, "the summary")
+            protofs("backup", old, f"{base}/backup")
+        check_eq(file_at("restore", f"{base}/backup", "now"), versions[0], "a restored backup of the clone")
+
+
+@test
+def the_range_begins_after_deleted_segments():
+    with temporary_dir() as base, Store("--cloud", f"file://{base}/bucket") as store:
+        bucket = f"{base}/bucket"
+        with store.mount() as mnt:
+            put(mnt, b"a state without files stays whole")
+            protofs("flush", mnt)
+            first, old = upload(mnt, random_bytes(200_000)), set(os.listdir(f"{bucket}/wal"))
+            upload(mnt, b"second")
+            old -= set(os.listdir(mnt / "wal"))
+            upload(mnt, b"third")
+        for name in old:
+            shutil.rmtree(f"{bucket}/wal/{name}")
+        found = history(bucket)
+        refused("restore", bucket, f"{base}/new", "--at", first, says=["earliest", found["oldest"]])
+        check_eq([file_at("restore", bucket, found[end]) for end in ("oldest", "newest")], [b"second", b"third"], "the ends")
+
+
+@test
+def backups_and_copies_have_times():
+    with Store() as store, store.mount() as mnt:
+        backup, copy, times = f"{store.base}/backup", f"{store.base}/copy", []
+        for data in (b"first", b"second"):
+            write(mnt / "file", data)
+            protofs("backup", mnt, backup)
+            run(["cp", "-af", f"{mnt}/wal/.", copy])
+            times.append(now())
+        check_eq([file_at("restore", copy, when) for when in times], [b"first", b"second"], "the points of a copy")
+        check_eq(file_at("restore", backup, times[1]), b"second", "the backup")
+        refused("restore", backup, f"{store.base}/new", "--at", times[0], says=["earliest", history(backup)["oldest"]])
+        refused("history", mnt, says=["it is a mount"])
+        shell(f"rm -f {copy}/.point-*")
+        refused("restore", copy, f"{store.base}/new", "--at", "now", says=["no time"])
+
+
+main()

@@ -1,0 +1,110 @@
+#!/usr/bin/python3
+"""Removals are committed, and a follower moves from one whole recovery point to the next."""
+from cloud_lib import *
+from cluster_lib import *
+from stored_cluster import FILES, StoredCluster
+
+REMOVED, REUSED = (f"space/0b1e7c52-93d4-4a68-8f20-6c7d5e4f3a1{n}" for n in range(2))
+
+
+def collect(leader):
+    write(leader / ".ctl/sweep", b"1")
+
+
+def wait_file(member, name, content):
+    def arrived():
+        with contextlib.suppress(OSError):
+            return read(member / name) == content
+    wait_for(arrived, f"{member.name} shows {name}")
+
+
+@test
+def removals_survive_an_election_with_a_member_that_missed_them():
+    with Cluster(3) as cluster:
+        old, stale = cluster.writer(), cluster.followers()[0]
+        for name in REMOVED, REUSED:
+            write(old / name, bytes(100000), sync=True)
+        cluster.wait_level()
+        stale.kill9()
+        os.unlink(old / REUSED)
+        write(old / REUSED, b"the next generation", sync=True)
+        os.unlink(old / REMOVED)
+        old.kill9()
+        stale.start()
+        leader = cluster.writer()
+        write(leader / "after", b"the election", sync=True)
+        for member in leader, stale:
+            wait_file(member, REUSED, b"the next generation")
+            wait_for(lambda: not os.path.exists(member / REMOVED), f"{member.name} lacks the removed segment")
+
+
+@test
+def the_upload_goes_on_after_a_missed_collection_and_a_failover():
+    with temporary_dir() as top, Store("--cloud", f"file://{top}/bucket") as store, Cluster(3, QUICK, first_at=store.dir) as cluster:
+        old, stale = cluster.writer(), cluster.followers()[0]
+        write(old / "junk", bytes(MIB), sync=True)
+        cluster.wait_level()
+        stale.kill9()
+        write(old / "junk", bytes(3 * MIB), sync=True)
+        flush(old)
+        os.unlink(old / "junk")
+        collect(old)
+        write(old / REMOVED, b"its removal commits the collection", sync=True)
+        os.unlink(old / REMOVED)
+        old.kill9()
+        stale.start()
+        write(cluster.writer() / "after", b"the election", sync=True)
+        flush(cluster.writer())
+
+
+@test
+def a_follower_with_space_for_only_one_point_catches_up():
+    need_root("a small tmpfs")
+    with temporary_dir() as disk, contextlib.ExitStack() as stack:
+        run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
+        stack.callback(run, ["umount", "--lazy", disk])
+        cluster = stack.enter_context(Cluster(2))
+        small, leader = cluster.add(f"{disk}/store"), cluster.writer()
+        write(leader / "file", b"a" * (65 * MIB), sync=True)
+        cluster.wait_level()
+        small.mount.umount()
+        os.unlink(leader / "file")
+        collect(leader)
+        write(leader / "file", b"b" * (65 * MIB), sync=True)
+        small.start()
+        cluster.wait_level()
+        wait_file(small, "file", b"b" * (65 * MIB))
+
+
+@test
+def a_member_without_a_whole_state_does_not_list_as_empty():
+    with Cluster(1, network=True) as cluster:
+        leader = cluster.writer()
+        write(leader / "file", b"content", sync=True)
+        new = Member(cluster, 2)
+        cluster.members.append(new)
+        cluster.network.blocked.add((leader, new))
+        new.begin(protofs("cluster", "invite", "-q", leader).out.strip())
+        check_in("Input/output error", run(["env", "LC_ALL=C", "ls", new], ok=None).err, "the listing")
+        check_eq([member["level"] for member in new.state()["members"] if member["node"] == 2], [False], "in sync")
+        check_in("timed out", protofs("cluster", "wait", new, "-t", "1s", ok=1).err, "cluster wait")
+        cluster.network.blocked.clear()
+        protofs("cluster", "wait", new)
+        check_in("file", os.listdir(new), "the listing")
+
+
+@test
+def a_cluster_of_the_second_release_goes_on():
+    with StoredCluster(os.path.join(CHECKOUT, "tests/e2e/stores/clusters/3.tar.xz")) as cluster:
+        for member in reversed(cluster.members):
+            member.start()
+        cluster.wait_level()
+        collect(cluster.writer())
+        write(cluster.writer() / "new", b"upgraded", sync=True)
+        for member in cluster.members:
+            for name, content in {"new": b"upgraded", **FILES}.items():
+                wait_file(member, name, content)
+            check(not os.path.exists(member / "junk"), "a deleted file has returned")
+
+
+main()

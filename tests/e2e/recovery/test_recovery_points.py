@@ -1,0 +1,166 @@
+#!/usr/bin/python3
+"""Plain copies and backups hold a whole recovery point, whatever garbage collection does meanwhile."""
+import threading
+
+from lib import *
+from backup_lib import segments_in
+
+COPIES = int(os.environ.get("PROTOFS_TEST_COPIES", "4"))
+
+
+def collect(mnt):
+    write(mnt / ".ctl/sweep", b"1", os.O_WRONLY)
+
+
+@contextlib.contextmanager
+def restored(source, *options):
+    with Store(init=False) as store:
+        summary = json.loads(protofs("restore", source, store.dir, "--json", *options).out)
+        check_eq(summary["unverified"], 0, "bytes without a checksum")
+        with store.mount() as mnt:
+            yield mnt
+
+
+def version(n):
+    return b"%08d" % n * 20_000
+
+
+@contextlib.contextmanager
+def churn(mnt):
+    """Replaces MNT/file, publishes roots and collects garbage. Yields the list of acknowledged versions."""
+    done, stop = [], threading.Event()
+
+    def work():
+        while not stop.wait(0.01):
+            write(mnt / "next", version(len(done)))
+            os.rename(mnt / "next", mnt / "file")
+            publish(mnt, put(mnt, b"%d" % len(done)))
+            done.append(len(done))
+            collect(mnt)
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        wait_for(lambda: done, "the first version")
+        yield done
+        check(thread.is_alive(), "the writer has failed")
+    finally:
+        stop.set()
+        thread.join()
+
+
+def copies_restore(command, ok=0):
+    with Store() as store, store.mount() as mnt, churn(mnt) as done:
+        write(mnt / "precious", b"written once")
+        for _ in range(COPIES):
+            least = done[-1]
+            said = shell(command.format(mnt=mnt, copy=f"{store.base}/copy"), ok=ok).err
+            check("wal/" not in said, f"the copy of wal/ has failed: {said}")
+            with restored(f"{store.base}/copy") as new:
+                got = read(new / "file")
+                check_eq((got, read(new / "precious")), (version(int(got[:8])), b"written once"), "the files")
+                root = int(read(new / f"atoms/{Pointer.of_json(read(new / 'roots/current'))}"))
+                check(min(int(got[:8]), root) >= least, f"file {got[:8]} or root {root} is older than {least}")
+        run(["chmod", "-R", "u+w", f"{store.base}/copy"])
+
+
+@test
+def rsync_of_a_mount_during_collections():
+    """Ordinary files may vanish under rsync, as on any filesystem."""
+    need("rsync")
+    copies_restore("rsync -a --delete {mnt}/ {copy}/", ok=(0, 23, 24))
+
+
+@test
+def cp_of_the_view_during_collections():
+    copies_restore("cp -af {mnt}/wal/. {copy}/")
+
+
+@test
+def backup_during_collections():
+    copies_restore(PROTOFS + " backup {mnt} {copy}")
+
+
+@test
+def a_listing_pins_its_point_until_its_process_exits():
+    script = """if True:
+        import os, shutil, sys
+        names = [entry.name for entry in os.scandir(sys.argv[1]) if entry.stat() and entry.is_file()]
+        input("listed\\n")
+        for name in names:
+            shutil.copyfile(f"{sys.argv[1]}/{name}", f"{sys.argv[2]}/{name}")"""
+    with Store() as store, store.mount() as mnt, temporary_dir() as copy:
+        write(mnt / "file", version(1))
+        with subprocess.Popen([sys.executable, "-uc", script, mnt / "wal", copy], stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE) as copier:
+            copier.stdout.readline()
+            write(mnt / "file", version(2), sync=True)
+            collect(mnt)
+            copier.communicate(b"\n", timeout=PATIENCE)
+        check_eq(copier.returncode, 0, "the exit code of the copy")
+        with restored(copy) as new:
+            check_eq(read(new / "file"), version(1), "the file as of the listing")
+        retired = set(segments_in(copy)) - set(segments_in(mnt / "wal"))
+        check(retired, "the collection has removed no segment")
+        wait_for(lambda: not retired & set(store.segments()), "the retired segments to be deleted")
+
+
+@test
+def a_listing_of_several_replies_has_each_name_once():
+    with Store() as store, store.mount() as mnt:
+        names = [new_uuid() for _ in range(60)]
+        for name in names:
+            append(mnt / f"space/{name}", frame(b"x"), sync=False)
+        point, *rest = sorted(os.listdir(mnt / "wal"))
+        check_eq(rest, sorted(["in", *names, *(f"{name}.sum" for name in names)]), "the listing")
+        check_eq(json.loads(read(mnt / f"wal/{point}"))["segments"], names, "the point")
+
+
+@test
+def a_backup_drops_what_its_point_does_not_name():
+    with Store() as store, store.mount() as mnt:
+        backup = f"{store.base}/backup"
+        for _ in range(4):
+            data = random_bytes(MIB)
+            write(mnt / "file", data, sync=True)
+            collect(mnt)
+            summary = json.loads(protofs("backup", mnt, backup, "--json").out)
+        current = json.loads(read(f"{backup}/roots/current"))
+        check_eq(current["point_time"], summary["time"], "the recorded time")
+        check_eq({name[:36] for name in os.listdir(f"{backup}/wal")}, set(current["segments"]), "the files")
+        check(summary["bytes"] < 1.3 * MIB, f"the backup has {summary['bytes']} bytes")
+        with restored(backup) as new:
+            check_eq(read(new / "file"), data, "the file")
+
+
+@test
+def a_restore_names_the_file_that_it_cannot_bring_back():
+    def forget(path):
+        """Only the checkpoint still refers to the segment."""
+        shell(f"rm -f {path} {path}.sum {os.path.dirname(path)}/.point-*")
+    harms = [os.unlink, lambda path: os.truncate(path, 1000), lambda path: flip(path, 1000)]
+    with Store() as store, store.mount() as mnt:
+        os.mkdir(mnt / "docs")
+        write(mnt / "docs/thesis", random_bytes(MIB))
+        for number, harm in enumerate([*harms, *harms, forget]):
+            if number == len(harms):
+                collect(mnt)
+            copy, new = f"{store.base}/copy{number}", f"{store.base}/new"
+            run(["cp", "-r", "--no-preserve=mode", mnt / "wal", copy])
+            harm(max((f"{copy}/{name}" for name in segments_in(copy)), key=os.path.getsize))
+            refused("restore", copy, new, says=["'docs/thesis'"])
+            check(not os.path.exists(new), "a failed restore has left a store")
+        check_in("'docs/thesis'", protofs("restore", f"{store.base}/copy0", new, "--allow-data-loss").err, "the warning")
+
+
+@test
+def a_stale_point_file_is_reported():
+    """The shell's * does not match the point file."""
+    with Store() as store, store.mount() as mnt, temporary_dir() as copy:
+        write(mnt / "file", b"old")
+        shell(f"cp -a {mnt}/wal/. {copy} && touch -d yesterday {copy}/.point-*")
+        write(mnt / "file", b"new")
+        shell(f"cp -af {mnt}/wal/* {copy}")
+        check_in("much newer", protofs("restore", copy, f"{store.base}/new").err, "the warning")
+
+
+main()

@@ -1,0 +1,115 @@
+/* Slow incremental backups of the running leader, and restores of the latest one. */
+#include "admin/backup/backup.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#include "admin/backup/restore.h"
+#include "store/backup_dir.h"
+#include "tests/system/world.h"
+
+enum { BACKUP_PERIOD_MS = 2500, SEGMENT_MS = 100 };
+
+static char latest[PATH_MAX]; /* the directory of the last complete backup; "": none */
+static unsigned latest_oldest;
+static bool changed;
+
+static int segment_copied(void *arg)
+{
+	(void)arg;
+	changed = true;
+	io_delay(SEGMENT_MS);
+	return 0;
+}
+
+static void backup_once(struct machine *m)
+{
+	const struct backup_options options = {.copied = segment_copied};
+	const unsigned oldest = m->daemon.acknowledged;
+	char uuid[UUID_TEXT_LENGTH + 1], path[PATH_MAX];
+	struct backup_result result;
+	struct engine_stats stats;
+	struct target *target = NULL;
+	struct reterr err = {0};
+
+	engine_stats(m->daemon.engine, &stats);
+	(void)snprintf(path, sizeof(path), "%s/%s", world.directory,
+		       uuid_format(&stats.store, uuid));
+	require(target_of_engine(m->daemon.engine, &target), "backing up", NULL);
+	trace("a backup begins");
+	int r = backup_run(target, path, &options, &result, &err);
+	trace("the backup ends with %d %s", r, err.text);
+	if (r == 0) {
+		(void)snprintf(latest, sizeof(latest), "%s", path);
+		latest_oldest = oldest;
+	} else if (!m->crowded) { /* a full disk breaks its pin */
+		require(r, "backing up", &err);
+	}
+	changed = true;
+	target_close(target);
+}
+
+void *backup_repeat(void *arg)
+{
+	struct machine *m = arg;
+	struct daemon *d = &m->daemon;
+
+	while (!d->closing && d->done != PHASE_DELETE_ALL) {
+		const bool random = world.phase == PHASE_RANDOM;
+		(void)thread_wait(&d->closing,
+				  now_ms() + random_below(random ? BACKUP_PERIOD_MS : SEGMENT_MS));
+		if (!d->closing && world.phase == PHASE_RANDOM)
+			backup_once(m);
+	}
+	if (!d->closing)
+		backup_once(m);
+	return NULL;
+}
+
+bool backup_take_changed(void)
+{
+	const bool result = changed;
+
+	changed = false;
+	return result;
+}
+
+struct disk *backup_restore(unsigned *ret_oldest)
+{
+	struct restore_from *from = NULL;
+	struct restore_result result;
+	struct reterr err = {0};
+
+	if (!latest[0])
+		return NULL;
+	require(restore_from_backup(latest, &(struct restore_options){0}, &err, &from),
+		"opening the backup", &err);
+	struct disk *disk = machine_format(1);
+	struct engine *engine = machine_open_offline("restoring", disk, false);
+	require(restore_run(from, engine, &result, &err), "restoring", &err);
+	require(engine_close(engine, &err), "restoring", &err);
+	from->ops->close(from);
+	*ret_oldest = latest_oldest;
+	return disk;
+}
+
+static int add_size(void *arg, const struct uuid *segment, uint64_t size)
+{
+	(void)segment;
+	*(uint64_t *)arg += size;
+	return 0;
+}
+
+uint64_t backup_size(void)
+{
+	struct backup_dir dir;
+	uint64_t size = 0;
+
+	if (!latest[0])
+		return UINT64_MAX;
+	require(backup_dir_open(latest, &dir, NULL), "opening the backup", NULL);
+	require(backup_dir_list(&dir, add_size, &size, NULL), "listing the backup", NULL);
+	require(backup_dir_list_others(&dir, add_size, &size, NULL), "listing the backup", NULL);
+	backup_dir_close(&dir);
+	return size;
+}

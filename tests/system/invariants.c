@@ -1,0 +1,151 @@
+/* Mounts each copy, and compares it with the model. */
+#include "tests/lib/sim_disk.h"
+#include "tests/system/world.h"
+
+/* What a store without files may keep: log headers, a run, and the atoms of the roots. */
+enum { EMPTY_BYTES_MAX = 96 << 10 };
+
+static const char *const member_names[MACHINES_MAX] = {"member 1", "member 2", "member 3"};
+static struct state in_bucket;
+static unsigned bucket_oldest;
+
+static void report(void *arg, const struct reterr *event)
+{
+	(void)arg;
+	trace("mounting a copy: %s", event->text);
+}
+
+void mount_copy(const char *copy, struct disk *disk, bool member, struct state *ret)
+{
+	const struct tree_options options = {
+		.no_flusher = true, .follows = member, .member = member, .report = report};
+	struct engine *engine = machine_open_offline(copy, disk, true);
+	struct tree *tree = NULL;
+	struct reterr err = {0};
+
+	require(tree_open(engine, &options, &err, &tree), copy, &err);
+	state_read_from(copy, engine, tree, ret);
+	(void)tree_close(tree, NULL);
+	engine_abandon(engine);
+}
+
+/* A copy may lose changes that were never acknowledged, but no others. */
+static void check_advances(const char *copy, const struct state *state, unsigned *oldest)
+{
+	const unsigned number = history_require(copy, state, *oldest);
+
+	trace("%s has state %u", copy, number);
+	if (*oldest < history_base(number))
+		*oldest = history_base(number);
+}
+
+/* Mounts what would remain if a power failure lost every unflushed write. */
+static void check_disk(struct machine *m)
+{
+	if (network_may_drop(m) || m->seen_operations == sim_disk_operations(m->disk))
+		return;
+	m->seen_operations = sim_disk_operations(m->disk);
+	struct disk *disk = sim_disk_crash_as(m->disk, &(struct sim_choices){0});
+	mount_copy(member_names[m->node - 1], disk, world.count > 1, &m->seen);
+	disk_free(disk);
+	check_advances(member_names[m->node - 1], &m->seen, &m->oldest);
+}
+
+static void check_bucket(void)
+{
+	uint64_t time_ms = 0;
+	struct disk *disk = bucket_clone(&time_ms);
+
+	if (!disk) {
+		in_bucket = (struct state){.top.exists = true};
+		bucket_oldest = 0;
+		return;
+	}
+	mount_copy("the bucket", disk, false, &in_bucket);
+	disk_free(disk);
+	check_advances("the bucket", &in_bucket, &bucket_oldest);
+	(void)history_require("by its manifest's time, the bucket", &in_bucket,
+			      history_acknowledged(time_ms));
+}
+
+static void check_backup(void)
+{
+	struct state state;
+	unsigned oldest = 0;
+	struct disk *disk = backup_restore(&oldest);
+
+	if (!disk)
+		return;
+	mount_copy("the backup", disk, false, &state);
+	disk_free(disk);
+	check_advances("the backup", &state, &oldest);
+}
+
+void check_copies(void)
+{
+	const unsigned acknowledged = history_acknowledged(FOREVER);
+	unsigned current = 0;
+
+	for (unsigned i = 0; i < world.count; i++) {
+		check_disk(&world.machines[i]);
+		current += network_may_drop(&world.machines[i]) ||
+			   history_has(&world.machines[i].seen, acknowledged);
+	}
+	if (current <= world.count / 2)
+		finding("state %u was acknowledged, but only %u disks have it", acknowledged,
+			current);
+	if (bucket_take_changed())
+		check_bucket();
+	(void)history_require("by the reported lag, the bucket", &in_bucket, world.uploaded);
+	if (backup_take_changed())
+		check_backup();
+}
+
+const char *find_stale_copy(void)
+{
+	const unsigned acknowledged = history_acknowledged(FOREVER);
+
+	for (unsigned i = 0; i < world.count; i++)
+		if (!history_has(&world.machines[i].seen, acknowledged))
+			return member_names[i];
+	return history_has(&in_bucket, acknowledged) ? NULL : "the bucket";
+}
+
+/* The collector leaves a small open data segment alone. */
+static uint64_t open_data_size(void)
+{
+	struct engine_segment_info info = {0};
+	struct engine_segment *segment;
+	const struct machine *m = world.machines;
+	uint64_t size = 0;
+
+	while (m->daemon.done != PHASE_DELETE_ALL)
+		m++;
+	while ((segment = engine_segment_next(m->daemon.engine, info.number))) {
+		engine_segment_info(m->daemon.engine, segment, &info);
+		trace("the leader keeps %u bytes of class %d", (unsigned)info.length,
+		      (int)info.class);
+		if (info.class == ENGINE_CLASS_TREE_DATA && !info.inherited)
+			size = info.length;
+	}
+	return size;
+}
+
+const char *find_garbage(void)
+{
+	const uint64_t limit = EMPTY_BYTES_MAX + open_data_size();
+	struct engine_stats stats;
+
+	for (unsigned i = 0; i < world.count; i++) {
+		struct engine *engine = world.machines[i].daemon.engine;
+		if (!engine || engine_pinned_size(engine) > 0)
+			return member_names[i];
+		engine_stats(engine, &stats);
+		trace("%s stores %u bytes", member_names[i], (unsigned)stats.bytes_stored);
+		if (stats.bytes_stored > limit)
+			return member_names[i];
+	}
+	if (bucket_size() > limit)
+		return "the bucket";
+	return backup_size() > limit ? "the backup" : NULL;
+}

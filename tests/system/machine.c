@@ -1,0 +1,172 @@
+/* A machine's daemon without FUSE: it assembles the product's modules as daemon/member.c does. */
+#include <errno.h>
+
+#include "cluster/cluster.h"
+#include "store/segments.h"
+#include "tests/lib/sim_disk.h"
+#include "tests/system/world.h"
+
+enum { UPLOAD_INTERVAL_MS = 300, BUCKET_KEEP_MS = 1000, DATA_SEGMENT_BYTES = 256 << 10 };
+
+static void report(void *arg, const struct reterr *event)
+{
+	(void)arg;
+	trace("reported: %s", event->text);
+}
+
+struct disk *machine_format(uint32_t node)
+{
+	const struct engine_format_options options = {.block_size = BLOCK_BYTES, .node = node};
+	struct disk *disk = sim_disk_new(random_below(UINT64_MAX));
+
+	require(engine_format(disk, &options, NULL), "format", NULL);
+	return disk;
+}
+
+struct engine *machine_open_offline(const char *copy, struct disk *disk, bool read_only)
+{
+	const struct engine_options options = {.read_only = read_only, .reader = bucket_reader()};
+	struct engine *engine = NULL;
+	struct reterr err = {0};
+
+	require(engine_open(disk, &options, &err, &engine), copy, &err);
+	return engine;
+}
+
+static void start_upload(struct machine *m, struct segment_source *source, uint64_t term)
+{
+	struct daemon *d = &m->daemon;
+	struct engine_stats stats;
+	struct reterr err = {0};
+
+	engine_stats(d->engine, &stats);
+	struct uploader_options options = {.block_size = BLOCK_BYTES,
+					   .upload_interval_ms = UPLOAD_INTERVAL_MS,
+					   .transfers = 2,
+					   .keep_ms = BUCKET_KEEP_MS,
+					   .store = stats.store,
+					   .host = "simulated",
+					   .take_over = m->takes_over,
+					   .report = report};
+	if (d->cluster) {
+		options.member =
+			(struct uploader_member){.cluster.bytes = {1},
+						 .term = term,
+						 .alone = true, /* so it may fill an empty bucket */
+
+						 .majority = cluster_barrier(d->cluster)};
+		engine_set_keeper(d->engine, options.member.majority);
+	}
+	require(uploader_start(source, bucket_connect(), &options, &err, &d->uploader),
+		"starting the upload", &err);
+}
+
+static void await_role_change(struct daemon *d)
+{
+	while (!d->closing)
+		(void)thread_wait(&d->closing, FOREVER);
+}
+
+static void lead(struct machine *m)
+{
+	struct daemon *d = &m->daemon;
+	struct cluster_status status = {.role = CLUSTER_LEADER};
+	struct store_segments segments;
+	struct reterr err = {0};
+
+	if (d->cluster)
+		cluster_status(d->cluster, &status);
+	if (status.role != CLUSTER_LEADER)
+		return;
+	d->acknowledged = history_acknowledged(FOREVER);
+	store_segments_init(&segments, d->engine);
+	start_upload(m, &segments.source, status.term);
+	const struct tree_options options = {.data_size = DATA_SEGMENT_BYTES,
+					     .member = d->cluster != NULL,
+					     .term = status.term,
+					     .report = report};
+	require(tree_open(d->engine, &options, &err, &d->tree), "mounting", &err);
+
+	const unsigned collector = thread_start(d->process, workload_collect, m);
+	const unsigned backup = thread_start(d->process, backup_repeat, m);
+	(void)workload_write(m);
+	thread_join(collector);
+	thread_join(backup);
+
+	struct uploader *uploader = d->uploader;
+	d->uploader = NULL;
+	(void)tree_close(d->tree, NULL);
+	d->tree = NULL;
+	engine_set_keeper(d->engine, NULL);
+	uploader_free(uploader);
+}
+
+/* Nothing is evicted, but only an engine with this callback waits for the uploader's pin. */
+static int wait_for_eviction(void *arg)
+{
+	(void)arg;
+	return -ENOSPC;
+}
+
+static void run_role(struct machine *m, enum cluster_role role)
+{
+	struct daemon *d = &m->daemon;
+	const bool leads = role == CLUSTER_LEADER;
+	struct engine_options options = {.reader = bucket_reader(),
+					 .take_over = m->takes_over,
+					 .strict_root = true,
+					 .wait_for_room = wait_for_eviction,
+					 .report = report};
+	struct store_segments segments;
+	struct reterr err = {0};
+
+	trace("member %u %s", m->node, leads ? "leads" : "follows");
+	if (d->cluster)
+		options.member = leads ? ENGINE_WRITER : ENGINE_FOLLOWER;
+	sim_disk_set_space(m->disk, world.disk_size);
+	require(engine_open(m->disk, &options, &err, &d->engine), "recovery", &err);
+	store_segments_init_cluster(&segments, d->engine);
+	if (d->cluster)
+		cluster_attach(d->cluster, role, &segments.source, leads ? NULL : &segments.sink);
+	if (leads)
+		lead(m);
+	else
+		await_role_change(d);
+	cluster_detach(d->cluster);
+	struct engine *engine = d->engine;
+	*d = (struct daemon){.process = d->process, .cluster = d->cluster};
+	(void)engine_close(engine, NULL);
+}
+
+static void *run_daemon(void *arg)
+{
+	struct machine *m = arg;
+	struct daemon *d = &m->daemon;
+
+	if (world.count > 1)
+		d->cluster = network_join(m);
+	while (d->process != 0)
+		run_role(m, d->cluster ? cluster_role(d->cluster) : CLUSTER_LEADER);
+	return NULL;
+}
+
+void machine_boot(struct machine *m)
+{
+	if (m->daemon.process != 0)
+		return;
+	m->crowded = false;
+	m->daemon.process = process_new();
+	(void)thread_start(m->daemon.process, run_daemon, m);
+}
+
+void machine_cut_power(struct machine *m)
+{
+	if (m->daemon.process == 0)
+		return;
+	trace("member %u loses power", m->node);
+	process_kill(m->daemon.process);
+	network_leave(m);
+	m->daemon = (struct daemon){0};
+	m->disk = sim_disk_crash(m->disk, random_below(UINT64_MAX));
+	m->seen_operations = UINT64_MAX;
+}

@@ -1,0 +1,129 @@
+/*
+ * Admission control. A buffered write is acknowledged before it reaches the disk, so free space is
+ * checked first. If space is short, one writer collects garbage while the others wait.
+ */
+#include <errno.h>
+
+#include "base/clock.h"
+#include "tree/gc/collector.h"
+
+enum {
+	ITEMS_SIZE_MAX =
+		128 << 20, /* hard limit on the memtable; a checkpoint is due far earlier */
+	POLL_MS = 2,
+	/* A futile collection is repeated after this time, or with this much new garbage. */
+	RETRY_MS = 1000,
+	RETRY_GARBAGE = 64 << 10,
+};
+
+/* Ended segments keep their preallocated tails until they are sealed. */
+static void seal_ended(struct collector *gc)
+{
+	for (uint32_t i = 1; i < segments_count(gc->index); i++) {
+		const struct tree_segment *segment = segment_by_number(gc->index, i);
+		(void)pthread_mutex_lock(&gc->log->lock);
+		const bool ended = segment && segment != gc->log->data &&
+				   segment != gc->log->segment;
+		(void)pthread_mutex_unlock(&gc->log->lock);
+		if (ended && segment->engine)
+			(void)!engine_seal(gc->engine, segment->engine, NULL);
+	}
+}
+
+/* Under gc.lock: tries the cheapest remedies first. */
+MUST_CHECK static int make_space(struct collector *gc, enum space_use use, uint64_t size)
+{
+	const struct goal goal = {.percent = LIVE_PERCENT_FULL, .use = use, .size = size};
+
+	/* Until it is logged, an overwrite leaves no garbage and a write fulfils no promise. */
+	(void)!writeback_all(gc->files, false);
+	promises_recount(gc, true);
+	if (gc_reaches(gc, &goal))
+		return 0;
+	if (!atomic_load(&gc->log->owned) ||
+	    (clock_now_ms() < gc->retry_ms && atomic_load(&gc->log->garbage) < RETRY_GARBAGE))
+		return -ENOSPC;
+	if (gc_collect(gc, &goal) == 0 && !gc_reaches(gc, &goal))
+		seal_ended(gc);
+	if (gc_reaches(gc, &goal))
+		return 0;
+	gc->retry_ms = clock_now_ms() + RETRY_MS;
+	return -ENOSPC;
+}
+
+/* While a writer collects, others may not take the space that it has freed. */
+static bool is_granted(struct collector *gc, enum space_use use, uint64_t size)
+{
+	return free_space_check(gc, atomic_load(&gc->writer_collects) ? USE_GROWTH : use, size) ==
+	       0;
+}
+
+MUST_CHECK static int admit(struct collector *gc, enum space_use use, uint64_t size)
+{
+	uint64_t total;
+
+	/* Poll, because a running collection frees space long before it releases the lock. */
+	while (!is_granted(gc, use, size)) {
+		if (gc->log->read_only)
+			return -EROFS;
+		(void)engine_disk_available(gc->engine, &total);
+		if (total == 0) /* the disk has failed, and no collection can help */
+			return -ENOSPC;
+		if (pthread_mutex_trylock(&gc->lock) != 0) {
+			if (gc->log->options->never_waits)
+				return free_space_check(gc, use, size);
+			clock_sleep_ms(POLL_MS);
+			continue;
+		}
+		atomic_store(&gc->writer_collects, true);
+		int r = make_space(gc, use, size_max(size, 1));
+		atomic_store(&gc->writer_collects, false);
+		(void)pthread_mutex_unlock(&gc->lock);
+		return r;
+	}
+	return 0;
+}
+
+/* Stalls a caller that creates items faster than checkpoints write them. */
+MUST_CHECK static int limit_memtable(struct collector *gc)
+{
+	return atomic_load(&gc->index->memtable_size) > ITEMS_SIZE_MAX ? checkpoint_run(gc, false)
+								       : 0;
+}
+
+int free_space_take(struct collector *gc, uint64_t size)
+{
+	int r = limit_memtable(gc);
+	return r < 0 || free_space_debit(gc, size) ? r : admit(gc, USE_GROWTH, size);
+}
+
+int free_space_take_write(struct collector *gc, uint64_t inode, const struct range *range)
+{
+	enum space_use use;
+
+	int r = limit_memtable(gc);
+	if (r < 0 || free_space_debit(gc, range->size) || is_granted(gc, USE_GROWTH, range->size))
+		return r;
+	r = promise_classify(gc, inode, range, &use);
+	if (r == 0 && use == USE_GROWTH) { /* it may overwrite pages that are still dirty */
+		r = writeback_inode(gc->files, inode);
+		r = r < 0 ? r : promise_classify(gc, inode, range, &use);
+	}
+	return r < 0 ? r : admit(gc, use, range->size);
+}
+
+int free_space_promise(struct collector *gc, uint64_t inode, const struct range *range)
+{
+	enum { TRIES_MAX = 4 }; /* other writers may take the space first */
+	uint64_t total, size = 0;
+
+	(void)engine_disk_available(gc->engine, &total);
+	int r = writeback_inode(gc->files, inode);
+	for (int tries = 0; r == 0; tries++) {
+		r = promise_make(gc, inode, range, &size);
+		if (r != -ENOSPC || size > total || tries == TRIES_MAX)
+			break;
+		r = admit(gc, USE_GROWTH, size);
+	}
+	return r;
+}

@@ -1,0 +1,160 @@
+/*
+ * A census scans the index, and counts each live byte once. It writes nothing and blocks no
+ * transaction, so it is exact only in an idle tree. It guides the collector, but removes nothing.
+ */
+#include <errno.h>
+
+#include "base/clock.h"
+#include "tree/gc/collector.h"
+
+struct scan {
+	struct span_set spans;
+	uint64_t metadata;
+	int result;
+};
+
+static bool note_item(void *arg, const struct item *item)
+{
+	struct scan *scan = arg;
+	struct extent_map map;
+	const unsigned count = item_map(item, &map) ? map.count : 0;
+
+	/* A run stores each item with its sequence number, in two copies. */
+	scan->metadata += 2 * (ITEM_HEADER_SIZE + sizeof(uint64_t) + item->value.size);
+	for (unsigned i = 0; scan->result == 0 && i < count; i++)
+		scan->result = span_set_add(&scan->spans, map.extents[i].pointer,
+					    extent_stored(&map.extents[i]));
+	return scan->result == 0;
+}
+
+uint64_t census_stored(struct collector *gc)
+{
+	struct engine_segment_info info = {.number = 0};
+	struct engine_segment *segment;
+	uint64_t stored = 0;
+
+	while ((segment = engine_segment_next(gc->engine, info.number))) {
+		engine_segment_info(gc->engine, segment, &info);
+		if (engine_class_is_tree(info.class) || info.class == ENGINE_CLASS_META ||
+		    (info.class == ENGINE_CLASS_RESTORED && uuid_is_ordered(&info.uuid)))
+			stored += info.length;
+	}
+	return stored;
+}
+
+/* Memory is bounded: if the spans do not fit, further passes count the remaining segments. */
+int census_take(struct collector *gc, struct candidate *segments, size_t count, struct census *ret)
+{
+	const uint64_t stored = census_stored(gc);
+	uint64_t begin = 0, data = 0;
+	int r;
+
+	do {
+		struct scan scan = {.spans = {.count_max = SPANS_MAX, .begin = begin}};
+		r = index_retained(gc->index, note_item, &scan);
+		r = r < 0 ? r : scan.result;
+		data += span_set_merge(&scan.spans);
+		for (size_t i = 0; i < scan.spans.count; i++) {
+			const uint32_t number = pointer_segment(scan.spans.spans[i].pointer);
+			if (number >= count)
+				break;
+			segments[number].live += scan.spans.spans[i].size;
+			segments[number].spans++;
+		}
+		ret->metadata = scan.metadata;
+		begin = scan.spans.end;
+		span_set_done(&scan.spans);
+	} while (r == 0 && begin);
+	ret->live = size_min(stored, data + ret->metadata);
+	ret->garbage = stored - ret->live;
+	return r;
+}
+
+/* ---- Cached counts --------------------------------------------------------------------------- */
+
+enum {
+	RECOUNT_SHARE = 50,     /* recounts take at most one part in this many of the time */
+	RECOUNT_QUICK_MS = 100, /* a slower one is left to the collector thread */
+};
+
+static bool count_file(void *arg, const struct item *item)
+{
+	uint64_t *files = arg;
+	*files += key_is_file(item->key);
+	return true;
+}
+
+/* Changes whenever the counts may have. */
+static uint64_t generation(struct collector *gc)
+{
+	return atomic_load(&gc->index->changes) + engine_segments_removed(gc->engine);
+}
+
+int usage_recount(struct collector *gc)
+{
+	struct usage usage = {.known = true,
+			      .generation = generation(gc),
+			      .collections = atomic_load(&gc->collections)};
+	const uint64_t start_ms = clock_now_ms();
+
+	int r = index_all(gc->index, count_file, &usage.files);
+	usage.files_added = atomic_load(&gc->log->files_added);
+	if (r == 0)
+		r = census_take(gc, NULL, 0, &usage.census);
+	if (r < 0)
+		return r;
+	usage.counted_ms = clock_now_ms();
+	usage.took_ms = usage.counted_ms - start_ms;
+	(void)pthread_mutex_lock(&gc->usage_lock);
+	gc->usage = usage;
+	(void)pthread_mutex_unlock(&gc->usage_lock);
+	return 0;
+}
+
+static struct usage cached_usage(struct collector *gc)
+{
+	(void)pthread_mutex_lock(&gc->usage_lock);
+	const struct usage usage = gc->usage;
+	(void)pthread_mutex_unlock(&gc->usage_lock);
+	return usage;
+}
+
+MUST_CHECK static int refresh(struct collector *gc, bool has_thread)
+{
+	const struct usage usage = cached_usage(gc);
+	/* A small tree is always counted: a scan that was slow there has only been preempted. */
+	const bool small = atomic_load(&gc->index->memtable_size) + usage.census.metadata <
+			   (1 << 20);
+
+	if (usage.known && usage.generation == generation(gc))
+		return 0;
+	if (index_is_remote(gc->index))
+		return usage.known ? 0 : -EREMOTE;
+	if (!usage.known || small)
+		return usage_recount(gc);
+	if (usage.collections == atomic_load(&gc->collections) &&
+	    clock_now_ms() - usage.counted_ms < RECOUNT_SHARE * usage.took_ms)
+		return 0;
+	if (!has_thread || usage.took_ms <= RECOUNT_QUICK_MS)
+		return usage_recount(gc);
+	atomic_store(&gc->recount_wanted, true);
+	return 0;
+}
+
+int usage_get(struct collector *gc, bool has_thread, struct tree_usage *ret)
+{
+	int r = refresh(gc, has_thread);
+	if (r < 0)
+		return r;
+	const struct usage usage = cached_usage(gc);
+	const int64_t files =
+		(int64_t)usage.files + atomic_load(&gc->log->files_added) - usage.files_added;
+	*ret = (struct tree_usage){.files = files > 0 ? (uint64_t)files : 0,
+				   .live = usage.census.live,
+				   .garbage = usage.census.garbage,
+				   .promised = atomic_load(&gc->promised)};
+	(void)pthread_rwlock_rdlock(&gc->index->lock);
+	ret->snapshots = gc->index->snapshot_count;
+	(void)pthread_rwlock_unlock(&gc->index->lock);
+	return 0;
+}

@@ -1,0 +1,105 @@
+/* Plans a collection: which segments to empty, in order of the gain for each byte copied. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "tree/gc/collector.h"
+
+enum {
+	SMALL_SIZE = 4 << 20, /* smaller segments are merged, even without garbage */
+	GAIN_MIN = 256 << 10, /* both are lower on a small disk */
+};
+
+/* Called before the census, so that bytes appended meanwhile are not taken for garbage. */
+static void describe(struct collector *gc, struct tree_segment *segment, struct candidate *ret)
+{
+	struct engine_segment_info info;
+
+	if (!segment || !segment->engine)
+		return;
+	engine_segment_info(gc->engine, segment->engine, &info);
+	if (!gc_owns(gc, segment->engine, &info, segment))
+		return;
+	(void)pthread_mutex_lock(&gc->log->lock);
+	*ret = (struct candidate){
+		.segment = segment,
+		.length = info.length,
+		.live = atomic_load(&segment->staged) * PAGE_SIZE_,
+		.open = segment == gc->log->data,
+		.replayed = log_is_replayed(gc->log, info.class, &info.uuid),
+	};
+	(void)pthread_mutex_unlock(&gc->log->lock);
+}
+
+static bool is_worthwhile(const struct candidate *c, unsigned percent, uint64_t segment_max)
+{
+	if (!c->segment || c->length == 0)
+		return false;
+	if (c->live * 100 < c->length * percent &&
+	    c->length - c->live >= size_min(GAIN_MIN, segment_max / 64))
+		return true;
+	/* Each checkpoint leaves short log segments behind, which the next one removes. */
+	if (c->replayed)
+		return false;
+	return c->live * 100 < c->length * LIVE_PERCENT_BUSY ||
+	       (!c->open && c->length < size_min(SMALL_SIZE, segment_max / 4));
+}
+
+static int by_live_share(const void *left, const void *right)
+{
+	const struct candidate *a = left, *b = right;
+	const uint64_t of_a = (a->live << 16) / a->length, of_b = (b->live << 16) / b->length;
+
+	if (of_a != of_b)
+		return of_a < of_b ? -1 : 1;
+	return (int)a->segment->number - (int)b->segment->number;
+}
+
+int plan_make(struct collector *gc, unsigned percent, struct plan *ret)
+{
+	const uint32_t count = segments_count(gc->index);
+	const uint64_t segment_max = log_segment_max(gc->log);
+
+	*ret = (struct plan){.victims = calloc(count + (size_t)1, sizeof(*ret->victims))};
+	if (!ret->victims)
+		return -ENOMEM;
+	for (uint32_t i = 1; i < count; i++)
+		describe(gc, segment_by_number(gc->index, i), &ret->victims[i]);
+	int r = census_take(gc, ret->victims, count, &ret->census);
+	if (r < 0)
+		return r;
+	for (uint32_t i = 1; i < count; i++) {
+		struct candidate candidate = ret->victims[i];
+		candidate.live = size_min(candidate.live, candidate.length);
+		if (is_worthwhile(&candidate, percent, segment_max)) {
+			ret->victims[ret->count++] = candidate;
+			ret->copied += candidate.live;
+		} else {
+			ret->kept += candidate.length - candidate.live;
+		}
+	}
+	qsort(ret->victims, ret->count, sizeof(*ret->victims), by_live_share);
+	return 0;
+}
+
+void plan_done(struct plan *plan)
+{
+	free(plan->victims);
+}
+
+int plan_estimate(struct collector *gc, struct tree_estimate *ret)
+{
+	struct plan plan;
+
+	if (gc->log->options->follows || log_is_damaged(gc->log))
+		return -EROFS;
+	(void)pthread_mutex_lock(&gc->lock);
+	int r = plan_make(gc, LIVE_PERCENT_IDLE, &plan);
+	(void)pthread_mutex_unlock(&gc->lock);
+	if (r == 0)
+		*ret = (struct tree_estimate){.live = plan.census.live,
+					      .garbage = plan.census.garbage,
+					      .freed = size_minus(plan.census.garbage, plan.kept),
+					      .copied = plan.copied};
+	plan_done(&plan);
+	return r;
+}

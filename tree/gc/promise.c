@@ -1,0 +1,287 @@
+/*
+ * fallocate(2) cannot place blocks in a log. It records a promise instead: ranges of a file whose
+ * holes count against the free space of all other writes, like ZFS's reservations.
+ *
+ * Writes do not update promises. gc.promised is therefore an upper bound, which is recounted before
+ * any write is refused.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "tree/gc/collector.h"
+
+enum { PROMISE_HEADER_SIZE = 8, RANGE_SIZE = 16, RANGES_MAX = 64 };
+
+struct pages {
+	uint64_t first, end;
+};
+
+struct promise {
+	uint64_t inode;
+	uint64_t seq; /* of the transaction that wrote it */
+	size_t count;
+	struct pages ranges[RANGES_MAX + 2]; /* sorted and disjoint */
+};
+
+static struct pages pages_of(const struct range *range)
+{
+	return (struct pages){.first = range->offset / PAGE_SIZE_,
+			      .end = (range->offset + range->size + PAGE_SIZE_ - 1) / PAGE_SIZE_};
+}
+
+static const struct pages all_pages = {.end = FILE_SIZE_MAX / PAGE_SIZE_};
+
+static struct pages intersect(struct pages a, struct pages b)
+{
+	const uint64_t first = size_max(a.first, b.first);
+	return (struct pages){.first = first, .end = size_max(first, size_min(a.end, b.end))};
+}
+
+/* ---- Holes ----------------------------------------------------------------------------------- */
+
+struct holes {
+	struct pages pages;
+	uint64_t count;
+};
+
+static bool subtract_map(void *arg, const struct item *item)
+{
+	struct holes *holes = arg;
+	const uint64_t base = key_rest(item->key) * CHUNK_PAGES;
+	struct extent_map map;
+	const unsigned count = item_map(item, &map) ? map.count : 0;
+
+	for (unsigned i = 0; i < count; i++) {
+		const uint64_t first = base + map.extents[i].first;
+		const struct pages mapped = intersect(
+			holes->pages, (struct pages){first, first + map.extents[i].pages});
+		holes->count -= mapped.end - mapped.first;
+	}
+	return base + CHUNK_PAGES < holes->pages.end;
+}
+
+/* Adds the bytes of the unmapped PAGES to SUM. A deleted file has none. */
+MUST_CHECK static int add_holes(struct collector *gc, uint64_t inode, struct pages pages,
+				uint64_t *sum)
+{
+	struct holes holes = {.pages = pages, .count = pages.end - pages.first};
+	const struct key key = key_of(ITEM_INODE, inode, 0);
+	struct item_copy item;
+
+	if (holes.count == 0)
+		return 0;
+	int r = index_get(gc->index, key, &item);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	if (subtract_map(&holes, &(struct item){.key = key, .value = item.value}))
+		r = index_each(gc->index, key_of(ITEM_MAP, inode, pages.first / CHUNK_PAGES),
+			       subtract_map, &holes);
+	*sum += holes.count * PAGE_SIZE_;
+	return r;
+}
+
+/* Likewise for the part of PAGES that PROMISE covers. */
+MUST_CHECK static int add_promised(struct collector *gc, const struct promise *promise,
+				   struct pages pages, uint64_t *sum)
+{
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < promise->count; i++)
+		r = add_holes(gc, promise->inode, intersect(promise->ranges[i], pages), sum);
+	return r;
+}
+
+/* ---- Items ----------------------------------------------------------------------------------- */
+
+/* RET has no ranges if INODE has no promise. */
+MUST_CHECK static int promise_get(struct collector *gc, uint64_t inode, struct promise *ret)
+{
+	struct item_copy item;
+	struct slice field;
+
+	*ret = (struct promise){.inode = inode};
+	int r = index_get(gc->index, key_of(ITEM_PROMISE, 0, inode), &item);
+	if (r < 0)
+		return r == -ENOENT ? 0 : r;
+	if (slice_take(&item.value, PROMISE_HEADER_SIZE, &field) == 0)
+		ret->seq = load_le64(field.data);
+	while (ret->count < RANGES_MAX && slice_take(&item.value, RANGE_SIZE, &field) == 0) {
+		const struct pages pages = {load_le64(field.data), load_le64(field.data + 8)};
+		if (pages.first >= pages.end ||
+		    (ret->count > 0 && pages.first < ret->ranges[ret->count - 1].end))
+			return -EBADMSG;
+		ret->ranges[ret->count++] = pages;
+	}
+	return 0;
+}
+
+MUST_CHECK static int promise_put(struct transaction *txn, const struct promise *promise)
+{
+	const struct key key = key_of(ITEM_PROMISE, 0, promise->inode);
+	uint8_t value[PROMISE_HEADER_SIZE + RANGES_MAX * RANGE_SIZE];
+	size_t size = PROMISE_HEADER_SIZE;
+
+	store_le64(value, txn->seq);
+	for (size_t i = 0; i < promise->count; i++, size += RANGE_SIZE) {
+		store_le64(value + size, promise->ranges[i].first);
+		store_le64(value + size + 8, promise->ranges[i].end);
+	}
+	return promise->count ? txn_put(txn, key, value, size) : txn_delete(txn, key);
+}
+
+static void append(struct promise *promise, struct pages pages)
+{
+	if (pages.first == pages.end)
+		return;
+	if (promise->count > 0 && promise->ranges[promise->count - 1].end == pages.first)
+		promise->ranges[promise->count - 1].end = pages.end;
+	else
+		promise->ranges[promise->count++] = pages;
+}
+
+/* Adds PAGES to the promise, or removes them. The result may have one range too many. */
+static void promise_edit(struct promise *promise, struct pages pages, bool add)
+{
+	const struct promise old = *promise;
+
+	promise->count = 0;
+	for (size_t i = 0; i < old.count; i++)
+		append(promise, intersect(old.ranges[i], (struct pages){0, pages.first}));
+	if (add)
+		append(promise, pages);
+	for (size_t i = 0; i < old.count; i++)
+		append(promise, intersect(old.ranges[i], (struct pages){pages.end, UINT64_MAX}));
+}
+
+/* If there are too many ranges, promises the narrowest gap too, and returns it. */
+static struct pages close_gap(struct promise *promise)
+{
+	struct pages gap = {.end = UINT64_MAX};
+
+	if (promise->count <= RANGES_MAX)
+		return (struct pages){0};
+	for (size_t i = 1; i < promise->count; i++) {
+		const struct pages next = {promise->ranges[i - 1].end, promise->ranges[i].first};
+		if (next.end - next.first < gap.end - gap.first)
+			gap = next;
+	}
+	promise_edit(promise, gap, true);
+	return gap;
+}
+
+/* ---- Operations ------------------------------------------------------------------------------ */
+
+int promise_classify(struct collector *gc, uint64_t inode, const struct range *range,
+		     enum space_use *ret)
+{
+	uint64_t holes = 0, promised = 0;
+	struct promise promise = {.count = 0};
+
+	int r = add_holes(gc, inode, pages_of(range), &holes);
+	if (r == 0 && holes > 0)
+		r = promise_get(gc, inode, &promise);
+	if (r == 0)
+		r = add_promised(gc, &promise, pages_of(range), &promised);
+	*ret = holes == 0 ? USE_OVERWRITE : promised >= holes ? USE_PROMISED : USE_GROWTH;
+	return r;
+}
+
+int promise_make(struct collector *gc, uint64_t inode, const struct range *range,
+		 uint64_t *ret_size)
+{
+	uint64_t holes = 0, promised = 0;
+	struct transaction txn;
+	struct promise promise;
+
+	int r = add_holes(gc, inode, pages_of(range), &holes);
+	if (r < 0 || holes == 0)
+		return r;
+	r = txn_begin(gc->log, &txn);
+	if (r < 0)
+		return r;
+	r = promise_get(gc, inode, &promise);
+	if (r == 0)
+		r = add_promised(gc, &promise, pages_of(range), &promised);
+	promise_edit(&promise, pages_of(range), true);
+	if (r == 0)
+		r = add_holes(gc, inode, close_gap(&promise), &holes);
+	*ret_size = size_minus(holes, promised);
+	if (r == 0 && *ret_size > 0)
+		r = free_space_check(gc, USE_GROWTH, *ret_size);
+	if (r == 0)
+		r = promise_put(&txn, &promise);
+	if (r == 0) /* all holes: FALLOC_FL_ZERO_RANGE may have made new ones in an old promise */
+		atomic_fetch_add(&gc->promised, holes);
+	return txn_end(&txn, r);
+}
+
+int promise_release(struct collector *gc, uint64_t inode, const struct range *range)
+{
+	const struct pages whole = {.first = (range->offset + PAGE_SIZE_ - 1) / PAGE_SIZE_,
+				    .end = (range->offset + range->size) / PAGE_SIZE_};
+	struct transaction txn;
+	struct promise promise;
+
+	int r = promise_get(gc, inode, &promise);
+	if (r < 0 || promise.count == 0 || whole.first >= whole.end)
+		return r;
+	r = txn_begin(gc->log, &txn);
+	if (r < 0)
+		return r;
+	txn.releases = true;
+	r = promise_get(gc, inode, &promise);
+	promise_edit(&promise, whole, false);
+	const struct pages gap = close_gap(&promise);
+	atomic_fetch_add(&gc->promised, (gap.end - gap.first) * PAGE_SIZE_);
+	return txn_end(&txn, r < 0 ? r : promise_put(&txn, &promise));
+}
+
+/* Deletes a fulfilled promise unless it has changed. After a failure, the next recount retries. */
+static void forget(struct collector *gc, const struct promise *promise)
+{
+	struct transaction txn;
+	struct promise now;
+
+	if (txn_begin(gc->log, &txn) < 0)
+		return;
+	int r = promise_get(gc, promise->inode, &now);
+	if (r == 0 && now.seq == promise->seq)
+		r = txn_delete(&txn, key_of(ITEM_PROMISE, 0, promise->inode));
+	(void)!txn_end(&txn, r);
+}
+
+struct recount {
+	struct collector *gc;
+	bool prune;
+	uint64_t sum;
+	int result;
+};
+
+static bool recount_one(void *arg, const struct item *item)
+{
+	struct recount *recount = arg;
+	struct promise promise;
+	uint64_t size = 0;
+
+	int r = promise_get(recount->gc, key_rest(item->key), &promise);
+	if (r == 0)
+		r = add_promised(recount->gc, &promise, all_pages, &size);
+	if (r == 0 && size == 0 && recount->prune)
+		forget(recount->gc, &promise);
+	recount->sum += size;
+	recount->result = r;
+	return r == 0;
+}
+
+void promises_recount(struct collector *gc, bool prune)
+{
+	struct recount recount = {.gc = gc, .prune = prune && atomic_load(&gc->log->owned)};
+
+	/* The scan sees every promise that BEFORE includes. Later ones may count twice. */
+	(void)pthread_mutex_lock(&gc->log->lock);
+	const uint64_t before = atomic_load(&gc->promised);
+	(void)pthread_mutex_unlock(&gc->log->lock);
+	if (index_each(gc->index, key_of(ITEM_PROMISE, 0, 0), recount_one, &recount) == 0 &&
+	    recount.result == 0)
+		atomic_fetch_add(&gc->promised, recount.sum - before);
+}

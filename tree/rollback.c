@@ -1,0 +1,224 @@
+/*
+ * Rolls the files back to a snapshot. The change can exceed a transaction, so it bypasses the log:
+ *
+ *  1. A checkpoint empties the memtable.
+ *  2. Each item that has changed since the snapshot gets its old value, or a tombstone, under the
+ *     next sequence number. These versions form a new run.
+ *  3. A second checkpoint publishes that run. Its log header is the atomic commit.
+ *
+ * History only grows, so later snapshots and the inode counter are unaffected. The files of
+ * TREE_SPACE belong with the atoms and roots, and keep their present state.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/array.h"
+#include "tree/core.h"
+
+struct rollback {
+	struct tree *tree;
+	uint64_t at, seq; /* of the snapshot, and of the rollback */
+	struct run_writer writer;
+	uint64_t *exempt; /* the inodes of TREE_SPACE, then and now; sorted */
+	size_t exempt_count, exempt_capacity;
+	int result;
+
+	struct key key;    /* whose versions are being scanned */
+	bool pending;      /* the snapshot's version of KEY has not come yet */
+	bool exists;       /* KEY exists in the present */
+	uint64_t restored; /* the last inode that exists after the rollback */
+	bool revived;      /* it had been deleted */
+};
+
+static bool add_exempt(void *arg, const char *name, uint64_t inode, uint32_t mode,
+		       uint64_t position)
+{
+	struct rollback *rollback = arg;
+
+	(void)name;
+	(void)mode;
+	(void)position;
+	rollback->result = array_reserve(&rollback->exempt, &rollback->exempt_capacity,
+					 rollback->exempt_count + 1, sizeof(inode));
+	if (rollback->result == 0)
+		rollback->exempt[rollback->exempt_count++] = inode;
+	return rollback->result == 0;
+}
+
+/* Adds TREE_SPACE and everything below it, as STATE has them. */
+MUST_CHECK static int exempt_space(struct rollback *rollback, struct tree *state)
+{
+	size_t next = rollback->exempt_count;
+
+	(void)add_exempt(rollback, NULL, TREE_SPACE, S_IFDIR, 0);
+	while (rollback->result == 0 && next < rollback->exempt_count) {
+		int r = tree_list(state, rollback->exempt[next++], 0, add_exempt, rollback);
+		if (r < 0 && r != -ENOTDIR)
+			return r;
+	}
+	return rollback->result;
+}
+
+static int compare_inodes(const void *a, const void *b)
+{
+	const uint64_t *left = a, *right = b;
+	return *left < *right ? -1 : *left > *right;
+}
+
+static bool is_exempt(const struct rollback *rollback, uint64_t inode)
+{
+	return bsearch(&inode, rollback->exempt, rollback->exempt_count, sizeof(inode),
+		       compare_inodes) != NULL;
+}
+
+/* The other items of an inode that does not survive need no tombstones. */
+static bool is_affected(const struct rollback *rollback, struct key key)
+{
+	if (key.object == 0)
+		return key_type(key) == ITEM_ORPHAN && !is_exempt(rollback, key_rest(key));
+	if (key_type(key) == ITEM_INODE)
+		return !is_exempt(rollback, key.object);
+	return key.object == rollback->restored || key.object == TREE_TOP;
+}
+
+/* No program holds the files that were unlinked but open in the snapshot, so they do not return. */
+static bool returns(const struct item *item)
+{
+	struct inode inode;
+
+	if (item->tombstone || item->key.object == 0)
+		return false;
+	return key_type(item->key) != ITEM_INODE || inode_parse(item->value, &inode) < 0 ||
+	       inode.links > 0;
+}
+
+MUST_CHECK static int put(struct rollback *rollback, const struct item *item)
+{
+	return run_write(&rollback->writer, &(struct version){.item = *item, .seq = rollback->seq});
+}
+
+/* The top directory had no item in the snapshot. It becomes empty, but keeps its owner and mode. */
+MUST_CHECK static int empty_top(struct rollback *rollback)
+{
+	uint8_t value[INODE_SIZE_MAX];
+	struct inode top;
+
+	int r = index_inode(rollback->tree->index, TREE_TOP, &top);
+	if (r < 0)
+		return r;
+	top.links = 2;
+	top.flags = 0;
+	top.size = top.stored = 0;
+	const struct slice bytes = {.data = value, .size = inode_store(&top, value)};
+	return put(rollback, &(struct item){.key = rollback->key, .value = bytes});
+}
+
+/* Deletes the current key, unless it has been restored. */
+MUST_CHECK static int end_key(struct rollback *rollback)
+{
+	const bool deletes = rollback->pending && rollback->exists;
+
+	rollback->pending = false;
+	if (!deletes)
+		return 0;
+	if (key_compare(rollback->key, key_of(ITEM_INODE, TREE_TOP, 0)) == 0)
+		return empty_top(rollback);
+	return put(rollback, &(struct item){.key = rollback->key, .tombstone = true});
+}
+
+static int revert_version(void *arg, const struct version *version)
+{
+	struct rollback *rollback = arg;
+	const struct item *item = &version->item;
+	const bool is_newest = key_compare(item->key, rollback->key) != 0;
+
+	if (is_newest) {
+		int r = end_key(rollback);
+		if (r < 0)
+			return r;
+		rollback->key = item->key;
+		rollback->pending = is_affected(rollback, item->key);
+		rollback->exists = !item->tombstone;
+	}
+	if (!rollback->pending || version->seq > rollback->at)
+		return 0;
+	if (!returns(item))
+		return end_key(rollback);
+	rollback->pending = false;
+	if (key_type(item->key) == ITEM_INODE) {
+		rollback->restored = item->key.object;
+		rollback->revived = !rollback->exists;
+	}
+	/* Compaction drops an inode's tombstone together with all items that are older. */
+	return is_newest && !rollback->revived ? 0 : put(rollback, item);
+}
+
+/* Step 2. RET is NULL if nothing has changed. */
+MUST_CHECK static int write_run(struct rollback *rollback, struct run **ret)
+{
+	qsort(rollback->exempt, rollback->exempt_count, sizeof(*rollback->exempt), compare_inodes);
+	rollback->seq = log_last_seq(rollback->tree->log) + 1;
+	int r = run_write_start(&rollback->writer, rollback->tree->index);
+	if (r == 0)
+		r = index_versions(rollback->tree->index, revert_version, rollback);
+	if (r == 0)
+		r = end_key(rollback);
+	if (r == 0)
+		r = run_write_end(&rollback->writer, ret);
+	run_write_done(&rollback->writer);
+	return r;
+}
+
+/* Step 3. After a failure, no transaction may follow the sequence number that the log lacks. */
+MUST_CHECK static int commit_run(struct tree *tree, struct run *run, uint64_t seq)
+{
+	struct run_set *set;
+
+	int r = run_set_new(run, tree->index->run_set, 0, &set);
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&tree->log->lock);
+	memtable_free(index_install(tree->index, &set));
+	tree->log->seq = seq;
+	atomic_fetch_add(&tree->index->changes, 1);
+	(void)pthread_mutex_unlock(&tree->log->lock);
+	run_set_put(set);
+	r = checkpoint(tree->gc, COMPACT_ALL, NULL);
+	if (r < 0)
+		tree->log->read_only = true;
+	return r;
+}
+
+int tree_rollback(struct tree *tree, const struct tree_snapshot *snapshot)
+{
+	struct rollback rollback = {.tree = tree, .at = snapshot->number};
+	struct tree *past = NULL;
+	struct run *run = NULL;
+
+	if (tree->log->read_only)
+		return -EROFS;
+	if (tree->flusher || tree->index->frozen)
+		return -EBUSY;
+	int r = tree_snapshot_check(tree, snapshot);
+	if (r == 0)
+		r = tree_flush(tree);
+	if (r == 0)
+		r = tree_snapshot_open(tree, snapshot, &past);
+	if (r == 0)
+		r = exempt_space(&rollback, past);
+	if (r == 0)
+		r = exempt_space(&rollback, tree);
+	tree_free(past);
+	(void)pthread_mutex_lock(&tree->gc->lock);
+	if (r == 0)
+		r = checkpoint(tree->gc, COMPACT_ALL, NULL);
+	if (r == 0)
+		r = write_run(&rollback, &run);
+	if (r == 0 && run)
+		r = commit_run(tree, run, rollback.seq);
+	(void)pthread_mutex_unlock(&tree->gc->lock);
+	run_put(run);
+	free(rollback.exempt);
+	return r;
+}

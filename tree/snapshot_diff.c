@@ -1,0 +1,188 @@
+/*
+ * Compares two states of the tree path by path, without reading file data. Garbage collection and
+ * access times create versions too, so files are compared by inode number and change time.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "tree/core.h"
+
+enum side { OLD, NEW, SIDES };
+enum { CLOCK_TICK_MAX_NS = 20 * 1000 * 1000 };
+
+/* A directory that awaits comparison. Its inode is 0 on a side that lacks it. */
+struct pending {
+	struct pending *next;
+	uint64_t inodes[SIDES];
+	char *path; /* empty, or ending in '/' */
+};
+
+struct diff {
+	struct tree *trees[SIDES];
+	int64_t earlier_ns; /* when the earlier state was captured */
+	struct pending *stack;
+	const struct pending *directory; /* being listed */
+	enum side side;                  /* on this side */
+	struct buf *out;
+	int result;
+};
+
+static bool hash_item(void *arg, const struct item *item)
+{
+	uint64_t *hash = arg;
+	const uint64_t parts[] = {*hash, item->key.sub,
+				  hash64_of(item->value.data, item->value.size)};
+
+	*hash = hash64_of(parts, sizeof(parts));
+	return true;
+}
+
+/* Hashes the extended attributes of an inode and, with EXTENTS, the locations of its data. */
+MUST_CHECK static int fingerprint(struct tree *tree, uint64_t number, const struct inode *inode,
+				  bool extents, uint64_t *ret)
+{
+	uint8_t map[MAP_SIZE_MAX];
+
+	*ret = extents ? hash64_of(map, map_store(&inode->map, map)) : 0;
+	int r = extents ? index_each(tree->index, key_of(ITEM_MAP, number, 0), hash_item, ret) : 0;
+	return r < 0 ? r : index_each(tree->index, key_of(ITEM_XATTR, number, 0), hash_item, ret);
+}
+
+/* Returns 1 if two inodes of one type differ. The entries and times of a directory do not count. */
+MUST_CHECK static int is_modified(const struct diff *diff, const uint64_t numbers[SIDES])
+{
+	uint64_t old_hash = 0, new_hash = 0;
+	struct inode old, new;
+
+	int r = index_inode(diff->trees[OLD]->index, numbers[OLD], &old);
+	if (r == 0)
+		r = index_inode(diff->trees[NEW]->index, numbers[NEW], &new);
+	if (r != 0)
+		return r == -ESTALE ? 1 : r; /* deleted concurrently */
+	if (old.mode != new.mode || old.uid != new.uid || old.gid != new.gid)
+		return 1;
+	const bool is_file = !S_ISDIR(old.mode);
+	if (is_file && (numbers[OLD] != numbers[NEW] || old.size != new.size ||
+			old.mtime_ns != new.mtime_ns || old.ctime_ns != new.ctime_ns))
+		return 1;
+	/* As in git's index, an equal time proves nothing within the clock tick of the capture. */
+	if (is_file && old.ctime_ns < diff->earlier_ns - CLOCK_TICK_MAX_NS)
+		return 0;
+	r = fingerprint(diff->trees[OLD], numbers[OLD], &old, is_file, &old_hash);
+	if (r == 0)
+		r = fingerprint(diff->trees[NEW], numbers[NEW], &new, is_file, &new_hash);
+	return r < 0 ? r : old_hash != new_hash;
+}
+
+MUST_CHECK static int push(struct diff *diff, const uint64_t inodes[SIDES], const char *parent,
+			   const char *name)
+{
+	struct pending *pending = malloc(sizeof(*pending));
+
+	if (!pending || asprintf(&pending->path, "%s%s%s", parent, name, name[0] ? "/" : "") < 0) {
+		free(pending);
+		return -ENOMEM;
+	}
+	pending->inodes[OLD] = inodes[OLD];
+	pending->inodes[NEW] = inodes[NEW];
+	pending->next = diff->stack;
+	diff->stack = pending;
+	return 0;
+}
+
+MUST_CHECK static int record(const struct diff *diff, const uint64_t inodes[SIDES],
+			     const char *name, uint32_t mode)
+{
+	const char *change = !inodes[OLD] ? "+" : !inodes[NEW] ? "-" : "M";
+
+	int r = inodes[OLD] && inodes[NEW] ? is_modified(diff, inodes) : 1;
+	if (r <= 0)
+		return r;
+	r = buf_printf(diff->out, "%s%s%s%s", change, diff->directory->path, name,
+		       S_ISDIR(mode) ? "/" : "");
+	return r < 0 ? r : buf_append(diff->out, "", 1);
+}
+
+/* An entry that has changed its type counts as removed and added. */
+static bool compare_entry(void *arg, const char *name, uint64_t inode, uint32_t mode,
+			  uint64_t position)
+{
+	struct diff *diff = arg;
+	const enum side other = diff->side == OLD ? NEW : OLD;
+	const uint64_t parent = diff->directory->inodes[other];
+	uint64_t inodes[SIDES] = {0};
+	struct dir_entry entry;
+
+	(void)position;
+	inodes[diff->side] = inode;
+	int r = parent ? dirent_find(diff->trees[other]->index, NULL, parent, name, &entry)
+		       : -ENOENT;
+	if (r == 0 && entry.mode == mode)
+		inodes[other] = entry.inode;
+	if (diff->side == NEW && inodes[OLD])
+		return true; /* compared already */
+	if (r == 0 || r == -ENOENT)
+		r = record(diff, inodes, name, mode);
+	if (r == 0 && S_ISDIR(mode))
+		r = push(diff, inodes, diff->directory->path, name);
+	diff->result = r;
+	return r == 0;
+}
+
+MUST_CHECK static int compare_side(struct diff *diff, enum side side)
+{
+	const uint64_t inode = diff->directory->inodes[side];
+
+	diff->side = side;
+	int r = inode ? tree_list(diff->trees[side], inode, 0, compare_entry, diff) : 0;
+	return r < 0 && r != -ESTALE ? r : diff->result;
+}
+
+MUST_CHECK static int walk(struct diff *diff)
+{
+	int r = push(diff, (const uint64_t[]){TREE_TOP, TREE_TOP}, "", "");
+
+	while (diff->stack) {
+		struct pending *directory = diff->stack;
+		diff->stack = directory->next;
+		diff->directory = directory;
+		if (r == 0)
+			r = compare_side(diff, OLD);
+		if (r == 0)
+			r = compare_side(diff, NEW);
+		free(directory->path);
+		free(directory);
+	}
+	return r;
+}
+
+int tree_snapshot_diff(struct tree *tree, uint64_t from, uint64_t to, struct buf *ret)
+{
+	struct diff diff = {.trees = {tree, tree}, .earlier_ns = INT64_MAX, .out = ret};
+	struct tree_snapshot snapshots[SIDES] = {{.number = from}, {.number = to}};
+	int r = 0;
+
+	for (int side = 0; r == 0 && side < SIDES; side++) {
+		struct tree_snapshot *snapshot = &snapshots[side];
+		if (snapshot->number == 0)
+			continue;
+		r = snapshot_by_number(tree->index, snapshot->number, snapshot)
+			    ? tree_snapshot_open(tree, snapshot, &diff.trees[side])
+			    : -ESTALE;
+		if (snapshot->time_ns < diff.earlier_ns)
+			diff.earlier_ns = snapshot->time_ns;
+	}
+	if (r == 0)
+		r = walk(&diff);
+	for (int side = 0; side < SIDES; side++) {
+		if (diff.trees[side] == tree)
+			continue;
+		if (r == 0)
+			r = tree_snapshot_check(tree, &snapshots[side]);
+		tree_free(diff.trees[side]);
+	}
+	return r;
+}
