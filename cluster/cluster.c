@@ -132,8 +132,8 @@ static void finish_catch_up(struct cluster *cluster)
 		r = store.sink->ops->commit(store.sink, &err);
 	cluster_unpin_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);
-	if (r < 0)
-		core_step_down(&cluster->core); /* let a member with a working disk lead */
+	if (r < 0 && core_is_catching_up(&cluster->core))
+		core_resign(&cluster->core, CORE_CANNOT_STORE);
 	else if (core_has_caught_up(&cluster->core))
 		core_finish_catch_up(&cluster->core);
 	if (r < 0)
@@ -169,6 +169,28 @@ static void check_removed(struct cluster *cluster)
 		&err, -ENOENT,
 		"the other members have removed this one from the cluster, so it gets no new data. "
 		"To bring this machine back, let an empty store join");
+	cluster_report(cluster, &err);
+}
+
+/* Under LOCK. */
+static void check_resigned(struct cluster *cluster)
+{
+	static const char *const reasons[] = {
+		[CORE_NO_QUORUM] = "it does not reach a majority. Check the network and the other "
+				   "members with `protofs cluster status`",
+		[CORE_STALLED] = "fetching the data of the other members makes no progress. Check "
+				 "their disks and the network",
+		[CORE_CANNOT_STORE] =
+			"it cannot store the data of the other members. Check its disk",
+	};
+	const enum core_resignation why = cluster->core.resigned;
+	struct reterr err;
+
+	if (why == CORE_NOT_RESIGNED)
+		return;
+	cluster->core.resigned = CORE_NOT_RESIGNED;
+	(void)reterr_set(&err, -EROFS, "this member has given up leadership, because %s",
+			 reasons[why]);
 	cluster_report(cluster, &err);
 }
 
@@ -210,11 +232,13 @@ static void *run_clock(void *arg)
 	while (!cluster->closing) {
 		uint64_t due_ms;
 		release_points(cluster);
+		peer_clients_poll(cluster);
 		core_tick(&cluster->core, clock_now_ms(), &due_ms);
 		peer_clients_wake(cluster);
 		finish_catch_up(cluster);
 		due_ms = take_changes(cluster, due_ms);
 		check_removed(cluster);
+		check_resigned(cluster);
 		watchdog_check(cluster);
 		if (wake_all_but_clock(cluster))
 			due_ms = clock_now_ms() + 1; /* not at once, or catch-up would spin */

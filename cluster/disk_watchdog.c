@@ -9,8 +9,7 @@
 
 #include "cluster/running.h"
 
-/* A failover invalidates open files, so a merely busy disk must not trigger one. */
-enum { PROBE_MS = 5000, HANGS_MS = 20000 };
+enum { PROBE_MS = 5000 };
 
 /* The new timestamp gives fsync something to write. I/O errors are left to the engine. */
 static void flush_directory(const char *path)
@@ -72,12 +71,12 @@ void watchdog_check(struct cluster *cluster)
 	const uint64_t began_ms = cluster->watchdog.began_ms;
 	struct reterr err;
 
-	if (began_ms == 0 || clock_now_ms() - began_ms < HANGS_MS || !can_fail_over(cluster))
+	if (began_ms == 0 || clock_now_ms() - began_ms < DISK_HANGS_MS || !can_fail_over(cluster))
 		return;
 	core_step_down(&cluster->core);
 	(void)reterr_set(&err, -ETIMEDOUT,
 			 "the disk of this member has not answered for %d seconds, so the "
 			 "others elect another leader. Check the disk",
-			 HANGS_MS / 1000);
+			 DISK_HANGS_MS / 1000);
 	cluster_report(cluster, &err);
 }

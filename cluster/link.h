@@ -9,6 +9,7 @@
 #ifndef PROTOFS_CLUSTER_LINK_H
 #define PROTOFS_CLUSTER_LINK_H
 
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -47,6 +48,8 @@ struct link {
 	const struct link_ops *ops;
 	uint32_t peer;    /* member id in the peer's certificate; 0: anonymous */
 	uint64_t version; /* protocol version, negotiated by HELLO */
+	/* When a part of a long frame last passed, in either direction; 0: never. */
+	_Atomic(uint64_t) progress_ms;
 };
 
 #endif

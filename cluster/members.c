@@ -61,7 +61,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 	ret->term = core->state.term;
 	if (core->phase == CORE_LEADER || time_ms < core->heard_ms + core->election_ms)
 		ret->leader = core->leader;
-	cluster->core.now_ms = time_ms;
+	core_set_time(&cluster->core, time_ms);
 	ret->majority = core->phase == CORE_LEADER ? core_has_majority(core) : ret->leader != 0;
 	ret->config_number = config->number;
 	ret->count = config->count;

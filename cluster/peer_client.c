@@ -192,8 +192,10 @@ static void call(struct peer_client *client, const struct member *member, uint64
 		return;
 	if (r == 0 && clock_now_ms() - began_ms > DIAL_PAUSE_MAX_MS)
 		*pause_ms = DIAL_PAUSE_MS;
+	const bool unreachable = r < 0 && r != -EACCES && r != -EPROTO && *pause_ms > REDIAL_MAX_MS;
 	if (!cluster->closing)
-		wait_until(&client->pause, &cluster->lock, clock_now_ms() + *pause_ms);
+		wait_until(&client->pause, &cluster->lock,
+			   clock_now_ms() + (unreachable ? REDIAL_MAX_MS : *pause_ms));
 	*pause_ms = 2 * *pause_ms < DIAL_PAUSE_MAX_MS ? 2 * *pause_ms : DIAL_PAUSE_MAX_MS;
 }
 
@@ -238,6 +240,15 @@ void peer_clients_wake(struct cluster *cluster)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		if (core_has_work(&cluster->core, cluster->core.peers[i].node))
 			(void)pthread_cond_signal(&cluster->clients[i].wake);
+}
+
+void peer_clients_poll(struct cluster *cluster)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		struct link *link = cluster->clients[i].link;
+		if (link && atomic_exchange(&link->progress_ms, 0) != 0)
+			core_transferring(&cluster->core, link->peer, clock_now_ms());
+	}
 }
 
 void peer_clients_stop(struct cluster *cluster)

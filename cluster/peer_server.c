@@ -1,4 +1,7 @@
-/* Incoming connections. One thread receives, and a second flushes while more data arrives. */
+/*
+ * Incoming connections. One thread receives. On the leader's connection, a second flushes while
+ * more data arrives, and a third stands in for the heartbeats that a slow link or disk holds up.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -8,13 +11,23 @@
 
 enum { FIRST_FRAME_MS = 10000 };
 
+/* Under SENDING. */
+static int send_locked(void *arg, const struct message *message, struct slice tail,
+		       struct reterr *err)
+{
+	struct peer_server *a = arg;
+
+	a->sent_ms = clock_now_ms();
+	return frame_send(a->link, message, tail, err);
+}
+
 static int send_message(void *arg, const struct message *message, struct slice tail,
 			struct reterr *err)
 {
 	struct peer_server *a = arg;
 
 	(void)pthread_mutex_lock(&a->sending);
-	int r = frame_send(a->link, message, tail, err);
+	int r = send_locked(a, message, tail, err);
 	(void)pthread_mutex_unlock(&a->sending);
 	return r;
 }
@@ -38,8 +51,7 @@ static int flush(struct peer_server *a, uint64_t barrier)
 	struct reterr err = {0};
 
 	cluster_pin_store(a->cluster, &store);
-	int r = store.sink ? handler_flush(&handler, store.sink, barrier, clock_now_ms(), &err)
-			   : -ESTALE;
+	int r = store.sink ? handler_flush(&handler, store.sink, barrier, &err) : -ESTALE;
 	cluster_unpin_store(a->cluster, &store);
 	cluster_lost(a->cluster, a->link, r, &err);
 	return r;
@@ -85,6 +97,49 @@ static int set_barrier(struct peer_server *a, uint64_t barrier)
 	return r;
 }
 
+/* ---- Keepalive ------------------------------------------------------------------------------- */
+
+static int keep_alive(struct peer_server *a)
+{
+	struct handler handler = handler_of(a);
+	const uint64_t began_ms = atomic_load(&a->began_ms), now_ms = clock_now_ms();
+	const bool transfers = atomic_exchange(&a->link->progress_ms, 0) != 0;
+
+	/* A send that is stuck says nothing of the leader, and needs no reply behind it. */
+	if (pthread_mutex_trylock(&a->sending) != 0)
+		return handler_keep_alive(&handler, transfers, now_ms, now_ms, NULL);
+	const bool stores = began_ms != 0 && now_ms < began_ms + DISK_HANGS_MS;
+	handler.send = send_locked;
+	int r = handler_keep_alive(&handler, transfers || stores, a->sent_ms, now_ms, NULL);
+	(void)pthread_mutex_unlock(&a->sending);
+	return r;
+}
+
+static void *run_keepalive(void *arg)
+{
+	struct peer_server *a = arg;
+	pthread_mutex_t *lock = &a->cluster->lock;
+	int r = 0;
+
+	(void)pthread_mutex_lock(lock);
+	while (r == 0 && !a->ends) {
+		wait_until(&a->pause, lock, clock_now_ms() + CORE_PING_MS);
+		(void)pthread_mutex_unlock(lock);
+		r = keep_alive(a); /* the receiver notices a failed link too */
+		(void)pthread_mutex_lock(lock);
+	}
+	(void)pthread_mutex_unlock(lock);
+	return NULL;
+}
+
+static int start_keepalive(struct peer_server *a)
+{
+	int r = a->keeps_alive ? 0 : -pthread_create(&a->keepalive, NULL, run_keepalive, a);
+
+	a->keeps_alive = r == 0;
+	return r;
+}
+
 /* ---- Requests -------------------------------------------------------------------------------- */
 
 /* Votes and heartbeats must not wait for another thread's use of the store. */
@@ -108,6 +163,7 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	uint64_t barrier;
 
 	if (stores) {
+		atomic_store(&a->began_ms, clock_now_ms());
 		(void)pthread_mutex_lock(&cluster->sink_lock);
 		cluster_pin_store(cluster, &store);
 	}
@@ -116,6 +172,7 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	if (stores) {
 		cluster_unpin_store(cluster, &store);
 		(void)pthread_mutex_unlock(&cluster->sink_lock);
+		atomic_store(&a->began_ms, 0);
 	}
 	if (r == 0 && barrier != 0)
 		r = set_barrier(a, barrier);
@@ -172,6 +229,8 @@ static void *run_server(void *arg)
 	while (r == 0) {
 		struct message message;
 		r = frame_receive(a->link, LINK_SILENCE_MS, &bytes, &message, &err);
+		if (r == 0 && message.type == MESSAGE_LEAD)
+			r = start_keepalive(a);
 		if (r == 0)
 			r = answer(a, &message, &err);
 	}
@@ -180,7 +239,10 @@ static void *run_server(void *arg)
 	(void)pthread_mutex_lock(&cluster->lock);
 	a->ends = true;
 	(void)pthread_cond_signal(&a->wake);
+	(void)pthread_cond_signal(&a->pause);
 	(void)pthread_mutex_unlock(&cluster->lock);
+	if (a->keeps_alive)
+		(void)pthread_join(a->keepalive, NULL);
 	if (a->flushes)
 		(void)pthread_join(a->flusher, NULL);
 	(void)pthread_mutex_lock(&cluster->lock);
@@ -196,6 +258,7 @@ static void free_server(struct peer_server *a)
 	a->link->ops->free(a->link);
 	(void)pthread_mutex_destroy(&a->sending);
 	(void)pthread_cond_destroy(&a->wake);
+	(void)pthread_cond_destroy(&a->pause);
 	free(a);
 }
 
@@ -234,6 +297,7 @@ static int add_server(struct cluster *cluster, struct link *link)
 	a->link = link;
 	(void)pthread_mutex_init(&a->sending, NULL);
 	cond_init_monotonic(&a->wake);
+	cond_init_monotonic(&a->pause);
 	(void)pthread_mutex_lock(&cluster->lock);
 	a->number = ++cluster->connections;
 	int r = cluster->server_count < PEER_SERVERS_MAX && !cluster->closing

@@ -4,7 +4,7 @@
  *   clock         election timers, end of catch-up, callbacks to the daemon   cluster.c
  *   watchdog      detects a hung disk on the leader                           disk_watchdog.c
  *   peer clients  a sender and a receiver per peer                            peer_client.c
- *   peer servers  a receiver and a flusher per incoming connection            peer_server.c
+ *   peer servers  a receiver, a flusher and a keepalive per connection        peer_server.c
  *
  * Lock order: `sink_lock`, `lock`, `clock_lock`. `lock` is held across no I/O but saving the
  * election state. Only `sink_lock` may be held while a reply is sent.
@@ -48,6 +48,9 @@ enum {
 	DIAL_MS = 2000,
 	DIAL_PAUSE_MS = 100,
 	DIAL_PAUSE_MAX_MS = 2000,
+	REDIAL_MAX_MS = 500, /* a restarted member hears the leader before its timer expires */
+	DISK_HANGS_MS =
+		20000, /* a failover invalidates open files, so a busy disk must cause none */
 	EVENTS_MAX = 8,
 	EVENT_AGAIN_MS = 60000, /* duplicate events are suppressed this long */
 };
@@ -74,11 +77,14 @@ struct peer_server {
 	struct cluster *cluster;
 	struct link *link;
 	uint64_t number;
-	pthread_t thread, flusher;
-	pthread_mutex_t sending; /* one thread sends at a time */
+	pthread_t thread, flusher, keepalive;
+	bool keeps_alive;           /* owned by THREAD */
+	_Atomic(uint64_t) began_ms; /* of the request that uses the store; 0: none does */
+	pthread_mutex_t sending;    /* one thread sends at a time */
+	uint64_t sent_ms;           /* under SENDING */
 	/* Under LOCK of the cluster: */
-	pthread_cond_t wake;
-	uint64_t barrier, acked; /* last flush barrier received, and acknowledged */
+	pthread_cond_t wake, pause; /* of the flusher, and of the keepalive */
+	uint64_t barrier, acked;    /* last flush barrier received, and acknowledged */
 	bool flushes, ends, ended;
 	struct peer_server *next;
 };
@@ -212,6 +218,8 @@ MUST_CHECK int peer_clients_start(struct cluster *cluster);
 void peer_clients_stop(struct cluster *cluster);
 /* Under LOCK: wakes the clients that have work. */
 void peer_clients_wake(struct cluster *cluster);
+/* Under LOCK: tells the core of long frames that are under way. */
+void peer_clients_poll(struct cluster *cluster);
 
 /* forward_server.c */
 /* Answers the request in BYTES, which was the first frame on LINK, and those that follow it. */

@@ -119,10 +119,12 @@ void core_finish_catch_up(struct core *core)
 	next.config.number = config_number_membership(next.config.number) + 1;
 	if (core->phase != CORE_CATCH_UP)
 		return;
-	if (core_save(core, &next) < 0)
-		core_step_down(core);
-	else
-		core->phase = CORE_LEADER;
+	if (core_save(core, &next) < 0) {
+		core_resign(core, CORE_CANNOT_STORE);
+		return;
+	}
+	core->phase = CORE_LEADER;
+	core->catch_up_failures = 0;
 }
 
 /* ---- Requests -------------------------------------------------------------------------------- */
@@ -184,6 +186,7 @@ static void copied_bytes(struct core *core, struct peer *peer, const struct uuid
 		return;
 	}
 	segment->local = end;
+	core_note_progress(core);
 	if (end < at->match)
 		return;
 	peer->work.first = (peer->work.first + 1) % peer->work.capacity;
@@ -198,10 +201,13 @@ void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, 
 	if (!peer || core->phase != CORE_CATCH_UP || !core->planned)
 		return;
 	peer->waits = false;
-	if (segment)
+	core_peer_follows(core, peer);
+	if (segment) {
 		copied_bytes(core, peer, segment, end);
-	else if (end > core->root.seq)
+	} else if (end > core->root.seq) {
 		core->root.seq = end;
-	else
+		core_note_progress(core);
+	} else {
 		peer->root_count = 0; /* the peer no longer has these roots */
+	}
 }

@@ -52,8 +52,18 @@ int core_save(struct core *core, const struct member_state *next)
 	int r = core->save ? core->save(core->save_arg, next) : 0;
 	if (r < 0)
 		return r;
+	if (next->config.term != core->state.config.term ||
+	    config_number_membership(next->config.number) !=
+		    config_number_membership(core->state.config.number))
+		core->members_committed = false;
 	core->state = *next;
 	return 0;
+}
+
+void core_set_time(struct core *core, uint64_t now_ms)
+{
+	if (now_ms > core->now_ms)
+		core->now_ms = now_ms;
 }
 
 /* ---- Members --------------------------------------------------------------------------------- */
@@ -94,6 +104,7 @@ void core_assign_slots(struct core *core)
 			slot++;
 		core->peers[slot].node = node;
 		core->peers[slot].heard_ms = UINT64_MAX;
+		core->peers[slot].follows_until_ms = 0;
 	}
 }
 

@@ -11,8 +11,8 @@
  *   CATCH_UP       is elected; fetches the data that it lacks
  *   LEADER         accepts writes
  *
- * A newer term or a leadership transfer returns a member to FOLLOWER. In every other phase it
- * connects to each peer, which is in one of these states:
+ * A newer term, a leadership transfer or a resignation returns a member to FOLLOWER. In every other
+ * phase it connects to each peer, which is in one of these states:
  *
  *   DISCONNECTED   no connection
  *   NEW            no request was sent in the member's current phase
@@ -58,6 +58,14 @@ enum {
 enum core_phase { CORE_FOLLOWER, CORE_PRE_CANDIDATE, CORE_CANDIDATE, CORE_CATCH_UP, CORE_LEADER };
 enum peer_phase { PEER_DISCONNECTED, PEER_NEW, PEER_PROBING, PEER_PROBED, PEER_REPLICATING };
 
+/* Why an elected member has given up. */
+enum core_resignation {
+	CORE_NOT_RESIGNED,
+	CORE_NO_QUORUM,    /* no majority follows it */
+	CORE_STALLED,      /* catch-up makes no progress */
+	CORE_CANNOT_STORE, /* the data of catch-up could not be written */
+};
+
 /* An entry in a peer's ordered queue of things to send or to request. */
 enum work_kind { WORK_BYTES, WORK_DELETE, WORK_TRUNCATE, WORK_ROOTS, WORK_IN_SYNC };
 struct work {
@@ -86,7 +94,9 @@ struct peer {
 	bool in_sync;      /* has the current point, so it counts for an fsync */
 	uint64_t heard_ms; /* UINT64_MAX: never */
 	uint64_t sent_ms;
-	uint64_t probe_ms; /* no probe before this time: the peer is reopening its store */
+	uint64_t follows_until_ms; /* its last reply as a follower, plus the election timeout */
+	bool inventoried;          /* its inventory has arrived at least once in this term */
+	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
 
 	uint64_t config_term; /* term of the last leader that it was in sync with */
 	uint32_t point;       /* its point in that term, as of its inventory */
@@ -162,6 +172,9 @@ struct core {
 	bool removed;    /* a peer reported that this member was removed */
 	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
 
+	enum core_resignation resigned; /* for the caller to report and to clear */
+	bool members_committed;         /* a majority is known to have the voters of state.config */
+
 	/* As a follower. */
 	uint32_t leader; /* 0: there is none */
 	uint64_t heard_ms;
@@ -170,6 +183,7 @@ struct core {
 	bool full;           /* a write has met ENOSPC since the last IN_SYNC */
 
 	/* As the leader. */
+	uint64_t quorum_due_ms;   /* when it resigns for lack of a quorum; 0: it has one */
 	bool point_due;           /* a removal is not yet recorded by a point */
 	uint32_t point_committed; /* newest point that a majority has */
 	uint64_t root_committed;  /* newest root committed at earlier points */
@@ -193,8 +207,10 @@ struct core {
 	uint32_t scan;
 
 	/* During CATCH_UP. */
-	bool planned;           /* the peers' queues cover all missing data */
-	uint32_t segments_left; /* segments that are still incomplete */
+	bool planned;               /* the peers' queues cover all missing data */
+	uint32_t segments_left;     /* segments that are still incomplete */
+	uint64_t catch_up_due_ms;   /* when it resigns, unless it makes progress */
+	unsigned catch_up_failures; /* since it last led or was in sync */
 };
 
 /* STATE is the persisted state. -ENOMEM. */
@@ -204,6 +220,8 @@ void core_done(struct core *core);
 
 /* ---- Time ------------------------------------------------------------------------------------ */
 
+/* Threads read the clock before they get the lock, so an earlier time is ignored. */
+void core_set_time(struct core *core, uint64_t now_ms);
 /* Runs expired timers. RET is the deadline for the next call. */
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret);
 
@@ -246,6 +264,8 @@ bool core_has_work(struct core *core, uint32_t node);
 /* Handles a reply from NODE. On -EBADMSG, -ENOMEM or -ESTALE, close the connection. */
 MUST_CHECK int core_handle_reply(struct core *core, uint32_t node, const struct message *message,
 				 uint64_t now_ms);
+/* A long message from or to NODE is making progress, which counts as a reply. */
+void core_transferring(struct core *core, uint32_t node, uint64_t now_ms);
 /* CATCH_UP: SEGMENT (or the root log, if NULL) was fetched from NODE and stored up to END. */
 void core_fetched(struct core *core, uint32_t node, const struct uuid *segment, uint64_t end);
 
@@ -256,7 +276,9 @@ void core_vote(struct core *core, uint32_t from, const struct message *message, 
 /* Accepts FROM, on CONNECTION, as the leader of TERM. -ESTALE: state.term is newer. */
 MUST_CHECK int core_accept_leader(struct core *core, uint32_t from, uint64_t term,
 				  uint64_t connection, uint64_t now_ms);
-/* Whether CONNECTION still belongs to the leader. If so, resets the election timer. */
+/* Whether CONNECTION still belongs to the leader. */
+bool core_is_led_by(const struct core *core, uint64_t connection);
+/* The same. If so, resets the election timer. */
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms);
 /* Starts an election at once, because the leader is transferring leadership to this member. */
 void core_timeout_now(struct core *core);
@@ -314,6 +336,15 @@ MUST_CHECK int core_save(struct core *core, const struct member_state *next);
 /* Assigns a slot in core.peers to each member of the configuration. */
 void core_assign_slots(struct core *core);
 void core_step_down(struct core *core);
+/* Steps down. After a failed catch-up, also delays the next candidacy. */
+void core_resign(struct core *core, enum core_resignation why);
+/* Runs the timers of CATCH_UP and LEADER; core_check_catch_up() only the deadline of CATCH_UP. */
+void core_check_leadership(struct core *core);
+void core_check_catch_up(struct core *core);
+/* Restarts the deadline of catch-up. */
+void core_note_progress(struct core *core);
+/* PEER has just replied as a follower of this member. */
+void core_peer_follows(struct core *core, struct peer *peer);
 /* Resets the replication progress of PEER. */
 void core_reset_peer(struct core *core, struct peer *peer);
 /* Resets PEER and requests its inventory again: the recovery from any replication error. */

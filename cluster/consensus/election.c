@@ -27,12 +27,13 @@ static void enter(struct core *core, enum core_phase phase)
 	core->phase = phase;
 	core->planned = core->point_due = false;
 	core->point_committed = 0;
-	core->root_committed = 0;
+	core->root_committed = core->quorum_due_ms = 0;
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
 		core_reset_peer(core, peer);
-		peer->probe_ms = 0;
+		peer->probe_ms = peer->follows_until_ms = 0;
+		peer->inventoried = false;
 		if (peer->phase != PEER_DISCONNECTED)
 			peer->phase = PEER_NEW;
 	}
@@ -108,6 +109,7 @@ static void next_phase(struct core *core)
 		core->leader = core->node;
 		core->target = 0;
 		enter(core, CORE_CATCH_UP);
+		core_note_progress(core);
 	}
 }
 
@@ -127,7 +129,7 @@ static bool may_run(const struct core *core)
 
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 {
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
 	if (core->phase < CORE_CATCH_UP && now_ms >= core->election_due_ms) {
 		core->target = 0;
 		if (may_run(core))
@@ -135,11 +137,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 		else
 			reset_election_timer(core);
 	}
-	if (core->phase == CORE_CATCH_UP && now_ms >= core->election_due_ms &&
-	    core_is_outranked(core))
-		core_step_down(core);
-	if (core->phase == CORE_LEADER && core_point(core) >= CORE_POINTS_MAX)
-		core_step_down(core);
+	core_check_leadership(core);
 	if (core->phase == CORE_LEADER) {
 		core_promote_learner(core);
 		core_advance_point(core);
@@ -184,7 +182,7 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 {
 	struct peer *peer = core_peer(core, node);
 
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
 	if (!peer)
 		return;
 	core_reset_peer(core, peer);
@@ -252,7 +250,8 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 {
 	struct peer *peer = core_peer(core, node);
 
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
+	core_check_catch_up(core); /* the thread that ticks may hang in its last flush */
 	*ret = (struct core_step){.action = CORE_WAIT, .until_ms = now_ms + CORE_PING_MS};
 	if (!peer || peer->phase == PEER_DISCONNECTED || core->phase == CORE_FOLLOWER) {
 		ret->action = CORE_CLOSE;
@@ -312,6 +311,7 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 	if (peer->phase != PEER_PROBING || core->phase < CORE_CATCH_UP ||
 	    message->term != core->state.term)
 		return 0;
+	core_peer_follows(core, peer);
 	if (message->flags & MESSAGE_LATER) {
 		peer->phase = PEER_NEW;
 		peer->probe_ms = core->now_ms + CORE_LATER_MS;
@@ -334,8 +334,11 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 		else if (r == 0)
 			core_segment(core, &info.uuid)->at[slot].obsolete = true;
 	}
+	if (!peer->inventoried)
+		core_note_progress(core);
 	if (r < 0 || message->flags & MESSAGE_MORE)
 		return r;
+	peer->inventoried = true;
 	if (peer->probe_again)
 		core_probe_again(core, peer);
 	else
@@ -348,7 +351,7 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 {
 	struct peer *peer = core_peer(core, node);
 
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
 	if (!peer || peer->phase == PEER_DISCONNECTED)
 		return -ESTALE;
 	peer->heard_ms = now_ms;
@@ -361,6 +364,7 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 	case MESSAGE_ACK:
 		if (message->number > peer->barrier)
 			return -EBADMSG;
+		core_peer_follows(core, peer);
 		core_handle_ack(core, peer, message->number);
 		return 0;
 	case MESSAGE_REFUSED:
@@ -415,7 +419,7 @@ void core_vote(struct core *core, uint32_t from, const struct message *message, 
 {
 	bool pre_vote = message->flags & MESSAGE_PRE_VOTE;
 
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
 	if (message->term > core->term_seen && !pre_vote)
 		core->term_seen = message->term;
 	bool grants = may_elect(core, from, message);
@@ -441,7 +445,7 @@ void core_vote(struct core *core, uint32_t from, const struct message *message, 
 int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t connection,
 		       uint64_t now_ms)
 {
-	core->now_ms = now_ms;
+	core_set_time(core, now_ms);
 	if (term < core->state.term || (term == core->state.term && core->leader == core->node))
 		return -ESTALE;
 	if (term > core->state.term) {
@@ -453,19 +457,24 @@ int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t
 			return r;
 	}
 	core->leader = from;
-	core->heard_ms = now_ms;
+	core->heard_ms = core->now_ms;
 	core->connection = connection;
 	core->synced = false;
 	core_step_down(core);
 	return 0;
 }
 
+bool core_is_led_by(const struct core *core, uint64_t connection)
+{
+	return connection == core->connection;
+}
+
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms)
 {
-	core->now_ms = now_ms;
-	if (connection != core->connection)
+	core_set_time(core, now_ms);
+	if (!core_is_led_by(core, connection))
 		return false;
-	core->heard_ms = now_ms;
+	core->heard_ms = core->now_ms;
 	if (core->phase == CORE_FOLLOWER)
 		reset_election_timer(core);
 	else
@@ -486,6 +495,7 @@ int core_accept_config(struct core *core, uint64_t connection, const struct clus
 		core_assign_slots(core);
 		core->synced = true;
 		core->full = false;
+		core->catch_up_failures = 0;
 	}
 	return r;
 }

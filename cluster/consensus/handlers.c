@@ -26,6 +26,18 @@ static void unlock(const struct handler *handler)
 	(void)pthread_mutex_unlock(handler->lock);
 }
 
+/* Returns R, the result of a write. The next inventory reports a full disk. */
+static int note_full(struct handler *handler, int r)
+{
+	if (r == -ENOSPC || r == -EDQUOT) {
+		lock(handler);
+		handler->core->full = true;
+		handler->core->synced = false;
+		unlock(handler);
+	}
+	return r;
+}
+
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 static int send_in_sync(struct handler *handler, const struct message *message, struct reterr *err)
@@ -69,7 +81,7 @@ int handler_step(struct handler *handler, struct segment_source *source,
 
 /* Stores data that was requested during leader catch-up. */
 static int store_fetched(struct handler *handler, struct segment_source *source,
-			 struct segment_sink *sink, const struct message *message,
+			 struct segment_sink *sink, const struct message *message, uint64_t now_ms,
 			 struct reterr *err)
 {
 	bool bytes = message->type == MESSAGE_BYTES;
@@ -81,22 +93,25 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 	lock(handler);
 	bool catching_up = core_is_catching_up(handler->core);
 	unlock(handler);
-	int r = catching_up ? replica_apply(source, sink, message, err) : -ESTALE;
-	if (r < 0)
-		return r;
+	int r = catching_up ? note_full(handler, replica_apply(source, sink, message, err))
+			    : -ESTALE;
 	source->ops->root(source, &root);
 	lock(handler);
-	core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
-		     bytes ? message->segment.length + message->tail.size : root.seq);
+	core_set_time(handler->core, now_ms);
+	if (r == 0)
+		core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
+			     bytes ? message->segment.length + message->tail.size : root.seq);
+	else if (r != -ESTALE && core_is_catching_up(handler->core))
+		core_resign(handler->core, CORE_CANNOT_STORE);
 	unlock(handler);
-	return 0;
+	return r;
 }
 
 int handler_reply(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		  const struct message *message, uint64_t now_ms, struct reterr *err)
 {
 	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS)
-		return store_fetched(handler, source, sink, message, err);
+		return store_fetched(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);
 	unlock(handler);
@@ -112,18 +127,6 @@ static int refuse(struct handler *handler, struct reterr *err)
 	unlock(handler);
 	int r = send_head(handler, &message, err);
 	return r < 0 ? r : -ESTALE;
-}
-
-/* Returns R, the result of a write. The next inventory reports a full disk. */
-static int note_full(struct handler *handler, int r)
-{
-	if (r == -ENOSPC || r == -EDQUOT) {
-		lock(handler);
-		handler->core->full = true;
-		handler->core->synced = false;
-		unlock(handler);
-	}
-	return r;
 }
 
 static int handle_lead(struct handler *handler, struct segment_source *source,
@@ -239,7 +242,7 @@ int handler_request(struct handler *handler, struct segment_source *source,
 }
 
 int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
-		  uint64_t now_ms, struct reterr *err)
+		  struct reterr *err)
 {
 	struct message done = {.type = MESSAGE_ACK, .number = barrier};
 
@@ -248,7 +251,22 @@ int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t b
 		return note_full(handler, r);
 	/* Rule 3: check the term after the flush, so that a newer leader sees all that we ACK. */
 	lock(handler);
-	bool follows = core_follows(handler->core, handler->connection, now_ms);
+	bool follows = core_is_led_by(handler->core, handler->connection);
 	unlock(handler);
 	return follows ? send_head(handler, &done, err) : refuse(handler, err);
+}
+
+int handler_keep_alive(struct handler *handler, bool occupied, uint64_t sent_ms, uint64_t now_ms,
+		       struct reterr *err)
+{
+	const uint64_t lately_ms = 2 * (uint64_t)CORE_PING_MS;
+	const struct message alive = {.type = MESSAGE_ACK};
+	struct core *core = handler->core;
+
+	lock(handler);
+	bool hears = occupied ? core_follows(core, handler->connection, now_ms)
+			      : core_is_led_by(core, handler->connection) &&
+					now_ms < core->heard_ms + lately_ms;
+	unlock(handler);
+	return hears && now_ms >= sent_ms + lately_ms ? send_head(handler, &alive, err) : 0;
 }

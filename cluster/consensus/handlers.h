@@ -50,6 +50,13 @@ MUST_CHECK int handler_request(struct handler *handler, struct segment_source *s
 			       uint64_t now_ms, uint64_t *ret_barrier, struct reterr *err);
 /* Flushes SINK and acknowledges BARRIER. May run concurrently with handler_request(). */
 MUST_CHECK int handler_flush(struct handler *handler, struct segment_sink *sink, uint64_t barrier,
-			     uint64_t now_ms, struct reterr *err);
+			     struct reterr *err);
+/*
+ * Call it every CORE_PING_MS. Heartbeats queue up while the follower is OCCUPIED with a message: a
+ * long one is arriving, or its disk is slow. That counts as hearing the leader. If the last reply,
+ * at SENT_MS, is old, the leader is sent one.
+ */
+MUST_CHECK int handler_keep_alive(struct handler *handler, bool occupied, uint64_t sent_ms,
+				  uint64_t now_ms, struct reterr *err);
 
 #endif

@@ -28,6 +28,7 @@ void core_advance_point(struct core *core)
 {
 	if (!core->source || !core->writable || !core_config_committed(core))
 		return;
+	core->members_committed = true;
 	core->point_committed = core_point(core);
 	/* The target of a leadership transfer would lose the election against a newer point. */
 	const struct peer *target = core_peer(core, core->target);

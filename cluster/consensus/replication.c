@@ -440,6 +440,7 @@ void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier)
 	if (peer->sync_barrier != 0 && barrier >= peer->sync_barrier) {
 		peer->sync_barrier = 0;
 		peer->config_acked = peer->sync_config;
+		peer->full = false;
 		if (!peer->in_sync && config_number_point(peer->config_acked) == core_point(core))
 			core_set_in_sync(core, peer);
 		core_advance_point(core);

@@ -343,6 +343,8 @@ void core_attach(struct core *core, struct segment_source *source, bool writable
 	core->scanned_ms = 0;
 	core->root = (struct source_root){0};
 	core->planned = false;
+	if (source)
+		core_note_progress(core);
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		if (core->peers[i].phase == PEER_PROBING)

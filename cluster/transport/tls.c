@@ -154,6 +154,8 @@ static int write_all(struct tls_link *link, const uint8_t *data, size_t size, bo
 		int r = write_some(link, data, size, more, &written, err);
 		if (r > 0) {
 			r = wait_for(link, r, clock_now_ms() + LINK_SILENCE_MS);
+			if (r == 0)
+				atomic_store(&link->link.progress_ms, clock_now_ms());
 			if (r == -ETIMEDOUT)
 				(void)reterr_set(err, r, "the peer has stopped reading");
 		}
@@ -305,6 +307,8 @@ static int link_receive(struct link *public, unsigned timeout_ms, uint8_t *ret_t
 		if (r < 0)
 			return r;
 		payload->size += n;
+		if (payload->size < size)
+			atomic_store(&public->progress_ms, clock_now_ms());
 	}
 	deliver(link, ret_type, ret);
 	return 0;

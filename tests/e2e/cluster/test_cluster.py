@@ -132,7 +132,8 @@ def when_the_writer_dies_another_one_goes_on():
 
 @test
 def without_a_majority_fsync_waits_and_reading_goes_on():
-    with Cluster() as cluster:
+    """The leader of two members cannot be replaced, so it does not step down."""
+    with Cluster(2) as cluster:
         writer, followers = cluster.writer(), cluster.followers()
         write(writer / "before", b"before", sync=True)
         wait_same([writer, *followers])
@@ -154,7 +155,7 @@ def without_a_majority_fsync_waits_and_reading_goes_on():
 
 @test
 def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
-    with Cluster(3, "flush_interval=10ms") as cluster:
+    with Cluster(3, "flush_interval=10ms", patient=True) as cluster:
         writer, followers = cluster.writer(), cluster.followers()
         path = writer / f"space/{new_uuid()}"
         with open(path, "ab", buffering=0) as file:
@@ -192,11 +193,12 @@ def a_writer_that_is_cut_off_acknowledges_nothing():
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member writes")
         write(new / "after", b"after", sync=True)
         check_eq(read(old / "before"), b"before", "what is read on the one that is cut off")
-        cluster.network.away = set()
         alone.join(PATIENCE)
-        check(not alone.is_alive(), "an fsync goes on waiting on a member that does not write any more")
+        check(not alone.is_alive(), "an fsync goes on waiting on a member that is cut off")
         check_eq(answers, [], "what was acknowledged without a majority")
-        wait_for(lambda: old.role() == "follower", "the old writer follows")
+        wait_for(lambda: old.role() == "follower", "the old writer steps down")
+        check_in("does not reach a majority", errors_text(old) + old.mount.output(), "what it says")
+        cluster.network.away = set()
         wait_same(cluster.members)
         check_eq(read(old / "after"), b"after", "what was written meanwhile")
 

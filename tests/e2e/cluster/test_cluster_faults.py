@@ -177,9 +177,8 @@ def a_slow_link_holds_up_no_fsync():
 @test
 def a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
     """It is longer than a piece, so that a member which joins later would be sent more than its beginning."""
-    with Cluster(network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
-        writer, (away, late) = cluster.writer(), cluster.followers()
-        away.kill9()
+    with Cluster(2, network=True) as cluster, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        writer, (late,) = cluster.writer(), cluster.followers()
         cluster.network.blocked = {(late, writer)}
         name = new_uuid()
         append(writer / f"space/{name}", frame(random_bytes(3 * MIB)), sync=False)
@@ -190,7 +189,7 @@ def a_segment_that_goes_before_a_majority_has_it_holds_up_nobody():
         wait_for(lambda: not os.path.exists(late.store / f"segments/{name}"), "it has been told of the removal")
         cluster.network.blocked = set()
         write(writer / "later", b"later", sync=True)
-        away.start()
+        cluster.add()
         cluster.wait_level()
         wait_same(cluster.members)
 

@@ -83,7 +83,7 @@ def a_damaged_certificate_is_replaced():
 
 @test
 def what_is_refused_changes_nothing():
-    with Cluster(3) as cluster, Cluster(1) as other, Store() as plain:
+    with Cluster(3, patient=True) as cluster, Cluster(1) as other, Store() as plain:
         member, writer = cluster.followers()[0], cluster.writer()
         before, node = keys_of(member), member.state()["node"]
         refused("cluster", "renew", member, "--new-authority", says=["unmount it first"])

@@ -107,7 +107,7 @@ def locks_and_those_who_wait_for_them_stay():
 
 @test
 def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
-    with Cluster(network=True) as cluster, contextlib.ExitStack() as stack:
+    with Cluster(network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
         old = cluster.writer()
         os.mkdir(old / "folder")
         write(old / "folder/file", b"stays", sync=True)
@@ -147,7 +147,7 @@ def a_deposed_writer_neither_syncs_nor_shows_what_it_has_lost():
 @test
 def a_new_file_is_not_taken_for_a_lost_one():
     """A follower may show a file that no majority has, and have it open."""
-    with Cluster(5, "flush_interval=10ms", network=True) as cluster, contextlib.ExitStack() as stack:
+    with Cluster(5, "flush_interval=10ms", network=True, patient=True) as cluster, contextlib.ExitStack() as stack:
         old, (witness, *others) = cluster.writer(), cluster.followers()
         write(old / "before", b"before", sync=True)
         cluster.wait_level()

@@ -80,6 +80,7 @@ class Member:
         self.store = Store(base=cluster.base, at=at)
         self.mount = None
         self.program = cluster.program
+        self.options = cluster.options + (("election_timeout=1m",) if cluster.patient and number == 1 else ())
 
     def __str__(self):
         return str(self.mount)
@@ -101,7 +102,7 @@ class Member:
         """Makes the store, alone or as WORD invites it, and mounts it."""
         with self.on_its_machine():
             self._make(word)
-        self.mount = self.store.mount(*self.cluster.options, **self.cluster.daemon)
+        self.mount = self.store.mount(*self.options, **self.cluster.daemon)
         self.start()
 
     def _make(self, word):
@@ -140,9 +141,11 @@ class Cluster:
     """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
 
     The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env. The members run PROGRAM.
+    With PATIENT, the first one leads, and does not step down for minutes if it loses its majority.
     """
 
-    def __init__(self, count=3, *options, network=False, first_at=None, program=PROTOFS, **daemon):
+    def __init__(self, count=3, *options, network=False, first_at=None, program=PROTOFS, patient=False, **daemon):
+        self.patient = patient
         self.program = program
         self.daemon = daemon
         self.count = count
@@ -159,6 +162,8 @@ class Cluster:
             for number in range(self.count):
                 self.add(None if number else self.first_at)
             self.wait_level()
+            if self.patient and self.writer() is not self.members[0]:
+                self.elect(self.members[0])
         except BaseException:
             self.__exit__(*sys.exc_info())
             raise

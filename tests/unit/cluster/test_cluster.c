@@ -521,6 +521,14 @@ static void *wait_for_majority(void *arg)
 	return NULL;
 }
 
+/* LEADER will not step down for lack of a quorum. */
+static void make_patient(struct node *leader)
+{
+	(void)pthread_mutex_lock(&leader->cluster->lock);
+	leader->cluster->core.election_ms = PATIENCE_MS;
+	(void)pthread_mutex_unlock(&leader->cluster->lock);
+}
+
 /* Partitions LEADER, and starts a quorum wait on it. */
 static void begin_wait(struct node *leader, struct wait *wait)
 {
@@ -561,6 +569,7 @@ START_TEST(waits_end_when_nothing_can_come)
 
 	write_and_keep(&leader, 10);
 	wait_until_level(leader); /* A link that is just being made would escape the cut. */
+	make_patient(leader);
 	cut(leader, true);
 	atomic_store(&candidate, 2);
 	begin_wait(leader, &left);
@@ -589,6 +598,7 @@ START_TEST(a_wait_ends_when_the_store_is_closed)
 	struct node *leader = writer_besides(world, NULL);
 	struct wait wait;
 
+	make_patient(leader);
 	for (unsigned i = 1; i <= 3; i++)
 		if (&world->nodes[i] != leader)
 			stop(&world->nodes[i]);

@@ -389,8 +389,7 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 	if (c->barrier != 0 && !sim_happens(sim, 3)) {
 		barrier = c->barrier;
 		c->barrier = 0;
-		if (sim_sink(m) &&
-		    handler_flush(&handler, sim_sink(m), barrier, sim->now_ms, NULL) < 0)
+		if (sim_sink(m) && handler_flush(&handler, sim_sink(m), barrier, NULL) < 0)
 			c->cut = true;
 	}
 }

@@ -1,0 +1,103 @@
+/*
+ * When an elected member gives up: rules 14 and 15 of docs/internals/replication.md. Its heartbeats
+ * keep its followers from voting, so it must stop them if it cannot serve. No safety rule depends
+ * on these timers.
+ */
+#include "cluster/consensus/core.h"
+
+enum {
+	PATIENCE_TIMEOUTS = 2, /* election timeouts without a quorum, or without progress */
+	DOUBLINGS_MAX = 3,     /* of the patience, after consecutive failures of catch-up */
+};
+
+static uint64_t patience_ms(const struct core *core)
+{
+	return PATIENCE_TIMEOUTS * core->election_ms;
+}
+
+void core_resign(struct core *core, enum core_resignation why)
+{
+	const bool catching_up = core->phase == CORE_CATCH_UP;
+
+	core->resigned = why;
+	core_step_down(core);
+	if (!catching_up)
+		return;
+	core->election_due_ms += patience_ms(core); /* the other members go first */
+	core->catch_up_failures += core->catch_up_failures < DOUBLINGS_MAX;
+}
+
+/* ---- Check-quorum ---------------------------------------------------------------------------- */
+
+/* Whether this member cannot commit, while the others might. One of two voters is never replaced. */
+static bool is_in_the_way(const struct core *core)
+{
+	const unsigned majority = cluster_config_majority(&core->state.config);
+	unsigned followers = 0, others = 0;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		const struct peer *peer = &core->peers[i];
+		const bool follows = core->now_ms < peer->follows_until_ms;
+		if (!core_is_voter(core, peer->node) || (follows && peer->full))
+			continue;
+		followers += follows;
+		others++;
+	}
+	return followers + 1 < majority && (others >= majority || !core->members_committed);
+}
+
+/* The patience begins when the loss is noticed, so a pause of this member does not use it up. */
+static void check_quorum(struct core *core)
+{
+	if (!is_in_the_way(core))
+		core->quorum_due_ms = 0;
+	else if (core->quorum_due_ms == 0)
+		core->quorum_due_ms = core->now_ms + patience_ms(core);
+	else if (core->now_ms >= core->quorum_due_ms)
+		core_resign(core, CORE_NO_QUORUM);
+}
+
+void core_peer_follows(struct core *core, struct peer *peer)
+{
+	peer->heard_ms = core->now_ms;
+	peer->follows_until_ms = core->now_ms + core->election_ms;
+}
+
+/* ---- The deadline of catch-up ---------------------------------------------------------------- */
+
+/* The deadline grows, so that a cluster of slow disks still gets a leader. */
+void core_note_progress(struct core *core)
+{
+	core->catch_up_due_ms = core->now_ms + (patience_ms(core) << core->catch_up_failures);
+}
+
+void core_transferring(struct core *core, uint32_t node, uint64_t now_ms)
+{
+	struct peer *peer = core_peer(core, node);
+
+	core_set_time(core, now_ms);
+	if (!peer || peer->phase < PEER_PROBING || core->phase < CORE_CATCH_UP)
+		return;
+	core_peer_follows(core, peer);
+	if (peer->waits || !peer->inventoried)
+		core_note_progress(core);
+}
+
+void core_check_catch_up(struct core *core)
+{
+	if (core->phase == CORE_CATCH_UP && core->now_ms >= core->catch_up_due_ms &&
+	    cluster_config_majority(&core->state.config) > 1)
+		core_resign(core, CORE_STALLED);
+}
+
+void core_check_leadership(struct core *core)
+{
+	if (core->phase == CORE_CATCH_UP && core->now_ms >= core->election_due_ms &&
+	    core_is_outranked(core))
+		core_step_down(core);
+	core_check_catch_up(core);
+	if (core->phase == CORE_LEADER && core_point(core) >= CORE_POINTS_MAX)
+		core_step_down(core);
+	if (core->phase >= CORE_CATCH_UP)
+		check_quorum(core);
+}
