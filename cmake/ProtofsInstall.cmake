@@ -71,7 +71,7 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(PROGRAMS packaging/mount.protofs RENAME mount.fuse.protofs
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
-	install(FILES packaging/protofs@.service
+	install(FILES packaging/protofs@.service packaging/protofs-run@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
 	install(FILES LICENSE CHANGELOG.md README.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)
 	install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)

@@ -42,6 +42,7 @@ static const struct subcommand subcommands[] = {
 	{"history", subcommand_history, "URL | DIR", "print the times that --at can restore"},
 	{"cluster", subcommand_cluster, "create | invite | join | status | remove ...",
 	 "replicate a store across several machines"},
+	{"run", subcommand_run, "MNT -- COMMAND...", "run a command on the member that leads"},
 	{"prune", subcommand_prune, "WHERE", "drop old roots"},
 	{"gc", subcommand_gc, "WHERE", "free the space of deleted data now"},
 	{"bench", subcommand_bench, "[DIR]", "compare durable appends with the disk's limit"},

@@ -27,6 +27,7 @@ subcommand_fn subcommand_gc;
 subcommand_fn subcommand_put;
 subcommand_fn subcommand_restore;
 subcommand_fn subcommand_root;
+subcommand_fn subcommand_run;
 subcommand_fn subcommand_scrub;
 subcommand_fn subcommand_snapshot;
 subcommand_fn subcommand_status;

@@ -41,6 +41,24 @@ static int make_health(const struct http *http, struct buf *out)
 	return health.state == HEALTH_FAILED ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK;
 }
 
+static int make_verdict(bool holds, const char *text, struct buf *out)
+{
+	int r = buf_printf(out, "%s%s\n", holds ? "" : "not ", text);
+	if (r < 0)
+		return r;
+	return holds ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE;
+}
+
+static int make_leader(const struct http *http, struct buf *out)
+{
+	return make_verdict(fs_leads(http->fs), "leader", out);
+}
+
+static int make_ready(const struct http *http, struct buf *out)
+{
+	return make_verdict(fs_is_ready(http->fs), "ready", out);
+}
+
 /* Appends TEXT with HTML metacharacters escaped. */
 static int add_escaped(struct buf *out, struct slice text)
 {
@@ -116,6 +134,8 @@ static const struct page {
 } pages[] = {
 	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", make_metrics},
 	{"/healthz", "text/plain; charset=utf-8", make_health},
+	{"/leader", "text/plain; charset=utf-8", make_leader},
+	{"/readyz", "text/plain; charset=utf-8", make_ready},
 	{"/", "text/html; charset=utf-8", make_page},
 };
 
@@ -173,7 +193,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 	/* The page names files, so remote access needs an authenticating proxy. */
 	if (http->is_public && strcmp(url, "/") == 0)
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
-			      "http_public serves only /healthz and /metrics");
+			      "http_public serves only /healthz, /readyz, /leader and /metrics");
 	if (!http->is_public && !has_literal_host(connection))
 		return refuse(connection, MHD_HTTP_FORBIDDEN,
 			      "the Host must be an IP or localhost");
@@ -185,7 +205,7 @@ static enum MHD_Result answer(void *arg, struct MHD_Connection *connection, cons
 					   strerror(-status))
 				  : reply(connection, status, pages[i].type, &text);
 	}
-	return refuse(connection, MHD_HTTP_NOT_FOUND, "/, /healthz or /metrics");
+	return refuse(connection, MHD_HTTP_NOT_FOUND, "/, /healthz, /readyz, /leader or /metrics");
 }
 
 /* ---- Start and stop -------------------------------------------------------------------------- */
@@ -217,7 +237,7 @@ int http_start(const char *address, bool is_public, struct fs *fs, struct http *
 		return reterr_set(
 			err, -EINVAL,
 			"http=%.200s: only this machine may connect, so use 127.0.0.1:PORT or "
-			"localhost:PORT. With http_public, any machine may fetch /healthz and "
+			"localhost:PORT. With http_public, any machine may fetch the health checks and "
 			"/metrics",
 			address);
 	struct http *http = calloc(1, sizeof(*http));

@@ -3,6 +3,8 @@
  *
  *    /metrics   .ctl/metrics, for Prometheus
  *    /healthz   the health in one line; 503 if it is "failed", else 200
+ *    /readyz    200 if fs_is_ready(), else 503
+ *    /leader    200 if fs_leads(), else 503
  *    /          a page with the health, the status and recent errors
  */
 #ifndef PROTOFS_DAEMON_HTTP_H

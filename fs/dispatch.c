@@ -84,7 +84,7 @@ int dispatch_may_write(struct fs_request *request, const struct view *view)
 				  "%s: nothing can be written there. Files go into the mount's top "
 				  "directory and those that are made in it",
 				  view->name);
-	return 0;
+	return programs_check_fence(request->fs, &request->err);
 }
 
 int dispatch_may_change(struct fs_request *request, const struct view *view)

@@ -74,6 +74,11 @@ static bool tick(void *arg)
 	return interrupt_poll(fs->watch);
 }
 
+static bool delays_stop(void *arg)
+{
+	return programs_delay_stop(arg);
+}
+
 static void caller_left(void *arg)
 {
 	const struct fs *fs = arg;
@@ -169,6 +174,7 @@ int fs_resume(struct fs *fs, struct engine *e, const struct fs_options *options,
 	invariant(fs->opens && !fs->engine);
 	fs->had_role[fs->options.role] = true;
 	options_fill(fs, options);
+	programs_next_role(&fs->programs);
 	if (fs->flocks)
 		flock_table_stop(fs->flocks, false);
 	int r = role_begin(fs, e, err);
@@ -192,6 +198,7 @@ static int parts_new(struct fs *fs)
 						.ready = ready,
 						.tick = tick,
 						.tick_ms = INTERRUPT_POLL_MS,
+						.delays_stop = delays_stop,
 						.drain = mappings_drain,
 						.ending = stop_waiting,
 						.stuck = session_abort,
@@ -223,6 +230,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
 	mappings_init(&fs->mappings);
+	programs_init(&fs->programs);
 	fs->modules = fs_modules;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);
@@ -264,6 +272,7 @@ void fs_free(struct fs *fs)
 	pthread_mutex_destroy(&fs->atoms_lock);
 	pthread_mutex_destroy(&fs->unlinked.lock);
 	mappings_done(&fs->mappings);
+	programs_done(&fs->programs);
 	free(fs);
 }
 

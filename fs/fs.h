@@ -145,7 +145,7 @@ MUST_CHECK int fs_mount(struct fs *fs, struct reterr *err);
 /* Serves until an unmount or fs_stop, and finishes requests in progress. -errno of /dev/fuse. */
 MUST_CHECK int fs_run(struct fs *fs, struct reterr *err);
 
-/* Makes fs_run return. Async-signal-safe; a second call changes nothing. */
+/* Makes fs_run return, once the programs of `protofs run` have stopped. Async-signal-safe; a second call changes nothing. */
 void fs_stop(struct fs *fs);
 
 /* After fs_run: passes unsynced writes to the engine. On an error some are lost. Idempotent. */
@@ -179,6 +179,11 @@ MUST_CHECK int fs_ctl_text(struct fs *fs, const char *name, struct buf *out);
 /* Evaluates the health of the mount (status/health.h). Callable like fs_ctl_text(). */
 struct health;
 void fs_health(struct fs *fs, struct health *ret);
+
+/* Whether it has not failed, is in sync, and is not stopping. Any thread, as is the next. */
+bool fs_is_ready(struct fs *fs);
+/* Whether this mount accepts changes to files, has its quorum, and is not stopping. */
+bool fs_leads(struct fs *fs);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */
 void fs_report(struct fs *fs, const struct reterr *event);

@@ -27,6 +27,7 @@ _protofs_options() {
 	backup) echo "$common --verify --json" ;;
 	restore) echo "$common --at= --layout= --allow-data-loss --json" ;;
 	cluster) echo "$common --listen= --address= --layout= --leave --mount= --timeout= --for= --json" ;;
+	run) echo "$common --name= --stop-signal= --stop-timeout= --user=" ;;
 	gc) echo "$common --atoms --dry-run --force --json" ;;
 	prune) echo "$common --keep-roots= --yes --json" ;;
 	bench) echo "$common --time= --json" ;;
@@ -39,7 +40,8 @@ _protofs_values() {
 	case $1 in
 	--durability) echo 'local quorum cloud' ;;
 	--format | -f) echo 'raw json msgpack' ;;
-	--uid) compgen -u | tr '\n' ' ' ;;
+	--stop-signal) echo 'TERM INT QUIT HUP USR1 USR2' ;;
+	--uid | --user) compgen -u | tr '\n' ' ' ;;
 	--gid) compgen -g | tr '\n' ' ' ;;
 	*) return 1 ;;
 	esac
@@ -66,7 +68,7 @@ _protofs_words() {
 }
 
 _protofs_verbs() {
-	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone history cluster prune gc bench version'
+	echo 'init mount flush umount snapshot put cat ls root status fsck scrub backup restore clone history cluster run prune gc bench version'
 }
 
 _protofs() {
@@ -102,7 +104,7 @@ _protofs() {
 	words=$(_protofs_words "$verb" "$place")
 	if [[ -n $words ]]; then
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
-	elif [[ $verb == umount || $verb == flush ]]; then
+	elif [[ $verb == umount || $verb == flush || $verb:$place == run:1 ]]; then
 		words=$(_protofs_mountpoints)
 		local IFS=$'\n'
 		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

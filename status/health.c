@@ -22,6 +22,8 @@ static const struct {
 			    "this member is new, and serves stale data until it has caught up"},
 	[HEALTH_NO_QUORUM] = {"no_quorum", HEALTH_FAILED,
 			      "fsync waits for a majority: see `protofs cluster status`"},
+	[HEALTH_OLD_PROGRAM] = {"old_program", HEALTH_FAILED,
+				"an earlier command of `protofs run` still has a process: kill it"},
 	[HEALTH_DAMAGED] = {"damaged", HEALTH_FAILED, "the store is damaged: run `protofs fsck`"},
 	[HEALTH_METADATA_UNAVAILABLE] = {"metadata_unavailable", HEALTH_FAILED,
 					 "the metadata is not loaded"},
@@ -70,6 +72,8 @@ static void check_store(const struct status_report *report, struct health *healt
 		add(health, HEALTH_REPLICA_DAMAGED, "");
 	if (report->role == STATUS_READER)
 		return;
+	if (report->fenced && report->role == STATUS_WRITER)
+		add(health, HEALTH_OLD_PROGRAM, "");
 	if (stats->read_only)
 		add(health, HEALTH_READ_ONLY, stats->read_only_reason);
 	if (stats->disk_max_stops)

@@ -38,6 +38,7 @@ struct status_report {
 	struct engine_stats stats;
 	struct status_growth growth;
 	bool disk_full;               /* writes or commits fail with ENOSPC */
+	bool fenced;                  /* a program of an earlier role or daemon still exists */
 	bool read_from_peers;         /* other members had to supply data that is corrupt here */
 	struct reterr metadata_error; /* why the file metadata is not loaded; code 0: it is */
 	bool has_cloud, has_members;  /* whether the next two fields are valid */

@@ -11,6 +11,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
 *protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
+*protofs* *run* _MNT_ *--* _COMMAND_ ...++
 *protofs* *bench*|*version*
 
 # DESCRIPTION
@@ -106,7 +107,7 @@ replace those in _cloud.conf_.
 	Log to _FILE_, which is reopened after *logrotate* renames or removes it.
 
 *http*=_HOST:PORT_
-	Serve _/metrics_, _/healthz_ and a status page on a loopback address.
+	Serve _/metrics_, _/healthz_, _/readyz_, _/leader_ and a status page on a loopback address.
 
 *http_public*
 	Allow any _HOST_, or \* for all. There is no password or TLS, and the status page is off, since errors name files.
@@ -130,7 +131,8 @@ replace those in _cloud.conf_.
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
 	working directory is stale, or in a dead mount, can change no file by any path, so a server that outlived a failover
-	cannot corrupt its successor's data. PostgreSQL needs this. As root or with *allow_other*, it needs CAP_SYS_PTRACE.
+	cannot corrupt its successor's data. It is for servers that *protofs run* does not start. As root or with *allow_other*, it
+	needs CAP_SYS_PTRACE.
 
 *debug*
 	Print every request. Implies *-f*.
@@ -332,8 +334,8 @@ Shows the leader, each member's lag and version, and what to do about problems.
 
 ## protofs cluster promote TARGET [MEMBER]
 
-Transfers leadership, including unsynced data, to _TARGET_ or member number _MEMBER_, which must be reachable and in sync. Stop the
-programs that write on the old leader first.
+Transfers leadership, including unsynced data, to _TARGET_ or member number _MEMBER_, which must be reachable and in sync. First stop the
+programs that write on the old leader, unless *protofs run* has started them.
 
 ## protofs cluster remove TARGET MEMBER
 
@@ -343,6 +345,27 @@ Removes a member permanently. Its store can then be deleted.
 
 Gives an unmounted member a new key, certified by the CA of the member that issued _TOKEN_. *--new-authority* creates a new CA
 instead. Mount that member, and renew the others with its tokens, the leader second of three or third of five.
+
+## protofs run MNT [OPTION...] -- COMMAND [ARGUMENT...]
+
+Runs _COMMAND_ whenever the member at _MNT_ leads; a writable mount outside a cluster always does. Start it on every member, as
+root or as the owner of the mount. It waits while _MNT_ is not mounted. _COMMAND_ must stay in the foreground.
+
+_COMMAND_ is stopped before a leadership transfer, and before the daemon exits on a signal. It is killed, with all its descendants,
+when the member is deposed, or when the daemon or *protofs run* dies. Until they have all ended, the member accepts no change as a
+leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds.
+
+SIGTERM, SIGINT and SIGQUIT stop _COMMAND_ and end *protofs run*; SIGHUP, SIGUSR1 and SIGUSR2 are passed on. The exit status is 0
+then, or if _COMMAND_ exits with 0 by itself. It is 1 if _COMMAND_ cannot be executed, or exits with 127.
+
+*--stop-signal* _SIGNAL_, *--stop-timeout* _TIME_
+	The name of the signal that stops _COMMAND_ (TERM), and the time until it is killed (10s, at most 30s).
+
+*--user* _USER_
+	Run _COMMAND_ as _USER_. It needs root, and a mount with *allow_other*.
+
+*--name* _NAME_
+	A mount runs one command of each name; another *protofs run* with that name waits.
 
 # THE CLOUD
 
@@ -411,7 +434,8 @@ with the standard layout also at the top. All but _snap/_ are listed once the st
 |  _roots/_
 :  roots by number and _by-time/_; a rename over _current_ publishes one
 |  _.ctl/_
-:  _status_, _stats.json_, _metrics_, _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data)
+:  _status_, _stats.json_, _metrics_, _upload_, _roots_, _errors_ (why a request failed), _lost_ (files that lost data), _run_
+   (for *protofs run*)
 
 These files in _.ctl/_ take commands:
 

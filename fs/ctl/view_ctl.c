@@ -9,6 +9,7 @@
  *    flush   "1": upload everything; "last": the same, after any running or due garbage
  *            collection; a UUID: upload that segment's missing objects again
  *    prune   the number of the oldest root to keep, or "keep N"
+ *    run     see run.h
  *    allow-data-loss   see data_loss.h; accept is its older name
  *
  * A command is one write(2), which returns its result; .ctl/errors has the cause of a failure.
@@ -22,12 +23,14 @@
 
 #include "base/clock.h"
 #include "engine/engine.h"
+#include "fs/core/programs.h"
 #include "fs/core/text.h"
 #include "fs/core/view.h"
 #include "fs/ctl/data_loss.h"
 #include "fs/ctl/gc.h"
 #include "fs/ctl/report.h"
 #include "fs/ctl/roots.h"
+#include "fs/ctl/run.h"
 #include "fs/ctl/snapshots.h"
 #include "fs/posix/view_tree.h"
 #include "fs/roots/prune.h"
@@ -76,6 +79,16 @@ void fs_health(struct fs *fs, struct health *ret)
 	const struct status_report report = report_now(fs);
 
 	health_evaluate(&report, ret);
+}
+
+bool fs_is_ready(struct fs *fs)
+{
+	const struct status_report report = report_now(fs);
+	struct health health;
+
+	health_evaluate(&report, &health);
+	return health.state != HEALTH_FAILED && !fs_is_stopping(fs) &&
+	       !(report.role == STATUS_FOLLOWER && report.members.lagging);
 }
 
 static int make_status(struct fs_request *request, struct buf *out)
@@ -197,7 +210,7 @@ struct ctl_file {
 	bool of_cloud;     /* exists only if the store has a cloud */
 };
 
-static const struct view view_ctl_roots;
+static const struct view view_ctl_roots, view_ctl_run;
 
 #define LOSS_COMMANDS "the UUID of a segment in wal/in/, or space, or cloud"
 
@@ -222,6 +235,7 @@ static const struct ctl_file ctl_files[] = {
 	 .command = data_loss_allow,
 	 .takes = LOSS_COMMANDS},
 	{.name = "gc", .make = make_gc, .command = do_gc, .takes = COLLECT_COMMANDS},
+	{.name = "run", .view = &view_ctl_run},
 };
 
 static bool exists(const struct fs *fs, const struct ctl_file *file)
@@ -241,9 +255,12 @@ static const struct ctl_file *file_of(const struct fs_request *request)
 
 static int file_getattr(struct fs_request *request, const uint64_t *handle, struct entry *ret)
 {
+	const struct ctl_file *file = file_of(request);
+	const bool writable = file->command || (file->view && file->view->write);
+
 	(void)handle;
 	ret->attr_timeout = FS_FOREVER;
-	attr_file(request->fs, &ret->attr, request->id, file_of(request)->command ? 0600 : 0400, 0,
+	attr_file(request->fs, &ret->attr, request->id, writable ? 0600 : 0400, 0,
 		  fs_started_ns(request->fs));
 	return 0;
 }
@@ -346,6 +363,16 @@ static const struct view view_ctl_roots = {
 	.setattr = file_setattr,
 	.open = ctl_roots_open,
 	.read = ctl_roots_read,
+};
+
+static const struct view view_ctl_run = {
+	.name = "run of .ctl",
+	.getattr = file_getattr,
+	.open = ctl_run_open,
+	.read = ctl_run_read,
+	.write = ctl_run_write,
+	.release = ctl_run_release,
+	.resume = ctl_run_resume,
 };
 
 /* ---- The directory -------------------------------------------------------------------------- */

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/clock.h"
 #include "base/cond.h"
 #include "base/invariant.h"
 #include "fs/fuse/protocol.h"
@@ -25,6 +26,7 @@ enum {
 	WORKERS_LARGE_MAX = 8,  /* blocked workers with larger buffers */
 	WORKERS_NOTIFY_S = 10,  /* how long notifications may delay shutdown */
 	WORKERS_DRAIN_S = 1,    /* how long they run before their waits are cancelled */
+	WORKERS_DELAY_MS = 10,  /* between two calls of delays_stop */
 	WORKERS_POSTPONE_S = 1, /* how long a request waits for them in order to be postponed */
 };
 
@@ -557,6 +559,26 @@ static void workers_watch(struct workers *workers)
 	}
 }
 
+static bool workers_are_connected(struct workers *workers)
+{
+	pthread_mutex_lock(&workers->lock);
+	const bool connected = !workers->ending;
+	pthread_mutex_unlock(&workers->lock);
+	return connected;
+}
+
+/* Keeps serving after workers_stop(), for as long as the owner asks. */
+static void workers_delay_stop(struct workers *workers)
+{
+	const struct workers_options *options = &workers->options;
+
+	while (options->delays_stop && workers_are_connected(workers) &&
+	       options->delays_stop(options->arg)) {
+		(void)options->tick(options->arg);
+		clock_sleep_ms(WORKERS_DELAY_MS);
+	}
+}
+
 static void *drain_run(void *arg)
 {
 	struct workers *workers = arg;
@@ -592,6 +614,7 @@ static void workers_quiesce(struct workers *workers)
 static void workers_wait(struct workers *workers)
 {
 	workers_watch(workers);
+	workers_delay_stop(workers);
 	workers_quiesce(workers);
 
 	pthread_mutex_lock(&workers->lock);

@@ -35,7 +35,9 @@ struct workers_options {
 	 */
 	bool (*tick)(void *arg);
 	unsigned tick_ms;
-	/* Called after workers_stop(), in a thread of its own, while requests are still served. May notify the kernel. */
+	/* Called periodically after workers_stop(). The run goes on while it returns true. May be NULL. */
+	bool (*delays_stop)(void *arg);
+	/* Called after that, in a thread of its own, while requests are still served. May notify the kernel. */
 	void (*drain)(void *arg);
 	/*
 	 * Called once at shutdown, by the thread of workers_run(), to cancel the remote waits of

@@ -77,8 +77,8 @@ const struct option_row option_table[] = {
 	FLAG("take_back", take_back, "Make a fenced store writable again; never put this in fstab"),
 	{"log", OPTION_PATH, 0, MOUNT(log_path), 0, 0, "FILE", "Log to FILE instead of syslog"},
 	{"http", OPTION_TEXT, 0, MOUNT(http), 0, 0, "HOST:PORT",
-	 "Serve a status page, /metrics and /healthz, e.g. on 127.0.0.1:9100"},
-	FLAG("http_public", http_public, "Let other machines fetch /metrics and /healthz"),
+	 "Serve a status page, /metrics and health checks, e.g. on 127.0.0.1:9100"},
+	FLAG("http_public", http_public, "Let other machines fetch /metrics and the health checks"),
 	FLAG("debug", debug, "Show every request; implies -f"),
 
 	{"cloud", OPTION_CLOUD, 0, CLOUD(cloud), 0, 0, "URL",

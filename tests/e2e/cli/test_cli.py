@@ -3,7 +3,7 @@
 from lib import *
 
 VERBS = ("init", "mount", "umount", "put", "cat", "ls", "root", "status", "fsck", "scrub", "backup", "restore",
-         "clone", "history", "cluster", "prune", "gc", "bench", "flush", "snapshot", "version")
+         "clone", "history", "cluster", "run", "prune", "gc", "bench", "flush", "snapshot", "version")
 
 
 @contextlib.contextmanager

@@ -1,0 +1,308 @@
+/*
+ * The supervisor polls .ctl/run for orders (process/run_order.h). That file is its only channel to
+ * the daemon, so it also works in another container.
+ *
+ *              RUN                STOP, or SIGTERM             timeout, KILL
+ *    WAITING -------> RUNNING ---------------------> STOPPING ---------------> KILLING
+ *       ^              |   |                             |                      ^   |
+ *       |              |   +------- KILL, or no daemon --|----------------------+   |
+ *       +--------------+---------------------------------+--------------------------+
+ *                              all processes of the command have ended
+ *
+ * In WAITING it has no file open, so the mount can be unmounted. In the other states it has a
+ * registration, whose descriptors the command inherits.
+ */
+#include "admin/target/supervisor.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "base/hash.h"
+#include "process/exit_code.h"
+#include "process/keeper.h"
+#include "process/log.h"
+#include "process/mountinfo.h"
+#include "process/run_lock.h"
+#include "process/run_order.h"
+#include "store/views.h"
+
+enum {
+	POLL_MS = 50,
+	RESTART_MS = 1000, /* after a failure; doubles until the command runs for STABLE_MS */
+	RESTART_MAX_MS = 8000,
+	STABLE_MS = 10000,
+	INHERITED_FD_MIN = 100, /* shell scripts redirect the low numbers */
+};
+
+enum state { WAITING, RUNNING, STOPPING, KILLING };
+
+struct registration {
+	int orders; /* .ctl/run */
+	int lock;   /* of process/run_lock.h; negative if it cannot be taken */
+};
+
+struct supervisor {
+	const struct supervisor_options *options;
+	enum state state;
+	uint64_t since_ms; /* in this state */
+	struct registration registration;
+	pid_t keeper;
+	uint64_t restart_ms;     /* the last pause after a failure */
+	uint64_t start_after_ms; /* the end of that pause */
+	const char *obstacle;    /* the reason for waiting that was logged last */
+	bool exits;              /* when the state is next WAITING */
+	int exit_code;
+};
+
+static void enter(struct supervisor *self, enum state state)
+{
+	self->state = state;
+	self->since_ms = clock_now_ms();
+	self->obstacle = NULL;
+}
+
+/* ---- The daemon ------------------------------------------------------------------------------ */
+
+static int open_orders(const char *mountpoint, int flags)
+{
+	char path[PATH_MAX];
+	CLEANUP(fd_close) int views = views_open(mountpoint, path);
+
+	if (views < 0)
+		return views;
+	const int fd = openat(views, ".ctl/run", flags | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
+}
+
+/* Returns an enum run_order, or -errno. Blocks while the daemon changes its role. */
+static int read_order(int fd)
+{
+	char line[16] = "";
+
+	if (pread(fd, line, sizeof(line) - 1, 0) < 0)
+		return -errno;
+	for (int order = 0; order < RUN_ORDERS; order++)
+		if (strcmp(line, run_order_line((enum run_order)order)) == 0)
+			return order;
+	return -EPROTO;
+}
+
+static void registration_done(struct registration *registration)
+{
+	fd_close(&registration->lock);
+	fd_close(&registration->orders);
+}
+
+static int make_inheritable(int *fd)
+{
+	const int copy = fcntl(*fd, F_DUPFD, INHERITED_FD_MIN);
+
+	if (copy < 0)
+		return -errno;
+	fd_close(fd);
+	*fd = copy;
+	return 0;
+}
+
+/* The kernel keeps this lock, so it also excludes supervisors in other containers. -EBUSY. */
+static int lock_name(int orders, const char *name)
+{
+	struct flock lock = {.l_type = F_WRLCK,
+			     .l_start = (off_t)(hash64_of(name, strlen(name)) >> 2),
+			     .l_len = 1};
+
+	if (fcntl(orders, F_OFD_SETLK, &lock) == 0)
+		return 0;
+	return errno == EAGAIN ? -EBUSY : -errno;
+}
+
+/* Returns RUN_ORDER_RUN if the command may start, another order, or -errno. */
+static int enroll(const struct supervisor_options *options, struct registration *ret)
+{
+	/* A copy of a mount has the file too. */
+	if (mountinfo_at(options->mountpoint, NULL) < 0)
+		return -ENOENT;
+	ret->orders = open_orders(options->mountpoint, O_RDWR);
+	if (ret->orders == -EAGAIN || ret->orders == -EROFS)
+		return RUN_ORDER_WAIT;
+	int r = ret->orders < 0 ? ret->orders : lock_name(ret->orders, options->name);
+	if (r == 0)
+		r = make_inheritable(&ret->orders);
+	if (r < 0)
+		return r;
+	ret->lock = run_lock_take(options->mountpoint);
+	r = ret->lock < 0 ? 0 : make_inheritable(&ret->lock);
+	if (r < 0)
+		return r;
+	if (pwrite(ret->orders, "1", 1, 0) < 0 && errno == ENOLCK)
+		log_warning(
+			"the daemon cannot see a lock on the directory above '%s', so after a crash "
+			"it would not wait for the command to end: make that directory readable, and "
+			"share it between the containers",
+			options->mountpoint);
+	/* The daemon is still alive, so its successor will find the lock. */
+	return read_order(ret->orders);
+}
+
+/* ---- Waiting --------------------------------------------------------------------------------- */
+
+/* RESULT is that of enroll(). NULL: waiting cannot help. */
+static const char *obstacle_of(int result)
+{
+	switch (result) {
+	case -ENOENT:
+	case -ENODATA:
+	case -EOPNOTSUPP:
+		return "it is not mounted, or its daemon is older than 0.3.0";
+	case -ENOTCONN:
+	case -ECONNABORTED:
+		return "its daemon is gone";
+	case -EBUSY:
+		return "another `protofs run` has the same --name";
+	case -EACCES:
+	case -EPERM:
+		return NULL;
+	case RUN_ORDER_FENCED:
+		return "an earlier command still has a process";
+	default:
+		return result < 0 ? strerror(-result) : "it does not lead, or is read-only";
+	}
+}
+
+static void try_to_start(struct supervisor *self)
+{
+	const struct supervisor_options *options = self->options;
+	int reader = open_orders(options->mountpoint, O_RDONLY);
+	int r = reader < 0 ? reader : read_order(reader);
+
+	fd_close(&reader);
+	if (r == -EACCES && mountinfo_at(options->mountpoint, NULL) < 0)
+		r = -ENOENT; /* the bare directory may be closed */
+	if (r == RUN_ORDER_RUN)
+		r = enroll(options, &self->registration);
+	if (r == RUN_ORDER_RUN) {
+		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
+		r = keeper_start(options->argv, options->user, &self->keeper);
+		if (r == 0) {
+			enter(self, RUNNING);
+			return;
+		}
+	}
+	registration_done(&self->registration);
+	const char *obstacle = obstacle_of(r);
+	if (!obstacle) {
+		log_error(
+			"cannot use '%s': %s. Run this as the owner of the mount, or as root with "
+			"--user on a mount with allow_other",
+			options->mountpoint, strerror(-r));
+		self->exits = true;
+		self->exit_code = EXIT_CODE_FAILED;
+	} else if (obstacle != self->obstacle) {
+		log_warning("waiting for '%s': %s", options->mountpoint, obstacle);
+	}
+	self->obstacle = obstacle;
+}
+
+/* ---- Running --------------------------------------------------------------------------------- */
+
+static void stop(struct supervisor *self, const char *why)
+{
+	log_warning("stopping '%s': %s", self->options->argv[0], why);
+	keeper_signal(self->keeper, self->options->stop_signal);
+	enter(self, STOPPING);
+}
+
+static void kill_command(struct supervisor *self, const char *why)
+{
+	log_warning("killing '%s': %s", self->options->argv[0], why);
+	keeper_signal(self->keeper, SIGKILL);
+	enter(self, KILLING);
+}
+
+static void follow_order(struct supervisor *self)
+{
+	const int order = read_order(self->registration.orders);
+
+	if (order < 0)
+		kill_command(self, "the daemon is gone");
+	else if (order != RUN_ORDER_RUN && order != RUN_ORDER_STOP)
+		kill_command(self, "this member no longer leads");
+	else if (self->state == RUNNING && order == RUN_ORDER_STOP)
+		stop(self, "the daemon hands over or unmounts");
+	else if (self->state == RUNNING && self->exits)
+		stop(self, "`protofs run` was asked to end");
+	else if (self->state == STOPPING &&
+		 clock_now_ms() - self->since_ms >= self->options->stop_timeout_ms)
+		kill_command(self, "it has not stopped within --stop-timeout");
+}
+
+/* The command has exited with STATUS, although it should run. */
+static void note_exit(struct supervisor *self, int status)
+{
+	const uint64_t now_ms = clock_now_ms();
+
+	if (status == 0 || status == KEEPER_CANNOT_EXECUTE) {
+		self->exits = true;
+		self->exit_code = status == 0 ? EXIT_CODE_DONE : EXIT_CODE_FAILED;
+		return;
+	}
+	if (self->restart_ms == 0 || now_ms - self->since_ms >= STABLE_MS)
+		self->restart_ms = RESTART_MS;
+	else if (self->restart_ms < RESTART_MAX_MS)
+		self->restart_ms *= 2;
+	self->start_after_ms = now_ms + self->restart_ms;
+	log_error("'%s' has failed with status %d: it starts again in %u s", self->options->argv[0],
+		  status, (unsigned)(self->restart_ms / 1000));
+}
+
+static void watch(struct supervisor *self)
+{
+	int status;
+
+	if (!keeper_reap(self->keeper, &status)) {
+		if (self->state != KILLING)
+			follow_order(self);
+		return;
+	}
+	/* A command may notice a failover first. Its status then says nothing about it. */
+	if (self->state == RUNNING && !self->exits &&
+	    read_order(self->registration.orders) == RUN_ORDER_RUN)
+		note_exit(self, status);
+	else
+		self->restart_ms = 0;
+	registration_done(&self->registration);
+	enter(self, WAITING);
+}
+
+int supervisor_run(const struct supervisor_options *options)
+{
+	static const int handled[] = {SIGCHLD, SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2};
+	const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
+	struct supervisor self = {.options = options, .registration = {.orders = -1, .lock = -1}};
+	sigset_t signals;
+
+	(void)signal(SIGPIPE, SIG_IGN); /* the reader of the log may exit */
+	(void)sigemptyset(&signals);
+	for (size_t i = 0; i < ARRAY_SIZE(handled); i++)
+		(void)sigaddset(&signals, handled[i]);
+	(void)sigprocmask(SIG_BLOCK, &signals, NULL);
+
+	for (;;) {
+		if (self.state != WAITING)
+			watch(&self);
+		else if (!self.exits && clock_now_ms() >= self.start_after_ms)
+			try_to_start(&self);
+		if (self.state == WAITING && self.exits)
+			return self.exit_code;
+		const int number = sigtimedwait(&signals, NULL, &pause);
+		if (number == SIGTERM || number == SIGINT || number == SIGQUIT)
+			self.exits = true;
+		else if (number > 0 && number != SIGCHLD && self.state == RUNNING)
+			keeper_signal(self.keeper, number);
+	}
+}

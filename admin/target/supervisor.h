@@ -1,0 +1,25 @@
+/* The loop of `protofs run`: keeps a command running while a mount leads. */
+#ifndef PROTOFS_ADMIN_TARGET_SUPERVISOR_H
+#define PROTOFS_ADMIN_TARGET_SUPERVISOR_H
+
+#include <pwd.h>
+#include <stdint.h>
+
+#include "base/attr.h"
+
+struct supervisor_options {
+	const char *mountpoint;    /* canonical; need not be mounted */
+	const char *name;          /* a mount runs one command of each name */
+	char *const *argv;         /* ends with NULL */
+	const struct passwd *user; /* NULL: the caller's */
+	int stop_signal;
+	uint64_t stop_timeout_ms; /* at most RUN_STOP_TIMEOUT_MAX_MS */
+};
+
+/*
+ * Returns the exit code after SIGTERM, SIGINT or SIGQUIT, or once the command has finished by
+ * itself. Logs each change of state. The process must have one thread.
+ */
+MUST_CHECK int supervisor_run(const struct supervisor_options *options);
+
+#endif

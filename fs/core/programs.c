@@ -1,0 +1,141 @@
+/* Counts supervised programs by the role in which they started; see programs.h. */
+#include "fs/core/programs.h"
+
+#include <errno.h>
+
+#include "base/clock.h"
+#include "fs/core/core.h"
+#include "fs/fuse/worker_pool.h"
+#include "process/run_lock.h"
+#include "status/members.h"
+
+void programs_init(struct programs *programs)
+{
+	*programs = (struct programs){.role = 1, .may_inherit = true};
+	pthread_mutex_init(&programs->lock, NULL);
+}
+
+void programs_done(struct programs *programs)
+{
+	pthread_mutex_destroy(&programs->lock);
+}
+
+void programs_next_role(struct programs *programs)
+{
+	pthread_mutex_lock(&programs->lock);
+	programs->role++;
+	programs->earlier += programs->current;
+	programs->current = 0;
+	programs->stop_until_ms = 0;
+	pthread_mutex_unlock(&programs->lock);
+}
+
+/* ---- The fence ------------------------------------------------------------------------------- */
+
+static bool has_inherited(struct fs *fs)
+{
+	if (!atomic_load(&fs->programs.may_inherit))
+		return false;
+	/* If this daemon can never test the lock, the supervisors were told so (ctl/run.c). */
+	const int r = run_lock_is_held(fs->options.mountpoint);
+	if (r > 0 || r == -EMFILE || r == -ENFILE || r == -ENOMEM)
+		return atomic_load(
+			&fs->programs.may_inherit); /* or a new program holds it by now */
+	atomic_store(&fs->programs.may_inherit, false);
+	return false;
+}
+
+bool programs_are_fenced(struct fs *fs)
+{
+	return atomic_load(&fs->programs.earlier) > 0 || has_inherited(fs);
+}
+
+int programs_check_fence(struct fs *fs, struct reterr *err)
+{
+	if (!programs_are_fenced(fs))
+		return 0;
+	return reterr_set(
+		err, -EROFS,
+		"a program that `protofs run` started before the last failover or mount still has a "
+		"process, so nothing can be changed: resume or kill that process");
+}
+
+/* ---- Orders ---------------------------------------------------------------------------------- */
+
+enum standing { FOLLOWS, LEADS_WITHOUT_QUORUM, LEADS };
+
+/* The cluster knows of a deposition before the role ends. */
+static enum standing standing_of(const struct fs *fs)
+{
+	const struct fs_cluster *cluster = fs->options.cluster;
+	struct members_status status;
+
+	if (fs->options.read_only || fs_only_reads(fs))
+		return FOLLOWS;
+	if (!cluster)
+		return LEADS;
+	cluster->status(cluster->arg, &status);
+	if (!status.is_leader)
+		return FOLLOWS;
+	return status.majority ? LEADS : LEADS_WITHOUT_QUORUM;
+}
+
+bool fs_is_stopping(const struct fs *fs)
+{
+	return workers_are_stopping(fs->workers);
+}
+
+bool fs_leads(struct fs *fs)
+{
+	return standing_of(fs) == LEADS && !programs_are_fenced(fs) && !fs_is_stopping(fs);
+}
+
+int programs_add(struct fs *fs, uint64_t *ret)
+{
+	struct programs *programs = &fs->programs;
+
+	if (!fs_leads(fs))
+		return -EAGAIN;
+	pthread_mutex_lock(&programs->lock);
+	programs->current++;
+	*ret = programs->role;
+	pthread_mutex_unlock(&programs->lock);
+	return 0;
+}
+
+void programs_remove(struct programs *programs, uint64_t ticket)
+{
+	pthread_mutex_lock(&programs->lock);
+	if (ticket == programs->role)
+		programs->current--;
+	else
+		programs->earlier--;
+	pthread_mutex_unlock(&programs->lock);
+}
+
+enum run_order programs_order(struct fs *fs, uint64_t ticket)
+{
+	const enum standing standing = standing_of(fs);
+
+	pthread_mutex_lock(&fs->programs.lock);
+	const bool is_current = ticket == fs->programs.role;
+	pthread_mutex_unlock(&fs->programs.lock);
+	if (!is_current || standing == FOLLOWS)
+		return RUN_ORDER_KILL;
+	if (!fs_is_stopping(fs))
+		return RUN_ORDER_RUN;
+	return standing == LEADS ? RUN_ORDER_STOP : RUN_ORDER_KILL; /* a clean stop needs fsync */
+}
+
+bool programs_delay_stop(struct fs *fs)
+{
+	struct programs *programs = &fs->programs;
+	const uint64_t now_ms = clock_now_ms();
+
+	pthread_mutex_lock(&programs->lock);
+	if (programs->stop_until_ms == 0)
+		programs->stop_until_ms = now_ms + RUN_STOP_WAIT_MS;
+	const bool waits = programs->current > 0 && now_ms < programs->stop_until_ms;
+	pthread_mutex_unlock(&programs->lock);
+	return waits && standing_of(fs) == LEADS;
+}

@@ -1,0 +1,58 @@
+/*
+ * The programs that `protofs run` supervises, and the fence against those of an earlier role.
+ *
+ * A supervisor registers a program by opening .ctl/run for writing. The program's processes inherit
+ * that file, so the kernel releases it only when the last of them has exited.
+ *
+ *               fs_stop() while this member leads           the role ends
+ *    RUN ----------------------------------------> STOP ------------------> KILL
+ *     |                                                                      ^
+ *     +------------------------- this member is deposed ---------------------+
+ *
+ * 1. In STOP the role goes on until all programs have ended, for at most RUN_STOP_WAIT_MS.
+ * 2. A program may have cached what another leader has changed since. So while a program of an
+ *    earlier role exists, the mount is fenced: it accepts no change, and registers no program.
+ * 3. The same holds while a program of an earlier daemon exists (process/run_lock.h).
+ *
+ * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is a leaf.
+ */
+#ifndef PROTOFS_FS_CORE_PROGRAMS_H
+#define PROTOFS_FS_CORE_PROGRAMS_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "fs/core/view.h"
+#include "process/run_order.h"
+
+struct programs {
+	pthread_mutex_t lock;
+	uint64_t role;           /* counts the roles from 1; under LOCK */
+	unsigned current;        /* programs of this role; under LOCK */
+	uint64_t stop_until_ms;  /* 0 before STOP; under LOCK */
+	atomic_uint earlier;     /* programs of earlier roles; written under LOCK */
+	atomic_bool may_inherit; /* an earlier daemon's programs are not known to have ended */
+};
+
+void programs_init(struct programs *programs);
+void programs_done(struct programs *programs);
+
+/* Whether fs_stop() was called in this role. */
+bool fs_is_stopping(const struct fs *fs);
+
+/* Call between two roles. */
+void programs_next_role(struct programs *programs);
+/* Call repeatedly after fs_stop(). Whether the role should go on, for programs that are stopping. */
+bool programs_delay_stop(struct fs *fs);
+
+bool programs_are_fenced(struct fs *fs);
+/* -EROFS if they are, and ERR says why. */
+MUST_CHECK int programs_check_fence(struct fs *fs, struct reterr *err);
+
+/* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless fs_leads(). */
+MUST_CHECK int programs_add(struct fs *fs, uint64_t *ret);
+void programs_remove(struct programs *programs, uint64_t ticket);
+/* What the supervisor of TICKET has to do: RUN_ORDER_RUN, RUN_ORDER_STOP or RUN_ORDER_KILL. */
+enum run_order programs_order(struct fs *fs, uint64_t ticket);
+
+#endif

@@ -1,0 +1,67 @@
+/* .ctl/run; see run.h. A handle is a program's ticket, or 0 for a reader. */
+#include "fs/ctl/run.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "fs/core/core.h"
+#include "process/run_lock.h"
+
+int ctl_run_open(struct fs_request *request, int flags, struct opened *ret)
+{
+	ret->direct_io = true;
+	ret->flushless = true;
+	return open_changes(flags) ? programs_add(request->fs, &ret->handle) : 0;
+}
+
+static enum run_order order_for(struct fs *fs, uint64_t ticket)
+{
+	if (ticket != 0)
+		return programs_order(fs, ticket);
+	if (fs_leads(fs))
+		return RUN_ORDER_RUN;
+	return !fs_only_reads(fs) && programs_are_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
+}
+
+int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,
+		 uint64_t offset, struct slice *ret)
+{
+	(void)flags;
+	(void)data;
+	const char *line = offset == 0 ? run_order_line(order_for(request->fs, handle)) : "";
+	const size_t length = strlen(line);
+
+	*ret = (struct slice){.data = (const uint8_t *)line, .size = size < length ? size : length};
+	return 0;
+}
+
+int ctl_run_write(struct fs_request *request, uint64_t handle, int flags, const void *data,
+		  size_t size, uint64_t offset)
+{
+	(void)handle;
+	(void)flags;
+	(void)data;
+	(void)size;
+	(void)offset;
+	request_block(request);
+	if (run_lock_is_held(fs_options(request->fs)->mountpoint) > 0)
+		return 0;
+	return reterr_set(
+		&request->err, -ENOLCK,
+		"`protofs run` and this daemon do not share a readable directory above the "
+		"mountpoint, so the next daemon could not wait for the program to end");
+}
+
+void ctl_run_release(struct fs_request *request, uint64_t handle, int flags)
+{
+	(void)flags;
+	if (handle != 0)
+		programs_remove(&request->fs->programs, handle);
+}
+
+bool ctl_run_resume(struct fs_request *request, int flags)
+{
+	(void)request;
+	(void)flags;
+	return true;
+}

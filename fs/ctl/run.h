@@ -1,0 +1,23 @@
+/*
+ * .ctl/run: the daemon's side of `protofs run`. core/programs.h has the rules.
+ *
+ *    read              the current order (enum run_order), as one line
+ *    open for writing  registers a program until the last close; reads then give its orders
+ *    write             fails with ENOLCK unless this daemon sees the lock of process/run_lock.h
+ *
+ * These are the operations of its view.
+ */
+#ifndef PROTOFS_FS_CTL_RUN_H
+#define PROTOFS_FS_CTL_RUN_H
+
+#include "fs/core/view.h"
+
+MUST_CHECK int ctl_run_open(struct fs_request *request, int flags, struct opened *ret);
+MUST_CHECK int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data,
+			    size_t size, uint64_t offset, struct slice *ret);
+MUST_CHECK int ctl_run_write(struct fs_request *request, uint64_t handle, int flags,
+			     const void *data, size_t size, uint64_t offset);
+void ctl_run_release(struct fs_request *request, uint64_t handle, int flags);
+bool ctl_run_resume(struct fs_request *request, int flags);
+
+#endif

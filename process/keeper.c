@@ -1,0 +1,209 @@
+/* The process between `protofs run` and its command; see keeper.h. */
+#include "process/keeper.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "process/log.h"
+
+enum { SWEEP_PAUSE_MS = 5, SWEEP_PAUSE_MAX_MS = 200 };
+
+/* Asks the keeper to kill the command, since it could not forward a SIGKILL. */
+#define SIGNAL_KILL_COMMAND SIGRTMAX
+
+static int status_of(int wait_status)
+{
+	return WIFEXITED(wait_status) ? WEXITSTATUS(wait_status)
+				      : KEEPER_SIGNALLED + WTERMSIG(wait_status);
+}
+
+/* ---- Killing descendants --------------------------------------------------------------------- */
+
+/* The pid of a child cannot be reused before it is reaped, so this never hits another process. */
+static void kill_children(void)
+{
+	DIR *processes = opendir("/proc");
+	const struct dirent *entry;
+	siginfo_t unused;
+
+	if (!processes)
+		return; /* the caller keeps waiting for them */
+	while ((entry = readdir(processes))) {
+		const long pid = strtol(entry->d_name, NULL, 10);
+		if (pid > 0 && waitid(P_PID, (id_t)pid, &unused, WEXITED | WNOHANG | WNOWAIT) == 0)
+			(void)kill((pid_t)pid, SIGKILL);
+	}
+	(void)closedir(processes);
+}
+
+/* Returns when none is left. The children of a killed child become children of this process. */
+static void kill_descendants(void)
+{
+	uint64_t pause_ms = SWEEP_PAUSE_MS;
+	pid_t reaped;
+
+	while ((reaped = waitpid(-1, NULL, WNOHANG)) >= 0) {
+		if (reaped > 0)
+			continue;
+		kill_children();
+		clock_sleep_ms(pause_ms);
+		if (pause_ms < SWEEP_PAUSE_MAX_MS)
+			pause_ms += SWEEP_PAUSE_MS;
+	}
+}
+
+/* ---- The command ----------------------------------------------------------------------------- */
+
+/*
+ * Makes the kernel kill this process group when the keeper's SOCKETS are closed. The end that is
+ * closed first signals the owner of the other. Unlike PR_SET_PDEATHSIG, this covers children, and
+ * survives a change of user.
+ */
+static int die_with(const int sockets[static 2])
+{
+	for (int i = 0; i < 2; i++)
+		if (fcntl(sockets[i], F_SETOWN, -getpid()) < 0 ||
+		    fcntl(sockets[i], F_SETSIG, SIGKILL) < 0 ||
+		    fcntl(sockets[i], F_SETFL, O_ASYNC) < 0)
+			return -errno;
+	return 0;
+}
+
+static int become(const struct passwd *user)
+{
+	if (user->pw_uid != geteuid() && (initgroups(user->pw_name, user->pw_gid) < 0 ||
+					  setgid(user->pw_gid) < 0 || setuid(user->pw_uid) < 0))
+		return -errno;
+	if (setenv("HOME", user->pw_dir, 1) < 0 || setenv("USER", user->pw_name, 1) < 0 ||
+	    setenv("LOGNAME", user->pw_name, 1) < 0)
+		return -errno;
+	return 0;
+}
+
+/* Returns only if it fails. */
+static int execute(char *const argv[], const struct passwd *user, const int sockets[static 2])
+{
+	sigset_t none;
+
+	int r = setsid() < 0 ? -errno : die_with(sockets);
+	if (r == 0 && user)
+		r = become(user);
+	if (r < 0)
+		return r;
+	for (int number = 1; number < NSIG; number++)
+		(void)signal(number, SIG_DFL);
+	(void)sigemptyset(&none);
+	(void)sigprocmask(SIG_SETMASK, &none, NULL);
+	(void)execvp(argv[0], argv);
+	return -errno;
+}
+
+/* ---- The keeper ------------------------------------------------------------------------------ */
+
+/* Reaps orphans, but leaves COMMAND a zombie, which reserves the id of its process group. */
+static bool has_exited(pid_t command)
+{
+	for (;;) {
+		siginfo_t child = {0};
+		if (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) < 0 ||
+		    child.si_pid == command)
+			return true;
+		if (child.si_pid == 0)
+			return false;
+		(void)waitpid(child.si_pid, NULL, 0);
+	}
+}
+
+/* Forwards the signals of PARENT until the command has to end. Returns its exit status. */
+static int keep(pid_t parent, pid_t command, const sigset_t *signals)
+{
+	int status = 0;
+
+	while (getppid() == parent && !has_exited(command)) {
+		siginfo_t info;
+		const int number = sigwaitinfo(signals, &info);
+		if (number < 0 || number == SIGCHLD || number == SIGCONT || info.si_pid != parent)
+			continue;
+		if (number == SIGNAL_KILL_COMMAND)
+			break;
+		(void)kill(command, number);
+	}
+	(void)kill(command, SIGKILL); /* it may not have its process group yet */
+	(void)kill(-command, SIGKILL);
+	(void)waitpid(command, &status, 0);
+	kill_descendants();
+	return status_of(status);
+}
+
+/* Runs in the keeper, and returns its exit status. All SIGNALS are blocked. */
+static int run_keeper(pid_t parent, char *const argv[], const struct passwd *user,
+		      const sigset_t *signals)
+{
+	int sockets[2];
+	pid_t command = -1;
+
+	/* With its own name and session it survives a killall, and a kill of the caller's group. */
+	(void)prctl(PR_SET_NAME, "protofs-keeper");
+	if (setsid() >= 0 && prctl(PR_SET_CHILD_SUBREAPER, 1) == 0 &&
+	    prctl(PR_SET_PDEATHSIG, SIGCHLD) == 0 &&
+	    socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) == 0)
+		command = fork();
+	if (command > 0)
+		return keep(parent, command, signals);
+	const int r = command < 0 ? -errno : execute(argv, user, sockets);
+	log_error("cannot start '%s': %s", argv[0], strerror(-r));
+	return KEEPER_CANNOT_EXECUTE;
+}
+
+/* ---- The caller ------------------------------------------------------------------------------ */
+
+int keeper_start(char *const argv[], const struct passwd *user, pid_t *ret)
+{
+	const pid_t parent = getpid();
+	sigset_t all, before;
+
+	if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0)
+		return -errno;
+	(void)sigfillset(&all);
+	(void)sigprocmask(SIG_BLOCK, &all, &before);
+	const pid_t keeper = fork();
+	if (keeper == 0)
+		_exit(run_keeper(parent, argv, user, &all));
+	const int r = keeper < 0 ? -errno : 0;
+	(void)sigprocmask(SIG_SETMASK, &before, NULL);
+	if (r == 0)
+		*ret = keeper;
+	return r;
+}
+
+void keeper_signal(pid_t keeper, int number)
+{
+	(void)kill(keeper, number == SIGKILL ? SIGNAL_KILL_COMMAND : number);
+	(void)kill(keeper, SIGCONT);
+}
+
+bool keeper_reap(pid_t keeper, int *ret_status)
+{
+	int status = 0;
+	pid_t reaped;
+
+	do /* as process 1 of a container, the caller also adopts unrelated orphans */
+		reaped = waitpid(-1, &status, WNOHANG);
+	while (reaped > 0 && reaped != keeper);
+	if (reaped != keeper)
+		return false;
+	if (WIFSIGNALED(status))
+		kill_descendants();
+	*ret_status = status_of(status);
+	return true;
+}

@@ -1,0 +1,235 @@
+#!/usr/bin/python3
+"""protofs run: a command runs on the leader only, stops before a handover, and changes nothing in a later leadership."""
+from cluster_lib import *
+from run_lib import *
+
+# Appends to MNT/events when it starts and stops. Of its two children, one leaves the session, as PostgreSQL's do.
+SERVER = """
+note() { echo "$1" | dd of="$0/events" oflag=append conv=notrunc,fsync status=none; }
+trap 'note stop; exit' TERM
+trap 'echo reloaded' HUP
+sleep 1000 &
+setsid sh -c 'echo detached; exec sleep 1000' &
+note start
+echo started
+while :; do wait; done
+"""
+PATIENT = "--stop-timeout", "30s"
+
+
+def serving(mnt, *options, **more):
+    return Supervisor(*PATIENT, *options, mnt, "--", "sh", "-c", SERVER, mnt, **more)
+
+
+def events(mnt):
+    with contextlib.suppress(FileNotFoundError):
+        return read_text(f"{mnt}/events").split()
+    return []
+
+
+def wait_started(supervisor, mnt, before, count=1):
+    """Until the server has started for the COUNT-th time, after the events BEFORE. Returns the supervisor's descendants."""
+    supervisor.wait_says("started\n", count)
+    supervisor.wait_says("detached\n", count)
+    check_eq(events(mnt), [*before, "start"], "the events")
+    return supervisor.family()[1:]
+
+
+def wait_ended(pids):
+    wait_for(lambda: not any(map(is_alive, pids)), "all processes of the command end")
+
+
+def check_fenced(mnt):
+    check_errno(errno.EROFS, "a change while an old process exists", write, mnt / "new", b"")
+    check_in("still has a process", errors_text(mnt), ".ctl/errors")
+    check_in("old_program", [reason["reason"] for reason in stats(mnt)["health"]["reasons"]], "the health")
+
+
+@test
+def it_follows_a_mount_that_comes_and_goes():
+    with Store("--layout", "files") as store:
+        mnt = store.mount()
+        with serving(mnt) as supervisor:
+            supervisor.wait_says("it is not mounted")
+            with mnt:
+                wait_started(supervisor, mnt, [])
+                supervisor.process.send_signal(signal.SIGHUP)
+                supervisor.wait_says("reloaded")
+                mnt.terminate()
+                mnt.start()
+                pids = wait_started(supervisor, mnt, ["start", "stop"], 2)
+                mnt.kill9(clean=False)
+                wait_ended(pids)
+                supervisor.wait_says("its daemon is gone")
+                mnt.clean()
+                mnt.start()
+                pids = wait_started(supervisor, mnt, ["start", "stop", "start"], 3)
+                supervisor.terminate()
+                check_eq((events(mnt)[-1], list(filter(is_alive, pids))), ("stop", []), "the last event, and processes that are left")
+            check_eq(os.listdir(mnt), [], "what was written below the mount")
+
+
+@test
+def what_the_exit_of_the_command_means():
+    with Store() as store, store.mount() as mnt:
+        check_eq(protofs("run", mnt, "--", "printf", "%s\n", "--help").out, "--help\n", "the output of a command that finishes")
+        refused("run", mnt, "--", "/nonexistent", says=["cannot start '/nonexistent'"])
+        done = protofs("run", mnt, "--", "sh", "-c", '[ -e "$0" ] || { touch "$0"; exit 3; }', mnt / "tried")
+        check_in("has failed with status 3", done.err, "the log")
+        deaf = 'trap "echo got INT" INT; echo up; while :; do sleep 1000 & wait; done'
+        with Supervisor("--stop-signal=int", "--stop-timeout=200ms", mnt, "--", "sh", "-c", deaf) as supervisor:
+            supervisor.wait_says("up\n")
+            supervisor.terminate()
+            check_in("has not stopped within --stop-timeout", supervisor.output(), "the log")
+        refused("run", mnt / "none", "--", "true", says=["No such file"])
+        for wrong in [mnt], [mnt, "true"], [mnt, "--"], ["--", "true"], [mnt, "more", "--", "true"]:
+            refused("run", *wrong, code=2)
+        for option in "--stop-signal=NONE", "--stop-timeout=31s", "--user=no such user":
+            refused("run", option, mnt, "--", "true", code=2, says=[option.split("=")[0]])
+
+
+@test
+def a_copy_of_the_mount_starts_nothing():
+    with Store() as store, store.mount() as mnt, temporary_dir() as copy:
+        run(["cp", "-r", mnt / ".ctl", copy])
+        check_eq(read_text(f"{copy}/.ctl/run"), "run\n", "the copied order")
+        with contextlib.suppress(OSError):  # as cp -a does, where the filesystem has extended attributes
+            os.setxattr(copy, "user.protofs.store", os.getxattr(mnt, "user.protofs.store"))
+        with serving(copy) as supervisor:
+            supervisor.wait_says("it is not mounted")
+
+
+@test
+def no_process_outlives_a_killed_supervisor_or_keeper():
+    with Store() as store, store.mount() as mnt, serving(mnt) as first:
+        pids = wait_started(first, mnt, [])
+        with serving(mnt) as second:
+            second.wait_says("has the same --name")
+            protofs("run", "--name=other", mnt, "--", "true")
+            first.process.kill()
+            pids, old = wait_started(second, mnt, ["start"]), pids
+            wait_ended(old)
+            os.kill(pids[0], signal.SIGKILL)
+            wait_ended(pids)
+
+
+@test
+def a_survivor_of_supervisor_keeper_and_daemon_fences_the_next_daemon():
+    with Store() as store, store.mount() as mnt, serving(mnt) as supervisor:
+        pids = wait_started(supervisor, mnt, [])[1:]
+        survivor, = [pid for pid in pids[1:] if os.getsid(pid) == pid]
+        try:
+            supervisor.kill_with_keeper()
+            wait_ended(set(pids) - {survivor})
+            mnt.kill9()
+            mnt.start()
+            supervisor.start()
+            supervisor.wait_says("an earlier command still has a process")
+            check_fenced(mnt)
+        finally:
+            os.kill(survivor, signal.SIGKILL)
+        wait_started(supervisor, mnt, ["start"], 2)
+        write(mnt / "new", b"")
+
+
+@test
+def from_a_container_that_shares_only_the_directory_of_the_mount():
+    need_root("for namespaces")
+    # It is process 1, and has no network, no capability and no store.
+    container = ["unshare", "--pid", "--net", "--ipc", "--fork", "--kill-child", "--mount-proc", "--propagation=slave", "sh", "-c",
+                 'umount -alt fuse.protofs; mount -t tmpfs none "$0" && exec setpriv --bounding-set=-all "$@"']
+    with Store() as store:
+        shell(f"mount --bind {store.base} {store.base} && mount --make-shared {store.base}")
+        mnt = store.mount(wrapper=["unshare", "--pid", "--fork", "--kill-child"])
+        with serving(mnt, wrapper=[*container, store]) as supervisor:
+            supervisor.wait_says("it is not mounted")
+            with mnt:
+                pids = wait_started(supervisor, mnt, [])
+                for pid in pids:  # as `docker pause` does
+                    pause(pid)
+                mnt.kill9(clean=False)
+                detach(mnt.path)
+                mnt.start()
+                check_fenced(mnt)
+                signal_all(pids, signal.SIGCONT)
+                wait_started(supervisor, mnt, ["start"], 2)
+                mnt.terminate()
+                supervisor.wait_says("the daemon hands over or unmounts")
+                check("cannot see a lock" not in supervisor.output(), "the daemon does not see the lock")
+
+
+@test
+def it_says_if_the_next_daemon_could_not_see_its_lock():
+    need_root("for a bind mount")
+    with Store() as store, store.mount() as mnt, temporary_dir() as elsewhere:
+        os.mkdir(f"{elsewhere}/data")
+        run(["mount", "--bind", mnt, f"{elsewhere}/data"])
+        check_in("cannot see a lock", protofs("run", f"{elsewhere}/data", "--", "true").err, "the log")
+
+
+class HttpCluster(Cluster):
+    def add(self, *args):
+        port = free_port()
+        self.options = (f"http=127.0.0.1:{port}",)
+        super().add(*args).port = port
+
+
+@contextlib.contextmanager
+def supervised_cluster():
+    """Yields a cluster whose members have a .supervisor and a .port for HTTP."""
+    with HttpCluster() as cluster, contextlib.ExitStack() as stack:
+        for member in cluster.members:
+            member.supervisor = stack.enter_context(serving(member))
+        yield cluster
+
+
+def answer(member, path):
+    return http_status("127.0.0.1", member.port, path)
+
+
+def wait_only_leader(cluster, leader):
+    wait_for(lambda: all((answer(member, "/leader"), answer(member, "/readyz")) == (200 if member is leader else 503, 200)
+                         for member in cluster.members), f"all are ready, and only {leader.name} leads")
+
+
+@test
+def a_handover_waits_for_a_clean_stop():
+    with supervised_cluster() as cluster:
+        old, new = cluster.writer(), cluster.followers()[0]
+        pids = wait_started(old.supervisor, old, [])
+        wait_only_leader(cluster, old)
+        pause(pids[1])  # the server is slow to stop
+        with subprocess.Popen([PROTOFS, "cluster", "promote", new], stdout=subprocess.DEVNULL) as promote:
+            old.supervisor.wait_says("stopping")
+            check_eq((answer(old, "/leader"), answer(old, "/readyz")), (503, 503), "/leader and /readyz during the handover")
+            check_eq(old.role(), "writer", "the role of the old leader")
+            os.kill(pids[1], signal.SIGCONT)
+        check_eq(promote.returncode, 0, "the exit code of promote")
+        wait_started(new.supervisor, new, ["start", "stop"])
+        check_eq(list(filter(is_alive, pids)), [], "processes of the old server")
+        wait_only_leader(cluster, new)
+
+
+@test
+def a_deposed_member_changes_nothing_until_its_command_has_ended():
+    need_full_run("an election")
+    with supervised_cluster() as cluster:
+        old, others = cluster.writer(), cluster.followers()
+        pids = wait_started(old.supervisor, old, [])
+        pause(old.supervisor.process.pid)
+        pause(old.mount.pid)
+        new = wait_for(lambda: next((member for member in others if answer(member, "/leader") == 200), None), "a failover")
+        wait_started(new.supervisor, new, ["start"])
+        os.kill(old.mount.pid, signal.SIGCONT)
+        wait_for(lambda: old.role() == "follower", "the old leader follows")
+        cluster.elect(old)
+        check_fenced(old)
+        check_eq(answer(old, "/leader"), 503, "/leader")
+        check(all(map(is_alive, pids)), "the old server has ended by itself")
+        old.supervisor.process.send_signal(signal.SIGCONT)
+        wait_started(old.supervisor, old, ["start", "start", "stop"], 2)
+        check_in("killing 'sh': this member no longer leads", old.supervisor.output(), "the log")
+        wait_only_leader(cluster, old)
+
+
+main()
