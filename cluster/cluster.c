@@ -355,6 +355,11 @@ enum cluster_role cluster_role(struct cluster *cluster)
 	return role;
 }
 
+const struct secret *cluster_secret(const struct cluster *cluster)
+{
+	return cluster->options.secret;
+}
+
 struct slice cluster_settings(const struct cluster *cluster)
 {
 	return cluster->options.settings;

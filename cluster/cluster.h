@@ -25,6 +25,7 @@
 #include "cluster/transport/identity.h"
 
 struct cluster;
+struct secret;
 
 enum cluster_role {
 	CLUSTER_FOLLOWER, /* replicates the leader, or waits for one; read-only */
@@ -36,6 +37,8 @@ struct cluster_options {
 	const char *store;     /* its directory; borrowed */
 	uint64_t election_ms;  /* election timeout; 0: 1.5 s */
 	struct slice settings; /* passed to joining members; opaque and borrowed */
+	/* Lets blank peers join (admin/secret.h); borrowed. NULL: only join tokens do. */
+	const struct secret *secret;
 	/* Asks to reopen the store for cluster_role(). Any thread, no lock held; must not block. */
 	void (*role_changed)(void *arg);
 	/* Replicated data, roots or deletions were applied. Same calling rules. */
@@ -54,6 +57,8 @@ void cluster_close(struct cluster *cluster);
 enum cluster_role cluster_role(struct cluster *cluster);
 /* Returns cluster_options.settings. */
 struct slice cluster_settings(const struct cluster *cluster);
+/* Returns cluster_options.secret. */
+const struct secret *cluster_secret(const struct cluster *cluster);
 
 /* Lends the store, opened for ROLE, until cluster_detach(). SINK is NULL on the leader. */
 void cluster_attach(struct cluster *cluster, enum cluster_role role, struct segment_source *source,

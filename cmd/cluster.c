@@ -182,6 +182,7 @@ static const struct {
 	const char *name;
 	subcommand_fn *run;
 } actions[] = {
+	{"start", cluster_start},
 	{"create", cluster_create},
 	{"invite", cluster_invite},
 	{"join", cluster_join},
@@ -197,14 +198,15 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 {
 	switch (key) {
 	case ARGP_KEY_ARG:
-		argp_error(state,
-			   "create, invite, join, wait, status, promote, remove or renew, not '%s'",
-			   arg);
+		argp_error(
+			state,
+			"start, create, invite, join, wait, status, promote, remove or renew, not '%s'",
+			arg);
 		return 0;
 	case ARGP_KEY_END:
 		argp_error(
 			state,
-			"create, invite, join, wait, status, promote, remove or renew is missing");
+			"start, create, invite, join, wait, status, promote, remove or renew is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -215,11 +217,12 @@ int subcommand_cluster(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.parser = parse_cluster,
-		.args_doc = "create STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
-			    "WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE "
-			    "TOKEN",
+		.args_doc =
+			"start STORE MNT\ncreate STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
+			"WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE "
+			"TOKEN",
 		.doc = "Replicate a store across several machines. `protofs cluster ACTION "
-		       "--help` says more of each action.\vcreate makes STORE the first "
+		       "--help` says more of each action.\vstart runs a member, and founds or joins its cluster as needed; create makes STORE the first "
 		       "member of a new cluster; invite prints a join token for another "
 		       "machine; wait returns when a member has caught up; status shows the "
 		       "members; promote makes one of them the leader; remove removes one; "

@@ -9,6 +9,7 @@
 
 #include "admin/target/target.h"
 #include "base/buf.h"
+#include "base/invariant.h"
 #include "cluster/admin/membership.h"
 #include "cluster/transport/address.h"
 #include "cmd/args.h"
@@ -96,12 +97,11 @@ static error_t parse_join(int key, char *arg, struct argp_state *state)
 }
 
 /* Debian's /etc/hosts maps the host name to 127.0.1.1, which other machines cannot reach. */
-static void warn_of_loopback(const struct joining *joining)
+void cluster_warn_of_loopback(const struct identity *identity)
 {
-	const struct identity *identity = &joining->membership.identity;
 	const char *address = identity->address;
 
-	if (!joining->listen || !address_is_loopback(identity->listen) ||
+	if (!address_is_loopback(identity->listen) ||
 	    strncmp(address, "localhost:", strlen("localhost:")) == 0 ||
 	    strspn(address, "0123456789.:[]") == strlen(address))
 		return;
@@ -270,7 +270,8 @@ int cluster_create(int argc, char **argv)
 	if (r == 0) {
 		(void)printf("'%s' is the first member of a cluster, and listens at %s\n",
 			     joining.slots[0], joining.membership.identity.listen);
-		warn_of_loopback(&joining);
+		if (joining.listen)
+			cluster_warn_of_loopback(&joining.membership.identity);
 	}
 	membership_done(&joining.membership);
 	free(store);
@@ -279,20 +280,31 @@ int cluster_create(int argc, char **argv)
 
 /* ---- join ------------------------------------------------------------------------------------- */
 
-/* Creates the store of a member that the cluster has already added. */
-static int build(struct joining *joining, const struct uuid *uuid,
-		 const struct destination *destination, struct reterr *err)
+int cluster_make_store(const struct membership *membership, const char *directory,
+		       struct reterr *err)
 {
-	const struct identity *identity = &joining->membership.identity;
+	const struct identity *identity = &membership->identity;
+	/* The cluster has encoded its layout in the store's UUID. */
+	const struct member *self = cluster_config_find(&membership->state.config, identity->node);
+	struct joining joining = {.membership = *membership, .directory = directory};
+
+	invariant(self);
 	const struct engine_format_options format = {.block_size = identity->block_size,
 						     .node = identity->node,
-						     .store = *uuid,
+						     .store = self->store,
 						     .prepare = write_membership,
-						     .arg = joining};
+						     .arg = &joining};
+	return store_make(directory, &format, err);
+}
+
+/* Creates the store of a member that the cluster has already added. */
+static int build(const struct joining *joining, const struct destination *destination,
+		 struct reterr *err)
+{
+	const struct identity *identity = &joining->membership.identity;
 	struct reterr cause = {0};
 
-	joining->directory = destination->partial;
-	int r = store_make(destination->partial, &format, &cause);
+	int r = cluster_make_store(&joining->membership, destination->partial, &cause);
 	if (r == 0)
 		r = destination_take(destination, &cause);
 	if (r == 0)
@@ -374,13 +386,8 @@ static int join(struct joining *joining, struct reterr *err)
 		r = uuid_random(&uuid);
 	if (r == 0)
 		r = membership_join(&token, &uuid, &joining->membership, err);
-	if (r == 0) {
-		const struct membership *joined = &joining->membership;
-		const struct member *self =
-			cluster_config_find(&joined->state.config, joined->identity.node);
-		/* The cluster has encoded its layout in the UUID. */
-		r = build(joining, self ? &self->store : &uuid, &destination, err);
-	}
+	if (r == 0)
+		r = build(joining, &destination, err);
 	if (r < 0 && joining->made_mountpoint)
 		(void)rmdir(joining->mountpoint);
 	return r;
@@ -414,7 +421,8 @@ int cluster_join(int argc, char **argv)
 		(void)printf("'%s' is member %" PRIu32 " of the cluster, and listens at %s\n",
 			     joining.slots[0], joining.membership.identity.node,
 			     joining.membership.identity.listen);
-		warn_of_loopback(&joining);
+		if (joining.listen)
+			cluster_warn_of_loopback(&joining.membership.identity);
 	}
 	membership_done(&joining.membership);
 	if (r < 0 || !joining.mountpoint)

@@ -1,4 +1,6 @@
 /* protofs mount: parses the options, validates store and mountpoint, and starts the daemon. */
+#include "cmd/mount.h"
+
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,18 +20,8 @@
 #include "store/probe.h"
 #include "store/store.h"
 
-struct mount {
-	const char *slots[2]; /* STORE and MNT as they were given */
-	char *store;          /* absolute, without symlinks; "mem:" */
-	char *mountpoint;
-	char hidden[HIDDEN_TEXT_LENGTH]; /* describes the entries that the mount will cover */
-	bool foreground;
-	struct options options;
-};
-
-static error_t parse_mount(int key, char *arg, struct argp_state *state)
+error_t mount_parse(struct mount *mount, int key, char *arg, struct argp_state *state)
 {
-	struct mount *mount = state->input;
 	const struct option_row *option = args_flag_of(option_table, key);
 	struct reterr err = {0};
 
@@ -50,6 +42,11 @@ static error_t parse_mount(int key, char *arg, struct argp_state *state)
 	if (key == ARGP_KEY_ARG && *arg == '\0')
 		argp_error(state, "an argument is empty");
 	return args_positional(state, key, arg, mount->slots, 2);
+}
+
+static error_t parse_mount(int key, char *arg, struct argp_state *state)
+{
+	return mount_parse(state->input, key, arg, state);
 }
 
 /* ---- Checks --------------------------------------------------------------------------------- */
@@ -140,7 +137,7 @@ static int clear_mountpoint(const struct mount *mount, struct reterr *err)
 	return r;
 }
 
-static int resolve_mountpoint(struct mount *mount, struct reterr *err)
+int mount_find_mountpoint(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[1];
 	struct stat st;
@@ -162,12 +159,17 @@ static int resolve_mountpoint(struct mount *mount, struct reterr *err)
 		return reterr_set(err, -ENOTDIR, "the mountpoint '%.300s' is not a directory",
 				  given);
 	(void)hidden_describe(mount->mountpoint, mount->hidden);
-	if (store_is_memory(mount->store))
-		return 0;
-	if (is_below(mount->store, mount->mountpoint))
+	return 0;
+}
+
+int mount_check_apart(const struct mount *mount, const char *store, struct reterr *err)
+{
+	const char *given = mount->slots[1];
+
+	if (is_below(store, mount->mountpoint))
 		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own store",
 				  given);
-	if (is_below(mount->mountpoint, mount->store))
+	if (is_below(mount->mountpoint, store))
 		return reterr_set(err, -EINVAL, "the mountpoint '%.300s' lies inside the store",
 				  given);
 	return 0;
@@ -185,8 +187,10 @@ static int check(struct mount *mount)
 		r = reterr_set(&err, -EINVAL, "options ro and take_back exclude each other");
 	if (r == 0)
 		r = resolve_settings(mount, &err);
-	if (r == 0)
-		r = resolve_mountpoint(mount, &err);
+	if (r == 0 && !mount->mountpoint)
+		r = mount_find_mountpoint(mount, &err);
+	if (r == 0 && !store_is_memory(mount->store))
+		r = mount_check_apart(mount, mount->store, &err);
 	if (r == 0) {
 		warn(mount);
 		return EXIT_CODE_DONE;
@@ -218,7 +222,7 @@ static int run_remount(struct mount *mount)
 	return EXIT_CODE_FAILED;
 }
 
-static int run(struct mount *mount)
+int mount_run(struct mount *mount)
 {
 	if (mount->options.remount)
 		return run_remount(mount);
@@ -233,6 +237,7 @@ static int run(struct mount *mount)
 		.mountpoint = mount->mountpoint,
 		.hidden = mount->hidden,
 		.options = &mount->options,
+		.secret = mount->secret,
 		.daemon = mount->foreground || mount->options.debug ? NULL : &daemon,
 	};
 	if (serve.daemon) {
@@ -249,6 +254,13 @@ static int run(struct mount *mount)
 	code = is_member ? member_run(&serve) : standalone_run(&serve);
 	daemon_fail(&daemon, code);
 	return code;
+}
+
+void mount_done(struct mount *mount)
+{
+	free(mount->store);
+	free(mount->mountpoint);
+	options_done(&mount->options);
 }
 
 int subcommand_mount(int argc, char **argv)
@@ -271,9 +283,7 @@ int subcommand_mount(int argc, char **argv)
 
 	options_init(&mount.options);
 	args_parse(&argp, argc, argv, &mount);
-	int code = run(&mount);
-	free(mount.store);
-	free(mount.mountpoint);
-	options_done(&mount.options);
+	int code = mount_run(&mount);
+	mount_done(&mount);
 	return code;
 }

@@ -406,6 +406,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.cloud = serve->options->settings.cloud,
 		.election_ms = serve->options->election_ms,
 		.settings = buf_slice(settings),
+		.secret = serve->secret,
 		.role_changed = notify_reopen,
 		.replicated = notify_replicated,
 		.report = notify_report,

@@ -72,7 +72,8 @@ int serve_open(const struct serve *serve, serve_open_fn *open, struct store *ret
 				"one, `kill` ends that process cleanly",
 				cause.text);
 		}
-		clock_sleep_ms(BUSY_POLL_MS);
+		if (!notify_sleep(BUSY_POLL_MS))
+			return r;
 	}
 }
 

@@ -14,6 +14,7 @@
 struct daemon;
 struct http;
 struct options;
+struct secret;
 struct store;
 
 struct serve {
@@ -21,6 +22,7 @@ struct serve {
 	const char *mountpoint; /* absolute */
 	const char *hidden;     /* files that the mount hides; see hidden.h */
 	const struct options *options;
+	const struct secret *secret;      /* with which blank peers can join, or NULL */
 	struct daemon *daemon;            /* NULL in the foreground */
 	struct http *http;                /* while it is mounted, if options->http */
 	struct fs *fs;                    /* outlives each engine; NULL before the first one */

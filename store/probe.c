@@ -50,6 +50,12 @@ static int inspect(struct block_store *remote, const char *url, const struct uui
 	return r;
 }
 
+/* R is the result of cloud_open(). The first mount creates a missing directory. */
+static bool is_missing_directory(const struct settings *settings, int r)
+{
+	return r == -ENOENT && strncmp(settings->cloud, "file:", 5) == 0;
+}
+
 static void probe(const struct store_geometry *store, const struct settings *settings,
 		  enum probe_purpose purpose)
 {
@@ -61,9 +67,7 @@ static void probe(const struct store_geometry *store, const struct settings *set
 	options.retry.deadline_ms = RETRY_DEADLINE_MS;
 	options.await = store->in_cloud;
 	int r = cloud_open(settings->cloud, &options, &err, &remote);
-	/* The first mount creates a missing directory. */
-	if (r < 0 &&
-	    (purpose != PROBE_INIT || (r == -ENOENT && strncmp(settings->cloud, "file:", 5) == 0)))
+	if (r < 0 && (purpose != PROBE_INIT || is_missing_directory(settings, r)))
 		return;
 	if (r == 0) {
 		r = inspect(remote, settings->cloud, expects_empty ? &store->uuid : NULL, &err);
@@ -75,6 +79,21 @@ static void probe(const struct store_geometry *store, const struct settings *set
 			"fixed",
 			settings->cloud, store_why(&err, r),
 			settings->durability == DURABILITY_CLOUD ? ", and fsync blocks," : "");
+}
+
+int probe_has_store(const struct settings *settings, struct reterr *err)
+{
+	struct cloud_options options = store_cloud_backend_options(settings);
+	struct block_store *remote;
+	uint64_t first = 0;
+
+	options.retry.deadline_ms = RETRY_DEADLINE_MS;
+	int r = cloud_open(settings->cloud, &options, err, &remote);
+	if (r < 0)
+		return is_missing_directory(settings, r) ? 0 : r;
+	r = block_list_manifests(remote, "", take_first, &first, err);
+	block_store_free(remote);
+	return first != 0 ? 1 : r;
 }
 
 void probe_cloud(const char *path, const struct settings *settings, enum probe_purpose purpose)

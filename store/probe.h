@@ -2,6 +2,9 @@
 #ifndef PROTOFS_STORE_PROBE_H
 #define PROTOFS_STORE_PROBE_H
 
+#include "base/attr.h"
+#include "base/reterr.h"
+
 struct settings;
 
 enum probe_purpose {
@@ -15,5 +18,8 @@ enum probe_purpose {
  * PATH. Writes nothing, and gives up after three seconds. The process must be single-threaded.
  */
 void probe_cloud(const char *path, const struct settings *settings, enum probe_purpose purpose);
+
+/* 1 if the cloud in SETTINGS holds a store, 0 if it is empty. Writes nothing. */
+MUST_CHECK int probe_has_store(const struct settings *settings, struct reterr *err);
 
 #endif

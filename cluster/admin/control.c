@@ -9,6 +9,7 @@
 #include "base/layout.h"
 #include "cluster/admin/control_client.h"
 #include "cluster/admin/control_message.h"
+#include "cluster/admin/discovery.h"
 #include "cluster/cluster.h"
 #include "cluster/transport/address.h"
 #include "cluster/transport/ca.h"
@@ -50,6 +51,25 @@ static int serve_promote(struct service *service, struct reterr *err)
 	return cluster_promote(service->cluster, service->request->node, err);
 }
 
+/* Removes the member whose address a blank peer now has. */
+static int remove_former_self(struct service *service, struct reterr *err)
+{
+	struct cluster_status status;
+
+	cluster_status(service->cluster, &status);
+	for (unsigned i = 0; i < status.count; i++) {
+		const struct cluster_member_status *former = &status.members[i];
+		if (strcmp(former->member.address, service->request->address) != 0)
+			continue;
+		if (status.role == CLUSTER_LEADER && former->connected)
+			return reterr_set(err, -EEXIST,
+					  "member %" PRIu32 " still answers at its address, %s",
+					  former->member.node, former->member.address);
+		return cluster_remove(service->cluster, former->member.node, err);
+	}
+	return 0;
+}
+
 static int serve_add(struct service *service, struct reterr *err)
 {
 	struct member member = {.store = service->request->store};
@@ -57,6 +77,8 @@ static int serve_add(struct service *service, struct reterr *err)
 	struct address address;
 
 	int r = address_split(service->request->address, &address, err);
+	if (r == 0 && service->request->type == CONTROL_REPLACE)
+		r = remove_former_self(service, err);
 	if (r < 0)
 		return r;
 	(void)snprintf(member.address, sizeof(member.address), "%s", service->request->address);
@@ -76,9 +98,10 @@ static int add_on_leader(struct service *service, struct cluster_config *ret, st
 	struct service add = *service;
 	struct cluster_status status;
 
-	request.type = CONTROL_ADD;
+	request.type = request.type == CONTROL_ENROLL ? CONTROL_REPLACE : CONTROL_ADD;
 	request.certificate = (struct slice){0};
 	memset(request.secret, 0, sizeof(request.secret));
+	add.request = &request;
 	add.answer = &answer;
 	int r = serve_add(&add, err);
 	if (r == -EREMCHG) {
@@ -157,6 +180,19 @@ static int admit(struct service *service, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
+/* A joining store proposes its UUID before it knows the cluster's layout. */
+static int admit_in_layout(struct service *service, struct reterr *err)
+{
+	struct control_request request = *service->request;
+	struct service admitting = *service;
+	struct cluster_config config;
+	cluster_get_config(service->cluster, &config);
+	if (request.type != CONTROL_RENEW)
+		layout_encode(layout_of(&config.members[0].store), &request.store);
+	admitting.request = &request;
+	return admit(&admitting, err);
+}
+
 static int serve_token(struct service *service, struct reterr *err)
 {
 	uint64_t until_s;
@@ -164,18 +200,32 @@ static int serve_token(struct service *service, struct reterr *err)
 	int r = join_token_redeem(service->identity, service->request->secret, &until_s, err);
 	if (r < 0)
 		return r;
-	/* A joining store proposes its UUID before it knows the cluster's layout. */
-	struct control_request request = *service->request;
-	struct service admitting = *service;
-	struct cluster_config config;
-	cluster_get_config(service->cluster, &config);
-	if (request.type == CONTROL_JOIN)
-		layout_encode(layout_of(&config.members[0].store), &request.store);
-	admitting.request = &request;
-	r = admit(&admitting, err);
+	r = admit_in_layout(service, err);
 	if (r < 0)
 		join_token_restore(service->identity, service->request->secret, until_s);
 	return r;
+}
+
+/* ---- Requests with the secret ---------------------------------------------------------------- */
+
+static int serve_discover(struct service *service, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf ca = {0};
+	struct discovery self = {.is_member = true};
+
+	int r = identity_read_file(service->identity, "ca.pem", &ca, err);
+	if (r == 0)
+		r = ca_fingerprint(buf_slice(&ca), self.fingerprint, err);
+	return r < 0 ? r
+		     : discovery_answer(cluster_secret(service->cluster), service->request, &self,
+					service->answer, err);
+}
+
+static int serve_enroll(struct service *service, struct reterr *err)
+{
+	int r = discovery_check(cluster_secret(service->cluster), SECRET_ENROLL, service->request,
+				err);
+	return r < 0 ? r : admit_in_layout(service, err);
 }
 
 /* ---- Dispatch -------------------------------------------------------------------------------- */
@@ -188,6 +238,9 @@ static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
 	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_token,
 	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
+	[CONTROL_DISCOVER - CONTROL_TYPE_FIRST] = serve_discover,
+	[CONTROL_ENROLL - CONTROL_TYPE_FIRST] = serve_enroll,
+	[CONTROL_REPLACE - CONTROL_TYPE_FIRST] = serve_add,
 };
 
 /* A removed member's certificate stays valid, so check the configuration. */
@@ -195,7 +248,8 @@ static int check_peer(struct cluster *cluster, uint32_t peer, uint8_t type, stru
 {
 	struct cluster_status status;
 
-	if (type == CONTROL_JOIN || type == CONTROL_RENEW)
+	if (type == CONTROL_JOIN || type == CONTROL_RENEW || type == CONTROL_DISCOVER ||
+	    type == CONTROL_ENROLL)
 		return 0;
 	if (peer == 0)
 		return reterr_set(err, -EACCES, "only members can ask for that");
@@ -224,13 +278,13 @@ static void name_leader(struct cluster *cluster, struct control_failure *failure
 		}
 }
 
-static void answer(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
+void control_reply(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
 		   struct buf *payload)
 {
 	struct control_failure failure = {.code = r};
 
 	if (r < 0) {
-		if (r == -EREMCHG)
+		if (r == -EREMCHG && cluster)
 			name_leader(cluster, &failure);
 		(void)snprintf(failure.text, sizeof(failure.text), "%s",
 			       err->code ? err->text : strerror(-r));
@@ -259,6 +313,6 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 		r = reterr_set(&err, -EBADMSG, "the request cannot be understood");
 	if (r == 0)
 		r = services[type - CONTROL_TYPE_FIRST](&service, &err);
-	answer(cluster, link, r, &err, &done);
+	control_reply(cluster, link, r, &err, &done);
 	return true;
 }

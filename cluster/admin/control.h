@@ -26,4 +26,8 @@ enum { CONTROL_TYPE_FIRST = 64 };
 bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		   uint8_t type, struct slice payload);
 
+/* Sends PAYLOAD, or the error R. CLUSTER, which may be NULL, names the leader for -EREMCHG. */
+void control_reply(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
+		   struct buf *payload);
+
 #endif

@@ -100,16 +100,29 @@ int control_call_any(const struct identity *identity, const struct control_reque
 	return r;
 }
 
-int control_join(const struct join_token *token, const struct control_request *request,
-		 struct buf *ret, struct reterr *err)
+static int call_anonymous(const char *address, const uint8_t *fingerprint,
+			  const struct control_request *request, struct buf *ret,
+			  struct reterr *err)
 {
 	struct control_failure failure;
 	struct link *link;
 
-	int r = link_dial_anonymous(token->address, token->fingerprint, DIAL_MS, &link, err);
+	int r = link_dial_anonymous(address, fingerprint, DIAL_MS, &link, err);
 	if (r < 0)
 		return r;
 	r = exchange(link, request, ret, &failure, err);
 	link->ops->free(link);
 	return r;
+}
+
+int control_join(const struct join_token *token, const struct control_request *request,
+		 struct buf *ret, struct reterr *err)
+{
+	return call_anonymous(token->address, token->fingerprint, request, ret, err);
+}
+
+int control_call_unverified(const char *address, const struct control_request *request,
+			    struct buf *ret, struct reterr *err)
+{
+	return call_anonymous(address, NULL, request, ret, err);
 }

@@ -21,5 +21,8 @@ MUST_CHECK int control_call_any(const struct identity *identity,
 /* Sends JOIN or RENEW to the member that issued TOKEN. */
 MUST_CHECK int control_join(const struct join_token *token, const struct control_request *request,
 			    struct buf *ret, struct reterr *err);
+/* Sends REQUEST to any server at ADDRESS. The caller must authenticate the reply. */
+MUST_CHECK int control_call_unverified(const char *address, const struct control_request *request,
+				       struct buf *ret, struct reterr *err);
 
 #endif

@@ -30,6 +30,10 @@ enum control_type {
 	/* Requests again. */
 	CONTROL_RENEW, /* anonymous, from an existing member; returns control_joined */
 	CONTROL_PROMOTE,
+	/* Bootstrapping. */
+	CONTROL_DISCOVER = 85, /* anonymous; see discovery.h */
+	CONTROL_ENROLL,        /* JOIN with a proof of the secret in place of a token */
+	CONTROL_REPLACE,       /* ADD, after removing the member that had the address */
 };
 
 struct control_request {

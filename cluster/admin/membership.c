@@ -31,8 +31,7 @@ void membership_done(struct membership *membership)
 
 /* ---- Addresses -------------------------------------------------------------------------------- */
 
-/* TEXT, with the default port if it has none. */
-static int read_address(const char *text, struct address *ret, struct reterr *err)
+int membership_read_address(const char *text, struct address *ret, struct reterr *err)
 {
 	char with_port[MEMBER_ADDRESS_MAX + 8];
 	size_t length = strlen(text);
@@ -71,14 +70,14 @@ int membership_set_addresses(const char *listen, const char *address, struct ide
 {
 	struct address listens, reached;
 
-	int r = read_address(listen ? listen : DEFAULT_LISTEN, &listens, err);
+	int r = membership_read_address(listen ? listen : DEFAULT_LISTEN, &listens, err);
 	if (r == 0)
 		r = try_to_listen(&listens, err);
 	if (r < 0)
 		return r;
 	reached = listens;
 	if (address) {
-		r = read_address(address, &reached, err);
+		r = membership_read_address(address, &reached, err);
 		if (r < 0)
 			return r;
 	}
@@ -183,6 +182,13 @@ int membership_join(const struct join_token *token, const struct uuid *store,
 {
 	return ask_with_token(
 		token, (struct control_request){.type = CONTROL_JOIN, .store = *store}, ret, err);
+}
+
+int membership_enroll(const struct join_token *token, const struct uuid *store,
+		      struct membership *ret, struct reterr *err)
+{
+	return ask_with_token(
+		token, (struct control_request){.type = CONTROL_ENROLL, .store = *store}, ret, err);
 }
 
 /* ---- The store -------------------------------------------------------------------------------- */

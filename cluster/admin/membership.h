@@ -12,6 +12,8 @@
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 
+struct address;
+
 struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
@@ -19,6 +21,8 @@ struct membership {
 	struct buf settings; /* the inviting member's, for the new store */
 };
 
+/* Parses HOST[:PORT]; the default port is 7420. -EINVAL. */
+MUST_CHECK int membership_read_address(const char *text, struct address *ret, struct reterr *err);
 /*
  * Sets the LISTEN and advertised ADDRESS; either may be NULL. The default port is 7420, and LISTEN
  * defaults to a free loopback port. The port is not kept bound. -EINVAL: the address cannot be
@@ -37,6 +41,9 @@ MUST_CHECK int membership_found(const struct uuid *store, uint32_t node, uint64_
  */
 MUST_CHECK int membership_join(const struct join_token *token, const struct uuid *store,
 			       struct membership *ret, struct reterr *err);
+/* The same, if TOKEN's secret is a proof (secret.h). Replaces a member with the same address. */
+MUST_CHECK int membership_enroll(const struct join_token *token, const struct uuid *store,
+				 struct membership *ret, struct reterr *err);
 
 /* Durable on return. The store becomes a member only with the last write. */
 MUST_CHECK int membership_write(const struct membership *membership, const char *store,

@@ -58,8 +58,8 @@ int link_dial(const struct identity *identity, const char *address, uint32_t nod
 	return 0;
 }
 
-int link_dial_anonymous(const char *address, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
-			unsigned timeout_ms, struct link **ret, struct reterr *err)
+int link_dial_anonymous(const char *address, const uint8_t *fingerprint, unsigned timeout_ms,
+			struct link **ret, struct reterr *err)
 {
 	struct tls_link *link;
 	SSL_CTX *context;
@@ -73,7 +73,7 @@ int link_dial_anonymous(const char *address, const uint8_t fingerprint[static CA
 		return r;
 	struct link *public = tls_link_public(link);
 	struct reterr why = {0};
-	r = tls_link_check(link, fingerprint, &why);
+	r = fingerprint ? tls_link_check(link, fingerprint, &why) : 0;
 	if (r < 0) {
 		public->ops->free(public);
 		return reterr_set(err, r,

@@ -10,11 +10,10 @@
 #include "cluster/transport/ca.h"
 
 /*
- * Connects without a client certificate, and pins the server's CA by its FINGERPRINT. -EACCES:
- * another cluster; otherwise as link_dial().
+ * Connects without a client certificate, and pins the server's CA by its FINGERPRINT, unless
+ * that is NULL. -EACCES: another cluster; otherwise as link_dial().
  */
-MUST_CHECK int link_dial_anonymous(const char *address,
-				   const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
+MUST_CHECK int link_dial_anonymous(const char *address, const uint8_t *fingerprint,
 				   unsigned timeout_ms, struct link **ret, struct reterr *err);
 
 #endif

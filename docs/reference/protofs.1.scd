@@ -10,7 +10,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 *protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
-*protofs* *cluster* *create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
+*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
 *protofs* *run* _MNT_ *--* _COMMAND_ ...++
 *protofs* *bench*|*version*
 
@@ -301,6 +301,24 @@ options of *THE CLOUD*.
 
 The members of a cluster replicate one store, and *fsync* waits for a majority. All members read files and write atoms and roots;
 only the leader changes files. Mounts survive a failover, but files that were open for writing must be reopened.
+
+## protofs cluster start STORE MNT --peers HOST:PORT,... --secret-file FILE
+
+Runs a member in the foreground, with the options of *mount*. The command is the same on every member and at every start. If
+_STORE_ is missing or empty, it joins the cluster of its peers as a learner, and replaces the member that had its address. A
+cluster is founded only if all peers answer that they have no store, and the cloud, if any, holds none. Until then it waits and
+logs why; SIGTERM ends the wait with exit code 0. _MNT_ is created, and must be empty. As root, it is first covered with a
+read-only tmpfs, which stays until *umount*(8) removes it.
+
+*--peers* _HOST:PORT_,...
+	The advertised addresses of all members, in any order. The port defaults to 7420.
+
+*--secret-file* _FILE_
+	At least 32 random characters, the same on all members. The secret grants access to all data.
+
+*-a*, *--address* _HOST:PORT_, *-l*, *--listen* _HOST:PORT_
+	Which peer this is (default: the one with an address of this machine), and where it listens if that differs. Like
+	*--layout*, they apply only when the store is made.
 
 ## protofs cluster create STORE
 

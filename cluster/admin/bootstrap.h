@@ -1,0 +1,48 @@
+/*
+ * Decides what a blank peer becomes, which is one without a store.
+ *
+ *              a peer is a member               a member admits it
+ *   BLANK  ------------------------>  JOINING  -------------------->  joined
+ *     |
+ *     +----------------------------------------------------------->  founder
+ *          it is first in the list, and all other peers are BLANK
+ *
+ * 1. Only a BLANK peer listens and says so. Any other answer, or none, may hide a cluster.
+ * 2. A process never returns to BLANK. If two rounds find the same processes BLANK, all of them
+ *    were BLANK at the instant between the rounds, so no cluster existed among them.
+ * 3. All peers must have the same list, so that there is one founder.
+ * 4. A joining peer is a new member with a new id. It inherits no vote from its former self.
+ *
+ * One thread at a time. A process may exit at any point, and start again as a blank peer.
+ */
+#ifndef PROTOFS_CLUSTER_ADMIN_BOOTSTRAP_H
+#define PROTOFS_CLUSTER_ADMIN_BOOTSTRAP_H
+
+#include "cluster/admin/membership.h"
+#include "cluster/admin/peer_list.h"
+#include "cluster/admin/secret.h"
+
+struct bootstrap;
+
+/* All borrowed until bootstrap_close(). */
+struct bootstrap_options {
+	const struct secret *secret;
+	const struct peer_list *peers;    /* includes this one */
+	const struct identity *addresses; /* of this peer */
+	const char *scratch;              /* an empty directory, for a temporary certificate */
+};
+
+enum bootstrap_outcome { BOOTSTRAP_JOINED, BOOTSTRAP_FOUNDER };
+
+/* Begins to answer the other peers, on a thread. Fails as listener_open(). */
+MUST_CHECK int bootstrap_open(const struct bootstrap_options *options, struct bootstrap **ret,
+			      struct reterr *err);
+/*
+ * Asks the peers, and returns the outcome. With BOOTSTRAP_JOINED, RET is the new membership.
+ * -EAGAIN: repeat the call later; ERR says what is missing.
+ */
+MUST_CHECK int bootstrap_step(struct bootstrap *bootstrap, struct membership *ret,
+			      struct reterr *err);
+void bootstrap_close(struct bootstrap *bootstrap); /* accepts NULL */
+
+#endif

@@ -1,0 +1,70 @@
+/* The key is the SHA-256 of the file's text. A proof is HMAC(HMAC(key, purpose), data), halved. */
+#include "cluster/admin/secret.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
+
+#include "base/buf.h"
+#include "base/io.h"
+
+enum { FILE_SIZE_MAX = 4096 };
+
+static struct slice trim(struct slice text)
+{
+	static const uint8_t mark[] = {0xef, 0xbb, 0xbf};
+
+	if (text.size >= sizeof(mark) && memcmp(text.data, mark, sizeof(mark)) == 0)
+		text = (struct slice){.data = text.data + sizeof(mark),
+				      .size = text.size - sizeof(mark)};
+	for (; text.size > 0 && isspace(text.data[0]); text.size--)
+		text.data++;
+	while (text.size > 0 && isspace(text.data[text.size - 1]))
+		text.size--;
+	return text;
+}
+
+int secret_read(const char *path, struct secret *ret, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf file = {.max = FILE_SIZE_MAX};
+
+	int r = io_read_file(AT_FDCWD, path, &file);
+	if (r < 0)
+		return reterr_set(err, r, "cannot read the secret file '%.300s': %s", path,
+				  strerror(-r));
+	const struct slice text = trim(buf_slice(&file));
+	if (text.size < SECRET_LENGTH_MIN)
+		return reterr_set(err, -EINVAL,
+				  "the secret in '%.300s' has fewer than %d characters: `openssl "
+				  "rand -hex 32` makes one",
+				  path, (int)SECRET_LENGTH_MIN);
+	return SHA256(text.data, text.size, ret->key) ? 0
+						      : reterr_set(err, -ENOMEM, "out of memory");
+}
+
+int secret_prove(const struct secret *secret, enum secret_purpose purpose, struct slice data,
+		 uint8_t ret[static SECRET_PROOF_SIZE])
+{
+	const uint8_t label = (uint8_t)purpose;
+	uint8_t key[SHA256_DIGEST_LENGTH], proof[SHA256_DIGEST_LENGTH];
+
+	if (!HMAC(EVP_sha256(), secret->key, sizeof(secret->key), &label, 1, key, NULL) ||
+	    !HMAC(EVP_sha256(), key, sizeof(key), data.data, data.size, proof, NULL))
+		return -ENOMEM;
+	memcpy(ret, proof, SECRET_PROOF_SIZE);
+	return 0;
+}
+
+bool secret_verify(const struct secret *secret, enum secret_purpose purpose, struct slice data,
+		   const uint8_t proof[static SECRET_PROOF_SIZE])
+{
+	uint8_t expected[SECRET_PROOF_SIZE];
+
+	return secret && secret_prove(secret, purpose, data, expected) == 0 &&
+	       CRYPTO_memcmp(expected, proof, sizeof(expected)) == 0;
+}

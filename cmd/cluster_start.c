@@ -1,0 +1,351 @@
+/* protofs cluster start: the one command of every member. It makes the store if there is none. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/fd.h"
+#include "cluster/admin/bootstrap.h"
+#include "cmd/args.h"
+#include "cmd/cluster.h"
+#include "cmd/cluster_action.h"
+#include "cmd/layout_args.h"
+#include "cmd/mount.h"
+#include "daemon/cover.h"
+#include "engine/engine.h"
+#include "process/io.h"
+#include "process/log.h"
+#include "store/destination.h"
+#include "store/probe.h"
+#include "store/store.h"
+
+enum { OPTION_PEERS = 256, OPTION_SECRET_FILE };
+enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000 };
+
+#define SCRATCH_SUFFIX ".bootstrap"
+
+struct start {
+	struct mount mount;
+	struct peer_list peers;
+	const char *listen, *address, *secret_file;
+	enum layout layout;
+	struct secret secret;
+
+	/* While the store is missing. */
+	struct identity addresses;
+	struct destination destination;
+	char scratch[PATH_MAX - 16]; /* STORE.bootstrap: a temporary certificate, the new store */
+	struct reterr waits_for;     /* as last logged */
+	uint64_t logged_ms, pause_ms;
+};
+
+static void check_arguments(const struct start *start, struct argp_state *state)
+{
+	const struct options *options = &start->mount.options;
+	struct reterr err = {0};
+
+	if (start->peers.count == 0)
+		argp_error(state, "--peers is missing");
+	if (!start->secret_file)
+		argp_error(state, "--secret-file is missing");
+	if (start->address && peer_list_find(&start->peers, start->address) < 0)
+		argp_error(state, "--address %s is not one of --peers", start->address);
+	if (options->read_only || options->remount)
+		argp_error(state, "ro and remount are options of `protofs mount`");
+	if (settings_check_member(&options->settings, true, &err) < 0)
+		argp_error(state, "%s", err.text);
+}
+
+static error_t parse_start(int key, char *arg, struct argp_state *state)
+{
+	struct start *start = state->input;
+	struct reterr err = {0};
+
+	switch (key) {
+	case OPTION_PEERS:
+		if (peer_list_add(&start->peers, arg, &err) < 0)
+			argp_error(state, "--peers: %s", err.text);
+		return 0;
+	case OPTION_SECRET_FILE:
+		start->secret_file = arg;
+		return 0;
+	case 'l':
+		start->listen = arg;
+		return 0;
+	case 'a':
+		start->address = arg;
+		return 0;
+	case LAYOUT_KEY:
+		start->layout = layout_argument(state, arg);
+		return 0;
+	case ARGP_KEY_SUCCESS:
+		check_arguments(start, state);
+		return 0;
+	default:
+		return mount_parse(&start->mount, key, arg, state);
+	}
+}
+
+/* ---- Waiting ---------------------------------------------------------------------------------- */
+
+static void exit_at_once(int number)
+{
+	(void)number;
+	_exit(EXIT_CODE_DONE);
+}
+
+/*
+ * Until the daemon takes over the signals there is nothing to save, and a name lookup cannot be
+ * cancelled. The default action would not do: the kernel ignores it for a container's first process.
+ */
+static void exit_on_signals(void)
+{
+	(void)signal(SIGTERM, exit_at_once);
+	(void)signal(SIGINT, exit_at_once);
+	(void)signal(SIGPIPE, SIG_IGN);
+}
+
+/* If R is -EAGAIN, says why, pauses and returns true. */
+static bool waits(struct start *start, int r, const struct reterr *why)
+{
+	if (r != -EAGAIN)
+		return false;
+	if (strcmp(why->text, start->waits_for.text) != 0 ||
+	    clock_now_ms() - start->logged_ms >= REMIND_MS) {
+		log_warning("'%s' waits to join or found a cluster: %s", start->mount.slots[0],
+			    why->text);
+		start->waits_for = *why;
+		start->logged_ms = clock_now_ms();
+	}
+	if (start->pause_ms < PAUSE_MAX_MS)
+		start->pause_ms += PAUSE_MIN_MS;
+	clock_sleep_ms(start->pause_ms);
+	return true;
+}
+
+/* ---- A blank peer ----------------------------------------------------------------------------- */
+
+static int choose_addresses(struct start *start, struct reterr *err)
+{
+	const int own = start->address ? peer_list_find(&start->peers, start->address)
+				       : peer_list_find_local(&start->peers, err);
+	if (own < 0)
+		return own;
+	const char *address = start->peers.addresses[own];
+	int r = membership_set_addresses(start->listen ? start->listen : address, address,
+					 &start->addresses, err);
+	return r == -ENOENT ? -EAGAIN : r; /* DNS may learn a new container's name late */
+}
+
+/* A store in the bucket is what remains of a cluster whose members have lost all their disks. */
+static int check_bucket(const struct settings *settings, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	int r = settings->cloud ? probe_has_store(settings, &why) : 0;
+	if (r > 0)
+		return reterr_set(
+			err, -EAGAIN,
+			"all peers are blank, but '%.200s' holds a store. To restore it, stop this "
+			"member, and run `protofs clone URL STORE --take-over` and `protofs cluster "
+			"create STORE`. To begin empty, choose another prefix",
+			settings->cloud);
+	if (r < 0)
+		return reterr_set(err, r == -EINVAL ? r : -EAGAIN,
+				  "cannot see whether '%.150s' holds a store: %.300s",
+				  settings->cloud, store_why(&why, r));
+	return 0;
+}
+
+static int found(const struct start *start, struct membership *ret, struct reterr *err)
+{
+	const struct settings *settings = &start->mount.options.settings;
+	struct uuid store;
+
+	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
+	int r = check_bucket(settings, err);
+	if (r == 0)
+		r = layout_new_uuid(start->layout, &store);
+	if (r == 0)
+		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
+	return r == 0 && settings->cloud ? settings_print(settings, &ret->settings) : r;
+}
+
+/* Returns the outcome, and the membership in RET. */
+static int await_membership(struct start *start, struct membership *ret, struct reterr *err)
+{
+	const struct bootstrap_options options = {.secret = &start->secret,
+						  .peers = &start->peers,
+						  .addresses = &start->addresses,
+						  .scratch = start->scratch};
+	struct bootstrap *bootstrap = NULL;
+	int r, outcome = 0;
+
+	do
+		r = choose_addresses(start, err);
+	while (waits(start, r, err));
+	if (r == 0)
+		r = bootstrap_open(&options, &bootstrap, err);
+	if (r < 0)
+		return r;
+	do {
+		outcome = bootstrap_step(bootstrap, ret, err);
+		r = outcome == BOOTSTRAP_FOUNDER ? found(start, ret, err) : outcome;
+	} while (waits(start, r, err));
+	bootstrap_close(bootstrap);
+	return r < 0 ? r : outcome;
+}
+
+/* Creates, locks and empties the scratch directory. Returns the descriptor that holds the lock. */
+static int take_scratch(struct start *start, struct reterr *err)
+{
+	struct destination *destination = &start->destination;
+	const int length = (int)(strrchr(destination->partial, '.') - destination->partial);
+	char certificates[PATH_MAX];
+
+	if (snprintf(start->scratch, sizeof(start->scratch), "%.*s" SCRATCH_SUFFIX, length,
+		     destination->partial) >= (int)sizeof(start->scratch))
+		return reterr_set(err, -ENAMETOOLONG, "the name is too long");
+	CLEANUP(fd_close)
+	int fd = mkdir(start->scratch, 0700) < 0 && errno != EEXIST
+			 ? -1
+			 : open(start->scratch, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0)
+		return reterr_set(err, -errno, "cannot make the directory '%.300s': %s",
+				  start->scratch, strerror(errno));
+	if (flock(fd, LOCK_EX | LOCK_NB) < 0)
+		return reterr_set(err, -EBUSY, "another `protofs cluster start` is making it");
+	(void)snprintf(certificates, sizeof(certificates), "%s/" CLUSTER_DIRECTORY, start->scratch);
+	(void)snprintf(destination->partial, sizeof(destination->partial), "%s/store",
+		       start->scratch);
+	io_remove_tree(certificates);
+	io_remove_tree(destination->partial);
+	return fd_take(&fd);
+}
+
+static int make_store(struct start *start, struct reterr *err)
+{
+	CLEANUP(membership_done) struct membership membership = {0};
+	const char *store = start->mount.slots[0];
+
+	int r = destination_check(store, &start->destination, err);
+	if (r == -ENOTEMPTY)
+		return reterr_set(err, r,
+				  "it is neither empty nor a member. If it is a store, `protofs "
+				  "cluster create` makes it the first member");
+	if (r == 0)
+		r = settings_check(&start->mount.options.settings, err);
+	if (r < 0)
+		return r;
+	CLEANUP(fd_close) int lock = take_scratch(start, err);
+	if (lock < 0)
+		return lock;
+	const int outcome = await_membership(start, &membership, err);
+	r = outcome < 0 ? outcome
+			: cluster_make_store(&membership, start->destination.partial, err);
+	if (r == 0)
+		r = destination_take(&start->destination, err);
+	io_remove_tree(start->scratch);
+	if (r < 0)
+		return r;
+	log_warning("'%s' has %s cluster, as member %" PRIu32 " at %s", store,
+		    outcome == BOOTSTRAP_FOUNDER ? "founded a new" : "joined its",
+		    membership.identity.node, membership.identity.address);
+	cluster_warn_of_loopback(&membership.identity);
+	return 0;
+}
+
+/* ---- The action ------------------------------------------------------------------------------- */
+
+/* STORE need not exist yet, but its parent must. */
+static int check_store_path(const struct mount *mount, struct reterr *err)
+{
+	char parent[PATH_MAX], store[PATH_MAX], path[2 * PATH_MAX];
+	const char *given = mount->slots[0], *slash = strrchr(given, '/');
+
+	if (realpath(given, store))
+		return mount_check_apart(mount, store, err);
+	(void)snprintf(parent, sizeof(parent), "%.*s.", slash ? (int)(slash + 1 - given) : 0,
+		       given);
+	if (!realpath(parent, store))
+		return 0; /* reported when the store is made */
+	(void)snprintf(path, sizeof(path), "%s/%s", store, slash ? slash + 1 : given);
+	return mount_check_apart(mount, path, err);
+}
+
+static int prepare_mountpoint(struct mount *mount, struct reterr *err)
+{
+	if (mkdir(mount->slots[1], 0755) < 0 && errno != EEXIST)
+		return reterr_set(err, -errno, "cannot make the mountpoint '%.300s': %s",
+				  mount->slots[1], strerror(errno));
+	int r = mount_find_mountpoint(mount, err);
+	if (r == 0)
+		r = check_store_path(mount, err);
+	if (r < 0)
+		return r;
+	if (mount->hidden[0] != '\0')
+		return reterr_set(err, -ENOTEMPTY,
+				  "the mount would hide %s in '%.150s': move them away",
+				  mount->hidden, mount->mountpoint);
+	r = cover_mountpoint(mount->mountpoint);
+	if (r < 0)
+		log_warning("cannot make '%s' read-only until it is mounted (%s): what a program "
+			    "writes there before then is not stored",
+			    mount->mountpoint, r == -EPERM ? "only root can" : strerror(-r));
+	return 0;
+}
+
+static int prepare(struct start *start, struct reterr *err)
+{
+	int r = secret_read(start->secret_file, &start->secret, err);
+	if (r == 0)
+		r = prepare_mountpoint(&start->mount, err);
+	if (r == 0 && !identity_exists(start->mount.slots[0]))
+		r = make_store(start, err);
+	return r;
+}
+
+int cluster_start(int argc, char **argv)
+{
+	static const struct argp_option own[] = {
+		{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
+		 "The addresses of all members, including this one", 0},
+		{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
+		 "At least 32 random characters, the same on all members", 0},
+		{"address", 'a', "HOST:PORT", 0,
+		 "Which peer this is (default: the one with an address of this machine)", 0},
+		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
+		LAYOUT_OPTION,
+		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},
+	};
+	static struct args_flags flags;
+	const struct argp argp = {
+		.options = args_flags(&flags, own, ARRAY_SIZE(own), option_table, ""),
+		.parser = parse_start,
+		.args_doc = "STORE MNT",
+		.doc = "Run a member of a cluster in the foreground, mounted at MNT. The command is "
+		       "the same on every member and at every start.\vIf STORE is missing or "
+		       "empty, it joins the cluster of its peers, and replaces the member that had "
+		       "its address. A cluster is founded only if all peers answer that they have "
+		       "no store. Keep the secret file private: it grants access to all data.",
+	};
+	struct start start = {.mount.foreground = true};
+	struct reterr err = {0};
+
+	exit_on_signals();
+	options_init(&start.mount.options);
+	args_parse(&argp, argc, argv, &start);
+	start.mount.secret = &start.secret;
+	int r = prepare(&start, &err);
+	int code = r < 0 ? cluster_exit_code("start the member", start.mount.slots[0], r, &err)
+			 : mount_run(&start.mount);
+	mount_done(&start.mount);
+	return code;
+}

@@ -1,0 +1,244 @@
+#!/usr/bin/python3
+"""`protofs cluster start` on loopback: who founds a cluster, who joins, and who has to wait."""
+import glob
+
+from cluster_lib import *
+
+
+class Peer:
+    def __init__(self, peers, name, address):
+        self.peers, self.address = peers, address
+        self.store, self.mnt, self.log = (f"{peers.base}/{name}{end}" for end in ("", ".mnt", ".log"))
+        self.process = None
+
+    def start(self, *flags, secret=None, finds=None):
+        command = [PROTOFS, "cluster", "start", self.store, self.mnt, "--address", self.address,
+                   "--secret-file", secret or self.peers.secret, *(finds or self.peers.finds), *flags]
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent)
+
+    def said(self):
+        check(self.process.poll() is None, f"it has ended with {self.process.returncode}: {read_text(self.log)}")
+        return read_text(self.log)
+
+    def wait_said(self, text):
+        wait_for(lambda: text in self.said(), f"{self.log} says {text!r}")
+
+    def waits(self, text):
+        self.wait_said(text)
+        check(not os.path.exists(self.store), f"{self.store} was made")
+
+    def state(self):
+        self.said()
+        with contextlib.suppress(OSError):
+            return stats(self.mnt)["cluster"]
+        return {}
+
+    def stop(self):
+        with prompt("SIGTERM"):
+            self.process.terminate()
+            check_eq(self.process.wait(PATIENCE), 0, f"the exit code after SIGTERM ({read_text(self.log)})")
+        check_output(read_text(self.log), self.log)
+
+    def kill9(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait(PATIENCE)
+
+    def lose_disk(self):
+        self.kill9()
+        shutil.rmtree(self.store)
+
+
+class Peers(contextlib.ExitStack):
+    """COUNT peers that are not started yet. The first one is the founder."""
+
+    def __init__(self, count=3):
+        super().__init__()
+        self.base = self.enter_context(temporary_dir())
+        self.secret = f"{self.base}/secret"
+        write(self.secret, random_bytes(32).hex().encode() + b"\n", mode=0o600)
+        addresses = sorted(f"127.0.0.1:{free_port()}" for _ in range(count))
+        self.finds = ["--peers", ",".join(reversed(addresses))]
+        self.all = [Peer(self, name, address) for name, address in zip("abcde", addresses)]
+        for peer in self.all:
+            self.callback(peer.kill9)
+
+    def __exit__(self, kind, value, trace):
+        if isinstance(value, Failure):
+            for peer in self.all:
+                if peer.process:
+                    value.add_note(f"{peer.log}: {read_text(peer.log)[-2000:]}")
+        return super().__exit__(kind, value, trace)
+
+    def start(self, *flags):
+        for peer in self.all:
+            peer.start(*flags)
+        return self.wait_voters()
+
+    def wait_voters(self, without=()):
+        """Until all are the voters of one cluster, and none has an id of WITHOUT. Returns their ids."""
+        def ids():
+            states = [peer.state() for peer in self.all]
+            own = [state.get("node") for state in states]
+            voters = [{member["node"] for member in state.get("members", ()) if member["votes"]} for state in states]
+            return all(seen == set(own) for seen in voters) and not set(own) & set(without) and own
+        return wait_for(ids, "all peers vote", interval=0.1)
+
+    def write(self, name):
+        def writes(peer):
+            with contextlib.suppress(OSError):
+                write(f"{peer.mnt}/.ctl/../{name}", b"hi\n", sync=True)
+                return True
+            return False
+        wait_for(lambda: any(map(writes, self.all)), f"a member writes {name}")
+
+    def wait_shown(self, name):
+        def shows(peer):
+            with contextlib.suppress(OSError):
+                return read(f"{peer.mnt}/{name}") == b"hi\n"
+            return False
+        wait_for(lambda: all(map(shows, self.all)), f"all show {name}")
+
+
+@test
+def a_cluster_is_founded_once_and_a_blank_founder_replaces_itself():
+    with Peers() as peers:
+        a, b, c = peers.all
+        a.start()
+        b.start()
+        a.waits(f"peer {c.address}")
+        write(f"{peers.base}/windows", b"\xef\xbb\xbf" + read(peers.secret).strip() + b"\r\n")
+        c.start(secret=f"{peers.base}/windows")
+        check_eq(sorted(peers.wait_voters()), [1, 2, 3], "the ids")
+        peers.write("kept")
+        a.lose_disk()
+        a.start()
+        check_eq(peers.wait_voters(without=[1])[0], 4, "the id of the blank founder")
+        peers.wait_shown("kept")
+        check_eq(glob.glob(f"{peers.base}/*.bootstrap"), [], "scratch directories")
+
+
+@test
+def blank_peers_do_not_outvote_the_last_copy():
+    need_full_run("several restarts")
+    with Peers() as peers:
+        a, b, c = peers.all
+        peers.start()
+        peers.write("kept")
+        peers.wait_shown("kept")
+        c.kill9()
+        a.lose_disk()
+        b.lose_disk()
+        a.start()
+        b.start()
+        b.waits(f"peer {c.address}")
+        a.waits(f"peer {c.address}")
+        c.start()
+        a.waits("no leader")
+        b.waits("no leader")
+
+        c.stop()
+        protofs("cluster", "create", c.store, "--leave", "--listen", c.address)
+        c.start()
+        peers.wait_voters()
+        peers.wait_shown("kept")
+
+
+@test
+def a_peer_with_another_secret_or_list_is_told_so():
+    with Peers(2) as peers:
+        a, b = peers.all
+        write(f"{peers.base}/other", b"x" * 32)
+        a.start()
+        b.start(secret=f"{peers.base}/other")
+        a.waits("another secret")
+        b.waits("another secret")
+        b.stop()
+        b.start(finds=["--peers", f"{a.address},{b.address},127.0.0.1:{free_port()}"])
+        a.waits("another list of peers")
+        b.stop()
+        a.stop()
+
+        a.start(finds=["--peers", a.address])
+        wait_for(a.state, "the sole peer founds a cluster")
+        b.start(secret=f"{peers.base}/other")
+        b.waits("another secret")
+        check_eq(len(a.state()["members"]), 1, "members")
+
+
+@test
+def a_member_that_runs_is_not_replaced():
+    with Peers(2) as peers:
+        a, b = peers.all
+        ids = peers.start()
+        twin = Peer(peers, "twin", b.address)
+        peers.callback(twin.kill9)
+        twin.start("--listen", f"127.0.0.1:{free_port()}")
+        twin.waits("still answers")
+        check_eq(peers.wait_voters(), ids, "the ids")
+
+
+@test
+def no_empty_cluster_is_founded_over_a_bucket_with_a_store():
+    with Peers(1) as peers:
+        a, = peers.all
+        url = f"file://{peers.base}/bucket"
+        peers.start("--cloud", url)
+        peers.write("kept")
+        protofs("flush", a.mnt)
+        a.lose_disk()
+        a.start("--cloud", url)
+        a.waits("holds a store")
+        a.stop()
+
+        protofs("clone", url, a.store, "--take-over")
+        refused("cluster", "start", a.store, a.mnt, *peers.finds, "--secret-file", peers.secret, says=["cluster create"])
+        protofs("cluster", "create", a.store, "--listen", a.address)
+        peers.start("--cloud", url)
+        peers.wait_shown("kept")
+
+
+@test
+def nothing_is_written_below_the_mount():
+    need_root("to mount a read-only tmpfs")
+    with Peers(2) as peers:
+        a, b = peers.all
+        a.start()
+        a.waits(f"peer {b.address}")
+        check_errno(errno.EROFS, "a write before the mount", write, f"{a.mnt}/early", b"x")
+        b.start()
+        peers.wait_voters()
+        b.stop()
+        check_errno(errno.EROFS, "a write after the mount", write, f"{b.mnt}/late", b"x")
+        b.start()
+        peers.wait_voters()
+        check_eq(len(mounted_below(b.mnt)), 2, "mounts after a restart")
+
+
+@test
+def wrong_use_makes_no_store():
+    with Peers(2) as peers:
+        a, b = peers.all
+        secret, own = ["--secret-file", peers.secret], ["--address", a.address]
+        write(f"{peers.base}/short", b"password\n")
+        for flags, code, text in (
+                (secret, 2, "--peers"),
+                (peers.finds, 2, "--secret-file"),
+                ([*secret, "--peers", f"{a.address},{a.address}"], 2, "twice"),
+                ([*secret, "--peers", f"{a.address},"], 2, "no member can be reached"),
+                ([*secret, "--peers", ",".join(f"127.0.0.1:{n}" for n in range(1, 9))], 2, "at most 7"),
+                ([*secret, "--peers", b.address, *own], 2, "not one of"),
+                ([*secret, *peers.finds], 2, "--address"),
+                ([*secret, *peers.finds, *own, "-o", "ro"], 2, "protofs mount"),
+                ([*peers.finds, *own, "--secret-file", f"{peers.base}/short"], 2, "32 characters"),
+                ([*peers.finds, *own, "--secret-file", f"{peers.base}/none"], 1, "No such file")):
+            refused("cluster", "start", a.store, a.mnt, *flags, code=code, says=[text])
+        flags = [*secret, *peers.finds, *own]
+        refused("cluster", "start", f"{b.mnt}/store", b.mnt, *flags, code=2, says=["hide its own store"])
+        write(f"{b.mnt}/stray", b"x")
+        refused("cluster", "start", a.store, b.mnt, *flags, says=["stray"])
+        check(not os.path.exists(a.store), "a store was made")
+
+
+main()
