@@ -1,6 +1,9 @@
 /* protofs run: keeps a command running on the member that leads. */
 #include <errno.h>
+#include <libgen.h>
+#include <limits.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -83,6 +86,22 @@ static error_t parse_run(int key, char *arg, struct argp_state *state)
 	}
 }
 
+/* The mountpoint may not exist yet, if its daemon starts at the same time. The caller frees RET. */
+static int resolve(const char *path, char **ret)
+{
+	char for_parent[PATH_MAX], for_name[PATH_MAX], parent[PATH_MAX];
+
+	int r = mountinfo_resolve(path, ret);
+	if (r != -ENOENT || path[0] == '\0')
+		return r;
+	(void)snprintf(for_parent, sizeof(for_parent), "%s", path);
+	(void)snprintf(for_name, sizeof(for_name), "%s", path);
+	if (!realpath(dirname(for_parent), parent))
+		return -errno;
+	r = asprintf(ret, "%s/%s", strcmp(parent, "/") == 0 ? "" : parent, basename(for_name));
+	return r < 0 ? -ENOMEM : 0;
+}
+
 int subcommand_run(int argc, char **argv)
 {
 	static const struct argp argp = {
@@ -103,7 +122,7 @@ int subcommand_run(int argc, char **argv)
 		own++;
 	options.argv = own < argc ? argv + own + 1 : NULL;
 	args_parse(&argp, own, argv, &options);
-	int r = mountinfo_resolve(options.mountpoint, &mountpoint);
+	int r = resolve(options.mountpoint, &mountpoint);
 	if (r < 0) {
 		log_error("cannot use '%s': %s", options.mountpoint, strerror(-r));
 		return EXIT_CODE_FAILED;

@@ -24,7 +24,7 @@ set(case_patience 30)	# multiplies the limit of every case
 
 # Patterns of the suites that `./dev test` leaves to `./dev test --full`: they are slow, or need more packages.
 set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_kill9 e2e.stream e2e.cloud_s3
-	e2e.s3_client e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
+	e2e.s3_client e2e.cluster_guide e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
 	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
 list(JOIN full_only "|" full_only)
 
@@ -137,7 +137,7 @@ endforeach()
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
 # Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
-set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_points cluster_renew cluster_roles cluster_run cluster_sqlite cluster_start cluster_strangers dev_run s3_client storm upload_kill9)
+set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_faults cluster_hand_over cluster_partitions cluster_points cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers dev_run s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in client_kill9 cloud_file cluster_pause kill9_rounds model mutation power sim)
 

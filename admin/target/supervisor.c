@@ -182,8 +182,12 @@ static void try_to_start(struct supervisor *self)
 
 	fd_close(&reader);
 	if (r == -EACCES && mountinfo_at(options->mountpoint, NULL) < 0)
-		r = -ENOENT; /* the bare directory may be closed */
-	if (r == RUN_ORDER_RUN)
+		r = -ENOENT;    /* the bare directory may be closed */
+	if (r != RUN_ORDER_RUN) /* failures in an earlier leadership do not delay the next */
+		self->restart_ms = self->start_after_ms = 0;
+	else if (clock_now_ms() < self->start_after_ms)
+		return;
+	else
 		r = enroll(options, &self->registration);
 	if (r == RUN_ORDER_RUN) {
 		log_warning("'%s' leads: starting '%s'", options->mountpoint, options->argv[0]);
@@ -273,8 +277,6 @@ static void watch(struct supervisor *self)
 	if (self->state == RUNNING && !self->exits &&
 	    read_order(self->registration.orders) == RUN_ORDER_RUN)
 		note_exit(self, status);
-	else
-		self->restart_ms = 0;
 	registration_done(&self->registration);
 	enter(self, WAITING);
 }
@@ -295,7 +297,7 @@ int supervisor_run(const struct supervisor_options *options)
 	for (;;) {
 		if (self.state != WAITING)
 			watch(&self);
-		else if (!self.exits && clock_now_ms() >= self.start_after_ms)
+		else if (!self.exits)
 			try_to_start(&self);
 		if (self.state == WAITING && self.exits)
 			return self.exit_code;

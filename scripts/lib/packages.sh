@@ -16,13 +16,14 @@ declare -A installed_groups=(
 	[network]="iproute2 nftables"
 	[torture]="@test @disks @network @fuzz @ceph @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @swift chromium abigail-tools"
+	[full]="@torture @swift @haproxy chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev"
 	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq"
 	[bench]="git rsync"
 	[package]="file dpkg-dev"
 	[ceph]="openssl"
 	[swift]=""
+	[haproxy]=""
 	[postgres]="tzdata"
 	[all]="@full @lint @bench @package"
 )
@@ -30,6 +31,7 @@ declare -A installed_groups=(
 # server_packages GROUP: the packages to unpack for GROUP
 server_packages() {
 	case $1 in
+	haproxy) echo haproxy ;;
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
@@ -129,7 +131,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|swift|postgres)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|swift|postgres|haproxy)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }

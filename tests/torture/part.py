@@ -53,6 +53,7 @@ class Report:
     def __init__(self, name, title, seconds, seed):
         self.short = seconds == 0
         self.seed = seed
+        self.args = None
         self.random = random.Random(seed)
         self._seconds = seconds
         self._start = time.monotonic()
@@ -111,15 +112,18 @@ def own_mounts():
             libc.umount2(os.fsencode(mountpoint), MNT_DETACH)
 
 
-def run(main, title):
-    """Runs MAIN(report), prints the report and exits."""
+def run(main, title, add_arguments=None):
+    """Runs MAIN(report), prints the report and exits. ADD_ARGUMENTS(parser) adds options, which MAIN finds in report.args."""
     name = Path(sys.argv[0]).stem.removeprefix("part_")
     parser = argparse.ArgumentParser(description=title)
     parser.add_argument("--seconds", type=int, default=0, help="how long; 0, the default: the short form")
     parser.add_argument("--seed", type=int, default=1, help="of all that is left to chance (default: 1)")
     parser.add_argument("--out", type=Path, help="where the report goes, as JSON")
+    if add_arguments:
+        add_arguments(parser)
     args = parser.parse_args()
     report = Report(name, title, args.seconds, args.seed)
+    report.args = args
     own_mounts()
     print(f"{name}: {title}; seed {args.seed}", flush=True)
     try:

@@ -49,8 +49,10 @@ def check_fenced(mnt):
 def it_follows_a_mount_that_comes_and_goes():
     with Store("--layout", "files") as store:
         mnt = store.mount()
+        os.rmdir(mnt)
         with serving(mnt) as supervisor:
             supervisor.wait_says("it is not mounted")
+            os.mkdir(mnt)
             with mnt:
                 wait_started(supervisor, mnt, [])
                 supervisor.process.send_signal(signal.SIGHUP)
@@ -81,7 +83,7 @@ def what_the_exit_of_the_command_means():
             supervisor.wait_says("up\n")
             supervisor.terminate()
             check_in("has not stopped within --stop-timeout", supervisor.output(), "the log")
-        refused("run", mnt / "none", "--", "true", says=["No such file"])
+        refused("run", mnt / "no/such", "--", "true", says=["No such file"])
         for wrong in [mnt], [mnt, "true"], [mnt, "--"], ["--", "true"], [mnt, "more", "--", "true"]:
             refused("run", *wrong, code=2)
         for option in "--stop-signal=NONE", "--stop-timeout=31s", "--user=no such user":

@@ -83,3 +83,15 @@ class Supervisor:
 
     def wait_says(self, text, count=1):
         wait_for(lambda: self.output().count(text) >= count, f"protofs run says {text!r}")
+
+
+def prepare_for_postgres(cluster):
+    """Lets other users reach the mounts. Shared memory that a killed server leaves behind ends with this process."""
+    clone_newipc = 0x8000000
+    check_eq(ctypes.CDLL(None).unshare(clone_newipc), 0, "unshare(CLONE_NEWIPC)")
+    for directory in cluster.base, *(member.store.base for member in cluster.members):
+        os.chmod(directory, 0o755)
+
+
+# Members share this machine's /run and /dev/shm, so their servers keep out of both.
+POSTGRES_ISOLATED = "-k '' -c dynamic_shared_memory_type=sysv"
