@@ -152,5 +152,7 @@ MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct ret
  * leader, which may now be NODE. -ENOENT; -EAGAIN: NODE is not eligible, and ERR says why.
  */
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
+/* Begins a leadership transfer to any member that has all data. Returns that member, or 0. */
+uint32_t cluster_yield(struct cluster *cluster);
 
 #endif

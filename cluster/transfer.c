@@ -182,3 +182,16 @@ int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r;
 }
+
+uint32_t cluster_yield(struct cluster *cluster)
+{
+	struct core *core = &cluster->core;
+	uint32_t target = 0;
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (core->phase == CORE_LEADER && has_leader(cluster))
+		target = cluster->promoted = find_target(core, 0);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	cluster_wake_clock(cluster);
+	return target;
+}

@@ -133,6 +133,11 @@ static int commit_point(void *arg, const struct remote_caller *caller, struct re
 	return cluster_commit_point(self->cluster, caller, err);
 }
 
+static uint32_t yield(void *arg)
+{
+	return cluster_yield(((struct self *)arg)->cluster);
+}
+
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
@@ -221,6 +226,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .lock = lock,
 					 .unlock = unlock,
 					 .commit_point = commit_point,
+					 .yield = yield,
 					 .stop = stop_waiting,
 					 .arg = self};
 	struct store_segments segments;

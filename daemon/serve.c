@@ -27,6 +27,7 @@ enum {
 	BUSY_WAIT_MS = 5000, /* for a daemon that has just been unmounted and still commits */
 	BUSY_POLL_MS = 20,
 	BUFFERS_MMAPPED = 128 << 10, /* larger ones go back to the kernel when they are freed */
+	FENCED_MS = 2000, /* for killed programs to exit, before a fenced leader hands over */
 	RELOAD_PAUSE_MS = 500,
 	RELOAD_PAUSE_MAX_MS = 15000, /* requests cost money, and an outage can last days */
 };
@@ -233,6 +234,25 @@ static bool reload_metadata(void *fs)
 	return true;
 }
 
+/* A fenced leader would stall its cluster. Returns true once that danger is over. */
+static bool yield_if_fenced(void *arg)
+{
+	const struct serve *serve = arg;
+	struct reterr event;
+
+	if (!fs_is_fenced(serve->fs))
+		return true;
+	const uint32_t successor = serve->cluster->yield(serve->cluster->arg);
+	if (successor == 0)
+		return false;
+	(void)reterr_set(&event, -EROFS,
+			 "this member hands over to member %u, as an earlier command of `protofs "
+			 "run` still has a process: resume or kill that process",
+			 successor);
+	fs_report(serve->fs, &event);
+	return true;
+}
+
 int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 {
 	const struct fs_options options = fs_options_of(serve, store);
@@ -251,8 +271,15 @@ int serve_engine(struct serve *serve, struct store *store, struct reterr *err)
 			       .arg = serve->fs,
 			       .pause_ms = RELOAD_PAUSE_MS,
 			       .pause_max_ms = RELOAD_PAUSE_MAX_MS};
+	struct retry yield = {.attempt = yield_if_fenced,
+			      .arg = serve,
+			      .pause_ms = FENCED_MS,
+			      .pause_max_ms = FENCED_MS};
 	notify_set_fs(serve->fs);
+	if (serve->role == FS_ROLE_LEADER && fs_is_fenced(serve->fs) && retry_start(&yield) < 0)
+		(void)yield_if_fenced(serve);
 	int code = serve_mounted(serve, store->engine, first, &reload);
+	retry_stop(&yield);
 	http_stop(serve->http);
 	serve->http = NULL;
 	/* A second signal must not interrupt the commit that the first one started. */

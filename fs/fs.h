@@ -72,6 +72,7 @@ struct fs_cluster {
 	void (*unlock)(void *arg);
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
+	uint32_t (*yield)(void *arg); /* as cluster_yield */
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;
@@ -184,6 +185,9 @@ void fs_health(struct fs *fs, struct health *ret);
 bool fs_is_ready(struct fs *fs);
 /* Whether this mount accepts changes to files, has its quorum, and is not stopping. */
 bool fs_leads(struct fs *fs);
+
+/* Whether a program of an earlier role still exists (core/programs.h). No role becomes fenced later. */
+bool fs_is_fenced(struct fs *fs);
 
 /* Adds EVENT to what .ctl/errors shows: for the engine's report callback. */
 void fs_report(struct fs *fs, const struct reterr *event);

@@ -45,14 +45,14 @@ static bool has_inherited(struct fs *fs)
 	return false;
 }
 
-bool programs_are_fenced(struct fs *fs)
+bool fs_is_fenced(struct fs *fs)
 {
 	return atomic_load(&fs->programs.earlier) > 0 || has_inherited(fs);
 }
 
 int programs_check_fence(struct fs *fs, struct reterr *err)
 {
-	if (!programs_are_fenced(fs))
+	if (!fs_is_fenced(fs))
 		return 0;
 	return reterr_set(
 		err, -EROFS,
@@ -87,7 +87,7 @@ bool fs_is_stopping(const struct fs *fs)
 
 bool fs_leads(struct fs *fs)
 {
-	return standing_of(fs) == LEADS && !programs_are_fenced(fs) && !fs_is_stopping(fs);
+	return standing_of(fs) == LEADS && !fs_is_fenced(fs) && !fs_is_stopping(fs);
 }
 
 int programs_add(struct fs *fs, uint64_t *ret)

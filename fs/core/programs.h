@@ -13,6 +13,7 @@
  * 2. A program may have cached what another leader has changed since. So while a program of an
  *    earlier role exists, the mount is fenced: it accepts no change, and registers no program.
  * 3. The same holds while a program of an earlier daemon exists (process/run_lock.h).
+ * 4. A leader that stays fenced hands over (daemon/serve.c).
  *
  * No rule depends on a clock for safety, or on seeing the processes. Thread-safe; the mutex is a leaf.
  */
@@ -45,8 +46,7 @@ void programs_next_role(struct programs *programs);
 /* Call repeatedly after fs_stop(). Whether the role should go on, for programs that are stopping. */
 bool programs_delay_stop(struct fs *fs);
 
-bool programs_are_fenced(struct fs *fs);
-/* -EROFS if they are, and ERR says why. */
+/* -EROFS if fs_is_fenced(), and ERR says why. */
 MUST_CHECK int programs_check_fence(struct fs *fs, struct reterr *err);
 
 /* Registers a program, and sets RET to its nonzero ticket. -EAGAIN unless fs_leads(). */

@@ -5,7 +5,6 @@
 #include "fs/ctl/report.h"
 
 #include "base/clock.h"
-#include "fs/core/programs.h"
 #include "fs/core/view.h"
 #include "fs/posix/view_tree.h"
 #include "tree/tree.h"
@@ -40,7 +39,7 @@ void ctl_report(struct fs *fs, struct status_report *ret)
 		.now_ns = clock_wall_ns(),
 		.role = role_of(options),
 		.disk_full = engine_disk_is_full(engine) || tree_is_full(tree),
-		.fenced = programs_are_fenced(fs),
+		.fenced = fs_is_fenced(fs),
 		.read_from_peers = engine_has_asked_others(engine),
 		.pinned_bytes = engine_pinned_size(engine),
 		.has_cloud = options->cloud != NULL,

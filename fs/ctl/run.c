@@ -20,7 +20,7 @@ static enum run_order order_for(struct fs *fs, uint64_t ticket)
 		return programs_order(fs, ticket);
 	if (fs_leads(fs))
 		return RUN_ORDER_RUN;
-	return !fs_only_reads(fs) && programs_are_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
+	return !fs_only_reads(fs) && fs_is_fenced(fs) ? RUN_ORDER_FENCED : RUN_ORDER_WAIT;
 }
 
 int ctl_run_read(struct fs_request *request, uint64_t handle, int flags, void *data, size_t size,

@@ -172,14 +172,14 @@ def it_says_if_the_next_daemon_could_not_see_its_lock():
 class HttpCluster(Cluster):
     def add(self, *args):
         port = free_port()
-        self.options = (f"http=127.0.0.1:{port}",)
+        self.options = (*(one for one in self.options if not one.startswith("http=")), f"http=127.0.0.1:{port}")
         super().add(*args).port = port
 
 
 @contextlib.contextmanager
-def supervised_cluster():
+def supervised_cluster(*options):
     """Yields a cluster whose members have a .supervisor and a .port for HTTP."""
-    with HttpCluster() as cluster, contextlib.ExitStack() as stack:
+    with HttpCluster(3, *options) as cluster, contextlib.ExitStack() as stack:
         for member in cluster.members:
             member.supervisor = stack.enter_context(serving(member))
         yield cluster
@@ -196,7 +196,7 @@ def wait_only_leader(cluster, leader):
 
 @test
 def a_handover_waits_for_a_clean_stop():
-    with supervised_cluster() as cluster:
+    with supervised_cluster("election_timeout=1m") as cluster:
         old, new = cluster.writer(), cluster.followers()[0]
         pids = wait_started(old.supervisor, old, [])
         wait_only_leader(cluster, old)
@@ -224,13 +224,19 @@ def a_deposed_member_changes_nothing_until_its_command_has_ended():
         wait_started(new.supervisor, new, ["start"])
         os.kill(old.mount.pid, signal.SIGCONT)
         wait_for(lambda: old.role() == "follower", "the old leader follows")
-        cluster.elect(old)
-        check_fenced(old)
-        check_eq(answer(old, "/leader"), 503, "/leader")
+
+        def hands_over():
+            check_errno(errno.EROFS, "a change while the old server exists", write, old / "new", b"")
+            check(answer(old, "/leader") != 200, "/leader answers 200")
+            return "hands over to member" in errors_text(old) and old.role() == "follower"
+        wait_for(lambda: protofs("cluster", "promote", old, ok=None).code == 0 or hands_over(), "the old leader is promoted")
+        wait_for(hands_over, "the fenced leader hands over", interval=0.1)
         check(all(map(is_alive, pids)), "the old server has ended by itself")
         old.supervisor.process.send_signal(signal.SIGCONT)
-        wait_started(old.supervisor, old, ["start", "start", "stop"], 2)
-        check_in("killing 'sh': this member no longer leads", old.supervisor.output(), "the log")
+        wait_for(lambda: "waiting for" in old.supervisor.output().partition("killing 'sh': this member no longer leads")[2], "the kill")
+        wait_ended(pids)
+        cluster.elect(old)
+        old.supervisor.wait_says("started\n", 2)
         wait_only_leader(cluster, old)
 
 
