@@ -230,7 +230,7 @@ int fs_new(struct engine *e, const struct fs_options *options, struct reterr *er
 	pthread_mutex_init(&fs->atoms_lock, NULL);
 	pthread_mutex_init(&fs->unlinked.lock, NULL);
 	mappings_init(&fs->mappings);
-	programs_init(&fs->programs);
+	programs_init(&fs->programs, options->mountpoint);
 	fs->modules = fs_modules;
 	fs->started_ns = clock_wall_ns();
 	options_fill(fs, options);

@@ -9,9 +9,17 @@
 #include "process/run_lock.h"
 #include "status/members.h"
 
-void programs_init(struct programs *programs)
+/* If this daemon can never test the lock, the supervisors were told so (ctl/run.c). */
+static bool may_be_locked(const char *mountpoint)
 {
-	*programs = (struct programs){.role = 1, .may_inherit = true};
+	const int r = run_lock_is_held(mountpoint);
+
+	return r > 0 || r == -EMFILE || r == -ENFILE || r == -ENOMEM;
+}
+
+void programs_init(struct programs *programs, const char *mountpoint)
+{
+	*programs = (struct programs){.role = 1, .may_inherit = may_be_locked(mountpoint)};
 	pthread_mutex_init(&programs->lock, NULL);
 }
 
@@ -36,9 +44,7 @@ static bool has_inherited(struct fs *fs)
 {
 	if (!atomic_load(&fs->programs.may_inherit))
 		return false;
-	/* If this daemon can never test the lock, the supervisors were told so (ctl/run.c). */
-	const int r = run_lock_is_held(fs->options.mountpoint);
-	if (r > 0 || r == -EMFILE || r == -ENFILE || r == -ENOMEM)
+	if (may_be_locked(fs->options.mountpoint))
 		return atomic_load(
 			&fs->programs.may_inherit); /* or a new program holds it by now */
 	atomic_store(&fs->programs.may_inherit, false);

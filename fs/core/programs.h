@@ -35,7 +35,7 @@ struct programs {
 	atomic_bool may_inherit; /* an earlier daemon's programs are not known to have ended */
 };
 
-void programs_init(struct programs *programs);
+void programs_init(struct programs *programs, const char *mountpoint);
 void programs_done(struct programs *programs);
 
 /* Whether fs_stop() was called in this role. */
