@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import errno
 import threading
+import uuid
 
 from .errors import ProtofsError
 
@@ -24,6 +25,7 @@ class CommitGuard(threading.local):
 
     _failure: Exception | None = None
     _refused = False
+    pushed: tuple[uuid.UUID, int] | None = None  # segment and offset of the thread's last bytes
 
     def taint(self, failure: Exception) -> None:
         """Records FAILURE, unless an earlier one is pending."""
@@ -40,4 +42,4 @@ class CommitGuard(threading.local):
     def end_commit(self, failed: bool) -> None:
         """Called when the thread releases the root lock."""
         if failed or self._refused:
-            self._failure, self._refused = None, False
+            self._failure, self._refused, self.pushed = None, False, None

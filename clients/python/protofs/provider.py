@@ -15,6 +15,7 @@ from proto_db.common import AtomPointer  # type: ignore[import]
 from proto_db.common import BlockProvider as AbstractBlockProvider
 
 from .errors import ProtofsError
+from .losses import Losses
 from .mount import Mount
 from .pages import PageCache
 from .root_lock import RootLock
@@ -67,6 +68,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def __init__(self, where: str | os.PathLike[str], *, cache_size: int = CACHE_SIZE,
                  lock_timeout_s: float = LOCK_TIMEOUT_S) -> None:
         self.mount = Mount(where)
+        self._losses = Losses(self.mount.path)
         self._pages = PageCache(self.mount.space, cache_size)
         self._root_lock = RootLock(self.mount, lock_timeout_s)
         self._lock = threading.Lock()  # serializes segment rotation
@@ -75,17 +77,26 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
 
     # What protofs.Storage uses
 
-    def append(self, data: bytes) -> tuple[uuid.UUID, int]:
-        """Appends DATA and returns (segment, offset). It is durable after the next sync()."""
+    def append(self, data: bytes, atom: Any = None) -> tuple[uuid.UUID, int]:
+        """Appends DATA, which may encode ATOM, and returns (segment, offset). It is durable after the next sync()."""
         with self._lock:
+            self._leave_stuck_segment()
+            self._check_pushed()
+            self._losses.check_atom(atom, data)
             size = max(SEGMENT_SIZE, min(self._written // SEGMENT_SHARE, SEGMENT_SIZE_MAX))
             if self._segment.end >= size or self._segment.is_over():
                 self._begin_segment()
-            return self._segment.id, self._segment.append(data)
+            pushed = self._root_lock.guard.pushed = self._segment.id, self._segment.append(data)
+            return pushed
 
     def sync(self) -> None:
-        """Makes everything durable that was appended before."""
-        self._segment.sync()
+        """Makes everything durable that was appended before. Raises if a failover has lost bytes of this thread."""
+        with self._lock:
+            self._leave_stuck_segment()
+            segment = self._segment
+        segment.sync()
+        with self._lock:  # another thread may be abandoning the segment
+            self._check_pushed()
 
     def read(self, segment: uuid.UUID, offset: int, size: int) -> bytes:
         """Up to SIZE bytes; fewer if the segment ends there."""
@@ -96,6 +107,22 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
                 return pending
         with self.mount.explaining(f"cannot read segment {segment}"):
             return self._pages.read(segment, offset, size)
+
+    def _leave_stuck_segment(self) -> None:
+        if self._segment.abandon_if_stuck():
+            self._losses.add(self._segment.id, self._segment.durable)
+            self._begin_segment()
+
+    def _check_pushed(self) -> None:
+        """A loss is raised once, and fails the thread's next commit even if ProtoBase swallows the exception."""
+        guard = self._root_lock.guard
+        try:
+            if guard.pushed:
+                self._losses.check(*guard.pushed)
+        except ProtofsError as error:
+            guard.taint(error)
+            guard.pushed = None
+            raise
 
     def _begin_segment(self) -> None:
         self._segment.close()
@@ -117,6 +144,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def get_new_wal(self) -> tuple[uuid.UUID, int]:
         """Begins a new segment, and returns (segment, 0)."""
         with self._lock:
+            self._leave_stuck_segment()
             if self._segment.end > 0:
                 self._begin_segment()
             return self._segment.id, 0
@@ -160,6 +188,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def update_root_object(self, new_root: Any) -> None:
         """Publishes an AtomPointer. When this returns, it is durable with everything that it points at."""
         segment = self._segment
+        self._losses.check(new_root.transaction_id, new_root.offset)
         if new_root.transaction_id == segment.id and new_root.offset >= segment.durable:
             raise ProtofsError(errno.ENODATA, "cannot publish a root", self.mount.path,
                                "its bytes are still in the memory of this process, and would be lost with it; "
@@ -177,6 +206,7 @@ class BlockProvider(AbstractBlockProvider):  # type: ignore[misc]
     def close(self) -> None:
         """Makes everything durable and closes all files."""
         try:
+            self.sync()
             self._segment.close()
         finally:
             self._pages.clear()

@@ -7,7 +7,8 @@ these bytes in this order, whatever fails on the way:
     [durable, durable + pending)       in memory, and perhaps in the file: an fsync of it has not returned yet
 
 After a failure the file is reopened. The pending bytes that it already has are verified, and the rest is appended. So
-neither a full disk nor a restart of the daemon loses data.
+neither a full disk nor a restart of the daemon loses data. Only after a failover does the file accept no more bytes:
+the provider then abandons the pending ones, and refuses the commits that depend on them.
 """
 
 from __future__ import annotations
@@ -39,6 +40,8 @@ class Segment:
         self._memory = threading.Lock()  # of _tail; never held during I/O
         self._writing = threading.Lock()  # taken first
         self._synced_at = 0.0
+        self._failed = False  # the last sync()
+        self.abandoned = False
 
     @property
     def durable(self) -> int:
@@ -69,6 +72,19 @@ class Segment:
             self._synced_at = time.monotonic()
             return False
 
+    def abandon_if_stuck(self) -> bool:
+        """Gives up the pending bytes if writing them has failed, and the file accepts no appends any more."""
+        if not self._failed:
+            return False
+        check_process(self._pid, self._mount)
+        with self._writing:
+            if self._failed and not self.abandoned:
+                try:
+                    os.close(self._open())
+                except OSError as error:
+                    self.abandoned = error.errno == errno.EROFS  # sync() explains any other trouble
+            return self.abandoned
+
     def append(self, data: bytes) -> int:
         """Buffers DATA and returns its offset. It is durable after the next sync()."""
         check_process(self._pid, self._mount)
@@ -89,11 +105,11 @@ class Segment:
             return None if start < 0 else bytes(pending[start:start + size])
 
     def sync(self) -> None:
-        """Makes all bytes durable that were appended before."""
+        """Makes all bytes durable that were appended before, unless they were abandoned."""
         with self._writing:
             with self._memory:
                 data = bytes(self._tail[1])
-            if not data:
+            if not data or self.abandoned:
                 return
             check_process(self._pid, self._mount)
             with self._mount.explaining(f"cannot write to segment {self.id}"):
@@ -103,7 +119,9 @@ class Segment:
                         durable, pending = self._tail
                         self._tail = (durable + len(data), pending[len(data):])
                     self._synced_at = time.monotonic()
+                    self._failed = False
                 except BaseException:
+                    self._failed = True
                     self._close_file()
                     raise
 

@@ -47,7 +47,7 @@ class Storage(SharedStorage):  # type: ignore[misc]
                 payload = msgpack.packb(atom)
             else:
                 raise ValueError(f"an atom is JSON (1) or MessagePack (2), not {format_type}")
-            return AtomPointer(*self._append(payload, format_type))
+            return AtomPointer(*self._append(payload, format_type, atom))
         return self._run(push, OSError)
 
     def push_atom_msgpack(self, atom: dict[str, Any]) -> Future[AtomPointer]:
@@ -88,8 +88,9 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def set_current_root(self, new_root_pointer: AtomPointer) -> None:
         """Makes everything durable, then publishes the root. This is what ends a commit."""
         self._check_open()
-        self.block_provider.sync()
-        self.block_provider.update_root_object(new_root_pointer)
+        with self.root_context_manager():  # so that a failure ends this commit, and does not fail the next
+            self.block_provider.sync()
+            self.block_provider.update_root_object(new_root_pointer)
 
     def root_context_manager(self) -> RootLock:
         """The lock under which a root is read, changed and published."""
@@ -111,11 +112,11 @@ class Storage(SharedStorage):  # type: ignore[misc]
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _append(self, payload: bytes, format_type: int) -> tuple[uuid.UUID, int]:
+    def _append(self, payload: bytes, format_type: int, atom: Any = None) -> tuple[uuid.UUID, int]:
         self._check_open()
         if not 0 < len(payload) <= self.blob_max:
             raise ValueError(f"{len(payload)} bytes: from 1 to {self.blob_max} can be stored at once")
-        return self.block_provider.append(_HEADER.pack(len(payload), format_type) + payload)
+        return self.block_provider.append(_HEADER.pack(len(payload), format_type) + payload, atom)
 
     def _read(self, pointer: AtomPointer) -> tuple[bytes, int]:
         self._check_open()

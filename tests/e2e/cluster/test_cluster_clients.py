@@ -190,6 +190,42 @@ def protobase_commits_on_all_members_while_they_are_killed():
 
 
 @test
+def a_failover_fails_only_the_commit_that_it_interrupts():
+    script = """
+import subprocess, sys
+from protofs import ProtofsError, Storage
+storages = [Storage(path) for path in sys.argv[2:]]
+
+def commit(storage):
+    try:
+        with storage.root_context_manager():
+            storage.set_current_root(storage.push_atom({"n": 1}).result())
+        return "committed"
+    except ProtofsError:
+        return "failed"
+
+for storage in storages:
+    print(commit(storage))
+    storage.push_atom({"under": "way"})
+while subprocess.call([sys.argv[1], "cluster", "promote", "-q", sys.argv[-1]]):
+    pass
+sys.stdin.read()
+for storage in storages:
+    print(commit(storage), commit(storage))
+    storage.close()
+"""
+    need_full_run("a transfer of leadership")
+    with Cluster() as cluster:
+        members = [cluster.writer(), *cluster.followers()]
+        with subprocess.Popen(["/usr/bin/python3", "-c", script, PROTOFS, *map(str, members)], env=protobase.ENVIRONMENT, text=True,
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+            wait_for(lambda: [member.role() for member in members] == ["follower", "follower", "writer"], "the promotion")
+            cluster.wait_level()
+            check_eq(client.communicate()[0], "committed\n" * 3 + "failed committed\n" * 3, "the commits")
+        check_eq(client.returncode, 0, "the exit code")
+
+
+@test
 def a_storage_that_was_idle_goes_on_under_the_next_writer():
     with Cluster() as cluster, contextlib.ExitStack() as stack:
         script = """

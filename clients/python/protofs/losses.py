@@ -1,0 +1,48 @@
+"""The bytes that were pushed, but could not be written because the cluster's leader changed.
+
+Their pointers have been handed out, and ProtoBase keeps a pointer in its object. So a root must not be published by a
+thread that has pushed such bytes, and no later atom or root may point at them.
+"""
+
+from __future__ import annotations
+
+import errno
+import uuid
+from typing import Any
+
+from .errors import ProtofsError
+
+
+class Losses:
+    """One entry for each failover that interrupted a commit. Thread-safe."""
+
+    def __init__(self, mountpoint: str) -> None:
+        self._mountpoint = mountpoint
+        self._starts: dict[str, int] = {}  # by segment: the offset from which its bytes are lost
+
+    def add(self, segment: uuid.UUID, start: int) -> None:
+        """Calls must be serialized. Readers need no lock, because the dictionary is replaced."""
+        self._starts = {**self._starts, str(segment): start}
+
+    def check(self, segment: uuid.UUID | str, offset: int) -> None:
+        """Raises if the bytes at OFFSET are lost."""
+        start = self._starts.get(str(segment))
+        if start is not None and offset >= start:
+            raise ProtofsError(errno.ESTALE, f"cannot use atom {segment}/{offset}", self._mountpoint,
+                               "it was not yet written when the leader changed; repeat the work in a new transaction, "
+                               "with new objects")
+
+    def check_atom(self, atom: Any, payload: bytes) -> None:
+        """Raises if ATOM, which is encoded as PAYLOAD, points at lost bytes."""
+        if not any(segment.encode() in payload for segment in self._starts):
+            return
+        values = [atom]
+        while values:
+            value = values.pop()
+            if isinstance(value, dict):
+                segment, offset = value.get("transaction_id"), value.get("offset")
+                if isinstance(segment, str) and isinstance(offset, int):
+                    self.check(segment, offset)
+                values.extend(value.values())
+            elif isinstance(value, (list, tuple)):
+                values.extend(value)
