@@ -45,6 +45,8 @@ struct cluster_options {
 	void (*replicated)(void *arg);
 	/* Reports a background error. Same calling rules. */
 	void (*report)(void *arg, const struct reterr *event);
+	/* Logs that a member, the quorum or the leader is lost or back. Same rules; may be NULL. */
+	void (*log)(void *arg, const struct reterr *event);
 	void *arg;
 };
 
@@ -135,6 +137,14 @@ struct cluster_status {
 };
 
 void cluster_status(struct cluster *cluster, struct cluster_status *ret);
+/* Takes note of the STATUS that another member has reported. */
+void cluster_heard_status(struct cluster *cluster, const struct cluster_status *status);
+/* The status that the current leader has reported to this follower. False: none is recent. */
+bool cluster_leader_view(struct cluster *cluster, struct cluster_status *ret);
+/* Member NODE, if it is one, is now at ADDRESS. A leader waits until that is committed. */
+void cluster_set_address(struct cluster *cluster, uint32_t node, const char *address);
+/* Closes all incoming connections but EXCEPT, so that the peers authenticate again. */
+void cluster_disconnect_peers(struct cluster *cluster, const struct link *except);
 /* This member's current membership configuration. */
 void cluster_get_config(struct cluster *cluster, struct cluster_config *ret);
 

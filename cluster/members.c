@@ -1,5 +1,6 @@
 /* The status of a running cluster, and membership changes. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cluster/running.h"
@@ -211,4 +212,32 @@ int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)
 	int r = remove_member(cluster, node, err);
 	(void)pthread_mutex_unlock(&cluster->lock);
 	return r;
+}
+
+/* ---- Addresses ------------------------------------------------------------------------------- */
+
+/*
+ * Under LOCK. Certificates identify members, so an address has no part in safety, and a member
+ * corrects its own copy at once: the quorum for a new configuration may depend on that.
+ */
+static bool correct_address(struct core *core, uint32_t node, const char *address)
+{
+	const struct member *found = cluster_config_find(&core->state.config, node);
+
+	if (!found || strcmp(found->address, address) == 0 || !member_address_is_valid(address))
+		return false;
+	struct member_state next = core->state;
+	struct member *member = &next.config.members[found - core->state.config.members];
+	(void)snprintf(member->address, sizeof(member->address), "%s", address);
+	return core_save(core, &next) == 0;
+}
+
+void cluster_set_address(struct cluster *cluster, uint32_t node, const char *address)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	if (correct_address(&cluster->core, node, address) && wait_committed(cluster, NULL) == 0) {
+		const struct cluster_config config = cluster->core.state.config;
+		(void)change(cluster, &config, NULL); /* or the next configuration carries it */
+	}
+	(void)pthread_mutex_unlock(&cluster->lock);
 }

@@ -9,7 +9,7 @@
 #include "cluster/request_message.h"
 #include "cluster/running.h"
 
-enum { FIRST_FRAME_MS = 10000 };
+enum { FIRST_FRAME_MS = 10000, ACCEPT_PAUSE_MS = 100 };
 
 /* Under SENDING. */
 static int send_locked(void *arg, const struct message *message, struct slice tail,
@@ -232,7 +232,8 @@ static void *run_server(void *arg)
 		if (r == 0 && message.type == MESSAGE_LEAD)
 			r = start_keepalive(a);
 		if (r == 0)
-			r = answer(a, &message, &err);
+			r = roster_refuses(cluster, a->link, &message) ? -EPIPE
+								       : answer(a, &message, &err);
 	}
 	cluster_lost(cluster, a->link, r, &err);
 	a->link->ops->shut(a->link);
@@ -326,9 +327,11 @@ static void *accept_all(void *arg)
 		reap(cluster, false);
 		if (r == 0)
 			(void)add_server(cluster, link); /* a rejected peer reconnects */
-		else if (r != -ECANCELED)
+		if (r < 0 && r != -ECANCELED) {
 			cluster_report(cluster, &err);
-	} while (r == 0);
+			clock_sleep_ms(ACCEPT_PAUSE_MS); /* a member that stops accepting is deaf */
+		}
+	} while (r != -ECANCELED);
 	return NULL;
 }
 

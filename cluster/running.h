@@ -129,6 +129,17 @@ struct spent_point {
 	struct spent_point *next;
 };
 
+struct vouched {
+	uint32_t node;
+	uint64_t term;
+};
+
+struct roster {
+	struct cluster_status view; /* the leader's, as of VIEW_MS */
+	uint64_t view_ms;
+	struct vouched vouched; /* the leader that another member has named last */
+};
+
 struct watchdog {
 	pthread_t thread;
 	bool runs;
@@ -162,6 +173,7 @@ struct cluster {
 	struct peer_server *servers;
 	unsigned server_count;
 	uint64_t connections;
+	struct roster roster;
 	struct request_server *server; /* of the leader */
 	atomic_bool serves;            /* SERVER is set; also read without LOCK */
 	atomic_uint forwarders;
@@ -212,6 +224,10 @@ void cluster_unpin_store(struct cluster *cluster, struct store_pin *use);
 /* members.c */
 /* Under LOCK. 0 on the leader; -EREMCHG, and ERR names the leader; -EAGAIN: there is none. */
 MUST_CHECK int cluster_check_leader(const struct cluster *cluster, struct reterr *err);
+
+/* roster.c */
+/* Whether MESSAGE comes from a removed member. The caller then closes LINK. */
+bool roster_refuses(struct cluster *cluster, struct link *link, const struct message *message);
 
 /* peer_client.c */
 MUST_CHECK int peer_clients_start(struct cluster *cluster);

@@ -190,6 +190,8 @@ static const struct {
 	{"status", cluster_show_status},
 	{"promote", cluster_promote_member},
 	{"remove", cluster_remove_member},
+	{"move", cluster_move},
+	{"rotate", cluster_rotate},
 	{"renew", cluster_renew},
 };
 
@@ -200,13 +202,13 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_ARG:
 		argp_error(
 			state,
-			"start, create, invite, join, wait, status, promote, remove or renew, not '%s'",
+			"start, create, invite, join, wait, status, promote, remove, move, rotate or renew, not '%s'",
 			arg);
 		return 0;
 	case ARGP_KEY_END:
 		argp_error(
 			state,
-			"start, create, invite, join, wait, status, promote, remove or renew is missing");
+			"start, create, invite, join, wait, status, promote, remove, move, rotate or renew is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -219,14 +221,14 @@ int subcommand_cluster(int argc, char **argv)
 		.parser = parse_cluster,
 		.args_doc =
 			"start STORE MNT\ncreate STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
-			"WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nrenew STORE "
+			"WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nmove STORE\nrotate WHERE\nrenew STORE "
 			"TOKEN",
 		.doc = "Replicate a store across several machines. `protofs cluster ACTION "
 		       "--help` says more of each action.\vstart runs a member, and founds or joins its cluster as needed; create makes STORE the first "
 		       "member of a new cluster; invite prints a join token for another "
 		       "machine; wait returns when a member has caught up; status shows the "
 		       "members; promote makes one of them the leader; remove removes one; "
-		       "renew gives one a new certificate.",
+		       "move changes addresses; rotate replaces the CA; renew gives one a new certificate.",
 	};
 	char name[64];
 

@@ -13,7 +13,9 @@ struct membership;
 
 subcommand_fn cluster_create;
 subcommand_fn cluster_join;
+subcommand_fn cluster_move;
 subcommand_fn cluster_renew;
+subcommand_fn cluster_rotate;
 subcommand_fn cluster_show_status;
 subcommand_fn cluster_start;
 subcommand_fn cluster_wait;

@@ -16,6 +16,7 @@
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/layout_args.h"
+#include "cmd/own_ca.h"
 #include "engine/engine.h"
 #include "process/io.h"
 #include "process/log.h"
@@ -34,8 +35,10 @@ struct joining {
 	const char *mountpoint; /* NULL: the new member is not mounted */
 	bool made_mountpoint;
 	bool leave; /* --leave: abandon the previous cluster */
+	bool moved; /* STORE was a member already, and has a new address */
 	bool has_layout;
 	enum layout layout;
+	struct own_ca own_ca;
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -85,6 +88,8 @@ static error_t parse_join(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
+	if (own_ca_parse(key, arg, state, &joining->own_ca))
+		return 0;
 	if (key == 'm') {
 		joining->mountpoint = arg;
 		return 0;
@@ -170,12 +175,15 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	struct store_geometry geometry;
 
 	if (identity_exists(joining->directory) && !joining->leave) {
-		int r = membership_move(joining->directory, addresses, err);
+		/* Without --listen, a member would move to loopback. */
+		int r = membership_move(joining->directory, addresses, !joining->listen, err);
+		joining->moved = r == 0;
 		return r != -EBUSY
 			       ? r
 			       : reterr_set(
 					 err, r,
-					 "it is a member of a cluster already. If the other members are "
+					 "it is a member of a cluster already. `protofs cluster move` changes its "
+					 "address. If the other members are "
 					 "permanently lost, --leave lets it found a new one");
 	}
 	int r = engine_check_writable(store->engine, err);
@@ -246,8 +254,8 @@ int cluster_create(int argc, char **argv)
 		.args_doc = "STORE",
 		.doc = "Make STORE the first member of a new cluster. A store that is there keeps its "
 		       "data, and must not be mounted; otherwise an empty one is made.\v"
-		       "As long as it is the only member, you can change its address: unmount it, and "
-		       "repeat the command with another --listen.",
+		       "If STORE is a member already, --listen changes its address, as `protofs "
+		       "cluster move` does.",
 	};
 	struct joining joining = {0};
 	struct reterr err = {0};
@@ -268,8 +276,9 @@ int cluster_create(int argc, char **argv)
 		r = create_of_existing(&joining, &err);
 	}
 	if (r == 0) {
-		(void)printf("'%s' is the first member of a cluster, and listens at %s\n",
-			     joining.slots[0], joining.membership.identity.listen);
+		(void)printf("'%s' is %s member of a cluster, and listens at %s\n",
+			     joining.slots[0], joining.moved ? "still a" : "the first",
+			     joining.membership.identity.listen);
 		if (joining.listen)
 			cluster_warn_of_loopback(&joining.membership.identity);
 	}
@@ -380,6 +389,8 @@ static int join(struct joining *joining, struct reterr *err)
 	if (r == 0)
 		r = membership_set_addresses(joining->listen, joining->address,
 					     &joining->membership.identity, err);
+	if (r == 0)
+		r = own_ca_load(&joining->own_ca, &joining->membership.own_ca, err);
 	if (r == 0 && joining->mountpoint)
 		r = make_mountpoint(joining, err);
 	if (r == 0)
@@ -399,6 +410,7 @@ int cluster_join(int argc, char **argv)
 		ADDRESS_OPTIONS,
 		{"mount", 'm', "MNT", 0, "Also mount it at MNT, and wait until it has caught up",
 		 0},
+		OWN_CA_OPTIONS,
 		{0},
 	};
 	static const struct argp argp = {
@@ -417,6 +429,7 @@ int cluster_join(int argc, char **argv)
 
 	args_parse(&argp, argc, argv, &joining);
 	int r = join(&joining, &err);
+	ca_done(&joining.own_ca.ca);
 	if (r == 0) {
 		(void)printf("'%s' is member %" PRIu32 " of the cluster, and listens at %s\n",
 			     joining.slots[0], joining.membership.identity.node,

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/target/target.h"
 #include "cluster/admin/membership.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
 #include "cmd/cluster_survey.h"
+#include "cmd/own_ca.h"
 #include "store/store.h"
 
 enum { OPTION_NEW_CA = 256 };
@@ -19,6 +19,7 @@ struct renewal {
 	const char *slots[2]; /* STORE, TOKEN */
 	char token_text[CLUSTER_TOKEN_SIZE];
 	bool new_ca;
+	struct own_ca own_ca;
 	struct identity identity;
 };
 
@@ -26,6 +27,11 @@ static error_t parse_renew(int key, char *arg, struct argp_state *state)
 {
 	struct renewal *renewal = state->input;
 
+	if (own_ca_parse(key, arg, state, &renewal->own_ca))
+		return 0;
+	if (key == ARGP_KEY_END && renewal->new_ca && renewal->own_ca.key_path)
+		argp_error(state,
+			   "--ca-cert needs a TOKEN: `protofs cluster rotate` installs a CA");
 	if (key == OPTION_NEW_CA) {
 		renewal->new_ca = true;
 		return 0;
@@ -78,7 +84,7 @@ static int renew_first(const struct renewal *renewal, struct reterr *err)
 
 	int r = check_others(&renewal->identity, err);
 	if (r == 0)
-		r = membership_renew(&renewal->identity, NULL, err);
+		r = membership_renew(&renewal->identity, NULL, NULL, err);
 	if (r < 0)
 		return r;
 	(void)membership_ca(&renewal->identity, ca);
@@ -94,11 +100,15 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 {
 	char before[MEMBERSHIP_CA_SIZE] = "", now[MEMBERSHIP_CA_SIZE] = "";
 	struct join_token token;
+	const struct ca *ca = NULL;
 
 	(void)membership_ca(&renewal->identity, before);
 	int r = cluster_take_token(renewal->token_text, &token, err);
 	if (r == 0)
-		r = membership_renew(&renewal->identity, &token, err);
+		r = own_ca_load(&renewal->own_ca, &ca, err);
+	if (r == 0)
+		r = membership_renew(&renewal->identity, &token, ca, err);
+	ca_done(&renewal->own_ca.ca);
 	if (r < 0)
 		return r;
 	(void)membership_ca(&renewal->identity, now);
@@ -112,22 +122,11 @@ static int renew_with_token(struct renewal *renewal, struct reterr *err)
 static int lock_and_renew(struct renewal *renewal, struct reterr *err)
 {
 	struct store store;
-	char *path;
 
-	int r = cluster_member_of(renewal->slots[0], &renewal->identity, err);
-	if (r == 0)
-		r = target_store(renewal->slots[0], &path, err);
+	int r = cluster_lock_member(renewal->slots[0], &renewal->identity, &store, err);
 	if (r < 0)
 		return r;
-	r = store_disk(path, 0, err, &store);
-	free(path);
-	if (r < 0)
-		return r;
-	r = store_lock(&store, true, err);
-	if (r == -EBUSY)
-		(void)reterr_set(err, r, "it is in use: unmount it first");
-	if (r == 0)
-		r = renewal->new_ca ? renew_first(renewal, err) : renew_with_token(renewal, err);
+	r = renewal->new_ca ? renew_first(renewal, err) : renew_with_token(renewal, err);
 	store_abandon(&store);
 	return r;
 }
@@ -139,6 +138,7 @@ int cluster_renew(int argc, char **argv)
 		 "Create a new CA, instead of asking another member. Give this to one "
 		 "member only",
 		 0},
+		OWN_CA_OPTIONS,
 		{0},
 	};
 	static const struct argp argp = {
@@ -146,8 +146,8 @@ int cluster_renew(int argc, char **argv)
 		.parser = parse_renew,
 		.args_doc = "STORE --new-authority\nSTORE TOKEN",
 		.doc = "Give the member STORE, which must not be mounted, a new key and "
-		       "certificate. It keeps its data.\vTo invalidate all old certificates "
-		       "and keys, renew one member with --new-authority, and mount it. Then "
+		       "certificate. It keeps its data.\v`protofs cluster rotate` replaces the CA of a running "
+		       "cluster. To do that without trusting the old CA for a moment, renew one member with --new-authority, and mount it. Then "
 		       "renew each of the others with a TOKEN that `protofs cluster invite` "
 		       "has printed there; '-' reads it from standard input. Of three "
 		       "members, renew the leader second, and of five third: the cluster "

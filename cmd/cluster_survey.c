@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "cluster/admin/control_client.h"
+#include "cluster/transport/address.h"
 
 enum { PROBE_MS = 2000 };
 
@@ -64,6 +65,8 @@ int survey_make(const struct identity *identity, struct survey *ret, struct rete
 	int r = control_call_any(identity, &request, &node, &answer, err);
 	if (r == 0)
 		r = take_status(ret, &answer, err);
+	for (unsigned i = 0; r == 0 && i < ret->status.count; i++)
+		address_prefetch(ret->status.members[i].member.address); /* all at once */
 	ret->own_config = ret->status.config_number;
 	if (r == 0 && !ret->complete)
 		r = ask_others(identity, ret, err);
@@ -85,12 +88,11 @@ bool survey_version(const struct identity *identity, const struct survey *survey
 		    struct cluster_version *ret)
 {
 	const struct member *member = &survey->status.members[at].member;
-	const char *address = member->node == identity->node ? identity->listen : member->address;
 	CLEANUP(buf_done) struct buf answer = {0};
 	struct cluster_status status;
 
 	if (survey->reach[at] != REACH_ANSWERS ||
-	    control_call(identity, address, member->node, &request, &answer, NULL) < 0 ||
+	    control_call(identity, member->address, member->node, &request, &answer, NULL) < 0 ||
 	    control_read_status(buf_slice(&answer), &status) < 0)
 		return false;
 	*ret = status.version;

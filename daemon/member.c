@@ -75,6 +75,27 @@ static void show_member(const struct cluster_member_status *from, struct member_
 	(void)snprintf(ret->address, sizeof(ret->address), "%s", from->member.address);
 }
 
+/* Only the leader is connected to every member, so a follower shows what the leader has told it. */
+static void show_leader_view(const struct self *self, struct members_status *ret)
+{
+	struct cluster_status view;
+
+	if (!cluster_leader_view(self->cluster, &view))
+		return;
+	for (unsigned i = 0; i < ret->count; i++)
+		for (unsigned j = 0; j < view.count; j++) {
+			struct member_status *member = &ret->members[i];
+			if (view.members[j].member.node != member->node ||
+			    member->node == ret->node || member->node == ret->leader)
+				continue;
+			member->relayed = true;
+			member->connected = view.members[j].connected;
+			member->in_sync = view.members[j].in_sync;
+			member->behind = view.members[j].behind;
+			member->heard_ms = view.members[j].heard_ms;
+		}
+}
+
 static void show_status(void *arg, struct members_status *ret)
 {
 	const struct self *self = arg;
@@ -98,6 +119,8 @@ static void show_status(void *arg, struct members_status *ret)
 		if (ret->members[i].node == ret->node)
 			ret->lagging = !ret->members[i].in_sync;
 	}
+	if (status.role != CLUSTER_LEADER && status.leader != 0)
+		show_leader_view(self, ret);
 }
 
 static uint64_t safe_length(void *arg, const struct uuid *segment)
@@ -416,6 +439,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.role_changed = notify_reopen,
 		.replicated = notify_replicated,
 		.report = notify_report,
+		.log = log_event,
 		.arg = self,
 	};
 	if (r == 0)

@@ -20,6 +20,8 @@ static const struct {
 	[HEALTH_ROLE_CHANGE] = {"role_change", HEALTH_FAILED, "this member is changing its role"},
 	[HEALTH_LEARNER] = {"learner", HEALTH_FAILED,
 			    "this member is new, and serves stale data until it has caught up"},
+	[HEALTH_BEHIND] = {"behind", HEALTH_FAILED,
+			   "this member serves stale data until it has caught up"},
 	[HEALTH_NO_QUORUM] = {"no_quorum", HEALTH_FAILED,
 			      "fsync waits for a majority: see `protofs cluster status`"},
 	[HEALTH_OLD_PROGRAM] = {"old_program", HEALTH_FAILED,
@@ -41,6 +43,8 @@ static const struct {
 				"some data is only in a cloud, and none is configured"},
 	[HEALTH_MEMBER_UNREACHABLE] = {"member_unreachable", HEALTH_DEGRADED,
 				       "a member is unreachable"},
+	[HEALTH_MEMBER_BEHIND] = {"member_behind", HEALTH_DEGRADED,
+				  "a voter is catching up, and does not count for fsync"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
@@ -111,13 +115,21 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_ROLE_CHANGE, "");
 	if (members_is_learner(cluster))
 		add(health, HEALTH_LEARNER, "");
+	else if (cluster->lagging && cluster->leader != 0 && cluster->leader != cluster->node)
+		add(health, HEALTH_BEHIND, "");
 	if (!cluster->is_leader)
 		return; /* only the leader is connected to every member */
 	if (!cluster->majority)
 		add(health, HEALTH_NO_QUORUM, "");
-	for (unsigned i = 0; i < cluster->count; i++)
-		if (cluster->members[i].node != cluster->node && !cluster->members[i].connected)
-			add(health, HEALTH_MEMBER_UNREACHABLE, cluster->members[i].address);
+	for (unsigned i = 0; i < cluster->count; i++) {
+		const struct member_status *member = &cluster->members[i];
+		if (member->node == cluster->node)
+			continue;
+		if (!member->connected)
+			add(health, HEALTH_MEMBER_UNREACHABLE, member->address);
+		else if (member->votes && !member->in_sync)
+			add(health, HEALTH_MEMBER_BEHIND, member->address);
+	}
 }
 
 void health_evaluate(const struct status_report *report, struct health *ret)

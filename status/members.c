@@ -60,14 +60,18 @@ MUST_CHECK static int text_state(const struct members_status *status,
 
 	if (member->node == status->leader)
 		return buf_append_text(out, "writes");
-	if (!status->is_leader) /* only the leader is connected to every member */
-		return buf_append_text(out, "follows");
+	if (!status->is_leader && member->node == status->node)
+		return buf_append_text(out, status->leader == 0 ? "has no writer"
+					    : status->lagging   ? "catches up"
+								: "follows");
+	if (!status->is_leader && !member->relayed)
+		return buf_append_text(out, "not known");
 	if (!member->connected)
 		return member->heard_ms == UINT64_MAX
 			       ? buf_append_text(out, "AWAY")
 			       : buf_printf(out, "AWAY for %" PRIu64 " s", member->heard_ms / 1000);
 	if (member->in_sync && member->behind == 0)
-		return buf_append_text(out, "level");
+		return buf_append_text(out, status->is_leader ? "level" : "follows");
 	return buf_printf(out, "%s behind", text_size(member->behind, size));
 }
 

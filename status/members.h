@@ -16,7 +16,8 @@ struct member_status {
 	uint32_t node;
 	char address[MEMBER_ADDRESS_SIZE];
 	bool votes;
-	/* Valid on the leader only: */
+	bool relayed; /* this follower has the rest from its leader, a few seconds ago */
+	/* Valid on the leader, or if RELAYED: */
 	bool connected;
 	bool in_sync;      /* it has caught up, and counts towards the quorum of an fsync */
 	uint64_t behind;   /* replication lag in bytes */

@@ -32,10 +32,22 @@ static int serve_status(struct service *service, struct reterr *err)
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
+/* A new member would miss steps of the rotation, and the old CA must not lead to the new key. */
+static int check_not_rotating(const struct identity *identity, struct reterr *err)
+{
+	if (!identity_has_file(identity, TRUSTED_FILE))
+		return 0;
+	return reterr_set(err, -EBUSY,
+			  "the cluster is replacing its CA. If that was interrupted, repeat "
+			  "`protofs cluster rotate`");
+}
+
 static int serve_invite(struct service *service, struct reterr *err)
 {
 	char token_text[JOIN_TOKEN_SIZE];
-	int r = join_token_issue(service->identity, service->request->valid_s, token_text, err);
+	int r = check_not_rotating(service->identity, err);
+	if (r == 0)
+		r = join_token_issue(service->identity, service->request->valid_s, token_text, err);
 	if (r == 0)
 		r = buf_append_text(service->answer, token_text);
 	return r;
@@ -143,25 +155,38 @@ static int find_renewing(struct service *service, struct cluster_config *ret, st
 			  "again with --new-authority here");
 }
 
+/* Reads the CA, with its key only if the requester needs a signature. */
+static int read_ca(const struct identity *identity, bool signs, struct ca *ret, struct reterr *err)
+{
+	int r = check_not_rotating(identity, err);
+	if (r < 0)
+		return r;
+	if (signs && !identity_has_file(identity, "ca.key"))
+		return reterr_set(err, -ENOKEY,
+				  "the members do not have the key of their CA: give --ca-cert and "
+				  "--ca-key");
+	r = identity_read_file(identity, "ca.pem", &ret->certificate, err);
+	return r < 0 || !signs ? r : identity_read_file(identity, "ca.key", &ret->key, err);
+}
+
 /*
  * A trial signature validates the request first, so that little can fail after the member is added.
+ * A requester that has the key of the CA sends no signing request, and certifies itself.
  */
 static int admit(struct service *service, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf ca = {0};
-	CLEANUP(buf_done) struct buf key = {0};
+	CLEANUP(ca_done) struct ca ca = {0};
 	CLEANUP(buf_done) struct buf certificate = {0};
+	const struct slice request = service->request->certificate;
 	const struct identity *identity = service->identity;
 	struct control_joined joined = {.cluster = identity->cluster,
 					.block_size = identity->block_size,
 					.settings = cluster_settings(service->cluster)};
 
-	int r = identity_read_file(identity, "ca.pem", &ca, err);
-	if (r == 0)
-		r = identity_read_file(identity, "ca.key", &key, err);
-	if (r == 0)
-		r = ca_sign(buf_slice(&ca), buf_slice(&key), service->request->certificate,
-			    UINT32_MAX, 0, &certificate, err);
+	int r = read_ca(identity, request.size > 0, &ca, err);
+	if (r == 0 && request.size > 0)
+		r = ca_sign(buf_slice(&ca.certificate), buf_slice(&ca.key), request, UINT32_MAX, 0,
+			    &certificate, err);
 	if (r == 0)
 		r = service->request->type == CONTROL_RENEW
 			    ? find_renewing(service, &joined.config, err)
@@ -169,12 +194,12 @@ static int admit(struct service *service, struct reterr *err)
 	if (r < 0)
 		return r;
 	joined.node = node_of(&joined.config, &service->request->store);
-	r = ca_sign(buf_slice(&ca), buf_slice(&key), service->request->certificate, joined.node,
-		    CA_FOREVER, &certificate, err);
+	if (request.size > 0)
+		r = ca_certify(&ca, request, &identity->cluster, joined.node, &certificate, err);
 	if (r < 0)
 		return r;
-	joined.ca = buf_slice(&ca);
-	joined.ca_key = buf_slice(&key);
+	joined.ca = buf_slice(&ca.certificate);
+	joined.ca_key = buf_slice(&ca.key);
 	joined.certificate = buf_slice(&certificate);
 	r = control_write_joined(&joined, service->answer);
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
@@ -297,10 +322,19 @@ void control_reply(struct cluster *cluster, struct link *link, int r, const stru
 	(void)r; /* the client notices a lost reply */
 }
 
+int control_authorize(struct cluster *cluster, const struct link *link, uint8_t type,
+		      struct slice payload, struct control_request *ret, struct reterr *err)
+{
+	int r = check_peer(cluster, link->peer, type, err);
+	if (r == 0 && control_read_request(type, payload, ret) < 0)
+		r = reterr_set(err, -EBADMSG, "the request cannot be understood");
+	return r;
+}
+
 bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		   uint8_t type, struct slice payload)
 {
-	CLEANUP(buf_done) struct buf done = {.max = CONTROL_SIZE_MAX};
+	CLEANUP(ca_secret_done) struct buf done = {.max = CONTROL_SIZE_MAX};
 	struct control_request request;
 	struct service service = {cluster, identity, &request, &done};
 	struct reterr err = {0};
@@ -308,9 +342,7 @@ bool control_serve(struct cluster *cluster, const struct identity *identity, str
 	if (type < CONTROL_TYPE_FIRST || type - CONTROL_TYPE_FIRST >= (int)ARRAY_SIZE(services) ||
 	    !services[type - CONTROL_TYPE_FIRST])
 		return false;
-	int r = check_peer(cluster, link->peer, type, &err);
-	if (r == 0 && control_read_request(type, payload, &request) < 0)
-		r = reterr_set(&err, -EBADMSG, "the request cannot be understood");
+	int r = control_authorize(cluster, link, type, payload, &request, &err);
 	if (r == 0)
 		r = services[type - CONTROL_TYPE_FIRST](&service, &err);
 	control_reply(cluster, link, r, &err, &done);

@@ -14,6 +14,7 @@
 #include "cluster/transport/identity.h"
 
 struct cluster;
+struct control_request;
 
 /* Frame types below this belong to the consensus protocol. */
 enum { CONTROL_TYPE_FIRST = 64 };
@@ -26,6 +27,10 @@ enum { CONTROL_TYPE_FIRST = 64 };
 bool control_serve(struct cluster *cluster, const struct identity *identity, struct link *link,
 		   uint8_t type, struct slice payload);
 
+/* For services in other files: decodes a request that LINK's peer may make. */
+MUST_CHECK int control_authorize(struct cluster *cluster, const struct link *link, uint8_t type,
+				 struct slice payload, struct control_request *ret,
+				 struct reterr *err);
 /* Sends PAYLOAD, or the error R. CLUSTER, which may be NULL, names the leader for -EREMCHG. */
 void control_reply(struct cluster *cluster, struct link *link, int r, const struct reterr *err,
 		   struct buf *payload);

@@ -25,8 +25,8 @@ static int take_failure(struct slice payload, struct control_failure *ret, struc
 }
 
 /* FAILURE is set if the other end has refused, and its code is 0 otherwise. */
-static int exchange(struct link *link, const struct control_request *request, struct buf *ret,
-		    struct control_failure *failure, struct reterr *err)
+static int exchange(struct link *link, const struct control_request *request, unsigned timeout_ms,
+		    struct buf *ret, struct control_failure *failure, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf payload = {.max = CONTROL_SIZE_MAX};
 	uint8_t type = 0;
@@ -39,7 +39,7 @@ static int exchange(struct link *link, const struct control_request *request, st
 	ret->max = CONTROL_SIZE_MAX;
 	r = link->ops->send(link, (uint8_t)request->type, &iov, 1, err);
 	if (r == 0)
-		r = link->ops->receive(link, ANSWER_MS, &type, ret, err);
+		r = link->ops->receive(link, timeout_ms, &type, ret, err);
 	if (r < 0 || type == CONTROL_DONE)
 		return r;
 	if (type != CONTROL_FAILED)
@@ -49,22 +49,46 @@ static int exchange(struct link *link, const struct control_request *request, st
 	return take_failure(buf_slice(ret), failure, err);
 }
 
+/* The local member is reached without the network, also if a redirect names it. */
+static int dial(const struct identity *identity, const char *address, uint32_t node,
+		struct link **ret, struct reterr *err)
+{
+	return node == identity->node ? link_dial_self(identity, DIAL_MS, ret, err)
+				      : link_dial(identity, address, node, DIAL_MS, ret, err);
+}
+
+/* Frees LINK, on which the first request is sent. */
+static int call_on(const struct identity *identity, struct link *link,
+		   const struct control_request *request, struct buf *ret, struct reterr *err)
+{
+	struct control_failure failure = {0};
+
+	for (int hops = 1;; hops++) {
+		int r = exchange(link, request, ANSWER_MS, ret, &failure, err);
+		link->ops->free(link);
+		if (r != -EREMCHG || failure.leader == 0 || hops == HOPS_MAX)
+			return r;
+		r = dial(identity, failure.address, failure.leader, &link, err);
+		if (r < 0)
+			return r;
+	}
+}
+
 int control_call(const struct identity *identity, const char *address, uint32_t node,
 		 const struct control_request *request, struct buf *ret, struct reterr *err)
 {
-	struct control_failure failure = {.leader = node};
 	struct link *link;
-	int r = -EREMCHG;
 
-	(void)strncpy(failure.address, address, MEMBER_ADDRESS_MAX);
-	for (int hops = 0; r == -EREMCHG && failure.leader != 0 && hops < HOPS_MAX; hops++) {
-		r = link_dial(identity, failure.address, failure.leader, DIAL_MS, &link, err);
-		if (r < 0)
-			return r;
-		r = exchange(link, request, ret, &failure, err);
-		link->ops->free(link);
-	}
-	return r;
+	int r = dial(identity, address, node, &link, err);
+	return r < 0 ? r : call_on(identity, link, request, ret, err);
+}
+
+int control_ask(struct link *link, const struct control_request *request, unsigned timeout_ms,
+		struct buf *ret, struct reterr *err)
+{
+	struct control_failure failure;
+
+	return exchange(link, request, timeout_ms, ret, &failure, err);
 }
 
 /* Whether R justifies trying another member. */
@@ -79,10 +103,14 @@ int control_call_any(const struct identity *identity, const struct control_reque
 {
 	struct reterr other_err = {0};
 	struct member_state state;
+	struct link *link;
 
 	*ret_node = identity->node;
-	int r = control_call(identity, identity->listen, identity->node, request, ret, err);
-	if (r != -ECONNREFUSED || state_read(identity->directory, &state, NULL) < 0)
+	int r = link_dial_self(identity, DIAL_MS, &link, err);
+	if (r == 0)
+		return call_on(identity, link, request, ret, err);
+	if ((r != -ECONNREFUSED && r != -ENOENT) ||
+	    state_read(identity->directory, &state, NULL) < 0)
 		return r;
 	for (unsigned i = 0; i < state.config.count; i++) {
 		const struct member *member = &state.config.members[i];
@@ -110,7 +138,7 @@ static int call_anonymous(const char *address, const uint8_t *fingerprint,
 	int r = link_dial_anonymous(address, fingerprint, DIAL_MS, &link, err);
 	if (r < 0)
 		return r;
-	r = exchange(link, request, ret, &failure, err);
+	r = exchange(link, request, ANSWER_MS, ret, &failure, err);
 	link->ops->free(link);
 	return r;
 }

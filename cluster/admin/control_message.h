@@ -30,6 +30,10 @@ enum control_type {
 	/* Requests again. */
 	CONTROL_RENEW, /* anonymous, from an existing member; returns control_joined */
 	CONTROL_PROMOTE,
+	/* The steps of rotation.h, from protocol version 3. */
+	CONTROL_TRUST = 73, /* returns a signing request */
+	CONTROL_ISSUE,
+	CONTROL_RETIRE,
 	/* Bootstrapping. */
 	CONTROL_DISCOVER = 85, /* anonymous; see discovery.h */
 	CONTROL_ENROLL,        /* JOIN with a proof of the secret in place of a token */
@@ -42,8 +46,8 @@ struct control_request {
 	uint32_t valid_s;                     /* INVITE */
 	uint8_t secret[JOIN_SECRET_SIZE];     /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
-	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD */
-	struct slice certificate;             /* JOIN, RENEW: a signing request */
+	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD; STATUS from a member: its own */
+	struct slice certificate; /* JOIN, RENEW: a signing request; or see rotation.c */
 };
 
 MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);
@@ -66,7 +70,7 @@ struct control_joined {
 	uint64_t block_size;
 	uint32_t node;
 	struct slice ca;          /* ca.pem */
-	struct slice ca_key;      /* ca.key */
+	struct slice ca_key;      /* ca.key; empty, like the next, without a signing request */
 	struct slice certificate; /* node.pem */
 	struct cluster_config config;
 	struct slice settings; /* of struct cluster_options */

@@ -180,7 +180,10 @@ void join_token_restore(const struct identity *identity,
 
 int join_token_revoke_all(const struct identity *identity, struct reterr *err)
 {
-	return write_tokens(identity, &(struct tokens){.count = 0}, err);
+	(void)pthread_mutex_lock(&lock);
+	int r = write_tokens(identity, &(struct tokens){.count = 0}, err);
+	(void)pthread_mutex_unlock(&lock);
+	return r;
 }
 
 int join_token_parse(const char *token_text, struct join_token *ret, struct reterr *err)

@@ -38,7 +38,7 @@ MUST_CHECK int join_token_redeem(const struct identity *identity,
 /* Makes a redeemed token valid again, after a failed join. */
 void join_token_restore(const struct identity *identity,
 			const uint8_t secret[static JOIN_SECRET_SIZE], uint64_t until_s);
-/* Revokes all tokens of a member that is not running. */
+/* Revokes all tokens that this member has issued. */
 MUST_CHECK int join_token_revoke_all(const struct identity *identity, struct reterr *err);
 
 /* -EINVAL */

@@ -14,7 +14,6 @@
 
 #define DEFAULT_LISTEN "127.0.0.1:0"
 #define DEFAULT_PORT "7420"
-#define RETIRED_FILE "retired"
 
 enum { RETIRED_SIZE_MAX = 8 << 10 };
 
@@ -23,10 +22,10 @@ _Static_assert((int)CA_FINGERPRINT_SIZE == (int)HASH_SIZE, "it is printed as a h
 void membership_done(struct membership *membership)
 {
 	buf_done(&membership->ca);
-	buf_done(&membership->ca_key);
+	ca_secret_done(&membership->ca_key);
 	buf_done(&membership->certificate);
 	buf_done(&membership->settings);
-	buf_done(&membership->key);
+	ca_secret_done(&membership->key);
 }
 
 /* ---- Addresses -------------------------------------------------------------------------------- */
@@ -65,6 +64,13 @@ static int try_to_listen(struct address *address, struct reterr *err)
 	return 0;
 }
 
+/* Neither the wildcards 0.0.0.0 and :: nor port 0 can. */
+static bool can_advertise(const struct address *address)
+{
+	return strspn(address->host, "0.:") < strlen(address->host) &&
+	       strcmp(address->port, "0") != 0;
+}
+
 int membership_set_addresses(const char *listen, const char *address, struct identity *ret,
 			     struct reterr *err)
 {
@@ -81,8 +87,7 @@ int membership_set_addresses(const char *listen, const char *address, struct ide
 		if (r < 0)
 			return r;
 	}
-	/* The wildcards 0.0.0.0 and :: cannot be advertised. */
-	if (strspn(reached.host, "0.:") == strlen(reached.host) || strcmp(reached.port, "0") == 0)
+	if (!can_advertise(&reached))
 		return reterr_set(
 			err, -EINVAL,
 			"the other members need an address at which they reach this machine: "
@@ -155,16 +160,30 @@ static int take_joined(struct membership *membership, const struct buf *answer, 
 	return r < 0 ? reterr_set(err, r, "out of memory") : 0;
 }
 
+static int check_own_ca(const struct ca *ca, const struct join_token *token, struct reterr *err)
+{
+	uint8_t fingerprint[CA_FINGERPRINT_SIZE];
+
+	int r = ca_fingerprint(buf_slice(&ca->certificate), fingerprint, err);
+	if (r == 0 && memcmp(fingerprint, token->fingerprint, sizeof(fingerprint)) != 0)
+		r = reterr_set(err, -EACCES,
+			       "--ca-cert is not the CA of the member that issued the join token");
+	return r;
+}
+
 /* Creates a key, sends REQUEST with TOKEN, and stores the reply in RET. */
 static int ask_with_token(const struct join_token *token, struct control_request request,
 			  struct membership *ret, struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf certificate = {0};
-	CLEANUP(buf_done) struct buf answer = {0};
+	CLEANUP(ca_secret_done) struct buf answer = {0};
 
-	int r = ca_request(&ret->key, &certificate, err);
+	int r = ret->own_ca ? check_own_ca(ret->own_ca, token, err) : 0;
+	if (r == 0)
+		r = ca_request(&ret->key, &certificate, err);
 	if (r == 0) {
-		request.certificate = buf_slice(&certificate);
+		if (!ret->own_ca)
+			request.certificate = buf_slice(&certificate);
 		memcpy(request.secret, token->secret, sizeof(request.secret));
 		(void)snprintf(request.address, sizeof(request.address), "%s",
 			       ret->identity.address);
@@ -172,6 +191,9 @@ static int ask_with_token(const struct join_token *token, struct control_request
 	}
 	if (r == 0)
 		r = take_joined(ret, &answer, err);
+	if (r == 0 && ret->own_ca)
+		r = ca_certify(ret->own_ca, buf_slice(&certificate), &ret->identity.cluster,
+			       ret->identity.node, &ret->certificate, err);
 	if (r < 0)
 		membership_done(ret);
 	return r;
@@ -196,6 +218,7 @@ int membership_enroll(const struct join_token *token, const struct uuid *store,
 static int write_certificates(const struct membership *membership, const struct identity *identity,
 			      struct reterr *err)
 {
+	const struct buf none = {0};
 	const struct {
 		const char *name;
 		const struct buf *data;
@@ -204,12 +227,16 @@ static int write_certificates(const struct membership *membership, const struct 
 		{"ca.key", &membership->ca_key},
 		{"node.pem", &membership->certificate},
 		{"node.key", &membership->key},
+		{TRUSTED_FILE, &none}, /* of an interrupted rotation */
+		{NEXT_KEY_FILE, &none},
 	};
 
 	int r = 0;
 
 	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(files); i++)
-		r = identity_write_file(identity, files[i].name, buf_slice(files[i].data), err);
+		r = files[i].data->size > 0 ? identity_write_file(identity, files[i].name,
+								  buf_slice(files[i].data), err)
+					    : identity_remove_file(identity, files[i].name, err);
 	return r;
 }
 
@@ -276,26 +303,26 @@ bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_C
 	return true;
 }
 
-/* Builds the new file `retired` in RET: the current CA is added, unless it issued TOKEN. */
-static int retire(const struct identity *identity, const struct join_token *token, struct buf *ret,
-		  struct reterr *err)
+int membership_retire(const struct identity *identity, const uint8_t *fingerprint, struct buf *ret,
+		      struct reterr *err)
 {
 	char own[MEMBERSHIP_CA_SIZE], next[MEMBERSHIP_CA_SIZE] = "";
-	struct hash fingerprint;
+	struct hash hash;
 
 	int r = identity_read_file(identity, RETIRED_FILE, ret, err);
 	if (r < 0 && r != -ENOENT)
 		return r;
-	if (token) {
-		memcpy(fingerprint.bytes, token->fingerprint, sizeof(fingerprint.bytes));
-		(void)hash_format(&fingerprint, next);
+	if (fingerprint) {
+		memcpy(hash.bytes, fingerprint, sizeof(hash.bytes));
+		(void)hash_format(&hash, next);
 	}
-	if (token && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
+	if (fingerprint && ret->size > 0 && memmem(ret->data, ret->size, next, strlen(next)))
 		return reterr_set(
 			err, -EKEYREVOKED,
-			"the join token comes from the CA %s, which this member has retired. "
-			"Use a token from a member that has the new one",
-			next);
+			"member %" PRIu32
+			" has retired the CA %s, and never returns to it. Use the current "
+			"CA, or a new one",
+			identity->node, next);
 	if (!membership_ca(identity, own) || strcmp(own, next) == 0)
 		return 0;
 	if (ret->size + sizeof(own) > RETIRED_SIZE_MAX) { /* drop the oldest line */
@@ -307,12 +334,13 @@ static int retire(const struct identity *identity, const struct join_token *toke
 }
 
 int membership_renew(const struct identity *identity, const struct join_token *token,
-		     struct reterr *err)
+		     const struct ca *own_ca, struct reterr *err)
 {
-	CLEANUP(membership_done) struct membership membership = {.identity = *identity};
+	CLEANUP(membership_done)
+	struct membership membership = {.identity = *identity, .own_ca = own_ca};
 	CLEANUP(buf_done) struct buf retired = {0};
 
-	int r = retire(identity, token, &retired, err);
+	int r = membership_retire(identity, token ? token->fingerprint : NULL, &retired, err);
 	if (r == 0)
 		r = token ? ask_renewal(token, &membership, err) : found(&membership, err);
 	if (r == 0)
@@ -323,7 +351,45 @@ int membership_renew(const struct identity *identity, const struct join_token *t
 	return r < 0 ? r : write_certificates(&membership, identity, err);
 }
 
-int membership_move(const char *store, const struct identity *addresses, struct reterr *err)
+/* ---- Moving ----------------------------------------------------------------------------------- */
+
+static int set_member(struct cluster_config *config, const struct moved_member *moved,
+		      struct reterr *err)
+{
+	const struct member *found = cluster_config_find(config, moved->node);
+	struct address address;
+
+	if (!found)
+		return reterr_set(err, -ENOENT, "its cluster has no member %" PRIu32, moved->node);
+	struct member *member = &config->members[found - config->members];
+	int r = membership_read_address(moved->address, &address, err);
+	if (r == 0)
+		r = address_join(&address, member->address, err);
+	if (r == 0 && (!can_advertise(&address) || !member_address_is_valid(member->address)))
+		r = reterr_set(err, -EINVAL, "no member can be reached at '%.255s'",
+			       moved->address);
+	return r;
+}
+
+/* The configuration keeps its number: addresses have no part in elections. */
+int membership_set_members(const struct identity *identity, const struct moved_member *others,
+			   unsigned count, struct reterr *err)
+{
+	const struct moved_member self = {.node = identity->node, .address = identity->address};
+	struct member_state state;
+
+	int r = state_read(identity->directory, &state, err);
+	for (unsigned i = 0; r == 0 && i < count; i++)
+		r = set_member(&state.config, &others[i], err);
+	if (r == 0)
+		r = set_member(&state.config, &self, err);
+	if (r == 0)
+		r = state_write(identity->directory, &state, err);
+	return r < 0 ? r : identity_write(identity, err);
+}
+
+int membership_move(const char *store, const struct identity *addresses, bool alone,
+		    struct reterr *err)
 {
 	struct identity identity;
 	struct member_state state;
@@ -333,16 +399,9 @@ int membership_move(const char *store, const struct identity *addresses, struct 
 		r = state_read(identity.directory, &state, err);
 	if (r < 0)
 		return r;
-	if (state.config.count != 1 || state.config.members[0].node != identity.node)
+	if (alone && state.config.count != 1)
 		return reterr_set(err, -EBUSY, "it is a member of a cluster already");
-	struct member *self = &state.config.members[0];
 	memcpy(identity.listen, addresses->listen, sizeof(identity.listen));
 	memcpy(identity.address, addresses->address, sizeof(identity.address));
-	memcpy(self->address, addresses->address, sizeof(self->address));
-	state.config.number++;
-	/*
-	 * After a crash between these writes the identity is intact, and the call can be repeated.
-	 */
-	r = state_write(identity.directory, &state, err);
-	return r < 0 ? r : identity_write(&identity, err);
+	return membership_set_members(&identity, NULL, 0, err);
 }

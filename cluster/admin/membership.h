@@ -12,13 +12,16 @@
 #include "cluster/consensus/state.h"
 #include "cluster/transport/identity.h"
 
+#define RETIRED_FILE "retired"
+
 struct address;
 
 struct membership {
 	struct identity identity; /* without its directory */
 	struct member_state state;
 	struct buf ca, ca_key, certificate, key;
-	struct buf settings; /* the inviting member's, for the new store */
+	const struct ca *own_ca; /* input: the operator's CA, whose key no member has; or NULL */
+	struct buf settings;     /* the inviting member's, for the new store */
 };
 
 /* Parses HOST[:PORT]; the default port is 7420. -EINVAL. */
@@ -57,9 +60,27 @@ bool membership_ca(const struct identity *identity, char ret[static MEMBERSHIP_C
  * -EKEYREVOKED: the member has retired that CA.
  */
 MUST_CHECK int membership_renew(const struct identity *identity, const struct join_token *token,
-				struct reterr *err);
-/* Changes the addresses of a cluster's only member. -EBUSY: there are other members. */
-MUST_CHECK int membership_move(const char *store, const struct identity *addresses,
+				const struct ca *own_ca, struct reterr *err);
+/*
+ * Builds in RET the file RETIRED_FILE for a change to the CA with FINGERPRINT, or to a new one if
+ * that is NULL. -EKEYREVOKED: the member has retired that CA.
+ */
+MUST_CHECK int membership_retire(const struct identity *identity, const uint8_t *fingerprint,
+				 struct buf *ret, struct reterr *err);
+
+struct moved_member {
+	uint32_t node;
+	const char *address;
+};
+/*
+ * Saves the addresses in IDENTITY, that of a stopped member, and those of the COUNT OTHERS. -ENOENT:
+ * one is no member; -EINVAL. Repeat it after a crash.
+ */
+MUST_CHECK int membership_set_members(const struct identity *identity,
+				      const struct moved_member *others, unsigned count,
+				      struct reterr *err);
+/* Gives the stopped member STORE new ADDRESSES. -EBUSY: it must be ALONE, but is not. */
+MUST_CHECK int membership_move(const char *store, const struct identity *addresses, bool alone,
 			       struct reterr *err);
 
 void membership_done(struct membership *membership);

@@ -2,12 +2,15 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "cluster/admin/control.h"
+#include "cluster/admin/control_message.h"
+#include "cluster/admin/monitor.h"
+#include "cluster/admin/rotation.h"
 #include "cluster/running.h"
 
 struct tls_net {
 	struct identity identity;
 	struct listener *listener;
+	struct monitor *monitor;
 };
 
 static int net_dial(void *arg, const struct member *to, struct link **ret, struct reterr *err)
@@ -27,18 +30,27 @@ static bool net_serve(void *arg, struct cluster *cluster, struct link *link, uin
 {
 	const struct tls_net *net = arg;
 
-	return control_serve(cluster, &net->identity, link, type, payload);
+	if (rotation_serve(cluster, &net->identity, link, type, payload))
+		return true;
+	const bool served = control_serve(cluster, &net->identity, link, type, payload);
+	if (type == CONTROL_STATUS)
+		monitor_heard(cluster, link->peer, payload);
+	return served;
 }
 
 static void net_shut(void *arg)
 {
-	listener_shut(((struct tls_net *)arg)->listener);
+	struct tls_net *net = arg;
+
+	monitor_stop(net->monitor);
+	listener_shut(net->listener);
 }
 
 static void net_free(void *arg)
 {
 	struct tls_net *net = arg;
 
+	monitor_free(net->monitor);
 	listener_free(net->listener);
 	free(net);
 }
@@ -62,5 +74,14 @@ int cluster_open(const struct cluster_options *options, struct reterr *err, stru
 				  .serve = net_serve,
 				  .free = net_free,
 				  .arg = net};
-	return cluster_run(options, &net->identity, &calls, err, ret);
+	struct cluster *cluster;
+	r = cluster_run(options, &net->identity, &calls, err, &cluster);
+	if (r < 0)
+		return r;
+	r = monitor_start(cluster, &net->identity, options, &net->monitor, err);
+	if (r < 0)
+		cluster_close(cluster);
+	else
+		*ret = cluster;
+	return r;
 }

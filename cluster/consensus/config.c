@@ -80,6 +80,13 @@ static bool is_address(struct slice text)
 	return text.size > 0;
 }
 
+bool member_address_is_valid(const char *address)
+{
+	const struct slice text = {.data = (const uint8_t *)address, .size = strlen(address)};
+
+	return text.size <= MEMBER_ADDRESS_MAX && is_address(text);
+}
+
 static int take_member(struct slice *in, struct member *ret)
 {
 	struct slice fixed, address;

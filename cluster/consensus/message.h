@@ -17,7 +17,7 @@
 #include "base/uuid.h"
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
-enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 2, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 3, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {

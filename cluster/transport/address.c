@@ -6,15 +6,17 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/fd.h"
-#include "cluster/transport/address_cache.h"
+#include "cluster/transport/resolver.h"
 
 enum {
 	BACKLOG = 64,
@@ -90,10 +92,7 @@ static int resolve(const char *text, int flags, struct addrinfo **ret, struct re
 	if (r == 0)
 		return 0;
 	*ret = NULL;
-	return reterr_set(
-		err, r == EAI_MEMORY ? -ENOMEM : -ENOENT,
-		"this machine cannot find '%.255s' (%s): check the name, DNS or /etc/hosts",
-		address.host, r == EAI_SYSTEM ? strerror(errno) : gai_strerror(r));
+	return resolver_error(address.host, r, err);
 }
 
 static bool is_loopback(const struct sockaddr *name)
@@ -166,47 +165,52 @@ static int connect_one(const struct sockaddr *name, socklen_t size, uint64_t unt
 	return 0;
 }
 
-/* Tries the cached address of TEXT, without DNS. */
-static int connect_again(const char *text, uint64_t until_ms, int *ret)
+static void set_port(struct sockaddr *name, uint16_t port)
 {
-	struct sockaddr_storage name;
-	socklen_t size;
-
-	if (!address_cache_find(text, &name, &size))
-		return -ENOENT;
-	return connect_one((const struct sockaddr *)&name, size, until_ms, ret);
+	if (name->sa_family == AF_INET6)
+		((struct sockaddr_in6 *)name)->sin6_port = htons(port);
+	else
+		((struct sockaddr_in *)name)->sin_port = htons(port);
 }
 
-static int connect_any(const char *text, const struct addrinfo *addresses, uint64_t end_ms,
-		       int *ret)
+static int connect_any(const struct address *address, const struct host_addresses *found,
+		       uint64_t end_ms, int *ret)
 {
-	unsigned left = 0;
 	int r = -ENOENT;
 
-	for (const struct addrinfo *one = addresses; one; one = one->ai_next)
-		left++;
 	/* Split the time, so that an unresponsive address does not starve the rest. */
-	for (const struct addrinfo *one = addresses; one && r < 0; one = one->ai_next, left--) {
+	for (unsigned i = 0; i < found->count && r < 0; i++) {
+		struct host_address one = found->at[i];
 		uint64_t now_ms = clock_now_ms();
 		uint64_t time_ms = end_ms > now_ms ? end_ms - now_ms : 0;
-		r = connect_one(one->ai_addr, one->ai_addrlen, now_ms + time_ms / left, ret);
-		if (r == 0)
-			address_cache_set(text, one->ai_addr, one->ai_addrlen);
+		set_port((struct sockaddr *)&one.name, (uint16_t)strtoul(address->port, NULL, 10));
+		r = connect_one((const struct sockaddr *)&one.name, one.size,
+				now_ms + time_ms / (found->count - i), ret);
+		if (r == 0 && i > 0)
+			resolver_prefer(address->host, &found->at[i]);
 	}
 	return r;
 }
 
+void address_prefetch(const char *text)
+{
+	struct address address;
+
+	if (address_split(text, &address, NULL) == 0)
+		resolver_prefetch(address.host);
+}
+
 int address_connect(const char *text, unsigned timeout_ms, int *ret, struct reterr *err)
 {
-	CLEANUP(addresses_done) struct addrinfo *addresses = NULL;
-	uint64_t start_ms = clock_now_ms();
+	struct host_addresses found;
+	struct address address;
 
-	if (connect_again(text, start_ms + timeout_ms / 2, ret) == 0)
-		return 0;
-	int r = resolve(text, 0, &addresses, err);
+	int r = address_split(text, &address, err);
+	if (r == 0)
+		r = resolver_find(address.host, timeout_ms, &found, err);
 	if (r < 0)
 		return r;
-	r = connect_any(text, addresses, start_ms + timeout_ms, ret);
+	r = connect_any(&address, &found, clock_now_ms() + timeout_ms, ret);
 	if (r == -ECONNREFUSED)
 		return reterr_set(err, r,
 				  "connection refused at '%.255s': is the store mounted there?",
@@ -228,14 +232,6 @@ int address_port(int socket, uint16_t *ret)
 	else
 		*ret = ntohs(((const struct sockaddr_in *)&name)->sin_port);
 	return 0;
-}
-
-static void set_port(struct addrinfo *address, uint16_t port)
-{
-	if (address->ai_family == AF_INET6)
-		((struct sockaddr_in6 *)address->ai_addr)->sin6_port = htons(port);
-	else
-		((struct sockaddr_in *)address->ai_addr)->sin_port = htons(port);
 }
 
 static int listen_one(const struct addrinfo *address, int *ret)
@@ -278,7 +274,7 @@ static int listen_all(struct addrinfo *addresses, uint16_t port,
 
 	for (struct addrinfo *one = addresses; one && count < ADDRESS_SOCKETS_MAX;
 	     one = one->ai_next) {
-		set_port(one, port);
+		set_port(one->ai_addr, port);
 		r = listen_one(one, &ret[count]);
 		if (r == 0)
 			r = address_port(ret[count++], &port);
@@ -311,4 +307,35 @@ int address_listen(const char *text, int ret[static ADDRESS_SOCKETS_MAX], struct
 		r = listen_all(addresses, port, ret);
 	while (r == -EADDRINUSE && port == 0 && --tries > 0);
 	return r < 0 ? cannot_listen(r, text, err) : r;
+}
+
+/* ---- The local socket ------------------------------------------------------------------------- */
+
+/* An abstract name leaves no file in the store, and ends with its process. */
+static socklen_t local_name(const struct uuid *cluster, uint32_t node, struct sockaddr_un *ret)
+{
+	char text[UUID_TEXT_LENGTH + 1];
+
+	*ret = (struct sockaddr_un){.sun_family = AF_UNIX};
+	(void)snprintf(ret->sun_path + 1, sizeof(ret->sun_path) - 1, "protofs/%s/%u",
+		       uuid_format(cluster, text), node);
+	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + strlen(ret->sun_path + 1));
+}
+
+int address_listen_local(const struct uuid *cluster, uint32_t node, int *ret)
+{
+	struct sockaddr_un name;
+	const socklen_t size = local_name(cluster, node, &name);
+	const struct addrinfo address = {
+		.ai_family = AF_UNIX, .ai_addr = (struct sockaddr *)&name, .ai_addrlen = size};
+
+	return listen_one(&address, ret);
+}
+
+int address_connect_local(const struct uuid *cluster, uint32_t node, int *ret)
+{
+	struct sockaddr_un name;
+	const socklen_t size = local_name(cluster, node, &name);
+
+	return connect_one((const struct sockaddr *)&name, size, 0, ret);
 }

@@ -199,6 +199,15 @@ int identity_read_file(const struct identity *identity, const char *name, struct
 		     : 0;
 }
 
+bool identity_has_file(const struct identity *identity, const char *name)
+{
+	CLEANUP(fd_close)
+	int fd = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	/* After another error the file may exist, and reading it explains that error. */
+	return fd < 0 || faccessat(fd, name, F_OK, 0) == 0 || errno != ENOENT;
+}
+
 /* ---- Writing ---------------------------------------------------------------------------------- */
 
 int identity_prepare(const char *store, struct identity *identity, struct reterr *err)
@@ -228,6 +237,16 @@ int identity_write_file(const struct identity *identity, const char *name, struc
 	return r < 0 ? reterr_set(err, r, "cannot write '%.300s/%s': %s", identity->directory, name,
 				  strerror(-r))
 		     : 0;
+}
+
+int identity_remove_file(const struct identity *identity, const char *name, struct reterr *err)
+{
+	CLEANUP(fd_close)
+	int fd = open(identity->directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int r = fd < 0 || unlinkat(fd, name, 0) < 0 ? -errno : io_sync_dir(fd);
+	return r < 0 && r != -ENOENT ? reterr_set(err, r, "cannot remove '%.300s/%s': %s",
+						  identity->directory, name, strerror(-r))
+				     : 0;
 }
 
 int identity_write(const struct identity *identity, struct reterr *err)

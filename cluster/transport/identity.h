@@ -2,8 +2,10 @@
  * A member's identity: the files in STORE/cluster/, readable only by their owner.
  *
  *   member.conf         cluster, node, listen, address, block_size; text
- *   ca.pem, ca.key      the cluster's CA; every member has both, so that each can invite
+ *   ca.pem, ca.key      the cluster's CA; no member has the key of an operator's own CA
  *   node.pem, node.key  this member's certificate, which names its id, and key
+ *   trusted.pem         during a rotation: all CAs that are accepted (admin/rotation.h)
+ *   next.key            during a rotation: the key that will replace node.key
  *   retired             fingerprints of former CAs, one per line
  *   words               unused join tokens (admin/join_token.h)
  *   state               the election state (consensus/state.h)
@@ -23,6 +25,8 @@
 #include "cluster/link.h"
 
 #define CLUSTER_DIRECTORY "cluster"
+#define TRUSTED_FILE "trusted.pem"
+#define NEXT_KEY_FILE "next.key"
 
 struct identity {
 	struct uuid cluster;
@@ -42,6 +46,11 @@ MUST_CHECK int identity_read(const char *store, struct identity *ret, struct ret
 MUST_CHECK int identity_read_file(const struct identity *identity, const char *name,
 				  struct buf *ret, struct reterr *err);
 
+bool identity_has_file(const struct identity *identity, const char *name);
+/* Durable on return. A missing file is no error. */
+MUST_CHECK int identity_remove_file(const struct identity *identity, const char *name,
+				    struct reterr *err);
+
 /*
  * To make a store a member, call these in order. The first creates the directory and sets its path
  * in IDENTITY; the last is the commit point. Each is durable on return.
@@ -58,6 +67,9 @@ struct listener;
 /* Connects to member NODE at ADDRESS. -EACCES: the server's certificate is not NODE's. */
 MUST_CHECK int link_dial(const struct identity *identity, const char *address, uint32_t node,
 			 unsigned timeout_ms, struct link **ret, struct reterr *err);
+/* Connects to the running member IDENTITY from its own machine, which needs no network or DNS. */
+MUST_CHECK int link_dial_self(const struct identity *identity, unsigned timeout_ms,
+			      struct link **ret, struct reterr *err);
 /* Waits for connections at identity->listen; port 0 is a free one. -EADDRINUSE, -EACCES, -EADDRNOTAVAIL, -ENOENT. */
 MUST_CHECK int listener_open(const struct identity *identity, struct listener **ret,
 			     struct reterr *err);

@@ -18,9 +18,10 @@
 
 enum {
 	HANDSHAKES_MAX = 32,
-	HANDSHAKE_MS = 10000, /* for a whole handshake */
-	ANONYMOUS_MAX = 8,    /* connections without a certificate */
-	PAUSE_MS = 100,       /* when there are no file descriptors left */
+	HANDSHAKE_MS = 10000,                  /* for a whole handshake */
+	ANONYMOUS_MAX = 8,                     /* connections without a certificate */
+	PAUSE_MS = 100,                        /* when there are no file descriptors left */
+	SOCKETS_MAX = ADDRESS_SOCKETS_MAX + 1, /* with the local socket */
 };
 
 /* A connection whose handshake is in progress. */
@@ -31,9 +32,10 @@ struct handshake {
 };
 
 struct listener {
-	SSL_CTX *context;
-	int wake; /* an eventfd, readable after listener_shut */
-	int sockets[ADDRESS_SOCKETS_MAX];
+	struct identity identity;
+	SSL_CTX *context; /* follows the member's files */
+	int wake;         /* an eventfd, readable after listener_shut */
+	int sockets[SOCKETS_MAX];
 	int socket_count;
 	uint16_t port;
 	struct handshake handshakes[HANDSHAKES_MAX]; /* the oldest first */
@@ -49,6 +51,7 @@ int listener_open(const struct identity *identity, struct listener **ret, struct
 	struct listener *listener = calloc(1, sizeof(*listener));
 	if (!listener)
 		return reterr_set(err, -ENOMEM, "out of memory");
+	listener->identity = *identity;
 	listener->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	int r = listener->wake < 0
 			? reterr_set(err, -errno, "cannot make an eventfd: %s", strerror(errno))
@@ -63,6 +66,10 @@ int listener_open(const struct identity *identity, struct listener **ret, struct
 		listener_free(listener);
 		return r;
 	}
+	/* If the name is taken, local programs fall back to the TCP port. */
+	if (address_listen_local(&identity->cluster, identity->node,
+				 &listener->sockets[listener->socket_count]) == 0)
+		listener->socket_count++;
 	*ret = listener;
 	return 0;
 }
@@ -105,6 +112,17 @@ void listener_free(struct listener *listener)
 	free(listener);
 }
 
+/* Files that have become unreadable do not disconnect a running member. */
+static void reload(struct listener *listener)
+{
+	SSL_CTX *context;
+
+	if (tls_context(&listener->identity, &context, NULL) < 0)
+		return;
+	SSL_CTX_free(listener->context);
+	listener->context = context;
+}
+
 /* Drains the accept queue of SOCKET. */
 static void accept_pending(struct listener *listener, int socket, uint64_t now_ms)
 {
@@ -113,6 +131,7 @@ static void accept_pending(struct listener *listener, int socket, uint64_t now_m
 
 	while ((fd = accept4(socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
 		address_tune(fd);
+		reload(listener);
 		if (tls_link_new(listener->context, fd, &link, NULL) < 0)
 			break;
 		if (listener->handshake_count == HANDSHAKES_MAX)
@@ -126,10 +145,13 @@ static void accept_pending(struct listener *listener, int socket, uint64_t now_m
 }
 
 /* Admits a member, or an anonymous client within the limit. */
-static bool admit(struct tls_link *link)
+static bool admit(struct listener *listener, struct tls_link *link)
 {
-	if (tls_link_public(link)->peer != 0)
-		return true;
+	if (tls_link_public(link)->peer != 0) {
+		reload(listener); /* its CA may have been retired since the handshake began */
+		return tls_link_is_of(link, &listener->identity.cluster) &&
+		       tls_link_is_trusted(link, listener->context);
+	}
 	if (atomic_fetch_add(&anonymous_links, 1) < ANONYMOUS_MAX) {
 		tls_link_limit(link, &anonymous_links);
 		return true;
@@ -148,7 +170,7 @@ static bool advance(struct listener *listener, int at, struct link **ret)
 		handshake->events = r;
 		return false;
 	}
-	if (r < 0 || !admit(handshake->link)) {
+	if (r < 0 || !admit(listener, handshake->link)) {
 		reject(listener, at);
 		return false;
 	}
@@ -182,7 +204,7 @@ static int poll_timeout_ms(const struct listener *listener, uint64_t now_ms)
 
 int listener_accept(struct listener *listener, struct link **ret, struct reterr *err)
 {
-	struct pollfd waits[1 + HANDSHAKES_MAX + ADDRESS_SOCKETS_MAX];
+	struct pollfd waits[1 + HANDSHAKES_MAX + SOCKETS_MAX];
 
 	for (;;) {
 		nfds_t count = list_sockets(listener, waits);

@@ -441,16 +441,18 @@ static X509 *find_ca(STACK_OF(X509) * chain, const uint8_t fingerprint[static CA
 	return NULL;
 }
 
-static bool is_signed_by(X509 *certificate, X509 *ca)
+bool tls_link_is_of(const struct tls_link *link, const struct uuid *cluster)
 {
-	X509_STORE *store = X509_STORE_new();
-	X509_STORE_CTX *check = X509_STORE_CTX_new();
-	bool done = store && check && X509_STORE_add_cert(store, ca) == 1 &&
-		    X509_STORE_CTX_init(check, store, certificate, NULL) == 1 &&
-		    X509_verify_cert(check) == 1;
-	X509_STORE_CTX_free(check);
-	X509_STORE_free(store);
-	return done;
+	const X509 *certificate = SSL_get0_peer_certificate(link->ssl);
+
+	return certificate && certificate_is_of(certificate, cluster);
+}
+
+bool tls_link_is_trusted(const struct tls_link *link, const SSL_CTX *context)
+{
+	return SSL_get_SSL_CTX(link->ssl) == context ||
+	       certificate_verify(SSL_get0_peer_certificate(link->ssl),
+				  SSL_CTX_get_cert_store(context)) == X509_V_OK;
 }
 
 int tls_link_check(struct tls_link *link, const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
@@ -459,7 +461,7 @@ int tls_link_check(struct tls_link *link, const uint8_t fingerprint[static CA_FI
 	X509 *certificate = SSL_get0_peer_certificate(link->ssl);
 	X509 *ca = find_ca(SSL_get_peer_cert_chain(link->ssl), fingerprint);
 
-	if (!certificate || !ca || !is_signed_by(certificate, ca))
+	if (!certificate || !ca || certificate_verify_with(certificate, ca) != X509_V_OK)
 		return reterr_set(err, -EACCES, "what answers there belongs to another cluster");
 	return 0;
 }

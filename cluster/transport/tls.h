@@ -20,7 +20,10 @@ enum {
 
 struct tls_link;
 
-/* A context with this member's credentials, for both directions. Free with SSL_CTX_free(). */
+/*
+ * A context with this member's credentials, for both directions. It is shared until their files
+ * change, so do not modify it. Free with SSL_CTX_free().
+ */
 MUST_CHECK int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err);
 /* A context without credentials. It verifies nothing: the caller must use tls_link_check(). */
 MUST_CHECK int tls_context_anonymous(SSL_CTX **ret, struct reterr *err);
@@ -42,6 +45,11 @@ MUST_CHECK int tls_link_handshake_until(struct tls_link *link, enum tls_side sid
 MUST_CHECK int tls_link_check(struct tls_link *link,
 			      const uint8_t fingerprint[static CA_FINGERPRINT_SIZE],
 			      struct reterr *err);
+
+/* Whether the peer's certificate names CLUSTER. An operator's CA may certify several clusters. */
+bool tls_link_is_of(const struct tls_link *link, const struct uuid *cluster);
+/* Whether CONTEXT, which may be newer than the link's own, accepts the peer's certificate. */
+bool tls_link_is_trusted(const struct tls_link *link, const SSL_CTX *context);
 
 /* Applies the limits for anonymous clients. Freeing the link decrements COUNT. */
 void tls_link_limit(struct tls_link *link, atomic_uint *count);

@@ -1,5 +1,10 @@
 /* Configures OpenSSL contexts: TLS 1.3 only, the cluster's CA, and no session resumption. */
 #include <errno.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
 
 #include "cluster/transport/certificate.h"
 #include "cluster/transport/tls.h"
@@ -60,28 +65,40 @@ static int damaged(const struct identity *identity, const char *what, struct ret
 			  what, identity->directory);
 }
 
-/* Trusts the CA, and adds it to the chain so that joining machines can pin it. */
-static int trust(SSL_CTX *context, const struct identity *identity, struct reterr *err)
+static int trust_file(SSL_CTX *context, const struct identity *identity, const char *name,
+		      struct reterr *err)
 {
 	CLEANUP(buf_done) struct buf text = {0};
 	struct slice pem;
 
-	int r = read_file(identity, "ca.pem", &text, &pem, err);
+	int r = read_file(identity, name, &text, &pem, err);
 	if (r < 0)
 		return r;
-	X509 *ca = certificate_read(pem);
-	if (!ca)
-		return damaged(identity, "ca.pem", err);
-	bool done = X509_STORE_add_cert(SSL_CTX_get_cert_store(context), ca) == 1 &&
-		    SSL_CTX_add1_chain_cert(context, ca) == 1;
-	X509_free(ca);
-	return done ? 0 : no_memory(err);
+	return certificate_trust_all(pem, SSL_CTX_get_cert_store(context))
+		       ? 0
+		       : damaged(identity, name, err);
 }
 
+static int trust(SSL_CTX *context, const struct identity *identity, struct reterr *err)
+{
+	struct reterr why = {0};
+
+	/* An operator's CA may be an intermediate one. */
+	(void)X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
+	int r = trust_file(context, identity, TRUSTED_FILE, &why);
+	if (r < 0 && r != -ENOENT)
+		return reterr_set(err, r, "%s", why.text);
+	return trust_file(context, identity, "ca.pem", err);
+}
+
+/*
+ * OpenSSL completes the chain from the trusted CAs, so joining machines see the one that they pin.
+ * While a rotation replaces both files, node.pem has the key as well.
+ */
 static int show(SSL_CTX *context, const struct identity *identity, struct reterr *err)
 {
-	CLEANUP(buf_done) struct buf certificate_text = {0};
-	CLEANUP(buf_done) struct buf key_text = {0};
+	CLEANUP(ca_secret_done) struct buf certificate_text = {0};
+	CLEANUP(ca_secret_done) struct buf key_text = {0};
 	struct slice certificate_pem, key_pem;
 
 	int r = read_file(identity, "node.pem", &certificate_text, &certificate_pem, err);
@@ -89,16 +106,16 @@ static int show(SSL_CTX *context, const struct identity *identity, struct reterr
 		r = read_file(identity, "node.key", &key_text, &key_pem, err);
 	if (r < 0)
 		return r;
-	X509 *certificate = certificate_read(certificate_pem);
-	EVP_PKEY *key = certificate_read_key(key_pem);
+	CLEANUP(certificate_done) X509 *certificate = certificate_read(certificate_pem);
+	CLEANUP(key_done) EVP_PKEY *key = certificate_read_key(certificate_pem);
+	if (!key)
+		key = certificate_read_key(key_pem);
 	bool done = certificate && key && SSL_CTX_use_certificate(context, certificate) == 1 &&
 		    SSL_CTX_use_PrivateKey(context, key) == 1;
-	X509_free(certificate);
-	EVP_PKEY_free(key);
 	return done ? 0 : damaged(identity, "node.pem or node.key", err);
 }
 
-int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err)
+static int load(const struct identity *identity, SSL_CTX **ret, struct reterr *err)
 {
 	CLEANUP(context_done) SSL_CTX *context = new_context();
 	if (!context)
@@ -111,6 +128,87 @@ int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *e
 		return r;
 	*ret = context;
 	context = NULL;
+	return 0;
+}
+
+/* ---- The shared context ----------------------------------------------------------------------- */
+
+static const char *const files[] = {TRUSTED_FILE, "ca.pem", "node.pem", "node.key"};
+
+/* Changes whenever one of `files` does. Zero for a missing file. */
+struct stamp {
+	struct {
+		uint64_t device, inode, size, changed_s, changed_ns;
+	} of[ARRAY_SIZE(files)];
+};
+
+/* One entry is enough, since a process runs one member. */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static SSL_CTX *shared;           /* under LOCK */
+static struct stamp shared_stamp; /* under LOCK */
+
+static void take_stamp(const struct identity *identity, struct stamp *ret)
+{
+	char path[sizeof(identity->directory) + NAME_MAX + 1];
+	struct stat st;
+
+	memset(ret, 0, sizeof(*ret));
+	for (size_t i = 0; i < ARRAY_SIZE(files); i++) {
+		(void)snprintf(path, sizeof(path), "%s/%s", identity->directory, files[i]);
+		if (stat(path, &st) < 0)
+			continue;
+		ret->of[i].device = st.st_dev;
+		ret->of[i].inode = st.st_ino;
+		ret->of[i].size = (uint64_t)st.st_size;
+		ret->of[i].changed_s = (uint64_t)st.st_ctim.tv_sec;
+		ret->of[i].changed_ns = (uint64_t)st.st_ctim.tv_nsec;
+	}
+}
+
+static SSL_CTX *find_shared(const struct stamp *stamp)
+{
+	(void)pthread_mutex_lock(&lock);
+	SSL_CTX *context = shared;
+	if (context &&
+	    (memcmp(stamp, &shared_stamp, sizeof(*stamp)) != 0 || SSL_CTX_up_ref(context) != 1))
+		context = NULL;
+	(void)pthread_mutex_unlock(&lock);
+	return context;
+}
+
+static void share(SSL_CTX *context, const struct stamp *stamp)
+{
+	if (SSL_CTX_up_ref(context) != 1)
+		return;
+	(void)pthread_mutex_lock(&lock);
+	SSL_CTX_free(shared);
+	shared = context;
+	shared_stamp = *stamp;
+	(void)pthread_mutex_unlock(&lock);
+}
+
+int tls_context(const struct identity *identity, SSL_CTX **ret, struct reterr *err)
+{
+	enum { TRIES_MAX = 8 };
+	struct stamp before, after;
+
+	take_stamp(identity, &before);
+	SSL_CTX *context = find_shared(&before);
+	/* Files that change while they are read may not belong together. */
+	for (unsigned tries = 1; !context; tries++) {
+		int r = load(identity, &context, err);
+		take_stamp(identity, &after);
+		if (memcmp(&before, &after, sizeof(after)) != 0 && tries < TRIES_MAX) {
+			SSL_CTX_free(context);
+			context = NULL;
+			before = after;
+		} else if (r < 0) {
+			return r;
+		} else {
+			share(context, &before);
+		}
+	}
+	*ret = context;
 	return 0;
 }
 

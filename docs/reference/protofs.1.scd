@@ -10,7 +10,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 *protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
-*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*renew* ...++
+*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*move*|*rotate*|*renew* ...++
 *protofs* *run* _MNT_ *--* _COMMAND_ ...++
 *protofs* *bench*|*version*
 
@@ -322,7 +322,7 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 
 ## protofs cluster create STORE
 
-Makes a new or unmounted store the first member. While it is the only one, repeat the command to change its address.
+Makes a new or unmounted store the first member. On a member, *--listen* changes its address, as *move* does.
 
 *-l*, *--listen* _HOST:PORT_
 	The listening address; *\** means all, and the port defaults to 7420. Without this option: a free port on 127.0.0.1.
@@ -358,6 +358,22 @@ programs that write on the old leader, unless *protofs run* has started them.
 ## protofs cluster remove TARGET MEMBER
 
 Removes a member permanently. Its store can then be deleted.
+
+## protofs cluster move STORE [MEMBER=HOST:PORT...]
+
+Gives an unmounted member the address of *--listen* and *--address*. Once mounted, it tells the others. List the new addresses of
+members that have moved at the same time.
+
+## protofs cluster rotate TARGET
+
+Replaces the CA and all keys of a running cluster, and revokes its join tokens. All members must be mounted. If it is interrupted,
+repeat it.
+
+*--ca-cert* _FILE_, *--ca-key* _FILE_
+	Use your own CA, in PEM format. No member gets its key, so *join* and *renew* then need both options too.
+
+*-g*, *--generate*
+	Go back from your own CA to a generated one, whose key every member has.
 
 ## protofs cluster renew STORE TOKEN|--new-authority
 

@@ -37,7 +37,7 @@ def founded():
 
 @test
 def every_action_has_help():
-    for action in ("create", "invite", "join", "wait", "status", "promote", "remove", "renew"):
+    for action in ("create", "invite", "join", "wait", "status", "promote", "remove", "move", "rotate", "renew"):
         check_in(f"Usage: protofs cluster {action}", protofs("cluster", action, "--help").out, "help")
         cluster(action, ok=2, says=["missing"])
         cluster(action, "--no-such-option", ok=2)

@@ -372,6 +372,23 @@ START_TEST(another_member_takes_over)
 }
 END_TEST
 
+/* Whether TO answers a LEAD for TERM on a connection from FROM. */
+static bool is_accepted_as_leader(struct node *from, const struct node *to, uint64_t term)
+{
+	CLEANUP(buf_done) struct buf bytes = {.max = LINK_FRAME_MAX};
+	const struct member member = {.node = to->identity.node};
+	struct message message = {.type = MESSAGE_LEAD, .term = term};
+	struct link *link;
+
+	while (memory_dial(&from->world->hub.ports[from->identity.node], &member, &link, NULL) < 0)
+		(void)usleep(1000);
+	ck_assert_int_eq(frame_handshake(from->cluster, link, NULL, NULL), 0);
+	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, NULL), 0);
+	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, NULL);
+	link->ops->free(link);
+	return r == 0;
+}
+
 static struct cluster_config join(struct world *world, struct node *leader, uint32_t number)
 {
 	struct node *node = &world->nodes[number];
@@ -463,6 +480,13 @@ START_TEST(a_cluster_grows_and_shrinks)
 		ck_assert_msg(clock_now_ms() < until_ms, "the removed member is not told");
 		(void)usleep(1000);
 	}
+
+	/* It can lead only if its removal was undone, which another member has to confirm. */
+	const struct cluster_status undone = {.leader = 1, .term = 1000};
+	ck_assert(!is_accepted_as_leader(first, second, undone.term));
+	cluster_heard_status(second->cluster, &undone);
+	ck_assert(!is_accepted_as_leader(first, second, undone.term + 1));
+	ck_assert(is_accepted_as_leader(first, second, undone.term));
 	end(world);
 }
 END_TEST

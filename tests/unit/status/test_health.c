@@ -19,8 +19,8 @@ static void reset(void)
 		.members = {.is_leader = true, .node = 1, .leader = 1, .majority = true, .count = 2},
 	};
 	for (unsigned i = 0; i < 2; i++)
-		report.members.members[i] =
-			(struct member_status){.node = i + 1, .votes = true, .connected = i > 0};
+		report.members.members[i] = (struct member_status){
+			.node = i + 1, .votes = true, .connected = i > 0, .in_sync = i > 0};
 }
 
 /* REASON is HEALTH_REASONS if none applies. Resets the report. */
@@ -93,6 +93,13 @@ START_TEST(the_cluster)
 	expect(HEALTH_FAILED, HEALTH_NO_QUORUM);
 	report.members.members[1].connected = false;
 	expect(HEALTH_DEGRADED, HEALTH_MEMBER_UNREACHABLE);
+	report.members.members[1].in_sync = false;
+	expect(HEALTH_DEGRADED, HEALTH_MEMBER_BEHIND);
+	report.role = STATUS_FOLLOWER;
+	report.members.is_leader = false;
+	report.members.leader = 2;
+	report.members.lagging = true;
+	expect(HEALTH_FAILED, HEALTH_BEHIND);
 	report.read_from_peers = true;
 	expect(HEALTH_DEGRADED, HEALTH_REPLICA_DAMAGED);
 }

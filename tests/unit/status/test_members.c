@@ -73,7 +73,12 @@ START_TEST(test_text_of_a_follower)
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
 	const char *text = text_of(&out);
 	ck_assert_ptr_nonnull(strstr(text, "this member follows node 1, term 7\n"));
-	ck_assert_ptr_nonnull(strstr(text, "2  host2:7420  follows\n"));
+	ck_assert_ptr_nonnull(strstr(text, "2  host2:7420  not known\n"));
+	ck_assert_ptr_nonnull(strstr(text, "3  host3:7420  follows (this one)\n"));
+	buf_clear(&out);
+	status.members[1] = (struct member_status){.node = 2, .relayed = true, .heard_ms = 15000};
+	ck_assert_int_eq(members_status_as_text(&status, &out), 0);
+	ck_assert_ptr_nonnull(strstr(text_of(&out), "AWAY for 15 s"));
 	buf_clear(&out);
 	status.members[2].votes = false;
 	ck_assert_int_eq(members_status_as_text(&status, &out), 0);

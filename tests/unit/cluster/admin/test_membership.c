@@ -65,7 +65,7 @@ START_TEST(one_that_is_alone_can_move)
 	int r = membership_found(&(struct uuid){{5}}, 7, 65536, &membership, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_int_eq(membership_write(&membership, store, &err), 0);
-	ck_assert_int_eq(membership_move(store, &place, &err), 0);
+	ck_assert_int_eq(membership_move(store, &place, true, &err), 0);
 	ck_assert_int_eq(identity_read(store, &identity, &err), 0);
 	ck_assert_str_eq(identity.listen, "127.0.0.1:2");
 	ck_assert_uint_eq(identity.node, 7);
@@ -78,7 +78,7 @@ START_TEST(one_that_is_alone_can_move)
 	state.config.count = 2;
 	state.config.node_last = 8;
 	ck_assert_int_eq(state_write(identity.directory, &state, &err), 0);
-	ck_assert_int_eq(membership_move(store, &place, &err), -EBUSY);
+	ck_assert_int_eq(membership_move(store, &place, true, &err), -EBUSY);
 }
 END_TEST
 

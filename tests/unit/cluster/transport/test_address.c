@@ -8,7 +8,6 @@
 
 #include "base/fd.h"
 #include "cluster/transport/address.h"
-#include "cluster/transport/address_cache.h"
 
 static const struct {
 	const char *text;
@@ -83,74 +82,20 @@ START_TEST(all_addresses_get_the_same_port)
 }
 END_TEST
 
-/* The port that LISTENER has got, as text of localhost. */
-static void listen_somewhere(int *listener, char text[static 32])
+START_TEST(a_name_is_connected)
 {
-	int sockets[ADDRESS_SOCKETS_MAX];
+	enum { PATIENCE_MS = 120000 };
+	int sockets[ADDRESS_SOCKETS_MAX], fd;
 	struct reterr err = {0};
+	char text[32];
 	uint16_t port;
 
 	ck_assert_int_eq(address_listen("127.0.0.1:0", sockets, &err), 1);
-	*listener = sockets[0];
-	ck_assert_int_eq(address_port(*listener, &port), 0);
-	(void)snprintf(text, 32, "localhost:%u", port);
-}
-
-static int port_of_peer(int fd)
-{
-	struct sockaddr_in name;
-	socklen_t size = sizeof(name);
-	ck_assert_int_eq(getpeername(fd, (struct sockaddr *)&name, &size), 0);
-	return ntohs(name.sin_port);
-}
-
-/* What was reached last is tried before the name is looked up, and after it. */
-START_TEST(a_name_is_remembered)
-{
-	enum { PATIENCE_MS = 120000 };
-	char one[32], two[32];
-	int listener_one, listener_two, fd;
-	struct sockaddr_storage name;
-	struct reterr err = {0};
-	socklen_t size;
-
-	listen_somewhere(&listener_one, one);
-	listen_somewhere(&listener_two, two);
-	ck_assert(!address_cache_find(one, &name, &size));
-	ck_assert_int_eq(address_connect(one, PATIENCE_MS, &fd, &err), 0);
-	ck_assert_int_eq(port_of_peer(fd), atoi(one + 10));
+	ck_assert_int_eq(address_port(sockets[0], &port), 0);
+	(void)snprintf(text, sizeof(text), "localhost:%u", port);
+	ck_assert_int_eq(address_connect(text, PATIENCE_MS, &fd, &err), 0);
 	fd_close(&fd);
-
-	ck_assert(address_cache_find(one, &name, &size));
-	address_cache_set(two, (const struct sockaddr *)&name, size);
-	ck_assert_int_eq(address_connect(two, PATIENCE_MS, &fd, &err), 0);
-	ck_assert_int_eq(port_of_peer(fd), atoi(one + 10));
-	fd_close(&fd);
-	fd_close(&listener_one);
-	ck_assert_int_eq(address_connect(two, PATIENCE_MS, &fd, &err), 0);
-	ck_assert_int_eq(port_of_peer(fd), atoi(two + 10));
-	fd_close(&fd);
-
-	address_cache_forget(two);
-	ck_assert(!address_cache_find(two, &name, &size));
-	fd_close(&listener_two);
-}
-END_TEST
-
-START_TEST(more_names_than_places)
-{
-	const struct sockaddr_in name = {.sin_family = AF_INET};
-	struct sockaddr_storage found;
-	char text[32];
-	socklen_t size;
-
-	for (int i = 0; i < 1000; i++) {
-		(void)snprintf(text, sizeof(text), "a:%d", i);
-		address_cache_set(text, (const struct sockaddr *)&name, sizeof(name));
-		ck_assert(address_cache_find(text, &found, &size));
-	}
-	ck_assert(!address_cache_find("a:0", &found, &size));
-	ck_assert(!address_cache_find("", &found, &size));
+	fd_close(&sockets[0]);
 }
 END_TEST
 
@@ -160,8 +105,7 @@ int main(void)
 	tcase_add_loop_test(tcase, is_split_and_joined, 0, (int)ARRAY_SIZE(texts));
 	tcase_add_test(tcase, a_name_that_cannot_be_found);
 	tcase_add_test(tcase, all_addresses_get_the_same_port);
-	tcase_add_test(tcase, a_name_is_remembered);
-	tcase_add_test(tcase, more_names_than_places);
+	tcase_add_test(tcase, a_name_is_connected);
 	Suite *suite = suite_create("cluster/address");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

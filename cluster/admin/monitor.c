@@ -1,0 +1,154 @@
+/*
+ * A follower asks its leader for the status or, while it has none, all members. The request
+ * carries the follower's address, so a member that has moved is found again as soon as it reaches
+ * any other. Older versions answer such a request too, and ignore the address.
+ */
+#include "cluster/admin/monitor.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/cond.h"
+#include "cluster/admin/changes.h"
+#include "cluster/admin/control_client.h"
+#include "cluster/transport/address.h"
+
+enum { TICK_MS = 500, ASK_LEADER_MS = 3000, ASK_ALL_MS = 1000, ANSWER_MS = 2000 };
+
+struct monitor {
+	struct cluster *cluster;
+	const struct identity *identity;
+	struct changes changes;
+	uint64_t asked_ms, asked_term;
+	pthread_t thread;
+	pthread_mutex_t lock;
+	pthread_cond_t wake;
+	bool stops; /* under LOCK */
+};
+
+/* False if the monitor stops. */
+static bool pause_for(struct monitor *monitor, uint64_t wait_ms)
+{
+	const struct timespec until = cond_deadline(wait_ms);
+
+	(void)pthread_mutex_lock(&monitor->lock);
+	if (!monitor->stops && wait_ms > 0)
+		(void)pthread_cond_timedwait(&monitor->wake, &monitor->lock, &until);
+	const bool goes_on = !monitor->stops;
+	(void)pthread_mutex_unlock(&monitor->lock);
+	return goes_on;
+}
+
+/* Failures are left to the consensus connections, which report them. */
+static void ask(struct monitor *monitor, const struct member *member)
+{
+	CLEANUP(buf_done) struct buf answer = {0};
+	struct control_request request = {.type = CONTROL_STATUS};
+	struct cluster_status status;
+	struct link *link;
+
+	if (link_dial(monitor->identity, member->address, member->node, ANSWER_MS, &link, NULL) < 0)
+		return;
+	(void)snprintf(request.address, sizeof(request.address), "%s", monitor->identity->address);
+	int r = control_ask(link, &request, ANSWER_MS, &answer, NULL);
+	link->ops->free(link);
+	if (r == 0 && control_read_status(buf_slice(&answer), &status) == 0)
+		cluster_heard_status(monitor->cluster, &status);
+}
+
+static void ask_others(struct monitor *monitor, const struct cluster_status *status)
+{
+	const uint32_t self = monitor->identity->node;
+	const bool knows_view = status->leader != 0 && status->term == monitor->asked_term;
+
+	if (status->leader == self ||
+	    clock_now_ms() < monitor->asked_ms + (knows_view ? ASK_LEADER_MS : ASK_ALL_MS))
+		return;
+	for (unsigned i = 0; i < status->count && pause_for(monitor, 0); i++) {
+		const struct member *member = &status->members[i].member;
+		if (member->node != self && (status->leader == 0 || status->leader == member->node))
+			ask(monitor, member);
+	}
+	monitor->asked_ms = clock_now_ms();
+	monitor->asked_term = status->leader != 0 ? status->term : 0;
+}
+
+static void *run_monitor(void *arg)
+{
+	struct monitor *monitor = arg;
+	const struct identity *identity = monitor->identity;
+	struct cluster_status status;
+
+	do {
+		cluster_set_address(monitor->cluster, identity->node, identity->address);
+		cluster_status(monitor->cluster, &status);
+		for (unsigned i = 0; i < status.count; i++)
+			if (status.members[i].member.node != identity->node)
+				address_prefetch(status.members[i].member.address);
+		changes_observe(&monitor->changes, &status, clock_now_ms());
+		ask_others(monitor, &status);
+	} while (pause_for(monitor, TICK_MS));
+	return NULL;
+}
+
+void monitor_heard(struct cluster *cluster, uint32_t peer, struct slice payload)
+{
+	struct control_request request;
+	struct address address;
+
+	if (control_read_request(CONTROL_STATUS, payload, &request) == 0 &&
+	    address_split(request.address, &address, NULL) == 0)
+		cluster_set_address(cluster, peer, request.address);
+}
+
+static void destroy(struct monitor *monitor)
+{
+	(void)pthread_cond_destroy(&monitor->wake);
+	(void)pthread_mutex_destroy(&monitor->lock);
+	free(monitor);
+}
+
+int monitor_start(struct cluster *cluster, const struct identity *identity,
+		  const struct cluster_options *options, struct monitor **ret, struct reterr *err)
+{
+	struct monitor *monitor = calloc(1, sizeof(*monitor));
+
+	if (!monitor)
+		return reterr_set(err, -ENOMEM, "out of memory");
+	monitor->cluster = cluster;
+	monitor->identity = identity;
+	monitor->changes =
+		(struct changes){.self = identity->node, .log = options->log, .arg = options->arg};
+	(void)pthread_mutex_init(&monitor->lock, NULL);
+	cond_init_monotonic(&monitor->wake);
+	int r = -pthread_create(&monitor->thread, NULL, run_monitor, monitor);
+	if (r < 0) {
+		destroy(monitor);
+		return reterr_set(err, r, "cannot start a thread: %s", strerror(-r));
+	}
+	*ret = monitor;
+	return 0;
+}
+
+void monitor_stop(struct monitor *monitor)
+{
+	if (!monitor)
+		return;
+	(void)pthread_mutex_lock(&monitor->lock);
+	monitor->stops = true;
+	(void)pthread_cond_signal(&monitor->wake);
+	(void)pthread_mutex_unlock(&monitor->lock);
+}
+
+void monitor_free(struct monitor *monitor)
+{
+	if (!monitor)
+		return;
+	monitor_stop(monitor);
+	(void)pthread_join(monitor->thread, NULL);
+	destroy(monitor);
+}
