@@ -59,6 +59,12 @@ struct slice cluster_settings(const struct cluster *cluster)
 	return (struct slice){.size = 0};
 }
 
+const struct secret *cluster_secret(const struct cluster *cluster)
+{
+	(void)cluster;
+	return NULL;
+}
+
 int cluster_add(struct cluster *cluster, const struct member *member, struct cluster_config *ret,
 		struct reterr *err)
 {
