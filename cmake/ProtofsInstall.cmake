@@ -71,6 +71,8 @@ if(TARGET protofs)
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(PROGRAMS packaging/mount.protofs RENAME mount.fuse.protofs
 		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
+	install(PROGRAMS packaging/umount.protofs RENAME umount.fuse.protofs
+		DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT protofs)
 	install(FILES packaging/protofs@.service
 		DESTINATION lib/systemd/system COMPONENT protofs)
 	install(FILES LICENSE CHANGELOG.md README.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT protofs)

@@ -17,6 +17,7 @@
 
 enum {
 	OPTION_FLUSH = 256,
+	OPTION_SHARED,
 	WAIT_DEFAULT_MS = 60000,
 	WAIT_SILENT_MS = 2000, /* after this long, a message explains the wait */
 	POLL_MIN_MS = 1,
@@ -27,6 +28,7 @@ struct umount {
 	const char *mountpoint;
 	bool flush;
 	bool lazy;
+	bool shared;
 	uint64_t wait_ms;
 };
 
@@ -34,6 +36,7 @@ static const struct argp_option umount_options[] = {
 	{"flush", OPTION_FLUSH, NULL, 0, "Wait until everything is in the cloud, then unmount", 0},
 	{"lazy", 'l', NULL, 0,
 	 "Unmount even if files are open: they are served until they are closed", 0},
+	{"shared", OPTION_SHARED, NULL, 0, "Do not wait if a bind mount or a container still has it", 0},
 	{"wait", 'w', "TIME", 0, "How long to wait for the daemon (default 60s; 0: not at all)", 0},
 	{0},
 };
@@ -47,6 +50,9 @@ static error_t parse_umount(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'l':
 		umount->lazy = true;
+		return 0;
+	case OPTION_SHARED:
+		umount->shared = true;
 		return 0;
 	case 'w':
 		umount->wait_ms = args_value(state, "--wait", VALUE_TIMEOUT, arg, 0, UINT64_MAX);
@@ -190,6 +196,8 @@ static int unmount(const struct umount *umount, const struct mountinfo *mount)
 		return EXIT_CODE_DONE;
 	}
 	if (store_is_memory(mount->source) || umount->wait_ms == 0)
+		return EXIT_CODE_DONE;
+	if (umount->shared && explain_held(mount, daemon, &(struct reterr){0}))
 		return EXIT_CODE_DONE;
 	return wait_closed(umount, mount, daemon);
 }

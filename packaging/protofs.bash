@@ -15,7 +15,7 @@ _protofs_options() {
 			"--max-read= --noprotect --read-ahead= --receivers= --ro --segment-size= --size= --spin=" \
 			"--snapshot-interval= --snapshot-keep= --strict-root --uid="
 		;;
-	umount) echo "$common --flush --lazy --wait=" ;;
+	umount) echo "$common --flush --lazy --shared --wait=" ;;
 	snapshot) echo "$common --discard --json" ;;
 	put) echo "$common --format=" ;;
 	cat) echo "$common --json --frame" ;;

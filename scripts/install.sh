@@ -1,17 +1,17 @@
 # shellcheck shell=bash
 # ./dev install [PREFIX]: builds for release and installs.
 
-# link_mount_helpers PREFIX [SUDO]: mount(8) looks for its helpers only in /sbin.
+# link_mount_helpers PREFIX [SUDO]: mount(8) and umount(8) look for their helpers only in /sbin.
 link_mount_helpers() {
 	local prefix=$1 helper
 	shift
-	for helper in mount.protofs mount.fuse.protofs; do
+	for helper in mount.protofs mount.fuse.protofs umount.fuse.protofs; do
 		[[ ! -e /sbin/$helper ]] || continue
 		if (($# == 0)) && [[ ! -w /sbin ]]; then
-			say "For mount -t protofs and fstab: sudo ln -s $(printf %q "$prefix")/sbin/$helper /sbin/"
+			say "For mount(8), umount(8) and fstab: sudo ln -s $(printf %q "$prefix")/sbin/$helper /sbin/"
 			continue
 		fi
-		say "Linking /sbin/$helper, for mount -t protofs and fstab"
+		say "Linking /sbin/$helper, for mount(8), umount(8) and fstab"
 		"$@" ln -sfn "$prefix/sbin/$helper" "/sbin/$helper"
 	done
 }

@@ -149,6 +149,10 @@ Unmounts, waits until the store is closed, and reports what the cloud lacks. Fai
 *-l*, *--lazy*
 	Detach even if files are open. They stay usable until they are closed.
 
+*--shared*
+	Do not wait if a bind mount or a container keeps the store mounted. *umount*(8) runs this form, through
+	_/sbin/umount.fuse.protofs_.
+
 *-w*, *--wait* _TIME_
 	How long to wait for the daemon (default 60s; 0 does not wait).
 

@@ -1,0 +1,57 @@
+"""With the helper installed, umount(8) returns only when the store is closed."""
+
+import sys
+from pathlib import Path
+
+from lib import PROTOFS, Store, check_eq, main, need, need_root, run, test
+
+HELPER = Path(__file__).resolve().parents[3] / "packaging/umount.protofs"
+
+# A private mount namespace, whose /sbin holds only the helper. It drops its copies of other tests' mounts.
+SETUP = r"""
+set -eu
+top=$1 store=$2 program=$3 helper=$4
+findmnt -rno TARGET -t fuse.protofs | while read -r other; do umount -ilc "$(printf %b "$other")" || true; done
+cd "$top"
+mkdir mnt second links sbin bin
+cp "$helper" sbin/umount.fuse.protofs
+ln -s "$program" bin/protofs
+ln -s "$top/sbin/umount.fuse.protofs" links/
+mount --bind links /sbin
+trap 'exec 3<&-; bin/protofs umount -q -l mnt 2>/dev/null || true' EXIT
+bin/protofs mount -q "$store" mnt -o flush_interval=1h
+dd if=/dev/zero of=mnt/file bs=64k count=300 status=none
+state() { grep -x closed "$store/lock" || echo open; }
+"""
+
+
+def check_prints(script, expected):
+    need_root("to install the helper in a mount namespace")
+    need("unshare", "findmnt")
+    with Store() as store:
+        done = run(["unshare", "-m", "bash", "-c", SETUP + script, "bash", store.base, store, PROTOFS, HELPER])
+    check_eq(done.out.split(), expected, "the output")
+
+
+@test
+def the_store_is_closed_when_umount_returns():
+    check_prints("umount mnt; state", ["closed"])
+
+
+@test
+def only_the_last_mount_of_a_store_waits():
+    check_prints("mount --bind mnt second; umount second; state; umount mnt; state", ["open", "closed"])
+
+
+@test
+def a_busy_mount_stays_unless_the_unmount_is_lazy():
+    check_prints("""
+        exec 3<mnt/file
+        umount mnt || echo $?
+        umount -l mnt; state
+        exec 3<&-
+        until [ "$(state)" = closed ]; do sleep 0.05; done""", ["32", "open"])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
