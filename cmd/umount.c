@@ -36,7 +36,8 @@ static const struct argp_option umount_options[] = {
 	{"flush", OPTION_FLUSH, NULL, 0, "Wait until everything is in the cloud, then unmount", 0},
 	{"lazy", 'l', NULL, 0,
 	 "Unmount even if files are open: they are served until they are closed", 0},
-	{"shared", OPTION_SHARED, NULL, 0, "Do not wait if a bind mount or a container still has it", 0},
+	{"shared", OPTION_SHARED, NULL, 0,
+	 "Do not wait if a bind mount or a container still has it", 0},
 	{"wait", 'w', "TIME", 0, "How long to wait for the daemon (default 60s; 0: not at all)", 0},
 	{0},
 };
