@@ -56,12 +56,11 @@ MUST_CHECK static int write_frame(struct collector *gc, const struct piece *piec
 	uint64_t pointer, size = 0;
 	int taken = 0;
 
-	for (; (size_t)taken < count && taken < STAGE_PAGES_MAX &&
-	       size + pieces[taken].bytes.iov_len <= FRAME_SIZE;
-	     taken++) {
+	do { /* no piece is larger than a frame */
 		iov[taken] = pieces[taken].bytes;
-		size += iov[taken].iov_len;
-	}
+		size += iov[taken++].iov_len;
+	} while ((size_t)taken < count && taken < STAGE_PAGES_MAX &&
+		 size + pieces[taken].bytes.iov_len <= FRAME_SIZE);
 	int r = data_stage_copy(gc->log, iov, taken, (size_t)taken, &pointer);
 	if (r < 0)
 		return r;
