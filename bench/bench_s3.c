@@ -93,7 +93,7 @@ static int get_one(void *arg, unsigned thread)
 		      &err);
 }
 
-/* What a batch has put goes away, or the server's disk is soon full. */
+/* Deletes the objects of a batch, so that the server's disk does not fill up. */
 static int remove_batch(void *arg)
 {
 	struct side *s = arg;

@@ -1,6 +1,6 @@
 /*
- * bench_tree STORE COUNT: makes COUNT small files in the empty store STORE, a thousand in each directory: d0/f0, d0/f1, ...
- * Through a mount, ten million of them would take half an hour.
+ * bench_tree STORE COUNT: makes COUNT tiny files in the empty store STORE, a thousand in each
+ * directory: d0/f0, d0/f1, ... Through a mount, ten million of them would take half an hour.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -24,7 +24,10 @@ struct verb {
 	int (*run)(const struct options *options); /* 0 or -errno */
 };
 
-/* Parses and runs one of VERBS. The program's exit status: 0, 1 it failed, 2 wrong use. */
+/*
+ * Parses the arguments and runs one of the subcommands VERBS. Returns the exit status: 0, 1 for a
+ * failure, 2 for a usage error.
+ */
 MUST_CHECK int options_main(int argc, char **argv, const struct verb *verbs, size_t count);
 
 #endif

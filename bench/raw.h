@@ -46,7 +46,7 @@ MUST_CHECK int raw_evict(int fd);
 /* The same for every regular file below DIR. */
 MUST_CHECK int raw_evict_tree(const char *dir);
 
-/* Bytes that nobody can compress or recognise as zeros. */
+/* Fills DATA with incompressible, nonzero bytes. */
 void raw_fill(void *data, size_t size, uint64_t seed);
 /* Writes all or fails; the offset is the file's own. */
 MUST_CHECK int raw_write_all(int fd, const void *data, size_t size);

@@ -37,7 +37,7 @@ class Bench:
         return report.parse_samples(text)
 
     def need(self, size):
-        """Room for SIZE bytes, and as much again for others, or no measurement."""
+        """Refuses to measure unless twice SIZE bytes are free."""
         free = shutil.disk_usage(self.dir).free
         if free < 2 * size:
             raise BenchError(f"{free >> 30} GiB free in {self.dir}, {2 * size >> 30} needed")

@@ -32,7 +32,7 @@ CALL = mmap.mmap(-1, MIB)
 
 @contextlib.contextmanager
 def real_server(b, room):
-    """Ceph's RADOS gateway with a bucket. It keeps everything in memory: ROOM bytes of it."""
+    """Ceph's RADOS gateway with a bucket. It stores everything in memory, up to ROOM bytes."""
     with open("/proc/meminfo", encoding="ascii") as lines:
         free = next(int(line.split()[1]) * KIB for line in lines if line.startswith("MemAvailable:"))
     if free < room + GIB:
@@ -221,10 +221,8 @@ def read_clone(b, server, top, segment, where_from):
 
 
 def commits(b):
-    """
-    Two daemons, each with commits in its turn: on the one the uploader runs flat out, while the other, which has no cloud,
-    commits the bare loop uploads as fast. Whoever has not its turn is stopped, so that turns can be short.
-    """
+    """Two daemons take turns committing. The first runs its uploader at full speed. The second has no remote, and commits while
+    the bare S3 loop uploads at full speed. The idle side is stopped, so that turns can be short."""
     size, batch_ms = b.pick(1, 2, 2) * GIB, 300
     sides: dict[str, dict] = {"uploader": {}, "bare": {}}
     rates: list[float] = []

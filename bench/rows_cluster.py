@@ -36,7 +36,7 @@ def cluster_of(mountpoint):
     return None
 
 
-def is_level(mountpoint, count):
+def is_in_sync(mountpoint, count):
     state = cluster_of(mountpoint)
     return bool(state) and state["role"] == "writer" and count == sum(
         member["votes"] and (member["level"] or member["node"] == state["node"]) for member in state["members"])
@@ -58,13 +58,13 @@ def join(b, top, number, members):
 
 @contextlib.contextmanager
 def cluster(b, count):
-    """COUNT members that are level. The first one writes."""
+    """COUNT members that are in sync. The first one is the leader."""
     with mounts.scratch(b.dir) as top, contextlib.ExitStack() as mounted:
         members: list[Member] = []
         for number in range(count):
             where, point = join(b, top, number, members)
             members.append(Member(where, point, mounted.enter_context(b.mount(where, point))))
-        mounts.wait_for(lambda: is_level(members[0].point, count), "members that are level", START_TIMEOUT_S)
+        mounts.wait_for(lambda: is_in_sync(members[0].point, count), "members that are in sync", START_TIMEOUT_S)
         yield members
 
 
@@ -157,7 +157,7 @@ def publish_for(point, seconds, in_turns):
 
 
 def visible_ms(members, texts):
-    """From the return of a publication on the writer until both others show it."""
+    """The time from the return of a publication on the leader until both followers show it."""
     times = []
     for text in texts:
         publish(members[0].point, text)
@@ -249,13 +249,13 @@ def rsync_server(top, directory):
 
 
 def fill_once(b, top, members, number, commits):
-    """A member joins, fills and is removed. Fills a second, or with COMMITS, those of the writer meanwhile."""
+    """A member joins, catches up and is removed. Returns catch-ups a second or, with COMMITS, the leader's commit rate meanwhile."""
     writer = members[0].point
     where, point = join(b, top, number, members)
     begin = time.monotonic()
     with b.mount(where, point):
         def is_full():
-            return is_level(writer, len(members) + 1)
+            return is_in_sync(writer, len(members) + 1)
         if commits:
             rate = commits_until(writer / f"space/{uuid.uuid4()}", is_full)
         else:

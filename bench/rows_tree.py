@@ -239,7 +239,7 @@ def size_of(directory):
 
 
 def overwrites(b):
-    """A day in a minute or two: a file is overwritten ten times at random places, and the cloud keeps nothing that went."""
+    """A day's load in a minute or two: a file is overwritten ten times at random offsets, with almost no retention in the bucket."""
     size, piece, chance = b.pick(256, 512, 2048) * MIB, PAGE * 4, random.Random(1)
     b.need(10 * size)
     disk, bucket = [], []

@@ -17,7 +17,7 @@ import sys
 import xml.etree.ElementTree as ElementTree
 
 SKIP_LINE = re.compile(r"^\s*SKIP: *(\S.*)$", re.MULTILINE)
-# of Python's unittest: one line a case if it is verbose, and a sum at the end
+# Python's unittest prints one line per case if it is verbose, and a total at the end
 UNITTEST_SKIP = re.compile(r"\.\.\. skipped ['\"](.+)['\"]$", re.MULTILINE)
 UNITTEST_SUM = re.compile(r"^(?:OK|FAILED) \(.*\bskipped=(\d+)", re.MULTILINE)
 NO_REASON = ""

@@ -1,4 +1,4 @@
-/* A program of somebody else, built against the installed library: an atom in, an atom out. */
+/* A third-party program, built against the installed library: writes an atom and reads it back. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A program of somebody else compiles, links and runs against an installed engine library, found
+# A third-party program compiles, links and runs against an installed engine library, found
 # by pkg-config alone: shared, static, and with no name visible that is not of the API. So does the program
 # that the library's manual page shows.
 #

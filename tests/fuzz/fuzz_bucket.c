@@ -23,7 +23,7 @@
 #include "engine/engine.h"
 #include "store/segments.h"
 #include "tests/lib/fixed_random.h"
-#include "tests/lib/hostile_place.h"
+#include "tests/lib/hostile_store.h"
 #include "tests/lib/remote_model.h"
 #include "tests/lib/store_image.h"
 #include "tests/lib/temp_dir.h"
@@ -53,14 +53,14 @@ enum {
 };
 
 /* What was uploaded, and from where. */
-static struct hostile_place honest;
+static struct hostile_store honest;
 static struct store_image store;
 static struct remote_model genuine;
 static struct uuid store_uuid;
 
 /* ---- The uploader, step by step ----------------------------------------------------------------- */
 
-static void upload(struct segment_source *source, struct block_store *place,
+static void upload(struct segment_source *source, struct block_store *remote,
 		   const struct uuid *owner, bool take_over, unsigned steps)
 {
 	const struct upload_plan_options options = {
@@ -72,7 +72,7 @@ static void upload(struct segment_source *source, struct block_store *place,
 		.take_over = take_over,
 		.conditional = true,
 	};
-	struct upload_io io = {.source = source, .store = place, .block_size = BLOCK};
+	struct upload_io io = {.source = source, .store = remote, .block_size = BLOCK};
 	struct upload_plan *plan = calloc(1, sizeof(*plan));
 	uint64_t now_ms = 1;
 	unsigned idle = 0;
@@ -146,7 +146,7 @@ static void make_bucket(void)
 	struct disk *disk;
 
 	remote_model_init(&genuine);
-	hostile_place_init(&honest);
+	hostile_store_init(&honest);
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
 	invariant(engine_format(disk, &format, NULL) == 0);
 	struct engine *e = open_store(disk, (struct engine_options){0});
@@ -173,9 +173,9 @@ static void make_bucket(void)
 /* ---- The enemy ----------------------------------------------------------------------------------- */
 
 struct enemy {
-	struct hostile_place *place;
+	struct hostile_store *remote;
 	struct slice in;
-	bool forged; /* a sum was made for other bytes, or none is known */
+	bool forged; /* a checksum was forged for other bytes, or none is known */
 };
 
 static uint64_t take(struct enemy *enemy, unsigned bytes)
@@ -215,7 +215,7 @@ static uint64_t take_number(struct enemy *enemy)
 static struct hostile_block *take_block(struct enemy *enemy)
 {
 	uint64_t n = take(enemy, 1);
-	return enemy->place->count ? &enemy->place->blocks[n % enemy->place->count] : NULL;
+	return enemy->remote->count ? &enemy->remote->blocks[n % enemy->remote->count] : NULL;
 }
 
 /* Any key that is one, of a segment that is known or not. */
@@ -336,11 +336,11 @@ static void change_member(struct enemy *enemy, struct manifest *m)
 	}
 }
 
-static void put_manifest(struct hostile_place *place, const char *key, const struct manifest *m)
+static void put_manifest(struct hostile_store *remote, const char *key, const struct manifest *m)
 {
 	struct buf text = {.max = MANIFEST_SIZE_MAX};
 	if (manifest_print(m, &text) == 0)
-		(void)hostile_place_set(place, key, text.data, text.size);
+		(void)hostile_store_set(remote, key, text.data, text.size);
 	buf_done(&text);
 }
 
@@ -354,12 +354,12 @@ static void change_manifest(struct enemy *enemy)
 	struct manifest m;
 	char key[BLOCK_KEY_MAX + 1];
 	(void)snprintf(key, sizeof(key), "roots/%020" PRIu64, take(enemy, 1) % 32 + 1);
-	struct hostile_block *block = hostile_place_find(enemy->place, key);
+	struct hostile_block *block = hostile_store_find(enemy->remote, key);
 	enemy->forged = true;
 	if (!block || parse_block(block, &m) < 0)
 		return;
 	change_member(enemy, &m);
-	put_manifest(enemy->place, key, &m);
+	put_manifest(enemy->remote, key, &m);
 	manifest_done(&m);
 }
 
@@ -372,7 +372,7 @@ static void step(struct enemy *enemy)
 		return;
 	switch (kind) {
 	case 0:
-		hostile_place_remove(enemy->place, block);
+		hostile_store_remove(enemy->remote, block);
 		break;
 	case 1:
 		change_bytes(enemy, block);
@@ -391,7 +391,7 @@ static void step(struct enemy *enemy)
 			size_t size = block->size;
 			invariant(bytes);
 			memcpy(bytes, block->data, size);
-			(void)hostile_place_set(enemy->place, key, bytes, size);
+			(void)hostile_store_set(enemy->remote, key, bytes, size);
 			free(bytes);
 		}
 		enemy->forged = true;
@@ -403,23 +403,23 @@ static void step(struct enemy *enemy)
 }
 
 /* Each manifest names the hashes of those that are there now. */
-static void chain_again(struct hostile_place *place)
+static void chain_again(struct hostile_store *remote)
 {
 	struct manifest m;
-	for (size_t i = 0; i < place->count; i++) {
+	for (size_t i = 0; i < remote->count; i++) {
 		char key[BLOCK_KEY_MAX + 1];
-		if (strncmp(place->blocks[i].key, "roots/", 6) != 0 ||
-		    parse_block(&place->blocks[i], &m) < 0)
+		if (strncmp(remote->blocks[i].key, "roots/", 6) != 0 ||
+		    parse_block(&remote->blocks[i], &m) < 0)
 			continue;
 		(void)snprintf(key, sizeof(key), "roots/%020" PRIu64, m.n - 1);
-		const struct hostile_block *before = hostile_place_find(place, key);
+		const struct hostile_block *before = hostile_store_find(remote, key);
 		if (before)
 			m.previous = hash_of(before->data, before->size);
 		(void)snprintf(key, sizeof(key), "roots/%020" PRIu64, m.since);
-		before = hostile_place_find(place, key);
+		before = hostile_store_find(remote, key);
 		if (before)
 			m.since_hash = hash_of(before->data, before->size);
-		put_manifest(place, place->blocks[i].key, &m);
+		put_manifest(remote, remote->blocks[i].key, &m);
 		manifest_done(&m);
 	}
 }
@@ -486,7 +486,7 @@ static int fill_clone(struct engine *e, const struct restore_point *point)
 	return r == 0 ? engine_make_clone(e, root.seq ? &root : NULL, NULL) : r;
 }
 
-static void read_clone(struct disk *disk, struct block_store *place, const char *dir,
+static void read_clone(struct disk *disk, struct block_store *remote, const char *dir,
 		       uint64_t block_size, bool forged)
 {
 	const struct block_cache_options cache_options = {
@@ -496,8 +496,8 @@ static void read_clone(struct disk *disk, struct block_store *place, const char 
 	struct block_cache *cache = NULL;
 	struct engine_root root;
 
-	invariant(block_cache_open(&cache_options, place, NULL, &cache) == 0);
-	invariant(cloud_reader_new(cache, place, &reader_options, &reader) == 0);
+	invariant(block_cache_open(&cache_options, remote, NULL, &cache) == 0);
+	invariant(cloud_reader_new(cache, remote, &reader_options, &reader) == 0);
 	struct engine *e = open_store(disk, (struct engine_options){.reader = reader});
 	struct engine_segment *segment = e ? engine_segment_next(e, 0) : NULL;
 	for (; segment; segment = engine_segment_next(e, engine_segment_number(segment)))
@@ -511,14 +511,14 @@ static void read_clone(struct disk *disk, struct block_store *place, const char 
 	block_cache_close(cache);
 }
 
-static void make_clone(struct hostile_place *place, unsigned flags, bool forged)
+static void make_clone(struct hostile_store *remote, unsigned flags, bool forged)
 {
 	struct restore_point point = {0};
 	struct block_store *verifying;
 	struct disk *disk;
 	char dir[TEMP_DIR_SIZE];
 
-	if (restore_point_find(&place->base, flags & TAILS, NULL, &point) < 0)
+	if (restore_point_find(&remote->base, flags & TAILS, NULL, &point) < 0)
 		return;
 	const struct engine_format_options format = {.block_size = point.block_size};
 	invariant(disk_memory_new(DISK_SIZE, &disk) == 0);
@@ -529,7 +529,7 @@ static void make_clone(struct hostile_place *place, unsigned flags, bool forged)
 		invariant(engine_close(e, NULL) == 0);
 	}
 	if (e && r == 0) {
-		invariant(block_store_verifying_new(&place->base, &verifying) == 0);
+		invariant(block_store_verifying_new(&remote->base, &verifying) == 0);
 		temp_dir_make(dir);
 		read_clone(disk, verifying, dir, point.block_size, forged);
 		temp_dir_remove(dir);
@@ -545,7 +545,7 @@ static void found(void *arg, const struct reterr *finding, bool fixed)
 	invariant((fixed || finding->code < 0) && finding->text[0]);
 }
 
-static void check_and_upload(struct hostile_place *place, unsigned flags)
+static void check_and_upload(struct hostile_store *remote, unsigned flags)
 {
 	const struct cloud_check_options options = {
 		.deep = flags & DEEP, .repair = flags & REPAIR, .found = found};
@@ -561,8 +561,8 @@ static void check_and_upload(struct hostile_place *place, unsigned flags)
 	struct engine *e = open_store(disk, (struct engine_options){0});
 	invariant(e);
 	store_segments_init(&source, e);
-	(void)!cloud_check(&source.source, &place->base, BLOCK, &options, &result, NULL);
-	upload(&source.source, &place->base, flags & STRANGER ? &stranger : &store_uuid,
+	(void)!cloud_check(&source.source, &remote->base, BLOCK, &options, &result, NULL);
+	upload(&source.source, &remote->base, flags & STRANGER ? &stranger : &store_uuid,
 	       flags & TAKE_OVER, UPLOAD_STEPS_MAX);
 	(void)engine_close(e, NULL);
 	disk_free(disk);
@@ -570,25 +570,25 @@ static void check_and_upload(struct hostile_place *place, unsigned flags)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static struct hostile_place place;
+	static struct hostile_store remote;
 	fixed_random_seed(1);
 	if (honest.count == 0)
 		make_bucket();
 	if (size == 0)
 		return 0;
 	unsigned flags = data[0];
-	struct enemy enemy = {.place = &place, .in = {.data = data + 1, .size = size - 1}};
+	struct enemy enemy = {.remote = &remote, .in = {.data = data + 1, .size = size - 1}};
 	fixed_random_seed(2);
-	hostile_place_copy(&honest, &place);
+	hostile_store_copy(&honest, &remote);
 	for (unsigned i = 0; i < STEPS_MAX && enemy.in.size > 0; i++)
 		step(&enemy);
 	if (flags & CHAIN)
-		chain_again(&place);
-	place.requests_max = REQUESTS_MAX;
+		chain_again(&remote);
+	remote.requests_max = REQUESTS_MAX;
 	if (flags & UPLOAD)
-		check_and_upload(&place, flags);
+		check_and_upload(&remote, flags);
 	else
-		make_clone(&place, flags, enemy.forged);
-	hostile_place_done(&place);
+		make_clone(&remote, flags, enemy.forged);
+	hostile_store_done(&remote);
 	return 0;
 }

@@ -21,7 +21,7 @@ static const struct uuid store = {{1, 2, 3}};
 struct seen {
 	uint64_t count;
 	uint32_t number;  /* the last one told */
-	struct hash hash; /* over what was told */
+	struct hash hash; /* of the records seen */
 };
 
 static int see(void *arg, const struct catalogue_record *record)

@@ -20,12 +20,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum {
 	CLEAN = 1,     /* the store was closed; else its machine crashed */
-	FORGE = 2,     /* sums are made right */
+	FORGE = 2,     /* checksums are recomputed */
 	READ_ONLY = 4, /* it is opened so */
 	ALONE = 8,     /* there is no cloud: what was evicted is not to be had */
 	LIES = 16,     /* the cloud brings a wrong byte */
 	TAKE_OVER = 32,
-	WITNESS = 64, /* somebody knows how long the segments were */
+	WITNESS = 64, /* the segments' earlier lengths are known */
 	SHALLOW = 128 /* what the checks are */
 };
 
@@ -336,7 +336,10 @@ static void check_promise(struct engine *e, const struct promise *promise)
 	invariant(engine_root_current(e, &root) == 0 && root.seq == promise->root.seq);
 }
 
-/* Somebody says how much was here. What he gets a yes to is here. */
+/*
+ * Restores each segment to the length that the remote has. After a success, those bytes must be
+ * local.
+ */
 static void bring_back(struct engine *e, bool genuine)
 {
 	bool all = true;
@@ -363,7 +366,7 @@ static void found(void *arg, const struct reterr *finding, bool fixed)
 	*(uint64_t *)arg += !fixed;
 }
 
-/* What repair says that it has mended is no problem any more. */
+/* A problem that fsck reports as repaired must not be found again. */
 static void check_and_repair(struct disk *disk, unsigned flags, bool genuine)
 {
 	uint64_t told = 0;

@@ -149,7 +149,7 @@ static void change(struct input *in, uint64_t *state)
 			in->size += count;
 		}
 		break;
-	default: /* it goes on as another one does */
+	default: /* splice in the tail of another input */
 		from = chance(state, other->size);
 		count = other->size - from;
 		if (count > SIZE_MAX_MADE - at)

@@ -56,10 +56,13 @@ struct engine_model_step {
 	uint64_t seed;
 };
 
-/* Who lives with the engine: an uploader. All calls come from the thread of the model. */
+/*
+ * A component that runs beside the engine, such as an uploader. All calls come from the model's
+ * thread.
+ */
 struct engine_model_guest {
 	struct remote_reader *reader; /* of the engine and of fsck; may be NULL */
-	/* The engine was opened, nobody has appended. -errno as of an open. */
+	/* Called after the engine was opened, before any append. Returns -errno like an open. */
 	int (*opened)(struct engine_model_guest *guest, struct engine *engine, struct disk *disk,
 		      struct reterr *err);
 	int (*step)(struct engine_model_guest *guest, uint64_t seed, struct reterr *err);
@@ -87,14 +90,14 @@ enum engine_model_flags {
  */
 int engine_model_run(struct engine_model *model, struct disk *disk, unsigned steps, unsigned flags);
 
-/* COUNT steps by chance; WEIGHTS says of how many in the sum of them each kind is. */
+/* Draws COUNT random steps; WEIGHTS gives the relative frequency of each kind. */
 void engine_model_plan(uint64_t seed, const unsigned weights[MODEL_KINDS],
 		       struct engine_model_step *steps, unsigned count);
 /* As engine_model_run, but these. */
 int engine_model_do(struct engine_model *model, struct disk *disk,
 		    const struct engine_model_step *steps, unsigned count, unsigned flags);
 
-/* Borrowed; NULL: nobody. A clone of a model begins with the same one. */
+/* GUEST is borrowed, and may be NULL. A clone of the model starts with the same guest. */
 void engine_model_set_guest(struct engine_model *model, struct engine_model_guest *guest);
 
 /* Lets an open of DISK happen, and nothing else. Its error. */
@@ -107,8 +110,8 @@ void engine_model_check(struct engine_model *model, struct disk *disk);
 void engine_model_glance(struct engine_model *model, struct disk *disk);
 
 /*
- * After a check: appends, publishes and closes, as a store that goes on living would. Then the files alone are the
- * segments; LEFTOVERS: but for empty parts that a power cut left.
+ * After a check: appends, publishes and closes, like a store in normal use. The files on disk must
+ * then match the segments; LEFTOVERS allows empty parts that a power cut left.
  */
 void engine_model_go_on(struct engine_model *model, struct disk *disk, bool leftovers);
 

@@ -70,7 +70,10 @@ static void accept_leftovers(struct engine_model *model, struct model_segment *s
 		r = buf_append(&segment->bytes, segment->maybe.data, more);
 		segment->unframed = true;
 	} else if (!segment->foreign && model->own_append_failed && info->frames_end <= end) {
-		/* Nobody knows these bytes: what was read is what is compared from now on. */
+		/*
+		 * The model cannot predict these bytes: what is read now becomes the expected
+		 * content.
+		 */
 		size_t got = 0;
 		r = buf_append_zeros(&segment->bytes, more);
 		if (r == 0)
@@ -133,7 +136,7 @@ static void compare_list(struct engine_model *model)
 		model->segment_count = count;
 		engine_segment_info(model->engine, segment, &info);
 		if (!model->own_append_failed || info.frames_end > 0)
-			model_problem(model, "segment %s, with %llu bytes: nobody made it",
+			model_problem(model, "segment %s, with %llu bytes: it was never created",
 				      uuid_format(uuid, name), (unsigned long long)info.length);
 	}
 }
@@ -455,7 +458,7 @@ void engine_model_go_on(struct engine_model *model, struct disk *disk, bool left
 	if (r == 0 && model->segments[0].segment)
 		model_accepted(model, 0, text, sizeof(text), model->segments[0].bytes.size);
 	if (r < 0)
-		model_problem(model, "the store does not go on: %s: %d %s", what, r, err.text);
+		model_problem(model, "the store is not usable: %s: %d %s", what, r, err.text);
 	struct engine_stats stats;
 	engine_stats(model->engine, &stats);
 	if (model->guest)

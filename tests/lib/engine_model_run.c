@@ -20,7 +20,7 @@ static bool chance(struct engine_model *model, unsigned percent)
 	return sim_random_chance(&model->random, percent);
 }
 
-/* Counts an error, which must have a reason where there is room for one. */
+/* Counts an error. If the call takes a reterr, the error must come with a reason. */
 static int failed(struct engine_model *model, const char *what, int r, const struct reterr *err)
 {
 	model->errors++;

@@ -85,7 +85,7 @@ static void happen(struct faulty *faulty, struct late *late)
 	int r = late->data ? block_store_put(faulty->below, late->key, late->data, late->size,
 					     late->first_frame, NULL)
 			   : block_store_delete(faulty->below, late->key, NULL);
-	(void)r; /* nobody waits for the answer */
+	(void)r; /* no caller waits for the result */
 }
 
 static void forget(struct late *late)
@@ -204,7 +204,7 @@ static int begin(struct faulty *faulty, enum block_request kind, const char *key
 	if (faulty->stopped || faulty->effects_left == 0)
 		r = reterr_set(err, -ECANCELED, "stopped");
 	else if (faulty->down)
-		r = reterr_set(err, faulty->down, "simulated: the place is away");
+		r = reterr_set(err, faulty->down, "simulated: the remote is unreachable");
 	else if (hangs)
 		r = hang(faulty, err);
 	else if (*ret == BEFORE)
@@ -232,7 +232,10 @@ static int end(struct faulty *faulty, enum block_request kind, const char *key, 
 
 /* ---- The calls ---- */
 
-/* Without conditions the place looks, and then writes whatever came in between. */
+/*
+ * Without conditional puts, the store checks for the key and then writes, overwriting any put in
+ * between.
+ */
 static int effect_put(struct faulty *faulty, const char *key, const void *data, size_t size,
 		      uint64_t first_frame, struct reterr *err)
 {

@@ -19,14 +19,14 @@ struct faulty_options {
 	unsigned before; /* -EAGAIN, nothing happened */
 	unsigned after;  /* -EAGAIN, but it happened */
 	unsigned late;   /* a put or delete: -EAGAIN, and it happens at some later call, or never */
-	unsigned lose;   /* a put: 0, and nothing happened: a place that lies */
+	unsigned lose;   /* a put returns 0 but stores nothing */
 	unsigned corrupt; /* get, get_range: a flipped bit */
 	unsigned cut;     /* get: -EBADMSG, as of a body that ended early */
 	unsigned hang;    /* waits until stop (-ECANCELED) or faulty_store_release (-EAGAIN) */
 	unsigned forget;  /* get, head: the head is not RECORDED, its first frame unknown */
 	uint64_t retry_after_ms; /* told with each -EAGAIN */
 	bool anonymous;          /* as a bucket: an empty one may be another */
-	bool unconditional; /* as a place that cannot refuse a second put: it looks, then writes */
+	bool unconditional;      /* no conditional puts: checks for the key, then writes */
 	/*
 	 * Called around each call's effect, no lock held: BEFORE, then the effect, then not BEFORE.
 	 * Unconditional puts call it once more between looking and writing.
@@ -42,9 +42,9 @@ MUST_CHECK int faulty_store_new(struct block_store *below, const struct faulty_o
 void faulty_store_set_down(struct block_store *store, int code);
 /* As if the process died: after N more effects every call is -ECANCELED and does nothing. */
 void faulty_store_cut_after(struct block_store *store, uint64_t effects);
-/* Other chances from now on; the seed goes on. */
+/* Changes the fault probabilities; the random sequence continues. */
 void faulty_store_set(struct block_store *store, const struct faulty_options *options);
-/* Whatever hangs, or will until the next call, goes on. */
+/* Releases requests that hang now, or that would hang before the next call. */
 void faulty_store_release(struct block_store *store);
 /* All late puts and deletes happen now (KEEP) or never. Returns how many there were. */
 unsigned faulty_store_settle(struct block_store *store, bool keep);

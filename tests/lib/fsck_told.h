@@ -10,7 +10,7 @@
 /* The findings of the last one, a line each; "fixed: " before those that are. */
 extern char fsck_told[64 << 10];
 
-/* Checks, and with REPAIR mends, the store on DISK, which no engine may have open. */
+/* Checks the store on DISK and, with REPAIR, repairs it. No engine may have it open. */
 struct engine_fsck_result fsck_telling(struct disk *disk, bool deep, bool repair);
 
 #endif

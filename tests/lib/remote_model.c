@@ -96,7 +96,7 @@ static void reader_stop(struct remote_reader *reader)
 	(void)reader;
 }
 
-/* ---- Keeper ---- */
+/* ---- Durability barrier ---- */
 
 static void note(struct remote_model *model, const char *what, uint64_t n)
 {

@@ -40,7 +40,7 @@ struct remote_model {
 	uint64_t reads, bytes_read, hints;
 	size_t read_largest;
 
-	/* The keeper's. */
+	/* State of the durability barrier. */
 	bool stalled; /* waits until it is not, or STOP */
 	bool stopped;
 	int keep_error;            /* of every wait for bytes; 0 none */

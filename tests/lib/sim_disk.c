@@ -113,58 +113,58 @@ static void release_if_unused(struct sim_disk *disk, struct sim_inode *inode)
 		disk->used -= inode->live.allocated + INODE_COST;
 }
 
-static int create(struct sim_disk *disk, struct sim_place *place, bool is_dir)
+static int create(struct sim_disk *disk, struct sim_lookup *lookup, bool is_dir)
 {
 	int r = space_check(disk, INODE_COST);
 	if (r < 0)
 		return r;
 	disk->used += INODE_COST;
-	place->inode = sim_inode_new(disk, is_dir);
-	sim_change_make(disk, place->dir, place->name, place->inode, NULL, NULL);
+	lookup->inode = sim_inode_new(disk, is_dir);
+	sim_change_make(disk, lookup->dir, lookup->name, lookup->inode, NULL, NULL);
 	return 0;
 }
 
 static int sim_mkdir(struct disk *base, const char *path)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_place place;
+	struct sim_lookup lookup;
 
 	lock_disk(disk);
 	int r = change_enter(disk, SIM_MKDIR);
 	if (r == 0)
-		r = sim_place_find(disk, path, &place);
+		r = sim_lookup_find(disk, path, &lookup);
 	if (r == 0)
-		r = place.inode ? -EEXIST : create(disk, &place, true);
+		r = lookup.inode ? -EEXIST : create(disk, &lookup, true);
 	trace(disk, SIM_MKDIR, path, 0, 0, r);
 	unlock_disk(disk);
 	return r;
 }
 
-static int remove_check(const struct sim_place *place, bool is_dir)
+static int remove_check(const struct sim_lookup *lookup, bool is_dir)
 {
-	if (!place->inode)
+	if (!lookup->inode)
 		return -ENOENT;
-	if (!place->dir)
+	if (!lookup->dir)
 		return -EBUSY;
-	if (place->inode->is_dir != is_dir)
+	if (lookup->inode->is_dir != is_dir)
 		return is_dir ? -ENOTDIR : -EISDIR;
-	return place->inode->names.count ? -ENOTEMPTY : 0;
+	return lookup->inode->names.count ? -ENOTEMPTY : 0;
 }
 
 static int remove_name(struct disk *base, enum sim_kind kind, const char *path)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_place place;
+	struct sim_lookup lookup;
 
 	lock_disk(disk);
 	int r = change_enter(disk, kind);
 	if (r == 0)
-		r = sim_place_find(disk, path, &place);
+		r = sim_lookup_find(disk, path, &lookup);
 	if (r == 0)
-		r = remove_check(&place, kind == SIM_RMDIR);
+		r = remove_check(&lookup, kind == SIM_RMDIR);
 	if (r == 0) {
-		sim_change_make(disk, place.dir, place.name, NULL, NULL, NULL);
-		release_if_unused(disk, place.inode);
+		sim_change_make(disk, lookup.dir, lookup.name, NULL, NULL, NULL);
+		release_if_unused(disk, lookup.inode);
 	}
 	trace(disk, kind, path, 0, 0, r);
 	unlock_disk(disk);
@@ -183,13 +183,13 @@ static int sim_rmdir(struct disk *disk, const char *path)
 
 static int rename_locked(struct sim_disk *disk, const char *from, const char *to)
 {
-	struct sim_place source;
-	struct sim_place target;
+	struct sim_lookup source;
+	struct sim_lookup target;
 	int r = change_enter(disk, SIM_RENAME);
 	if (r == 0)
-		r = sim_place_find(disk, from, &source);
+		r = sim_lookup_find(disk, from, &source);
 	if (r == 0)
-		r = sim_place_find(disk, to, &target);
+		r = sim_lookup_find(disk, to, &target);
 	if (r < 0)
 		return r;
 	if (!source.inode)
@@ -216,18 +216,18 @@ static int sim_rename(struct disk *base, const char *from, const char *to)
 static int sim_sync_dir(struct disk *base, const char *path)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_place place;
+	struct sim_lookup lookup;
 
 	lock_disk(disk);
 	int r = change_enter(disk, SIM_SYNC_DIR);
 	if (r == 0)
-		r = sim_place_find(disk, path, &place);
-	if (r == 0 && !place.inode)
+		r = sim_lookup_find(disk, path, &lookup);
+	if (r == 0 && !lookup.inode)
 		r = -ENOENT;
-	else if (r == 0 && !place.inode->is_dir)
+	else if (r == 0 && !lookup.inode->is_dir)
 		r = -ENOTDIR;
 	if (r == 0)
-		sim_changes_sync(disk, place.inode);
+		sim_changes_sync(disk, lookup.inode);
 	trace(disk, SIM_SYNC_DIR, path, 0, 0, r);
 	unlock_disk(disk);
 	return r;
@@ -237,19 +237,19 @@ static int sim_sync_dir(struct disk *base, const char *path)
 static int sim_list(struct disk *base, const char *path, disk_list_fn *fn, void *arg)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_place place;
+	struct sim_lookup lookup;
 	struct sim_names names = {0};
 
 	lock_disk(disk);
 	int r = read_enter(disk, SIM_LIST);
 	if (r == 0)
-		r = sim_place_find(disk, path, &place);
-	if (r == 0 && !place.inode)
+		r = sim_lookup_find(disk, path, &lookup);
+	if (r == 0 && !lookup.inode)
 		r = -ENOENT;
-	else if (r == 0 && !place.inode->is_dir)
+	else if (r == 0 && !lookup.inode->is_dir)
 		r = -ENOTDIR;
 	if (r == 0)
-		sim_names_copy(&names, &place.inode->names);
+		sim_names_copy(&names, &lookup.inode->names);
 	unlock_disk(disk);
 
 	for (size_t i = 0; i < names.count && r >= 0; i++)
@@ -274,28 +274,28 @@ static void resize(struct sim_disk *disk, struct sim_inode *inode, uint64_t size
 static int open_locked(struct sim_disk *disk, const char *path, unsigned flags,
 		       struct sim_inode **ret)
 {
-	struct sim_place place;
-	int r = disk->off ? -EIO : sim_place_find(disk, path, &place);
+	struct sim_lookup lookup;
+	int r = disk->off ? -EIO : sim_lookup_find(disk, path, &lookup);
 	if (r < 0)
 		return r;
-	bool creates = flags & DISK_CREATE && (!place.inode || flags & DISK_REPLACE);
+	bool creates = flags & DISK_CREATE && (!lookup.inode || flags & DISK_REPLACE);
 	r = creates ? change_enter(disk, SIM_CREATE) : read_enter(disk, SIM_OPEN);
 	if (r < 0)
 		return r;
-	if (place.inode && place.inode->is_dir)
+	if (lookup.inode && lookup.inode->is_dir)
 		return -EISDIR;
-	if (place.inode && flags & DISK_CREATE && !(flags & DISK_REPLACE))
+	if (lookup.inode && flags & DISK_CREATE && !(flags & DISK_REPLACE))
 		return -EEXIST;
-	if (!place.inode && !(flags & DISK_CREATE))
+	if (!lookup.inode && !(flags & DISK_CREATE))
 		return -ENOENT;
-	if (place.inode && creates)
-		resize(disk, place.inode, 0);
-	if (!place.inode)
-		r = create(disk, &place, false);
+	if (lookup.inode && creates)
+		resize(disk, lookup.inode, 0);
+	if (!lookup.inode)
+		r = create(disk, &lookup, false);
 	if (r < 0)
 		return r;
-	place.inode->links++;
-	*ret = place.inode;
+	lookup.inode->links++;
+	*ret = lookup.inode;
 	return 0;
 }
 

@@ -159,17 +159,17 @@ static void edit(struct disk *base, const char *path, uint64_t end, edit_fn *fn,
 		 uint64_t b, uint64_t size)
 {
 	struct sim_disk *disk = sim_disk_of(base);
-	struct sim_place place;
+	struct sim_lookup lookup;
 
 	(void)pthread_mutex_lock(&disk->mutex);
-	int r = sim_place_find(disk, path, &place);
-	invariant(r == 0 && place.inode && !place.inode->is_dir);
-	sim_inode_flush(place.inode);
-	invariant(end <= place.inode->live.size);
-	uint64_t allocated = place.inode->live.allocated;
-	fn(&place.inode->live, a, b, size);
-	fn(&place.inode->stable, a, b, size);
-	disk->used += place.inode->live.allocated - allocated;
+	int r = sim_lookup_find(disk, path, &lookup);
+	invariant(r == 0 && lookup.inode && !lookup.inode->is_dir);
+	sim_inode_flush(lookup.inode);
+	invariant(end <= lookup.inode->live.size);
+	uint64_t allocated = lookup.inode->live.allocated;
+	fn(&lookup.inode->live, a, b, size);
+	fn(&lookup.inode->stable, a, b, size);
+	disk->used += lookup.inode->live.allocated - allocated;
 	(void)pthread_mutex_unlock(&disk->mutex);
 }
 

@@ -111,7 +111,7 @@ struct sim_change {
 	struct sim_inode *dir;
 	char *name;
 	struct sim_inode *inode; /* NULL: the name goes */
-	/* A rename also takes this name away. */
+	/* For a rename: the old name, which it removes. */
 	struct sim_inode *from_dir;
 	char *from_name;
 };
@@ -166,12 +166,12 @@ void sim_change_make(struct sim_disk *disk, struct sim_inode *dir, const char *n
 		     struct sim_inode *inode, struct sim_inode *from_dir, const char *from_name);
 /* Makes the changes of DIR stable, and what they depend on. */
 void sim_changes_sync(struct sim_disk *disk, const struct sim_inode *dir);
-/* A place in the tree: the directory that PATH's last component is in. -errno. */
-struct sim_place {
+/* The result of a path lookup: the parent directory, the last component and its inode. */
+struct sim_lookup {
 	struct sim_inode *dir; /* NULL: the path is the store's own directory */
 	const char *name;
 	struct sim_inode *inode; /* NULL if there is none */
 };
-MUST_CHECK int sim_place_find(struct sim_disk *disk, const char *path, struct sim_place *ret);
+MUST_CHECK int sim_lookup_find(struct sim_disk *disk, const char *path, struct sim_lookup *ret);
 
 #endif

@@ -19,7 +19,7 @@ unsigned sim_fate_decide(struct sim_fate *fate, unsigned ways)
 	return choices->chosen[at];
 }
 
-/* Those behind the one that changes begin anew: what they decide may be something else now. */
+/* Choices after the one that changes are reset, because they may now decide something else. */
 bool sim_choices_next(struct sim_choices *choices)
 {
 	for (unsigned at = choices->count; at-- > 0; choices->chosen[at] = 0) {

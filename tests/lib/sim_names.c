@@ -141,24 +141,24 @@ void sim_changes_sync(struct sim_disk *disk, const struct sim_inode *dir)
 	sim_free(wanted);
 }
 
-int sim_place_find(struct sim_disk *disk, const char *path, struct sim_place *ret)
+int sim_lookup_find(struct sim_disk *disk, const char *path, struct sim_lookup *ret)
 {
 	int r = disk_path_check(path);
 	if (r < 0)
 		return r;
-	struct sim_place place = {.name = path, .inode = disk->root};
-	while (*place.name) {
-		size_t length = strcspn(place.name, "/");
-		if (!place.inode)
+	struct sim_lookup lookup = {.name = path, .inode = disk->root};
+	while (*lookup.name) {
+		size_t length = strcspn(lookup.name, "/");
+		if (!lookup.inode)
 			return -ENOENT;
-		if (!place.inode->is_dir)
+		if (!lookup.inode->is_dir)
 			return -ENOTDIR;
-		place.dir = place.inode;
-		place.inode = sim_names_find(&place.dir->names, place.name, length);
-		if (!place.name[length])
+		lookup.dir = lookup.inode;
+		lookup.inode = sim_names_find(&lookup.dir->names, lookup.name, length);
+		if (!lookup.name[length])
 			break;
-		place.name += length + 1;
+		lookup.name += length + 1;
 	}
-	*ret = place;
+	*ret = lookup;
 	return 0;
 }

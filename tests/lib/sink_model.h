@@ -53,8 +53,9 @@ void sink_model_done(struct sink_model *model);
 uint64_t sink_model_used(const struct sink_model *model);
 
 /*
- * Loses power. What was committed stays; of the rest of each segment, a beginning stays whose length follows from SEED, and
- * nothing if SEED is 0. What is left is durable then. Calls succeed again, and nobody listens.
+ * Simulates a power cut. Committed data stays. Of the rest of each segment a prefix stays, whose
+ * length depends on SEED (none if SEED is 0). What is left is then durable. Calls succeed again,
+ * and the listener is removed.
  */
 void sink_model_crash(struct sink_model *model, uint64_t seed);
 

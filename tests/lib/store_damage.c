@@ -40,7 +40,7 @@ static const struct store_image_file *take_file(struct damage *d)
 	return file && !file->is_dir ? file : NULL;
 }
 
-static uint64_t take_place(struct damage *d, uint64_t size)
+static uint64_t take_offset(struct damage *d, uint64_t size)
 {
 	unsigned how = take(d, 1);
 	uint64_t at = take(d, how % 4 == 3 ? 3 : 2);
@@ -92,7 +92,7 @@ static int damage_bytes(struct damage *d, unsigned kind)
 		return -ENOENT;
 	int r = disk_size(file, &size);
 	invariant(r == 0);
-	uint64_t at = take_place(d, size);
+	uint64_t at = take_offset(d, size);
 	switch (kind) {
 	case 0:
 		r = write_bytes(d, file, at, take(d, 1) % 64 + 1);
@@ -104,7 +104,7 @@ static int damage_bytes(struct damage *d, unsigned kind)
 		r = fill_bytes(file, at, take(d, 2), (uint8_t)take(d, 1));
 		break;
 	case 3: {
-		uint64_t other = take_place(d, size);
+		uint64_t other = take_offset(d, size);
 		r = swap_bytes(file, at, other, take(d, 2));
 		break;
 	}
@@ -119,7 +119,7 @@ static int damage_bytes(struct damage *d, unsigned kind)
 	return r;
 }
 
-/* FROM as it was in IMAGE in the place of PATH; NULL: PATH goes. */
+/* Replaces PATH with the image's file FROM. If FROM is NULL, removes PATH. */
 static int put_file(struct disk *disk, const char *path, const struct store_image_file *from)
 {
 	struct disk_file *file;

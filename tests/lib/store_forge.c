@@ -46,7 +46,7 @@ static void save(struct disk *disk, const char *path, struct bytes bytes)
 	free(bytes.data);
 }
 
-/* The sum of [FROM, FROM + SIZE) lies behind it. */
+/* Stores the checksum of [FROM, FROM + SIZE) right after that range. */
 static void sum(struct bytes bytes, size_t from, size_t size)
 {
 	if (bytes.size < HASH_SIZE || from > bytes.size - HASH_SIZE ||

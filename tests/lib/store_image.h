@@ -47,8 +47,8 @@ unsigned store_damage(const struct store_image *image, const struct store_image 
 		      struct disk *disk, struct slice *in);
 
 /*
- * Makes the sums of whatever lies on DISK right, as an enemy would: superblock, catalogue, roots, open
- * and sealed parts, journal. What is no such file is left alone.
+ * Recomputes all checksums on DISK, so that altered content passes them: superblock, catalogue,
+ * roots, open and sealed parts, journal. Other files are left alone.
  */
 void store_forge(struct disk *disk);
 

@@ -57,14 +57,14 @@ class Stream:
             self._ends.append(before + HEADER.size + size)
         return frame(content(self.salt, number, size))
 
-    def place(self, number):
+    def extent(self, number):
         """Offset and payload size of a frame."""
         with self._lock:
             start = self._ends[number - 1] if number else 0
             return start, self._ends[number] - start - HEADER.size
 
     def payload(self, number):
-        return content(self.salt, number, self.place(number)[1])
+        return content(self.salt, number, self.extent(number)[1])
 
     def expected(self, start, end):
         """The bytes [START, END)."""
@@ -73,12 +73,12 @@ class Stream:
         if start >= end:
             return b""
         out = b"".join(HEADER.pack(size, RAW) + content(self.salt, number, size)
-                       for number in range(first, last + 1) for size in (self.place(number)[1],))
-        at = self.place(first)[0]
+                       for number in range(first, last + 1) for size in (self.extent(number)[1],))
+        at = self.extent(first)[0]
         return out[start - at:end - at]
 
     def cut(self, size):
-        """Only SIZE bytes came. False if they end within a frame: nobody can go on behind them."""
+        """Only SIZE bytes survived. Returns False if they end inside a frame, after which nothing can be appended."""
         with self._lock:
             while self._ends and self._ends[-1] > size:
                 if len(self._ends) == 1 or self._ends[-2] >= size:
@@ -111,7 +111,7 @@ class World:
         self.files = {}           # name -> SmallFile
         self.counts = Counter()
         self.problems = []
-        self.latencies = []       # (seconds of a commit), taken away by who reports them
+        self.latencies = []       # commit latencies in seconds; the reporter drains the list
         self.lock = threading.Lock()
         self.clients = []
 
@@ -157,7 +157,7 @@ class World:
         return self.roots[max(0, self.roots_acked - 1):]
 
     def excuse(self, error, generation):
-        """Whether somebody caused this."""
+        """Whether an injected fault explains this error."""
         if error.errno in GONE or generation != self.generation or not self.up.is_set():
             return True
         return (error.errno == errno.ENOSPC and self.may_fill) or (error.errno == errno.EIO and self.cloud_bad)
@@ -303,7 +303,7 @@ class Publisher(Writer):
             fd = self.stream_fd(mnt)
             for _ in range(self.rng.randrange(1, 4)):
                 write_all(fd, self.stream.next(self.rng.choice(self.sizes)))
-            root = Pointer(self.stream.uuid, self.stream.place(self.stream.frames - 1)[0])
+            root = Pointer(self.stream.uuid, self.stream.extent(self.stream.frames - 1)[0])
             name = f"space_root.{self.ident}.{len(world.roots)}.tmp"
             tmp = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644, dir_fd=space)
             try:
@@ -328,7 +328,7 @@ class Publisher(Writer):
         now = current_root(mnt)
         candidates = world.newest_root() + ([None] if world.roots_acked == 0 else [])
         check(now in candidates, f"the root is {now} after a failure, want one of {candidates}")
-        # Whether the one that nobody acknowledged is there is known now.
+        # It is now known whether the unacknowledged root was published.
         if now == world.roots[-1]:
             world.roots_acked = len(world.roots)
         else:
@@ -348,7 +348,7 @@ class SmallFile:
 
 
 class SmallWriter(Client):
-    """Replaces small files as editors do, and waits."""
+    """Replaces auxiliary files as editors do, and waits."""
 
     names = 6
     pause = 0.02
@@ -431,7 +431,7 @@ class Reader(Client):
             self.read_range(mnt, stream)
         elif kind == 3 and stream and stream.whole_frames():
             number = rng.randrange(stream.whole_frames())
-            offset, want = stream.place(number)[0], stream.payload(number)
+            offset, want = stream.extent(number)[0], stream.payload(number)
             check_eq(read(f"{mnt}/atoms/{stream.uuid}/{offset}"), want, f"atom {stream.uuid}/{offset}")
         elif kind == 4 and world.atoms:
             check_atom(mnt, rng.choice(world.atoms))

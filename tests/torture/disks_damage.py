@@ -21,7 +21,7 @@ class Truth:
         self.before_last = {}  # segment -> its length before its last commit
 
     def write(self, mnt, rounds):
-        """Foreign segments, small files with a past, atoms; a root at the end of each round."""
+        """Writes client segments, auxiliary files with a history and atoms, and a root at the end of each round."""
         names = list(self.segments) or [new_uuid() for _ in range(2)]
         for number in range(rounds):
             for name in names:
@@ -101,7 +101,7 @@ class Truth:
 
 
 class Victim:
-    """A store at rest, its older self, and the way back to what it was. In place: a copy would be another store."""
+    """An unmounted store, an older copy of it, and a way to undo damage. Works in place: a copy would have another identity."""
 
     def __init__(self, base, name, random):
         self.name, self.dir, self.bucket = name, f"{base}/{name}", f"{base}/{name}.bucket"
@@ -140,7 +140,7 @@ class Victim:
         return all(flags & 4 for state, flags in last.values() if state == 1)
 
     def make_clouded(self):
-        """With notes of parts that were given up, a cache and a journal."""
+        """A store with eviction markers, a cache and an upload journal."""
         protofs("init", self.dir, *GEOMETRY, "--cloud", f"file://{self.bucket}", "--upload-interval", "100ms", "--disk-max",
                 "16M")
         for number in range(2):
@@ -152,7 +152,7 @@ class Victim:
                 write(mnt / ".ctl/seal", b"1", flags=os.O_WRONLY)
                 write(mnt / ".ctl/flush", b"1", flags=os.O_WRONLY)
                 if number:
-                    wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "a part that is given up")
+                    wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "an evicted part")
                     self.truth.compare(mnt)  # fills the cache
             if number == 0:
                 self.keep_old()
@@ -345,8 +345,8 @@ class Case:
         try:
             mnt.start()
         except MountFailed as failed:
-            check(failed.code in (1, 2) and failed.output.strip(), f"refused without a word: {failed.output!r}")
-            return self.mended("refused and named")
+            check(failed.code in (1, 2) and failed.output.strip(), f"refused without a message: {failed.output!r}")
+            return self.repaired("refused and named")
         try:
             lost = truth.compare(mnt)
             said = mnt.output() + errors_text(mnt)
@@ -358,16 +358,14 @@ class Case:
         spoken = said + self.fsck.err + self.fsck.out
         if self.fsck.code == 0 and not said.strip():
             return self.silent(lost)
-        check(self.names_it(spoken), f"lost {lost[:3]}, and nobody names a place:\n{spoken}")
+        check(self.names_it(spoken), f"lost {lost[:3]}, and no message says where:\n{spoken}")
         if self.fsck.code == 0 and self.structure not in ("cache file", "note", "cloud.conf"):
             fail(f"lost {lost[:3]}, the mount says so, but fsck --deep finds nothing:\n{said}")
-        return self.mended("named")
+        return self.repaired("named")
 
     def silent(self, lost):
-        """
-        Only a store that was killed may lose something without a word: the last commit of a part, and the end of the root
-        log. A disk that takes its newest blocks back cannot be told from a power cut.
-        """
+        """Only a store that was killed may lose data silently: the last commit of a part, and the end of the root log. A disk that
+        rolls back its newest blocks is indistinguishable from a power cut."""
         if self.victim.name == "killed" and all(self.is_newest(what) for what in lost):
             return "taken for a torn tail"
         fail(f"SILENT LOSS: {lost[:5]}")
@@ -385,8 +383,8 @@ class Case:
     def names_it(text):
         return re.search(r"[0-9a-f]{8}-[0-9a-f]{4}-|superblock|catalogue|root|journal|cloud\.conf", text)
 
-    def mended(self, outcome):
-        """fsck --repair: mended, or what is left is still named. The mount that follows serves nothing wrong."""
+    def repaired(self, outcome):
+        """fsck --repair repairs the damage or still reports what is left. The next mount serves no wrong data."""
         store, truth = self.victim.store, self.victim.truth
         repaired = store.fsck("--deep", "--repair", ok=(0, 1))
         after = store.fsck("--deep", ok=(0, 1))
@@ -396,14 +394,14 @@ class Case:
             mnt.start()
             self.compare_repaired(mnt, truth)
         except MountFailed as failed:
-            check(after.code == 1 or failed.output.strip(), "repaired, and refused without a word")
+            check(after.code == 1 or failed.output.strip(), "repaired, and refused without a message")
         finally:
             mnt.abandon()
         return outcome
 
     @staticmethod
     def compare_repaired(mnt, truth):
-        """A repair cuts: what is left of a segment is a beginning. Small files may be older, as it said."""
+        """A repair truncates, so a prefix of each segment is left. Auxiliary files may be older, as fsck reported."""
         small, truth.small = truth.small, {}
         try:
             truth.compare(mnt)
@@ -448,7 +446,7 @@ class Matrix:
 
 
 def structures_rot(report, base, seconds):
-    """Short: a sample. Long: the whole matrix, then again with other places, for SECONDS."""
+    """The short run tries a sample. The long run tries the whole matrix, then random cases at other offsets for SECONDS."""
     matrix = Matrix(report, base)
     try:
         if report.short:

@@ -13,7 +13,7 @@ STEPS = 14
 
 
 class Trial:
-    """One fault in one verb."""
+    """One fault in one subcommand."""
 
     def __init__(self, verb, kind, nth, mode):
         self.verb, self.kind, self.nth, self.mode = verb, kind, nth, mode
@@ -22,7 +22,7 @@ class Trial:
         return f"{self.verb}: {self.kind} number {self.nth}, {self.mode[0]}"
 
 
-# ---- What a verb needs, and what must hold behind it ---------------------------------------------
+# ---- What a subcommand needs, and what must hold after it ----------------------------------------
 
 
 class Sample:
@@ -78,10 +78,10 @@ class Sample:
 
 
 def message_of(done):
-    """A verb fails with exit code 1 and a sentence."""
+    """A subcommand that fails must exit with 1 and print a message."""
     if done.code != 0:
         check_eq(done.code, 1, f"the exit code ({done.err})")
-        check(re.search(rb"\w{3}", done.err if isinstance(done.err, bytes) else done.err.encode()), "no word of why")
+        check(re.search(rb"\w{3}", done.err if isinstance(done.err, bytes) else done.err.encode()), "no error message")
     return done
 
 
@@ -110,7 +110,7 @@ class Verbs:
         return lambda: self.sample.check(path)
 
     def repair(self, base, run_verb):
-        """A superblock of which one copy has rotted, a root log with a lost record: both are mended again and again."""
+        """One superblock copy is corrupt and the root log has lost a record. A repeated repair fixes both."""
         path = self.sample.copy(base)
         flip(f"{path}/superblock", 5000)
         run_verb("fsck", path, "--deep", "--repair")
@@ -172,7 +172,7 @@ class Verbs:
 
         def judge():
             if done.code == 1:
-                protofs("backup", path, to)  # it goes on where it was
+                protofs("backup", path, to)  # resumes the interrupted backup
             protofs("restore", to, f"{base}/restored")
             self.sample.check(f"{base}/restored", history=False)
             self.sample.check(path)
@@ -212,7 +212,7 @@ class Program:
         self.report, self.base = report, base
         self.sample = Sample(base, random.Random(report.seed))
         self.verbs = Verbs(self.sample)
-        self.calls = {}  # verb -> counts of a run without faults
+        self.calls = {}  # subcommand -> call counts of a run without faults
 
     def count(self, verb):
         if verb not in self.calls:
@@ -220,7 +220,7 @@ class Program:
         return self.calls[verb]
 
     def run_verb(self, trial):
-        """Runs the verb and judges. Returns what it called."""
+        """Runs the subcommand and checks the result. Returns the calls that it made."""
         with tempfile.TemporaryDirectory(dir=self.base) as base:
             faults = FailCalls(self.base, base)
 
@@ -239,7 +239,7 @@ class Program:
                 counts, failed = faults.counts(), faults.failed()
                 faults.forget()
         if trial.kind:
-            self.report.tried("verbs of the program on a disk that fails")
+            self.report.tried("subcommands on a failing disk")
             self.report.injected(f"program: {trial.kind} fails", failed)
         return counts
 
@@ -348,7 +348,7 @@ def program_fails(report, base, seconds):
     report.random.shuffle(trials)
     for number, trial in enumerate(trials):
         if time.monotonic() > end:
-            report.note(f"program: {number} of {len(trials)} (verb, call, N, way to fail) were tried")
+            report.note(f"program: {number} of {len(trials)} (subcommand, call, N, way to fail) were tried")
             return
         mounted.session(trial) if trial.verb == "mount" else program.run_verb(trial)
-    report.note(f"program: all {len(trials)} (verb, call, N, way to fail) were tried")
+    report.note(f"program: all {len(trials)} (subcommand, call, N, way to fail) were tried")

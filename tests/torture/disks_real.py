@@ -9,7 +9,7 @@ STEPS = 12
 
 
 def check_again(store, mnt, work, more):
-    """On a disk that is well: a restart, the comparison, work that goes on, a clean stop, fsck."""
+    """On a healthy disk: restart, compare, do more work, stop cleanly, run fsck."""
     mnt.start()
     work.check(mnt)
     for _ in range(more):
@@ -48,7 +48,7 @@ class Failing:
         try:
             mnt.start()
         except MountFailed as failed:
-            check(failed.output.strip(), "the mount failed without a word")
+            check(failed.output.strip(), "the mount failed without a message")
         else:
             for _ in range(STEPS):
                 work.step(mnt)
@@ -137,7 +137,7 @@ def fill(path, leave):
 
 
 def full_session(report, kind, disk, number):
-    """The disk fills up at some step of the work, somebody makes room, and it goes on by itself: no restart."""
+    """The disk fills up at some step of the workload. Once space is freed, the mount recovers without a restart."""
     chance, ballast = random.Random(number), f"{disk}/ballast"
     with Store(*GEOMETRY, at=f"{disk}/store{next_number()}") as store:
         mnt, work = store.mount(), Work(chance)
@@ -154,7 +154,7 @@ def full_session(report, kind, disk, number):
             def goes_on():
                 return not is_read_only(mnt) and work.step(mnt)
 
-            wait_for(goes_on, "work that goes on once there is room", interval=0.1)
+            wait_for(goes_on, "work to resume once there is free space", interval=0.1)
             if chance.random() < 0.5:
                 mnt.kill9()
             else:
@@ -162,7 +162,7 @@ def full_session(report, kind, disk, number):
                 work.acknowledge_all()
             check_again(store, mnt, work, 3)
             report.injected(f"ENOSPC of a full {kind}, as clients saw it", refused)
-            report.tried("disks that were full and had room again")
+            report.tried("disks that filled up and were freed again")
         except Failure as failure:
             report.fail(f"full {kind} (seed {report.seed}, session {number}): {failure}")
         finally:

@@ -187,5 +187,5 @@ class Work:
                 check(len(self.segments[name].sent) >= length, f"root {got} is there, but not byte {length} of {name}, "
                       "which was written before it")
             self.roots[root["seq"]] = got
-        # Of two tries with one pointer nobody knows which it is: the first one promised less.
+        # Two attempts with the same pointer are indistinguishable; assume the first, which promised less.
         self.current = [found[0]]

@@ -9,7 +9,7 @@ from lib import Store, append, check, check_eq, frame, json_frame, new_uuid, pro
 
 VIEWS = ("space", "space", "space", "wal", "wal/in", "wal/in", "atoms", "atoms/in", "atoms/in", "roots", "roots", "roots/by-time",
          ".ctl", "")
-# No call may end so: the daemon went, or nobody knew what to say.
+# No call may fail with these: they mean that the daemon died, or that an internal error leaked.
 NEVER = {errno.ENOTCONN, errno.ECONNABORTED, errno.EFAULT, errno.EINTR, errno.ETIMEDOUT, errno.EBADMSG}
 ATTRIBUTES = ("user.protofs.format", "user.protofs.pointer", "user.protofs.xxh3", "user.protofs.durable", "user.protofs.state",
               "user.x", "security.capability", "system.posix_acl_access", "trusted.overlay.opaque")

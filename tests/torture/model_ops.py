@@ -37,7 +37,7 @@ def real(name):
 
 
 def bytes_of(tag, size):
-    """Bytes whose place and writer can be told from them."""
+    """Bytes that encode their offset and their writer's tag."""
     unit = b"<%d>" % tag
     text = b"".join(b"%s%d" % (unit, at) for at in range(0, min(size, 4096), 8)) or unit
     return (text * (size // len(text) + 1))[:size]

@@ -84,7 +84,7 @@ def open_segment(s, process, args, result):
 def close_op(s, process, number, args, result):
     o = s.opens.get((process, args[0]))
     if o is not None and o.rewritten is not None and o.rewritten < len(s.segments[o.key].content):
-        if result.ok:  # somebody else has appended meanwhile, which does not count
+        if result.ok:  # an append by another process in the meantime does not matter
             want_ok(result)
         else:
             want_error(result, errno.EPERM)
@@ -105,7 +105,7 @@ def with_open(function):
     return operation
 
 
-def put_bytes(s, place, o, at, data, result):
+def put_bytes(s, handle, o, at, data, result):
     """The common part of all writes. AT is where they go without O_APPEND. Returns where they went, or None."""
     if o.access == "r":
         want_error(result, errno.EBADF)
@@ -171,26 +171,26 @@ def put_into_segment(s, o, at, data, result):
 
 
 @with_open
-def write(s, place, o, args, result):
-    end = put_bytes(s, place, o, o.position, args[0], result)
+def write(s, handle, o, args, result):
+    end = put_bytes(s, handle, o, o.position, args[0], result)
     if end is not None:
-        s.opens[place] = o._replace(position=end, rewritten=None if o.rewritten is None else end)
+        s.opens[handle] = o._replace(position=end, rewritten=None if o.rewritten is None else end)
 
 
 @with_open
-def pwrite(s, place, o, args, result):
+def pwrite(s, handle, o, args, result):
     at, data = args
     if at < 0:  # where the process that did it saw the end: another one may have moved it since
         at = len(content_of(s, o))
         if o.kind == "segment" and not result.ok and result.value == errno.EPERM and not result.lost:
             return
-    end = put_bytes(s, place, o, at, data, result)
+    end = put_bytes(s, handle, o, at, data, result)
     if end is not None and o.rewritten is not None:
-        s.opens[place] = o._replace(rewritten=end)
+        s.opens[handle] = o._replace(rewritten=end)
 
 
 @with_open
-def mmap_write(s, place, o, args, result):
+def mmap_write(s, handle, o, args, result):
     """Through a shared mapping, as far as the file reaches; then msync."""
     at, data = args
     data = data[:max(0, len(content_of(s, o)) - at)]
@@ -211,23 +211,23 @@ def content_of(s, o):
 
 
 @with_open
-def read(s, place, o, args, result):
+def read(s, handle, o, args, result):
     if o.access == "w":
         return want_error(result, errno.EBADF)
     want_ok(result, content_of(s, o)[o.position:o.position + args[0]])
-    s.opens[place] = o._replace(position=o.position + (len(result.value) if result.ok and result.value else 0))
+    s.opens[handle] = o._replace(position=o.position + (len(result.value) if result.ok and result.value else 0))
     return None
 
 
 @with_open
-def pread(s, place, o, args, result):
+def pread(s, handle, o, args, result):
     if o.access == "w":
         return want_error(result, errno.EBADF)
     return want_ok(result, content_of(s, o)[args[0]:args[0] + args[1]])
 
 
 @with_open
-def fsync(s, place, o, args, result):
+def fsync(s, handle, o, args, result):
     want_ok(result)
     if o.kind == "segment":
         segment = s.segments[o.key]
@@ -253,7 +253,7 @@ def resize(s, key, size, result):
 
 
 @with_open
-def ftruncate(s, place, o, args, result):
+def ftruncate(s, handle, o, args, result):
     if o.access == "r":
         return want_error(result, errno.EINVAL)
     if o.kind == "segment":
@@ -273,7 +273,7 @@ def resize_segment(s, uuid, size, result):
 
 
 @with_open
-def fstat(s, place, o, args, result):
+def fstat(s, handle, o, args, result):
     if o.kind == "segment":
         size = len(s.segments[o.key].content)
         return want_ok(result, (size - 1 if model_state.wrong == "size" else size, 1, 0o644, None))
@@ -392,12 +392,12 @@ def unlink_segment(s, uuid, result):
     if needed and "noprotect" not in s.options:
         return want_error(result, errno.EPERM)
     if not result.ok and result.value == errno.EBUSY and not result.lost:
-        return None  # somebody writes to it, or has just closed it: the kernel tells the daemon later
+        return None  # a process has it open for writing, or has just closed it: FUSE release is asynchronous
     want_ok(result)
     del s.segments[uuid]
-    for place, o in s.opens.items():
+    for handle, o in s.opens.items():
         if o.key == uuid:
-            s.opens[place] = o._replace(kind="gone")
+            s.opens[handle] = o._replace(kind="gone")
     return None
 
 
@@ -429,7 +429,7 @@ def rename(s, process, number, args, result):
 
 
 def rename_by_copy(s, key, new, copy, result):
-    """Between a temporary file and a small file. Whoever has the old one open keeps it."""
+    """A rename between a temporary and an auxiliary file copies it. Open descriptors keep the old file."""
     f, target = s.files[key], s.find(new)
     if len(f.content) > TEMPORARY_MAX:
         return want_error(result, errno.EFBIG)
@@ -456,7 +456,7 @@ def rename_to_root(s, process, key, stay, result):
     f = s.files[key]
     if s.is_kept(f):
         s.log += (("unlink", f.name, None),)
-    # A temporary file is what space_root shows. Who has another one open goes on with it.
+    # A temporary file becomes the content of space_root. Descriptors of any other file keep working.
     s.files[key] = f._replace(name=None, frozen=f.temporary, dirty=False)
     s.forget(key)
     return None

@@ -76,7 +76,7 @@ class Workers:
 
 
 class Run:
-    """One history. COUNT(kind, what, n) is told of all that was done."""
+    """One history. COUNT(kind, what, n) is called for everything that was done."""
 
     def __init__(self, history, count, base=None):
         self.history = history
@@ -388,10 +388,10 @@ def step(state, one):
 
 def mark_fuzzy(done):
     """
-    Reads of a small file beside its writes in another process may see a part of them, as on every Linux filesystem: the
+    Reads of an auxiliary file beside its writes in another process may see a part of them, as on every Linux filesystem: the
     page cache is shared. Which file it is, is not asked. Segments are read past the page cache.
 
-    And a change by name, or an open, that finds a file just before it becomes the root may be told EPERM: the root is not
+    And a change by name, or an open, that finds a file just before it becomes the root may get EPERM: the root is not
     written.
     """
     every = [one for mine in done.values() for one in mine]

@@ -46,7 +46,7 @@ class Mismatch(Exception):
 
 
 # name: None without one. dirty: has changed since its last frame. mtime: None is unknown.
-# moved: a temporary file that a rename has copied to a small file.
+# moved: a temporary file that a rename has copied to an auxiliary file.
 File = namedtuple("File", "name content mode mtime dirty temporary frozen moved", defaults=[False])
 # kind "file", "segment" or "gone".
 # rewritten: of a segment that was opened with O_TRUNC and keeps its bytes, those that were written again; None: not so.
@@ -109,7 +109,7 @@ class State:
         self.first = 1
         self.held = None    # a Root whose bytes have not come
         self.hidden = None  # None: it is shown; True: not now; False: it is now, to the one who copied it in
-        self.log = ()       # changes of small files that are not durable
+        self.log = ()       # changes of auxiliary files that are not durable
         self.base = {}      # name -> the versions (content, mode, mtime) of which one is durable
         self.links = {}     # of roots/ that wait for their rename: name -> (target, base)
         self.locks = {}     # process -> "ex" or "sh"
@@ -127,7 +127,7 @@ class State:
         return tuple(frozenset(v.items()) if isinstance(v, dict) else v
                      for v in (getattr(self, name) for name in State.__slots__))
 
-    # ---- Small files and their log ----
+    # ---- Auxiliary files and their log ----
 
     def names(self):
         return {f.name: key for key, f in self.files.items() if f.name is not None}
@@ -173,7 +173,7 @@ class State:
             self.atoms[pointer] = (payload, True)
 
     def forget(self, key):
-        """A file without a name that nobody has open."""
+        """Drops a file that has no name and is not open."""
         if self.files[key].name is None and all(o.key != key for o in self.opens.values()):
             del self.files[key]
 
@@ -211,14 +211,12 @@ class State:
         return True
 
     def is_unknown(self, pointer):
-        """Whether its segment is not there either: somebody copies a database in, and begins with the root."""
+        """Whether the pointer's segment is missing too, as when a database is copied in with the root first."""
         return pointer[0] not in self.segments and all(segment != pointer[0] for segment, _ in self.atoms)
 
     def publish_held(self):
-        """
-        Some time after its bytes have come. What it takes with it was written before that began, which nobody saw: its
-        own frame at least.
-        """
+        """Happens some time after the root's bytes have arrived. The moment is not observable, so only the root's own frame is
+        known to become durable with it."""
         uuid, offset = self.held.pointer
         segment = self.segments.get(uuid)
         if segment is not None:
@@ -232,10 +230,8 @@ class State:
         return (None if self.hidden else self.held) or (self.roots[-1] if self.roots else None)
 
     def closure(self):
-        """
-        This state, and what it can become by itself: a held root whose bytes have come is published. It is given up if
-        those that came can be no frame, or if nobody has its segment open to write.
-        """
+        """This state and those that it can reach by itself. A held root is published once its bytes have arrived. It is dropped if
+        those bytes cannot be a frame, or if no process has its segment open for writing."""
         if self.held is None:
             return [self]
         states = [self]
@@ -257,7 +253,7 @@ class State:
     # ---- The end of a daemon ----
 
     def cuts(self, clean):
-        """What may be left of the small files: name -> versions, for each point at which the log may end."""
+        """What may be left of the auxiliary files: name -> versions, for each point at which the log may end."""
         names = {name: versions for name, versions in self.base.items()}
         if not clean and wrong != "prefix":
             yield names
@@ -280,7 +276,7 @@ class State:
             self.close(process, slot)
 
     def left(self, clean, seen):
-        """The state that goes on with what was SEEN after the end, or Mismatch. SEEN is an Observation."""
+        """The state that matches SEEN, an Observation made after the daemon ended. Raises Mismatch if there is none."""
         new = self.copy()
         new.held = None
         if clean:
@@ -338,11 +334,11 @@ def fits(versions, seen):
 def compare_files(names, seen):
     """None, or what does not fit."""
     if set(names) != set(seen.files):
-        return f"small files are {sorted(seen.files)}, want {sorted(names)}"
+        return f"auxiliary files are {sorted(seen.files)}, want {sorted(names)}"
     for name, versions in names.items():
         if not fits(versions, seen.files[name]):
             want = " or ".join(brief(v) for v in versions)
-            return f"the small file {name} is {brief(seen.files[name])}, want {want}"
+            return f"the auxiliary file {name} is {brief(seen.files[name])}, want {want}"
     return None
 
 
@@ -359,7 +355,7 @@ def compare_segments(state, seen):
             raise Mismatch(f"segment {uuid}: its {len(got)} bytes are not the first of those written")
     unknown = set(seen.segments) - set(state.segments)
     if unknown:
-        raise Mismatch(f"segments that nobody made, or that were removed: {sorted(unknown)}")
+        raise Mismatch(f"segments that were never created, or that were removed: {sorted(unknown)}")
 
 
 def compare_roots(state, seen):

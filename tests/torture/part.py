@@ -94,10 +94,8 @@ class Report:
 
 
 def own_mounts():
-    """
-    What is mounted from now on is gone with this process and its children, however they end: no disk stays attached. Where
-    that cannot be had (no root, a chroot), it is as always: who mounts unmounts.
-    """
+    """Later mounts vanish with this process and its children, however they end, so no disk stays attached. Without a private mount
+    namespace (not root, or in a chroot), the code that mounts must unmount."""
     libc = ctypes.CDLL(None)
     # As long as mounts are shared with the others, what is detached here is gone there, too.
     if libc.unshare(CLONE_NEWNS) != 0 or libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) != 0:

@@ -53,7 +53,7 @@ CORRUPT = {
     "ext4": ["debugfs", "-w", "-R", "set_inode_field <2> links_count 99"],
     "xfs": ["xfs_db", "-x", "-c", "sb 0", "-c", "addr rootino", "-c", "write core.nlinkv2 99"],
 }
-# Who works in each life of the daemon. Alone, a writer that forgets its flush is not saved by that of another one.
+# The writers of each life of the daemon. When a writer runs alone, another writer's flush cannot hide its missing one.
 ALL = "all"
 CASTS = ["root", "files", "atoms", "sync", "dsync", "barrier", "barrier,lazy", "lazy,control", "root,files", "atoms,sync"]
 FIRST_PHASE_AGAIN = 10
@@ -70,14 +70,14 @@ class Task:
         self.kind = kind  # "record"; "drop", "error": the disk is cut off
         self.fs, self.seed, self.casts, self.ops = fs, seed, casts, ops
         self.flushes, self.between = flushes, between  # how many states after a flush, and between two
-        self.again = again  # the task that goes on with one of the disks that this one has left
+        self.again = again  # the task that continues on one of the disk images that this one leaves
 
 
 class Run:
     """One boot of the guest, in a directory of its own."""
 
     def __init__(self, directory, task, before=None):
-        """BEFORE: the run whose chosen state this one goes on with."""
+        """BEFORE: the run whose chosen state this one continues from."""
         self.dir, self.task, self.before = Path(directory), task, before
         self.fs = task.fs
         self.random = random.Random(f"{task.seed}/{task.kind}/{task.fs}/{bool(before)}")
@@ -85,7 +85,7 @@ class Run:
         self.out.mkdir(parents=True)
         self.disk, self.base, self.log = (str(self.dir / name) for name in ("disk", "base", "log"))
         self.promised = power_judge.Promised()
-        self.chosen = None  # the image that another run goes on with, and what had been promised by then
+        self.chosen = None  # the image that the next run continues from, and what had been promised by then
 
     def make_disks(self):
         for path, size in ((self.disk, DISK_SIZE), (self.log, LOG_SIZE)):
@@ -164,7 +164,7 @@ def memory_available():
 
 @contextlib.contextmanager
 def work_directory():
-    """Where disks lie: in memory if there is room, they are written over and over."""
+    """The directory for disk images: in memory if they fit, because they are rewritten often."""
     with tempfile.TemporaryDirectory(prefix="protofs-power-", dir=os.environ.get("PROTOFS_TEST_DIR")) as directory:
         in_memory = memory_available() > JOBS * DISKS_SIZE
         if in_memory:
@@ -292,7 +292,7 @@ def judge_cut(run, result):
 
 
 def one_run(task, until):
-    """The run of a task, and the one that goes on with what it leaves."""
+    """Runs a task, then the follow-up task on the state that it leaves."""
     result, before = Result(), None
     with work_directory() as directory:
         while task:
@@ -362,7 +362,7 @@ def need_machine():
 
 
 def stop(_number, _frame):
-    """SIGTERM: whoever has something mounted or a guest running ends it on the way out."""
+    """On SIGTERM, terminates the workers, which unmount and stop their guests as they exit."""
     for child in multiprocessing.active_children():
         child.terminate()
     sys.exit(143)

@@ -76,7 +76,7 @@ class Soak:
         elif kind == "away":
             back = functools.partial(self.server.start, self.server.port)
             self.server.stop()
-            self.report.injected("S3 away")
+            self.report.injected("S3 unreachable")
         elif kind == "slow":
             self.server.fault("hang", seconds=0.3, answer=True, times=None)
             self.report.injected("S3 slow")

@@ -80,7 +80,7 @@ class Storm:
         if clones:
             cloner.join(PATIENCE)
             if cloner.is_alive():
-                world.problem("who makes clones hangs")
+                world.problem("the thread that makes clones hangs")
         world.cloud_bad = False
 
     def die_and_live(self):
@@ -155,7 +155,7 @@ class Storm:
     # ---- When it is over
 
     def drain(self):
-        """All goes up. A life in which nothing failed needs nobody's patience."""
+        """Restarts the daemon, which resets its backoff, and uploads everything."""
         self.world.goes_down()
         if self.rng.random() < 0.5:
             self.mount.kill9()
@@ -191,7 +191,7 @@ class Storm:
                 self.server.count(since=mark) if isinstance(self.server, FaultServer) else 0)
 
     def check_idle(self):
-        """Nothing to do: no request. With disk_max a part may still leave the disk, and the cloud is asked before that."""
+        """An idle store sends no request. With disk_max a part may still be evicted, which checks the remote first."""
         def evicted():
             return lib.stats(self.mount)["parts_evicted"]
         while True:
@@ -204,14 +204,14 @@ class Storm:
     def check_bucket(self):
         """What the bucket holds, by those who know nothing of protofs, against what the mount shows."""
         segments, source = wal(self.mount), source_of(self.server, self.store.bucket)
-        place = bare_restore.Place(source)
+        remote = bare_restore.Place(source)
         for uuid, data in segments.items():
             pieces = []
             if data:
-                place.copy(uuid, pieces.append)
+                remote.copy(uuid, pieces.append)
             check_eq(b"".join(pieces), data, f"segment {uuid} in the bucket")
-        for uuid, length in place.known_lengths().items():
-            check(place.length(uuid) >= length, f"{uuid}: a manifest counts {length} bytes, {place.length(uuid)} are there")
+        for uuid, length in remote.known_lengths().items():
+            check(remote.length(uuid) >= length, f"{uuid}: a manifest counts {length} bytes, {remote.length(uuid)} are there")
         self.report.tried("manifests whose chain was followed", check_chain(source))
         self.report.tried("bytes in buckets compared with segments", sum(map(len, segments.values())))
         if isinstance(self.server, FaultServer):
@@ -223,7 +223,7 @@ class Storm:
             check_eq(current_root(there), current_root(self.mount), "the root of the clone")
             check_everything(there, self.world)
             ours, theirs = wal(self.mount), wal(there)
-            # What was compacted away here is still up there.
+            # The remote still has the segments that compaction removed locally.
             check_eq({uuid: theirs.get(uuid) for uuid in ours}, ours, "the segments of the clone")
         self.report.tried("clones compared byte for byte")
 
@@ -236,7 +236,7 @@ def check_thrift(server, size, breaks, report):
     sent, asked = {}, {}
     for seen in server.log("PUT"):
         sent.setdefault(seen.key, []).append(seen)
-    # Whether what is there is ours, a HEAD tells: where that fails, nobody knows.
+    # A HEAD shows whether an existing object is ours. If the HEAD fails, the PUT may be repeated.
     for seen in server.log("HEAD"):
         if seen.fault:
             asked.setdefault(seen.key, []).append(seen.time)
@@ -250,7 +250,7 @@ def check_thrift(server, size, breaks, report):
             wasted += seen.received
             broken = any(before.time <= when <= seen.time for when in [*breaks, *asked.get(key, [])])
             told = before.status in (200, 412) and not before.fault
-            # A session puts its first manifest twice, to see whether the place refuses the second.
+            # A session puts its first manifest twice, to probe whether the remote supports conditional puts.
             probe = "/roots/" in key and seen.status != 200
             check(not told or broken or probe or key.endswith("/owner"),
                   f"{key} was sent again though nothing had failed: {[(s.status, s.fault, round(s.time, 2)) for s in attempts]}")
@@ -280,7 +280,7 @@ def storm_round(report, seed, seconds, server, disk_max=False):
         storm.mount.abandon()
         for what, count in weather.struck.items():
             report.injected(what, count)
-        report.injected("S3 away altogether", len(weather.aways))
+        report.injected("S3 completely unreachable", len(weather.aways))
         for what, count in storm.world.counts.items():
             report.tried(f"steps of clients: {what}", count)
         report.tried("rounds of storm")
@@ -295,7 +295,7 @@ def keep(store):
 # ---- Real servers --------------------------------------------------------------------------------
 
 class Outages:
-    """What can happen to a real server: it stops, goes on, dies and comes back."""
+    """What can happen to a real server: it is paused and resumed, or dies and restarts."""
 
     def __init__(self, server, rng, report):
         self.server, self.rng, self.report = server, rng, report
@@ -327,7 +327,7 @@ class Outages:
 # ---- Two owners ----------------------------------------------------------------------------------
 
 def two_owners(report, seed, copied):
-    """A copied directory, or a clone, takes over while the first one lives: one goes on, the other says who."""
+    """A copied directory or a clone takes over while the original runs: one continues, the other is fenced and says by whom."""
     rng = random.Random(f"owners {seed}")
     with FaultServer(seed=rng.getrandbits(30)) as server, S3Store(server) as store, store.mount() as mnt:
         set_root(mnt, put(mnt, b"before"))
@@ -371,7 +371,7 @@ def check_read_only_copy(other):
 
 
 def judge_owners(store, mnt, there):
-    """Both go on with something to say; once all is calm exactly one may."""
+    """Both keep publishing roots; once the faults have ended, exactly one may."""
     def fenced():
         for one in (mnt, there):
             with contextlib.suppress(Failure, OSError):
@@ -383,9 +383,9 @@ def judge_owners(store, mnt, there):
     states = [cloud_of(one)["state"] for one in (mnt, there)]
     check_eq(states.count("fenced"), 1, f"owners that were fenced ({states}): {upload_text(mnt)}\n{upload_text(there)}")
     winner, loser = (mnt, there) if states[1] == "fenced" else (there, mnt)
-    check(is_read_only(loser), "who was fenced is writable")
+    check(is_read_only(loser), "the fenced store is writable")
     reason = lib.stats(loser)["read_only_reason"] + upload_text(loser)
-    # Who owns the place; or, if it has more than the one who was fenced, that this is an older copy.
+    # The reason names the remote's owner or, if the remote is ahead of the fenced store, advises a new clone.
     check(os.uname().nodename in reason or "Clone " in reason, f"the words of the one who was fenced: {reason}")
     last = put(winner, b"the winner's last word")
     set_root(winner, last)

@@ -60,7 +60,7 @@ class Work:
 
 
 class Appender(threading.Thread):
-    """Appends frames to a segment and syncs each until it is told to stop. What it was told to be durable is in DURABLE."""
+    """Appends frames to a segment and syncs each, until stopped. DURABLE has what was acknowledged."""
 
     def __init__(self, mnt, seed):
         super().__init__(daemon=True)
@@ -149,7 +149,7 @@ def fio_at_random_in_small_files(work):
             data = read(path)
             mnt.kill9()
             mnt.start()
-            check_eq(read(path), data, f"fio's small file ({flush}) after kill -9")
+            check_eq(read(path), data, f"fio's auxiliary file ({flush}) after kill -9")
             work.done(2)
 
 
@@ -223,11 +223,9 @@ def cut_what_restic_adds(path, whole, least):
     os.truncate(path, end)
 
 
-def back_up_and_restore(work, save, check_all, bring_back, mend=None):
-    """
-    SAVE(dirs) while a client appends, and again; CHECK_ALL(); BRING_BACK(target); the newest copy goes into a new store.
-    MEND(path, whole, least) may undo what the program is known to do to the copy of what grows.
-    """
+def back_up_and_restore(work, save, check_all, bring_back, fix_up=None):
+    """Calls SAVE(dirs) twice while a client appends, then CHECK_ALL() and BRING_BACK(target); the newest copy goes into a new
+    store. FIX_UP(path, whole, least) may undo what the tool is known to do to the copy of a growing file."""
     with Store() as store:
         with store.mount() as mnt:
             fill(work, mnt)
@@ -243,8 +241,8 @@ def back_up_and_restore(work, save, check_all, bring_back, mend=None):
             wal = {name: read(mnt / f"wal/{name}") for name in segments_in(f"{target}/wal")}
         for name, whole in wal.items():
             growing = name == client.name_of
-            if growing and mend:
-                mend(f"{target}/wal/{name}", whole, least)
+            if growing and fix_up:
+                fix_up(f"{target}/wal/{name}", whole, least)
             prefix_of(read(f"{target}/wal/{name}"), whole, least if growing else len(whole), f"the restored segment {name}")
             work.done()
         shutil.rmtree(f"{target}/wal/in", ignore_errors=True)
@@ -370,10 +368,8 @@ IN_MODIFY, IN_NONBLOCK = 0x2, 0o4000
 
 @tool()
 def inotify_tells_of_this_mount_s_own_writers_alone(work):
-    """
-    The kernel tells of what goes through a file of its own: a writer of space/ is seen there. That wal/ grows thereby is not seen:
-    whoever follows it looks again now and then, as tail -f does.
-    """
+    """inotify reports only writes through the watched file, so an append to space/ is seen there. The growth of wal/ causes no
+    event: a reader must poll, as tail -f does."""
     libc = ctypes.CDLL(None, use_errno=True)
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
@@ -392,7 +388,7 @@ def inotify_tells_of_this_mount_s_own_writers_alone(work):
         work.done(3)
 
 
-# ---- Small files -------------------------------------------------------------------------------------------
+# ---- Auxiliary files -------------------------------------------------------------------------------------------
 
 @tool()
 def sqlite_in_small_files(work):

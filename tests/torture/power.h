@@ -108,7 +108,7 @@ struct writer {
 bool work_goes_on(struct writer *writer);
 /* A number below LIMIT. */
 unsigned work_random(struct writer *writer, unsigned limit);
-/* A new entry, or the one of this UUID. NULL: there is no room. */
+/* The entry of this UUID, created if necessary. NULL: the table is full. */
 struct tally *work_tally(struct work *work, const char *uuid, uint64_t written);
 /* MNT/NAME, opened as open(2) does. A descriptor or -errno. */
 MUST_CHECK int work_open(const struct work *work, const char *name, int flags);
@@ -118,7 +118,7 @@ MUST_CHECK int work_note(const struct work *work, const char *line, size_t lengt
 /* Makes names durable. */
 MUST_CHECK int work_sync_directory(const struct work *work, const char *name);
 
-/* The verb. Returns the exit code. */
+/* The subcommand. Returns the exit code. */
 int power_work(int argc, char **argv);
 
 /* ---- the writers: 0 or -errno of one operation ---- */
@@ -129,7 +129,7 @@ MUST_CHECK int writer_lazy(struct writer *writer);  /* no sync of its own */
 MUST_CHECK int writer_control(struct writer *writer); /* .ctl/sync and .ctl/seal */
 MUST_CHECK int writer_root(struct writer *writer); /* power_root.c: as ProtoDB does, and fdatasync */
 MUST_CHECK int writer_barrier(struct writer *writer); /* no fdatasync: the rename is the barrier */
-MUST_CHECK int writer_files(struct writer *writer);   /* power_files.c: small files */
+MUST_CHECK int writer_files(struct writer *writer);   /* power_files.c: auxiliary files */
 MUST_CHECK int writer_atoms(struct writer *writer);   /* atoms/in */
 
 #endif

@@ -112,7 +112,9 @@ static struct append *own(struct writer *writer)
 	return writer->own;
 }
 
-/* After an error nobody knows what the segment holds: the next operation looks, as a client would. */
+/*
+ * After an error the segment's content is unknown: the next operation checks it, as a client would.
+ */
 static int ended(struct append *append, int r)
 {
 	if (r < 0) {
@@ -172,7 +174,7 @@ int writer_control(struct writer *writer)
 	(void)close(fd);
 	for (unsigned i = 0; r == 0 && i < count; i++)
 		r = acknowledge(work, work->tallies[i].uuid, lengths[i]);
-	/* The others go on for a while. */
+	/* Let the other writers run for a while. */
 	(void)usleep(1000 * (10 + work_random(writer, 60)));
 	return r;
 }

@@ -188,7 +188,7 @@ class Judge:
                 self.versions[name] = max(removed, default=0)
                 continue
             version = int(got.split(b"\n", 1)[0].split(b" ")[1])
-            need(version in tried, f"{name} has version {version}, which nobody wrote")
+            need(version in tried, f"{name} has version {version}, which was never written")
             need(version >= least, f"{name} has version {version}; {least} was acknowledged")
             need(got == file_content(name, version), f"{name}, version {version}, has other bytes")
             self.versions[name] = version
@@ -218,7 +218,7 @@ class Judge:
     def root(self, name, uuid, offset):
         """A root is whole: its atom, and all that had been written before it was."""
         want = self.sent.roots.get((uuid, offset))
-        need(want is not None, f"roots/{name} is {uuid}/{offset}, which nobody published")
+        need(want is not None, f"roots/{name} is {uuid}/{offset}, which was never published")
         need(content(f"{self.mnt}/atoms/{uuid}/{offset}") == want, f"the atom of roots/{name} has other bytes")
         before = json.loads(want)
         for segment, length in before["written"].items():
@@ -229,7 +229,7 @@ class Judge:
             need(got >= version, f"roots/{name} needs version {version} of {file}, which has {got}")
 
     def write(self):
-        """Life goes on: a segment and a root behind all that was recovered."""
+        """The store must accept a new segment and a root after recovery."""
         name = lib.new_uuid()
         payload = b"after the cut"
         with open(f"{self.mnt}/space/{name}", "ab", buffering=0) as file:

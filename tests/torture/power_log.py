@@ -114,9 +114,9 @@ def lives(log, epochs):
 
 def due(epochs, number):
     """
-    From which epoch on a promise of epoch NUMBER can be asked for. A write is logged with the first flush that began after it,
-    even if a later one ends earlier: that one has made it durable, and whoever waited for it may have promised something by
-    then. So it is while a file system's journal flushes, which takes longer than others; such a flush is a forced write.
+    The first epoch from which a promise made in epoch NUMBER must hold. A write is logged with the first flush that began after it,
+    even if a later one ends earlier: that one has made it durable, and a client that waited for it may have promised something by
+    then. That happens while a file system's journal flushes, which takes longer than others; such a flush is a forced write.
     """
     for later in range(number, min(number + IN_FLIGHT_MAX, len(epochs))):
         if epochs[later] and epochs[later][-1].flags & (FLUSH | FUA) == FLUSH | FUA:

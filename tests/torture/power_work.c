@@ -4,9 +4,8 @@
  *   power work --mnt DIR --seed N --phase N --ops N --ack dm:DEVICE|file:PATH --sent FILE
  *              [--writers NAME,NAME...] [--cut COMMAND]
  *
- * Each phase is one life of the daemon; segments go on in the next one. After two thirds of the operations COMMAND
- * cuts something off: kills the daemon, or makes the disk fail. Before it no operation may fail; afterwards the
- * writers go on and meet errors, and acknowledge what succeeds. Exit code 1: an operation failed that should not.
+ * Each phase is one life of the daemon; segments continue in the next one. After two thirds of the operations COMMAND
+ * cuts something off: kills the daemon, or makes the disk fail. Before it no operation may fail; afterwards the writers continue, meet errors, and acknowledge what succeeds. Exit code 1: an operation failed that should not.
  *
  * One flush empties the cache of the whole disk, so that among many writers one that forgets its flush is not noticed:
  * therefore some work alone.
@@ -28,7 +27,10 @@ bool work_goes_on(struct writer *writer)
 	unsigned done = atomic_fetch_add(&work->done, 1);
 
 	if (work->cut && done == 2 * work->ops / 3) {
-		/* The flag first: whoever fails from here on is excused, and no acknowledgement before it is. */
+		/*
+		 * Set the flag first: later failures are excused, earlier acknowledgements must
+		 * hold.
+		 */
 		work->is_cut = true;
 		int r = ack_write(&work->ack, "cut");
 		if (r < 0 || system(work->cut) != 0) {

@@ -70,7 +70,7 @@ bool sim_sweep(const struct sim_plan *plan, const struct sim_budget *budget,
 bool sim_try(const struct sim_plan *plan, const struct sim_crash *crash, const char *trace_path,
 	     struct sim_counts *counts, struct sim_failure *ret);
 
-/* Takes steps out of PLAN as long as it goes on failing. */
+/* Removes steps from PLAN as long as it still fails. */
 void sim_shrink(struct sim_plan *plan, const struct sim_budget *budget,
 		struct sim_failure *failure);
 

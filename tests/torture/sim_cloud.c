@@ -27,8 +27,8 @@ enum { INTERVAL_MS = 5000, STEPS_MAX = 120, ROUNDS_MAX = 200, ROUND_STEPS_MAX = 
 struct sim_cloud {
 	struct engine_model_guest guest; /* first */
 	struct remote_reader reader;
-	struct engine_model *model; /* is told what is wrong */
-	struct block_store *place;
+	struct engine_model *model; /* receives the problems found */
+	struct block_store *remote;
 	uint64_t now_ms, session, disk_max;
 	uint64_t objects, evictions;
 
@@ -54,7 +54,7 @@ static struct sim_cloud *of_reader(struct remote_reader *reader)
 
 /* Bytes of one segment, from its objects in the order of their names. */
 struct gather {
-	struct block_store *place;
+	struct block_store *remote;
 	uint8_t *data;
 	uint64_t offset, at, end;
 };
@@ -71,18 +71,18 @@ static int gather_one(void *arg, const char *text, uint64_t size)
 	if (from > g->at || from + size <= g->at || g->at == g->end)
 		return 0;
 	uint64_t to = from + size < g->end ? from + size : g->end;
-	r = block_store_get_range(g->place, text, g->data + (g->at - g->offset),
+	r = block_store_get_range(g->remote, text, g->data + (g->at - g->offset),
 				  (size_t)(to - g->at), g->at - from, &got, NULL);
 	invariant(r == 0 && got == to - g->at);
 	g->at = to;
 	return 0;
 }
 
-static int place_read(struct remote_reader *reader, const struct uuid *segment, void *data,
-		      size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+static int remote_read(struct remote_reader *reader, const struct uuid *segment, void *data,
+		       size_t size, uint64_t offset, size_t *ret, struct reterr *err)
 {
 	struct sim_cloud *cloud = of_reader(reader);
-	struct gather g = {.place = cloud->place,
+	struct gather g = {.remote = cloud->remote,
 			   .data = data,
 			   .offset = offset,
 			   .at = offset,
@@ -90,15 +90,15 @@ static int place_read(struct remote_reader *reader, const struct uuid *segment, 
 	char text[UUID_TEXT_LENGTH + 1], prefix[BLOCK_KEY_MAX];
 
 	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(segment, text));
-	int r = block_store_list(cloud->place, prefix, "", gather_one, &g, err);
+	int r = block_store_list(cloud->remote, prefix, "", gather_one, &g, err);
 	*ret = (size_t)(g.at - offset);
 	if (r == 0 && *ret == 0)
-		return reterr_set(err, -ENOENT, "nothing of it is in the place");
+		return reterr_set(err, -ENOENT, "the remote has nothing of this segment");
 	return r;
 }
 
-static int place_frame_before(struct remote_reader *reader, const struct uuid *segment,
-			      uint64_t offset, uint64_t *ret, struct reterr *err)
+static int remote_frame_before(struct remote_reader *reader, const struct uuid *segment,
+			       uint64_t offset, uint64_t *ret, struct reterr *err)
 {
 	(void)reader;
 	(void)segment;
@@ -108,7 +108,7 @@ static int place_frame_before(struct remote_reader *reader, const struct uuid *s
 	return 0;
 }
 
-static void place_stop(struct remote_reader *reader)
+static void remote_stop(struct remote_reader *reader)
 {
 	(void)reader;
 }
@@ -165,9 +165,9 @@ static void check_segment(struct sim_cloud *cloud, const struct uuid *uuid)
 		engine_segment_info(cloud->engine, segment, &info);
 	size_t size = (size_t)info.durable + 1;
 	uint8_t *data = sim_malloc(2 * size);
-	int r = place_read(&cloud->reader, uuid, data, size, 0, &there, NULL);
+	int r = remote_read(&cloud->reader, uuid, data, size, 0, &there, NULL);
 	if (r == 0 && there == size)
-		model_problem(cloud->model, "segment %s: the place has more than its %zu bytes",
+		model_problem(cloud->model, "segment %s: the remote has more than its %zu bytes",
 			      uuid_format(uuid, text), size - 1);
 	else if (r == 0)
 		r = engine_read(cloud->engine, segment, data + size, there, 0, 0, &here, NULL);
@@ -177,7 +177,7 @@ static void check_segment(struct sim_cloud *cloud, const struct uuid *uuid)
 		model_problem(cloud->model, "segment %s: %d, %zu bytes of %zu",
 			      uuid_format(uuid, text), r, here, there);
 	else if (there < size && memcmp(data, data + size, there) != 0)
-		model_problem(cloud->model, "segment %s: the place has other bytes",
+		model_problem(cloud->model, "segment %s: the remote has other bytes",
 			      uuid_format(uuid, text));
 	sim_free(data);
 }
@@ -211,21 +211,21 @@ static int check_root(struct sim_cloud *cloud, struct restore_point *ret)
 	struct engine_root root;
 	struct reterr err = {0};
 
-	int r = restore_point_find(cloud->place, true, &err, &point);
+	int r = restore_point_find(cloud->remote, true, &err, &point);
 	if (r == -ENOENT)
 		return r;
 	if (r < 0) {
-		model_problem(cloud->model, "the place cannot be restored: %d %s", r, err.text);
+		model_problem(cloud->model, "the remote cannot be restored: %d %s", r, err.text);
 		return r;
 	}
 	r = point.root.seq ? engine_root_get(cloud->engine, point.root.seq, &root) : -ENOENT;
 	bool pruned = point.root.seq < cloud->model->pruned_to;
 	if (r < 0 && point.root.seq && !pruned && !(r == -EIO && cloud->model->lenient))
-		model_problem(cloud->model, "root %llu is in the place, here: %d",
+		model_problem(cloud->model, "root %llu is in the remote, here: %d",
 			      (unsigned long long)point.root.seq, r);
 	if (r == 0 && (!uuid_equal(&root.pointer.segment, &point.root.segment) ||
 		       root.pointer.offset != point.root.offset))
-		model_problem(cloud->model, "root %llu is another one in the place",
+		model_problem(cloud->model, "root %llu is another one in the remote",
 			      (unsigned long long)point.root.seq);
 	if (ret)
 		*ret = point;
@@ -234,10 +234,10 @@ static int check_root(struct sim_cloud *cloud, struct restore_point *ret)
 	return 0;
 }
 
-static void check_place(struct sim_cloud *cloud)
+static void check_remote(struct sim_cloud *cloud)
 {
 	struct listing listing = {.cloud = cloud};
-	int r = block_store_list(cloud->place, "wal/", "", check_key, &listing, NULL);
+	int r = block_store_list(cloud->remote, "wal/", "", check_key, &listing, NULL);
 	invariant(r == 0);
 	(void)check_root(cloud, NULL);
 }
@@ -260,7 +260,7 @@ static int start_plan(struct sim_cloud *cloud, const struct engine_stats *stats,
 	if (r == 0)
 		r = upload_load_journal(&cloud->source.source, cloud->plan, err);
 	cloud->io = (struct upload_io){.source = &cloud->source.source,
-				       .store = cloud->place,
+				       .store = cloud->remote,
 				       .block_size = stats->block_size};
 	return r;
 }
@@ -293,7 +293,7 @@ static int opened(struct engine_model_guest *guest, struct engine *engine, struc
 		r = cloud_witness_restore(engine, err);
 	if (r < 0)
 		return r;
-	check_place(cloud);
+	check_remote(cloud);
 	engine_stats(engine, &stats);
 	return stats.read_only ? 0 : start_plan(cloud, &stats, err);
 }
@@ -342,7 +342,7 @@ static int step(struct engine_model_guest *guest, uint64_t seed, struct reterr *
 }
 
 static const struct remote_reader_ops reader_ops = {
-	.read = place_read, .frame_before = place_frame_before, .stop = place_stop};
+	.read = remote_read, .frame_before = remote_frame_before, .stop = remote_stop};
 
 static struct sim_cloud *new_cloud(void)
 {
@@ -353,7 +353,7 @@ static struct sim_cloud *new_cloud(void)
 						   .step = step,
 						   .closing = closing,
 						   .witnesses = true};
-	int r = block_store_memory_new(PLACE_SIZE, &cloud->place);
+	int r = block_store_memory_new(PLACE_SIZE, &cloud->remote);
 	invariant(r == 0);
 	return cloud;
 }
@@ -389,13 +389,13 @@ static int copy_one(void *arg, const char *key, uint64_t size)
 struct sim_cloud *sim_cloud_clone(const struct sim_cloud *from)
 {
 	struct sim_cloud *cloud = new_cloud();
-	struct copying copying = {from->place, cloud->place};
+	struct copying copying = {from->remote, cloud->remote};
 
 	invariant(!from->engine);
 	cloud->now_ms = from->now_ms;
 	cloud->session = from->session + 1000;
 	cloud->disk_max = from->disk_max;
-	int r = block_store_list(from->place, "", "", copy_one, &copying, NULL);
+	int r = block_store_list(from->remote, "", "", copy_one, &copying, NULL);
 	invariant(r == 0);
 	return cloud;
 }
@@ -404,7 +404,7 @@ void sim_cloud_free(struct sim_cloud *cloud)
 {
 	if (!cloud)
 		return;
-	block_store_free(cloud->place);
+	block_store_free(cloud->remote);
 	sim_free(cloud);
 }
 
@@ -442,7 +442,7 @@ static bool drive(struct sim_cloud *cloud)
 	return false;
 }
 
-/* What was removed has left the place. */
+/* The remote must hold no object of a removed segment. */
 static int check_left(void *arg, const char *text, uint64_t size)
 {
 	const struct sim_cloud *cloud = arg;
@@ -462,7 +462,7 @@ static void check_whole(struct sim_cloud *cloud)
 	struct engine_root root = {0};
 	char text[UUID_TEXT_LENGTH + 1];
 
-	int r = block_store_list(cloud->place, "wal/", "", check_left, cloud, NULL);
+	int r = block_store_list(cloud->remote, "wal/", "", check_left, cloud, NULL);
 	invariant(r == 0);
 	if (check_root(cloud, &point) < 0) {
 		model_problem(cloud->model, "there is no manifest after all was uploaded");
@@ -506,6 +506,6 @@ void sim_cloud_settle(struct sim_cloud *cloud, struct disk *disk)
 			      cloud->plan->backoff.error.text);
 	else
 		check_whole(cloud);
-	check_place(cloud);
+	check_remote(cloud);
 	model_abandon(cloud->model);
 }

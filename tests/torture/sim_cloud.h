@@ -18,11 +18,11 @@ struct sim_cloud;
 
 /* DISK_MAX: of its parts so much stays on the disk; 0: all. */
 struct sim_cloud *sim_cloud_new(uint64_t seed, uint64_t disk_max);
-/* With a copy of the place. No engine may be open. */
+/* Copies the remote too. No engine may be open. */
 struct sim_cloud *sim_cloud_clone(const struct sim_cloud *cloud);
 void sim_cloud_free(struct sim_cloud *cloud); /* accepts NULL */
 
-/* MODEL gets it as its guest, and is told what is wrong. */
+/* Becomes MODEL's guest, and reports problems to it. */
 void sim_cloud_join(struct sim_cloud *cloud, struct engine_model *model);
 
 /* Opens the store on DISK and uploads all of it. */

@@ -11,8 +11,8 @@
 
 enum {
 	THOROUGH_EVERY =
-		8, /* states: the store also goes on living, and loses power while it recovers */
-	DISK_MAX_EVERY = 2, /* runs: parts leave the disk */
+		8, /* states: the store is also written to, and loses power while it recovers */
+	DISK_MAX_EVERY = 2, /* runs: parts are evicted */
 };
 
 /* A run up to its cut: what is left of it. */

@@ -35,7 +35,7 @@ def install(report, cluster, program, writer_first):
     writer = cluster.writer()
     left = [member for member in cluster.members if member.program != program]
     member = min(left, key=lambda one: (one is writer) != writer_first)
-    what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the writer' if member is writer else 'a follower'}"
+    what = f"{'upgrade' if program == OURS else 'downgrade'} of {'the leader' if member is writer else 'a follower'}"
     print(f"{what}: {member.name}", flush=True)
     report.injected(what)
     member.mount.terminate()
@@ -50,7 +50,7 @@ def kill_writer(report, cluster):
     killed = cluster.writer()
     killed.kill9()
     names = {OURS: "this version", OTHER: "the other version"}
-    report.injected(f"kill of a writer of {names[killed.program]}, and {names[cluster.writer().program]} goes on")
+    report.injected(f"kill of a leader of {names[killed.program]}, and {names[cluster.writer().program]} takes over")
     killed.start()
     cluster.wait_level(votes_only=True)
 

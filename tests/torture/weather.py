@@ -48,14 +48,14 @@ def label(fault):
 
 
 class Weather:
-    """Over one fault server. .struck counts what struck; .aways, when the server went away."""
+    """Random faults on one fault server. .struck counts the faults that fired; .aways has the times of outages."""
 
     def __init__(self, server, rng, refusals=False):
         self.server, self.rng, self.refusals = server, rng, refusals
         self.raging, self.struck, self.aways = [], {}, []
 
     def redraw(self):
-        """Other weather than before. Where the server is away, returns what brings it back."""
+        """Draws a new set of faults. If that stops the server, returns the function that restarts it."""
         self.calm()
         rng = self.rng
         drawn = rng.sample(kinds(rng), rng.randrange(1, 7))

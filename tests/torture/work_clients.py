@@ -213,7 +213,7 @@ class Files(Client):
 
 
 class Garbage(Client):
-    """Large files that nobody syncs: so there are sweeps, and much is under way at each cut."""
+    """Writes large files without syncing, which triggers garbage collection and leaves much in flight at each cut."""
 
     def work(self, chance):
         while True:

@@ -213,7 +213,7 @@ def extended_attributes():
                 check_eq(xattr(mnt / path, "pointer"), segment, "pointer of a segment")
                 check_eq(xattr(mnt / path, "durable"), f"local={len(data)} quorum=0 cloud=0", "durable")
                 check_eq(xattr(mnt / path, "state"), state, "state of the segment")
-                check_eq(xattr(mnt / path, "xxh3"), xxh3(bytes.fromhex(xxh3(data))), "sum of the sums")
+                check_eq(xattr(mnt / path, "xxh3"), xxh3(bytes.fromhex(xxh3(data))), "checksum of the checksums")
             seal(mnt)
         path = mnt / f"atoms/{segment}/0"
         check_eq(sorted(os.listxattr(path)),
@@ -257,7 +257,7 @@ def standard_tools():
 
 @test
 def concurrent_listing_and_growth():
-    """A listing that goes on while atoms come shows each atom once, and none is missing that was there."""
+    """A listing that runs while atoms are appended shows each atom once, and omits none that existed before."""
     with Store() as store, store.mount() as mnt:
         segment, offsets = write_segment(mnt, [frame(b"x" * 20) for _ in range(20000)])
         fd_names = []

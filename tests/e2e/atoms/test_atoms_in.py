@@ -56,7 +56,7 @@ def several_commands_write_one_atom():
 
 
 @test
-def each_who_opened_it_makes_an_atom():
+def each_opener_makes_an_atom():
     """Two processes have one name open: each one's own close is an atom with what is there by then."""
     script = "import os, sys; fd = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND); os.write(fd, b'two'); os.close(fd)"
     with Store() as store, store.mount() as mnt:
@@ -130,7 +130,7 @@ def an_open_that_is_killed_while_it_waits():
     script = "import os, sys; os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)"
     with Store() as store, store.mount() as mnt:
         killed = 0
-        while killed == 0:  # one that comes before the close empties the file, and nobody waits
+        while killed == 0:  # a signal that arrives before the close empties the file, and the close does not block
             path = mnt / f"atoms/in/{new_uuid()}"
             fd = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
             for _ in range(250):
@@ -221,13 +221,13 @@ os.wait()
         check_eq(read(mnt / f"atoms/in/{first}"), b"parent,", "the atom of the close")
         os.write(w, b"!")
         process.wait()
-        wait_for(lambda: content(mnt / "atoms/in/f") == b"parent,child", "the atom of the last close, for which nobody waits")
+        wait_for(lambda: content(mnt / "atoms/in/f") == b"parent,child", "the atom of the last close, which is asynchronous")
         check_eq(atom_count(mnt), 2, "atoms")
 
 
 @test
 def what_a_child_closed_survives_a_clean_stop():
-    """Nobody closes it again: the daemon ends before we do, or before it hears of the last close."""
+    """There is no further close: the daemon stops before we close the file, or before it receives the last release."""
     with Store() as store, store.mount() as mnt:
         fd = os.open(mnt / "atoms/in/f", os.O_WRONLY | os.O_CREAT)
         subprocess.run(["/bin/echo", "-n", "closed"], stdout=fd, check=True)
@@ -462,7 +462,7 @@ def the_default_limit_is_2_gib():
 
 @test
 def the_oldest_links_make_room():
-    """Who drops files into atoms/in day and night and never removes a name goes on for ever."""
+    """A client that keeps dropping files into atoms/in and never removes a name does not run out of links."""
     if re.search("asan|tsan", PROTOFS):
         skip("takes minutes")
     need_full_run("a minute")
@@ -490,7 +490,7 @@ def the_oldest_links_make_room():
 
 
 def full_inboxes_block_nothing_else(mnt):
-    """Publishing a root by name and by a client's rename, small files, segments."""
+    """Publishing a root by name and by a client's rename, auxiliary files, segments."""
     pointer = put(mnt, b"1")
 
     def fill(directory, name_of):

@@ -127,20 +127,20 @@ def read_root(mnt):
 
 
 @test
-def a_root_goes_when_the_last_who_could_write_its_bytes_has_closed():
+def a_held_root_is_dropped_when_its_last_writer_closes():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         path = mnt / f"space/{new_uuid()}"
         writers = [os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND) for _ in range(2)]
         publish(mnt, held := Pointer(os.path.basename(path), 0))
         os.close(writers[0])
-        check_eq(read_root(mnt), held, "space_root while somebody can write its bytes")
+        check_eq(read_root(mnt), held, "space_root while a client can still write its bytes")
         os.write(writers[1], frame(b"half of it")[:10])
         os.close(writers[1])
         wait_for(lambda: read_root(mnt) == first, "the newest published root in space_root", 60)
         check_dropped(mnt, held)
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 1, "roots/current")
-        # Whoever closes after he has written them all has delivered.
+        # If the client writes all the bytes before it closes the segment, the root stays valid.
         append(path, frame(b"half of it")[10:])
         publish(mnt, held)
         check_eq(read_root(mnt), held, "space_root, once the bytes are there")
@@ -148,7 +148,7 @@ def a_root_goes_when_the_last_who_could_write_its_bytes_has_closed():
 
 
 @test
-def a_client_that_lives_on_over_a_restart_is_told():
+def a_client_that_outlives_a_restart_gets_an_error():
     """Its segment went with the mount that it was opened on; ProtoDB holds the lock while it publishes."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
@@ -168,7 +168,7 @@ def a_root_that_is_copied_in_waits_for_its_segment():
         segment = new_uuid()
         publish(mnt, copied := Pointer(segment, 10))
 
-        # Whoever has copied it finds it there, to set its times.
+        # The process that copied the root sees it at once, so that it can set its times.
         def shown():
             return Pointer.of_json(run(["cat", mnt / "space/space_root"]).out)
 

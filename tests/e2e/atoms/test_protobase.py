@@ -135,7 +135,7 @@ def names_lead_to_objects():
 
 
 @test
-def a_place_without_a_mount_is_refused():
+def a_directory_without_a_mount_is_refused():
     with Store() as store, temporary_dir() as empty:
         for where, says in ((empty, f"`protofs mount STORE {empty}`"), (store, f"`protofs mount {store} MNT`")):
             done = python("import sys, protofs; protofs.Storage(sys.argv[1])", where, ok=1)

@@ -104,7 +104,7 @@ def publish_an_atom_by_link():
 
 @test
 def current_is_never_stale():
-    """Whoever publishes, and however often somebody looked before."""
+    """roots/current is up to date after a publication through space/, regardless of earlier lookups."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 30)
         for seq, pointer in enumerate(pointers, 1):
@@ -288,7 +288,7 @@ def set_shows_the_root_that_it_has_published():
             thread.join()
         shown = json.loads(text)
         check_eq(Pointer.of_json(text), ours, "the root that is shown")
-        check(shown["seq"] < current(mnt), "nobody else has published")
+        check(shown["seq"] < current(mnt), "no other process has published")
 
 
 @test

@@ -6,7 +6,7 @@ FILE_MAX = MIB
 FILES = 1100
 
 
-# ---- Ordinary small files ----
+# ---- Auxiliary files ----
 
 
 @test
@@ -78,7 +78,7 @@ def small_files_edit_in_place():
 
 @test
 def small_files_are_files_like_others():
-    """They may be large and many, grow without being written anew, and have extended attributes."""
+    """Auxiliary files may be large and many, grow without being rewritten, and have extended attributes."""
     with Store() as store, store.mount() as mnt:
         space, data = mnt / "space", random_bytes(20 * MIB)
         write(f"{space}/large", data, sync=True)
@@ -105,7 +105,7 @@ def kept(mnt):
 
 
 @test
-def a_temporary_root_is_no_place_for_more():
+def a_temporary_root_is_limited_in_size():
     with Store() as store, store.mount() as mnt:
         path = mnt / "space/space_root.1.abc.tmp"
         write(path, bytes(MIB))
@@ -125,10 +125,10 @@ def temporary_files_and_small_files_take_each_other_s_names():
         check_eq(small_names(mnt), ["space_root.old"], "names")
         mnt.kill9()
         mnt.start()
-        check_eq((read(kept_name), os.stat(kept_name).st_mode & 0o777), (b"first, and more", 0o600), "the small file")
+        check_eq((read(kept_name), os.stat(kept_name).st_mode & 0o777), (b"first, and more", 0o600), "the auxiliary file")
         os.rename(kept_name, temporary)
         check_eq(read(temporary), b"first, and more", "the temporary file")
-        check(not os.path.exists(kept_name), "the small file is still there")
+        check(not os.path.exists(kept_name), "the auxiliary file is still there")
 
 
 @test
@@ -197,7 +197,7 @@ def names_that_are_refused():
         check_errno((errno.EPERM, errno.EINVAL, errno.ENOTSUP, errno.ENOSYS), "mkdir in space/", os.mkdir, f"{space}/d")
         write(f"{space}/ok", b"x")
         for name in (uuid.uuid4().hex, str(uuid.uuid4())):
-            check_errno((errno.EPERM, errno.EINVAL, errno.EXDEV), f"rename of a small file to {name}",
+            check_errno((errno.EPERM, errno.EINVAL, errno.EXDEV), f"rename of an auxiliary file to {name}",
                         os.rename, f"{space}/ok", f"{space}/{name}")
         check_errno((errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EMLINK), "a hard link", os.link, f"{space}/ok",
                     f"{space}/link")
@@ -292,7 +292,7 @@ def a_segment_that_a_root_needs_stays():
         later = new_uuid()
         append(f"{space}/{later}", frame(b"younger than all roots"))
         os.unlink(f"{space}/{later}")
-        check_errno((errno.EPERM, errno.EEXIST, errno.EXDEV), "a small file renamed over a segment", rename_over, space, needed)
+        check_errno((errno.EPERM, errno.EEXIST, errno.EXDEV), "an auxiliary file renamed over a segment", rename_over, space, needed)
         check_eq(read(f"{space}/{needed}"), frame(b"needed"), "the segment that is needed")
         mnt.kill9()
         mnt.start()
@@ -308,7 +308,7 @@ def a_segment_that_a_root_needs_stays():
 
 @test
 def restored_small_files_do_not_go_with_their_segment():
-    """Whoever mirrors a directory into space/ deletes what he has not got: no file by its segment's name."""
+    """A tool that mirrors a directory into space/ deletes unknown names, so the segment of auxiliary files must not be listed."""
     want = {"doc1": b"1\n", "doc2": b"2\n"}
     with Store() as store, Store(init=False) as restored:
         target = f"{store.base}/backup"
@@ -329,7 +329,7 @@ def restored_small_files_do_not_go_with_their_segment():
                     run(["cp", "-p", mnt / "space/doc1", mnt / "space/doc2", f"{store.base}/docs/"])
                     run(["rsync", "-aO", "--delete", "--exclude=space_root*", f"{store.base}/docs/", mnt / "space/"])
                 mnt.remount()
-                check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want, "the small files")
+                check_eq({name: read(mnt / f"space/{name}") for name in small_names(mnt)}, want, "the auxiliary files")
 
 
 @test
@@ -380,7 +380,7 @@ def an_unlinked_segment_without_a_byte_is_gone_or_busy():
         name = new_uuid()
         path = mnt / f"space/{name}"
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
-        check_errno(errno.EBUSY, "unlink of an empty segment that somebody writes", os.unlink, path)
+        check_errno(errno.EBUSY, "unlink of an empty segment that is open for writing", os.unlink, path)
         check_in(name, os.listdir(mnt / "space"), "names in space/")
         os.write(fd, frame(b"x"))
         os.close(fd)
@@ -486,7 +486,7 @@ def a_root_is_written_in_place():
                 file.flush()
                 check_eq(read(root) if n else os.path.exists(root), before or False, "space_root while it is written")
                 if reader:
-                    check_eq(reader.read().encode(), before, "the root that somebody has open")
+                    check_eq(reader.read().encode(), before, "the root read through an open descriptor")
             check_eq(read(root), pointer.json(), "space_root after the close")
         check_eq(seqs(), ["1", "2"], "roots")
         write(f"{store.base}/text", (pointer := put(mnt, b"by a tool")).json())
@@ -620,11 +620,11 @@ def publishing_is_a_barrier_for_everything_before():
         mnt.start()
         for name in names:
             check_eq(read(mnt / f"space/{name}"), want[name], "a segment that was written before the root")
-        check_eq(read(mnt / "space/note"), b"no fsync", "a small file that was written before the root")
+        check_eq(read(mnt / "space/note"), b"no fsync", "an auxiliary file that was written before the root")
 
 
 @test
-def a_root_takes_small_files_with_it_that_nobody_closed():
+def a_root_makes_unclosed_auxiliary_files_durable():
     """All that was written before it: a write(2) to a file that is still open, too."""
     def by_rename(mnt, fd, pointer):
         publish(mnt, pointer)
@@ -661,7 +661,7 @@ def a_root_takes_small_files_with_it_that_nobody_closed():
 
 
 @test
-def bytes_that_nobody_waits_for_are_durable_soon():
+def unsynced_bytes_are_durable_soon():
     with Store() as store, store.mount() as mnt:
         name, data = new_uuid(), frame(b"no fsync at all")
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)

@@ -87,7 +87,7 @@ def small_files(space, r, until):
 
 
 def locks(space, r, until):
-    """Takes the root lock, impatiently. Nobody holds it beside an exclusive holder."""
+    """Takes the root lock with short timeouts. An exclusive holder must be the only holder."""
     taken = 0
     # On a busy machine every attempt can be too impatient for some seconds.
     while time.monotonic() < until + (0 if taken else PROMPT):
@@ -99,7 +99,7 @@ def locks(space, r, until):
             time.sleep(r.random() * 0.001)
             os.unlink(owner)
         os.close(fd)
-    check(taken > 0, "nobody ever got the lock")
+    check(taken > 0, "no process ever got the lock")
 
 
 def fsyncs(space, r, until):
@@ -159,12 +159,12 @@ def everything_at_once():
         before = small_files_of(mnt)
         check_eq(read(mnt / ".ctl/errors"), b"", ".ctl/errors")
         mnt.remount()
-        check_eq(small_files_of(mnt), before, "the small files after a clean stop")
+        check_eq(small_files_of(mnt), before, "the auxiliary files after a clean stop")
         os.sync()
         write(mnt / "space/last", b"synced", sync=True)
         mnt.kill9()
         mnt.start()
-        check_eq(small_files_of(mnt), before, "the small files after kill -9")
+        check_eq(small_files_of(mnt), before, "the auxiliary files after kill -9")
         check_eq(read(mnt / "space/last"), b"synced", "the one that was synced")
         mnt.umount()
         store.fsck("--deep")
@@ -177,7 +177,7 @@ def replace(path, data, sync=False):
 
 @test
 def a_crash_loses_nothing_that_was_synced():
-    """Several write, replace and sync; each knows what it was told is durable."""
+    """Several processes write, replace and sync files; each tracks what was acknowledged as durable."""
     with Store() as store, store.mount() as mnt:
         want = {f"quiet{n}": random_bytes(rng.randrange(50_000)) for n in range(8)}
         for name, data in want.items():

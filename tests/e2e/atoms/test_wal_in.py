@@ -254,14 +254,14 @@ def an_interrupted_copy():
         check_in(segment, waiting(mnt), "it is still staged")
         append(mnt / f"wal/in/{segment}", b"", sync=False)
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))
-        check(not is_there(mnt, segment), "half a copy entered when somebody opened it and wrote nothing")
+        check(not is_there(mnt, segment), "a partial copy was imported after an open without a write")
         write(mnt / f"wal/in/{segment}", data)
         check_eq(read(mnt / f"wal/{segment}"), data, "copied again")
 
 
 @test
 def signals_do_not_refuse_what_enters():
-    """Whoever handles a signal meanwhile is told of the rename and the close when they are done."""
+    """A handled signal does not interrupt the rename or close that imports a segment."""
     with Store() as store, store.mount() as mnt:
         came = []
         signal.signal(signal.SIGALRM, lambda *_: came.append(1))
@@ -310,7 +310,7 @@ def the_directory():
 
 @test
 def what_only_waits_is_not_called_durable():
-    """It goes with the mount: whoever asks is told, and so is who reads the log."""
+    """A copy that is not imported yet is lost at unmount. Both the caller and the log get a message about that."""
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         write(f"{tmp}/report.txt", b"doc")
         run(["mv", f"{tmp}/report.txt", mnt / "wal/in/"], ok=1)

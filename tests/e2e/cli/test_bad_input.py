@@ -4,10 +4,10 @@ from lib import *
 
 
 def refused(*args, code=1, says=()):
-    """A verb that must fail with CODE and a message that holds all of SAYS."""
+    """A subcommand that must fail with CODE and a message that contains all of SAYS."""
     done = protofs(*args, ok=code)
     text = done.err.lower()
-    check(done.err.strip(), f"protofs {' '.join(map(str, args))} failed without a word")
+    check(done.err.strip(), f"protofs {' '.join(map(str, args))} failed without a message")
     for word in says:
         check_in(word.lower(), text, f"the message of protofs {' '.join(map(str, args))}")
     return done
@@ -51,7 +51,7 @@ def init_spares_what_is_there():
 
 
 def superblock_with(good, offset, value):
-    """Both copies with the bytes VALUE at OFFSET, and a sum that says that it is meant."""
+    """Both superblock copies with the bytes VALUE at OFFSET, and a valid checksum."""
     copies = b""
     for at in range(0, len(good), 4096):
         body = bytearray(good[at:at + 4080])
@@ -157,7 +157,7 @@ def a_mountpoint_that_is_none():
 
 @test
 def a_part_that_may_not_be_read():
-    """As root permissions do not count: a directory in place of the part is as unreadable."""
+    """Permissions do not apply to root, so the part is replaced with a directory to make it unreadable."""
     with Store() as store, store.mount() as mnt:
         name, other = new_uuid(), new_uuid()
         append(mnt / f"space/{name}", frame(b"x" * 100_000))
@@ -228,8 +228,8 @@ def frames_of_size_0_and_unknown_formats():
         frames, used = parse_frames(data)
         check_eq(used, len(data), "the test's own frames")
         listed = sorted(map(int, os.listdir(mnt / f"atoms/{name}")))
-        # ProtoDB's own formats are 0 to 2, and ours begin at 0x80: 3 to 0x7f are nobody's, and end what can be parsed
-        # or are listed all the same; what is listed must be true.
+        # ProtoDB's formats are 0 to 2, and ours begin at 0x80. Formats 3 to 0x7f are unassigned: they either end parsing or are
+        # listed anyway. Whatever is listed must be correct.
         for one in frames:
             if one.offset in listed:
                 check_eq(read(mnt / f"atoms/{name}/{one.offset}"), one.payload, f"the atom at {one.offset}")

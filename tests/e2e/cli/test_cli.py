@@ -557,7 +557,7 @@ def restore_of_a_plain_copy():
         check(not os.path.exists(f"{base}/three"), "a refused restore has left a store")
         check(not os.path.exists(f"{base}/three.partial"), "a refused restore leaves its directory")
         done = protofs("restore", f"{base}/space", f"{base}/three", "--accept", "--json")
-        check_eq(json.loads(done.out)["unverified"] >= len(data), True, f"what nobody can verify: {done.out}")
+        check_eq(json.loads(done.out)["unverified"] >= len(data), True, f"bytes that cannot be verified: {done.out}")
         check_eq(Pointer.of_json(json.dumps(root(f"{base}/three"))), Pointer(name, 0), "the root of a space directory")
 
 
@@ -633,7 +633,7 @@ def backup_spares_what_it_does_not_know():
         text = read_text(f"{path}.sum").split()
         write(f"{path}.sum", f"{text[0]} {text[1]} {'0' * 32}\n".encode())
         refused("backup", store, f"{base}/backup", says=[pointer.segment, "earlier state"])
-        # What an interrupted backup has left is completed, rot in a part that is copied anyway is mended.
+        # An interrupted backup is completed, and corruption in a range that is copied again is repaired.
         protofs("backup", store, f"{base}/second")
         os.truncate(f"{base}/second/wal/{pointer.segment}", 50)
         protofs("backup", store, f"{base}/second")
@@ -785,7 +785,7 @@ def mounting_over_files_hides_them():
 
 @test
 def as_mount_fuse3_calls_it():
-    """protofs STORE MNT -o OPTIONS, without a verb."""
+    """protofs STORE MNT -o OPTIONS, without a subcommand."""
     need("mount.fuse3")
     with Store() as store:
         mountpoint = f"{store.base}/m"
@@ -853,7 +853,7 @@ def umount_that_cannot_wait():
 
 @test
 def umount_says_when_the_daemon_did_not_end_well():
-    """Killed after the mount was gone: what it had not committed is lost, whoever waits for it must know."""
+    """The daemon is killed after the unmount. Uncommitted data is lost, so the waiting umount must report it."""
     with Store() as store:
         mountpoint = f"{store.base}/m"
         os.mkdir(mountpoint)
@@ -894,7 +894,7 @@ def umount_of_a_dead_mount_waits_for_no_other_daemon():
 
 @test
 def umount_names_who_else_has_the_mount():
-    """The daemon serves it there, and does not go on by itself."""
+    """The daemon keeps serving the other mount, and does not exit by itself."""
     if run(["unshare", "-m", "true"], ok=None).code != 0:
         skip("no mount namespace of our own can be had: not root, or in a bare chroot")
     with Store() as store:
@@ -917,7 +917,7 @@ def umount_names_who_else_has_the_mount():
                 refused("mount", store, mountpoint, says=[f"process {daemon}", "`kill` ends"])
                 os.kill(daemon, signal.SIGTERM)
                 wait_for(lambda: exe_of(daemon) is None, "the daemon to end")
-                check_in("closed", read_text(store / "lock"), "its last word")
+                check_in("closed", read_text(store / "lock"), "the final state in the lock file")
             finally:
                 other.kill()
         check_eq(protofs("cat", store, str(pointer)).out, "x", "what was put")
@@ -976,7 +976,7 @@ def progress_is_for_terminals():
 
 
 @test
-def completion_knows_every_verb_and_option():
+def completion_knows_every_subcommand_and_option():
     script = os.path.join(CHECKOUT, "packaging/protofs.bash")
     text = read_text(script)
     complete = ('source "$1"; COMP_WORDS=("${@:2}"); COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); COMPREPLY=();'
@@ -986,7 +986,7 @@ def completion_knows_every_verb_and_option():
     def completed(*words):
         return run(["bash", "-c", complete, "bash", script, "protofs", *words]).out.split()
 
-    check_eq(sorted(completed("")), sorted([*VERBS, "help"]), "completion of the verb")
+    check_eq(sorted(completed("")), sorted([*VERBS, "help"]), "completion of the subcommand")
     check_eq(completed("um"), ["umount"], "completion of um")
     check_eq(sorted(completed("root", "/x", "")), ["log", "rollback", "set", "show"], "completion of root")
     for verb in VERBS:

@@ -101,11 +101,11 @@ def a_cluster_with_s3_uploads_also_when_its_server_is_new():
 @test
 def it_never_mounts_over_files():
     with checkout() as (home, clone, dev, _):
-        for arguments, place in ((), f"{home}/.local/share/protofs/demo.mnt"), (("store", "."), clone):
-            os.makedirs(place, exist_ok=True)
-            write(f"{place}/mine", b"not to be hidden")
+        for arguments, mountpoint in ((), f"{home}/.local/share/protofs/demo.mnt"), (("store", "."), clone):
+            os.makedirs(mountpoint, exist_ok=True)
+            write(f"{mountpoint}/mine", b"not to be hidden")
             check_in("is not empty", dev("run", *arguments, ok=1).err, "the reason")
-            check_eq(read(f"{place}/mine"), b"not to be hidden", "the file")
+            check_eq(read(f"{mountpoint}/mine"), b"not to be hidden", "the file")
             check_eq(mounted_below(home), [], "mounts")
 
 

@@ -7,7 +7,7 @@ from lib import *
 
 
 def listening():
-    """The arguments that give a member a port which nobody else can get, not even asked()."""
+    """The arguments that give a member a port that nothing else can get, not even asked()."""
     return "--listen", f"127.0.0.1:{free_port()}"
 
 
@@ -85,7 +85,7 @@ def a_member_is_ill_without_a_writer():
                     return len(members) == 2 and all(member["votes"] and member["level"] for member in members)
 
                 def health(ask):
-                    with contextlib.suppress(OSError, http.client.HTTPException):  # it begins anew in another role
+                    with contextlib.suppress(OSError, http.client.HTTPException):  # the daemon restarts its server when its role changes
                         return ask("/healthz")[::2]
                     return None
 
@@ -130,7 +130,7 @@ def a_browser_shows_the_members_the_cloud_and_the_errors():
         protofs("cluster", "create", store, *listening())
         with asked(store, f"cloud=file://{store.base}/bucket") as (mnt, ask):
             write(mnt / "atoms/in/<img src=x>.json", b"{")
-            # The browser finds no other host, so it tells nobody of itself.
+            # The browser can resolve no other host, so it sends no telemetry.
             page = run(["chromium", "--headless", "--no-sandbox", "--disable-gpu", f"--user-data-dir={profile}", "--dump-dom",
                         "--no-proxy-server", "--disable-background-networking",
                         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ask.url]).out

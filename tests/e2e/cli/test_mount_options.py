@@ -78,11 +78,11 @@ def a_read_only_mount_writes_nothing():
         mnt.start()
         check_eq(read(mnt / f"atoms/{pointer}"), b"x", "an atom")
         check_eq(read(mnt / f"space/{name}"), frame(b"y"), "a segment")
-        check_eq(read(mnt / "space/small"), b"z", "a small file")
+        check_eq(read(mnt / "space/small"), b"z", "an auxiliary file")
         writes = {
             "a segment": lambda: append(mnt / f"space/{name}", b"x"),
             "a new segment": lambda: append(mnt / f"space/{new_uuid()}", b"x"),
-            "a small file": lambda: write(mnt / "space/other", b"x"),
+            "an auxiliary file": lambda: write(mnt / "space/other", b"x"),
             "unlink": lambda: os.unlink(mnt / "space/small"),
             "chmod": lambda: os.chmod(mnt / "space/small", 0o600),
             "a root": lambda: publish(mnt, pointer),
@@ -197,7 +197,7 @@ def check_private(store, mnt, segment, pointer):
         check_in(oct(os.stat(mnt / path).st_mode & 0o777), ("0o400",), f"mode of {path}")
         check_eq(as_user(65534, lambda: read(mnt / path)), errno.EACCES, f"another user reads {path}")
     for path in (f"atoms/{segment}", f"wal/{segment}"):
-        check_eq(as_user(65534, lambda: os.getxattr(mnt / path, "user.protofs.xxh3")), errno.EACCES, f"the sum of {path}")
+        check_eq(as_user(65534, lambda: os.getxattr(mnt / path, "user.protofs.xxh3")), errno.EACCES, f"the checksum of {path}")
     for path in (f"wal/{pointer.segment}", f"wal/{pointer.segment}.sum", f"space/{pointer.segment}", f"atoms/{pointer}"):
         check_eq(as_user(65534, lambda: read(mnt / path)), None, f"another user reads {path}")
 
@@ -349,7 +349,7 @@ def a_shells_limits_do_not_rule_the_daemon():
             run(["find", store, "-not", "-perm", "-u+rw", "-exec", "false", "{}", "+"])
         finally:
             protofs("umount", mnt)
-        # What only root may raise is named, and ends nobody.
+        # A limit that only root may raise is reported, and does not kill the daemon.
         unprivileged = "setpriv --bounding-set=-sys_resource" if os.geteuid() == 0 else ""
         run(["bash", "-c", f'ulimit -f 100; exec {unprivileged} "{PROTOFS}" mount {store} {mnt}'])
         try:

@@ -29,7 +29,7 @@ kill -9 "$(cat store/lock)"
 while [ -e "/proc/$(cat store/lock)" ]; do sleep 0.05; done
 "$2" mount store mnt -o auto_unmount
 
-# Or somebody does at once.
+# With auto_unmount, the dead mount is removed at once.
 kill -9 "$(cat store/lock)"
 while grep -q " $1/mnt " /proc/self/mountinfo; do sleep 0.05; done
 "$2" mount store mnt
@@ -40,7 +40,7 @@ while grep -q " $1/mnt " /proc/self/mountinfo; do sleep 0.05; done
 
 
 def as_user(directory, program):
-    """The command line that runs SCRIPT as that user, with a /dev/fuse that is open to him."""
+    """The command line that runs SCRIPT as USER, with a /dev/fuse that USER may open."""
     own = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "env", f"HOME={directory}",
            "sh", "-c", SCRIPT, "sh", directory, program]
     if os.stat("/dev/fuse").st_mode & stat.S_IWOTH:
@@ -69,7 +69,7 @@ def mount_crash_and_mount_again():
 
 
 @test
-def root_does_not_lock_him_out():
+def root_does_not_lock_the_owner_out():
     """What `sudo protofs` makes new in a store belongs to the owner of the store."""
     if os.getuid() != 0:
         skip("only root can work in the store of another user")
@@ -78,14 +78,14 @@ def root_does_not_lock_him_out():
         os.chmod(directory, 0o755)
         program = shutil.copy(PROTOFS, directory)
 
-        def his(*args, **kwargs):
+        def as_owner(*args, **kwargs):
             return run(["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", program, *args], **kwargs)
 
         def check_owner(what):
             names = [store, *(os.path.join(top, name) for top, dirs, files in os.walk(store) for name in dirs + files)]
-            check_eq([name for name in names if os.stat(name).st_uid != USER], [], f"what is not his after {what}")
+            check_eq([name for name in names if os.stat(name).st_uid != USER], [], f"files not owned by the user after {what}")
 
-        for who, init in (("his", his), ("root's", protofs)):
+        for who, init in (("user's", as_owner), ("root's", protofs)):
             store = f"{directory}/{who[:3]}"
             os.mkdir(store)
             os.chown(store, USER, USER)
@@ -98,16 +98,16 @@ def root_does_not_lock_him_out():
             check_owner("root set")
             protofs("prune", store, "--keep-roots", "1", "--yes")
             check_owner("prune")
-            check_eq(his("cat", store, str(pointer)).out, "root's", "the atom, as he reads it")
-            his("put", store, program)
-            check_in("clean", his("fsck", store).out, "his fsck")
+            check_eq(as_owner("cat", store, str(pointer)).out, "root's", "the atom, as the user reads it")
+            as_owner("put", store, program)
+            check_in("clean", as_owner("fsck", store).out, "the user's fsck")
 
 
 @test
-def fsck_names_what_is_not_his():
+def fsck_names_files_of_another_owner():
     """No repair can change whose a file is, nor may it take that for damage."""
     if os.getuid() != 0:
-        skip("only root can give files away")
+        skip("only root can change a file's owner")
     need("setpriv")
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
@@ -123,13 +123,13 @@ def fsck_names_what_is_not_his():
                 said = run(["setpriv", f"--reuid={USER}", "--clear-groups", program, "fsck", store, *repair], ok=1).err
                 for word in (f"{store}/{name}", f"chown -R --reference='{store}' '{store}'"):
                     check_in(word, said, "the message of fsck")
-                check("--repair" not in said, f"fsck promises that a repair mends it: {said}")
+                check("--repair" not in said, f"fsck promises that --repair fixes it: {said}")
             run(["chown", "-R", f"--reference={store}", store])
         check_eq(protofs("root", store, "show").out, kept, "the root afterwards")
 
 
 @test
-def no_mount_of_his_passes_for_the_store_of_another():
+def a_users_mount_cannot_pose_as_another_users_store():
     """Type and source of a FUSE mount are for its user to choose."""
     if os.getuid() != 0:
         skip("only root can mount in the name of another user")
@@ -137,7 +137,7 @@ def no_mount_of_his_passes_for_the_store_of_another():
     with Store() as store:
         trap = f"{store.base}/trap"
         os.mkdir(trap)
-        fuse = os.open("/dev/fuse", os.O_RDWR)  # nobody answers there
+        fuse = os.open("/dev/fuse", os.O_RDWR)  # no daemon serves this descriptor
         try:
             options = f"fd={fuse},rootmode=40000,user_id={USER},group_id={USER}"
             if libc.mount(os.fsencode(store.dir), os.fsencode(trap), b"fuse.protofs", 0, options.encode()) != 0:

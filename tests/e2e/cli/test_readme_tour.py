@@ -44,7 +44,7 @@ def typed(commands, cwd, home, environment):
                                      env=env | {"HOME": home, "TERM": "dumb", "LC_ALL": "C.UTF-8"})
     os.close(terminal)
     printed = b""
-    with contextlib.suppress(OSError):  # EIO: nobody has the terminal open any more
+    with contextlib.suppress(OSError):  # EIO: no process has the terminal open any more
         while more := os.read(master, 65536):
             printed += more
     os.close(master)

@@ -87,7 +87,7 @@ def signals_commit_and_unmount():
             mnt.terminate(number)
             mnt.start()
             check_eq(read(mnt / f"space/{name}"), data, f"the segment after {number}")
-            check_eq(read(mnt / "space/small"), b"small", f"the small file after {number}")
+            check_eq(read(mnt / "space/small"), b"small", f"the auxiliary file after {number}")
             mnt.umount()
             store.fsck("--deep")
 
@@ -126,7 +126,7 @@ def a_dead_mount_is_cleaned_by_the_next():
         done = start_background(store, mnt.path)
         try:
             check_eq(read(mnt / f"atoms/{pointer}"), b"before", "the atom in the new mount")
-            check_eq(len(mounted_below(mnt.path)), 1, "mounts at that place")
+            check_eq(len(mounted_below(mnt.path)), 1, "mounts at that mount point")
             print(f"      it said: {done.err.strip() or 'nothing'}")
         finally:
             end(mnt.path)
@@ -141,7 +141,7 @@ def a_dead_mount_of_another_store_or_with_users():
         os.write(fd, frame(b"x"))
         os.fsync(fd)
         mnt.kill9(clean=False)
-        # Somebody still holds a file of the dead mount open.
+        # This process still has a file of the dead mount open.
         start_background(store, mnt.path)
         try:
             check_errno((errno.ENOTCONN, errno.ECONNABORTED), "a write to the dead mount's file", os.write, fd, b"x")
@@ -222,7 +222,7 @@ def umount_flush_is_refused():
 
 @test
 def a_stopped_daemon_does_not_hold_its_callers_for_ever():
-    """A process whose request nobody reads dies of SIGKILL."""
+    """SIGKILL ends a process whose request the stopped daemon has not read."""
     with Store() as store, store.mount() as mnt:
         path = mnt / f"space/{new_uuid()}"
         append(path, frame(b"x"))
@@ -243,7 +243,7 @@ def a_stopped_daemon_does_not_hold_its_callers_for_ever():
 
 @test
 def kill9_while_parked_in_fsync():
-    """A disk that takes its time: the process in fsync dies at once, the commit goes on."""
+    """On a slow disk, a process killed in fsync dies at once, and the commit continues."""
     need("strace")
     with Store() as store:
         # Every fdatasync of the daemon takes a second more.
@@ -295,11 +295,9 @@ def kill9_while_parked_in_fsync():
 
 
 @test
-def a_signal_while_the_kernel_is_to_be_told():
-    """
-    Of an unlink whose caller was killed the kernel is told afterwards, and waits for the directory: whoever holds it must
-    not wait for a daemon that receives nothing any more.
-    """
+def a_signal_while_a_kernel_notification_is_pending():
+    """If the caller of an unlink was killed, the daemon notifies the kernel later, which needs the directory's lock. The process
+    that holds the lock must not wait for a daemon that has stopped receiving requests."""
     need("strace")
     with Store() as store:
         wrapper = ("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e",

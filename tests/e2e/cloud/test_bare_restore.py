@@ -8,7 +8,7 @@ BLOCK = 64 << 10
 
 
 def fill(mnt):
-    """Segments of clients and atoms of ours, a root, a small file. Returns the pointer of the root and its payload."""
+    """Segments of clients and atoms of ours, a root, an auxiliary file. Returns the pointer of the root and its payload."""
     segment = new_uuid()
     for size in (10, 3 * BLOCK, 100, BLOCK, 7):
         append(f"{mnt}/space/{segment}", frame(random_bytes(size)))
@@ -47,29 +47,29 @@ def check_restored(store, directory, pointer, payload):
             write(f"{mnt}/.ctl/accept", uuid.encode() + b"\n", flags=os.O_WRONLY)
         protofs("root", mnt, "set", pointer)
         check_eq(read(f"{mnt}/atoms/{pointer}"), payload, "the atom of the root")
-        check_eq(read(f"{mnt}/space/notes.txt"), b"a small file", "a small file")
+        check_eq(read(f"{mnt}/space/notes.txt"), b"a small file", "an auxiliary file")
 
 
 @test
 def a_directory_gives_everything_back():
     with temporary_dir() as top:
-        place, out = f"{top}/place", f"{top}/out"
-        os.mkdir(place)
-        with Store("--block-size", str(BLOCK), "--cloud", f"file://{place}") as store:
+        remote, out = f"{top}/remote", f"{top}/out"
+        os.mkdir(remote)
+        with Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
             pointer, payload = uploaded(store)
-            done = run([sys.executable, "-B", f"{HERE}/bare_restore.py", f"file://{place}", out])
+            done = run([sys.executable, "-B", f"{HERE}/bare_restore.py", f"file://{remote}", out])
             check_eq(sorted(line.split()[0] for line in done.out.splitlines()), store.segments(), "segments that were restored")
             check_restored(store, out, pointer, payload)
-            run([sys.executable, "-B", f"{HERE}/bare_restore.py", "--compare", place, store.dir])
+            run([sys.executable, "-B", f"{HERE}/bare_restore.py", "--compare", remote, store.dir])
 
 
 @test
 def cat_alone_gives_back_what_has_no_deltas():
-    with temporary_dir() as place, Store("--block-size", str(BLOCK), "--cloud", f"file://{place}") as store:
+    with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         pointer, _ = uploaded(store)
         whole = b"".join(read(path) for path in store.parts(pointer.segment))
         # Ours has ended: its last block is there, short, and its deltas are gone.
-        done = run(["bash", "-c", f"cat {place}/wal/{pointer.segment}/*"], text=False)
+        done = run(["bash", "-c", f"cat {remote}/wal/{pointer.segment}/*"], text=False)
         check_eq(done.out, whole, "cat of the blocks of a segment that has ended")
 
 
@@ -86,18 +86,18 @@ def a_bucket_gives_everything_back():
 
 @test
 def the_comparison_finds_what_is_wrong():
-    with temporary_dir() as place, Store("--block-size", str(BLOCK), "--cloud", f"file://{place}") as store:
+    with temporary_dir() as remote, Store("--block-size", str(BLOCK), "--cloud", f"file://{remote}") as store:
         uploaded(store)
-        source = bare_restore.Directory(place)
+        source = bare_restore.Directory(remote)
         check_eq(bare_restore.compare(source, store.dir), [], "problems")
         keys = [key for key, size in source.list() if bare_restore.KEY.fullmatch(key) and size > 10]
         key = rng.choice(keys)
-        flip(f"{place}/{key}", 5)
+        flip(f"{remote}/{key}", 5)
         check_in(key, "\n".join(bare_restore.compare(source, store.dir)), "problems with a flipped bit")
-        flip(f"{place}/{key}", 5)
-        os.unlink(f"{place}/{key}")
+        flip(f"{remote}/{key}", 5)
+        os.unlink(f"{remote}/{key}")
         check(bare_restore.compare(source, store.dir), "a missing block is no problem")
-        write(f"{place}/{key}", b"short")
+        write(f"{remote}/{key}", b"short")
         check(bare_restore.compare(source, store.dir) if "+" not in key else True, "a short block is no problem")
 
 

@@ -21,7 +21,7 @@ def fill(store):
 
 
 def forget_cache(clone):
-    """A clone that takes over has read the log, but other blocks can take the place of that."""
+    """A clone that takes over has cached the log, but other blocks may evict it from the cache."""
     shutil.rmtree(clone / "cloud_page_cache", ignore_errors=True)
 
 
@@ -38,7 +38,7 @@ def clone_without_its_bucket(*args):
             yield clone, f"{there}/bucket", f"{there}/away"
 
 
-def check_files_are_away(mnt):
+def check_files_are_unavailable(mnt):
     for function, name in ((os.listdir, ""), (os.stat, "file"), (os.listdir, "snap"), (os.stat, "snap/kept"),
                            (os.listdir, "space"), (os.stat, "space/small"), (read, ".ctl/lost")):
         check_errno(errno.EIO, f"{function.__name__} of '{name}'", function, mnt / name)
@@ -56,7 +56,7 @@ def check_files_are_back(mnt):
     wait_until_back(mnt)
     check_eq({name: read(mnt / name) for name in FILES}, FILES, "the files")
     check_in("file", os.listdir(mnt / ""), "the top directory")
-    check_eq(small_names(mnt), ["small"], "the small files")
+    check_eq(small_names(mnt), ["small"], "the auxiliary files")
     check_eq(read(mnt / "snap/kept/file"), FILES["file"], "the file in the snapshot")
     check_eq(read(mnt / ".ctl/lost"), b"", "what is lost")
     wait_for(lambda: stat.S_IMODE(os.stat(mnt / "").st_mode) == 0o750, "the mode of the top directory")
@@ -66,7 +66,7 @@ def check_files_are_back(mnt):
 def nothing_looks_deleted():
     for take_over in [], ["--take-over"]:
         with clone_without_its_bucket(*take_over) as (clone, _, _), clone.mount() as mnt, temporary_dir() as mirror:
-            check_files_are_away(mnt)
+            check_files_are_unavailable(mnt)
             for source, name in ("", "file"), ("space", "small"):
                 write(f"{mirror}/{name}", b"the only copy")
                 run(["rsync", "-d", "--delete", f"{mnt / source}/", mirror], ok=23)
@@ -86,7 +86,7 @@ def fsck_says_what_it_cannot_know_and_gives_nothing_up():
 @test
 def a_clone_shows_its_files_when_the_cloud_is_back():
     with clone_without_its_bucket() as (clone, bucket, away), clone.mount() as mnt:
-        check_files_are_away(mnt)
+        check_files_are_unavailable(mnt)
         os.rename(away, bucket)
         check_files_are_back(mnt)
         check_errno(errno.EROFS, "a new file in a clone", write, mnt / "new", b"new")
@@ -98,7 +98,7 @@ def a_bucket_that_is_copied_back_counts_when_it_is_whole():
         with clone.mount() as mnt:
             shutil.copytree(f"{away}/roots", f"{bucket}/roots")
             wait_for(lambda: "may be older than they were" in errors_text(mnt), "a look at half of the bucket")
-            check_files_are_away(mnt)
+            check_files_are_unavailable(mnt)
             shutil.copytree(away, bucket, dirs_exist_ok=True)
             check_files_are_back(mnt)
 
@@ -119,7 +119,7 @@ def mounted_while_s3_refuses():
             forget_cache(clone)
             refusal = server.fault("status", status=403, code="AccessDenied", method="GET", key="*wal/*", times=None)
             with clone.mount() as mnt:
-                check_files_are_away(mnt)
+                check_files_are_unavailable(mnt)
                 yield server, refusal, mnt
 
 
@@ -148,7 +148,7 @@ def programs_that_keep_trying_get_their_files_and_can_write():
 
 
 @test
-def the_cloud_goes_away_after_each_request_of_a_mount():
+def the_cloud_becomes_unreachable_after_each_request_of_a_mount():
     """The names are in a run and in the log behind it. What was read of them must not pass for all of them."""
     files = {f"{n}": random_bytes(BLOCK // 2) for n in range(12)}
     with faulty() as (server, store):

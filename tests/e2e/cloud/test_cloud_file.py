@@ -33,7 +33,7 @@ class Cloud:
             names = sorted(os.listdir(folder))
             with contextlib.suppress(FileNotFoundError):
                 return [(name, read(os.path.join(folder, name))) for name in names]
-        fail(f"the objects of {segment} go on vanishing")
+        fail(f"the objects of {segment} keep vanishing")
 
     def assemble(self, segment):
         """The bytes of a segment as a bare script would: blocks, then deltas, put at their offsets."""
@@ -139,7 +139,7 @@ def nothing_to_upload_means_no_request():
 
 
 @test
-def a_flush_of_nothing_new_asks_the_place():
+def a_flush_of_nothing_new_checks_the_remote():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         flush(mnt)
@@ -157,7 +157,7 @@ def a_flush_of_nothing_new_asks_the_place():
             for segment, data in wal(mnt).items():
                 if data:
                     check_eq(store.cloud.assemble(segment), data, f"segment {segment} in the bucket")
-            wait_for(lambda: "lost everything" in read_text(mnt.logs[-1]), "a word of it in the log")
+            wait_for(lambda: "lost everything" in read_text(mnt.logs[-1]), "a message about it in the log")
 
 
 @test
@@ -204,13 +204,13 @@ def umount_flush_leaves_nothing_behind():
 
 @test
 def a_flush_leaves_no_compaction_for_later():
-    """Its copy of the small files would be behind again, though nobody has written."""
+    """A later compaction would put the remote's copy of the auxiliary files behind again, without any write."""
     with clouded() as store, store.mount() as mnt:
         for _ in range(30):
             write(mnt / "space/notes", random_bytes(BLOCK), flags=os.O_WRONLY | os.O_CREAT)  # O_TRUNC would log each version
         flush(mnt)
         kept = sum(map(len, wal(mnt).values()))
-        check(kept < MIB, f"{kept} bytes of one small file are left to be compacted")
+        check(kept < MIB, f"{kept} bytes of one auxiliary file are left to be compacted")
         check_eq(cloud_of(mnt)["bytes_behind"], 0, "bytes behind")
 
 
@@ -273,7 +273,7 @@ def umount_flush_shows_how_far_it_is():
 
 
 @test
-def a_flush_returns_though_others_go_on_writing():
+def a_flush_returns_though_others_keep_writing():
     with clouded("--bandwidth", "1M") as store, store.mount() as mnt:
         put(mnt, random_bytes(500_000))
         flushed = threading.Thread(target=flush, args=(mnt,))
@@ -456,7 +456,7 @@ def a_clone_holds_the_newest_root_and_all_bytes():
         shutil.rmtree(store.dir)  # the machine burns
         with cloned(store) as other, other.mount() as there:
             check_eq(wal(there), segments, "the segments of the clone")
-            check_eq(read(there / "space/notes"), b"a small file", "the small file of the clone")
+            check_eq(read(there / "space/notes"), b"a small file", "the auxiliary file of the clone")
             check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the root of the clone")
             check_errno(errno.EROFS, "an append to a clone", write, there / "atoms/in/x", b"x")
             check(is_read_only(there), "stats.json does not say that the clone is read-only")
@@ -469,7 +469,7 @@ def a_clone_holds_the_newest_root_and_all_bytes():
 
 
 @test
-def who_looks_for_a_name_in_a_clone_fetches_nothing():
+def a_name_lookup_in_a_clone_fetches_nothing():
     """find, updatedb and file managers go wherever a listing leads them."""
     with clouded() as store, store.mount() as mnt:
         segment = new_uuid()
@@ -491,7 +491,7 @@ def who_looks_for_a_name_in_a_clone_fetches_nothing():
 
 
 @test
-def a_clone_that_takes_over_goes_on():
+def a_clone_that_takes_over_is_writable():
     with clouded() as store, store.mount() as mnt:
         segments, _ = fill(mnt)
         mnt.umount()
@@ -527,7 +527,7 @@ def a_mount_takes_over_too():
 
 
 @test
-def a_full_clone_asks_nobody():
+def a_full_clone_needs_no_remote():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         content = read(mnt / f"atoms/{pointer}")
@@ -611,7 +611,7 @@ def a_damaged_block_is_never_returned():
 
 
 @test
-def what_the_disk_has_damaged_is_read_from_the_cloud_and_mended_from_there():
+def local_damage_is_read_and_repaired_from_the_cloud():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(10 * BLOCK)
         pointer = put(mnt, data)
@@ -622,7 +622,7 @@ def what_the_disk_has_damaged_is_read_from_the_cloud_and_mended_from_there():
             flip(part, offset)
         mnt.start()
         check_eq(read(mnt / f"atoms/{pointer}"), data, "the atom")
-        # Pages are read at the same time, and only the first one that is damaged is told.
+        # Pages are read concurrently, and only the first corrupt one is reported.
         wait_for(lambda: "they were read from the cloud" in read_text(mnt / ".ctl/errors"), ".ctl/errors")
         check_in(pointer.segment, protofs("scrub", mnt, ok=1).err, "what scrub says of the disk")
         mnt.umount()
@@ -712,7 +712,7 @@ def a_lost_tail_that_cannot_be_had_leaves_the_mount_read_only():
 
 
 @test
-def while_the_cloud_is_away_a_lost_tail_is_no_older_content():
+def a_lost_tail_exposes_no_older_content_while_the_cloud_is_unreachable():
     with clouded() as store, store.mount() as mnt:
         for content in b"the old content", b"the new content":
             write(mnt / "space/small", content, sync=True)
@@ -732,7 +732,7 @@ def while_the_cloud_is_away_a_lost_tail_is_no_older_content():
         os.unlink(store.cloud.dir)
         os.rename(f"{store.base}/away", store.cloud.dir)
         mnt.start()
-        check_eq(read(mnt / "space/small"), content, "the small file when the cloud was back")
+        check_eq(read(mnt / "space/small"), content, "the auxiliary file when the cloud was back")
         check_eq(read(mnt / f"space/{name}"), data, "the segment when the cloud was back")
         protofs("backup", mnt, f"{store.base}/backup", "--verify")
 
@@ -803,7 +803,7 @@ def fsck_repair_fetches_what_a_root_needs_before_it_cuts():
     with clouded() as store, store.mount() as mnt:
         name, data, root = root_below_the_tail(store, mnt)
         tear(store, name, 35000)
-        # While nobody knows where the cloud is, or it is away, nothing is cut.
+        # Nothing is truncated while cloud.conf is unreadable or the remote is unreachable.
         settings = read(store / "cloud.conf")
         write(store / "cloud.conf", settings + b"# " + b"x" * 20000)
         refused("fsck", store.dir, "--repair", says=["cloud.conf"])
@@ -865,7 +865,7 @@ def other_damage_keeps_nothing_from_coming_back():
 
 
 @test
-def fsck_repair_says_that_a_clone_must_be_made_anew_whatever_else_it_mends():
+def fsck_repair_asks_for_a_new_clone_whatever_else_it_repairs():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -920,7 +920,7 @@ def fsck_brings_a_lost_tail_back_or_gives_it_up():
         mnt.kill9()
         tear(store, name, 100, part=len(data) - 509)
 
-        # While the cloud is away nothing is given up.
+        # Nothing is discarded while the remote is unreachable.
         os.rename(store.cloud.dir, f"{store.base}/away")
         write(store.cloud.dir, b"no directory")
         refused("fsck", store.dir, "--repair", says=["the cloud"])
@@ -935,7 +935,7 @@ def fsck_brings_a_lost_tail_back_or_gives_it_up():
         check_in("nothing of it is uploaded", protofs("fsck", store.dir, "--repair").err, "what fsck --repair says")
         protofs("fsck", store.dir, "--deep")
 
-        # The store goes on without them, and says what it does not upload.
+        # The store continues without those bytes, and reports what it does not upload.
         for _ in range(2):
             mnt.start()
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
@@ -947,7 +947,7 @@ def fsck_brings_a_lost_tail_back_or_gives_it_up():
             wait_for(lambda: durable(path)["cloud"] >= os.stat(path).st_size, "the upload of another segment")
             mnt.umount(code=None)
         new = [k for k in store.cloud.keys() if k not in keys]
-        check(not [k for k in new if name in k], "something of the given up segment was uploaded")
+        check(not [k for k in new if name in k], "part of the discarded segment was uploaded")
         mnt.start()
         os.unlink(mnt / f"space/{name}")
         flush(mnt)
@@ -973,7 +973,7 @@ def fsck_gives_up_only_what_cannot_be_had():
             shutil.rmtree(os.path.join(store.cloud.dir, "wal", gone))
             said = protofs("fsck", store.dir, "--repair").err
             check_in(f"segment {gone}: bytes 16018 to 24027", said, "what fsck --repair says")
-            check_eq(said.count("no copy has them"), 1, "segments that were given up")
+            check_eq(said.count("no copy has them"), 1, "segments that were discarded")
             mnt.start()
             check_eq(stats(mnt)["read_only"], False, "whether the store is read-only")
             check_eq(read(mnt / f"space/{gone}"), data[gone][:16018], "the segment that the cloud has lost, too")
@@ -981,7 +981,7 @@ def fsck_gives_up_only_what_cannot_be_had():
 
 
 @test
-def fsck_goes_on_without_a_cloud_that_was_taken_out():
+def fsck_continues_without_a_cloud_that_was_removed():
     for begin, says in (uploaded_tail, "cloud is not configured"), (root_below_the_tail, "put its cloud.conf back"):
         with clouded() as store, store.mount() as mnt:
             name, data, *_ = begin(store, mnt)
@@ -1050,7 +1050,7 @@ def other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
         os.unlink(mnt / f"space/{name}")
         mnt.umount()
         os.rename(store.cloud.dir, f"{store.base}/away")
-        mnt.start()  # its number is free again, and the place is looked at before anything is put
+        mnt.start()  # its number is free again, and the remote is checked before any upload
         put(mnt, b"x")
         wait_for(lambda: "mounted?" in upload(mnt), "the trouble, after which the journal waits")
         for suffix, data in files.items():
@@ -1062,11 +1062,11 @@ def other_bytes_under_a_name_that_the_cloud_knows_are_found_after_a_kill():
         check_in("other bytes", upload(mnt), ".ctl/upload")
 
 
-# ---- A place whose filesystem is not mounted -----------------------------------------------------
+# ---- A remote whose filesystem is not mounted ----------------------------------------------------
 
 
 @test
-def a_mountpoint_without_its_filesystem_is_not_taken_for_the_place():
+def a_bare_mountpoint_is_not_mistaken_for_the_remote():
     with clouded() as store, store.mount() as mnt:
         name, data = uploaded_tail(store, mnt)
         keys = store.cloud.keys()
@@ -1076,20 +1076,20 @@ def a_mountpoint_without_its_filesystem_is_not_taken_for_the_place():
             if empty:
                 os.mkdir(store.cloud.dir)
             tear(store, name, 35000)
-            refused("fsck", store.dir, "--repair", says=["is unreachable"])  # nothing is given up
+            refused("fsck", store.dir, "--repair", says=["is unreachable"])  # nothing is discarded
             mnt.start()
             check_in("mounted?", stats(mnt)["read_only_reason"], "why the lost tail does not come back")
             mnt.umount(code=None)
-            check_eq(store.cloud.keys(), [], "what was put beside the place")
+            check_eq(store.cloud.keys(), [], "objects written to the bare mount point")
             check_eq(os.path.exists(store.cloud.dir), empty, "whether the directory is there")
         os.rmdir(store.cloud.dir)
         os.rename(nas, store.cloud.dir)
         mnt.start()
-        check_eq(read(mnt / f"space/{name}"), data, "the segment when the place was back")
+        check_eq(read(mnt / f"space/{name}"), data, "the segment once the remote was reachable again")
         flush(mnt)
         mnt.umount()
 
-        # Without damage the store is writable meanwhile, and the upload goes on by itself.
+        # Without damage the store stays writable during the outage, and the upload resumes by itself.
         os.rename(store.cloud.dir, nas)
         mnt.start()
         pointer = put(mnt, b"while it is away")
@@ -1104,7 +1104,7 @@ def a_mountpoint_without_its_filesystem_is_not_taken_for_the_place():
 
 
 @test
-def a_place_begins_anew_when_somebody_says_so():
+def an_emptied_remote_is_refilled_once_accepted():
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -1128,7 +1128,7 @@ def of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
             pointer = put(there, b"the new owner's")
             set_root(there, pointer)
             flush(there)
-            # The old one goes on writing, finds somebody else there, and stops.
+            # The old owner keeps writing, finds the new owner in the remote, and is fenced.
             with contextlib.suppress(Failure, OSError):
                 set_root(mnt, put(mnt, random_bytes(BLOCK)))
             wait_for(lambda: cloud_of(mnt)["state"] == "fenced", "the old owner to be fenced")
@@ -1138,10 +1138,10 @@ def of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
                   f"it does not say who: {error}")
             check_in("FENCED", upload(mnt), ".ctl/upload")
             check_errno(errno.EROFS, "a write to the fenced store", write, mnt / "atoms/in/x", b"x")
-            check_errno(errno.EROFS, "overwriting a small file", write, mnt / "space/small", b"after")
+            check_errno(errno.EROFS, "overwriting an auxiliary file", write, mnt / "space/small", b"after")
             check_errno(errno.EROFS, "writing to one that is open", held.write, b"after")
             check_errno(errno.EROFS, "truncating one", os.truncate, mnt / "space/small", 1)
-            check_eq(read(mnt / "space/small"), b"before", "the small file")
+            check_eq(read(mnt / "space/small"), b"before", "the auxiliary file")
             for segment, data in segments.items():
                 check_eq(read(mnt / f"wal/{segment}")[:len(data)], data, "what the fenced store still reads")
             refused("umount", mnt, "--flush", says=["flush"])
@@ -1149,7 +1149,7 @@ def of_two_daemons_on_one_bucket_one_is_fenced_and_says_who():
 
 
 @test
-def a_place_given_by_mistake_can_be_put_right():
+def a_remote_given_by_mistake_can_be_corrected():
     with clouded() as owner, Store() as store:
         with owner.mount() as mnt:
             put_json(mnt, 1)
@@ -1169,7 +1169,7 @@ def a_place_given_by_mistake_can_be_put_right():
         with store.mount() as mnt:  # which it remembers
             check_eq(cloud_of(mnt)["url"], right.url, "the cloud")
         refused("mount", store.dir, make_dir(store, "mnt2"), "-o", f"cloud={owner.cloud.url}", code=2, says=["copy all objects"])
-        # Who was shut out there goes on where he belongs.
+        # A store that was fenced at another store's remote resumes uploading to its own.
         with owner.mount(QUICK) as mnt:
             while len(owner.cloud.manifests()) <= len(right.manifests()) + 2:
                 put_json(mnt, 2)
@@ -1203,7 +1203,7 @@ def taking_over_is_said_though_there_is_nothing_to_upload():
         mnt.umount()
         old = owner_there(store)
         with cloned(store, "--take-over") as other:
-            check(owner_there(store) != old, "the clone took over, and nobody can see it")
+            check(owner_there(store) != old, "the clone took over, but the remote does not show it")
             with other.mount() as there:
                 put_json(there, 2)
                 flush(there)
@@ -1215,7 +1215,7 @@ def taking_over_is_said_though_there_is_nothing_to_upload():
 
 @test
 def take_over_works_once_and_take_back_by_hand():
-    """Two machines that have take_over in fstab do not take the place from each other for ever."""
+    """Two machines with take_over in fstab do not keep taking the remote from each other."""
     with clouded() as store, store.mount() as mnt:
         fill(mnt)
         mnt.umount()
@@ -1233,7 +1233,7 @@ def take_over_works_once_and_take_back_by_hand():
                     check(is_read_only(mnt2), "the fenced store is not read-only")
                     text = cloud_of(mnt2)["error"]["text"]
             check_in("take_back", text, "what a second take_over says")
-            # It is known here: nobody has to be asked.
+            # The fence is recorded locally, so it holds without the remote.
             os.rename(store.cloud.dir, f"{store.base}/away")
             with store.mount("take_over", QUICK) as mnt2:
                 wait_for(lambda: is_read_only(mnt2), "the fence that the journal knows of")
@@ -1331,7 +1331,7 @@ def snapshot_of_btrfs(stack, base):
 
 
 def check_clone_gives_way(make):
-    """Also while the original is not mounted, which then finds its place in the cloud as it left it."""
+    """The clone yields even while the original is unmounted; the original then finds its remote unchanged."""
     if os.geteuid() != 0:
         skip("loop devices need root")
     with temporary_dir() as base, contextlib.ExitStack() as stack:
@@ -1402,7 +1402,7 @@ def disk_max_evicts_and_reads_come_back():
 
 
 @test
-def what_the_place_has_lost_does_not_leave_the_disk():
+def what_the_remote_has_lost_is_not_evicted():
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(4_000_000)
         pointer = put(mnt, data)
@@ -1434,7 +1434,7 @@ def what_lies_in_a_forgotten_cloud_is_an_error_that_says_so():
 
         refused("fsck", store.dir, says=advice)
         check_in("cloud.conf", refused("fsck", store.dir, "--repair").err, "what fsck --repair says")
-        check_in("cloud.conf", protofs("ls", store.dir).err, "what another verb says")
+        check_in("cloud.conf", protofs("ls", store.dir).err, "what another subcommand says")
         mnt.start()
         for word in advice:
             check_in(word, read_text(mnt.logs[-1]), "what the mount says")
@@ -1496,7 +1496,7 @@ def at_disk_max_writes_end_with_enospc_and_recover_by_themselves():
 
 @test
 def a_cache_that_leaves_no_room_is_refused():
-    """Else every write would wait for room until it is told ENOSPC."""
+    """Otherwise every write would wait for free space and then fail with ENOSPC."""
     names = ["disk_max", "cache_max"]
     with clouded("--disk-max", "20M") as store, store.mount() as mnt:
         set_root(mnt, put(mnt, random_bytes(MIB)))
@@ -1509,7 +1509,7 @@ def a_cache_that_leaves_no_room_is_refused():
                 put(there, b"the clone can be written to")
 
 
-# ---- A place that is away ------------------------------------------------------------------------
+# ---- An unreachable remote -----------------------------------------------------------------------
 
 
 @test
@@ -1525,7 +1525,7 @@ def a_full_clone_that_does_not_fit_says_so():
                 refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
                 refused("clone", store.cloud.url, f"{small}/clone", "--full", says=["cached", "No space"])
                 run(["mount", "-o", "remount,size=64m", small])
-                protofs("clone", store.cloud.url, f"{small}/clone", "--full")  # goes on
+                protofs("clone", store.cloud.url, f"{small}/clone", "--full")  # resumes
 
 
 @contextlib.contextmanager
@@ -1543,7 +1543,7 @@ def small_filesystem(path, size):
 
 
 @test
-def while_the_place_refuses_the_mount_goes_on_and_all_recovers():
+def the_mount_works_while_the_remote_refuses_and_then_recovers():
     with clouded() as store, small_filesystem(store.cloud.dir, 4 * MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (4 * MIB - 512 * 1024))
         contents = [random_bytes(MIB) for _ in range(4)]
@@ -1573,8 +1573,8 @@ def while_the_place_refuses_the_mount_goes_on_and_all_recovers():
 
 
 @contextlib.contextmanager
-def away(cloud):
-    """The place is not there, as a NAS that is not mounted."""
+def unreachable(cloud):
+    """Makes the remote's directory vanish, like an unmounted NAS."""
     os.rename(cloud.dir, f"{cloud.dir}.away")
     try:
         yield
@@ -1593,7 +1593,7 @@ def evict_some(mnt):
 
 
 @test
-def what_is_new_is_backed_up_while_the_cloud_is_away():
+def new_data_is_backed_up_while_the_cloud_is_unreachable():
     """Its only copy is on this disk. What the backup has needs no reading; what it lacks is named at the end."""
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         whole, half, fresh = (f"{store.base}/{name}" for name in ("whole", "half", "fresh"))
@@ -1604,7 +1604,7 @@ def what_is_new_is_backed_up_while_the_cloud_is_away():
             os.unlink(f"{half}/wal/{name}")
         before = read(f"{half}/roots/current")
         mnt.umount()
-        with away(store.cloud):
+        with unreachable(store.cloud):
             mnt.start()
             pointer = put(mnt, b"the only copy")
             set_root(mnt, pointer)
@@ -1628,11 +1628,11 @@ def what_is_new_is_backed_up_while_the_cloud_is_away():
 
 
 @test
-def scrub_tells_a_cloud_that_is_away_from_damage():
+def scrub_distinguishes_an_unreachable_cloud_from_damage():
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         here = evict_some(mnt)[-1].segment
         mnt.umount()
-        with away(store.cloud):
+        with unreachable(store.cloud):
             mnt.start()
             for where in (mnt, store):
                 if where is store:
@@ -1641,10 +1641,10 @@ def scrub_tells_a_cloud_that_is_away_from_damage():
                 check("is damaged: restore" not in done.err, f"scrub of {where} calls it damaged: {done.err}")
         protofs("scrub", store)
         flip(store.parts(here)[0], 2 * MIB)
-        with away(store.cloud):
+        with unreachable(store.cloud):
             refused("scrub", store, says=["is unreachable, and", here, "is damaged: restore"])
         done = refused("scrub", store, says=[here, "is damaged: restore"])
-        check("is unreachable, and" not in done.err, f"scrub calls a cloud away that is there: {done.err}")
+        check("is unreachable, and" not in done.err, f"scrub calls a reachable remote unreachable: {done.err}")
 
 
 @test
@@ -1660,7 +1660,7 @@ def a_backup_waits_for_no_cloud():
         with Store(init=False) as other:
             protofs("restore", f"{store.base}/backup", other.dir)
             with other.mount() as again:
-                check_eq(read(again / "space/ledger"), b"paid", "the small file")
+                check_eq(read(again / "space/ledger"), b"paid", "the auxiliary file")
 
 
 @test
@@ -1687,7 +1687,7 @@ def fsync_at_durability_cloud_can_be_killed():
 
 
 @test
-def whoever_handled_a_signal_before_he_waits_for_the_cloud_can_be_killed():
+def a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
     """The kernel tells of one signal a request: it must not be spent while the file is recorded."""
     script = """if True:
         import os, signal, sys
@@ -1714,7 +1714,7 @@ def whoever_handled_a_signal_before_he_waits_for_the_cloud_can_be_killed():
 
 
 @test
-def whoever_is_killed_while_he_waits_for_the_cloud_keeps_no_thread():
+def a_process_killed_while_waiting_for_the_cloud_holds_no_thread():
     """In two rounds more of them than the mount has threads."""
     script = """if True:
         import os, sys, threading
@@ -1775,7 +1775,7 @@ def waiter(how, path):
 
 def check_waits(*waiters):
     time.sleep(0.7)
-    check(all(w.poll() is None for w in waiters), "somebody did not wait for the cloud, which is full")
+    check(all(w.poll() is None for w in waiters), "a process did not wait for the full remote")
 
 
 @test
@@ -1816,7 +1816,7 @@ def fsync_waits_for_the_cloud_whatever_is_durable_here():
 
 
 @test
-def synchronous_writers_hold_up_nobody_while_the_cloud_is_full():
+def synchronous_writers_block_nothing_else_while_the_cloud_is_full():
     with clouded("--durability", "cloud") as store, small_filesystem(store.cloud.dir, MIB), store.mount() as mnt:
         write(f"{store.cloud.dir}/.filler", b"x" * (MIB - 4096))
         with contextlib.ExitStack() as stack:
@@ -1825,7 +1825,7 @@ def synchronous_writers_hold_up_nobody_while_the_cloud_is_full():
             with prompt("a listing beside those who wait for the cloud"):
                 os.listdir(mnt / "wal")
                 check(len(os.listdir(mnt / "space")) >= 14, "the segments")
-            # Whoever went on after a signal can be killed all the same.
+            # A writer that keeps waiting after a handled signal can still be killed.
             for writer in writers:
                 writer.send_signal(signal.SIGINT)
             check_waits(*writers)
@@ -1902,13 +1902,13 @@ def what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
         os.unlink(store.cloud.dir)
         os.rename(f"{store.base}/away", store.cloud.dir)
         mnt.start()
-        check_eq(read(mnt / "space/small"), b"the new content", "the small file after the repair")
+        check_eq(read(mnt / "space/small"), b"the new content", "the auxiliary file after the repair")
         check_bucket(mnt, store.cloud)
         wait_for(lambda: cloud_of(mnt)["state"] == "idle", "the end of the upload")
 
 
 @test
-def fsck_cloud_finds_and_mends():
+def fsck_cloud_finds_and_repairs():
     with clouded() as store, store.mount() as mnt:
         segments, pointer = fill(mnt)
         mnt.umount()
@@ -1919,7 +1919,7 @@ def fsck_cloud_finds_and_mends():
         done = store.fsck("--cloud", ok=1)
         check_in(pointer.segment, done.err, "fsck --cloud of a missing block")
         store.fsck("--cloud", "--repair")
-        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the mended segment")
+        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
         store.fsck("--cloud", "--deep")
         flip(path, 5)
         done = store.fsck("--cloud", "--deep", ok=1)
@@ -1929,13 +1929,13 @@ def fsck_cloud_finds_and_mends():
             check_in("owns the remote", other.fsck("--cloud", "--deep", "--repair", ok=1).err, "fsck of a clone")
         check_in("(repaired)", store.fsck("--cloud", "--deep", "--repair").err, "fsck --repair of a damaged block")
         store.fsck("--cloud", "--deep")
-        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the mended segment")
+        check_eq(store.cloud.assemble(pointer.segment), segments[pointer.segment], "the repaired segment")
     with Store() as store:
         check_in("no cloud", store.fsck("--cloud", ok=2).err, "fsck --cloud without a cloud")
 
 
 def empty_bucket(store):
-    """As somebody leaves it who deletes all objects."""
+    """Leaves the bucket as if an operator had deleted all objects."""
     shutil.rmtree(store.cloud.dir)
     os.makedirs(f"{store.cloud.dir}/roots")
 
@@ -1954,8 +1954,8 @@ def fsck_cloud_looks_for_what_the_store_has():
         empty_bucket(store)
         for how in ("--deep", "--json"):
             done = store.fsck("--cloud", how, ok=1)
-            check_in("there is none at all", done.err, "fsck --cloud of an emptied place")
-            check("clean" not in done.out.partition("cloud:")[2], "an emptied place is clean")
+            check_in("there is none at all", done.err, "fsck --cloud of an emptied remote")
+            check("clean" not in done.out.partition("cloud:")[2], "an emptied remote is reported as clean")
 
 
 @test
@@ -1972,16 +1972,16 @@ def fsck_cloud_tells_what_is_nowhere():
         done = store.fsck("--cloud", ok=1)
         check_in("not on this disk either", done.err, "fsck --cloud without the only copy")
         check_in("are neither there nor on this disk", done.out, "fsck --cloud without the only copy")
-        done = store.fsck("--cloud", "--repair", ok=1)  # whoever has a copy of the place can still put it back
+        done = store.fsck("--cloud", "--repair", ok=1)  # a copy of the remote can still be put back
         check_in("put a copy of it back", done.err, "fsck --cloud --repair without the only copy")
         check_eq(store.cloud.manifests(), [], "manifests after that")
 
 
 @test
-def what_a_cloud_has_lost_for_good_can_be_given_up():
-    """Evicted parts, and what came with a clone: roots go on without them."""
-    def goes_on(where, place):
-        """Without the option nothing is given up; with it the store is whole again, and another place gets a new root."""
+def what_a_cloud_has_lost_for_good_can_be_discarded():
+    """The loss hits evicted parts and a clone's inherited segments. Roots can still be published afterwards."""
+    def check_discard(where, url):
+        """Nothing is discarded without --give-up. With it the store is consistent again, and a new root reaches another remote."""
         where.umount()
         told = where.store.fsck("--cloud", "--repair", ok=(0, 1))
         check_in("--allow-data-loss", told.err, "what fsck says of bytes that are nowhere")
@@ -1993,7 +1993,7 @@ def what_a_cloud_has_lost_for_good_can_be_given_up():
         flush(where)
         check_eq(cloud_of(where)["root_seq"], root["seq"], "the root in the cloud")
         where.umount()
-        protofs("clone", place, f"{where.store.base}/anew", "--full")
+        protofs("clone", url, f"{where.store.base}/anew", "--full")
 
     with clouded("--disk-max", "16M") as store, store.mount("segment_size=4M") as mnt:
         for _ in range(6):
@@ -2006,7 +2006,7 @@ def what_a_cloud_has_lost_for_good_can_be_given_up():
         shutil.rmtree(store.cloud.dir)
         os.makedirs(f"{store.base}/another/roots")
         write(store / "cloud.conf", read(store / "cloud.conf").replace(b"/bucket", b"/another"))
-        goes_on(mnt, f"file://{store.base}/another")
+        check_discard(mnt, f"file://{store.base}/another")
 
     with clouded() as store, store.mount() as mnt:
         lost = put(mnt, random_bytes(3 * BLOCK))
@@ -2018,11 +2018,11 @@ def what_a_cloud_has_lost_for_good_can_be_given_up():
             flush(there)
             there.umount()
             shutil.rmtree(f"{store.cloud.dir}/wal/{lost.segment}")
-            goes_on(there, store.cloud.url)
+            check_discard(there, store.cloud.url)
 
 
 @test
-def a_lost_manifest_is_said_anew():
+def a_lost_manifest_is_uploaded_again():
     """The owner has all that it said, also where nothing is left there."""
     for everything in (False, True):
         with clouded() as store, store.mount() as mnt:
@@ -2043,7 +2043,7 @@ def a_lost_manifest_is_said_anew():
 
 
 @test
-def a_manifest_that_nobody_needs_is_missed_by_fsck_alone():
+def only_fsck_misses_an_unneeded_manifest():
     with clouded() as store, store.mount() as mnt:
         for _ in range(5):
             put(mnt, random_bytes(100))
@@ -2055,7 +2055,7 @@ def a_manifest_that_nobody_needs_is_missed_by_fsck_alone():
         os.unlink(third)
         with cloned(store) as other:
             check_in("missing: manifest 3", other.fsck("--cloud", "--repair", ok=1).err, "fsck of a clone")
-        check(not os.path.exists(third), "a clone has written to the place")
+        check(not os.path.exists(third), "a clone has written to the remote")
         check_in("which no reader needs", store.fsck("--cloud", ok=1).err, "fsck --cloud")
         check_in("(repaired)", store.fsck("--cloud", "--repair").err, "fsck --cloud --repair")
         check_in("cloud: clean", store.fsck("--cloud").out, "fsck --cloud after the repair")
@@ -2078,7 +2078,7 @@ def what_scrub_misses_in_the_cloud_is_uploaded_again():
         refused("scrub", mnt, "--quick", code=2, says=["--cloud"])
         mnt.umount()
 
-        # Whoever does not have the bytes either cannot say that all is there. All else goes on.
+        # A store that lacks the bytes too must not report the remote as complete. Other uploads continue.
         os.unlink(key)
         with cloned(store, "--accept") as other, other.mount() as there:
             check_eq(read(there / f"wal/{name}"), segments[name][:BLOCK], "what is left")
@@ -2087,7 +2087,7 @@ def what_scrub_misses_in_the_cloud_is_uploaded_again():
         with cloned(store, "--take-over") as other, other.mount(QUICK) as there:
             os.unlink(key)
             refused("scrub", there, "--cloud", "--quick", says=[f"{BLOCK:020}"])
-            wait_for(lambda: cloud_of(there)["state"] == "failed", "a word about bytes that nobody has")
+            wait_for(lambda: cloud_of(there)["state"] == "failed", "a failure report about bytes that exist nowhere")
             check_in("only a copy of the cloud", upload(there), ".ctl/upload")
             check_errno(errno.EROFS, "a flush", flush, there)
             put(there, b"new")
@@ -2097,7 +2097,7 @@ def what_scrub_misses_in_the_cloud_is_uploaded_again():
 
 @test
 def a_backup_of_a_clone_fetches_each_segment_once():
-    """What came with the clone never changes, and the manifests have its sums: a copy of it needs no comparison."""
+    """Inherited segments never change, and the manifests have their checksums, so a backup of them needs no comparison."""
     with clouded() as store, store.mount() as mnt:
         data = random_bytes(40 * BLOCK)
         pointer = put(mnt, data)
@@ -2180,7 +2180,7 @@ def a_bucket_directory_is_restored():
                 check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")
                 check_eq(stats(there)["cloud"], None, "the cloud of a restored store")
                 put(there, b"and it can be written to")
-        # Nothing but the manifest's sum knows what the byte was.
+        # Only the manifest's checksum can detect the flipped byte.
         flip(f"{store.base}/download/wal/{pointer.segment}/{BLOCK:020}", 77)
         refused("restore", f"{store.base}/download", f"{store.base}/damaged", says=[pointer.segment, "corrupt"])
 
@@ -2205,7 +2205,7 @@ def a_bucket_that_has_lost_an_object_gives_back_the_rest():
                 want = segments | {name: segments[name][:BLOCK]}
                 check_eq({n: d for n, d in wal(there).items() if n in want}, want, "the restored segments")
                 check_eq(Pointer.of_json(read(there / "space/space_root")), pointer, "the restored root")
-                check_eq(read(there / "space/notes"), b"a small file", "the small file")
+                check_eq(read(there / "space/notes"), b"a small file", "the auxiliary file")
         # A root whose atom is lost is refused, as it is of a backup.
         files, = (n for n, data in segments.items() if b"a small file" in data)
         for lost in (files, pointer.segment):
@@ -2216,7 +2216,7 @@ def a_bucket_that_has_lost_an_object_gives_back_the_rest():
 
 @test
 def a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
-    """All segments of such a store were copied in; of a clone nothing but the manifest says which have small files."""
+    """All segments of a restored store were imported; in a clone, only the manifest says which hold auxiliary files."""
     with clouded() as store, store.mount() as mnt:
         _, pointer = fill(mnt)
         mnt.umount()
@@ -2230,7 +2230,7 @@ def a_lost_object_of_a_restored_store_is_no_doubt_about_small_files():
                 os.unlink(f"{other.cloud.dir}/wal/{pointer.segment}/{0:020}")
                 with third.mount() as last:
                     check_errno(errno.EIO, "reading the lost object", read, last / f"wal/{pointer.segment}")
-                    check_eq(read(last / "space/notes"), b"a small file", "the small file of the clone")
+                    check_eq(read(last / "space/notes"), b"a small file", "the auxiliary file of the clone")
                     write(last / "space/new", b"new")
 
 
@@ -2295,7 +2295,7 @@ def the_first_mount_with_a_cloud_is_remembered():
 
 
 @test
-def wrong_use_is_told():
+def wrong_usage_is_reported():
     with Store() as store:
         mnt = make_dir(store, "m")
 

@@ -77,13 +77,13 @@ def a_bucket_deletes_many_objects_in_one_request():
 
 
 @test
-def a_bucket_that_refuses_to_delete_is_told_of_once():
+def a_bucket_that_refuses_deletes_is_reported_once():
     with faulty() as (server, store), store.mount("bucket_keep=1s") as mnt:
         name = segment_of(mnt)
         flush(mnt)
         server.fault("status", method="DELETE", times=None, status=403, code="AccessDenied")
         os.unlink(f"{mnt}/space/{name}")
-        wait_for(lambda: "refuses to delete" in read_text(mnt.logs[-1]), "a word about it")
+        wait_for(lambda: "refuses to delete" in read_text(mnt.logs[-1]), "a message about it")
         put(mnt, b"uploading goes on")
         flush(mnt)
         # A flush returns when the bytes are there, and the uploader may still have something to look at.

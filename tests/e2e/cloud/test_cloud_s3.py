@@ -23,7 +23,7 @@ def fill(mnt, size=5 * BLOCK + 3):
 
 
 def whole_life(store, *options, says="idle", log_says=""):
-    """Write, burn, clone, read, take over, go on."""
+    """Write, lose the store, clone, read, take over, write again."""
     with store.mount(*options) as mnt:
         segments, pointer = fill(mnt)
         check_uploaded(store, mnt)
@@ -53,7 +53,7 @@ def rgw_for_a_whole_life():
 
 
 @test
-def on_rgw_the_owner_puts_a_damaged_object_anew():
+def on_rgw_the_owner_uploads_a_damaged_object_again():
     with S3Store(rgw()) as store:
         with store.mount() as mnt:
             segments, pointer = fill(mnt)
@@ -69,8 +69,8 @@ def on_rgw_the_owner_puts_a_damaged_object_anew():
 
 
 @test
-def whoever_may_not_write_there_is_told():
-    """A key that reads and does not put: nothing waits for it without a word."""
+def missing_write_permission_is_reported():
+    """With read-only credentials, a write that waits for the remote says why."""
     with faulty("--durability", "cloud") as (server, store):
         with store.mount() as mnt:
             fill(mnt)
@@ -85,7 +85,7 @@ def whoever_may_not_write_there_is_told():
         putting.stdin.close()
         ready, _, _ = select.select([putting.stderr], [], [], 30)
         putting.kill()
-        check(ready, "protofs put waits without a word")
+        check(ready, "protofs put waits without a message")
         check_in(b"AccessDenied", putting.stderr.read(), "what protofs put says")
         putting.stderr.close()
         putting.wait()
@@ -118,7 +118,7 @@ def a_brown_out_and_a_restart_are_not_felt():
         slowest = longest_commit(mnt, 1.0)
         wait_for(state_is(mnt, "waiting", "busy"), "an uploader that waits")
         text = cloud_of(mnt)["error"]
-        check(slowest < PROMPT, f"a commit took {slowest:.2f} s while S3 was away")
+        check(slowest < PROMPT, f"a commit took {slowest:.2f} s while S3 was unreachable")
         server.start_gateway()
         check_uploaded(store, mnt)
         check_eq(cloud_of(mnt)["state"], "idle", "the state once all is there")
@@ -165,7 +165,7 @@ def a_server_that_is_not_there_is_waited_for_and_named():
             wait_for(state_is(mnt, "waiting"), "an uploader that waits")
             check_in("connect", errors_text(mnt).lower(), "the cause in .ctl/errors")
             wait_for(lambda: "next attempt in" in upload_text(mnt), "the next attempt in .ctl/upload")
-            check(cloud_of(mnt)["bytes_behind"] > 0, "nothing is behind, though nobody took it")
+            check(cloud_of(mnt)["bytes_behind"] > 0, "nothing is behind, though the server accepted nothing")
             with prompt("an unmount without a server"):
                 mnt.umount()
 
@@ -185,7 +185,7 @@ def wrong_credentials_pause_the_upload_and_say_so():
                 time.sleep(1)
                 more = sum(cloud_of(mnt)["requests"].values()) - before
                 seconds = time.monotonic() - start
-                check(more <= 3 * seconds, f"{more} requests within {seconds:.1f} s to somebody who refuses")
+                check(more <= 3 * seconds, f"{more} requests within {seconds:.1f} s to a server that refuses them")
                 check_no_secret(store, mnt, "quite-another-secret", server.secret_key)
             with store.mount() as mnt:
                 check_uploaded(store, mnt)
@@ -199,7 +199,7 @@ def a_bucket_with_object_lock_takes_everything():
 
 
 @test
-def what_a_server_refuses_is_told_from_a_server_that_is_away():
+def a_refusal_is_distinguished_from_an_unreachable_server():
     with faulty() as (server, store), store.mount() as mnt:
         refuses = server.fault("status", status=400, code="InvalidRequest", message="no such thing here", times=None)
         put(mnt, b"x")
@@ -212,7 +212,7 @@ def what_a_server_refuses_is_told_from_a_server_that_is_away():
         wait_for(lambda: "WAITING: it answers with an error" in upload_text(mnt), "a server that is busy")
         check_in("522", upload_text(mnt), ".ctl/upload")
         busy.times = 0
-        wait_for(state_is(mnt, "idle"), "an upload that goes on")
+        wait_for(state_is(mnt, "idle"), "the upload to resume")
 
 
 @test
@@ -220,7 +220,7 @@ def an_empty_bucket_on_another_server_gets_nothing_unasked():
     with faulty() as (server, store), FaultServer(seed=SEED) as other, store.mount() as mnt:
         fill(mnt)
         flush(mnt)
-        check_errno(errno.ENOENT, "accepting what nobody has asked", write, mnt / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
+        check_errno(errno.ENOENT, "accepting when nothing is pending", write, mnt / ".ctl/accept", b"cloud", flags=os.O_WRONLY)
         other.make_bucket("bucket")
         mnt.remount(QUICK, f"endpoint={other.endpoint}")
         put(mnt, b"more")
@@ -275,7 +275,7 @@ def a_bucket_that_is_made_later():
             check_in("NoSuchBucket", upload_text(mnt), ".ctl/upload")
             server.make_bucket("bucket")
             mnt.remount()  # by itself it looks again once a minute
-            wait_for(state_is(mnt, "idle"), "an upload that goes on")
+            wait_for(state_is(mnt, "idle"), "the upload to resume")
             check_uploaded(store, mnt)
 
 
@@ -342,7 +342,7 @@ def a_server_that_hangs_takes_no_memory():
         name = f"{mnt}/space/{new_uuid()}"
         for _ in range(200):
             append(name, b"y" * MIB)
-        wait_for(state_is(mnt, "waiting"), "a word about a server that hangs")
+        wait_for(state_is(mnt, "waiting"), "a report of a server that hangs")
         check_eq(cloud_of(mnt)["failures"], 0, "requests that had failed by then")
         check_in("nothing has come or gone", upload_text(mnt), ".ctl/upload")
         grown = mnt.daemon.memory()[1] - before
@@ -357,7 +357,7 @@ def a_server_that_hangs_takes_no_memory():
 
 
 @test
-def who_reads_from_a_server_that_hangs_holds_up_nobody():
+def a_read_from_a_server_that_hangs_blocks_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
         pointer = put(mnt, random_bytes(48 * MIB))
         flush(mnt)
@@ -385,8 +385,8 @@ def who_reads_from_a_server_that_hangs_holds_up_nobody():
 
 
 @test
-def who_waits_for_a_server_that_hangs_can_be_ended():
-    """By Ctrl-C and its like, also after a signal that ended nobody: the kernel tells the daemon of the first one only."""
+def a_process_waiting_for_a_server_that_hangs_can_be_killed():
+    """Fatal signals such as Ctrl-C work even after a handled signal, although the kernel reports only the first to the daemon."""
     with faulty() as (server, store), store.mount() as mnt:
         pointer = put(mnt, random_bytes(48 * MIB))
         flush(mnt)
@@ -428,7 +428,7 @@ def who_waits_for_a_server_that_hangs_can_be_ended():
 
 
 @test
-def small_files_on_a_server_that_hangs_hold_up_nobody():
+def auxiliary_files_on_a_server_that_hangs_block_nothing_else():
     with faulty() as (server, store), store.mount() as mnt:
         for n in range(24):
             write(mnt / f"space/f{n}", random_bytes(200_000))
@@ -509,7 +509,7 @@ def what_is_gone_or_damaged_up_there_is_said_loudly():
 
 @test
 def a_mount_needs_no_server_for_its_small_files():
-    """They stay when the store has to shrink: a machine that starts while S3 is away has its mount."""
+    """Auxiliary files are never evicted, so a machine that starts while S3 is unreachable can still mount."""
     with faulty("--disk-max", "24M") as (server, store), store.mount("segment_size=4M") as mnt:
         files = {f"small{n}": random_bytes(rng.randrange(20_000)) for n in range(20)}
         for name, data in files.items():
@@ -518,13 +518,13 @@ def a_mount_needs_no_server_for_its_small_files():
             mnt.remount()
             for _ in range(40):
                 put(mnt, random_bytes(MIB))
-            wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "parts that leave the disk")
+            wait_for(lambda: stats(mnt)["parts_evicted"] > 0, "evicted parts")
             flush(mnt)
             mnt.kill9()
             hang = server.fault("hang", seconds=600, times=None)
             mark = server.mark()
             mnt.start()
-            check_eq({name: read(mnt / f"space/{name}") for name in files}, files, "the small files while S3 hangs")
+            check_eq({name: read(mnt / f"space/{name}") for name in files}, files, "the auxiliary files while S3 hangs")
             check_eq(server.count("GET", "*/wal/*", mark), 0, "blocks that a mount asked for")
             hang.times = 0
             mnt.kill9()
@@ -546,7 +546,7 @@ def an_owner_whose_put_comes_late_overwrites_nothing():
             server.conditional = conditional
             with store.mount() as mnt:
                 fill(mnt)
-                # The old owner's PUTs are lost on their way, and arrive when somebody else has taken over.
+                # The old owner's PUTs are delayed, and arrive after another store has taken over.
                 late = server.fault("late", seconds=3, method="PUT", times=None)
                 with contextlib.suppress(Failure, OSError):
                     put(mnt, random_bytes(3 * BLOCK))
@@ -576,7 +576,7 @@ def an_owner_whose_put_comes_late_overwrites_nothing():
 
 
 @test
-def of_two_that_take_over_at_once_one_goes_on():
+def of_two_concurrent_takeovers_one_wins():
     server = rgw()
     with S3Store(server) as store:
         with store.mount() as mnt:
@@ -601,7 +601,7 @@ def of_two_that_take_over_at_once_one_goes_on():
 # ---- A bucket that lies --------------------------------------------------------------------------
 
 def hostile_manifests(good):
-    """Texts in the place of a manifest."""
+    """Malformed replacements for a manifest."""
     value = json.loads(good)
     yield from (b"", b"{}", b"[]", b"null", b"\0" * 100, b"{" * 100_000, good[:-10], good + b" trailing", b"\xff\xfe" + good)
     for name, wrong in (("n", 10**30), ("n", -1), ("block_size", 1), ("block_size", 1 << 60), ("owner", "../../etc"),
@@ -639,7 +639,7 @@ def a_hostile_bucket_makes_no_clone_and_no_harm():
 
 
 @test
-def a_bucket_of_somebody_else_is_left_alone():
+def another_stores_bucket_is_left_alone():
     with faulty() as (server, store):
         server.put("bucket", f"{PREFIX}/photo.jpg", b"not ours")
         server.put("bucket", f"{PREFIX}/roots/readme.txt", b"not ours")
@@ -648,7 +648,7 @@ def a_bucket_of_somebody_else_is_left_alone():
             check_uploaded(store, mnt)
         for name in ("photo.jpg", "roots/readme.txt"):
             check_eq(server.buckets["bucket"][f"{PREFIX}/{name}"].data, b"not ours", name)
-    # A store that was never uploaded to this place, where another one's manifests are.
+    # A store that never uploaded to this remote, which holds another store's manifests.
     with FaultServer() as server, S3Store(server) as store:
         with store.mount() as mnt:
             fill(mnt)

@@ -269,7 +269,7 @@ def profiles_of_the_home_directory():
 
 
 @test
-def an_expired_token_is_read_anew():
+def an_expired_token_is_reloaded():
     with FaultServer() as server, temporary_dir() as top:
         server.make_bucket("bucket")
         path = os.path.join(top, "credentials")
@@ -301,7 +301,7 @@ def an_expired_token_of_the_environment_is_refused():
 
 
 @test
-def a_wrong_region_is_named_or_mended():
+def a_wrong_region_is_reported_or_corrected():
     with FaultServer(region="eu-central-1") as server:
         server.make_bucket("bucket")
         with Probe("s3://bucket", *QUICK, env=server.environment(AWS_REGION="us-west-2")) as probe:
@@ -345,7 +345,7 @@ def a_clock_that_is_an_hour_off_is_corrected():
 # ---- How to get there ----------------------------------------------------------------------------
 
 @test
-def nobody_listens():
+def a_port_without_a_listener():
     port = free_ports(1)[0]
     env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}"}
     with Probe("s3://bucket", *BARE, env=env) as probe:
@@ -360,7 +360,7 @@ def nobody_listens():
 
 
 @test
-def a_name_that_nobody_knows():
+def an_unknown_host_name():
     need("unshare")
     env = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "bbbbbbbb", "AWS_ENDPOINT_URL": "https://s3.nowhere.invalid:9"}
     wrapper = ("unshare", "-n") if os.geteuid() == 0 else ("unshare", "-rn")
@@ -476,7 +476,7 @@ def retry_after_is_kept():
 
 
 @test
-def a_storm_that_does_not_end_is_given_up():
+def retries_end_in_an_endless_storm():
     with faults(*SHORT) as (server, probe):
         server.fault("status", status=503, code="SlowDown", times=None)
         with prompt("a deadline of 3 s"):
@@ -504,7 +504,7 @@ def a_storm_over_many_blocks_loses_nothing():
 
 @test
 def a_hang_ends():
-    """Each of them long before the server would go on."""
+    """Each request times out long before the server would answer."""
     with faults(*QUICK, "--stall-ms", 3000) as (server, probe):
         server.fault("hang", method="PUT", seconds=600)
         must(probe.put(block(0), b"1"))
@@ -592,7 +592,7 @@ def stop_ends_what_waits():
             check_eq(server.count(), 1, "requests")
 
 
-# ---- A PUT that nobody knows the end of ----------------------------------------------------------
+# ---- A PUT whose outcome is not known - ----------------------------------------------------------
 
 @test
 def a_put_that_took_effect_and_timed_out_is_done():
@@ -670,7 +670,7 @@ def a_wrong_etag_is_damage():
     with faults(*SHORT) as (server, probe):
         must(probe.put(block(0), b"data"))
         for etag in ('"00000000000000000000000000000000"', '"' + "f" * 32 + '"'):
-            # What the block's writer recorded is the better witness; the ETag is one where that got lost.
+            # The checksum that the uploader recorded takes precedence; the ETag is the fallback if that is missing.
             found = server.fault("header", set={"etag": etag}, drop=["x-amz-meta-xxh3"], method="GET", times=None)
             must(probe.get(block(0)), (BADMSG, TIMEDOUT), "ETag")
             found.times = 0
@@ -762,7 +762,7 @@ def pages_are_followed():
         server.page_max = 10
         mark = server.mark()
         check_eq(len(must(probe.list("wal/", sorted(keys)[39]))["keys"]), 30, "keys behind the 40th")
-        check(server.count("LIST", since=mark) <= 4, "pages that nobody asked for")
+        check(server.count("LIST", since=mark) <= 4, "pages that were not needed")
 
 
 ODD = ("wal/", "wal", "roots/x", "owner2", "../owner", "wal/%2e%2e/x", "a b", "ü", "\U0001f4be", "x" * 900, "wal//", "roots/+1",

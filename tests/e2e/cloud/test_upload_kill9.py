@@ -47,11 +47,11 @@ class Writer:
 
 def check_content(source, writer):
     """What was acknowledged to the client is in what the bucket gives back."""
-    place = bare_restore.Place(source)
+    remote = bare_restore.Place(source)
     streams = {}
     for uuid in {writer.segment, *(atom[0].segment for atom in writer.atoms)}:
         pieces = []
-        place.copy(uuid, pieces.append)
+        remote.copy(uuid, pieces.append)
         streams[uuid] = b"".join(pieces)
     at = 0
     for data in writer.frames:
@@ -114,9 +114,9 @@ def what_is_acknowledged_at_cloud_survives_the_machine():
         # The store is gone.
         source = source_of(server, bucket)
         check_content(source, writer)
-        place = bare_restore.Place(source)
+        remote = bare_restore.Place(source)
         if writer.acknowledged:
-            root = place.manifest(place.manifests[-1])["root"]
+            root = remote.manifest(remote.manifests[-1])["root"]
             check_eq(root["transaction_id"], writer.segment, "the segment of the newest root")
             check_in(root["offset"], writer.published[writer.acknowledged - 1:], "the newest root of the newest manifest")
         check(writer.frames or writer.atoms, "nothing was written")

@@ -17,12 +17,12 @@ def segments_in(directory):
 
 
 def copy_in(target, mnt, order):
-    """Copies a backup into wal/in/, sums first or last."""
+    """Copies a backup into wal/in/, with the .sum files first or last."""
     data = segments_in(f"{target}/wal")
     sums = sorted(n for n in os.listdir(f"{target}/wal") if n.endswith(".sum") and n.removesuffix(".sum") in data)
     for name in {"sums first": sums + data, "sums last": data + sums}[order]:
         run(["cp", f"{target}/wal/{name}", f"{mnt}/wal/in/{name}"])
-    # One that began after the sums were copied: no root of the backup needs it, but it is welcome.
+    # A segment created after the .sum files were copied: no root of the backup needs it, but it is accepted.
     for name in set(data) - {name.removesuffix(".sum") for name in sums}:
         write(f"{mnt}/.ctl/accept", name.encode(), os.O_WRONLY)
     wait_for(lambda: set(data) <= set(segments_in(f"{mnt}/wal")), "the copied segments to appear in wal/")

@@ -121,15 +121,15 @@ class Place:
 
 
 def restore(source, directory):
-    place = Place(source)
+    remote = Place(source)
     os.makedirs(directory, exist_ok=True)
     lengths = {}
-    for uuid in place.segments:
+    for uuid in remote.segments:
         with open(os.path.join(directory, uuid), "wb") as file:
-            lengths[uuid] = place.copy(uuid, file.write)
-    if place.manifests:
+            lengths[uuid] = remote.copy(uuid, file.write)
+    if remote.manifests:
         with open(os.path.join(directory, "manifest.json"), "w") as file:
-            json.dump(place.manifest(place.manifests[-1]), file)
+            json.dump(remote.manifest(remote.manifests[-1]), file)
     return lengths
 
 
@@ -165,10 +165,10 @@ def compare(source, store, complete=True):
     What differs, as a list of texts. COMPLETE: the segments are there to their ends; otherwise the store may be ahead. An open
     part is longer than what is valid in it, so COMPLETE wants a store that was stopped cleanly.
     """
-    place, problems = Place(source), []
+    remote, problems = Place(source), []
     directory = os.path.join(store, "segments")
     local = {uuid: Segment(os.path.join(directory, uuid)) for uuid in os.listdir(directory)}
-    for uuid, pieces in place.segments.items():
+    for uuid, pieces in remote.segments.items():
         if uuid not in local:
             problems.append(f"{uuid} is up there, and not in the store")
             continue
@@ -177,15 +177,15 @@ def compare(source, store, complete=True):
             if theirs != ours:
                 at = next((i for i, (a, b) in enumerate(zip(theirs, ours)) if a != b), min(len(theirs), len(ours)))
                 problems.append(f"{piece.key}: differs from byte {piece.start + at} on ({len(theirs)} bytes there, {len(ours)} here)")
-    if place.manifests != list(range(1, len(place.manifests) + 1)):
-        problems.append(f"manifests are not numbered without a gap: {place.manifests[:5]}...{place.manifests[-5:]}")
-    for uuid, length in place.known_lengths().items():
-        if place.length(uuid) < length:
-            problems.append(f"{uuid}: a manifest counts {length} bytes, and {place.length(uuid)} are there")
+    if remote.manifests != list(range(1, len(remote.manifests) + 1)):
+        problems.append(f"manifests are not numbered without a gap: {remote.manifests[:5]}...{remote.manifests[-5:]}")
+    for uuid, length in remote.known_lengths().items():
+        if remote.length(uuid) < length:
+            problems.append(f"{uuid}: a manifest counts {length} bytes, and {remote.length(uuid)} are there")
     if complete:
         for uuid, segment in local.items():
-            if place.length(uuid) != segment.length:
-                problems.append(f"{uuid}: {place.length(uuid)} of {segment.length} bytes are there")
+            if remote.length(uuid) != segment.length:
+                problems.append(f"{uuid}: {remote.length(uuid)} of {segment.length} bytes are there")
     return problems
 
 

@@ -80,14 +80,14 @@ def wal(mnt):
 # ---- What is up there ----------------------------------------------------------------------------
 
 def check_uploaded(store, mnt):
-    """All is there, byte for byte, by the word of a client that shares no code."""
+    """Verifies the remote byte for byte, with a client that shares no code with protofs."""
     flush(mnt)
     segments, source = wal(mnt), store.source()
-    place = bare_restore.Place(source)
+    remote = bare_restore.Place(source)
     for uuid, data in segments.items():
         pieces = []
         if data:
-            place.copy(uuid, pieces.append)
+            remote.copy(uuid, pieces.append)
             check_eq(b"".join(pieces), data, f"segment {uuid} up there")
 
 
@@ -128,13 +128,13 @@ def check_same(source, store, complete, what):
 
 
 def check_chain(source):
-    """Each manifest names the sum of the one before."""
-    place, before = bare_restore.Place(source), None
-    for number in place.manifests:
+    """Each manifest contains the checksum of its predecessor."""
+    remote, before = bare_restore.Place(source), None
+    for number in remote.manifests:
         data = source.get(f"roots/{number:020d}")
         value = json.loads(data)
         check_eq(value["n"], number, "number of a manifest")
         if before is not None:
             check_eq(value["previous"], xxh3(before), f"what manifest {number} says of the one before")
         before = data
-    return len(place.manifests)
+    return len(remote.manifests)

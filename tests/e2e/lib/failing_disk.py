@@ -118,7 +118,7 @@ class FailingDisk:
         wait_for(lambda: self.word(POWER) == POWER_OFF, "the power is off")
 
     def boot(self):
-        """After the cut, when nobody uses the disk any more. The kernel forgets all that it knew of it."""
+        """Call after the power cut, once no process uses the disk. Drops all that the kernel has cached of it."""
         wait_for(lambda: run(["umount", self.path], ok=None).code == 0, "the disk is unmounted")
         run(["blockdev", "--flushbufs", self.loop])
         self.word(POWER, POWER_ON)

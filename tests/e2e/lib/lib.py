@@ -201,7 +201,7 @@ def shell(script, **kwargs):
 
 
 def protofs(*args, **kwargs):
-    """Runs a verb of the program."""
+    """Runs a subcommand of protofs."""
     return run([PROTOFS, *args], **kwargs)
 
 
@@ -241,7 +241,7 @@ BAD_OUTPUT = re.compile(
 
 
 def check_output(text, who):
-    """Fails when TEXT, what a program of ours printed, holds a report that nobody may overlook."""
+    """Fails if TEXT, the output of one of our programs, contains a report that BAD_OUTPUT matches."""
     found = BAD_OUTPUT.search(text)
     if found:
         start = max(0, found.start() - 500)
@@ -393,7 +393,7 @@ def children_of(pid):
 
 
 def pause(pid):
-    """SIGSTOP, and waits until it has stopped all threads of PID: on a busy machine some go on working for a while."""
+    """Sends SIGSTOP and waits until all threads of PID have stopped: on a busy machine some keep running for a while."""
     def runs(task):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/stat") as file:
             return file.read().rpartition(")")[2].split()[0] not in "TtZX"
@@ -519,7 +519,7 @@ class Mount:
         self.ended()
 
     def clean(self):
-        """Removes a dead mount, also when somebody still has files open in it."""
+        """Removes a dead mount, even if a process still has files open in it."""
         done = None
         for flag in ("-u", "-uz"):
             if not is_mounted(self.path):
@@ -807,7 +807,7 @@ def errors_text(mnt):
 
 
 def wait_durable(mnt, segment, size):
-    """Until SIZE bytes of SEGMENT are durable, though nobody asked for it."""
+    """Waits until SIZE bytes of SEGMENT are durable, without requesting a sync."""
     wait_for(lambda: os.getxattr(f"{mnt}/wal/{segment}", "user.protofs.durable").startswith(b"local=%d " % size),
              f"{size} durable bytes of {segment}")
 
@@ -843,7 +843,7 @@ TIMEOUT = float(os.environ.get("TEST_TIMEOUT") or 1700)  # below ctest's limit: 
 
 
 def _watchdog(seconds):
-    """Frees whoever hangs: a dead daemon's mount answers ENOTCONN, so the test fails and says where."""
+    """Unblocks a hung test: once the daemon is dead its mount returns ENOTCONN, so the test fails with a traceback."""
 
     def bite():
         sys.stderr.write(f"\nwatchdog: not done after {seconds:g} s; the threads are at:\n")

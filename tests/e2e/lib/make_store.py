@@ -59,12 +59,12 @@ class Contents:
 
 
 def dull(number, size):
-    """SIZE bytes that no other NUMBER has, and that take no room in an archive."""
+    """SIZE bytes that are unique to NUMBER and compress to almost nothing."""
     return (b"%015d\n" % number * (size // 16 + 1))[:size]
 
 
 def small_files_with_a_past(contents):
-    """Changed in place, renamed over each other, removed, and moved to another segment by a compaction."""
+    """Auxiliary files that were edited in place, renamed over each other, removed, and relocated by a compaction."""
     space = f"{contents.mnt}/space"
     contents.file("large", dull(4, 1 << 20))
     for n in range(200):
@@ -138,10 +138,10 @@ def fill(contents):
 
 
 def evict(contents):
-    """Writes until parts have left the disk for the cloud."""
+    """Writes until some parts have been evicted."""
     number = 10
     while not stats(contents.mnt)["parts_evicted"]:
-        check(number < 30, "no part has left the disk")
+        check(number < 30, "no part was evicted")
         contents.put(dull(number, PART - 100_000))
         flush(contents.mnt)
         number += 1

@@ -67,7 +67,7 @@ class Steps:
         if self.count == self.crash_at:
             os.kill(os.getpid(), signal.SIGKILL)
         if self.count == self.pause_at:
-            # The test now does what it wants, and then says that we may go on.
+            # The test now acts, and then sends a line to resume this client.
             print(f"at {self.count} {function.__name__}", flush=True)
             sys.stdin.readline()
         return function(*args, **kwargs)
@@ -96,7 +96,7 @@ class Space:
             pass
         sizes = {}
         for n, name in enumerate(sys(os.listdir, self.path)):
-            # The first ones are steps; the directory grows, and a sweep over all steps has to end.
+            # Only the first calls count as steps: the directory grows, and a test that tries every step must end.
             try:
                 info = (sys if n < 3 else Steps())(os.stat, self.at(name))
             except FileNotFoundError:
@@ -141,7 +141,7 @@ class Space:
         sys(os.close, fd)
 
     def lock(self):
-        """Returns the locked descriptor. ProtoDB goes on without the lock after 5 s; we raise TimeoutError."""
+        """Returns the locked descriptor. ProtoDB proceeds without the lock after 5 s; we raise TimeoutError."""
         sys = self.sys
         fd = sys(os.open, self.at("space_root.lock"), os.O_RDWR | os.O_CREAT, 0o777)
         deadline = time.monotonic() + LOCK_TIMEOUT_S
@@ -321,7 +321,7 @@ class Client:
         return root
 
     def read_current(self):
-        """The newest root. Its atom is read too, unless it is still in our own buffer: nobody builds on nothing."""
+        """The newest root. Its atom is read too, to verify that it exists, unless it is still in our own buffer."""
         root = self.space.read_root()
         if root and not (root[0] == self.segment.name and root[1] >= self.segment.end):
             Reader(self.space).atom(root)

@@ -129,7 +129,7 @@ class FaultServer:
         self.expired = set()      # access keys, or session tokens
         self.buckets = {}         # name -> {key: Object}
         self.conditional = True   # False: 501 to If-None-Match
-        self.locked = False       # as with Object Lock: nothing is taken without a sum of the body
+        self.locked = False       # as with Object Lock: a PUT needs a checksum of its body
         self.clock_offset_s = 0   # of this server's clock
         self.page_max = 1000      # entries of a listing
         self.shared = {} if share else None  # payload hash -> Object: equal bodies take memory once
@@ -165,7 +165,7 @@ class FaultServer:
         return self
 
     def stop(self):
-        """Ends all connections. start(server.port) goes on with the same objects."""
+        """Closes all connections. start(server.port) resumes with the same objects."""
         self._stopping.set()
         if self._listener:
             with contextlib.suppress(OSError):
@@ -272,7 +272,7 @@ class FaultServer:
         except Gone as gone:
             reset = gone.reset
         except (OSError, ValueError):
-            pass  # the client went away
+            pass  # the client disconnected
         finally:
             with self._lock:
                 self._open.discard(raw)

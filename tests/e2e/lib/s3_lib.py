@@ -214,7 +214,7 @@ def must(answer, code=0, text=()):
     for word in (text,) if isinstance(text, str) else text:
         check(word.lower() in answer["error"].lower(), f"{answer['command']}: {answer['error']!r} does not say {word!r}")
     if answer["code"] != 0:
-        check(answer["error"], f"{answer['command']}: code {answer['code']} without a word")
+        check(answer["error"], f"{answer['command']}: code {answer['code']} without a message")
     return answer
 
 

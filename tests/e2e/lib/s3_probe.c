@@ -308,7 +308,7 @@ static void *many_work(void *arg)
 		struct reterr err = {.code = 0};
 		char key[BLOCK_KEY_MAX + 1];
 
-		/* Whoever looks at the bucket knows what must be there. */
+		/* Predictable content, so that the test can verify the bucket. */
 		memset(data, (int)(i % 251), m->size);
 		(void)snprintf(key, sizeof(key), "wal/%s/%020" PRIu64, m->uuid, i * m->size);
 		int r = block_store_put(m->probe->store, key, data, m->size, BLOCK_NO_FRAME, &err);

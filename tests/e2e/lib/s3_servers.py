@@ -28,7 +28,7 @@ import s3_wire
 import unpacked
 
 START_TIMEOUT_S = 300
-TRIES = 3  # somebody else may take a port that was free
+TRIES = 3  # another process may take a port that was free
 PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -47,7 +47,7 @@ def _die_with_parent():
 
 
 def free_ports(count):
-    """COUNT different ports that nobody listens at now."""
+    """COUNT different ports that are free now."""
     sockets = [socket.socket() for _ in range(count)]
     try:
         for one in sockets:
@@ -156,7 +156,7 @@ class Server:
         return os.path.join(self.dir, *names)
 
     def environment(self, tls=False, **more):
-        """What a client of this server needs in its environment; others' settings are taken away by ''."""
+        """The environment variables that a client of this server needs. An empty value overrides an inherited setting."""
         found = {"AWS_ACCESS_KEY_ID": self.access_key, "AWS_SECRET_ACCESS_KEY": self.secret_key,
                  "AWS_REGION": self.region, "AWS_ENDPOINT_URL": self.endpoint_tls if tls else self.endpoint}
         if tls:
@@ -193,7 +193,7 @@ class Server:
         return done.stdout
 
     def _await_port(self, port, name):
-        """Until somebody listens at PORT."""
+        """Waits until PORT accepts connections."""
         deadline = time.monotonic() + START_TIMEOUT_S
         while True:
             if self.processes[name].poll() is not None:
@@ -320,7 +320,7 @@ rgw dns name = localhost
         self._await_service()
 
     def stop_gateway(self):
-        """Nobody listens any more; what is stored stays."""
+        """Stops the gateway; the stored objects stay."""
         process = self.processes.pop("rgw")
         # Not by a kill: whatever changes buckets would wait 30 s for what the dead one had watched.
         process.terminate()

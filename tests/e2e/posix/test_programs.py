@@ -33,7 +33,7 @@ BACKUPS = {
 @test
 def backup_tools_take_and_return_all():
     need("rsync", "zip", "unzip")
-    # Access times, like a small file that is not synced, would let the log of files grow while a tool reads it.
+    # Access time updates, like an unsynced auxiliary file, would make the tree's log grow while a tool reads it.
     with Store() as store, store.mount("flush_interval=10m", "noatime") as mnt, temporary_dir() as d:
         for tool, (take, give) in BACKUPS.items():
             segments = fill(mnt)
@@ -120,7 +120,7 @@ def a_mount_says_what_it_hides():
 
 
 @test
-def a_terminal_is_told_where_files_go():
+def a_terminal_gets_a_hint_where_files_go():
     with Store() as store:
         mnt = f"{store.base}/mnt"
         os.mkdir(mnt)

@@ -283,7 +283,7 @@ def sums_are_what_they_say():
         for line in read_text(it.mnt / f"wal/{name}").splitlines():
             offset, length, digest = line.split()
             check_eq(int(offset), at, f"the offset of a line of {name}")
-            check_eq(digest, xxh3(data[at:at + int(length)]), f"the sum of {length} bytes at {at} of {name}")
+            check_eq(digest, xxh3(data[at:at + int(length)]), f"the checksum of {length} bytes at {at} of {name}")
             at += int(length)
         check_eq(at, len(data), f"bytes that {name} covers")
 
@@ -351,28 +351,28 @@ def cp_and_rsync_into_atoms_in():
 
 @test
 def root_copies_files_of_others():
-    """Owners are not kept, and nobody fails for it; modes and times are."""
+    """Owners are not preserved, and no tool fails because of that; modes and times are preserved."""
     if os.geteuid() != 0:
         skip("needs root to own nothing of it")
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         source = f"{tmp}/docs"
         os.mkdir(source)
-        write(f"{source}/doc.txt", b"of somebody else")
+        write(f"{source}/doc.txt", b"of another user")
         os.chmod(f"{source}/doc.txt", 0o640)
         for path in (f"{source}/doc.txt", source):
             os.utime(path, (10**9, 10**9))
             os.chown(path, 12345, 54321)
         ways = {"cp": "cp -a {0}/doc.txt {1}", "tar": "tar -C {0} -cf - doc.txt | tar -C {1} -xpf -", "rsync": "rsync -a {0}/ {1}"}
         for way, script in ways.items():
-            for place in ("space", "atoms/in"):
+            for directory in ("space", "atoms/in"):
                 if not have(way):
                     continue
-                shell(script.format(source, f"{mnt}/{place}/"))
-                check_eq(read(mnt / f"{place}/doc.txt"), b"of somebody else", f"{way} into {place}")
-                if place == "space":
+                shell(script.format(source, f"{mnt}/{directory}/"))
+                check_eq(read(mnt / f"{directory}/doc.txt"), b"of another user", f"{way} into {directory}")
+                if directory == "space":
                     info = os.stat(mnt / "space/doc.txt")
                     check_eq((oct(info.st_mode & 0o777), info.st_mtime, info.st_uid), ("0o640", 10**9, os.getuid()), way)
-                os.unlink(mnt / f"{place}/doc.txt")
+                os.unlink(mnt / f"{directory}/doc.txt")
         os.chmod(mnt / "space", 0o700)  # as tools do with what they have copied; it changes nothing
         check_eq(stat.filemode(os.stat(mnt / "space").st_mode), "drwxr-xr-x", "the mode of space/")
 

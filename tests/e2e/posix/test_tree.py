@@ -165,7 +165,7 @@ def access_times():
         # A look at the very moment of a change is not newer than it.
         wait_for(lambda: read(mnt / "file") and read_at(mnt / "file") > os.stat(mnt / "file").st_ctime_ns, "a later look")
         first = read_at(mnt / "file")
-        wait_for(lambda: time.clock_gettime_ns(COARSE) > first, "the coarse clock, whose time files get, to go on")
+        wait_for(lambda: time.clock_gettime_ns(COARSE) > first, "the coarse clock, which timestamps files, to advance")
         read(mnt / "file")
         check_eq(read_at(mnt / "file"), first, "after one more look")
         os.utime(mnt / "file", ns=(first - 25 * 3600 * 10**9, old))
@@ -218,7 +218,7 @@ def what_programs_ask_for():
 
 
 @test
-def who_changes_the_bytes_of_a_program_takes_its_set_id_bits():
+def changing_a_programs_bytes_clears_its_set_id_bits():
     if os.geteuid() != 0:
         skip("only root can be another user")
     with Store() as store, store.mount("allow_other") as mnt:
@@ -406,7 +406,7 @@ def files_of_a_backup_appear_while_it_is_copied_in():
         want = files_with_a_past(store, f"{store.base}/wal")
         for order in (sorted, lambda names: sorted(names, reverse=True)):
             with Store() as other, other.mount() as mnt:
-                check_eq(copy_in_and_look(f"{store.base}/wal", mnt, order), want, "files and small files")
+                check_eq(copy_in_and_look(f"{store.base}/wal", mnt, order), want, "files and auxiliary files")
                 append(mnt / "text", b", and more")
                 mnt.kill9()
                 mnt.start()
@@ -420,7 +420,7 @@ def a_store_with_files_takes_only_the_small_files_of_a_backup():
         write(mnt / "own", b"own")
         write(mnt / "space/own", b"own")
         want = ({"own": b"own"}, small | {"own": b"own"})
-        check_eq(copy_in_and_look(f"{store.base}/wal", mnt, sorted), want, "files and small files")
+        check_eq(copy_in_and_look(f"{store.base}/wal", mnt, sorted), want, "files and auxiliary files")
         check_in("Restore them into a new store", errors_text(mnt), ".ctl/errors")
         mnt.kill9()
         mnt.start()
@@ -429,7 +429,7 @@ def a_store_with_files_takes_only_the_small_files_of_a_backup():
 
 @test
 def a_full_disk():
-    """ENOSPC comes before bytes are accepted, nothing is lost by it, and removing files gives room again."""
+    """ENOSPC comes before bytes are accepted, nothing is lost, and removing files frees space."""
     if os.geteuid() != 0:
         skip("needs root to mount a small disk")
     with temporary_dir() as disk:
@@ -449,7 +449,7 @@ def a_full_disk():
                     check_eq(hashlib.sha256(read(mnt / f"{n}")).digest(), want, f"file {n}, which was synced")
                 for n in list(sums)[::2]:
                     os.unlink(mnt / f"{n}")
-                wait_for(lambda: try_write(mnt / "again", 20 * MIB), "room after half of the files were removed")
+                wait_for(lambda: try_write(mnt / "again", 20 * MIB), "free space after half of the files were removed")
         finally:
             run(["umount", "-l", disk])
 
@@ -547,7 +547,7 @@ def a_damaged_head_does_not_hide_all_files():
                 check_in("DAMAGED", read_text(mnt / ".ctl/status"), "its status")
                 check_errno(errno.EROFS if shown else errno.EIO, "a change", write, mnt / "d", b"d")
                 check_errno(errno.EROFS, "a sweep", write, mnt / ".ctl/sweep", b"1")
-                check_in("garbage collection failed", errors_text(mnt), "what it says of the sweep")
+                check_in("garbage collection failed", errors_text(mnt), "the report about garbage collection")
             check_in("--from", store.fsck(ok=1).err, "what fsck advises")
             store.fsck("--deep", "--repair", "--from", backup)
             with store.mount() as mnt:
@@ -567,7 +567,7 @@ def rot(path, offset):
 
 
 @test
-def rot_under_a_mount_costs_one_file_and_a_sweep_mends_the_names():
+def rot_under_a_mount_costs_one_file_and_collection_repairs_the_metadata():
     with Store() as store:
         files = {f"f{n}": random_bytes(MIB) for n in range(8)}
         with store.mount() as mnt:
@@ -729,11 +729,11 @@ def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
             with store.mount() as mnt:
                 os.unlink(mnt / "cut")
                 del files["cut"]
-                check_in("a removed file", protofs("scrub", mnt, ok=1).err, "what scrub says before the sweep")
+                check_in("a removed file", protofs("scrub", mnt, ok=1).err, "what scrub says before garbage collection")
                 write(mnt / ".ctl/sweep", b"1")
                 protofs("scrub", mnt)
             store.fsck("--deep")
-            check_eq(copies_of(store), [(files, "")] * 2, "the copies after the sweep")
+            check_eq(copies_of(store), [(files, "")] * 2, "the copies after garbage collection")
 
 
 @test
@@ -763,7 +763,7 @@ def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
 
 
 @test
-def umount_with_flush_waits_for_a_sweep():
+def umount_with_flush_waits_for_garbage_collection():
     with Store() as store, temporary_dir() as there:
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "stays", b"x")
@@ -771,7 +771,7 @@ def umount_with_flush_waits_for_a_sweep():
             write(mnt / ".ctl/flush", b"1")
             os.unlink(mnt / "goes")
             protofs("umount", "--flush", mnt)
-        check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 60, "the sweep that was due has not run")
+        check(int(run(["du", "-sm", store.dir]).out.split()[0]) < 60, "the garbage collection that was due has not run")
 
 
 @test
@@ -781,7 +781,7 @@ def the_cloud_and_a_backup_have_them():
         with store.mount(f"cloud=file://{there}/bucket") as mnt:
             write(mnt / "hello.txt", b"hi\n")
             run(["cp", "-a", Path(__file__).parent.parent, mnt / "tests"])
-            # A sweep writes the names in order, and a mount does not read the log before them any more.
+            # Garbage collection writes the metadata as a sorted run, so a mount no longer reads the log before it.
             write(mnt / "goes", random_bytes(100 * MIB), sync=True)
             os.unlink(mnt / "goes")
             wait_for(lambda: int(run(["du", "-sm", store.dir], ok=(0, 1)).out.split()[0]) < 60, "a sweep", interval=0.5)
@@ -796,10 +796,10 @@ def the_cloud_and_a_backup_have_them():
                 check_eq(snapshot(mnt), want, f"the files of the {name}")
                 if name == "restored":
                     check_eq([n for n in os.listdir(mnt / "space") if n != "space_root.lock"], [],
-                             "space/ shows no segment of files, which somebody might remove")
+                             "space/ lists no segment of the file tree, which a user might remove")
                     write(mnt / "more", b"x")
                     mnt.remount()
-                    check_eq(sorted(os.listdir(mnt)), ["hello.txt", "later", "more", "tests"], "it goes on")
+                    check_eq(sorted(os.listdir(mnt)), ["hello.txt", "later", "more", "tests"], "the files afterwards")
 
 
 main()

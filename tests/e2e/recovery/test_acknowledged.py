@@ -36,7 +36,7 @@ def sync(path):
 
 @test
 def fsync_reaches_what_is_shown_elsewhere():
-    """Each name of the same bytes makes them durable, whoever wrote them."""
+    """An fsync on any path that shows the same bytes makes them durable, regardless of who wrote them."""
     with Store() as store, store.mount(PATIENT) as mnt:
         for way in ("wal/{}", "wal/{}.sum", "atoms/{}/0", "atoms/{}/0.json", "atoms/{}/0.frame", "atoms/{}", "roots",
                     ""):

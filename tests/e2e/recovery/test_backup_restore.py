@@ -22,7 +22,7 @@ def writing_client(mnt, log, *args):
 
 
 def copy_with_cp(mnt, target):
-    """The order matters: root, sums, segments. Segments only grow, so the copy has what the root needs."""
+    """The order matters: root, .sum files, segments. Segments only grow, so the copy has what the root needs."""
     backup_root(mnt, target)
     os.makedirs(f"{target}/wal", exist_ok=True)
     shell(f"cp {mnt}/wal/*.sum {target}/wal/")
@@ -54,7 +54,7 @@ def restore_and_check(target, order="sums first", options=()):
         mnt.kill9()
         mnt.start()
         check_eq(pdb.walk(mnt / "space"), chain, "the chain after kill -9 of the restored store")
-        # And life goes on.
+        # The restored store accepts new commits.
         run([*CLIENT, mnt / "space", "--commits", "3", "--name", "after"])
         check_eq(pdb.walk(mnt / "space")[3:], chain, "the restored chain below new commits")
         mnt.umount()
@@ -87,7 +87,7 @@ def small_files_come_back():
         with Store(init=False) as other:
             protofs("restore", target, other.dir)
             with other.mount() as again:
-                check_eq(read(again / "space/notes.txt"), b"small files are in a segment too\n", "the small file")
+                check_eq(read(again / "space/notes.txt"), b"small files are in a segment too\n", "the auxiliary file")
 
 
 @test
@@ -152,7 +152,7 @@ def damage_in_the_copy_is_detected():
 
 @test
 def a_torn_end_of_the_copy_is_kept():
-    """A copy that was cut, or that is longer than its sums, enters with what the sums prove."""
+    """A copy that is shorter or longer than its .sum file is imported with the bytes that the checksums verify."""
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         data = b"".join(frame(random_bytes(30_000)) for _ in range(100))
@@ -188,7 +188,7 @@ def without_sums_it_enters_when_accepted():
 
 
 @test
-def backup_and_restore_verbs():
+def backup_and_restore_subcommands():
     with Store() as store, store.mount() as mnt:
         log, target = f"{store.base}/ack", f"{store.base}/backup"
         with writing_client(mnt, log):
@@ -203,7 +203,7 @@ def backup_and_restore_verbs():
                 chain = pdb.walk(restored / "space")
                 check(len(chain) >= max(before, again), f"{len(chain)} commits, {again} acknowledged before the backup")
                 up_to(log, chain)
-        # Of a store that nobody holds, too.
+        # An unmounted store can be backed up too.
         final = pdb.walk(mnt / "space")
         mnt.umount()
         protofs("backup", store.dir, f"{store.base}/offline")
@@ -215,7 +215,7 @@ def backup_and_restore_verbs():
 
 @test
 def what_was_copied_in_just_before_is_in_the_backup():
-    """Nobody syncs after cp: it is on the disk a moment later, and the backup waits for it."""
+    """cp does not sync: the data becomes durable a moment later, and the backup waits for it."""
     with Store() as store, store.mount() as mnt:
         data, target = frame(rng.randbytes(700_000)), f"{store.base}/backup"
         name = new_uuid()
@@ -226,7 +226,7 @@ def what_was_copied_in_just_before_is_in_the_backup():
         with Store(init=False) as other:
             protofs("restore", target, other.dir)
             with other.mount() as restored:
-                check_eq(read(restored / "space/notes.txt"), b"a small file", "the small file")
+                check_eq(read(restored / "space/notes.txt"), b"a small file", "the auxiliary file")
     with Store() as store, store.mount("flush_interval=1h") as mnt:
         append(mnt / f"space/{name}", data, sync=False)
         check_eq(protofs("backup", mnt, f"{store.base}/backup").err, "", "what backup warns of")
@@ -234,20 +234,20 @@ def what_was_copied_in_just_before_is_in_the_backup():
 
 
 @test
-def what_is_not_in_the_backup_is_told_by_its_exit_code():
+def another_users_backup_includes_uncommitted_bytes():
     """By another user, who cannot write to .ctl/sync: listing wal/ commits, so nothing is left out."""
     if os.geteuid() != 0:
         skip("needs root to become another user")
     with Store() as store, store.mount("flush_interval=1h,allow_other") as mnt:
         os.chmod(store.base, 0o755)
-        os.mkdir(f"{store.base}/his")
-        os.chown(f"{store.base}/his", 65534, 65534)
+        os.mkdir(f"{store.base}/theirs")
+        os.chown(f"{store.base}/theirs", 65534, 65534)
         name = new_uuid()
         append(mnt / f"space/{name}", frame(b"is on the disk"))
         append(mnt / f"space/{name}", frame(b"waits"), sync=False)
         program = shutil.copy(PROTOFS, store.base)
-        run([program, "backup", mnt.path, f"{store.base}/his"], user=65534, group=65534, extra_groups=[])
-        check_eq(read(f"{store.base}/his/wal/{name}"), frame(b"is on the disk") + frame(b"waits"), "the segment")
+        run([program, "backup", mnt.path, f"{store.base}/theirs"], user=65534, group=65534, extra_groups=[])
+        check_eq(read(f"{store.base}/theirs/wal/{name}"), frame(b"is on the disk") + frame(b"waits"), "the segment")
 
 
 def restored_small_file(target, name):
@@ -258,13 +258,13 @@ def restored_small_file(target, name):
 
 
 @test
-def a_small_file_that_somebody_has_open():
-    """He has neither closed nor synced it; everybody who reads it sees what it holds."""
+def an_auxiliary_file_that_is_still_open():
+    """The writer has neither closed nor synced the file, but readers see its content, so the backup must have it."""
     with Store() as store, store.mount("flush_interval=1h") as mnt, open(mnt / "space/ledger", "ab", buffering=0) as ledger:
         os.fsync(ledger.fileno())
         ledger.write(b"paid")
         protofs("backup", mnt, f"{store.base}/backup")
-        check_eq(restored_small_file(f"{store.base}/backup", "ledger"), b"paid", "the small file")
+        check_eq(restored_small_file(f"{store.base}/backup", "ledger"), b"paid", "the auxiliary file")
 
 
 def take_back(store, mnt, snapshot):
@@ -301,14 +301,14 @@ def what_a_store_was_taken_back_from_is_not_restored():
             check(any(name in warning for name in discarded), f"restore names none of {discarded}: {warning}")
             check_eq(other.segments(), segments_in(mnt / "wal"), "the restored segments")
             other.fsck("--deep")
-        check_eq(restored_small_file(target, "config"), b"good", "the small file")
+        check_eq(restored_small_file(target, "config"), b"good", "the auxiliary file")
         # One that ends before it replaces the root leaves the older backup, whole.
         write(f"{half}/roots/current", older)
-        check_eq(restored_small_file(half, "config"), b"bad 4", "the small file in the older backup")
+        check_eq(restored_small_file(half, "config"), b"bad 4", "the auxiliary file in the older backup")
 
 
 @test
-def a_root_in_a_backup_is_not_given_up_for_none():
+def a_root_in_a_backup_is_not_replaced_by_none():
     with Store() as store, store.mount() as mnt:
         target, snapshot = f"{store.base}/backup", f"{store.base}/snapshot"
         mnt.umount()
@@ -325,7 +325,7 @@ def a_root_in_a_backup_is_not_given_up_for_none():
 
 @test
 def a_backup_with_older_sums_keeps_the_older_root():
-    """Whoever has a .sum open shares its text with all who open it: the root may need what came since."""
+    """All opens of a .sum file share the text of the first open, which may not cover the bytes that the newest root needs."""
     with Store() as store, store.mount() as mnt:
         target = f"{store.base}/backup"
         first, second = (put(mnt, rng.randbytes(1000)) for _ in range(2))
@@ -371,7 +371,7 @@ def restore_misses_a_segment():
         with Store(init=False) as other:
             done = protofs("restore", target, other.dir, ok=1)
             check_in(gone.segment, done.err, "the message names the segment")
-            check_in("--allow-data-loss", done.err, "the message says how to go on")
+            check_in("--allow-data-loss", done.err, "the message says how to proceed")
             check_in(gone.segment, protofs("restore", target, other.dir, "--accept").err, "the warning")
             check_eq(protofs("cat", other.dir, str(kept), text=False).out, b"kept", "the segment that is there")
 
@@ -461,7 +461,7 @@ def the_documented_recipe_while_segments_grow():
 
 @test
 def the_documented_recipe_for_an_ordinary_user():
-    """Twice: the first run has made files that he may not write to. And the store has no root yet."""
+    """Runs twice, because the first run creates files that the user may not write. The store has no root yet."""
     need("rsync")
     if os.geteuid() != 0:
         skip("needs root to become another user")
@@ -543,7 +543,7 @@ def backup_inside(where, target, large):
 
 @contextlib.contextmanager
 def stopped_backup(where, target, large):
-    """A backup that stands still inside the segment LARGE, and goes on when the block ends."""
+    """A backup that is paused inside the segment LARGE, and resumes when the with block ends."""
     backup = backup_inside(where, target, large)
     try:
         check_eq(read(f"{target}/wal/{large}.sum"), b"", "the backup was not stopped in time")
@@ -566,7 +566,7 @@ def small_files_that_move_during_a_backup():
         with stopped_backup(mnt, target, large):
             deadline = time.monotonic() + PATIENCE
             while old in os.listdir(mnt / "wal"):
-                check(time.monotonic() < deadline, "no sweep has moved the small files")
+                check(time.monotonic() < deadline, "garbage collection has not relocated the auxiliary files")
                 write(mnt / "space/busy", random_bytes(8 * MIB), sync=True)
         with Store(init=False) as other:
             protofs("restore", target, other.dir)
@@ -736,14 +736,14 @@ def a_directory_holds_one_store():
         check_eq((read(f"{target}/roots/current"), len(segments_in(f"{target}/wal"))), (before, 1), "the backup")
         with store.mount() as mnt:
             protofs("backup", mnt, target)  # by any way to it, it is the same store
-        # One that was restored is a new store, and may go on with the backup if it is told to.
+        # A restored store is a new store, and may continue the backup only if the operator allows it.
         with Store(init=False) as restored:
             protofs("restore", target, restored.dir)
             protofs("root", restored, "set", str(put(restored, b"later")))
             check_in("remove roots/store", protofs("backup", restored, target, ok=1).err, "what to do")
             os.unlink(f"{target}/roots/store")
             protofs("backup", restored, target)
-            check_eq(len(segments_in(f"{target}/wal")), 2, "segments in the backup that goes on")
+            check_eq(len(segments_in(f"{target}/wal")), 2, "segments in the continued backup")
 
 
 @test
@@ -758,17 +758,17 @@ def a_directory_holds_one_store_also_without_a_root():
 
 
 @test
-def another_user_backs_up_what_he_may_read():
+def another_user_backs_up_what_is_readable():
     if os.geteuid() != 0:
         skip("needs root to become another user")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         pointer = put(mnt, b"for all")
         publish(mnt, pointer)
-        target = f"{store.base}/his"
+        target = f"{store.base}/theirs"
         os.mkdir(target)
         os.chown(target, 65534, 65534)
-        program = shutil.copy(PROTOFS, store.base)  # which may lie where he cannot look
+        program = shutil.copy(PROTOFS, store.base)  # the user may have no access to the build directory
         run([program, "backup", mnt.path, target], user=65534, group=65534, extra_groups=[])
         check_eq(segments_in(f"{target}/wal"), [pointer.segment], "the segments in the backup")
         check_eq(os.getxattr(mnt.path, "user.protofs.store"), read(f"{target}/roots/store").strip(), "whose backup it is")
@@ -776,15 +776,15 @@ def another_user_backs_up_what_he_may_read():
 
 
 @test
-def another_user_is_told_what_he_may_not_back_up():
-    """Small files are their owner's, in wal/ too: his backup lacks them, and does not pass for a whole one."""
+def another_users_backup_reports_what_is_unreadable():
+    """Only their owner may read auxiliary files, in wal/ too. Another user's backup lacks them, and is reported as incomplete."""
     if os.geteuid() != 0:
         skip("needs root to become another user")
     with Store() as store, store.mount("allow_other") as mnt:
         os.chmod(store.base, 0o755)
         write(mnt / "space/private", b"secret", mode=0o600)
         (segment,) = segments_in(mnt / "wal")
-        target = f"{store.base}/his"
+        target = f"{store.base}/theirs"
         os.mkdir(target)
         os.chown(target, 65534, 65534)
         program = shutil.copy(PROTOFS, store.base)
@@ -811,7 +811,7 @@ def the_text_of_the_root_comes_back():
                 protofs("restore", f"{store.base}/{name}", other.dir)
                 with other.mount() as again:
                     check_eq(read(again / "space/space_root"), text, f"space_root by way of {name}")
-        # Whoever edits the pointer means the pointer.
+        # If the operator edits the pointer in the backup, restore uses the edited pointer.
         file = f"{store.base}/direct/roots/current"
         write(file, json.dumps({**json.loads(read(file)), "offset": older.offset,
                                 "transaction_id": older.segment}).encode())

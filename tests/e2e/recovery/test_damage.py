@@ -118,7 +118,7 @@ def flipped(path, offset):
 
 
 def try_flip(store, truth, path, offset, crashed):
-    """One flip: what fsck says, what the mount says. Returns a word for the summary."""
+    """Flips one byte and checks what fsck and the mount report. Returns a label for the summary."""
     what = f"{os.path.relpath(path, store.dir)} byte {offset}"
     # Work on a copy: a mount may write (recovery, a clean stop), and the flip must be the only difference.
     with temporary_dir() as base:
@@ -132,7 +132,7 @@ def try_flip(store, truth, path, offset, crashed):
                 mnt.start()
             except MountFailed as failed:
                 check(fsck.code == 1, f"{what}: the mount is refused, but fsck found nothing: {failed.output}")
-                check(failed.output.strip(), f"{what}: the mount is refused without a word")
+                check(failed.output.strip(), f"{what}: the mount is refused without a message")
                 return "refused"
             try:
                 lost = truth.compare(mnt)
@@ -148,7 +148,7 @@ def try_flip(store, truth, path, offset, crashed):
         check(fsck.code == 1, f"{what}: lost {lost[:3]}, but fsck found nothing")
         name = next((n for n in truth.segments if n in what), None)
         silent = said + fsck.err
-        check(silent.strip(), f"{what}: lost {lost[:3]}, and nobody said a word")
+        check(silent.strip(), f"{what}: lost {lost[:3]} silently")
         if name:
             check(name in silent or any(n in silent for n in truth.segments),
                   f"{what}: lost {lost[:3]}; no message names the segment:\n{silent}")
@@ -211,7 +211,7 @@ def a_flip_in_the_data_of_a_sealed_part_is_named():
 
 
 @test
-def damaged_bytes_of_a_sealed_part_are_mended_from_a_backup():
+def damaged_bytes_of_a_sealed_part_are_repaired_from_a_backup():
     with Store(*GEOMETRY) as store, store.mount() as mnt:
         truth = Truth(mnt)
         backup = os.path.join(store.base, "backup")
@@ -272,7 +272,7 @@ SMALL = b"a small file " * 3000
 
 
 def damaged_space(store, mnt, which):
-    """Small files; then the smallest (0: the log) or largest (-1: data) of their segments is damaged. Its name."""
+    """Writes auxiliary files, then corrupts their smallest (0: log) or largest (-1: data) segment. Returns its name."""
     write(mnt / "space/small", SMALL, sync=True)
     for name in "one", "two", "three":
         write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
@@ -292,7 +292,7 @@ def a_file_of_space_whose_names_are_damaged_is_an_error():
         name = damaged_space(store, mnt, 0)
         check_in(name, errors_text(mnt), ".ctl/errors names the segment")
         check_errno(errno.EIO, "opening a file that may have been there", read, mnt / "space/small")
-        check_errno((errno.EIO, errno.EROFS), "making it anew", write, mnt / "space/small", b"as if it had never been")
+        check_errno((errno.EIO, errno.EROFS), "creating it again", write, mnt / "space/small", b"as if it had never been")
         check_errno(errno.EIO, "a listing that would lack it", os.listdir, mnt / "space")
         publish(mnt, put(mnt, b"roots can be published meanwhile"))
 
@@ -364,7 +364,7 @@ def a_torn_tail_is_dropped_silently():
         mnt.umount()
         store.fsck("--deep")
         mnt.start()
-        check_eq(read(mnt / f"wal/{name}"), b"".join(pieces), "the segment that went on")
+        check_eq(read(mnt / f"wal/{name}"), b"".join(pieces), "the segment after further appends")
 
 
 @test
@@ -389,7 +389,7 @@ def a_torn_tail_below_a_root_is_damage():
 
 
 def repair_one(store, truth, path, offset):
-    """A flip, then fsck --repair: a store that can be written, or bytes that are gone and named. Returns a word."""
+    """Flips a byte and runs fsck --repair: the store is writable, or the lost bytes are reported. Returns a label."""
     what = f"{os.path.relpath(path, store.dir)} byte {offset}"
     with temporary_dir() as base:
         copy = f"{base}/store"
@@ -421,9 +421,9 @@ def repair_one(store, truth, path, offset):
             finally:
                 mnt.abandon()
     if after.code == 1:
-        return "named, cannot be mended" if lost else "named, swept away"
+        return "named, cannot be repaired" if lost else "named, garbage-collected"
     if not lost:
-        return "mended" if found.code == 1 else "harmless"
+        return "repaired" if found.code == 1 else "harmless"
     return "cut"
 
 
@@ -433,7 +433,7 @@ def repair_after_a_flip_anywhere():
         with Store(*GEOMETRY) as store, store.mount() as mnt:
             truth = Truth(mnt)
             mnt.kill9() if crashed else mnt.umount()
-            # One place of each kind at least: segments are many, the root log is one file.
+            # At least one offset in each kind of file: there are many segments, but only one root log.
             places, kinds = [(path, spot) for path in files_of(store) for spot in interesting(path)], {}
             rng.shuffle(places)
             for path, spot in places:
@@ -563,7 +563,7 @@ def a_sealed_part_that_is_gone_keeps_the_store_from_being_written():
 
 
 @test
-def a_store_whose_only_root_is_lost_goes_on_without_one():
+def a_store_whose_only_root_is_lost_continues_without_one():
     """Either what it points at is gone, or its record."""
     def part(store, pointer):
         os.unlink(store.parts(pointer.segment)[0])

@@ -31,7 +31,7 @@ def unpacked(*names):
 
 def check_sum(path, want):
     data = read(path)
-    check_eq((len(data), xxh3(data)), (want["size"], want["xxh3"]), f"size and sum of {path}")
+    check_eq((len(data), xxh3(data)), (want["size"], want["xxh3"]), f"size and checksum of {path}")
 
 
 def check_contents(mnt, want, roots=True):
@@ -45,7 +45,7 @@ def check_contents(mnt, want, roots=True):
     for name, note in want.get("xattrs", {}).items():
         check_eq(os.getxattr(f"{mnt}/{name}", "user.note").decode(), note, f"the attribute of {name}")
     files = {name: read(f"{mnt}/space/{name}") for name in small_names(mnt)}
-    check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the small files")
+    check_eq(files, {name: base64.b64decode(text) for name, text in want["files"].items()}, "the auxiliary files")
     newest = list(want["roots"].values())[-1]
     check_eq(str(Pointer.of_json(read(f"{mnt}/roots/current"))), newest, "roots/current")
     if roots:
@@ -55,19 +55,19 @@ def check_contents(mnt, want, roots=True):
 
 
 def check_writable(mnt):
-    """Atoms, roots, small files and the segments of space/ take what comes."""
+    """Atoms, roots, auxiliary files and client segments all accept writes."""
     pointer = put(mnt, b"written by a later version")
     protofs("root", mnt, "set", pointer)
     write(f"{mnt}/space/settings", b"colour = green\n", sync=True)
     append(f"{mnt}/space/{new_uuid()}", frame(b"new"))
     mnt.remount()
     check_eq(read(f"{mnt}/atoms/{pointer}"), b"written by a later version", "the new atom")
-    check_eq(read(f"{mnt}/space/settings"), b"colour = green\n", "the small file that was changed")
+    check_eq(read(f"{mnt}/space/settings"), b"colour = green\n", "the auxiliary file that was changed")
     check_eq(Pointer.of_json(read(f"{mnt}/roots/current")), pointer, "the new root")
 
 
 def appended(mnt, want):
-    """A segment of space/ goes on where the earlier version has stopped."""
+    """A client segment accepts appends where the earlier version stopped."""
     for segment, stream in want["segments"].items():
         path = f"{mnt}/space/{segment}"
         if os.path.exists(path) and os.stat(path).st_mode & 0o200:
@@ -83,7 +83,7 @@ def a_store_is_read_and_written_to():
         with unpacked(name, f"{name}.cloud") as places:
             for top, expected in places:
                 with Store(init=False, at=f"{top}/{name}") as store:
-                    # It was copied, and has a cloud: read-only, until it is told that the original is gone.
+                    # A copied store that has a remote is read-only until it is mounted with take_over.
                     with store.mount() as mnt:
                         check(is_read_only(mnt), f"the copy of {name} can be written to beside its original")
                         check_in("take_over", mnt.output(), "what the mount says")

@@ -41,7 +41,7 @@ class Log:
 
 
 def one_failure(path, operation):
-    """One EIO: what was not yet acknowledged goes on in a new part, and nobody notices but .ctl/errors."""
+    """After one EIO, unacknowledged data is rewritten to a new part. Only .ctl/errors shows the failure."""
     with FailingDisk() as disk, Store(*GEOMETRY, at=f"{disk.path}/store") as store, \
             store.mount(env={"PROTOFS_DISK_PATH": path}) as mnt:
         log = Log(mnt)
@@ -58,7 +58,7 @@ def one_failure(path, operation):
                     outcomes.append(errno.errorcode[error.errno])
             disk.heal()
             check("ok" == outcomes[0] or attempt, f"fsync after one failed {('read', 'write', 'flush')[operation]}: "
-                  f"{outcomes}; want: it goes on in a new part\n{errors_text(mnt)}")
+                  f"{outcomes}; want: writing continues in a new part\n{errors_text(mnt)}")
             if set(outcomes) != {"ok"}:
                 fail(f"one EIO reached the application: {outcomes}\n{errors_text(mnt)}")
         check_eq(read(log.path), bytes(log.sent), "the segment while mounted")
@@ -77,7 +77,7 @@ def one_failure(path, operation):
 
 
 def lasting_failure(path, operation):
-    """The disk stays away: EIO to who waits, then read-only, and the reason is one cat away."""
+    """The disk keeps failing: waiting callers get EIO, the mount becomes read-only, and a control file gives the reason."""
     with FailingDisk() as disk, Store(*GEOMETRY, at=f"{disk.path}/store") as store, \
             store.mount(env={"PROTOFS_DISK_PATH": path}) as mnt:
         log = Log(mnt)
@@ -205,7 +205,7 @@ def session_with_failure(disk, store, operation, skip_count):
         if root:
             check_eq(Pointer.of_json(read(mnt / "roots/current")), root, "roots/current")
         if small:
-            check_eq(read(mnt / "space/small"), small, "the small file")
+            check_eq(read(mnt / "space/small"), small, "the auxiliary file")
         mnt.umount()
     except Failure as failure:
         fail(f"{('read', 'write', 'flush')[operation]} number {skip_count} of the session failed: {failure}")
@@ -381,13 +381,13 @@ def fill_until_full(kind):
         mnt.start()
         log.check_after_crash(mnt)
         check_eq(Pointer.of_json(read(mnt / "roots/current")), Pointer(log.name, 0), "roots/current after kill -9")
-        # An append may take what a seal has given up of the reserve: then a part stays unsealed, which costs nothing.
+        # An append may use reserve space that a seal has released. A part then stays unsealed, which is harmless.
         mnt.umount(code=None)
         check(mnt.stopped_with == 0 or "No space left" in mnt.tail(), f"not stopped cleanly: {mnt.tail()}")
         store.fsck("--deep")
         mnt.start()
         log.check_after_crash(mnt)
-        if kind == "tmpfs":  # room again, without a restart
+        if kind == "tmpfs":  # free space again, without a restart
             run(["mount", "-o", "remount,size=96M", disk])
             log2 = Log(mnt)
             log2.append(100_000)
@@ -418,7 +418,7 @@ def a_full_disk_refuses_changes_of_small_files_at_once():
     """What was accepted is in the backup, and after the next mount."""
     with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
         write(mnt / "space/file", b"old and more")
-        mnt.remount()  # from now on the first change needs room of its own
+        mnt.remount()  # from now on the first transaction must allocate space
         leave_room(disk, 0)
         os.truncate(mnt / "space/file", 3)  # it frees space, so it may use the reserve
         check_errno(errno.ENOSPC, "an append", append, mnt / "space/file", b"more")
@@ -436,7 +436,7 @@ def a_full_disk_refuses_changes_of_small_files_at_once():
 
 @test
 def no_space_at_each_step():
-    """Every step with ever less room: each works, or says ENOSPC; what worked is there afterwards."""
+    """Runs every step with varying free space: each succeeds or fails with ENOSPC, and what succeeded persists."""
     as_root()
     outcomes = []
     for free_kib in (0, 4, 16, 64, 200, 500, 1000, 2000, 4000, 9000, 16_000):
@@ -534,14 +534,14 @@ def lose_uploaded_bytes(store, mnt, files):
     with open(part, "r+b") as file:
         file.seek(at)
         file.write(bytes(400_000))
-    # Otherwise recovery gains room, as it gives up what was taken ahead.
+    # Otherwise recovery would gain space by releasing preallocated blocks.
     for where, _, names in os.walk(store.dir):
         for name in names:
             make_sparse(os.path.join(where, name))
 
 
 @test
-def a_mount_that_needs_room_goes_on_when_there_is_some():
+def a_mount_that_needs_space_resumes_when_there_is_some():
     """What a crash has taken must come back from the cloud before anything is written."""
     for count in (200, 1):  # small files lie in the log of the tree, and a large one in a segment of data
         files = {f"lost{n}": random_bytes(400_000 // count) for n in range(count)} | {"changed": b"new"}

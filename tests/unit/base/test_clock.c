@@ -1,4 +1,4 @@
-/* The system's clocks move, the right way; the fake one only when it is told to. */
+/* The system's clocks move forward; the fake clock moves only when it is advanced. */
 #include <check.h>
 
 #include "tests/lib/fake_clock.h"

@@ -71,7 +71,7 @@ START_TEST(test_stream)
 }
 END_TEST
 
-/* One flipped bit anywhere is another sum. */
+/* Flipping any one bit changes the checksum. */
 START_TEST(test_flips)
 {
 	fill();

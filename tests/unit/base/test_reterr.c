@@ -16,7 +16,7 @@ START_TEST(test_set)
 }
 END_TEST
 
-START_TEST(test_nobody_cares)
+START_TEST(test_null_reterr)
 {
 	ck_assert_int_eq(reterr_set(NULL, -ENOSPC, "%s", "x"), -ENOSPC);
 }
@@ -38,7 +38,7 @@ int main(void)
 	Suite *suite = suite_create("reterr");
 	TCase *tests = tcase_create("all");
 	tcase_add_test(tests, test_set);
-	tcase_add_test(tests, test_nobody_cares);
+	tcase_add_test(tests, test_null_reterr);
 	tcase_add_test(tests, test_long_text);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

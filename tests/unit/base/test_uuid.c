@@ -34,7 +34,7 @@ START_TEST(test_every_prefix)
 }
 END_TEST
 
-/* Any other character at any place; of the digits only the lower-case ones pass. */
+/* Tries every character at every position; only lower-case hex digits are accepted. */
 START_TEST(test_every_character)
 {
 	for (size_t at = 0; at <= UUID_TEXT_LENGTH; at++) {

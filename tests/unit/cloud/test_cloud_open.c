@@ -132,7 +132,7 @@ static void kill_filesystem(void)
 	(void)close(dead);
 }
 
-START_TEST(a_directory_that_went_away_and_came_back)
+START_TEST(a_directory_that_vanished_and_came_back)
 {
 	char path[256], aside[256], roots[300], data[8];
 	struct reterr err = {0};
@@ -252,7 +252,7 @@ int main(void)
 	tcase_add_test(tcase, memory);
 	tcase_add_test(tcase, a_directory);
 	tcase_add_test(tcase, a_directory_that_is_awaited);
-	tcase_add_test(tcase, a_directory_that_went_away_and_came_back);
+	tcase_add_test(tcase, a_directory_that_vanished_and_came_back);
 	tcase_add_test(tcase, buckets);
 	tcase_add_test(tcase, what_is_no_cloud);
 	tcase_add_test(tcase, no_memory);

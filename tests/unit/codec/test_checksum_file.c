@@ -24,7 +24,7 @@ static int parse_text(const char *text, struct reterr *err)
 	return r;
 }
 
-/* LENGTH bytes of sums, as a file that the caller frees. */
+/* A .sum file for a segment of LENGTH bytes. The caller frees it. */
 static char *make_file(uint64_t length, size_t *ret_size)
 {
 	size_t size = (size_t)checksum_file_size(length);

@@ -99,7 +99,7 @@ static const struct {
 	PACKED("\x92\x01\xc1", "at byte 2"),
 	PACKED("\x01\x02", "before byte 1"),
 	PACKED("\xdb\xff\xff\xff\xffx", "ends within"),
-	PACKED("\xdd\xff\xff\xff\xff\x01", "ends within"), /* counts that nobody can have */
+	PACKED("\xdd\xff\xff\xff\xff\x01", "ends within"), /* impossibly large counts */
 	PACKED("\xdf\xff\xff\xff\xff\x01\x01", "ends within"),
 #undef PACKED
 };

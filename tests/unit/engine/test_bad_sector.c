@@ -115,7 +115,7 @@ static void assert_holds(const struct uuid *in, unsigned count)
 	}
 }
 
-/* Nothing is lost, and the store goes on. */
+/* Nothing is lost, and the store is writable. */
 static void assert_goes_on(void)
 {
 	struct engine_root root;
@@ -170,7 +170,7 @@ static void bad_part(uint64_t offset, uint32_t times)
 	bad_sector_make(disk, path, offset, times);
 }
 
-/* A copy of the commit table, and the block behind the end, which nobody was told of. */
+/* A copy of the commit table, and the block after the end, which was never acknowledged. */
 START_TEST(what_a_part_does_not_need_costs_nothing)
 {
 	const struct part_geometry geometry = part_geometry_of(BLOCK);
@@ -274,8 +274,8 @@ static void bad_roots(uint64_t offset, uint32_t times)
 }
 
 /*
- * I: roots 1 to 4, which are older ones; 5 to 8; what comes next, and nobody can say that it is none; space; 5 to 8 before an empty
- * file, as an unclean stop leaves it.
+ * The unreadable sector holds, by _i: the older roots 1 to 4; roots 5 to 8; the next slots, which
+ * might hold roots; unused space; roots 5 to 8 before an empty file, as an unclean stop leaves it.
  */
 START_TEST(roots_that_cannot_be_read_are_damage)
 {
@@ -360,7 +360,10 @@ START_TEST(a_journal_that_cannot_be_read_is_cut)
 }
 END_TEST
 
-/* Of sealed bytes it costs those that have their sum in common, also where more is read at once. */
+/*
+ * In a sealed part, only the bytes that share a checksum with the bad sector are lost, even in a
+ * larger read.
+ */
 START_TEST(a_sealed_part_lacks_one_page)
 {
 	enum { PAGE = 64 << 10, PAGES = 8 };
@@ -505,7 +508,10 @@ static int read_until_gone(struct disk_file *file, void *data, size_t size, uint
 	return well->read(file, data, size, offset, ret);
 }
 
-/* From the Nth read on it gives nothing, though it would take what a repair writes: nothing is given up for that. */
+/*
+ * From the Nth read on, all reads fail although writes would succeed: a repair must discard
+ * nothing.
+ */
 START_TEST(a_disk_that_gives_nothing_has_no_damage)
 {
 	const struct engine_fsck_options options = {.deep = true, .repair = true};

@@ -62,7 +62,7 @@ static uint64_t newest(void)
 	return engine_root_current(e, &root) == 0 ? root.seq : 0;
 }
 
-START_TEST(a_commit_waits_for_the_keeper_with_the_lengths_it_was_asked_for)
+START_TEST(a_commit_waits_for_the_barrier_with_the_requested_lengths)
 {
 	struct engine_pointer pointer = append("twelve bytes"); /* and 9 of header */
 	struct engine_segment *segment = engine_segment_find(e, &pointer.segment);
@@ -91,7 +91,7 @@ static void expect(struct remote_keeper *keeper, const struct remote_length *len
 	atomic_fetch_add(&expected, 1);
 }
 
-START_TEST(a_keeper_is_told_before_the_disk_flushes)
+START_TEST(the_barrier_is_notified_before_the_disk_flushes)
 {
 	struct remote_keeper_ops ops = *model.keeper.ops;
 	struct engine_options options = {.flush_interval_ms = 1000 * 1000};
@@ -121,7 +121,7 @@ START_TEST(what_is_durable_here_already_is_waited_for_as_well)
 	struct engine_pointer pointer = append("x");
 	struct engine_segment_info info;
 	do {
-		(void)usleep(1000); /* the flusher commits it, and waits for nobody */
+		(void)usleep(1000); /* the flusher commits it without waiting for the barrier */
 		engine_segment_info(e, engine_segment_find(e, &pointer.segment), &info);
 	} while (info.durable < info.length);
 	ck_assert_str_eq(model.log, "");
@@ -176,8 +176,10 @@ static void *commit_main(void *arg)
 	return NULL;
 }
 
-/* What he asked for is durable here; a root that waits for its bytes was not published. */
-START_TEST(nobody_waits_for_who_is_gone)
+/*
+ * The departed caller's data is durable locally; a root that waited for its bytes is not published.
+ */
+START_TEST(the_wait_of_a_departed_caller_ends)
 {
 	struct publication p[4] = {{.pointer = append("x")}};
 	void *(*const mains[4])(void *) = {commit_main, commit_main, publish_main, commit_main};
@@ -205,11 +207,11 @@ START_TEST(nobody_waits_for_who_is_gone)
 	ck_assert_int_eq(pthread_join(threads[3], NULL), 0);
 	ck_assert_int_eq(p[3].result, 0);
 	engine_set_keeper(e, NULL);
-	engine_caller_left(e); /* nobody is there who could wait */
+	engine_caller_left(e); /* no caller is waiting */
 }
 END_TEST
 
-START_TEST(a_stalled_keeper_holds_back_the_root_and_nobody_else)
+START_TEST(a_stalled_barrier_delays_only_the_root)
 {
 	struct publication first = {.pointer = append("x")}, second = first;
 	pthread_t a, b;
@@ -243,11 +245,11 @@ START_TEST(stop_ends_the_wait_and_says_that_nothing_was_published)
 	ck_assert_int_eq(p.result, -ECANCELED);
 	ck_assert_uint_eq(p.root.seq, 0);
 	ck_assert_uint_eq(newest(), 0);
-	(void)append("not lost"); /* and closing waits for no keeper: teardown */
+	(void)append("not lost"); /* the close in teardown does not wait for the barrier */
 }
 END_TEST
 
-START_TEST(a_keeper_that_refuses_says_how_far_a_root_came)
+START_TEST(a_failed_barrier_says_how_far_a_root_came)
 {
 	struct engine_pointer pointer = append("x");
 	struct engine_root root = {.seq = 77};
@@ -267,7 +269,7 @@ START_TEST(a_keeper_that_refuses_says_how_far_a_root_came)
 }
 END_TEST
 
-START_TEST(nobody_waits_for_a_dangling_root)
+START_TEST(no_caller_waits_for_a_dangling_root)
 {
 	struct engine_segment *segment;
 	struct uuid uuid = {{7}};
@@ -316,7 +318,7 @@ static void count_change(void *arg)
 	atomic_fetch_add(&changes, 1);
 }
 
-START_TEST(a_listener_is_told_of_bytes_roots_and_segments_until_it_leaves)
+START_TEST(a_listener_is_notified_of_bytes_roots_and_segments_until_removed)
 {
 	/* A flusher that commits first may tell the listener only after our sync has returned. */
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
@@ -421,20 +423,20 @@ int main(void)
 
 	tcase_set_timeout(tcase, 30);
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, nobody_waits_for_who_is_gone);
-	tcase_add_test(tcase, a_stalled_keeper_holds_back_the_root_and_nobody_else);
+	tcase_add_test(tcase, the_wait_of_a_departed_caller_ends);
+	tcase_add_test(tcase, a_stalled_barrier_delays_only_the_root);
 	tcase_add_test(tcase, stop_ends_the_wait_and_says_that_nothing_was_published);
-	tcase_add_test(tcase, a_keeper_that_refuses_says_how_far_a_root_came);
-	tcase_add_test(tcase, nobody_waits_for_a_dangling_root);
+	tcase_add_test(tcase, a_failed_barrier_says_how_far_a_root_came);
+	tcase_add_test(tcase, no_caller_waits_for_a_dangling_root);
 	tcase_add_test(tcase, removed_segments_and_empty_ones_are_not_waited_for);
-	tcase_add_test(tcase, a_listener_is_told_of_bytes_roots_and_segments_until_it_leaves);
+	tcase_add_test(tcase, a_listener_is_notified_of_bytes_roots_and_segments_until_removed);
 	tcase_add_test(tcase, no_call_runs_after_the_listener_has_left);
 	tcase_add_test(tcase, a_fenced_engine_refuses_and_still_keeps_what_it_accepted);
 	suite_add_tcase(suite, tcase);
 	tcase = tcase_create("order");
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, a_commit_waits_for_the_keeper_with_the_lengths_it_was_asked_for);
-	tcase_add_test(tcase, a_keeper_is_told_before_the_disk_flushes);
+	tcase_add_test(tcase, a_commit_waits_for_the_barrier_with_the_requested_lengths);
+	tcase_add_test(tcase, the_barrier_is_notified_before_the_disk_flushes);
 	tcase_add_test(tcase, what_is_durable_here_already_is_waited_for_as_well);
 	tcase_add_test(tcase, a_root_goes_out_between_its_bytes_and_itself);
 	suite_add_tcase(suite, tcase);

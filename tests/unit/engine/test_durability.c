@@ -59,7 +59,7 @@ static void teardown(void)
 	disk_free(disk);
 }
 
-/* As kill -9 does: what the kernel has goes on being there. */
+/* Like kill -9: data in the kernel's page cache survives. */
 static void kill_and_open(void)
 {
 	engine_abandon(e);
@@ -367,8 +367,8 @@ START_TEST(a_sealed_part_is_cut_by_the_next_start)
 END_TEST
 
 /*
- * What begins within a part is the rest of one that could not take a failed one's place. It was removed, nobody has
- * synced that, and the next start seals what it has found.
+ * A file that starts inside a part is left over from a failed attempt to replace a failed part. It
+ * was removed without a directory sync, and the next start seals what it finds.
  */
 START_TEST(a_part_that_was_removed_stays_so)
 {
@@ -395,7 +395,7 @@ START_TEST(a_part_that_was_removed_stays_so)
 }
 END_TEST
 
-/* The table was renamed, nobody has synced its name, and the next start relies on it. */
+/* The table was renamed without a directory sync, and the next start relies on it. */
 START_TEST(a_table_that_is_found_is_made_to_stay)
 {
 	bool done = false;
@@ -599,7 +599,7 @@ START_TEST(a_root_that_failed_is_not_found_later)
 		ck_assert_int_eq(publish(&root), 0);
 		struct engine_pointer pointer = root.pointer;
 		sim_disk_fail_own(disk, SIM_FLUSH, 1, -EIO);
-		if (_i) /* nor can the log go on in a new file, until then */
+		if (_i) /* until then, the log cannot continue in a new file either */
 			sim_disk_fail_own(disk, SIM_RENAME, 1, -EIO);
 		ck_assert_int_lt(engine_root_publish(e, 1, &pointer, NULL, 0, &root, NULL), 0);
 		if (_i) {
@@ -663,7 +663,7 @@ START_TEST(a_root_and_a_seal_fit_on_a_full_disk)
 	struct disk_space space;
 	ck_assert_int_eq(disk->ops->space(disk, &space), 0);
 	sim_disk_set_space(disk, space.total - space.available);
-	/* More than the root log has room for. */
+	/* More roots than the root log has space for. */
 	for (unsigned i = 0; i < 1100; i++) {
 		struct reterr err = {0};
 		struct engine_pointer pointer = root.pointer;
@@ -693,7 +693,10 @@ static uint64_t size_of(enum part_file file)
 	return size;
 }
 
-/* A byte of the part, of what only the table's own sum covers, of the index. */
+/*
+ * Flips a byte of the part, a byte that only the table's own checksum covers, or a byte of the
+ * index.
+ */
 START_TEST(damage_of_a_sealed_part_is_found)
 {
 	static const struct {
@@ -716,7 +719,7 @@ START_TEST(damage_of_a_sealed_part_is_found)
 }
 END_TEST
 
-/* Sums over damaged bytes would make them good ones. */
+/* Checksums computed over corrupt bytes would make them look valid. */
 START_TEST(damage_is_not_sealed)
 {
 	struct engine_segment *segment = create();
@@ -838,7 +841,10 @@ START_TEST(half_an_import_is_never_a_segment)
 }
 END_TEST
 
-/* A part that is missing has its note, and whoever does not know of such parts is kept out. */
+/*
+ * A missing part has its eviction marker, and the superblock locks out versions that do not know
+ * eviction.
+ */
 static void check_evicted(void)
 {
 	for (uint64_t seed = 1; seed <= CRASHES; seed++) {
@@ -880,7 +886,7 @@ END_TEST
 
 /* ---- The catalogue and the journal ---------------------------------------------------------- */
 
-/* After a failure a new file takes the place of the one of which nobody knows what is in it. */
+/* After a failure the file's content is unknown, so a new file replaces it. */
 START_TEST(a_failed_file_is_left)
 {
 	struct reterr err = {0};

@@ -155,7 +155,7 @@ static void append_stream(struct engine_segment *segment, uint64_t from, uint64_
 	}
 }
 
-START_TEST(who_counts_on_the_offset_is_refused_elsewhere)
+START_TEST(an_append_at_an_unexpected_offset_is_refused)
 {
 	struct engine_segment *segment = new_foreign();
 	struct engine_segment_info info;
@@ -522,7 +522,7 @@ START_TEST(concurrent_committers_all_return)
 }
 END_TEST
 
-START_TEST(bytes_that_nobody_waits_for_become_durable)
+START_TEST(unsynced_bytes_become_durable)
 {
 	(void)append_text("nobody waits");
 	struct engine_stats stats;
@@ -642,7 +642,7 @@ int main(void)
 	tcase_add_test(tc, an_atom_is_readable_at_once_and_after_reopen);
 	tcase_add_test(tc, committed_atoms_survive_an_abandoned_engine);
 	tcase_add_test(tc, a_stream_over_several_parts_reads_back);
-	tcase_add_test(tc, who_counts_on_the_offset_is_refused_elsewhere);
+	tcase_add_test(tc, an_append_at_an_unexpected_offset_is_refused);
 	tcase_add_test(tc, a_stream_survives_an_abandoned_engine);
 	tcase_add_test(tc, sums_cover_the_stream);
 	tcase_add_test(tc, all_atoms_are_listed_open_sealed_and_reopened);
@@ -655,7 +655,7 @@ int main(void)
 	tcase_add_test(tc, a_frame_that_is_not_whole_survives_seal_and_crash);
 	tcase_add_test(tc, one_publisher_wins_each_race);
 	tcase_add_test(tc, concurrent_committers_all_return);
-	tcase_add_test(tc, bytes_that_nobody_waits_for_become_durable);
+	tcase_add_test(tc, unsynced_bytes_become_durable);
 	tcase_add_test(tc, an_imported_segment_is_read_only);
 	tcase_add_test(tc, a_removed_segment_is_gone_and_its_uuid_free);
 	tcase_add_test(tc, after_a_roll_atoms_go_to_a_new_segment);

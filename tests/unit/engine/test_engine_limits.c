@@ -226,8 +226,8 @@ START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 END_TEST
 
 /*
- * Only parts that were open at one moment count. engine_stats() goes from segment to segment, so a thread that is held up there
- * adds parts that are sealed by now to those that have taken their place.
+ * Counts only parts that were open at the same moment. engine_stats() visits segments one by one,
+ * so a delayed thread would count both a part that is sealed by now and its successor.
  */
 static unsigned count_open_parts(void)
 {
@@ -336,8 +336,8 @@ static struct engine_pointer append_small(void)
 }
 
 /*
- * Small files are a log over several segments, of which a crash may take an end, but no middle. Now and then the
- * background is faster: several times.
+ * Auxiliary files are a log over several segments; a crash may lose its tail, but not its middle.
+ * Repeated, because the background flush sometimes wins the race.
  */
 START_TEST(small_files_roll_when_all_before_is_durable)
 {

@@ -98,7 +98,7 @@ static void check_damaged(const char *word)
 }
 
 /* A root whose barrier was met, but whose bytes have rotted since. */
-START_TEST(damage_takes_no_root_away)
+START_TEST(damage_removes_no_root)
 {
 	struct engine_pointer pointer;
 	struct engine_root root;
@@ -120,7 +120,7 @@ START_TEST(damage_takes_no_root_away)
 	open_engine();
 	check_damaged("damage at byte 4096");
 	stop_hard();
-	/* Somebody who has a good copy of the byte puts it back. */
+	/* The operator restores the byte from a good copy. */
 	sim_disk_flip(disk, path, SIZE + 100, 1);
 	open_engine();
 	ck_assert_int_eq(engine_root_current(e, &root), 0);
@@ -175,7 +175,10 @@ START_TEST(an_open_part_that_was_cut_is_damage)
 }
 END_TEST
 
-/* Who reads to the end of what is left, or asks for an atom behind it, must not take it for all there is. */
+/*
+ * A read past the surviving bytes, or of an atom there, must fail rather than look like the end of
+ * the segment.
+ */
 static void check_end_is_an_error(void)
 {
 	struct engine_segment *segment = engine_segment_find(e, &uuid);
@@ -240,7 +243,9 @@ START_TEST(a_copy_that_a_crash_cut_short_is_no_segment)
 }
 END_TEST
 
-/* All that a table says fits together: a checksum keeps nobody from writing one of his own. */
+/*
+ * Forges a table with a valid checksum: the consistency of its fields must be checked separately.
+ */
 static void forge(void (*change)(uint8_t *table))
 {
 	struct engine_segment *segment = create();
@@ -283,7 +288,7 @@ START_TEST(a_table_that_contradicts_itself_is_damage)
 }
 END_TEST
 
-START_TEST(damage_is_told_to_a_reader_too)
+START_TEST(damage_is_reported_to_a_reader_too)
 {
 	struct engine_segment *segment = create();
 	struct engine_options options = {.read_only = true};
@@ -340,13 +345,13 @@ int main(void)
 	TCase *tcase = tcase_create("recovery");
 
 	tcase_add_checked_fixture(tcase, setup, teardown);
-	tcase_add_test(tcase, damage_takes_no_root_away);
+	tcase_add_test(tcase, damage_removes_no_root);
 	tcase_add_test(tcase, missing_parts_are_damage_even_when_no_part_is_left);
 	tcase_add_test(tcase, an_open_part_that_cannot_be_read_is_damage_of_its_segment);
 	tcase_add_test(tcase, an_open_part_that_was_cut_is_damage);
 	tcase_add_test(tcase, a_copy_that_a_crash_cut_short_is_no_segment);
 	tcase_add_loop_test(tcase, a_table_that_contradicts_itself_is_damage, 0, 3);
-	tcase_add_test(tcase, damage_is_told_to_a_reader_too);
+	tcase_add_test(tcase, damage_is_reported_to_a_reader_too);
 	tcase_add_test(tcase, a_record_that_contradicts_its_segment_is_damage);
 	tcase_add_test(tcase, nothing_is_abandoned);
 	suite_add_tcase(suite, tcase);

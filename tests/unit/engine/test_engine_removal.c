@@ -19,7 +19,7 @@ static struct disk_ops hooked_ops;
 static struct engine *e;
 static struct uuid uuid;
 
-/* Faults: no file goes away; no segment gets a directory. */
+/* Injected faults: every unlink fails; every mkdir for a segment fails. */
 static atomic_bool no_unlinks, no_directories;
 /* Gates: the first call that reaches one waits there. */
 static pthread_mutex_t gate_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -298,7 +298,8 @@ START_TEST(removal_gives_the_space_of_files_that_were_read_back)
 
 	ck_assert_int_eq(engine_seal(e, segment, NULL), 0);
 	check_bytes('o', NEW_SIZE);
-	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
+	background_stop(
+		e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 	engine_stats(e, &before);
 	ck_assert_int_eq(engine_segment_remove(e, segment), 0);
 	engine_stats(e, &after);
@@ -421,7 +422,7 @@ START_TEST(a_root_on_its_way_needs_nothing_of_a_segment_that_was_made_again)
 }
 END_TEST
 
-/* Removed segments stay in the table of names, which is made anew as it grows. */
+/* Removed segments stay in the table of names, which is rebuilt as it grows. */
 START_TEST(a_segment_that_was_made_again_is_found_among_many)
 {
 	enum { MANY = 600 };

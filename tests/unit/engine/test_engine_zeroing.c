@@ -38,8 +38,8 @@ static void sleep_ms(long ms)
 }
 
 /*
- * A commit whose pages the kernel cannot write, while the gate is closed. As on Linux, each open file is told once, by its
- * next flush.
+ * A commit whose pages the kernel cannot write, while the gate is closed. As on Linux, each open
+ * file gets the error once, at its next flush.
  */
 static atomic_bool next_one_fails;
 static struct disk_file *untold;
@@ -163,8 +163,9 @@ static bool are_zeros_due(void)
 }
 
 /*
- * No commit comes while the writer has work. If it were late, the commits would fill the part, or run into the window that it has
- * claimed and wait for a gate that nobody opens.
+ * No commit starts while the background thread has work. If that thread were late, the commits
+ * would fill the part, or run into the window that it has claimed and wait for a gate that never
+ * opens.
  */
 static void commit_until_gate_is_reached(void)
 {

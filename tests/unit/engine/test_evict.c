@@ -197,7 +197,8 @@ static struct engine_segment *again(const struct uuid *uuid)
 START_TEST(an_evicted_part_is_gone_and_reads_as_before)
 {
 	struct engine_segment *segment = make_final();
-	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
+	background_stop(
+		e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 	uint64_t used = engine_disk_used(e);
 	struct engine_stats stats;
 
@@ -301,7 +302,10 @@ static void flip(struct engine_segment *segment, uint64_t start, uint64_t at)
 	disk_close(file);
 }
 
-/* Who asks for the disk's own bytes is told what became of them; all others get what was written. */
+/*
+ * A read that asks for the disk's own bytes gets the error; all other reads get the data that was
+ * written.
+ */
 START_TEST(what_is_damaged_here_is_read_from_elsewhere)
 {
 	struct engine_segment *segment = make_final();
@@ -328,7 +332,7 @@ START_TEST(what_is_damaged_here_is_read_from_elsewhere)
 		engine_read(e, segment, page, sizeof(page), PAGE, ENGINE_READ_DISK, &got, &err),
 		-EBADMSG);
 
-	/* A copy that is wrong in the same place is no help, nor is one that nobody can reach. */
+	/* A copy that is corrupt at the same offset is no help, nor is an unreachable one. */
 	flip(segment, 0, 9 * PAGE);
 	model.flip_at = 9 * PAGE + 1;
 	close_engine();
@@ -441,7 +445,7 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 		for (uint64_t k = 0; k < length; k++)
 			if (data[k] != byte_at(k))
 				ck_abort_msg("byte %llu", (unsigned long long)k);
-		/* The sums of the MiB that several parts have are right, too. */
+		/* The checksum of a MiB that spans several parts is correct too. */
 		struct engine_sum sums[16];
 		ck_assert_int_eq(engine_sums(e, segment, 0, UINT64_MAX, sums, 16, &got), 0);
 		for (size_t k = 0; k < got; k++) {
@@ -453,7 +457,10 @@ START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 }
 END_TEST
 
-/* Whoever puts whole blocks elsewhere reads the last one again when it is full, and every byte that is not there. */
+/*
+ * The bytes from FROM on must be local: the uploader reads the last block again once it is full,
+ * and every byte that is not uploaded yet.
+ */
 static void check_local(struct engine_segment *segment, uint64_t from)
 {
 	const struct remote_copy *copy = remote_model_find(&model, engine_segment_uuid(segment));
@@ -489,7 +496,8 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		ck_assert_int_eq(append_foreign(segment, 2 * BIG), 0);
 		ck_assert_int_eq(engine_seal(e, NULL, NULL), 0);
 		remote_model_copy(&model, e, segment);
-		background_stop(e); /* A writer that is late would take room for roots meanwhile. */
+		background_stop(
+			e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 		uint64_t used = engine_disk_used(e);
 		int r = engine_evict(e, segment, 0, UINT64_MAX, NULL);
 		ck_assert_int_eq(r, 0);
@@ -505,7 +513,7 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 }
 END_TEST
 
-/* The caller knows of bytes below AWAY alone that they are elsewhere. */
+/* The caller vouches only that the bytes below part.away are in the remote. */
 START_TEST(no_more_leaves_than_was_asked_for)
 {
 	struct engine_part part;
@@ -564,7 +572,7 @@ START_TEST(a_frame_header_across_the_end_of_an_evicted_part)
 		setup();
 		struct engine_segment *segment;
 		uint8_t *frame = calloc(1, PART), header[ENGINE_FRAME_HEADER_SIZE] = {1};
-		/* A frame that leaves room for OVER bytes of the next one's header. */
+		/* A frame that leaves space for OVER bytes of the next one's header. */
 		uint64_t size = (1u << 20) - ENGINE_FRAME_HEADER_SIZE - over;
 		memcpy(frame, &size, sizeof(size));
 		struct iovec iov[2] = {{frame, (1u << 20) - over}, {header, over}};
@@ -623,7 +631,7 @@ START_TEST(a_missing_part_without_a_note_is_damage)
 }
 END_TEST
 
-START_TEST(a_part_with_a_damaged_table_is_not_given_up)
+START_TEST(a_part_with_a_damaged_table_is_not_evicted)
 {
 	struct engine_segment *segment = make_final();
 	struct uuid uuid = *engine_segment_uuid(segment);
@@ -720,7 +728,8 @@ static int add_usage(void *arg, const char *name, bool is_dir)
 START_TEST(what_is_used_is_about_what_the_disk_says)
 {
 	struct engine_segment *segment = make_final();
-	background_stop(e); /* A writer that is late would take room for roots meanwhile. */
+	background_stop(
+		e); /* Otherwise the background thread might preallocate space for roots meanwhile. */
 	for (unsigned round = 0; round < 3; round++) {
 		struct usage usage = {0};
 		uint64_t used = engine_disk_used(e);
@@ -916,7 +925,7 @@ START_TEST(parts_go_while_they_are_read)
 	atomic_store(&stop_reading, true);
 	for (unsigned i = 0; i < 4; i++)
 		ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
-	/* Nobody keeps a file that is gone: what the disk in memory holds is what is named. */
+	/* No removed file stays open: the memory disk holds only files that have names. */
 	for (unsigned i = 0; i < 4; i++)
 		ck_assert_uint_eq(
 			remote_of(segments[i]),
@@ -924,7 +933,7 @@ START_TEST(parts_go_while_they_are_read)
 }
 END_TEST
 
-/* Of a full disk something can always be given up. */
+/* Eviction works on a full disk. */
 START_TEST(parts_go_when_the_disk_is_full)
 {
 	struct disk_space space;
@@ -1017,8 +1026,9 @@ END_TEST
 /* ---- The power fails ------------------------------------------------------------------------ */
 
 /*
- * One final segment and a foreign one; their parts are given up one after the other, bytes come in
- * between. After every operation the power fails: what was acknowledged is there, here or noted.
+ * A final segment and a client segment have their parts evicted one by one, with appends in
+ * between. The power fails after every operation: all acknowledged bytes are local or have an
+ * eviction marker.
  */
 static bool work(struct uuid *own, uint64_t *foreign_length)
 {
@@ -1114,7 +1124,7 @@ static void note_final(struct engine_segment *segment)
 		final_length[info.number] = info.length;
 }
 
-/* What an uploader does while an append waits for room, and nothing else can make any. */
+/* What the uploader does while an append waits for space that nothing else can free. */
 static int evict_all(void *arg)
 {
 	struct engine_part parts[8];
@@ -1133,7 +1143,7 @@ static int evict_all(void *arg)
 }
 
 /* It is its own parts that have to go. I: it begins a new part, or needs more of an open one. */
-START_TEST(who_waits_for_room_is_in_nobodys_way)
+START_TEST(waiting_for_space_blocks_nothing_else)
 {
 	const uint64_t size = 2 * PART - (_i ? 1 << 20 : 0);
 
@@ -1169,7 +1179,10 @@ static int read_import(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* Others may be elsewhere under its name, and nobody has compared them yet; so it cannot wait for room either. */
+/*
+ * The remote may hold other bytes under this UUID, which are not compared yet; so the import cannot
+ * wait for eviction either.
+ */
 START_TEST(nothing_leaves_of_what_is_still_copied_in)
 {
 	disk_max = PART;
@@ -1186,7 +1199,7 @@ START_TEST(nothing_leaves_of_what_is_still_copied_in)
 END_TEST
 
 /* It is on its way to a segment that is sealed and then told to end: that is not final before it is there. */
-START_TEST(a_final_segment_gets_no_atom_that_waited_for_room)
+START_TEST(a_final_segment_gets_no_atom_that_waited_for_space)
 {
 	disk_max = PART;
 	close_engine();
@@ -1227,7 +1240,7 @@ int main(void)
 	tcase_add_test(tcase, only_large_open_parts_are_sealed_to_leave);
 	tcase_add_test(tcase, a_frame_header_across_the_end_of_an_evicted_part);
 	tcase_add_test(tcase, a_missing_part_without_a_note_is_damage);
-	tcase_add_test(tcase, a_part_with_a_damaged_table_is_not_given_up);
+	tcase_add_test(tcase, a_part_with_a_damaged_table_is_not_evicted);
 	tcase_add_test(tcase, parts_come_by_the_time_of_their_last_use);
 	tcase_add_test(tcase, what_was_just_sealed_goes_last);
 	tcase_add_test(tcase, what_is_used_is_about_what_the_disk_says);
@@ -1240,9 +1253,9 @@ int main(void)
 	tcase_add_test(tcase, parts_go_when_the_disk_is_full);
 	tcase_add_test(tcase, no_memory_gives_nothing_up_by_half);
 	tcase_add_test(tcase, parts_go_while_their_segment_grows);
-	tcase_add_loop_test(tcase, who_waits_for_room_is_in_nobodys_way, 0, 2);
+	tcase_add_loop_test(tcase, waiting_for_space_blocks_nothing_else, 0, 2);
 	tcase_add_test(tcase, nothing_leaves_of_what_is_still_copied_in);
-	tcase_add_test(tcase, a_final_segment_gets_no_atom_that_waited_for_room);
+	tcase_add_test(tcase, a_final_segment_gets_no_atom_that_waited_for_space);
 	tcase_add_test(tcase, a_power_cut_leaves_every_part_here_or_noted);
 	suite_add_tcase(suite, tcase);
 

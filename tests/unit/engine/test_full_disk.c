@@ -170,7 +170,7 @@ static void check_store(void)
 	ck_assert_uint_ge(newest.seq, root);
 }
 
-/* What a power cut now leaves is whole; the engine goes on as it was. */
+/* A power cut now would leave a consistent store. The running engine is not affected. */
 static void check_after_power_cut(uint64_t seed)
 {
 	struct disk *live_disk = disk;
@@ -212,8 +212,8 @@ static void check_goes_on(void)
 	check_store();
 }
 
-/* Of each kind of call the Nth fails and all that follow, until there is room again. */
-START_TEST(the_engine_goes_on_when_there_is_room_again)
+/* For each kind of call, the Nth and all later ones fail until there is free space again. */
+START_TEST(the_engine_resumes_when_there_is_space_again)
 {
 	static const enum sim_kind kinds[] = {SIM_WRITE, SIM_FLUSH, SIM_RESERVE, SIM_CREATE};
 	const enum sim_kind kind = kinds[_i];
@@ -236,7 +236,7 @@ START_TEST(the_engine_goes_on_when_there_is_room_again)
 }
 END_TEST
 
-/* Nobody asks for these bytes again. */
+/* No caller asks to commit these bytes again. */
 START_TEST(what_waits_becomes_durable_by_itself)
 {
 	struct engine_segment_info info = {0};
@@ -259,7 +259,10 @@ START_TEST(what_waits_becomes_durable_by_itself)
 }
 END_TEST
 
-/* The bytes of many segments wait for a disk that is full: whoever needs memory for more must not wait with them. */
+/*
+ * Many segments' bytes wait for a full disk. An append that needs more memory must fail, not wait
+ * with them.
+ */
 START_TEST(memory_that_is_full_of_waiting_bytes_is_a_full_disk)
 {
 	static uint8_t data[700 << 10];
@@ -285,7 +288,7 @@ START_TEST(memory_that_is_full_of_waiting_bytes_is_a_full_disk)
 }
 END_TEST
 
-/* Room is taken ahead of what is written, but not much more than that. */
+/* Space is preallocated, but not much beyond what is written. */
 START_TEST(many_small_segments_fit_on_a_small_disk)
 {
 	enum { SEGMENTS = 100, SPACE = 24 << 20 };
@@ -326,7 +329,7 @@ int main(void)
 	TCase *tcase = tcase_create("full");
 
 	tcase_set_timeout(tcase, 300);
-	tcase_add_loop_test(tcase, the_engine_goes_on_when_there_is_room_again, 0, 4);
+	tcase_add_loop_test(tcase, the_engine_resumes_when_there_is_space_again, 0, 4);
 	tcase_add_test(tcase, what_waits_becomes_durable_by_itself);
 	tcase_add_test(tcase, memory_that_is_full_of_waiting_bytes_is_a_full_disk);
 	tcase_add_test(tcase, many_small_segments_fit_on_a_small_disk);

@@ -261,7 +261,10 @@ START_TEST(a_reader_takes_nothing_over)
 }
 END_TEST
 
-/* The power fails while it is taken over: it is the old one's or the new one's, never nobody's. */
+/*
+ * The power fails during the takeover: the store belongs to the old owner or the new one, never to
+ * neither.
+ */
 START_TEST(a_power_cut_during_the_takeover)
 {
 	bool done = false;

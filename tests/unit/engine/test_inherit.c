@@ -62,7 +62,10 @@ static size_t atom_size(unsigned i)
 	return (size_t)i * 7919 % ATOM_MAX;
 }
 
-/* The store that is cloned: atoms, small files, a foreign segment that is no frames, some roots. */
+/*
+ * The store that is cloned: atoms, auxiliary files, a client segment without valid frames, and some
+ * roots.
+ */
 static void make_original(void)
 {
 	struct disk *original;
@@ -234,7 +237,7 @@ START_TEST(a_clone_shows_the_original_and_is_read_only)
 }
 END_TEST
 
-START_TEST(taken_over_it_goes_on_with_segments_of_its_own)
+START_TEST(after_a_takeover_it_writes_its_own_segments)
 {
 	struct engine_stats stats;
 	struct engine_root root;
@@ -504,7 +507,7 @@ static void forget_compat(void)
  * Nothing but its record tells of an inherited segment. I: so many are lost of the three; 3: and the
  * clone was taken over, and made before the superblock said what it is.
  */
-START_TEST(fsck_does_not_call_a_clone_mended_that_has_lost_records)
+START_TEST(fsck_does_not_call_a_clone_with_lost_records_repaired)
 {
 	if (_i == 3) {
 		close_engine();
@@ -573,7 +576,10 @@ START_TEST(inherited_segments_are_removed_like_others)
 }
 END_TEST
 
-/* The power fails while the clone is made: what was acknowledged is there, and nobody writes to it. */
+/*
+ * The power fails while the clone is made: what was acknowledged is there, and the clone is
+ * read-only.
+ */
 START_TEST(a_power_cut_while_a_clone_is_made)
 {
 	struct engine_format_options format = {.block_size = BLOCK};
@@ -624,7 +630,7 @@ int main(void)
 	tcase_set_timeout(tcase, 60);
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, a_clone_shows_the_original_and_is_read_only);
-	tcase_add_test(tcase, taken_over_it_goes_on_with_segments_of_its_own);
+	tcase_add_test(tcase, after_a_takeover_it_writes_its_own_segments);
 	tcase_add_test(tcase, a_single_frame_needs_little_where_the_reader_knows_more);
 	tcase_add_test(tcase, an_enumeration_asks_for_no_hints);
 	tcase_add_test(tcase, a_reader_that_lies_or_fails_is_an_error_not_a_wild_read);
@@ -636,7 +642,7 @@ int main(void)
 	tcase_add_test(tcase, only_an_empty_store_becomes_a_clone);
 	tcase_add_test(tcase, a_clone_without_a_root_and_one_with_a_late_one);
 	tcase_add_test(tcase, fsck_has_nothing_against_a_clone);
-	tcase_add_loop_test(tcase, fsck_does_not_call_a_clone_mended_that_has_lost_records, 1, 4);
+	tcase_add_loop_test(tcase, fsck_does_not_call_a_clone_with_lost_records_repaired, 1, 4);
 	tcase_add_test(tcase, fsck_remembers_that_a_store_began_as_a_clone);
 	tcase_add_test(tcase, inherited_segments_are_removed_like_others);
 	tcase_add_test(tcase, a_power_cut_while_a_clone_is_made);

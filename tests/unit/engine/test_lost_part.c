@@ -122,7 +122,7 @@ START_TEST(a_lost_part_that_held_bytes_is_damage)
 }
 END_TEST
 
-/* A crash between the catalogue's record and the file, as far as anybody can tell. */
+/* Indistinguishable from a crash between the catalogue's record and the creation of the file. */
 START_TEST(a_part_that_was_never_made_is_none)
 {
 	struct engine_stats stats;
@@ -182,7 +182,7 @@ START_TEST(a_sealed_part_that_is_gone_is_damage)
 }
 END_TEST
 
-/* Roots begin anew: what was written before the next one must count for it. */
+/* Root numbers restart: what was written before the next root must count as part of it. */
 START_TEST(no_segment_is_younger_than_a_repaired_log_of_roots)
 {
 	struct engine_segment_info info;

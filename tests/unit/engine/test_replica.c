@@ -209,7 +209,7 @@ static void copy_all(struct engine *from, size_t piece)
 		ck_assert_int_eq(copy_root(from, seq), 0);
 }
 
-/* COPY has no byte that SEGMENT does not have in that place. */
+/* Every byte of COPY equals the byte of SEGMENT at the same offset. */
 static void check_bytes(struct engine_segment *segment, struct engine_segment *copy)
 {
 	uint64_t at = 0;
@@ -327,7 +327,7 @@ START_TEST(a_copy_opens_as_a_store_like_the_original)
 	reopen(ENGINE_ALONE);
 	check_same();
 
-	/* It goes on by itself. */
+	/* The store accepts writes of its own. */
 	struct iovec iov = {.iov_base = bytes, .iov_len = 5};
 	struct engine_pointer pointer;
 	struct engine_root root;
@@ -341,7 +341,7 @@ START_TEST(a_copy_opens_as_a_store_like_the_original)
 END_TEST
 
 /* Each piece comes after another start, so in another part. */
-START_TEST(a_copy_goes_on_after_a_restart)
+START_TEST(a_copy_resumes_after_a_restart)
 {
 	struct engine_segment *segment;
 
@@ -364,7 +364,9 @@ START_TEST(a_copy_goes_on_after_a_restart)
 }
 END_TEST
 
-/* The writer has lost power, and with it bytes that were not durable yet. Another member has them. */
+/*
+ * The leader has lost power, and with it bytes that were not durable yet. Another member has them.
+ */
 START_TEST(a_writer_gets_back_what_it_has_lost)
 {
 	make_original();
@@ -372,7 +374,7 @@ START_TEST(a_writer_gets_back_what_it_has_lost)
 	(void)atom(ENGINE_CLASS_LOG, ENGINE_FORMAT_RAW, 4000);
 	copy_all(original, PIECE_MAX);
 
-	/* They change places. */
+	/* The two stores swap roles. */
 	struct uuid uuid = *engine_segment_uuid(segment);
 	engine_abandon(original);
 	struct disk *crashed = sim_disk_crash(original_disk, 0);
@@ -469,7 +471,9 @@ START_TEST(a_follower_writes_nothing_by_itself)
 	ck_assert_int_eq(engine_check_writable(e, &err), -EROFS);
 	ck_assert_msg(strstr(err.text, "another member") != NULL, "%s", err.text);
 	ck_assert_int_eq(engine_append(e, ENGINE_CLASS_LOG, 0, &iov, 1, &pointer), -EROFS);
-	/* It may know of a segment whose bytes the writer will take, but it stores none itself. */
+	/*
+	 * A follower may know a segment whose bytes the leader will accept, but stores none itself.
+	 */
 	ck_assert_int_eq(engine_segment_create(e, &uuid, &segment), 0);
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), -EROFS);
 	engine_segment_forget(e, segment);
@@ -484,7 +488,7 @@ START_TEST(a_follower_writes_nothing_by_itself)
 	reopen(ENGINE_FOLLOWER);
 	check_same();
 
-	/* And nobody else takes copies. */
+	/* Only a follower accepts replicated data. */
 	const struct engine_copied copied = {.uuid = uuid, .class = ENGINE_CLASS_FOREIGN};
 	ck_assert_int_eq(engine_copy_append(original, &copied, bytes, 5, 0, NULL), -EINVAL);
 	ck_assert_int_eq(engine_copy_cut_roots(original, 0, NULL), -EINVAL);
@@ -545,7 +549,7 @@ static bool grows_in_two_stores(enum engine_member member, struct reterr *err)
 	ck_assert_int_eq(engine_segment_append(original, segment, &iov, 1, NULL), 0);
 	copy_all(original, PIECE_MAX);
 
-	/* The writer loses power, and what it had sent before its own disk had it. */
+	/* The leader loses power, and with it data that it had sent before its own disk had it. */
 	engine_abandon(original);
 	struct disk *crashed = sim_disk_crash(original_disk, 0);
 	disk_free(original_disk);
@@ -650,10 +654,10 @@ START_TEST(a_root_that_points_behind_the_end_is_refused)
 END_TEST
 
 /*
- * A segment came after root 3. Root 3 goes, and another root 3 points into the segment: a writer that this store becomes must not
- * remove it.
+ * A segment was created after root 3. Root 3 is replaced by another root 3 that points into the
+ * segment: if this store becomes the leader, it must not remove the segment.
  */
-START_TEST(a_segment_is_needed_by_a_root_in_the_place_of_another)
+START_TEST(a_segment_is_needed_by_a_root_that_replaced_another)
 {
 	make_original();
 	copy_all(original, PIECE_MAX);
@@ -785,7 +789,10 @@ START_TEST(a_power_cut_at_every_step)
 }
 END_TEST
 
-/* A cluster reads each byte a moment after its commit. Whoever checks the disk must still get the disk's bytes. */
+/*
+ * Replication reads each byte just after its commit. A disk check must still get the bytes from the
+ * disk.
+ */
 START_TEST(what_was_just_committed_is_read_from_memory)
 {
 	enum { SIZE = 1 << 20, RECENT = SIZE - (200 << 10) };
@@ -817,7 +824,7 @@ int main(void)
 	tcase_set_timeout(tests, 60);
 	tcase_add_checked_fixture(tests, setup, teardown);
 	tcase_add_loop_test(tests, a_copy_opens_as_a_store_like_the_original, 0, 3);
-	tcase_add_test(tests, a_copy_goes_on_after_a_restart);
+	tcase_add_test(tests, a_copy_resumes_after_a_restart);
 	tcase_add_test(tests, a_writer_gets_back_what_it_has_lost);
 	tcase_add_test(tests, what_does_not_fit_is_refused);
 	tcase_add_test(tests, one_thread_copies_and_others_commit_and_read);
@@ -825,7 +832,7 @@ int main(void)
 	tcase_add_test(tests, a_follower_keeps_parts_open_for_longer);
 	tcase_add_test(tests, roots_begin_anywhere_and_are_cut);
 	tcase_add_test(tests, a_root_that_points_behind_the_end_is_refused);
-	tcase_add_test(tests, a_segment_is_needed_by_a_root_in_the_place_of_another);
+	tcase_add_test(tests, a_segment_is_needed_by_a_root_that_replaced_another);
 	tcase_add_test(tests, a_power_cut_at_every_step);
 	suite_add_tcase(suite, tests);
 

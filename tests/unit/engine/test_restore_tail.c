@@ -219,13 +219,13 @@ START_TEST(a_foreign_tail_comes_back)
 	ck_assert_uint_eq(reports, 1);
 	ck_assert_ptr_nonnull(strstr(reported.text, "8009 bytes from byte 32036 on"));
 
-	/* Once more there is nothing to do, and nobody is asked. */
+	/* A second restore has nothing to do, and does not read from the remote. */
 	model.reads = 0;
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), 0);
 	ck_assert_uint_eq(model.reads, 0);
 	ck_assert_uint_eq(reports, 1);
 
-	/* It goes on where it ended. */
+	/* Appends continue at the restored end. */
 	append_foreign(WHOLE, WHOLE + FRAME);
 	check_frames(&foreign_uuid, FRAMES + 1);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
@@ -310,7 +310,7 @@ START_TEST(a_segment_of_which_nothing_was_left_comes_back)
 		open_engine();
 		ck_assert_uint_eq(info_of(&foreign_uuid).length, 0);
 		ck_assert(!stats_of().read_only);
-		/* Nobody forgets it, as he would one that was just made. */
+		/* Unlike a newly created segment, it cannot be forgotten. */
 		engine_segment_forget(e, engine_segment_find(e, &foreign_uuid));
 		engine_abandon(e);
 	}
@@ -473,7 +473,7 @@ START_TEST(a_root_comes_back_behind_lost_ones)
 }
 END_TEST
 
-START_TEST(a_power_cut_before_lost_roots_have_a_real_one_behind_them_is_mended)
+START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 {
 	const struct engine_root far = {.seq = 11,
 					.pointer.segment = foreign_uuid,
@@ -617,7 +617,7 @@ START_TEST(an_acknowledged_root_has_its_barrier_brought_back)
 }
 END_TEST
 
-/* Nobody is asked, and nothing is written: the next start does it. */
+/* Nothing is fetched or written now: the next start restores the tail. */
 static void check_not_now(int error, bool damaged, const char *why)
 {
 	model.read_error = error;
@@ -654,7 +654,7 @@ START_TEST(what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is)
 }
 END_TEST
 
-START_TEST(a_power_cut_while_a_root_gets_its_bytes_is_mended)
+START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 {
 	bool done = false;
 	unsigned cuts = 0;
@@ -686,7 +686,7 @@ START_TEST(a_power_cut_while_a_root_gets_its_bytes_is_mended)
 }
 END_TEST
 
-START_TEST(no_memory_while_a_root_gets_its_bytes_is_mended)
+START_TEST(recovers_from_no_memory_while_a_root_gets_its_bytes)
 {
 	bool done = false;
 	for (uint64_t nth = 1; !done; nth++) {
@@ -843,7 +843,7 @@ END_TEST
 /* ---- Crashes ---- */
 
 /* Whatever it interrupts: the next start brings the rest. */
-START_TEST(a_power_cut_in_the_middle_is_mended_by_the_next_start)
+START_TEST(the_next_start_recovers_from_a_power_cut_in_the_middle)
 {
 	bool done = false;
 	unsigned cuts = 0;
@@ -881,7 +881,7 @@ START_TEST(a_power_cut_in_the_middle_is_mended_by_the_next_start)
 }
 END_TEST
 
-START_TEST(no_memory_is_an_error_and_mended_by_the_next_start)
+START_TEST(no_memory_is_an_error_and_the_next_start_recovers)
 {
 	bool done = false;
 	for (uint64_t nth = 1; !done; nth++) {
@@ -918,21 +918,21 @@ int main(void)
 	tcase_add_test(tcase, disk_max_does_not_keep_it_out);
 	tcase_add_test(tcase, a_root_comes_back_when_its_bytes_have);
 	tcase_add_test(tcase, a_root_comes_back_behind_lost_ones);
-	tcase_add_test(tcase, a_power_cut_before_lost_roots_have_a_real_one_behind_them_is_mended);
+	tcase_add_test(tcase, recovers_from_a_power_cut_before_a_real_root_follows_lost_ones);
 	tcase_add_test(tcase, a_root_that_cannot_be_written_leaves_the_store_read_only);
 	tcase_add_test(tcase, what_a_root_needs_comes_back_before_it_is_judged);
 	tcase_add_test(tcase, the_newest_root_has_its_bytes_brought_back);
 	tcase_add_test(tcase, an_acknowledged_root_has_its_barrier_brought_back);
 	tcase_add_test(tcase, what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is);
-	tcase_add_test(tcase, a_power_cut_while_a_root_gets_its_bytes_is_mended);
-	tcase_add_test(tcase, no_memory_while_a_root_gets_its_bytes_is_mended);
+	tcase_add_test(tcase, recovers_from_a_power_cut_while_a_root_gets_its_bytes);
+	tcase_add_test(tcase, recovers_from_no_memory_while_a_root_gets_its_bytes);
 	tcase_add_test(tcase, what_cannot_be_had_leaves_the_store_read_only);
 	tcase_add_test(tcase, what_can_be_had_comes_back_and_the_rest_is_refused);
 	tcase_add_test(tcase, a_read_only_store_knows_of_each_segment_that_is_short);
 	tcase_add_test(tcase, a_full_disk_leaves_the_store_read_only);
 	tcase_add_test(tcase, no_segment_is_as_long_as_a_journal_can_say);
-	tcase_add_test(tcase, a_power_cut_in_the_middle_is_mended_by_the_next_start);
-	tcase_add_test(tcase, no_memory_is_an_error_and_mended_by_the_next_start);
+	tcase_add_test(tcase, the_next_start_recovers_from_a_power_cut_in_the_middle);
+	tcase_add_test(tcase, no_memory_is_an_error_and_the_next_start_recovers);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -22,12 +22,17 @@ static struct disk *disk;
 static const struct disk_ops *sim_ops;
 static struct disk_ops test_ops;
 static pthread_t test_thread;
-/* Whoever publishes now is faster than the flusher, which is about to make the bytes of a held root durable. */
+/*
+ * Lets a publisher overtake the flusher, which is about to make the bytes of a held root durable.
+ */
 static atomic_bool flusher_is_slow;
 static atomic_int failing_roots;
 static struct engine *e;
 
-/* Records are written from here. Their file does not tell them apart, since the writer opens it too, at any time. */
+/*
+ * Root records are written from this iovec. Their file does not identify them, since the background
+ * thread also opens it at any time.
+ */
 static const struct iovec *_Atomic root_iov;
 
 /* A root's record goes last. */
@@ -37,7 +42,7 @@ static bool has_root(const struct disk_job *jobs, size_t count)
 	return last->write_count == 1 && last->writes[0].iov == atomic_load(&root_iov);
 }
 
-/* Somebody removes this segment as soon as a root's record is on its way. */
+/* Another thread removes this segment as soon as a root's record is being written. */
 static struct engine_segment *_Atomic removed;
 static pthread_t remover;
 
@@ -168,7 +173,10 @@ START_TEST(a_held_root_whose_bytes_have_come_is_not_replaced)
 }
 END_TEST
 
-/* Its publisher was told that all is well. The log goes on in a new file, which can take it. */
+/*
+ * The publication was already acknowledged. The log continues in a new file, which accepts the
+ * root.
+ */
 START_TEST(a_held_root_is_tried_again_after_a_failure)
 {
 	struct engine_segment *segment = create();
@@ -184,7 +192,7 @@ START_TEST(a_held_root_is_tried_again_after_a_failure)
 }
 END_TEST
 
-/* The flusher is told to stop before it has looked. */
+/* The flusher is stopped before it has seen the bytes. */
 START_TEST(a_held_root_whose_bytes_have_come_is_published_by_a_close)
 {
 	for (uint64_t seq = 1; seq <= 20; seq++) {

@@ -14,8 +14,9 @@
 #include "engine/engine.h"
 
 /*
- * A part has 4 MiB. The one who asks wakes up when the other one has failed, and sees what that left: which of them is first at
- * the lock nobody can choose, but it is nearly always the one who runs already.
+ * A part has 4 MiB. The thread that requests the seal wakes up after the other one has failed, and
+ * sees the state that it left. The test cannot choose which gets the lock first, but it is nearly
+ * always the running one.
  */
 enum { BLOCK = 64 << 10, PART = 64 * BLOCK, SIZE = PART + (2 << 20), ROUNDS = 5 };
 

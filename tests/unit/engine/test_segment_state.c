@@ -104,7 +104,7 @@ START_TEST(claims_are_taken_when_all_of_them_are_free)
 	all_given = false;
 	segment_take(&segment, SEGMENT_APPENDING | SEGMENT_SEALING);
 	ck_assert_int_eq(pthread_create(&thread, NULL, take_both, &in_time), 0);
-	segment_take(&segment, SEGMENT_COMMITTING); /* nobody waits for this one */
+	segment_take(&segment, SEGMENT_COMMITTING); /* no thread waits for this state */
 	segment_release(&segment, SEGMENT_APPENDING);
 	segment_unlock(&segment);
 	(void)sched_yield();
@@ -203,7 +203,7 @@ START_TEST(a_commit_that_fails_wakes_all)
 }
 END_TEST
 
-START_TEST(who_was_woken_to_lead_and_cannot_wakes_the_others)
+START_TEST(a_thread_woken_to_lead_that_cannot_wakes_the_others)
 {
 	struct committer committers[3];
 
@@ -233,7 +233,7 @@ int main(void)
 	tcase_add_test(tcase, claims_are_taken_when_all_of_them_are_free);
 	tcase_add_test(tcase, a_commit_wakes_those_whom_it_has_served_and_one_more);
 	tcase_add_test(tcase, a_commit_that_fails_wakes_all);
-	tcase_add_loop_test(tcase, who_was_woken_to_lead_and_cannot_wakes_the_others, 0, 2);
+	tcase_add_loop_test(tcase, a_thread_woken_to_lead_that_cannot_wakes_the_others, 0, 2);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -29,7 +29,7 @@ static dev_t device_of(const char *path)
 	return attr.st_dev;
 }
 
-/* libfuse leaves the mount then, and whoever comes there gets ENOTCONN. */
+/* libfuse leaves the mount point behind in that case, and any access to it gets ENOTCONN. */
 START_TEST(test_an_aborted_mount_goes)
 {
 	char mountpoint[] = "/tmp/protofs-session-XXXXXX";

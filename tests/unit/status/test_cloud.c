@@ -66,8 +66,8 @@ START_TEST(a_lag_is_said_in_bytes_and_seconds)
 }
 END_TEST
 
-/* Whoever looks is told within seconds, though calls give up after a minute. */
-START_TEST(a_place_that_does_not_answer_is_waited_for)
+/* The status shows an outage within seconds, although requests time out only after a minute. */
+START_TEST(an_unresponsive_remote_shows_as_waiting)
 {
 	struct cloud_status status = sample();
 	struct buf out = {.max = STATUS_TEXT_MAX};
@@ -224,7 +224,7 @@ int main(void)
 {
 	TCase *tcase = tcase_create("all");
 	tcase_add_test(tcase, a_lag_is_said_in_bytes_and_seconds);
-	tcase_add_test(tcase, a_place_that_does_not_answer_is_waited_for);
+	tcase_add_test(tcase, an_unresponsive_remote_shows_as_waiting);
 	tcase_add_test(tcase, trouble_says_why_and_when_it_is_tried_again);
 	tcase_add_test(tcase, a_read_only_mount_is_behind_nothing);
 	tcase_add_test(tcase, the_json_is_json);

@@ -13,7 +13,10 @@
 
 enum { TEXT_MAX = 4096 };
 
-/* Three members, as the writer, node 1, sees them: node 2 lacks a MiB, node 3 has been away for a minute. */
+/*
+ * Three members as the leader, node 1, sees them: node 2 is a MiB behind, node 3 has been
+ * unreachable for a minute.
+ */
 static struct members_status sample(void)
 {
 	struct members_status status = {

@@ -152,7 +152,7 @@ START_TEST(test_growth)
 	ck_assert_uint_ge(growth.bytes, 240);
 	ck_assert_uint_le(growth.bytes, 250);
 
-	/* Nobody asked for a month: the average since then. */
+	/* No query for a month: the result is the average since the last one. */
 	uint64_t later = 1000 + 100ULL * HOUR_MS + 30ULL * DAY_MS;
 	growth = status_growth(&history, later, 4000);
 	ck_assert_uint_eq(growth.interval_ms, 30ULL * DAY_MS);

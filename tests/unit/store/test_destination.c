@@ -44,15 +44,15 @@ static const struct {
 
 START_TEST(only_a_name_that_a_store_can_take)
 {
-	struct destination place;
+	struct destination destination;
 	struct reterr err = {0};
 
-	int r = destination_check(places[_i].name, &place, &err);
+	int r = destination_check(places[_i].name, &destination, &err);
 	ck_assert_msg(r == places[_i].result, "'%s': %d, %s", places[_i].name, r, err.text);
 }
 END_TEST
 
-/* Somebody else may have made it since the check: what he owns, he can write to later. */
+/* Another user may have created the directory since the check, and could write to it later. */
 START_TEST(a_store_is_built_in_a_directory_of_its_own)
 {
 	const struct engine_format_options options = {0};
@@ -67,11 +67,11 @@ END_TEST
 
 int main(void)
 {
-	TCase *tcase = tcase_create("new_place");
+	TCase *tcase = tcase_create("destination");
 	tcase_add_checked_fixture(tcase, enter_new_directory, remove_directory);
 	tcase_add_loop_test(tcase, only_a_name_that_a_store_can_take, 0, (int)ARRAY_SIZE(places));
 	tcase_add_test(tcase, a_store_is_built_in_a_directory_of_its_own);
-	Suite *suite = suite_create("cmd/new_place");
+	Suite *suite = suite_create("store/destination");
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

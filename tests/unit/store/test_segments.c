@@ -51,10 +51,10 @@ static bool next(uint32_t after, struct source_segment *ret)
 }
 
 /*
- * One that was opened before another one and gets its first byte after it: whoever goes on behind the last one without
- * a byte meets it.
+ * A segment may be opened before another one but get its first byte later. A scan that resumes at
+ * the first empty segment must find it.
  */
-START_TEST(a_segment_without_a_byte_is_told)
+START_TEST(an_empty_segment_is_listed)
 {
 	struct source_segment seen;
 	struct engine_segment *first = create(1);
@@ -94,7 +94,7 @@ static int read_and_look(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-START_TEST(a_segment_is_told_when_all_of_it_is_copied_in)
+START_TEST(a_segment_is_listed_once_fully_imported)
 {
 	enum { SIZE = 9 << 20 };
 	struct source_segment seen;
@@ -117,7 +117,7 @@ static int read_frame(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* A clone that cannot read such a segment need not fear for its small files. */
+/* A clone that cannot read such a segment knows that no auxiliary file is affected. */
 START_TEST(what_is_copied_in_says_whether_it_has_small_files)
 {
 	uint8_t format = _i ? ENGINE_FORMAT_SMALL_FILE : ENGINE_FORMAT_JSON;
@@ -197,7 +197,10 @@ static void random_step(void)
 		break;
 	case 3:
 	case 4:
-		/* Into a segment that was removed, or was never here: that is the writer's business. */
+		/*
+		 * The root points into a removed or unknown segment: checking that is the leader's
+		 * job.
+		 */
 		root = (struct source_root){.seq = root.seq + (below(5) ? 1 : below(1000)),
 					    .segment = {{100}},
 					    .time_ns = 10,
@@ -300,8 +303,8 @@ int main(void)
 	Suite *suite = suite_create("store_segments");
 	TCase *tests = tcase_create("all");
 	tcase_add_checked_fixture(tests, setup, teardown);
-	tcase_add_test(tests, a_segment_without_a_byte_is_told);
-	tcase_add_test(tests, a_segment_is_told_when_all_of_it_is_copied_in);
+	tcase_add_test(tests, an_empty_segment_is_listed);
+	tcase_add_test(tests, a_segment_is_listed_once_fully_imported);
 	tcase_add_loop_test(tests, what_is_copied_in_says_whether_it_has_small_files, 0, 2);
 	tcase_add_loop_test(tests, a_follower_does_what_the_model_does, 0, 4);
 	tcase_add_test(tests, both_hear_of_changes);

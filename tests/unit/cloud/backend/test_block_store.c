@@ -27,7 +27,7 @@
 enum kind { MEMORY, DIRECTORY, DIRECTORY_NAMES, STACK, SHAKY, KINDS };
 
 static struct block_store *store;
-static struct block_store *place; /* what a faulty store stands in front of */
+static struct block_store *remote; /* what a faulty store stands in front of */
 static char dir[64];
 
 static void open_dir(void)
@@ -55,12 +55,12 @@ static void setup_kind(int kind)
 {
 	const struct faulty_options shaky = {.seed = 7, .before = 250};
 	dir[0] = '\0';
-	place = NULL;
+	remote = NULL;
 	if (kind == STACK || kind == SHAKY) {
 		ck_assert_int_eq(block_store_memory_new(64 << 20, &store), 0);
 		if (kind == SHAKY) {
-			place = store;
-			ck_assert_int_eq(faulty_store_new(place, &shaky, &store), 0);
+			remote = store;
+			ck_assert_int_eq(faulty_store_new(remote, &shaky, &store), 0);
 		}
 		stack_up();
 		return;
@@ -87,7 +87,7 @@ static int remove_one(const char *path, const struct stat *st, int type, struct 
 static void teardown_kind(void)
 {
 	block_store_free(store);
-	block_store_free(place);
+	block_store_free(remote);
 	if (dir[0])
 		(void)nftw(dir, remove_one, 8, FTW_DEPTH | FTW_PHYS);
 }
@@ -512,7 +512,7 @@ static void *race(void *arg)
 		int r = block_store_put(store, key, text, strlen(text), BLOCK_NO_FRAME, NULL);
 		ck_assert(r == 0 || r == -EEXIST);
 		racer->won[i] = r == 0;
-		if (r == -EEXIST) { /* whoever is told of it can read it */
+		if (r == -EEXIST) { /* after -EEXIST, the winner's object must be readable */
 			char data[32];
 			size_t size;
 			ck_assert_int_eq(block_store_get_range(store, key, data, sizeof(data), 0,

@@ -27,7 +27,7 @@ struct answer {
 
 struct scripted {
 	struct block_store base;
-	struct block_store *place;
+	struct block_store *remote;
 	struct answer answers[SCRIPT_MAX]; /* of puts and gets; then 0 */
 	unsigned count, at;
 	unsigned calls, heads;
@@ -55,7 +55,7 @@ static int scripted_put(struct block_store *base, const char *key, const void *d
 	struct answer answer = next_answer(s);
 	int r = 0;
 	if (answer.effect)
-		r = block_store_put(s->place, key, data, size, first_frame, err);
+		r = block_store_put(s->remote, key, data, size, first_frame, err);
 	return answer.r ? fail_as(&answer, err) : r;
 }
 
@@ -65,7 +65,7 @@ static int scripted_replace(struct block_store *base, const char *key, const voi
 	struct scripted *s = (struct scripted *)base;
 	struct answer answer = next_answer(s);
 	return answer.r ? fail_as(&answer, err)
-			: block_store_replace(s->place, key, data, size, err);
+			: block_store_replace(s->remote, key, data, size, err);
 }
 
 static int scripted_get(struct block_store *base, const char *key, void *data, size_t size_max,
@@ -74,7 +74,7 @@ static int scripted_get(struct block_store *base, const char *key, void *data, s
 	struct scripted *s = (struct scripted *)base;
 	struct answer answer = next_answer(s);
 	return answer.r ? fail_as(&answer, err)
-			: block_store_get(s->place, key, data, size_max, ret, err);
+			: block_store_get(s->remote, key, data, size_max, ret, err);
 }
 
 static int scripted_get_range(struct block_store *base, const char *key, void *data, size_t size,
@@ -83,7 +83,7 @@ static int scripted_get_range(struct block_store *base, const char *key, void *d
 	struct scripted *s = (struct scripted *)base;
 	struct answer answer = next_answer(s);
 	return answer.r ? fail_as(&answer, err)
-			: block_store_get_range(s->place, key, data, size, offset, ret, err);
+			: block_store_get_range(s->remote, key, data, size, offset, ret, err);
 }
 
 static int scripted_head(struct block_store *base, const char *key, struct block_head *ret,
@@ -91,7 +91,7 @@ static int scripted_head(struct block_store *base, const char *key, struct block
 {
 	struct scripted *s = (struct scripted *)base;
 	s->heads++;
-	return block_store_head(s->place, key, ret, err);
+	return block_store_head(s->remote, key, ret, err);
 }
 
 struct broken {
@@ -116,19 +116,19 @@ static int scripted_list(struct block_store *base, const char *prefix, const cha
 	struct broken broken = {.fn = fn, .arg = arg, .breaks = s->list_fails > 0};
 	s->calls++;
 	s->list_fails -= broken.breaks;
-	return block_store_list(s->place, prefix, after, tell_one, &broken, err);
+	return block_store_list(s->remote, prefix, after, tell_one, &broken, err);
 }
 
 static int scripted_delete(struct block_store *base, const char *key, struct reterr *err)
 {
 	struct scripted *s = (struct scripted *)base;
 	struct answer answer = next_answer(s);
-	return answer.r ? fail_as(&answer, err) : block_store_delete(s->place, key, err);
+	return answer.r ? fail_as(&answer, err) : block_store_delete(s->remote, key, err);
 }
 
 static void scripted_status(struct block_store *base, struct block_store_status *ret)
 {
-	block_store_status(((struct scripted *)base)->place, ret);
+	block_store_status(((struct scripted *)base)->remote, ret);
 }
 
 static void scripted_stop(struct block_store *base)
@@ -138,7 +138,7 @@ static void scripted_stop(struct block_store *base)
 
 static void scripted_free(struct block_store *base)
 {
-	block_store_free(((struct scripted *)base)->place);
+	block_store_free(((struct scripted *)base)->remote);
 }
 
 static const struct block_store_ops scripted_ops = {
@@ -180,7 +180,7 @@ static void setup_retrying(uint64_t seed, uint64_t deadline_ms)
 	fake_clock_init(&clock_);
 	sleeps = 0;
 	script = (struct scripted){.base = {.ops = &scripted_ops}};
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.place), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.remote), 0);
 	ck_assert_int_eq(block_store_retrying_new(&script.base, &options, &store), 0);
 }
 
@@ -261,7 +261,7 @@ START_TEST(the_delays_are_full_jitter)
 }
 END_TEST
 
-START_TEST(the_place_may_ask_to_be_left_alone)
+START_TEST(the_remote_may_ask_for_a_retry_delay)
 {
 	setup_retrying(3, 0);
 	say(-EAGAIN, false, 7000);
@@ -316,7 +316,7 @@ START_TEST(the_put_of_another_is_not_ours)
 	for (size_t i = 0; i < ARRAY_SIZE(others); i++) {
 		struct reterr err = {0};
 		setup_retrying(1, 0);
-		ck_assert_int_eq(block_store_put(script.place, KEY, others[i], strlen(others[i]),
+		ck_assert_int_eq(block_store_put(script.remote, KEY, others[i], strlen(others[i]),
 						 BLOCK_NO_FRAME, NULL),
 				 0);
 		say(-EAGAIN, false, 0);
@@ -380,7 +380,7 @@ static int count_keys(void *arg, const char *key, uint64_t size)
 	return told->count == 2 ? told->r : 0;
 }
 
-START_TEST(a_listing_goes_on_where_it_broke)
+START_TEST(a_listing_resumes_where_it_failed)
 {
 	setup_retrying(1, 0);
 	for (unsigned i = 0; i < 10; i++) {
@@ -438,7 +438,7 @@ START_TEST(stop_ends_a_sleep)
 {
 	const struct retry_options options = {.deadline_ms = 3600000, .seed = 1};
 	script = (struct scripted){.base = {.ops = &scripted_ops}};
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.place), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.remote), 0);
 	ck_assert_int_eq(block_store_retrying_new(&script.base, &options, &store), 0);
 	say(-EAGAIN, false, 3000000);
 	int r = 1;
@@ -474,7 +474,7 @@ START_TEST(requests_are_counted)
 	struct block_head head;
 	struct block_store_status s;
 	script = (struct scripted){.base = {.ops = &scripted_ops}};
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.place), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &script.remote), 0);
 	ck_assert_int_eq(block_store_counting_new(&script.base, &store), 0);
 	ck_assert_int_eq(put("12345", NULL), 0);
 	ck_assert_int_eq(put("12345", NULL), -EEXIST);
@@ -521,19 +521,19 @@ END_TEST
 
 /* ---- Verifying ---- */
 
-static struct block_store *place;
+static struct block_store *remote;
 
 static void setup_verifying(const struct faulty_options *options)
 {
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &place), 0);
-	ck_assert_int_eq(faulty_store_new(place, options, &store), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &remote), 0);
+	ck_assert_int_eq(faulty_store_new(remote, options, &store), 0);
 	ck_assert_int_eq(block_store_verifying_new(store, &store), 0);
 }
 
 static void teardown_verifying(void)
 {
 	block_store_free(store);
-	block_store_free(place);
+	block_store_free(remote);
 }
 
 START_TEST(a_flipped_bit_is_found)
@@ -573,7 +573,7 @@ START_TEST(what_was_damaged_on_the_way_is_got_again)
 }
 END_TEST
 
-START_TEST(without_a_sum_that_of_the_bytes_is_told)
+START_TEST(a_missing_checksum_is_computed_from_the_bytes)
 {
 	const struct faulty_options options = {.seed = 5, .forget = 1000};
 	char data[16];
@@ -600,8 +600,8 @@ START_TEST(a_retried_put_is_done_once)
 					    .clock = &clock_.clock,
 					    .seed = 1};
 	fake_clock_init(&clock_);
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &place), 0);
-	ck_assert_int_eq(faulty_store_new(place, &faults, &store), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &remote), 0);
+	ck_assert_int_eq(faulty_store_new(remote, &faults, &store), 0);
 	struct block_store *faulty = store;
 	ck_assert_int_eq(block_store_retrying_new(store, &retry, &store), 0);
 	for (unsigned i = 0; i < 50; i++) {
@@ -619,12 +619,12 @@ START_TEST(a_retried_put_is_done_once)
 		struct block_head head;
 		(void)snprintf(key, sizeof(key), "roots/%020u", i);
 		(void)snprintf(text, sizeof(text), "text %u", i);
-		ck_assert_int_eq(block_store_get(place, key, data, sizeof(data), &head, NULL), 0);
+		ck_assert_int_eq(block_store_get(remote, key, data, sizeof(data), &head, NULL), 0);
 		ck_assert_uint_eq(head.size, strlen(text));
 		ck_assert_mem_eq(data, text, head.size);
 	}
 	block_store_free(store);
-	block_store_free(place);
+	block_store_free(remote);
 }
 END_TEST
 
@@ -632,17 +632,17 @@ START_TEST(down_and_cut_off)
 {
 	const struct faulty_options none = {.seed = 1};
 	struct block_head head;
-	ck_assert_int_eq(block_store_memory_new(1 << 20, &place), 0);
-	ck_assert_int_eq(faulty_store_new(place, &none, &store), 0);
+	ck_assert_int_eq(block_store_memory_new(1 << 20, &remote), 0);
+	ck_assert_int_eq(faulty_store_new(remote, &none, &store), 0);
 	faulty_store_set_down(store, -EACCES);
 	ck_assert_int_eq(put("x", NULL), -EACCES);
 	faulty_store_set_down(store, 0);
 	faulty_store_cut_after(store, 1);
 	ck_assert_int_eq(put("x", NULL), 0);
 	ck_assert_int_eq(block_store_delete(store, KEY, NULL), -ECANCELED);
-	ck_assert_int_eq(block_store_head(place, KEY, &head, NULL), 0);
+	ck_assert_int_eq(block_store_head(remote, KEY, &head, NULL), 0);
 	block_store_free(store);
-	block_store_free(place);
+	block_store_free(remote);
 }
 END_TEST
 
@@ -681,18 +681,18 @@ int main(void)
 	tcase_add_test(tcase, what_may_work_later_is_tried_again);
 	tcase_add_loop_test(tcase, an_answer_is_not_tried_again, 0, 9);
 	tcase_add_test(tcase, the_delays_are_full_jitter);
-	tcase_add_test(tcase, the_place_may_ask_to_be_left_alone);
+	tcase_add_test(tcase, the_remote_may_ask_for_a_retry_delay);
 	tcase_add_test(tcase, the_deadline_is_kept);
 	tcase_add_test(tcase, an_own_put_that_took_effect_is_done);
 	tcase_add_test(tcase, the_put_of_another_is_not_ours);
 	tcase_add_test(tcase, without_tokens_it_knocks_rarely);
-	tcase_add_test(tcase, a_listing_goes_on_where_it_broke);
+	tcase_add_test(tcase, a_listing_resumes_where_it_failed);
 	tcase_add_test(tcase, every_call_is_tried_again);
 	tcase_add_test(tcase, stop_ends_a_sleep);
 	tcase_add_test(tcase, requests_are_counted);
 	tcase_add_loop_test(tcase, a_flipped_bit_is_found, 0, 20);
 	tcase_add_test(tcase, what_was_damaged_on_the_way_is_got_again);
-	tcase_add_test(tcase, without_a_sum_that_of_the_bytes_is_told);
+	tcase_add_test(tcase, a_missing_checksum_is_computed_from_the_bytes);
 	tcase_add_loop_test(tcase, a_retried_put_is_done_once, 0, 20);
 	tcase_add_test(tcase, down_and_cut_off);
 	tcase_add_test(tcase, without_memory_the_one_below_is_freed);

@@ -131,7 +131,7 @@ START_TEST(test_small)
 }
 END_TEST
 
-/* What nobody could read is not written. */
+/* A manifest that no reader would accept is not written. */
 START_TEST(test_too_many)
 {
 	struct manifest m = {.n = 1,

@@ -1,9 +1,9 @@
-/* Restore points out of places that are whole, corrupt and hostile. */
+/* Finding restore points in intact, corrupt and hostile remotes. */
 #include <inttypes.h>
 
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-static struct watch_store *place;
+static struct watch_store *remote;
 static struct block_store *store; /* below it: to fill it */
 static struct block_store *stack; /* on it, as cloud_open builds it */
 static struct uuid owner, segment;
@@ -11,9 +11,9 @@ static struct hash hashes[8192]; /* of the manifests, by number */
 
 static void setup(void)
 {
-	place = watch_new();
-	store = place->below;
-	ck_assert_int_eq(block_store_counting_new(&place->base, &stack), 0);
+	remote = watch_new();
+	store = remote->below;
+	ck_assert_int_eq(block_store_counting_new(&remote->base, &stack), 0);
 	ck_assert_int_eq(
 		block_store_retrying_new(stack, &(struct retry_options){.seed = 1}, &stack), 0);
 	ck_assert_int_eq(block_store_verifying_new(stack, &stack), 0);
@@ -114,7 +114,7 @@ START_TEST(test_whole)
 	put_object(P1 "+0000000010-0000000015", 5, 'b');
 	put_object(P1 "+0000000016-0000000020", 4, 'b');
 	ck_assert_int_eq(find(NULL), BLOCK + 15);
-	/* A block has the last word about its deltas. */
+	/* A block takes precedence over its deltas. */
 	put_object(P1, BLOCK, 'b');
 	ck_assert_int_eq(find(NULL), 2 * BLOCK);
 }
@@ -257,7 +257,7 @@ START_TEST(test_hole)
 }
 END_TEST
 
-/* What the newest one does not name is missed by nobody, and hides no newer one. */
+/* A missing manifest that the newest one does not name is harmless, and hides no newer one. */
 START_TEST(test_gaps)
 {
 	const uint64_t full = 900, last = 1000;
@@ -265,15 +265,18 @@ START_TEST(test_gaps)
 	for (uint64_t n = 1; n <= last; n++)
 		put_manifest((struct manifest){.since = n == full ? 0 : n - 1}, n, 0, false);
 	delete_manifest(2);
-	place->requests = 0;
+	remote->requests = 0;
 	ck_assert_int_eq(find(NULL), 0);
-	ck_assert_uint_le(place->requests, last - full + 1 + 40);
+	ck_assert_uint_le(remote->requests, last - full + 1 + 40);
 	for (uint64_t n = 1; n < full; n += 1 + n % 3)
 		delete_manifest(n);
 	ck_assert_int_eq(restore_point_find(stack, true, NULL, &point), 0);
 	ck_assert_uint_eq(point.manifest, last);
 	restore_point_done(&point);
-	/* One that it does name is; whoever has the bytes can say it again. */
+	/*
+	 * A missing manifest that the newest one names is an error; a store with the data can
+	 * repair it.
+	 */
 	delete_manifest(950);
 	ck_assert_int_eq(find("manifest 950 is missing"), -EBADMSG);
 	ck_assert_int_eq(find("`protofs fsck --cloud --repair`"), -EBADMSG);
@@ -349,9 +352,9 @@ START_TEST(test_probing)
 {
 	for (uint64_t n = 1; n <= 8000; n++)
 		put_manifest((struct manifest){.since = n % 64 == 0 ? 0 : n - 1}, n, 0, false);
-	place->requests = 0;
+	remote->requests = 0;
 	ck_assert_int_eq(find(NULL), 0);
-	ck_assert_uint_le(place->requests, 64 + 40);
+	ck_assert_uint_le(remote->requests, 64 + 40);
 }
 END_TEST
 

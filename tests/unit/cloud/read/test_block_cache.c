@@ -261,7 +261,7 @@ START_TEST(errors_pass)
 		ck_assert_int_eq(
 			block_cache_read(cache, key_of(1, key), data, 4, 0, &got, NULL, &err),
 			codes[i]);
-		ck_assert_str_eq(err.text, "simulated: the place is away");
+		ck_assert_str_eq(err.text, "simulated: the remote is unreachable");
 	}
 	faulty_store_set_down(faulty, 0);
 	check_read(1, 0, BLOCK);
@@ -293,8 +293,11 @@ START_TEST(the_limit_holds)
 }
 END_TEST
 
-/* No room for a single block: it is read, from memory where it can be, and nothing is on the disk. */
-START_TEST(without_room_it_reads_all_the_same)
+/*
+ * The cache cannot hold a single block: reads still work, from memory if possible, and nothing is
+ * on disk.
+ */
+START_TEST(reads_work_without_cache_space)
 {
 	open_cache(1);
 	block_cache_close(cache);
@@ -619,7 +622,7 @@ START_TEST(what_is_wanted_comes)
 }
 END_TEST
 
-/* More is wanted than there is room for in the queue: no more happens than that some is not fetched. */
+/* If the prefetch queue overflows, some blocks are just not fetched. */
 START_TEST(too_much_is_wanted)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -736,8 +739,8 @@ START_TEST(damage_under_races)
 END_TEST
 
 /*
- * A file that is shorter takes PATH's place, if there is one: at once, since who cuts a file in place
- * shows the kernel's zeros to whoever is just reading it, which no cache can help.
+ * Atomically replaces PATH, if it exists, with a shorter file. Truncating it in place would show
+ * zeros to a concurrent reader, which no cache can prevent.
  */
 static void shorten(const char *path)
 {
@@ -883,7 +886,7 @@ static bool the_last_is_kept(void)
 	return path_of(1030, path) != NULL;
 }
 
-/* Who wants all of it here is told that it is not. */
+/* A caller that asked to keep every block locally learns that some were not kept. */
 START_TEST(what_was_to_be_kept_and_was_not)
 {
 	struct rlimit before, none;
@@ -930,7 +933,7 @@ START_TEST(any_number_is_kept)
 }
 END_TEST
 
-/* The block is in memory, and stays there until it is let go, as if somebody were reading it. */
+/* Takes a reference, as a reader would, so that the block stays in memory until let_go(). */
 static struct fetch *hold_large(unsigned number)
 {
 	char key[BLOCK_KEY_MAX + 1];
@@ -1046,7 +1049,7 @@ static void *read_large_randomly(void *arg)
 	return NULL;
 }
 
-/* Whoever needs a buffer gets one in the end, whoever else reads, writes or waits. */
+/* Every reader gets a buffer eventually, whatever other threads read, write or wait for. */
 START_TEST(large_blocks_under_races)
 {
 	pthread_t threads[READERS];
@@ -1071,7 +1074,7 @@ static char *hanging_file(unsigned number, char path[static 512])
 	return path;
 }
 
-static bool nobody_writes(void)
+static bool no_write_is_pending(void)
 {
 	pthread_mutex_lock(&cache->lock);
 	bool quiet = cache->disk_writers == 0;
@@ -1079,12 +1082,12 @@ static bool nobody_writes(void)
 	return quiet;
 }
 
-static bool somebody_writes(void)
+static bool a_write_is_pending(void)
 {
-	return !nobody_writes();
+	return !no_write_is_pending();
 }
 
-/* Every write to the disk hangs: in the place of the files that the cache will make there are pipes. */
+/* Every disk write hangs, because FIFOs have the names of the files that the cache will create. */
 START_TEST(a_reader_does_not_wait_for_the_disk)
 {
 	char path[512];
@@ -1094,20 +1097,21 @@ START_TEST(a_reader_does_not_wait_for_the_disk)
 		ck_assert_int_eq(mkfifo(hanging_file(i, path), 0600), 0);
 	for (unsigned i = 0; i < 30; i++)
 		check_large(i);
-	wait_for(somebody_writes);
+	wait_for(a_write_is_pending);
 	ck_assert_uint_eq(gets(), 30);
 	ck_assert_uint_eq(status_now().blocks, 0);
-	ck_assert(!nobody_writes());
+	ck_assert(!no_write_is_pending());
 
 	/* It answers: with errors, which a reader never sees. */
 	for (unsigned i = 0; i < HANGING; i++) {
 		int fd = open(hanging_file(i, path), O_RDONLY | O_NONBLOCK);
 		ck_assert(fd >= 0 || errno == ENOENT);
-		(void)unlink(path); /* first: who opens it from now on would wait for ever */
+		(void)unlink(
+			path); /* first, because a later open of the FIFO would block for ever */
 		if (fd >= 0)
 			(void)close(fd);
 	}
-	wait_for(nobody_writes);
+	wait_for(no_write_is_pending);
 	check_large(0);
 	ck_assert_uint_eq(status_now().damaged, 0);
 }
@@ -1205,7 +1209,7 @@ int main(void)
 	tcase_add_test(tcase, errors_pass);
 	tcase_add_test(tcase, an_object_larger_than_a_block);
 	tcase_add_test(tcase, the_limit_holds);
-	tcase_add_test(tcase, without_room_it_reads_all_the_same);
+	tcase_add_test(tcase, reads_work_without_cache_space);
 	tcase_add_test(tcase, a_full_disk_is_no_error);
 	tcase_add_test(tcase, damage_is_fetched_again);
 	tcase_add_test(tcase, damage_that_comes_while_it_runs_is_noticed);

@@ -66,7 +66,7 @@ START_TEST(a_header_comes_back)
 }
 END_TEST
 
-/* Any byte that is another makes it invalid, or changes nothing that is told. */
+/* Changing any byte either invalidates the header or leaves the decoded fields unchanged. */
 START_TEST(a_damaged_header_is_refused)
 {
 	uint8_t bytes[CACHE_FILE_HEADER_SIZE];
@@ -179,7 +179,10 @@ START_TEST(a_large_file_comes_back)
 		for (size_t k = 0; k < want; k++)
 			data[k] = (uint8_t)(k * 7 + k / 256 + i);
 		struct cache_file file = sample(data, want);
-		/* The second time there is no room for a last page: it takes the other way. */
+		/*
+		 * The second time the buffer has no space to pad the last page, which takes the
+		 * other write path.
+		 */
 		ck_assert_int_eq(
 			cache_file_write(dir_fd, i, &file, data, i % 2 ? want - 1 : capacity), 0);
 		ck_assert_int_eq(fstatat(dir_fd, cache_file_name(KEY, name), &st, 0), 0);

@@ -88,7 +88,7 @@ END_TEST
 
 START_TEST(a_scan_does_not_flush_what_is_used_again)
 {
-	/* Three quarters of the room, twice, with time in between. */
+	/* Scans three quarters of the capacity twice, with time in between. */
 	for (unsigned round = 0; round < 2; round++) {
 		for (unsigned i = 0; i < ROOM * 3 / 4; i++)
 			scan(i);

@@ -63,7 +63,7 @@ static void delete_key(const char *key)
 	ck_assert_int_eq(block_store_delete(memory, key, NULL), 0);
 }
 
-/* Of the segment as the reader is told; UINT64_MAX: nobody knows. */
+/* The segment's length as given to the reader; UINT64_MAX: unknown. */
 static uint64_t known_length;
 
 static uint64_t length_known(void *arg, const struct uuid *segment)
@@ -214,7 +214,7 @@ START_TEST(errors_say_what_to_do)
 		faulty_store_set_down(faulty, cases[i].from);
 		int r = reader->ops->read(reader, &uuid, data, 4, 0, &got, &err);
 		ck_assert_int_eq(r, cases[i].to);
-		ck_assert_str_eq(err.text, "simulated: the place is away");
+		ck_assert_str_eq(err.text, "simulated: the remote is unreachable");
 		r = reader->ops->frame_before(reader, &uuid, 5, &frame, &err);
 		ck_assert_int_eq(r, cases[i].to);
 	}
@@ -284,7 +284,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 }
 END_TEST
 
-/* Where nothing is deleted, what a later delta has taken the place of costs no request. */
+/* If nothing is ever deleted, deltas that a later delta supersedes cost no request. */
 START_TEST(many_deltas_that_another_one_contains)
 {
 	enum { COUNT = 4100 };
@@ -406,7 +406,7 @@ static uint64_t all_requests(void)
 	return all;
 }
 
-/* Deltas that are in the cache are the segment's bytes, whatever there is now: nobody is asked. */
+/* Cached deltas are valid whatever the remote holds now, so no request is sent. */
 START_TEST(a_tail_in_the_cache_costs_no_request)
 {
 	const uint64_t length = BLOCK + 60000;
@@ -478,7 +478,7 @@ START_TEST(half_a_tail_in_the_cache_is_asked_for)
 }
 END_TEST
 
-/* Whoever reads has his bytes before the cache does, which until then knows of fewer frames. */
+/* A read returns before its block is in the cache, and until then the cache knows fewer frames. */
 static void await_cached(uint64_t blocks)
 {
 	struct block_cache_status status;
@@ -525,7 +525,7 @@ START_TEST(frames)
 END_TEST
 
 /* It reads an object to tell its hash: one is enough to learn that there is nothing to learn. */
-START_TEST(frames_that_a_place_has_lost)
+START_TEST(frames_that_a_remote_has_lost)
 {
 	const struct faulty_options forgets = {.seed = 1, .forget = 1000};
 	put_block(0, BLOCK, 7);
@@ -556,7 +556,10 @@ static struct block_cache_status cache_status(void)
 	return status;
 }
 
-/* Reads all of it in order. Who is faster is chance: half-way the reader waits for what is read ahead of him. */
+/*
+ * Reads the segment sequentially. Halfway it waits for read-ahead, which might otherwise lose the
+ * race.
+ */
 static void read_in_order(void)
 {
 	for (uint64_t at = 0; at < SEGMENT_MAX; at += 4096) {
@@ -602,8 +605,8 @@ END_TEST
 enum { THREADS = 4 };
 
 /*
- * The remote may fail two times in a row, which is one more than is mended below: then the reader is
- * told so, and asks again. What comes is right, or nothing.
+ * The remote may fail twice in a row, once more than the layer below retries. The read then fails
+ * and is repeated here. It must never return wrong bytes.
  */
 static size_t read_stubbornly(uint64_t offset, uint8_t *data, size_t size)
 {
@@ -759,7 +762,7 @@ int main(void)
 	tcase_add_test(tcase, a_long_tail_in_the_cache_costs_no_request);
 	tcase_add_test(tcase, half_a_tail_in_the_cache_is_asked_for);
 	tcase_add_test(tcase, frames);
-	tcase_add_test(tcase, frames_that_a_place_has_lost);
+	tcase_add_test(tcase, frames_that_a_remote_has_lost);
 	tcase_add_test(tcase, a_sequential_reader_is_read_ahead_of);
 	tcase_add_test(tcase, behind_a_known_end_nothing_is_asked_for);
 	tcase_add_test(tcase, a_random_reader_is_not);

@@ -26,7 +26,7 @@ enum after {
 	CLOSE,
 	RESET,
 	HANG,
-	KEEP_SILENT, /* as KEEP; but whoever asks before he sends a body hears nothing */
+	KEEP_SILENT, /* like KEEP, but never answers "Expect: 100-continue" */
 	CLOSE_EARLY, /* before the body has come */
 };
 
@@ -38,7 +38,7 @@ struct step {
 enum { CONNECTIONS_MAX = 32, REQUEST_MAX = 4096 };
 enum { PATIENCE_MS = 120000 }; /* It ends only a hang. */
 
-static const struct step *steps; /* of the requests in turn; the last one goes on */
+static const struct step *steps; /* one per request; the last one repeats */
 static size_t step_count;
 static atomic_size_t requests, connections, closed;
 static int listener = -1;
@@ -429,7 +429,9 @@ START_TEST(a_proxy_that_refuses)
 }
 END_TEST
 
-/* In the place of libcurl's: what the transport sets is seen here, and passed on. */
+/*
+ * Interposes libcurl's function: records the options that the transport sets, and passes them on.
+ */
 static const char *authorities[2] = {"unset", "unset"}; /* file, directory */
 static bool sleeps; /* A transfer does not look up by itself before PATIENCE_MS. */
 
@@ -463,7 +465,7 @@ CURLMcode curl_multi_poll(CURLM *multi_handle, struct curl_waitfd extra_fds[],
 	return real(multi_handle, extra_fds, extra_nfds, sleeps ? PATIENCE_MS : timeout_ms, ret);
 }
 
-START_TEST(a_bundle_takes_the_place_of_the_systems_authorities)
+START_TEST(a_ca_bundle_replaces_the_system_cas)
 {
 	START({OK("1\r\n\r\n1"), KEEP});
 	ck_assert_int_eq(ask("GET"), 1);
@@ -529,7 +531,7 @@ START_TEST(no_answer)
 }
 END_TEST
 
-START_TEST(nobody_there)
+START_TEST(connection_refused)
 {
 	connect_ms = 2000;
 	START({"", CLOSE});
@@ -669,13 +671,13 @@ int main(void)
 	tcase_add_test(tcase, a_server_that_is_not_to_be_asked);
 	tcase_add_test(tcase, a_server_that_refuses_to_be_asked);
 	tcase_add_test(tcase, a_proxy_that_refuses);
-	tcase_add_test(tcase, a_bundle_takes_the_place_of_the_systems_authorities);
+	tcase_add_test(tcase, a_ca_bundle_replaces_the_system_cas);
 	tcase_add_test(tcase, a_body_cut_short);
 	tcase_add_test(tcase, a_chunked_body_cut_short);
 	tcase_add_test(tcase, a_reset);
 	tcase_add_test(tcase, a_reset_upload_does_not_affect_later_requests);
 	tcase_add_test(tcase, no_answer);
-	tcase_add_test(tcase, nobody_there);
+	tcase_add_test(tcase, connection_refused);
 	tcase_add_test(tcase, an_endless_header);
 	tcase_add_test(tcase, the_sink_decides);
 	tcase_add_test(tcase, a_stall);

@@ -53,7 +53,7 @@ START_TEST(a_header)
 }
 END_TEST
 
-START_TEST(a_status_line_begins_anew)
+START_TEST(a_status_line_starts_a_new_response)
 {
 	struct s3_headers h = headers_of("HTTP/1.1 100 Continue\nContent-Length: 7\nHTTP/2 200\n");
 	ck_assert_uint_eq(h.status, 200);
@@ -463,7 +463,7 @@ int main(void)
 	Suite *suite = suite_create("s3_parse");
 	TCase *tcase = tcase_create("s3_parse");
 	tcase_add_test(tcase, a_header);
-	tcase_add_test(tcase, a_status_line_begins_anew);
+	tcase_add_test(tcase, a_status_line_starts_a_new_response);
 	tcase_add_test(tcase, lines_without_sense);
 	tcase_add_test(tcase, how_long_to_wait);
 	tcase_add_test(tcase, etags_that_are_md5);

@@ -290,7 +290,9 @@ START_TEST(other_hosts_of_aws)
 }
 END_TEST
 
-/* With other keys than AWS's tools would use, somebody else owns what is stored. */
+/*
+ * With other credentials than the AWS tools would use, the objects would belong to another account.
+ */
 START_TEST(a_role_comes_before_keys)
 {
 	static const char *const roles[] = {

@@ -640,7 +640,7 @@ START_TEST(deletes_several_one_by_one)
 }
 END_TEST
 
-/* ---- What the server tells how to mend ---- */
+/* ---- Errors that the reply says how to correct ---- */
 
 START_TEST(a_clock_that_is_off)
 {
@@ -656,7 +656,7 @@ START_TEST(a_clock_that_is_off)
 	     {.head = "HTTP/1.1 403 Forbidden\nDate: Wed, 15 Nov 2023 00:13:20 GMT\n",
 	      .body = ERROR_XML("RequestTimeTooSkewed", "")},
 	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO},
-	     /* It does not go on for ever. */
+	     /* The number of retries is bounded. */
 	     {.head = "HTTP/1.1 403 Forbidden\nDate: Thu, 16 Nov 2023 00:13:20 GMT\n",
 	      .body = ERROR_XML("RequestTimeTooSkewed", "")},
 	     {.head = "HTTP/1.1 403 Forbidden\nDate: Fri, 17 Nov 2023 00:13:20 GMT\n",
@@ -811,7 +811,7 @@ START_TEST(a_session_that_expires)
 }
 END_TEST
 
-/* Keys of the environment never change: nobody waits for that. */
+/* Credentials from the environment never change, so there is no point in retrying. */
 START_TEST(a_session_of_the_environment_that_expires)
 {
 	OPEN(EXPIRED);

@@ -240,7 +240,7 @@ struct waiter {
 	pthread_t thread;
 	struct remote_length length;
 	uint64_t root;
-	const struct remote_caller *caller; /* NULL: nobody */
+	const struct remote_caller *caller; /* may be NULL */
 	atomic_int result;
 };
 
@@ -277,7 +277,7 @@ static int wait_end(struct waiter *w)
 }
 
 /* With an interval of an hour: a waiter does not wait for it. */
-START_TEST(test_keeper)
+START_TEST(test_barrier_wait)
 {
 	struct waiter bytes, root;
 	start_with((struct uploader_options){.upload_interval_ms = 3600000});
@@ -303,7 +303,7 @@ START_TEST(test_keeper)
 }
 END_TEST
 
-START_TEST(test_keeper_stop)
+START_TEST(test_barrier_stop)
 {
 	struct waiter waiter;
 	start();
@@ -323,8 +323,8 @@ static bool is_gone(void *arg)
 	return atomic_load((atomic_bool *)arg);
 }
 
-/* The one who is gone is waited for no longer, the other goes on. */
-START_TEST(test_keeper_caller_left)
+/* The wait of a caller that has left ends; the other caller keeps waiting. */
+START_TEST(test_barrier_caller_left)
 {
 	atomic_bool gone[2] = {false, false};
 	const struct remote_caller callers[2] = {{is_gone, &gone[0]}, {is_gone, &gone[1]}};
@@ -506,7 +506,7 @@ START_TEST(test_evict)
 	ck_assert_uint_eq(source.segments[0].evicted, 6 * BLOCK);
 	ck_assert_uint_eq(source.segments[1].evicted, 2 * BLOCK);
 	pthread_mutex_unlock(&source.lock);
-	/* It does not fit nevertheless: that is told. */
+	/* The data still does not fit, which is reported. */
 	while (atomic_load(&reports) == 0)
 		(void)usleep(1000);
 	pthread_mutex_lock(&report_lock);
@@ -531,7 +531,10 @@ static uint64_t evicted_of(size_t segment)
 	return evicted;
 }
 
-/* What cannot go is told, and others go instead; what is used is asked for a few times a round. */
+/*
+ * A part that cannot be evicted is reported, and others are evicted instead. Disk usage is queried
+ * only a few times a round.
+ */
 START_TEST(test_evict_fails)
 {
 	struct uuid uuid = source_model_uuid(2);
@@ -548,7 +551,9 @@ START_TEST(test_evict_fails)
 	ck_assert_uint_lt(evicted_of(1), 87 * BLOCK);
 	ck_assert_uint_lt(source.disk_used_calls, source.evictions);
 	pthread_mutex_lock(&report_lock);
-	/* The cause is told once: alone, or with the news that too much is not uploaded yet. */
+	/*
+	 * The cause is reported once: alone, or with the message that too much is not uploaded yet.
+	 */
 	ck_assert_int_eq(why_kept.code, strstr(why_kept.text, "disk_max") ? -ENOSPC : -EIO);
 	ck_assert_ptr_nonnull(strstr(why_kept.text, "cannot leave this disk"));
 	pthread_mutex_unlock(&report_lock);
@@ -618,8 +623,8 @@ static char *manifest_key(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
 	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
 }
 
-/* No manifest goes where the one before it is missing: nobody could restore from there. */
-START_TEST(test_place_rolled_back)
+/* No manifest is put if its predecessor is missing, because no restore could use it. */
+START_TEST(test_remote_rolled_back)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
@@ -686,7 +691,10 @@ static int count_key(void *arg, const char *key, uint64_t size)
 	return 0;
 }
 
-/* Empty buckets of other servers have the same name: nothing goes there before somebody says so. */
+/*
+ * Another server may have an empty bucket of the same name: nothing is uploaded until the operator
+ * accepts it.
+ */
 START_TEST(test_another_bucket)
 {
 	const struct faulty_options bucket = {.seed = 1, .anonymous = true};
@@ -875,7 +883,7 @@ START_TEST(test_check)
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_uint_eq(fixes, 0);
 	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the remote"));
-	/* What nobody needs. */
+	/* An orphaned object. */
 	ck_assert_int_eq(block_store_put(below,
 					 "wal/00000000-0000-0000-0000-000000000001/"
 					 "00000000000000000000",
@@ -974,7 +982,10 @@ START_TEST(test_check_replaces)
 	(void)check_as(true, true, &me);
 	ck_assert_uint_eq(fixes, 0);
 	source.segments[0].info.durable = 5 * BLOCK + 150;
-	/* Neither does it go where the part was evicted, though the bytes can be read: who knows from where. */
+	/*
+	 * Nor is it uploaded from an evicted part: the bytes are readable, but their origin is
+	 * unknown.
+	 */
 	source.segments[0].evicted = 5 * BLOCK + 150;
 	(void)check_as(true, true, &me);
 	ck_assert_uint_eq(findings, 1);
@@ -986,7 +997,7 @@ START_TEST(test_check_replaces)
 	ck_assert_uint_eq(findings, 0);
 	source.segments[0].unreadable = false;
 	source.segments[0].evicted = 0;
-	/* Somebody else put a manifest: the remote is not ours any more. */
+	/* Another store has put a manifest, so this store no longer owns the remote. */
 	struct uploader_status status = {0};
 	start();
 	uploader_status(uploader, &status);
@@ -1023,9 +1034,9 @@ int main(void)
 	tcase_add_test(tcase, test_no_wake_up_is_lost);
 	tcase_add_test(tcase, test_behind);
 	tcase_add_test(tcase, test_behind_while_a_segment_is_found);
-	tcase_add_test(tcase, test_keeper);
-	tcase_add_test(tcase, test_keeper_stop);
-	tcase_add_test(tcase, test_keeper_caller_left);
+	tcase_add_test(tcase, test_barrier_wait);
+	tcase_add_test(tcase, test_barrier_stop);
+	tcase_add_test(tcase, test_barrier_caller_left);
 	tcase_add_test(tcase, test_removed_while_waited_for);
 	tcase_add_test(tcase, test_fenced);
 	tcase_add_test(tcase, test_stalled);
@@ -1035,7 +1046,7 @@ int main(void)
 	tcase_add_test(tcase, test_evict_fails);
 	tcase_add_test(tcase, test_evict_asks_first);
 	tcase_add_test(tcase, test_evict_keeps_the_last_copy);
-	tcase_add_test(tcase, test_place_rolled_back);
+	tcase_add_test(tcase, test_remote_rolled_back);
 	tcase_add_test(tcase, test_directory_rolled_back);
 	tcase_add_loop_test(tcase, test_another_bucket, 0, 2);
 	tcase_add_test(tcase, test_idle);

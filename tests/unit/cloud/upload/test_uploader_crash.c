@@ -6,7 +6,7 @@
 
 struct story {
 	struct source_model source;
-	struct watch_store *place;
+	struct watch_store *remote;
 	struct block_store *net;
 	struct uuid store;
 	uint64_t random;
@@ -20,15 +20,15 @@ static void story_begin(struct story *s, uint64_t seed)
 	now_ms = 1000000;
 	*s = (struct story){.random = seed, .session = seed << 8, .store = source_model_uuid(99)};
 	source_model_init(&s->source, 2 * BLOCK);
-	s->place = watch_new();
+	s->remote = watch_new();
 	const struct faulty_options none = {.seed = seed};
-	ck_assert_int_eq(faulty_store_new(&s->place->base, &none, &s->net), 0);
+	ck_assert_int_eq(faulty_store_new(&s->remote->base, &none, &s->net), 0);
 }
 
 static void story_end(struct story *s)
 {
 	block_store_free(s->net);
-	block_store_free(&s->place->base);
+	block_store_free(&s->remote->base);
 	source_model_done(&s->source);
 }
 
@@ -71,7 +71,7 @@ static void chapter(struct story *s)
 
 enum { CHAPTERS = 5 };
 
-/* Lives until it is dead, or all is told. True: it died. */
+/* Runs the story until the writer dies or the story ends. Returns true if it died. */
 static bool live(struct story *s, struct writer *w)
 {
 	while (s->chapter < CHAPTERS) {
@@ -95,7 +95,7 @@ static void check_whole(struct story *s, bool journal_lost)
 {
 	struct restore_point point;
 	struct reterr err = {0};
-	int r = restore_point_find(&s->place->base, true, &err, &point);
+	int r = restore_point_find(&s->remote->base, true, &err, &point);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(point.root.seq, s->source.root.seq);
 	ck_assert_uint_eq(point.segment_count, s->source.count);
@@ -106,9 +106,9 @@ static void check_whole(struct story *s, bool journal_lost)
 		ck_assert_uint_eq(got->length, m->info.durable);
 		ck_assert_uint_eq(got->length_manifest, m->info.durable);
 		ck_assert_int_eq(got->ended, m->info.final);
-		check_bytes(&s->place->base, &s->source, &got->uuid, got->length);
+		check_bytes(&s->remote->base, &s->source, &got->uuid, got->length);
 		/* Blocks, and deltas of the last one alone. */
-		struct assembly a = assemble(&s->place->base, &got->uuid);
+		struct assembly a = assemble(&s->remote->base, &got->uuid);
 		uint64_t blocks = m->info.durable / BLOCK;
 		if (m->info.final)
 			ck_assert_uint_eq(a.objects, blocks + (m->info.durable % BLOCK > 0));
@@ -118,8 +118,8 @@ static void check_whole(struct story *s, bool journal_lost)
 		free(a.data);
 	}
 	restore_point_done(&point);
-	for (size_t i = 0; i < s->place->count; i++)
-		ck_assert_uint_eq(s->place->keys[i].puts, 1);
+	for (size_t i = 0; i < s->remote->count; i++)
+		ck_assert_uint_eq(s->remote->keys[i].puts, 1);
 }
 
 /* The next life: no faults. */
@@ -128,7 +128,7 @@ static void live_on(struct story *s, bool journal_lost)
 	struct writer *w = calloc(1, sizeof(*w));
 	const struct faulty_options none = {.seed = 1};
 	block_store_free(s->net);
-	ck_assert_int_eq(faulty_store_new(&s->place->base, &none, &s->net), 0);
+	ck_assert_int_eq(faulty_store_new(&s->remote->base, &none, &s->net), 0);
 	s->source.journal_left = UINT64_MAX;
 	/* Each start begins a new segment and ends the old one. */
 	for (unsigned i = 0; i < s->source.count; i++)
@@ -148,13 +148,13 @@ static void live_on(struct story *s, bool journal_lost)
 	ck_assert(!writer_fenced(w));
 	check_whole(s, journal_lost);
 	/* Nothing to do means no request. */
-	uint64_t requests = s->place->requests;
+	uint64_t requests = s->remote->requests;
 	for (unsigned i = 0; i < 100; i++) {
 		now_ms += 60000;
 		while (writer_step(w, &s->random))
 			;
 	}
-	ck_assert_uint_eq(s->place->requests, requests);
+	ck_assert_uint_eq(s->remote->requests, requests);
 	writer_kill(w);
 	free(w);
 }
@@ -178,7 +178,7 @@ static bool die_after(uint64_t n, bool journal, uint64_t seed)
 	free(w);
 	live_on(&s, false);
 	/* Only what was in flight is sent again; what an answer came for never is. */
-	ck_assert_uint_le(s.place->put_again, 1);
+	ck_assert_uint_le(s.remote->put_again, 1);
 	story_end(&s);
 	return died;
 }
@@ -188,7 +188,7 @@ START_TEST(test_no_crash)
 	struct story s;
 	story_begin(&s, 1);
 	live_on(&s, false);
-	ck_assert_uint_eq(s.place->put_again, 0);
+	ck_assert_uint_eq(s.remote->put_again, 0);
 	story_end(&s);
 }
 END_TEST
@@ -211,7 +211,7 @@ START_TEST(test_requests)
 }
 END_TEST
 
-/* The journal is lost, the store is not: it goes on where the remote says. */
+/* The journal is lost but the store is not: the upload resumes from the remote's state. */
 START_TEST(test_journal_lost)
 {
 	for (uint64_t seed = 1; seed <= 40; seed++) {

@@ -4,7 +4,7 @@
 #include "tests/unit/cloud/upload/upload_driver.h"
 
 static struct source_model source;
-static struct block_store *place;
+static struct block_store *remote;
 static struct uploader *uploader;
 static uint32_t log_number, foreign_number;
 static struct uuid store, log_uuid, foreign_uuid;
@@ -14,7 +14,7 @@ static void setup(void)
 {
 	disk_max = 0;
 	source_model_init(&source, 2 * BLOCK);
-	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &place), 0);
+	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &remote), 0);
 	store = source_model_uuid(9);
 	log_uuid = source_model_uuid(1);
 	foreign_uuid = source_model_uuid(2);
@@ -30,7 +30,7 @@ static void start(void)
 						 .host = "here",
 						 .disk_max = disk_max};
 	struct reterr err = {0};
-	int r = uploader_start(&source.source, place, &options, &err, &uploader);
+	int r = uploader_start(&source.source, remote, &options, &err, &uploader);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -44,7 +44,7 @@ static void teardown(void)
 {
 	if (uploader)
 		stop();
-	block_store_free(place);
+	block_store_free(remote);
 	source_model_done(&source);
 }
 
@@ -106,7 +106,7 @@ static struct told ask(void)
 	return told;
 }
 
-/* 0: nothing was told of it. */
+/* The length reported for the segment; 0 if none was. */
 static uint64_t told_of(const struct uuid *uuid)
 {
 	struct told told = ask();
@@ -136,7 +136,7 @@ START_TEST(the_journal_tells_what_was_put)
 	ck_assert_uint_eq(told_of(&log_uuid), 3 * BLOCK + 100);
 	ck_assert_uint_eq(told_of(&foreign_uuid), 40045);
 
-	/* What was given up is not told, whoever asks how often. */
+	/* A discarded tail is not reported, however often it is queried. */
 	ck_assert_int_eq(give_up(&foreign_uuid), 0);
 	ck_assert_uint_eq(told_of(&foreign_uuid), 0);
 	ck_assert_uint_eq(told_of(&log_uuid), 3 * BLOCK + 100);
@@ -205,7 +205,7 @@ static unsigned objects_of(const struct uuid *uuid)
 	char text[UUID_TEXT_LENGTH + 1], prefix[64];
 	unsigned count = 0;
 	(void)snprintf(prefix, sizeof(prefix), "wal/%s/", uuid_format(uuid, text));
-	ck_assert_int_eq(block_store_list(place, prefix, "", count_key, &count, NULL), 0);
+	ck_assert_int_eq(block_store_list(remote, prefix, "", count_key, &count, NULL), 0);
 	return count;
 }
 
@@ -225,7 +225,7 @@ static void remove_segment(uint32_t number)
 	(void)pthread_mutex_unlock(&source.lock);
 }
 
-/* The disk loses all from LENGTH on, and others come in their place. */
+/* The disk loses all bytes from LENGTH on; later appends write different bytes there. */
 static void lose(uint32_t number, uint64_t length)
 {
 	struct source_model_segment *segment = model_of(number);
@@ -247,7 +247,7 @@ static void check_lost(const struct uuid *uuid, const char *at)
 	struct uploader_status status = wait_state(UPLOADER_FAILED);
 	ck_assert_ptr_nonnull(strstr(status.error.text, uuid_format(uuid, text)));
 	ck_assert_msg(strstr(status.error.text, at), "%s", status.error.text);
-	ck_assert(!status.held_up); /* others go on, and parts leave the disk */
+	ck_assert(!status.held_up); /* other segments are still uploaded, and parts are evicted */
 }
 
 START_TEST(nothing_is_put_behind_what_was_lost_here)
@@ -279,7 +279,10 @@ START_TEST(nothing_is_put_behind_what_was_lost_here)
 	wait_safe(&foreign_uuid, 32036);
 	ck_assert_uint_eq(objects_of(&foreign_uuid), objects);
 
-	/* Nor a root, which may rely on it; who waits for that is told why. */
+	/*
+	 * Nor is a root uploaded, which may depend on the segment; a waiting caller gets the
+	 * reason.
+	 */
 	source_model_publish(&source, log_number);
 	struct reterr err = {0};
 	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
@@ -319,7 +322,7 @@ START_TEST(a_segment_that_comes_back_is_compared)
 	source_model_publish(&source, log_number);
 	flush();
 	ck_assert_uint_eq(wait_state(UPLOADER_IDLE).root_seq, 1);
-	check_bytes(place, &source, &log_uuid, SIZE);
+	check_bytes(remote, &source, &log_uuid, SIZE);
 
 	/* Other bytes, fewer and more. */
 	const uint64_t sizes[] = {SIZE, BLOCK, 5 * BLOCK};
@@ -373,7 +376,7 @@ START_TEST(one_that_came_back_unnoted_is_compared)
 END_TEST
 
 /* The same when the journal is lost, too: the remote says what it has. */
-START_TEST(what_only_the_place_knows_is_not_overwritten)
+START_TEST(what_only_the_remote_knows_is_not_overwritten)
 {
 	source_model_append(&source, log_number, 5 * BLOCK);
 	source_model_finish(&source, log_number);
@@ -439,7 +442,10 @@ START_TEST(a_journal_that_was_cut_makes_no_stranger)
 }
 END_TEST
 
-/* Nobody noted the loss before the journal was cut: the remote shows it, and that segment alone stops. */
+/*
+ * The loss was not recorded before the journal was truncated: the remote reveals it, and only that
+ * segment stops.
+ */
 START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
 {
 	source_model_append(&source, foreign_number, 40045);
@@ -468,12 +474,12 @@ START_TEST(after_a_cut_of_the_journal_a_loss_stops_one_segment)
 }
 END_TEST
 
-static int place_of(void *arg, struct reterr *err, struct block_store **ret)
+static int remote_of(void *arg, struct reterr *err, struct block_store **ret)
 {
 	unsigned *asked = arg;
 	(void)err;
 	++*asked;
-	*ret = place;
+	*ret = remote;
 	return 0;
 }
 
@@ -481,13 +487,16 @@ static unsigned learn(void)
 {
 	unsigned asked = 0;
 	struct reterr err = {0};
-	int r = upload_witness_learn(&source.source, &store, BLOCK, place_of, &asked, &err);
+	int r = upload_witness_learn(&source.source, &store, BLOCK, remote_of, &asked, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 	return asked;
 }
 
-/* What it has of a lost tail can come back, unless others came after it or it was given up. */
-START_TEST(a_journal_that_was_cut_learns_from_the_place)
+/*
+ * The remote's copy of a lost tail can be restored, unless other bytes were appended since or the
+ * tail was discarded.
+ */
+START_TEST(a_truncated_journal_learns_from_the_remote)
 {
 	source_model_append(&source, log_number, 100);
 	start();
@@ -499,7 +508,7 @@ START_TEST(a_journal_that_was_cut_learns_from_the_place)
 	flush();
 	stop();
 	lose(foreign_number, 32000);
-	ck_assert_uint_eq(learn(), 0); /* nobody is asked for nothing */
+	ck_assert_uint_eq(learn(), 0); /* the remote is not queried needlessly */
 	cut_journal(known);
 	ck_assert_uint_eq(told_of(&foreign_uuid), 0);
 	if (_i == 1)
@@ -511,7 +520,7 @@ START_TEST(a_journal_that_was_cut_learns_from_the_place)
 	ck_assert_uint_eq(told_of(&log_uuid), 100);
 	if (_i == 0)
 		return;
-	/* The store goes on without it. */
+	/* The store continues without the tail. */
 	start();
 	check_lost(&foreign_uuid, _i == 1 ? "32001" : "32000");
 	source_model_append(&source, log_number, 5000);
@@ -521,8 +530,8 @@ START_TEST(a_journal_that_was_cut_learns_from_the_place)
 }
 END_TEST
 
-/* What was given up goes up to a remote that has nothing of it. */
-START_TEST(an_empty_place_gets_all_of_it)
+/* A segment whose tail was discarded is uploaded to a remote that has nothing of it. */
+START_TEST(an_empty_remote_gets_all_of_it)
 {
 	source_model_append(&source, foreign_number, 40045);
 	start();
@@ -530,13 +539,13 @@ START_TEST(an_empty_place_gets_all_of_it)
 	stop();
 	lose(foreign_number, 32036);
 	ck_assert_int_eq(give_up(&foreign_uuid), 0);
-	block_store_free(place);
-	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &place), 0);
+	block_store_free(remote);
+	ck_assert_int_eq(block_store_memory_new((uint64_t)1 << 30, &remote), 0);
 	source_model_append(&source, foreign_number, 1);
 	start();
 	flush();
 	wait_state(UPLOADER_IDLE);
-	check_bytes(place, &source, &foreign_uuid, 32037);
+	check_bytes(remote, &source, &foreign_uuid, 32037);
 }
 END_TEST
 
@@ -552,18 +561,18 @@ static void on_found(void *arg, const struct reterr *finding, bool fixed)
 	fixes += fixed;
 }
 
-static void repair_place(void)
+static void repair_remote(void)
 {
 	const struct cloud_check_options options = {
 		.deep = true, .repair = true, .owner = &store, .found = on_found};
 	struct cloud_check_result result;
 	struct reterr err = {0};
-	int r = cloud_check(&source.source, place, BLOCK, &options, &result, &err);
+	int r = cloud_check(&source.source, remote, BLOCK, &options, &result, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
 /* The remote has the only copy of what was acknowledged. */
-START_TEST(a_repair_leaves_the_place_what_was_lost_here)
+START_TEST(a_repair_keeps_in_the_remote_what_was_lost_locally)
 {
 	static uint8_t before[BLOCK], after[BLOCK];
 	char text[UUID_TEXT_LENGTH + 1], keys[2][BLOCK_KEY_MAX + 1];
@@ -578,22 +587,22 @@ START_TEST(a_repair_leaves_the_place_what_was_lost_here)
 	(void)uuid_format(&log_uuid, text);
 	for (unsigned i = 0; i < 2; i++)
 		(void)snprintf(keys[i], sizeof(keys[i]), "wal/%s/%020u", text, (i + 1) * BLOCK);
-	ck_assert_int_eq(block_store_get(place, keys[0], before, BLOCK, &head, NULL), 0);
-	repair_place();
+	ck_assert_int_eq(block_store_get(remote, keys[0], before, BLOCK, &head, NULL), 0);
+	repair_remote();
 	ck_assert_ptr_nonnull(strstr(last_finding.text, "stays as it is there"));
-	ck_assert_int_eq(block_store_get(place, keys[0], after, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, keys[0], after, BLOCK, &head, NULL), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 
 	/* Nor does it fill a gap there with what came here instead. */
-	ck_assert_int_eq(block_store_delete(place, keys[1], NULL), 0);
-	repair_place();
-	ck_assert_int_eq(block_store_head(place, keys[1], &head, NULL), -ENOENT);
+	ck_assert_int_eq(block_store_delete(remote, keys[1], NULL), 0);
+	repair_remote();
+	ck_assert_int_eq(block_store_head(remote, keys[1], &head, NULL), -ENOENT);
 	ck_assert_uint_eq(fixes, 0);
 }
 END_TEST
 
 /* Nor does it overwrite what another segment of that name has there, of which the journal did not hear. */
-START_TEST(a_repair_leaves_the_place_what_was_removed_here)
+START_TEST(a_repair_keeps_in_the_remote_what_was_removed_locally)
 {
 	static uint8_t before[BLOCK], after[BLOCK];
 	char text[UUID_TEXT_LENGTH + 1], key[BLOCK_KEY_MAX + 1];
@@ -606,10 +615,10 @@ START_TEST(a_repair_leaves_the_place_what_was_removed_here)
 	remove_segment(log_number);
 	log_number = copy_in(5, 3 * BLOCK);
 	(void)snprintf(key, sizeof(key), "wal/%s/%020d", uuid_format(&log_uuid, text), BLOCK);
-	ck_assert_int_eq(block_store_get(place, key, before, BLOCK, &head, NULL), 0);
+	ck_assert_int_eq(block_store_get(remote, key, before, BLOCK, &head, NULL), 0);
 	fixes = 0;
-	repair_place();
-	ck_assert_int_eq(block_store_get(place, key, after, BLOCK, &head, NULL), 0);
+	repair_remote();
+	ck_assert_int_eq(block_store_get(remote, key, after, BLOCK, &head, NULL), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 	ck_assert_uint_eq(fixes, 0);
 }
@@ -625,19 +634,20 @@ static char *manifest_key(uint64_t n)
 static void remove_manifests(uint64_t from, uint64_t to)
 {
 	for (uint64_t n = from; n <= to; n++)
-		ck_assert_int_eq(block_store_delete(place, manifest_key(n), NULL), 0);
+		ck_assert_int_eq(block_store_delete(remote, manifest_key(n), NULL), 0);
 }
 
 static void put_garbage(uint64_t n)
 {
 	remove_manifests(n, n);
-	ck_assert_int_eq(block_store_put(place, manifest_key(n), "{}", 2, BLOCK_NO_FRAME, NULL), 0);
+	ck_assert_int_eq(block_store_put(remote, manifest_key(n), "{}", 2, BLOCK_NO_FRAME, NULL),
+			 0);
 }
 
 static int check_chain(void)
 {
 	struct reterr finding = {0}, err = {0};
-	int r = cloud_chain_check(&source.source, place, &store, BLOCK, &finding, &err);
+	int r = cloud_chain_check(&source.source, remote, &store, BLOCK, &finding, &err);
 	ck_assert_msg(r >= 0, "%s", err.text);
 	ck_assert(r == 0 || finding.code != 0);
 	return r;
@@ -646,7 +656,7 @@ static int check_chain(void)
 static void renew_chain(void)
 {
 	struct reterr err = {0};
-	int r = cloud_chain_renew(&source.source, place, &store, BLOCK, &err);
+	int r = cloud_chain_renew(&source.source, remote, &store, BLOCK, &err);
 	ck_assert_msg(r == 0, "%s", err.text);
 }
 
@@ -661,13 +671,13 @@ static uint64_t upload_some(void)
 		flush();
 	}
 	stop();
-	ck_assert_int_eq(manifest_find_newest(place, NULL, &newest), 0);
+	ck_assert_int_eq(manifest_find_newest(remote, NULL, &newest), 0);
 	ck_assert_uint_ge(newest, 5);
 	return newest;
 }
 
 /* Whichever it is: the owner knows all that it said, and says it though there is nothing else to upload. */
-START_TEST(a_lost_manifest_is_said_anew)
+START_TEST(a_lost_manifest_is_uploaded_again)
 {
 	struct restore_point point;
 	struct reterr err = {0};
@@ -702,20 +712,23 @@ START_TEST(a_lost_manifest_is_said_anew)
 	(void)wait_state(UPLOADER_IDLE);
 	stop();
 	ck_assert_int_eq(check_chain(), 0);
-	int r = restore_point_find(place, true, &err, &point);
+	int r = restore_point_find(remote, true, &err, &point);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(point.root.seq, 5);
 	ck_assert_uint_eq(point.segment_count, 2);
 	restore_point_done(&point);
 	(void)upload_some();
 	ck_assert_int_eq(check_chain(), 0);
-	check_bytes(place, &source, &log_uuid, 4 * (BLOCK + 100) + 1);
-	check_bytes(place, &source, &foreign_uuid, 6 * (BLOCK + 100));
+	check_bytes(remote, &source, &log_uuid, 4 * (BLOCK + 100) + 1);
+	check_bytes(remote, &source, &foreign_uuid, 6 * (BLOCK + 100));
 }
 END_TEST
 
-/* Nobody says anything again behind what another session has put: here the original's, in a copy of its store. */
-START_TEST(a_place_that_went_on_is_left_alone)
+/*
+ * No manifest is put again after another session's: here the original has put one, and a copy of
+ * its store repairs.
+ */
+START_TEST(a_remote_that_has_advanced_is_left_alone)
 {
 	struct source_model copy;
 	struct reterr err = {0};
@@ -725,7 +738,7 @@ START_TEST(a_place_that_went_on_is_left_alone)
 	source_model_copy(&source, &copy);
 	uint64_t newest = upload_some(), writes = copy.journal_writes;
 	remove_manifests(newest - 1, newest - 1);
-	ck_assert_int_eq(cloud_chain_renew(&copy.source, place, &store, BLOCK, &err), -EROFS);
+	ck_assert_int_eq(cloud_chain_renew(&copy.source, remote, &store, BLOCK, &err), -EROFS);
 	ck_assert_ptr_nonnull(strstr(err.text, "not this store's"));
 	ck_assert_uint_eq(copy.journal_writes, writes);
 	source_model_done(&copy);
@@ -744,15 +757,15 @@ int main(void)
 	tcase_add_test(tcase, nothing_is_put_behind_what_was_lost_here);
 	tcase_add_test(tcase, a_segment_that_comes_back_is_compared);
 	tcase_add_loop_test(tcase, one_that_came_back_unnoted_is_compared, 0, 3);
-	tcase_add_test(tcase, what_only_the_place_knows_is_not_overwritten);
+	tcase_add_test(tcase, what_only_the_remote_knows_is_not_overwritten);
 	tcase_add_test(tcase, a_journal_that_was_cut_makes_no_stranger);
 	tcase_add_loop_test(tcase, after_a_cut_of_the_journal_a_loss_stops_one_segment, 0, 2);
-	tcase_add_loop_test(tcase, a_journal_that_was_cut_learns_from_the_place, 0, 3);
-	tcase_add_test(tcase, an_empty_place_gets_all_of_it);
-	tcase_add_test(tcase, a_repair_leaves_the_place_what_was_lost_here);
-	tcase_add_test(tcase, a_repair_leaves_the_place_what_was_removed_here);
-	tcase_add_loop_test(tcase, a_lost_manifest_is_said_anew, 0, 6);
-	tcase_add_test(tcase, a_place_that_went_on_is_left_alone);
+	tcase_add_loop_test(tcase, a_truncated_journal_learns_from_the_remote, 0, 3);
+	tcase_add_test(tcase, an_empty_remote_gets_all_of_it);
+	tcase_add_test(tcase, a_repair_keeps_in_the_remote_what_was_lost_locally);
+	tcase_add_test(tcase, a_repair_keeps_in_the_remote_what_was_removed_locally);
+	tcase_add_loop_test(tcase, a_lost_manifest_is_uploaded_again, 0, 6);
+	tcase_add_test(tcase, a_remote_that_has_advanced_is_left_alone);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

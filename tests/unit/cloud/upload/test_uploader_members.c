@@ -1,7 +1,9 @@
 /*
- * The members of a cluster take turns at one place, by seed. A writer is deposed without knowing it and goes on uploading; the
- * next one has what a majority had, and perhaps more; requests fail, or take effect much later. The remote never holds a byte
- * or a root that no majority has, the terms of its manifests never fall, and in the end it holds all that the last writer has.
+ * Seeded simulation of cluster members that take turns uploading to one remote. A leader is deposed
+ * without knowing it and keeps uploading; its successor has what a majority had, and perhaps more;
+ * requests fail, or take effect much later. The remote never holds a byte or a root that no
+ * majority has, the terms of its manifests never decrease, and in the end it holds all that the
+ * last leader has.
  */
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
@@ -25,7 +27,7 @@ struct member {
 
 static struct world {
 	uint64_t random, seed, term;
-	struct watch_store *place;
+	struct watch_store *remote;
 	struct member members[MEMBERS], *writer;
 	struct safe safe;
 	unsigned depth;
@@ -65,7 +67,7 @@ static void step(struct member *member)
 		(void)writer_step(&member->writer, &world.random);
 }
 
-/* In the middle of one's request the others go on. */
+/* Other members take steps in the middle of one member's request. */
 static void interleave(void *arg, enum block_request kind, const char *key, bool before)
 {
 	(void)arg;
@@ -90,7 +92,7 @@ static void member_connect(struct member *member, unsigned trouble)
 	if (member->net)
 		faulty_store_set(member->net, &options);
 	else
-		ck_assert_int_eq(faulty_store_new(&world.place->base, &options, &member->net), 0);
+		ck_assert_int_eq(faulty_store_new(&world.remote->base, &options, &member->net), 0);
 }
 
 static void member_kill(struct member *member)
@@ -100,7 +102,7 @@ static void member_kill(struct member *member)
 	member->alive = false;
 }
 
-/* A writer appends to the segment that it has begun, also when it is deposed. */
+/* A leader appends to the segment that it has begun, even after it is deposed. */
 static void write_some(struct member *member)
 {
 	struct source_model *m = &member->source;
@@ -112,7 +114,10 @@ static void write_some(struct member *member)
 	upload_plan_changed(member->writer.plan, now_ms);
 }
 
-/* A majority gets more of what the writer has, or ALL of it. A root comes behind the bytes that it relies on. */
+/*
+ * A majority gets more of the leader's data, or ALL of it. A root follows the bytes that it depends
+ * on.
+ */
 static void copy_some(bool all)
 {
 	const struct source_model *m = &world.writer->source;
@@ -130,7 +135,10 @@ static void copy_some(bool all)
 		world.writer->heard = *safe;
 }
 
-/* TO gets what a majority has, and by chance more of what the last writer had. It keeps its own bytes, but not its own roots. */
+/*
+ * TO gets what a majority has and, at random, more of what the last leader had. It keeps its own
+ * bytes, but not its own roots.
+ */
 static void inherit(struct source_model *to, const struct source_model *from)
 {
 	const unsigned roots = (unsigned)between(world.safe.root, from->root.seq);
@@ -174,7 +182,7 @@ static void elect(struct member *member)
 		.session = world.seed << 16 | world.term,
 		.member = {.cluster = source_model_uuid(99),
 			   .term = world.term,
-			   .alone = true /* nobody is there to accept an empty remote */,
+			   .alone = true /* no operator is there to accept an empty remote */,
 			   .majority = &member->majority},
 	};
 	writer_start_with(&member->writer, &member->source, member->net, options);
@@ -202,21 +210,21 @@ static void act(void)
 /* ---- What must hold -------------------------------------------------------------------------- */
 
 /* With ALL, the remote has what a majority has. Else it has no more than that. */
-static void check_place(bool all)
+static void check_remote(bool all)
 {
 	const struct source_model *m = &world.writer->source;
 	uint64_t lengths[SEGMENTS_MAX] = {0};
 	struct restore_point point;
 	struct reterr err = {0};
 
-	int r = restore_point_find(&world.place->base, false, &err, &point);
+	int r = restore_point_find(&world.remote->base, false, &err, &point);
 	if (r == -ENOENT && !all)
 		return;
 	ck_assert_msg(r == 0, "seed %llu: %s", (unsigned long long)world.seed, err.text);
 	for (size_t i = 0; i < point.segment_count; i++) {
 		const struct restore_segment *s = &point.segments[i];
 		lengths[source_model_find(m, &s->uuid)->info.number - 1] = s->length;
-		check_bytes(&world.place->base, m, &s->uuid, s->length);
+		check_bytes(&world.remote->base, m, &s->uuid, s->length);
 	}
 	ck_assert_msg(all ? point.root.seq == world.safe.root : point.root.seq <= world.safe.root,
 		      "seed %llu: root %llu", (unsigned long long)world.seed,
@@ -240,8 +248,8 @@ static void check_terms(void)
 	struct hash hash;
 	uint64_t term = 0;
 
-	for (uint64_t n = 1; manifest_get(&world.place->base, n, NULL, &manifest, &hash, NULL) == 0;
-	     n++) {
+	for (uint64_t n = 1;
+	     manifest_get(&world.remote->base, n, NULL, &manifest, &hash, NULL) == 0; n++) {
 		ck_assert_msg(manifest.term >= term,
 			      "seed %llu: manifest %llu is of an earlier term",
 			      (unsigned long long)world.seed, (unsigned long long)n);
@@ -277,7 +285,7 @@ static void run_world(uint64_t seed)
 {
 	memset(&world, 0, sizeof(world));
 	world.seed = world.random = seed;
-	world.place = watch_new();
+	world.remote = watch_new();
 	now_ms = 1000000;
 	for (unsigned i = 0; i < MEMBERS; i++) {
 		source_model_init(&world.members[i].source, 2 * BLOCK);
@@ -289,17 +297,17 @@ static void run_world(uint64_t seed)
 		if (chance(3) == 0)
 			now_ms += chance(2000);
 		if (chance(100) == 0)
-			check_place(false);
+			check_remote(false);
 	}
 	finish();
-	check_place(true);
+	check_remote(true);
 	check_terms();
 	for (unsigned i = 0; i < MEMBERS; i++) {
 		member_kill(&world.members[i]);
 		block_store_free(world.members[i].net);
 		source_model_done(&world.members[i].source);
 	}
-	block_store_free(&world.place->base);
+	block_store_free(&world.remote->base);
 }
 
 START_TEST(test_members)

@@ -7,7 +7,7 @@ enum { MIB = 1 << 20, BLOCK_5M = 5 * MIB };
 
 struct rig {
 	struct source_model source;
-	struct watch_store *place;
+	struct watch_store *remote;
 	struct block_store *net;
 	struct writer writer;
 	uint64_t random;
@@ -20,8 +20,8 @@ static void rig_up(struct rig *rig, uint64_t block_size)
 	now_ms = 1000000;
 	*rig = (struct rig){.random = 1};
 	source_model_init(&rig->source, 2 * block_size);
-	rig->place = watch_new();
-	ck_assert_int_eq(faulty_store_new(&rig->place->base, &none, &rig->net), 0);
+	rig->remote = watch_new();
+	ck_assert_int_eq(faulty_store_new(&rig->remote->base, &none, &rig->net), 0);
 	struct uuid uuid = source_model_uuid(1);
 	rig->log = source_model_add(&rig->source, &uuid, 1, false);
 	writer_start_as(&rig->writer, &rig->source, rig->net, source_model_uuid(9), 1, false,
@@ -32,7 +32,7 @@ static void rig_down(struct rig *rig)
 {
 	writer_kill(&rig->writer);
 	block_store_free(rig->net);
-	block_store_free(&rig->place->base);
+	block_store_free(&rig->remote->base);
 	source_model_done(&rig->source);
 }
 
@@ -67,7 +67,7 @@ START_TEST(test_trickle)
 		run(&rig);
 	}
 	writer_settle(&rig.writer, &rig.random);
-	double amplification = (double)rig.place->bytes / (double)written;
+	double amplification = (double)rig.remote->bytes / (double)written;
 	printf("trickle: %.3f\n", amplification);
 	ck_assert(amplification <= 2.1);
 	ck_assert_uint_eq(upload_covered(&rig.writer.plan->table.segments[0]), written);
@@ -88,14 +88,14 @@ START_TEST(test_load)
 		run(&rig);
 	}
 	writer_settle(&rig.writer, &rig.random);
-	double amplification = (double)rig.place->bytes / (double)written;
+	double amplification = (double)rig.remote->bytes / (double)written;
 	printf("load: %.3f\n", amplification);
 	ck_assert(amplification <= 1.05);
 	rig_down(&rig);
 }
 END_TEST
 
-/* An hour with nothing to do costs nothing, and nobody is woken for it. */
+/* An idle hour causes no request and no wake-up. */
 START_TEST(test_idle)
 {
 	struct rig rig;
@@ -104,18 +104,18 @@ START_TEST(test_idle)
 	source_model_publish(&rig.source, rig.log);
 	run(&rig);
 	writer_settle(&rig.writer, &rig.random);
-	uint64_t requests = rig.place->requests, scans = rig.writer.plan->source.scans;
+	uint64_t requests = rig.remote->requests, scans = rig.writer.plan->source.scans;
 	for (unsigned i = 0; i < 3600; i++) {
 		now_ms += 1000;
 		while (writer_step(&rig.writer, &rig.random))
 			;
 	}
-	ck_assert_uint_eq(rig.place->requests, requests);
+	ck_assert_uint_eq(rig.remote->requests, requests);
 	ck_assert_uint_eq(rig.writer.plan->source.scans, scans);
 	ck_assert_uint_eq(upload_plan_wake_ms(rig.writer.plan, now_ms), UINT64_MAX);
-	/* A look that finds nothing new asks nobody either. */
+	/* A scan that finds nothing new sends no request either. */
 	run(&rig);
-	ck_assert_uint_eq(rig.place->requests, requests);
+	ck_assert_uint_eq(rig.remote->requests, requests);
 	rig_down(&rig);
 }
 END_TEST
@@ -138,8 +138,8 @@ START_TEST(test_too_many_segments)
 }
 END_TEST
 
-/* Fewer and fewer attempts while the remote is unreachable; then all goes on. */
-START_TEST(test_away)
+/* Retries back off while the remote is unreachable; then the upload resumes. */
+START_TEST(test_unreachable)
 {
 	struct rig rig;
 	rig_up(&rig, BLOCK);
@@ -156,7 +156,7 @@ START_TEST(test_away)
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
 	ck_assert_int_eq(rig.writer.plan->backoff.error.code, 0);
-	check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid, 10 * BLOCK);
+	check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid, 10 * BLOCK);
 	rig_down(&rig);
 }
 END_TEST
@@ -177,11 +177,11 @@ START_TEST(test_back_again)
 	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_WAITING);
 	faulty_store_set_down(rig.net, 0);
 	now_ms += UPLOAD_BACKOFF_MS;
-	uint64_t bytes = rig.place->bytes;
+	uint64_t bytes = rig.remote->bytes;
 	do {
 		ck_assert(!upload_plan_transfer(rig.writer.plan, now_ms, &step));
 		ck_assert(upload_plan_serial(rig.writer.plan, now_ms, &step));
-		ck_assert_uint_eq(rig.place->bytes, bytes);
+		ck_assert_uint_eq(rig.remote->bytes, bytes);
 		upload_exec(&rig.writer.io, rig.writer.plan, &step, &result);
 		upload_plan_done_step(rig.writer.plan, now_ms, &step, &result);
 	} while (step.kind != UPLOAD_VERIFY);
@@ -227,7 +227,7 @@ static bool step_into_full(struct rig *rig, bool *ret_put)
 	return true;
 }
 
-START_TEST(test_full_place)
+START_TEST(test_full_remote)
 {
 	struct rig rig;
 	unsigned puts = 0;
@@ -247,14 +247,16 @@ START_TEST(test_full_place)
 	ck_assert_uint_ge(puts, 5);
 	ck_assert_uint_le(puts, 20);
 	writer_settle(&rig.writer, &rig.random);
-	check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid,
+	check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid,
 		    10 * BLOCK + 1);
 	rig_down(&rig);
 }
 END_TEST
 
-/* What had no room is removed: whoever waits for the upload waits for nothing more. */
-START_TEST(test_full_place_without_work)
+/*
+ * The segment that did not fit in the remote is removed, so a flush has nothing left to wait for.
+ */
+START_TEST(test_full_remote_without_work)
 {
 	struct rig rig;
 	bool put;
@@ -294,7 +296,7 @@ START_TEST(test_journal_full)
 		run(&rig);
 	}
 	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_WAITING);
-	ck_assert_uint_eq(rig.place->bytes, 0);
+	ck_assert_uint_eq(rig.remote->bytes, 0);
 	rig.source.journal_error = 0;
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert_int_eq(rig.writer.plan->backoff.state, UPLOADER_IDLE);
@@ -362,7 +364,7 @@ START_TEST(test_unreadable_afar)
 	run(&rig);
 	ck_assert_uint_eq(plan->table.segments[0].listed, 2 * BLOCK);
 
-	/* If it never does, the others go on. */
+	/* If it never does, the other segments are still uploaded. */
 	source_model_append(&rig.source, rig.log, BLOCK);
 	rig.source.segments[0].unreadable = true;
 	rig.source.segments[0].evicted = 3 * BLOCK;
@@ -392,7 +394,9 @@ static int count_object(void *arg, const char *key, uint64_t size)
 	return 0;
 }
 
-/* A reader asks for each delta of the last block: there are never too many, whoever counts them. */
+/*
+ * A reader requests each delta of the last block, so their number is bounded, across restarts too.
+ */
 START_TEST(test_many_small_rounds)
 {
 	enum { ROUNDS = UPLOAD_DELTAS_MAX + 100 };
@@ -410,9 +414,9 @@ START_TEST(test_many_small_rounds)
 	}
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert_int_eq(
-		block_store_list(&rig.place->base, "wal/", "", count_object, &objects, NULL), 0);
+		block_store_list(&rig.remote->base, "wal/", "", count_object, &objects, NULL), 0);
 	ck_assert_uint_le(objects, 110);
-	check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid, ROUNDS);
+	check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid, ROUNDS);
 	rig_down(&rig);
 }
 END_TEST
@@ -456,8 +460,8 @@ START_TEST(test_small_behind_large)
 }
 END_TEST
 
-/* mem: forgets between two runs; so does a directory that somebody emptied. */
-START_TEST(test_place_emptied)
+/* The remote is empty at the next start, as with mem: or a directory that was emptied. */
+START_TEST(test_remote_emptied)
 {
 	struct rig rig;
 	rig_up(&rig, BLOCK);
@@ -467,16 +471,16 @@ START_TEST(test_place_emptied)
 	writer_settle(&rig.writer, &rig.random);
 	writer_kill(&rig.writer);
 	block_store_free(rig.net);
-	block_store_free(&rig.place->base);
-	rig.place = watch_new();
+	block_store_free(&rig.remote->base);
+	rig.remote = watch_new();
 	const struct faulty_options none = {.seed = 1};
-	ck_assert_int_eq(faulty_store_new(&rig.place->base, &none, &rig.net), 0);
+	ck_assert_int_eq(faulty_store_new(&rig.remote->base, &none, &rig.net), 0);
 	writer_start(&rig.writer, &rig.source, rig.net, source_model_uuid(9), 2, false);
 	source_model_append(&rig.source, rig.log, 1);
 	run(&rig);
 	writer_settle(&rig.writer, &rig.random);
 	struct restore_point point;
-	ck_assert_int_eq(restore_point_find(&rig.place->base, true, NULL, &point), 0);
+	ck_assert_int_eq(restore_point_find(&rig.remote->base, true, NULL, &point), 0);
 	ck_assert_uint_eq(point.segments[0].length, 3 * BLOCK + 6);
 	ck_assert_uint_eq(point.root.seq, 1);
 	restore_point_done(&point);
@@ -484,7 +488,7 @@ START_TEST(test_place_emptied)
 }
 END_TEST
 
-/* What somebody else put under the key of a block is not taken for it, whatever its size. */
+/* A foreign object under a block's key is not mistaken for the block, whatever its size. */
 START_TEST(test_strange_block)
 {
 	static const uint8_t strange[BLOCK] = {1};
@@ -492,7 +496,7 @@ START_TEST(test_strange_block)
 	struct rig rig;
 	rig_up(&rig, BLOCK);
 	const struct block_key block = {.kind = BLOCK_KEY_BLOCK, .segment = source_model_uuid(1)};
-	ck_assert_int_eq(block_store_put(&rig.place->base, block_key_format(&block, key), strange,
+	ck_assert_int_eq(block_store_put(&rig.remote->base, block_key_format(&block, key), strange,
 					 BLOCK, BLOCK_NO_FRAME, NULL),
 			 0);
 	source_model_append(&rig.source, rig.log, 2 * BLOCK);
@@ -500,7 +504,7 @@ START_TEST(test_strange_block)
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert(writer_fenced(&rig.writer));
 	ck_assert_uint_eq(rig.writer.plan->table.segments[0].listed, 0);
-	/* The next run knows it without asking anybody. */
+	/* The next run knows it without querying the remote. */
 	while (writer_step(&rig.writer, &rig.random))
 		;
 	writer_kill(&rig.writer);
@@ -536,7 +540,7 @@ START_TEST(test_parts_that_may_go)
 }
 END_TEST
 
-/* Transfers that take minutes keep nobody else from going on. */
+/* Transfers that take minutes do not block other steps. */
 START_TEST(test_slow)
 {
 	struct rig rig;
@@ -558,7 +562,7 @@ START_TEST(test_slow)
 	}
 	ck_assert(upload_plan_transfer(rig.writer.plan, now_ms, &step[0]));
 	now_ms += 2 * UPLOAD_VERIFY_MS;
-	/* Nobody knows any more who is there: nothing is put before that is seen. */
+	/* The owner may have changed by now: nothing is put until that is checked. */
 	ck_assert(!upload_plan_transfer(rig.writer.plan, now_ms, &step[1]));
 	bool looked = false;
 	while (upload_plan_serial(rig.writer.plan, now_ms, &serial)) {
@@ -573,7 +577,7 @@ START_TEST(test_slow)
 		upload_plan_done_step(rig.writer.plan, now_ms, &step[i], &result);
 	}
 	writer_settle(&rig.writer, &rig.random);
-	check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid,
+	check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid,
 		    8 * BLOCK + 1);
 	rig_down(&rig);
 }
@@ -600,13 +604,13 @@ START_TEST(test_lists)
 	writer_settle(&rig.writer, &rig.random);
 	struct manifest_chain chain;
 	struct reterr err = {0};
-	uint64_t requests = rig.place->requests;
-	int r = manifest_chain_read(&rig.place->base, &err, &chain);
+	uint64_t requests = rig.remote->requests;
+	int r = manifest_chain_read(&rig.remote->base, &err, &chain);
 	ck_assert_msg(r == 0, "%s", err.text);
 	ck_assert_uint_eq(chain.count, 201);
 	ck_assert_uint_gt(chain.newest.n, 260);
 	/* At most a round of single ones, the lists, and the search for the newest. */
-	ck_assert_uint_le(rig.place->requests - requests, 64 + 8 + 30);
+	ck_assert_uint_le(rig.remote->requests - requests, 64 + 8 + 30);
 	ck_assert_uint_eq(chain.run_count, rig.writer.plan->chain.run_count);
 	for (unsigned i = 0; i < chain.run_count; i++)
 		ck_assert_uint_eq(chain.runs[i].n, rig.writer.plan->chain.runs[i].n);
@@ -622,8 +626,11 @@ START_TEST(test_lists)
 }
 END_TEST
 
-/* Small files that were copied out of a segment here may still count there. */
-START_TEST(test_what_the_place_knows_keeps_its_class)
+/*
+ * Auxiliary files that were relocated out of a segment locally may still be live in the remote's
+ * copy.
+ */
+START_TEST(test_an_uploaded_segment_keeps_its_class)
 {
 	struct source_segment seen = {.uuid = source_model_uuid(1), .durable = BLOCK};
 	struct upload_segment *s;
@@ -723,7 +730,10 @@ START_TEST(test_runs_have_a_limit)
 	ck_assert(!next_manifest(plan));
 	ck_assert_uint_eq(plan->chain.run_count, MANIFEST_RUNS_MAX);
 
-	/* One that was put all the same, by an older program, is taken; the next list mends the chain. */
+	/*
+	 * If an older version has put such a manifest, it is accepted; the next list repairs the
+	 * chain.
+	 */
 	plan->draft.manifest =
 		(struct manifest){.n = plan->chain.n + 1, .since = plan->chain.n - 1};
 	plan->chain.runs[MANIFEST_RUNS_MAX - 1].n = plan->chain.n - 1;
@@ -738,7 +748,10 @@ START_TEST(test_runs_have_a_limit)
 }
 END_TEST
 
-/* Who learns the chain from the remote knows how long the next list gets, as the journal would have told. */
+/*
+ * The size of the next list can be derived from the remote's chain, as it would be from the
+ * journal.
+ */
 START_TEST(test_since_run_without_a_journal)
 {
 	struct rig rig;
@@ -765,12 +778,12 @@ START_TEST(test_since_run_without_a_journal)
 }
 END_TEST
 
-/* A remote that lets nobody delete: uploading goes on, and idle is idle. */
+/* A remote that refuses deletes: uploads continue, and an idle uploader stays idle. */
 START_TEST(test_no_deletion)
 {
 	struct rig rig;
 	rig_up(&rig, BLOCK);
-	rig.place->refuse_deletes = true;
+	rig.remote->refuse_deletes = true;
 	for (unsigned i = 0; i < 50; i++) {
 		source_model_append(&rig.source, rig.log, BLOCK / 3);
 		now_ms += INTERVAL_MS;
@@ -778,20 +791,20 @@ START_TEST(test_no_deletion)
 	}
 	writer_settle(&rig.writer, &rig.random);
 	ck_assert_uint_eq(rig.writer.plan->table.segments[0].listed, 50 * (BLOCK / 3));
-	ck_assert_uint_le(rig.place->deletes, 2);
-	uint64_t requests = rig.place->requests;
+	ck_assert_uint_le(rig.remote->deletes, 2);
+	uint64_t requests = rig.remote->requests;
 	for (unsigned i = 0; i < 100; i++) {
 		now_ms += 60000;
 		while (writer_step(&rig.writer, &rig.random))
 			;
 	}
-	ck_assert_uint_eq(rig.place->requests, requests);
+	ck_assert_uint_eq(rig.remote->requests, requests);
 	/* Allowed again: the next round takes them with it. */
-	rig.place->refuse_deletes = false;
+	rig.remote->refuse_deletes = false;
 	source_model_append(&rig.source, rig.log, 1);
 	run(&rig);
 	writer_settle(&rig.writer, &rig.random);
-	struct assembly a = assemble(&rig.place->base, &rig.source.segments[0].info.uuid);
+	struct assembly a = assemble(&rig.remote->base, &rig.source.segments[0].info.uuid);
 	ck_assert_uint_le(a.objects, 17 + 3);
 	free(a.data);
 	rig_down(&rig);
@@ -815,14 +828,14 @@ START_TEST(test_no_memory)
 		now_ms += 10 * UPLOAD_PROBE_MS;
 		writer_settle(&rig.writer, &rig.random);
 		ck_assert_uint_eq(rig.writer.plan->chain.root.seq, 1);
-		check_bytes(&rig.place->base, &rig.source, &rig.source.segments[0].info.uuid,
+		check_bytes(&rig.remote->base, &rig.source, &rig.source.segments[0].info.uuid,
 			    2 * BLOCK + 100);
 		rig_down(&rig);
 	}
 }
 END_TEST
 
-/* What a scan found and there was no memory for is not in the remote, whoever asks. */
+/* If a scan runs out of memory, the data that it found must not be reported as uploaded. */
 START_TEST(test_scan_without_memory)
 {
 	enum { ROOM = 16 }; /* of a table before it grows */
@@ -858,7 +871,7 @@ START_TEST(test_scan_without_memory)
 	ck_assert(fault_alloc_stop());
 	for (unsigned i = 0; i < 100; i++) {
 		if (plan->round.closed >= wanted)
-			check_bytes(&rig.place->base, &rig.source, &uuid, 10);
+			check_bytes(&rig.remote->base, &rig.source, &uuid, 10);
 		if (!writer_step(&rig.writer, &rig.random))
 			now_ms += UPLOAD_BACKOFF_MS;
 	}
@@ -876,17 +889,17 @@ int main(void)
 	tcase_add_test(tcase, test_load);
 	tcase_add_test(tcase, test_idle);
 	tcase_add_test(tcase, test_too_many_segments);
-	tcase_add_test(tcase, test_away);
+	tcase_add_test(tcase, test_unreachable);
 	tcase_add_test(tcase, test_back_again);
 	tcase_add_test(tcase, test_refused);
-	tcase_add_test(tcase, test_full_place);
-	tcase_add_test(tcase, test_full_place_without_work);
+	tcase_add_test(tcase, test_full_remote);
+	tcase_add_test(tcase, test_full_remote_without_work);
 	tcase_add_test(tcase, test_journal_full);
 	tcase_add_test(tcase, test_unreadable);
 	tcase_add_test(tcase, test_unreadable_afar);
 	tcase_add_test(tcase, test_small_behind_large);
 	tcase_add_test(tcase, test_many_small_rounds);
-	tcase_add_test(tcase, test_place_emptied);
+	tcase_add_test(tcase, test_remote_emptied);
 	tcase_add_test(tcase, test_slow);
 	tcase_add_test(tcase, test_lists);
 	tcase_add_test(tcase, test_runs_of_the_same_segments);
@@ -899,7 +912,7 @@ int main(void)
 	tcase = tcase_create("strange");
 	tcase_add_test(tcase, test_strange_block);
 	tcase_add_test(tcase, test_parts_that_may_go);
-	tcase_add_test(tcase, test_what_the_place_knows_keeps_its_class);
+	tcase_add_test(tcase, test_an_uploaded_segment_keeps_its_class);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);

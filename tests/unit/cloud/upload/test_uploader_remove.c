@@ -21,7 +21,7 @@ static struct world {
 	uint64_t random, seed, session;
 	enum kind kind;
 	struct source_model source;
-	struct watch_store *place;
+	struct watch_store *remote;
 	struct block_store *net;
 	struct writer writer;
 	struct head heads[HEADS_MAX];
@@ -131,7 +131,7 @@ static struct manifest_chain read_from(uint64_t n)
 {
 	struct manifest_chain chain;
 	struct reterr err = {0};
-	int r = manifest_chain_read_at(&world.place->base, n, &err, &chain);
+	int r = manifest_chain_read_at(&world.remote->base, n, &err, &chain);
 	ck_assert_msg(r == 0, "seed %llu: manifest %llu: %s", (unsigned long long)world.seed,
 		      (unsigned long long)n, err.text);
 	return chain;
@@ -156,7 +156,7 @@ static void check_objects(uint64_t n)
 	struct manifest_chain chain = read_from(n);
 	struct restore_coverage *coverage = NULL;
 	struct reterr err = {0};
-	int r = restore_cover(&world.place->base, &chain, false, &err, &coverage);
+	int r = restore_cover(&world.remote->base, &chain, false, &err, &coverage);
 	ck_assert_msg(r == 0, "seed %llu: a reader of manifest %llu: %s",
 		      (unsigned long long)world.seed, (unsigned long long)n, err.text);
 	free(coverage);
@@ -167,7 +167,7 @@ static void check_objects(uint64_t n)
 static void check_readers(bool all)
 {
 	uint64_t newest;
-	if (manifest_find_newest(&world.place->base, NULL, &newest) < 0)
+	if (manifest_find_newest(&world.remote->base, NULL, &newest) < 0)
 		return;
 	while (world.checked < newest)
 		check_heads(++world.checked);
@@ -175,7 +175,7 @@ static void check_readers(bool all)
 		char key[BLOCK_KEY_MAX + 1];
 		const struct block_key root = {.kind = BLOCK_KEY_ROOT, .position = n};
 		struct block_head head;
-		if (block_store_head(&world.place->base, block_key_format(&root, key), &head,
+		if (block_store_head(&world.remote->base, block_key_format(&root, key), &head,
 				     NULL) < 0 ||
 		    head.modified_ns / 1000000 + KEEP_MS <= now_ms)
 			break;
@@ -196,7 +196,7 @@ static int check_needed(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
-/* All that was removed leaves the remote, and then nobody asks for anything. */
+/* All removed segments are deleted from the remote, and then no more requests are sent. */
 static void finish(void)
 {
 	const struct faulty_options none = {.seed = 1};
@@ -211,17 +211,17 @@ static void finish(void)
 	}
 	ck_assert(!writer_fenced(&world.writer));
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
-	ck_assert_int_eq(block_store_list(&world.place->base, "wal/", "", check_needed, NULL, NULL),
-			 0);
+	ck_assert_int_eq(
+		block_store_list(&world.remote->base, "wal/", "", check_needed, NULL, NULL), 0);
 	for (unsigned i = 0; i < world.source.count; i++)
 		if (!world.source.segments[i].removed)
-			check_bytes(&world.place->base, &world.source,
+			check_bytes(&world.remote->base, &world.source,
 				    &world.source.segments[i].info.uuid,
 				    world.source.segments[i].info.durable);
-	const uint64_t requests = world.place->requests;
+	const uint64_t requests = world.remote->requests;
 	now_ms += 100 * KEEP_MS;
 	ck_assert(!writer_step(&world.writer, &world.random));
-	ck_assert_uint_eq(world.place->requests, requests);
+	ck_assert_uint_eq(world.remote->requests, requests);
 	ck_assert_uint_eq(upload_plan_wake_ms(world.writer.plan, now_ms), UINT64_MAX);
 }
 
@@ -231,13 +231,13 @@ static void run_world(uint64_t seed, enum kind kind)
 	memset(&world, 0, sizeof(world));
 	world.seed = world.random = seed;
 	world.kind = kind;
-	world.place = watch_new();
+	world.remote = watch_new();
 	now_ms = 1000000;
 	source_model_init(&world.source, 2 * BLOCK);
 	world.source.pins = seed % 2 == 0;
 	const unsigned trouble = kind == FAULTY ? 30 : 0;
 	const struct faulty_options options = {.seed = seed, .before = trouble, .after = trouble};
-	ck_assert_int_eq(faulty_store_new(&world.place->base, &options, &world.net), 0);
+	ck_assert_int_eq(faulty_store_new(&world.remote->base, &options, &world.net), 0);
 	start();
 	const uint64_t steps = slowness[chance(4)];
 	for (unsigned i = 0; i < 500; i++) {
@@ -252,7 +252,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	ck_assert_uint_gt(world.readers, 0);
 	writer_kill(&world.writer);
 	block_store_free(world.net);
-	block_store_free(&world.place->base);
+	block_store_free(&world.remote->base);
 	source_model_done(&world.source);
 }
 
@@ -275,9 +275,9 @@ static void begin(void)
 	const struct faulty_options none = {.seed = 1};
 	memset(&world, 0, sizeof(world));
 	now_ms = 1000000;
-	world.place = watch_new();
+	world.remote = watch_new();
 	source_model_init(&world.source, 2 * BLOCK);
-	ck_assert_int_eq(faulty_store_new(&world.place->base, &none, &world.net), 0);
+	ck_assert_int_eq(faulty_store_new(&world.remote->base, &none, &world.net), 0);
 	start();
 }
 
@@ -285,7 +285,7 @@ static void end(void)
 {
 	writer_kill(&world.writer);
 	block_store_free(world.net);
-	block_store_free(&world.place->base);
+	block_store_free(&world.remote->base);
 	source_model_done(&world.source);
 }
 
@@ -313,7 +313,7 @@ static uint64_t first_manifest(void)
 {
 	uint64_t first = 0;
 	ck_assert_int_eq(
-		block_store_list(&world.place->base, "roots/", "", note_first, &first, NULL),
+		block_store_list(&world.remote->base, "roots/", "", note_first, &first, NULL),
 		-EEXIST);
 	return first;
 }
@@ -334,13 +334,13 @@ START_TEST(test_old_manifests)
 	ck_assert_uint_eq(first_manifest(), first);
 	run_rounds(number, UPLOAD_FULL_EVERY + UPLOAD_RUN_EVERY + KEEP_MS / INTERVAL_MS);
 	ck_assert_uint_gt(first_manifest(), first);
-	ck_assert_int_eq(manifest_find_newest(&world.place->base, NULL, &newest), 0);
+	ck_assert_int_eq(manifest_find_newest(&world.remote->base, NULL, &newest), 0);
 	ck_assert_uint_eq(newest, world.writer.plan->chain.n);
 	check_objects(newest);
-	const uint64_t requests = world.place->requests;
+	const uint64_t requests = world.remote->requests;
 	now_ms += 100 * KEEP_MS;
 	ck_assert(!writer_step(&world.writer, &world.random));
-	ck_assert_uint_eq(world.place->requests, requests);
+	ck_assert_uint_eq(world.remote->requests, requests);
 
 	struct writer rolled_back;
 	writer_start(&rolled_back, &copy, world.net, source_model_uuid(1), 99, false);
@@ -378,10 +378,10 @@ START_TEST(test_journal_lost)
 	run_rounds(number + 1, 2 * KEEP_MS / INTERVAL_MS);
 	s = upload_table_find(&world.writer.plan->table, &goes);
 	ck_assert(s && s->gone == GONE_DELETED);
-	struct assembly left = assemble(&world.place->base, &goes);
+	struct assembly left = assemble(&world.remote->base, &goes);
 	ck_assert_uint_eq(left.objects, 0);
 	free(left.data);
-	check_bytes(&world.place->base, &world.source, &stays,
+	check_bytes(&world.remote->base, &world.source, &stays,
 		    world.source.segments[number].info.durable);
 	end();
 }
@@ -400,7 +400,7 @@ START_TEST(test_damaged)
 	for (unsigned i = 0; i < 2; i++) {
 		run_rounds(number + 1, 2 * KEEP_MS / INTERVAL_MS);
 		ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
-		check_bytes(&world.place->base, &world.source, &damaged, 2 * BLOCK);
+		check_bytes(&world.remote->base, &world.source, &damaged, 2 * BLOCK);
 		writer_kill(&world.writer);
 		start();
 	}
@@ -408,7 +408,7 @@ START_TEST(test_damaged)
 }
 END_TEST
 
-/* Others go on, and that is told once. */
+/* Other uploads continue, and the refusal is reported once. */
 START_TEST(test_refused)
 {
 	struct uuid goes = source_model_uuid(7), stays = source_model_uuid(8);
@@ -419,17 +419,17 @@ START_TEST(test_refused)
 	source_model_finish(&world.source, number);
 	run_rounds(source_model_add(&world.source, &stays, 8, true), 3);
 	world.source.segments[number - 1].removed = true;
-	world.place->refuse_deletes = true;
+	world.remote->refuse_deletes = true;
 	for (unsigned i = 0; i < 10 * KEEP_MS / INTERVAL_MS; i++) {
 		run_rounds(number + 1, 1);
 		told += world.writer.plan->backoff.notice.code == -EACCES;
 		world.writer.plan->backoff.notice.code = 0;
 	}
 	ck_assert_uint_eq(told, 1);
-	ck_assert_uint_le(world.place->deletes, 3);
+	ck_assert_uint_le(world.remote->deletes, 3);
 	ck_assert(!upload_in_backoff(&world.writer.plan->backoff));
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 1);
-	world.place->refuse_deletes = false;
+	world.remote->refuse_deletes = false;
 	run_rounds(number + 1, 2 * UPLOAD_DELETE_MS / INTERVAL_MS);
 	ck_assert_uint_eq(world.writer.plan->removals.waiting, 0);
 	end();

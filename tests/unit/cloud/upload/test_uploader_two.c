@@ -6,7 +6,10 @@
 #include "tests/lib/thorough.h"
 #include "tests/unit/cloud/upload/upload_driver.h"
 
-/* FORK: a copy whose clients go on with a segment of both. WEAK: the remote refuses no second put. */
+/*
+ * FORK: a copy whose clients keep appending to a shared segment. WEAK: the remote has no
+ * conditional puts.
+ */
 enum kind { COPY, TAKE_OVER, STRANGER, FORK, WEAK, KINDS };
 
 struct side {
@@ -25,7 +28,7 @@ struct side {
 static struct world {
 	uint64_t random, seed, sessions;
 	enum kind kind;
-	struct watch_store *place;
+	struct watch_store *remote;
 	struct side sides[2];
 	unsigned depth;
 	unsigned restored;
@@ -42,7 +45,7 @@ static void side_step(struct side *side)
 		(void)writer_step(&side->writer, &world.random);
 }
 
-/* In the middle of one's request the other goes on. */
+/* One store takes steps in the middle of the other's request. */
 static void interleave(void *arg, enum block_request kind, const char *key, bool before)
 {
 	struct side *other = &world.sides[arg == &world.sides[0]];
@@ -67,12 +70,15 @@ static void side_connect(struct side *side, unsigned trouble)
 		.step = interleave,
 		.step_arg = side,
 	};
-	/* There, what happens between a look and a put cannot be mended; between rounds it can. */
+	/*
+	 * Without conditional puts, only conflicts between rounds are detected, not races within
+	 * one.
+	 */
 	if (world.kind == WEAK)
 		options = (struct faulty_options){
 			.seed = world.random, .before = trouble, .unconditional = true};
 	if (!side->net)
-		ck_assert_int_eq(faulty_store_new(&world.place->base, &options, &side->net), 0);
+		ck_assert_int_eq(faulty_store_new(&world.remote->base, &options, &side->net), 0);
 	else
 		faulty_store_set(side->net, &options);
 }
@@ -141,7 +147,7 @@ static uint64_t restored_length(const struct restore_point *point, const struct 
 	return 0;
 }
 
-/* Somebody published this root, and all that was durable then is there. */
+/* One of the two stores published this root, and the remote has all that was durable then. */
 static void check_barrier(const struct restore_point *point)
 {
 	const struct source_model_barrier *barrier = NULL;
@@ -164,7 +170,7 @@ static void check_restore(void)
 {
 	struct restore_point point;
 	struct reterr err = {0};
-	int r = restore_point_find(&world.place->base, false, &err, &point);
+	int r = restore_point_find(&world.remote->base, false, &err, &point);
 	if (r == -ENOENT)
 		return;
 	/* Two copies whose clients wrote to the same foreign segment: told, never mixed. */
@@ -180,9 +186,9 @@ static void check_restore(void)
 	for (size_t i = 0; i < point.segment_count; i++) {
 		const struct restore_segment *s = &point.segments[i];
 		const struct source_model *m = model_of_segment(&s->uuid);
-		/* Of the segment that both went on with, the remote has one or the other. */
+		/* Of the segment that both appended to, the remote has one version or the other. */
 		if (world.kind != FORK || i != shared)
-			check_bytes(&world.place->base, m, &s->uuid, s->length);
+			check_bytes(&world.remote->base, m, &s->uuid, s->length);
 	}
 	world.restored++;
 	restore_point_done(&point);
@@ -194,8 +200,8 @@ static void check_confirmed(const struct side *side)
 		struct manifest manifest;
 		struct hash hash;
 		struct reterr err = {0};
-		int r = manifest_get(&world.place->base, side->confirmed[i], &err, &manifest, &hash,
-				     NULL);
+		int r = manifest_get(&world.remote->base, side->confirmed[i], &err, &manifest,
+				     &hash, NULL);
 		ck_assert_msg(r == 0, "%s", err.text);
 		ck_assert(hash_equal(&hash, &side->confirmed_hash[i]));
 		manifest_done(&manifest);
@@ -220,7 +226,7 @@ static void copy_store(struct side *from, struct side *to)
 static bool clone_store(struct side *to)
 {
 	struct restore_point point;
-	if (restore_point_find(&world.place->base, true, NULL, &point) < 0)
+	if (restore_point_find(&world.remote->base, true, NULL, &point) < 0)
 		return false;
 	for (size_t i = 0; i < point.segment_count; i++) {
 		const struct restore_segment *s = &point.segments[i];
@@ -273,7 +279,7 @@ static void act(struct side *side)
 		side_step(side);
 }
 
-/* Faults over; both go on with something new to say. */
+/* The faults end, and both stores get new data to upload. */
 static void finish(void)
 {
 	world.depth = 1; /* no interleaving */
@@ -302,7 +308,7 @@ static void judge(void)
 {
 	bool fenced[2] = {writer_fenced(&world.sides[0].writer),
 			  writer_fenced(&world.sides[1].writer)};
-	ck_assert_msg(fenced[0] || fenced[1], "seed %llu: both go on",
+	ck_assert_msg(fenced[0] || fenced[1], "seed %llu: neither is fenced",
 		      (unsigned long long)world.seed);
 	if (world.kind != FORK && world.kind != WEAK)
 		ck_assert_msg(!fenced[0] || !fenced[1], "seed %llu: both stopped: %s | %s",
@@ -325,7 +331,7 @@ static void run_world(uint64_t seed, enum kind kind)
 	world.seed = seed;
 	world.random = seed;
 	world.kind = kind;
-	world.place = watch_new();
+	world.remote = watch_new();
 	now_ms = 1000000;
 	for (unsigned i = 0; i < 2; i++)
 		source_model_init(&world.sides[i].source, 2 * BLOCK);
@@ -359,7 +365,7 @@ static void run_world(uint64_t seed, enum kind kind)
 		block_store_free(world.sides[i].net);
 		source_model_done(&world.sides[i].source);
 	}
-	block_store_free(&world.place->base);
+	block_store_free(&world.remote->base);
 }
 
 enum { SEEDS = THOROUGH ? 250 : 50 };

@@ -196,7 +196,7 @@ struct writer {
 	struct upload_plan *plan;
 	struct upload_io io;
 	bool busy; /* in a step */
-	/* What it was told to be in the remote. */
+	/* What was confirmed to it as being in the remote. */
 	uint64_t confirmed[4096];
 	struct hash confirmed_hash[4096];
 	size_t confirmed_count;

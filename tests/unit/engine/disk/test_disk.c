@@ -306,7 +306,7 @@ START_TEST(test_direct_commit)
 	char *b = aligned(BLOCK, 0);
 	char *c = aligned(2 * BLOCK, 0);
 
-	/* The same places again and again: reads, which are buffered, must never see an older round. */
+	/* Overwrites the same offsets repeatedly: buffered reads must never see an older round. */
 	for (int round = 1; round < 50; round++) {
 		memset(a, round, BLOCK);
 		memset(b, round + 50, BLOCK);
@@ -335,7 +335,10 @@ START_TEST(test_direct_commit)
 }
 END_TEST
 
-/* Long aligned reads of such a file go another way; all must see the same bytes, whoever wrote them last. */
+/*
+ * Long aligned reads of such a file take another path, but must see the same bytes whichever
+ * descriptor wrote last.
+ */
 START_TEST(test_read_once)
 {
 	enum { SIZE = 256 << 10, TAIL = 100 };
@@ -493,7 +496,7 @@ struct worker {
 static void *work(void *arg)
 {
 	struct worker *worker = arg;
-	uint64_t place = (uint64_t)worker->number * 64 * KIB;
+	uint64_t base = (uint64_t)worker->number * 64 * KIB;
 	char *data = aligned(BLOCK, worker->number + 1);
 	struct iovec iov = {data, BLOCK};
 
@@ -503,7 +506,7 @@ static void *work(void *arg)
 			 .writes = {{&iov, 1, i * BLOCK}, {&iov, 1, 1 * MIB}, {&iov, 1, 2 * MIB}},
 			 .write_count = 3},
 			{.file = worker->shared,
-			 .writes = {{&iov, 1, place + i % 16 * BLOCK}},
+			 .writes = {{&iov, 1, base + i % 16 * BLOCK}},
 			 .write_count = 1},
 		};
 		ck_assert_int_eq(disk_commit(disk, jobs, i % 3 ? 2 : 1), 0);

@@ -66,7 +66,7 @@ START_TEST(test_memory_space)
 	ck_assert_int_eq(disk_write_flush(file, data, 1 * MIB, 0), -ENOSPC);
 	ck_assert_int_eq(disk_truncate(file, 0), 0);
 
-	/* Reserved space is there, and nobody else's. */
+	/* Reserved space is available to its file, and to no other. */
 	ck_assert_int_eq(disk_reserve(file, 0, 512 * KIB), 0);
 	struct disk_file *other = open_new("g");
 	ck_assert_int_eq(disk_write_flush(other, data, 512 * KIB, 0), -ENOSPC);

@@ -242,7 +242,7 @@ START_TEST(test_owner)
 			      st.st_uid);
 	}
 
-	/* A link to what is somebody else's gives nothing away. */
+	/* Replacing a hard link to another user's file does not change that file's owner. */
 	(void)snprintf(path, sizeof(path), "%s/new", dir);
 	ck_assert_int_eq(chown(path, 0, 0), 0);
 	char other[128];
@@ -282,7 +282,7 @@ END_TEST
 
 /* ---- The lock ---- */
 
-/* Another process tries to take it. Returns -errno; TEXT is what it was told. */
+/* Another process tries to take the lock. Returns -errno; TEXT is its error message. */
 static int lock_elsewhere(bool exclusive, char text[RETERR_TEXT_SIZE])
 {
 	int pipe_fds[2];
@@ -318,14 +318,17 @@ START_TEST(test_lock)
 	ck_assert_int_eq(disk->ops->lock(disk, false, &err), 0);
 	ck_assert_int_eq(lock_elsewhere(false, text), 0);
 	ck_assert_int_eq(lock_elsewhere(true, text), -EBUSY);
-	/* The same disk may go on to the exclusive lock. */
+	/* The same disk may upgrade to the exclusive lock. */
 	ck_assert_int_eq(disk->ops->lock(disk, true, &err), 0);
 	ck_assert_int_eq(lock_elsewhere(false, text), -EBUSY);
 	(void)snprintf(expected, sizeof(expected), "store is in use by process %ld (",
 		       (long)getpid());
 	ck_assert_msg(strncmp(text, expected, strlen(expected)) == 0, "%s", text);
 
-	/* A second disk of this process is somebody else too; its end does not free ours. */
+	/*
+	 * A second disk in this process is locked out too, and freeing it does not release the
+	 * lock.
+	 */
 	struct disk *first = disk;
 	open_disk(DISK_PATH_THREADS);
 	ck_assert_int_eq(disk->ops->lock(disk, true, &err), -EBUSY);
@@ -526,7 +529,7 @@ static bool is_cached(const char *name)
 	return resident & 1;
 }
 
-/* Who asks whether the disk still answers must not hear it from memory. */
+/* A read that probes whether the disk still responds must not be served from the page cache. */
 START_TEST(test_read_fresh)
 {
 	struct statfs fs;

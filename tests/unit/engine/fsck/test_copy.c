@@ -28,7 +28,7 @@ enum {
 static struct disk *disk;
 static struct remote_model model;
 static const struct uuid uuid = {{0xf0, 3}};
-static uint64_t known; /* what fsck is told of the segment */
+static uint64_t known; /* the segment's known length, given to fsck */
 static uint64_t lost_at;
 
 /* ---- A store and its copy ------------------------------------------------------------------- */
@@ -216,7 +216,7 @@ static int repair(struct disk *of, struct engine_fsck_result *ret)
 	return engine_fsck(of, &options, ret, NULL);
 }
 
-/* All pieces, and the root, which needs the last one; the store goes on. */
+/* All pieces are there, and so is the root, which needs the last one; the store is usable. */
 static void assert_whole(const char *after)
 {
 	static uint8_t bytes[LENGTH];
@@ -303,13 +303,13 @@ static void assert_unchanged(const struct store_image *before)
 	store_image_done(&after);
 }
 
-START_TEST(nothing_is_given_up_while_the_copy_cannot_be_asked)
+START_TEST(nothing_is_discarded_while_the_copy_is_unreachable)
 {
 	const struct harm *harm = &harms[_i / 2];
 	struct engine_fsck_result result;
 	struct store_image before;
 
-	/* A damaged page stays as it is, whoever can be asked. */
+	/* This repair leaves a corrupt page as it is, even if a copy is available. */
 	if (harm->do_it == a_byte_is_wrong && _i % 2 == 0)
 		return;
 	fill(_i % 2);
@@ -326,7 +326,7 @@ START_TEST(nothing_is_given_up_while_the_copy_cannot_be_asked)
 END_TEST
 
 /* As much as there is; the rest is lost, and told. */
-START_TEST(what_no_copy_has_is_given_up)
+START_TEST(what_no_copy_has_is_discarded)
 {
 	struct engine_fsck_result result;
 	struct engine_segment_info info;
@@ -344,8 +344,8 @@ START_TEST(what_no_copy_has_is_given_up)
 }
 END_TEST
 
-/* Somebody else's segment had this UUID, or the store was taken back: then the bytes before are others. */
-START_TEST(a_copy_that_does_not_go_on_where_the_segment_ends_is_none)
+/* The copy's earlier bytes differ: another segment had this UUID, or the store was rolled back. */
+START_TEST(a_copy_that_diverges_from_the_segment_is_not_used)
 {
 	struct engine_fsck_result result;
 	struct engine_segment_info info;
@@ -362,7 +362,7 @@ START_TEST(a_copy_that_does_not_go_on_where_the_segment_ends_is_none)
 }
 END_TEST
 
-/* ---- What a cut says of ordinary files ------------------------------------------------------ */
+/* ---- What a truncation reports about files -------------------------------------------------- */
 
 static const struct warning {
 	enum engine_class class;
@@ -412,7 +412,10 @@ START_TEST(a_cut_warns_of_no_more_than_it_may_do)
 	}
 	remote_model_copy(&model, e, segment);
 	engine_abandon(e);
-	/* The second commit loses its entry, so that no checksum is left by which a copy could mend it in place. */
+	/*
+	 * The second commit loses its entry, so no checksum is left to verify an in-place repair
+	 * from a copy.
+	 */
 	const struct part_geometry geometry = part_geometry_of(BLOCK);
 	for (unsigned copy = 0; copy < PART_TABLE_COPIES; copy++)
 		sim_disk_flip(disk, file_of(PART_DATA, 0, path),
@@ -442,9 +445,9 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_loop_test(tcase, all_of_it_comes_back, 0, cases);
 	tcase_add_loop_test(tcase, a_repair_that_was_cut_short_is_finished_by_the_next, 0, cases);
-	tcase_add_loop_test(tcase, nothing_is_given_up_while_the_copy_cannot_be_asked, 0, cases);
-	tcase_add_test(tcase, what_no_copy_has_is_given_up);
-	tcase_add_test(tcase, a_copy_that_does_not_go_on_where_the_segment_ends_is_none);
+	tcase_add_loop_test(tcase, nothing_is_discarded_while_the_copy_is_unreachable, 0, cases);
+	tcase_add_test(tcase, what_no_copy_has_is_discarded);
+	tcase_add_test(tcase, a_copy_that_diverges_from_the_segment_is_not_used);
 	tcase_add_loop_test(tcase, a_cut_warns_of_no_more_than_it_may_do, 0,
 			    (int)ARRAY_SIZE(warnings));
 	tcase_set_timeout(tcase, 60);

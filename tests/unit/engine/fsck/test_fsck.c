@@ -131,7 +131,7 @@ START_TEST(files_without_a_record_are_damage)
 	ck_assert_uint_eq(check(true).fixed, 2);
 	ck_assert_uint_eq(check(false).problems, 0);
 	ck_assert(!opens_damaged());
-	/* Whose changes of small files would else be forgotten. */
+	/* Otherwise its changes to auxiliary files would be lost. */
 	enum engine_class a = class_of_number(1), b = class_of_number(2);
 	ck_assert_int_eq((a == ENGINE_CLASS_META) + (b == ENGINE_CLASS_META), 1);
 	ck_assert_int_eq((a == ENGINE_CLASS_FOREIGN) + (b == ENGINE_CLASS_FOREIGN), 1);

@@ -277,8 +277,9 @@ static void unlink_part(enum part_file file, const struct uuid *of)
 }
 
 /*
- * A crash has left files of a removed segment. I: 0: the catalogue is rewritten for another one's sake; 1: it has lost a record, and
- * the removal had begun; 2: it may as well have lost that the segment was made anew, and all files are there.
+ * A crash has left files of a removed segment. _i == 0: the catalogue is rewritten because of
+ * another segment; 1: it has lost a record, and the removal had begun; 2: the lost record might
+ * have re-created the segment, and all files are there.
  */
 START_TEST(a_removed_segment_stays_so)
 {
@@ -380,7 +381,7 @@ static void cut_part(uint64_t start, uint64_t length)
 	disk_close(file);
 }
 
-/* The table of the first part in the place of the second's: its own sum matches. */
+/* Replaces the second part's table with the first part's, whose own checksum is valid. */
 static void mix_up_tables(void)
 {
 	char path[DISK_PATH_MAX], dir[DISK_PATH_MAX];
@@ -395,8 +396,8 @@ static void mix_up_tables(void)
 	free(table);
 }
 
-/* What cannot be mended stays as it is, and costs no root. */
-START_TEST(a_part_that_cannot_be_mended_costs_no_root)
+/* A part that cannot be repaired stays as it is, and no root is dropped. */
+START_TEST(an_unrepairable_part_costs_no_root)
 {
 	make_two_parts();
 	if (_i == 0) {
@@ -473,10 +474,10 @@ START_TEST(a_part_that_has_lost_its_table_stays)
 END_TEST
 
 /*
- * I: 0, 1: a repair ended before it told the catalogue that the part is to be sealed anew, and 2: the part's table was removed, not
- * by a repair.
+ * _i == 0, 1: a repair ended before it recorded in the catalogue that the part must be sealed
+ * again; 2: the part's table was removed, but not by a repair.
  */
-START_TEST(a_sealed_part_without_a_table_is_mended)
+START_TEST(a_sealed_part_without_a_table_is_repaired)
 {
 	const uint64_t start = _i == 1 ? 0 : PIECE;
 	char path[DISK_PATH_MAX];
@@ -656,8 +657,9 @@ START_TEST(damage_makes_no_root_a_torn_one)
 END_TEST
 
 /*
- * A crash tore the newest publication, and nobody was told of it. The root before it I: 0: has lost its bytes; 1: cannot be read any
- * more, and the repair of the log calls the torn one acknowledged.
+ * A crash tore the newest publication, which was never acknowledged. _i == 0: the previous root has
+ * lost its bytes; 1: it is unreadable, and the repair of the log marks the torn root as
+ * acknowledged.
  */
 START_TEST(a_torn_root_is_not_taken_for_a_whole_one)
 {
@@ -739,7 +741,7 @@ static void lose_tails_of_two_roots(void)
 	rot(path, PIECE + 100);
 }
 
-/* However often somebody looks. I: 1: it is repaired first. */
+/* The result is the same at every open. _i == 1: the store is repaired first. */
 START_TEST(a_cut_root_tells_of_the_one_before)
 {
 	lose_tails_of_two_roots();
@@ -756,7 +758,7 @@ START_TEST(a_cut_root_tells_of_the_one_before)
 }
 END_TEST
 
-/* Without room to note that the one before was acknowledged, no root is cut. */
+/* Without space to record that the previous root was acknowledged, no root is dropped. */
 START_TEST(a_full_disk_costs_no_root)
 {
 	const struct engine_fsck_options repair = {.repair = true};
@@ -815,7 +817,7 @@ static int refuse_to_open(struct disk *d, const char *path, unsigned flags, stru
 }
 
 /* The disk refuses to give the newest root's segment, for as long as the repair takes. */
-START_TEST(no_root_is_given_up_for_what_cannot_be_read)
+START_TEST(no_root_is_discarded_for_what_cannot_be_read)
 {
 	append(&other, 0);
 	publish(&other, 0);
@@ -852,10 +854,10 @@ int main(void)
 	tcase_add_loop_test(tcase, a_segment_outgrows_its_record, 0, 3);
 	tcase_add_loop_test(tcase, a_removed_segment_stays_so, 0, 3);
 	tcase_add_loop_test(tcase, the_later_owner_wins, 0, 3);
-	tcase_add_loop_test(tcase, a_part_that_cannot_be_mended_costs_no_root, 0, 3);
+	tcase_add_loop_test(tcase, an_unrepairable_part_costs_no_root, 0, 3);
 	tcase_add_test(tcase, a_part_that_was_just_sealed_stays);
 	tcase_add_loop_test(tcase, an_unreadable_page_keeps_no_store_from_opening, 0, 2);
-	tcase_add_loop_test(tcase, a_sealed_part_without_a_table_is_mended, 0, 3);
+	tcase_add_loop_test(tcase, a_sealed_part_without_a_table_is_repaired, 0, 3);
 	tcase_add_loop_test(tcase, a_part_that_has_lost_its_table_stays, 0, 2);
 	tcase_add_test(tcase, a_cut_keeps_what_no_entry_speaks_of);
 	tcase_add_test(tcase, a_second_cut_keeps_what_the_first_one_did);
@@ -866,7 +868,7 @@ int main(void)
 	tcase_add_loop_test(tcase, a_cut_root_tells_of_the_one_before, 0, 2);
 	tcase_add_test(tcase, a_full_disk_costs_no_root);
 	tcase_add_loop_test(tcase, a_segment_that_is_taken_in_counts_for_the_roots, 0, 2);
-	tcase_add_loop_test(tcase, no_root_is_given_up_for_what_cannot_be_read, 0, 2);
+	tcase_add_loop_test(tcase, no_root_is_discarded_for_what_cannot_be_read, 0, 2);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -453,7 +453,7 @@ START_TEST(marks_are_not_piled_up)
 	c = open_ok();
 	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
 	catalogue_counts(c, &records, &live);
-	ck_assert_uint_eq(records, 1); /* the mark's place is the next record's */
+	ck_assert_uint_eq(records, 1); /* the next record reuses the mark's slot */
 	ck_assert_uint_eq(live, 1);
 	put(c, 2, CATALOGUE_SEALED, 1);
 	ck_assert_int_eq(catalogue_mark(c, NULL), 0);
@@ -469,7 +469,10 @@ START_TEST(marks_are_not_piled_up)
 }
 END_TEST
 
-/* The next record would have taken the mark's place, so the cut of a torn end takes the mark, too. */
+/*
+ * The next record would have reused the mark's slot, so truncating a torn tail removes the mark
+ * too.
+ */
 START_TEST(a_mark_that_was_cut_is_written_again)
 {
 	struct catalogue *c = open_ok();

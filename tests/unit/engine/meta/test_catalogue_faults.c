@@ -56,7 +56,7 @@ static void check_found(const struct found *found, const struct model *model)
 	}
 }
 
-/* Puts COUNT records; goes on after failures. Returns how many failed. */
+/* Puts COUNT records, continuing after failures. Returns how many failed. */
 static unsigned work(struct catalogue *c, struct model *model, uint64_t from, unsigned count)
 {
 	unsigned failed = 0;
@@ -84,7 +84,7 @@ static struct catalogue *open_it(struct disk *disk, struct found *found)
 	return c;
 }
 
-/* What every survivor must satisfy, also after it went on working and lost power once more. */
+/* What every crashed disk must satisfy, also after more work and another power cut. */
 static void check_survivor(struct disk *disk, const struct model *before, uint64_t from,
 			   uint64_t seed)
 {
@@ -174,8 +174,8 @@ static unsigned work_until_failure(struct catalogue *c, struct disk *disk, struc
 }
 
 /*
- * A call fails once, and the work goes on (or the process gives up and another one begins); then
- * the power goes, too.
+ * A call fails once, and the work continues (or the process exits and another one starts); then the
+ * power fails too.
  */
 /* The NTH call of KIND fails with CODE. Returns whether there was such a call. */
 static bool fail_once(enum sim_kind kind, uint64_t nth, int code, bool give_up, uint64_t seed)
@@ -251,7 +251,7 @@ START_TEST(a_failed_flush_is_never_built_upon)
 }
 END_TEST
 
-/* Its caller was told that it is not there, and goes by that until the store is closed. */
+/* The caller got an error for the record, and treats it as absent until the store is closed. */
 START_TEST(a_mark_leaves_nothing_of_a_failed_record)
 {
 	const struct catalogue_record old = record_of(1, 10), failed = record_of(1, 20);

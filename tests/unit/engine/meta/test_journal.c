@@ -115,7 +115,7 @@ START_TEST(an_append_needs_no_load_before)
 }
 END_TEST
 
-START_TEST(replace_puts_these_in_the_place_of_all)
+START_TEST(replace_supersedes_all_records)
 {
 	ck_assert_int_eq(append("one"), 0);
 	ck_assert_int_eq(replace("a", "b"), 0);
@@ -242,7 +242,7 @@ START_TEST(after_a_clean_stop_the_last_record_is_not_torn_but_damaged)
 }
 END_TEST
 
-START_TEST(marks_between_records_are_told_to_nobody)
+START_TEST(marks_between_records_are_not_reported)
 {
 	ck_assert_int_eq(append("one"), 0);
 	for (unsigned i = 0; i < 3; i++) {
@@ -307,7 +307,7 @@ START_TEST(another_stores_journal_is_damage)
 	journal_free(journal);
 	ck_assert_int_eq(journal_new(disk, &other, false, &journal), 0);
 	ck_assert_int_eq(load(NULL), -EBADMSG);
-	/* Whoever replaces it knows what he does. */
+	/* Replacing the whole journal is still allowed. */
 	ck_assert_int_eq(replace("a", "b"), 0);
 	check_loaded("a b ");
 }
@@ -417,7 +417,7 @@ static void run_cut(uint64_t cut, uint64_t crash, bool *ret_done)
 		char word[3] = {'w', (char)('0' + i), '\0'};
 		bool whole = i % 4 == 3;
 		(void)snprintf(next, sizeof(next), "%s%s ", whole ? "a " : acknowledged, word);
-		if (i == 6) /* another process goes on */
+		if (i == 6) /* another process continues */
 			reopen();
 		r = whole ? replace("a", word) : append(word);
 		if (r == 0)
@@ -515,13 +515,13 @@ int main(void)
 	tcase_add_checked_fixture(tcase, setup, teardown);
 	tcase_add_test(tcase, records_come_back_in_order);
 	tcase_add_test(tcase, an_append_needs_no_load_before);
-	tcase_add_test(tcase, replace_puts_these_in_the_place_of_all);
+	tcase_add_test(tcase, replace_supersedes_all_records);
 	tcase_add_test(tcase, a_negative_return_ends_the_load);
 	tcase_add_test(tcase, records_have_a_size_at_most);
 	tcase_add_test(tcase, a_last_record_that_is_cut_at_any_byte_is_none);
 	tcase_add_test(tcase, a_flipped_bit_anywhere_before_the_last_record_is_damage);
 	tcase_add_test(tcase, after_a_clean_stop_the_last_record_is_not_torn_but_damaged);
-	tcase_add_test(tcase, marks_between_records_are_told_to_nobody);
+	tcase_add_test(tcase, marks_between_records_are_not_reported);
 	tcase_add_test(tcase, a_payload_cannot_pass_for_a_later_record);
 	tcase_add_test(tcase, repair_keeps_what_is_before_the_damage);
 	tcase_add_test(tcase, another_stores_journal_is_damage);

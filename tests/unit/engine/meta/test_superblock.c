@@ -255,14 +255,14 @@ START_TEST(the_twin_is_readable_and_has_no_secret)
 	ck_assert_ptr_null(strstr(text, "seed"));
 	free(text);
 
-	/* Nobody reads it. */
+	/* Opening the store does not read this file. */
 	struct superblock sb;
 	ck_assert_int_eq(disk_unlink(disk, SUPERBLOCK_CONF_PATH), 0);
 	ck_assert_int_eq(superblock_read(disk, &sb, NULL), 0);
 }
 END_TEST
 
-START_TEST(a_rewrite_mends_a_bad_copy)
+START_TEST(a_rewrite_repairs_a_bad_copy)
 {
 	struct superblock sb;
 	poke(100, "x", 1);
@@ -305,7 +305,7 @@ int main(void)
 	tcase_add_test(tcase, feature_words);
 	tcase_add_test(tcase, every_prefix_is_short);
 	tcase_add_test(tcase, the_twin_is_readable_and_has_no_secret);
-	tcase_add_test(tcase, a_rewrite_mends_a_bad_copy);
+	tcase_add_test(tcase, a_rewrite_repairs_a_bad_copy);
 	tcase_add_test(tcase, a_full_disk_keeps_the_old_one);
 	suite_add_tcase(suite, tcase);
 	SRunner *runner = srunner_create(suite);

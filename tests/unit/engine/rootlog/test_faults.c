@@ -115,7 +115,10 @@ static void open_run(struct run *run)
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }
 
-/* A new process on DISK after BEFORE: it finds what it must, goes on, and is cut off once more. */
+/*
+ * A new process opens DISK after BEFORE: it finds what it must, continues, and loses power once
+ * more.
+ */
 static void check_survivor(struct disk *disk, const struct run *before, bool cut, uint64_t seed)
 {
 	struct run run = *before;
@@ -172,7 +175,10 @@ START_TEST(power_cut_after_every_operation)
 }
 END_TEST
 
-/* Root 1, and GAP behind lost records if all of it came; then the log goes on, through another cut. */
+/*
+ * Expects root 1, and GAP after lost records if it was written completely; then the log continues
+ * through another power cut.
+ */
 static void check_behind_gap(struct disk *disk, uint64_t gap, bool acknowledged, uint64_t seed)
 {
 	struct run run = {.disk = disk};
@@ -290,7 +296,7 @@ START_TEST(every_call_fails_and_the_process_with_it)
 }
 END_TEST
 
-/* Publications are refused before they begin, never half-way, and go on when there is space. */
+/* Publications are refused before they begin, never halfway, and resume when there is space. */
 START_TEST(a_full_disk_refuses_in_time)
 {
 	struct run run;

@@ -339,7 +339,7 @@ START_TEST(every_byte_of_kept_is_checked)
 }
 END_TEST
 
-START_TEST(what_was_given_up_may_rot)
+START_TEST(pruned_roots_may_rot)
 {
 	publish_to(6);
 	ck_assert_int_eq(root_log_prune(root_log, 6, NULL), 0);
@@ -385,7 +385,7 @@ START_TEST(torn_front)
 }
 END_TEST
 
-/* Lost records and one of the two sectors of the root behind them: nobody was told of any. */
+/* Lost records, and one of the two sectors of the root after them: none was acknowledged. */
 START_TEST(torn_behind_a_gap)
 {
 	uint8_t zeros[DISK_SECTOR_SIZE] = {0};
@@ -632,7 +632,7 @@ START_TEST(zeros_ahead_hit_no_file_of_the_same_name)
 	publish_to(5);
 	fail_publication(6);
 	ck_assert_int_eq(root_log_leave_failed(root_log), 0);
-	before_open = refuse; /* only a spare file is made, with more room than this one */
+	before_open = refuse; /* only a spare file is created, larger than this one */
 	ck_assert_int_lt(root_log_prepare_ahead(root_log), 0);
 	before_open = fail_and_go_on;
 	ck_assert_int_eq(root_log_prepare_ahead(root_log), 0);
@@ -801,7 +801,7 @@ START_TEST(a_root_that_cannot_be_read_is_not_replaced_by_an_older_one)
 }
 END_TEST
 
-START_TEST(a_file_that_was_given_up_may_come_back)
+START_TEST(a_pruned_file_may_come_back)
 {
 	enum { LAST = 2 * ROOT_LOG_FILE_RECORDS + 5 };
 	char path[ROOT_LOG_PATH_SIZE];
@@ -906,7 +906,7 @@ static void count_fix(void *arg, const struct reterr *event)
 	fixes++;
 }
 
-/* The log is sound again, has FIRST to LAST but for LOST (0: none), and goes on. */
+/* The log is consistent again, has FIRST to LAST except LOST (0: none), and accepts new roots. */
 static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 {
 	struct root_log_checked checked;
@@ -1016,7 +1016,7 @@ START_TEST(lost_files_are_repaired)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record),
 				 seq >= 6 && seq <= 10 ? -ENOENT : 0);
 
-	/* The first one: everything in it is given up. */
+	/* The first file is lost: all its roots are discarded. */
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(1, path)), 0);
 	check_repaired(11, 12, 0);
 
@@ -1059,7 +1059,7 @@ START_TEST(a_lost_end_is_repaired)
 	root_log = NULL;
 	check_repaired(1, 0, 0);
 
-	/* The older ones were given up, and the last one cannot be read. */
+	/* The older roots were pruned, and the last one is unreadable. */
 	teardown();
 	setup();
 	publish_to(2);
@@ -1123,7 +1123,7 @@ END_TEST
 START_TEST(traces_behind_the_end_are_cleared)
 {
 	publish_to(9);
-	/* Nobody can read 7 to 9 any more, but their traces say that they were there. */
+	/* Roots 7 to 9 are unreadable, but their remains show that they existed. */
 	for (uint64_t seq = 7; seq <= 9; seq++)
 		flip(1, (seq - 1) * ROOT_LOG_RECORD_SIZE + 5, 1);
 	check_repaired(1, 6, 0);
@@ -1256,7 +1256,7 @@ static TCase *damage_case(void)
 	tcase_add_test(tcase, every_flipped_byte_behind_the_end_is_harmless);
 	tcase_add_test(tcase, a_damaged_block_at_the_end_is_no_torn_record);
 	tcase_add_test(tcase, every_byte_of_kept_is_checked);
-	tcase_add_test(tcase, what_was_given_up_may_rot);
+	tcase_add_test(tcase, pruned_roots_may_rot);
 	tcase_add_test(tcase, torn_at_every_sector);
 	tcase_add_test(tcase, torn_front);
 	tcase_add_loop_test(tcase, torn_behind_a_gap, 0, 2);
@@ -1296,7 +1296,7 @@ static TCase *files_case(void)
 	tcase_add_test(tcase, files_roll_and_are_pruned);
 	tcase_add_test(tcase, zeros_ahead_hit_no_file_of_the_same_name);
 	tcase_add_test(tcase, a_root_that_cannot_be_read_is_not_replaced_by_an_older_one);
-	tcase_add_test(tcase, a_file_that_was_given_up_may_come_back);
+	tcase_add_test(tcase, a_pruned_file_may_come_back);
 	tcase_add_test(tcase, the_last_record_of_a_full_file);
 	return tcase;
 }

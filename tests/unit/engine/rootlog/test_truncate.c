@@ -51,7 +51,7 @@ static void open_log(void)
 	ck_assert_msg(r == 0, "%d %s", r, err.text);
 }
 
-/* Twelve roots in three files: after each failure the log goes on in a new one. */
+/* Twelve roots in three files: after each failure the log continues in a new file. */
 static void begin(uint64_t seed)
 {
 	disk = sim_disk_new(seed);
@@ -102,7 +102,7 @@ static void check(uint64_t first, uint64_t old, uint64_t last)
 	ck_assert_uint_eq(checked.problems, 0);
 }
 
-/* The log has the old roots up to OLD. It goes on, and loses power once more. */
+/* The log has the old roots up to OLD. It accepts more, and loses power once more. */
 static void check_goes_on(uint64_t first, uint64_t old, uint64_t seed)
 {
 	check(old ? first : 0, old, old);
@@ -161,7 +161,10 @@ START_TEST(power_cuts_around_a_late_begin)
 }
 END_TEST
 
-/* The NTH call of KIND fails during a cut or a late begin, and the same process goes on. Returns whether there was such a call. */
+/*
+ * The NTH call of KIND fails during a truncation or a late begin, and the same process continues.
+ * Returns whether there was such a call.
+ */
 static bool fail_once(enum sim_kind kind, uint64_t nth, uint64_t to, int code, uint64_t seed)
 {
 	const struct root_record first = record_of(LATE, 1);
@@ -202,7 +205,7 @@ START_TEST(a_call_that_fails_costs_no_later_root)
 }
 END_TEST
 
-/* Whoever only reads sees what the cut has left, and changes nothing. */
+/* A read-only open sees the result of an interrupted truncation, and changes nothing. */
 START_TEST(half_a_cut_can_be_read)
 {
 	begin(1);

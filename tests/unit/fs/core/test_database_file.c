@@ -110,7 +110,7 @@ END_TEST
 
 START_TEST(what_cannot_be_read_counts_as_sqlite)
 {
-	/* The bytes of a small file would be read with the log. */
+	/* The bytes of a tiny file would be read with the log. */
 	const uint64_t inode = make_file("file", "a book", 1 << 20);
 
 	break_disk();

@@ -99,7 +99,7 @@ START_TEST(test_bound)
 }
 END_TEST
 
-/* Whoever is refused again and again, of ever other names, must not hide why the disk is full. */
+/* Repeated refusals of ever new names must not displace the message about the full disk. */
 START_TEST(test_one_kind_is_no_flood)
 {
 	char what[64];

@@ -265,7 +265,7 @@ START_TEST(damage_waits_to_be_accepted)
 	append("set", 2, "b", "old");
 	append_frame(ENGINE_FORMAT_JSON, json, 2); /* no change, and no damage */
 	store_reopen();
-	append_bad(); /* the segment has its place by the first change that can be read */
+	append_bad(); /* the segment is ordered by its first readable record */
 	append("set", 4, "a", "new");
 	for (int mount = 0; mount < 2; mount++) {
 		ck_assert_int_eq(import(), SPACE_DAMAGED);
@@ -351,7 +351,7 @@ START_TEST(a_read_only_mount_has_them_in_memory)
 }
 END_TEST
 
-static struct remote_model place;
+static struct remote_model remote;
 static struct uuid away;    /* a segment that ... */
 static unsigned away_reads; /* ... so many reads do not reach */
 static int away_error;
@@ -364,10 +364,10 @@ static int read_cloud(struct remote_reader *reader, const struct uuid *segment, 
 		away_reads--;
 		return reterr_set(err, away_error, "it does not answer");
 	}
-	return place.reader.ops->read(&place.reader, segment, data, size, offset, ret, err);
+	return remote.reader.ops->read(&remote.reader, segment, data, size, offset, ret, err);
 }
 
-/* The store becomes a clone, all of whose segments are in the place. */
+/* Turns the store into a clone whose segments are all in the remote. */
 static void clone_store(struct remote_reader *reader)
 {
 	const struct engine_options options = {.reader = reader};
@@ -376,17 +376,17 @@ static void clone_store(struct remote_reader *reader)
 	ck_assert_int_eq(engine_sync(engine, NULL), 0);
 	while ((segment = engine_segment_next(engine, number)) != NULL) {
 		number = engine_segment_number(segment);
-		remote_model_copy(&place, engine, segment);
+		remote_model_copy(&remote, engine, segment);
 	}
 	store_close();
 	disk_free(disk);
 	disk = sim_disk_new(2);
 	ck_assert_int_eq(engine_format(disk, NULL, NULL), 0);
 	store_open_with(&options);
-	for (unsigned i = 0; i < place.copy_count; i++) {
-		const struct engine_inherited inherited = {.uuid = place.copies[i].uuid,
+	for (unsigned i = 0; i < remote.copy_count; i++) {
+		const struct engine_inherited inherited = {.uuid = remote.copies[i].uuid,
 							   .class = ENGINE_CLASS_META,
-							   .length = place.copies[i].length,
+							   .length = remote.copies[i].length,
 							   .node = 1,
 							   .epoch = 1};
 		ck_assert_int_eq(engine_inherit(engine, &inherited, NULL), 0);
@@ -403,8 +403,8 @@ START_TEST(a_clone_waits_for_its_cloud)
 	struct reterr err;
 
 	away_error = errors[_i];
-	remote_model_init(&place);
-	struct remote_reader_ops ops = *place.reader.ops;
+	remote_model_init(&remote);
+	struct remote_reader_ops ops = *remote.reader.ops;
 	struct remote_reader reader = {.ops = &ops};
 	ops.read = read_cloud;
 	append("set", 1, "a", "old");
@@ -424,7 +424,7 @@ START_TEST(a_clone_waits_for_its_cloud)
 	fs_free(fs);
 	engine_abandon(engine);
 	engine = NULL;
-	remote_model_done(&place);
+	remote_model_done(&remote);
 }
 END_TEST
 
@@ -505,8 +505,8 @@ static void check_large(size_t size, const uint8_t *want)
 	ck_assert_int_eq(memcmp(got, want, size), 0);
 }
 
-/* The old segments go with a sweep, and not before their bytes are elsewhere. */
-START_TEST(a_sweep_removes_the_old_segments)
+/* Garbage collection removes the old segments, but only after relocating their bytes. */
+START_TEST(garbage_collection_removes_the_old_segments)
 {
 	static const size_t sizes[] = {1, 4096, 262144, 262145, 1000001, SMALL_FILE_SIZE_MAX};
 	const size_t size = sizes[_i];
@@ -629,7 +629,7 @@ END_TEST
 /* The log takes a few changes and no more, as when the disk is full. Those that it has taken are durable. */
 START_TEST(half_a_log_is_finished_by_the_next_mount)
 {
-	enum { FILES = 3000 }; /* more than the room that a new segment takes ahead */
+	enum { FILES = 3000 }; /* more than a new segment preallocates */
 	char name[32];
 
 	for (uint64_t seq = 1; seq <= FILES; seq++) {
@@ -673,7 +673,7 @@ int main(void)
 	tcase_add_test(tests, a_read_only_mount_has_them_in_memory);
 	tcase_add_loop_test(tests, a_clone_waits_for_its_cloud, 0, 3);
 	tcase_add_test(tests, restored_ones_are_files_too);
-	tcase_add_loop_test(tests, a_sweep_removes_the_old_segments, 0, 6);
+	tcase_add_loop_test(tests, garbage_collection_removes_the_old_segments, 0, 6);
 	tcase_add_test(tests, a_crash_loses_nothing);
 	tcase_add_test(tests, half_an_import_is_finished_by_the_next_mount);
 	tcase_add_test(tests, half_a_log_is_finished_by_the_next_mount);

@@ -30,7 +30,7 @@ static struct fs *open_fs(struct engine *engine)
 	return fs;
 }
 
-/* A small file that points at an atom. What is changed next needs room of its own. */
+/* An auxiliary file that points at an atom. The next transaction must allocate space. */
 static void make_root_file(struct disk *disk)
 {
 	const struct tree_new wanted = {.parent = TREE_SPACE, .name = from, .mode = S_IFREG | 0600};

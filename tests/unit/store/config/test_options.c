@@ -44,7 +44,7 @@ START_TEST(a_plain_interval_is_in_milliseconds)
 {
 	ck_assert_int_eq(options_set(&options, "flush_interval", "1500", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 1500);
-	ck_assert_str_eq(options.unit_missing, "flush_interval"); /* who mounts is told */
+	ck_assert_str_eq(options.unit_missing, "flush_interval"); /* the mount reports it */
 	ck_assert_int_eq(options_set(&options, "flush-interval", "2s", &err), 0);
 	ck_assert_uint_eq(options.flush_interval_ms, 2000);
 	ck_assert_ptr_null(options.unit_missing);

@@ -148,7 +148,7 @@ START_TEST(a_value_is_as_long_as_it_may_be)
 }
 END_TEST
 
-START_TEST(a_path_is_absolute_for_whoever_works_elsewhere)
+START_TEST(a_relative_path_is_made_absolute)
 {
 	char here[PATH_MAX], want[PATH_MAX + 8];
 	ck_assert_int_eq(chdir("/tmp"), 0);
@@ -184,7 +184,7 @@ static const struct {
 	{"cloud = # none yet\n", "needs a value"},
 };
 
-START_TEST(what_is_no_setting_is_told_with_its_line)
+START_TEST(an_invalid_setting_is_reported_with_its_line)
 {
 	write_file(damaged[_i].text);
 	ck_assert_int_eq(settings_load(store, &settings, &err), -EINVAL);
@@ -262,7 +262,7 @@ static const struct {
 	{"s3://bucket/my%20x", "s3://bucket/my%20x"},
 };
 
-START_TEST(the_same_place_has_one_url)
+START_TEST(the_same_remote_has_one_url)
 {
 	int r = settings_set(&settings, "cloud", urls[_i].typed, &err);
 	ck_assert_int_eq(r, urls[_i].url ? 0 : -EINVAL);
@@ -444,14 +444,14 @@ int main(void)
 	tcase_add_test(tcase, what_is_saved_is_loaded);
 	tcase_add_test(tcase, every_setting_survives_the_file);
 	tcase_add_test(tcase, a_value_is_as_long_as_it_may_be);
-	tcase_add_test(tcase, a_path_is_absolute_for_whoever_works_elsewhere);
+	tcase_add_test(tcase, a_relative_path_is_made_absolute);
 	tcase_add_test(tcase, a_store_without_the_file_has_nothing_set);
-	tcase_add_loop_test(tcase, what_is_no_setting_is_told_with_its_line, 0,
+	tcase_add_loop_test(tcase, an_invalid_setting_is_reported_with_its_line, 0,
 			    (int)ARRAY_SIZE(damaged));
 	tcase_add_loop_test(tcase, what_people_type_is_read_as_they_mean_it, 0,
 			    (int)ARRAY_SIZE(typed));
 	tcase_add_test(tcase, a_file_of_before_keeps_its_meaning);
-	tcase_add_loop_test(tcase, the_same_place_has_one_url, 0, (int)ARRAY_SIZE(urls));
+	tcase_add_loop_test(tcase, the_same_remote_has_one_url, 0, (int)ARRAY_SIZE(urls));
 	tcase_add_test(tcase, every_character_survives_the_file);
 	tcase_add_test(tcase, a_no_counts_before_a_remembered_yes);
 	tcase_add_test(tcase, a_line_that_would_be_cut_is_refused);

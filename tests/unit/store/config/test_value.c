@@ -61,7 +61,7 @@ START_TEST(a_value_is_what_was_meant)
 }
 END_TEST
 
-START_TEST(a_time_without_its_unit_is_told_of)
+START_TEST(a_time_without_its_unit_is_reported)
 {
 	struct reterr err = {0};
 	uint64_t value;
@@ -126,7 +126,7 @@ int main(void)
 {
 	TCase *tcase = tcase_create("value");
 	tcase_add_loop_test(tcase, a_value_is_what_was_meant, 0, (int)ARRAY_SIZE(taken));
-	tcase_add_test(tcase, a_time_without_its_unit_is_told_of);
+	tcase_add_test(tcase, a_time_without_its_unit_is_reported);
 	tcase_add_loop_test(tcase, a_refusal_says_what_is_taken, 0, (int)ARRAY_SIZE(refused));
 	Suite *suite = suite_create("cmd/value");
 	suite_add_tcase(suite, tcase);

@@ -1,5 +1,5 @@
 /* A block store whose listings, metadata and data can disagree. */
-#include "tests/lib/hostile_place.h"
+#include "tests/lib/hostile_store.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -7,24 +7,24 @@
 
 #include "base/invariant.h"
 
-static struct hostile_place *place_of(struct block_store *store)
+static struct hostile_store *remote_of(struct block_store *store)
 {
-	return (struct hostile_place *)store;
+	return (struct hostile_store *)store;
 }
 
-static size_t lower_bound(const struct hostile_place *place, const char *key)
+static size_t lower_bound(const struct hostile_store *remote, const char *key)
 {
 	size_t i = 0;
-	while (i < place->count && strcmp(place->blocks[i].key, key) < 0)
+	while (i < remote->count && strcmp(remote->blocks[i].key, key) < 0)
 		i++;
 	return i;
 }
 
-struct hostile_block *hostile_place_find(struct hostile_place *place, const char *key)
+struct hostile_block *hostile_store_find(struct hostile_store *remote, const char *key)
 {
-	size_t i = lower_bound(place, key);
-	return i < place->count && strcmp(place->blocks[i].key, key) == 0 ? &place->blocks[i]
-									  : NULL;
+	size_t i = lower_bound(remote, key);
+	return i < remote->count && strcmp(remote->blocks[i].key, key) == 0 ? &remote->blocks[i]
+									    : NULL;
 }
 
 void hostile_block_give(struct hostile_block *block, const void *data, size_t size)
@@ -38,16 +38,16 @@ void hostile_block_give(struct hostile_block *block, const void *data, size_t si
 	block->size = size;
 }
 
-struct hostile_block *hostile_place_set(struct hostile_place *place, const char *key,
+struct hostile_block *hostile_store_set(struct hostile_store *remote, const char *key,
 					const void *data, size_t size)
 {
-	size_t i = lower_bound(place, key);
-	struct hostile_block *block = &place->blocks[i];
-	if (i == place->count || strcmp(block->key, key) != 0) {
-		if (place->count == HOSTILE_BLOCKS_MAX)
+	size_t i = lower_bound(remote, key);
+	struct hostile_block *block = &remote->blocks[i];
+	if (i == remote->count || strcmp(block->key, key) != 0) {
+		if (remote->count == HOSTILE_BLOCKS_MAX)
 			return NULL;
-		memmove(block + 1, block, (place->count - i) * sizeof(*block));
-		place->count++;
+		memmove(block + 1, block, (remote->count - i) * sizeof(*block));
+		remote->count++;
 		*block = (struct hostile_block){0};
 		strncpy(block->key, key, BLOCK_KEY_MAX);
 	}
@@ -60,86 +60,86 @@ struct hostile_block *hostile_place_set(struct hostile_place *place, const char 
 	return block;
 }
 
-void hostile_place_remove(struct hostile_place *place, struct hostile_block *block)
+void hostile_store_remove(struct hostile_store *remote, struct hostile_block *block)
 {
-	size_t i = (size_t)(block - place->blocks);
+	size_t i = (size_t)(block - remote->blocks);
 	free(block->data);
-	memmove(block, block + 1, (place->count - i - 1) * sizeof(*block));
-	place->count--;
+	memmove(block, block + 1, (remote->count - i - 1) * sizeof(*block));
+	remote->count--;
 }
 
 /* ---- The interface ---------------------------------------------------------------------------- */
 
-static int begin(struct hostile_place *place, const char *key, struct reterr *err,
+static int begin(struct hostile_store *remote, const char *key, struct reterr *err,
 		 struct hostile_block **ret)
 {
-	(void)pthread_mutex_lock(&place->lock);
-	*ret = key ? hostile_place_find(place, key) : NULL;
-	if (place->requests++ >= place->requests_max)
+	(void)pthread_mutex_lock(&remote->lock);
+	*ret = key ? hostile_store_find(remote, key) : NULL;
+	if (remote->requests++ >= remote->requests_max)
 		return reterr_set(err, -EACCES, "no more requests");
 	if (*ret && (*ret)->error)
-		return reterr_set(err, (*ret)->error, "%s is not given away", key);
+		return reterr_set(err, (*ret)->error, "access to %s fails", key);
 	return 0;
 }
 
-static int end(struct hostile_place *place, int r)
+static int end(struct hostile_store *remote, int r)
 {
-	(void)pthread_mutex_unlock(&place->lock);
+	(void)pthread_mutex_unlock(&remote->lock);
 	return r;
 }
 
 static int hostile_put(struct block_store *store, const char *key, const void *data, size_t size,
 		       uint64_t first_frame, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
+	int r = begin(remote, key, err, &block);
 	if (r == 0 && block)
 		r = reterr_set(err, -EEXIST, "%s is there", key);
 	if (r == 0) {
-		block = hostile_place_set(place, key, data, size);
-		r = block ? 0 : reterr_set(err, -ENOSPC, "the place is full");
+		block = hostile_store_set(remote, key, data, size);
+		r = block ? 0 : reterr_set(err, -ENOSPC, "the remote is full");
 	}
 	if (r == 0)
 		block->head.first_frame = first_frame;
-	return end(place, r);
+	return end(remote, r);
 }
 
 static int hostile_replace(struct block_store *store, const char *key, const void *data,
 			   size_t size, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
-	if (r == 0 && !hostile_place_set(place, key, data, size))
-		r = reterr_set(err, -ENOSPC, "the place is full");
-	return end(place, r);
+	int r = begin(remote, key, err, &block);
+	if (r == 0 && !hostile_store_set(remote, key, data, size))
+		r = reterr_set(err, -ENOSPC, "the remote is full");
+	return end(remote, r);
 }
 
 static int hostile_get(struct block_store *store, const char *key, void *data, size_t size_max,
 		       struct block_head *ret, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
+	int r = begin(remote, key, err, &block);
 	if (r == 0 && !block)
 		r = reterr_set(err, -ENOENT, "there is no %s", key);
 	if (r == 0 && block->size > size_max)
 		r = reterr_set(err, -EFBIG, "%s is too large", key);
 	if (r == 0) {
 		*ret = block->head;
-		ret->size = block->size; /* the bytes that came are counted by whoever gets them */
+		ret->size = block->size; /* the size actually delivered, not the listed one */
 		memcpy(data, block->data, block->size);
 	}
-	return end(place, r);
+	return end(remote, r);
 }
 
 static int hostile_get_range(struct block_store *store, const char *key, void *data, size_t size,
 			     uint64_t offset, size_t *ret, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
+	int r = begin(remote, key, err, &block);
 	if (r == 0 && !block)
 		r = reterr_set(err, -ENOENT, "there is no %s", key);
 	if (r == 0) {
@@ -148,55 +148,55 @@ static int hostile_get_range(struct block_store *store, const char *key, void *d
 		if (*ret)
 			memcpy(data, block->data + offset, *ret);
 	}
-	return end(place, r);
+	return end(remote, r);
 }
 
 static int hostile_head(struct block_store *store, const char *key, struct block_head *ret,
 			struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
+	int r = begin(remote, key, err, &block);
 	if (r == 0 && !block)
 		r = reterr_set(err, -ENOENT, "there is no %s", key);
 	if (r == 0)
 		*ret = block->head;
-	return end(place, r);
+	return end(remote, r);
 }
 
 static int hostile_list(struct block_store *store, const char *prefix, const char *after,
 			block_store_list_fn *fn, void *arg, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
 	char key[BLOCK_KEY_MAX + 1] = "";
-	int r = begin(place, NULL, err, &block);
+	int r = begin(remote, NULL, err, &block);
 	strncpy(key, strcmp(after, prefix) > 0 ? after : prefix, BLOCK_KEY_MAX);
-	size_t i = lower_bound(place, key);
-	while (r == 0 && i < place->count &&
-	       strncmp(place->blocks[i].key, prefix, strlen(prefix)) == 0) {
-		uint64_t size = place->blocks[i].listed;
-		memcpy(key, place->blocks[i].key, sizeof(key));
+	size_t i = lower_bound(remote, key);
+	while (r == 0 && i < remote->count &&
+	       strncmp(remote->blocks[i].key, prefix, strlen(prefix)) == 0) {
+		uint64_t size = remote->blocks[i].listed;
+		memcpy(key, remote->blocks[i].key, sizeof(key));
 		if (strcmp(key, after) > 0) {
-			(void)pthread_mutex_unlock(&place->lock);
+			(void)pthread_mutex_unlock(&remote->lock);
 			r = fn(arg, key, size);
-			(void)pthread_mutex_lock(&place->lock);
+			(void)pthread_mutex_lock(&remote->lock);
 		}
-		for (i = lower_bound(place, key);
-		     i < place->count && strcmp(place->blocks[i].key, key) <= 0;)
+		for (i = lower_bound(remote, key);
+		     i < remote->count && strcmp(remote->blocks[i].key, key) <= 0;)
 			i++;
 	}
-	return end(place, r);
+	return end(remote, r);
 }
 
 static int hostile_delete(struct block_store *store, const char *key, struct reterr *err)
 {
-	struct hostile_place *place = place_of(store);
+	struct hostile_store *remote = remote_of(store);
 	struct hostile_block *block;
-	int r = begin(place, key, err, &block);
+	int r = begin(remote, key, err, &block);
 	if (r == 0 && block)
-		hostile_place_remove(place, block);
-	return end(place, r);
+		hostile_store_remove(remote, block);
+	return end(remote, r);
 }
 
 static void hostile_status(struct block_store *store, struct block_store_status *ret)
@@ -215,7 +215,7 @@ static void hostile_free(struct block_store *store)
 	(void)store;
 }
 
-void hostile_place_init(struct hostile_place *place)
+void hostile_store_init(struct hostile_store *remote)
 {
 	static const struct block_store_ops ops = {
 		.name = "hostile",
@@ -230,21 +230,21 @@ void hostile_place_init(struct hostile_place *place)
 		.stop = hostile_stop,
 		.free = hostile_free,
 	};
-	*place = (struct hostile_place){.base = {&ops}, .requests_max = UINT64_MAX};
-	(void)pthread_mutex_init(&place->lock, NULL);
+	*remote = (struct hostile_store){.base = {&ops}, .requests_max = UINT64_MAX};
+	(void)pthread_mutex_init(&remote->lock, NULL);
 }
 
-void hostile_place_done(struct hostile_place *place)
+void hostile_store_done(struct hostile_store *remote)
 {
-	for (size_t i = 0; i < place->count; i++)
-		free(place->blocks[i].data);
-	place->count = 0;
-	(void)pthread_mutex_destroy(&place->lock);
+	for (size_t i = 0; i < remote->count; i++)
+		free(remote->blocks[i].data);
+	remote->count = 0;
+	(void)pthread_mutex_destroy(&remote->lock);
 }
 
-void hostile_place_copy(const struct hostile_place *from, struct hostile_place *to)
+void hostile_store_copy(const struct hostile_store *from, struct hostile_store *to)
 {
-	hostile_place_init(to);
+	hostile_store_init(to);
 	to->requests_max = from->requests_max;
 	to->count = from->count;
 	for (size_t i = 0; i < from->count; i++) {

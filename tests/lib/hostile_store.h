@@ -4,8 +4,8 @@
  *
  * Not thread-safe during changes. Aborts if memory runs out.
  */
-#ifndef PROTOFS_TESTS_LIB_HOSTILE_PLACE_H
-#define PROTOFS_TESTS_LIB_HOSTILE_PLACE_H
+#ifndef PROTOFS_TESTS_LIB_HOSTILE_STORE_H
+#define PROTOFS_TESTS_LIB_HOSTILE_STORE_H
 
 #include <protofs/block_store.h>
 #include <pthread.h>
@@ -24,25 +24,25 @@ struct hostile_block {
 	int error;              /* of every request for it; 0 none */
 };
 
-struct hostile_place {
+struct hostile_store {
 	struct block_store base;                         /* its free does nothing */
 	pthread_mutex_t lock;                            /* guards the rest */
 	struct hostile_block blocks[HOSTILE_BLOCKS_MAX]; /* by key */
 	size_t count;
-	uint64_t requests, requests_max; /* beyond: -EACCES, as of somebody who pays for them */
+	uint64_t requests, requests_max; /* further requests fail with -EACCES */
 };
 
-void hostile_place_init(struct hostile_place *place);
-void hostile_place_done(struct hostile_place *place);
-void hostile_place_copy(const struct hostile_place *from, struct hostile_place *to);
+void hostile_store_init(struct hostile_store *remote);
+void hostile_store_done(struct hostile_store *remote);
+void hostile_store_copy(const struct hostile_store *from, struct hostile_store *to);
 
 /* NULL: there is none. */
-struct hostile_block *hostile_place_find(struct hostile_place *place, const char *key);
+struct hostile_block *hostile_store_find(struct hostile_store *remote, const char *key);
 /* Honest, instead of what was there. NULL: it is full. */
-struct hostile_block *hostile_place_set(struct hostile_place *place, const char *key,
+struct hostile_block *hostile_store_set(struct hostile_store *remote, const char *key,
 					const void *data, size_t size);
 /* What it gives; what it says stays. */
 void hostile_block_give(struct hostile_block *block, const void *data, size_t size);
-void hostile_place_remove(struct hostile_place *place, struct hostile_block *block);
+void hostile_store_remove(struct hostile_store *remote, struct hostile_block *block);
 
 #endif
