@@ -17,7 +17,7 @@ struct bare_connection {
 	CURL *curl;
 	const uint8_t *send; /* what is left to be sent */
 	size_t send_size;
-	uint8_t *receive; /* where what comes goes */
+	uint8_t *receive; /* buffer for the response body */
 	size_t receive_size, received;
 };
 

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { SETTLE_MS = 3 }; /* what a side left behind shall not run in the next one's time */
+enum { SETTLE_MS = 3 }; /* lets one side's background work end before the next runs */
 
 struct thread_group {
 	const struct batch_side *side;

@@ -33,7 +33,7 @@ struct batch_plan {
 	unsigned rounds;
 	unsigned batch_ms; /* of each side in each round ... */
 	uint64_t ops;      /* ... or so many operations of each thread, if not 0 */
-	unsigned stride;   /* operations between two looks at the clock; 0 is 1 */
+	unsigned stride;   /* operations between two clock reads; 0 means 1 */
 	unsigned warmup;   /* rounds that are not printed */
 };
 

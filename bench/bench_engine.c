@@ -31,7 +31,7 @@ enum { ATOM_SIZE = 100, CRASH_TAIL = 4096 };
 
 struct committer {
 	struct store store;
-	struct engine_segment *segment; /* foreign; NULL: atoms in our own */
+	struct engine_segment *segment; /* a client segment; NULL: atoms in our own */
 	uint8_t data[RAW_WRITE_SIZE];
 };
 
@@ -142,7 +142,10 @@ static int sync_small(void *arg)
 	return engine_sync(s->store.engine, NULL);
 }
 
-/* What a loop would do that knows nothing but its own buffer: frames into it, written when it is full. */
+/*
+ * The baseline: a plain loop that copies frames into a buffer and writes the buffer when it is
+ * full.
+ */
 struct loop {
 	int fd;
 	size_t used;

@@ -210,7 +210,7 @@ struct load {
 	struct side side;
 	struct bare_s3 bare;
 	pthread_mutex_t lock; /* of the next */
-	double free;          /* when the next block may go */
+	double free;          /* when the next block may be sent */
 	double seconds_each;  /* that a block takes at the wanted rate; 0: no limit */
 	int file;             /* to put; negative: there is none */
 	uint64_t file_blocks;

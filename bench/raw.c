@@ -144,7 +144,7 @@ void raw_append_close(struct raw_append *raw)
 
 int raw_evict(int fd)
 {
-	/* Only clean pages leave. */
+	/* Only clean pages are dropped from the page cache. */
 	if (fdatasync(fd) < 0)
 		return -errno;
 	return -posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);

@@ -162,10 +162,8 @@ def against_disk(b, verb, what, limit):
 
 
 def hot(b):
-    """
-    On one CPU: where client and daemon run decides (4 us on the same CPU, 50 us and more when the other one must
-    be woken), and the scheduler's choice is the same toss for every FUSE file system. The rows "-free" leave it to it.
-    """
+    """Pinned to one CPU, because placement dominates: 4 us if client and daemon share a CPU, 50 us or more if another CPU must be
+    woken. The scheduler's choice is equally random for every FUSE file system. The "-free" rows are not pinned."""
     with b.store() as (mnt, _, pid):
         segment = mounts.run(b.bin / "bench_mount", "atoms", "--ours", mnt / "space", "--count",
                              HOT_ATOMS, "--size", 4096).strip()

@@ -115,7 +115,7 @@ def stats(point):
 
 
 def await_upload(point, timeout_s=600):
-    """Returns when all is up there."""
+    """Returns when everything is uploaded."""
     def done():
         cloud = stats(point)
         if cloud["state"] in ("fenced", "failed", "paused"):

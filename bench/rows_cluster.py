@@ -69,7 +69,7 @@ def cluster(b, count):
 
 
 def commits_until(path, is_over):
-    """Appends of 4 KiB with an fsync, a second. IS_OVER is asked seldom: it may cost as much as several of them."""
+    """4 KiB appends with fsync per second. IS_OVER is called rarely, because it may cost as much as several appends."""
     count, begin = 0, time.monotonic()
     with open(path, "ab", buffering=0) as file:
         while count % 256 or not count or not is_over():

@@ -15,7 +15,7 @@ import report
 MIB = 1 << 20
 PAGE = bytes(range(256)) * 16
 CALLS = 100         # durable operations in each round
-STREAM_RATE = 300e6  # bytes a second, beside which fsync is measured
+STREAM_RATE = 300e6  # bytes per second of the stream that runs while fsync is measured
 
 
 def durable(path, data, flags=0):
@@ -64,7 +64,7 @@ def write(size):
 
 
 def read(store):
-    """What write() has left, out of no cache."""
+    """Reads back the files that write() has left, with cold caches."""
     def start(side, number):
         path, piece = side / f"stream{number}", bytearray(MIB)
         for name in [path, *(file for file in store.rglob("*") if file.is_file())]:
@@ -104,7 +104,7 @@ def compare(rounds, sides, row, what, start, wanted, calls=1):
     for number in range(rounds):
         for name in list(sides)[::1 if number % 2 else -1]:
             timed = start(sides[name], number)
-            os.sync()  # what the side before has left to the kernel
+            os.sync()  # flush the previous side's dirty pages
             begin = time.monotonic()
             timed()
             rates[name][number] = calls / (time.monotonic() - begin)
@@ -166,7 +166,7 @@ def fsync_p99(side, seconds):
 
 
 def beside_stream(side, seconds, flags):
-    """The 99th percentile of fsync alone and beside a stream, and the bytes a second that the stream has reached."""
+    """The 99th percentile of fsync, alone and concurrent with a stream, and the stream's throughput."""
     alone = fsync_p99(side, seconds / 2)
     with subprocess.Popen([sys.executable, "-c", STREAM, side / "stream", str(STREAM_RATE), str(flags)]) as stream:
         beside = fsync_p99(side, seconds)

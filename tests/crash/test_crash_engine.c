@@ -21,7 +21,7 @@ enum { STEPS = 40, CRASHES = 3, SECONDS_DEFAULT = 15 };
 struct trial {
 	uint64_t seed;  /* of the work */
 	uint64_t cut;   /* operations until the power fails; UINT64_MAX: never */
-	uint64_t crash; /* what of the unflushed bytes survives */
+	uint64_t crash; /* decides which unflushed bytes survive */
 };
 
 static unsigned long long cuts_done;

@@ -47,7 +47,7 @@ static const char *kind_name(enum sim_kind kind)
 	return kind == SIM_KINDS ? "space" : sim_kind_name(kind);
 }
 
-/* What a full disk refuses. */
+/* Whether a call of this kind can fail with ENOSPC. */
 static bool can_be_full(enum sim_kind kind)
 {
 	return kind == SIM_CREATE || kind == SIM_WRITE || kind == SIM_RESERVE || kind == SIM_MKDIR;
@@ -64,7 +64,7 @@ static bool report(const struct trial *trial, const char *when, const struct eng
 	return false;
 }
 
-/* A restart finds the disk well. */
+/* The disk has no faults after a restart. */
 static bool check(const struct trial *trial, const struct engine_model *model, struct disk *disk,
 		  bool power_cut)
 {

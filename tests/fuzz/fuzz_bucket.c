@@ -32,7 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum {
 	CHAIN = 1, /* manifests name each other's hashes again */
-	TAILS = 2, /* heads of what is beyond the manifests are asked for */
+	TAILS = 2, /* objects beyond the manifests get HEAD requests */
 	DEEP = 4,
 	REPAIR = 8,
 	FORGETFUL = 16, /* the uploader has no journal */

@@ -20,7 +20,7 @@ static const struct uuid store = {{1, 2, 3}};
 
 struct seen {
 	uint64_t count;
-	uint32_t number;  /* the last one told */
+	uint32_t number;  /* the last one seen */
 	struct hash hash; /* of the records seen */
 };
 

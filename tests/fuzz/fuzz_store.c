@@ -26,7 +26,7 @@ enum {
 	LIES = 16,     /* the cloud brings a wrong byte */
 	TAKE_OVER = 32,
 	WITNESS = 64, /* the segments' earlier lengths are known */
-	SHALLOW = 128 /* what the checks are */
+	SHALLOW = 128 /* fsck is not deep */
 };
 
 enum { DISK_SIZE = 256 << 20, PIECE = 64 << 10, PIECES_MAX = 64, ROOTS_MAX = 64, FRAMES = 64 };

@@ -135,7 +135,7 @@ static void change(struct input *in, uint64_t *state)
 	case 2: /* an end */
 		in->size = at;
 		break;
-	case 3: /* some go */
+	case 3: /* delete bytes */
 		if (count < in->size - at) {
 			memmove(in->data + at, in->data + at + count, in->size - at - count);
 			in->size -= count;

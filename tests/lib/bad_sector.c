@@ -98,7 +98,7 @@ static int bad_commit(struct disk *disk, struct disk_job *jobs, size_t count)
 	return fails ? -EIO : plain->commit(disk, jobs, count);
 }
 
-/* The sector goes with its file. */
+/* The bad sector disappears with its file. */
 static int bad_rename(struct disk *disk, const char *from, const char *to)
 {
 	int r = plain->rename(disk, from, to);

@@ -16,7 +16,7 @@
  * disk in the process; no file of DISK may be open.
  */
 void bad_sector_make(struct disk *disk, const char *path, uint64_t offset, uint32_t times);
-/* So many blocks from that one on are bad; for reads only. */
+/* Makes BLOCKS blocks from the bad one on fail, for reads only. */
 void bad_sector_widen(uint32_t blocks);
 /* It can be read again. */
 void bad_sector_pass(void);

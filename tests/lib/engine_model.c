@@ -10,7 +10,7 @@
 #include "tests/lib/engine_model_internal.h"
 #include "tests/lib/sim_alloc.h"
 
-/* Nothing happens by itself within a test, but what is asked for. */
+/* A timer that never fires within a test, so that only requested work happens. */
 #define NEVER_MS ((uint64_t)24 * 3600 * 1000)
 
 struct engine_model *engine_model_new(uint64_t seed)

@@ -115,7 +115,7 @@ void engine_model_glance(struct engine_model *model, struct disk *disk);
  */
 void engine_model_go_on(struct engine_model *model, struct disk *disk, bool leftovers);
 
-/* What was wrong first; NULL: nothing. */
+/* The first problem found; NULL: none. */
 const char *engine_model_problem(const struct engine_model *model);
 /* How many operations failed, as a faulty disk makes them. */
 unsigned engine_model_errors(const struct engine_model *model);

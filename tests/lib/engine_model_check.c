@@ -53,8 +53,8 @@ static void forget_tail(struct engine_model *model, unsigned index, size_t lengt
 }
 
 /*
- * Of an append that failed, or was under way when the power did: a part of its bytes may be there. An atom of our
- * own is not, unless it is whole.
+ * Part of an append that failed, or was in flight at the power cut, may be there. An atom of our
+ * own is there only if it is complete.
  */
 static void accept_leftovers(struct engine_model *model, struct model_segment *segment,
 			     const struct engine_segment_info *info)
@@ -84,7 +84,7 @@ static void accept_leftovers(struct engine_model *model, struct model_segment *s
 		model_problem(model, "what a failed append left cannot be read: %d", r);
 }
 
-/* What was lost, though never acknowledged, is no longer there for the model either. */
+/* Unacknowledged bytes that were lost are dropped from the model too. */
 static void compare_segment(struct engine_model *model, struct model_segment *segment)
 {
 	char name[UUID_TEXT_LENGTH + 1];
@@ -467,7 +467,7 @@ void engine_model_go_on(struct engine_model *model, struct disk *disk, bool left
 	model->engine = NULL;
 	if (r < 0)
 		model_problem(model, "the store cannot be closed: %d %s", r, err.text);
-	/* The files of what is elsewhere are not here. */
+	/* Evicted parts have no local files. */
 	for (unsigned i = 0; i < model->segment_count && !*model->problem; i++) {
 		if (!model->segments[i].removed && stats.bytes_remote == 0)
 			cat_segment(model, &model->segments[i]);

@@ -29,7 +29,7 @@ struct model_segment {
 	bool removed;     /* or its removal is under way */
 	bool partial;     /* the disk failed at the open: it is damaged, until the next one */
 	struct buf bytes; /* all that was accepted */
-	struct buf maybe; /* behind them, of an append that failed: a crash may leave part of it */
+	struct buf maybe; /* of a later append that failed: a crash may leave part of it */
 	size_t acknowledged;
 };
 
@@ -67,7 +67,7 @@ struct engine_model {
 	char problem[1024];
 };
 
-/* Notes what is wrong; the first one stays. */
+/* Records a problem; only the first one is kept. */
 void model_problem(struct engine_model *model, const char *format, ...) PRINTF_LIKE(2, 3);
 /* Opens the engine with few background effects. -errno. */
 MUST_CHECK int model_open(struct engine_model *model, struct reterr *err);

@@ -86,7 +86,7 @@ static void keep_failed(struct model_segment *segment, const void *data, size_t 
 	invariant(r == 0);
 }
 
-/* Of more than a MiB a beginning may have been accepted before the rest failed. */
+/* An append of more than a MiB may have been accepted in part before it failed. */
 static void append_failed(struct engine_model *model, unsigned index, const uint8_t *data,
 			  size_t size)
 {
@@ -272,7 +272,7 @@ static int read_back(struct engine_model *model)
 	return r < 0 ? failed(model, "read", r, &err) : 0;
 }
 
-/* A foreign segment that no root points into. */
+/* Removes a client segment that no root points into. */
 static int remove_segment(struct engine_model *model)
 {
 	unsigned index = (unsigned)below(model, MODEL_FOREIGN);

@@ -24,7 +24,7 @@ struct faulty_options {
 	unsigned cut;     /* get: -EBADMSG, as of a body that ended early */
 	unsigned hang;    /* waits until stop (-ECANCELED) or faulty_store_release (-EAGAIN) */
 	unsigned forget;  /* get, head: the head is not RECORDED, its first frame unknown */
-	uint64_t retry_after_ms; /* told with each -EAGAIN */
+	uint64_t retry_after_ms; /* returned with each -EAGAIN */
 	bool anonymous;          /* as a bucket: an empty one may be another */
 	bool unconditional;      /* no conditional puts: checks for the key, then writes */
 	/*

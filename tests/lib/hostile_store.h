@@ -18,9 +18,9 @@ enum { HOSTILE_BLOCKS_MAX = 1024 };
 struct hostile_block {
 	char key[BLOCK_KEY_MAX + 1];
 	uint8_t *data;
-	size_t size;            /* of what it gives */
-	uint64_t listed;        /* the size that a listing tells */
-	struct block_head head; /* what it says of it */
+	size_t size;            /* of DATA */
+	uint64_t listed;        /* the size that a listing reports */
+	struct block_head head; /* the metadata that is returned */
 	int error;              /* of every request for it; 0 none */
 };
 
@@ -41,7 +41,7 @@ struct hostile_block *hostile_store_find(struct hostile_store *remote, const cha
 /* Honest, instead of what was there. NULL: it is full. */
 struct hostile_block *hostile_store_set(struct hostile_store *remote, const char *key,
 					const void *data, size_t size);
-/* What it gives; what it says stays. */
+/* Replaces the block's data, but not its metadata. */
 void hostile_block_give(struct hostile_block *block, const void *data, size_t size);
 void hostile_store_remove(struct hostile_store *remote, struct hostile_block *block);
 

@@ -34,7 +34,7 @@ struct remote_model {
 	/* The reader's faults and figures. */
 	int read_error;       /* of every read; 0 none */
 	uint64_t flip_at;     /* the byte of every segment that is wrong; UINT64_MAX none */
-	size_t read_size_max; /* a read brings no more; 0: all */
+	size_t read_size_max; /* the most that one read returns; 0: no limit */
 	uint64_t block_size;  /* frame_before knows the first frame of each block; 0: nothing */
 	bool frame_lies;      /* it says what is behind the offset */
 	uint64_t reads, bytes_read, hints;

@@ -106,7 +106,7 @@ static int space_check(const struct sim_disk *disk, uint64_t size)
 
 /* ---- Names ---- */
 
-/* An inode whose last name or open file went gives its space back. */
+/* Frees an inode's space once it has no name and is not open. */
 static void release_if_unused(struct sim_disk *disk, struct sim_inode *inode)
 {
 	if (inode && inode->links == 0)

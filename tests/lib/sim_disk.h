@@ -53,8 +53,9 @@ struct disk *sim_disk_new(uint64_t seed);
 struct disk *sim_disk_crash(struct disk *disk, uint64_t seed);
 
 /*
- * All that a power cut now could leave, one state after the other: each sector, size and name that makes a difference
- * is a decision, and what it may be can depend on those before it. A zeroed one begins.
+ * Enumerates all states that a power cut now could leave. Each sector, size and name that makes a
+ * difference is a decision, whose options may depend on earlier decisions. Start with a zeroed
+ * struct.
  */
 enum { SIM_DECISIONS_MAX = 64 };
 struct sim_choices {

@@ -36,11 +36,11 @@ bool sim_random_chance(struct sim_random *random, unsigned percent);
 /* ---- Fate: how much of what was not flushed reaches the medium ---- */
 
 struct sim_fate {
-	/* By chance, */
+	/* Decided at random, */
 	struct sim_random random;
 	unsigned sectors_percent;
 	unsigned sizes_percent; /* 0: the stable size, 100: the newest, else any of those it had */
-	/* ... or as these say; NULL: by chance. */
+	/* ... or by these choices; NULL: at random. */
 	struct sim_choices *choices;
 };
 
@@ -110,7 +110,7 @@ void sim_inode_free(struct sim_inode *inode);
 struct sim_change {
 	struct sim_inode *dir;
 	char *name;
-	struct sim_inode *inode; /* NULL: the name goes */
+	struct sim_inode *inode; /* NULL: the name is removed */
 	/* For a rename: the old name, which it removes. */
 	struct sim_inode *from_dir;
 	char *from_name;

@@ -95,7 +95,7 @@ static bool is_as(const struct sim_image *image, const uint8_t *data, size_t siz
 	return data ? memcmp(there, data, size) == 0 : is_zero(there, size);
 }
 
-/* Of one sector, or the piece of it that was written. */
+/* Decides for one sector, or for the part of it that was written. */
 static bool sector_survives(const struct sim_image *image, const uint8_t *data, size_t size,
 			    uint64_t offset, struct sim_fate *fate)
 {

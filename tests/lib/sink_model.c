@@ -272,7 +272,7 @@ static int begin(struct sink_model *m, struct reterr *err)
 	return 0;
 }
 
-/* Gives the lock back, and tells the listener if the call has succeeded. */
+/* Releases the lock and, if the call succeeded, notifies the listener. */
 static int end(struct sink_model *m, int r)
 {
 	segment_source_changed_fn *fn = r < 0 ? NULL : m->changed;

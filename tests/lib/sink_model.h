@@ -38,7 +38,10 @@ struct sink_model {
 	struct sink_model_point *points;
 	uint64_t space; /* appends fail with -ENOSPC beyond so many bytes; 0: no limit */
 
-	/* So many more calls of the sink that change something succeed. Then they fail with ERROR and change nothing. */
+	/*
+	 * This many more modifying calls of the sink succeed. Later ones fail with ERROR and change
+	 * nothing.
+	 */
 	uint64_t calls_left; /* UINT64_MAX: all succeed */
 	int error;
 	uint64_t calls; /* that have changed something */

@@ -94,7 +94,7 @@ class Stream:
 
 
 class World:
-    """What the clients of a mount share. The conductor, who kills and starts, holds .up and .generation."""
+    """State shared by the clients of a mount. The thread that kills and starts the daemon maintains .up and .generation."""
 
     def __init__(self, seed):
         self.seed = seed
@@ -103,7 +103,7 @@ class World:
         self.stop = threading.Event()
         self.generation = 0       # grows before each kill
         self.may_fill = False     # ENOSPC has a reason
-        self.cloud_bad = False    # so has EIO of what is not on this disk
+        self.cloud_bad = False    # so has EIO for data that is not local
         self.streams = {}         # uuid -> Stream
         self.roots = []           # pointers in the order of their publication; the last one may have failed
         self.roots_acked = 0
@@ -148,7 +148,7 @@ class World:
         return not self.clients
 
     def must_finish(self):
-        """When there is no reason left to wait for anything: the weather is fine, or the daemon is gone."""
+        """Call when nothing may block a client any more: the faults have ended, or the daemon is gone."""
         if not self.finish(60):
             self.problem(f"hanging: {', '.join(client.name for client in self.clients)}")
 
@@ -171,7 +171,7 @@ class Client(threading.Thread):
     def __init__(self, world, seed):
         super().__init__(name=f"{type(self).__name__} {seed}", daemon=True)
         self.world, self.rng = world, random.Random(seed)
-        self.unsure = False  # what the last step did must be looked at
+        self.unsure = False  # the outcome of the last step must be checked
 
     def step(self, mnt):
         raise NotImplementedError
@@ -180,7 +180,7 @@ class Client(threading.Thread):
         """After a step that failed: what is there?"""
 
     def close(self):
-        """Gives up what is open."""
+        """Closes the client's open files."""
 
     def run(self):
         try:

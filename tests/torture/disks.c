@@ -45,7 +45,7 @@ static bool chance(struct trial *trial, unsigned percent)
 	return sim_random_chance(&trial->random, percent);
 }
 
-/* What a full disk refuses. */
+/* Whether a call of this kind can fail with ENOSPC. */
 static bool can_be_full(enum sim_kind kind)
 {
 	return kind == SIM_CREATE || kind == SIM_WRITE || kind == SIM_RESERVE || kind == SIM_MKDIR;

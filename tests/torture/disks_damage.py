@@ -134,7 +134,7 @@ class Victim:
         mnt.kill9()
 
     def parts_are_known(self):
-        """Else a lost file looks like one that a power cut has kept from being made."""
+        """Otherwise a lost file looks like one whose creation a power cut prevented."""
         data = read(f"{self.dir}/catalogue")[BLOCK:]
         last = {data[at:at + 16]: data[at + 29:at + 31] for at in range(0, len(data), 128)}
         return all(flags & 4 for state, flags in last.values() if state == 1)
@@ -184,7 +184,7 @@ class Victim:
 
 
 def open_parts(victim, path):
-    """Of a store that was killed: with a commit table behind 4 MiB of data."""
+    """Selects the open parts of a killed store, which have a commit table after 4 MiB of data."""
     return path.startswith("segments/") and os.path.getsize(f"{victim.good}/{path}") > 4 * MIB
 
 

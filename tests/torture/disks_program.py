@@ -60,7 +60,7 @@ class Sample:
 
     def check(self, path, *options, deep=True, read_only=False, history=True):
         """All that was acknowledged is in the store at PATH."""
-        work = copy.deepcopy(self.work)  # what one trial finds is no news to the others
+        work = copy.deepcopy(self.work)  # trials must not affect each other
         with Store(init=False, at=path) as store:
             mnt = store.mount(*options)
             try:

@@ -53,7 +53,7 @@ class Failing:
             for _ in range(STEPS):
                 work.step(mnt)
             check(mnt.daemon.alive(), f"the daemon is gone: {mnt.tail()}")
-        # What failed in time counts as injected; a fault that never came is taken back.
+        # A fault that fired counts as injected; one that never fired is cancelled.
         fired = self.disk.word(operation) == 0 or (not times and self.disk.word(3 + operation) == 0)
         self.report.injected(f"block device: {OPERATIONS[operation]} fails", 1 if fired else 0)
         self.disk.heal()
@@ -121,7 +121,7 @@ def small_disk(kind):
 
 
 def fill(path, leave):
-    """A ballast that leaves so many bytes, or fewer where the filesystem promises more than it has."""
+    """Creates a ballast file that leaves LEAVE bytes free, or fewer if the filesystem overstates its free space."""
     room = os.statvfs(os.path.dirname(path))
     size, piece = 0, max(0, room.f_bavail * room.f_frsize - leave)
     with open(path, "wb") as file:

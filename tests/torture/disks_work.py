@@ -135,7 +135,7 @@ class Work:
     # ---- The comparison ----
 
     def check(self, mnt, history=True):
-        """After a restart on a disk that is well. What was lost, rightly, is forgotten. HISTORY: old roots are there, too."""
+        """Call after a restart on a healthy disk. Forgets what was legitimately lost. HISTORY: checks old roots too."""
         check(not is_read_only(mnt), f"the store is read-only on a disk that is well: {errors_text(mnt)}{mnt.output()}")
         for name, stream in self.segments.items():
             self.check_stream(mnt, name, stream)

@@ -5,12 +5,12 @@ import part
 from lib import *
 
 KINDS = ("open", "create", "read", "write", "sync", "sync_dir", "rename", "truncate", "unlink", "fallocate", "list")
-FULL = ("create", "write", "fallocate", "rename")  # what a full disk refuses
+FULL = ("create", "write", "fallocate", "rename")  # the calls that can fail with ENOSPC
 HALF = -1  # reads and writes do half of what was asked for
 
 
 class FailCalls:
-    """DIR: what is below it fails when told so. `env` is for the program; io_uring's calls would not be seen."""
+    """Makes calls on files below DIR fail on demand. `env` is for the program; io_uring's calls would not be seen."""
 
     ERROR, SKIP, TIMES, COUNT, FAILED = range(5)
 
@@ -41,7 +41,7 @@ class FailCalls:
             self.word(self.ERROR, kind, 0)
 
     def reset(self):
-        """All is well, and nothing was counted."""
+        """Clears all faults and counters."""
         self.words[:] = bytes(len(self.words))
         with contextlib.suppress(FileNotFoundError):
             os.truncate(f"{self.path}.log", 0)

@@ -65,7 +65,9 @@ static struct control *control;
 static const char *root;
 static size_t root_length;
 static int log_fd = -1;
-/* Whether a descriptor is of a file below the directory; written by who opens it. */
+/*
+ * Whether a descriptor refers to a file below the directory; written by the thread that opens it.
+ */
 static _Atomic bool inside[FDS_MAX];
 
 #define NEXT(name) ((__typeof__(&(name)))(uintptr_t)dlsym(RTLD_NEXT, #name))

@@ -285,8 +285,8 @@ class Generator:
 
 def at_the_same_time(op):
     """
-    Without what says nothing beside other processes. A mapping that another one cuts short is a SIGBUS; the roots are
-    looked at one after the other; and Linux lets an open with O_TRUNC through between the parts of a write to a FUSE file.
+    Avoids operations that have no defined result under concurrency. A mapping that another process truncates is a SIGBUS; the roots
+    are read one after the other; and Linux lets an open with O_TRUNC through between the parts of a write to a FUSE file.
     """
     return [*op[:4], op[4].replace("t", ""), op[5]] if op[1] == "open" else op
 

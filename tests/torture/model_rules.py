@@ -106,7 +106,7 @@ def with_open(function):
 
 
 def put_bytes(s, handle, o, at, data, result):
-    """The common part of all writes. AT is where they go without O_APPEND. Returns where they went, or None."""
+    """The common part of all writes. AT is the offset without O_APPEND. Returns the resulting position, or None."""
     if o.access == "r":
         want_error(result, errno.EBADF)
         return None
@@ -140,7 +140,7 @@ def put_bytes(s, handle, o, at, data, result):
 
 
 def parts_of(at, size):
-    """Where the kernel may cut a write of the page cache: the daemon may be asked for the parts one by one."""
+    """Where the kernel may split a buffered write: the daemon may receive the parts as separate requests."""
     return list(range(PAGE - at % PAGE, size, PAGE))
 
 
@@ -296,7 +296,8 @@ def by_name(function):
         else:
             key = s.find(name)
         if key is None:
-            # Who has just opened a segment that goes then reads ESTALE; who has just found what becomes the root may not change it.
+            # A process that has just opened a segment gets ESTALE if it is removed; one that has just looked up a file gets EPERM
+            # if the file becomes the root.
             meanwhile = errno.ESTALE if name in UUIDS else errno.EPERM
             return want_error(result, errno.ENOENT, *([meanwhile] if result.fuzzy else []))
         return function(s, key, name in UUIDS, more, result)
@@ -465,7 +466,7 @@ def rename_to_root(s, process, key, stay, result):
 def cannot_be_root(s, process, pointer, result):
     """Whether POINTER was refused, and rightly so. An old root's, too: with noprotect its segment may be gone."""
     if s.locks.get(process) == "ex" and s.is_unknown(pointer) and not result.lost:
-        want_error(result, errno.ENODATA)  # who has the lock is no copying tool: the segment is one from before a restart
+        want_error(result, errno.ENODATA)  # a client that holds the lock is no copying tool: the segment predates a restart
         return True
     if s.is_absurd(pointer) and not result.ok and not result.lost:
         want_error(result, errno.EINVAL)

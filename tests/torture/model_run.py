@@ -232,7 +232,7 @@ class Run:
             self.look()
         elif kind == "remount":
             self.remount()
-        elif kind == "pause":  # what runs once a second does so now
+        elif kind == "pause":  # lets the once-a-second work run
             time.sleep(1.1)
         elif kind == "kill":
             self.kill(args[0])
@@ -302,7 +302,7 @@ class Run:
         self.count("injected", "kill -9 of the daemon while it recovers")
 
     def go_on(self, clean):
-        """After a restart: what is left must be what at least one state may leave."""
+        """After a restart: the observed content must match at least one candidate state."""
         seen = self.observe()
         self.count("tried", "states compared after a restart", len(self.states))
         found, problems = {}, {}

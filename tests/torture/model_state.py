@@ -108,7 +108,7 @@ class State:
         self.roots = ()     # all that were published; first: the number of the oldest that is kept
         self.first = 1
         self.held = None    # a Root whose bytes have not come
-        self.hidden = None  # None: it is shown; True: not now; False: it is now, to the one who copied it in
+        self.hidden = None  # None: it is visible; True: hidden now; False: visible now, to the process that copied it in
         self.log = ()       # changes of auxiliary files that are not durable
         self.base = {}      # name -> the versions (content, mode, mtime) of which one is durable
         self.links = {}     # of roots/ that wait for their rename: name -> (target, base)

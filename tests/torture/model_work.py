@@ -10,7 +10,7 @@ import time
 
 from model_ops import HIDDEN, UUIDS, real
 
-# What a call says whose daemon has been killed.
+# The errors of a call whose daemon has been killed.
 GONE = (errno.ENOTCONN, errno.ECONNABORTED, errno.ENODEV, errno.EINTR)
 ACCESS = {"r": os.O_RDONLY, "w": os.O_WRONLY, "b": os.O_RDWR}
 MORE = {"c": os.O_CREAT, "x": os.O_EXCL, "t": os.O_TRUNC, "a": os.O_APPEND, "s": os.O_SYNC, "d": os.O_DSYNC, "o": os.O_DIRECT}

@@ -38,7 +38,7 @@ def main(report):
         disks_program.program_fails(report, base, seconds / 3)
     disks_real.device_fails(report, seconds / 6)
     disks_real.disk_is_full(report, seconds / 8)
-    # What is left of the time goes to where most states are.
+    # The remaining time is spent on the test with the most states.
     if report.seconds_left() > 1:
         in_process(report, report.seconds_left(), 0, first=1 << 40)
 

@@ -28,7 +28,7 @@ import hostile_mount  # noqa: E402
 import lib  # noqa: E402
 
 FUZZ = part.TOP / "tests" / "fuzz"
-# What reads many structures at once is worth more time, and does less in it.
+# Targets that parse many structures get more time, since they run fewer inputs per second.
 SHARES = {"store": 4, "bucket": 4}
 ROUNDS = 4000
 ROUNDS_OF = {"store": 300, "bucket": 400, "render_msgpack": 400, "root_log": 1500, "tree_run": 300, "tree_transaction": 300}
@@ -57,7 +57,7 @@ def corpora(name):
 
 
 def run(command, seconds, log):
-    """Its exit code, or None if it had to be stopped; what it says goes to LOG."""
+    """Returns the command's exit code, or None if it had to be stopped. Its output is written to LOG."""
     with open(log, "wb") as out:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT)
     try:
@@ -117,7 +117,7 @@ def fuzz(report, name, programs, work, seconds):
     if dictionary.exists():
         command.append(f"-dict={dictionary}")
     command += [corpus, *corpora(name)]
-    # It looks at the clock between inputs, and reads its corpora first.
+    # The fuzzer checks the time only between inputs, and reads its corpora first.
     code = run(command, seconds + 300, log)
     said = tail(log)
     done = re.search(r"number_of_executed_units:\s*(\d+)", said)

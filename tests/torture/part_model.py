@@ -42,7 +42,7 @@ def make(seed, number):
 
 
 def fails(history, attempts):
-    """What does not fit, in one of some attempts: processes at the same time do not always meet."""
+    """The first mismatch within ATTEMPTS runs, or None: concurrent processes do not always race."""
     for _ in range(attempts):
         try:
             problem = run_history(history, ignore)
@@ -54,7 +54,7 @@ def fails(history, attempts):
 
 
 def until_failure(operations, problem):
-    """What comes behind the round that failed was not even tried."""
+    """Drops the operations after the failed round, which never ran."""
     return operations if problem.round is None else [op for op in operations if op[0] <= problem.round]
 
 

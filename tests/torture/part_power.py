@@ -119,7 +119,7 @@ class Run:
             except subprocess.TimeoutExpired:
                 pass
             finally:
-                # What it runs are processes of its session; none of them outlives it.
+                # The guest's helper processes are in its session; none may outlive it.
                 try:
                     os.killpg(process.pid, signal.SIGKILL)
                 except ProcessLookupError:
@@ -283,7 +283,7 @@ def judge_cut(run, result):
     """The disk of a machine whose writes were lost, or failed, from an instant on."""
     for line in (run.out / "acknowledged").read_text().splitlines():
         if line == "cut" and run.task.kind == "drop":
-            break  # what a disk that lies lets us promise is not our promise
+            break  # promises made on a disk that drops flushes do not count
         run.promised.add(line)
     judge_image(run, run.disk, run.promised, run.sent(), {**run.about(), "first_fsck": True}, result, 0)
     result.acknowledged += run.promised.count()

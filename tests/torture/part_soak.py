@@ -28,8 +28,8 @@ subprocess._USE_VFORK = False
 CLIENTS = (Writer, Writer, Writer, Publisher, SmallWriter, SmallWriter, AtomWriter, Reader, Reader)
 DISK_MAX = 64 * MIB
 
-# What each may grow by over the second half, as a part of its mean, and what is never too much (in its unit): the engine
-# keeps 128 sealed parts open, and the client of S3 64 connections, which a short run has not all used yet.
+# Allowed growth of each series over the second half: a fraction of its mean, and an absolute amount that is always accepted. The
+# engine keeps 128 sealed parts open and the S3 client 64 connections, which a short run has not all used yet.
 BOUNDS = {"memory": (0.25, 16 * MIB), "descriptors": (0.25, 96), "threads": (0.25, 24), "disk": (0.25, 16 * MIB),
           "requests": (1.0, 50)}
 UNITS = {"memory": "bytes", "descriptors": "", "threads": "", "disk": "bytes", "requests": "a second", "throughput": "bytes a second",
@@ -64,7 +64,7 @@ class Soak:
         self.start()
 
     def trouble(self):
-        """One kind for a while; then all is well again."""
+        """Injects one kind of fault for a while, then heals it."""
         rng, world = self.rng, self.world
         kind = rng.choice(("kill", "storm", "away", "slow", "clock", "none"))
         back = None
@@ -97,7 +97,7 @@ class Soak:
             self.sample()
 
     def prune(self):
-        """Old roots go, as a user would have it."""
+        """Prunes old roots, as an operator would."""
         if self.world.roots_acked > 20:
             protofs("prune", self.mount, "--keep-roots", "10", "--yes", ok=(0, 1))
             self.report.tried("prunes of old roots")
@@ -179,7 +179,7 @@ def disk_of(directory):
             try:
                 size += os.stat(os.path.join(folder, name)).st_blocks * 512 if name != "reserve" else 0
             except OSError:
-                pass  # it went meanwhile
+                pass  # it was removed meanwhile
     return size
 
 

@@ -55,7 +55,7 @@ class Storm:
     # ---- Those who must not be disturbed
 
     def rage(self, seconds, kills, clones):
-        """Weather, kills and clones for so long."""
+        """Runs S3 faults, kills and clones for SECONDS."""
         world, rng = self.world, self.rng
         self.mount.start()
         self.lives.append(time.monotonic())
@@ -75,7 +75,7 @@ class Storm:
                 self.die_and_live()
         self.weather.calm()
         if not world.finish(3 if self.report.short else 60):
-            self.die_and_live()  # who waits for what S3 did not give need not wait for its next attempt
+            self.die_and_live()  # so that clients blocked on S3 need not wait out the backoff
             world.must_finish()
         if clones:
             cloner.join(PATIENCE)
@@ -202,7 +202,7 @@ class Storm:
             wait_for(lambda: evicted() > before, f"a part to leave, as an idle mount has made requests: {requests}")
 
     def check_bucket(self):
-        """What the bucket holds, by those who know nothing of protofs, against what the mount shows."""
+        """Compares the bucket, read by a client that shares no code with protofs, with what the mount shows."""
         segments, source = wal(self.mount), source_of(self.server, self.store.bucket)
         remote = bare_restore.Place(source)
         for uuid, data in segments.items():
@@ -229,10 +229,8 @@ class Storm:
 
 
 def check_thrift(server, size, breaks, report):
-    """
-    Nothing is sent that need not be: each object is stored once; what is sent again has a fault between the two, or one
-    of BREAKS: a death of the daemon, or of the server; and a byte goes up twice at most, in a delta and in a block.
-    """
+    """Checks that nothing is sent needlessly. Each object is stored once. A repeated PUT follows a fault or one of BREAKS, the
+    deaths of daemon or server. A byte is uploaded at most twice: in a delta and in a block."""
     sent, asked = {}, {}
     for seen in server.log("PUT"):
         sent.setdefault(seen.key, []).append(seen)

@@ -414,7 +414,7 @@ def sqlite_in_small_files(work):
                 db.commit()
                 rows += 1
                 work.done()
-            # One that is under way goes back.
+            # An open transaction is rolled back.
             db.execute("update t set sum = 'no'")
             mnt.kill9(clean=False)
             with contextlib.suppress(sqlite3.Error):
@@ -513,7 +513,7 @@ def run_one(report, function, programs, scale):
 
 
 def run_scripts(report):
-    """What ./dev test does with less."""
+    """Runs scripts of ./dev test with larger data."""
     for name in ("posix/test_tools", "recovery/test_backup_restore", "atoms/test_atoms_in"):
         env = {**os.environ, "SIZE_MB": "1000", "SEED": str(report.seed), "TEST_TIMEOUT": "1200"}
         done = subprocess.run([sys.executable, "-B", E2E / f"{name}.py"], env=env, capture_output=True, text=True, check=False)

@@ -113,7 +113,7 @@ struct tally *work_tally(struct work *work, const char *uuid, uint64_t written);
 /* MNT/NAME, opened as open(2) does. A descriptor or -errno. */
 MUST_CHECK int work_open(const struct work *work, const char *name, int flags);
 MUST_CHECK int work_write(int fd, const void *data, size_t size);
-/* Notes outside the disk what is about to be tried. */
+/* Records what is about to be tried, in a file outside the disk under test. */
 MUST_CHECK int work_note(const struct work *work, const char *line, size_t length);
 /* Makes names durable. */
 MUST_CHECK int work_sync_directory(const struct work *work, const char *name);

@@ -19,7 +19,7 @@ struct append {
 	uint8_t frame[POWER_FRAME_MAX];
 };
 
-/* Goes to where the segment ends, which may be inside a frame. */
+/* Advances the stream to the segment's end, which may be inside a frame. */
 static void follow(struct append *append, uint64_t length)
 {
 	size_t size = 0;

@@ -26,7 +26,7 @@ os.environ["PROTOFS"] = str(part.protofs())
 import lib  # noqa: E402  (it reads PROTOFS)
 
 HEADER = struct.Struct("<QB")
-REMOVED = 6  # versions of files that leave this when divided by 7
+REMOVED = 6  # a version with this remainder modulo 7 is a removal
 libc = ctypes.CDLL(None, use_errno=True)
 
 

@@ -28,7 +28,7 @@ static struct sim_plan without(const struct sim_plan *plan, unsigned at, unsigne
 	return less;
 }
 
-/* Whether one of the pieces of SIZE steps could go. */
+/* Whether the plan still fails with some run of SIZE steps removed. */
 static bool take_out(struct sim_plan *plan, unsigned size, const struct sim_budget *budget,
 		     struct sim_failure *failure)
 {

@@ -6,7 +6,7 @@ SKEWS_S = (0, 0, 0, 3600, -3600, 7 * 86400)
 
 
 def kinds(rng):
-    """One fault of each kind that the fault server has, with arguments by chance."""
+    """One fault of each kind that the fault server has, with random arguments."""
     seconds = rng.choice((0.02, 0.1, 0.5))
     return (
         {"kind": "status", "status": 503, "code": "SlowDown", "retry_after": rng.choice((None, 0, 1))},
@@ -36,7 +36,7 @@ def kinds(rng):
     )
 
 
-# Refusals are believed for a minute: they have their own weather.
+# The client backs off for a minute after a refusal, so refusals are drawn separately.
 REFUSAL = {"kind": "status", "status": 403, "code": "AccessDenied"}
 
 

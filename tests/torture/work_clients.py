@@ -45,7 +45,7 @@ class Client:
 
 
 class Sqlite(Client):
-    """Rows come, and old ones go."""
+    """Inserts rows and deletes old ones."""
     JOURNAL = "delete"
 
     def connect(self):

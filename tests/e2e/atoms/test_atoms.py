@@ -13,7 +13,7 @@ VALUES = [
 
 
 def write_segment(mnt, frames):
-    """A foreign segment of FRAMES, durable. Returns its UUID and the offsets."""
+    """A client segment of FRAMES, durable. Returns its UUID and the offsets."""
     segment = new_uuid()
     offsets, at = [], 0
     for bytes_ in frames:

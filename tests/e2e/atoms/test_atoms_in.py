@@ -475,7 +475,7 @@ def the_oldest_links_make_room():
         first = link(mnt / "atoms/in/0")
         for i in range(1, count):
             write(mnt / f"atoms/in/{i}", b"%d" % i)
-        # The kernel tells of the last close a little later.
+        # The kernel reports the last close asynchronously.
         wait_for(lambda: len(os.listdir(mnt / "atoms/in")) <= kept, "the oldest name has gone", interval=0.5)
         names = os.listdir(mnt / "atoms/in")
         check_eq(len(names), len(set(names)), "names listed twice")
@@ -568,7 +568,7 @@ def many_writers():
 
 @test
 def our_own_segment_grows_after_it_was_sealed():
-    """What the kernel remembers of a sealed segment must not hide what comes later."""
+    """The kernel's cached view of a sealed segment must not hide later appends."""
     with Store() as store, store.mount() as mnt:
         for i in range(5):
             write(mnt / f"atoms/in/{i}", b"atom %d" % i)

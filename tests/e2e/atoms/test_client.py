@@ -117,7 +117,7 @@ def two_processes_contend_for_the_lock():
 
 
 def check_dropped(mnt, pointer):
-    """The root is named where people look."""
+    """The dropped root is reported in .ctl/errors and .ctl/status."""
     wait_for(lambda: f"the root {pointer} was dropped" in read(mnt / ".ctl/errors").decode(), "a line in .ctl/errors", 60)
     check_in(f"the root {pointer}: nobody has written its bytes", read(mnt / ".ctl/status").decode(), ".ctl/status")
 
@@ -149,7 +149,7 @@ def a_held_root_is_dropped_when_its_last_writer_closes():
 
 @test
 def a_client_that_outlives_a_restart_gets_an_error():
-    """Its segment went with the mount that it was opened on; ProtoDB holds the lock while it publishes."""
+    """The restart discarded the client's segment. ProtoDB holds the lock while it publishes."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         lost = Pointer(new_uuid(), 0)
@@ -265,7 +265,7 @@ def check_copied(mnt, old, name, tool):
 
 @test
 def a_publication_makes_few_requests():
-    """Each one costs more than what it asks for; on a fast disk they cost more than the disk."""
+    """A FUSE request costs more than its operation; on a fast disk, requests cost more than the I/O."""
     roots, expected = 20, 17
     with Store() as store, store.mount("debug") as mnt:
         space = pdb.Space(mnt / "space")

@@ -15,7 +15,7 @@ def calls_of(session):
 
 
 def check_whole(mnt, log, held_ok=False):
-    """What the newest root refers to is whole, and every acknowledged commit is in it."""
+    """All data that the newest root refers to is intact, and includes every acknowledged commit."""
     space = mnt / "space"
     try:
         chain = pdb.walk(space)

@@ -162,7 +162,7 @@ def compare_and_swap():
 
 @test
 def races_of_publishers():
-    """Of all who made their link at the same root exactly one wins."""
+    """Of all publishers that created their link at the same root, exactly one wins."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 8)
         publish(mnt, pointers[0])
@@ -267,7 +267,7 @@ def links_that_wait():
 
 @test
 def set_shows_the_root_that_it_has_published():
-    """Others publish between its rename and its look at what has become of it."""
+    """Other processes publish between the command's rename and its read of the result."""
     need("strace")
     with Store() as store, store.mount() as mnt:
         ours, *others = put_atoms(mnt, 3)

@@ -492,7 +492,7 @@ def a_root_is_written_in_place():
         write(f"{store.base}/text", (pointer := put(mnt, b"by a tool")).json())
         shell(f"cp {store.base}/text {root}")
         check_eq(read(root), pointer.json(), "space_root after cp")
-        # Of several programs that inherit the file none is the last; what they wrote is one root.
+        # Several programs inherit the descriptor; all that they wrote is published as one root.
         shell(f"(head -c 20 {store.base}/text; tail -c +21 {store.base}/text; echo) > {root}")
         check_eq((read(root), seqs()), (pointer.json() + b"\n", ["1", "2", "3", "4"]), "space_root after a redirection")
         fd = os.open(root, os.O_WRONLY | os.O_TRUNC)
@@ -529,7 +529,7 @@ def a_root_that_is_no_pointer_is_refused():
         }
         for what, text in bad.items():
             check_errno(errno.ENOTSUP, f"a root that is {what}", publish, mnt, text, f"space_root.{what}.tmp")
-            if text:  # who writes nothing changes nothing
+            if text:  # an empty write changes nothing
                 check_errno((errno.ENOTSUP, errno.EFBIG), f"{what}, written to space_root", write, mnt / "space/space_root", text)
             check_eq(Pointer.of_json(read(mnt / "space/space_root")), good, f"space_root after {what}")
         check_eq(sorted(n for n in os.listdir(mnt / "roots") if n.isdigit()), ["1"], "roots")

@@ -136,7 +136,7 @@ def a_bad_sum():
         write(mnt / f"wal/in/{segment}.sum", good)
         write(mnt / f"wal/in/{segment}", data)
         check_eq(read(mnt / f"wal/{segment}"), data, "with a good one")
-        # One of another segment: well-formed, and wrong.
+        # The .sum of another segment: well-formed, but wrong.
         other = new_uuid()
         write(mnt / f"wal/in/{other}", data)
         check_errno(errno.EIO, "another's sums", write, mnt / f"wal/in/{other}.sum", sums_of(sample(2 * MIB)))
@@ -236,7 +236,7 @@ def restored_segments_are_read_only():
 
 @test
 def an_interrupted_copy():
-    """What a killed process closes is not what it wanted to write."""
+    """The close of a killed process must not import its incomplete copy."""
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(4 * MIB)
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))

@@ -136,7 +136,7 @@ def a_store_that_is_in_use():
         refused("fsck", store, "--repair")
         write(f"{store.base}/file", b"x")
         refused("mount", store, mnt, "-f")
-        # What reads or writes goes through the mount, or says that it cannot.
+        # Commands that read or write use the mount, or fail with a message.
         done = protofs("put", store, f"{store.base}/file", ok=(0, 1))
         if done.code == 1:
             check_in(store.dir, done.err, "the message of put on a store in use")

@@ -62,7 +62,7 @@ def try_cluster(home, clone, said):
     env = {**os.environ, "HOME": home}
     printed = []
     for command in commands[:-1]:
-        # Who types is slower than the members copy.
+        # A user types more slowly than the members replicate, so retry.
         shows = command.startswith("cat ")
         done = wait_for(lambda: [r for r in [run(["bash", "-c", command], cwd=home, env=env, ok=None)]
                                  if r.code == 0 and (r.out or not shows)], command)

@@ -291,7 +291,7 @@ def a_store_in_memory():
 
 @test
 def mount_and_helper_options_are_taken():
-    """What mount(8) and fstab add means nothing to us, and is no error."""
+    """The options that mount(8) and fstab add are accepted and ignored."""
     with Store() as store, store.mount("rw", "noatime", "nodev", "nosuid", "noauto", "user", "_netdev",
                                        "x-systemd.automount", "defaults") as mnt:
         put(mnt, b"x")

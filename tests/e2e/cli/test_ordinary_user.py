@@ -45,7 +45,7 @@ def as_user(directory, program):
            "sh", "-c", SCRIPT, "sh", directory, program]
     if os.stat("/dev/fuse").st_mode & stat.S_IWOTH:
         return own
-    # Elsewhere than here its mode stays as it is: an own device in an own namespace.
+    # Leave the host's /dev/fuse unchanged: use a private device node in a private mount namespace.
     if run(["unshare", "-m", "true"], ok=None).code != 0:
         skip("/dev/fuse is closed to ordinary users, and no mount namespace of our own can be had")
     device = f"{directory}/fuse"
@@ -62,7 +62,7 @@ def mount_crash_and_mount_again():
     with temporary_dir() as directory:
         os.chmod(directory, 0o755)
         os.chown(directory, USER, USER)
-        program = shutil.copy(PROTOFS, directory)  # which may lie where that user cannot look
+        program = shutil.copy(PROTOFS, directory)  # the user may have no access to the build directory
         command = as_user(directory, program)
         done = run(command)
         check_in("clean", done.out, "what fsck says in the end")
@@ -70,7 +70,7 @@ def mount_crash_and_mount_again():
 
 @test
 def root_does_not_lock_the_owner_out():
-    """What `sudo protofs` makes new in a store belongs to the owner of the store."""
+    """Files that `sudo protofs` creates in a store belong to the store's owner."""
     if os.getuid() != 0:
         skip("only root can work in the store of another user")
     need("setpriv")

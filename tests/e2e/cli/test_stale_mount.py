@@ -94,7 +94,7 @@ def signals_commit_and_unmount():
 
 @test
 def a_signal_with_files_open():
-    """Open files keep no daemon alive for ever: what was asked is finished and committed."""
+    """Open files do not keep the daemon alive: pending requests are finished and committed."""
     with Store() as store, store.mount() as mnt:
         name = new_uuid()
         fd = os.open(mnt / f"space/{name}", os.O_RDWR | os.O_CREAT | os.O_APPEND)
@@ -199,7 +199,7 @@ def umount_does_not_wait_for_the_next_holder():
         lock = os.open(store / "lock", os.O_RDWR)
 
         def take_it():
-            fcntl.flock(lock, fcntl.LOCK_EX)  # gets it as soon as the daemon lets go
+            fcntl.flock(lock, fcntl.LOCK_EX)  # acquired as soon as the daemon releases it
             os.ftruncate(lock, 0)
             os.pwrite(lock, b"%d\n" % os.getpid(), 0)
 

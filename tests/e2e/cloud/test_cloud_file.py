@@ -54,7 +54,7 @@ class Cloud:
 
 @contextlib.contextmanager
 def clouded(*init, block="64K"):
-    """A store with a cloud beside it."""
+    """A store with a file:// remote next to it."""
     with Store(init=False) as store:
         store.cloud = Cloud(store.base)
         protofs("init", store.dir, "--block-size", block, "--cloud", store.cloud.url, "--upload-interval", "100ms",
@@ -111,7 +111,7 @@ def what_is_written_is_uploaded():
         append(mnt / f"space/{new_uuid()}", frame(random_bytes(5 * BLOCK)))
         check_bucket(mnt, store.cloud)
         check(store.cloud.manifests(), "no manifest was uploaded")
-        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "an idle uploader")  # deltas go behind the flush
+        wait_for(lambda: cloud_of(mnt)["state"] == "idle", "an idle uploader")  # deltas are deleted after the flush
         text = upload(mnt)
         for part in (store.cloud.url, "state      idle", "behind     0 B", f"root {root['seq']}", "error      none"):
             check_in(part, text, ".ctl/upload")
@@ -150,7 +150,7 @@ def a_flush_of_nothing_new_checks_the_remote():
                 shutil.rmtree(f"{store.cloud.dir}/{name}")
             if again:
                 os.mkdir(f"{store.cloud.dir}/roots")
-                mnt.start()  # asks by itself
+                mnt.start()  # checks the remote by itself
                 wait_for(lambda: cloud_of(mnt)["state"] == "idle", "an idle uploader")
             else:
                 flush(mnt)
@@ -391,14 +391,14 @@ def durability_cloud_waits_for_the_cloud():
         append(mnt / f"space/{name}", frame(b"y" * 500), sync=True)
         check_eq(store.cloud.assemble(name), frame(b"y" * 500), "the foreign segment right after its fsync")
         mnt.umount()
-        # Nor does a store that is not mounted say so too early.
+        # An unmounted store does not report success before the upload either.
         pointer = put(store, b"offline")
         check_in(frame(b"offline"), store.cloud.assemble(pointer.segment), "the atom that was put without a mount")
 
 
 @test
 def a_directory_is_a_cloud_or_a_backup():
-    """Else `restore` would make a store of the wrong one, and say that all is well."""
+    """Otherwise `restore` would build a store from the wrong one, and report success."""
     with clouded() as store, Store() as other, store.mount() as mnt:
         bucket, backup, both = store.cloud.dir, f"{store.base}/backup", f"{store.base}/both"
         set_root(mnt, put(mnt, b"of the cloud"))
@@ -546,7 +546,7 @@ def a_full_clone_needs_no_remote():
                     check_eq(set(cloud_of(there)["requests"].values()), {0}, "requests of a full clone")
                     check(cloud_of(there)["cache_hits"] > 0, "the cache was not asked")
             os.rmdir(store.cloud.dir)
-            # Nor do those who only read it, and they leave it as it is.
+            # Nor do read-only users, which leave the clone unchanged.
             files = sorted(name for _, _, names in os.walk(other.dir) for name in names)
             with other.mount("ro") as there:
                 check_eq(wal(there), segments, "the segments of the clone, read-only")
@@ -634,7 +634,7 @@ def local_damage_is_read_and_repaired_from_the_cloud():
 
 
 def uploaded_tail(store, mnt, frames=5):
-    """A foreign segment of FRAMES commits, all in the bucket; the daemon is dead then. Its name and bytes."""
+    """A client segment of FRAMES commits, fully uploaded; the daemon is then killed. Returns its name and bytes."""
     name = new_uuid()
     for i in range(frames):
         append(mnt / f"space/{name}", frame(bytes([65 + i]) * 8000), sync=True)
@@ -647,7 +647,7 @@ def uploaded_tail(store, mnt, frames=5):
 
 
 def tear(store, name, at, part=0):
-    """What a disk does that lost a write which it had called durable."""
+    """Simulates a disk that lost a write which it had acknowledged."""
     with open(store / f"segments/{name}/{part:020}", "r+b") as file:
         file.seek(at)
         file.write(b"\xff\xff\xff\xff")
@@ -741,7 +741,7 @@ def a_lost_tail_exposes_no_older_content_while_the_cloud_is_unreachable():
 def a_root_that_went_out_with_the_lost_tail_comes_back():
     with clouded() as store, store.mount("flush_interval=60s") as mnt:
         name = new_uuid()
-        # Closing it would make the bytes durable before the root: so they go out together.
+        # A close would make the bytes durable before the root; with the file open, they are committed together.
         with open(mnt / f"space/{name}", "ab", buffering=0) as file:
             for i in range(4):
                 file.write(frame(bytes([65 + i]) * 8000))
@@ -1251,7 +1251,7 @@ def take_over_works_once_and_take_back_by_hand():
                 with contextlib.suppress(Failure, OSError):
                     put(there, b"something to upload")
                 wait_for(lambda: cloud_of(there)["state"] == "fenced", "the clone to be fenced")
-            # What came since is not here: nothing of it is overwritten, whatever is asked for.
+            # The clone lacks what was uploaded since, so no option lets it overwrite that.
             with other.mount("take_back", QUICK) as there:
                 wait_for(lambda: cloud_of(there)["state"] == "fenced", "the clone to be fenced")
                 check_in("lone", cloud_of(there)["error"]["text"], "why it cannot be taken back")
@@ -1393,7 +1393,7 @@ def disk_max_evicts_and_reads_come_back():
         check_in("not read: `protofs fsck --cloud --deep`", store.fsck("--deep").out, "what fsck says of evicted bytes")
         check(json.loads(store.fsck("--deep", "--json").out)["bytes_unverified"] > 0, "the JSON says nothing of them")
         store.fsck("--deep", "--cloud")
-        # Of a part that was evicted the bucket has the only copy: a bad one is not deleted.
+        # The bucket has the only copy of an evicted part, so even a corrupt object is not deleted.
         evicted = next(p.segment for p in contents if not os.listdir(store / f"segments/{p.segment}"))
         path = f"{store.cloud.dir}/wal/{evicted}/{BLOCK:020}"
         flip(path, 77)
@@ -1688,7 +1688,7 @@ def fsync_at_durability_cloud_can_be_killed():
 
 @test
 def a_process_waiting_for_the_cloud_can_be_killed_after_a_handled_signal():
-    """The kernel tells of one signal a request: it must not be spent while the file is recorded."""
+    """The kernel reports one signal per request: it must not be consumed while the file is being recorded."""
     script = """if True:
         import os, signal, sys
         signal.signal(signal.SIGALRM, lambda *_: None)
@@ -1893,7 +1893,7 @@ def what_only_the_cloud_knows_after_a_repair_of_the_journal_comes_back():
         tear(store, small, store.cloud.assemble(small).index(b"the new content") - int(part), int(part))
         flip(path, journal_records(path)[known] + 45)
         store.fsck("--repair")
-        # While it cannot be asked, nothing may come behind the old content.
+        # While the remote is unreachable, nothing may be written after the old content.
         os.rename(store.cloud.dir, f"{store.base}/away")
         write(store.cloud.dir, b"no directory")
         mnt.start()
@@ -1948,7 +1948,7 @@ def fsck_cloud_looks_for_what_the_store_has():
         name = new_uuid()
         append(mnt / f"space/{name}", frame(random_bytes(2000)))
         mnt.umount()
-        done = store.fsck("--cloud", "--deep")  # what is to be uploaded is no problem
+        done = store.fsck("--cloud", "--deep")  # data that awaits upload is not a problem
         check_in("of 2 segments are not there yet; a mount uploads them", done.out, "fsck --cloud before the upload")
         check_in("cloud: clean", done.out, "fsck --cloud before the upload")
         empty_bucket(store)

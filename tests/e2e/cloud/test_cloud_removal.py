@@ -86,7 +86,7 @@ def a_bucket_that_refuses_deletes_is_reported_once():
         wait_for(lambda: "refuses to delete" in read_text(mnt.logs[-1]), "a message about it")
         put(mnt, b"uploading goes on")
         flush(mnt)
-        # A flush returns when the bytes are there, and the uploader may still have something to look at.
+        # A flush returns once the bytes are uploaded, while the uploader may still be busy.
         state = wait_for(lambda: (now := cloud_of(mnt)["state"]) != "busy" and now, "the end of the upload")
         check_eq(state, "idle", "the state")
         check(any(name in key for key in store.objects()), "what cannot be deleted has gone")

@@ -253,7 +253,7 @@ def what_an_empty_bucket_does_not_have_is_not_lost():
         wait_for(state_is(mnt, "idle"), "the end of the upload")
         mnt.kill9()
         with open(store / f"segments/{name}/{0:020}", "r+b") as part:
-            part.seek(17000)  # what a disk does that lost a write which it had called durable
+            part.seek(17000)  # simulates a disk that lost an acknowledged write
             part.write(b"\xff\xff\xff\xff")
         said = protofs("fsck", store.dir, "--repair", env=elsewhere, ok=1).err
         check_in("the bucket is empty", said, "what a repair says")
@@ -274,7 +274,7 @@ def a_bucket_that_is_made_later():
             wait_for(state_is(mnt, "paused"), "a paused upload")
             check_in("NoSuchBucket", upload_text(mnt), ".ctl/upload")
             server.make_bucket("bucket")
-            mnt.remount()  # by itself it looks again once a minute
+            mnt.remount()  # otherwise it would retry only once a minute
             wait_for(state_is(mnt, "idle"), "the upload to resume")
             check_uploaded(store, mnt)
 
@@ -404,7 +404,7 @@ def a_process_waiting_for_a_server_that_hangs_can_be_killed():
             readers = []
             for n, signals in enumerate(((signal.SIGINT,), (signal.SIGTSTP, signal.SIGINT), (signal.SIGWINCH, signal.SIGTERM),
                                          (signal.SIGUSR1, signal.SIGKILL), (signal.SIGQUIT,))):
-                # Without O_DIRECT the kernel itself waits for a page, and does not hear of these two.
+                # Without O_DIRECT the kernel itself waits for the page, and these two signals do not interrupt that wait.
                 deaf = signals[0] in (signal.SIGTSTP, signal.SIGQUIT)
                 for flag in (os.O_DIRECT,) if deaf else (os.O_DIRECT, 0):
                     reader = subprocess.Popen([sys.executable, "-c", script, f"{there}/wal/{pointer.segment}", str(5 * n), str(flag)],
@@ -499,7 +499,7 @@ def what_is_gone_or_damaged_up_there_is_said_loudly():
                     server.put("bucket", key, data, good.headers)
                 check_errno(errno.EIO, f"reading a block that is {what}", read, there / f"wal/{pointer.segment}")
                 check_in(block(3 * BLOCK, pointer.segment), errors_text(there), f".ctl/errors of what is {what}")
-                # What does not need it is read all the same.
+                # Data that does not depend on that object is still readable.
                 check_eq(os.pread(fd := os.open(there / f"wal/{pointer.segment}", os.O_RDONLY), 100, 0),
                          segments[pointer.segment][:100], "the first bytes")
                 os.close(fd)

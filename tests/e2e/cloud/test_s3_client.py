@@ -200,7 +200,7 @@ def a_wrong_key_or_secret_is_refused_at_once():
             with Probe(f"s3://{bucket}", *QUICK, env=server.environment(**wrong)) as probe:
                 for answer in (probe.get(block(0)), probe.list(), probe.delete(block(0))):
                     must(answer, ACCESS, code)
-                # An answer to HEAD has no body that could say why, and Swift is asked by HEAD before it is written to.
+                # A reply to HEAD has no body with the error code, and on Swift every PUT is preceded by a HEAD.
                 must(probe.put(block(0), b"1"), ACCESS, code if server.conditional else "403")
                 must(probe.head(block(0)), ACCESS, "403")
                 check_eq(must(probe.status())["retries"], 0, "retries of what was refused")

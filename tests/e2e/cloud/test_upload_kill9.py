@@ -46,7 +46,7 @@ class Writer:
 
 
 def check_content(source, writer):
-    """What was acknowledged to the client is in what the bucket gives back."""
+    """The bucket has everything that was acknowledged to the client."""
     remote = bare_restore.Place(source)
     streams = {}
     for uuid in {writer.segment, *(atom[0].segment for atom in writer.atoms)}:

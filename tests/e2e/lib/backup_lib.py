@@ -6,7 +6,7 @@ from lib import Pointer, check_eq, protofs, read, run, wait_for, write
 
 
 def backup_root(mnt, target):
-    """cp looks first and opens then; when the root moves in between it says so and copies nothing: again, then."""
+    """cp calls stat, then open. If the root changes in between, cp fails and copies nothing, so retry."""
     os.makedirs(target, exist_ok=True)
     wait_for(lambda: run(["cp", "-fL", mnt / "roots/current", f"{target}/root"], ok=(0, 1)).code == 0, "cp -L", interval=0)
 

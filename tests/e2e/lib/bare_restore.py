@@ -69,7 +69,7 @@ def open_source(text):
 # ---- What is there -------------------------------------------------------------------------------
 
 class Place:
-    """What a listing of SOURCE says: .segments (uuid -> pieces by start), .manifests (numbers), .others (keys)."""
+    """The listing of a remote: .segments (uuid -> pieces by start), .manifests (numbers), .others (keys)."""
 
     def __init__(self, source):
         self.source = source
@@ -92,7 +92,7 @@ class Place:
         return json.loads(self.source.get(f"roots/{number:020d}"))
 
     def length(self, uuid):
-        """How far the pieces go without a gap."""
+        """The length of the segment's gap-free prefix."""
         end = 0
         for piece in self.segments.get(uuid, ()):
             if piece.start > end:
@@ -112,7 +112,7 @@ class Place:
         return end
 
     def known_lengths(self):
-        """What the manifests, read one after the other, say that each segment has at least."""
+        """The minimum length of each segment, according to the manifests read in order."""
         lengths = {}
         for number in self.manifests:
             for segment in self.manifest(number)["segments"]:

@@ -31,7 +31,7 @@ class S3Store(Store):
         return bare_restore.Bucket(self.server.client(), self.bucket, PREFIX)
 
     def objects(self):
-        """All that is up there, of a fault server."""
+        """All objects in the bucket. Works only with a fault server."""
         return {key: bytes(thing.data) for key, thing in list(self.server.buckets[self.bucket].items())}
 
     @contextlib.contextmanager
@@ -96,14 +96,14 @@ def state_is(mnt, *states):
 
 
 def flush_and_stop(mount):
-    """`protofs umount --flush`: all is up there when it returns."""
+    """`protofs umount --flush`: everything is uploaded when it returns."""
     protofs("umount", mount, "--flush")
     mount.daemon.wait()
     mount.ended()
 
 
 class Memory:
-    """What a fault server holds, whatever it does to those who ask."""
+    """Direct access to a fault server's objects, bypassing its faults."""
 
     def __init__(self, server, bucket):
         self.objects = server.buckets[bucket]

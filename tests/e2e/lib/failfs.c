@@ -68,7 +68,10 @@ static void remember(size_t size, off_t offset)
 	newest = write;
 }
 
-/* Of each sector, LOST in a hundred go back to what they were before one of these writes. */
+/*
+ * Reverts each sector, with a probability of LOST percent, to its content before one of the
+ * unflushed writes.
+ */
 static void settle(unsigned lost)
 {
 	unsigned seed = (unsigned)atomic_load(&control->seed);

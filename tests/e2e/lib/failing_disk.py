@@ -33,7 +33,7 @@ def failfs_binary():
 
 
 class FailingDisk:
-    """A mounted ext4 without a journal, on a disk that fails when told to. `path` is where it is mounted.
+    """A mounted ext4 without a journal, on a disk that fails on demand. `path` is where it is mounted.
 
     With LOSES_POWER it has a journal, and its power can be cut.
     """
@@ -61,7 +61,7 @@ class FailingDisk:
             file.truncate(self.size)
         with open(control, "wb") as file:
             file.write(bytes(WORDS_SIZE))
-        # Without a journal an EIO reaches who caused it, and no one else; the disk is well again afterwards.
+        # Without a journal, an EIO reaches only the caller that caused it, and the filesystem stays usable afterwards.
         run(["mkfs.ext4", "-q", "-F", "-O", "has_journal" if self.loses_power else "^has_journal",
              "-E", "lazy_itable_init=0", backing])
         with open(control, "r+b") as file:
@@ -110,7 +110,7 @@ class FailingDisk:
             os.kill(self.pid, signal.SIGCONT)
 
     def cut_power(self, seed):
-        """Of what no flush has covered, SEED decides which sectors stay. From now on everything fails."""
+        """SEED decides which unflushed sectors survive. From now on every request fails."""
         self.word(POWER_SEED, seed)
         self.word(POWER, POWER_CUT)
         with contextlib.suppress(OSError), open(self.loop, "rb") as device:

@@ -733,12 +733,12 @@ def close_dead(fd):
 
 
 def file_names(mnt):
-    """What the top directory lists beside the views."""
+    """The names in the top directory, without the views."""
     return sorted(set(os.listdir(mnt)) - {".ctl", "atoms", "roots", "space", "wal"})
 
 
 def small_names(mnt):
-    """What space/ lists beside segments, the root and its lock."""
+    """The names of the auxiliary files in space/."""
     return sorted(n for n in os.listdir(f"{mnt}/space") if len(n) != 36 and n not in ("space_root", "space_root.lock"))
 
 

@@ -126,7 +126,7 @@ def fill(contents):
     contents.append(space, dull(1, PART - 1000))
     contents.set_root(contents.append(space, dull(2, 2000)))
 
-    # One that was removed, and one that came back by wal/in.
+    # A removed segment, and one restored through wal/in.
     removed = new_uuid()
     append(f"{mnt}/space/{removed}", frame(b"nobody needs this"))
     restored, data = new_uuid(), frame(dull(3, 3000))

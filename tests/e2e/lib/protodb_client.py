@@ -48,7 +48,7 @@ LOCK_POLL_S = 0.01
 
 
 class Broken(Exception):
-    """What the root refers to is not whole."""
+    """The data that the root refers to is incomplete or corrupt."""
 
 
 class Steps:

@@ -211,7 +211,7 @@ class FaultServer:
             self._faults.clear()
 
     def forget(self):
-        """What was seen takes no memory any more."""
+        """Frees the log of requests."""
         with self._lock:
             self.seen = []
 
@@ -231,7 +231,7 @@ class FaultServer:
             return [s for s in self.seen if kind in (None, s.kind) and fnmatch.fnmatchcase(s.key, key) and s.number >= since]
 
     def count(self, kind=None, key="*", since=0):
-        """Requests of KIND since the request number SINCE (mark() tells)."""
+        """Counts the requests of KIND since request number SINCE, which mark() returns."""
         return len(self.log(kind, key, since))
 
     def received(self, kind=None, key="*", since=0):

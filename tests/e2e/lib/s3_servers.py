@@ -42,7 +42,7 @@ class NotInstalled(Exception):
 
 
 def _die_with_parent():
-    os.setsid()  # Ctrl-C is for us, who stop them in order
+    os.setsid()  # Ctrl-C reaches only us, and we stop the servers in order
     _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 

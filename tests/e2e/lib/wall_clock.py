@@ -16,7 +16,7 @@ class WallClock:
         self.set(0)
         self.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": file, "FAKETIME_NO_CACHE": "1",
                     "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-                    # Else each wait with a timeout ends at once: the threads of the daemon would spin.
+                    # Otherwise every timed wait ends at once, and the daemon's threads spin.
                     "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
 
     def set(self, seconds):

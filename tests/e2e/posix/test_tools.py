@@ -11,7 +11,7 @@ from lib import *
 
 SIZE = int(os.environ.get("SIZE_MB") or 300) * MIB
 
-# What is found in the top directory and not listed there.
+# Names that the top directory resolves but does not list.
 VIEWS = ("atoms", "roots", "space", "wal", ".ctl")
 
 
@@ -101,7 +101,7 @@ class Filled:
             names.append(str(n))
         self.json = put_files(mnt, [f"{base}/json/{n}" for n in names], "json")
         self.msgpack = put_files(mnt, [f"{base}/msgpack/{n}" for n in names], "msgpack")
-        # A foreign segment of the same atoms, and roots.
+        # A client segment of the same atoms, and roots.
         self.foreign = new_uuid()
         self.foreign_data = b"".join(json_frame(d) + msgpack_frame(d) for d in self.documents)
         append(mnt / f"space/{self.foreign}", self.foreign_data)
@@ -321,7 +321,7 @@ def the_same_after_kill9_and_a_clean_stop():
             if name.endswith(".sum"):
                 check(read(f"{cat}/{name}"), f"{name} is empty after {how}")
     for function in (every_file_of_every_view, rsync_twice, sums_are_what_they_say):
-        function()  # sealed files go other ways than open ones
+        function()  # sealed parts are read through other code than open ones
     peak = it.mnt.daemon.memory()[1]
     print(f"      the daemon's memory never exceeded {peak >> 20} MiB")
     if not re.search("asan|tsan", PROTOFS):

@@ -150,7 +150,7 @@ def access_times():
     def check_look(what, path, look, expected=True):
         os.utime(path, ns=(old, old), follow_symlinks=False)
         look(path)
-        if expected:  # if the kernel has the bytes, the close counts, of which it tells later
+        if expected:  # a read from the page cache counts at the close, which the kernel reports later
             wait_for(lambda: os.lstat(path).st_atime_ns > old, f"{what}, and a look at {path}")
         else:
             check_eq(os.lstat(path).st_atime_ns, old, f"{what}, and a look at {path}")
@@ -162,7 +162,7 @@ def access_times():
         kinds = {"file": read, "directory": os.listdir, "link": os.readlink}
         for name, look in kinds.items():
             check_look("a change", mnt / name, look)
-        # A look at the very moment of a change is not newer than it.
+        # An access at the very moment of a change is not newer than the change.
         wait_for(lambda: read(mnt / "file") and read_at(mnt / "file") > os.stat(mnt / "file").st_ctime_ns, "a later look")
         first = read_at(mnt / "file")
         wait_for(lambda: time.clock_gettime_ns(COARSE) > first, "the coarse clock, which timestamps files, to advance")
@@ -284,7 +284,7 @@ def what_is_removed_stays_while_it_is_used():
             for fd in fds:
                 os.close(fd)
 
-            # More than are ever kept at once: each one goes when the kernel forgets it.
+            # More than can be kept at once: each is freed when the kernel forgets it.
             for _ in range(1500):
                 os.mkfifo(mnt / "pipe")
                 fd = os.open(mnt / "pipe", os.O_RDWR)
@@ -355,7 +355,7 @@ def renamed_into_place():
 
 @test
 def deleted_files_give_their_space_back():
-    """Soon after the last of them went, and also if that was before a restart."""
+    """Space is freed soon after the last deletion, even if a restart came in between."""
     def kept():
         with contextlib.suppress(FileNotFoundError):
             return int(run(["du", "-sm", store.dir], ok=(0, 1)).out.split()[0])
@@ -738,7 +738,7 @@ def checks_name_the_files_whose_bytes_a_repair_has_cut_off():
 
 @test
 def fsck_fails_if_it_cannot_tell_whether_files_have_lost_bytes():
-    """The disk fails from each of the last reads on: in these, fsck opens the store once more and looks through the files."""
+    """The disk fails from each of the last reads on, in which fsck reopens the store and scans the files."""
     need("strace")
     with Store() as store:
         cut, trace = random_bytes(MIB), f"{store.base}/trace"

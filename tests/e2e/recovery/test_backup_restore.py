@@ -302,7 +302,7 @@ def what_a_store_was_taken_back_from_is_not_restored():
             check_eq(other.segments(), segments_in(mnt / "wal"), "the restored segments")
             other.fsck("--deep")
         check_eq(restored_small_file(target, "config"), b"good", "the auxiliary file")
-        # One that ends before it replaces the root leaves the older backup, whole.
+        # A backup that is interrupted before it replaces the root leaves the older backup intact.
         write(f"{half}/roots/current", older)
         check_eq(restored_small_file(half, "config"), b"bad 4", "the auxiliary file in the older backup")
 
@@ -361,7 +361,7 @@ def restore_refuses_a_damaged_backup():
 
 @test
 def restore_misses_a_segment():
-    """The root needs one segment, a client's atoms lie in another; only its .sum tells of it."""
+    """The root needs one segment; a client's atoms are in another, whose loss only its .sum reveals."""
     with Store() as store:
         target, kept, gone = f"{store.base}/backup", put(store, b"kept"), put(store, b"gone")
         protofs("root", store, "set", str(kept))
@@ -500,10 +500,8 @@ IN_ACCESS, IN_MODIFY = 1, 2
 
 
 def stopped_when(reached, directory, command, **popen):
-    """Starts COMMAND, and returns its process, which stands still at the first read or write in DIRECTORY after which REACHED(pid).
-
-    The kernel stops it at each of them, so it cannot get further however late this process looks.
-    """
+    """Starts COMMAND and returns its process, stopped at the first read or write in DIRECTORY after which REACHED(pid) holds. The
+    kernel stops it at each access, so it cannot run ahead however late this process checks."""
     libc = ctypes.CDLL(None)
     with open(libc.inotify_init1(os.O_CLOEXEC), "rb", buffering=0) as events:
         check(libc.inotify_add_watch(events.fileno(), os.fsencode(directory), IN_ACCESS | IN_MODIFY) >= 0, f"no watch on {directory}")
@@ -600,7 +598,7 @@ def an_interrupted_backup_still_is_the_older_one():
 
 @test
 def a_first_backup_that_was_never_finished():
-    """It has no root, as that of a store without one: only that it was not finished tells them apart."""
+    """It has no root, like the backup of a store without one; only its being unfinished distinguishes the two."""
     with Store() as store, store.mount() as mnt:
         target, name, large = f"{store.base}/backup", new_uuid(), new_uuid()
         append(mnt / f"space/{name}", frame(b"kept"))
@@ -675,7 +673,7 @@ def one_backup_at_a_time():
 
 @test
 def a_segment_that_the_store_knows_is_damaged():
-    """Recovery has cut it at the damage: what is left reads well, and is not the segment."""
+    """Recovery has truncated the segment at the damage: the rest is readable, but incomplete."""
     with Store() as store, store.mount() as mnt:
         target, fresh, name, other = f"{store.base}/backup", f"{store.base}/fresh", new_uuid(), new_uuid()
         pieces = [frame(random_bytes(8000)) for _ in range(20)]

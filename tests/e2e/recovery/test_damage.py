@@ -11,7 +11,7 @@ FLIPS = int(os.environ.get("FLIPS") or 40)
 
 
 class Truth:
-    """What a store holds: to compare with whatever it shows after damage."""
+    """A store's expected content, to compare with what it shows after damage."""
 
     def __init__(self, mnt):
         self.segments = {}
@@ -39,10 +39,8 @@ class Truth:
         self.own = put(mnt, b"an atom of our own")
 
     def compare(self, mnt):
-        """
-        Whatever is readable is right. Returns what could not be had: [(thing, why)]. A thing that is missing
-        without an error counts as well, so that the caller can insist on a message.
-        """
+        """Everything readable must be correct. Returns what was unavailable: [(thing, why)]. A thing that is missing without an
+        error counts too, so that the caller can insist on a message."""
         lost = []
         for name, data in self.segments.items():
             lost += self.compare_file(mnt / f"wal/{name}", data, f"segment {name}")
@@ -58,7 +56,7 @@ class Truth:
         return lost
 
     def may_be_torn(self, lost):
-        """What only the newest commit of a crashed store holds, with no witness: a flip there looks like a torn tail."""
+        """Whether only the newest commit of a crashed store was lost. Nothing later confirms it, so a flip looks like a torn tail."""
         newest = {"own atom", "small file", f"root {len(self.roots)}"}
         return all(what.split(" at ")[0].split(" from ")[0] in newest for what, _ in lost)
 
@@ -276,7 +274,7 @@ def damaged_space(store, mnt, which):
     write(mnt / "space/small", SMALL, sync=True)
     for name in "one", "two", "three":
         write(mnt / f"space/{name}", random_bytes(70_000), sync=True)
-    mnt.kill9()  # so there is no checkpoint, and only the log has the names
+    mnt.kill9()  # so there is no checkpoint, and only the log has the metadata
     mnt.start()
     mnt.umount()
     part = sorted((p for p in files_of(store) if "/segments/" in p), key=os.path.getsize)[which]
@@ -327,7 +325,7 @@ def damage_before_the_end_of_an_open_part_is_no_torn_tail():
         check_in(name, said, "the mount names the segment")
         check_errno((errno.EROFS, errno.EIO), "a write to a damaged store", append, mnt / f"space/{new_uuid()}",
                     frame(b"x"))
-        # A shell looks at no error of close(2): the open must fail.
+        # A shell ignores errors of close(2), so the open must fail.
         for inbox in ("atoms/in", "wal/in"):
             check_errno(errno.EROFS, f"a new name in {inbox}", os.open, mnt / f"{inbox}/{new_uuid()}",
                         os.O_WRONLY | os.O_CREAT, 0o644)
@@ -447,7 +445,7 @@ def repair_after_a_flip_anywhere():
 
 @test
 def repair_goes_back_to_the_newest_whole_root():
-    """What a root needs is gone: the newest one that is whole is published on top, and the store can be written."""
+    """Data that a root needs is lost: the newest intact root is published again, and the store is writable."""
     for torn in (False, True):
         with Store(*GEOMETRY) as store, store.mount() as mnt:
             name = new_uuid()

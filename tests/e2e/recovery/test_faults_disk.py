@@ -247,7 +247,7 @@ def injected_failures_on_the_paths_of_threads():
 
 
 def works_on(mnt, path):
-    """A mount that went another way to the disk does all the same things."""
+    """A mount that uses another disk I/O path behaves the same."""
     check_eq(stats(mnt)["disk_path"], path, "the way to the disk in stats.json")
     log = Log(mnt)
     for _ in range(20):
@@ -415,7 +415,7 @@ def leave_room(disk, free_kib):
 
 @test
 def a_full_disk_refuses_changes_of_small_files_at_once():
-    """What was accepted is in the backup, and after the next mount."""
+    """Everything that was accepted is in the backup, and survives a remount."""
     with small_disk("tmpfs", 48) as disk, Store(*GEOMETRY, at=f"{disk}/store") as store, store.mount() as mnt:
         write(mnt / "space/file", b"old and more")
         mnt.remount()  # from now on the first transaction must allocate space
@@ -542,7 +542,7 @@ def lose_uploaded_bytes(store, mnt, files):
 
 @test
 def a_mount_that_needs_space_resumes_when_there_is_some():
-    """What a crash has taken must come back from the cloud before anything is written."""
+    """Data lost in a crash must be restored from the remote before anything is written."""
     for count in (200, 1):  # small files lie in the log of the tree, and a large one in a segment of data
         files = {f"lost{n}": random_bytes(400_000 // count) for n in range(count)} | {"changed": b"new"}
         with small_disk("tmpfs", 64) as disk, temporary_dir() as cloud, \
@@ -584,7 +584,7 @@ def init_on_a_full_disk():
             os.unlink(f"{disk}/ballast")
             if done.code == 1:
                 check_in("space", done.err.lower(), "the message")
-                protofs("init", f"{disk}/store")  # what the failed one left is no obstacle
+                protofs("init", f"{disk}/store")  # the failed init's leftovers are no obstacle
             put(f"{disk}/store", b"x")
 
 

@@ -38,7 +38,7 @@ class Stream:
         check_eq(got, bytes(self.sent[:len(got)]), f"the bytes of segment {self.name}")
         if final:
             check_eq(read(f"{mnt}/wal/{self.name}"), got, f"wal/{self.name}")
-        # What lives on is now durable: the next round appends behind it.
+        # What survived is now durable: the next round appends after it.
         del self.sent[len(got):]
         self.acknowledged = len(got)
 
@@ -180,7 +180,7 @@ class Writers:
         payload = next(data for pointer, data in reversed(self.offered) if pointer == current)
         check_eq(read(f"{mnt}/atoms/{current}"), payload, "the atom of roots/current")
         check_eq(Pointer.of_json(read(mnt / "space/space_root")), current, "space_root")
-        # One that was begun and is there counts from now on.
+        # An unacknowledged root that survived counts as published from now on.
         if current != newest:
             self.roots.append((current, payload))
 

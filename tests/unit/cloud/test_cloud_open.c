@@ -124,7 +124,7 @@ START_TEST(a_directory_that_is_awaited)
 }
 END_TEST
 
-/* What a filesystem that died leaves of a descriptor: a number with which nothing works. */
+/* Simulates a dead filesystem: every call on the directory's descriptor fails. */
 static void kill_filesystem(void)
 {
 	int dead = open("/dev/null", O_RDONLY | O_CLOEXEC);

@@ -123,7 +123,10 @@ START_TEST(test_references)
 {
 	expect("{\"r\":{" SEGMENT_KEY ",\"offset\":73},\"z\":1}", "r>" SEGMENT "/73.d z=1");
 	expect("[{\"className\":\"A\",\"offset\":0," SEGMENT_KEY "}]", "0>" SEGMENT "/0.d");
-	/* What has more in it, or less, or is the atom itself, is shown as it is. */
+	/*
+	 * An object with extra or missing keys, or the atom's top-level object, is not treated as a
+	 * reference.
+	 */
 	expect("{" SEGMENT_KEY ",\"offset\":73}", "offset=73 transaction_id=" SEGMENT);
 	expect("[{" SEGMENT_KEY ",\"offset\":7,\"x\":1}]",
 	       "0(offset=7 transaction_id=" SEGMENT " x=1)");

@@ -128,7 +128,7 @@ START_TEST(test_without_zeros)
 }
 END_TEST
 
-/* What editors, other systems and people do to it. */
+/* Accepts the changes that editors and other systems make: BOM, CRLF, extra whitespace. */
 START_TEST(test_typed)
 {
 	static const char *const texts[] = {

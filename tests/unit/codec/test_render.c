@@ -64,7 +64,7 @@ START_TEST(test_json)
 }
 END_TEST
 
-/* What a parser's double or unescaped string would have changed. */
+/* Numbers and escapes are kept verbatim, not passed through a double or unescaped. */
 START_TEST(test_json_verbatim)
 {
 	expect(JSON("[1.10,1E400,-0,-0.0,1e-5,123456789012345678901234567890]"),

@@ -339,7 +339,9 @@ START_TEST(a_table_or_index_that_cannot_be_read_is_made_again)
 }
 END_TEST
 
-/* Nor does it keep the rest from being checked and repaired. I: the bad block. */
+/*
+ * An unreadable journal does not keep the rest from being checked and repaired. _i: the bad block.
+ */
 START_TEST(a_journal_that_cannot_be_read_is_cut)
 {
 	static const uint8_t record[3000];
@@ -395,7 +397,7 @@ END_TEST
 
 /* ---- Errors that pass ----------------------------------------------------------------------- */
 
-/* I: how often the block has failed before it can be read again. */
+/* _i: how often the block fails before it is readable again. */
 START_TEST(a_part_that_fails_for_a_moment_is_whole)
 {
 	const struct part_geometry geometry = part_geometry_of(BLOCK);
@@ -440,7 +442,10 @@ static void pass_when_told(void *arg, const struct reterr *finding, bool fixed)
 		bad_sector_pass();
 }
 
-/* Between the check and the repair. I: an open part, the catalogue. */
+/*
+ * The block becomes readable between the check and the repair. By _i: an open part, or the
+ * catalogue.
+ */
 START_TEST(what_can_be_read_again_is_not_repaired)
 {
 	const struct engine_fsck_options options = {.repair = true, .found = pass_when_told};

@@ -255,14 +255,14 @@ START_TEST(a_failed_barrier_says_how_far_a_root_came)
 	struct engine_root root = {.seq = 77};
 	struct reterr err = {0};
 
-	model.keep_error = -EROFS; /* of the bytes: the root is nowhere */
+	model.keep_error = -EROFS; /* the wait for bytes fails: no root is published */
 	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, &err), -EROFS);
 	ck_assert_str_eq(err.text, "the model says -30");
 	ck_assert_uint_eq(root.seq, 0);
 	ck_assert_uint_eq(newest(), 0);
 
 	model.keep_error = 0;
-	model.keep_root_error = -EROFS; /* of the root: it is here only */
+	model.keep_root_error = -EROFS; /* the wait for the root fails: it is only local */
 	ck_assert_int_eq(engine_root_publish(e, 0, &pointer, NULL, 0, &root, NULL), -EROFS);
 	ck_assert_uint_eq(root.seq, 1);
 	ck_assert_uint_eq(newest(), 1);
@@ -320,7 +320,7 @@ static void count_change(void *arg)
 
 START_TEST(a_listener_is_notified_of_bytes_roots_and_segments_until_removed)
 {
-	/* A flusher that commits first may tell the listener only after our sync has returned. */
+	/* A flusher that commits first may notify the listener only after our sync has returned. */
 	const struct engine_options options = {.flush_interval_ms = 1000 * 1000};
 
 	ck_assert_int_eq(engine_close(e, NULL), 0);

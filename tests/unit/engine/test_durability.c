@@ -264,7 +264,7 @@ static void forge_entry(uint32_t epoch)
 	disk_close(file);
 }
 
-/* What an owner that was replaced wrote later than its successor does not count. */
+/* A late write of a replaced owner, made after its successor's, is ignored. */
 START_TEST(an_older_epoch_is_not_believed)
 {
 	struct engine_segment *segment = create();
@@ -301,7 +301,10 @@ START_TEST(each_run_has_its_epoch)
 }
 END_TEST
 
-/* The pages of a failed commit may be nowhere, and look written: they are written elsewhere. */
+/*
+ * After a failed commit the pages may look clean without being on disk, so the data is rewritten to
+ * a new part.
+ */
 START_TEST(a_failed_commit_is_made_elsewhere)
 {
 	struct engine_segment *segment = create();
@@ -573,7 +576,10 @@ START_TEST(a_root_whose_commit_failed_is_not_published)
 }
 END_TEST
 
-/* The record was written well. What it needs goes to a new part, and then it means something. */
+/*
+ * The root's record was written, but becomes valid only once its data has been rewritten to a new
+ * part.
+ */
 START_TEST(a_root_waits_until_a_failed_part_is_replaced)
 {
 	struct engine_segment *segment = create();
@@ -588,7 +594,10 @@ START_TEST(a_root_waits_until_a_failed_part_is_replaced)
 }
 END_TEST
 
-/* Its publisher goes by that, and may remove what only this root needs. I: the store is closed first. */
+/*
+ * The publisher relies on the error, and may remove what only this root needs. _i == 1: the store
+ * is closed first.
+ */
 START_TEST(a_root_that_failed_is_not_found_later)
 {
 	for (disk_seed = 1; disk_seed <= 16; disk_seed++) {
@@ -767,7 +776,10 @@ START_TEST(a_removal_is_recorded_first)
 }
 END_TEST
 
-/* It must not come true when bytes were acknowledged since. I: the disk fails once more. */
+/*
+ * A failed removal must not take effect after more bytes were acknowledged. _i == 1: the disk fails
+ * once more.
+ */
 START_TEST(a_removal_that_failed_takes_nothing_later)
 {
 	struct engine_segment *segment = create();
@@ -802,7 +814,7 @@ static void fill_catalogue(void)
 	ck_assert_int_eq(r, -ENOSPC);
 }
 
-/* ARG is what a power cut leaves when a MiB of the import is there. */
+/* Stores in ARG the disk that a power cut leaves after one MiB of the import. */
 static int read_until_cut(void *arg, void *data, size_t size, uint64_t offset)
 {
 	struct disk **after = arg;

@@ -92,7 +92,10 @@ static int hooked_rename(struct disk *d, const char *from, const char *to)
 	return memory_ops->rename(d, from, to);
 }
 
-/* What the engine's own threads commit comes so much later: a test sees what its calls have done. */
+/*
+ * Delays the commits of the engine's own threads, so that a test sees only the effect of its own
+ * calls.
+ */
 static atomic_long background_ms;
 static pthread_t tester;
 
@@ -204,7 +207,7 @@ static struct engine_segment *new_segment(void)
 	return made;
 }
 
-/* Of the parts that could not be sealed the oldest can again, its 300 younger ones cannot. */
+/* Of the parts that failed to seal, the oldest can be sealed again; the 300 newer ones cannot. */
 START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 {
 	struct engine_segment_info info = {.state = ENGINE_SEGMENT_OPEN};

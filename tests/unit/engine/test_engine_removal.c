@@ -315,7 +315,10 @@ static int read_import(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* The catalogue knows of a first part before its file is made, which the disk may refuse. I: of an import. */
+/*
+ * The catalogue records a first part before its file is created, which may fail. _i == 1: the part
+ * of an import.
+ */
 START_TEST(a_first_part_that_could_not_be_made_leaves_no_record)
 {
 	struct engine_segment *segment;

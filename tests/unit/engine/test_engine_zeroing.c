@@ -268,7 +268,7 @@ START_TEST(zeros_ahead_never_take_the_error_of_a_commit)
 	atomic_store(&next_one_fails, true);
 	commit_bytes(1);
 	engine_stats(e, &stats);
-	ck_assert_uint_eq(stats.parts_poisoned, 1); /* the byte went to another one */
+	ck_assert_uint_eq(stats.parts_poisoned, 1); /* the byte was rewritten to a new part */
 	ck_assert_int_eq(engine_close(e, NULL), 0);
 }
 END_TEST

@@ -402,7 +402,10 @@ START_TEST(what_is_open_or_needed_stays)
 }
 END_TEST
 
-/* The end of what can grow stays: no append, seal or recovery needs the cloud, or asks it. */
+/*
+ * The tail of a segment that can grow stays local, so no append, seal or recovery reads from the
+ * remote.
+ */
 START_TEST(an_evicted_foreign_segment_grows_without_the_cloud)
 {
 	static const uint64_t sizes[] = {PART - 5, PART, PART + 5, 3 * PART / 2, (1 << 20) + 1};
@@ -489,7 +492,9 @@ START_TEST(the_unfinished_block_of_an_evicted_part_stays)
 		check_local(segment, sizes[i] - sizes[i] % BIG);
 		check_all(segment);
 
-		/* It grows, and what the note has of the full block can leave: more than it needs is no reason to stay. */
+		/*
+		 * The segment grows, so the marker's copy of the now full block can be evicted too.
+		 */
 		close_engine();
 		open_engine(true);
 		segment = again(&foreign_uuid);
@@ -815,7 +820,7 @@ static void overwrite(const char *path, uint64_t at)
 	disk_close(file);
 }
 
-/* A catalogue of which nothing is left: the directories say what there is, notes included. */
+/* The catalogue is lost entirely: it is rebuilt from the directories, eviction markers included. */
 START_TEST(repair_of_the_catalogue_finds_evicted_parts)
 {
 	struct engine_segment *segment = make_final();
@@ -1073,7 +1078,7 @@ static void check_after(const struct uuid *own, uint64_t foreign_length, uint64_
 	close_engine();
 }
 
-/* Each cut costs three starts and a look at every byte. */
+/* Each power cut costs three starts and a read of every byte. */
 enum { CUT_STEP = THOROUGH ? 1 : 60 };
 
 START_TEST(a_power_cut_leaves_every_part_here_or_noted)
@@ -1142,7 +1147,10 @@ static int evict_all(void *arg)
 	return n ? 0 : -ENOSPC;
 }
 
-/* It is its own parts that have to go. I: it begins a new part, or needs more of an open one. */
+/*
+ * The segment's own parts must be evicted. By _i, the append begins a new part or extends an open
+ * one.
+ */
 START_TEST(waiting_for_space_blocks_nothing_else)
 {
 	const uint64_t size = 2 * PART - (_i ? 1 << 20 : 0);
@@ -1198,7 +1206,10 @@ START_TEST(nothing_leaves_of_what_is_still_copied_in)
 }
 END_TEST
 
-/* It is on its way to a segment that is sealed and then told to end: that is not final before it is there. */
+/*
+ * An atom waits for space in a segment that is sealed and then ended: the segment must not become
+ * final before the atom arrives.
+ */
 START_TEST(a_final_segment_gets_no_atom_that_waited_for_space)
 {
 	disk_max = PART;

@@ -140,7 +140,7 @@ static void work(void)
 	streams[2].refused = !streams[2].removed;
 }
 
-/* What there is of STREAM, at least what was acknowledged. */
+/* Checks the stored prefix of STREAM, which must include all acknowledged bytes. */
 static void check_stream(const struct stream *stream)
 {
 	struct engine_segment *segment = engine_segment_find(e, &stream->uuid);

@@ -257,7 +257,7 @@ START_TEST(after_a_takeover_it_writes_its_own_segments)
 	ck_assert_int_eq(engine_root_publish(e, original_root.seq, &pointer, NULL, 0, &root, NULL),
 			 0);
 	ck_assert_uint_eq(root.seq, original_root.seq + 1);
-	/* Back to what is elsewhere. */
+	/* Publish the inherited root again. */
 	ck_assert_int_eq(
 		engine_root_publish(e, root.seq, &original_root.pointer, NULL, 0, &root, NULL), 0);
 	close_engine();
@@ -504,8 +504,8 @@ static void forget_compat(void)
 }
 
 /*
- * Nothing but its record tells of an inherited segment. I: so many are lost of the three; 3: and the
- * clone was taken over, and made before the superblock said what it is.
+ * Only its catalogue record shows that an inherited segment exists. _i of the three records are
+ * lost; with 3, the clone was also taken over, and predates the superblock's clone flag.
  */
 START_TEST(fsck_does_not_call_a_clone_with_lost_records_repaired)
 {
@@ -533,7 +533,10 @@ START_TEST(fsck_does_not_call_a_clone_with_lost_records_repaired)
 }
 END_TEST
 
-/* Nor after it was taken over and has parts elsewhere that are its own: those explain nothing. */
+/*
+ * The same holds after a takeover, when the store has evicted parts of its own, which do not
+ * explain the inherited ones.
+ */
 START_TEST(fsck_remembers_that_a_store_began_as_a_clone)
 {
 	uint8_t ones[4096];

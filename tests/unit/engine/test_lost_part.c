@@ -55,7 +55,9 @@ static void append(void)
 	ck_assert_int_eq(engine_segment_append(e, segment, &iov, 1, NULL), 0);
 }
 
-/* Until the sealer has told the catalogue of the part's bytes, and is done with it. */
+/*
+ * Waits until the sealer has recorded the part's bytes in the catalogue, and is done with the part.
+ */
 static void await_witness(void)
 {
 	const struct timespec pause = {.tv_nsec = 1000000};
@@ -87,7 +89,7 @@ static struct engine_fsck_result fsck(bool repair)
 	return result;
 }
 
-/* I: the segment has a sealed part before. */
+/* _i == 1: a sealed part precedes the lost one. */
 START_TEST(a_lost_part_that_held_bytes_is_damage)
 {
 	const uint64_t start = _i ? SIZE : 0;
@@ -160,7 +162,7 @@ static struct engine_stats reopened(void)
 	return stats;
 }
 
-/* A clean stop, and then a file is gone. I: a root points into it. */
+/* A file is missing after a clean stop. _i == 1: a root points into it. */
 START_TEST(a_sealed_part_that_is_gone_is_damage)
 {
 	append_frame(_i);

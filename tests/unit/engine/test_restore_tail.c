@@ -24,7 +24,10 @@ static struct engine *e;
 static struct remote_model model;
 static struct fake_clock fake;
 static struct engine_options options;
-/* Told by any thread, also by the engine's own; read when these have nothing to tell. */
+/*
+ * Reports come from any thread, including the engine's own; the test reads them when those are
+ * idle.
+ */
 static pthread_mutex_t report_lock = PTHREAD_MUTEX_INITIALIZER;
 static unsigned reports;
 static struct reterr reported;
@@ -86,7 +89,7 @@ static uint8_t byte_at(uint64_t offset)
 	return in_frame == 8 ? ENGINE_FORMAT_RAW : (uint8_t)((offset * 0x9E3779B97F4A7C15u) >> 56);
 }
 
-/* Appends bytes [FROM, TO) of the stream to the foreign segment, and commits them. */
+/* Appends bytes [FROM, TO) of the stream to the client segment, and commits them. */
 static void append_foreign(uint64_t from, uint64_t to)
 {
 	struct engine_segment *segment = engine_segment_find(e, &foreign_uuid);
@@ -377,7 +380,7 @@ static struct engine_root root_of(void)
 	return root;
 }
 
-/* Its bytes went out together with it: what tore them made it a torn publication. */
+/* The root was committed together with its bytes, so tearing them made it a torn publication. */
 START_TEST(a_root_comes_back_when_its_bytes_have)
 {
 	struct engine_root published, root;
@@ -505,7 +508,10 @@ START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 					      stats_of().read_only_reason);
 				tails += before && root_of().seq == before;
 				ck_assert(!done || root_of().seq == 11);
-				/* An own root may come before it is asked for again. */
+				/*
+				 * The store may publish a root of its own before the restore is
+				 * requested again.
+				 */
 				if (crash % 2)
 					(void)!engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
 								   &pointer, "far", 3, &root, NULL);
@@ -542,7 +548,10 @@ END_TEST
 
 /* ---- Roots that are there, and whose bytes are not ---- */
 
-/* Root 1 needs the last frame, root 2 the first. All of it is elsewhere, too; then the last frame is torn. */
+/*
+ * Root 1 needs the last frame, root 2 the first. The remote has all of it too; then the last frame
+ * is torn.
+ */
 static void lose_what_a_root_needs(void)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid, .offset = WHOLE - FRAME};
@@ -594,7 +603,10 @@ START_TEST(the_newest_root_has_its_bytes_brought_back)
 }
 END_TEST
 
-/* Its bytes went out together with it, but it is known to have been acknowledged: it is no torn publication. */
+/*
+ * The root was committed together with its bytes, but is known to have been acknowledged, so it is
+ * not torn.
+ */
 START_TEST(an_acknowledged_root_has_its_barrier_brought_back)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid};
@@ -709,7 +721,7 @@ END_TEST
 
 /* ---- What does not ---- */
 
-/* What is said, wherever it is said. */
+/* The error and the read-only reason must be the same text. */
 static void check_reason(const struct reterr *err, const char *why)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -797,7 +809,7 @@ START_TEST(what_can_be_had_comes_back_and_the_rest_is_refused)
 }
 END_TEST
 
-/* One that cannot be had costs no other. */
+/* A segment that cannot be restored does not hide the others. */
 START_TEST(a_read_only_store_knows_of_each_segment_that_is_short)
 {
 	make_foreign(FRAMES);

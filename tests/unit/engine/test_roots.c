@@ -35,7 +35,7 @@ static struct engine *e;
  */
 static const struct iovec *_Atomic root_iov;
 
-/* A root's record goes last. */
+/* A root's record is the last job of its commit. */
 static bool has_root(const struct disk_job *jobs, size_t count)
 {
 	const struct disk_job *last = &jobs[count - 1];
@@ -207,7 +207,10 @@ START_TEST(a_held_root_whose_bytes_have_come_is_published_by_a_close)
 }
 END_TEST
 
-/* A killed process's write of a block of roots may still be on its way when the next one works. I: roots before. */
+/*
+ * A killed process's write of a block of roots may still be in flight when the next process runs.
+ * _i: the number of earlier roots.
+ */
 START_TEST(a_late_write_of_a_killed_process_hits_no_root)
 {
 	struct engine_segment *segment = create();
@@ -247,7 +250,7 @@ START_TEST(a_segment_stays_that_a_root_on_its_way_needs)
 	ck_assert_int_eq((intptr_t)result, -EPERM);
 	ck_assert_ptr_eq(engine_segment_next(e, 0), segment);
 
-	/* One that no root can know goes, and is no root's any more. */
+	/* A segment that no root can reference is removed, and no longer counts for any root. */
 	segment = create();
 	append_frame(segment);
 	ck_assert_int_eq(engine_segment_remove_unneeded(e, segment), 0);

@@ -81,7 +81,7 @@ START_TEST(an_unresponsive_remote_shows_as_waiting)
 	has(text_of(&out), "WAITING: it cannot be reached");
 	has((const char *)out.data, "nothing has come or gone for 7 s");
 
-	/* One that is busy for a moment, as R2 is for a second after each write of a key. */
+	/* A remote that is briefly busy, as R2 is for a second after each write of a key. */
 	status = sample();
 	status.remote.retrying = status.in_flight;
 	status.remote.next_retry_ms = 103500;

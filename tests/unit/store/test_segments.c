@@ -77,7 +77,7 @@ END_TEST
 
 static const struct uuid copied = {{7}};
 
-/* In the middle of it: what may still fail is not told. */
+/* Called in the middle of the import: a segment that may still fail is not listed. */
 static int read_and_look(void *arg, void *data, size_t size, uint64_t offset)
 {
 	struct source_segment seen;
@@ -219,7 +219,7 @@ static void random_step(void)
 	}
 }
 
-/* What there is in FROM, as another model. */
+/* Copies the content of FROM into a new model. */
 static void read_all(struct segment_source *from, struct sink_model *ret)
 {
 	static uint8_t data[1 << 20];

@@ -27,7 +27,7 @@
 enum kind { MEMORY, DIRECTORY, DIRECTORY_NAMES, STACK, SHAKY, KINDS };
 
 static struct block_store *store;
-static struct block_store *remote; /* what a faulty store stands in front of */
+static struct block_store *remote; /* the store that a faulty store wraps */
 static char dir[64];
 
 static void open_dir(void)

@@ -1,4 +1,4 @@
-/* What stands on a remote for blocks: counting, retrying, verifying; and the faulty one of tests/lib. */
+/* The block store decorators: counting, retrying, verifying, and the faulty one of tests/lib. */
 #include <check.h>
 #include <errno.h>
 #include <pthread.h>
@@ -323,7 +323,7 @@ START_TEST(the_put_of_another_is_not_ours)
 		ck_assert_int_eq(put("mine", &err), -EEXIST);
 		ck_assert_int_eq(err.code, -EEXIST);
 		ck_assert_uint_eq(script.heads, 1);
-		/* At the first attempt it is the caller who compares. */
+		/* At the first attempt, comparing the existing object is left to the caller. */
 		ck_assert_int_eq(put(others[i], NULL), -EEXIST);
 		ck_assert_uint_eq(script.heads, 1);
 		block_store_free(store);
@@ -590,7 +590,10 @@ END_TEST
 
 /* ---- The faulty one ---- */
 
-/* Whatever goes wrong on the way: in the end there is what was put, once, and no liar is believed. */
+/*
+ * Whatever faults occur, the object is stored exactly once in the end, and false replies are
+ * detected.
+ */
 START_TEST(a_retried_put_is_done_once)
 {
 	const struct faulty_options faults = {

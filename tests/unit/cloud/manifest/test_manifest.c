@@ -246,7 +246,7 @@ START_TEST(test_taken)
 	ck_assert_uint_eq(got.n, 9);
 	ck_assert_uint_eq(got.since, 8);
 	manifest_done(&got);
-	/* What reaches a terminal is text. */
+	/* Control characters must not reach a terminal. */
 	ck_assert_int_eq(
 		parse("{\"version\":1,\"n\":1,\"previous\":\"00000000000000000000000000000000\","
 		      "\"owner\":\"" U1 "\",\"host\":\"a\\u001b[31m b\",\"epoch\":1,"
@@ -378,7 +378,7 @@ START_TEST(test_record)
 	ck_assert_uint_eq(seen.chain.runs[1].entries, 9);
 	ck_assert_uint_eq(seen.segment.tail_to, 65540);
 	ck_assert_uint_eq(seen.segment.intent_to, 65541);
-	/* What was being deleted is to be deleted. */
+	/* A deletion that was in flight is pending again. */
 	ck_assert_uint_eq(seen.segment.trash, 0);
 	ck_assert_uint_eq(seen.segment.trash_sent, UPLOAD_NONE);
 	ck_assert(seen.segment.summed && !seen.segment.listed_ended);

@@ -171,7 +171,7 @@ START_TEST(test_missing)
 }
 END_TEST
 
-/* What is before the gap counts, what is after it does not, and the checksum is of more than there is. */
+/* Only the bytes before the gap count, and the checksum covers more bytes than are left. */
 static void check_left(uint64_t length, uint64_t lost)
 {
 	struct restore_point point;

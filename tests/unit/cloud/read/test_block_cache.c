@@ -316,7 +316,7 @@ START_TEST(reads_work_without_cache_space)
 }
 END_TEST
 
-/* A disk that takes no more, as a limit of the size of files says it. */
+/* Simulates a full disk with RLIMIT_FSIZE. */
 START_TEST(a_full_disk_is_no_error)
 {
 	open_cache(20);
@@ -495,7 +495,10 @@ START_TEST(no_directory)
 }
 END_TEST
 
-/* A process that dies at any moment leaves nothing that is believed and wrong, or over the limit. */
+/*
+ * A process killed at any moment leaves no entry that is trusted but wrong, and does not exceed the
+ * limit.
+ */
 START_TEST(a_killed_process)
 {
 	for (unsigned round = 0; round < 15; round++) {
@@ -669,7 +672,7 @@ static atomic_bool watching;
 static void *watch_disk(void *arg)
 {
 	uint64_t *most = arg;
-	/* It looks once more at the end, since it may not have run at all before. */
+	/* Measures once more at the end, since this thread may not have run before. */
 	for (bool again = true; again;) {
 		again = atomic_load(&watching);
 		uint64_t bytes = disk_bytes(NULL);
@@ -789,7 +792,7 @@ START_TEST(files_vanish_under_races)
 }
 END_TEST
 
-/* While everything that is wanted ahead hangs, what is asked for is read. */
+/* Demand reads succeed while all prefetches hang. */
 static atomic_bool hanging;
 
 static void hang_for_late_blocks(void *arg, enum block_request kind, const char *key, bool before)
@@ -1006,7 +1009,7 @@ START_TEST(a_scan_of_more_than_it_holds)
 	ck_assert_uint_eq(status_now().evictions, 0);
 	ck_assert_uint_eq(gets(), 30);
 
-	/* What comes back is wanted. */
+	/* A block that is read again is worth caching. */
 	check_large(29);
 	wait_for(no_buffer_is_used);
 	ck_assert_ptr_nonnull(path_of(1029, path));

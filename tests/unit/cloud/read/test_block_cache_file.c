@@ -164,7 +164,7 @@ START_TEST(a_file_comes_back)
 }
 END_TEST
 
-/* A large object in pages of its own goes past the page cache, and is the same file. */
+/* A large, page-aligned object bypasses the page cache, and gives the same file. */
 START_TEST(a_large_file_comes_back)
 {
 	static const size_t sizes[] = {CACHE_FILE_DIRECT_MIN, CACHE_FILE_DIRECT_MIN + 5,
@@ -197,7 +197,10 @@ START_TEST(a_large_file_comes_back)
 }
 END_TEST
 
-/* What was verified once is compared page by page ever after: a read meets the page that differs, or does not. */
+/*
+ * After the first verification each page has its own checksum: a read fails only if it covers the
+ * corrupt page.
+ */
 START_TEST(pages_are_compared)
 {
 	enum { SIZE = 3 * 65536 + 4444, AT = 2 * 65536 + 100 };

@@ -263,7 +263,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	for (uint64_t at = 0; at < 400; at++)
 		ck_assert_uint_eq(check_read(at, 1000), 400 - at);
 
-	/* One that disagrees in a byte that is read. */
+	/* A delta that disagrees in a byte that is read. */
 	char key[BLOCK_KEY_MAX + 1];
 	uint8_t other[BLOCK];
 	memcpy(other, bytes, sizeof(other));
@@ -271,7 +271,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	ck_assert_int_eq(
 		block_store_put(memory, delta_key(0, 240, 350, key), other + 240, 110, 0, NULL), 0);
 	close_reader();
-	temp_dir_remove(dir); /* else the cache has enough of them */
+	temp_dir_remove(dir); /* otherwise the cache would serve the read */
 	temp_dir_make(dir);
 	open_reader(400);
 	char data[400];
@@ -326,7 +326,10 @@ START_TEST(a_tail_becomes_a_block)
 }
 END_TEST
 
-/* Between our look at the block and our listing: a part of the deltas is gone already. */
+/*
+ * Finishes the block between the reader's GET and its listing, so that some deltas are already
+ * deleted.
+ */
 static unsigned looks;
 
 static void finish_block(void *arg, enum block_request kind, const char *key, bool before)
@@ -443,7 +446,7 @@ START_TEST(a_tail_in_the_cache_costs_no_request)
 		delete_key(delta_key(1, 50, 5000, key));
 		delete_key(delta_key(1, 5000, 60000, key));
 	}
-	/* What they do not hold is asked for. */
+	/* Bytes beyond the cached deltas are requested. */
 	ck_assert_uint_eq(check_read(length - 10, 100), 100);
 }
 END_TEST
@@ -509,7 +512,7 @@ START_TEST(frames)
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 50), 5 * BLOCK + 50);
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 199), 5 * BLOCK + 50);
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 200), 5 * BLOCK + 200);
-		/* The second time from the cache: no block is fetched for it, none asked again. */
+		/* The second round is served from the cache, without any request. */
 		if (round == 0) {
 			ck_assert_uint_eq(requests(BLOCK_REQUEST_GET), 0);
 			ck_assert_uint_eq(check_read(0, SEGMENT_MAX), 5 * BLOCK + 300);
@@ -524,7 +527,10 @@ START_TEST(frames)
 }
 END_TEST
 
-/* It reads an object to tell its hash: one is enough to learn that there is nothing to learn. */
+/*
+ * Such a remote reads an object to compute its hash: one request is enough to learn that it has no
+ * frame metadata.
+ */
 START_TEST(frames_that_a_remote_has_lost)
 {
 	const struct faulty_options forgets = {.seed = 1, .forget = 1000};
@@ -647,7 +653,7 @@ START_TEST(many_readers)
 }
 END_TEST
 
-/* A reader runs after an uploader, which turns deltas into blocks as it goes. */
+/* A reader follows an uploader that is replacing deltas with blocks. */
 static _Atomic uint64_t uploaded;
 
 static void *upload(void *arg)

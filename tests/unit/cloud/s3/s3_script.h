@@ -1,7 +1,4 @@
-/*
- * A transport that plays replies from a script and remembers what it was asked, for tests of what
- * stands on it.
- */
+/* A scripted HTTP transport that records its requests, for tests of the layers above it. */
 #ifndef PROTOFS_TESTS_UNIT_CLOUD_S3_S3_SCRIPT_H
 #define PROTOFS_TESTS_UNIT_CLOUD_S3_S3_SCRIPT_H
 

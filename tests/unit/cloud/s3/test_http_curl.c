@@ -165,7 +165,7 @@ static struct reterr err;
 static char url[64];
 /* A test that is to run into one of these limits makes it short. */
 static uint64_t stall_ms = PATIENCE_MS, connect_ms = PATIENCE_MS;
-static long continue_ms = PATIENCE_MS; /* So long libcurl waits for "100 Continue". */
+static long continue_ms = PATIENCE_MS; /* How long libcurl waits for "100 Continue". */
 
 static void start(const struct step *script, size_t count, unsigned connections_max)
 {
@@ -302,7 +302,7 @@ START_TEST(methods)
 	ck_assert(was_asked("HEAD /"));
 	ck_assert_int_eq(ask("DELETE"), 0);
 	ck_assert(was_asked("DELETE /"));
-	ck_assert_int_eq(ask("GET"), 4); /* and does not go there */
+	ck_assert_int_eq(ask("GET"), 4); /* and the redirect is not followed */
 	ck_assert_uint_eq(atomic_load(&connections), 1);
 	finish();
 }
@@ -433,7 +433,7 @@ END_TEST
  * Interposes libcurl's function: records the options that the transport sets, and passes them on.
  */
 static const char *authorities[2] = {"unset", "unset"}; /* file, directory */
-static bool sleeps; /* A transfer does not look up by itself before PATIENCE_MS. */
+static bool sleeps; /* A transfer does not wake up by itself before PATIENCE_MS. */
 
 #undef curl_easy_setopt
 CURLcode curl_easy_setopt(CURL *easy, CURLoption option, ...)
@@ -547,7 +547,7 @@ START_TEST(connection_refused)
 	ck_assert_int_eq(ask("GET"), -EAGAIN);
 	(void)close(fd);
 	(void)snprintf(url, sizeof(url), "https://127.0.0.1:%u/", real);
-	ck_assert_int_lt(ask("GET"), 0); /* TLS with one who does not speak it */
+	ck_assert_int_lt(ask("GET"), 0); /* TLS to a plain HTTP server */
 	(void)snprintf(url, sizeof(url), "file:///etc/passwd");
 	ck_assert_int_eq(ask("GET"), -EIO);
 	finish();

@@ -1,4 +1,4 @@
-/* What a server says, taken apart: header lines, error documents, listings, and what they mean. */
+/* Parsing and classifying a server's replies: header lines, error documents and listings. */
 #include <check.h>
 #include <errno.h>
 #include <stdio.h>

@@ -310,7 +310,10 @@ START_TEST(a_role_comes_before_keys)
 			       roles[i]);
 		ck_text(config);
 	}
-	/* A program is asked after one of the files, and before the other. */
+	/*
+	 * A credential_process ranks below the credentials file, and above the keys in the config
+	 * file.
+	 */
 	write_file(".aws/config", "[default]\ncredential_process = /x\n" KEYS("C"), 0600);
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("D");

@@ -169,7 +169,7 @@ START_TEST(a_server_that_cannot_refuse)
 	     {.head = "HTTP/1.1 404 Not Found\n"},
 	     {.head = "HTTP/1.1 404 Not Found\n", .body = ERROR_XML("NoSuchKey", "")},
 	     {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO},
-	     /* The second put looks at once, and trusts the bucket. */
+	     /* The second put starts with a HEAD, and trusts the bucket. */
 	     {.head = "HTTP/1.1 404 Not Found\n"}, {.head = "HTTP/1.1 200 OK\n" ETAG_HELLO},
 	     /* The third finds one. */
 	     {.head = "HTTP/1.1 200 OK\nContent-Length: 5\nx-amz-meta-xxh3: " HASH_HELLO "\n"});
@@ -731,7 +731,7 @@ START_TEST(amazon_itself)
 	ck_assert_str_eq(script.requests[1].url, "https://bucket.s3.eu-west-3.amazonaws.com/owner");
 	block_store_free(store);
 
-	/* A dot in the bucket's name would leave the certificate. */
+	/* A bucket name with a dot would not match the wildcard certificate. */
 	script.done = 2;
 	options.bucket = "dotted.bucket";
 	options.region = "cn-north-1";
@@ -801,7 +801,7 @@ START_TEST(a_session_that_expires)
 	ck_assert_int_eq(put(KEY, "hello"), 0);
 	ck_header(3, "x-amz-security-token: token-2\n");
 
-	/* What cannot be read changes nothing. */
+	/* An unreadable credentials file changes nothing. */
 	fake_clock_advance_ms(&fake, 5000);
 	ck_assert_int_eq(chmod(credentials_path, 0644), 0);
 	ck_assert_int_eq(put(KEY, "hello"), -EAGAIN);

@@ -120,7 +120,7 @@ START_TEST(test_flush)
 	ck_assert_uint_ge(status.deltas_uploaded, 1);
 	ck_assert(status.conditional);
 	check_bytes(below, &source, &source.segments[0].info.uuid, 20 * BLOCK + 7);
-	/* At rest a flush puts nothing. */
+	/* An idle uploader puts nothing for a flush. */
 	uint64_t manifests = status.manifests;
 	flush();
 	uploader_status(uploader, &status);
@@ -128,7 +128,9 @@ START_TEST(test_flush)
 }
 END_TEST
 
-/* Each look at it is a ms later: whatever can lie between two looks does, before long. */
+/*
+ * A clock that advances by 1 ms at every read, so that a deadline soon falls between any two reads.
+ */
 static uint64_t ticking_now_ms(const struct clock *clock)
 {
 	static _Atomic uint64_t ms = 1000;
@@ -142,7 +144,7 @@ static uint64_t ticking_wall_ns(const struct clock *clock)
 	return 0;
 }
 
-/* Commits go up without a flush, whenever they come. */
+/* Commits are uploaded without a flush, whenever they arrive. */
 START_TEST(test_no_wake_up_is_lost)
 {
 	static const struct clock ticking = {.now_ms = ticking_now_ms, .wall_ns = ticking_wall_ns};
@@ -176,11 +178,11 @@ START_TEST(test_behind)
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 12345);
 	(void)usleep(30000);
-	/* What is not looked at yet counts, too. */
+	/* Bytes that were not scanned yet count too. */
 	source_model_append(&source, log_number, 5);
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.bytes_behind, 12350);
-	/* It counts from the first look, which a busy machine delays. */
+	/* The lag counts from the first scan, which a busy machine delays. */
 	while (status.ms_behind < 25) {
 		(void)usleep(1000);
 		uploader_status(uploader, &status);
@@ -194,7 +196,7 @@ START_TEST(test_behind)
 	flush();
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.bytes_behind, 0);
-	/* Told when it began, and when it was over. */
+	/* The outage is reported when it begins and when it ends. */
 	ck_assert_uint_ge(atomic_load(&reports), 2);
 	ck_assert_int_eq(last_report.code, 0);
 }
@@ -364,7 +366,10 @@ static void hold_puts(void *arg, enum block_request kind, const char *key, bool 
 		(void)usleep(1000);
 }
 
-/* What a round could not bring was removed before the round was over: the next one is without it. */
+/*
+ * A segment that a round could not upload is removed before the round ends: the next round omits
+ * it.
+ */
 START_TEST(test_removed_while_waited_for)
 {
 	const struct faulty_options holds = {.seed = 1, .step = hold_puts};
@@ -486,7 +491,7 @@ START_TEST(test_bandwidth)
 	source_model_append(&source, log_number, 10 * BLOCK);
 	start_with((struct uploader_options){.bandwidth = 20 * BLOCK});
 	flush();
-	/* The first one goes at once. */
+	/* The first one is sent at once. */
 	ck_assert_uint_ge(real_ms() - began_ms, 400);
 }
 END_TEST
@@ -541,7 +546,7 @@ START_TEST(test_evict_fails)
 	source_model_append(&source, log_number, 8 * BLOCK);
 	source.evict_error = -EIO;
 	start_with((struct uploader_options){.disk_max = 30 * BLOCK});
-	flush(); /* so that it could go before the others */
+	flush(); /* so that it is the first candidate for eviction */
 	uint32_t other = source_model_add(&source, &uuid, 2, true);
 	source_model_append(&source, other, 101 * BLOCK);
 	flush();
@@ -566,7 +571,7 @@ static void start_again_with(struct uploader_options options)
 	stop();
 	restart_net();
 	start_with(options);
-	/* Nothing leaves before the remote is known to be ours. */
+	/* Nothing is evicted before the remote is known to be ours. */
 	struct uuid uuid = source_model_uuid(2);
 	source_model_append(&source, source_model_add(&source, &uuid, 2, false), 1);
 }
@@ -579,7 +584,7 @@ static void delete_block(const struct uuid *segment, uint64_t position)
 	ck_assert_int_eq(block_store_delete(below, block_key_format(&key, text), NULL), 0);
 }
 
-/* What the journal calls uploaded may have been deleted there since. */
+/* An object that the journal records as uploaded may have been deleted from the remote since. */
 START_TEST(test_evict_asks_first)
 {
 	const struct uuid uuid = source_model_uuid(1);
@@ -873,7 +878,7 @@ START_TEST(test_check)
 	(void)check(false, true);
 	ck_assert_uint_eq(fixes, 1);
 	ck_assert_uint_eq(check(true, false).problems, 0);
-	/* Other bytes: told, not overwritten. */
+	/* An object with other bytes is reported, not overwritten. */
 	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
 	ck_assert_int_eq(block_store_put(below, key,
 					 "12345678901234567890123456789012345678901234567890", 50,

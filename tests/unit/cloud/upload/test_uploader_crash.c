@@ -32,7 +32,7 @@ static void story_end(struct story *s)
 	source_model_done(&s->source);
 }
 
-/* What the store's users do. */
+/* Runs the next step of the clients' workload. */
 static void chapter(struct story *s)
 {
 	struct source_model *m = &s->source;

@@ -68,7 +68,7 @@ static struct uploader_status wait_state(enum uploader_state state)
 	return status;
 }
 
-/* What the source has lost of it is lost for good. */
+/* Discards the segment's lost tail for good. */
 static int give_up(const struct uuid *uuid)
 {
 	struct source_segment seen = {0};
@@ -334,7 +334,9 @@ START_TEST(a_segment_that_comes_back_is_compared)
 		ck_assert_ptr_nonnull(strstr(err.text, uuid_format(&log_uuid, text)));
 		ck_assert_uint_eq(objects_of(&log_uuid), objects);
 	}
-	/* What is not known yet to be the same is not known after a restart either. */
+	/*
+	 * A segment that is not yet verified against the remote stays unverified after a restart.
+	 */
 	stop();
 	start();
 	ck_assert_int_eq(uploader_flush(uploader, 100000, NULL, &err), -EROFS);
@@ -422,7 +424,7 @@ START_TEST(a_journal_that_was_cut_makes_no_stranger)
 	ck_assert_uint_eq(wait_state(UPLOADER_IDLE).root_seq, 5);
 	stop();
 
-	/* What was lost here before that is still known to be. */
+	/* A loss recorded before the truncation is still known. */
 	lose(foreign_number, 32036);
 	do { /* until the journal knows it */
 		start();
@@ -593,7 +595,7 @@ START_TEST(a_repair_keeps_in_the_remote_what_was_lost_locally)
 	ck_assert_int_eq(block_store_get(remote, keys[0], after, BLOCK, &head, NULL), 0);
 	ck_assert(memcmp(before, after, BLOCK) == 0);
 
-	/* Nor does it fill a gap there with what came here instead. */
+	/* Nor does a repair fill a gap in the remote with the bytes that replaced the lost ones. */
 	ck_assert_int_eq(block_store_delete(remote, keys[1], NULL), 0);
 	repair_remote();
 	ck_assert_int_eq(block_store_head(remote, keys[1], &head, NULL), -ENOENT);
@@ -601,7 +603,10 @@ START_TEST(a_repair_keeps_in_the_remote_what_was_lost_locally)
 }
 END_TEST
 
-/* Nor does it overwrite what another segment of that name has there, of which the journal did not hear. */
+/*
+ * A repair does not overwrite the objects of an earlier segment with the same UUID, which the
+ * journal does not know.
+ */
 START_TEST(a_repair_keeps_in_the_remote_what_was_removed_locally)
 {
 	static uint8_t before[BLOCK], after[BLOCK];

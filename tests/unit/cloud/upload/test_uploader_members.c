@@ -209,7 +209,7 @@ static void act(void)
 
 /* ---- What must hold -------------------------------------------------------------------------- */
 
-/* With ALL, the remote has what a majority has. Else it has no more than that. */
+/* The remote has at most what a majority has; with ALL, exactly that. */
 static void check_remote(bool all)
 {
 	const struct source_model *m = &world.writer->source;

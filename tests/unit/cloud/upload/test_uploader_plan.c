@@ -161,7 +161,9 @@ START_TEST(test_unreachable)
 }
 END_TEST
 
-/* What comes back may be another disk at the same mountpoint: it is looked at before anything is put there. */
+/*
+ * After an outage another disk may be at the same mountpoint: the remote is checked before any put.
+ */
 START_TEST(test_back_again)
 {
 	struct rig rig;
@@ -320,7 +322,10 @@ START_TEST(test_unreadable)
 	ck_assert_uint_eq(upload_table_find(table, &uuid)->listed, 2 * BLOCK);
 	ck_assert_uint_eq(table->segments[0].listed, 0);
 	ck_assert_uint_eq(rig.writer.plan->backoff.damage.broken, 1);
-	/* Nor what others get later, however little; but no root, which may need what is not there. */
+	/*
+	 * Later appends to other segments are uploaded, however small; but no root, which may need
+	 * the missing bytes.
+	 */
 	source_model_append(&rig.source, other, 10);
 	source_model_publish(&rig.source, other);
 	run_for(&rig, 3 * INTERVAL_MS / 1000);
@@ -333,7 +338,7 @@ START_TEST(test_unreadable)
 	ck_assert_uint_eq(table->segments[0].listed, 2 * BLOCK);
 	ck_assert_uint_eq(rig.writer.plan->chain.root.seq, 1);
 
-	/* One that is removed is no trouble any more. */
+	/* A removed segment no longer counts as broken. */
 	source_model_append(&rig.source, rig.log, BLOCK);
 	rig.source.segments[0].unreadable = true;
 	run(&rig);
@@ -421,7 +426,10 @@ START_TEST(test_many_small_rounds)
 }
 END_TEST
 
-/* Behind an import that takes hours small changes go up and are listed; the root waits for all it needs. */
+/*
+ * During an import that takes hours, small changes are uploaded and listed; the root waits for all
+ * that it needs.
+ */
 START_TEST(test_small_behind_large)
 {
 	struct rig rig;
@@ -514,7 +522,7 @@ START_TEST(test_strange_block)
 }
 END_TEST
 
-/* A part goes when its blocks are there, and a manifest says so. */
+/* A part may be evicted once its blocks are uploaded and a manifest lists them. */
 START_TEST(test_parts_that_may_go)
 {
 	struct rig rig;
@@ -856,7 +864,7 @@ START_TEST(test_scan_without_memory)
 	writer_kill(&rig.writer);
 	writer_start(&rig.writer, &rig.source, rig.net, source_model_uuid(9), 2, false);
 	struct upload_plan *plan = rig.writer.plan;
-	run(&rig); /* nothing to upload: the remote is looked at, no more */
+	run(&rig); /* nothing to upload: the remote is only checked */
 	ck_assert_int_eq(plan->phase, PHASE_CLAIM);
 	ck_assert_uint_eq(plan->manifests, 0);
 

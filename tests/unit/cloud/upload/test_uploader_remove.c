@@ -55,7 +55,7 @@ static void need(struct head *head, uint32_t number)
 	head->lengths[head->count++] = world.source.segments[number - 1].info.durable;
 }
 
-/* A Head that needs most of what is there; the rest goes. */
+/* Writes a log header that needs most of the segments, and removes the rest. */
 static void checkpoint(void)
 {
 	struct source_model *m = &world.source;
@@ -75,7 +75,7 @@ static void checkpoint(void)
 	}
 }
 
-/* One that was removed is copied in again, with the same bytes. */
+/* Imports a removed segment again, with the same bytes. */
 static void bring_back(void)
 {
 	struct source_model *m = &world.source;
@@ -318,7 +318,10 @@ static uint64_t first_manifest(void)
 	return first;
 }
 
-/* Those before the last full list go when that is old enough. A copy of the store from before that finds out that it is one. */
+/*
+ * Manifests before the last full list are deleted once it is old enough. An older copy of the store
+ * detects that it is stale.
+ */
 START_TEST(test_old_manifests)
 {
 	static struct source_model copy;
@@ -355,7 +358,7 @@ START_TEST(test_old_manifests)
 }
 END_TEST
 
-/* What waits for its deletion is known without the journal, too. */
+/* Pending deletions are found without the journal too. */
 START_TEST(test_journal_lost)
 {
 	struct uuid goes = source_model_uuid(7), stays = source_model_uuid(8);
@@ -387,7 +390,7 @@ START_TEST(test_journal_lost)
 }
 END_TEST
 
-/* Of a corrupt segment the source tells nothing. The remote may have the only good copy. */
+/* The source does not list a corrupt segment, but the remote may have its only good copy. */
 START_TEST(test_damaged)
 {
 	struct uuid damaged = source_model_uuid(7), other = source_model_uuid(8);

@@ -19,7 +19,7 @@ struct side {
 	struct uuid store;
 	bool alive, take_over, appends_foreign;
 	uint32_t log;
-	/* Of lives that are over. */
+	/* What was confirmed to earlier runs. */
 	uint64_t confirmed[4096];
 	struct hash confirmed_hash[4096];
 	size_t confirmed_count;
@@ -173,7 +173,10 @@ static void check_restore(void)
 	int r = restore_point_find(&world.remote->base, false, &err, &point);
 	if (r == -ENOENT)
 		return;
-	/* Two copies whose clients wrote to the same foreign segment: told, never mixed. */
+	/*
+	 * If the clients of two copies wrote to the same client segment, that is reported; their
+	 * bytes are never mixed.
+	 */
 	if (r == -EBADMSG && world.kind == FORK)
 		return;
 	ck_assert_msg(r == 0, "seed %llu: %s", (unsigned long long)world.seed, err.text);

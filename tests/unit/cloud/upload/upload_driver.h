@@ -191,7 +191,7 @@ static inline struct watch_store *watch_new(void)
 
 struct writer {
 	struct source_model *source;
-	struct block_store *net; /* what it sees of the remote; not its own */
+	struct block_store *net; /* its connection to the remote; borrowed */
 	struct uuid store;
 	struct upload_plan *plan;
 	struct upload_io io;
@@ -211,7 +211,7 @@ static inline int load_one(void *arg, const void *record, size_t size)
 	return r;
 }
 
-/* OPTIONS says who the writer is; what all writers have in common is filled in here. */
+/* OPTIONS identifies the writer; the common options are filled in here. */
 static inline void writer_start_with(struct writer *w, struct source_model *source,
 				     struct block_store *net, struct upload_plan_options options)
 {
@@ -339,7 +339,7 @@ static inline int assemble_one(void *arg, const char *text, uint64_t size)
 	}
 	if (from > a->length || from + size <= a->length)
 		return 0;
-	/* Sanitizers look at each byte of a buffer: it is no larger than it has to be. */
+	/* Sanitizers check each byte of a buffer, so keep it small. */
 	a->data = realloc(a->data, from + size);
 	ck_assert_ptr_nonnull(a->data);
 	size_t got = 0;
@@ -354,7 +354,7 @@ static inline int assemble_one(void *arg, const char *text, uint64_t size)
 	return 0;
 }
 
-/* What `cat` of a segment's objects by offset gives, which is what a bare restore does. */
+/* Concatenates a segment's objects by offset, as a restore without protofs would. */
 static inline struct assembly assemble(struct block_store *store, const struct uuid *uuid)
 {
 	char text[UUID_TEXT_LENGTH + 1], prefix[64];

@@ -219,7 +219,7 @@ START_TEST(test_descriptors)
 }
 END_TEST
 
-/* What root makes in the store of another user must not lock that user out. */
+/* Files that root creates in another user's store must not lock that user out. */
 START_TEST(test_owner)
 {
 	static const char *const names[] = {"new", "replaced", "d", "d/below", "lock"};
@@ -615,7 +615,7 @@ static void stop_the_clock(void)
 	posix_disk_of(disk)->clock = &fake.clock;
 }
 
-/* In how many system calls a long write goes out. */
+/* Returns the number of system calls that a long write takes. */
 static int calls_of_long_write(struct disk_file *file, char *data, uint64_t offset)
 {
 	fault(CALL_PWRITEV, 0, 0, 0);

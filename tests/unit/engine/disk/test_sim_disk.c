@@ -121,7 +121,10 @@ START_TEST(test_unflushed_tears)
 }
 END_TEST
 
-/* Of two unflushed versions of a sector any may be there, the one before them too; after the flush only the last. */
+/*
+ * After two unflushed writes a sector may hold either version, or the one before; after the flush,
+ * only the last.
+ */
 START_TEST(test_versions)
 {
 	unsigned seen[3] = {0};
@@ -176,7 +179,7 @@ START_TEST(test_sizes)
 }
 END_TEST
 
-/* What was cut off never comes back once the cut is stable; before, it may. */
+/* Truncated bytes may reappear until the truncation is stable, but never afterwards. */
 START_TEST(test_truncate)
 {
 	unsigned old = 0;
@@ -462,7 +465,10 @@ START_TEST(test_faults)
 }
 END_TEST
 
-/* What a failed flush has lost no later flush brings back, though reads show it: the trap that fsync is. */
+/*
+ * Data that a failed flush has lost is not made durable by a later flush, although reads still show
+ * it.
+ */
 START_TEST(test_failed_flush)
 {
 	unsigned lost = 0;

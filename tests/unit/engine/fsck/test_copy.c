@@ -164,7 +164,10 @@ static void all_is_gone(void)
 	}
 }
 
-/* In the middle of the last part. If that is open, later commits tell that it was acknowledged. */
+/*
+ * Flips a byte in the middle of the last part. If the part is open, later commits prove that it was
+ * acknowledged.
+ */
 static void a_byte_is_wrong(void)
 {
 	char path[DISK_PATH_MAX];
@@ -325,7 +328,7 @@ START_TEST(nothing_is_discarded_while_the_copy_is_unreachable)
 }
 END_TEST
 
-/* As much as there is; the rest is lost, and told. */
+/* The copy restores as much as it has; the rest is reported as lost. */
 START_TEST(what_no_copy_has_is_discarded)
 {
 	struct engine_fsck_result result;

@@ -110,7 +110,10 @@ static enum engine_class class_of_number(uint32_t number)
 	return info.class;
 }
 
-/* What the catalogue has lost at its end may as well be torn, but for the files: their records were durable before them. */
+/*
+ * A lost end of the catalogue could pass for a torn tail, except that the files exist: their
+ * records were durable before them.
+ */
 START_TEST(files_without_a_record_are_damage)
 {
 	struct superblock sb;
@@ -138,7 +141,7 @@ START_TEST(files_without_a_record_are_damage)
 }
 END_TEST
 
-/* Of the second segment of a UUID whose first one never began, but is in the catalogue. */
+/* A second segment with the UUID of one that is in the catalogue but was never begun. */
 START_TEST(a_record_that_was_never_begun_gives_way)
 {
 	struct superblock sb;
@@ -258,7 +261,10 @@ static double seconds_for(uint32_t records, uint32_t dirs)
 	return (double)(clock() - begin) / CLOCKS_PER_SEC;
 }
 
-/* Each directory looks for its record. If it went through all of them, both would take ten times as long as one and the other. */
+/*
+ * Each directory is matched with its record. With a linear search, both together would take ten
+ * times as long as each alone.
+ */
 START_TEST(the_work_grows_as_the_number_of_segments)
 {
 	struct disk_ops ops = *disk->ops;

@@ -1,6 +1,6 @@
 /*
- * What a repair must not lose: bytes were acknowledged, something beside them has rotted, and `fsck --repair`, twice where that
- * matters, and the next mount leave them where they were.
+ * What a repair must not lose: bytes were acknowledged, neighbouring data is corrupt, and both
+ * `fsck --repair` (run twice where that matters) and the next mount must keep them.
  */
 #include <check.h>
 #include <errno.h>
@@ -189,7 +189,7 @@ static int read_source(void *arg, void *data, size_t size, uint64_t offset)
 	return 0;
 }
 
-/* Its last record that verifies is the one that an import leaves which a crash cuts short. */
+/* The last valid record is the one that an interrupted import would leave. */
 START_TEST(an_import_outlives_its_record)
 {
 	ck_assert_int_eq(engine_import_from(e, &uuid, PIECE, read_source, NULL, NULL), 0);
@@ -234,8 +234,9 @@ static void fsck_without_a_list(void)
 }
 
 /*
- * The last record that verifies says that the segment ends where it ended once. I: 1: the store was killed, and nothing tells that
- * the records behind were acknowledged; 2: the disk refuses once to list the segment's parts.
+ * The last valid record has an earlier length of the segment. _i == 1: the store was killed, and
+ * nothing proves that the later records were acknowledged; 2: listing the segment's parts fails
+ * once.
  */
 START_TEST(a_segment_outgrows_its_record)
 {
@@ -316,8 +317,8 @@ START_TEST(a_removed_segment_stays_so)
 END_TEST
 
 /*
- * The records are lost that say that a segment was removed and forgotten. I: what came after it has 0: its UUID; 1: its number; 2: its
- * UUID, and no record either.
+ * The records of a segment's removal are lost. Its successor has, by _i: 0: its UUID; 1: its
+ * number; 2: its UUID, and no record either.
  */
 START_TEST(the_later_owner_wins)
 {
@@ -454,7 +455,10 @@ START_TEST(a_part_that_was_just_sealed_stays)
 }
 END_TEST
 
-/* The catalogue does not know that the first part was sealed, but its file does. I: that part's table is damaged or lost. */
+/*
+ * The catalogue does not know that the first part was sealed, but its file shows it. By _i, that
+ * part's table is corrupt or lost.
+ */
 START_TEST(a_part_that_has_lost_its_table_stays)
 {
 	make_two_parts();
@@ -505,7 +509,7 @@ START_TEST(a_sealed_part_without_a_table_is_repaired)
 }
 END_TEST
 
-/* The bytes in which the next frame's header begins are lost: I: rotted or cut off. */
+/* The bytes where the next frame's header begins are lost: by _i, corrupt or truncated. */
 START_TEST(an_unreadable_page_keeps_no_store_from_opening)
 {
 	struct iovec iov = {.iov_base = (char[]){0, 0, 0, 0}, .iov_len = 4};
@@ -575,7 +579,7 @@ START_TEST(a_second_cut_keeps_what_the_first_one_did)
 }
 END_TEST
 
-/* The file ends within its table: no entry tells how much there was behind the first one. */
+/* The file ends within its table: no entry shows how much data followed the first one. */
 START_TEST(a_cut_keeps_what_no_entry_speaks_of)
 {
 	char path[DISK_PATH_MAX], text[UUID_TEXT_LENGTH + 1];
@@ -602,7 +606,10 @@ END_TEST
 
 /* ---- Roots ---------------------------------------------------------------------------------- */
 
-/* The newest root went out together with bytes that are lost. I: it points elsewhere, and stays the newest. */
+/*
+ * The newest root was committed together with bytes that are now lost. _i == 1: it points into
+ * another segment, and stays the newest.
+ */
 START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 {
 	append(&other, 0);
@@ -628,8 +635,9 @@ START_TEST(an_acknowledged_root_whose_bytes_are_lost_is_repaired)
 END_TEST
 
 /*
- * A publication was acknowledged together with bytes of a segment that has rotted since, and the store was killed: damage makes no
- * publication a torn one. I: 1: the root before it has lost bytes as well.
+ * A publication was acknowledged together with bytes that have since become corrupt, and the store
+ * was killed. The root must not be taken for a torn one. _i == 1: the previous root has lost bytes
+ * too.
  */
 START_TEST(damage_makes_no_root_a_torn_one)
 {
@@ -718,8 +726,8 @@ START_TEST(a_torn_root_is_passed_over_with_all_that_is_lost_before_it)
 END_TEST
 
 /*
- * The disk has lost the tails that the two newest roots went out with. The last one may be a torn one, and is cut; the one before
- * it was acknowledged.
+ * The disk has lost the tails that were committed with the two newest roots. The last root may be
+ * torn, and is dropped; the one before it was acknowledged.
  */
 static void lose_tails_of_two_roots(void)
 {
@@ -780,8 +788,8 @@ START_TEST(a_full_disk_costs_no_root)
 END_TEST
 
 /*
- * The newest root points into a segment whose record is lost, and an older one has lost its bytes. I: the store was 0: closed; 1:
- * killed.
+ * The newest root points into a segment whose record is lost, and an older one has lost its bytes.
+ * _i == 0: the store was closed; 1: killed.
  */
 START_TEST(a_segment_that_is_taken_in_counts_for_the_roots)
 {

@@ -17,7 +17,7 @@ enum { SEEN_MAX = 20000 };
 static struct disk *disk;
 static const struct uuid store = {{1, 2, 3, 4}};
 
-/* What catalogue_open told. */
+/* The records that catalogue_open reported. */
 static struct catalogue_record seen[SEEN_MAX];
 static size_t seen_count;
 
@@ -271,7 +271,7 @@ START_TEST(every_flipped_byte_is_damage)
 					: i - (i - CATALOGUE_HEADER_SIZE) % CATALOGUE_RECORD_SIZE;
 		(void)snprintf(at, sizeof(at), "byte %llu ", (unsigned long long)slot);
 		ck_assert_msg(strstr(err.text, at), "%s: %s", at, err.text);
-		/* What is not hit is still told. */
+		/* The undamaged records are still reported. */
 		ck_assert_uint_eq(seen_count, i < CATALOGUE_HEADER_SIZE ? 3 : 2);
 		flip(i, i % 8);
 	}
@@ -297,7 +297,10 @@ START_TEST(damage_opens_read_only)
 }
 END_TEST
 
-/* Without a mark, what is wrong with the last record reads as torn: it goes, the others stay. */
+/*
+ * Without a mark, damage to the last record reads as a torn tail: that record is dropped, the
+ * others stay.
+ */
 START_TEST(a_torn_last_record_is_cut)
 {
 	for (unsigned i = 0; i < CATALOGUE_RECORD_SIZE; i++) {
@@ -433,7 +436,9 @@ START_TEST(it_is_compacted)
 	for (unsigned i = 0; i < 10; i++)
 		ck_assert_uint_eq(seen[i].length, 4990 + i);
 
-	/* What was there at birth has a witness: the header. */
+	/*
+	 * The header counts the records that the file was created with, so their loss is detected.
+	 */
 	flip(catalogue_slot_offset(9), 1);
 	ck_assert_int_eq(look(NULL), -EBADMSG);
 }

@@ -1,7 +1,7 @@
 /*
  * The catalogue and the superblock on a disk that fails: power cut after every operation, every
  * call failing in turn, every allocation failing in turn. The rule is one: what was acknowledged is
- * there, what is there was asked for.
+ * there, and what is there was submitted.
  */
 #include <check.h>
 #include <errno.h>

@@ -48,7 +48,7 @@ static void teardown(void)
 	disk_free(disk);
 }
 
-/* What a load told, as text: records are words. */
+/* The records that a load reported, as words of a text. */
 static char told[4096];
 
 static int tell(void *arg, const void *record, size_t size)
@@ -196,7 +196,10 @@ START_TEST(a_last_record_that_is_cut_at_any_byte_is_none)
 }
 END_TEST
 
-/* The file holds "one", "two" and "three"; any flipped bit is either told, or in the last record. */
+/*
+ * The file holds "one", "two" and "three"; any flipped bit is either reported, or in the last
+ * record.
+ */
 START_TEST(a_flipped_bit_anywhere_before_the_last_record_is_damage)
 {
 	uint64_t last = JOURNAL_HEADER_SIZE + journal_record_span(3) + journal_record_span(3);
@@ -400,7 +403,7 @@ END_TEST
 
 /*
  * The power fails after every operation: acknowledged records are there, in order; at most the one
- * that was under way is there too. A replacement is there or is not.
+ * in flight is there too. A replacement is atomic.
  */
 static bool is_possible(const char *found, const char *acknowledged, const char *under_way)
 {

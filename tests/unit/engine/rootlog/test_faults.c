@@ -135,7 +135,7 @@ static void check_survivor(struct disk *disk, const struct run *before, bool cut
 	}
 	run.acknowledged = root_log_last(run.log, &record) == 0 ? record.root.seq : 0;
 	run.tried = run.acknowledged;
-	/* A short life may end before it has flushed by chance what the one before it left. */
+	/* A short run may end before it happens to flush what the previous run left. */
 	ck_assert_uint_eq(work(&run, seed % 3 ? 1 + (unsigned)(seed % 5) : 45, false), 0);
 
 	struct run again = run;
@@ -228,7 +228,7 @@ START_TEST(power_cuts_around_a_gap)
 }
 END_TEST
 
-/* Also while the log is made: either there is none, or a whole one. */
+/* A power cut during creation leaves either no log or a complete one. */
 START_TEST(power_cut_during_create)
 {
 	for (uint64_t n = 0;; n++) {

@@ -295,7 +295,10 @@ START_TEST(every_flipped_byte_behind_the_end_is_harmless)
 }
 END_TEST
 
-/* A record went out after the flush of the one before: of two that are torn, one was acknowledged. */
+/*
+ * Each record is written after the flush of its predecessor, so of two torn records one was
+ * acknowledged.
+ */
 START_TEST(a_damaged_block_at_the_end_is_no_torn_record)
 {
 	enum { GARBAGE = 2 * ROOT_LOG_RECORD_SIZE };
@@ -597,7 +600,7 @@ START_TEST(a_failed_publication_moves_to_a_new_file)
 }
 END_TEST
 
-/* What happens right before the next file is opened. */
+/* A hook that runs just before the next file is opened. */
 static int (*before_open)(void);
 static const struct disk_ops *memory_ops;
 
@@ -1082,7 +1085,10 @@ static int refuse_some(struct disk_file *file, void *data, size_t size, uint64_t
 	return plain_ops->read(file, data, size, offset, ret);
 }
 
-/* Beside a damaged record the Nth read fails, and with it I in a row: no other record is lost for it. */
+/*
+ * Next to a damaged record, _i reads in a row fail from the Nth on: no other record may be lost
+ * because of that.
+ */
 START_TEST(a_read_that_fails_for_a_while_costs_no_root)
 {
 	const uint64_t lost = 30, last = 70;

@@ -92,7 +92,7 @@ START_TEST(test_bound)
 	ck_assert_ptr_null(strstr(all, what));
 	(void)snprintf(what, sizeof(what), "number %d.", 2 * FS_ERRORS_MAX);
 	ck_assert_ptr_nonnull(strstr(all, what));
-	/* What is counted in a full ring pushes nothing out. */
+	/* Counting a repeat in a full ring displaces no entry. */
 	ck_assert(!add(-EIO, what, 2));
 	(void)snprintf(what, sizeof(what), "number %d.", 2 * FS_ERRORS_MAX + 1);
 	ck_assert_ptr_nonnull(strstr(shown(), what));

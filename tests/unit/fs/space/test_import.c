@@ -33,7 +33,7 @@ static void store_close(void)
 	engine = NULL;
 }
 
-/* What comes next goes to another segment. */
+/* Later records are appended to a new segment. */
 static void store_reopen(void)
 {
 	store_close();
@@ -219,7 +219,10 @@ START_TEST(changes_count_in_their_order)
 }
 END_TEST
 
-/* What is before a reset and not copied behind it does not count, also if the frame that removed it is lost. */
+/*
+ * Records before a reset that are not copied after it are void, even if the frame that removed them
+ * is lost.
+ */
 START_TEST(a_reset_ends_what_was_before)
 {
 	append("set", 1, "zombie", "old");
@@ -299,7 +302,7 @@ START_TEST(damage_waits_to_be_accepted)
 }
 END_TEST
 
-/* What the catalogue has lost may hold a newer content. */
+/* A segment that the catalogue has lost may hold newer content. */
 START_TEST(a_lost_catalogue_is_damage)
 {
 	static const uint8_t zeros[128];
@@ -353,7 +356,7 @@ END_TEST
 
 static struct remote_model remote;
 static struct uuid away;    /* a segment that ... */
-static unsigned away_reads; /* ... so many reads do not reach */
+static unsigned away_reads; /* ... this many reads cannot reach */
 static int away_error;
 
 static int read_cloud(struct remote_reader *reader, const struct uuid *segment, void *data,
@@ -394,7 +397,10 @@ static void clone_store(struct remote_reader *reader)
 	ck_assert_int_eq(engine_make_clone(engine, NULL, NULL), 0);
 }
 
-/* What the cloud does not give now is not lost: nothing is made of the rest, and a later mount has it all. */
+/*
+ * Data that the remote cannot deliver now is not lost: nothing is imported, and a later mount
+ * imports all of it.
+ */
 START_TEST(a_clone_waits_for_its_cloud)
 {
 	/* A host that is silent, a disk that is not mounted, a key that is not valid now. */
@@ -537,7 +543,7 @@ START_TEST(garbage_collection_removes_the_old_segments)
 		ck_assert_uint_eq(count_files(), 2);
 		remount();
 	}
-	/* When nothing of it is needed, it goes. */
+	/* The segment is removed once none of its data is live. */
 	ck_assert_int_eq(tree_unlink(tree(), TREE_SPACE, "large"), 0);
 	ck_assert_int_eq(tree_unlink(tree(), TREE_SPACE, "small"), 0);
 	ck_assert_int_eq(tree_collect(tree(), true), 0);
@@ -550,7 +556,7 @@ END_TEST
 
 /* ---- Power cuts ----------------------------------------------------------------------------- */
 
-/* Whenever the power goes during the first mount, the next one has them all. */
+/* Wherever the power fails during the first mount, the next mount has all the files. */
 START_TEST(a_crash_loses_nothing)
 {
 	char name[32];
@@ -589,7 +595,10 @@ START_TEST(a_crash_loses_nothing)
 }
 END_TEST
 
-/* Wherever the memory ends: what is in the log by then is no reason to leave the rest. */
+/*
+ * Wherever an allocation fails, a partial import in the log must not keep the rest from being
+ * imported.
+ */
 START_TEST(half_an_import_is_finished_by_the_next_mount)
 {
 	const struct fs_options options = {.mountpoint = "/nonexistent", .store = "test"};

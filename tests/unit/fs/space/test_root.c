@@ -1,4 +1,7 @@
-/* A rename over space_root has two parts, the root and the name that goes; what counts is the root. */
+/*
+ * A rename over space_root has two parts, publishing the root and removing the old name; the root
+ * decides the result.
+ */
 #include <check.h>
 #include <stdio.h>
 #include <stdlib.h>

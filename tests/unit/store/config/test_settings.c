@@ -98,7 +98,7 @@ START_TEST(what_is_saved_is_loaded)
 }
 END_TEST
 
-/* One that the setting NAME takes, whose ARGUMENT's kind is that. */
+/* A valid value for the setting NAME, whose kind is given by ARGUMENT. */
 static const char *some_value(const char *name, const char *argument)
 {
 	static const struct {
@@ -233,7 +233,7 @@ START_TEST(a_file_of_before_keeps_its_meaning)
 		ck_assert_uint_eq(settings.upload_interval_ms, 60);
 		ck_assert_str_eq(settings.unit_missing, "upload_interval");
 
-		/* It is written so that it is read back without a look at the disk. */
+		/* The saved form can be parsed without accessing the filesystem. */
 		ck_assert_int_eq(settings_save(store, &settings, &err), 0);
 		settings_done(&settings);
 		ck_assert_int_eq(settings_load(store, &settings, &err), 0);
