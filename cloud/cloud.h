@@ -28,9 +28,8 @@
 MUST_CHECK int block_store_memory_new(uint64_t size_max, struct block_store **ret);
 
 /*
- * `file:///DIR`, an existing directory, opened once and then used only by descriptor. Several
- * processes may use one. -ENOENT,
- * -ENOTDIR, -EACCES and the like: ERR names DIR.
+ * `file:///DIR`, an existing directory. Several processes may use one. If DIR is later moved or
+ * deleted, it is awaited as below. -ENOENT, -ENOTDIR, -EACCES and the like: ERR names DIR.
  */
 MUST_CHECK int block_store_dir_open(const char *dir, struct reterr *err, struct block_store **ret);
 /*

@@ -435,7 +435,7 @@ static void dir_free(struct block_store *base)
 	struct dir_store *store = block_dir_of(base);
 	if (store->dir_fd >= 0)
 		(void)close(store->dir_fd);
-	free(store->awaited);
+	free(store->path);
 	free(store);
 }
 
@@ -475,16 +475,26 @@ static void remove_leftovers(int dir_fd)
 	}
 }
 
+/* False once the directory was renamed, deleted or hidden by a mount, or its filesystem has died. */
+static bool is_at_path(const struct dir_store *store)
+{
+	const int fd = atomic_load(&store->dir_fd);
+	struct stat named, open;
+
+	return fd >= 0 && stat(store->path, &named) == 0 && fstat(fd, &open) == 0 &&
+	       named.st_dev == open.st_dev && named.st_ino == open.st_ino;
+}
+
 /*
- * Looks for a directory that is known to hold objects. An unmounted mount point looks like an empty
- * remote, and the uploader would then copy everything to the very disk that it should protect. Once
- * found, the descriptor keeps the filesystem busy; if that fails anyway, a later mount replaces it.
+ * Opens the directory that the path names now, provided that it holds objects. An unmounted mount
+ * point looks like an empty remote, and the uploader would then copy everything to the very disk
+ * that it should protect.
  */
-static int find_awaited(struct dir_store *store, struct reterr *err)
+static int reopen(struct dir_store *store, struct reterr *err)
 {
 	int none = -1;
 	CLEANUP(fd_close)
-	int fd = open(store->awaited, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int fd = open(store->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	int r = fd < 0 || faccessat(fd, "roots", F_OK, 0) < 0 ? -errno : 0;
 	if (r == -ENOENT)
 		return reterr_set(
@@ -494,9 +504,9 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 			"resumes. Only if that is permanently lost and this store owns it, "
 			"create the directory \"roots\" in it: everything on this disk is "
 			"then uploaded again",
-			store->awaited);
+			store->path);
 	if (r < 0)
-		return fail(store, err, r, "open the directory", store->awaited);
+		return fail(store, err, r, "open the directory", store->path);
 	remove_leftovers(fd);
 	int found = fd_take(&fd);
 	if (atomic_compare_exchange_strong(&store->dir_fd, &none, found))
@@ -504,7 +514,7 @@ static int find_awaited(struct dir_store *store, struct reterr *err)
 	/* dup3() keeps the descriptor number valid for calls in progress. */
 	r = dup3(found, none, O_CLOEXEC) < 0 ? -errno : 0;
 	(void)close(found);
-	return r < 0 ? fail(store, err, r, "open the directory", store->awaited) : 0;
+	return r < 0 ? fail(store, err, r, "open the directory", store->path) : 0;
 }
 
 int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err)
@@ -513,46 +523,47 @@ int block_dir_admit(struct dir_store *store, const char *key, struct reterr *err
 		return reterr_set(err, -ECANCELED, "the cloud was stopped");
 	if (key && block_check_key(key, err) < 0)
 		return -EINVAL;
-	if (!store->awaited || (atomic_load(&store->dir_fd) >= 0 && !atomic_load(&store->failed)))
+	if (is_at_path(store) && !(store->awaited && atomic_load(&store->failed)))
 		return 0;
 	atomic_store(&store->failed, false);
-	int r = find_awaited(store, err);
+	int r = reopen(store, err);
 	if (r < 0)
 		atomic_store(&store->failed, true);
 	return r;
 }
 
-int block_store_dir_open(const char *dir, struct reterr *err, struct block_store **ret)
+/* Takes FD, which is -1 for an awaited directory. */
+static int store_new(const char *dir, int fd, struct reterr *err, struct block_store **ret)
 {
 	struct dir_store *store = calloc(1, sizeof(*store));
-	if (!store)
-		return reterr_set(err, -ENOMEM, "no memory");
-	store->base.ops = &dir_ops;
-	store->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (store->dir_fd < 0) {
-		int r = -errno;
+	char *path = strdup(dir);
+	if (!store || !path) {
 		free(store);
-		return reterr_set(err, r, "cannot open the directory %s: %s", dir, strerror(-r));
+		free(path);
+		fd_close(&fd);
+		return reterr_set(err, -ENOMEM, "no memory");
 	}
-	remove_leftovers(store->dir_fd);
+	store->base.ops = &dir_ops;
+	store->dir_fd = fd;
+	store->path = path;
+	store->awaited = fd < 0;
 	*ret = &store->base;
 	return 0;
 }
 
+int block_store_dir_open(const char *dir, struct reterr *err, struct block_store **ret)
+{
+	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd < 0)
+		return reterr_set(err, -errno, "cannot open the directory %s: %s", dir,
+				  strerror(errno));
+	remove_leftovers(fd);
+	return store_new(dir, fd, err, ret);
+}
+
 int block_store_dir_await(const char *dir, struct reterr *err, struct block_store **ret)
 {
-	struct dir_store *store = calloc(1, sizeof(*store));
-	char *awaited = strdup(dir);
-	if (!store || !awaited) {
-		free(store);
-		free(awaited);
-		return reterr_set(err, -ENOMEM, "no memory");
-	}
-	store->base.ops = &dir_ops;
-	store->dir_fd = -1;
-	store->awaited = awaited;
-	*ret = &store->base;
-	return 0;
+	return store_new(dir, -1, err, ret);
 }
 
 void block_store_dir_use_names(struct block_store *base)

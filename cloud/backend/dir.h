@@ -13,11 +13,12 @@ struct dir_store {
 	struct block_store base;
 	/*
 	 * Set by open or, for an awaited directory, by the first call that finds it. The number
-	 * never changes; dup3() replaces its file after the filesystem was mounted again.
+	 * never changes; dup3() replaces its file when PATH names another directory.
 	 */
 	atomic_int dir_fd;
-	char *awaited;            /* path to look for; NULL: opened at once */
-	atomic_bool failed;       /* the next call must reopen the directory */
+	char *path;
+	bool awaited;             /* it is known to hold objects */
+	atomic_bool failed;       /* if AWAITED, the next call must reopen the directory */
 	atomic_ulong temporaries; /* counter for temporary file names */
 	atomic_bool stopped;
 	bool named_only; /* set before the first use */
