@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <time.h>
@@ -11,6 +12,7 @@
 #include "base/digits.h"
 
 enum { NS_PER_S = 1000000000, MINUTE = 60, HOUR = 3600, DAY = 86400, WEEK = 7 * DAY };
+enum { TEXT_SIZE_MAX = 64 };
 
 #define SECONDS_MAX (INT64_MAX / NS_PER_S)
 
@@ -178,16 +180,19 @@ static bool take_clock(const char **at, struct civil *civil)
 	const char *next = skip(*at);
 	int hour, minute = 0, second = 0;
 
-	if (take_word(at, "noon")) {
-		civil->clock_s = 12 * HOUR;
+	const bool noon = take_word(at, "noon");
+	if (noon || take_word(at, "midnight")) {
+		civil->clock_s = noon ? 12 * HOUR : 0;
 		return true;
 	}
+	/* The names of snapshots have HH-MM-SS. */
+	const char separator = strspn(next, "0123456789-") == strlen("HH-MM-SS") ? '-' : ':';
 	if (!take_digits(&next, 1, 2, &hour))
 		return false;
-	const bool has_minute = take_char(&next, ':');
+	const bool has_minute = take_char(&next, separator);
 	if (has_minute && !take_digits(&next, 2, 2, &minute))
 		return false;
-	if (take_char(&next, ':')) {
+	if (take_char(&next, separator)) {
 		if (!take_digits(&next, 2, 2, &second))
 			return false;
 		civil->ns = fraction(&next, ".,");
@@ -267,12 +272,32 @@ static bool take_day(const char **at, struct civil *civil)
 	return civil->yesterday || take_word(at, "today");
 }
 
+/* date(1) prints the clock and the zone between day and year. Returns TEXT with the year first. */
+static const char *year_first(const char *text, char ret[static TEXT_SIZE_MAX])
+{
+	const char *year = strrchr(text, ' ');
+	const char *clock = strptime(text, "%b %d ", &(struct tm){0});
+
+	if (!clock || !year || year < clock || strspn(year + 1, "0123456789") != 4 ||
+	    *skip(year + 5) || strlen(text) + 1 >= TEXT_SIZE_MAX)
+		return text;
+	(void)snprintf(ret, TEXT_SIZE_MAX, "%.*s%.5s %.*s", (int)(clock - text), text, year + 1,
+		       (int)(year - clock), clock);
+	return ret;
+}
+
 static int parse_absolute(const char *at, uint64_t now_ns, uint64_t *ret_ns, struct reterr *err)
 {
+	char reordered[TEXT_SIZE_MAX];
 	struct civil civil = {0};
 
+	const bool has_weekday = take_word(&at, "mon, tue, wed, thu, fri, sat, sun, "
+						"mon tue wed thu fri sat sun");
+	at = year_first(skip(at), reordered);
 	const bool has_day = take_day(&at, &civil);
 	civil.has_date = !has_day && take_date(&at, &civil.date);
+	if (has_weekday && !civil.has_date)
+		return ambiguous(err, "write the date as well as the day of the week");
 	const bool needs_clock = take_word(&at, "t at ,") || !civil.has_date;
 	civil.has_clock = take_clock(&at, &civil);
 	civil.has_zone = take_word(&at, "z utc gmt") ||
