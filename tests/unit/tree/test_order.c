@@ -103,6 +103,13 @@ START_TEST(a_sweep_leaves_bytes_that_wait_for_their_map)
 	ck_assert_int_eq(engine_open(disk, NULL, NULL, &engine), 0);
 	ck_assert_int_eq(tree_open(engine, &options, NULL, &tree), 0);
 	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
+	/* Garbage in the same segment makes it a victim. */
+	for (int i = 0; i < 8; i++) {
+		ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
+		ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
+	}
+	ck_assert_int_eq(tree_unlink(tree, TREE_TOP, wanted.name), 0);
+	ck_assert_int_eq(tree_make(tree, &wanted, &attr), 0);
 	ck_assert_int_eq(tree_write(tree, attr.inode, data, SIZE, 0, 0), 0);
 	ck_assert_int_eq(tree_collect(tree, true), 0);
 	ck_assert_int_eq(tree_sync(tree, attr.inode, NULL, NULL), 0);
