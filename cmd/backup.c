@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/json_writer.h"
 #include "base/utc.h"
@@ -10,6 +11,7 @@
 #include "cmd/subcommand.h"
 #include "codec/text.h"
 #include "process/log.h"
+#include "process/mountinfo.h"
 #include "store/store.h"
 
 struct backup {
@@ -19,7 +21,7 @@ struct backup {
 };
 
 static const struct argp_option backup_options[] = {
-	{"verify", 'V', NULL, 0, "Verify the checksums of the whole copy, not only of new data", 0},
+	{"verify", 'V', NULL, 0, "Verify the whole copy, not only new data, and repair it", 0},
 	{"json", 'j', NULL, 0, "Print the summary as JSON", 0},
 	{0},
 };
@@ -61,6 +63,23 @@ static void print_summary(const struct backup *backup, const struct backup_resul
 		(void)puts("no root yet");
 }
 
+/* Whether DIR lies in WHERE, or in the store that is mounted there. */
+static bool is_inside(const char *dir, const char *where)
+{
+	char *real_dir = realpath(dir, NULL), *real_where = realpath(where, NULL);
+	struct mountinfo mount;
+
+	bool inside = real_dir && real_where && mountinfo_is_below(real_dir, real_where);
+	if (!inside && real_dir && store_find_mount(where, &mount, NULL) == 0) {
+		inside = mountinfo_is_below(real_dir, mount.source) ||
+			 mountinfo_is_below(real_dir, mount.mountpoint);
+		mountinfo_done(&mount);
+	}
+	free(real_dir);
+	free(real_where);
+	return inside;
+}
+
 int subcommand_backup(int argc, char **argv)
 {
 	static const struct argp argp = {
@@ -87,6 +106,10 @@ int subcommand_backup(int argc, char **argv)
 			  store_why(&err, r));
 	else
 		print_summary(&backup, &result);
+	if (r == 0 && is_inside(backup.slots[1], backup.slots[0]))
+		log_warning(
+			"'%s' lies inside the store that it backs up, and would be lost with it",
+			backup.slots[1]);
 	target_close(target);
 	return r < 0 || result.incomplete ? EXIT_CODE_FAILED : EXIT_CODE_DONE;
 }

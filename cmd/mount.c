@@ -54,15 +54,6 @@ static error_t parse_mount(int key, char *arg, struct argp_state *state)
 
 /* ---- Checks --------------------------------------------------------------------------------- */
 
-static bool is_below(const char *path, const char *directory)
-{
-	size_t length = strlen(directory);
-	if (strcmp(directory, "/") == 0)
-		return true;
-	return strncmp(path, directory, length) == 0 &&
-	       (path[length] == '/' || path[length] == '\0');
-}
-
 static int resolve_store(struct mount *mount, struct reterr *err)
 {
 	const char *given = mount->slots[0];
@@ -102,6 +93,8 @@ static void warn(const struct mount *mount)
 			log_warning("%s has no unit and is taken as milliseconds; write it as in "
 				    "500ms or 30s",
 				    names[i]);
+	if (mount->options.snapshot_keep_ms && !mount->options.snapshot_interval_ms)
+		log_warning("snapshot_keep has no effect without snapshot_interval");
 	if (!settings->cloud && !store_is_memory(mount->store) && !mount->options.read_only &&
 	    store_is_in_cloud(mount->store))
 		log_warning("'%s' was uploaded to a cloud and no longer has one: nothing is "
@@ -162,12 +155,17 @@ static int resolve_mountpoint(struct mount *mount, struct reterr *err)
 		return reterr_set(err, -ENOTDIR, "the mountpoint '%.300s' is not a directory",
 				  given);
 	(void)hidden_describe(mount->mountpoint, mount->hidden);
+	const char *cloud = mount->options.settings.cloud;
+	if (cloud && strncmp(cloud, "file://", strlen("file://")) == 0 &&
+	    mountinfo_is_below(cloud + strlen("file://"), mount->mountpoint))
+		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own cloud",
+				  given);
 	if (store_is_memory(mount->store))
 		return 0;
-	if (is_below(mount->store, mount->mountpoint))
+	if (mountinfo_is_below(mount->store, mount->mountpoint))
 		return reterr_set(err, -EINVAL, "the mount at '%.300s' would hide its own store",
 				  given);
-	if (is_below(mount->mountpoint, mount->store))
+	if (mountinfo_is_below(mount->mountpoint, mount->store))
 		return reterr_set(err, -EINVAL, "the mountpoint '%.300s' lies inside the store",
 				  given);
 	return 0;

@@ -132,7 +132,7 @@ static int restore_all(struct restore *restore, struct reterr *err)
 	r = destination_take(&restore->destination, err);
 	if (r < 0)
 		return r;
-	if (!restore->result.has_root)
+	if (restore->result.has_atoms && !restore->result.has_root)
 		log_warning(
 			"'%s' holds no root, so '%s' has none yet: `protofs root ... set` publishes "
 			"one",
@@ -146,6 +146,10 @@ static int open_from(struct restore *restore, struct reterr *err)
 {
 	const char *dir = restore->slots[0];
 
+	if (strncmp(dir, "s3://", strlen("s3://")) == 0)
+		return reterr_set(err, -EINVAL, "that is no directory: use `protofs clone` for it");
+	if (strncmp(dir, "file://", strlen("file://")) == 0)
+		dir += strlen("file://");
 	if (!backup_dir_is_bucket(dir))
 		return restore_from_backup(dir, &restore->options, err, &restore->from);
 	if (backup_dir_is_backup(dir))

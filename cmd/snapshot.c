@@ -195,7 +195,7 @@ static int run_delete(struct target *target, const struct snapshot_args *args, s
 		json_file_name(&w, "name", args->names[i]);
 		json_close(&w, JSON_MAP);
 	}
-	print_end(&print, r);
+	print_end(&print, 0); /* the list of what was deleted is complete even after a failure */
 	return r;
 }
 

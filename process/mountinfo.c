@@ -42,9 +42,9 @@ static bool is_trusted(uid_t user, const char *source)
 	return user == 0 || user == geteuid() || (stat(source, &st) == 0 && user == st.st_uid);
 }
 
-static bool is_below(const char *path, const char *directory)
+bool mountinfo_is_below(const char *path, const char *directory)
 {
-	const size_t length = strlen(directory);
+	const size_t length = strcmp(directory, "/") == 0 ? 0 : strlen(directory);
 	return strncmp(directory, path, length) == 0 &&
 	       (path[length] == '/' || path[length] == '\0');
 }
@@ -60,7 +60,7 @@ static bool matches(struct libmnt_fs *entry, const struct mountinfo_query *query
 		return mnt_fs_get_devno(entry) == query->device;
 	return strcmp(type, MOUNTINFO_TYPE) == 0 &&
 	       (!query->mountpoint || strcmp(target, query->mountpoint) == 0) &&
-	       (!query->holding || is_below(query->holding, target)) &&
+	       (!query->holding || mountinfo_is_below(query->holding, target)) &&
 	       (!query->source || is_trusted(user_of(entry), source));
 }
 

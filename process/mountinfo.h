@@ -55,6 +55,9 @@ pid_t mountinfo_elsewhere(const struct mountinfo *mount);
 /* Whether the mount's daemon has exited. This does access the mount, with statfs(2). */
 bool mountinfo_is_dead(const struct mountinfo *mount);
 
+/* Whether PATH is DIRECTORY or lies in it. Both are absolute and resolved. */
+bool mountinfo_is_below(const char *path, const char *directory);
+
 /* realpath(3) that also accepts a dead mountpoint. The caller frees RET. -errno. */
 MUST_CHECK int mountinfo_resolve(const char *path, char **ret);
 

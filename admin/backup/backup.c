@@ -111,13 +111,14 @@ static int copy_line(struct backup *backup, const struct uuid *segment,
 	return 0;
 }
 
-/* Reads the copy back from its disk, and verifies the checksums from FIRST on. */
+/* Reads the copy back from its disk. Advances AT to END, or to the first line that fails. */
 static int verify_lines(struct backup *backup, const struct uuid *segment,
-			const struct checksum_file *sums, size_t first, int fd, struct reterr *err)
+			const struct checksum_file *sums, size_t *at, size_t end, int fd,
+			struct reterr *err)
 {
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-	for (size_t i = first; i < sums->count; i++) {
-		const struct engine_sum *sum = &sums->sums[i];
+	for (; *at < end; ++*at) {
+		const struct engine_sum *sum = &sums->sums[*at];
 		size_t length = (size_t)sum->length, n = 0;
 		int r = fd_read_at(fd, backup->chunk, length, sum->offset, &n);
 		if (r < 0)
@@ -129,6 +130,18 @@ static int verify_lines(struct backup *backup, const struct uuid *segment,
 					"the copy does not hold what was written to it", err);
 	}
 	return 0;
+}
+
+/* How many of the first COUNT lines of the copy are intact. The rest is copied again. */
+static size_t intact_lines(struct backup *backup, const struct uuid *segment,
+			   const struct checksum_file *sums, size_t count, int fd)
+{
+	struct reterr cause = {0};
+	size_t intact = 0;
+
+	if (verify_lines(backup, segment, sums, &intact, count, fd, &cause) < 0)
+		log_warning("%s; copying it again", cause.text);
+	return intact;
 }
 
 /*
@@ -156,6 +169,8 @@ static int copy_lines(struct backup *backup, const struct uuid *segment,
 	while (first > 0 &&
 	       new->sums[first - 1].offset + new->sums[first - 1].length > (uint64_t)st.st_size)
 		first--;
+	if (backup->options->verify)
+		first = intact_lines(backup, segment, new, first, fd);
 	uint64_t start = first ? new->sums[first - 1].offset + new->sums[first - 1].length : 0;
 	progress_add(start);
 	bool changed = (uint64_t)st.st_size != new->length || first < new->count;
@@ -172,8 +187,7 @@ static int copy_lines(struct backup *backup, const struct uuid *segment,
 		r = reterr_set(err, -errno, "cannot make '%.200s' durable: %s", backup->dir.path,
 			       strerror(errno));
 	if (r == 0)
-		r = verify_lines(backup, segment, new, backup->options->verify ? 0 : first, fd,
-				 err);
+		r = verify_lines(backup, segment, new, &first, new->count, fd, err);
 	if (r == 0 && (changed || old->length != new->length))
 		r = backup_dir_write_checksums(&backup->dir, segment, new, err);
 	return r;
@@ -234,8 +248,8 @@ static bool is_copied(struct backup *backup, const struct target_segment *found)
 	bool whole = sums.length > 0 && sums.length == found->length;
 	int fd = whole ? backup_dir_open_segment(&backup->dir, &found->uuid, false, &err) : -1;
 	whole = fd >= 0 && fstat(fd, &st) == 0 && (uint64_t)st.st_size >= sums.length &&
-		(!backup->options->verify ||
-		 verify_lines(backup, &found->uuid, &sums, 0, fd, &err) == 0);
+		(!backup->options->verify || verify_lines(backup, &found->uuid, &sums, &(size_t){0},
+							  sums.count, fd, &err) == 0);
 	fd_close(&fd);
 	checksum_file_done(&sums);
 	return whole;

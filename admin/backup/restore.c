@@ -45,6 +45,7 @@ static int import_segment(void *arg, const struct uuid *segment, uint64_t size)
 					   &unverified, &cause);
 	if (r == 0) {
 		restore->result.segments += bytes > 0;
+		restore->result.has_atoms |= bytes > 0 && !uuid_is_ordered(segment);
 		restore->result.bytes += bytes;
 		restore->result.unverified += unverified;
 		return 0;

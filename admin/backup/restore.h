@@ -7,6 +7,7 @@
 struct restore_result {
 	uint64_t segments, bytes, unverified;
 	bool has_root;
+	bool has_atoms; /* segments other than those of files */
 };
 
 /*

@@ -257,12 +257,35 @@ static int compare_uuids(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct uuid));
 }
 
+/* With data loss allowed, a corrupt copy is imported up to its last verified byte. */
+static int import_copy(const struct backup *backup, struct engine *e, const struct uuid *segment,
+		       struct copy *copy, uint64_t *size, uint64_t *unverified, struct reterr *err)
+{
+	char uuid[UUID_TEXT_LENGTH + 1];
+	struct reterr cause = {0};
+
+	int r = engine_import_from(e, segment, *size, read_copy, copy, &cause);
+	if (r < 0 && copy->err.code == -EBADMSG) {
+		if (!backup->from.options.accept)
+			return reterr_set(err, r, "%.300s; --allow-data-loss restores the rest",
+					  copy->err.text);
+		*size = copy->by_point ? 0 : copy->at;
+		*unverified = 0;
+		log_warning("segment %s is cut at byte %" PRIu64 ": %s", uuid_format(segment, uuid),
+			    *size, copy->err.text);
+		copy->size = 0;
+		copy->err = cause = (struct reterr){0};
+		r = *size ? engine_import_from(e, segment, *size, read_copy, copy, &cause) : 0;
+	}
+	return r < 0 ? reterr_set(err, r, "%s", store_why(copy->err.code ? &copy->err : &cause, r))
+		     : 0;
+}
+
 static int backup_import(struct restore_from *from, struct engine *e, const struct uuid *segment,
 			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
 {
 	struct backup *backup = backup_of(from);
 	struct copy copy = {.chunk = backup->chunk, .fd = -1};
-	struct reterr cause = {0};
 
 	*ret_bytes = *ret_unverified = 0;
 	if (backup->point.count > 0)
@@ -272,12 +295,8 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 	if (r == 0 && copy.fd >= 0)
 		r = copy.listed ? cut_to_point(backup, &copy, ret_bytes, ret_unverified, err)
 				: check_length(backup, &copy, *ret_bytes, ret_unverified, err);
-	if (r == 0 && *ret_bytes > 0) {
-		r = engine_import_from(e, segment, *ret_bytes, read_copy, &copy, &cause);
-		if (r < 0)
-			(void)reterr_set(err, r, "%s",
-					 store_why(copy.err.code ? &copy.err : &cause, r));
-	}
+	if (r == 0 && *ret_bytes > 0)
+		r = import_copy(backup, e, segment, &copy, ret_bytes, ret_unverified, err);
 	segment_checksum_done(&copy.checksum);
 	checksum_file_done(&copy.sums);
 	fd_close(&copy.fd);

@@ -172,7 +172,8 @@ Prints health, sizes, roots, commits and what is not yet durable or uploaded. *-
 
 ## protofs snapshot create TARGET [NAME] | delete TARGET NAME...
 
-Takes a read-only snapshot of all files and prints its name, by default the time; or deletes snapshots.
+Takes a read-only snapshot of all files and prints its name, by default the time; or deletes snapshots, up to the
+first that fails.
 
 ## protofs snapshot list TARGET
 
@@ -257,7 +258,7 @@ also reads every object, and makes a mount upload missing ones again. *--quick* 
 ## protofs backup TARGET DIR [-V|--verify]
 
 Copies the store to plain files in _DIR_, incrementally and while it is in use. New data is verified and read back; with
-*--verify*, all of it. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
+*--verify*, all of it is, and what is corrupt is copied again. An interrupted backup is still the previous one. Once the new state is recorded, the segments that
 it does not need are deleted from _DIR_.
 
 It fails if data cannot be made durable (the rest is copied), if a segment is corrupt (the old root stays), or if
@@ -286,7 +287,7 @@ Creates a read-only store from the newest state in the cloud. Data is fetched on
 
 *--at* _WHEN_
 	Use the newest state that is not after _WHEN_: "10 minutes ago", "yesterday 14:00", "2026-01-31 14:00" (local time),
-	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Such a clone cannot take over.
+	RFC 3339 or @_SECONDS_. Ambiguous spellings such as 6m and 01/02/2026 are refused. Only the newest state can take over.
 
 *--take-over*
 	Make the clone writable, and fence the previous owner.

@@ -638,7 +638,7 @@ def backup_spares_what_it_does_not_know():
         os.truncate(f"{base}/second/wal/{pointer.segment}", 50)
         protofs("backup", store, f"{base}/second")
         flip(f"{base}/second/wal/{pointer.segment}", 70)
-        refused("backup", store, f"{base}/second", "--verify", says=[pointer.segment])
+        check_in(pointer.segment, protofs("backup", store, f"{base}/second", "--verify").err, "the repaired segment")
         put(other, b"x")
         refused("backup", store, f"{base}/none/deeper", says=["No such file"])
 
