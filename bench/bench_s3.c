@@ -93,7 +93,7 @@ static int get_one(void *arg, unsigned thread)
 		      &err);
 }
 
-/* What a batch has put goes away, or the server's disk is soon full. */
+/* Deletes the objects of a batch, so that the server's disk does not fill up. */
 static int remove_batch(void *arg)
 {
 	struct side *s = arg;
@@ -210,7 +210,7 @@ struct load {
 	struct side side;
 	struct bare_s3 bare;
 	pthread_mutex_t lock; /* of the next */
-	double free;          /* when the next block may go */
+	double free;          /* when the next block may be sent */
 	double seconds_each;  /* that a block takes at the wanted rate; 0: no limit */
 	int file;             /* to put; negative: there is none */
 	uint64_t file_blocks;

@@ -9,7 +9,7 @@
  *  - A rename is atomic: both names change or none. Syncing either directory makes it stable.
  *  - A directory whose own name is lost is lost with all that was synced in it.
  *  - A flush that fails forgets: its sectors may or may not be on the medium, and no later flush changes that,
- *    while reads go on showing them (as Linux does). Changes of the size are metadata: they go on waiting.
+ *    while reads still show them (as Linux does). Changes of the size are metadata: they stay pending.
  *
  * Operations are counted, so that a test can cut the power after each of them in turn: the writes of one
  * disk_commit are one operation, each of its flushes is one, and so is every other call that changes something. Reads
@@ -53,8 +53,9 @@ struct disk *sim_disk_new(uint64_t seed);
 struct disk *sim_disk_crash(struct disk *disk, uint64_t seed);
 
 /*
- * All that a power cut now could leave, one state after the other: each sector, size and name that makes a difference
- * is a decision, and what it may be can depend on those before it. A zeroed one begins.
+ * Enumerates all states that a power cut now could leave. Each sector, size and name that makes a
+ * difference is a decision, whose options may depend on earlier decisions. Start with a zeroed
+ * struct.
  */
 enum { SIM_DECISIONS_MAX = 64 };
 struct sim_choices {

@@ -38,7 +38,10 @@ struct sink_model {
 	struct sink_model_point *points;
 	uint64_t space; /* appends fail with -ENOSPC beyond so many bytes; 0: no limit */
 
-	/* So many more calls of the sink that change something succeed. Then they fail with ERROR and change nothing. */
+	/*
+	 * This many more modifying calls of the sink succeed. Later ones fail with ERROR and change
+	 * nothing.
+	 */
 	uint64_t calls_left; /* UINT64_MAX: all succeed */
 	int error;
 	uint64_t calls; /* that have changed something */
@@ -53,8 +56,9 @@ void sink_model_done(struct sink_model *model);
 uint64_t sink_model_used(const struct sink_model *model);
 
 /*
- * Loses power. What was committed stays; of the rest of each segment, a beginning stays whose length follows from SEED, and
- * nothing if SEED is 0. What is left is durable then. Calls succeed again, and nobody listens.
+ * Simulates a power cut. Committed data stays. Of the rest of each segment a prefix stays, whose
+ * length depends on SEED (none if SEED is 0). What is left is then durable. Calls succeed again,
+ * and the listener is removed.
  */
 void sink_model_crash(struct sink_model *model, uint64_t seed);
 

@@ -76,7 +76,7 @@ class Workers:
 
 
 class Run:
-    """One history. COUNT(kind, what, n) is told of all that was done."""
+    """One history. COUNT(kind, what, n) is called for everything that was done."""
 
     def __init__(self, history, count, base=None):
         self.history = history
@@ -232,7 +232,7 @@ class Run:
             self.look()
         elif kind == "remount":
             self.remount()
-        elif kind == "pause":  # what runs once a second does so now
+        elif kind == "pause":  # lets the once-a-second work run
             time.sleep(1.1)
         elif kind == "kill":
             self.kill(args[0])
@@ -302,7 +302,7 @@ class Run:
         self.count("injected", "kill -9 of the daemon while it recovers")
 
     def go_on(self, clean):
-        """After a restart: what is left must be what at least one state may leave."""
+        """After a restart: the observed content must match at least one candidate state."""
         seen = self.observe()
         self.count("tried", "states compared after a restart", len(self.states))
         found, problems = {}, {}
@@ -388,10 +388,10 @@ def step(state, one):
 
 def mark_fuzzy(done):
     """
-    Reads of a small file beside its writes in another process may see a part of them, as on every Linux filesystem: the
+    Reads of an auxiliary file beside its writes in another process may see a part of them, as on every Linux filesystem: the
     page cache is shared. Which file it is, is not asked. Segments are read past the page cache.
 
-    And a change by name, or an open, that finds a file just before it becomes the root may be told EPERM: the root is not
+    And a change by name, or an open, that finds a file just before it becomes the root may get EPERM: the root is not
     written.
     """
     every = [one for mine in done.values() for one in mine]

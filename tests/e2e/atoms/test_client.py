@@ -117,7 +117,7 @@ def two_processes_contend_for_the_lock():
 
 
 def check_dropped(mnt, pointer):
-    """The root is named where people look."""
+    """The dropped root is reported in .ctl/errors and .ctl/status."""
     wait_for(lambda: f"the root {pointer} was dropped" in read(mnt / ".ctl/errors").decode(), "a line in .ctl/errors", 60)
     check_in(f"the root {pointer}: nobody has written its bytes", read(mnt / ".ctl/status").decode(), ".ctl/status")
 
@@ -127,20 +127,20 @@ def read_root(mnt):
 
 
 @test
-def a_root_goes_when_the_last_who_could_write_its_bytes_has_closed():
+def a_held_root_is_dropped_when_its_last_writer_closes():
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         path = mnt / f"space/{new_uuid()}"
         writers = [os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND) for _ in range(2)]
         publish(mnt, held := Pointer(os.path.basename(path), 0))
         os.close(writers[0])
-        check_eq(read_root(mnt), held, "space_root while somebody can write its bytes")
+        check_eq(read_root(mnt), held, "space_root while a client can still write its bytes")
         os.write(writers[1], frame(b"half of it")[:10])
         os.close(writers[1])
         wait_for(lambda: read_root(mnt) == first, "the newest published root in space_root", 60)
         check_dropped(mnt, held)
         check_eq(json.loads(read(mnt / "roots/current"))["seq"], 1, "roots/current")
-        # Whoever closes after he has written them all has delivered.
+        # If the client writes all the bytes before it closes the segment, the root stays valid.
         append(path, frame(b"half of it")[10:])
         publish(mnt, held)
         check_eq(read_root(mnt), held, "space_root, once the bytes are there")
@@ -148,8 +148,8 @@ def a_root_goes_when_the_last_who_could_write_its_bytes_has_closed():
 
 
 @test
-def a_client_that_lives_on_over_a_restart_is_told():
-    """Its segment went with the mount that it was opened on; ProtoDB holds the lock while it publishes."""
+def a_client_that_outlives_a_restart_gets_an_error():
+    """The restart discarded the client's segment. ProtoDB holds the lock while it publishes."""
     with Store() as store, store.mount() as mnt:
         publish(mnt, first := put(mnt, b"first"))
         lost = Pointer(new_uuid(), 0)
@@ -168,7 +168,7 @@ def a_root_that_is_copied_in_waits_for_its_segment():
         segment = new_uuid()
         publish(mnt, copied := Pointer(segment, 10))
 
-        # Whoever has copied it finds it there, to set its times.
+        # The process that copied the root sees it at once, so that it can set its times.
         def shown():
             return Pointer.of_json(run(["cat", mnt / "space/space_root"]).out)
 
@@ -265,7 +265,7 @@ def check_copied(mnt, old, name, tool):
 
 @test
 def a_publication_makes_few_requests():
-    """Each one costs more than what it asks for; on a fast disk they cost more than the disk."""
+    """A FUSE request costs more than its operation; on a fast disk, requests cost more than the I/O."""
     roots, expected = 20, 17
     with Store() as store, store.mount("debug") as mnt:
         space = pdb.Space(mnt / "space")

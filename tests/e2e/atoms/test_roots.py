@@ -104,7 +104,7 @@ def publish_an_atom_by_link():
 
 @test
 def current_is_never_stale():
-    """Whoever publishes, and however often somebody looked before."""
+    """roots/current is up to date after a publication through space/, regardless of earlier lookups."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 30)
         for seq, pointer in enumerate(pointers, 1):
@@ -162,7 +162,7 @@ def compare_and_swap():
 
 @test
 def races_of_publishers():
-    """Of all who made their link at the same root exactly one wins."""
+    """Of all publishers that created their link at the same root, exactly one wins."""
     with Store() as store, store.mount() as mnt:
         pointers = put_atoms(mnt, 8)
         publish(mnt, pointers[0])
@@ -267,7 +267,7 @@ def links_that_wait():
 
 @test
 def set_shows_the_root_that_it_has_published():
-    """Others publish between its rename and its look at what has become of it."""
+    """Other processes publish between the command's rename and its read of the result."""
     need("strace")
     with Store() as store, store.mount() as mnt:
         ours, *others = put_atoms(mnt, 3)
@@ -288,7 +288,7 @@ def set_shows_the_root_that_it_has_published():
             thread.join()
         shown = json.loads(text)
         check_eq(Pointer.of_json(text), ours, "the root that is shown")
-        check(shown["seq"] < current(mnt), "nobody else has published")
+        check(shown["seq"] < current(mnt), "no other process has published")
 
 
 @test

@@ -136,7 +136,7 @@ def a_bad_sum():
         write(mnt / f"wal/in/{segment}.sum", good)
         write(mnt / f"wal/in/{segment}", data)
         check_eq(read(mnt / f"wal/{segment}"), data, "with a good one")
-        # One of another segment: well-formed, and wrong.
+        # The .sum of another segment: well-formed, but wrong.
         other = new_uuid()
         write(mnt / f"wal/in/{other}", data)
         check_errno(errno.EIO, "another's sums", write, mnt / f"wal/in/{other}.sum", sums_of(sample(2 * MIB)))
@@ -236,7 +236,7 @@ def restored_segments_are_read_only():
 
 @test
 def an_interrupted_copy():
-    """What a killed process closes is not what it wanted to write."""
+    """The close of a killed process must not import its incomplete copy."""
     with Store() as store, store.mount() as mnt:
         segment, data = new_uuid(), sample(4 * MIB)
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))
@@ -254,14 +254,14 @@ def an_interrupted_copy():
         check_in(segment, waiting(mnt), "it is still staged")
         append(mnt / f"wal/in/{segment}", b"", sync=False)
         write(mnt / f"wal/in/{segment}.sum", sums_of(data))
-        check(not is_there(mnt, segment), "half a copy entered when somebody opened it and wrote nothing")
+        check(not is_there(mnt, segment), "a partial copy was imported after an open without a write")
         write(mnt / f"wal/in/{segment}", data)
         check_eq(read(mnt / f"wal/{segment}"), data, "copied again")
 
 
 @test
 def signals_do_not_refuse_what_enters():
-    """Whoever handles a signal meanwhile is told of the rename and the close when they are done."""
+    """A handled signal does not interrupt the rename or close that imports a segment."""
     with Store() as store, store.mount() as mnt:
         came = []
         signal.signal(signal.SIGALRM, lambda *_: came.append(1))
@@ -310,7 +310,7 @@ def the_directory():
 
 @test
 def what_only_waits_is_not_called_durable():
-    """It goes with the mount: whoever asks is told, and so is who reads the log."""
+    """A copy that is not imported yet is lost at unmount. Both the caller and the log get a message about that."""
     with Store() as store, store.mount() as mnt, temporary_dir() as tmp:
         write(f"{tmp}/report.txt", b"doc")
         run(["mv", f"{tmp}/report.txt", mnt / "wal/in/"], ok=1)

@@ -31,7 +31,7 @@ class S3Store(Store):
         return bare_restore.Bucket(self.server.client(), self.bucket, PREFIX)
 
     def objects(self):
-        """All that is up there, of a fault server."""
+        """All objects in the bucket. Works only with a fault server."""
         return {key: bytes(thing.data) for key, thing in list(self.server.buckets[self.bucket].items())}
 
     @contextlib.contextmanager
@@ -80,14 +80,14 @@ def wal(mnt):
 # ---- What is up there ----------------------------------------------------------------------------
 
 def check_uploaded(store, mnt):
-    """All is there, byte for byte, by the word of a client that shares no code."""
+    """Verifies the remote byte for byte, with a client that shares no code with protofs."""
     flush(mnt)
     segments, source = wal(mnt), store.source()
-    place = bare_restore.Place(source)
+    remote = bare_restore.Place(source)
     for uuid, data in segments.items():
         pieces = []
         if data:
-            place.copy(uuid, pieces.append)
+            remote.copy(uuid, pieces.append)
             check_eq(b"".join(pieces), data, f"segment {uuid} up there")
 
 
@@ -96,14 +96,14 @@ def state_is(mnt, *states):
 
 
 def flush_and_stop(mount):
-    """`protofs umount --flush`: all is up there when it returns."""
+    """`protofs umount --flush`: everything is uploaded when it returns."""
     protofs("umount", mount, "--flush")
     mount.daemon.wait()
     mount.ended()
 
 
 class Memory:
-    """What a fault server holds, whatever it does to those who ask."""
+    """Direct access to a fault server's objects, bypassing its faults."""
 
     def __init__(self, server, bucket):
         self.objects = server.buckets[bucket]
@@ -128,13 +128,13 @@ def check_same(source, store, complete, what):
 
 
 def check_chain(source):
-    """Each manifest names the sum of the one before."""
-    place, before = bare_restore.Place(source), None
-    for number in place.manifests:
+    """Each manifest contains the checksum of its predecessor."""
+    remote, before = bare_restore.Place(source), None
+    for number in remote.manifests:
         data = source.get(f"roots/{number:020d}")
         value = json.loads(data)
         check_eq(value["n"], number, "number of a manifest")
         if before is not None:
             check_eq(value["previous"], xxh3(before), f"what manifest {number} says of the one before")
         before = data
-    return len(place.manifests)
+    return len(remote.manifests)

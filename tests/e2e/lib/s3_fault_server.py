@@ -129,7 +129,7 @@ class FaultServer:
         self.expired = set()      # access keys, or session tokens
         self.buckets = {}         # name -> {key: Object}
         self.conditional = True   # False: 501 to If-None-Match
-        self.locked = False       # as with Object Lock: nothing is taken without a sum of the body
+        self.locked = False       # as with Object Lock: a PUT needs a checksum of its body
         self.clock_offset_s = 0   # of this server's clock
         self.page_max = 1000      # entries of a listing
         self.shared = {} if share else None  # payload hash -> Object: equal bodies take memory once
@@ -165,7 +165,7 @@ class FaultServer:
         return self
 
     def stop(self):
-        """Ends all connections. start(server.port) goes on with the same objects."""
+        """Closes all connections. start(server.port) resumes with the same objects."""
         self._stopping.set()
         if self._listener:
             with contextlib.suppress(OSError):
@@ -211,7 +211,7 @@ class FaultServer:
             self._faults.clear()
 
     def forget(self):
-        """What was seen takes no memory any more."""
+        """Frees the log of requests."""
         with self._lock:
             self.seen = []
 
@@ -231,7 +231,7 @@ class FaultServer:
             return [s for s in self.seen if kind in (None, s.kind) and fnmatch.fnmatchcase(s.key, key) and s.number >= since]
 
     def count(self, kind=None, key="*", since=0):
-        """Requests of KIND since the request number SINCE (mark() tells)."""
+        """Counts the requests of KIND since request number SINCE, which mark() returns."""
         return len(self.log(kind, key, since))
 
     def received(self, kind=None, key="*", since=0):
@@ -272,7 +272,7 @@ class FaultServer:
         except Gone as gone:
             reset = gone.reset
         except (OSError, ValueError):
-            pass  # the client went away
+            pass  # the client disconnected
         finally:
             with self._lock:
                 self._open.discard(raw)

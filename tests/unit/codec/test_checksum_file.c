@@ -24,7 +24,7 @@ static int parse_text(const char *text, struct reterr *err)
 	return r;
 }
 
-/* LENGTH bytes of sums, as a file that the caller frees. */
+/* A .sum file for a segment of LENGTH bytes. The caller frees it. */
 static char *make_file(uint64_t length, size_t *ret_size)
 {
 	size_t size = (size_t)checksum_file_size(length);
@@ -128,7 +128,7 @@ START_TEST(test_without_zeros)
 }
 END_TEST
 
-/* What editors, other systems and people do to it. */
+/* Accepts the changes that editors and other systems make: BOM, CRLF, extra whitespace. */
 START_TEST(test_typed)
 {
 	static const char *const texts[] = {

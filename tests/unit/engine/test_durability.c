@@ -59,7 +59,7 @@ static void teardown(void)
 	disk_free(disk);
 }
 
-/* As kill -9 does: what the kernel has goes on being there. */
+/* Like kill -9: data in the kernel's page cache survives. */
 static void kill_and_open(void)
 {
 	engine_abandon(e);
@@ -264,7 +264,7 @@ static void forge_entry(uint32_t epoch)
 	disk_close(file);
 }
 
-/* What an owner that was replaced wrote later than its successor does not count. */
+/* A late write of a replaced owner, made after its successor's, is ignored. */
 START_TEST(an_older_epoch_is_not_believed)
 {
 	struct engine_segment *segment = create();
@@ -301,7 +301,10 @@ START_TEST(each_run_has_its_epoch)
 }
 END_TEST
 
-/* The pages of a failed commit may be nowhere, and look written: they are written elsewhere. */
+/*
+ * After a failed commit the pages may look clean without being on disk, so the data is rewritten to
+ * a new part.
+ */
 START_TEST(a_failed_commit_is_made_elsewhere)
 {
 	struct engine_segment *segment = create();
@@ -367,8 +370,8 @@ START_TEST(a_sealed_part_is_cut_by_the_next_start)
 END_TEST
 
 /*
- * What begins within a part is the rest of one that could not take a failed one's place. It was removed, nobody has
- * synced that, and the next start seals what it has found.
+ * A file that starts inside a part is left over from a failed attempt to replace a failed part. It
+ * was removed without a directory sync, and the next start seals what it finds.
  */
 START_TEST(a_part_that_was_removed_stays_so)
 {
@@ -395,7 +398,7 @@ START_TEST(a_part_that_was_removed_stays_so)
 }
 END_TEST
 
-/* The table was renamed, nobody has synced its name, and the next start relies on it. */
+/* The table was renamed without a directory sync, and the next start relies on it. */
 START_TEST(a_table_that_is_found_is_made_to_stay)
 {
 	bool done = false;
@@ -573,7 +576,10 @@ START_TEST(a_root_whose_commit_failed_is_not_published)
 }
 END_TEST
 
-/* The record was written well. What it needs goes to a new part, and then it means something. */
+/*
+ * The root's record was written, but becomes valid only once its data has been rewritten to a new
+ * part.
+ */
 START_TEST(a_root_waits_until_a_failed_part_is_replaced)
 {
 	struct engine_segment *segment = create();
@@ -588,7 +594,10 @@ START_TEST(a_root_waits_until_a_failed_part_is_replaced)
 }
 END_TEST
 
-/* Its publisher goes by that, and may remove what only this root needs. I: the store is closed first. */
+/*
+ * The publisher relies on the error, and may remove what only this root needs. _i == 1: the store
+ * is closed first.
+ */
 START_TEST(a_root_that_failed_is_not_found_later)
 {
 	for (disk_seed = 1; disk_seed <= 16; disk_seed++) {
@@ -599,7 +608,7 @@ START_TEST(a_root_that_failed_is_not_found_later)
 		ck_assert_int_eq(publish(&root), 0);
 		struct engine_pointer pointer = root.pointer;
 		sim_disk_fail_own(disk, SIM_FLUSH, 1, -EIO);
-		if (_i) /* nor can the log go on in a new file, until then */
+		if (_i) /* until then, the log cannot continue in a new file either */
 			sim_disk_fail_own(disk, SIM_RENAME, 1, -EIO);
 		ck_assert_int_lt(engine_root_publish(e, 1, &pointer, NULL, 0, &root, NULL), 0);
 		if (_i) {
@@ -663,7 +672,7 @@ START_TEST(a_root_and_a_seal_fit_on_a_full_disk)
 	struct disk_space space;
 	ck_assert_int_eq(disk->ops->space(disk, &space), 0);
 	sim_disk_set_space(disk, space.total - space.available);
-	/* More than the root log has room for. */
+	/* More roots than the root log has space for. */
 	for (unsigned i = 0; i < 1100; i++) {
 		struct reterr err = {0};
 		struct engine_pointer pointer = root.pointer;
@@ -693,7 +702,10 @@ static uint64_t size_of(enum part_file file)
 	return size;
 }
 
-/* A byte of the part, of what only the table's own sum covers, of the index. */
+/*
+ * Flips a byte of the part, a byte that only the table's own checksum covers, or a byte of the
+ * index.
+ */
 START_TEST(damage_of_a_sealed_part_is_found)
 {
 	static const struct {
@@ -716,7 +728,7 @@ START_TEST(damage_of_a_sealed_part_is_found)
 }
 END_TEST
 
-/* Sums over damaged bytes would make them good ones. */
+/* Checksums computed over corrupt bytes would make them look valid. */
 START_TEST(damage_is_not_sealed)
 {
 	struct engine_segment *segment = create();
@@ -764,7 +776,10 @@ START_TEST(a_removal_is_recorded_first)
 }
 END_TEST
 
-/* It must not come true when bytes were acknowledged since. I: the disk fails once more. */
+/*
+ * A failed removal must not take effect after more bytes were acknowledged. _i == 1: the disk fails
+ * once more.
+ */
 START_TEST(a_removal_that_failed_takes_nothing_later)
 {
 	struct engine_segment *segment = create();
@@ -799,7 +814,7 @@ static void fill_catalogue(void)
 	ck_assert_int_eq(r, -ENOSPC);
 }
 
-/* ARG is what a power cut leaves when a MiB of the import is there. */
+/* Stores in ARG the disk that a power cut leaves after one MiB of the import. */
 static int read_until_cut(void *arg, void *data, size_t size, uint64_t offset)
 {
 	struct disk **after = arg;
@@ -838,7 +853,10 @@ START_TEST(half_an_import_is_never_a_segment)
 }
 END_TEST
 
-/* A part that is missing has its note, and whoever does not know of such parts is kept out. */
+/*
+ * A missing part has its eviction marker, and the superblock locks out versions that do not know
+ * eviction.
+ */
 static void check_evicted(void)
 {
 	for (uint64_t seed = 1; seed <= CRASHES; seed++) {
@@ -880,7 +898,7 @@ END_TEST
 
 /* ---- The catalogue and the journal ---------------------------------------------------------- */
 
-/* After a failure a new file takes the place of the one of which nobody knows what is in it. */
+/* After a failure the file's content is unknown, so a new file replaces it. */
 START_TEST(a_failed_file_is_left)
 {
 	struct reterr err = {0};

@@ -92,7 +92,10 @@ static int hooked_rename(struct disk *d, const char *from, const char *to)
 	return memory_ops->rename(d, from, to);
 }
 
-/* What the engine's own threads commit comes so much later: a test sees what its calls have done. */
+/*
+ * Delays the commits of the engine's own threads, so that a test sees only the effect of its own
+ * calls.
+ */
 static atomic_long background_ms;
 static pthread_t tester;
 
@@ -204,7 +207,7 @@ static struct engine_segment *new_segment(void)
 	return made;
 }
 
-/* Of the parts that could not be sealed the oldest can again, its 300 younger ones cannot. */
+/* Of the parts that failed to seal, the oldest can be sealed again; the 300 newer ones cannot. */
 START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 {
 	struct engine_segment_info info = {.state = ENGINE_SEGMENT_OPEN};
@@ -226,8 +229,8 @@ START_TEST(a_part_is_sealed_behind_many_that_cannot_be)
 END_TEST
 
 /*
- * Only parts that were open at one moment count. engine_stats() goes from segment to segment, so a thread that is held up there
- * adds parts that are sealed by now to those that have taken their place.
+ * Counts only parts that were open at the same moment. engine_stats() visits segments one by one,
+ * so a delayed thread would count both a part that is sealed by now and its successor.
  */
 static unsigned count_open_parts(void)
 {
@@ -336,8 +339,8 @@ static struct engine_pointer append_small(void)
 }
 
 /*
- * Small files are a log over several segments, of which a crash may take an end, but no middle. Now and then the
- * background is faster: several times.
+ * Auxiliary files are a log over several segments; a crash may lose its tail, but not its middle.
+ * Repeated, because the background flush sometimes wins the race.
  */
 START_TEST(small_files_roll_when_all_before_is_durable)
 {

@@ -24,7 +24,10 @@ static struct engine *e;
 static struct remote_model model;
 static struct fake_clock fake;
 static struct engine_options options;
-/* Told by any thread, also by the engine's own; read when these have nothing to tell. */
+/*
+ * Reports come from any thread, including the engine's own; the test reads them when those are
+ * idle.
+ */
 static pthread_mutex_t report_lock = PTHREAD_MUTEX_INITIALIZER;
 static unsigned reports;
 static struct reterr reported;
@@ -86,7 +89,7 @@ static uint8_t byte_at(uint64_t offset)
 	return in_frame == 8 ? ENGINE_FORMAT_RAW : (uint8_t)((offset * 0x9E3779B97F4A7C15u) >> 56);
 }
 
-/* Appends bytes [FROM, TO) of the stream to the foreign segment, and commits them. */
+/* Appends bytes [FROM, TO) of the stream to the client segment, and commits them. */
 static void append_foreign(uint64_t from, uint64_t to)
 {
 	struct engine_segment *segment = engine_segment_find(e, &foreign_uuid);
@@ -219,13 +222,13 @@ START_TEST(a_foreign_tail_comes_back)
 	ck_assert_uint_eq(reports, 1);
 	ck_assert_ptr_nonnull(strstr(reported.text, "8009 bytes from byte 32036 on"));
 
-	/* Once more there is nothing to do, and nobody is asked. */
+	/* A second restore has nothing to do, and does not read from the remote. */
 	model.reads = 0;
 	ck_assert_int_eq(restore(&foreign_uuid, WHOLE, NULL), 0);
 	ck_assert_uint_eq(model.reads, 0);
 	ck_assert_uint_eq(reports, 1);
 
-	/* It goes on where it ended. */
+	/* Appends continue at the restored end. */
 	append_foreign(WHOLE, WHOLE + FRAME);
 	check_frames(&foreign_uuid, FRAMES + 1);
 	ck_assert_int_eq(engine_close(e, NULL), 0);
@@ -310,7 +313,7 @@ START_TEST(a_segment_of_which_nothing_was_left_comes_back)
 		open_engine();
 		ck_assert_uint_eq(info_of(&foreign_uuid).length, 0);
 		ck_assert(!stats_of().read_only);
-		/* Nobody forgets it, as he would one that was just made. */
+		/* Unlike a newly created segment, it cannot be forgotten. */
 		engine_segment_forget(e, engine_segment_find(e, &foreign_uuid));
 		engine_abandon(e);
 	}
@@ -377,7 +380,7 @@ static struct engine_root root_of(void)
 	return root;
 }
 
-/* Its bytes went out together with it: what tore them made it a torn publication. */
+/* The root was committed together with its bytes, so tearing them made it a torn publication. */
 START_TEST(a_root_comes_back_when_its_bytes_have)
 {
 	struct engine_root published, root;
@@ -473,7 +476,7 @@ START_TEST(a_root_comes_back_behind_lost_ones)
 }
 END_TEST
 
-START_TEST(a_power_cut_before_lost_roots_have_a_real_one_behind_them_is_mended)
+START_TEST(recovers_from_a_power_cut_before_a_real_root_follows_lost_ones)
 {
 	const struct engine_root far = {.seq = 11,
 					.pointer.segment = foreign_uuid,
@@ -505,7 +508,10 @@ START_TEST(a_power_cut_before_lost_roots_have_a_real_one_behind_them_is_mended)
 					      stats_of().read_only_reason);
 				tails += before && root_of().seq == before;
 				ck_assert(!done || root_of().seq == 11);
-				/* An own root may come before it is asked for again. */
+				/*
+				 * The store may publish a root of its own before the restore is
+				 * requested again.
+				 */
 				if (crash % 2)
 					(void)!engine_root_publish(e, ENGINE_ROOT_EXPECT_ANY,
 								   &pointer, "far", 3, &root, NULL);
@@ -542,7 +548,10 @@ END_TEST
 
 /* ---- Roots that are there, and whose bytes are not ---- */
 
-/* Root 1 needs the last frame, root 2 the first. All of it is elsewhere, too; then the last frame is torn. */
+/*
+ * Root 1 needs the last frame, root 2 the first. The remote has all of it too; then the last frame
+ * is torn.
+ */
 static void lose_what_a_root_needs(void)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid, .offset = WHOLE - FRAME};
@@ -594,7 +603,10 @@ START_TEST(the_newest_root_has_its_bytes_brought_back)
 }
 END_TEST
 
-/* Its bytes went out together with it, but it is known to have been acknowledged: it is no torn publication. */
+/*
+ * The root was committed together with its bytes, but is known to have been acknowledged, so it is
+ * not torn.
+ */
 START_TEST(an_acknowledged_root_has_its_barrier_brought_back)
 {
 	struct engine_pointer pointer = {.segment = foreign_uuid};
@@ -617,7 +629,7 @@ START_TEST(an_acknowledged_root_has_its_barrier_brought_back)
 }
 END_TEST
 
-/* Nobody is asked, and nothing is written: the next start does it. */
+/* Nothing is fetched or written now: the next start restores the tail. */
 static void check_not_now(int error, bool damaged, const char *why)
 {
 	model.read_error = error;
@@ -654,7 +666,7 @@ START_TEST(what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is)
 }
 END_TEST
 
-START_TEST(a_power_cut_while_a_root_gets_its_bytes_is_mended)
+START_TEST(recovers_from_a_power_cut_while_a_root_gets_its_bytes)
 {
 	bool done = false;
 	unsigned cuts = 0;
@@ -686,7 +698,7 @@ START_TEST(a_power_cut_while_a_root_gets_its_bytes_is_mended)
 }
 END_TEST
 
-START_TEST(no_memory_while_a_root_gets_its_bytes_is_mended)
+START_TEST(recovers_from_no_memory_while_a_root_gets_its_bytes)
 {
 	bool done = false;
 	for (uint64_t nth = 1; !done; nth++) {
@@ -709,7 +721,7 @@ END_TEST
 
 /* ---- What does not ---- */
 
-/* What is said, wherever it is said. */
+/* The error and the read-only reason must be the same text. */
 static void check_reason(const struct reterr *err, const char *why)
 {
 	char text[UUID_TEXT_LENGTH + 1];
@@ -797,7 +809,7 @@ START_TEST(what_can_be_had_comes_back_and_the_rest_is_refused)
 }
 END_TEST
 
-/* One that cannot be had costs no other. */
+/* A segment that cannot be restored does not hide the others. */
 START_TEST(a_read_only_store_knows_of_each_segment_that_is_short)
 {
 	make_foreign(FRAMES);
@@ -843,7 +855,7 @@ END_TEST
 /* ---- Crashes ---- */
 
 /* Whatever it interrupts: the next start brings the rest. */
-START_TEST(a_power_cut_in_the_middle_is_mended_by_the_next_start)
+START_TEST(the_next_start_recovers_from_a_power_cut_in_the_middle)
 {
 	bool done = false;
 	unsigned cuts = 0;
@@ -881,7 +893,7 @@ START_TEST(a_power_cut_in_the_middle_is_mended_by_the_next_start)
 }
 END_TEST
 
-START_TEST(no_memory_is_an_error_and_mended_by_the_next_start)
+START_TEST(no_memory_is_an_error_and_the_next_start_recovers)
 {
 	bool done = false;
 	for (uint64_t nth = 1; !done; nth++) {
@@ -918,21 +930,21 @@ int main(void)
 	tcase_add_test(tcase, disk_max_does_not_keep_it_out);
 	tcase_add_test(tcase, a_root_comes_back_when_its_bytes_have);
 	tcase_add_test(tcase, a_root_comes_back_behind_lost_ones);
-	tcase_add_test(tcase, a_power_cut_before_lost_roots_have_a_real_one_behind_them_is_mended);
+	tcase_add_test(tcase, recovers_from_a_power_cut_before_a_real_root_follows_lost_ones);
 	tcase_add_test(tcase, a_root_that_cannot_be_written_leaves_the_store_read_only);
 	tcase_add_test(tcase, what_a_root_needs_comes_back_before_it_is_judged);
 	tcase_add_test(tcase, the_newest_root_has_its_bytes_brought_back);
 	tcase_add_test(tcase, an_acknowledged_root_has_its_barrier_brought_back);
 	tcase_add_test(tcase, what_a_root_needs_and_cannot_be_had_leaves_the_store_as_it_is);
-	tcase_add_test(tcase, a_power_cut_while_a_root_gets_its_bytes_is_mended);
-	tcase_add_test(tcase, no_memory_while_a_root_gets_its_bytes_is_mended);
+	tcase_add_test(tcase, recovers_from_a_power_cut_while_a_root_gets_its_bytes);
+	tcase_add_test(tcase, recovers_from_no_memory_while_a_root_gets_its_bytes);
 	tcase_add_test(tcase, what_cannot_be_had_leaves_the_store_read_only);
 	tcase_add_test(tcase, what_can_be_had_comes_back_and_the_rest_is_refused);
 	tcase_add_test(tcase, a_read_only_store_knows_of_each_segment_that_is_short);
 	tcase_add_test(tcase, a_full_disk_leaves_the_store_read_only);
 	tcase_add_test(tcase, no_segment_is_as_long_as_a_journal_can_say);
-	tcase_add_test(tcase, a_power_cut_in_the_middle_is_mended_by_the_next_start);
-	tcase_add_test(tcase, no_memory_is_an_error_and_mended_by_the_next_start);
+	tcase_add_test(tcase, the_next_start_recovers_from_a_power_cut_in_the_middle);
+	tcase_add_test(tcase, no_memory_is_an_error_and_the_next_start_recovers);
 	suite_add_tcase(suite, tcase);
 
 	SRunner *runner = srunner_create(suite);

@@ -63,7 +63,7 @@ static void delete_key(const char *key)
 	ck_assert_int_eq(block_store_delete(memory, key, NULL), 0);
 }
 
-/* Of the segment as the reader is told; UINT64_MAX: nobody knows. */
+/* The segment's length as given to the reader; UINT64_MAX: unknown. */
 static uint64_t known_length;
 
 static uint64_t length_known(void *arg, const struct uuid *segment)
@@ -214,7 +214,7 @@ START_TEST(errors_say_what_to_do)
 		faulty_store_set_down(faulty, cases[i].from);
 		int r = reader->ops->read(reader, &uuid, data, 4, 0, &got, &err);
 		ck_assert_int_eq(r, cases[i].to);
-		ck_assert_str_eq(err.text, "simulated: the place is away");
+		ck_assert_str_eq(err.text, "simulated: the remote is unreachable");
 		r = reader->ops->frame_before(reader, &uuid, 5, &frame, &err);
 		ck_assert_int_eq(r, cases[i].to);
 	}
@@ -263,7 +263,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	for (uint64_t at = 0; at < 400; at++)
 		ck_assert_uint_eq(check_read(at, 1000), 400 - at);
 
-	/* One that disagrees in a byte that is read. */
+	/* A delta that disagrees in a byte that is read. */
 	char key[BLOCK_KEY_MAX + 1];
 	uint8_t other[BLOCK];
 	memcpy(other, bytes, sizeof(other));
@@ -271,7 +271,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 	ck_assert_int_eq(
 		block_store_put(memory, delta_key(0, 240, 350, key), other + 240, 110, 0, NULL), 0);
 	close_reader();
-	temp_dir_remove(dir); /* else the cache has enough of them */
+	temp_dir_remove(dir); /* otherwise the cache would serve the read */
 	temp_dir_make(dir);
 	open_reader(400);
 	char data[400];
@@ -284,7 +284,7 @@ START_TEST(overlapping_deltas_must_be_equal)
 }
 END_TEST
 
-/* Where nothing is deleted, what a later delta has taken the place of costs no request. */
+/* If nothing is ever deleted, deltas that a later delta supersedes cost no request. */
 START_TEST(many_deltas_that_another_one_contains)
 {
 	enum { COUNT = 4100 };
@@ -326,7 +326,10 @@ START_TEST(a_tail_becomes_a_block)
 }
 END_TEST
 
-/* Between our look at the block and our listing: a part of the deltas is gone already. */
+/*
+ * Finishes the block between the reader's GET and its listing, so that some deltas are already
+ * deleted.
+ */
 static unsigned looks;
 
 static void finish_block(void *arg, enum block_request kind, const char *key, bool before)
@@ -406,7 +409,7 @@ static uint64_t all_requests(void)
 	return all;
 }
 
-/* Deltas that are in the cache are the segment's bytes, whatever there is now: nobody is asked. */
+/* Cached deltas are valid whatever the remote holds now, so no request is sent. */
 START_TEST(a_tail_in_the_cache_costs_no_request)
 {
 	const uint64_t length = BLOCK + 60000;
@@ -443,7 +446,7 @@ START_TEST(a_tail_in_the_cache_costs_no_request)
 		delete_key(delta_key(1, 50, 5000, key));
 		delete_key(delta_key(1, 5000, 60000, key));
 	}
-	/* What they do not hold is asked for. */
+	/* Bytes beyond the cached deltas are requested. */
 	ck_assert_uint_eq(check_read(length - 10, 100), 100);
 }
 END_TEST
@@ -478,7 +481,7 @@ START_TEST(half_a_tail_in_the_cache_is_asked_for)
 }
 END_TEST
 
-/* Whoever reads has his bytes before the cache does, which until then knows of fewer frames. */
+/* A read returns before its block is in the cache, and until then the cache knows fewer frames. */
 static void await_cached(uint64_t blocks)
 {
 	struct block_cache_status status;
@@ -509,7 +512,7 @@ START_TEST(frames)
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 50), 5 * BLOCK + 50);
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 199), 5 * BLOCK + 50);
 		ck_assert_uint_eq(frame_before(5 * BLOCK + 200), 5 * BLOCK + 200);
-		/* The second time from the cache: no block is fetched for it, none asked again. */
+		/* The second round is served from the cache, without any request. */
 		if (round == 0) {
 			ck_assert_uint_eq(requests(BLOCK_REQUEST_GET), 0);
 			ck_assert_uint_eq(check_read(0, SEGMENT_MAX), 5 * BLOCK + 300);
@@ -524,8 +527,11 @@ START_TEST(frames)
 }
 END_TEST
 
-/* It reads an object to tell its hash: one is enough to learn that there is nothing to learn. */
-START_TEST(frames_that_a_place_has_lost)
+/*
+ * Such a remote reads an object to compute its hash: one request is enough to learn that it has no
+ * frame metadata.
+ */
+START_TEST(frames_that_a_remote_has_lost)
 {
 	const struct faulty_options forgets = {.seed = 1, .forget = 1000};
 	put_block(0, BLOCK, 7);
@@ -556,7 +562,10 @@ static struct block_cache_status cache_status(void)
 	return status;
 }
 
-/* Reads all of it in order. Who is faster is chance: half-way the reader waits for what is read ahead of him. */
+/*
+ * Reads the segment sequentially. Halfway it waits for read-ahead, which might otherwise lose the
+ * race.
+ */
 static void read_in_order(void)
 {
 	for (uint64_t at = 0; at < SEGMENT_MAX; at += 4096) {
@@ -602,8 +611,8 @@ END_TEST
 enum { THREADS = 4 };
 
 /*
- * The remote may fail two times in a row, which is one more than is mended below: then the reader is
- * told so, and asks again. What comes is right, or nothing.
+ * The remote may fail twice in a row, once more than the layer below retries. The read then fails
+ * and is repeated here. It must never return wrong bytes.
  */
 static size_t read_stubbornly(uint64_t offset, uint8_t *data, size_t size)
 {
@@ -644,7 +653,7 @@ START_TEST(many_readers)
 }
 END_TEST
 
-/* A reader runs after an uploader, which turns deltas into blocks as it goes. */
+/* A reader follows an uploader that is replacing deltas with blocks. */
 static _Atomic uint64_t uploaded;
 
 static void *upload(void *arg)
@@ -759,7 +768,7 @@ int main(void)
 	tcase_add_test(tcase, a_long_tail_in_the_cache_costs_no_request);
 	tcase_add_test(tcase, half_a_tail_in_the_cache_is_asked_for);
 	tcase_add_test(tcase, frames);
-	tcase_add_test(tcase, frames_that_a_place_has_lost);
+	tcase_add_test(tcase, frames_that_a_remote_has_lost);
 	tcase_add_test(tcase, a_sequential_reader_is_read_ahead_of);
 	tcase_add_test(tcase, behind_a_known_end_nothing_is_asked_for);
 	tcase_add_test(tcase, a_random_reader_is_not);

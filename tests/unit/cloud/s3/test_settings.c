@@ -290,7 +290,9 @@ START_TEST(other_hosts_of_aws)
 }
 END_TEST
 
-/* With other keys than AWS's tools would use, somebody else owns what is stored. */
+/*
+ * With other credentials than the AWS tools would use, the objects would belong to another account.
+ */
 START_TEST(a_role_comes_before_keys)
 {
 	static const char *const roles[] = {
@@ -308,7 +310,10 @@ START_TEST(a_role_comes_before_keys)
 			       roles[i]);
 		ck_text(config);
 	}
-	/* A program is asked after one of the files, and before the other. */
+	/*
+	 * A credential_process ranks below the credentials file, and above the keys in the config
+	 * file.
+	 */
 	write_file(".aws/config", "[default]\ncredential_process = /x\n" KEYS("C"), 0600);
 	ck_assert_int_eq(load((struct s3_options){0}), 0);
 	ck_key("D");

@@ -120,7 +120,7 @@ START_TEST(test_flush)
 	ck_assert_uint_ge(status.deltas_uploaded, 1);
 	ck_assert(status.conditional);
 	check_bytes(below, &source, &source.segments[0].info.uuid, 20 * BLOCK + 7);
-	/* At rest a flush puts nothing. */
+	/* An idle uploader puts nothing for a flush. */
 	uint64_t manifests = status.manifests;
 	flush();
 	uploader_status(uploader, &status);
@@ -128,7 +128,9 @@ START_TEST(test_flush)
 }
 END_TEST
 
-/* Each look at it is a ms later: whatever can lie between two looks does, before long. */
+/*
+ * A clock that advances by 1 ms at every read, so that a deadline soon falls between any two reads.
+ */
 static uint64_t ticking_now_ms(const struct clock *clock)
 {
 	static _Atomic uint64_t ms = 1000;
@@ -142,7 +144,7 @@ static uint64_t ticking_wall_ns(const struct clock *clock)
 	return 0;
 }
 
-/* Commits go up without a flush, whenever they come. */
+/* Commits are uploaded without a flush, whenever they arrive. */
 START_TEST(test_no_wake_up_is_lost)
 {
 	static const struct clock ticking = {.now_ms = ticking_now_ms, .wall_ns = ticking_wall_ns};
@@ -176,11 +178,11 @@ START_TEST(test_behind)
 	faulty_store_set_down(net, -EAGAIN);
 	source_model_append(&source, log_number, 12345);
 	(void)usleep(30000);
-	/* What is not looked at yet counts, too. */
+	/* Bytes that were not scanned yet count too. */
 	source_model_append(&source, log_number, 5);
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.bytes_behind, 12350);
-	/* It counts from the first look, which a busy machine delays. */
+	/* The lag counts from the first scan, which a busy machine delays. */
 	while (status.ms_behind < 25) {
 		(void)usleep(1000);
 		uploader_status(uploader, &status);
@@ -194,7 +196,7 @@ START_TEST(test_behind)
 	flush();
 	uploader_status(uploader, &status);
 	ck_assert_uint_eq(status.bytes_behind, 0);
-	/* Told when it began, and when it was over. */
+	/* The outage is reported when it begins and when it ends. */
 	ck_assert_uint_ge(atomic_load(&reports), 2);
 	ck_assert_int_eq(last_report.code, 0);
 }
@@ -240,7 +242,7 @@ struct waiter {
 	pthread_t thread;
 	struct remote_length length;
 	uint64_t root;
-	const struct remote_caller *caller; /* NULL: nobody */
+	const struct remote_caller *caller; /* may be NULL */
 	atomic_int result;
 };
 
@@ -277,7 +279,7 @@ static int wait_end(struct waiter *w)
 }
 
 /* With an interval of an hour: a waiter does not wait for it. */
-START_TEST(test_keeper)
+START_TEST(test_barrier_wait)
 {
 	struct waiter bytes, root;
 	start_with((struct uploader_options){.upload_interval_ms = 3600000});
@@ -303,7 +305,7 @@ START_TEST(test_keeper)
 }
 END_TEST
 
-START_TEST(test_keeper_stop)
+START_TEST(test_barrier_stop)
 {
 	struct waiter waiter;
 	start();
@@ -323,8 +325,8 @@ static bool is_gone(void *arg)
 	return atomic_load((atomic_bool *)arg);
 }
 
-/* The one who is gone is waited for no longer, the other goes on. */
-START_TEST(test_keeper_caller_left)
+/* The wait of a caller that has left ends; the other caller keeps waiting. */
+START_TEST(test_barrier_caller_left)
 {
 	atomic_bool gone[2] = {false, false};
 	const struct remote_caller callers[2] = {{is_gone, &gone[0]}, {is_gone, &gone[1]}};
@@ -364,7 +366,10 @@ static void hold_puts(void *arg, enum block_request kind, const char *key, bool 
 		(void)usleep(1000);
 }
 
-/* What a round could not bring was removed before the round was over: the next one is without it. */
+/*
+ * A segment that a round could not upload is removed before the round ends: the next round omits
+ * it.
+ */
 START_TEST(test_removed_while_waited_for)
 {
 	const struct faulty_options holds = {.seed = 1, .step = hold_puts};
@@ -486,7 +491,7 @@ START_TEST(test_bandwidth)
 	source_model_append(&source, log_number, 10 * BLOCK);
 	start_with((struct uploader_options){.bandwidth = 20 * BLOCK});
 	flush();
-	/* The first one goes at once. */
+	/* The first one is sent at once. */
 	ck_assert_uint_ge(real_ms() - began_ms, 400);
 }
 END_TEST
@@ -506,7 +511,7 @@ START_TEST(test_evict)
 	ck_assert_uint_eq(source.segments[0].evicted, 6 * BLOCK);
 	ck_assert_uint_eq(source.segments[1].evicted, 2 * BLOCK);
 	pthread_mutex_unlock(&source.lock);
-	/* It does not fit nevertheless: that is told. */
+	/* The data still does not fit, which is reported. */
 	while (atomic_load(&reports) == 0)
 		(void)usleep(1000);
 	pthread_mutex_lock(&report_lock);
@@ -531,14 +536,17 @@ static uint64_t evicted_of(size_t segment)
 	return evicted;
 }
 
-/* What cannot go is told, and others go instead; what is used is asked for a few times a round. */
+/*
+ * A part that cannot be evicted is reported, and others are evicted instead. Disk usage is queried
+ * only a few times a round.
+ */
 START_TEST(test_evict_fails)
 {
 	struct uuid uuid = source_model_uuid(2);
 	source_model_append(&source, log_number, 8 * BLOCK);
 	source.evict_error = -EIO;
 	start_with((struct uploader_options){.disk_max = 30 * BLOCK});
-	flush(); /* so that it could go before the others */
+	flush(); /* so that it is the first candidate for eviction */
 	uint32_t other = source_model_add(&source, &uuid, 2, true);
 	source_model_append(&source, other, 101 * BLOCK);
 	flush();
@@ -548,7 +556,9 @@ START_TEST(test_evict_fails)
 	ck_assert_uint_lt(evicted_of(1), 87 * BLOCK);
 	ck_assert_uint_lt(source.disk_used_calls, source.evictions);
 	pthread_mutex_lock(&report_lock);
-	/* The cause is told once: alone, or with the news that too much is not uploaded yet. */
+	/*
+	 * The cause is reported once: alone, or with the message that too much is not uploaded yet.
+	 */
 	ck_assert_int_eq(why_kept.code, strstr(why_kept.text, "disk_max") ? -ENOSPC : -EIO);
 	ck_assert_ptr_nonnull(strstr(why_kept.text, "cannot leave this disk"));
 	pthread_mutex_unlock(&report_lock);
@@ -561,7 +571,7 @@ static void start_again_with(struct uploader_options options)
 	stop();
 	restart_net();
 	start_with(options);
-	/* Nothing leaves before the remote is known to be ours. */
+	/* Nothing is evicted before the remote is known to be ours. */
 	struct uuid uuid = source_model_uuid(2);
 	source_model_append(&source, source_model_add(&source, &uuid, 2, false), 1);
 }
@@ -574,7 +584,7 @@ static void delete_block(const struct uuid *segment, uint64_t position)
 	ck_assert_int_eq(block_store_delete(below, block_key_format(&key, text), NULL), 0);
 }
 
-/* What the journal calls uploaded may have been deleted there since. */
+/* An object that the journal records as uploaded may have been deleted from the remote since. */
 START_TEST(test_evict_asks_first)
 {
 	const struct uuid uuid = source_model_uuid(1);
@@ -618,8 +628,8 @@ static char *manifest_key(uint64_t n, char text[static BLOCK_KEY_MAX + 1])
 	return block_key_format(&(struct block_key){.kind = BLOCK_KEY_ROOT, .position = n}, text);
 }
 
-/* No manifest goes where the one before it is missing: nobody could restore from there. */
-START_TEST(test_place_rolled_back)
+/* No manifest is put if its predecessor is missing, because no restore could use it. */
+START_TEST(test_remote_rolled_back)
 {
 	char key[BLOCK_KEY_MAX + 1];
 	struct block_head head;
@@ -686,7 +696,10 @@ static int count_key(void *arg, const char *key, uint64_t size)
 	return 0;
 }
 
-/* Empty buckets of other servers have the same name: nothing goes there before somebody says so. */
+/*
+ * Another server may have an empty bucket of the same name: nothing is uploaded until the operator
+ * accepts it.
+ */
 START_TEST(test_another_bucket)
 {
 	const struct faulty_options bucket = {.seed = 1, .anonymous = true};
@@ -865,7 +878,7 @@ START_TEST(test_check)
 	(void)check(false, true);
 	ck_assert_uint_eq(fixes, 1);
 	ck_assert_uint_eq(check(true, false).problems, 0);
-	/* Other bytes: told, not overwritten. */
+	/* An object with other bytes is reported, not overwritten. */
 	ck_assert_int_eq(block_store_delete(below, key, NULL), 0);
 	ck_assert_int_eq(block_store_put(below, key,
 					 "12345678901234567890123456789012345678901234567890", 50,
@@ -875,7 +888,7 @@ START_TEST(test_check)
 	ck_assert_uint_eq(findings, 1);
 	ck_assert_uint_eq(fixes, 0);
 	ck_assert_ptr_nonnull(strstr(last_finding.text, "owns the remote"));
-	/* What nobody needs. */
+	/* An orphaned object. */
 	ck_assert_int_eq(block_store_put(below,
 					 "wal/00000000-0000-0000-0000-000000000001/"
 					 "00000000000000000000",
@@ -974,7 +987,10 @@ START_TEST(test_check_replaces)
 	(void)check_as(true, true, &me);
 	ck_assert_uint_eq(fixes, 0);
 	source.segments[0].info.durable = 5 * BLOCK + 150;
-	/* Neither does it go where the part was evicted, though the bytes can be read: who knows from where. */
+	/*
+	 * Nor is it uploaded from an evicted part: the bytes are readable, but their origin is
+	 * unknown.
+	 */
 	source.segments[0].evicted = 5 * BLOCK + 150;
 	(void)check_as(true, true, &me);
 	ck_assert_uint_eq(findings, 1);
@@ -986,7 +1002,7 @@ START_TEST(test_check_replaces)
 	ck_assert_uint_eq(findings, 0);
 	source.segments[0].unreadable = false;
 	source.segments[0].evicted = 0;
-	/* Somebody else put a manifest: the remote is not ours any more. */
+	/* Another store has put a manifest, so this store no longer owns the remote. */
 	struct uploader_status status = {0};
 	start();
 	uploader_status(uploader, &status);
@@ -1023,9 +1039,9 @@ int main(void)
 	tcase_add_test(tcase, test_no_wake_up_is_lost);
 	tcase_add_test(tcase, test_behind);
 	tcase_add_test(tcase, test_behind_while_a_segment_is_found);
-	tcase_add_test(tcase, test_keeper);
-	tcase_add_test(tcase, test_keeper_stop);
-	tcase_add_test(tcase, test_keeper_caller_left);
+	tcase_add_test(tcase, test_barrier_wait);
+	tcase_add_test(tcase, test_barrier_stop);
+	tcase_add_test(tcase, test_barrier_caller_left);
 	tcase_add_test(tcase, test_removed_while_waited_for);
 	tcase_add_test(tcase, test_fenced);
 	tcase_add_test(tcase, test_stalled);
@@ -1035,7 +1051,7 @@ int main(void)
 	tcase_add_test(tcase, test_evict_fails);
 	tcase_add_test(tcase, test_evict_asks_first);
 	tcase_add_test(tcase, test_evict_keeps_the_last_copy);
-	tcase_add_test(tcase, test_place_rolled_back);
+	tcase_add_test(tcase, test_remote_rolled_back);
 	tcase_add_test(tcase, test_directory_rolled_back);
 	tcase_add_loop_test(tcase, test_another_bucket, 0, 2);
 	tcase_add_test(tcase, test_idle);

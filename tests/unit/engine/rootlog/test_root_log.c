@@ -295,7 +295,10 @@ START_TEST(every_flipped_byte_behind_the_end_is_harmless)
 }
 END_TEST
 
-/* A record went out after the flush of the one before: of two that are torn, one was acknowledged. */
+/*
+ * Each record is written after the flush of its predecessor, so of two torn records one was
+ * acknowledged.
+ */
 START_TEST(a_damaged_block_at_the_end_is_no_torn_record)
 {
 	enum { GARBAGE = 2 * ROOT_LOG_RECORD_SIZE };
@@ -339,7 +342,7 @@ START_TEST(every_byte_of_kept_is_checked)
 }
 END_TEST
 
-START_TEST(what_was_given_up_may_rot)
+START_TEST(pruned_roots_may_rot)
 {
 	publish_to(6);
 	ck_assert_int_eq(root_log_prune(root_log, 6, NULL), 0);
@@ -385,7 +388,7 @@ START_TEST(torn_front)
 }
 END_TEST
 
-/* Lost records and one of the two sectors of the root behind them: nobody was told of any. */
+/* Lost records, and one of the two sectors of the root after them: none was acknowledged. */
 START_TEST(torn_behind_a_gap)
 {
 	uint8_t zeros[DISK_SECTOR_SIZE] = {0};
@@ -597,7 +600,7 @@ START_TEST(a_failed_publication_moves_to_a_new_file)
 }
 END_TEST
 
-/* What happens right before the next file is opened. */
+/* A hook that runs just before the next file is opened. */
 static int (*before_open)(void);
 static const struct disk_ops *memory_ops;
 
@@ -632,7 +635,7 @@ START_TEST(zeros_ahead_hit_no_file_of_the_same_name)
 	publish_to(5);
 	fail_publication(6);
 	ck_assert_int_eq(root_log_leave_failed(root_log), 0);
-	before_open = refuse; /* only a spare file is made, with more room than this one */
+	before_open = refuse; /* only a spare file is created, larger than this one */
 	ck_assert_int_lt(root_log_prepare_ahead(root_log), 0);
 	before_open = fail_and_go_on;
 	ck_assert_int_eq(root_log_prepare_ahead(root_log), 0);
@@ -801,7 +804,7 @@ START_TEST(a_root_that_cannot_be_read_is_not_replaced_by_an_older_one)
 }
 END_TEST
 
-START_TEST(a_file_that_was_given_up_may_come_back)
+START_TEST(a_pruned_file_may_come_back)
 {
 	enum { LAST = 2 * ROOT_LOG_FILE_RECORDS + 5 };
 	char path[ROOT_LOG_PATH_SIZE];
@@ -906,7 +909,7 @@ static void count_fix(void *arg, const struct reterr *event)
 	fixes++;
 }
 
-/* The log is sound again, has FIRST to LAST but for LOST (0: none), and goes on. */
+/* The log is consistent again, has FIRST to LAST except LOST (0: none), and accepts new roots. */
 static void check_repaired(uint64_t first, uint64_t last, uint64_t lost)
 {
 	struct root_log_checked checked;
@@ -1016,7 +1019,7 @@ START_TEST(lost_files_are_repaired)
 		ck_assert_int_eq(root_log_get(root_log, seq, &record),
 				 seq >= 6 && seq <= 10 ? -ENOENT : 0);
 
-	/* The first one: everything in it is given up. */
+	/* The first file is lost: all its roots are discarded. */
 	ck_assert_int_eq(disk_unlink(disk, root_log_path(1, path)), 0);
 	check_repaired(11, 12, 0);
 
@@ -1059,7 +1062,7 @@ START_TEST(a_lost_end_is_repaired)
 	root_log = NULL;
 	check_repaired(1, 0, 0);
 
-	/* The older ones were given up, and the last one cannot be read. */
+	/* The older roots were pruned, and the last one is unreadable. */
 	teardown();
 	setup();
 	publish_to(2);
@@ -1082,7 +1085,10 @@ static int refuse_some(struct disk_file *file, void *data, size_t size, uint64_t
 	return plain_ops->read(file, data, size, offset, ret);
 }
 
-/* Beside a damaged record the Nth read fails, and with it I in a row: no other record is lost for it. */
+/*
+ * Next to a damaged record, _i reads in a row fail from the Nth on: no other record may be lost
+ * because of that.
+ */
 START_TEST(a_read_that_fails_for_a_while_costs_no_root)
 {
 	const uint64_t lost = 30, last = 70;
@@ -1123,7 +1129,7 @@ END_TEST
 START_TEST(traces_behind_the_end_are_cleared)
 {
 	publish_to(9);
-	/* Nobody can read 7 to 9 any more, but their traces say that they were there. */
+	/* Roots 7 to 9 are unreadable, but their remains show that they existed. */
 	for (uint64_t seq = 7; seq <= 9; seq++)
 		flip(1, (seq - 1) * ROOT_LOG_RECORD_SIZE + 5, 1);
 	check_repaired(1, 6, 0);
@@ -1256,7 +1262,7 @@ static TCase *damage_case(void)
 	tcase_add_test(tcase, every_flipped_byte_behind_the_end_is_harmless);
 	tcase_add_test(tcase, a_damaged_block_at_the_end_is_no_torn_record);
 	tcase_add_test(tcase, every_byte_of_kept_is_checked);
-	tcase_add_test(tcase, what_was_given_up_may_rot);
+	tcase_add_test(tcase, pruned_roots_may_rot);
 	tcase_add_test(tcase, torn_at_every_sector);
 	tcase_add_test(tcase, torn_front);
 	tcase_add_loop_test(tcase, torn_behind_a_gap, 0, 2);
@@ -1296,7 +1302,7 @@ static TCase *files_case(void)
 	tcase_add_test(tcase, files_roll_and_are_pruned);
 	tcase_add_test(tcase, zeros_ahead_hit_no_file_of_the_same_name);
 	tcase_add_test(tcase, a_root_that_cannot_be_read_is_not_replaced_by_an_older_one);
-	tcase_add_test(tcase, a_file_that_was_given_up_may_come_back);
+	tcase_add_test(tcase, a_pruned_file_may_come_back);
 	tcase_add_test(tcase, the_last_record_of_a_full_file);
 	return tcase;
 }
