@@ -1,1 +1,1 @@
-protofs_module(cluster MODULES base LIBRARIES OpenSSL::SSL OpenSSL::Crypto)
+protofs_module(cluster MODULES cloud base LIBRARIES OpenSSL::SSL OpenSSL::Crypto PkgConfig::YAJL)

@@ -375,6 +375,7 @@ static int save_state(void *arg, const struct member_state *state)
 	int r = state_write(cluster->identity.directory, state, &err);
 	if (r < 0)
 		cluster_report(cluster, &err);
+	(void)pthread_cond_signal(&cluster->coordination.wake);
 	return r;
 }
 
@@ -390,6 +391,7 @@ static void init_threads(struct cluster *cluster)
 	cond_init_monotonic(&cluster->replicated);
 	cond_init_monotonic(&cluster->clock_wake);
 	cond_init_monotonic(&cluster->watchdog.wake);
+	cond_init_monotonic(&cluster->coordination.wake);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		cluster->clients[i].cluster = cluster;
 		cluster->clients[i].slot = i;
@@ -413,6 +415,8 @@ static int start(struct cluster *cluster, struct reterr *err)
 		r = peer_clients_start(cluster);
 	if (r == 0)
 		r = watchdog_start(cluster);
+	if (r == 0)
+		r = coordination_start(cluster);
 	if (r == 0)
 		r = -pthread_create(&cluster->clock, NULL, run_clock, cluster);
 	cluster->ticks = r == 0;
@@ -471,6 +475,7 @@ void cluster_close(struct cluster *cluster)
 	peer_servers_stop(cluster);
 	peer_clients_stop(cluster);
 	watchdog_stop(cluster);
+	coordination_stop(cluster);
 	if (cluster->ticks)
 		(void)pthread_join(cluster->clock, NULL);
 	if (cluster->net.free)
@@ -486,6 +491,7 @@ void cluster_close(struct cluster *cluster)
 	(void)pthread_cond_destroy(&cluster->replicated);
 	(void)pthread_cond_destroy(&cluster->clock_wake);
 	(void)pthread_cond_destroy(&cluster->watchdog.wake);
+	(void)pthread_cond_destroy(&cluster->coordination.wake);
 	(void)pthread_mutex_destroy(&cluster->clock_lock);
 	(void)pthread_mutex_destroy(&cluster->sink_lock);
 	(void)pthread_mutex_destroy(&cluster->lock);

@@ -131,6 +131,8 @@ struct cluster_status {
 	bool majority;    /* the leader reaches a quorum, so fsync can succeed */
 	bool catching_up; /* elected, but still fetching data; not sent to other members */
 	bool joining;     /* was never in sync; not sent either */
+	bool etcd;        /* it is the coordinator; not sent, as NO_FAILOVER */
+	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	uint64_t config_number;
 	unsigned count;
 	struct cluster_member_status members[MEMBERS_MAX];
@@ -164,5 +166,13 @@ MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct ret
 MUST_CHECK int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err);
 /* Begins a leadership transfer to any member that has all data. Returns that member, or 0. */
 uint32_t cluster_yield(struct cluster *cluster);
+/*
+ * Makes NODE, which is this member and one of two voters, the leader, and removes the other voter.
+ * Data that the other one has acknowledged alone is lost. -EINVAL; -EBUSY: the other one answers.
+ */
+MUST_CHECK int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err);
+/* Changes the coordinator. -EREMCHG; -EAGAIN: a member is missing or too old, as ERR says. */
+MUST_CHECK int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
+				       struct reterr *err);
 
 #endif

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cluster/consensus/coordination.h"
 #include "cluster/running.h"
 
 enum { PROBE_MS = 5000 };
@@ -26,7 +27,10 @@ static void flush_directory(const char *path)
 /* Under LOCK. */
 static bool can_fail_over(const struct cluster *cluster)
 {
-	return cluster->core.phase == CORE_LEADER && core_others_can_elect(&cluster->core);
+	const struct core *core = &cluster->core;
+
+	return core->phase == CORE_LEADER &&
+	       (core_is_paired(core) ? core_has_majority(core) : core_others_can_elect(core));
 }
 
 static void *run_watchdog(void *arg)

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/consensus/coordination.h"
+#include "cluster/coordinator/etcd_client.h"
 #include "cluster/running.h"
 
 /* How long a change waits for a majority. */
@@ -64,6 +66,7 @@ void cluster_status(struct cluster *cluster, struct cluster_status *ret)
 		ret->leader = core->leader;
 	core_set_time(&cluster->core, time_ms);
 	ret->majority = core->phase == CORE_LEADER ? core_has_majority(core) : ret->leader != 0;
+	coordination_describe(cluster, ret);
 	ret->config_number = config->number;
 	ret->count = config->count;
 	for (unsigned i = 0; i < config->count; i++) {
@@ -120,17 +123,58 @@ static int wait_committed(struct cluster *cluster, struct reterr *err)
 	return r;
 }
 
-/* Under LOCK. Installs NEXT, and waits until it is committed. */
-static int change(struct cluster *cluster, const struct cluster_config *next, struct reterr *err)
+static int not_approved(const struct cluster *cluster, struct reterr *err)
 {
-	int r = core_set_config(&cluster->core, next);
+	const struct reterr *cause = &cluster->coordination.error;
 
-	if (r < 0)
+	return reterr_set(err, -EAGAIN,
+			  "etcd has not recorded the membership change%s%.300s. Try again when "
+			  "`protofs cluster coordinator` shows no problem",
+			  cause->code ? ": " : "", cause->text);
+}
+
+/* Under LOCK. Waits until the next change can begin. */
+static int wait_settled(struct cluster *cluster, struct reterr *err)
+{
+	const uint64_t until_ms = clock_now_ms() + COMMIT_MS;
+
+	int r = wait_committed(cluster, err);
+	while (r == 0 && cluster->core.proposal.state == PROPOSAL_PENDING) {
+		if (clock_now_ms() >= until_ms || cluster->closing)
+			return not_approved(cluster, err);
+		wait_until(&cluster->progress, &cluster->lock, until_ms);
+		r = wait_committed(cluster, err);
+	}
+	return r;
+}
+
+/* Under LOCK. Whether etcd approves the proposal that was just made, before it is withdrawn. */
+static bool is_approved(struct cluster *cluster)
+{
+	const struct proposal *proposal = &cluster->core.proposal;
+	const uint64_t number = proposal->number;
+
+	(void)pthread_cond_signal(&cluster->coordination.wake);
+	while (proposal->number == number && proposal->state == PROPOSAL_PENDING) {
+		if (cluster->closing)
+			return false;
+		wait_until(&cluster->progress, &cluster->lock, UINT64_MAX);
+	}
+	return proposal->withdrawn < number;
+}
+
+/* Under LOCK. R is the result of installing or proposing a change. Waits until it is committed. */
+static int finish_change(struct cluster *cluster, int r, struct reterr *err)
+{
+	const uint64_t term = cluster->core.state.term;
+
+	if (r == -EINPROGRESS && !is_approved(cluster))
+		return not_approved(cluster, err);
+	if (r < 0 && r != -EINPROGRESS)
 		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
 				  strerror(-r));
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		(void)pthread_cond_signal(&cluster->clients[i].wake);
-	uint64_t term = cluster->core.state.term;
 	r = wait_committed(cluster, err);
 	if (r == 0 && cluster->core.state.term != term)
 		r = reterr_set(err, -EAGAIN,
@@ -139,11 +183,18 @@ static int change(struct cluster *cluster, const struct cluster_config *next, st
 	return r;
 }
 
+/* Under LOCK, after wait_settled(). Installs NEXT, and waits until it is committed. */
+static int change(struct cluster *cluster, const struct cluster_config *next, struct reterr *err)
+{
+	core_set_time(&cluster->core, clock_now_ms());
+	return finish_change(cluster, core_set_config(&cluster->core, next), err);
+}
+
 /* Under LOCK. */
 static int add(struct cluster *cluster, const struct member *member, struct cluster_config *config,
 	       struct reterr *err)
 {
-	int r = wait_committed(cluster, err);
+	int r = wait_settled(cluster, err);
 
 	if (r < 0)
 		return r;
@@ -186,7 +237,7 @@ int cluster_add(struct cluster *cluster, const struct member *member, struct clu
 static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *err)
 {
 	unsigned at = 0;
-	int r = wait_committed(cluster, err);
+	int r = wait_settled(cluster, err);
 
 	if (r < 0)
 		return r;
@@ -237,7 +288,59 @@ void cluster_set_address(struct cluster *cluster, uint32_t node, const char *add
 	(void)pthread_mutex_lock(&cluster->lock);
 	if (correct_address(&cluster->core, node, address) && wait_committed(cluster, NULL) == 0) {
 		const struct cluster_config config = cluster->core.state.config;
-		(void)change(cluster, &config, NULL); /* or the next configuration carries it */
+		/* It changes no quorum, so it needs no coordinator. On failure the next one carries it. */
+		(void)finish_change(cluster, core_install_config(&cluster->core, &config), NULL);
 	}
 	(void)pthread_mutex_unlock(&cluster->lock);
+}
+
+/* ---- The coordinator ------------------------------------------------------------------------- */
+
+/* Under LOCK. An older member could not read a configuration that names etcd. */
+static int check_members_know_etcd(struct core *core, struct reterr *err)
+{
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		const struct peer *peer = &core->peers[i];
+		if (peer->node != 0 && !core_peer_is_live(core, peer))
+			return reterr_set(err, -EAGAIN,
+					  "the leader does not reach member %u. Mount or remove it",
+					  peer->node);
+		if (peer->node != 0 && peer->version < CORE_VERSION_ETCD)
+			return reterr_set(
+				err, -EAGAIN,
+				"member %u runs a version of protofs without etcd. Upgrade it",
+				peer->node);
+	}
+	return 0;
+}
+
+/* Under LOCK. */
+static int set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
+			   struct reterr *err)
+{
+	struct core *core = &cluster->core;
+
+	coordination_bypass(cluster);
+	int r = wait_committed(cluster, err);
+	if (r < 0 || etcd_settings_equal(etcd, &core->state.config.etcd))
+		return r;
+	core_set_time(core, clock_now_ms());
+	if (!core_has_majority(core))
+		return reterr_set(err, -EAGAIN, "a majority of the members is unreachable");
+	if (!core_uses_etcd(core))
+		r = check_members_know_etcd(core, err);
+	return r < 0 ? r : finish_change(cluster, core_set_coordinator(core, etcd), err);
+}
+
+int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
+			    struct reterr *err)
+{
+	int r = etcd->urls[0] ? etcd_settings_check(etcd, err) : 0;
+
+	if (r < 0)
+		return r;
+	(void)pthread_mutex_lock(&cluster->lock);
+	r = set_coordinator(cluster, etcd, err);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return r;
 }

@@ -3,6 +3,7 @@
  *
  *   clock         election timers, end of catch-up, callbacks to the daemon   cluster.c
  *   watchdog      detects a hung disk on the leader                           disk_watchdog.c
+ *   coordination  talks to etcd, if the cluster uses it                       coordination.c
  *   peer clients  a sender and a receiver per peer                            peer_client.c
  *   peer servers  a receiver, a flusher and a keepalive per connection        peer_server.c
  *
@@ -22,6 +23,7 @@
 #include "cluster/cluster.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
+#include "cluster/coordinator/coordinator.h"
 #include "cluster/link.h"
 
 /* The transport: TLS in production, memory in tests. */
@@ -148,6 +150,18 @@ struct watchdog {
 	uint64_t began_ms; /* of the flush that is under way; 0: none is */
 };
 
+struct coordination {
+	pthread_t thread;
+	bool runs;
+	struct etcd_request request; /* owned by THREAD, as REPLY */
+	struct etcd_reply reply;
+	/* Under LOCK of the cluster: */
+	pthread_cond_t wake;
+	struct coordinator machine;
+	struct reterr error; /* of the last request, until etcd answers again */
+	uint64_t report_ms;  /* when to report the outage; 0: there is none */
+};
+
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader others;
@@ -190,6 +204,7 @@ struct cluster {
 	pthread_t accepter, clock;
 	bool accepts, ticks;
 	struct watchdog watchdog;
+	struct coordination coordination;
 
 	pthread_mutex_t clock_lock;
 	pthread_cond_t clock_wake;
@@ -263,6 +278,14 @@ MUST_CHECK int watchdog_start(struct cluster *cluster);
 void watchdog_stop(struct cluster *cluster); /* requires CLOSING */
 /* Under LOCK: makes a leader with a hung disk step down. */
 void watchdog_check(struct cluster *cluster);
+
+/* coordination.c */
+MUST_CHECK int coordination_start(struct cluster *cluster);
+void coordination_stop(struct cluster *cluster); /* requires CLOSING */
+/* Under LOCK: fills the fields of RET that concern the coordinator. */
+void coordination_describe(const struct cluster *cluster, struct cluster_status *ret);
+/* Under LOCK, released while it waits: with neither a leader nor etcd, runs one election. */
+void coordination_bypass(struct cluster *cluster);
 
 /* barrier.c */
 void barrier_init(struct cluster *cluster);

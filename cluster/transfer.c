@@ -157,6 +157,8 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	struct core *core = &cluster->core;
 	const uint64_t until_ms = clock_now_ms() + PROMOTE_MS;
 
+	if (node == core->node)
+		coordination_bypass(cluster);
 	int r = core->phase >= CORE_CATCH_UP ? await_leader(cluster, until_ms, err)
 					     : cluster_check_leader(cluster, err);
 	if (r < 0 || node == core->node)

@@ -95,16 +95,23 @@ static int cluster_invite(int argc, char **argv)
 
 /* ---- remove and promote ----------------------------------------------------------------------- */
 
+enum { OPTION_FORCE = 256 };
+
 struct member_args {
 	const char *slots[2]; /* WHERE, MEMBER */
 	unsigned required;    /* number of mandatory slots */
 	uint32_t node;        /* 0: the member at WHERE */
+	bool force;
 };
 
 static error_t parse_member(int key, char *arg, struct argp_state *state)
 {
 	struct member_args *subcommand = state->input;
 
+	if (key == OPTION_FORCE) {
+		subcommand->force = true;
+		return 0;
+	}
 	if (key == ARGP_KEY_ARG && state->arg_num == 1)
 		subcommand->node =
 			(uint32_t)args_value(state, "MEMBER", VALUE_COUNT, arg, 1, UINT32_MAX);
@@ -149,7 +156,15 @@ static int cluster_remove_member(int argc, char **argv)
 
 static int cluster_promote_member(int argc, char **argv)
 {
+	static const struct argp_option options[] = {
+		{"force", OPTION_FORCE, NULL, 0,
+		 "The other of two voters is permanently lost: remove it and lead alone. What it "
+		 "has committed alone is lost",
+		 0},
+		{0},
+	};
 	static const struct argp argp = {
+		.options = options,
 		.parser = parse_member,
 		.args_doc = "WHERE [MEMBER]",
 		.doc = "Make the member WHERE the leader of its cluster, or the one with the "
@@ -163,7 +178,7 @@ static int cluster_promote_member(int argc, char **argv)
 	struct reterr err = {0};
 
 	args_parse(&argp, argc, argv, &subcommand);
-	int r = ask_about(&subcommand, CONTROL_PROMOTE, &err);
+	int r = ask_about(&subcommand, subcommand.force ? CONTROL_FORCE : CONTROL_PROMOTE, &err);
 	if (r == -EPIPE)
 		(void)reterr_set(
 			&err, r,
@@ -193,6 +208,7 @@ static const struct {
 	{"move", cluster_move},
 	{"rotate", cluster_rotate},
 	{"renew", cluster_renew},
+	{"coordinator", cluster_coordinator},
 };
 
 /* Reached only for --help and usage errors. */
@@ -202,13 +218,13 @@ static error_t parse_cluster(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_ARG:
 		argp_error(
 			state,
-			"start, create, invite, join, wait, status, promote, remove, move, rotate or renew, not '%s'",
+			"start, create, invite, join, wait, status, promote, remove, move, rotate, renew or coordinator, not '%s'",
 			arg);
 		return 0;
 	case ARGP_KEY_END:
 		argp_error(
 			state,
-			"start, create, invite, join, wait, status, promote, remove, move, rotate or renew is missing");
+			"start, create, invite, join, wait, status, promote, remove, move, rotate, renew or coordinator is missing");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;
@@ -222,13 +238,13 @@ int subcommand_cluster(int argc, char **argv)
 		.args_doc =
 			"start STORE MNT\ncreate STORE\ninvite WHERE\njoin STORE TOKEN\nwait WHERE\nstatus "
 			"WHERE\npromote WHERE [MEMBER]\nremove WHERE MEMBER\nmove STORE\nrotate WHERE\nrenew STORE "
-			"TOKEN",
+			"TOKEN\ncoordinator WHERE [embedded|URLS]",
 		.doc = "Replicate a store across several machines. `protofs cluster ACTION "
 		       "--help` says more of each action.\vstart runs a member, and founds or joins its cluster as needed; create makes STORE the first "
 		       "member of a new cluster; invite prints a join token for another "
 		       "machine; wait returns when a member has caught up; status shows the "
 		       "members; promote makes one of them the leader; remove removes one; "
-		       "move changes addresses; rotate replaces the CA; renew gives one a new certificate.",
+		       "move changes addresses; rotate replaces the CA; renew gives one a new certificate; coordinator switches to etcd and back.",
 	};
 	char name[64];
 

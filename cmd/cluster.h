@@ -11,6 +11,7 @@
 struct identity;
 struct membership;
 
+subcommand_fn cluster_coordinator;
 subcommand_fn cluster_create;
 subcommand_fn cluster_join;
 subcommand_fn cluster_move;

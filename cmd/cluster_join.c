@@ -11,10 +11,12 @@
 #include "base/buf.h"
 #include "base/invariant.h"
 #include "cluster/admin/membership.h"
+#include "cluster/coordinator/etcd_client.h"
 #include "cluster/transport/address.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
+#include "cmd/etcd_args.h"
 #include "cmd/layout_args.h"
 #include "cmd/own_ca.h"
 #include "engine/engine.h"
@@ -39,6 +41,7 @@ struct joining {
 	bool has_layout;
 	enum layout layout;
 	struct own_ca own_ca;
+	struct etcd_settings etcd; /* of a new cluster */
 	struct membership membership;
 	const char *directory; /* where the store is built */
 };
@@ -70,6 +73,8 @@ static error_t parse_create(int key, char *arg, struct argp_state *state)
 {
 	struct joining *joining = state->input;
 
+	if (etcd_args_parse(key, arg, state, &joining->etcd))
+		return 0;
 	if (key == LAYOUT_KEY) {
 		joining->layout = layout_argument(state, arg);
 		joining->has_layout = true;
@@ -153,6 +158,7 @@ static int create_new(struct joining *joining, struct reterr *err)
 			     &joining->membership, err);
 	if (r < 0)
 		return r;
+	joining->membership.state.config.etcd = joining->etcd;
 	r = store_make(joining->directory, &format, err);
 	return r == -EEXIST ? store_format(joining->directory, &format, err) : r;
 }
@@ -175,6 +181,11 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	struct store_geometry geometry;
 
 	if (identity_exists(joining->directory) && !joining->leave) {
+		if (joining->etcd.urls[0])
+			return reterr_set(
+				err, -EBUSY,
+				"it is a member of a cluster already. Mount it, and switch "
+				"to etcd with `protofs cluster coordinator`");
 		/* Without --listen, a member would move to loopback. */
 		int r = membership_move(joining->directory, addresses, !joining->listen, err);
 		joining->moved = r == 0;
@@ -194,6 +205,7 @@ static int found(struct joining *joining, const struct store *store, struct rete
 	if (r == 0)
 		r = membership_found(&geometry.uuid, geometry.node, geometry.block_size,
 				     &joining->membership, err);
+	joining->membership.state.config.etcd = joining->etcd;
 	return r < 0 ? r : write_membership(joining, err);
 }
 
@@ -242,6 +254,7 @@ int cluster_create(int argc, char **argv)
 	static const struct argp_option options[] = {
 		ADDRESS_OPTIONS,
 		LAYOUT_OPTION,
+		ETCD_OPTIONS,
 		{"leave", OPTION_LEAVE, NULL, 0,
 		 "STORE is a member of another cluster, whose other members are "
 		 "permanently lost: continue with its data",
@@ -269,6 +282,8 @@ int cluster_create(int argc, char **argv)
 			? reterr_set(&err, -EINVAL, "a mem: store cannot be a member")
 			: membership_set_addresses(joining.listen, joining.address,
 						   &joining.membership.identity, &err);
+	if (r == 0)
+		r = etcd_args_check(&joining.etcd, &err);
 	if (r == 0) /* with --leave, a mistyped path must not create an empty store */
 		r = joining.leave ? -EEXIST : create_new(&joining, &err);
 	if (r == -EEXIST) {
@@ -404,6 +419,16 @@ static int join(struct joining *joining, struct reterr *err)
 	return r;
 }
 
+/* The new member gets data without etcd, but can never be elected. */
+static void warn_of_etcd(const struct joining *joining)
+{
+	const struct etcd_settings *etcd = &joining->membership.state.config.etcd;
+	struct reterr err = {0};
+
+	if (etcd->urls[0] && etcd_probe(etcd, &err) < 0)
+		log_warning("%s. This member cannot take over until it reaches etcd", err.text);
+}
+
 int cluster_join(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
@@ -436,6 +461,7 @@ int cluster_join(int argc, char **argv)
 			     joining.membership.identity.listen);
 		if (joining.listen)
 			cluster_warn_of_loopback(&joining.membership.identity);
+		warn_of_etcd(&joining);
 	}
 	membership_done(&joining.membership);
 	if (r < 0 || !joining.mountpoint)

@@ -112,8 +112,10 @@ static void show_status(void *arg, struct members_status *ret)
 		.majority = status.majority,
 		.joining = status.joining,
 		.config_number = config_number_membership(status.config_number),
+		.etcd = status.etcd,
 		.count = status.count,
 	};
+	memcpy(ret->no_failover, status.no_failover, sizeof(ret->no_failover));
 	for (unsigned i = 0; i < status.count; i++) {
 		show_member(&status.members[i], &ret->members[i]);
 		if (ret->members[i].node == ret->node)

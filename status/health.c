@@ -45,6 +45,8 @@ static const struct {
 				       "a member is unreachable"},
 	[HEALTH_MEMBER_BEHIND] = {"member_behind", HEALTH_DEGRADED,
 				  "a voter is catching up, and does not count for fsync"},
+	[HEALTH_NO_FAILOVER] = {"no_failover", HEALTH_DEGRADED,
+				"etcd could not make this member take over"},
 	[HEALTH_REPLICA_DAMAGED] = {"replica_damaged", HEALTH_DEGRADED,
 				    "corrupt data had to be read from other members"},
 	[HEALTH_DISK_FILLING] = {"disk_filling", HEALTH_DEGRADED,
@@ -117,6 +119,8 @@ static void check_cluster(const struct status_report *report, struct health *hea
 		add(health, HEALTH_LEARNER, "");
 	else if (cluster->lagging && cluster->leader != 0 && cluster->leader != cluster->node)
 		add(health, HEALTH_BEHIND, "");
+	if (cluster->no_failover[0])
+		add(health, HEALTH_NO_FAILOVER, cluster->no_failover);
 	if (!cluster->is_leader)
 		return; /* only the leader is connected to every member */
 	if (!cluster->majority)

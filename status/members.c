@@ -92,6 +92,11 @@ int members_status_as_text(const struct members_status *status, struct buf *out)
 		if (r == 0)
 			r = buf_append_text(out, "\n");
 	}
+	if (r == 0 && status->etcd)
+		r = buf_printf(out, "etcd       %s%s\n",
+			       status->no_failover[0] ? "NO FAILOVER: "
+						      : "coordinates the failover",
+			       status->no_failover);
 	if (r == 0 && status->fences)
 		r = buf_append_text(out, "fence      fence_programs is on\n");
 	return r;
@@ -123,6 +128,7 @@ int members_status_as_json(const struct members_status *status, struct json_writ
 	json_name_uint(w, "writer", status->leader);
 	json_name_bool(w, "majority", status->majority);
 	json_name_uint(w, "list", status->config_number);
+	json_name_string(w, "coordinator", status->etcd ? "etcd" : "embedded");
 	json_key(w, "members");
 	json_open(w, JSON_ARRAY);
 	for (unsigned i = 0; i < status->count; i++)

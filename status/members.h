@@ -7,6 +7,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/reterr.h"
 
 struct json_writer;
 
@@ -28,12 +29,14 @@ struct members_status {
 	bool is_leader;
 	uint32_t node; /* this member's id */
 	uint64_t term;
-	uint32_t leader;        /* member id; 0: there is no leader */
-	bool majority;          /* on the leader: a majority is connected */
-	uint64_t config_number; /* version of the membership configuration */
-	bool joining;           /* this member was never in sync */
-	bool lagging;           /* this member is not in sync with a leader now */
-	bool fences;            /* this member is mounted with fence_programs */
+	uint32_t leader;                    /* member id; 0: there is no leader */
+	bool majority;                      /* on the leader: a majority is connected */
+	uint64_t config_number;             /* version of the membership configuration */
+	bool joining;                       /* this member was never in sync */
+	bool lagging;                       /* this member is not in sync with a leader now */
+	bool fences;                        /* this member is mounted with fence_programs */
+	bool etcd;                          /* it is the coordinator */
+	char no_failover[RETERR_TEXT_SIZE]; /* why etcd could not replace a leader, or empty */
 	unsigned count;
 	struct member_status members[MEMBERS_SHOWN_MAX];
 };

@@ -36,9 +36,9 @@ enum expect_policy {
 
 struct http_curl {
 	struct http_transport base;
-	char *ca_bundle;
+	char *ca_bundle, *client_cert, *client_key;
 	bool no_proxy;
-	long connect_timeout_ms, stall_timeout_s;
+	long connect_timeout_ms, stall_timeout_s, timeout_ms;
 	_Atomic enum expect_policy expect_policy;
 	_Atomic uint64_t moved_ms;
 	struct http_pool pool;
@@ -199,6 +199,7 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 	set_long(setup, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
 	set_long(setup, CURLOPT_FOLLOWLOCATION, 0);
 	set_long(setup, CURLOPT_CONNECTTIMEOUT_MS, curl->connect_timeout_ms);
+	set_long(setup, CURLOPT_TIMEOUT_MS, curl->timeout_ms);
 	set_long(setup, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
 	set_long(setup, CURLOPT_LOW_SPEED_TIME, curl->stall_timeout_s);
 	set_long(setup, CURLOPT_BUFFERSIZE, RECEIVE_BUFFER_SIZE);
@@ -221,6 +222,12 @@ static void set_connection(struct setup *setup, const struct http_curl *curl)
 		set_text(setup, CURLOPT_CAINFO, curl->ca_bundle);
 		/* Otherwise the system's CA directory is trusted as well. */
 		set_text(setup, CURLOPT_CAPATH, NULL);
+	}
+	if (curl->client_cert) {
+		set_text(setup, CURLOPT_SSLCERT, curl->client_cert);
+		set_text(setup, CURLOPT_SSLKEY, curl->client_key);
+		/* OpenSSL would ask on the terminal for the password of an encrypted key. */
+		set_text(setup, CURLOPT_KEYPASSWD, "");
 	}
 }
 
@@ -439,6 +446,8 @@ static void curl_free_transport(struct http_transport *base)
 	struct http_curl *curl = curl_of(base);
 	http_pool_done(&curl->pool);
 	free(curl->ca_bundle);
+	free(curl->client_cert);
+	free(curl->client_key);
 	free(curl);
 }
 
@@ -457,6 +466,13 @@ static void global_init(void)
 	global_result = curl_global_init(CURL_GLOBAL_DEFAULT);
 }
 
+/* PATH may be NULL. False without memory. */
+static bool copy_path(const char *path, char **ret)
+{
+	*ret = path ? strdup(path) : NULL;
+	return *ret || !path;
+}
+
 int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 		  struct http_transport **ret)
 {
@@ -472,11 +488,14 @@ int http_curl_new(const struct http_curl_options *options, struct reterr *err,
 	curl->no_proxy = options->no_proxy;
 	curl->connect_timeout_ms = (long)options->connect_timeout_ms;
 	curl->stall_timeout_s = (long)((options->stall_timeout_ms + 999) / 1000);
-	if (options->ca_bundle && !(curl->ca_bundle = strdup(options->ca_bundle))) {
-		free(curl);
+	curl->timeout_ms = (long)options->timeout_ms;
+	http_pool_init(&curl->pool, options->connections_max);
+	if (!copy_path(options->ca_bundle, &curl->ca_bundle) ||
+	    !copy_path(options->client_cert, &curl->client_cert) ||
+	    !copy_path(options->client_key, &curl->client_key)) {
+		curl_free_transport(&curl->base);
 		return reterr_set(err, -ENOMEM, "%s", strerror(ENOMEM));
 	}
-	http_pool_init(&curl->pool, options->connections_max);
 	*ret = &curl->base;
 	return 0;
 }

@@ -65,10 +65,12 @@ struct http_transport {
 };
 
 struct http_curl_options {
-	const char *ca_bundle; /* trust only these CAs; NULL: the system's */
-	bool no_proxy;         /* never through a proxy, whatever the environment says */
+	const char *ca_bundle;                /* trust only these CAs; NULL: the system's */
+	const char *client_cert, *client_key; /* PEM files for mutual TLS, or NULL */
+	bool no_proxy; /* never through a proxy, whatever the environment says */
 	uint64_t connect_timeout_ms;
 	uint64_t stall_timeout_ms;
+	uint64_t timeout_ms; /* of a whole request; 0: none */
 	unsigned connections_max;
 };
 

@@ -63,6 +63,37 @@ static int serve_promote(struct service *service, struct reterr *err)
 	return cluster_promote(service->cluster, service->request->node, err);
 }
 
+static int serve_force(struct service *service, struct reterr *err)
+{
+	return cluster_force(service->cluster, service->request->node, err);
+}
+
+static int serve_coordinator(struct service *service, struct reterr *err)
+{
+	struct cluster_config config;
+	struct cluster_status status;
+
+	cluster_get_config(service->cluster, &config);
+	cluster_status(service->cluster, &status);
+	const char *const lines[][2] = {
+		{"coordinator", config.etcd.urls[0] ? config.etcd.urls : "embedded"},
+		{"etcd-cacert", config.etcd.cacert},
+		{"etcd-cert", config.etcd.cert},
+		{"etcd-key", config.etcd.key},
+		{"no failover", status.no_failover},
+	};
+	for (size_t i = 0; i < ARRAY_SIZE(lines); i++)
+		if (lines[i][1][0] &&
+		    buf_printf(service->answer, "%-12s %s\n", lines[i][0], lines[i][1]) < 0)
+			return reterr_set(err, -ENOMEM, "out of memory");
+	return 0;
+}
+
+static int serve_set_coordinator(struct service *service, struct reterr *err)
+{
+	return cluster_set_coordinator(service->cluster, &service->request->etcd, err);
+}
+
 /* Removes the member whose address a blank peer now has. */
 static int remove_former_self(struct service *service, struct reterr *err)
 {
@@ -263,6 +294,9 @@ static int (*const services[])(struct service *service, struct reterr *err) = {
 	[CONTROL_REMOVE - CONTROL_TYPE_FIRST] = serve_remove,
 	[CONTROL_RENEW - CONTROL_TYPE_FIRST] = serve_token,
 	[CONTROL_PROMOTE - CONTROL_TYPE_FIRST] = serve_promote,
+	[CONTROL_FORCE - CONTROL_TYPE_FIRST] = serve_force,
+	[CONTROL_COORDINATOR - CONTROL_TYPE_FIRST] = serve_coordinator,
+	[CONTROL_SET_COORDINATOR - CONTROL_TYPE_FIRST] = serve_set_coordinator,
 	[CONTROL_DISCOVER - CONTROL_TYPE_FIRST] = serve_discover,
 	[CONTROL_ENROLL - CONTROL_TYPE_FIRST] = serve_enroll,
 	[CONTROL_REPLACE - CONTROL_TYPE_FIRST] = serve_add,

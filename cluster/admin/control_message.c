@@ -2,7 +2,8 @@
  * The codec of administrative messages, little-endian. "bytes" is a u32 size and the data; "text"
  * is bytes without a NUL. Trailing fields of newer versions are ignored.
  *
- *   request  u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes CSR
+ *   request  u32 node, u32 valid_s, 16 bytes secret, 16 bytes store, text address, bytes CSR;
+ *            in SET_COORDINATOR then the settings of etcd (consensus/config.c)
  *   failure  u32 errno, u32 leader, text address, text
  *   joined   16 bytes cluster, u64 block_size, u32 node, bytes ca, bytes ca_key,
  *            bytes certificate, the configuration (consensus/config.c), optional bytes settings
@@ -75,7 +76,11 @@ int control_write_request(const struct control_request *request, struct buf *out
 	int r = buf_append(out, fixed, sizeof(fixed));
 	if (r == 0)
 		r = add_text(out, request->address);
-	return r < 0 ? r : add_slice(out, request->certificate);
+	if (r == 0)
+		r = add_slice(out, request->certificate);
+	if (r == 0 && request->type == CONTROL_SET_COORDINATOR)
+		r = etcd_settings_write(&request->etcd, out);
+	return r;
 }
 
 int control_read_request(uint8_t type, struct slice payload, struct control_request *ret)
@@ -85,7 +90,8 @@ int control_read_request(uint8_t type, struct slice payload, struct control_requ
 
 	if (slice_take(&payload, REQUEST_FIXED, &fixed) < 0 ||
 	    take_text(&payload, request.address, sizeof(request.address)) < 0 ||
-	    take_bytes(&payload, &request.certificate) < 0)
+	    take_bytes(&payload, &request.certificate) < 0 ||
+	    (type == CONTROL_SET_COORDINATOR && etcd_settings_take(&payload, &request.etcd) < 0))
 		return -EBADMSG;
 	request.node = load_le32(fixed.data);
 	request.valid_s = load_le32(fixed.data + 4);

@@ -34,6 +34,9 @@ enum control_type {
 	CONTROL_TRUST = 73, /* returns a signing request */
 	CONTROL_ISSUE,
 	CONTROL_RETIRE,
+	CONTROL_FORCE = 80,  /* promote --force */
+	CONTROL_COORDINATOR, /* returns a description, as text */
+	CONTROL_SET_COORDINATOR,
 	/* Bootstrapping. */
 	CONTROL_DISCOVER = 85, /* anonymous; see discovery.h */
 	CONTROL_ENROLL,        /* JOIN with a proof of the secret in place of a token */
@@ -47,7 +50,8 @@ struct control_request {
 	uint8_t secret[JOIN_SECRET_SIZE];     /* JOIN, RENEW */
 	struct uuid store;                    /* JOIN, ADD, RENEW */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* JOIN, ADD; STATUS from a member: its own */
-	struct slice certificate; /* JOIN, RENEW: a signing request; or see rotation.c */
+	struct slice certificate;  /* JOIN, RENEW: a signing request; or see rotation.c */
+	struct etcd_settings etcd; /* sent only with SET_COORDINATOR */
 };
 
 MUST_CHECK int control_write_request(const struct control_request *request, struct buf *out);

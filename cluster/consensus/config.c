@@ -4,6 +4,9 @@
  *   u64 term, u64 number, u32 node_last, u32 count, then for each member, by id:
  *   u32 node, 16 bytes store, u8 votes (0 or 1), u8 size of the address, the address
  *
+ * With etcd, the count has bit 31 set, so that older versions refuse it. The members are followed
+ * by the URLs and the three paths, each with a u16 size, and by a u64 lease for each member.
+ *
  * It is valid if and only if the ids ascend within [1, node_last], no store occurs twice, and each
  * address is printable and not empty.
  */
@@ -14,6 +17,8 @@
 
 #include "base/invariant.h"
 
+#define COUNT_HAS_ETCD ((uint32_t)1 << 31)
+
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node)
 {
 	for (unsigned i = 0; i < config->count; i++)
@@ -22,12 +27,23 @@ const struct member *cluster_config_find(const struct cluster_config *config, ui
 	return NULL;
 }
 
-unsigned cluster_config_majority(const struct cluster_config *config)
+unsigned cluster_config_voters(const struct cluster_config *config)
 {
 	unsigned voters = 0;
 	for (unsigned i = 0; i < config->count; i++)
 		voters += config->members[i].votes;
-	return voters / 2 + 1;
+	return voters;
+}
+
+unsigned cluster_config_majority(const struct cluster_config *config)
+{
+	return cluster_config_voters(config) / 2 + 1;
+}
+
+bool etcd_settings_equal(const struct etcd_settings *a, const struct etcd_settings *b)
+{
+	return strcmp(a->urls, b->urls) == 0 && strcmp(a->cacert, b->cacert) == 0 &&
+	       strcmp(a->cert, b->cert) == 0 && strcmp(a->key, b->key) == 0;
 }
 
 int cluster_config_compare(const struct cluster_config *a, const struct cluster_config *b)
@@ -55,6 +71,34 @@ static int write_member(const struct member *member, struct buf *out)
 	return r < 0 ? r : buf_append(out, member->address, length);
 }
 
+int etcd_settings_write(const struct etcd_settings *settings, struct buf *out)
+{
+	const char *const texts[] = {settings->urls, settings->cacert, settings->cert,
+				     settings->key};
+	int r = 0;
+
+	for (size_t i = 0; r == 0 && i < ARRAY_SIZE(texts); i++) {
+		uint8_t size[2];
+		store_le16(size, (uint16_t)strlen(texts[i]));
+		r = buf_append(out, size, sizeof(size));
+		if (r == 0)
+			r = buf_append_text(out, texts[i]);
+	}
+	return r;
+}
+
+static int write_etcd(const struct cluster_config *config, struct buf *out)
+{
+	int r = etcd_settings_write(&config->etcd, out);
+
+	for (unsigned i = 0; r == 0 && i < config->count; i++) {
+		uint8_t lease[8];
+		store_le64(lease, config->members[i].lease);
+		r = buf_append(out, lease, sizeof(lease));
+	}
+	return r;
+}
+
 int cluster_config_write(const struct cluster_config *config, struct buf *out)
 {
 	uint8_t head[24];
@@ -63,11 +107,11 @@ int cluster_config_write(const struct cluster_config *config, struct buf *out)
 	store_le64(head, config->term);
 	store_le64(head + 8, config->number);
 	store_le32(head + 16, config->node_last);
-	store_le32(head + 20, config->count);
+	store_le32(head + 20, config->count | (config->etcd.urls[0] ? COUNT_HAS_ETCD : 0));
 	int r = buf_append(out, head, sizeof(head));
 	for (unsigned i = 0; r == 0 && i < config->count; i++)
 		r = write_member(&config->members[i], out);
-	return r;
+	return r == 0 && config->etcd.urls[0] ? write_etcd(config, out) : r;
 }
 
 /* ---- Reading --------------------------------------------------------------------------------- */
@@ -115,6 +159,42 @@ static bool is_in_order(const struct cluster_config *config, const struct member
 	return true;
 }
 
+/* SIZE is that of RET. */
+static int take_text(struct slice *in, char *ret, size_t size)
+{
+	struct slice head, text;
+
+	if (slice_take(in, 2, &head) < 0 || slice_take(in, load_le16(head.data), &text) < 0 ||
+	    text.size >= size || memchr(text.data, '\0', text.size))
+		return -EBADMSG;
+	memcpy(ret, text.data, text.size);
+	ret[text.size] = '\0';
+	return 0;
+}
+
+int etcd_settings_take(struct slice *in, struct etcd_settings *ret)
+{
+	if (take_text(in, ret->urls, sizeof(ret->urls)) < 0 ||
+	    take_text(in, ret->cacert, sizeof(ret->cacert)) < 0 ||
+	    take_text(in, ret->cert, sizeof(ret->cert)) < 0)
+		return -EBADMSG;
+	return take_text(in, ret->key, sizeof(ret->key));
+}
+
+static int take_etcd(struct slice *in, struct cluster_config *config)
+{
+	struct slice lease;
+
+	if (etcd_settings_take(in, &config->etcd) < 0 || !config->etcd.urls[0])
+		return -EBADMSG;
+	for (unsigned i = 0; i < config->count; i++) {
+		if (slice_take(in, 8, &lease) < 0)
+			return -EBADMSG;
+		config->members[i].lease = load_le64(lease.data);
+	}
+	return 0;
+}
+
 int cluster_config_take(struct slice *in, struct cluster_config *ret)
 {
 	struct cluster_config config = {0};
@@ -125,7 +205,7 @@ int cluster_config_take(struct slice *in, struct cluster_config *ret)
 	config.term = load_le64(head.data);
 	config.number = load_le64(head.data + 8);
 	config.node_last = load_le32(head.data + 16);
-	uint32_t count = load_le32(head.data + 20);
+	uint32_t count = load_le32(head.data + 20) & ~COUNT_HAS_ETCD;
 	if (count > MEMBERS_MAX)
 		return -EBADMSG;
 	while (config.count < count) {
@@ -134,6 +214,8 @@ int cluster_config_take(struct slice *in, struct cluster_config *ret)
 			return -EBADMSG;
 		config.count++;
 	}
+	if (load_le32(head.data + 20) & COUNT_HAS_ETCD && take_etcd(&rest, &config) < 0)
+		return -EBADMSG;
 	*in = rest;
 	*ret = config;
 	return 0;

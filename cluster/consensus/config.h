@@ -15,11 +15,20 @@
 
 enum { MEMBERS_MAX = 7, MEMBER_ADDRESS_MAX = 255 };
 
+enum { ETCD_URLS_SIZE = 1024, ETCD_PATH_SIZE = 256 };
+
+/* How the members reach etcd. Each one has files of its own at these paths. */
+struct etcd_settings {
+	char urls[ETCD_URLS_SIZE]; /* separated by commas; empty: the embedded election */
+	char cacert[ETCD_PATH_SIZE], cert[ETCD_PATH_SIZE], key[ETCD_PATH_SIZE]; /* or empty */
+};
+
 struct member {
 	uint32_t node; /* member id, from 1; never reused */
 	struct uuid store;
 	bool votes;                           /* false for a learner */
 	char address[MEMBER_ADDRESS_MAX + 1]; /* HOST:PORT at which the others reach it */
+	uint64_t lease; /* in etcd, if it is one of two paired voters; else 0 */
 };
 
 struct cluster_config {
@@ -28,6 +37,7 @@ struct cluster_config {
 	uint32_t node_last; /* highest member id ever assigned */
 	unsigned count;
 	struct member members[MEMBERS_MAX]; /* sorted by id */
+	struct etcd_settings etcd;
 };
 
 /*
@@ -51,6 +61,7 @@ static inline uint64_t config_number_membership(uint64_t number)
 bool member_address_is_valid(const char *address);
 /* NULL if NODE is not a member. */
 const struct member *cluster_config_find(const struct cluster_config *config, uint32_t node);
+unsigned cluster_config_voters(const struct cluster_config *config);
 /* The quorum size: more than half of the voters. */
 unsigned cluster_config_majority(const struct cluster_config *config);
 /* Below 0, 0 or above 0, as A is older than B, the same, or newer. */
@@ -59,5 +70,10 @@ int cluster_config_compare(const struct cluster_config *a, const struct cluster_
 MUST_CHECK int cluster_config_write(const struct cluster_config *config, struct buf *out);
 /* Decodes a configuration from the front of IN. -EBADMSG. */
 MUST_CHECK int cluster_config_take(struct slice *in, struct cluster_config *ret);
+
+bool etcd_settings_equal(const struct etcd_settings *a, const struct etcd_settings *b);
+MUST_CHECK int etcd_settings_write(const struct etcd_settings *settings, struct buf *out);
+/* Decodes the settings from the front of IN. -EBADMSG. */
+MUST_CHECK int etcd_settings_take(struct slice *in, struct etcd_settings *ret);
 
 #endif

@@ -47,6 +47,14 @@ void core_done(struct core *core)
 	*core = (struct core){0};
 }
 
+static bool has_same_leases(const struct cluster_config *a, const struct cluster_config *b)
+{
+	for (unsigned i = 0; i < a->count && i < b->count; i++)
+		if (a->members[i].lease != b->members[i].lease)
+			return false;
+	return a->count == b->count;
+}
+
 int core_save(struct core *core, const struct member_state *next)
 {
 	int r = core->save ? core->save(core->save_arg, next) : 0;
@@ -56,6 +64,7 @@ int core_save(struct core *core, const struct member_state *next)
 	    config_number_membership(next->config.number) !=
 		    config_number_membership(core->state.config.number))
 		core->members_committed = false;
+	core->pair_agreed &= has_same_leases(&next->config, &core->state.config);
 	core->state = *next;
 	return 0;
 }

@@ -152,6 +152,15 @@ struct segment {
 	struct segment_progress at[MEMBERS_MAX]; /* by slot */
 };
 
+/* A membership change that waits for the coordinator; see coordination.h. */
+struct proposal {
+	enum { PROPOSAL_NONE, PROPOSAL_PENDING } state;
+	uint64_t number;    /* counts the proposals of this member */
+	uint64_t withdrawn; /* number of the last one that was not installed */
+	uint64_t made_ms;
+	struct cluster_config config;
+};
+
 struct core {
 	uint32_t node;
 	struct member_state state; /* as persisted */
@@ -174,6 +183,10 @@ struct core {
 
 	enum core_resignation resigned; /* for the caller to report and to clear */
 	bool members_committed;         /* a majority is known to have the voters of state.config */
+
+	/* With etcd. */
+	struct proposal proposal;
+	bool pair_agreed; /* the partner holds no other pairing than that of state.config */
 
 	/* As a follower. */
 	uint32_t leader; /* 0: there is none */
@@ -326,13 +339,21 @@ bool core_config_committed(const struct core *core);
  * Installs NEXT, with a new term and number. -EAGAIN: the previous configuration is not committed;
  * or the error of SAVE.
  */
+MUST_CHECK int core_install_config(struct core *core, const struct cluster_config *next);
+/* The same. With etcd, only makes NEXT the proposal, and returns -EINPROGRESS. */
 MUST_CHECK int core_set_config(struct core *core, const struct cluster_config *next);
+bool core_uses_etcd(const struct core *core);
 
 /* ---- Shared by the files of the core --------------------------------------------------------- */
 
 struct peer *core_peer(struct core *core, uint32_t node);
 bool core_is_voter(const struct core *core, uint32_t node);
 MUST_CHECK int core_save(struct core *core, const struct member_state *next);
+/* -EINPROGRESS; -EAGAIN: another proposal is pending. */
+MUST_CHECK int core_propose(struct core *core, const struct cluster_config *next);
+void core_withdraw(struct core *core);
+/* Withdraws a proposal that has waited too long. */
+void core_check_proposal(struct core *core);
 /* Assigns a slot in core.peers to each member of the configuration. */
 void core_assign_slots(struct core *core);
 void core_step_down(struct core *core);

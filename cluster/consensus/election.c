@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 
+#include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
 
 /* xorshift64*. Randomized timeouts prevent repeated split votes. */
@@ -28,6 +29,7 @@ static void enter(struct core *core, enum core_phase phase)
 	core->planned = core->point_due = false;
 	core->point_committed = 0;
 	core->root_committed = core->quorum_due_ms = 0;
+	core_withdraw(core);
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		struct peer *peer = &core->peers[i];
@@ -113,18 +115,38 @@ static void next_phase(struct core *core)
 	}
 }
 
-static void start_pre_vote(struct core *core)
+uint64_t core_next_term(const struct core *core)
 {
-	core->pre_vote_term =
-		(core->term_seen > core->state.term ? core->term_seen : core->state.term) + 1;
+	return (core->term_seen > core->state.term ? core->term_seen : core->state.term) + 1;
+}
+
+void core_appoint(struct core *core, uint64_t term)
+{
+	core->pre_vote_term = term;
 	enter(core, CORE_PRE_CANDIDATE);
 	next_phase(core);
 }
 
+static void start_pre_vote(struct core *core)
+{
+	core_appoint(core, core_next_term(core));
+}
+
 /* A deposed leader must first close its store: catch-up needs it open as a follower. */
-static bool may_run(const struct core *core)
+bool core_may_run(const struct core *core)
 {
 	return core_is_voter(core, core->node) && !(core->source && core->writable);
+}
+
+bool core_can_be_appointed(const struct core *core)
+{
+	return core->phase == CORE_FOLLOWER && core_may_run(core) && !core_hears_leader(core);
+}
+
+/* A sole voter has no rival, so it needs no coordinator. */
+static bool appoints_itself(const struct core *core)
+{
+	return !core_uses_etcd(core) || cluster_config_majority(&core->state.config) == 1;
 }
 
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
@@ -132,13 +154,16 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 	core_set_time(core, now_ms);
 	if (core->phase < CORE_CATCH_UP && now_ms >= core->election_due_ms) {
 		core->target = 0;
-		if (may_run(core))
+		if (core_may_run(core) && appoints_itself(core))
 			start_pre_vote(core);
+		else if (core->phase != CORE_FOLLOWER)
+			core_step_down(core);
 		else
 			reset_election_timer(core);
 	}
 	core_check_leadership(core);
 	if (core->phase == CORE_LEADER) {
+		core_check_proposal(core);
 		core_promote_learner(core);
 		core_advance_point(core);
 	}
@@ -164,7 +189,7 @@ void core_timeout_now(struct core *core)
 {
 	core->leader = 0;
 	core->connection = 0;
-	if (!may_run(core))
+	if (!core_may_run(core))
 		return;
 	core->target = core->node;
 	start_pre_vote(core);
@@ -380,7 +405,7 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 
 /* ---- The voter and the follower -------------------------------------------------------------- */
 
-static bool hears_leader(const struct core *core)
+bool core_hears_leader(const struct core *core)
 {
 	if (core->phase >= CORE_CATCH_UP)
 		return core_has_majority(core);
@@ -396,7 +421,7 @@ static bool may_elect(const struct core *core, uint32_t from, const struct messa
 			message->term == core->state.term + 1;
 
 	/* Voter status is not checked here: the candidate's newer configuration decides it. */
-	if (hears_leader(core) && !succeeds)
+	if (core_hears_leader(core) && !succeeds)
 		return false;
 	if (cluster_config_compare(&config, &core->state.config) < 0)
 		return false;
@@ -493,7 +518,7 @@ int core_accept_config(struct core *core, uint64_t connection, const struct clus
 									 : core_save(core, &next);
 	if (r == 0) {
 		core_assign_slots(core);
-		core->synced = true;
+		core->synced = core->pair_agreed = true;
 		core->full = false;
 		core->catch_up_failures = 0;
 	}

@@ -440,6 +440,7 @@ void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier)
 	if (peer->sync_barrier != 0 && barrier >= peer->sync_barrier) {
 		peer->sync_barrier = 0;
 		peer->config_acked = peer->sync_config;
+		core->pair_agreed |= core_config_committed(core);
 		peer->full = false;
 		if (!peer->in_sync && config_number_point(peer->config_acked) == core_point(core))
 			core_set_in_sync(core, peer);
@@ -463,7 +464,7 @@ bool core_config_committed(const struct core *core)
  * Rule 8. The configuration is queued behind all current data. Once it is committed, a majority of
  * the new configuration therefore holds all that a majority of the old one held.
  */
-int core_set_config(struct core *core, const struct cluster_config *next)
+int core_install_config(struct core *core, const struct cluster_config *next)
 {
 	struct member_state state = core->state;
 
@@ -479,6 +480,13 @@ int core_set_config(struct core *core, const struct cluster_config *next)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		core->peers[i].round_due = true;
 	return 0;
+}
+
+int core_set_config(struct core *core, const struct cluster_config *next)
+{
+	return core_uses_etcd(core) && core_config_committed(core)
+		       ? core_propose(core, next)
+		       : core_install_config(core, next);
 }
 
 void core_promote_learner(struct core *core)

@@ -14,7 +14,7 @@ declare -A installed_groups=(
 		openssl"
 	[disks]="e2fsprogs xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
-	[torture]="@test @disks @network @fuzz @ceph @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
+	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
 	[full]="@torture @swift @haproxy chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev"
@@ -25,6 +25,7 @@ declare -A installed_groups=(
 	[swift]=""
 	[haproxy]=""
 	[postgres]="tzdata"
+	[etcd]=""
 	[all]="@full @lint @bench @package"
 )
 
@@ -34,6 +35,7 @@ server_packages() {
 	haproxy) echo haproxy ;;
 	ceph) echo radosgw ceph-mon ceph-osd ceph-base ceph-common ;;
 	swift) echo python3-swift swift swift-proxy swift-account swift-container swift-object memcached ;;
+	etcd) echo etcd-server ;;
 	postgres) apt-cache depends postgresql postgresql-client | grep -oE 'postgresql(-client)?-[0-9]+$' | sort -u ;;
 	esac
 }
@@ -131,7 +133,7 @@ need() {
 		say "Installing ${packages[*]}"
 		apt_install install "${packages[@]}"
 	fi
-	for group in $(expand "$@" | sed -nE 's/^@(ceph|swift|postgres|haproxy)$/\1/p' | sort -u); do
+	for group in $(expand "$@" | sed -nE 's/^@(ceph|etcd|swift|postgres|haproxy)$/\1/p' | sort -u); do
 		unpack "$group"
 	done
 }

@@ -1,8 +1,11 @@
 """Clusters on loopback for tests: stores in one directory, a daemon for each, ports of the system's choice."""
+import functools
 import itertools
 import select
 import socket
+from unittest import mock
 
+from etcd_server import Etcd
 from lib import *
 
 _reserved = []
@@ -17,8 +20,23 @@ def free_port():
     return found.getsockname()[1]
 
 
+def with_both_coordinators(function):
+    """In place of @test: the full run repeats the case as NAME_with_etcd, in which every Cluster uses etcd."""
+    @functools.wraps(function)
+    def with_etcd():
+        need_full_run("etcd")
+        with mock.patch.dict(os.environ, COORDINATOR="etcd"):
+            function()
+    with_etcd.__name__ += "_with_etcd"
+    test(function)
+    test(with_etcd)
+    return function
+
+
 class Network:
     """What members send each other goes through here. Members that are cut off are not told so: nothing arrives any more."""
+
+    host = "127.0.0.1"  # where every member reaches a server of the test, even while it is cut off
 
     def __init__(self, cluster):
         self.cluster = cluster
@@ -109,7 +127,8 @@ class Member:
         if word is None:
             self.store.init = not (self.store.at and os.path.exists(f"{self.store.at}/superblock"))
             self.store.__enter__()
-            run([self.program, "cluster", "create", self.store, "--listen", self.address, "--address", self.shown], **self.cluster.daemon)
+            run([self.program, "cluster", "create", self.store, "--listen", self.address, "--address", self.shown,
+                 *(self.cluster.etcd.options if self.cluster.etcd else [])], **self.cluster.daemon)
         else:
             self.store.init = False
             self.store.__enter__()
@@ -141,10 +160,13 @@ class Cluster:
     """COUNT members that are level. Use it as a context manager. With NETWORK, members can be cut off: it is True, or a Lan.
 
     The store of the first one is made at FIRST_AT, or is there already. DAEMON is for each mount: its env. The members run PROGRAM.
+    With ETCD, etcd is the coordinator: it is True, or an Etcd that runs. COORDINATOR=etcd in the environment makes True the default.
     With PATIENT, the first one leads, and does not step down for minutes if it loses its majority.
     """
 
-    def __init__(self, count=3, *options, network=False, first_at=None, program=PROTOFS, patient=False, **daemon):
+    def __init__(self, count=3, *options, network=False, first_at=None, program=PROTOFS, patient=False, etcd=None, **daemon):
+        self.etcd = os.environ.get("COORDINATOR") == "etcd" if etcd is None else etcd
+        self.servers = contextlib.ExitStack()
         self.patient = patient
         self.program = program
         self.daemon = daemon
@@ -159,6 +181,8 @@ class Cluster:
     def __enter__(self):
         self.base = temporary()
         try:
+            if self.etcd is True:
+                self.etcd = self.servers.enter_context(Etcd(host=self.network.host if self.network else "127.0.0.1"))
             for number in range(self.count):
                 self.add(None if number else self.first_at)
             self.wait_level()
@@ -170,6 +194,10 @@ class Cluster:
         return self
 
     def __exit__(self, kind, value, trace):
+        with self.servers:
+            self._stop(kind, value)
+
+    def _stop(self, kind, value):
         said = ""
         for member in self.members:
             if member.mount is None:
@@ -236,6 +264,12 @@ class Cluster:
     def followers(self):
         writer = self.writer()
         return [member for member in self.alive() if member is not writer]
+
+    def wait_failover_ready(self):
+        """With etcd, until each member holds its lease, and two voters are paired."""
+        def ready(member):
+            return member.state() and "NO FAILOVER" not in read_text(member / ".ctl/status")
+        wait_for(lambda: all(ready(member) for member in self.alive()), "each member could take over")
 
     def wait_level(self, votes_only=False):
         """Until the writer knows that all members have everything; with VOTES_ONLY, that all of them count.

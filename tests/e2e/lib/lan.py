@@ -37,13 +37,15 @@ def _nft(commands):
 class Lan:
     """For Cluster(network=Lan()). Packets between members that are cut off are dropped, or with REJECTS answered by a reset."""
 
+    host = "10.77.255.254"  # of the bridge: every member reaches a server of the test there, even while it is cut off
+
     def __init__(self, rejects=False):
         need("ip", "nft")
         if _libc.unshare(CLONE_NEWNET) != 0:
             skip(f"this user or this machine cannot make network namespaces: {os.strerror(ctypes.get_errno())}")
         if run([have("nft"), "list", "ruleset"], ok=None).code != 0:
             skip("this kernel has no nftables")
-        _ip("link set lo up", "link add name lan type bridge", "address add 10.77.255.254/16 dev lan", "link set lan up")
+        _ip("link set lo up", "link add name lan type bridge", f"address add {self.host}/16 dev lan", "link set lan up")
         self.verdict = "meta l4proto tcp reject with tcp reset" if rejects else "drop"
         self.hub = _namespace()
         self.hosts = {}  # member -> its namespace and its IP address

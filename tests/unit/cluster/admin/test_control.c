@@ -99,6 +99,18 @@ int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 	return reterr_set(err, -EAGAIN, "member %u cannot be the writer of this model", node);
 }
 
+int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	return cluster_promote(cluster, node, err);
+}
+
+int cluster_set_coordinator(struct cluster *cluster, const struct etcd_settings *etcd,
+			    struct reterr *err)
+{
+	(void)cluster;
+	return reterr_set(err, -EAGAIN, "this model cannot use %s", etcd->urls);
+}
+
 static void *serve(void *arg)
 {
 	CLEANUP(buf_done) struct buf payload = {.max = LINK_FRAME_MAX};

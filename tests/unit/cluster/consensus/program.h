@@ -32,6 +32,7 @@ struct change {
 	struct sim_member *leader; /* NULL: there is none */
 	struct sim_member *member; /* that joins if it is OUT, and else leaves */
 	uint64_t term, number;
+	uint64_t proposal; /* that etcd has yet to approve, or 0 */
 	uint32_t node;
 };
 
@@ -44,6 +45,7 @@ struct program {
 	struct uuid segments[SIM_MEMBERS_MAX];
 	struct remote_length lengths[SIM_MEMBERS_MAX]; /* that were written and not flushed */
 	struct change change;
+	bool keeps_members;
 	uint64_t segments_made, kept, writers, changes;
 };
 
@@ -260,7 +262,7 @@ static void change_list(struct program *p, struct sim_member *m)
 
 	while (at < config.count && config.members[at].node != other->node)
 		at++;
-	if (other == m || (!other->out && at == config.count))
+	if (p->keeps_members || other == m || (!other->out && at == config.count))
 		return;
 	uint32_t node = other->node;
 	if (other->out) {
@@ -274,13 +276,15 @@ static void change_list(struct program *p, struct sim_member *m)
 		for (config.count--; at < config.count; at++)
 			config.members[at] = config.members[at + 1];
 	}
-	if (core_set_config(&m->core, &config) < 0)
+	int r = core_set_config(&m->core, &config);
+	if (r < 0 && r != -EINPROGRESS)
 		return;
 	sim_trace(&p->sim, "%u: %s %u", m->node, other->out ? "adds" : "removes", node);
 	p->change = (struct change){.leader = m,
 				    .member = other,
 				    .term = m->core.state.term,
 				    .number = m->core.state.config.number,
+				    .proposal = r < 0 ? m->core.proposal.number : 0,
 				    .node = node};
 }
 
@@ -292,7 +296,13 @@ static void see_change(struct program *p)
 	if (!c->leader || !sim_runs(c->leader))
 		return;
 	const struct core *core = &c->leader->core;
-	bool same = core->phase == CORE_LEADER && core->state.term == c->term &&
+	if (c->proposal != 0 && c->proposal == core->proposal.number) {
+		if (core->proposal.state == PROPOSAL_PENDING)
+			return;
+		c->number = core->proposal.withdrawn < c->proposal ? core->state.config.number : 0;
+		c->proposal = 0;
+	}
+	bool same = core->phase == CORE_LEADER && core->state.term == c->term && c->proposal == 0 &&
 		    core->state.config.number == c->number;
 	if (same && !core_config_committed(core))
 		return;
@@ -433,7 +443,7 @@ static struct sim_member *settled(struct program *p)
 	return leader;
 }
 
-static struct sim_member *run_until_settled(struct program *p)
+static inline struct sim_member *run_until_settled(struct program *p)
 {
 	struct sim_member *leader = NULL;
 

@@ -52,6 +52,7 @@ struct sim_member {
 	bool up, out;  /* OUT: not a member */
 	bool was_full; /* since its last configuration, so it may have dropped its point */
 	uint64_t paused_until_ms, opens_ms;
+	uint64_t apart_until_ms; /* its connections fail until then */
 	struct member_state disk;
 	struct sink_model store;
 	struct core core;
@@ -185,9 +186,15 @@ static void sim_free(struct sim_connection *c, struct sim *sim)
 	*c = (struct sim_connection){0};
 }
 
+static bool sim_apart(const struct sim *sim, unsigned a, unsigned b)
+{
+	return sim->now_ms < sim->members[a].apart_until_ms ||
+	       sim->now_ms < sim->members[b].apart_until_ms;
+}
+
 static void sim_dial(struct sim *sim, unsigned from, unsigned to)
 {
-	if (!sim->members[to].up || sim_happens(sim, 4))
+	if (!sim->members[to].up || sim_apart(sim, from, to) || sim_happens(sim, 4))
 		return;
 	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++) {
 		struct sim_connection *c = &sim->connections[i];
@@ -403,7 +410,7 @@ static void sim_connection_round(struct sim_connection *c, struct sim *sim)
 {
 	if (c->number == 0)
 		return;
-	if (!c->cut && sim_happens(sim, 200))
+	if (!c->cut && (sim_apart(sim, c->from, c->to) || sim_happens(sim, 200)))
 		c->cut = true;
 	if (sim_runs(&sim->members[c->from]))
 		sim_hear(c, sim);

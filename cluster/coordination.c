@@ -1,0 +1,222 @@
+/* The thread that connects the coordinator to etcd, and the operator's ways around etcd. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/consensus/coordination.h"
+#include "cluster/coordinator/etcd_client.h"
+#include "cluster/running.h"
+
+enum { APPOINT_MS = 30000 };
+
+/* ---- The thread. All functions run under LOCK, and release it while they talk to etcd -------- */
+
+static int call(struct cluster *cluster, struct etcd_client *client, struct reterr *err)
+{
+	struct coordination *c = &cluster->coordination;
+
+	(void)pthread_mutex_unlock(&cluster->lock);
+	int r = etcd_client_call(client, &c->request, &c->reply, err);
+	(void)pthread_mutex_lock(&cluster->lock);
+	return r;
+}
+
+static bool is_current(const struct cluster *cluster, const struct etcd_settings *settings)
+{
+	return !cluster->closing && etcd_settings_equal(settings, &cluster->core.state.config.etcd);
+}
+
+/* Reports an outage once, when it has lasted as long as a lease. */
+static void note_outcome(struct cluster *cluster, int r, const struct reterr *cause)
+{
+	struct coordination *c = &cluster->coordination;
+	const uint64_t now_ms = clock_now_ms();
+	struct reterr err;
+
+	if (r < 0 && c->request.call != ETCD_REVOKE) /* the lease has usually expired */
+		c->error = *cause;
+	if (r == 0 && c->machine.lease.state == LEASE_HELD) {
+		c->report_ms = 0;
+		c->error = (struct reterr){0};
+	} else if (c->report_ms == 0) {
+		c->report_ms = now_ms + 1000 * lease_ttl_s(&cluster->core);
+	} else if (r < 0 && c->error.code != 0 && now_ms >= c->report_ms) {
+		c->report_ms = UINT64_MAX;
+		(void)reterr_set(&err, r,
+				 "%.340s. A leader goes on without etcd, but failover and "
+				 "membership changes wait for it",
+				 c->error.text);
+		cluster_report(cluster, &err);
+	}
+}
+
+static void step(struct cluster *cluster, struct etcd_client *client,
+		 const struct etcd_settings *settings)
+{
+	struct coordination *c = &cluster->coordination;
+	struct reterr err = {0};
+
+	const bool due = coordinator_next(&c->machine, &cluster->core, clock_now_ms(), &c->request);
+	cluster_wake_threads(cluster);
+	if (!due) {
+		wait_until(&c->wake, &cluster->lock, clock_now_ms() + COORDINATOR_POLL_MS);
+		return;
+	}
+	int r = call(cluster, client, &err);
+	if (!is_current(cluster, settings))
+		return;
+	const uint32_t partner = core_partner(&cluster->core);
+	coordinator_handle_reply(&c->machine, &cluster->core, r == 0 ? &c->reply : NULL,
+				 clock_now_ms());
+	note_outcome(cluster, r, &err);
+	if (partner != 0 && !core_is_voter(&cluster->core, partner) &&
+	    cluster_config_find(&cluster->core.state.config, partner)) {
+		(void)reterr_set(&err, -EHOSTDOWN,
+				 "this member goes on without member %u, and holds the only copy "
+				 "of new data until that one has caught up",
+				 partner);
+		cluster_report(cluster, &err);
+	}
+	peer_clients_wake(cluster);
+	cluster_wake_threads(cluster);
+}
+
+/* The other members need not wait for the lease to expire. */
+static void leave(struct cluster *cluster, struct etcd_client *client)
+{
+	struct coordination *c = &cluster->coordination;
+
+	c->request.call = ETCD_REVOKE;
+	c->request.lease = c->machine.lease.id;
+	memset(&c->machine, 0, sizeof(c->machine));
+	c->error = (struct reterr){0};
+	c->report_ms = 0;
+	if (c->request.lease != 0)
+		(void)call(cluster, client, NULL);
+}
+
+/* Runs until the cluster has another coordinator. */
+static void use_etcd(struct cluster *cluster)
+{
+	struct coordination *c = &cluster->coordination;
+	const struct etcd_settings settings = cluster->core.state.config.etcd;
+	struct etcd_client *client;
+
+	if (etcd_client_open(&settings, &cluster->identity.cluster,
+			     2 * cluster->core.election_ms / 3, &c->error, &client) < 0) {
+		cluster_report(cluster, &c->error);
+		wait_until(&c->wake, &cluster->lock, clock_now_ms() + cluster->core.election_ms);
+		return;
+	}
+	while (is_current(cluster, &settings))
+		step(cluster, client, &settings);
+	leave(cluster, client);
+	etcd_client_close(client);
+}
+
+static void *run_coordination(void *arg)
+{
+	struct cluster *cluster = arg;
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	while (!cluster->closing) {
+		if (core_uses_etcd(&cluster->core))
+			use_etcd(cluster);
+		else
+			wait_until(&cluster->coordination.wake, &cluster->lock, UINT64_MAX);
+	}
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return NULL;
+}
+
+int coordination_start(struct cluster *cluster)
+{
+	int r = -pthread_create(&cluster->coordination.thread, NULL, run_coordination, cluster);
+
+	cluster->coordination.runs = r == 0;
+	return r;
+}
+
+void coordination_stop(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	(void)pthread_cond_signal(&cluster->coordination.wake);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (cluster->coordination.runs)
+		(void)pthread_join(cluster->coordination.thread, NULL);
+}
+
+/* ---- Status ---------------------------------------------------------------------------------- */
+
+void coordination_describe(const struct cluster *cluster, struct cluster_status *ret)
+{
+	const struct coordination *c = &cluster->coordination;
+	const enum coordinator_readiness readiness =
+		coordinator_readiness(&c->machine, &cluster->core);
+	const char *problem = c->error.code ? c->error.text : "etcd has not answered yet";
+
+	ret->etcd = core_uses_etcd(&cluster->core);
+	if (!ret->etcd || readiness == COORDINATOR_READY)
+		return;
+	if (readiness == COORDINATOR_UNPAIRED)
+		problem =
+			"the two voters must both reach etcd, and each other, before one can go on "
+			"alone";
+	(void)snprintf(ret->no_failover, sizeof(ret->no_failover), "%s", problem);
+}
+
+/* ---- Without etcd ---------------------------------------------------------------------------- */
+
+void coordination_bypass(struct cluster *cluster)
+{
+	struct core *core = &cluster->core;
+	const uint64_t until_ms = clock_now_ms() + APPOINT_MS;
+
+	core_set_time(core, clock_now_ms());
+	if (!core_uses_etcd(core) || !core_can_be_appointed(core) ||
+	    cluster->coordination.machine.lease.state == LEASE_HELD)
+		return;
+	core_appoint(core, core_next_term(core));
+	cluster_wake_threads(cluster);
+	while (core->phase != CORE_FOLLOWER && core->phase != CORE_LEADER && !cluster->closing &&
+	       clock_now_ms() < until_ms)
+		wait_until(&cluster->progress, &cluster->lock, until_ms);
+}
+
+/* Under LOCK. */
+static int force(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	struct core *core = &cluster->core;
+
+	core_set_time(core, clock_now_ms());
+	if (node != core->node)
+		return reterr_set(err, -EINVAL,
+				  "--force works only on the member that is to lead, while it is "
+				  "mounted");
+	if (core_partner(core) == 0)
+		return reterr_set(
+			err, -EINVAL,
+			"--force is for one of exactly two voters. To continue with the data of "
+			"any other member, unmount it and run `protofs cluster create --leave`");
+	if (core_hears_leader(core))
+		return reterr_set(err, -EBUSY,
+				  "member %u answers, so --force is not needed. Leave it out",
+				  core_partner(core));
+	if (core->phase != CORE_LEADER && !core_may_run(core))
+		return reterr_set(err, -EAGAIN, "this member cannot lead now. Try again");
+	int r = core_go_alone(core, core_next_term(core), true);
+	if (r < 0)
+		return reterr_set(err, r, "the new membership configuration cannot be saved: %s",
+				  strerror(-r));
+	cluster_wake_threads(cluster);
+	return 0;
+}
+
+int cluster_force(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	int r = force(cluster, node, err);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return r < 0 ? r : cluster_promote(cluster, node, err);
+}

@@ -1,0 +1,166 @@
+#!/usr/bin/python3
+"""etcd as the coordinator: elections, outages, restores, switching, and the command line."""
+from cluster_lib import *
+from etcd_server import make_certificate
+
+
+def wait_recorded(cluster, etcd):
+    """Until etcd's keys are what the leader says."""
+    def recorded():
+        state, keys = cluster.writer().state(), etcd.keys()
+        if not state:
+            return False
+        members = "".join(f"{m['node']} {'voter' if m['votes'] else 'learner'} {m['address']}\n" for m in state["members"])
+        return ([keys.get(name) for name in ("leader", "term", "config")] ==
+                [f"member={state['node']} term={state['term']}", f"term={state['term']}", members] and
+                all(f"alive/{m['node']}" in keys for m in state["members"] if m["connected"]))
+    wait_for(recorded, "etcd names the leader, its term and the members")
+
+
+def fail_over(cluster, work):
+    old = cluster.writer()
+    old.kill9()
+    work.wait(10)
+    old.start()
+    cluster.wait_level(votes_only=True)
+
+
+def check_all(cluster, work):
+    work.stop()
+    cluster.wait_level()
+    work.check(cluster.writer())
+
+
+def wait_coordinator(cluster, name):
+    wait_for(lambda: all((member.state() or {}).get("coordinator") == name for member in cluster.alive()), f"all members use {name}")
+
+
+@test
+def etcd_gives_out_the_term_and_records_the_members():
+    """Over mutual TLS. The first endpoint is dead."""
+    with Etcd(tls=True) as etcd:
+        etcd.urls = f"https://127.0.0.1:{free_port()},{etcd.urls}/"
+        with Cluster(etcd=etcd) as cluster, Work(cluster) as work:
+            wait_recorded(cluster, etcd)
+            cluster.wait_failover_ready()
+            check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[2]).out, "what a member has inherited")
+            old = cluster.writer()
+            prefix = etcd.prefix()
+            pause(old.mount.pid)  # or it would write its own term back
+            etcd.call("kv/put", key=prefix + b"term", value=b"term=1000")
+            old.kill9()
+            work.wait(10)
+            check(cluster.writer().state()["term"] > 1000, "the term is not the one that etcd has given out")
+            old.start()
+            cluster.wait_level(votes_only=True)
+            wait_recorded(cluster, etcd)
+            check_all(cluster, work)
+            removed = cluster.followers()[0]
+            protofs("cluster", "remove", cluster.writer(), removed.state()["node"])
+            check_eq(len(etcd.keys()["config"].splitlines()), 2, "the members in etcd, as soon as the command has returned")
+            wait_for(lambda: "removed" in errors_text(removed), "the removed member learns of it")
+
+
+@test
+def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
+    with Cluster(etcd=True) as cluster, Work(cluster) as work:
+        etcd = cluster.etcd
+        wait_recorded(cluster, etcd)
+        etcd.stop()
+        wait_for(lambda: all("failover and membership changes wait" in errors_text(member) for member in cluster.members),
+                 "each member reports the outage")
+        check_in("no_failover", read_text(cluster.writer() / ".ctl/metrics"), "the metrics")
+        check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[0]).out.split("no failover")[1], "the cause")
+        work.wait(50)
+
+        successor = cluster.followers()[0]
+        wait_for(lambda: protofs("cluster", "promote", successor, ok=None).code == 0, "a leadership transfer without etcd")
+        work.wait(10)
+        term = successor.state()["term"]
+        successor.kill9()
+        time.sleep(3.5)  # the embedded election would have begun after 3 s at the latest
+        check_eq([(member.role(), member.state()["term"]) for member in cluster.alive()], [("follower", term)] * 2, "the others")
+        etcd.start()
+        work.wait(10)
+        successor.start()
+        wait_recorded(cluster, etcd)
+        check_all(cluster, work)
+
+
+@test
+def a_restored_or_emptied_etcd_loses_nothing():
+    """The backup has an earlier leader, with its lease, an earlier term and fewer members."""
+    with Cluster(2, etcd=True) as cluster, Work(cluster) as work:
+        etcd = cluster.etcd
+        wait_recorded(cluster, etcd)
+        backup = etcd.backup()
+        cluster.add()
+        cluster.wait_level(votes_only=True)
+        fail_over(cluster, work)
+        etcd.wipe()
+        wait_recorded(cluster, etcd)
+        work.wait(10)
+
+        old = cluster.writer()
+        etcd.stop()
+        old.kill9()
+        etcd.restore(backup)
+        work.wait(10)
+        old.start()
+        wait_recorded(cluster, etcd)
+        check_all(cluster, work)
+
+
+@test
+def a_running_cluster_switches_to_etcd_and_back():
+    with Etcd() as etcd, Cluster(etcd=False) as cluster, Work(cluster) as work:
+        check_in("embedded", protofs("cluster", "coordinator", cluster.members[0]).out, "the coordinator at first")
+        away = cluster.followers()[0]
+        away.mount.umount()
+        refused("cluster", "coordinator", cluster.writer(), etcd.urls, says=["does not reach member"])
+        away.start()
+        cluster.wait_level(votes_only=True)
+        wait_for(lambda: protofs("cluster", "coordinator", away, etcd.urls, ok=None).code == 0, "the switch to etcd")
+        wait_recorded(cluster, etcd)
+        wait_coordinator(cluster, "etcd")
+        work.wait(10)
+
+        # With neither etcd nor a leader, the members still switch back.
+        old = cluster.writer()
+        etcd.stop()
+        old.kill9()
+        wait_for(lambda: protofs("cluster", "coordinator", cluster.alive()[0], "embedded", ok=None).code == 0, "the switch back")
+        old.start()
+        wait_coordinator(cluster, "embedded")
+        cluster.wait_level(votes_only=True)
+        fail_over(cluster, work)
+        check_all(cluster, work)
+
+
+@test
+def wrong_settings_are_refused_before_anything_is_made():
+    with Etcd(tls=True) as etcd, temporary_dir() as top:
+        make_certificate(f"{top}/ca")
+        make_certificate(f"{top}/stranger", f"{top}/ca")
+        ca, cert, key = (etcd.tls_options[at:at + 2] for at in (0, 2, 4))
+        for code, says, options in (
+            (2, "not a URL of etcd", ["--etcd", "127.0.0.1:2379"]),
+            (2, "not a URL of etcd", ["--etcd", f"{etcd.urls},"]),
+            (2, "not a URL of etcd", ["--etcd", f"{etcd.urls}/v3"]),
+            (2, "takes no password", ["--etcd", etcd.urls.replace("//", "//root:secret@")]),
+            (2, "need each other", ["--etcd", etcd.urls, *cert]),
+            (2, "need https://", ["--etcd", etcd.urls.replace("https", "http"), *ca]),
+            (2, "need its URLs", ca),
+            (1, "etcd at http://127.0.0.1:", ["--etcd", f"http://127.0.0.1:{free_port()}"]),
+            (1, "No such file", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/none"]),
+            (1, "check the CA bundle", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/ca.pem", *cert, *key]),
+            (1, f"etcd at {etcd.urls}", ["--etcd", etcd.urls, *ca]),
+            (1, f"etcd at {etcd.urls}", ["--etcd", etcd.urls, *ca, "--etcd-cert", f"{top}/stranger.pem", "--etcd-key", f"{top}/stranger.key"]),
+        ):
+            said = refused("cluster", "create", f"{top}/store", *options, code=code, says=[says]).err
+            check("secret" not in said and not os.path.exists(f"{top}/store"), f"{options} has left a trace: {said}")
+        protofs("cluster", "create", f"{top}/store", *etcd.options)
+        refused("cluster", "create", f"{top}/store", *etcd.options, says=["cluster coordinator"])
+
+
+main()
