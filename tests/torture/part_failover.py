@@ -27,7 +27,6 @@ from cluster_lib import PATIENCE, run, wait_for  # noqa: E402
 from failover_clients import SCHEMA, Observers, connected  # noqa: E402
 from lan import Lan  # noqa: E402
 
-HUB = "10.77.255.254"  # this process, on the members' network
 DISK_SIZE = "400M"
 SERVER = f"""rm -f "$1/postmaster.pid"
 exec "$0" -D "$1" -h '*' {run_lib.POSTGRES_ISOLATED} --shared_buffers=8MB --min_wal_size=2MB --max_wal_size=8MB"""
@@ -101,9 +100,9 @@ def blocking(sent, received, etcd_too=False):
                                    for pair in [(victim, other)] * sent + [(other, victim)] * received}
         if etcd_too and cluster.etcd:
             with victim.on_its_machine():
-                run(["nft", f"add rule ip faults in ip saddr {HUB} tcp sport {cluster.etcd.ports[0]} drop"])
+                run(["nft", f"add rule ip faults in ip saddr {Lan.host} tcp sport {cluster.etcd.ports[0]} drop"])
                 run(["nft", "add chain ip faults out { type filter hook output priority 0; }; "
-                            f"add rule ip faults out ip daddr {HUB} tcp dport {cluster.etcd.ports[0]} drop"])
+                            f"add rule ip faults out ip daddr {Lan.host} tcp dport {cluster.etcd.ports[0]} drop"])
         yield
         cluster.network.blocked = set()
     return fault
@@ -254,7 +253,7 @@ def start_servers(cluster, stack):
     as_nobody = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
     run([*as_nobody, f"{programs}/initdb", "--no-sync", "--no-locale", "--wal-segsize=1", "--data-checksums", leader / "pg"], cwd="/")
     run([*as_nobody, f"{programs}/postgres", "--single", "-D", leader / "pg", "postgres"], input=SCHEMA, cwd="/")
-    cluster_lib.append(leader / "pg/pg_hba.conf", f"host all all {HUB}/32 trust\n".encode())
+    cluster_lib.append(leader / "pg/pg_hba.conf", f"host all all {Lan.host}/32 trust\n".encode())
     cluster_lib.write(leader / ".ctl/sync", b"1", flags=os.O_WRONLY)
     for member in cluster.members:
         with member.on_its_machine():
@@ -267,9 +266,7 @@ def run_with(report, coordinator):
     outages = defaultdict(list)
     with contextlib.ExitStack() as stack:
         stack.callback(lambda: outages and summarize(report, outages, where))
-        lan = Lan()
-        cluster = stack.enter_context(Machines(3, "allow_other", "http=*:9100", "http_public", network=lan))
-        cluster.etcd = None
+        cluster = stack.enter_context(Machines(3, "allow_other", "http=*:9100", "http_public", network=Lan(), etcd=coordinator == "etcd"))
         start_servers(cluster, stack)
         with Observers(cluster.members) as observers:
             for number, name in enumerate(fault_names(report, coordinator), 1):
@@ -289,7 +286,7 @@ def main(report):
         raise part.Skip("it needs PostgreSQL (./dev deps postgres), and root")
     cluster_lib.rng.seed(report.seed)
     try:
-        for coordinator in [report.args.coordinator] if report.args.coordinator else ["embedded"]:
+        for coordinator in [report.args.coordinator] if report.args.coordinator else SHORT:
             run_with(report, coordinator)
     except cluster_lib.Skip as reason:
         raise part.Skip(reason) from None
