@@ -209,7 +209,10 @@ static int wait_root(struct remote_keeper *keeper, uint64_t seq, const struct re
 		core_want_root(&cluster->core);
 	peer_clients_wake(cluster);
 	int r = wait_for(cluster, &waiter, err);
+	peer_clients_wake(cluster); /* to send COMMIT */
 	(void)pthread_mutex_unlock(&cluster->lock);
+	if (r == 0)
+		recorder_save(cluster, false); /* so that the root is still visible after a crash */
 	return r;
 }
 

@@ -158,43 +158,6 @@ static uint64_t take_changes(struct cluster *cluster, uint64_t due_ms)
 }
 
 /* Under LOCK. */
-static void check_removed(struct cluster *cluster)
-{
-	struct reterr err;
-
-	if (!cluster->core.removed)
-		return;
-	cluster->core.removed = false; /* each further election attempt sets it again */
-	(void)reterr_set(
-		&err, -ENOENT,
-		"the other members have removed this one from the cluster, so it gets no new data. "
-		"To bring this machine back, let an empty store join");
-	cluster_report(cluster, &err);
-}
-
-/* Under LOCK. */
-static void check_resigned(struct cluster *cluster)
-{
-	static const char *const reasons[] = {
-		[CORE_NO_QUORUM] = "it does not reach a majority. Check the network and the other "
-				   "members with `protofs cluster status`",
-		[CORE_STALLED] = "fetching the data of the other members makes no progress. Check "
-				 "their disks and the network",
-		[CORE_CANNOT_STORE] =
-			"it cannot store the data of the other members. Check its disk",
-	};
-	const enum core_resignation why = cluster->core.resigned;
-	struct reterr err;
-
-	if (why == CORE_NOT_RESIGNED)
-		return;
-	cluster->core.resigned = CORE_NOT_RESIGNED;
-	(void)reterr_set(&err, -EROFS, "this member has given up leadership, because %s",
-			 reasons[why]);
-	cluster_report(cluster, &err);
-}
-
-/* Under LOCK. */
 static int defer_release(void *arg, struct segment_source *source, const struct source_point *point)
 {
 	struct cluster *cluster = arg;
@@ -237,8 +200,8 @@ static void *run_clock(void *arg)
 		peer_clients_wake(cluster);
 		finish_catch_up(cluster);
 		due_ms = take_changes(cluster, due_ms);
-		check_removed(cluster);
-		check_resigned(cluster);
+		notices_report(cluster);
+		transfer_if_full(cluster);
 		watchdog_check(cluster);
 		if (wake_all_but_clock(cluster))
 			due_ms = clock_now_ms() + 1; /* not at once, or catch-up would spin */
@@ -384,6 +347,8 @@ static void init_threads(struct cluster *cluster)
 	(void)pthread_mutex_init(&cluster->lock, NULL);
 	(void)pthread_mutex_init(&cluster->sink_lock, NULL);
 	(void)pthread_mutex_init(&cluster->clock_lock, NULL);
+	(void)pthread_mutex_init(&cluster->recorder.lock, NULL);
+	cond_init_monotonic(&cluster->recorder.wake);
 	cond_init_monotonic(&cluster->idle);
 	cond_init_monotonic(&cluster->progress);
 	cond_init_monotonic(&cluster->unlocked);
@@ -417,6 +382,8 @@ static int start(struct cluster *cluster, struct reterr *err)
 		r = watchdog_start(cluster);
 	if (r == 0)
 		r = coordination_start(cluster);
+	if (r == 0)
+		r = recorder_start(cluster);
 	if (r == 0)
 		r = -pthread_create(&cluster->clock, NULL, run_clock, cluster);
 	cluster->ticks = r == 0;
@@ -454,7 +421,9 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	init_threads(cluster);
 	barrier_init(cluster);
 	fetch_init(cluster);
-	r = start(cluster, err);
+	r = recorder_load(cluster, err);
+	if (r == 0)
+		r = start(cluster, err);
 	if (r < 0) {
 		cluster_close(cluster);
 		return r;
@@ -476,6 +445,7 @@ void cluster_close(struct cluster *cluster)
 	peer_clients_stop(cluster);
 	watchdog_stop(cluster);
 	coordination_stop(cluster);
+	recorder_stop(cluster);
 	if (cluster->ticks)
 		(void)pthread_join(cluster->clock, NULL);
 	if (cluster->net.free)
@@ -492,6 +462,8 @@ void cluster_close(struct cluster *cluster)
 	(void)pthread_cond_destroy(&cluster->clock_wake);
 	(void)pthread_cond_destroy(&cluster->watchdog.wake);
 	(void)pthread_cond_destroy(&cluster->coordination.wake);
+	(void)pthread_cond_destroy(&cluster->recorder.wake);
+	(void)pthread_mutex_destroy(&cluster->recorder.lock);
 	(void)pthread_mutex_destroy(&cluster->clock_lock);
 	(void)pthread_mutex_destroy(&cluster->sink_lock);
 	(void)pthread_mutex_destroy(&cluster->lock);

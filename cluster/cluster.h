@@ -80,6 +80,10 @@ struct remote_keeper *cluster_barrier(struct cluster *cluster);
 /* Waits until all locally durable data and all removals are committed. Fails as the barrier does. */
 MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote_caller *caller,
 				    struct reterr *err);
+/* The newest root that is known to be committed. UINT64_MAX: all are, or the leader is too old. */
+uint64_t cluster_visible_root(struct cluster *cluster);
+/* Leader: waits until its newest root is committed, for one election timeout at most. */
+void cluster_await_root(struct cluster *cluster);
 /* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
 struct remote_reader *cluster_peer_reader(struct cluster *cluster);
 
@@ -157,7 +161,10 @@ void cluster_get_config(struct cluster *cluster, struct cluster_config *ret);
  */
 MUST_CHECK int cluster_add(struct cluster *cluster, const struct member *member,
 			   struct cluster_config *ret, struct reterr *err);
-/* Removes NODE permanently. Fails as cluster_add(), or -ENOENT; -EBUSY: NODE is the leader. */
+/*
+ * Removes NODE permanently. Fails as cluster_add(), or -ENOENT; -EBUSY: NODE is the leader; -EAGAIN
+ * also if the members that are left would lack a quorum.
+ */
 MUST_CHECK int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err);
 /*
  * Transfers leadership to NODE. 0: this member is NODE and leads. -EREMCHG: repeat the call on the

@@ -95,7 +95,7 @@ static bool has_copy(struct cluster *cluster, const struct request *request,
 		return source->ops->find(source, &request->at.segment, &segment) &&
 		       segment.length >= request->at.length + request->data.size;
 	source->ops->root(source, &root);
-	return root.seq >= answer->newest;
+	return root.seq >= answer->newest && core_visible_root(&cluster->core) >= answer->newest;
 }
 
 static int wait_for_copy(const struct forwarding *a, const struct request *request,
@@ -253,8 +253,11 @@ static int lock_once(struct forwarding *a, bool wait)
 
 	if (cluster->attached_role == CLUSTER_LEADER) {
 		int r = check_wanted(a);
-		return r < 0 ? r
-			     : root_lock_take(cluster, &cluster->locker, wait ? LOCK_TURN_MS : 0);
+		if (r == 0)
+			r = root_lock_take(cluster, &cluster->locker, wait ? LOCK_TURN_MS : 0);
+		if (r == 0)
+			(void)recorder_await_root(cluster);
+		return r;
 	}
 	int r = find_leader(a, 0);
 	if (r == 0)

@@ -102,19 +102,16 @@ static int serve_with_store(struct cluster *cluster, const struct request *reque
 	return r;
 }
 
-/* Under LOCK. */
+/* Under LOCK, which may be released. Returns the newest committed root, which NODE is sent. */
 static uint64_t send_newest_root(struct cluster *cluster, uint32_t node)
 {
+	const uint64_t seq = recorder_await_root(cluster);
 	const struct peer *peer = core_peer(&cluster->core, node);
-	struct source_root root = {.seq = 0};
 
-	if (cluster->source)
-		cluster->source->ops->root(cluster->source, &root);
-	if (peer && peer->root_sent < root.seq) {
+	if (peer && peer->root_sent < seq)
 		core_want_root(&cluster->core);
-		peer_clients_wake(cluster);
-	}
-	return root.seq;
+	peer_clients_wake(cluster);
+	return seq;
 }
 
 static int serve_one(struct cluster *cluster, struct link *link, struct locker *locker,

@@ -7,8 +7,10 @@
 #include "cluster/coordinator/etcd_client.h"
 #include "cluster/running.h"
 
-/* How long a change waits for a majority. */
-enum { COMMIT_MS = 30000 };
+enum {
+	COMMIT_MS = 30000, /* for a majority to take a change */
+	ANSWER_MS = 3000,  /* for the members that would be left after a removal to reply */
+};
 
 /* ---- Status ---------------------------------------------------------------------------------- */
 
@@ -175,12 +177,11 @@ static int finish_change(struct cluster *cluster, int r, struct reterr *err)
 				  strerror(-r));
 	for (unsigned i = 0; i < MEMBERS_MAX; i++)
 		(void)pthread_cond_signal(&cluster->clients[i].wake);
-	r = wait_committed(cluster, err);
-	if (r == 0 && cluster->core.state.term != term)
-		r = reterr_set(err, -EAGAIN,
-			       "there was an election meanwhile. See in `protofs cluster status` "
-			       "whether the membership has changed");
-	return r;
+	if (wait_committed(cluster, NULL) < 0 || cluster->core.state.term != term)
+		return reterr_set(err, -EAGAIN,
+				  "the change was begun, but no majority has confirmed it. See in "
+				  "`protofs cluster status` whether the membership has changed");
+	return 0;
 }
 
 /* Under LOCK, after wait_settled(). Installs NEXT, and waits until it is committed. */
@@ -233,18 +234,33 @@ int cluster_add(struct cluster *cluster, const struct member *member, struct clu
 	return r;
 }
 
-/* Under LOCK. */
-static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *err)
+/* Under LOCK. The voters of CONFIG that have replied since SINCE_MS, and can take new data. */
+static unsigned count_working(struct core *core, const struct cluster_config *config,
+			      uint64_t since_ms)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < config->count; i++) {
+		const struct peer *peer = core_peer(core, config->members[i].node);
+		count += config->members[i].votes &&
+			 (!peer || (peer->config_acked != 0 && peer->heard_ms >= since_ms));
+	}
+	return count;
+}
+
+/* Under LOCK. RET is the committed configuration, less NODE. */
+static int config_without(struct cluster *cluster, uint32_t node, struct cluster_config *ret,
+			  struct reterr *err)
 {
 	unsigned at = 0;
 	int r = wait_settled(cluster, err);
 
 	if (r < 0)
 		return r;
-	struct cluster_config config = cluster->core.state.config;
-	while (at < config.count && config.members[at].node != node)
+	*ret = cluster->core.state.config;
+	while (at < ret->count && ret->members[at].node != node)
 		at++;
-	if (at == config.count)
+	if (at == ret->count)
 		return reterr_set(err, -ENOENT, "the cluster has no member %u", node);
 	if (node == cluster->core.node)
 		return reterr_set(
@@ -252,9 +268,34 @@ static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *
 			"member %u is the leader. First make another member the leader, with "
 			"`protofs cluster promote`",
 			node);
-	for (config.count--; at < config.count; at++)
-		config.members[at] = config.members[at + 1];
-	return change(cluster, &config, err);
+	for (ret->count--; at < ret->count; at++)
+		ret->members[at] = ret->members[at + 1];
+	return 0;
+}
+
+/* Under LOCK. A change takes effect at once, so one that lacks a quorum could not be undone. */
+static int remove_member(struct cluster *cluster, uint32_t node, struct reterr *err)
+{
+	const uint64_t began_ms = clock_now_ms(), until_ms = began_ms + ANSWER_MS;
+	struct cluster_config config;
+
+	for (;;) {
+		int r = config_without(cluster, node, &config, err);
+		if (r < 0)
+			return r;
+		const unsigned working = count_working(&cluster->core, &config, began_ms),
+			       needed = cluster_config_majority(&config);
+		if (working >= needed)
+			return change(cluster, &config, err);
+		if (clock_now_ms() >= until_ms || cluster->closing)
+			return reterr_set(
+				err, -EAGAIN,
+				"without member %u a majority needs %u members, and only %u would be "
+				"reachable and in sync. Nothing was changed. First mount or remove "
+				"the members that `protofs cluster status` shows as away",
+				node, needed, working);
+		wait_until(&cluster->progress, &cluster->lock, until_ms);
+	}
 }
 
 int cluster_remove(struct cluster *cluster, uint32_t node, struct reterr *err)

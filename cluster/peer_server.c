@@ -37,6 +37,7 @@ static struct handler handler_of(struct peer_server *a)
 	return (struct handler){.core = &a->cluster->core,
 				.lock = &a->cluster->lock,
 				.peer = a->link->peer,
+				.version = a->link->version,
 				.connection = a->number,
 				.send = send_message,
 				.send_arg = a};
@@ -145,13 +146,32 @@ static int start_keepalive(struct peer_server *a)
 /* Votes and heartbeats must not wait for another thread's use of the store. */
 static bool needs_store(uint8_t type)
 {
-	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_TIMEOUT_NOW;
+	return type != MESSAGE_VOTE && type != MESSAGE_PING && type != MESSAGE_TIMEOUT_NOW &&
+	       type != MESSAGE_COMMIT && type != MESSAGE_DIVERGED;
 }
 
 static bool is_copy(uint8_t type)
 {
 	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_TRUNCATE ||
 	       type == MESSAGE_DELETE;
+}
+
+/* If COMMIT has made a root visible, wakes the threads that wait for it, and saves that. */
+static void note_commit(struct peer_server *a)
+{
+	struct cluster *cluster = a->cluster;
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	const bool advanced = cluster->core.commit.root != a->root;
+	a->root = cluster->core.commit.root;
+	if (advanced)
+		(void)pthread_cond_broadcast(&cluster->replicated);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (!advanced)
+		return;
+	atomic_store(&a->began_ms, clock_now_ms());
+	recorder_save(cluster, false);
+	atomic_store(&a->began_ms, 0);
 }
 
 static int answer(struct peer_server *a, const struct message *message, struct reterr *err)
@@ -176,6 +196,10 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	}
 	if (r == 0 && barrier != 0)
 		r = set_barrier(a, barrier);
+	if (r == 0 && message->type == MESSAGE_COMMIT)
+		note_commit(a);
+	if (r == 0 && message->type == MESSAGE_DIVERGED)
+		cluster_wake_clock(cluster); /* to report it */
 	if (r == 0 && is_copy(message->type)) {
 		(void)pthread_mutex_lock(&cluster->lock);
 		(void)pthread_cond_broadcast(&cluster->replicated);

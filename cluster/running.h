@@ -4,11 +4,12 @@
  *   clock         election timers, end of catch-up, callbacks to the daemon   cluster.c
  *   watchdog      detects a hung disk on the leader                           disk_watchdog.c
  *   coordination  talks to etcd, if the cluster uses it                       coordination.c
+ *   recorder      saves the commit record, measures the free space            recorder.c
  *   peer clients  a sender and a receiver per peer                            peer_client.c
  *   peer servers  a receiver, a flusher and a keepalive per connection        peer_server.c
  *
- * Lock order: `sink_lock`, `lock`, `clock_lock`. `lock` is held across no I/O but saving the
- * election state. Only `sink_lock` may be held while a reply is sent.
+ * Lock order: `sink_lock` or the recorder's, `lock`, `clock_lock`. `lock` is held across no I/O but
+ * saving the election state. Only `sink_lock` may be held while a reply is sent.
  */
 #ifndef PROTOFS_CLUSTER_RUNNING_H
 #define PROTOFS_CLUSTER_RUNNING_H
@@ -81,6 +82,7 @@ struct peer_server {
 	uint64_t number;
 	pthread_t thread, flusher, keepalive;
 	bool keeps_alive;           /* owned by THREAD */
+	uint64_t root;              /* likewise: the committed root after the last COMMIT */
 	_Atomic(uint64_t) began_ms; /* of the request that uses the store; 0: none does */
 	pthread_mutex_t sending;    /* one thread sends at a time */
 	uint64_t sent_ms;           /* under SENDING */
@@ -162,6 +164,16 @@ struct coordination {
 	uint64_t report_ms;  /* when to report the outage; 0: there is none */
 };
 
+struct recorder {
+	pthread_t thread;
+	bool runs;
+	pthread_cond_t wake; /* under LOCK of the cluster */
+	pthread_mutex_t lock;
+	/* Under this LOCK: */
+	struct commit_record saved;
+	bool dirty; /* SAVED is not flushed */
+};
+
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader others;
@@ -205,6 +217,7 @@ struct cluster {
 	bool accepts, ticks;
 	struct watchdog watchdog;
 	struct coordination coordination;
+	struct recorder recorder;
 
 	pthread_mutex_t clock_lock;
 	pthread_cond_t clock_wake;
@@ -286,6 +299,24 @@ void coordination_stop(struct cluster *cluster); /* requires CLOSING */
 void coordination_describe(const struct cluster *cluster, struct cluster_status *ret);
 /* Under LOCK, released while it waits: with neither a leader nor etcd, runs one election. */
 void coordination_bypass(struct cluster *cluster);
+
+/* recorder.c */
+/* Before the threads start. -ESTALE: the store was restored from a copy. */
+MUST_CHECK int recorder_load(struct cluster *cluster, struct reterr *err);
+MUST_CHECK int recorder_start(struct cluster *cluster);
+void recorder_stop(struct cluster *cluster); /* requires CLOSING */
+/* Without LOCK. Writes the commit record if it has changed, and reports a failure. */
+void recorder_save(struct cluster *cluster, bool flush);
+/* As cluster_await_root(), but under LOCK, which it releases. Returns the newest visible root. */
+uint64_t recorder_await_root(struct cluster *cluster);
+
+/* notices.c */
+/* Under LOCK: reports what the core has noticed. */
+void notices_report(struct cluster *cluster);
+
+/* transfer.c */
+/* Under LOCK: begins a leadership transfer if the leader's disk is full. */
+void transfer_if_full(struct cluster *cluster);
 
 /* barrier.c */
 void barrier_init(struct cluster *cluster);

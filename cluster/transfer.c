@@ -1,5 +1,6 @@
 /*
- * Leadership transfer, on unmount or promotion. It loses no data and needs no election timeout.
+ * Leadership transfer, on unmount, promotion or a full disk. It loses no data and needs no election
+ * timeout.
  *
  *   cluster_promote  records the target, and asks the daemon to stop writing
  *   cluster_drain    replicates the remaining data, then sends TIMEOUT_NOW to the target
@@ -30,6 +31,10 @@ static const char *obstacle(const struct core *core, const struct peer *peer, ui
 		return "the leader does not reach it. Mount its store";
 	if (peer->version < MESSAGE_VERSION_TIMEOUT_NOW)
 		return "its version of protofs is too old for that. Upgrade it";
+	if (peer->phase == PEER_DIVERGED)
+		return "it has diverged from the cluster. See its .ctl/errors";
+	if ((peer->full || peer->space < CORE_SPACE_FULL) && !core_is_full(core))
+		return "its disk is full. Free space there";
 	if (peer->config_acked == 0 || !core_is_voter(core, peer->node))
 		return "it is still catching up. Wait for it with `protofs cluster wait`";
 	return core_has_majority(core) ? NULL : "a majority of the members is unreachable";
@@ -175,6 +180,23 @@ static int promote(struct cluster *cluster, uint32_t node, struct reterr *err)
 			  "member %u has not caught up within %d seconds, so member %u stays "
 			  "the leader",
 			  node, DRAIN_MS / 1000, core->node);
+}
+
+void transfer_if_full(struct cluster *cluster)
+{
+	const uint32_t successor =
+		cluster->server && cluster->promoted == 0 ? core_take_successor(&cluster->core) : 0;
+	struct reterr err;
+
+	if (successor == 0)
+		return;
+	cluster->promoted = successor;
+	(void)reterr_set(
+		&err, -ENOSPC,
+		"the disk of this member is full, so it transfers leadership to member %u. "
+		"Free space here",
+		successor);
+	cluster_report(cluster, &err);
 }
 
 int cluster_promote(struct cluster *cluster, uint32_t node, struct reterr *err)

@@ -163,6 +163,27 @@ static uint32_t yield(void *arg)
 	return cluster_yield(((struct self *)arg)->cluster);
 }
 
+/* With durability=local, the leader acknowledges roots that no majority has. */
+static bool hides_roots(const struct self *self)
+{
+	return self->serve->options->settings.durability != DURABILITY_LOCAL;
+}
+
+static uint64_t visible_root(void *arg)
+{
+	const struct self *self = arg;
+
+	return hides_roots(self) ? cluster_visible_root(self->cluster) : UINT64_MAX;
+}
+
+static void await_root(void *arg)
+{
+	const struct self *self = arg;
+
+	if (hides_roots(self))
+		cluster_await_root(self->cluster);
+}
+
 static void stop_waiting(void *arg)
 {
 	const struct self *self = arg;
@@ -211,6 +232,7 @@ static int begin_leading(struct self *self, struct reterr *err)
 
 	if (options->settings.durability != DURABILITY_LOCAL)
 		engine_set_keeper(self->store.engine, cluster_barrier(self->cluster));
+	await_root(self); /* its predecessor may have acknowledged the newest root */
 	cluster_status(self->cluster, &status);
 	/* If already deposed, status.term is the successor's and must not be uploaded. */
 	if (!self->store.cloud || status.role != CLUSTER_LEADER)
@@ -252,6 +274,8 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .unlock = unlock,
 					 .commit_point = commit_point,
 					 .yield = yield,
+					 .visible_root = visible_root,
+					 .await_root = await_root,
 					 .stop = stop_waiting,
 					 .arg = self};
 	struct store_segments segments;

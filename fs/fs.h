@@ -73,6 +73,9 @@ struct fs_cluster {
 	/* As cluster_commit_point; returns at once with durability=local. */
 	int (*commit_point)(void *arg, const struct remote_caller *caller, struct reterr *err);
 	uint32_t (*yield)(void *arg); /* as cluster_yield */
+	/* As cluster_visible_root and cluster_await_root; with durability=local all are visible. */
+	uint64_t (*visible_root)(void *arg);
+	void (*await_root)(void *arg);
 	/* Cancels current and future waits for a quorum or for the leader. */
 	void (*stop)(void *arg);
 	void *arg;

@@ -25,7 +25,7 @@ set(case_patience 30)	# multiplies the limit of every case
 # Patterns of the suites that `./dev test` leaves to `./dev test --full`: they are slow, or need more packages.
 set(full_only torture.* build.abi e2e.kill9_rounds e2e.upload_kill9 e2e.client_kill9 e2e.stream e2e.cloud_s3
 	e2e.s3_client e2e.cluster_guide e2e.cluster_partitions e2e.containers crash.crash_faults unit.cluster.consensus.core
-	e2e.cluster_etcd e2e.cluster_pair unit.cluster.coordinator.coordinator
+	e2e.cluster_etcd e2e.cluster_pair e2e.cluster_quorum unit.cluster.coordinator.coordinator
 	unit.cloud.upload.uploader_remove unit.engine.rootlog.faults)
 list(JOIN full_only "|" full_only)
 
@@ -70,7 +70,7 @@ endif()
 # --- tests/unit ---
 # Calls that fail in turn, thousands of times, in one thread: ThreadSanitizer takes minutes for each and has nothing to
 # find. It leaves them out; all other builds run them. Whatever starts a thread does not belong here.
-set(one_thread cluster.coordinator.coordinator cloud.upload.uploader_crash cloud.upload.uploader_members cloud.upload.uploader_plan cloud.upload.uploader_remove cloud.upload.uploader_two engine.meta.catalogue_faults
+set(one_thread cluster.consensus.faults cluster.coordinator.coordinator cloud.upload.uploader_crash cloud.upload.uploader_members cloud.upload.uploader_plan cloud.upload.uploader_remove cloud.upload.uploader_two engine.meta.catalogue_faults
 	engine.rootlog.faults codec.format_check tree.model)
 foreach(module IN LISTS modules)
 	file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}"
@@ -138,7 +138,7 @@ endforeach()
 # The suites that also run under the sanitizers. Together they cover most of the code.
 set(smoke backup_restore client cloud_back cluster concurrent)
 # Suites that start S3 servers or clusters run one at a time. That chain takes longest, so it has priority.
-set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_etcd cluster_faults cluster_hand_over cluster_pair cluster_partitions cluster_points cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers dev_run s3_client storm upload_kill9)
+set(servers bare_restore cloud_s3 cluster cluster_clients cluster_cloud cluster_databases cluster_etcd cluster_faults cluster_hand_over cluster_pair cluster_partitions cluster_points cluster_quorum cluster_renew cluster_roles cluster_sqlite cluster_start cluster_strangers dev_run s3_client storm upload_kill9)
 # The other long suites start early too, so that none is left running alone at the end.
 set(long atoms_in client_kill9 cloud_file cluster_pause kill9_rounds model mutation power sim)
 

@@ -112,6 +112,7 @@ bool core_has_caught_up(struct core *core)
 
 void core_finish_catch_up(struct core *core)
 {
+	const struct cluster_config base = core->state.config;
 	struct member_state next = core->state;
 
 	/* The new term makes this configuration supersede all others. */
@@ -125,6 +126,8 @@ void core_finish_catch_up(struct core *core)
 	}
 	core->phase = CORE_LEADER;
 	core->catch_up_failures = 0;
+	core->full = false;
+	core_record_election(core, &base);
 }
 
 /* ---- Requests -------------------------------------------------------------------------------- */

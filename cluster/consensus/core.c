@@ -17,6 +17,7 @@ int core_init(struct core *core, uint32_t node, const struct member_state *state
 			      .election_ms = election_ms,
 			      .random = random | 1,
 			      .now_ms = now_ms,
+			      .space = CORE_SPACE_UNKNOWN,
 			      .term_seen = state->term};
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		core->peers[i].inflights = calloc(CORE_INFLIGHTS_MAX, sizeof(struct inflight));
@@ -60,10 +61,6 @@ int core_save(struct core *core, const struct member_state *next)
 	int r = core->save ? core->save(core->save_arg, next) : 0;
 	if (r < 0)
 		return r;
-	if (next->config.term != core->state.config.term ||
-	    config_number_membership(next->config.number) !=
-		    config_number_membership(core->state.config.number))
-		core->members_committed = false;
 	core->pair_agreed &= has_same_leases(&next->config, &core->state.config);
 	core->state = *next;
 	return 0;
@@ -113,7 +110,10 @@ void core_assign_slots(struct core *core)
 			slot++;
 		core->peers[slot].node = node;
 		core->peers[slot].heard_ms = UINT64_MAX;
-		core->peers[slot].follows_until_ms = 0;
+		core->peers[slot].follows_until_ms = core->peers[slot].last_config_term = 0;
+		core->peers[slot].last_config_number = core->peers[slot].last_acked.length = 0;
+		core->peers[slot].full = false;
+		core->peers[slot].space = CORE_SPACE_UNKNOWN;
 	}
 }
 
@@ -129,7 +129,7 @@ void core_reset_peer(struct core *core, struct peer *peer)
 	peer->root_count = 0;
 	peer->batch_until_ms = peer->throttle_until_ms = 0;
 	peer->unflushed = peer->inflight_bytes = 0;
-	peer->root_sent = peer->root_acked = 0;
+	peer->root_sent = peer->root_acked = peer->commit_root = peer->commit_ms = 0;
 	peer->roots_queued = peer->roots_unknown = peer->probe_again = false;
 	peer->sync_barrier = peer->sync_config = peer->config_acked = peer->config_term = 0;
 }

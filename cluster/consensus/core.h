@@ -19,6 +19,7 @@
  *   PROBING        VOTE or LEAD awaits its reply
  *   PROBED         the peer's inventory is known
  *   REPLICATING    the peer is sent what it lacks
+ *   DIVERGED       the peer holds committed data that this member lacks, and is left as it is
  *
  * The caller serializes all calls. The core calls SOURCE, which must not take the caller's lock.
  */
@@ -33,6 +34,7 @@
 
 #include "base/attr.h"
 #include "base/hash_table.h"
+#include "cluster/consensus/commit_record.h"
 #include "cluster/consensus/config.h"
 #include "cluster/consensus/message.h"
 #include "cluster/consensus/state.h"
@@ -52,11 +54,22 @@ enum {
 	CORE_INFLIGHTS_MAX = 512,
 	CORE_UNFLUSHED_MAX = 2 << 20, /* bytes between two flush barriers */
 	CORE_ROOTS_CHUNK = 256,
-	CORE_POINTS_MAX = 1 << 30, /* per term; then an election restarts the count */
+	CORE_POINTS_MAX = 1 << 30,   /* per term; then an election restarts the count */
+	CORE_SPACE_FULL = 16 << 20,  /* with less free space, a disk is full */
+	CORE_SPACE_AMPLE = 64 << 20, /* with this much, it can relieve a full one */
 };
 
+#define CORE_SPACE_UNKNOWN UINT64_MAX
+
 enum core_phase { CORE_FOLLOWER, CORE_PRE_CANDIDATE, CORE_CANDIDATE, CORE_CATCH_UP, CORE_LEADER };
-enum peer_phase { PEER_DISCONNECTED, PEER_NEW, PEER_PROBING, PEER_PROBED, PEER_REPLICATING };
+enum peer_phase {
+	PEER_DISCONNECTED,
+	PEER_NEW,
+	PEER_PROBING,
+	PEER_PROBED,
+	PEER_REPLICATING,
+	PEER_DIVERGED
+};
 
 /* Why an elected member has given up. */
 enum core_resignation {
@@ -98,9 +111,11 @@ struct peer {
 	bool inventoried;          /* its inventory has arrived at least once in this term */
 	uint64_t probe_ms;         /* no probe before this time: the peer is reopening its store */
 
-	uint64_t config_term; /* term of the last leader that it was in sync with */
-	uint32_t point;       /* its point in that term, as of its inventory */
-	bool full;            /* its disk */
+	uint64_t config_term;        /* term of the last leader that it was in sync with */
+	uint64_t config_number;      /* as of its inventory */
+	bool full;                   /* its disk */
+	uint64_t space;              /* free bytes on it, as last reported */
+	struct commit_record commit; /* as of its inventory */
 	struct message_root_digest
 		roots[MESSAGE_ROOT_DIGESTS_MAX]; /* its latest roots, newest first */
 	unsigned root_count;
@@ -124,6 +139,13 @@ struct peer {
 	bool probe_again;   /* the local store was reopened during the probe */
 	uint64_t sync_barrier, sync_config; /* barrier and configuration of the last IN_SYNC */
 	uint64_t config_acked;              /* number of the last configuration it acknowledged */
+
+	uint64_t commit_root,
+		commit_ms; /* of the last COMMIT, and of the last one as a heartbeat */
+
+	/* What it acknowledged last, on any connection. */
+	struct source_segment last_acked;
+	uint64_t last_config_term, last_config_number;
 
 	bool round_due;                     /* it needs the current configuration */
 	struct source_point pinned;         /* of the round in progress, if any */
@@ -182,7 +204,9 @@ struct core {
 	uint32_t target; /* of a leadership transfer: a peer, this candidate, or 0 */
 
 	enum core_resignation resigned; /* for the caller to report and to clear */
-	bool members_committed;         /* a majority is known to have the voters of state.config */
+	uint32_t gone_back;          /* likewise: a peer that has less than it acknowledged, or 0 */
+	struct commit_record commit; /* the caller loads and saves it */
+	uint64_t space;              /* free bytes on its disk, as the caller measures them */
 
 	/* With etcd. */
 	struct proposal proposal;
@@ -196,6 +220,8 @@ struct core {
 	bool full;           /* a write has met ENOSPC since the last IN_SYNC */
 
 	/* As the leader. */
+	uint64_t serial_flushed; /* followers learn no higher one, so it never forgets what they know */
+	uint64_t yield_due_ms;    /* when it yields because of its full disk; 0: it need not */
 	uint64_t quorum_due_ms;   /* when it resigns for lack of a quorum; 0: it has one */
 	bool point_due;           /* a removal is not yet recorded by a point */
 	uint32_t point_committed; /* newest point that a majority has */
@@ -220,6 +246,7 @@ struct core {
 	uint32_t scan;
 
 	/* During CATCH_UP. */
+	uint64_t serial_gathered;   /* the highest in the peers' commit records */
 	bool planned;               /* the peers' queues cover all missing data */
 	uint32_t segments_left;     /* segments that are still incomplete */
 	uint64_t catch_up_due_ms;   /* when it resigns, unless it makes progress */
@@ -248,6 +275,14 @@ bool core_is_catching_up(const struct core *core);
 bool core_has_caught_up(struct core *core);
 void core_finish_catch_up(struct core *core);
 
+/* The newest root that readers may see; UINT64_MAX: all. */
+uint64_t core_visible_root(struct core *core);
+/* Brings core.commit up to date on the leader. */
+void core_update_commit(struct core *core);
+/* RECORD, a copy of core.commit, is durable. */
+void core_commit_flushed(struct core *core, const struct commit_record *record);
+bool core_is_full(const struct core *core);
+
 /* ---- Outgoing connections -------------------------------------------------------------------- */
 
 /* Whether this member needs a connection to NODE. */
@@ -257,7 +292,7 @@ void core_disconnected(struct core *core, uint32_t node);
 
 enum core_action {
 	CORE_WAIT,  /* until UNTIL_MS or the next event */
-	CORE_SEND,  /* MESSAGE; IN_SYNC takes the configuration as its tail */
+	CORE_SEND,  /* MESSAGE; the handler adds the tail of IN_SYNC and of COMMIT */
 	CORE_BYTES, /* MESSAGE, with SIZE bytes from offset message.segment.length */
 	CORE_ROOTS, /* MESSAGE, with the roots [message.from, message.to) */
 	CORE_CLOSE, /* the connection is no longer needed */
@@ -295,6 +330,10 @@ bool core_is_led_by(const struct core *core, uint64_t connection);
 bool core_follows(struct core *core, uint64_t connection, uint64_t now_ms);
 /* Starts an election at once, because the leader is transferring leadership to this member. */
 void core_timeout_now(struct core *core);
+/* Takes the leader's RECORD. Its root must be in the local root log. */
+void core_accept_commit(struct core *core, const struct commit_record *record);
+/* Whether the removal of NODE from the cluster is known to be committed. */
+bool core_is_removed(const struct core *core, uint32_t node);
 /* Adopts CONFIG, once all that the leader sent is durable. -ESTALE, or the error of SAVE. */
 MUST_CHECK int core_accept_config(struct core *core, uint64_t connection,
 				  const struct cluster_config *config);
@@ -328,6 +367,10 @@ bool core_has_all(const struct core *core, const struct peer *peer);
 bool core_peer_is_live(const struct core *core, const struct peer *peer);
 /* Makes TIMEOUT_NOW the next message to NODE. This member steps down when it is sent. */
 void core_transfer(struct core *core, uint32_t node);
+/* Whether PEER can store nothing now: its disk is full, or it has diverged. */
+bool core_peer_is_stuck(const struct peer *peer);
+/* The peer to which a leader with a full disk should now transfer leadership, or 0. */
+uint32_t core_take_successor(struct core *core);
 /* Whether a majority can be reached. */
 bool core_has_majority(const struct core *core);
 /* Whether the reachable peers form a majority without this member. */
@@ -362,6 +405,8 @@ void core_resign(struct core *core, enum core_resignation why);
 /* Runs the timers of CATCH_UP and LEADER; core_check_catch_up() only the deadline of CATCH_UP. */
 void core_check_leadership(struct core *core);
 void core_check_catch_up(struct core *core);
+/* How much later than the others this member stands for election. */
+uint64_t core_deferral_ms(const struct core *core);
 /* Restarts the deadline of catch-up. */
 void core_note_progress(struct core *core);
 /* PEER has just replied as a follower of this member. */
@@ -405,6 +450,19 @@ void core_unpin(struct core *core, struct peer *peer);
 void core_free_space(struct core *core, struct peer *peer);
 /* Whether catch-up lacks a majority, while a peer with a newer point could lead instead. */
 bool core_is_outranked(const struct core *core);
+
+/* Whether a majority is known to have the members of the current configuration. */
+bool core_members_committed(const struct core *core);
+/* Enter into core.commit: the election of this member with BASE; the committed part of SEGMENT. */
+void core_record_election(struct core *core, const struct cluster_config *base);
+void core_record_segment(struct core *core, const struct segment *segment);
+void core_unrecord_segment(struct core *core, const struct segment *segment);
+void core_gather_serial(struct core *core, const struct commit_record *record);
+/* Judge the inventory of PEER, whose roots match the local ones up to COMMON_ROOT. */
+bool core_has_diverged(struct core *core, const struct peer *peer, uint64_t common_root);
+bool core_has_gone_back(struct core *core, const struct peer *peer);
+bool core_commit_is_due(const struct core *core, const struct peer *peer);
+bool core_next_commit(struct core *core, struct peer *peer, struct core_step *ret);
 
 void core_next_catch_up(struct core *core, struct peer *peer, struct core_step *ret);
 void core_next_replication(struct core *core, struct peer *peer, struct core_step *ret);

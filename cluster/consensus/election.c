@@ -28,7 +28,8 @@ static void enter(struct core *core, enum core_phase phase)
 	core->phase = phase;
 	core->planned = core->point_due = false;
 	core->point_committed = 0;
-	core->root_committed = core->quorum_due_ms = 0;
+	core->serial_gathered = 0;
+	core->root_committed = core->quorum_due_ms = core->yield_due_ms = 0;
 	core_withdraw(core);
 	core_forget_segments(core);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
@@ -36,6 +37,7 @@ static void enter(struct core *core, enum core_phase phase)
 		core_reset_peer(core, peer);
 		peer->probe_ms = peer->follows_until_ms = 0;
 		peer->inventoried = false;
+		peer->last_config_term = peer->last_config_number = peer->last_acked.length = 0;
 		if (peer->phase != PEER_DISCONNECTED)
 			peer->phase = PEER_NEW;
 	}
@@ -135,7 +137,8 @@ static void start_pre_vote(struct core *core)
 /* A deposed leader must first close its store: catch-up needs it open as a follower. */
 bool core_may_run(const struct core *core)
 {
-	return core_is_voter(core, core->node) && !(core->source && core->writable);
+	return core_is_voter(core, core->node) && !(core->source && core->writable) &&
+	       !core->commit.diverged;
 }
 
 bool core_can_be_appointed(const struct core *core)
@@ -149,10 +152,15 @@ static bool appoints_itself(const struct core *core)
 	return !core_uses_etcd(core) || cluster_config_majority(&core->state.config) == 1;
 }
 
+static uint64_t candidacy_ms(const struct core *core)
+{
+	return core->election_due_ms + core_deferral_ms(core);
+}
+
 void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 {
 	core_set_time(core, now_ms);
-	if (core->phase < CORE_CATCH_UP && now_ms >= core->election_due_ms) {
+	if (core->phase < CORE_CATCH_UP && now_ms >= candidacy_ms(core)) {
 		core->target = 0;
 		if (core_may_run(core) && appoints_itself(core))
 			start_pre_vote(core);
@@ -167,7 +175,7 @@ void core_tick(struct core *core, uint64_t now_ms, uint64_t *ret)
 		core_promote_learner(core);
 		core_advance_point(core);
 	}
-	*ret = core->phase < CORE_CATCH_UP ? core->election_due_ms : now_ms + CORE_PING_MS;
+	*ret = core->phase < CORE_CATCH_UP ? candidacy_ms(core) : now_ms + CORE_PING_MS;
 }
 
 /* ---- Leadership transfer --------------------------------------------------------------------- */
@@ -213,6 +221,8 @@ void core_connected(struct core *core, uint32_t node, uint64_t version, uint64_t
 	core_reset_peer(core, peer);
 	peer->barrier = peer->acked = 0;
 	peer->version = version;
+	peer->commit = (struct commit_record){0};
+	peer->space = CORE_SPACE_UNKNOWN;
 	peer->phase = PEER_NEW;
 	peer->heard_ms = now_ms;
 	peer->probe_ms = 0;
@@ -265,7 +275,8 @@ static void ping(struct core *core, struct peer *peer, struct core_step *ret)
 		return;
 	if (core->now_ms >= due) {
 		ret->action = CORE_SEND;
-		ret->message = (struct message){.type = MESSAGE_PING};
+		ret->message = (struct message){
+			.type = peer->phase == PEER_DIVERGED ? MESSAGE_DIVERGED : MESSAGE_PING};
 	} else if (due < ret->until_ms) {
 		ret->until_ms = due;
 	}
@@ -289,7 +300,7 @@ void core_next(struct core *core, uint32_t node, uint64_t now_ms, struct core_st
 			core_next_catch_up(core, peer, ret);
 		else if (core->phase == CORE_LEADER && core->target == node)
 			send_timeout_now(core, ret);
-		else if (core->phase == CORE_LEADER)
+		else if (core->phase == CORE_LEADER && !core_next_commit(core, peer, ret))
 			core_next_replication(core, peer, ret);
 	}
 	if (ret->action == CORE_WAIT)
@@ -343,7 +354,7 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 		return 0;
 	}
 	peer->config_term = message->config_term;
-	peer->point = config_number_point(message->config_number);
+	peer->config_number = message->config_number;
 	peer->full = message->flags & MESSAGE_FULL;
 	/* Rule 4. Other peers are probed again when the store is reopened for writing. */
 	const bool relevant = core->phase == CORE_LEADER || core_compare_point(core, peer) == 0;
@@ -391,6 +402,15 @@ int core_handle_reply(struct core *core, uint32_t node, const struct message *me
 			return -EBADMSG;
 		core_peer_follows(core, peer);
 		core_handle_ack(core, peer, message->number);
+		return 0;
+	case MESSAGE_COMMIT:
+		if (commit_record_read(message->tail, &peer->commit) < 0)
+			return -EBADMSG;
+		core_gather_serial(core, &peer->commit);
+		return 0;
+	case MESSAGE_SPACE:
+		core_peer_follows(core, peer);
+		peer->space = message->number;
 		return 0;
 	case MESSAGE_REFUSED:
 		if (message->term > core->term_seen)
@@ -445,9 +465,10 @@ void core_vote(struct core *core, uint32_t from, const struct message *message, 
 	bool pre_vote = message->flags & MESSAGE_PRE_VOTE;
 
 	core_set_time(core, now_ms);
-	if (message->term > core->term_seen && !pre_vote)
+	const bool removed = core_is_removed(core, from);
+	if (message->term > core->term_seen && !pre_vote && !removed)
 		core->term_seen = message->term;
-	bool grants = may_elect(core, from, message);
+	bool grants = !removed && may_elect(core, from, message);
 	if (grants && !pre_vote) {
 		struct member_state next = core->state;
 		next.term = message->term;
@@ -459,12 +480,12 @@ void core_vote(struct core *core, uint32_t from, const struct message *message, 
 			core_step_down(core);
 		}
 	}
-	*ret = (struct message){.type = MESSAGE_VOTED,
-				.flags = (pre_vote ? MESSAGE_PRE_VOTE : 0) |
-					 (grants ? MESSAGE_GRANTED : 0) |
-					 (was_removed(core, from, message) ? MESSAGE_REMOVED : 0),
-				.term = message->term,
-				.number = core->state.term};
+	*ret = (struct message){
+		.type = MESSAGE_VOTED,
+		.flags = (pre_vote ? MESSAGE_PRE_VOTE : 0) | (grants ? MESSAGE_GRANTED : 0) |
+			 (removed || was_removed(core, from, message) ? MESSAGE_REMOVED : 0),
+		.term = message->term,
+		.number = core->state.term};
 }
 
 int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t connection,
@@ -472,6 +493,8 @@ int core_accept_leader(struct core *core, uint32_t from, uint64_t term, uint64_t
 {
 	core_set_time(core, now_ms);
 	if (term < core->state.term || (term == core->state.term && core->leader == core->node))
+		return -ESTALE;
+	if (core_is_removed(core, from))
 		return -ESTALE;
 	if (term > core->state.term) {
 		struct member_state next = core->state;

@@ -38,6 +38,23 @@ static int note_full(struct handler *handler, int r)
 	return r;
 }
 
+/* Sends the commit record. The leader passes the COMMIT of its step, and a follower NULL. */
+static int send_commit(struct handler *handler, const struct message *step, struct reterr *err)
+{
+	CLEANUP(buf_done) struct buf tail = {.max = COMMIT_RECORD_SIZE_MAX};
+	const struct message message = {.type = MESSAGE_COMMIT, .flags = step ? step->flags : 0};
+
+	lock(handler);
+	struct commit_record record = handler->core->commit;
+	if (step) {
+		record.root = step->number;
+		record.serial = handler->core->serial_flushed;
+	}
+	unlock(handler);
+	int r = commit_record_write(&record, &tail);
+	return r < 0 ? r : send_with_tail(handler, &message, &tail, err);
+}
+
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */
 
 static int send_in_sync(struct handler *handler, const struct message *message, struct reterr *err)
@@ -61,6 +78,8 @@ int handler_step(struct handler *handler, struct segment_source *source,
 
 	if (step->action == CORE_SEND && message->type == MESSAGE_IN_SYNC)
 		return send_in_sync(handler, message, err);
+	if (step->action == CORE_SEND && message->type == MESSAGE_COMMIT)
+		return send_commit(handler, message, err);
 	if (step->action == CORE_SEND)
 		return send_head(handler, message, err);
 	if (!source)
@@ -134,6 +153,7 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 		       struct reterr *err)
 {
 	struct message have = {.type = MESSAGE_INVENTORY, .term = message->term};
+	const bool tracks = handler->version >= MESSAGE_VERSION_COMMIT;
 
 	lock(handler);
 	int r = core_accept_leader(handler->core, handler->peer, message->term, handler->connection,
@@ -141,9 +161,14 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 	have.config_term = handler->core->state.config.term;
 	have.config_number = handler->core->state.config.number;
 	have.flags = handler->core->full ? MESSAGE_FULL : 0;
+	if (r == 0 && !tracks)
+		handler->core->commit.tracked = false;
 	unlock(handler);
 	if (r < 0)
 		return refuse(handler, err);
+	r = sink && tracks ? send_commit(handler, NULL, err) : 0;
+	if (r < 0)
+		return r;
 	if (sink)
 		return replica_send_inventory(source, sink, &have, handler->send, handler->send_arg,
 					      err);
@@ -191,6 +216,21 @@ static int handle_in_sync(struct handler *handler, struct segment_sink *sink,
 	return r;
 }
 
+static int handle_commit(struct handler *handler, const struct message *message, struct reterr *err)
+{
+	struct commit_record record;
+
+	int r = commit_record_read(message->tail, &record);
+	if (r < 0)
+		return r;
+	lock(handler);
+	if (core_is_led_by(handler->core, handler->connection))
+		core_accept_commit(handler->core, &record);
+	const struct message space = {.type = MESSAGE_SPACE, .number = handler->core->space};
+	unlock(handler);
+	return message->flags & MESSAGE_HEARTBEAT ? send_head(handler, &space, err) : 0;
+}
+
 static int take(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		const struct message *message, struct reterr *err)
 {
@@ -226,13 +266,20 @@ int handler_request(struct handler *handler, struct segment_source *source,
 	bool follows = core_follows(handler->core, handler->connection, now_ms);
 	if (follows && message->type == MESSAGE_TIMEOUT_NOW)
 		core_timeout_now(handler->core);
+	if (follows && message->type == MESSAGE_DIVERGED)
+		handler->core->commit.diverged = true;
+	const bool diverged = handler->core->commit.diverged;
 	unlock(handler);
 	if (!follows)
 		return refuse(handler, err);
 	if (message->type == MESSAGE_TIMEOUT_NOW)
 		return 0;
-	if (message->type == MESSAGE_PING)
+	if (message->type == MESSAGE_PING || message->type == MESSAGE_DIVERGED)
 		return send_head(handler, &answer, err);
+	if (message->type == MESSAGE_COMMIT)
+		return handle_commit(handler, message, err);
+	if (diverged && message->type != MESSAGE_GET && message->type != MESSAGE_GET_ROOTS)
+		return refuse(handler, err); /* an older leader does not know of it */
 	if (!sink)
 		return reterr_set(err, -ESTALE, "the store was closed");
 	int r = take(handler, source, sink, message, err);

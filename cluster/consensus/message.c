@@ -48,6 +48,9 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_ACK] = NUMBER,
 	[MESSAGE_PING] = 0,
 	[MESSAGE_TIMEOUT_NOW] = 0,
+	[MESSAGE_COMMIT] = FLAGS | TAIL,
+	[MESSAGE_SPACE] = NUMBER,
+	[MESSAGE_DIVERGED] = 0,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

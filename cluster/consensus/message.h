@@ -18,6 +18,8 @@
 
 /* The supported protocol versions, and the first that has TIMEOUT_NOW. */
 enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 3, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
+/* The first that has COMMIT, SPACE and DIVERGED. */
+enum { MESSAGE_VERSION_COMMIT = 3 };
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -38,17 +40,21 @@ enum message_type {
 	MESSAGE_ACK,
 	MESSAGE_PING,
 	MESSAGE_TIMEOUT_NOW,
+	MESSAGE_COMMIT,
+	MESSAGE_SPACE,
+	MESSAGE_DIVERGED,
 	MESSAGE_TYPES
 };
 
 enum message_flags {
-	MESSAGE_PRE_VOTE = 1,  /* VOTE, VOTED: a pre-vote, which changes no state */
-	MESSAGE_GRANTED = 2,   /* VOTED */
-	MESSAGE_MORE = 4,      /* INVENTORY: continued in the next message */
-	MESSAGE_LATER = 8,     /* INVENTORY: the store is being opened; retry */
-	MESSAGE_REMOVED = 16,  /* VOTED: a newer configuration omits the candidate */
-	MESSAGE_TRANSFER = 32, /* VOTE: the candidate received TIMEOUT_NOW */
-	MESSAGE_FULL = 64,     /* INVENTORY: replication has filled the disk */
+	MESSAGE_PRE_VOTE = 1,    /* VOTE, VOTED: a pre-vote, which changes no state */
+	MESSAGE_GRANTED = 2,     /* VOTED */
+	MESSAGE_MORE = 4,        /* INVENTORY: continued in the next message */
+	MESSAGE_LATER = 8,       /* INVENTORY: the store is being opened; retry */
+	MESSAGE_REMOVED = 16,    /* VOTED: a newer configuration omits the candidate */
+	MESSAGE_TRANSFER = 32,   /* VOTE: the candidate received TIMEOUT_NOW */
+	MESSAGE_FULL = 64,       /* INVENTORY: replication has filled the disk */
+	MESSAGE_HEARTBEAT = 128, /* COMMIT: reply with SPACE */
 };
 
 struct message {

@@ -20,7 +20,8 @@ int core_compare_point(const struct core *core, const struct peer *peer)
 {
 	if (peer->config_term != core->state.config.term)
 		return peer->config_term < core->state.config.term ? -1 : 1;
-	return (peer->point > core_point(core)) - (peer->point < core_point(core));
+	const uint32_t point = config_number_point(peer->config_number);
+	return (point > core_point(core)) - (point < core_point(core));
 }
 
 /* One point is in flight at a time, so that frequent removals cannot starve an fsync. */
@@ -28,7 +29,7 @@ void core_advance_point(struct core *core)
 {
 	if (!core->source || !core->writable || !core_config_committed(core))
 		return;
-	core->members_committed = true;
+	core_update_commit(core);
 	core->point_committed = core_point(core);
 	/* The target of a leadership transfer would lose the election against a newer point. */
 	const struct peer *target = core_peer(core, core->target);
@@ -92,7 +93,8 @@ static void queue_deletions(struct core *core, struct peer *peer)
 void core_free_space(struct core *core, struct peer *peer)
 {
 	const bool superseded = peer->config_term == core->state.config.term
-					? peer->point < core->point_committed
+					? config_number_point(peer->config_number) <
+						  core->point_committed
 					: core->point_committed > 0 || core_config_committed(core);
 
 	if (peer->full && superseded)

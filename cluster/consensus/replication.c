@@ -44,8 +44,10 @@ void core_advance_committed(struct core *core, struct segment *segment)
 	uint64_t committed = majority_of(core, segment->durable, remote);
 	if (committed > segment->durable)
 		committed = segment->durable;
-	if (committed > segment->committed && segment->born <= core_point(core))
+	if (committed > segment->committed && segment->born <= core_point(core)) {
 		segment->committed = committed;
+		core_record_segment(core, segment);
+	}
 }
 
 uint64_t core_committed_length(struct core *core, const struct uuid *uuid)
@@ -407,7 +409,8 @@ bool core_has_work(struct core *core, uint32_t node)
 	if (!peer || peer->throttle_until_ms != 0)
 		return false;
 	return (peer->work.count > 0 || peer->flush_urgent || core->target == node ||
-		core_round_is_due(peer) || (peer->urgent.count > 0 && !is_batching(peer)));
+		core_commit_is_due(core, peer) || core_round_is_due(peer) ||
+		(peer->urgent.count > 0 && !is_batching(peer)));
 }
 
 /* ---- Acknowledgements ------------------------------------------------------------------------ */
@@ -422,8 +425,11 @@ static void ack_inflight(struct core *core, struct peer *peer, const struct infl
 	struct segment *segment = &core->segments[inflight->segment];
 	struct segment_progress *at = &segment->at[peer - core->peers];
 	/* Ignore chunks of a segment that was deleted meanwhile. */
-	if (inflight->end > at->match && inflight->end <= at->sent)
+	if (inflight->end > at->match && inflight->end <= at->sent) {
 		at->match = inflight->end;
+		peer->last_acked = segment->info;
+		peer->last_acked.length = at->match;
+	}
 	core_advance_committed(core, segment);
 }
 
@@ -441,11 +447,14 @@ void core_handle_ack(struct core *core, struct peer *peer, uint64_t barrier)
 		peer->sync_barrier = 0;
 		peer->config_acked = peer->sync_config;
 		core->pair_agreed |= core_config_committed(core);
+		peer->last_config_term = core->state.term;
+		peer->last_config_number = peer->config_acked;
 		peer->full = false;
 		if (!peer->in_sync && config_number_point(peer->config_acked) == core_point(core))
 			core_set_in_sync(core, peer);
 		core_advance_point(core);
 	}
+	core_update_commit(core);
 }
 
 /* ---- Membership changes ---------------------------------------------------------------------- */

@@ -1,13 +1,15 @@
 /*
- * When an elected member gives up: rules 14 and 15 of docs/internals/replication.md. Its heartbeats
+ * When an elected member gives up: rules 14 to 16 of docs/internals/replication.md. Its heartbeats
  * keep its followers from voting, so it must stop them if it cannot serve. No safety rule depends
  * on these timers.
  */
 #include "cluster/consensus/core.h"
 
 enum {
-	PATIENCE_TIMEOUTS = 2, /* election timeouts without a quorum, or without progress */
-	DOUBLINGS_MAX = 3,     /* of the patience, after consecutive failures of catch-up */
+	PATIENCE_TIMEOUTS = 2,  /* election timeouts without a quorum, or without progress */
+	DOUBLINGS_MAX = 3,      /* of the patience, after consecutive failures of catch-up */
+	FULL_TIMEOUTS = 3,      /* by which a member with a full disk lets the others go first */
+	YIELD_AGAIN_MS = 30000, /* each attempt reopens the store, which disrupts programs */
 };
 
 static uint64_t patience_ms(const struct core *core)
@@ -27,6 +29,61 @@ void core_resign(struct core *core, enum core_resignation why)
 	core->catch_up_failures += core->catch_up_failures < DOUBLINGS_MAX;
 }
 
+/* ---- Full disks ------------------------------------------------------------------------------ */
+
+bool core_is_full(const struct core *core)
+{
+	return core->full || core->space < CORE_SPACE_FULL;
+}
+
+bool core_peer_is_stuck(const struct peer *peer)
+{
+	return peer->full || peer->phase == PEER_DIVERGED;
+}
+
+/* A full member still stands in the end: if all disks are full, deleting files needs a leader. */
+uint64_t core_deferral_ms(const struct core *core)
+{
+	const bool defers = core_is_full(core) && cluster_config_majority(&core->state.config) > 1;
+
+	return defers ? FULL_TIMEOUTS * core->election_ms : 0;
+}
+
+/* The voter with the most space, if a majority could commit without this member's disk. */
+static uint32_t find_successor(const struct core *core)
+{
+	const struct peer *best = NULL;
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+		const struct peer *peer = &core->peers[i];
+		if (!core_is_voter(core, peer->node) || !core_peer_is_live(core, peer) ||
+		    peer->config_acked == 0 || peer->space == CORE_SPACE_UNKNOWN ||
+		    peer->space < CORE_SPACE_AMPLE + core_behind(core, peer))
+			continue;
+		count++;
+		if (!best || peer->space > best->space)
+			best = peer;
+	}
+	return best && count >= cluster_config_majority(&core->state.config) ? best->node : 0;
+}
+
+/* The patience gives garbage collection its chance. */
+uint32_t core_take_successor(struct core *core)
+{
+	if (core->phase != CORE_LEADER || core->space >= CORE_SPACE_FULL) {
+		if (core->yield_due_ms <= core->now_ms + patience_ms(core))
+			core->yield_due_ms = 0;
+		return 0;
+	}
+	if (core->yield_due_ms == 0)
+		core->yield_due_ms = core->now_ms + patience_ms(core);
+	const uint32_t successor = core->now_ms >= core->yield_due_ms ? find_successor(core) : 0;
+	if (successor != 0)
+		core->yield_due_ms = core->now_ms + YIELD_AGAIN_MS;
+	return successor;
+}
+
 /* ---- Check-quorum ---------------------------------------------------------------------------- */
 
 /* Whether this member cannot commit, while the others might. One of two voters is never replaced. */
@@ -38,12 +95,12 @@ static bool is_in_the_way(const struct core *core)
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {
 		const struct peer *peer = &core->peers[i];
 		const bool follows = core->now_ms < peer->follows_until_ms;
-		if (!core_is_voter(core, peer->node) || (follows && peer->full))
+		if (!core_is_voter(core, peer->node) || (follows && core_peer_is_stuck(peer)))
 			continue;
 		followers += follows;
 		others++;
 	}
-	return followers + 1 < majority && (others >= majority || !core->members_committed);
+	return followers + 1 < majority && (others >= majority || !core_members_committed(core));
 }
 
 /* The patience begins when the loss is noticed, so a pause of this member does not use it up. */

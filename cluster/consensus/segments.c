@@ -50,6 +50,7 @@ static void mark_removed(struct core *core, struct segment *segment)
 	if (segment->local > 0 && core->writable) {
 		core->point_due = true;
 		segment->removed = core_point(core) + 1;
+		core_unrecord_segment(core, segment);
 	}
 	segment->local = segment->wanted = 0;
 }
@@ -166,17 +167,23 @@ static bool may_stay(struct core *core, const struct message_root_digest *other)
 	       hash_equal(&digest.digest, &other->digest);
 }
 
+/* The newest root in the inventory of PEER that may stay, or 0. */
+static uint64_t common_root(struct core *core, const struct peer *peer)
+{
+	for (unsigned i = 0; i < peer->root_count; i++)
+		if (may_stay(core, &peer->roots[i]))
+			return peer->roots[i].seq;
+	return 0;
+}
+
 /*
- * Rule 6. Truncates PEER's root log after the newest common root. If a full inventory shows none,
+ * Rule 6. Truncates PEER's root log after the newest COMMON root. If a full inventory shows none,
  * PEER drops all roots that it listed, and is probed again.
  */
-static void reconcile_roots(struct core *core, struct peer *peer)
+static void reconcile_roots(struct core *core, struct peer *peer, uint64_t common)
 {
-	uint64_t newest = peer->root_count > 0 ? peer->roots[0].seq : 0, common = 0;
+	const uint64_t newest = peer->root_count > 0 ? peer->roots[0].seq : 0;
 
-	for (unsigned i = 0; i < peer->root_count && common == 0; i++)
-		if (may_stay(core, &peer->roots[i]))
-			common = peer->roots[i].seq;
 	if (common == 0 && peer->root_count == MESSAGE_ROOT_DIGESTS_MAX) {
 		common = peer->roots[peer->root_count - 1].seq - 1;
 		peer->roots_unknown = common > 0;
@@ -190,10 +197,20 @@ static void reconcile_roots(struct core *core, struct peer *peer)
 
 static void start_replication(struct core *core, struct peer *peer)
 {
+	const uint64_t common = common_root(core, peer);
+
+	if (core_has_diverged(core, peer, common)) {
+		core_reset_peer(core, peer);
+		peer->phase = PEER_DIVERGED;
+		peer->sent_ms = 0; /* it is told at once */
+		return;
+	}
+	if (core_has_gone_back(core, peer))
+		core->gone_back = peer->node;
 	peer->phase = PEER_REPLICATING;
 	peer->round_due = true;
 	core_free_space(core, peer);
-	reconcile_roots(core, peer);
+	reconcile_roots(core, peer, common);
 	for (uint32_t i = 0; i < core->segment_count; i++)
 		core_queue_bytes(core, peer, i);
 	if (peer->roots_unknown)

@@ -7,12 +7,16 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/fd.h"
 #include "base/hash.h"
 #include "base/io.h"
 
 enum { MAGIC_SIZE = 8, HEAD_SIZE = MAGIC_SIZE + 12, STATE_SIZE_MAX = 8192, STATE_MODE = 0600 };
+enum { SPARE_SIZE = 4096 };
+
+#define SPARE_FILE "spare"
 
 static const char magic[MAGIC_SIZE + 1] = "pfstate1";
 
@@ -85,6 +89,27 @@ static int encode(const struct member_state *state, struct buf *out)
 	return buf_append(out, digest.bytes, sizeof(digest.bytes));
 }
 
+/* A block that is set aside, so that a member with a full disk can still vote and follow. */
+static void keep_spare(int at)
+{
+	CLEANUP(fd_close)
+	int fd = openat(at, SPARE_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, STATE_MODE);
+
+	if (fd >= 0)
+		(void)fallocate(fd, 0, 0, SPARE_SIZE); /* the next write tries again */
+}
+
+static int replace(int at, const struct buf *bytes)
+{
+	int r = io_replace_file(at, STATE_FILE, bytes->data, bytes->size, STATE_MODE);
+
+	if ((r == -ENOSPC || r == -EDQUOT) && unlinkat(at, SPARE_FILE, 0) == 0)
+		r = io_replace_file(at, STATE_FILE, bytes->data, bytes->size, STATE_MODE);
+	if (r == 0)
+		keep_spare(at);
+	return r;
+}
+
 int state_write(const char *directory, const struct member_state *state, struct reterr *err)
 {
 	CLEANUP(fd_close) int at = -1;
@@ -95,6 +120,6 @@ int state_write(const char *directory, const struct member_state *state, struct 
 		return r;
 	r = encode(state, &bytes);
 	if (r == 0)
-		r = io_replace_file(at, STATE_FILE, bytes.data, bytes.size, STATE_MODE);
+		r = replace(at, &bytes);
 	return r < 0 ? reterr_set(err, r, "%s/" STATE_FILE ": %s", directory, strerror(-r)) : 0;
 }

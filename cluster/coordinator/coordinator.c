@@ -140,6 +140,7 @@ static bool campaign(struct coordinator *coordinator, const struct core *core,
 	const uint64_t last = record_read_term(&coordinator->snapshot);
 
 	if (!may_campaign(coordinator, core) ||
+	    core->now_ms < coordinator->vacant_ms + core_deferral_ms(core) ||
 	    (lags(coordinator, core) && core->now_ms < coordinator->vacant_ms + core->election_ms))
 		return false;
 	coordinator->state = COORDINATOR_CAMPAIGNING;

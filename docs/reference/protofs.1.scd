@@ -125,8 +125,8 @@ replace those in _cloud.conf_.
 	Workers that wait for requests (one per two CPUs), and how long they poll before sleeping (50; never on a busy machine).
 
 *election_timeout*=_TIME_
-	A follower starts an election after one to two times this without a heartbeat: 1s to 1min (default 1500ms). Use the
-	same value on all members.
+	A follower starts an election after one to two times this without a heartbeat: 1s to 1min (default 1500ms). A leader
+	steps down after three times this without a majority. Use the same value on all members.
 
 *fence_programs*
 	When this member stops leading, all open files and working directories below the top become stale. A process whose
@@ -362,7 +362,7 @@ programs that write on the old leader, unless *protofs run* has started them.
 
 ## protofs cluster remove TARGET MEMBER
 
-Removes a member permanently. Its store can then be deleted.
+Removes a member permanently. Its store can then be deleted. It refuses if the remaining members would have no working majority.
 
 ## protofs cluster move STORE [MEMBER=HOST:PORT...]
 

@@ -184,6 +184,9 @@ static int publish(struct fs_request *request, const struct flock_base *base,
 	int r = engine_root_publish_for(request->engine, base->seq, &root->pointer, payload.data,
 					payload.size, &published, &caller, &request->err);
 	root->seq = published.seq;
+	const struct fs_cluster *cluster = request->fs->options.cluster;
+	if (r == -ESTALE && cluster)
+		cluster->await_root(cluster->arg); /* a retry must see the root that has won */
 	return r;
 }
 

@@ -9,6 +9,7 @@
 
 #include "base/cond.h"
 #include "fs/core/core.h"
+#include "fs/core/visible_roots.h"
 
 enum { POLL_MS = 50 }; /* how often a waiter checks for an interrupt */
 
@@ -157,7 +158,7 @@ static int lock_cluster(struct fs_request *request, struct flock_table *table, b
 	pthread_mutex_unlock(&table->lock);
 	int r = cluster->lock(cluster->arg, wait, &caller);
 	/* If the root cannot be read, nothing can be published on top of it. */
-	if (r == 0 && engine_root_current(request->engine, &root) < 0)
+	if (r == 0 && visible_root_current(request, &root) < 0)
 		root = (struct engine_root){.seq = 0};
 	pthread_mutex_lock(&table->lock);
 	table->base = (struct flock_base){root.seq, root.pointer};

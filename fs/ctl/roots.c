@@ -1,5 +1,6 @@
 /* Reads of .ctl/roots. Lines have a fixed size, so an offset maps directly to a root number. */
 #include "fs/ctl/roots.h"
+#include "fs/core/visible_roots.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +18,7 @@ int ctl_roots_open(struct fs_request *request, int flags, struct opened *ret)
 
 	if ((flags & O_ACCMODE) != O_RDONLY)
 		return reterr_set(&request->err, -EACCES, ".ctl/roots can only be read");
-	engine_root_range(request->engine, &ret->handle, &last);
+	visible_root_range(request, &ret->handle, &last);
 	ret->direct_io = true;
 	ret->flushless = true;
 	return 0;
@@ -31,7 +32,7 @@ MUST_CHECK static int print_line(struct fs_request *request, uint64_t seq,
 
 	memset(line, ' ', CTL_ROOTS_LINE_SIZE);
 	line[CTL_ROOTS_LINE_SIZE - 1] = '\n';
-	int r = engine_root_get(request->engine, seq, &root);
+	int r = visible_root_get(request, seq, &root);
 	if (r == 0)
 		r = root_text_print(&root, &text);
 	if (r == 0)
@@ -48,7 +49,7 @@ int ctl_roots_read(struct fs_request *request, uint64_t handle, int flags, void 
 
 	(void)flags;
 	request_block(request);
-	engine_root_range(request->engine, &first, &last);
+	visible_root_range(request, &first, &last);
 	uint64_t seq = handle + offset / CTL_ROOTS_LINE_SIZE;
 	size_t skip = (size_t)(offset % CTL_ROOTS_LINE_SIZE);
 	for (; handle > 0 && done < size && seq <= last; seq++, skip = 0) {

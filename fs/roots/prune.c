@@ -9,6 +9,7 @@
 
 #include "base/decimal.h"
 #include "engine/engine.h"
+#include "fs/core/visible_roots.h"
 #include "fs/roots/pending.h"
 
 /* Roots per batch. Their times are read first, to invalidate by-time/ afterwards. */
@@ -81,7 +82,7 @@ int root_prune(struct fs_request *request, const char *text)
 {
 	uint64_t first, last, keep_from = 0;
 
-	engine_root_range(request->engine, &first, &last);
+	visible_root_range(request, &first, &last);
 	int r = parse(request->engine, text, first, last, &keep_from);
 	if (r < 0 && r != -EINVAL)
 		return reterr_set(&request->err, r, "the roots cannot be counted");

@@ -10,6 +10,7 @@
 #include "base/decimal.h"
 #include "codec/root_json.h"
 #include "engine/engine.h"
+#include "fs/core/visible_roots.h"
 #include "fs/core/xattr.h"
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"
@@ -37,7 +38,7 @@ uint64_t root_values_id(uint64_t seq)
 MUST_CHECK static int root_of(struct fs_request *request, struct engine_root *ret)
 {
 	uint64_t seq = node_root_seq(request->id) & ~(SEQ_CURRENT | SEQ_VALUES);
-	return engine_root_get(request->engine, seq, ret);
+	return visible_root_get(request, seq, ret);
 }
 
 /* Where the link ID leads. */
@@ -151,7 +152,7 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 	      struct listing *listing, bool *ret_full)
 {
 	uint64_t first, last;
-	engine_root_range(request->engine, &first, &last);
+	visible_root_range(request, &first, &last);
 	*ret_full = false;
 	if (last == 0 || after >= last)
 		return 0;
@@ -161,7 +162,7 @@ int root_list(struct fs_request *request, bool by_time, uint64_t after, uint64_t
 		struct entry entry = {0};
 		/* Names by number alone cost no read, unless the kernel asks for the sizes. */
 		int r = by_time || listing_wants_attr(listing)
-				? engine_root_get(request->engine, seq, &root)
+				? visible_root_get(request, seq, &root)
 				: 0;
 		if (r == -ENOENT)
 			continue; /* pruned meanwhile */
@@ -189,7 +190,7 @@ void roots_set_time(struct fs_request *request, struct stat *attr)
 	struct engine_root newest = {0};
 	uint64_t changed_ns = pending_table_changed_ns(fs_state(request->fs, FS_MODULE_ROOTS));
 
-	if (engine_root_current(request->engine, &newest) == 0 && newest.time_ns > changed_ns)
+	if (visible_root_current(request, &newest) == 0 && newest.time_ns > changed_ns)
 		changed_ns = newest.time_ns;
 	attr_set_time(attr, changed_ns);
 }
@@ -211,7 +212,7 @@ static int by_time_lookup(struct fs_request *request, const char *name, struct e
 	if (decimal_take(&name, &time_ns) < 0 || *name != '-' ||
 	    decimal_parse(name + 1, &seq) < 0 || seq == 0)
 		return -ENOENT;
-	int r = engine_root_get(request->engine, seq, &root);
+	int r = visible_root_get(request, seq, &root);
 	if (r < 0 || root.time_ns != time_ns)
 		return r < 0 ? r : -ENOENT;
 	return root_entry(request, node_of_root(seq, true), &root, ret);

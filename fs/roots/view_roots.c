@@ -18,6 +18,7 @@
 #include "base/decimal.h"
 #include "engine/engine.h"
 #include "fs/core/change.h"
+#include "fs/core/visible_roots.h"
 #include "fs/posix/view_access.h"
 #include "fs/roots/pending.h"
 #include "fs/roots/view_roots.h"
@@ -31,7 +32,7 @@ static const char current_values_name[] = "current.d";
 MUST_CHECK static int current_entry(struct fs_request *request, struct entry *ret)
 {
 	struct engine_root root;
-	int r = engine_root_current(request->engine, &root);
+	int r = visible_root_current(request, &root);
 	if (r == 0)
 		r = root_entry(request, root_current_id(root.seq), &root, ret);
 	ret->entry_timeout = FS_NEVER;
@@ -48,9 +49,9 @@ MUST_CHECK static int values_entry_of(struct fs_request *request, const char *na
 	int r;
 
 	if (current)
-		r = engine_root_current(request->engine, &root);
+		r = visible_root_current(request, &root);
 	else if (decimal_take(&name, &seq) == 0 && strcmp(name, ".d") == 0)
-		r = engine_root_get(request->engine, seq, &root);
+		r = visible_root_get(request, seq, &root);
 	else
 		r = -ENOENT;
 	if (r == 0)
@@ -69,7 +70,7 @@ MUST_CHECK static int root_spec_resolve(struct fs_request *request,
 	struct engine_frame frame;
 
 	if (root_spec->seq > 0) {
-		int r = engine_root_get(request->engine, root_spec->seq, ret);
+		int r = visible_root_get(request, root_spec->seq, ret);
 		if (r == -ENOENT)
 			reterr_set(&request->err, r, "roots/%" PRIu64 " is not kept",
 				   root_spec->seq);
@@ -142,7 +143,7 @@ static int roots_lookup(struct fs_request *request, const char *name, struct ent
 		return fs_entry_of(request, NODE_ROOTS_BY_TIME, ret);
 	if (decimal_parse(name, &seq) == 0 && seq > 0 && seq <= NODE_ROOT_SEQ_MAX) {
 		struct engine_root root;
-		int r = engine_root_get(request->engine, seq, &root);
+		int r = visible_root_get(request, seq, &root);
 		return r < 0 ? r : root_entry(request, node_of_root(seq, false), &root, ret);
 	}
 	struct pending *pending = pending_get(pending_table_of(request->fs), name);
@@ -191,7 +192,7 @@ MUST_CHECK static int name_allowed(struct fs_request *request, const char *name)
 		return -EEXIST;
 	if (decimal_parse(name, &seq) < 0)
 		return 0;
-	if (seq > 0 && engine_root_get(request->engine, seq, &root) == 0)
+	if (seq > 0 && visible_root_get(request, seq, &root) == 0)
 		return -EEXIST;
 	return reterr_set(&request->err, -EPERM, "roots/%s: numeric names are reserved for roots",
 			  name);
@@ -211,7 +212,7 @@ static int roots_symlink(struct fs_request *request, const char *name, const cha
 				  "a link in roots/ leads to <seq> or to ../atoms/<uuid>/<offset>, "
 				  "not to '%.80s'",
 				  target);
-	r = engine_root_current(request->engine, &newest);
+	r = visible_root_current(request, &newest);
 	if (r < 0 && r != -ENOENT)
 		return r;
 	if (strcmp(name, current_name) == 0) {
@@ -260,7 +261,7 @@ MUST_CHECK static int rename_pending(struct fs_request *request, struct pending 
 		int r = name_allowed(request, to);
 		return r < 0 ? r : pending_rename(pending_table_of(request->fs), pending, to, stay);
 	}
-	if (stay && engine_root_current(request->engine, &root) != -ENOENT)
+	if (stay && visible_root_current(request, &root) != -ENOENT)
 		return -EEXIST;
 	int r = publish(request, pending_spec(pending), pending_base(pending));
 	if (r == 0)

@@ -9,6 +9,7 @@
 #include "fs/core/change.h"
 #include "fs/core/core.h"
 #include "fs/core/flock.h"
+#include "fs/core/visible_roots.h"
 #include "fs/core/xattr.h"
 #include "fs/fuse/process.h"
 #include "fs/space/space.h"
@@ -17,7 +18,7 @@
 static int root_newest(struct fs_request *request, struct engine_root *ret)
 {
 	int r = space_held_root(request, ret);
-	return r == -ENOENT ? engine_root_current(request->engine, ret) : r;
+	return r == -ENOENT ? visible_root_current(request, ret) : r;
 }
 
 bool space_holds_root(const struct fs_request *request)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/invariant.h"
+#include "cluster/consensus/commit_record.h"
 #include "cluster/consensus/message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -37,6 +38,18 @@ static void take_roots(const struct message *message)
 			 same.size) == 0);
 }
 
+static void take_commit(const struct message *message)
+{
+	CLEANUP(buf_done) struct buf same = {.max = COMMIT_RECORD_SIZE_MAX};
+	struct commit_record record;
+
+	if (commit_record_read(message->tail, &record) < 0)
+		return;
+	invariant(commit_record_write(&record, &same) == 0);
+	invariant(same.size == message->tail.size);
+	invariant(memcmp(same.data, message->tail.data, same.size) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	uint8_t head[MESSAGE_HEAD_MAX];
@@ -57,5 +70,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		take_have(&message);
 	if (message.type == MESSAGE_ROOTS)
 		take_roots(&message);
+	if (message.type == MESSAGE_COMMIT)
+		take_commit(&message);
 	return 0;
 }

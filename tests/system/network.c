@@ -1,4 +1,5 @@
 /* The cluster's surroundings: links with delays and partitions, and each member's election state. */
+#include "cluster/commit_file.h"
 #include "tests/system/world.h"
 #include "tests/system/wrap.h"
 #include "tests/unit/cluster/memory_net.h"
@@ -7,6 +8,7 @@ enum { ELECTION_MS = 750, LINK_DELAY_MS = 4 };
 
 static struct memory_hub hub;
 static struct member_state states[MACHINES_MAX];
+static struct commit_record records[MACHINES_MAX];
 static bool full[MACHINES_MAX];
 
 static const struct machine *current_machine(void)
@@ -34,6 +36,24 @@ WRAP(state_write, const char *directory, const struct member_state *state, struc
 	if (cluster_config_compare(&state->config, &states[i].config) > 0)
 		full[i] = false;
 	states[i] = *state;
+	return 0;
+}
+
+/* A power cut loses the unflushed record. */
+WRAP(commit_file_read, const struct identity *identity, struct commit_record *ret,
+     struct reterr *err)
+{
+	(void)err;
+	*ret = records[identity->node - 1];
+	return 0;
+}
+
+WRAP(commit_file_write, const struct identity *identity, const struct commit_record *record,
+     bool flush, struct reterr *err)
+{
+	(void)err;
+	if (flush)
+		records[identity->node - 1] = *record;
 	return 0;
 }
 

@@ -6,7 +6,7 @@
 
 #include "tests/unit/cluster/consensus/sim.h"
 
-enum { ROUNDS_TO_SETTLE = 6000, PROMISES_MAX = 256, WRITE_MAX = 40 };
+enum { ROUNDS_TO_SETTLE = 6000, PROMISES_MAX = 256, WRITE_MAX = 40, LARGE_MAX = 12 << 20 };
 
 /* A write that is pending or acknowledged. */
 struct promise {
@@ -46,6 +46,9 @@ struct program {
 	struct remote_length lengths[SIM_MEMBERS_MAX]; /* that were written and not flushed */
 	struct change change;
 	bool keeps_members;
+	bool rolled_back;         /* a disk has gone back, so acknowledged data may be lost */
+	struct source_root shown; /* the newest root that any reader has seen */
+	uint64_t shown_term;      /* the highest term at that time */
 	uint64_t segments_made, kept, writers, changes;
 };
 
@@ -83,8 +86,32 @@ static bool has_root(struct sim_member *m, const struct source_root *root)
 	       uuid_equal(&local.segment, &root->segment) && local.offset == root->offset;
 }
 
+/* A root that a reader has seen is never taken back. */
+static void check_shown(struct program *p, struct sim_member *m)
+{
+	struct source_root root;
+
+	if (!sim_runs(m) || m->open == SIM_CLOSED || !m->core.commit.tracked)
+		return;
+	const uint64_t visible = core_visible_root(&m->core);
+	m->store.source.ops->root(&m->store.source, &root);
+	if (visible < root.seq &&
+	    m->store.source.ops->root_at(&m->store.source, visible, &root, NULL) < 0)
+		return;
+	if (p->shown.seq != 0 && root.seq >= p->shown.seq && !has_root(m, &p->shown))
+		sim_fail(&p->sim, "readers have seen two roots of one number");
+	if (root.seq <= p->shown.seq)
+		return;
+	p->shown = root;
+	for (unsigned i = 0; i < p->sim.count; i++)
+		if (p->sim.members[i].disk.term > p->shown_term)
+			p->shown_term = p->sim.members[i].disk.term;
+}
+
 static void check_promises(struct program *p, struct sim_member *m)
 {
+	if (p->shown.seq != 0 && m->core.state.term >= p->shown_term && !has_root(m, &p->shown))
+		sim_fail(&p->sim, "a writer lacks a root that a reader has seen");
 	for (unsigned i = 0; i < p->promise_count; i++) {
 		const struct promise *promise = &p->promises[i];
 		if (!promise->kept || promise->term > m->core.state.term)
@@ -126,10 +153,10 @@ static void check_whole(struct program *p, struct sim_member *m)
 static void put(struct program *p, struct sim_member *m, struct source_segment *segment,
 		size_t size)
 {
-	uint8_t bytes[WRITE_MAX];
+	static uint8_t bytes[LARGE_MAX];
 	struct segment_sink *sink = &m->store.sink;
 
-	for (size_t i = 0; i < size; i++)
+	for (size_t i = 0; i < size; i += i < WRITE_MAX ? 1 : 4096)
 		bytes[i] = (uint8_t)sim_random(&p->sim, 256);
 	m->store.space = 0;
 	invariant(sink->ops->append(sink, segment, bytes, size, segment->length, NULL) == 0);
@@ -400,8 +427,14 @@ static void round_of(struct program *p)
 	sim_round(&p->sim);
 	see_promises(p);
 	see_change(p);
-	if (sim_random(&p->sim, 4) == 0)
+	if (sim_random(&p->sim, 4) == 0 && !p->rolled_back)
 		check_whole(p, &p->sim.members[sim_random(&p->sim, p->sim.count)]);
+	for (unsigned i = 0; i < p->sim.count && !p->rolled_back; i++) {
+		struct sim_member *m = &p->sim.members[i];
+		check_shown(p, m);
+		if (m->up && (m->core.commit.diverged || m->core.gone_back != 0))
+			sim_fail(&p->sim, "a sound disk is taken for one that has gone back");
+	}
 	for (unsigned i = 0; i < p->sim.count && !p->sim.calm; i++)
 		run_program(p, &p->sim.members[i]);
 }

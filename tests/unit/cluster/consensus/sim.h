@@ -1,6 +1,6 @@
 /*
  * A deterministic cluster simulator: virtual time, in-memory stores, delayed and cut connections,
- * power cuts and pauses. It drives the production code of cluster/consensus/.
+ * partitions, slow links, full disks, power cuts and pauses. It drives the production code of cluster/consensus/.
  */
 #ifndef PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
 #define PROTOFS_TESTS_UNIT_CLUSTER_CONSENSUS_SIM_H
@@ -18,13 +18,14 @@
 #include "base/invariant.h"
 #include "cluster/consensus/core.h"
 #include "cluster/consensus/handlers.h"
+#include "cluster/link.h"
 #include "tests/lib/sink_model.h"
 
 enum { SIM_MEMBERS_MAX = 5, SIM_CONNECTIONS_MAX = 64, SIM_TERMS_MAX = 1024 };
 
 struct sim_frame {
 	uint8_t type;
-	uint64_t arrives_ms;
+	uint64_t begins_ms, arrives_ms; /* of its first byte, and of its last */
 	struct buf payload;
 };
 
@@ -40,6 +41,7 @@ struct sim_connection {
 	bool cut; /* nothing new goes in; what is on the way still arrives */
 	struct sim_pipe there, back;
 	uint64_t barrier; /* still to be flushed and acknowledged */
+	uint64_t replied_ms, kept_alive_ms;
 };
 
 enum sim_store { SIM_CLOSED, SIM_READS, SIM_WRITES };
@@ -49,11 +51,16 @@ struct sim;
 struct sim_member {
 	struct sim *sim;
 	uint32_t node;
-	bool up, out;  /* OUT: not a member */
-	bool was_full; /* since its last configuration, so it may have dropped its point */
+	bool up, out;       /* OUT: not a member */
+	bool was_full;      /* since its last configuration, so it may have dropped its point */
+	bool down;          /* it is not started again */
+	bool filled;        /* its disk stays full */
+	uint32_t successor; /* to which it transfers leadership, once that member has all data */
 	uint64_t paused_until_ms, opens_ms;
-	uint64_t apart_until_ms; /* its connections fail until then */
+	uint64_t apart_until_ms;                    /* its connections fail until then */
+	uint64_t blocked_until_ms[SIM_MEMBERS_MAX]; /* nothing that it sends arrives there */
 	struct member_state disk;
+	struct commit_record record; /* on its disk */
 	struct sink_model store;
 	struct core core;
 	enum sim_store open;
@@ -65,6 +72,7 @@ struct sim {
 	unsigned count;
 	bool calm; /* nothing fails any more */
 	bool traces;
+	uint64_t bytes_per_ms; /* of every link; 0: no limit */
 	struct sim_member members[SIM_MEMBERS_MAX];
 	struct sim_connection connections[SIM_CONNECTIONS_MAX];
 	uint32_t writers[SIM_TERMS_MAX];
@@ -140,9 +148,25 @@ static void sim_put(struct sim *sim, struct sim_pipe *pipe, const struct message
 		arrives = pipe->frames[last].arrives_ms;
 	struct sim_frame *frame = &pipe->frames[(pipe->first + pipe->count++) % pipe->capacity];
 	*frame = (struct sim_frame){
-		.type = message->type, .arrives_ms = arrives, .payload = {.max = 2 << 20}};
+		.type = message->type,
+		.begins_ms = arrives,
+		.arrives_ms = arrives + (sim->bytes_per_ms ? tail.size / sim->bytes_per_ms : 0),
+		.payload = {.max = 2 << 20}};
 	invariant(buf_append(&frame->payload, head, size) == 0);
 	invariant(buf_append(&frame->payload, tail.data, tail.size) == 0);
+}
+
+static bool sim_passes(const struct sim *sim, unsigned from, unsigned to)
+{
+	return sim->now_ms >= sim->members[from].blocked_until_ms[to];
+}
+
+/* How long ago the next frame of PIPE began to arrive; 0: none has. */
+static uint64_t sim_arriving_ms(const struct sim *sim, const struct sim_pipe *pipe)
+{
+	return pipe->count > 0 && pipe->frames[pipe->first].begins_ms < sim->now_ms
+		       ? sim->now_ms - pipe->frames[pipe->first].begins_ms
+		       : 0;
 }
 
 static bool sim_take(struct sim *sim, struct sim_pipe *pipe, struct sim_frame *ret)
@@ -194,7 +218,8 @@ static bool sim_apart(const struct sim *sim, unsigned a, unsigned b)
 
 static void sim_dial(struct sim *sim, unsigned from, unsigned to)
 {
-	if (!sim->members[to].up || sim_apart(sim, from, to) || sim_happens(sim, 4))
+	if (!sim->members[to].up || sim_apart(sim, from, to) || !sim_passes(sim, from, to) ||
+	    !sim_passes(sim, to, from) || sim_happens(sim, 4))
 		return;
 	for (unsigned i = 0; i < SIM_CONNECTIONS_MAX; i++) {
 		struct sim_connection *c = &sim->connections[i];
@@ -225,6 +250,8 @@ static int sim_send(void *arg, const struct message *message, struct slice tail,
 	sim_trace(end->sim, "%u %s %u", end->connection->from + 1,
 		  end->pipe == &end->connection->there ? "to" : "from", end->connection->to + 1);
 	sim_put(end->sim, end->pipe, message, tail);
+	if (end->pipe == &end->connection->back)
+		end->connection->replied_ms = end->sim->now_ms;
 	return 0;
 }
 
@@ -256,6 +283,7 @@ static void sim_start(struct sim_member *m)
 {
 	invariant(core_init(&m->core, m->node, &m->disk, CORE_ELECTION_MS, m->sim->random + m->node,
 			    m->sim->now_ms) == 0);
+	m->core.commit = m->record;
 	m->core.save = sim_save;
 	m->core.save_arg = m;
 	m->up = true;
@@ -309,6 +337,7 @@ static struct handler sim_talk(struct sim_member *m, struct sim_end *end, unsign
 	return (struct handler){.core = &m->core,
 				.lock = &m->sim->lock,
 				.peer = m->sim->members[other].node,
+				.version = MESSAGE_VERSION,
 				.connection = end->connection->number,
 				.send = sim_send,
 				.send_arg = end};
@@ -401,6 +430,20 @@ static void sim_answer(struct sim_connection *c, struct sim *sim)
 	}
 }
 
+/* The follower's keepalive thread. */
+static void sim_keep_alive(struct sim_connection *c, struct sim *sim)
+{
+	struct sim_end end = {sim, c, &c->back};
+	struct handler handler = sim_talk(&sim->members[c->to], &end, c->from);
+	const bool occupied = sim_passes(sim, c->from, c->to) &&
+			      sim_arriving_ms(sim, &c->there) > 0;
+
+	if (c->cut || sim->now_ms < c->kept_alive_ms + CORE_PING_MS)
+		return;
+	c->kept_alive_ms = sim->now_ms;
+	invariant(handler_keep_alive(&handler, occupied, c->replied_ms, sim->now_ms, NULL) == 0);
+}
+
 static bool sim_runs(const struct sim_member *m)
 {
 	return m->up && m->sim->now_ms >= m->paused_until_ms;
@@ -412,12 +455,41 @@ static void sim_connection_round(struct sim_connection *c, struct sim *sim)
 		return;
 	if (!c->cut && (sim_apart(sim, c->from, c->to) || sim_happens(sim, 200)))
 		c->cut = true;
-	if (sim_runs(&sim->members[c->from]))
+	struct sim_member *client = &sim->members[c->from], *server = &sim->members[c->to];
+	const bool there = sim_passes(sim, c->from, c->to), back = sim_passes(sim, c->to, c->from);
+	if (sim_runs(client) && back)
 		sim_hear(c, sim);
-	if (sim_runs(&sim->members[c->to]))
+	if (sim_runs(client) && back && sim_arriving_ms(sim, &c->back) > 0)
+		core_transferring(&client->core, server->node, sim->now_ms);
+	if (sim_runs(server) && there)
 		sim_answer(c, sim);
-	if (c->cut && c->there.count == 0 && c->back.count == 0)
+	if (sim_runs(server))
+		sim_keep_alive(c, sim);
+	if ((c->cut && c->there.count == 0 && c->back.count == 0) ||
+	    (!there && sim_arriving_ms(sim, &c->there) > LINK_SILENCE_MS) ||
+	    (!back && sim_arriving_ms(sim, &c->back) > LINK_SILENCE_MS))
 		sim_free(c, sim);
+}
+
+/* The recorder's thread, and the transfer of leadership that a full disk causes. */
+static void sim_watch_disk(struct sim_member *m)
+{
+	struct core *core = &m->core;
+
+	if (core->commit.diverged || sim_random(m->sim, 8) == 0) {
+		m->record = core->commit;
+		core_commit_flushed(core, &m->record);
+	}
+	if (m->filled)
+		m->store.space = sink_model_used(&m->store) + 1;
+	core->space = m->store.space != 0 ? 0 : 2 * (uint64_t)CORE_SPACE_AMPLE;
+	if (m->successor == 0)
+		m->successor = core_take_successor(core);
+	const struct peer *successor = core_peer(core, m->successor);
+	if (core->phase != CORE_LEADER || !successor || !core_peer_is_live(core, successor))
+		m->successor = 0;
+	else if (core_has_all(core, successor))
+		core_transfer(core, m->successor);
 }
 
 static void sim_member_round(struct sim_member *m)
@@ -425,7 +497,7 @@ static void sim_member_round(struct sim_member *m)
 	struct sim *sim = m->sim;
 	uint64_t due;
 
-	if (!m->up && !m->out && sim->now_ms >= m->opens_ms)
+	if (!m->up && !m->out && !m->down && sim->now_ms >= m->opens_ms)
 		sim_start(m);
 	if (!sim_runs(m))
 		return;
@@ -445,6 +517,7 @@ static void sim_member_round(struct sim_member *m)
 	if (m->core.phase == CORE_LEADER && sim_happens(sim, 200))
 		core_transfer(&m->core, sim->members[sim_random(sim, sim->count)].node);
 	core_tick(&m->core, sim->now_ms, &due);
+	sim_watch_disk(m);
 	if (core_has_caught_up(&m->core) &&
 	    (!sim_sink(m) || m->store.sink.ops->commit(&m->store.sink, NULL) == 0))
 		core_finish_catch_up(&m->core);
@@ -516,6 +589,7 @@ static void sim_join(struct sim_member *m, uint32_t node, const struct cluster_c
 	m->node = node;
 	m->disk = (struct member_state){.config = *config};
 	m->disk.config.term = 0;
+	m->record = (struct commit_record){0};
 	m->out = false;
 	sim_start(m);
 }

@@ -1,0 +1,157 @@
+/*
+ * Saves the commit record, and tells readers which roots are committed. The recorder's thread also
+ * measures the free space, since both can hang with the disk and so must run outside LOCK.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "cluster/commit_file.h"
+#include "cluster/running.h"
+
+enum { FLUSH_MS = 1000, POLL_MS = 100 };
+
+/* ---- Saving ---------------------------------------------------------------------------------- */
+
+/* Under the recorder's lock. */
+static bool differs_from_saved(const struct recorder *recorder, const struct commit_record *record)
+{
+	CLEANUP(buf_done) struct buf saved = {.max = COMMIT_RECORD_SIZE_MAX};
+	CLEANUP(buf_done) struct buf current = {.max = COMMIT_RECORD_SIZE_MAX};
+
+	return commit_record_write(&recorder->saved, &saved) < 0 ||
+	       commit_record_write(record, &current) < 0 || saved.size != current.size ||
+	       memcmp(saved.data, current.data, saved.size) != 0;
+}
+
+void recorder_save(struct cluster *cluster, bool flush)
+{
+	struct recorder *recorder = &cluster->recorder;
+	struct reterr err = {0};
+	int r = 0;
+
+	(void)pthread_mutex_lock(&recorder->lock);
+	(void)pthread_mutex_lock(&cluster->lock);
+	core_update_commit(&cluster->core);
+	const struct commit_record record = cluster->core.commit;
+	(void)pthread_mutex_unlock(&cluster->lock);
+	flush |= record.diverged;
+	if (differs_from_saved(recorder, &record) || (flush && recorder->dirty)) {
+		r = commit_file_write(&cluster->identity, &record, flush, &err);
+		if (r == 0) {
+			recorder->saved = record;
+			recorder->dirty = !flush;
+		}
+		if (r == 0 && flush) {
+			(void)pthread_mutex_lock(&cluster->lock);
+			core_commit_flushed(&cluster->core, &record);
+			(void)pthread_mutex_unlock(&cluster->lock);
+		}
+	}
+	(void)pthread_mutex_unlock(&recorder->lock);
+	if (r < 0)
+		cluster_report(cluster, &err);
+}
+
+static uint64_t measure_space(const struct cluster *cluster)
+{
+	struct statvfs space;
+
+	if (statvfs(cluster->identity.directory, &space) < 0 || space.f_blocks == 0)
+		return CORE_SPACE_UNKNOWN;
+	return (uint64_t)space.f_bavail * space.f_frsize;
+}
+
+static void *run_recorder(void *arg)
+{
+	struct cluster *cluster = arg;
+	uint64_t flushed_ms = clock_now_ms();
+
+	(void)pthread_mutex_lock(&cluster->lock);
+	while (!cluster->closing) {
+		(void)pthread_mutex_unlock(&cluster->lock);
+		const bool flush = clock_now_ms() >= flushed_ms + FLUSH_MS;
+		recorder_save(cluster, flush);
+		if (flush)
+			flushed_ms = clock_now_ms();
+		const uint64_t space = measure_space(cluster);
+		(void)pthread_mutex_lock(&cluster->lock);
+		cluster->core.space = space;
+		if (!cluster->closing)
+			wait_until(&cluster->recorder.wake, &cluster->lock,
+				   clock_now_ms() + CORE_PING_MS);
+	}
+	(void)pthread_mutex_unlock(&cluster->lock);
+	recorder_save(cluster, true);
+	return NULL;
+}
+
+int recorder_load(struct cluster *cluster, struct reterr *err)
+{
+	struct core *core = &cluster->core;
+
+	int r = commit_file_read(&cluster->identity, &core->commit, err);
+	if (r > 0 && core->state.config.count > 1)
+		return reterr_set(
+			err, -ESTALE,
+			"its files were restored from a copy, so it may lack data that it "
+			"has acknowledged: remove it with `protofs cluster remove`, and let "
+			"an empty store join. If the other members are lost too, "
+			"`protofs cluster create --leave` founds a new cluster from it");
+	if (r == 0)
+		cluster->recorder.saved = core->commit;
+	return r < 0 ? r : 0;
+}
+
+int recorder_start(struct cluster *cluster)
+{
+	int r = -pthread_create(&cluster->recorder.thread, NULL, run_recorder, cluster);
+
+	cluster->recorder.runs = r == 0;
+	return r;
+}
+
+void recorder_stop(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	(void)pthread_cond_signal(&cluster->recorder.wake);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	if (cluster->recorder.runs)
+		(void)pthread_join(cluster->recorder.thread, NULL);
+}
+
+/* ---- Readers --------------------------------------------------------------------------------- */
+
+uint64_t cluster_visible_root(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	const uint64_t seq = core_visible_root(&cluster->core);
+	(void)pthread_mutex_unlock(&cluster->lock);
+	return seq;
+}
+
+uint64_t recorder_await_root(struct cluster *cluster)
+{
+	struct core *core = &cluster->core;
+	const uint64_t until_ms = clock_now_ms() + core->election_ms;
+	struct source_root root = {.seq = 0};
+
+	if (cluster->source)
+		cluster->source->ops->root(cluster->source, &root);
+	if (core->phase == CORE_LEADER && core_visible_root(core) < root.seq) {
+		core_want_root(core);
+		peer_clients_wake(cluster);
+	}
+	while (core->phase == CORE_LEADER && core_visible_root(core) < root.seq &&
+	       cluster->attached && !cluster->barrier_stopped && clock_now_ms() < until_ms)
+		wait_until(&cluster->progress, &cluster->lock, clock_now_ms() + POLL_MS);
+	const uint64_t visible = core_visible_root(core);
+	return visible < root.seq ? visible : root.seq;
+}
+
+void cluster_await_root(struct cluster *cluster)
+{
+	(void)pthread_mutex_lock(&cluster->lock);
+	(void)recorder_await_root(cluster);
+	(void)pthread_mutex_unlock(&cluster->lock);
+}

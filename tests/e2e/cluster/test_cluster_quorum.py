@@ -1,0 +1,117 @@
+#!/usr/bin/python3
+"""What a majority has is what counts: for readers of roots, for removals, and when a disk fills up or goes back."""
+import concurrent.futures
+import shutil
+
+from cluster_lib import *
+
+
+def shown_roots(member):
+    """The newest root by each of its names, and the numbers in the listing."""
+    return (Pointer.of_json(read(member / "space/space_root")), json.loads(read(member / "roots/current"))["offset"],
+            [name for name in os.listdir(member / "roots") if name.isdigit()], os.path.exists(member / "roots/2"))
+
+
+@test
+def a_root_that_no_majority_has_is_not_shown():
+    with concurrent.futures.ThreadPoolExecutor(1) as pool, Cluster(2, network=True, patient=True) as cluster:
+        leader, (follower,) = cluster.writer(), cluster.followers()
+        first, second = put(leader, b"first"), put(leader, b"second")
+        publish(leader, first)
+        expected = (first, first.offset, ["1"], False)
+        cluster.network.away = {follower}
+        pool.submit(publish, leader, second)
+        wait_for(lambda: "protofs_roots_last 2" in read_text(leader / ".ctl/metrics"), "the leader has written the root")
+        check_eq(shown_roots(leader), expected, "what the leader shows")
+        leader.kill9()
+        leader.mount = leader.store.mount().start()
+        check_eq(shown_roots(leader), expected, "what it shows after a crash")
+        cluster.network.away = set()
+        cluster.wait_level()
+        wait_for(lambda: shown_roots(leader) == shown_roots(follower), "both show the same")
+
+
+@test
+def a_removal_that_would_leave_no_majority_is_refused():
+    with Cluster(patient=True) as cluster:
+        leader, (dead, alive) = cluster.writer(), cluster.followers()
+        dead_node, alive_node = dead.state()["node"], alive.state()["node"]
+        dead.kill9()
+        refused("cluster", "remove", leader, alive_node, says=["Nothing was changed"])
+        check_eq(len(cluster.writer().state()["members"]), 3, "the members")
+        wait_for(lambda: protofs("cluster", "remove", alive, dead_node, ok=None).code == 0, "the dead member is removed")
+        write(cluster.writer() / "after", b"after", sync=True)
+
+
+@test
+def a_leader_whose_disk_is_full_gives_way_and_follows():
+    need_root("a small tmpfs")
+    with temporary_dir() as disk, contextlib.ExitStack() as stack:
+        run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk])
+        stack.callback(run, ["umount", "--lazy", disk])
+        cluster = stack.enter_context(Cluster(first_at=f"{disk}/store"))
+        full, others = cluster.elect(cluster.members[0]), cluster.followers()
+        write(full / "before", b"before", sync=True)
+        check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(128 * MIB))
+        new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member leads")
+        check_eq(read(new / "before"), b"before", "what was acknowledged")
+        write(new / "after", b"after", sync=True)
+        wait_for(lambda: (full.state() or {}).get("term") == cluster.writer().state()["term"], "the full member knows the term")
+        os.unlink(f"{disk}/filler")
+        cluster.wait_level()
+        wait_same(cluster.members)
+
+
+def restore(snapshot, store, like_a_disk):
+    """A snapshot of a disk also restores the birth times of files. Overwriting in place has that effect."""
+    for where, _, names in os.walk(store):
+        for path in (os.path.join(where, name) for name in names):
+            if not (like_a_disk and path.endswith("cluster/committed")):
+                os.unlink(path)
+    shutil.copytree(snapshot, store, dirs_exist_ok=True)
+
+
+def has_birth_times(path):
+    return run(["stat", "-c", "%W", path]).out.strip() not in ("0", "-")
+
+
+@test
+def a_store_that_is_restored_from_a_backup_takes_no_part():
+    with Cluster(2) as cluster, temporary_dir() as top:
+        (member,) = cluster.followers()
+        if not has_birth_times(member.store.dir):
+            skip("the filesystem keeps no birth times")
+        member.mount.umount()
+        shutil.copytree(member.store.dir, f"{top}/backup")
+        restore(f"{top}/backup", member.store.dir, like_a_disk=False)
+        refused("mount", member.store, member.mount.path, says=["restored from a copy", "cluster remove"])
+        protofs("cluster", "create", "--leave", member.store)
+        member.start()
+
+
+@test
+def a_member_keeps_what_the_cluster_has_lost_to_a_disk_that_went_back():
+    with Cluster(patient=True) as cluster, temporary_dir() as top:
+        keeper, (back, absent) = cluster.writer(), cluster.followers()
+        write(keeper / "before", b"before", sync=True)
+        cluster.wait_level()
+        absent.kill9()
+        back.mount.umount()
+        shutil.copytree(back.store.dir, f"{top}/snapshot")
+        back.start()
+        write(keeper / "acknowledged", b"acknowledged", sync=True)
+        back.mount.umount()
+        keeper.mount.umount()
+        restore(f"{top}/snapshot", back.store.dir, like_a_disk=True)
+        back.start()
+        absent.start()
+        write(cluster.writer() / "after", b"after", sync=True)
+
+        keeper.start()
+        for member in (keeper, cluster.writer()):
+            wait_for(lambda: "acknowledged data that the cluster has lost" in errors_text(member) + member.mount.output(),
+                     f"{member.name} tells of the loss")
+        check_eq(read(keeper / "acknowledged"), b"acknowledged", "the file on the member that had it")
+
+
+main()
