@@ -6,24 +6,22 @@ attempts, injected faults and failures. See README.md.
 """
 
 import argparse
-import ctypes
 import json
 import os
 import random
-import re
 import sys
-import tempfile
 import time
 import traceback
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parent.parent.parent
 SKIPPED = 77
-CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 1 << 18, 2
 
 # What the end-to-end tests share is ours, too: lib, s3_servers, s3_fault_server.
 os.environ["PYTHONPATH"] = str(TOP / "tests" / "e2e" / "lib")
 sys.path.append(os.environ["PYTHONPATH"])
+
+from mount_namespace import own_mounts  # noqa: E402
 
 
 class Skip(Exception):
@@ -91,22 +89,6 @@ class Report:
     def _add(self, kind, what, count):
         counts = self._data[kind]
         counts[what] = counts.get(what, 0) + count
-
-
-def own_mounts():
-    """Later mounts vanish with this process and its children, however they end, so no disk stays attached. Without a private mount
-    namespace (not root, or in a chroot), the code that mounts must unmount."""
-    libc = ctypes.CDLL(None)
-    # As long as mounts are shared with the others, what is detached here is gone there, too.
-    if libc.unshare(CLONE_NEWNS) != 0 or libc.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) != 0:
-        return
-    # Those of tests that run beside this one came along, and their daemons would live as long as they are here.
-    temporary = os.path.realpath(tempfile.gettempdir()) + "/"
-    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
-        mountpoints = [re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), line.split()[4]) for line in file]
-    for mountpoint in reversed(mountpoints):
-        if mountpoint.startswith(temporary):
-            libc.umount2(os.fsencode(mountpoint), MNT_DETACH)
 
 
 def run(main, title):

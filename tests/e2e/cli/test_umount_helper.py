@@ -7,11 +7,10 @@ from lib import PROTOFS, Store, check_eq, main, need, need_root, run, test
 
 HELPER = Path(__file__).resolve().parents[3] / "packaging/umount.protofs"
 
-# A private mount namespace, whose /sbin holds only the helper. It drops its copies of other tests' mounts.
+# A private mount namespace, whose /sbin holds only the helper.
 SETUP = r"""
 set -eu
 top=$1 store=$2 program=$3 helper=$4
-findmnt -rno TARGET -t fuse.protofs | while read -r other; do umount -ilc "$(printf %b "$other")" || true; done
 cd "$top"
 mkdir mnt second links sbin bin
 cp "$helper" sbin/umount.fuse.protofs
@@ -27,7 +26,7 @@ state() { grep -x closed "$store/lock" || echo open; }
 
 def check_prints(script, expected):
     need_root("to install the helper in a mount namespace")
-    need("unshare", "findmnt")
+    need("unshare")
     with Store() as store:
         done = run(["unshare", "-m", "bash", "-c", SETUP + script, "bash", store.base, store, PROTOFS, HELPER])
     check_eq(done.out.split(), expected, "the output")

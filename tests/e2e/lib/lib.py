@@ -44,6 +44,8 @@ import traceback
 import uuid
 from collections import namedtuple
 
+from mount_namespace import own_mounts
+
 try:
     import msgpack
 except ImportError:
@@ -895,6 +897,7 @@ def main(timeout=None):
         print(f"SKIP: {helper} lacks the setuid bit, so only root can mount")
         sys.exit(77)
     print(f"seed {SEED} (SEED={SEED} repeats it)")
+    own_mounts()
     guard(max(TIMEOUT, timeout or 0))
 
     failed = skipped = 0
