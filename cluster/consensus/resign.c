@@ -3,6 +3,7 @@
  * keep its followers from voting, so it must stop them if it cannot serve. No safety rule depends
  * on these timers.
  */
+#include "cluster/consensus/coordination.h"
 #include "cluster/consensus/core.h"
 
 enum {
@@ -65,7 +66,10 @@ static uint32_t find_successor(const struct core *core)
 		if (!best || peer->space > best->space)
 			best = peer;
 	}
-	return best && count >= cluster_config_majority(&core->state.config) ? best->node : 0;
+	/* A paired successor drops this member if it must. */
+	const unsigned needed = core_is_paired(core) ? 1
+						     : cluster_config_majority(&core->state.config);
+	return best && count >= needed ? best->node : 0;
 }
 
 /* The patience gives garbage collection its chance. */

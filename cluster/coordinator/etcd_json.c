@@ -15,7 +15,11 @@
 #include "base/decimal.h"
 #include "base/json_writer.h"
 
-enum { FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE, TTL_MAX_S = 1 << 30 };
+enum {
+	FULL_KEY_SIZE = ETCD_PREFIX_SIZE + ETCD_KEY_SIZE,
+	TTL_MAX_S = 1 << 30,
+	CONTAINERS_MAX = 1024
+};
 
 const char *etcd_json_path(enum etcd_call call)
 {
@@ -241,10 +245,20 @@ static int take_reply(enum etcd_call call, const char *prefix, yajl_val top, str
 	return 0;
 }
 
+/* yajl frees a tree recursively, so its depth must be bounded. */
+static bool is_small(const char *text)
+{
+	size_t containers = 0;
+
+	for (; *text; text++)
+		containers += *text == '{' || *text == '[';
+	return containers <= CONTAINERS_MAX;
+}
+
 int etcd_json_read(enum etcd_call call, const char *prefix, const char *text,
 		   struct etcd_reply *ret, struct reterr *err)
 {
-	yajl_val top = yajl_tree_parse(text, NULL, 0);
+	yajl_val top = is_small(text) ? yajl_tree_parse(text, NULL, 0) : NULL;
 
 	int r = take_reply(call, prefix, top, ret, err);
 	yajl_tree_free(top);

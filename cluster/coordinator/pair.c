@@ -19,11 +19,11 @@ void pair_watch(struct pair *pair, struct core *core, const struct lease *lease)
 	const bool live = core_peer_is_live(core, peer);
 	if (live)
 		pair->live_ms = now_ms;
-	if (!peer->full &&
-	    (peer->acked > pair->acked || (peer->in_sync && peer->acked == peer->barrier)))
+	if (peer->acked > pair->acked || (peer->in_sync && peer->acked == peer->barrier))
 		pair->progress_ms = now_ms;
 	pair->acked = peer->acked;
-	pair->stalled = !live || now_ms >= pair->progress_ms + SLOW_TIMEOUTS * core->election_ms;
+	pair->stalled = !live || core_peer_is_stuck(peer) ||
+			now_ms >= pair->progress_ms + SLOW_TIMEOUTS * core->election_ms;
 	if (core_is_paired(core) && core_lease_of(core, core->node) != lease->id &&
 	    now_ms >= pair->live_ms + REPLACED_TIMEOUTS * core->election_ms)
 		core_resign(core, CORE_NO_QUORUM);
@@ -51,7 +51,7 @@ int pair_update(struct core *core, const struct lease *lease, const struct etcd_
 {
 	const struct peer *peer = core_peer(core, core_partner(core));
 
-	if (!peer || !core_peer_is_live(core, peer) || peer->full)
+	if (!peer || !core_peer_is_live(core, peer) || core_peer_is_stuck(peer))
 		return 0;
 	if (core->proposal.state == PROPOSAL_PENDING)
 		return core_is_paired(core) && peer->heard_ms > core->proposal.made_ms

@@ -10,7 +10,7 @@ protofs - a filesystem with the fsync of a local disk, replicated to peers and t
 *protofs* *snapshot* *create*|*list*|*diff*|*rollback*|*delete* ...++
 *protofs* *put*|*cat*|*ls*|*root*|*prune*|*gc* ...++
 *protofs* *fsck*|*scrub*|*backup*|*restore*|*clone*|*history* ...++
-*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*move*|*rotate*|*renew* ...++
+*protofs* *cluster* *start*|*create*|*invite*|*join*|*wait*|*status*|*promote*|*remove*|*move*|*rotate*|*renew*|*coordinator* ...++
 *protofs* *run* _MNT_ *--* _COMMAND_ ...++
 *protofs* *bench*|*version*
 
@@ -338,6 +338,14 @@ Makes a new or unmounted store the first member. On a member, *--listen* changes
 *--leave*
 	Abandon a cluster whose other members are lost, and continue with this member's data.
 
+*--etcd* _URLS_
+	Let etcd decide the leader, the term and the membership. _URLS_ are its endpoints, separated by commas; one must answer.
+	Members that join inherit this. One of exactly two voters then goes on alone if the other fails.
+
+*--etcd-cacert* _FILE_, *--etcd-cert* _FILE_, *--etcd-key* _FILE_
+	The CA to trust in place of the system's, and a client certificate with its unencrypted key, in PEM. Each member reads
+	its own files at these paths.
+
 ## protofs cluster invite TARGET [-f|--for TIME]
 
 Prints a single-use join token, valid for _TIME_ (default 1h, at most 7d). With *-q*, prints only the token.
@@ -355,10 +363,21 @@ Waits until a mounted member has caught up and votes.
 
 Shows the leader, each member's lag and version, and what to do about problems.
 
-## protofs cluster promote TARGET [MEMBER]
+## protofs cluster promote TARGET [MEMBER] [--force]
 
 Transfers leadership, including unsynced data, to _TARGET_ or member number _MEMBER_, which must be reachable and in sync. First stop the
-programs that write on the old leader, unless *protofs run* has started them.
+programs that write on the old leader, unless *protofs run* has started them. If etcd and the leader are both down, _TARGET_ stands
+for election without etcd.
+
+*--force*
+	_TARGET_ is one of two voters, and the other is permanently lost: remove that one, and lead alone. What it has committed
+	alone is lost.
+
+## protofs cluster coordinator TARGET [embedded|URLS]
+
+Shows the coordinator, and what prevents a failover. With an argument, switches the running cluster to the members' own election,
+or to the etcd at _URLS_, with *--etcd-cacert*, *--etcd-cert* and *--etcd-key* as for *create*. The first switch to etcd needs all
+members. Any other needs a majority, and no answer from the previous etcd.
 
 ## protofs cluster remove TARGET MEMBER
 

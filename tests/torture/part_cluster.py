@@ -263,7 +263,7 @@ def main(report):
         raise part.Skip(reason) from None
     with cluster_lib.temporary_dir() as top, cluster_lib.Store("--cloud", f"file://{top}/bucket") as first:
         with cluster_lib.Cluster(report.random.choice([3, 3, 5]), "upload_interval=200ms", "bucket_keep=60s", network=lan,
-                                 first_at=first.dir) as cluster:
+                                 first_at=first.dir, etcd=report.random.random() < 0.5) as cluster:
             work(report, cluster, random_troubles(report, cluster))
             check_cloud(cluster, f"file://{top}/bucket")
 

@@ -63,13 +63,14 @@ def etcd_gives_out_the_term_and_records_the_members():
 
 @test
 def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
-    with Cluster(etcd=True) as cluster, Work(cluster) as work:
-        etcd = cluster.etcd
+    """etcd returns with a new CA, which the members use without a restart."""
+    with Etcd(tls=True) as etcd, Cluster(etcd=etcd) as cluster, Work(cluster) as work:
         wait_recorded(cluster, etcd)
         etcd.stop()
         wait_for(lambda: all("failover and membership changes wait" in errors_text(member) for member in cluster.members),
                  "each member reports the outage")
-        check_in("no_failover", read_text(cluster.writer() / ".ctl/metrics"), "the metrics")
+        wait_for(lambda: all("NO FAILOVER" in read_text(member / ".ctl/status") for member in cluster.members), "their leases end")
+        check(re.search(r'"no_failover"} 1', read_text(cluster.writer() / ".ctl/metrics")), "the health has no such reason")
         check_in(etcd.urls, protofs("cluster", "coordinator", cluster.members[0]).out.split("no failover")[1], "the cause")
         work.wait(50)
 
@@ -80,8 +81,10 @@ def while_etcd_is_down_the_leader_goes_on_and_failover_waits():
         successor.kill9()
         time.sleep(3.5)  # the embedded election would have begun after 3 s at the latest
         check_eq([(member.role(), member.state()["term"]) for member in cluster.alive()], [("follower", term)] * 2, "the others")
-        etcd.start()
+        wait_for(lambda: protofs("cluster", "promote", cluster.alive()[0], ok=None).code == 0, "a promotion without etcd")
         work.wait(10)
+        etcd.make_certificates()
+        etcd.start()
         successor.start()
         wait_recorded(cluster, etcd)
         check_all(cluster, work)
@@ -117,6 +120,7 @@ def a_running_cluster_switches_to_etcd_and_back():
         check_in("embedded", protofs("cluster", "coordinator", cluster.members[0]).out, "the coordinator at first")
         away = cluster.followers()[0]
         away.mount.umount()
+        wait_for(lambda: not all(member["connected"] for member in cluster.writer().state()["members"]), "the leader misses it")
         refused("cluster", "coordinator", cluster.writer(), etcd.urls, says=["does not reach member"])
         away.start()
         cluster.wait_level(votes_only=True)
@@ -124,6 +128,9 @@ def a_running_cluster_switches_to_etcd_and_back():
         wait_recorded(cluster, etcd)
         wait_coordinator(cluster, "etcd")
         work.wait(10)
+        protofs("cluster", "coordinator", away, f"{etcd.urls}/")
+        wait_for(lambda: f"{etcd.urls}/" in protofs("cluster", "coordinator", away).out, "the new URLs")
+        cluster.wait_level(votes_only=True)
 
         # With neither etcd nor a leader, the members still switch back.
         old = cluster.writer()
@@ -155,7 +162,8 @@ def wrong_settings_are_refused_before_anything_is_made():
             (1, "No such file", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/none"]),
             (1, "check the CA bundle", ["--etcd", etcd.urls, "--etcd-cacert", f"{top}/ca.pem", *cert, *key]),
             (1, f"etcd at {etcd.urls}", ["--etcd", etcd.urls, *ca]),
-            (1, f"etcd at {etcd.urls}", ["--etcd", etcd.urls, *ca, "--etcd-cert", f"{top}/stranger.pem", "--etcd-key", f"{top}/stranger.key"]),
+            (1, f"etcd at {etcd.urls}", ["--etcd", etcd.urls, *ca, "--etcd-cert", f"{top}/stranger.pem",
+                                         "--etcd-key", f"{top}/stranger.key"]),
         ):
             said = refused("cluster", "create", f"{top}/store", *options, code=code, says=[says]).err
             check("secret" not in said and not os.path.exists(f"{top}/store"), f"{options} has left a trace: {said}")

@@ -95,7 +95,7 @@ def without_a_majority_nothing_is_acknowledged():
         check(not done or read(writer / "after") == b"after", "an acknowledged file is lost")
 
 
-@test
+@with_both_coordinators
 def five_members_split_into_two_and_three():
     with Cluster(5, network=Lan()) as cluster, Work(cluster) as work:
         work.wait(10)

@@ -54,9 +54,7 @@ class Etcd:
         self.base = temporary()
         try:
             if self.tls:
-                make_certificate(f"{self.base}/ca")
-                for name in "server", "client":
-                    make_certificate(f"{self.base}/{name}", f"{self.base}/ca", self.host)
+                self.make_certificates()
             self.start()
         except BaseException:
             self.__exit__()
@@ -66,6 +64,12 @@ class Etcd:
     def __exit__(self, *_):
         self.stop()
         remove_tree(self.base)
+
+    def make_certificates(self):
+        """A new CA, and new certificates for the servers and for their clients."""
+        make_certificate(f"{self.base}/ca")
+        for name in "server", "client":
+            make_certificate(f"{self.base}/{name}", f"{self.base}/ca", self.host)
 
     @property
     def tls_options(self):
@@ -88,7 +92,8 @@ class Etcd:
                  "--listen-client-urls", self.endpoints[number], "--advertise-client-urls", self.endpoints[number],
                  "--listen-peer-urls", self.peers[number], "--initial-advertise-peer-urls", self.peers[number],
                  "--initial-cluster", ",".join(f"e{n}={url}" for n, url in enumerate(self.peers)), *timers, *tls],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent, env={"PATH": os.environ.get("PATH", os.defpath)})
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent,
+                env={"PATH": os.environ.get("PATH", os.defpath)})
 
     def start(self):
         """Starts the servers that do not run, and waits until each one answers."""

@@ -59,6 +59,25 @@ START_TEST(comes_back_as_it_was)
 }
 END_TEST
 
+START_TEST(etcd_and_the_leases_come_back_and_no_prefix_of_them)
+{
+	CLEANUP(buf_done) struct buf bytes = {0};
+	struct cluster_config config = three(), back;
+
+	config.etcd = (struct etcd_settings){.urls = "https://e", .cert = "/c", .key = "/k"};
+	(void)memset(config.etcd.cacert, 'x', ETCD_PATH_SIZE - 1);
+	config.members[1].lease = UINT64_MAX;
+	encode(&config, &bytes);
+	ck_assert_int_eq(decode(&bytes, &back), 0);
+	ck_assert(etcd_settings_equal(&config.etcd, &back.etcd));
+	ck_assert(back.count == 3 && back.members[0].lease == 0 &&
+		  back.members[1].lease == UINT64_MAX);
+	ck_assert_uint_gt(load_le32(bytes.data + 20), MEMBERS_MAX); /* older versions refuse it */
+	while (bytes.size-- > 0)
+		ck_assert_int_eq(decode(&bytes, &back), -EBADMSG);
+}
+END_TEST
+
 START_TEST(no_prefix_is_a_list)
 {
 	CLEANUP(buf_done) struct buf bytes = {0};
@@ -149,6 +168,7 @@ int main(void)
 {
 	TCase *tcase = tcase_create("list");
 	tcase_add_test(tcase, comes_back_as_it_was);
+	tcase_add_test(tcase, etcd_and_the_leases_come_back_and_no_prefix_of_them);
 	tcase_add_test(tcase, no_prefix_is_a_list);
 	tcase_add_test(tcase, what_cannot_be_is_refused);
 	tcase_add_test(tcase, majorities_count_voters);

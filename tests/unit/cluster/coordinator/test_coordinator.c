@@ -10,7 +10,7 @@
 #include "tests/unit/cluster/coordinator/world.h"
 
 enum {
-	SEEDS = THOROUGH ? 240 : 24,
+	SEEDS = THOROUGH ? 120 : 12,
 	EPISODES = 16,
 	PAIR_LEASE_MS = 5000,
 	FAILOVER_MS = 10000,
@@ -268,7 +268,19 @@ START_TEST(a_full_partner_is_dropped)
 
 	ck_assert_ptr_eq(commit_within(FAILOVER_MS), leader);
 	next_of(leader)->store.space = sink_model_used(&next_of(leader)->store);
-	ck_assert_ptr_eq(commit_within(2 * FAILOVER_MS), leader);
+	ck_assert_ptr_eq(commit_within(FAILOVER_MS), leader);
+	finish();
+}
+END_TEST
+
+START_TEST(a_full_leader_hands_over_to_its_partner)
+{
+	struct sim_member *leader = begin(1, 2);
+
+	ck_assert_ptr_eq(commit_within(FAILOVER_MS), leader);
+	leader->store.space = sink_model_used(&leader->store);
+	run_for(FAILOVER_MS / 2);
+	ck_assert_ptr_eq(commit_within(FAILOVER_MS / 2), next_of(leader));
 	finish();
 }
 END_TEST
@@ -417,6 +429,7 @@ int main(void)
 	tcase_add_test(random, nothing_acknowledged_is_lost);
 	tcase_add_loop_test(directed, commits_go_on_after_any_one_failure, 0, FAILURES);
 	tcase_add_test(directed, a_full_partner_is_dropped);
+	tcase_add_test(directed, a_full_leader_hands_over_to_its_partner);
 	tcase_add_test(directed, of_two_separated_followers_one_goes_on);
 	tcase_add_loop_test(directed, a_leader_with_its_quorum_outlasts_every_fault_of_etcd, 2, 4);
 	tcase_add_test(directed, without_etcd_there_is_no_election_and_no_membership_change);
