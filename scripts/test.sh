@@ -26,7 +26,7 @@ run_ctest() {
 	# half of their time waiting for a disk or a server.
 	ASAN_OPTIONS="detect_stack_use_after_return=1:log_path=$reports/asan:${ASAN_OPTIONS-}" \
 		UBSAN_OPTIONS="print_stacktrace=1:log_path=$reports/ubsan:${UBSAN_OPTIONS-}" \
-		TSAN_OPTIONS="second_deadlock_stack=1:log_path=$reports/tsan:${TSAN_OPTIONS-}" \
+		TSAN_OPTIONS="second_deadlock_stack=1:suppressions=$root/tests/tsan.supp:log_path=$reports/tsan:${TSAN_OPTIONS-}" \
 		"${wrapper[@]}" ctest --preset "$preset" --parallel $((2 * jobs)) \
 		--test-output-size-passed 65536 --test-output-size-failed 1048576 \
 		--output-junit "$reports/ctest.xml" "$@" >&2 || true

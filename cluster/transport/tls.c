@@ -316,15 +316,20 @@ static int link_receive(struct link *public, unsigned timeout_ms, uint8_t *ret_t
 
 /* ---- Beginning and end ------------------------------------------------------------------------ */
 
-static void link_free(struct link *public)
+static void end_session(struct tls_link *link)
 {
-	struct tls_link *link = tls_of(public);
-
 	if (link->ssl && !atomic_load(&link->shut) && SSL_is_init_finished(link->ssl)) {
 		ERR_clear_error();
 		(void)SSL_shutdown(link->ssl); /* sends close_notify without waiting */
 	}
 	SSL_free(link->ssl);
+}
+
+static void link_free(struct link *public)
+{
+	struct tls_link *link = tls_of(public);
+
+	end_session(link);
 	fd_close(&link->socket.fd);
 	if (link->counts)
 		(void)atomic_fetch_sub(link->counts, 1);

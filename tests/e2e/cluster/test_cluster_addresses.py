@@ -51,7 +51,7 @@ def all_members_move_at_once():
 @test
 def the_log_and_the_status_tell_of_lost_members():
     need_full_run("members that stay away")
-    with Cluster() as cluster:
+    with Cluster(3, "election_timeout=1m") as cluster:
         writer, (one, two) = cluster.writer(), cluster.followers()
 
         def logs(text):

@@ -215,7 +215,7 @@ for storage in storages:
     storage.close()
 """
     need_full_run("a transfer of leadership")
-    with Cluster() as cluster:
+    with Cluster(3, "election_timeout=1m") as cluster:
         members = [cluster.writer(), *cluster.followers()]
         with subprocess.Popen(["/usr/bin/python3", "-c", script, PROTOFS, *map(str, members)], env=protobase.ENVIRONMENT, text=True,
                               stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:

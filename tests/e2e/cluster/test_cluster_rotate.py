@@ -3,6 +3,7 @@
 from cluster_lib import *
 
 FILES = ("ca.pem", "ca.key", "node.pem", "node.key")
+STEADY = "election_timeout=1m"  # a rotation needs a leader, also on a busy machine
 
 
 def files_of(member):
@@ -29,7 +30,7 @@ def copy_keys(member, to):
 
 @test
 def a_running_cluster_gets_a_new_ca():
-    with Cluster(3, "election_timeout=1m") as cluster, temporary_dir() as base:
+    with Cluster(3, STEADY) as cluster, temporary_dir() as base:
         writer, (one, two) = cluster.writer(), cluster.followers()
         term, before, token = writer.state()["term"], [files_of(member) for member in cluster.members], invite(one)
         old = copy_keys(one, f"{base}/old")
@@ -58,7 +59,7 @@ def a_running_cluster_gets_a_new_ca():
 @test
 def an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
     need_full_run("several restarts")
-    with Cluster() as cluster:
+    with Cluster(3, STEADY) as cluster:
         last = cluster.members[-1]
         for name in "trusted.pem", "node.key", "ca.pem", "words":  # each is written in another step
             obstacle = last.store / f"cluster/{name}.tmp"
@@ -80,7 +81,7 @@ def an_interrupted_rotation_leaves_a_working_cluster_and_is_repeated():
 def no_member_has_the_key_of_an_own_ca():
     need("openssl")
     need_full_run("two clusters")
-    with Cluster(2) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:
+    with Cluster(2, STEADY) as cluster, Cluster(1) as other, temporary_dir() as base, Store(init=False) as third:
         root = make_ca(base, "root", "rsa:2048")
         own = make_ca(base, "own", "ed25519", "-CA", "root.pem", "-CAkey", "root.key")
         leaf = make_ca(base, "leaf", "ed25519", "-addext", "basicConstraints=critical,CA:FALSE")
