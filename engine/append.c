@@ -136,15 +136,19 @@ int segment_end_part(struct engine_segment *segment, struct reterr *err)
 
 /* ---- Space ----------------------------------------------------------------------------------- */
 
-/* Returns whether retired segments gave space back. Waits for the uploader if appends may. */
+/*
+ * Frees the space of retired segments, and waits a while for the uploader if appends may. Returns
+ * whether to try again: meanwhile, the space may also have come from elsewhere.
+ */
 static bool reclaim_pinned(struct engine *e)
 {
 	enum { WAIT_MS = 1000 };
 	int r = engine_pins_reclaim(e, 0);
 
-	while (r == -EAGAIN && e->options.wait_for_room)
-		r = engine_pins_reclaim(e, WAIT_MS) < 0 ? -EAGAIN : 1;
-	return r == 1;
+	if (r != -EAGAIN || !e->options.wait_for_room)
+		return r == 1;
+	(void)!engine_pins_reclaim(e, WAIT_MS);
+	return true;
 }
 
 /*

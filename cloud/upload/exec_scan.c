@@ -103,8 +103,9 @@ static int begin_scan(struct upload_io *io, struct upload_scan *scan)
 	return r;
 }
 
-int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remote_keeper *majority)
+static int scan_once(struct upload_io *io, struct upload_scan *scan, struct remote_keeper *majority)
 {
+	scan->count = scan->asked;
 	int r = begin_scan(io, scan);
 	if (r < 0)
 		return r;
@@ -124,5 +125,17 @@ int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remot
 		if (majority && !segment->inherited)
 			hold_back(majority, scan, segment);
 	}
+	return r;
+}
+
+/* The reuse of a UUID breaks the pin. A round that opened with that scan could miss segments. */
+int upload_run_scan(struct upload_io *io, struct upload_scan *scan, struct remote_keeper *majority)
+{
+	int r;
+
+	do
+		r = scan_once(io, scan, majority);
+	while (r == 0 && scan->pin == PIN_OPEN &&
+	       io->source->ops->point_broken(io->source, &io->point));
 	return r;
 }

@@ -24,7 +24,7 @@ static bool may_open(const struct upload_plan *plan, uint64_t now_ms)
 /* Writers may wait for a round's pin, so it is held only while the upload works. */
 static bool needs_pin(const struct upload_plan *plan)
 {
-	if (plan->backoff.state == UPLOADER_FENCED)
+	if (plan->backoff.state == UPLOADER_FENCED || plan->source.closing)
 		return false;
 	return plan->round.open && !upload_in_backoff(&plan->backoff);
 }
@@ -46,6 +46,11 @@ static enum upload_pin choose_pin(const struct upload_plan *plan, uint64_t now_m
 bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms)
 {
 	return upload_tick_due(plan, now_ms) || renewal_due(plan);
+}
+
+void upload_unpin_for_good(struct upload_source *source)
+{
+	source->closing = true;
 }
 
 bool upload_unpin_take(struct upload_plan *plan)

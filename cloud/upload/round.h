@@ -75,6 +75,7 @@ struct upload_source {
 	uint64_t losses;         /* losses found that the journal did not record */
 	struct source_root root; /* the newest known */
 	bool pinned;             /* a point may be held */
+	bool closing;            /* the store is about to close, so no writer may wait for a pin */
 	uint64_t behind_ms;  /* time of the oldest change that the remote's point lacks; 0: none */
 	uint64_t earlier_ms; /* the age that it already had when the session began */
 };
@@ -101,6 +102,8 @@ bool upload_dirty(const struct upload_plan *plan);
 bool upload_tick_due(const struct upload_plan *plan, uint64_t now_ms);
 /* Whether a round is due, or the open one needs its pin again. */
 bool upload_scan_due(const struct upload_plan *plan, uint64_t now_ms);
+/* From now on, rounds hold no pin. */
+void upload_unpin_for_good(struct upload_source *source);
 /* True if the pin must be released now, which the caller does. */
 bool upload_unpin_take(struct upload_plan *plan);
 /* The age of the oldest scanned change that the remote's newest whole point lacks. */

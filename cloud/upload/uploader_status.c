@@ -215,6 +215,8 @@ static void keeper_stop(struct remote_keeper *keeper)
 	struct uploader *u = (struct uploader *)keeper;
 	pthread_mutex_lock(&u->lock);
 	u->keeper_stopped = true;
+	upload_unpin_for_good(&u->plan.source);
+	(void)pthread_cond_signal(&u->planner_work);
 	(void)pthread_cond_broadcast(&u->done);
 	pthread_mutex_unlock(&u->lock);
 }

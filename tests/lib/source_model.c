@@ -366,6 +366,11 @@ static void model_fence(struct segment_source *source, const struct reterr *reas
 
 /* ---- Recovery points ------------------------------------------------------------------------ */
 
+static bool model_point_broken(struct segment_source *source, const struct source_point *point)
+{
+	return point->number == model_of(source)->broken_point;
+}
+
 static int model_point_take(struct segment_source *source, enum source_pin pin,
 			    struct source_point *ret)
 {
@@ -432,6 +437,7 @@ static const struct segment_source_ops model_ops = {
 	.fence = model_fence,
 	.point_take = model_point_take,
 	.point_release = model_point_release,
+	.point_broken = model_point_broken,
 	.point_next = model_point_next,
 	.point_find = model_point_find,
 };

@@ -61,6 +61,7 @@ struct source_model {
 
 	bool pins;       /* false: a point is broken by the first removal */
 	uint64_t points; /* taken so far; also the time of the newest, of which one is held at most */
+	uint64_t broken_point; /* the number of a point that reports itself as broken; 0: none */
 
 	uint64_t part_size; /* sealed parts have it; 0: there are none */
 	_Atomic unsigned evictions;

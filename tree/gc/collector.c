@@ -47,16 +47,16 @@ void gc_free(struct collector *gc)
 
 /* ---- Goals ----------------------------------------------------------------------------------- */
 
-/* Frees retired segments: breaks a pin, or waits for the uploader. False if none can be freed. */
+/*
+ * Frees retired segments: breaks a pin, or waits a while for the uploader. Returns whether to check
+ * the free space again, which another program may also have changed.
+ */
 static bool reclaim_pinned(struct collector *gc)
 {
 	const bool waits = !gc->log->options->never_waits;
-	int r;
+	const int r = engine_pins_reclaim(gc->engine, waits ? PIN_WAIT_MS : 0);
 
-	do
-		r = engine_pins_reclaim(gc->engine, waits ? PIN_WAIT_MS : 0);
-	while (r == -EAGAIN && waits && !atomic_load(&gc->stopping));
-	return r == 1;
+	return r == 1 || (r == -EAGAIN && waits && !atomic_load(&gc->stopping));
 }
 
 bool gc_reaches(struct collector *gc, const struct goal *goal)

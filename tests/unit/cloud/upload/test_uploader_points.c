@@ -133,6 +133,18 @@ START_TEST(an_outage_releases_the_pin_and_a_flush_awaits_the_next_point)
 }
 END_TEST
 
+START_TEST(a_round_does_not_open_with_a_broken_point)
+{
+	overwrite();
+	writer_settle(&writer, &random_state);
+	now_ms += INTERVAL_MS;
+	overwrite();
+	source.broken_point = source.points + 1;
+	run_until_round();
+	ck_assert_uint_eq(writer.plan->round.point_ns, source.broken_point + 1);
+}
+END_TEST
+
 START_TEST(a_restart_keeps_the_time_of_the_point_and_the_lag)
 {
 	const uint64_t hour_ms = 3600000;
@@ -281,6 +293,7 @@ int main(void)
 	tcase_add_loop_test(tcase, points_complete_under_faster_overwrites_and_the_lag_is_their_age,
 			    0, 3);
 	tcase_add_test(tcase, an_outage_releases_the_pin_and_a_flush_awaits_the_next_point);
+	tcase_add_test(tcase, a_round_does_not_open_with_a_broken_point);
 	tcase_add_test(tcase, a_restart_keeps_the_time_of_the_point_and_the_lag);
 	tcase_add_test(tcase, a_leader_lists_a_point_once_a_majority_has_all_of_it);
 	tcase_add_test(tcase, a_take_over_deletes_unlisted_blocks_and_collected_segments);
