@@ -65,6 +65,9 @@ static void print_text(const struct collect_options *options, const struct colle
 
 	(void)printf("files     %s %s by copying %s; %s live\n", text_size(result->freed_bytes, a),
 		     freed, text_size(result->copied_bytes, b), text_size(result->live_bytes, c));
+	if (result->postponed_bytes > 0)
+		(void)printf("postponed %s until a file is changed, which ends a restore\n",
+			     text_size(result->postponed_bytes, a));
 	if (options->atoms)
 		(void)printf("atoms     %s %s in %" PRIu64 " segments; %s reachable from %" PRIu64
 			     " roots\n",

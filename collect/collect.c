@@ -8,21 +8,24 @@
 
 static int collect_files(struct collection *run)
 {
-	const bool dry_run = run->options.dry_run;
+	/* Without a log of its own, the store may still be being restored, or have the format of 0.1.0. */
+	const bool postpones = !tree_has_own_log(run->tree);
+	const bool dry_run = run->options.dry_run || postpones;
 	struct tree_progress before, after;
 	struct tree_estimate estimate = {0};
 
-	/* Without a log, the store has no files, is being restored, or has the format of 0.1.0. */
-	if (!tree_has_own_log(run->tree))
-		return 0;
 	tree_progress(run->tree, &before);
 	int r = dry_run ? 0 : tree_collect(run->tree, true);
 	tree_progress(run->tree, &after);
 	if (r == 0)
 		r = tree_estimate(run->tree, &estimate);
-	if (r < 0)
-		return r;
+	if (r < 0) /* a partial restore looks damaged */
+		return postpones && tree_is_damaged(run->tree) ? 0 : r;
 	run->result.live_bytes = estimate.live;
+	if (postpones) {
+		run->result.postponed_bytes = estimate.freed;
+		return 0;
+	}
 	run->result.freed_bytes = dry_run ? estimate.freed : after.freed - before.freed;
 	run->result.copied_bytes = dry_run ? estimate.copied : after.copied;
 	return 0;
@@ -37,6 +40,8 @@ int collect_run(struct collection *run, struct reterr *err)
 		return err->code ? r : reterr_set(err, r, "%s", strerror(-r));
 	atomic_store(&run->phase, COLLECT_FILES);
 	r = collect_files(run);
+	if (r == -EROFS && run->member)
+		return reterr_set(err, r, "in a cluster, run this on the leader");
 	return r < 0 ? reterr_set(err, r,
 				  "%s. No file has changed; `protofs status` says what is wrong",
 				  strerror(-r))

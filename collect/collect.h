@@ -20,6 +20,7 @@ struct collect_options {
 
 struct collect_result {
 	uint64_t live_bytes, freed_bytes, copied_bytes; /* of files and snapshots */
+	uint64_t postponed_bytes; /* garbage that stays until a file is changed */
 	uint64_t roots, reachable_atoms, reachable_bytes;
 	uint64_t removed_segments, removed_bytes;
 	uint64_t deferred_segments, deferred_bytes; /* unreachable, but open or too recent */

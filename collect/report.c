@@ -37,6 +37,7 @@ static const struct {
 	{"live_bytes", offsetof(struct collect_result, live_bytes)},
 	{"freed_bytes", offsetof(struct collect_result, freed_bytes)},
 	{"copied_bytes", offsetof(struct collect_result, copied_bytes)},
+	{"postponed_bytes", offsetof(struct collect_result, postponed_bytes)},
 	{"roots", offsetof(struct collect_result, roots)},
 	{"reachable_atoms", offsetof(struct collect_result, reachable_atoms)},
 	{"reachable_bytes", offsetof(struct collect_result, reachable_bytes)},

@@ -219,6 +219,7 @@ Drops all roots but the newest _N_, or those younger than _AGE_. The newest alwa
 ## protofs gc TARGET [-a|--atoms [-f|--force]] [-n|--dry-run]
 
 Frees the space of deleted and overwritten files now. In a cluster, run it on the leader. *--dry-run* only prints an estimate.
+In a restored store, the collection is postponed until a file has been changed.
 
 *--atoms* also removes the closed segments that predate the oldest kept root, and that no kept root reaches through JSON and
 MessagePack atoms. Pointers in raw atoms, in files or elsewhere protect nothing. If clients may be running, that root must be ten

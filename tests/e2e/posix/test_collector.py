@@ -38,6 +38,7 @@ def restored_segments_are_collected_but_not_those_of_clients():
         protofs("backup", store, backup := f"{store.base}/backup")
         protofs("restore", backup, other.dir)
         with other.mount() as mnt:
+            check(json.loads(protofs("gc", mnt, "--json").out)["live_bytes"] >= 5 * MIB, "gc does not see the restored files")
             os.unlink(mnt / "goes")
             write(mnt / ".ctl/sweep", b"1")
             mnt.remount()
