@@ -94,6 +94,7 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
 
 	dir->list.max = LIST_MAX * sizeof(struct uuid);
+	buf_clear(&dir->list);
 	int r = io_read_file(dir->top, "roots/current", &text);
 	dir->unfinished = dir->made && r == -ENOENT;
 	if (r == 0 && text.size > 0)
@@ -113,7 +114,7 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 		       : 0;
 }
 
-static bool is_listed(const struct backup_dir *dir, const struct uuid *segment)
+bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment)
 {
 	return !dir->has_list ||
 	       (dir->list.size > 0 &&
@@ -263,6 +264,7 @@ int backup_dir_make(const char *path, const struct uuid *store, struct backup_di
 		r = claim(&dir, store, err);
 		if (r < 0)
 			goto fail;
+		(void)read_list(&dir, NULL); /* a backup replaces a malformed list */
 		*ret = dir;
 		return 0;
 	}
@@ -581,7 +583,7 @@ static int list_files(const struct backup_dir *dir, const char *suffix, bool lis
 			r = check_name(entry->d_name, suffix, err);
 			continue;
 		}
-		if (is_listed(dir, &uuid) != listed)
+		if (backup_dir_lists(dir, &uuid) != listed)
 			continue;
 		if (fstatat(dirfd(directory), entry->d_name, &st, 0) < 0)
 			r = reterr_set(err, -errno, "%s: %s", entry->d_name, strerror(errno));

@@ -69,6 +69,8 @@ MUST_CHECK int backup_dir_read_root(const struct backup_dir *dir, struct engine_
 /* Commits a backup durably: ROOT, whose seq may be 0, and SEGMENTS, each a struct uuid. */
 MUST_CHECK int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root,
 				     uint64_t time_ns, struct slice segments, struct reterr *err);
+/* Whether SEGMENT belongs to the backup. Without a list, every segment does. */
+bool backup_dir_lists(const struct backup_dir *dir, const struct uuid *segment);
 /* Deletes the files of the segments that the committed backup does not list. */
 MUST_CHECK int backup_dir_drop_others(struct backup_dir *dir, struct reterr *err);
 

@@ -245,7 +245,11 @@ int tree_lost(struct tree *tree, struct buf *ret)
 		return buf_printf(ret, "%s\n", tree->damage.text);
 	if (log_is_damaged(tree->log))
 		return tree->log->state == TREE_UNREACHABLE ? -EIO : tree->damage.code;
-	/* A follower opens a run only when it has all referenced data, so it lacks none. */
+	/* A follower opens a run only when it has all referenced data, but drops it if full. */
+	if (tree->options.follows && log_is_between_points(tree->log))
+		return buf_append_text(
+			ret,
+			"this member is catching up, and has no whole state of the files; `protofs cluster wait MNT` waits for one\n");
 	for (uint32_t i = 1; r == 0 && !tree->options.follows && i < segments_count(tree->index);
 	     i++) {
 		const struct tree_segment *segment = segment_by_number(tree->index, i);

@@ -311,8 +311,9 @@ MUST_CHECK int tree_owners(struct tree *tree, const struct uuid *segment, uint64
 /* Likewise for all data that the store lacks. */
 MUST_CHECK int tree_owners_of_missing(struct tree *tree, struct buf *ret);
 /*
- * Describes, a line each, losses that checksums do not reveal: an incomplete log, or files whose
- * data a repair has truncated (up to 64 a segment, as RET allows). An error means "unknown".
+ * Describes, a line each, losses that checksums do not reveal: an incomplete log, a follower without
+ * a whole state, or files whose data a repair has truncated (up to 64 a segment, as RET allows). An
+ * error means "unknown".
  */
 MUST_CHECK int tree_lost(struct tree *tree, struct buf *ret);
 /*

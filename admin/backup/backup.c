@@ -36,6 +36,13 @@ enum {
 	PAUSES_MAX = 60,
 };
 
+/* What the store says of its files when the point is taken. */
+enum point_state {
+	POINT_WHOLE,
+	POINT_DOUBTFUL, /* unknown, or it lacks data but drops no segment of the previous point */
+	POINT_WORSE,    /* it lacks data that the previous point may have */
+};
+
 struct backup {
 	const struct backup_options *options;
 	struct backup_result result;
@@ -47,7 +54,8 @@ struct backup {
 	uint64_t missed;   /* unreadable segments whose copy is incomplete */
 	uint64_t kept;     /* unreadable segments whose copy is complete */
 	bool unreadable;   /* the last failure was a read of the store */
-	struct reterr missed_first, kept_first;
+	enum point_state point;
+	struct reterr missed_first, kept_first, loss;
 	unsigned pauses; /* so far, of PAUSES_MAX */
 };
 
@@ -449,6 +457,33 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	return restrict_to(&point, segments);
 }
 
+/* Whether the previous point has a segment that is not among SEGMENTS. */
+static bool drops_segments(const struct backup_dir *dir, const struct segments *segments)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < segments->count; i++)
+		kept += backup_dir_lists(dir, &segments->items[i].uuid);
+	return dir->has_list && kept < dir->list.size / sizeof(struct uuid);
+}
+
+/* Asks at once: a follower may be whole again when its incomplete point has been copied. */
+static enum point_state judge_point(struct backup *backup, const struct segments *segments)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
+	struct target *target = backup->target;
+	struct slice line;
+
+	const int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
+	struct slice text = buf_slice(&lost);
+	backup->loss = (struct reterr){0};
+	/* Other users may not ask, and version 0.1.0 has no files. */
+	if (!slice_line(&text, &line))
+		return r < 0 && r != -EACCES && r != -ENOENT ? POINT_DOUBTFUL : POINT_WHOLE;
+	(void)reterr_set(&backup->loss, -ENODATA, "%.*s", (int)line.size, (const char *)line.data);
+	return drops_segments(&backup->dir, segments) ? POINT_WORSE : POINT_DOUBTFUL;
+}
+
 /* Refuses to replace a backup that has a root by one without. */
 static int check_older(struct backup *backup, struct reterr *err)
 {
@@ -471,6 +506,7 @@ static int copy_point(struct backup *backup, bool *ret_broken, struct reterr *er
 		r = check_older(backup, err);
 	if (r < 0)
 		return r;
+	backup->point = judge_point(backup, &segments);
 	*ret_broken = segments.removed;
 	backup->result.segments = backup->result.bytes = backup->damaged = 0;
 	backup->missed = backup->kept = 0;
@@ -535,6 +571,12 @@ static int copy_segments(struct backup *backup, struct reterr *err)
 			"the store has lost a part of %" PRIu64
 			" segments; the backup keeps the root that it had. See `protofs fsck`",
 			backup->damaged);
+	if (r == 0 && backup->point == POINT_WORSE)
+		r = reterr_set(err, -ENODATA,
+			       "the backup keeps its previous state, which may be better: %.420s",
+			       backup->loss.text);
+	if (r == 0 && backup->loss.code)
+		log_warning("this backup is incomplete: %s", backup->loss.text);
 	return r;
 }
 
@@ -561,15 +603,6 @@ static int count_segment(void *arg, const struct uuid *segment, uint64_t size)
 	return 0;
 }
 
-static bool has_lost_files(struct target *target)
-{
-	CLEANUP(buf_done) struct buf lost = {.max = 1 << 20};
-	int r = target->ops->lost ? target->ops->lost(target, &lost) : 0;
-
-	/* Other users may not ask, and version 0.1.0 has no files. */
-	return lost.size > 0 || (r < 0 && r != -EACCES && r != -ENOENT);
-}
-
 /* Deletes what the new point does not name, unless it may be the last copy of something. */
 static int drop_obsolete(struct backup *backup, struct reterr *err)
 {
@@ -582,7 +615,7 @@ static int drop_obsolete(struct backup *backup, struct reterr *err)
 		log_warning("'%s' has %" PRIu64
 			    " segments that this store lacks; the next backup deletes them",
 			    backup->dir.path, count);
-	else if (count > 0 && has_lost_files(backup->target))
+	else if (count > 0 && backup->point != POINT_WHOLE)
 		log_warning("keeping %" PRIu64
 			    " old segments, since the store may have lost data; see "
 			    "`protofs scrub`",

@@ -23,6 +23,7 @@ struct backup {
 	struct backup_dir dir;
 	struct point_file point; /* of a manual copy, sorted by UUID; time 0: it has none */
 	uint8_t *chunk;          /* ENGINE_SUM_SIZE bytes */
+	bool suggested;          /* an earlier point */
 };
 
 static struct backup *backup_of(struct restore_from *from)
@@ -281,6 +282,22 @@ static int import_copy(const struct backup *backup, struct engine *e, const stru
 		     : 0;
 }
 
+/* An interrupted copy has the new point file, but only the segments of the previous one. */
+static void suggest_earlier_point(struct backup *backup)
+{
+	char time[UTC_TEXT_SIZE];
+	uint64_t oldest_ns, earlier_ns = 0;
+
+	if (backup->suggested || backup->point.time_ns == 0 ||
+	    backup_dir_points(&backup->dir, backup->point.time_ns - 1, &oldest_ns, &earlier_ns,
+			      NULL) < 0 ||
+	    earlier_ns == 0)
+		return;
+	backup->suggested = true;
+	log_warning("if the last copy was interrupted, --at %s restores the one before",
+		    utc_format(earlier_ns, time));
+}
+
 static int backup_import(struct restore_from *from, struct engine *e, const struct uuid *segment,
 			 uint64_t *ret_bytes, uint64_t *ret_unverified, struct reterr *err)
 {
@@ -297,6 +314,8 @@ static int backup_import(struct restore_from *from, struct engine *e, const stru
 				: check_length(backup, &copy, *ret_bytes, ret_unverified, err);
 	if (r == 0 && *ret_bytes > 0)
 		r = import_copy(backup, e, segment, &copy, ret_bytes, ret_unverified, err);
+	if (r < 0)
+		suggest_earlier_point(backup);
 	segment_checksum_done(&copy.checksum);
 	checksum_file_done(&copy.sums);
 	fd_close(&copy.fd);

@@ -234,3 +234,27 @@ int log_check_whole(struct tree_log *log)
 	atomic_store(&log->whole, true);
 	return 0;
 }
+
+/* Whether the store still has the log, the runs and their data of the visible state. */
+static bool has_shown_state(const struct tree_log *log)
+{
+	const struct run_set *set = log->index->run_set;
+	bool has = uuid_is_zero(&log->previous) || engine_segment_find(log->engine, &log->previous);
+
+	for (unsigned i = 0; has && i < set->count; i++)
+		has = engine_segment_find(log->engine, &set->runs[i]->name.uuid) &&
+		      run_has_referenced_data(log, set->runs[i]);
+	return has;
+}
+
+bool log_is_between_points(struct tree_log *log)
+{
+	const struct tree_options *options = log->options;
+
+	if (options->replica && options->replica(options->arg) == TREE_REPLICA_IN_SYNC)
+		return false;
+	(void)pthread_mutex_lock(&log->follow_lock);
+	const bool has = has_shown_state(log);
+	(void)pthread_mutex_unlock(&log->follow_lock);
+	return !has || log_check_whole(log) < 0;
+}

@@ -167,6 +167,8 @@ MUST_CHECK int log_replay(struct tree_log *log, struct reterr *err);
 bool log_may_be_remote(struct tree_log *log);
 /* -EIO on a follower that has no whole state, and so must not appear empty. */
 MUST_CHECK int log_check_whole(struct tree_log *log);
+/* Whether a follower that is catching up has no whole state yet, or has dropped it for space. */
+bool log_is_between_points(struct tree_log *log);
 /* Implements tree_follow(). */
 MUST_CHECK int log_follow(struct tree_log *log, struct reterr *err);
 /* Takes over the replayed state of FRESH, which can then only be freed. */

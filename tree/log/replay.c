@@ -190,7 +190,7 @@ static bool is_copied(struct tree_log *log, const struct log_header *header)
 	       info.class == ENGINE_CLASS_RESTORED;
 }
 
-static bool has_referenced_data(struct tree_log *log, const struct run *run)
+bool run_has_referenced_data(const struct tree_log *log, const struct run *run)
 {
 	struct engine_segment_info info;
 
@@ -221,7 +221,7 @@ MUST_CHECK static int open_runs(struct tree_log *log, const struct log_header *h
 			     &header->runs[set->count], &set->runs[set->count], err);
 		if (r < 0)
 			break;
-		there = !whole || has_referenced_data(log, set->runs[set->count]);
+		there = !whole || run_has_referenced_data(log, set->runs[set->count]);
 	}
 	if (r == 0 && there) {
 		*ret = set;

@@ -10,6 +10,7 @@ MUST_CHECK int header_newest(struct tree_log *log, const struct uuid *below, str
 /* Finds the header's runs; in a copy, also the data that they reference. ERR may name a gap. */
 MUST_CHECK int header_open_runs(struct tree_log *log, const struct log_header *header,
 				struct run_set **ret, struct reterr *err);
+bool run_has_referenced_data(const struct tree_log *log, const struct run *run);
 
 /* Consecutive log segments. */
 struct chain {

@@ -1,5 +1,7 @@
 #!/usr/bin/python3
 """Plain copies and backups hold a whole recovery point, whatever garbage collection does meanwhile."""
+import re
+import shutil
 import threading
 
 from lib import *
@@ -150,6 +152,81 @@ def a_restore_names_the_file_that_it_cannot_bring_back():
             refused("restore", copy, new, says=["'docs/thesis'"])
             check(not os.path.exists(new), "a failed restore has left a store")
         check_in("'docs/thesis'", protofs("restore", f"{store.base}/copy0", new, "--allow-data-loss").err, "the warning")
+
+
+@test
+def an_interrupted_copy_names_the_point_before():
+    with Store() as store, store.mount() as mnt, temporary_dir() as copy:
+        write(mnt / "file", version(1))
+        shell(f"cp -a {mnt}/wal/. {copy}")
+        write(mnt / "file", version(2))
+        shell(f"cp -a {mnt}/wal/.point-* {copy}")
+        at = re.search(r"--at (\S+) restores", protofs("restore", copy, f"{store.base}/new", ok=1).err)
+        check(at, "no earlier point is suggested")
+        with restored(copy, "--at", at[1]) as new:
+            check_eq(read(new / "file"), version(1), "the file")
+
+
+@test
+def a_store_that_has_lost_data_does_not_replace_its_backup():
+    data = random_bytes(MIB)
+    with Store() as store:
+        backup = f"{store.base}/backup"
+        with store.mount() as mnt:
+            write(mnt / "thesis", data, sync=True)
+            write(mnt / "junk", bytes(2 * MIB), sync=True)
+            protofs("backup", mnt, backup)
+            os.unlink(mnt / "junk")
+            collect(mnt)
+            mnt.kill9()
+        part = next(part for name in set(store.segments()) - set(segments_in(f"{backup}/wal"))
+                    for part in store.parts(name) if data[:64] in read(part))
+        flip(part, read(part).index(data[:64]))
+        store.fsck("--repair", ok=1)
+        refused("backup", store, backup, says=["keeps its previous state", "'thesis'"])
+        with restored(backup) as new:
+            check_eq(read(new / "thesis"), data, "the file")
+
+
+@contextlib.contextmanager
+def waiting_for_the_uploader(target):
+    """A writer of TARGET needs the space that a round pins, which would take hours. Yields the mount, the disk and the writer."""
+    need_root("a small tmpfs")
+    with temporary_dir() as disk, temporary_dir() as bucket, contextlib.ExitStack() as stack:
+        run(["mount", "-t", "tmpfs", "-o", "size=72m", "tmpfs", disk])
+        stack.callback(run, ["umount", "--lazy", disk])
+        store = stack.enter_context(Store("--cloud", f"file://{bucket}", "--bandwidth", "1K", at=f"{disk}/store"))
+        mnt = stack.enter_context(store.mount())
+        write(mnt / "junk", bytes(32 * MIB), sync=True)
+        mnt.remount()
+        wait_for(lambda: stats(mnt)["cloud"]["blocks_uploaded"] > 0, "a round")
+        os.unlink(mnt / "junk")
+        collect(mnt)
+        writer = subprocess.Popen(["dd", "if=/dev/zero", f"of={mnt / target}", "bs=1M", "count=36", "conv=fsync"],
+                                  stderr=subprocess.DEVNULL)
+        sizes = []
+
+        def stalled():
+            sizes.append(shutil.disk_usage(disk).free)
+            return sizes[-1] < 12 * MIB and sizes[-10:] == sizes[-1:] * 10
+        wait_for(stalled, "a full disk")
+        check_eq(writer.poll(), None, "the writer's exit code")
+        yield mnt, disk, writer
+        writer.wait(PATIENCE)
+
+
+@test
+def a_writer_that_waits_for_the_uploader_notices_new_space():
+    for target in "file", f"space/{new_uuid()}":
+        with waiting_for_the_uploader(target) as (_, disk, writer):
+            run(["mount", "-o", "remount,size=128m", disk])
+            check_eq(writer.wait(PATIENCE), 0, "the writer's exit code")
+
+
+@test
+def a_writer_that_waits_for_the_uploader_does_not_delay_a_stop():
+    with waiting_for_the_uploader("file") as (mnt, _, _):
+        mnt.terminate()
 
 
 @test

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/buf.h"
 #include "base/hash.h"
 #include "engine/disk.h"
 #include "engine/engine.h"
@@ -425,6 +426,41 @@ START_TEST(a_follower_keeps_a_whole_state_between_two_points)
 }
 END_TEST
 
+static bool reports_a_loss(struct tree *tree)
+{
+	CLEANUP(buf_done) struct buf lost = {.max = 1 << 10};
+
+	ck_assert_int_eq(tree_lost(tree, &lost), 0);
+	return lost.size > 0;
+}
+
+START_TEST(a_follower_that_has_dropped_its_state_says_so)
+{
+	const struct tree_new wanted = {.parent = TREE_TOP, .name = "a", .mode = S_IFREG | 0600};
+	struct history *history = calloc(1, sizeof(*history));
+	struct tree_attr attr;
+
+	ck_assert_ptr_nonnull(history);
+	history->random = 1;
+	member_new(&history->leader, 1, false);
+	member_new(&history->follower, 2, true);
+	ck_assert_int_eq(tree_make(history->leader.tree, &wanted, &attr), 0);
+	rewrite_and_collect(history, attr.inode);
+	catch_up(history);
+	rewrite_and_collect(history, attr.inode);
+	ck_assert(!reports_a_loss(history->follower.tree));
+	remove_gone(history);
+	ck_assert(reports_a_loss(history->follower.tree));
+	catch_up(history);
+	ck_assert(!reports_a_loss(history->follower.tree));
+	member_close(&history->leader);
+	member_close(&history->follower);
+	disk_free(history->leader.disk);
+	disk_free(history->follower.disk);
+	free(history);
+}
+END_TEST
+
 /* ---- Readers meanwhile ---------------------------------------------------------------------- */
 
 struct reading {
@@ -499,6 +535,7 @@ int main(void)
 	tcase_add_loop_test(tests, what_a_lost_writer_had_alone_goes, 0, LOST_KINDS);
 	tcase_add_test(tests, a_merge_reaches_followers_without_a_change);
 	tcase_add_test(tests, a_follower_keeps_a_whole_state_between_two_points);
+	tcase_add_test(tests, a_follower_that_has_dropped_its_state_says_so);
 	tcase_add_test(tests, a_read_has_the_bytes_of_one_change);
 	suite_add_tcase(suite, tests);
 	SRunner *runner = srunner_create(suite);

@@ -13,10 +13,11 @@ static uint64_t written_ms[STATES + 1];
 
 static void start(struct uploader_member member)
 {
+	session++;
 	writer_start_with(&writer, &source, net,
 			  (struct upload_plan_options){.store = source_model_uuid(0),
 						       .block_size = BLOCK,
-						       .session = ++session,
+						       .session = session,
 						       .member = member});
 }
 
