@@ -74,11 +74,13 @@ static void pages_extend(struct sim_image *image, size_t count)
 	image->page_count = more;
 }
 
+/* Without FROM, the contents are undefined. */
 static uint8_t *page_copy(const uint8_t *from)
 {
 	uint8_t *page = sim_malloc(sizeof(struct page));
 	atomic_init(page_users(page), 1);
-	memcpy(page, from, SIM_PAGE_SIZE);
+	if (from)
+		memcpy(page, from, SIM_PAGE_SIZE);
 	return page;
 }
 
@@ -130,7 +132,7 @@ static void page_write(struct sim_image *image, size_t index, const uint8_t *dat
 	if (!data && page == zero_page)
 		return;
 	if (page == zero_page || atomic_load(page_users(page)) > 1) {
-		image->pages[index] = page_copy(page);
+		image->pages[index] = page_copy(size < SIM_PAGE_SIZE ? page : NULL);
 		page_put(page);
 		page = image->pages[index];
 	}

@@ -5,10 +5,11 @@
 #include <stdio.h>
 
 #include "admin/backup/restore.h"
+#include "base/buf.h"
 #include "store/backup_dir.h"
 #include "tests/system/world.h"
 
-enum { BACKUP_PERIOD_MS = 2500, SEGMENT_MS = 100 };
+enum { BACKUP_PERIOD_MS = 2500, FOLLOWER_PERIOD_MS = 5000, SEGMENT_MS = 100 };
 
 static char latest[PATH_MAX]; /* the directory of the last complete backup; "": none */
 static unsigned latest_oldest;
@@ -22,10 +23,18 @@ static int segment_copied(void *arg)
 	return 0;
 }
 
+/* In place of a follower's tree. */
+static int describe_loss(struct target *target, struct buf *ret)
+{
+	(void)target;
+	return network_may_drop(machine_current()) ? buf_append_text(ret, "its disk is full\n") : 0;
+}
+
 static void backup_once(struct machine *m)
 {
 	const struct backup_options options = {.copied = segment_copied};
-	const unsigned oldest = m->daemon.acknowledged;
+	const bool leads = m->daemon.tree != NULL;
+	const unsigned oldest = leads ? m->daemon.acknowledged : m->oldest;
 	char uuid[UUID_TEXT_LENGTH + 1], path[PATH_MAX];
 	struct backup_result result;
 	struct engine_stats stats;
@@ -36,13 +45,17 @@ static void backup_once(struct machine *m)
 	(void)snprintf(path, sizeof(path), "%s/%s", world.directory,
 		       uuid_format(&stats.store, uuid));
 	require(target_of_engine(m->daemon.engine, &target), "backing up", NULL);
+	struct target_ops ops = *target->ops;
+	ops.lost = describe_loss;
+	target->ops = &ops;
+	const bool was_whole = !network_may_drop(m);
 	trace("a backup begins");
 	int r = backup_run(target, path, &options, &result, &err);
 	trace("the backup ends with %d %s", r, err.text);
-	if (r == 0) {
+	if (r == 0 && (leads || (was_whole && world.phase == PHASE_RANDOM))) {
 		(void)snprintf(latest, sizeof(latest), "%s", path);
 		latest_oldest = oldest;
-	} else if (!m->crowded) { /* a full disk breaks its pin */
+	} else if (!m->crowded && was_whole) { /* a full disk breaks its pin */
 		require(r, "backing up", &err);
 	}
 	changed = true;
@@ -64,6 +77,17 @@ void *backup_repeat(void *arg)
 	if (!d->closing)
 		backup_once(m);
 	return NULL;
+}
+
+void backup_follower(struct machine *m)
+{
+	struct daemon *d = &m->daemon;
+
+	while (!d->closing) {
+		(void)thread_wait(&d->closing, now_ms() + random_below(FOLLOWER_PERIOD_MS));
+		if (!d->closing && world.phase == PHASE_RANDOM)
+			backup_once(m);
+	}
 }
 
 bool backup_take_changed(void)

@@ -7,6 +7,7 @@
 #include "tests/system/world.h"
 
 enum { UPLOAD_INTERVAL_MS = 300, BUCKET_KEEP_MS = 1000, DATA_SEGMENT_BYTES = 256 << 10 };
+enum { CACHE_BYTES = 1 << 20 }; /* a killed daemon leaks its cache */
 
 static void report(void *arg, const struct reterr *event)
 {
@@ -25,7 +26,8 @@ struct disk *machine_format(uint32_t node)
 
 struct engine *machine_open_offline(const char *copy, struct disk *disk, bool read_only)
 {
-	const struct engine_options options = {.read_only = read_only, .reader = bucket_reader()};
+	const struct engine_options options = {
+		.read_only = read_only, .cache_size_max = CACHE_BYTES, .reader = bucket_reader()};
 	struct engine *engine = NULL;
 	struct reterr err = {0};
 
@@ -59,12 +61,6 @@ static void start_upload(struct machine *m, struct segment_source *source, uint6
 	}
 	require(uploader_start(source, bucket_connect(), &options, &err, &d->uploader),
 		"starting the upload", &err);
-}
-
-static void await_role_change(struct daemon *d)
-{
-	while (!d->closing)
-		(void)thread_wait(&d->closing, FOREVER);
 }
 
 static void lead(struct machine *m)
@@ -115,6 +111,7 @@ static void run_role(struct machine *m, enum cluster_role role)
 	struct engine_options options = {.reader = bucket_reader(),
 					 .take_over = m->takes_over,
 					 .strict_root = true,
+					 .cache_size_max = CACHE_BYTES,
 					 .wait_for_room = wait_for_eviction,
 					 .report = report};
 	struct store_segments segments;
@@ -131,7 +128,7 @@ static void run_role(struct machine *m, enum cluster_role role)
 	if (leads)
 		lead(m);
 	else
-		await_role_change(d);
+		backup_follower(m);
 	cluster_detach(d->cluster);
 	struct engine *engine = d->engine;
 	*d = (struct daemon){.process = d->process, .cluster = d->cluster};
@@ -148,6 +145,15 @@ static void *run_daemon(void *arg)
 	while (d->process != 0)
 		run_role(m, d->cluster ? cluster_role(d->cluster) : CLUSTER_LEADER);
 	return NULL;
+}
+
+const struct machine *machine_current(void)
+{
+	const struct machine *m = world.machines;
+
+	while (m->daemon.process != process_current())
+		m++;
+	return m;
 }
 
 void machine_boot(struct machine *m)
@@ -167,6 +173,8 @@ void machine_cut_power(struct machine *m)
 	process_kill(m->daemon.process);
 	network_leave(m);
 	m->daemon = (struct daemon){0};
-	m->disk = sim_disk_crash(m->disk, random_below(UINT64_MAX));
+	struct disk *lost = m->disk;
+	m->disk = sim_disk_crash(lost, random_below(UINT64_MAX));
+	disk_free(lost);
 	m->seen_operations = UINT64_MAX;
 }

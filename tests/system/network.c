@@ -9,20 +9,11 @@ static struct memory_hub hub;
 static struct member_state states[MACHINES_MAX];
 static bool full[MACHINES_MAX];
 
-static const struct machine *current_machine(void)
-{
-	const struct machine *m = world.machines;
-
-	while (m->daemon.process != process_current())
-		m++;
-	return m;
-}
-
 WRAP(state_read, const char *directory, struct member_state *ret, struct reterr *err)
 {
 	(void)directory;
 	(void)err;
-	*ret = states[current_machine()->node - 1];
+	*ret = states[machine_current()->node - 1];
 	return 0;
 }
 
@@ -30,7 +21,7 @@ WRAP(state_write, const char *directory, const struct member_state *state, struc
 {
 	(void)directory;
 	(void)err;
-	const uint32_t i = current_machine()->node - 1;
+	const uint32_t i = machine_current()->node - 1;
 	if (cluster_config_compare(&state->config, &states[i].config) > 0)
 		full[i] = false;
 	states[i] = *state;
@@ -43,9 +34,9 @@ WRAP(frame_send, struct link *link, const struct message *message, struct slice 
 	const struct memory_port *peer = &hub.ports[link->peer];
 
 	if (message->type == MESSAGE_INVENTORY && (message->flags & MESSAGE_FULL))
-		full[current_machine()->node - 1] = true;
+		full[machine_current()->node - 1] = true;
 	io_delay(LINK_DELAY_MS);
-	if (!peer->open || peer->cut || hub.ports[current_machine()->node].cut)
+	if (!peer->open || peer->cut || hub.ports[machine_current()->node].cut)
 		link->ops->shut(link);
 	return __real_frame_send(link, message, tail, err);
 }

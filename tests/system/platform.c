@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <semaphore.h>
 #include <sys/file.h>
+#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -47,6 +48,15 @@ WRAP(pthread_join, pthread_t thread, void **result)
 {
 	(void)result;
 	thread_join((unsigned)thread);
+	return 0;
+}
+
+/* It would apply to the whole simulation. */
+WRAP(setpriority, __priority_which_t which, id_t who, int priority)
+{
+	(void)which;
+	(void)who;
+	(void)priority;
 	return 0;
 }
 

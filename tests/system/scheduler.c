@@ -6,11 +6,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <ucontext.h>
 
 #include "base/invariant.h"
 #include "tests/lib/fixed_random.h"
-#include "tests/lib/sim_alloc.h"
 #include "tests/lib/sim_disk_internal.h"
 
 enum { THREADS_MAX = 256, STACK_SIZE = 1 << 20, START_MS = 1000000 };
@@ -103,6 +103,16 @@ __attribute__((noinline)) static void context_init(ucontext_t *context, void *st
 	makecontext(context, thread_main, 0);
 }
 
+/* Not from the heap, whose huge pages would make all of it resident. */
+static void *stack_new(void)
+{
+	void *stack = mmap(NULL, STACK_SIZE, PROT_READ | PROT_WRITE,
+			   MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
+
+	invariant(stack != MAP_FAILED);
+	return stack;
+}
+
 unsigned thread_start(unsigned process, void *(*run)(void *), void *arg)
 {
 	unsigned i = 1;
@@ -111,7 +121,7 @@ unsigned thread_start(unsigned process, void *(*run)(void *), void *arg)
 		i++;
 	invariant(i < THREADS_MAX);
 	thread_count += i == thread_count;
-	void *stack = threads[i].stack ? threads[i].stack : sim_malloc(STACK_SIZE);
+	void *stack = threads[i].stack ? threads[i].stack : stack_new();
 	threads[i] = (struct thread){
 		.state = THREAD_READY, .process = process, .run = run, .arg = arg, .stack = stack};
 	context_init(&contexts[i], stack);

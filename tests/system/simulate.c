@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -12,7 +13,7 @@
 #include "tests/lib/temp_dir.h"
 #include "tests/system/world.h"
 
-enum { DEFAULT_SEEDS = 1000, SEED_CPU_S = 60 };
+enum { DEFAULT_SEEDS = 1000, SEED_CPU_S = 60, HEAP_SIZE = 256 << 20 };
 
 static bool run_seed(uint64_t seed, bool traces)
 {
@@ -38,6 +39,19 @@ static bool run_seed(uint64_t seed, bool traces)
 	return ran && status == 0;
 }
 
+/* Page faults would dominate the run time, so the heap keeps freed memory, and uses huge pages. */
+static void prepare_heap(void)
+{
+	const size_t page = (size_t)sysconf(_SC_PAGESIZE);
+
+	(void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
+	(void)mallopt(M_TRIM_THRESHOLD, 1 << 30);
+	(void)mallopt(M_TOP_PAD, HEAP_SIZE);
+	void *first = aligned_alloc(page, 1 << 20); /* grows the heap by the padding */
+	(void)madvise(first, HEAP_SIZE, MADV_HUGEPAGE);
+	free(first);
+}
+
 int main(int argc, char **argv)
 {
 	const uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
@@ -48,9 +62,7 @@ int main(int argc, char **argv)
 
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
 	log_adjust(-1);
-	/* Keep freed memory: page faults would otherwise dominate the run time. */
-	(void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
-	(void)mallopt(M_TRIM_THRESHOLD, 1 << 30);
+	prepare_heap();
 	for (uint64_t i = 0; i < count; i++)
 		failed += !run_seed(first + i, argc == 2);
 	(void)printf("%" PRIu64 " of %" PRIu64 " seeds failed\n", failed, count);

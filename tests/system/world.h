@@ -51,6 +51,7 @@ extern struct world world;
 
 /* machine.c */
 struct disk *machine_format(uint32_t node);
+const struct machine *machine_current(void); /* of the calling thread */
 void machine_boot(struct machine *m);
 void machine_cut_power(struct machine *m);
 /* Opens DISK as a command would. */
@@ -87,7 +88,8 @@ struct disk *bucket_clone(uint64_t *ret_time_ms);
 uint64_t bucket_size(void);
 
 /* backup.c */
-void *backup_repeat(void *arg); /* a thread of the leader, like the workload's */
+void *backup_repeat(void *arg);          /* a thread of the leader, like the workload's */
+void backup_follower(struct machine *m); /* returns when the role changes */
 bool backup_take_changed(void);
 /* Returns a restored store and the oldest state allowed in it, or NULL if there is no backup. */
 struct disk *backup_restore(unsigned *ret_oldest);
