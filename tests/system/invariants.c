@@ -51,6 +51,85 @@ static void check_disk(struct machine *m)
 	check_advances(member_names[m->node - 1], &m->seen, &m->oldest);
 }
 
+/* ---- What an election would recover ---- */
+
+struct replica {
+	struct engine *engine;
+	struct engine_segment *segment;
+};
+
+static int read_replica(void *arg, void *data, size_t size, uint64_t offset)
+{
+	const struct replica *replica = arg;
+	size_t got;
+
+	return engine_read(replica->engine, replica->segment, data, size, offset, 0, &got, NULL);
+}
+
+/* Imports into TO the segments that it lacks, and of which OTHER has no more than FROM. */
+static void import_longest(struct engine *to, struct engine *from, struct engine *other)
+{
+	struct engine_segment_info info = {0};
+	struct replica replica = {.engine = from};
+
+	while ((replica.segment = engine_segment_next(from, info.number))) {
+		struct engine_segment_info rival = {0};
+		engine_segment_info(from, replica.segment, &info);
+		struct engine_segment *segment = engine_segment_find(other, &info.uuid);
+		if (segment)
+			engine_segment_info(other, segment, &rival);
+		if (info.length > 0 && info.length >= rival.length &&
+		    !engine_segment_find(to, &info.uuid))
+			require(engine_import_from(to, &info.uuid, info.length, read_replica,
+						   &replica, NULL),
+				"merging two disks", NULL);
+	}
+}
+
+/*
+ * A member that returns at the current point acknowledges new bytes before it has the older ones.
+ * Two members at one point need only have STATE between them, since an election merges their disks.
+ */
+static bool have_together(const struct machine *const pair[2], unsigned state)
+{
+	struct disk *images[2], *disk = machine_format(1);
+	struct engine *engines[2], *merged = machine_open_offline("merging", disk, false);
+	struct state seen;
+
+	for (unsigned i = 0; i < 2; i++) {
+		images[i] = sim_disk_crash_as(pair[i]->disk, &(struct sim_choices){0});
+		engines[i] = machine_open_offline("merging", images[i], true);
+	}
+	import_longest(merged, engines[0], engines[1]);
+	import_longest(merged, engines[1], engines[0]);
+	require(engine_close(merged, NULL), "merging", NULL);
+	for (unsigned i = 0; i < 2; i++) {
+		engine_abandon(engines[i]);
+		disk_free(images[i]);
+	}
+	mount_copy("two merged disks", disk, false, &seen);
+	disk_free(disk);
+	return history_has(&seen, state);
+}
+
+static void check_majorities(void)
+{
+	const unsigned acknowledged = history_acknowledged(FOREVER);
+	const struct machine *behind[MACHINES_MAX];
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < world.count; i++) {
+		const struct machine *m = &world.machines[i];
+		if (!network_may_drop(m) && !history_has(&m->seen, acknowledged))
+			behind[count++] = m;
+	}
+	if (count > world.count / 2 && !(count == 2 && network_same_point(behind[0], behind[1]) &&
+					 have_together(behind, acknowledged)))
+		finding("state %u was acknowledged, but %u disks lack it", acknowledged, count);
+}
+
+/* ---- All copies ---- */
+
 static void check_bucket(void)
 {
 	uint64_t time_ms = 0;
@@ -83,17 +162,9 @@ static void check_backup(void)
 
 void check_copies(void)
 {
-	const unsigned acknowledged = history_acknowledged(FOREVER);
-	unsigned current = 0;
-
-	for (unsigned i = 0; i < world.count; i++) {
+	for (unsigned i = 0; i < world.count; i++)
 		check_disk(&world.machines[i]);
-		current += network_may_drop(&world.machines[i]) ||
-			   history_has(&world.machines[i].seen, acknowledged);
-	}
-	if (current <= world.count / 2)
-		finding("state %u was acknowledged, but only %u disks have it", acknowledged,
-			current);
+	check_majorities();
 	if (bucket_take_changed())
 		check_bucket();
 	(void)history_require("by the reported lag, the bucket", &in_bucket, world.uploaded);

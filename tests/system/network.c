@@ -98,6 +98,12 @@ void network_isolate(uint32_t node)
 		hub.ports[i].cut = i == node;
 }
 
+bool network_same_point(const struct machine *a, const struct machine *b)
+{
+	return cluster_config_compare(&states[a->node - 1].config, &states[b->node - 1].config) ==
+	       0;
+}
+
 bool network_may_drop(const struct machine *m)
 {
 	unsigned ahead = 0;

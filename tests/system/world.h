@@ -63,6 +63,7 @@ struct cluster *network_join(struct machine *m);
 void network_leave(const struct machine *m);
 /* Cuts off member NODE, and reconnects all others; 0 is no member. */
 void network_isolate(uint32_t node);
+bool network_same_point(const struct machine *a, const struct machine *b);
 /* Whether M may drop its recovery point: its disk is full, and a majority has a newer one. */
 bool network_may_drop(const struct machine *m);
 
