@@ -179,9 +179,10 @@ def a_store_that_has_lost_data_does_not_replace_its_backup():
             os.unlink(mnt / "junk")
             collect(mnt)
             mnt.kill9()
-        part = next(part for name in set(store.segments()) - set(segments_in(f"{backup}/wal"))
-                    for part in store.parts(name) if data[:64] in read(part))
-        flip(part, read(part).index(data[:64]))
+        for name in set(store.segments()) - set(segments_in(f"{backup}/wal")):
+            with open(part := store.parts(name)[0], "rb") as file:
+                if (at := file.read(MIB).find(data[:64])) >= 0:
+                    flip(part, at)
         store.fsck("--repair", ok=1)
         refused("backup", store, backup, says=["keeps its previous state", "'thesis'"])
         with restored(backup) as new:
