@@ -51,6 +51,7 @@ extern struct world world;
 
 /* machine.c */
 struct disk *machine_format(uint32_t node);
+const struct machine *machine_current(void); /* of the calling thread */
 void machine_boot(struct machine *m);
 void machine_cut_power(struct machine *m);
 /* Opens DISK as a command would. */
@@ -62,6 +63,7 @@ struct cluster *network_join(struct machine *m);
 void network_leave(const struct machine *m);
 /* Cuts off member NODE, and reconnects all others; 0 is no member. */
 void network_isolate(uint32_t node);
+bool network_same_point(const struct machine *a, const struct machine *b);
 /* Whether M may drop its recovery point: its disk is full, and a majority has a newer one. */
 bool network_may_drop(const struct machine *m);
 
@@ -87,7 +89,8 @@ struct disk *bucket_clone(uint64_t *ret_time_ms);
 uint64_t bucket_size(void);
 
 /* backup.c */
-void *backup_repeat(void *arg); /* a thread of the leader, like the workload's */
+void *backup_repeat(void *arg);          /* a thread of the leader, like the workload's */
+void backup_follower(struct machine *m); /* returns when the role changes */
 bool backup_take_changed(void);
 /* Returns a restored store and the oldest state allowed in it, or NULL if there is no backup. */
 struct disk *backup_restore(unsigned *ret_oldest);
