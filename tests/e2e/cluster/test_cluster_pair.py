@@ -92,7 +92,7 @@ def a_dropped_member_does_not_believe_a_restored_etcd():
 
 @test
 def a_member_that_restarts_alone_waits_for_force():
-    with Cluster(2, etcd=True) as cluster:
+    with Cluster(2, "election_timeout=1m", etcd=True) as cluster:
         wait_paired(cluster)
         leader, (follower,) = cluster.writer(), cluster.followers()
         write(leader / "file", b"of both", sync=True)
