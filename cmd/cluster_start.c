@@ -13,9 +13,11 @@
 #include "base/clock.h"
 #include "base/fd.h"
 #include "cluster/admin/bootstrap.h"
+#include "cluster/admin/peer_registry.h"
 #include "cmd/args.h"
 #include "cmd/cluster.h"
 #include "cmd/cluster_action.h"
+#include "cmd/etcd_args.h"
 #include "cmd/layout_args.h"
 #include "cmd/mount.h"
 #include "daemon/cover.h"
@@ -26,14 +28,17 @@
 #include "store/probe.h"
 #include "store/store.h"
 
-enum { OPTION_PEERS = 256, OPTION_SECRET_FILE };
-enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000 };
+enum { OPTION_PEERS = 256, OPTION_SECRET_FILE, OPTION_MEMBERS };
+enum { MEMBERS_DEFAULT = 3 };
+enum { PAUSE_MIN_MS = 50, PAUSE_MAX_MS = 1000, REMIND_MS = 60000, REGISTER_MS = 5000 };
 
 #define SCRATCH_SUFFIX ".bootstrap"
 
 struct start {
 	struct mount mount;
 	struct peer_list peers;
+	unsigned members; /* how many peers etcd must list; 0: --peers lists them */
+	struct etcd_settings etcd;
 	const char *listen, *address, *secret_file;
 	enum layout layout;
 	struct secret secret;
@@ -46,16 +51,20 @@ struct start {
 	uint64_t logged_ms, pause_ms;
 };
 
-static void check_arguments(const struct start *start, struct argp_state *state)
+static void check_arguments(struct start *start, struct argp_state *state)
 {
 	const struct options *options = &start->mount.options;
 	struct reterr err = {0};
 
-	if (start->peers.count == 0)
-		argp_error(state, "--peers is missing");
+	if (start->peers.count == 0 && !start->etcd.urls[0])
+		argp_error(state, "--peers or --etcd is missing");
+	if (start->peers.count > 0 && start->members)
+		argp_error(state, "--peers and --members exclude each other");
+	if (start->peers.count == 0 && !start->members)
+		start->members = MEMBERS_DEFAULT;
 	if (!start->secret_file)
 		argp_error(state, "--secret-file is missing");
-	if (start->address && peer_list_find(&start->peers, start->address) < 0)
+	if (start->address && !start->members && peer_list_find(&start->peers, start->address) < 0)
 		argp_error(state, "--address %s is not one of --peers", start->address);
 	if (options->read_only || options->remount)
 		argp_error(state, "ro and remount are options of `protofs mount`");
@@ -68,7 +77,13 @@ static error_t parse_start(int key, char *arg, struct argp_state *state)
 	struct start *start = state->input;
 	struct reterr err = {0};
 
+	if (etcd_args_parse(key, arg, state, &start->etcd))
+		return 0;
 	switch (key) {
+	case OPTION_MEMBERS:
+		start->members =
+			(unsigned)args_value(state, "--members", VALUE_COUNT, arg, 1, MEMBERS_MAX);
+		return 0;
 	case OPTION_PEERS:
 		if (peer_list_add(&start->peers, arg, &err) < 0)
 			argp_error(state, "--peers: %s", err.text);
@@ -134,11 +149,18 @@ static bool waits(struct start *start, int r, const struct reterr *why)
 
 static int choose_addresses(struct start *start, struct reterr *err)
 {
-	const int own = start->address ? peer_list_find(&start->peers, start->address)
-				       : peer_list_find_local(&start->peers, err);
-	if (own < 0)
-		return own;
-	const char *address = start->peers.addresses[own];
+	char host[HOST_NAME_MAX + 1] = "";
+	const char *address = start->address;
+
+	if (!address && start->members) {
+		(void)gethostname(host, sizeof(host) - 1);
+		address = host;
+	} else if (!address) {
+		const int own = peer_list_find_local(&start->peers, err);
+		if (own < 0)
+			return own;
+		address = start->peers.addresses[own];
+	}
 	int r = membership_set_addresses(start->listen ? start->listen : address, address,
 					 &start->addresses, err);
 	return r == -ENOENT ? -EAGAIN : r; /* DNS may learn a new container's name late */
@@ -170,37 +192,69 @@ static int found(const struct start *start, struct membership *ret, struct reter
 	struct uuid store;
 
 	*ret = (struct membership){.identity = start->addresses, .settings.max = UINT16_MAX};
-	int r = check_bucket(settings, err);
+	int r = etcd_args_check(&start->etcd, err);
+	if (r == 0)
+		r = check_bucket(settings, err);
 	if (r == 0)
 		r = layout_new_uuid(start->layout, &store);
 	if (r == 0)
 		r = membership_found(&store, 1, ENGINE_BLOCK_SIZE_DEFAULT, ret, err);
+	ret->state.config.etcd = start->etcd;
 	return r == 0 && settings->cloud ? settings_print(settings, &ret->settings) : r;
+}
+
+/* Registers this peer in etcd. A new list ends *BOOTSTRAP, which vouches for the old one. */
+static int refresh_peers(struct start *start, struct bootstrap **bootstrap, struct reterr *err)
+{
+	struct peer_list peers;
+
+	int r = peer_registry_add(&start->etcd, &start->secret, start->addresses.address, &peers,
+				  err);
+	if (r < 0 || peer_list_equal(&peers, &start->peers))
+		return r;
+	bootstrap_close(*bootstrap);
+	*bootstrap = NULL;
+	start->peers = peers;
+	return 0;
+}
+
+/* One attempt, which opens *BOOTSTRAP if it is NULL. Returns as bootstrap_step(). */
+static int attempt(struct start *start, struct bootstrap **bootstrap, struct membership *ret,
+		   struct reterr *err)
+{
+	const struct bootstrap_options options = {.secret = &start->secret,
+						  .peers = &start->peers,
+						  .peers_min = start->members,
+						  .addresses = &start->addresses,
+						  .scratch = start->scratch};
+
+	int r = start->members ? refresh_peers(start, bootstrap, err) : 0;
+	if (r == 0 && !*bootstrap)
+		r = bootstrap_open(&options, bootstrap, err);
+	if (r == 0)
+		r = bootstrap_step(*bootstrap, ret, err);
+	if (r != BOOTSTRAP_FOUNDER)
+		return r;
+	r = found(start, ret, err);
+	return r < 0 ? r : BOOTSTRAP_FOUNDER;
 }
 
 /* Returns the outcome, and the membership in RET. */
 static int await_membership(struct start *start, struct membership *ret, struct reterr *err)
 {
-	const struct bootstrap_options options = {.secret = &start->secret,
-						  .peers = &start->peers,
-						  .addresses = &start->addresses,
-						  .scratch = start->scratch};
 	struct bootstrap *bootstrap = NULL;
-	int r, outcome = 0;
+	int r;
 
 	do
 		r = choose_addresses(start, err);
 	while (waits(start, r, err));
-	if (r == 0)
-		r = bootstrap_open(&options, &bootstrap, err);
 	if (r < 0)
 		return r;
-	do {
-		outcome = bootstrap_step(bootstrap, ret, err);
-		r = outcome == BOOTSTRAP_FOUNDER ? found(start, ret, err) : outcome;
-	} while (waits(start, r, err));
+	do
+		r = attempt(start, &bootstrap, ret, err);
+	while (waits(start, r, err));
 	bootstrap_close(bootstrap);
-	return r < 0 ? r : outcome;
+	return r;
 }
 
 /* Creates, locks and empties the scratch directory. Returns the descriptor that holds the lock. */
@@ -302,14 +356,37 @@ static int prepare_mountpoint(struct mount *mount, struct reterr *err)
 	return 0;
 }
 
+/* etcd may have lost the list of peers, or the secret may be new. A member runs without it, too. */
+static void register_again(struct start *start)
+{
+	const uint64_t until_ms = clock_now_ms() + REGISTER_MS;
+	const char *store = start->mount.slots[0];
+	struct reterr err = {0};
+	struct identity identity;
+	int r = -EAGAIN;
+
+	if (identity_read(store, &identity, NULL) < 0)
+		return; /* the mount reports it */
+	/* Each of the other members can win the compare-and-swap once. */
+	for (unsigned i = 0; r == -EAGAIN && i < MEMBERS_MAX && clock_now_ms() < until_ms; i++)
+		r = peer_registry_add(&start->etcd, &start->secret, identity.address, &start->peers,
+				      &err);
+	if (r < 0)
+		log_warning("cannot check that etcd lists '%s' as a peer: %s", store, err.text);
+}
+
 static int prepare(struct start *start, struct reterr *err)
 {
 	int r = secret_read(start->secret_file, &start->secret, err);
 	if (r == 0)
 		r = prepare_mountpoint(&start->mount, err);
-	if (r == 0 && !identity_exists(start->mount.slots[0]))
-		r = make_store(start, err);
-	return r;
+	if (r < 0)
+		return r;
+	if (!identity_exists(start->mount.slots[0]))
+		return make_store(start, err);
+	if (start->members)
+		register_again(start);
+	return 0;
 }
 
 int cluster_start(int argc, char **argv)
@@ -317,10 +394,15 @@ int cluster_start(int argc, char **argv)
 	static const struct argp_option own[] = {
 		{"peers", OPTION_PEERS, "HOST:PORT,...", 0,
 		 "The addresses of all members, including this one", 0},
+		ETCD_OPTIONS,
+		{"members", OPTION_MEMBERS, "N", 0,
+		 "Without --peers: how many must register in etcd to found a cluster (default 3)",
+		 0},
 		{"secret-file", OPTION_SECRET_FILE, "FILE", 0,
 		 "At least 32 random characters, the same on all members", 0},
 		{"address", 'a', "HOST:PORT", 0,
-		 "Which peer this is (default: the one with an address of this machine)", 0},
+		 "Which peer this is (default: the one with an address of this machine, or without --peers the host name)",
+		 0},
 		{"listen", 'l', "HOST:PORT", 0, "Address to listen on, if it differs", 0},
 		LAYOUT_OPTION,
 		{NULL, 'o', "OPTION,...", 0, "Mount options, as below without the dashes", 0},

@@ -213,6 +213,9 @@ static int check_founder(const struct bootstrap *bootstrap, const struct round *
 		return reterr_set(err, -EAGAIN,
 				  "there was a cluster, and now all peers are blank. To found an "
 				  "empty one, start this member again");
+	if (bootstrap->options.peers->count < bootstrap->options.peers_min)
+		return reterr_set(err, -EAGAIN, "only %u of %u members have registered in etcd",
+				  bootstrap->options.peers->count, bootstrap->options.peers_min);
 	if (strcmp(first, bootstrap->options.addresses->address) != 0)
 		return reterr_set(err, -EAGAIN, "all peers are blank, and %s founds the cluster",
 				  first);

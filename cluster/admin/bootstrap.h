@@ -28,6 +28,7 @@ struct bootstrap;
 struct bootstrap_options {
 	const struct secret *secret;
 	const struct peer_list *peers;    /* includes this one */
+	unsigned peers_min;               /* a shorter list is incomplete, and founds nothing */
 	const struct identity *addresses; /* of this peer */
 	const char *scratch;              /* an empty directory, for a temporary certificate */
 };

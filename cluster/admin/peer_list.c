@@ -58,6 +58,14 @@ int peer_list_add(struct peer_list *list, const char *text, struct reterr *err)
 	}
 }
 
+bool peer_list_equal(const struct peer_list *a, const struct peer_list *b)
+{
+	for (unsigned i = 0; a->count == b->count && i < a->count; i++)
+		if (strcmp(a->addresses[i], b->addresses[i]) != 0)
+			return false;
+	return a->count == b->count;
+}
+
 int peer_list_find(const struct peer_list *list, const char *address)
 {
 	char wanted[MEMBER_ADDRESS_MAX + 1];

@@ -2,6 +2,8 @@
 #ifndef PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 #define PROTOFS_CLUSTER_ADMIN_PEER_LIST_H
 
+#include <stdbool.h>
+
 #include "base/attr.h"
 #include "base/reterr.h"
 #include "cluster/consensus/config.h"
@@ -14,6 +16,7 @@ struct peer_list {
 
 /* Adds the comma-separated HOST[:PORT] of TEXT. -EINVAL: malformed, repeated or too many. */
 MUST_CHECK int peer_list_add(struct peer_list *list, const char *text, struct reterr *err);
+bool peer_list_equal(const struct peer_list *a, const struct peer_list *b);
 /* The index of HOST[:PORT], or -ENOENT. */
 int peer_list_find(const struct peer_list *list, const char *address);
 /*

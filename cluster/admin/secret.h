@@ -23,7 +23,7 @@ struct secret {
 };
 
 /* A proof made for one purpose is worthless for another. The values are part of the protocol. */
-enum secret_purpose { SECRET_ASK = 1, SECRET_ANSWER, SECRET_PEERS, SECRET_ENROLL };
+enum secret_purpose { SECRET_ASK = 1, SECRET_ANSWER, SECRET_PEERS, SECRET_ENROLL, SECRET_REGISTRY };
 
 /* Ignores a byte order mark and surrounding whitespace. -EINVAL: too short; or as open(2). */
 MUST_CHECK int secret_read(const char *path, struct secret *ret, struct reterr *err);

@@ -308,7 +308,7 @@ options of *THE CLOUD*.
 The members of a cluster replicate one store, and *fsync* waits for a majority. All members read files and write atoms and roots;
 only the leader changes files. Mounts survive a failover, but files that were open for writing must be reopened.
 
-## protofs cluster start STORE MNT --peers HOST:PORT,... --secret-file FILE
+## protofs cluster start STORE MNT --peers HOST:PORT,...|--etcd URLS --secret-file FILE
 
 Runs a member in the foreground, with the options of *mount*. The command is the same on every member and at every start. If
 _STORE_ is missing or empty, it joins the cluster of its peers as a learner, and replaces the member that had its address. A
@@ -319,12 +319,16 @@ read-only tmpfs, which stays until *umount*(8) removes it.
 *--peers* _HOST:PORT_,...
 	The advertised addresses of all members, in any order. The port defaults to 7420.
 
+*--etcd* _URLS_, *--members* _N_
+	Found the cluster with etcd as its coordinator, with the options of *create*. Without *--peers*, the members also find each
+	other there, and _N_ (default 3) must have registered before a cluster is founded.
+
 *--secret-file* _FILE_
 	At least 32 random characters, the same on all members. The secret grants access to all data.
 
 *-a*, *--address* _HOST:PORT_, *-l*, *--listen* _HOST:PORT_
-	Which peer this is (default: the one with an address of this machine), and where it listens if that differs. Like
-	*--layout*, they apply only when the store is made.
+	Which peer this is (default: the one with an address of this machine; without *--peers*, the host name), and where it
+	listens if that differs. Like *--layout*, they apply only when the store is made.
 
 ## protofs cluster create STORE
 

@@ -3,6 +3,7 @@
 import glob
 
 from cluster_lib import *
+from etcd_server import Etcd
 
 
 class Peer:
@@ -146,6 +147,29 @@ def blank_peers_do_not_outvote_the_last_copy():
 
 
 @test
+def peers_find_each_other_in_etcd_and_found_nothing_when_it_forgets_them():
+    need_full_run("etcd")
+    with Etcd(tls=True) as etcd, Peers() as peers:
+        a, b, c = peers.all
+        peers.finds = etcd.options
+        a.start()
+        b.start()
+        a.waits("only 2 of 3")
+        c.start()
+        ids = peers.wait_voters()
+        check_in(etcd.urls, protofs("cluster", "coordinator", b.mnt).out, "the coordinator")
+        peers.write("kept")
+        a.lose_disk()
+        etcd.wipe()
+        a.start()
+        a.waits("only 1 of 3")
+        b.stop()
+        b.start()
+        peers.wait_voters(without=ids[:1])
+        peers.wait_shown("kept")
+
+
+@test
 def a_peer_with_another_secret_or_list_is_told_so():
     with Peers(2) as peers:
         a, b = peers.all
@@ -224,6 +248,7 @@ def wrong_use_makes_no_store():
         write(f"{peers.base}/short", b"password\n")
         for flags, code, text in (
                 (secret, 2, "--peers"),
+                ([*secret, *peers.finds, "--members", "2"], 2, "exclude"),
                 (peers.finds, 2, "--secret-file"),
                 ([*secret, "--peers", f"{a.address},{a.address}"], 2, "twice"),
                 ([*secret, "--peers", f"{a.address},"], 2, "no member can be reached"),

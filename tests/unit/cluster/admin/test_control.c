@@ -8,6 +8,7 @@
 
 #include "base/fd.h"
 #include "cluster/admin/control_client.h"
+#include "cluster/admin/discovery.h"
 #include "cluster/admin/membership.h"
 #include "cluster/transport/address.h"
 #include "tests/lib/temp_dir.h"
@@ -59,10 +60,12 @@ struct slice cluster_settings(const struct cluster *cluster)
 	return (struct slice){.size = 0};
 }
 
+static const struct secret shared = {{1}}, other = {{2}};
+
+/* Only the first member has one. */
 const struct secret *cluster_secret(const struct cluster *cluster)
 {
-	(void)cluster;
-	return NULL;
+	return cluster->identity.node == 1 ? &shared : NULL;
 }
 
 int cluster_add(struct cluster *cluster, const struct member *member, struct cluster_config *ret,
@@ -231,6 +234,47 @@ START_TEST(a_status_of_an_older_or_newer_version_is_understood)
 	ck_assert_int_eq(control_read_status(members_slice(&bytes), &status), 0);
 	ck_assert_uint_eq(status.version.protocol, 7);
 	ck_assert_str_eq(status.version.program, "1.2");
+}
+END_TEST
+
+static int enroll(const struct secret *secret, enum secret_purpose purpose,
+		  struct join_token *token, struct membership *ret)
+{
+	const struct uuid store = {{9}};
+	const struct slice proven = {.data = store.bytes, .size = sizeof(store.bytes)};
+	struct reterr err = {0};
+
+	ck_assert_int_eq(secret_prove(secret, purpose, proven, token->secret), 0);
+	*ret = (struct membership){.identity = {.listen = "127.0.0.1:0", .address = "c:1"}};
+	return membership_enroll(token, &store, ret, &err);
+}
+
+START_TEST(only_the_secret_replaces_a_member)
+{
+	CLEANUP(membership_done) struct membership first = {0};
+	CLEANUP(membership_done) struct membership second = {0};
+	CLEANUP(buf_done) struct buf answer = {0};
+	const struct control_request replace = {.type = CONTROL_REPLACE, .address = "c:1"};
+	struct discovery found = {0};
+	struct join_token token = {0};
+	struct reterr err = {0};
+
+	(void)strcpy(token.address, clusters[0].identity.address);
+	ck_assert_int_eq(discovery_ask(&other, token.address, &found, &err), -EACCES);
+	ck_assert_int_eq(discovery_ask(&shared, clusters[1].identity.address, &found, &err),
+			 -EACCES);
+	ck_assert_int_eq(discovery_ask(&shared, token.address, &found, &err), 0);
+	ck_assert(found.is_member);
+	memcpy(token.fingerprint, found.fingerprint, sizeof(token.fingerprint));
+
+	ck_assert_int_eq(enroll(&other, SECRET_ENROLL, &token, &first), -EACCES);
+	/* This proof is sent to peers that are not yet authenticated. */
+	ck_assert_int_eq(enroll(&shared, SECRET_ASK, &token, &first), -EACCES);
+	ck_assert_int_eq(control_join(&token, &replace, &answer, &err), -EACCES);
+	ck_assert_int_eq(enroll(&shared, SECRET_ENROLL, &token, &first), 0);
+	ck_assert_int_eq(enroll(&shared, SECRET_ENROLL, &token, &second), 0);
+	ck_assert_uint_eq(second.identity.node, 4);
+	ck_assert_uint_eq(second.state.config.count, 3);
 }
 END_TEST
 
@@ -406,6 +450,7 @@ int main(void)
 	tcase_add_test(tcase, every_member_tells_its_status);
 	tcase_add_test(tcase, a_status_of_an_older_or_newer_version_is_understood);
 	tcase_add_test(tcase, a_word_makes_one_member);
+	tcase_add_test(tcase, only_the_secret_replaces_a_member);
 	tcase_add_test(tcase, another_member_answers);
 	tcase_add_test(tcase, a_word_ends);
 	tcase_add_test(tcase, a_word_that_could_not_be_used_stays_good);
