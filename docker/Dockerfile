@@ -1,35 +1,49 @@
 # protofs in a container. FUSE needs the device and the right to mount:
 #
 #   docker build -f docker/Dockerfile -t protofs .
-#   docker run --rm -v protofs-data:/var/lib/protofs protofs init /var/lib/protofs/demo
-#   docker run --rm --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined \
-#       -v protofs-data:/var/lib/protofs \
-#       --mount type=bind,source=/srv,target=/srv,bind-propagation=rshared \
-#       protofs mount /var/lib/protofs/demo /srv/demo -f -o allow_other
+#   docker run --rm --volume demo:/var/lib/protofs protofs init /var/lib/protofs/store
+#   docker run --detach --name demo --read-only --volume demo:/var/lib/protofs \
+#       --device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined \
+#       protofs mount /var/lib/protofs/store /srv/data --foreground
+#   docker exec demo sh -c 'echo hi > /srv/data/hello.txt'
+#   docker stop -t 300 demo
 #
-# With rshared the host sees the mount; without it only this container does. Stop the container with
-# `docker stop --time 300`: it unmounts and writes what is pending. Docker's default seccomp profile
-# refuses io_uring; protofs then commits from two threads (`protofs status` says which).
+# With --read-only, a write fails until the store is mounted. docs/guide/containers.md says more.
 
-FROM debian:bookworm-slim AS build
+ARG BASE=debian:bookworm-slim
+
+FROM $BASE AS build
 WORKDIR /src
-# deps first, so that a change of the sources does not install them again
+# The tools first, so that a change of the sources does not install them again.
 COPY dev ./
 COPY scripts/lib scripts/lib
-RUN ./dev deps build && rm -rf /var/lib/apt/lists/*
+RUN ./dev deps package
 COPY . .
-RUN ./dev build release \
-	&& DESTDIR=/out cmake --install build/release --prefix /usr --strip --component protofs
+RUN cmake --preset release -DBUILD_TESTING=OFF -DPROTOFS_WERROR=OFF \
+	&& cmake --build build/release --target protofs man \
+	&& cd build/release && cpack -D CPACK_COMPONENTS_ALL=protofs
 
-FROM debian:bookworm-slim
+# The package names the libraries that it needs on this base.
+FROM $BASE AS protofs
+COPY --from=build /src/build/release/packages/protofs_*.deb /tmp/
 RUN apt-get update \
-	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-		ca-certificates fuse3 libcurl4 libexpat1 libfuse3-3 libinih1 libmicrohttpd12 libssl3 \
-		libmount1 liburing2 libxxhash0 libyajl2 \
-	&& rm -rf /var/lib/apt/lists/* \
-	&& mkdir -p /var/lib/protofs
-COPY --from=build /out/ /
-VOLUME /var/lib/protofs
-STOPSIGNAL SIGTERM
-ENTRYPOINT ["/usr/bin/protofs"]
+	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends /tmp/protofs_*.deb ca-certificates openssl \
+	&& rm -rf /tmp/protofs_*.deb /var/lib/apt/lists/*
+RUN mkdir -p /srv/data /var/lib/protofs
+COPY docker/healthy.sh docker/setup.sh /usr/local/bin/
+ENTRYPOINT ["protofs"]
 CMD ["--help"]
+
+# The application of the compose files. Its user has a fixed id, because the data outlives the image.
+FROM protofs AS postgres
+RUN groupadd --gid 999 postgres && useradd --system --uid 999 --gid 999 --home-dir /var/lib/postgresql postgres \
+	&& mkdir -p /etc/postgresql-common/createcluster.d \
+	&& echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/none.conf \
+	&& apt-get update \
+	&& DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends postgresql \
+	&& rm -rf /var/lib/apt/lists/*
+COPY docker/postgres.sh /usr/local/bin/
+
+# The default target.
+FROM protofs
+VOLUME /var/lib/protofs

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The health check of compose.yaml: prints the body of /healthz, and exits with 0 if the mount is usable.
+# The health check of a member: prints the body of /healthz, and exits with 0 if the mount is usable.
 # The image has no HTTP client, so this uses /dev/tcp.
 set -euo pipefail
 

@@ -14,9 +14,10 @@ declare -A installed_groups=(
 		openssl"
 	[disks]="e2fsprogs xfsprogs btrfs-progs"
 	[network]="iproute2 nftables"
+	[containers]="@network @ceph @etcd @postgres curl docker-compose python3-yaml"
 	[torture]="@test @disks @network @fuzz @ceph @etcd @postgres user-mode-linux dmsetup fio stress-ng restic borgbackup
 		gnuplot-nox"
-	[full]="@torture @swift @haproxy chromium abigail-tools"
+	[full]="@torture @containers @swift @haproxy chromium abigail-tools"
 	[fuzz]="clang libclang-rt-dev"
 	[lint]="clang-format clang-tidy cppcheck shellcheck flake8 mypy jq"
 	[bench]="git rsync"

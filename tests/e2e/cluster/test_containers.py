@@ -1,89 +1,140 @@
 #!/usr/bin/python3
-"""The scripts of docker/compose.yaml, each member in a network namespace of its own. No container engine takes part."""
-from lan import *
+"""The Dockerfile's example and the compose files, in namespaces or with the engine that COMPOSE names: see lib/containers.py."""
+from containers import *
 
-DOCKER = os.path.join(CHECKOUT, "docker")
-
-
-class Service:
-    """Runs the entrypoint that compose.yaml has for NAME, with an address instead of its host name."""
-
-    def __init__(self, lan, base, name):
-        self.lan, self.mnt, self.log = lan, f"{base}/{name}.mnt", f"{base}/{name}.log"
-        found = re.search(rf'entrypoint: \[/scripts/(\S+), "{name}:\d+", (.*)\]', read_text(f"{DOCKER}/compose.yaml"))
-        self.command = [f"{DOCKER}/{found[1]}", lan.attach(self)[0], *found[2].split(", ")]
-        self.env = {**os.environ, "STORE": f"{base}/{name}", "MOUNTPOINT": self.mnt, "WORDS": f"{base}/words",
-                    "PATH": f"{os.path.dirname(PROTOFS)}:{os.environ['PATH']}"}
-        self.process = None
-
-    def up(self):
-        with self.lan.inside(self), open(self.log, "ab") as log:
-            self.process = subprocess.Popen(self.command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            start_new_session=True, preexec_fn=die_with_parent)
-
-    def kill(self):
-        """The mount goes with its container."""
-        if self.process:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(self.process.pid, signal.SIGKILL)
-            self.process.wait(PATIENCE)
-            self.process = None
-            run(["umount", "-l", self.mnt], ok=None)
-
-    def health(self):
-        check(self.process.poll() is None, f"{self.command} has ended: {read_text(self.log)}")
-        with self.lan.inside(self):
-            return run([f"{DOCKER}/healthy.sh"], ok=None)
-
-    def writes(self, name):
-        with contextlib.suppress(OSError):
-            write(f"{self.mnt}/{name}", b"hi\n", sync=True)
-            return True
-        return False
+MEMBERS = ["a", "b", "c"]
+APPS = [f"app-{member}" for member in MEMBERS]
+MNT = "/srv/data"
 
 
-def wait_healthy(services):
-    wait_for(lambda: all(service.health().code == 0 for service in services), "all are healthy", interval=0.2)
+def until(condition, what):
+    return wait_for(condition, what, interval=0.3)
 
 
-def write_for_all(services, name):
-    wait_for(lambda: any(service.writes(name) for service in services), f"a member writes {name}")
-    wait_shown(services, name)
+def state(compose, member):
+    done = compose.exec(member, "cat", f"{MNT}/.ctl/stats.json", ok=None)
+    return json.loads(done.out)["cluster"] if done.code == 0 else {}
 
 
-def wait_shown(services, name):
-    def shows(service):
-        with contextlib.suppress(FileNotFoundError):
-            return read(f"{service.mnt}/{name}") == b"hi\n"
-    wait_for(lambda: all(map(shows, services)), f"all show {name}")
+def wait_whole(compose):
+    """Until all members are healthy voters of one cluster. Returns the leader, and the id of each member."""
+    def whole():
+        states = {member: state(compose, member) for member in MEMBERS}
+        ids = {member: states[member].get("node") for member in MEMBERS}
+        leaders = [member for member in MEMBERS if ids[member] and all(one.get("writer") == ids[member] for one in states.values())]
+        voters = [{member["node"] for member in one.get("members", ()) if member["votes"]} for one in states.values()]
+        if leaders and all(seen == set(ids.values()) for seen in voters) and all(compose.health(one).code == 0 for one in MEMBERS):
+            return leaders[0], ids
+        return None
+    return until(whole, "all members are healthy, and vote")
 
 
-def all_vote(service):
-    return [member["votes"] for member in stats(service.mnt)["cluster"]["members"]] == [True] * 3
+class Database:
+    """Commits rows, and checks each time that the earlier ones are there."""
+
+    def __init__(self, compose):
+        self.compose, self.rows = compose, []
+
+    def commit(self, row):
+        self.rows.append(row)
+        script = ["create table if not exists rows (name text primary key)", f"insert into rows values ('{row}') on conflict do nothing",
+                  "select name from rows"]
+        command = ["psql", "-qAt", "-v", "ON_ERROR_STOP=1", *(f"--command={sql}" for sql in script)]
+        found = until(lambda: self.compose.exec(APPS[0], *command, ok=None).out, f"PostgreSQL commits {row!r}")
+        check_eq(sorted(found.splitlines()), sorted(self.rows), "the rows")
+
+    def wait_only_on(self, members):
+        def servers():
+            return [app for app in APPS if self.compose.exec(APPS[0], "psql", "-h", app, "-c", "select", ok=None).code == 0]
+        until(lambda: servers() in ([f"app-{member}"] for member in members), f"one server runs, on one of {members}")
+
+
+def survive_faults(compose):
+    database = Database(compose)
+    compose.up()
+    leader, _ = wait_whole(compose)
+    database.commit("at first")
+    database.wait_only_on(MEMBERS)
+
+    compose.kill(leader)
+    check(compose.exec(f"app-{leader}", "touch", f"{MNT}/lost", ok=None).code != 0, "a write below a dead mount has succeeded")
+    database.commit("after a killed leader")
+    compose.up(leader)
+    leader, _ = wait_whole(compose)
+
+    compose.disconnect(leader)
+    until(lambda: compose.health(leader).code != 0, "a member that is cut off is not healthy")
+    check_in("a:7420", compose.exec(leader, "protofs", "cluster", "status", MNT, ok=None).out, "the status of a member that is cut off")
+    database.wait_only_on(set(MEMBERS) - {leader})
+    database.commit("after a cut network")
+    compose.connect(leader)
+    _, ids = wait_whole(compose)
+
+    for member in "a", "b":  # the founder, and one that has joined
+        compose.kill(member)
+        compose.remove_volume(member, next(one.source for one in volumes_of(compose.services[member]) if one.target == "/var/lib/protofs"))
+        compose.up(member)
+        _, new = wait_whole(compose)
+        check(new[member] > max(ids.values()), f"{member} has not joined as a new member: {ids}, then {new}")
+        ids = new
+        database.commit(f"after {member} lost its volume")
+
+    for name in *APPS, *MEMBERS:
+        check_eq(compose.stop(name), 0, f"the exit code of {name}")
+    return database, ids
+
+
+def restart(compose, database, ids):
+    compose.up()
+    check_eq(wait_whole(compose)[1], ids, "the ids after a restart")
+    database.commit("after a restart of all")
+    database.wait_only_on(MEMBERS)
+    for member in MEMBERS:
+        check_output(compose.logs(member), member)
 
 
 @test
-def the_commands_at_the_top_of_the_file_work():
-    lan = Lan()
-    with temporary_dir() as base, contextlib.ExitStack() as stack:
-        os.mkdir(f"{base}/words")
-        a, b, c = services = [Service(lan, base, name) for name in "abc"]
-        for service in services:
-            stack.callback(service.kill)
-            service.up()
-        wait_healthy(services)
-        wait_for(lambda: all(map(all_vote, services)), "all know that all vote")
-        write_for_all(services, "hello.txt")
-        a.kill()
-        write_for_all([b, c], "without a")
-        a.up()
-        wait_healthy(services)
-        wait_shown(services, "without a")
+def the_example_of_the_dockerfile_works():
+    header = read_text(f"{DOCKER}/Dockerfile").replace("\\\n#", "")
+    commands = [shlex.split(line) for line in re.findall(r"^#   docker (.*)", header, re.MULTILINE)]
+    check_eq([command[0] for command in commands], ["build", "run", "run", "exec", "stop"], "the example")
+    with project() as engine:
+        for command in commands[:3]:
+            engine.docker(*command)
+        until(lambda: engine.docker(*commands[3], ok=None).code == 0, "the write succeeds")
+        engine.docker("exec", "demo", "test", "-s", f"{MNT}/hello.txt", "-a", "-e", f"{MNT}/.ctl")
+        engine.docker(*commands[4])
 
-        a.kill()
-        b.kill()
-        wait_for(lambda: (health := c.health()).code != 0 and "protofs cluster status" in health.out,
-                 "a member without a majority says that it is not healthy", interval=0.2)
+
+@test
+def a_member_that_waits_takes_no_write_and_stops_at_once():
+    with project("compose.plain.yaml") as compose:
+        compose.up("a")
+        until(lambda: "waits to join" in compose.logs("a"), "a waits for its peers")
+        check(compose.health("a").code != 0, "a member without a cluster is healthy")
+        check_in("Read-only file system", compose.exec("a", "touch", f"{MNT}/early", ok=1).err, "a write in the container")
+        check_errno(errno.EROFS, "a write on the host", write, f"{compose.env['MOUNTS']}/a/data/early", b"x")
+        with prompt("the stop"):
+            check_eq(compose.stop("a"), 0, "the exit code")
+
+
+@test
+def the_plain_file_keeps_every_commit():
+    with project("compose.plain.yaml") as compose:
+        restart(compose, *survive_faults(compose))
+
+
+@test
+def the_file_with_etcd_and_s3_keeps_every_commit():
+    with project("compose.yaml") as compose:
+        database, ids = survive_faults(compose)
+        check_eq(compose.stop("s3"), 0, "the exit code of s3")
+        compose.stop("etcd")  # it ends by the signal
+        restart(compose, database, ids)
+        until(lambda: all(compose.health(name).code == 0 for name in ("etcd", "s3")), "etcd and S3 are healthy")
+        leader, _ = wait_whole(compose)
+        check_in("https://etcd:2379", compose.exec(leader, "protofs", "cluster", "coordinator", MNT).out, "the coordinator")
+        compose.exec(leader, "protofs", "flush", MNT)
 
 
 main()
