@@ -104,7 +104,7 @@ def a_follower_refuses_changes_and_says_who_writes():
         check_in("protofs_cluster_writes 1", read_text(writer / ".ctl/metrics"), "the writer's metrics")
 
 
-@with_both_coordinators
+@test
 def when_the_writer_dies_another_one_goes_on():
     with Cluster() as cluster, Work(cluster) as work:
         for _ in range(2):
@@ -173,7 +173,7 @@ def an_fsync_waits_for_a_majority_though_the_own_disk_has_the_bytes():
             check(not waiting.is_alive(), "an fsync goes on waiting though the majority is back")
 
 
-@with_both_coordinators
+@test
 def a_writer_that_is_cut_off_acknowledges_nothing():
     with Cluster(network=True) as cluster:
         old = cluster.writer()

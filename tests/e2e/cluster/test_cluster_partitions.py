@@ -58,7 +58,7 @@ def packets_that_are_refused():
     each_shape(Lan(rejects=True))
 
 
-@test
+@with_both_coordinators
 def two_members_that_only_the_third_can_reach():
     with Cluster(network=Lan()) as cluster, Work(cluster) as work:
         cluster.network.blocked = both_ways([cluster.writer()], cluster.followers()[:1])
