@@ -415,7 +415,7 @@ Runs _COMMAND_ whenever the member at _MNT_ leads; a writable mount outside a cl
 root or as the owner of the mount. It waits while _MNT_ is not mounted. _COMMAND_ must stay in the foreground.
 
 _COMMAND_ is stopped before a leadership transfer, and before the daemon exits on a signal. It is killed, with all its descendants,
-when the member is deposed, or when the daemon or *protofs run* dies. Until they have all ended, the member accepts no change as a
+when the member is deposed or its disk is too full for a clean stop, or when the daemon or *protofs run* dies. Until they have all ended, the member accepts no change as a
 leader again. If _COMMAND_ fails, it is restarted after 1 to 8 seconds.
 
 SIGTERM, SIGINT and SIGQUIT stop _COMMAND_ and end *protofs run*; SIGHUP, SIGUSR1 and SIGUSR2 are passed on. The exit status is 0

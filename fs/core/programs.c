@@ -4,10 +4,12 @@
 #include <errno.h>
 
 #include "base/clock.h"
+#include "engine/engine.h"
 #include "fs/core/core.h"
 #include "fs/fuse/worker_pool.h"
 #include "process/run_lock.h"
 #include "status/members.h"
+#include "tree/tree.h"
 
 /* If this daemon can never test the lock, the supervisors were told so (ctl/run.c). */
 static bool may_be_locked(const char *mountpoint)
@@ -86,6 +88,15 @@ static enum standing standing_of(const struct fs *fs)
 	return status.majority ? LEADS : LEADS_WITHOUT_QUORUM;
 }
 
+/* A clean stop needs fsync. On a full disk it would wait for garbage collection, and then fail. */
+static bool can_stop_cleanly(struct fs *fs)
+{
+	if (standing_of(fs) != LEADS)
+		return false;
+	return !fs->options.cluster ||
+	       !(engine_disk_is_full(fs->engine) || tree_is_full(fs_state(fs, FS_MODULE_TREE)));
+}
+
 bool fs_is_stopping(const struct fs *fs)
 {
 	return workers_are_stopping(fs->workers);
@@ -121,16 +132,14 @@ void programs_remove(struct programs *programs, uint64_t ticket)
 
 enum run_order programs_order(struct fs *fs, uint64_t ticket)
 {
-	const enum standing standing = standing_of(fs);
-
 	pthread_mutex_lock(&fs->programs.lock);
 	const bool is_current = ticket == fs->programs.role;
 	pthread_mutex_unlock(&fs->programs.lock);
-	if (!is_current || standing == FOLLOWS)
+	if (!is_current || standing_of(fs) == FOLLOWS)
 		return RUN_ORDER_KILL;
 	if (!fs_is_stopping(fs))
 		return RUN_ORDER_RUN;
-	return standing == LEADS ? RUN_ORDER_STOP : RUN_ORDER_KILL; /* a clean stop needs fsync */
+	return can_stop_cleanly(fs) ? RUN_ORDER_STOP : RUN_ORDER_KILL;
 }
 
 bool programs_delay_stop(struct fs *fs)
@@ -143,5 +152,5 @@ bool programs_delay_stop(struct fs *fs)
 		programs->stop_until_ms = now_ms + RUN_STOP_WAIT_MS;
 	const bool waits = programs->current > 0 && now_ms < programs->stop_until_ms;
 	pthread_mutex_unlock(&programs->lock);
-	return waits && standing_of(fs) == LEADS;
+	return waits && can_stop_cleanly(fs);
 }
