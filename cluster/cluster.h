@@ -82,7 +82,7 @@ MUST_CHECK int cluster_commit_point(struct cluster *cluster, const struct remote
 				    struct reterr *err);
 /* The newest root that is known to be committed. UINT64_MAX: all are, or the leader is too old. */
 uint64_t cluster_visible_root(struct cluster *cluster);
-/* Leader: waits until its newest root is committed, for one election timeout at most. */
+/* Leader: waits until its newest root is committed, for 5 s at most. */
 void cluster_await_root(struct cluster *cluster);
 /* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
 struct remote_reader *cluster_peer_reader(struct cluster *cluster);

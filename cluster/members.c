@@ -9,7 +9,7 @@
 
 enum {
 	COMMIT_MS = 30000, /* for a majority to take a change */
-	ANSWER_MS = 3000,  /* for the members that would be left after a removal to reply */
+	ANSWER_MS = 5000,  /* for the members that would be left after a removal to reply */
 };
 
 /* ---- Status ---------------------------------------------------------------------------------- */

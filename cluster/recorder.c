@@ -9,7 +9,7 @@
 #include "cluster/commit_file.h"
 #include "cluster/running.h"
 
-enum { FLUSH_MS = 1000, POLL_MS = 100 };
+enum { FLUSH_MS = 1000, POLL_MS = 100, AWAIT_MS = 5000 };
 
 /* ---- Saving ---------------------------------------------------------------------------------- */
 
@@ -133,7 +133,7 @@ uint64_t cluster_visible_root(struct cluster *cluster)
 uint64_t recorder_await_root(struct cluster *cluster)
 {
 	struct core *core = &cluster->core;
-	const uint64_t until_ms = clock_now_ms() + core->election_ms;
+	const uint64_t until_ms = clock_now_ms() + AWAIT_MS;
 	struct source_root root = {.seq = 0};
 
 	if (cluster->source)

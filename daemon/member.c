@@ -42,6 +42,7 @@ struct self {
 	_Atomic(struct engine *) leader; /* the engine, while this member leads */
 	atomic_bool disk_failed;         /* in the current role */
 	unsigned disk_failures;
+	_Atomic(uint64_t) root_floor;   /* see visible_root(); in the current role */
 	uint32_t number_last;           /* highest segment number exposed in earlier roles */
 	char backlog[TEXT_SIZE_LENGTH]; /* not uploaded when the leader was unmounted */
 };
@@ -169,11 +170,22 @@ static bool hides_roots(const struct self *self)
 	return self->serve->options->settings.durability != DURABILITY_LOCAL;
 }
 
+/* A root that was visible while none were hidden stays so: a lock's holder may build on it. */
 static uint64_t visible_root(void *arg)
 {
-	const struct self *self = arg;
+	struct self *self = arg;
+	uint64_t first, last;
 
-	return hides_roots(self) ? cluster_visible_root(self->cluster) : UINT64_MAX;
+	if (!hides_roots(self))
+		return UINT64_MAX;
+	engine_root_range(self->store.engine, &first, &last);
+	const uint64_t limit = cluster_visible_root(self->cluster);
+	uint64_t floor = atomic_load(&self->root_floor);
+	if (limit != UINT64_MAX)
+		return limit > floor ? limit : floor;
+	while (floor < last && !atomic_compare_exchange_weak(&self->root_floor, &floor, last))
+		;
+	return last;
 }
 
 static void await_root(void *arg)
@@ -289,6 +301,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;
 	if (code == 0 && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
+	atomic_store(&self->root_floor, 0);
 	serve->cluster = &shown;
 	serve->role = role == CLUSTER_LEADER ? FS_ROLE_LEADER : FS_ROLE_FOLLOWER;
 	if (code == 0 && (role == CLUSTER_LEADER || serve->fs || !skips_role(self)))
