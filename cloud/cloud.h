@@ -131,6 +131,7 @@ struct block_cache_status {
 	uint64_t hits, misses, evictions, damaged; /* since open */
 	uint64_t blocks, bytes, size_max;
 	uint64_t read_ahead; /* blocks fetched before they were asked for */
+	uint64_t from_peers; /* objects that came from a cluster's members, not from the remote */
 };
 
 /* BELOW is borrowed and must outlive the cache. Corrupt cache files are discarded. */
@@ -152,6 +153,8 @@ MUST_CHECK int block_cache_read(struct block_cache *cache, const char *key, void
 				struct reterr *err);
 /* Prefetches KEY, unless it is cached or the queue is full. */
 void block_cache_want(struct block_cache *cache, const char *key);
+/* From now on, asks PEERS (borrowed; only its READ is used) before the store below. */
+void block_cache_set_peers(struct block_cache *cache, struct remote_reader *peers);
 void block_cache_stop(struct block_cache *cache);
 void block_cache_status(struct block_cache *cache, struct block_cache_status *ret);
 
@@ -230,6 +233,9 @@ MUST_CHECK int cloud_reader_new(struct block_cache *cache, struct block_store *s
 				const struct cloud_reader_options *options,
 				struct remote_reader **ret);
 void cloud_reader_free(struct remote_reader *reader); /* accepts NULL */
+/* Reads from the cache only, for a peer; short at the end of a block. -ENOENT not cached. */
+MUST_CHECK int cloud_reader_read_cached(struct remote_reader *reader, const struct uuid *segment,
+					void *data, size_t size, uint64_t offset, size_t *ret);
 
 /* ---- The uploader --------------------------------------------------------------------------- */
 
@@ -337,6 +343,8 @@ MUST_CHECK int uploader_note_gaps(struct uploader *uploader, const struct uuid *
  * cannot be reused for other contents.
  */
 bool uploader_knows(struct uploader *uploader, const struct uuid *segment);
+/* How much of this very SEGMENT the newest manifest lists; 0 until the remote is verified. */
+uint64_t uploader_holds(struct uploader *uploader, const struct source_segment *segment);
 /* The durability barrier for durability=cloud. It lives as long as the uploader. */
 struct remote_keeper *uploader_keeper(struct uploader *uploader);
 

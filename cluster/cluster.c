@@ -421,6 +421,7 @@ int cluster_run(const struct cluster_options *options, const struct identity *id
 	init_threads(cluster);
 	barrier_init(cluster);
 	fetch_init(cluster);
+	peer_cache_init(&cluster->peer_cache, cluster);
 	r = recorder_load(cluster, err);
 	if (r == 0)
 		r = start(cluster, err);
@@ -448,6 +449,7 @@ void cluster_close(struct cluster *cluster)
 	recorder_stop(cluster);
 	if (cluster->ticks)
 		(void)pthread_join(cluster->clock, NULL);
+	peer_cache_done(&cluster->peer_cache);
 	if (cluster->net.free)
 		cluster->net.free(cluster->net.arg);
 	for (unsigned i = 0; i < MEMBERS_MAX; i++) {

@@ -36,6 +36,7 @@ struct cluster_options {
 	const char *cloud;     /* its URL, which the members compare; borrowed. NULL: none */
 	const char *store;     /* its directory; borrowed */
 	uint64_t election_ms;  /* election timeout; 0: 1.5 s */
+	bool evicts;           /* it has a disk_max, so it does not copy what the cloud has */
 	struct slice settings; /* passed to joining members; opaque and borrowed */
 	/* Lets blank peers join (admin/secret.h); borrowed. NULL: only join tokens do. */
 	const struct secret *secret;
@@ -86,6 +87,8 @@ uint64_t cluster_visible_root(struct cluster *cluster);
 void cluster_await_root(struct cluster *cluster);
 /* Reads locally corrupt ranges from peers. Implements only READ; lives as long as CLUSTER. */
 struct remote_reader *cluster_peer_reader(struct cluster *cluster);
+/* The same for evicted ranges, which peers have on their disks or in their caches. */
+struct remote_reader *cluster_peer_cache(struct cluster *cluster);
 
 /* ---- Forwarding ------------------------------------------------------------------------------ */
 

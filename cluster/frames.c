@@ -39,16 +39,18 @@ static struct slice cloud_of(const struct cluster *cluster, struct hash *hash)
 	return (struct slice){.data = (const uint8_t *)hash, .size = url ? sizeof(*hash) : 0};
 }
 
-/* A mismatch is only reported: replication is unaffected. */
-static void compare_clouds(struct cluster *cluster, const struct link *link, struct slice theirs)
+/* A mismatch is only reported, and all data is then replicated as bytes. */
+static void compare_clouds(struct cluster *cluster, struct link *link, struct slice theirs)
 {
 	struct reterr why;
 	struct hash hash;
 	const struct slice ours = cloud_of(cluster, &hash);
 
 	if (ours.size == theirs.size &&
-	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0))
+	    (ours.size == 0 || memcmp(ours.data, theirs.data, ours.size) == 0)) {
+		link->adopts = cluster->options.evicts && link->version >= MESSAGE_VERSION_TIER;
 		return;
+	}
 	(void)reterr_set(&why, -EINVAL,
 			 "member %u and this one do not name the same cloud, so the upload "
 			 "stops after a failover: give all members the same `cloud =` in "

@@ -10,6 +10,7 @@
 #define PROTOFS_CLUSTER_LINK_H
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -48,6 +49,7 @@ struct link {
 	const struct link_ops *ops;
 	uint32_t peer;    /* member id in the peer's certificate; 0: anonymous */
 	uint64_t version; /* protocol version, negotiated by HELLO */
+	bool adopts;      /* from HELLO too; see struct handler */
 	/* When a part of a long frame last passed, in either direction; 0: never. */
 	_Atomic(uint64_t) progress_ms;
 };

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/consensus/parts.h"
 #include "cluster/running.h"
 
 /* The arguments of the thread that receives replies. */
@@ -25,7 +26,8 @@ static struct handler handler_of(struct cluster *cluster, struct link *link, uin
 				.peer = node,
 				.version = link->version,
 				.send = send_message,
-				.send_arg = link};
+				.send_arg = link,
+				.adopts = link->adopts};
 }
 
 /* ---- Receiving ------------------------------------------------------------------------------- */
@@ -35,7 +37,8 @@ static int handle_reply(struct receiver *receiver, const struct message *message
 {
 	struct cluster *cluster = receiver->client->cluster;
 	struct handler handler = handler_of(cluster, receiver->link, receiver->node);
-	bool copies = message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS;
+	bool copies = message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS ||
+		      message->type == MESSAGE_PART;
 	struct store_pin store = {0};
 
 	if (copies) {
@@ -83,8 +86,8 @@ static void *run_receiver(void *arg)
 /* ---- Sending --------------------------------------------------------------------------------- */
 
 /* Under LOCK, which is released during I/O. */
-static int do_step(struct peer_client *client, struct handler *handler,
-		   const struct core_step *step, struct buf *tail, struct reterr *err)
+static int do_step(struct peer_client *client, struct handler *handler, struct core_step *step,
+		   struct buf *tail, struct reterr *err)
 {
 	struct cluster *cluster = client->cluster;
 	struct store_pin store = {0};
@@ -93,7 +96,9 @@ static int do_step(struct peer_client *client, struct handler *handler,
 	(void)pthread_mutex_unlock(&cluster->lock);
 	if (reads)
 		cluster_pin_store(cluster, &store);
-	int r = handler_step(handler, store.source, step, tail, err);
+	int r = parts_step(handler, store.source, step, err);
+	if (r >= 0)
+		r = r == 0 ? handler_step(handler, store.source, step, tail, err) : 0;
 	if (reads)
 		cluster_unpin_store(cluster, &store);
 	(void)pthread_mutex_lock(&cluster->lock);

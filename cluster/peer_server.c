@@ -40,7 +40,8 @@ static struct handler handler_of(struct peer_server *a)
 				.version = a->link->version,
 				.connection = a->number,
 				.send = send_message,
-				.send_arg = a};
+				.send_arg = a,
+				.adopts = a->link->adopts};
 }
 
 /* ---- Flushing -------------------------------------------------------------------------------- */
@@ -153,7 +154,7 @@ static bool needs_store(uint8_t type)
 static bool is_copy(uint8_t type)
 {
 	return type == MESSAGE_BYTES || type == MESSAGE_ROOTS || type == MESSAGE_TRUNCATE ||
-	       type == MESSAGE_DELETE;
+	       type == MESSAGE_DELETE || type == MESSAGE_PART;
 }
 
 /* If COMMIT has made a root visible, wakes the threads that wait for it, and saves that. */
@@ -182,6 +183,8 @@ static int answer(struct peer_server *a, const struct message *message, struct r
 	bool stores = needs_store(message->type);
 	uint64_t barrier;
 
+	if (message->type == MESSAGE_READ)
+		return peer_cache_serve(cluster, a->link, message, err);
 	if (stores) {
 		atomic_store(&a->began_ms, clock_now_ms());
 		(void)pthread_mutex_lock(&cluster->sink_lock);

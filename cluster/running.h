@@ -26,6 +26,7 @@
 #include "cluster/consensus/handlers.h"
 #include "cluster/coordinator/coordinator.h"
 #include "cluster/link.h"
+#include "cluster/peer_cache.h"
 
 /* The transport: TLS in production, memory in tests. */
 struct net {
@@ -177,6 +178,7 @@ struct recorder {
 struct cluster {
 	struct remote_keeper keeper;
 	struct peer_reader others;
+	struct peer_cache peer_cache;
 	struct cluster_options options;
 	struct identity identity;
 	struct net net;

@@ -23,8 +23,8 @@
 #include "store/config/options.h"
 #include "store/lock_owner.h"
 #include "store/requests.h"
-#include "store/segments.h"
 #include "store/store.h"
+#include "store/tier.h"
 
 enum {
 	ROLE_WAIT_MS = 5000, /* for a leader, before mounting without one */
@@ -290,15 +290,18 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 					 .await_root = await_root,
 					 .stop = stop_waiting,
 					 .arg = self};
-	struct store_segments segments;
+	struct store_tier tier;
 	struct store_requests requests;
 
 	store_requests_init(&requests, self->store.engine,
 			    self->store.cloud ? store_cloud_fs(self->store.cloud) : NULL);
-	store_segments_init_cluster(&segments, self->store.engine);
-	cluster_attach(self->cluster, role, &segments.source,
-		       role == CLUSTER_FOLLOWER ? &segments.sink : NULL);
+	store_tier_init(&tier, self->store.engine, self->store.cloud);
+	cluster_attach(self->cluster, role, &tier.segments.source,
+		       role == CLUSTER_FOLLOWER ? &tier.segments.sink : NULL);
 	int code = role == CLUSTER_LEADER ? begin_leading(self, err) : 0;
+	if (code == 0 && self->store.cloud)
+		code = store_cloud_start_tier(self->store.cloud, cluster_peer_cache(self->cluster),
+					      err);
 	if (code == 0 && role == CLUSTER_LEADER)
 		cluster_serve(self->cluster, &requests.server);
 	atomic_store(&self->root_floor, 0);
@@ -313,6 +316,7 @@ static int serve_role(struct self *self, enum cluster_role role, struct reterr *
 	if (role == CLUSTER_LEADER && !serve->fs)
 		serve_report_backlog(serve, &self->store, self->backlog);
 	cluster_detach(self->cluster);
+	store_tier_done(&tier);
 	return code;
 }
 
@@ -473,6 +477,7 @@ static int open_cluster(struct self *self, struct buf *settings, struct reterr *
 		.store = serve->store,
 		.cloud = serve->options->settings.cloud,
 		.election_ms = serve->options->election_ms,
+		.evicts = serve->options->settings.disk_max > 0,
 		.settings = buf_slice(settings),
 		.secret = serve->secret,
 		.role_changed = notify_reopen,

@@ -41,24 +41,17 @@ static uint64_t newest_root_seq(struct engine *e)
 	return last;
 }
 
-/* Owns APPENDING, no lock held: begins a new part at the segment's end. */
-static int begin_part(struct engine_segment *segment, struct reterr *err)
+int segment_prepare_part(struct engine_segment *segment, struct reterr *err)
 {
 	struct engine *e = segment->engine;
-	struct wal *wal;
-	uint8_t *head;
 
-	int r = segment_load_parts(segment, err);
-	if (r == 0)
-		r = segment_load_frames(segment, err);
-	if (r == 0 && !segment->registered) /* only the owner of APPENDING changes it */
-		r = segment_clear_way(segment, err);
+	/* Only the owner of APPENDING changes REGISTERED. */
+	int r = segment->registered ? 0 : segment_clear_way(segment, err);
 	if (r < 0)
 		return r;
 	uint64_t born_root = newest_root_seq(e);
 
 	segment_lock(segment);
-	uint64_t start = segment->length;
 	if (!segment->registered) {
 		segment->modified_ns = e->clock->wall_ns(e->clock);
 		if (!segment->copied) /* a replica keeps the original's time */
@@ -68,6 +61,28 @@ static int begin_part(struct engine_segment *segment, struct reterr *err)
 	/* Durable with the catalogue's record, which comes before the first entry. */
 	if (!segment->epoch_raised)
 		segment->epoch++;
+	segment_unlock(segment);
+	return 0;
+}
+
+/* Owns APPENDING, no lock held: begins a new part at the segment's end. */
+static int begin_part(struct engine_segment *segment, struct reterr *err)
+{
+	struct engine *e = segment->engine;
+	struct wal *wal;
+	uint8_t *head;
+
+	int r = segment_load_parts(segment, err);
+	if (r == 0)
+		r = segment_restore_markers(segment, err);
+	if (r == 0)
+		r = segment_load_frames(segment, err);
+	if (r == 0)
+		r = segment_prepare_part(segment, err);
+	if (r < 0)
+		return r;
+	segment_lock(segment);
+	uint64_t start = segment->length;
 	uint32_t epoch = segment->epoch;
 	segment_unlock(segment);
 
@@ -192,6 +207,16 @@ static int check_disk_max(struct engine_segment *segment, struct reterr *err)
 	uint64_t used = e->options.disk_max ? engine_disk_used(e) : 0;
 	bool waits = used > e->options.disk_max;
 
+	/*
+	 * A follower that refused bytes would stall the quorum, so up to twice the limit it only
+	 * waits once. The leader's own limit bounds what the remote lacks.
+	 */
+	if (waits && e->options.member == ENGINE_FOLLOWER && used / 2 <= e->options.disk_max) {
+		segment->slowed = !segment->slowed;
+		if (segment->slowed)
+			(void)!wait_for_room(segment);
+		return segment->slowed;
+	}
 	if (!waits || wait_for_room(segment) == 0) {
 		atomic_store(&e->disk_max_reported, false);
 		return waits;

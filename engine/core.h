@@ -99,6 +99,8 @@ struct engine_segment {
 	/* The catalogue has a record of it. Set at open and by segment_record(); it is stable for the owner of APPENDING. */
 	bool registered;
 
+	bool slowed; /* a follower's append has waited at disk_max; for the owner of GROWING */
+
 	enum segment_loaded loaded; /* see segment_state.h */
 	unsigned commits_waiting;   /* waiting for a writeback slice; blocks further slices */
 	unsigned poisoned_in_a_row; /* open parts, since a commit succeeded */
@@ -382,6 +384,17 @@ MUST_CHECK int remote_read(struct remote_reader *reader, const struct uuid *segm
 /* Whether reading OFFSET needs the remote. Takes the lock. */
 bool segment_is_remote_at(struct engine_segment *segment, uint64_t offset);
 
+/* ---- evict.c, summary.c: evicted parts of a replica ------------------------------------------ */
+
+/*
+ * Owns APPENDING, no lock held. Fetches the evicted tail that a new part of a replica needs, and
+ * keeps it in the markers. Fails as remote_read.
+ */
+MUST_CHECK int segment_restore_markers(struct engine_segment *segment, struct reterr *err);
+/* Appends the evicted part that SUMMARY describes to a replica; see tier.h. No lock held. */
+MUST_CHECK int segment_adopt_part(struct engine_segment *segment, struct slice summary,
+				  struct reterr *err);
+
 /* ---- restore_tail.c -------------------------------------------------------------------------- */
 
 /*
@@ -408,6 +421,8 @@ void witness_restore(struct engine *e);
 
 /* ---- append.c ------------------------------------------------------------------------------- */
 
+/* Owns APPENDING, no lock held: sets the times and the epoch for the record of the next part. */
+MUST_CHECK int segment_prepare_part(struct engine_segment *segment, struct reterr *err);
 /* Segment locked: commits and ends the open part, and queues it for the sealer. Drops the lock. */
 MUST_CHECK int segment_end_part(struct engine_segment *segment, struct reterr *err);
 

@@ -14,6 +14,10 @@
  * for a split frame header. The uploader also rereads the last partial block. The marker keeps that
  * tail, from a page boundary, and is otherwise empty. Its size gives its offset, and the table
  * verifies it. When the segment grows, a shorter marker replaces it.
+ *
+ * In a cluster any segment may grow, since another member may hold more of it. Their tails would
+ * fill the disk in the end, so a member also evicts that of a segment which is unlikely to grow. If
+ * it does grow, the follower first fetches the tail back into the markers.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +25,11 @@
 
 #include "engine/core.h"
 
-enum { SEAL_LARGE_SIZE = 1 << 20 };
+enum {
+	SEAL_LARGE_SIZE = 1 << 20,
+	OLD_SEGMENTS = 4, /* a replica with so many successors is unlikely to grow */
+};
+#define OLD_IDLE_NS ((uint64_t)10 * 1000 * 1000 * 1000) /* then its open part may be sealed */
 
 /* The first offset that must stay local in a growing segment sealed up to END. */
 static uint64_t needed_from(const struct engine_segment *segment, uint64_t end)
@@ -46,6 +54,8 @@ static uint64_t page_below(const struct part *part, uint64_t from)
 /* Segment locked: the offset from which the marker must keep the bytes of PART. */
 static uint64_t kept_from(const struct engine_segment *segment, const struct part *part, bool final)
 {
+	/* A replica may have begun to grow since FINAL was determined. */
+	final = final && segment->state == SEGMENT_SEALED;
 	uint64_t needed = final ? segment->sealed : needed_from(segment, segment->sealed);
 	return page_below(part, needed);
 }
@@ -151,7 +161,7 @@ static int unlink_part(struct engine *e, const struct uuid *segment, uint64_t st
 	return 0;
 }
 
-/* Owns SEALING, no lock held. Evicts PART, or shrinks the marker of an evicted one. */
+/* Owns SEALING, no lock held. Evicts PART, or resizes the marker of an evicted one. */
 static int evict_part(struct engine_segment *segment, struct part *part, uint64_t kept,
 		      struct reterr *err)
 {
@@ -190,12 +200,21 @@ static void take_sealing(struct engine_segment *segment)
 	segment_take(segment, SEGMENT_SEALING);
 }
 
-/* No segment is final in a cluster: another member may hold more of it. */
+static bool is_old_replica(const struct engine_segment *segment)
+{
+	const struct engine *e = segment->engine;
+
+	return e->options.member == ENGINE_FOLLOWER &&
+	       segment->number + OLD_SEGMENTS <= atomic_load(&e->number_last);
+}
+
+/* Whether the segment's tail may be evicted too. */
 static bool is_final(struct engine *e, struct engine_segment *segment)
 {
 	struct engine_segment_info info;
 	engine_segment_info(e, segment, &info);
-	return info.final && e->options.member == ENGINE_ALONE;
+	return info.final || is_old_replica(segment) ||
+	       (e->options.member == ENGINE_WRITER && segment->number <= e->number_found);
 }
 
 int engine_evict(struct engine *e, struct engine_segment *segment, uint64_t start, uint64_t away,
@@ -325,6 +344,8 @@ int engine_seal_large(struct engine *e, struct reterr *err)
 		segment_lock(list[i]);
 		/* Each part leaves a table and index, so evicting a small one gains nothing. */
 		bool large = open_surplus(list[i]) >= SEAL_LARGE_SIZE;
+		large |= is_old_replica(list[i]) &&
+			 list[i]->modified_ns + OLD_IDLE_NS < e->clock->wall_ns(e->clock);
 		segment_unlock(list[i]);
 		int r = large ? engine_seal(e, list[i], result == 0 ? err : NULL) : 0;
 		if (r < 0 && result == 0)
@@ -410,4 +431,42 @@ uint64_t engine_disk_used(struct engine *e)
 	     number = segment->number)
 		used += segment_used(e, segment);
 	return used;
+}
+
+/* ---- Replicas that grow after all ------------------------------------------------------------ */
+
+static uint64_t part_local_from(struct engine_segment *segment, struct part *part)
+{
+	(void)sidecar_size(segment->engine, &segment->uuid, part); /* measures the marker */
+	return local_from(part);
+}
+
+int segment_restore_markers(struct engine_segment *segment, struct reterr *err)
+{
+	uint64_t size;
+	int r = 0;
+
+	segment_lock(segment);
+	size_t at = segment->part_count;
+	/* The tail before an unsealed part is local. */
+	const bool may_lack = segment->flags & CATALOGUE_REMOTE && at > 0 &&
+			      !segment->parts[at - 1]->wal &&
+			      segment->engine->options.member != ENGINE_WRITER;
+	if (may_lack)
+		segment_take(segment, SEGMENT_SEALING); /* an eviction may be under way */
+	const uint64_t needed = needed_from(segment, segment->sealed);
+	segment_unlock(segment);
+	if (!may_lack)
+		return 0;
+	for (bool more = true; more && r == 0 && at-- > 0;) {
+		struct part *part = part_at(segment, at, &size);
+		more = part && part->end > needed;
+		if (more && part_local_from(segment, part) > page_below(part, needed))
+			r = evict_part(segment, part, page_below(part, needed), err);
+		part_unref(part);
+	}
+	segment_lock(segment);
+	segment_release(segment, SEGMENT_SEALING);
+	segment_unlock(segment);
+	return r;
 }

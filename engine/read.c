@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "engine/core.h"
+#include "engine/tier.h"
 
 /*
  * Longer runs bypass the cache, so that a scan does not evict the working set. Remote reads have
@@ -81,6 +82,8 @@ static int read_remote(const struct source *source, uint8_t *data, size_t size, 
 					       : (size_t)(local_from - at);
 	int r = 0;
 
+	if (away && source->flags & ENGINE_READ_LOCAL)
+		return reterr_set(err, -EREMOTE, "the bytes are not on this disk");
 	if (away)
 		r = remote_read(source->segment->engine->options.reader, &source->segment->uuid,
 				data, away, source->part->start + at, err);
@@ -97,7 +100,7 @@ static bool has_copy(const struct source *source)
 	const struct engine_options *options = &source->segment->engine->options;
 
 	return (options->reader || options->others) && !source->remote &&
-	       !(source->flags & ENGINE_READ_DISK);
+	       !(source->flags & (ENGINE_READ_DISK | ENGINE_READ_LOCAL));
 }
 
 /* Fetches a page from READER (may be NULL), and verifies it against the local checksum WANTED. */

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "engine/core.h"
+#include "engine/tier.h"
 
 static int check_follower(struct engine *e, struct reterr *err)
 {
@@ -86,8 +87,9 @@ static int append_all(struct engine_segment *segment, const uint8_t *data, size_
 	return r;
 }
 
-int engine_copy_append(struct engine *e, const struct engine_copied *copied, const void *data,
-		       size_t size, uint64_t offset, struct reterr *err)
+/* Appends DATA, which is the summary of a part if ADOPTS. */
+static int copy_to_end(struct engine *e, const struct engine_copied *copied, struct slice data,
+		       bool adopts, uint64_t offset, struct reterr *err)
 {
 	struct engine_segment *segment = engine_segment_find(e, &copied->uuid);
 	char text[UUID_TEXT_LENGTH + 1];
@@ -104,18 +106,32 @@ int engine_copy_append(struct engine *e, const struct engine_copied *copied, con
 				  uuid_format(&copied->uuid, text));
 	if (segment)
 		r = check_end(segment, copied, offset, err);
-	if (r < 0 || size == 0)
+	if (r < 0 || data.size == 0)
 		return r;
 	if (offset == 0)
 		r = begin_copy(e, copied, &segment, &cause);
 	if (r == 0)
-		r = append_all(segment, data, size);
+		r = adopts ? segment_adopt_part(segment, data, &cause)
+			   : append_all(segment, data.data, data.size);
 	if (r == 0)
 		return 0;
 	if (segment)
 		engine_segment_forget(e, segment); /* if it has no byte */
 	return reterr_set(err, r, "segment %s: the copy cannot be written: %s",
 			  uuid_format(&copied->uuid, text), cause.code ? cause.text : strerror(-r));
+}
+
+int engine_copy_append(struct engine *e, const struct engine_copied *copied, const void *data,
+		       size_t size, uint64_t offset, struct reterr *err)
+{
+	return copy_to_end(e, copied, (struct slice){data, size}, false, offset, err);
+}
+
+int engine_copy_part(struct engine *e, const struct engine_copied *copied, struct slice summary,
+		     uint64_t offset, struct reterr *err)
+{
+	return summary.size > 0 ? copy_to_end(e, copied, summary, true, offset, err)
+				: reterr_set(err, -EBADMSG, "the summary of a part is empty");
 }
 
 int engine_copy_remove(struct engine *e, const struct uuid *uuid, struct reterr *err)

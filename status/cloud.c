@@ -272,7 +272,7 @@ int cloud_status_as_error(const struct cloud_status *status, struct buf *out)
 
 static const char metric_prefix[] = "protofs_cloud_";
 
-enum { NUMBERS = 22 };
+enum { NUMBERS = 23 };
 
 static void numbers_of(const struct cloud_status *s, struct metric ret[static NUMBERS])
 {
@@ -303,6 +303,8 @@ static void numbers_of(const struct cloud_status *s, struct metric ret[static NU
 		{"cache_size_max", GAUGE, "What the cache may take.", s->cache_size_max},
 		{"cache_read_ahead", COUNTER, "Blocks fetched before they were asked for.",
 		 s->cache_read_ahead},
+		{"cache_from_peers", COUNTER,
+		 "Blocks fetched from other members, not from the cloud.", s->cache_from_peers},
 	};
 	memcpy(ret, numbers, sizeof(numbers));
 }

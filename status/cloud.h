@@ -47,7 +47,7 @@ struct cloud_status {
 	struct block_store_status remote;
 
 	uint64_t cache_hits, cache_misses, cache_evictions, cache_damaged; /* since the mount */
-	uint64_t cache_blocks, cache_bytes, cache_size_max, cache_read_ahead;
+	uint64_t cache_blocks, cache_bytes, cache_size_max, cache_read_ahead, cache_from_peers;
 };
 
 /*

@@ -15,6 +15,7 @@
 
 #include "base/clock.h"
 #include "cloud/cloud.h"
+#include "cloud/evictor.h"
 #include "engine/engine.h"
 #include "fs/fs.h"
 #include "process/io.h"
@@ -26,12 +27,14 @@
 #include "store/segments.h"
 
 #define CACHE_MAX_DEFAULT ((uint64_t)500 * 1000 * 1000)
+#define DISK_MIN_ENOUGH ((uint64_t)256 << 20) /* for parts that are smaller than this */
 
 enum {
 	CACHE_PART = 10,    /* the default cache_max is disk_max divided by this */
-	DISK_PARTS_MIN = 4, /* parts that must fit into disk_max */
+	DISK_PARTS_MIN = 4, /* small parts that must fit into disk_max */
 	PART_BLOCKS = 64,
 	SPACE_WAIT_MS = 30000,
+	FOLLOWER_WAIT_MS = 500, /* an fsync may be waiting for this follower */
 	FLUSH_SLICE_MS = 200,
 	SPACE_POLL_MS = 10,
 	EVICT_EARLY_PART = 8,        /* eviction starts this fraction below the limit */
@@ -63,6 +66,7 @@ struct store_cloud {
 	struct barrier_chain barriers;
 	_Atomic(struct engine *) engine;     /* from store_cloud_set_engine on */
 	_Atomic(struct uploader *) uploader; /* NULL: nothing is uploaded */
+	_Atomic(struct evictor *) evictor;   /* of a member with disk_max */
 };
 
 static struct store_cloud *cloud_of(struct remote_reader *reader)
@@ -406,6 +410,7 @@ static void fs_status(void *arg, struct cloud_status *ret)
 	ret->cache_bytes = cache.bytes;
 	ret->cache_size_max = cache.size_max;
 	ret->cache_read_ahead = cache.read_ahead;
+	ret->cache_from_peers = cache.from_peers;
 }
 
 static uint64_t fs_safe_length(void *arg, const struct uuid *segment)
@@ -519,7 +524,11 @@ const struct fs_cloud *store_cloud_fs(struct store_cloud *cloud)
 int store_cloud_check_sizes(const struct settings *settings, uint64_t block_size,
 			    struct reterr *err)
 {
-	const uint64_t parts_min = DISK_PARTS_MIN * PART_BLOCKS * block_size;
+	/* Large open parts are sealed early, so one full part is enough of them. */
+	const uint64_t part = PART_BLOCKS * block_size;
+	const uint64_t parts_min = DISK_PARTS_MIN * part <= DISK_MIN_ENOUGH ? DISK_PARTS_MIN * part
+				   : part > DISK_MIN_ENOUGH                 ? part
+									    : DISK_MIN_ENOUGH;
 	const uint64_t disk_max = settings->disk_max;
 
 	if (disk_max == 0 || (disk_max >= parts_min && disk_max - parts_min >= settings->cache_max))
@@ -573,20 +582,28 @@ static uint64_t parts_max(const struct store_cloud *cloud)
 	return disk_max ? disk_max - cache_max(cloud) : 0;
 }
 
-/* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if uploads stall. */
+/* Blocks an append at disk_max until eviction frees space. -ENOSPC at once if the cloud fails. */
 static int wait_for_space(void *arg)
 {
 	struct store_cloud *cloud = arg;
 	struct engine *engine = atomic_load(&cloud->engine);
+	const unsigned wait_ms = atomic_load(&cloud->uploader) ? SPACE_WAIT_MS : FOLLOWER_WAIT_MS;
+	uint64_t uploaded = 0;
 
-	for (unsigned waited_ms = 0; waited_ms < SPACE_WAIT_MS; waited_ms += SPACE_POLL_MS) {
+	for (unsigned waited_ms = 0; waited_ms < wait_ms; waited_ms += SPACE_POLL_MS) {
 		struct uploader_status status = {0};
 		struct uploader *uploader = atomic_load(&cloud->uploader);
-		if (!engine || !uploader || atomic_load(&cloud->stopping))
+		struct evictor *evictor = atomic_load(&cloud->evictor);
+		if (!engine || (!uploader && !evictor) || atomic_load(&cloud->stopping))
 			return -ENOSPC;
-		uploader_status(uploader, &status);
-		if (status.held_up)
+		if (uploader)
+			uploader_status(uploader, &status);
+		if (status.held_up || (evictor && !evictor_wake(evictor)))
 			return -ENOSPC;
+		/* A whole part must be uploaded before it can go. The limit bounds that backlog. */
+		if (status.bytes_uploaded != uploaded && evictor)
+			waited_ms = 0;
+		uploaded = status.bytes_uploaded;
 		clock_sleep_ms(SPACE_POLL_MS);
 		if (engine_disk_used(engine) <= parts_max(cloud))
 			return 0;
@@ -616,7 +633,8 @@ int store_cloud_start(struct store_cloud *cloud, struct engine *engine, bool tak
 		       settings->endpoint ? settings->endpoint : "");
 	if (gethostname(host, sizeof(host) - 1) < 0)
 		host[0] = '\0';
-	const uint64_t disk_max = parts_max(cloud);
+	/* A member has an evictor instead. */
+	const uint64_t disk_max = cloud->options.member ? 0 : parts_max(cloud);
 	const struct uploader_options options = {
 		.block_size = stats.block_size,
 		.upload_interval_ms = settings->upload_interval_ms,
@@ -660,8 +678,41 @@ int store_cloud_start_member(struct store_cloud *cloud, struct engine *engine,
 	return store_cloud_start(cloud, engine, take_over, false, err);
 }
 
+int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
+			   struct reterr *err)
+{
+	const struct evictor_options options = {.block_size = cloud->options.block_size,
+						.disk_max = parts_max(cloud),
+						.uploader = cloud->uploader,
+						.report = cloud->options.report,
+						.report_arg = cloud->options.report_arg};
+	struct evictor *evictor = NULL;
+
+	block_cache_set_peers(cloud->cache, peers);
+	if (options.disk_max == 0)
+		return 0;
+	if (!options.uploader)
+		store_segments_init(&cloud->source, cloud->engine);
+	const int r = evictor_start(&cloud->source.source, cloud->remote, &options, &evictor);
+	atomic_store(&cloud->evictor, evictor);
+	return r < 0 ? reterr_set(err, r, "cannot start to evict: %s", strerror(-r)) : 0;
+}
+
+int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment, void *data,
+			    size_t size, uint64_t offset, size_t *ret)
+{
+	return cloud_reader_read_cached(cloud->blocks, segment, data, size, offset, ret);
+}
+
+uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segment *segment)
+{
+	struct uploader *uploader = atomic_load(&cloud->uploader);
+	return uploader ? uploader_holds(uploader, segment) : 0;
+}
+
 void store_cloud_end_upload(struct store_cloud *cloud)
 {
+	evictor_free(atomic_exchange(&cloud->evictor, NULL));
 	if (!cloud->uploader)
 		return;
 	engine_set_keeper(cloud->engine, NULL);

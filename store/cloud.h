@@ -23,6 +23,7 @@ struct hash;
 struct remote_reader;
 struct segment_source;
 struct settings;
+struct source_segment;
 struct store_cloud;
 struct uploader_member;
 struct uuid;
@@ -84,7 +85,19 @@ MUST_CHECK int store_cloud_start_member(struct store_cloud *cloud, struct engine
 					void (*report)(void *arg, const struct reterr *event),
 					struct reterr *err);
 
-/* Stops the uploader. Backend and cache stay open. */
+/*
+ * For a member in either role, once a leader's uploader runs: reads from PEERS (borrowed) before the
+ * remote, and starts to evict if there is a disk_max.
+ */
+MUST_CHECK int store_cloud_start_tier(struct store_cloud *cloud, struct remote_reader *peers,
+				      struct reterr *err);
+/* As cloud_reader_read_cached(). */
+MUST_CHECK int store_cloud_read_cached(struct store_cloud *cloud, const struct uuid *segment,
+				       void *data, size_t size, uint64_t offset, size_t *ret);
+/* As uploader_holds(); 0 without an uploader. */
+uint64_t store_cloud_holds(struct store_cloud *cloud, const struct source_segment *segment);
+
+/* Stops the uploader and eviction. Backend and cache stay open. */
 void store_cloud_end_upload(struct store_cloud *cloud);
 
 /*

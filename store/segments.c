@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/engine.h"
+#include "engine/tier.h"
 
 enum { SUMS_BATCH = 64, SMALL_FILES_PART = 4 };
 
@@ -188,6 +189,13 @@ static int source_read_own(struct segment_source *source, const struct uuid *uui
 			    err);
 }
 
+static int source_read_local(struct segment_source *source, const struct uuid *uuid, void *data,
+			     size_t size, uint64_t offset, size_t *ret, struct reterr *err)
+{
+	return read_segment(engine_of(source), uuid, data, size, offset, ENGINE_READ_LOCAL, ret,
+			    err);
+}
+
 static bool source_here(struct segment_source *source, const struct uuid *uuid, uint64_t from,
 			uint64_t to)
 {
@@ -299,13 +307,18 @@ static size_t sealed_parts(struct engine *e, struct engine_part *parts, size_t c
 	return engine_parts(e, parts, count);
 }
 
+bool store_segments_is_metadata(const struct engine_segment_info *info)
+{
+	return info->small_files || info->class == ENGINE_CLASS_TREE_RUN ||
+	       info->class == ENGINE_CLASS_TREE_LOG;
+}
+
 static bool of_small_files(struct engine *e, const struct engine_part *part)
 {
 	struct engine_segment_info info;
 
 	engine_segment_info(e, part->segment, &info);
-	return info.small_files || info.class == ENGINE_CLASS_TREE_RUN ||
-	       info.class == ENGINE_CLASS_TREE_LOG;
+	return store_segments_is_metadata(&info);
 }
 
 /*
@@ -436,6 +449,7 @@ static const struct segment_source_ops source_ops = {
 	.removals = source_removals,
 	.read = source_read,
 	.read_own = source_read_own,
+	.read_local = source_read_local,
 	.here = source_here,
 	.sums = source_sums,
 	.first_frame = source_first_frame,
@@ -462,17 +476,22 @@ static struct engine *engine_behind(struct segment_sink *sink)
 	return ((struct store_segments *)(void *)at)->engine;
 }
 
-static int sink_append(struct segment_sink *sink, const struct source_segment *segment,
-		       const void *data, size_t size, uint64_t offset, struct reterr *err)
+struct engine_copied store_segments_copied(const struct source_segment *segment)
 {
 	bool fileless = segment->class == CLOUD_CLASS_FILELESS;
-	const struct engine_copied copied = {
+	return (struct engine_copied){
 		.uuid = segment->uuid,
 		.class = fileless ? ENGINE_CLASS_RESTORED : (enum engine_class)segment->class,
 		.fileless = fileless,
 		.node = segment->node,
 		.created_ns = segment->created_ns,
 	};
+}
+
+static int sink_append(struct segment_sink *sink, const struct source_segment *segment,
+		       const void *data, size_t size, uint64_t offset, struct reterr *err)
+{
+	const struct engine_copied copied = store_segments_copied(segment);
 	return engine_copy_append(engine_behind(sink), &copied, data, size, offset, err);
 }
 

@@ -27,6 +27,11 @@ void store_segments_init(struct store_segments *ret, struct engine *engine);
 /* The same for the cluster. */
 void store_segments_init_cluster(struct store_segments *ret, struct engine *engine);
 
+/* Whether every mount reads the segment. */
+bool store_segments_is_metadata(const struct engine_segment_info *info);
+/* Converts the identity of SEGMENT for the engine. */
+struct engine_copied store_segments_copied(const struct source_segment *segment);
+
 /* Converts ROOT for the engine. -EBADMSG its payload is too large. */
 MUST_CHECK int store_segments_root(const struct source_root *root, struct engine_root *ret,
 				   struct reterr *err);

@@ -194,6 +194,28 @@ int block_cache_read(struct block_cache *cache, const char *key, void *data, siz
 	return r;
 }
 
+int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
+		     uint64_t offset, size_t *ret)
+{
+	const struct request request = {.id = hash_of(key, strlen(key)),
+					.key = key,
+					.data = data,
+					.size = size,
+					.offset = offset,
+					.ret = ret};
+	int r = -ENOENT;
+	bool again = true;
+	pthread_mutex_lock(&cache->lock);
+	while (again) {
+		const struct fetch *fetch = cache_fetch_find(cache, &request.id);
+		again = fetch ? fetch->state == FETCH_DONE
+			      : cache_table_find(&cache->table, &request.id) != NULL;
+		r = again ? attempt(cache, &request, &again, NULL) : -ENOENT;
+	}
+	pthread_mutex_unlock(&cache->lock);
+	return r;
+}
+
 void block_cache_want(struct block_cache *cache, const char *key)
 {
 	if (block_key_parse(key, NULL) < 0)
@@ -257,6 +279,7 @@ void block_cache_status(struct block_cache *cache, struct block_cache_status *re
 		.bytes = cache->used + cache->reserved,
 		.size_max = cache->table.size_max,
 		.read_ahead = cache->read_ahead,
+		.from_peers = atomic_load(&cache->from_peers),
 	};
 	pthread_mutex_unlock(&cache->lock);
 }

@@ -12,6 +12,7 @@
 
 #include <limits.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -65,6 +66,9 @@ struct block_cache {
 	uint64_t block_size;
 	unsigned buffers_max;
 	bool keep_all;
+
+	_Atomic(struct remote_reader *) peers; /* asked before BELOW; NULL: there are none */
+	atomic_uint_least64_t from_peers;      /* objects that they have supplied */
 
 	pthread_mutex_t lock;
 	pthread_cond_t changed; /* a fetch, entry or buffer changed state, or the cache stopped */
@@ -148,8 +152,17 @@ void cache_fetches_done(struct block_cache *cache);
 /* Without the lock, by one caller at a time. Writes the mappings. */
 void cache_export(struct block_cache *cache);
 
+/* ---- peers.c ---- */
+
+/* Without the lock. Like a GET of object TEXT; false if the peers do not have all of it. */
+bool cache_get_from_peers(struct block_cache *cache, const char *text, void *data,
+			  struct block_head *ret);
+
 /* ---- For the reader ---- */
 
+/* Like block_cache_read, but neither fetches nor waits for a fetch: -ENOENT. */
+MUST_CHECK int block_cache_peek(struct block_cache *cache, const char *key, void *data, size_t size,
+				uint64_t offset, size_t *ret);
 /* Gets the metadata of KEY if it is cached. */
 bool block_cache_head(struct block_cache *cache, const char *key, struct block_head *ret);
 /*

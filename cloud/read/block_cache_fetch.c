@@ -203,6 +203,8 @@ void cache_fetch_take(struct block_cache *cache, struct fetch *fetch)
 static int download(struct block_cache *cache, struct fetch *fetch, void *buffer)
 {
 	struct block_head *head = &fetch->file.head;
+	if (cache_get_from_peers(cache, fetch->file.key, buffer, head))
+		return 0;
 	int r = block_store_get(cache->below, fetch->file.key, buffer, (size_t)cache->block_size,
 				head, &fetch->err);
 	if (r == 0 && head->first_frame >= head->size)

@@ -146,7 +146,8 @@ void reader_ahead(struct cloud_reader *reader, const struct uuid *segment, uint6
 		char key[BLOCK_KEY_MAX + 1];
 		const struct location location = {.segment = segment,
 						  .position = block * reader->block_size};
-		if (!is_cached_tail(reader, &location, length))
+		if (!is_cached_tail(reader, &location, length) &&
+		    !reader_is_peers_tail(reader, &location))
 			block_cache_want(reader->cache, block_key_of_block(location.segment,
 									   location.position, key));
 	}

@@ -120,7 +120,10 @@ static int reader_read(struct remote_reader *base, const struct uuid *segment, v
 		uint64_t rest = reader->block_size - location.offset;
 		size_t want = size - done < rest ? size - done : (size_t)rest;
 		size_t got = 0;
-		int r = read_location(reader, &location, (uint8_t *)data + done, want, &got, err);
+		uint8_t *to = (uint8_t *)data + done;
+		int r = reader_tail_from_peers(reader, &location, to, want, &got)
+				? 0
+				: read_location(reader, &location, to, want, &got, err);
 		if (r == -ENOENT && done > 0)
 			break;
 		if (r < 0)

@@ -117,6 +117,14 @@ MUST_CHECK int tail_frame_before(struct cloud_reader *reader, const struct tail 
 				 const struct location *location, uint64_t *ret,
 				 struct reterr *err);
 
+/* ---- peers.c ---- */
+
+/* Whether the block is a segment's incomplete last one, and there are peers to ask for it. */
+bool reader_is_peers_tail(struct cloud_reader *reader, const struct location *location);
+/* Reads from such a block without a request to the remote. False: that is not possible. */
+bool reader_tail_from_peers(struct cloud_reader *reader, const struct location *location,
+			    void *data, size_t size, size_t *ret);
+
 /* ---- readahead.c ---- */
 
 /* Records a read, and prefetches if it continues a sequential stream. */

@@ -328,6 +328,10 @@ static int compare_segment(struct upload_io *io, const struct upload_plan *plan,
 			mine ? "this directory is an older copy of the store. Clone the remote"
 			     : "it went on after this clone was made. Clone again",
 			&entry->uuid, entry->length, here.durable);
+	/* A member has compared what it evicted. The checksum would cost a download per segment. */
+	if (is_of_cluster(plan) && entry->length > 0 &&
+	    !io->source->ops->here(io->source, &entry->uuid, entry->length - 1, entry->length))
+		return 0;
 	if (mine)
 		return here.inherited ? 0 : same_bytes(io, entry, ret);
 

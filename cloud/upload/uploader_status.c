@@ -132,6 +132,19 @@ bool uploader_knows(struct uploader *u, const struct uuid *segment)
 	return known;
 }
 
+uint64_t uploader_holds(struct uploader *u, const struct source_segment *segment)
+{
+	pthread_mutex_lock(&u->lock);
+	const struct upload_segment *s = upload_table_find(&u->plan.table, &segment->uuid);
+	const bool same = u->plan.phase >= PHASE_CLAIM &&
+			  u->plan.backoff.state != UPLOADER_FENCED && s && s->here &&
+			  s->number == segment->number;
+	const bool intact = same && !s->lost && s->gone == GONE_NOT && s->gaps == GAPS_UNKNOWN;
+	const uint64_t length = intact && s->listed_n > 0 ? s->listed : 0;
+	pthread_mutex_unlock(&u->lock);
+	return length;
+}
+
 /* ---- The durability barrier ---- */
 
 struct lengths {

@@ -148,6 +148,7 @@ struct peer {
 	uint64_t last_config_term, last_config_number;
 
 	bool round_due;                     /* it needs the current configuration */
+	bool adopts;                        /* it takes summaries of uploaded parts (parts.h) */
 	struct source_point pinned;         /* of the round in progress, if any */
 	struct cluster_config round_config; /* as of the start of the last round */
 };

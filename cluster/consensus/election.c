@@ -356,6 +356,7 @@ static int handle_inventory(struct core *core, struct peer *peer, const struct m
 	peer->config_term = message->config_term;
 	peer->config_number = message->config_number;
 	peer->full = message->flags & MESSAGE_FULL;
+	peer->adopts = message->flags & MESSAGE_ADOPTS;
 	/* Rule 4. Other peers are probed again when the store is reopened for writing. */
 	const bool relevant = core->phase == CORE_LEADER || core_compare_point(core, peer) == 0;
 	int r = take_digests(peer, message, &tail);

@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "cluster/consensus/parts.h"
+
 #define TAIL_MAX ((size_t)CORE_CHUNK_MAX)
 
 static int send_head(struct handler *handler, const struct message *message, struct reterr *err)
@@ -117,7 +119,9 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 	source->ops->root(source, &root);
 	lock(handler);
 	core_set_time(handler->core, now_ms);
-	if (r == 0)
+	if (r == 0 && message->type == MESSAGE_PART)
+		parts_fetched(handler->core, handler->peer, source, message);
+	else if (r == 0)
 		core_fetched(handler->core, handler->peer, bytes ? &message->segment.uuid : NULL,
 			     bytes ? message->segment.length + message->tail.size : root.seq);
 	else if (r != -ESTALE && core_is_catching_up(handler->core))
@@ -129,7 +133,8 @@ static int store_fetched(struct handler *handler, struct segment_source *source,
 int handler_reply(struct handler *handler, struct segment_source *source, struct segment_sink *sink,
 		  const struct message *message, uint64_t now_ms, struct reterr *err)
 {
-	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS)
+	if (message->type == MESSAGE_BYTES || message->type == MESSAGE_ROOTS ||
+	    message->type == MESSAGE_PART)
 		return store_fetched(handler, source, sink, message, now_ms, err);
 	lock(handler);
 	int r = core_handle_reply(handler->core, handler->peer, message, now_ms);
@@ -169,6 +174,7 @@ static int handle_lead(struct handler *handler, struct segment_source *source,
 	r = sink && tracks ? send_commit(handler, NULL, err) : 0;
 	if (r < 0)
 		return r;
+	have.flags |= handler->adopts ? MESSAGE_ADOPTS : 0;
 	if (sink)
 		return replica_send_inventory(source, sink, &have, handler->send, handler->send_arg,
 					      err);
@@ -197,6 +203,14 @@ static int handle_get(struct handler *handler, struct segment_source *source,
 			(struct source_segment){.uuid = message->uuid, .length = message->from};
 	}
 	return r < 0 ? r : send_with_tail(handler, &answer, &tail, err);
+}
+
+static int handle_get_part(struct handler *handler, struct segment_source *source,
+			   struct message get, struct reterr *err)
+{
+	const int r = parts_answer(handler, source, &get, err);
+
+	return r == 0 ? handle_get(handler, source, &get, err) : r < 0 ? r : 0;
 }
 
 static int handle_in_sync(struct handler *handler, struct segment_sink *sink,
@@ -238,6 +252,8 @@ static int take(struct handler *handler, struct segment_source *source, struct s
 	case MESSAGE_GET:
 	case MESSAGE_GET_ROOTS:
 		return handle_get(handler, source, message, err);
+	case MESSAGE_GET_PART:
+		return handle_get_part(handler, source, *message, err);
 	case MESSAGE_IN_SYNC:
 		return handle_in_sync(handler, sink, message, err);
 	case MESSAGE_FLUSH:

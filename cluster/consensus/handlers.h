@@ -25,6 +25,7 @@ struct handler {
 	uint64_t connection; /* server side: unique id of the connection */
 	replica_send_fn *send;
 	void *send_arg;
+	bool adopts; /* this member evicts to the peer's cloud, and both know PART */
 };
 
 /* ---- Client side: a candidate or the leader -------------------------------------------------- */

@@ -51,6 +51,10 @@ static const uint16_t fields_of[MESSAGE_TYPES] = {
 	[MESSAGE_COMMIT] = FLAGS | TAIL,
 	[MESSAGE_SPACE] = NUMBER,
 	[MESSAGE_DIVERGED] = 0,
+	[MESSAGE_PART] = NUMBER | RANGE | SEGMENT | TAIL,
+	[MESSAGE_GET_PART] = RANGE | UUID,
+	[MESSAGE_READ] = NUMBER | SEGMENT,
+	[MESSAGE_READ_BYTES] = TAIL,
 };
 
 /* ---- Segments -------------------------------------------------------------------------------- */

@@ -20,6 +20,7 @@
 enum { MESSAGE_VERSION_OLDEST = 1, MESSAGE_VERSION = 3, MESSAGE_VERSION_TIMEOUT_NOW = 2 };
 /* The first that has COMMIT, SPACE and DIVERGED. */
 enum { MESSAGE_VERSION_COMMIT = 3 };
+enum { MESSAGE_VERSION_TIER = 3 }; /* the first that has the types from MESSAGE_PART on */
 
 /* Types from 64 up belong to admin/control.h and request_message.h. */
 enum message_type {
@@ -43,18 +44,23 @@ enum message_type {
 	MESSAGE_COMMIT,
 	MESSAGE_SPACE,
 	MESSAGE_DIVERGED,
+	MESSAGE_PART = 32,
+	MESSAGE_GET_PART,
+	MESSAGE_READ,
+	MESSAGE_READ_BYTES,
 	MESSAGE_TYPES
 };
 
 enum message_flags {
-	MESSAGE_PRE_VOTE = 1,    /* VOTE, VOTED: a pre-vote, which changes no state */
-	MESSAGE_GRANTED = 2,     /* VOTED */
-	MESSAGE_MORE = 4,        /* INVENTORY: continued in the next message */
-	MESSAGE_LATER = 8,       /* INVENTORY: the store is being opened; retry */
-	MESSAGE_REMOVED = 16,    /* VOTED: a newer configuration omits the candidate */
-	MESSAGE_TRANSFER = 32,   /* VOTE: the candidate received TIMEOUT_NOW */
-	MESSAGE_FULL = 64,       /* INVENTORY: replication has filled the disk */
-	MESSAGE_HEARTBEAT = 128, /* COMMIT: reply with SPACE */
+	MESSAGE_PRE_VOTE = 1,     /* VOTE, VOTED: a pre-vote, which changes no state */
+	MESSAGE_GRANTED = 2,      /* VOTED */
+	MESSAGE_MORE = 4,         /* INVENTORY: continued in the next message */
+	MESSAGE_LATER = 8,        /* INVENTORY: the store is being opened; retry */
+	MESSAGE_REMOVED = 16,     /* VOTED: a newer configuration omits the candidate */
+	MESSAGE_TRANSFER = 32,    /* VOTE: the candidate received TIMEOUT_NOW */
+	MESSAGE_FULL = 64,        /* INVENTORY: replication has filled the disk */
+	MESSAGE_HEARTBEAT = 128,  /* COMMIT: reply with SPACE */
+	MESSAGE_ADOPTS = 1 << 20, /* INVENTORY: it evicts, and takes PART for uploaded data */
 };
 
 struct message {

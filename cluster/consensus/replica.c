@@ -128,6 +128,21 @@ static int apply_bytes(struct segment_source *source, struct segment_sink *sink,
 				 message->tail.size - (size_t)skip, length, err);
 }
 
+/* Without data, apply_bytes() drops an obsolete generation and refuses a gap. */
+static int apply_part(struct segment_source *source, struct segment_sink *sink,
+		      const struct message *message, struct reterr *err)
+{
+	const struct message head = {.segment = message->segment};
+
+	if (!sink->ops->adopt || message->from > message->to ||
+	    message->tail.size > message->to - message->from)
+		return -EBADMSG;
+	const int r = apply_bytes(source, sink, &head, err);
+	return r < 0 ? r
+		     : sink->ops->adopt(sink, &message->segment, message->tail.data,
+					message->tail.size, message->from, message->to, err);
+}
+
 static int differs(const struct source_root *a, const struct source_root *b)
 {
 	struct message_root_digest digests[2];
@@ -191,6 +206,8 @@ int replica_apply(struct segment_source *source, struct segment_sink *sink,
 	switch (message->type) {
 	case MESSAGE_BYTES:
 		return apply_bytes(source, sink, message, err);
+	case MESSAGE_PART:
+		return apply_part(source, sink, message, err);
 	case MESSAGE_ROOTS:
 		return apply_roots(source, sink, message->tail, err);
 	case MESSAGE_TRUNCATE:

@@ -454,7 +454,8 @@ A store can upload to an S3 bucket or a directory. These are options of *mount*,
 
 *disk_max*=_SIZE_
 	The store's local disk budget, cache included. Beyond it, the least recently used uploaded data is evicted and writes
-	are throttled; while the cloud is unreachable they fail with ENOSPC. At least 256 blocks, plus *cache_max* if set.
+	are throttled; while the cloud is unreachable they fail with ENOSPC. At least 320 MiB with the default block
+	size, plus *cache_max* if set. A follower in a cluster may take twice as much while it cannot evict.
 
 *cache_max*=_SIZE_
 	Disk space for fetched blocks (a tenth of *disk_max*, or 500 MB).

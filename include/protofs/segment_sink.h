@@ -36,6 +36,15 @@ struct segment_sink_ops {
 			struct reterr *err);
 	/* Durably drops the roots above SEQ (0: all), which conflict with the leader's. */
 	int (*root_cut)(struct segment_sink *sink, uint64_t seq, struct reterr *err);
+
+	/*
+	 * NULL without a cloud. Takes the PIECE at AT of a summary of SIZE bytes. After the last one,
+	 * durably appends that part at offset SEGMENT->length, without its bytes. Fails as APPEND, or
+	 * -EBADMSG.
+	 */
+	int (*adopt)(struct segment_sink *sink, const struct source_segment *segment,
+		     const void *piece, size_t piece_size, uint64_t at, uint64_t size,
+		     struct reterr *err);
 };
 
 /* Implementations put this first in their own struct. */

@@ -73,6 +73,7 @@ struct source_point {
 
 enum source_pin { SOURCE_PIN_BREAKABLE, SOURCE_PIN_UPLOAD };
 
+struct buf;
 struct segment_source;
 
 /* Called without locks held, from any thread, and returns at once. */
@@ -181,8 +182,25 @@ struct segment_source_ops {
 			   uint32_t after, struct source_segment *ret);
 	bool (*point_find)(struct segment_source *source, const struct source_point *point,
 			   const struct uuid *uuid, struct source_segment *ret);
+
+	/* For members of a cluster that has a cloud; otherwise they may be NULL. */
+
+	/* Like READ, from this disk only. -EREMOTE some of the bytes are evicted. */
+	int (*read_local)(struct segment_source *source, const struct uuid *segment, void *data,
+			  size_t size, uint64_t offset, size_t *ret, struct reterr *err);
+	/* Reads from the block cache only; short at the end of a block. -ENOENT not cached. */
+	int (*read_cached)(struct segment_source *source, const struct uuid *segment, void *data,
+			   size_t size, uint64_t offset, size_t *ret);
+	/*
+	 * If a sealed part holds the byte at offset SEGMENT->length, sets RET_END to its end, also
+	 * on failure. If the part starts there and the remote has it, fills RET with its summary
+	 * for segment_sink's ADOPT. -ENOENT otherwise.
+	 */
+	int (*summarize)(struct segment_source *source, const struct source_segment *segment,
+			 uint64_t *ret_end, struct buf *ret);
 };
 
+#define SOURCE_SUMMARY_MAX ((size_t)64 << 20)
 #define SOURCE_RECORD_MAX ((size_t)8 << 20)
 
 /* Implementations put this first in their own struct. */

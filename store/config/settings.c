@@ -109,10 +109,6 @@ int settings_check_member(const struct settings *settings, bool is, struct reter
 		return reterr_set(
 			err, -EINVAL,
 			"durability=quorum needs peers, and this store is in no cluster: see `protofs cluster create`");
-	if (is && settings->disk_max)
-		return reterr_set(err, -EINVAL,
-				  "each member of a cluster keeps all data on its disk: take "
-				  "disk_max out of the options and of " SETTINGS_FILE);
 	/* The cloud would learn that a segment is gone before a majority has what replaces it. */
 	if (is && settings->cloud && settings->durability == DURABILITY_LOCAL)
 		return reterr_set(

@@ -220,11 +220,8 @@ def what_a_member_with_a_cloud_cannot_do():
             follower, = cluster.followers()
             refused("umount", follower, "--flush", says=["run this on the leader"])
         with temporary_dir() as mnt:
-            refused("mount", store, mnt, "-o", "disk_max=1G", code=2, says=["disk_max", "all data"], env=store.env)
             refused("mount", store, mnt, "-o", "durability=local", code=2, says=["durability=quorum"], env=store.env)
         protofs("fsck", store, env=store.env)
-    with faulty("--disk-max", "1G") as (_, store):
-        refused("cluster", "create", store, code=2, says=["disk_max"], env=store.env)
 
 
 main()

@@ -1,0 +1,30 @@
+/*
+ * Eviction on a member of a cluster, whatever its role. A follower has no uploader, and a deposed
+ * leader's word may be stale, so each member asks the remote itself.
+ */
+#ifndef PROTOFS_CLOUD_EVICTOR_H
+#define PROTOFS_CLOUD_EVICTOR_H
+
+#include "cloud/cloud.h"
+
+struct evictor;
+
+struct evictor_options {
+	uint64_t block_size;
+	uint64_t disk_max;         /* eviction starts at three quarters of it */
+	struct uploader *uploader; /* the leader's, borrowed; NULL on a follower */
+	/* Called once when eviction has been stuck for a while; any thread, no lock held. */
+	void (*report)(void *arg, const struct reterr *event);
+	void *report_arg;
+};
+
+/* Starts a thread that evicts from SOURCE what STORE has. Both are borrowed. */
+MUST_CHECK int evictor_start(struct segment_source *source, struct block_store *store,
+			     const struct evictor_options *options, struct evictor **ret);
+/* Accepts NULL. Stop the block store first, or this waits for a request. */
+void evictor_free(struct evictor *evictor);
+
+/* Asks for a pass soon, without blocking. False: the remote failed in the last one. */
+bool evictor_wake(struct evictor *evictor);
+
+#endif

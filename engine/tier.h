@@ -1,0 +1,38 @@
+/*
+ * What cluster members need of the engine to hold more than their disks do. The installed library
+ * does not export it.
+ *
+ * The *summary* of a sealed part is all that stays on the disk when it is evicted: its table, its
+ * index (part/sealed.h) and its eviction marker, if it has one. The first two take about 1/2,500 of
+ * its size, plus a byte or two per atom.
+ */
+#ifndef PROTOFS_ENGINE_TIER_H
+#define PROTOFS_ENGINE_TIER_H
+
+#include "base/buf.h"
+#include "engine/engine.h"
+
+/* A flag of engine_read: uses no other copy, and returns -EREMOTE for evicted bytes. */
+enum { ENGINE_READ_LOCAL = 1 << 16 };
+
+struct engine_sealed {
+	uint64_t start, end;
+	bool evicted; /* the remote has all that its marker lacks */
+};
+
+/* Finds the sealed part that holds OFFSET. False for an open part and for an inherited segment. */
+bool engine_sealed_at(struct engine_segment *segment, uint64_t offset, struct engine_sealed *ret);
+
+/* Fills RET with the summary of the sealed part at START. -ENOENT; -EBADMSG; -EFBIG above RET->max. */
+MUST_CHECK int engine_summarize(struct engine_segment *segment, uint64_t start, struct buf *ret,
+				struct reterr *err);
+
+/*
+ * Like engine_copy_append, but durably appends the part that SUMMARY describes, as an evicted one.
+ * The caller guarantees that the remote has its other bytes. -EBADMSG SUMMARY is corrupt, or is not that
+ * of a part of SEGMENT at OFFSET.
+ */
+MUST_CHECK int engine_copy_part(struct engine *e, const struct engine_copied *segment,
+				struct slice summary, uint64_t offset, struct reterr *err);
+
+#endif
