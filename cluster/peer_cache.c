@@ -132,8 +132,9 @@ static int read_peers(struct remote_reader *reader, const struct uuid *segment, 
 			       .number = size < CORE_CHUNK_MAX ? size : CORE_CHUNK_MAX};
 	struct cluster_config config;
 
-	if (!identify(cluster, segment, &read.segment))
-		return reterr_set(err, -ENOENT, "the segment was removed");
+	/* An inherited segment has neither checksums nor an index here: it needs the objects' own. */
+	if (!identify(cluster, segment, &read.segment) || read.segment.inherited)
+		return reterr_set(err, -ENOENT, "the segment was removed or inherited");
 	read.segment.length = offset;
 	cluster_get_config(cluster, &config);
 	(void)pthread_mutex_lock(&cache->lock);
