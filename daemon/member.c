@@ -363,6 +363,18 @@ static int check_intact(struct engine *engine, struct reterr *err)
 			  stats.read_only_reason);
 }
 
+/* A full leader hands over even if it cannot write back its files. Exiting would not save them. */
+static int report_unwritten(void)
+{
+	static const struct reterr event = {
+		.code = -ENOSPC,
+		.text = "writes that no fsync has acknowledged are lost, as the disk was full when "
+			"this member stopped leading"};
+
+	notify_report(NULL, &event);
+	return EXIT_CODE_DONE;
+}
+
 /* Opens, serves and closes one engine. Returns the exit code. */
 static int run_role(void *arg)
 {
@@ -394,6 +406,8 @@ static int run_role(void *arg)
 	}
 	engine_skip_numbers(self->store.engine, self->number_last);
 	int code = serve_writable(self, role, &err);
+	if (code == -ENOSPC && self->serve->fs)
+		code = report_unwritten();
 	self->number_last = engine_number_last(self->store.engine);
 	r = store_shut(&self->store, code < 0 ? NULL : &err);
 	if (code < 0)

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """What a majority has is what counts: for readers of roots, for removals, and when a disk fills up or goes back."""
 import concurrent.futures
+import mmap
 import shutil
 
 from cluster_lib import *
@@ -52,6 +53,10 @@ def a_leader_whose_disk_is_full_gives_way_and_follows():
         cluster = stack.enter_context(Cluster(first_at=f"{disk}/store"))
         full, others = cluster.elect(cluster.members[0]), cluster.followers()
         write(full / "before", b"before", sync=True)
+        unsynced = os.open(full / "unsynced", os.O_RDWR | os.O_CREAT)
+        stack.callback(close_dead, unsynced)
+        os.ftruncate(unsynced, 24 * MIB)
+        stack.enter_context(mmap.mmap(unsynced, 24 * MIB)).write(b"x" * 24 * MIB)  # its failed writeback must not end the daemon
         check_errno(errno.ENOSPC, "filling the disk", write, f"{disk}/filler", bytes(128 * MIB))
         new = wait_for(lambda: next((m for m in others if m.role() == "writer"), None), "another member leads")
         check_eq(read(new / "before"), b"before", "what was acknowledged")
