@@ -386,7 +386,15 @@ static bool is_accepted_as_leader(struct node *from, const struct node *to, uint
 	ck_assert_int_eq(frame_send(link, &message, (struct slice){0}, NULL), 0);
 	int r = frame_receive(link, PATIENCE_MS, &bytes, &message, NULL);
 	link->ops->free(link);
-	return r == 0;
+	return r == 0 && message.type != MESSAGE_REFUSED;
+}
+
+/* Only a removal that is not known to be committed can have been undone. */
+static void forget_commit(struct node *node)
+{
+	(void)pthread_mutex_lock(&node->cluster->lock);
+	node->cluster->core.commit.config_term = 0;
+	(void)pthread_mutex_unlock(&node->cluster->lock);
 }
 
 static struct cluster_config join(struct world *world, struct node *leader, uint32_t number)
@@ -486,7 +494,13 @@ START_TEST(a_cluster_grows_and_shrinks)
 	ck_assert(!is_accepted_as_leader(first, second, undone.term));
 	cluster_heard_status(second->cluster, &undone);
 	ck_assert(!is_accepted_as_leader(first, second, undone.term + 1));
-	ck_assert(is_accepted_as_leader(first, second, undone.term));
+	stop(&world->nodes[3]);
+	until_ms = clock_now_ms() + PATIENCE_MS;
+	do { /* it learns of the commit again until it misses member 3 */
+		ck_assert_msg(clock_now_ms() < until_ms, "the confirmed leader is not followed");
+		(void)usleep(1000);
+		forget_commit(second);
+	} while (!is_accepted_as_leader(first, second, undone.term));
 	end(world);
 }
 END_TEST
