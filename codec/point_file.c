@@ -66,6 +66,8 @@ int point_file_print(const struct point_file *file, struct buf *out)
 
 	json_open(&w, JSON_MAP);
 	root_json_members_with_payload(&w, &file->root);
+	if (file->of_follower)
+		json_name_bool(&w, "follower", true);
 	json_key(&w, "segments");
 	json_open(&w, JSON_ARRAY);
 	for (size_t i = 0; i < file->count; i++)
@@ -103,6 +105,7 @@ static int add_row(void *arg, const char *uuid, const char *length, const char *
 
 int point_file_parse(struct slice text, struct point_file *file)
 {
+	file->of_follower = root_is_of_follower(text);
 	int r = root_parse(text, &file->root);
 	if (r == 0)
 		r = root_parse_payload(text, &file->root);

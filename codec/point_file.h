@@ -1,7 +1,7 @@
 /*
  * wal/.point-<ns> describes a recovery point, so that a copy of wal/ records which prefixes of its
  * segments form a whole state. The name has the point's time. The text is a root (root_json.h) with
- * three parallel lists: "segments", "lengths" and "checksums".
+ * three parallel lists: "segments", "lengths" and "checksums". A follower adds "follower".
  */
 #ifndef PROTOFS_CODEC_POINT_FILE_H
 #define PROTOFS_CODEC_POINT_FILE_H
@@ -25,6 +25,7 @@ struct point_segment {
 struct point_file {
 	uint64_t time_ns;        /* from the name; not part of the text */
 	struct engine_root root; /* seq 0: none */
+	bool of_follower;        /* it may hold the beginning of a later state, too */
 	struct point_segment *segments;
 	size_t count, capacity;
 };

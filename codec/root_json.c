@@ -23,13 +23,14 @@ enum key {
 	POINT_TIME,
 	LENGTHS,
 	CHECKSUMS,
+	FOLLOWER,
 	UNKNOWN
 };
 enum type { ABSENT, STRING, NUMBER, LIST, MAP, LITERAL };
 
 static const char *const key_names[UNKNOWN] = {
-	"transaction_id", "offset",   "seq",        "time",    "node",
-	"payload",        "segments", "point_time", "lengths", "checksums",
+	"transaction_id", "offset",     "seq",     "time",      "node",     "payload",
+	"segments",       "point_time", "lengths", "checksums", "follower",
 };
 
 struct document {
@@ -261,6 +262,13 @@ int root_parse_point_time(struct slice text, uint64_t *ret_ns)
 		return r;
 	const char *time = member(&doc, POINT_TIME, STRING);
 	return time ? text_parse_time(time, ret_ns) : -ENOENT;
+}
+
+bool root_is_of_follower(struct slice text)
+{
+	CLEANUP(document_done) struct document doc = {0};
+
+	return document_parse(&doc, text) == 0 && doc.type[FOLLOWER] == LITERAL;
 }
 
 /* Returns the element of list KEY at offset AT, and advances AT. NULL at the end. */

@@ -48,4 +48,7 @@ void root_json_members(struct json_writer *w, const struct engine_root *root);
 /* Also writes "payload". Writes nothing if ROOT's seq is 0. */
 void root_json_members_with_payload(struct json_writer *w, const struct engine_root *root);
 
+/* Whether the text of a point file, or of a backup's root, has the member "follower". */
+bool root_is_of_follower(struct slice text);
+
 #endif

@@ -102,6 +102,7 @@ static int read_list(struct backup_dir *dir, struct reterr *err)
 	else if (r == 0)
 		r = -ENOENT;
 	dir->has_list = r == 0;
+	dir->of_follower = dir->has_list && root_is_of_follower(buf_slice(&text));
 	if (dir->has_list && root_parse_point_time(buf_slice(&text), &dir->time_ns) < 0)
 		dir->time_ns = 0;
 	if (dir->list.size > 0)
@@ -399,8 +400,8 @@ int backup_dir_read_root(const struct backup_dir *dir, struct engine_root *ret, 
 }
 
 /* The root as the mount shows it, if there is one, followed by what only a backup needs. */
-static int print_root(const struct engine_root *root, uint64_t time_ns, struct slice segments,
-		      struct buf *out)
+static int print_root(const struct engine_root *root, uint64_t time_ns, bool of_follower,
+		      struct slice segments, struct buf *out)
 {
 	struct json_writer w = {.out = out, .style = JSON_LINE};
 	char time[UTC_TEXT_SIZE], uuid[UUID_TEXT_LENGTH + 1];
@@ -409,6 +410,8 @@ static int print_root(const struct engine_root *root, uint64_t time_ns, struct s
 	json_open(&w, JSON_MAP);
 	root_json_members_with_payload(&w, root);
 	json_name_string(&w, "point_time", utc_format(time_ns, time));
+	if (of_follower)
+		json_name_bool(&w, "follower", true);
 	json_key(&w, "segments");
 	json_open(&w, JSON_ARRAY);
 	for (size_t at = 0; at < segments.size; at += sizeof(segment)) {
@@ -426,7 +429,7 @@ int backup_dir_write_root(struct backup_dir *dir, const struct engine_root *root
 	CLEANUP(buf_done) struct buf text = {.max = ROOT_SIZE_MAX};
 	CLEANUP(fd_close) int roots = open_below(dir->top, "roots");
 
-	int r = roots < 0 ? roots : print_root(root, time_ns, segments, &text);
+	int r = roots < 0 ? roots : print_root(root, time_ns, dir->of_follower, segments, &text);
 	if (r == 0)
 		r = io_replace_file(roots, "current", text.data, text.size, 0644);
 	return r < 0 ? reterr_set(err, r, "roots/current: %s", strerror(-r)) : read_list(dir, err);

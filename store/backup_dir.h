@@ -45,6 +45,7 @@ struct backup_dir {
 	bool unfinished;    /* no backup has completed: roots/current is missing */
 	bool adopted;       /* when writing: roots/store was missing */
 	uint64_t time_ns;   /* of the backup; 0 if not recorded */
+	bool of_follower;   /* as in struct point_file; when writing, the caller sets it */
 	bool has_list;      /* LIST is known */
 	struct buf list;    /* of struct uuid, sorted */
 };

@@ -452,6 +452,7 @@ static int take_point(struct backup *backup, struct segments *segments, struct r
 	if (r < 0)
 		return r == -ENOENT ? 0 : r;
 	backup->result.root = point.root;
+	backup->dir.of_follower = point.of_follower;
 	if (point.time_ns)
 		backup->result.time_ns = point.time_ns;
 	return restrict_to(&point, segments);

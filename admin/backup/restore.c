@@ -104,6 +104,9 @@ static int check_files(const struct restore *restore, struct reterr *err)
 	}
 	if (r < 0 && r != -EBADMSG)
 		return reterr_set(err, r, "%s", store_why(&cause, r));
+	/* A follower receives segments in any order, so its whole state may not be its newest. */
+	if (r == 0 && restore->from->of_follower && !restore->from->options.accept)
+		return 0;
 	const bool whole = r == 0 && loss.code == 0;
 	if (!whole || restore->from->options.accept)
 		name_lost_files(restore);

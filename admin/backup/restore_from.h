@@ -43,6 +43,7 @@ struct restore_from {
 	const struct restore_from_ops *ops;
 	struct restore_options options;
 	uint64_t time_ns;   /* of the chosen point; 0 if not recorded */
+	bool of_follower;   /* as in struct point_file */
 	enum layout layout; /* of the original store; LAYOUT_STANDARD if not recorded */
 };
 

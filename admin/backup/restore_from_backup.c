@@ -464,6 +464,7 @@ int restore_from_backup(const char *dir, const struct restore_options *options, 
 		return r;
 	}
 	backup->from.layout = backup->dir.layout;
+	backup->from.of_follower = backup->dir.of_follower || backup->point.of_follower;
 	*ret = &backup->from;
 	return 0;
 }

@@ -288,6 +288,7 @@ static int direct_point(struct target *target, struct point_file *ret, struct re
 
 	engine_point_release(direct->point);
 	direct->point = NULL;
+	ret->of_follower = direct->is_member; /* its last role is unknown */
 	int r = engine_point_take(direct->engine, ENGINE_PIN_BREAKABLE, &direct->point);
 	if (r == 0)
 		r = direct->point->root_unreadable ? -EIO : point_file_of(direct->point, ret);

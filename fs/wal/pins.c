@@ -142,6 +142,13 @@ static struct pin *pin_named(const struct wal_pins *pins, uint64_t time_ns)
 	return NULL;
 }
 
+static int describe(const struct wal_pins *pins, const struct engine_point *point,
+		    struct point_file *ret)
+{
+	ret->of_follower = fs_options(pins->fs)->role == FS_ROLE_FOLLOWER;
+	return point_file_of(point, ret);
+}
+
 static void free_pin(struct node *node)
 {
 	free(node);
@@ -153,7 +160,7 @@ static int pin_for(struct wal_pins *pins, struct engine_point **point, struct pi
 	CLEANUP(point_file_done) struct point_file file = {0};
 	CLEANUP(buf_done) struct buf text = {.max = POINT_FILE_SIZE_MAX};
 
-	int r = point_file_of(*point, &file);
+	int r = describe(pins, *point, &file);
 	if (r == 0)
 		r = point_file_print(&file, &text);
 	if (r < 0 || file.count == 0 || (*point)->root_unreadable)
@@ -291,7 +298,7 @@ int wal_pins_describe(struct fs_request *request, struct point_file *ret)
 	const struct pin *pin = (const struct pin *)request->node;
 	struct wal_pins *pins = lock_pins(request);
 
-	int r = pin->leases > 0 ? point_file_of(pin->point, ret) : -ESTALE;
+	int r = pin->leases > 0 ? describe(pins, pin->point, ret) : -ESTALE;
 	if (r == 0 && engine_point_is_broken(pin->point))
 		r = -ESTALE;
 	pthread_mutex_unlock(&pins->lock);

@@ -6,6 +6,7 @@
 
 #include "admin/backup/restore.h"
 #include "base/buf.h"
+#include "codec/point_file.h"
 #include "store/backup_dir.h"
 #include "tests/system/world.h"
 
@@ -30,6 +31,16 @@ static int describe_loss(struct target *target, struct buf *ret)
 	return network_may_drop(machine_current()) ? buf_append_text(ret, "its disk is full\n") : 0;
 }
 
+static const struct target_ops *engine_ops;
+
+static int describe_point(struct target *target, struct point_file *ret, struct reterr *err)
+{
+	const int r = engine_ops->point(target, ret, err);
+
+	ret->of_follower = machine_current()->daemon.tree == NULL;
+	return r;
+}
+
 static void backup_once(struct machine *m)
 {
 	const struct backup_options options = {.copied = segment_copied};
@@ -45,7 +56,9 @@ static void backup_once(struct machine *m)
 	(void)snprintf(path, sizeof(path), "%s/%s", world.directory,
 		       uuid_format(&stats.store, uuid));
 	require(target_of_engine(m->daemon.engine, &target), "backing up", NULL);
-	struct target_ops ops = *target->ops;
+	engine_ops = target->ops;
+	struct target_ops ops = *engine_ops;
+	ops.point = describe_point;
 	ops.lost = describe_loss;
 	target->ops = &ops;
 	const bool was_whole = !network_may_drop(m);

@@ -94,6 +94,21 @@ def a_member_without_a_whole_state_does_not_list_as_empty():
 
 
 @test
+def copies_of_a_follower_say_so_and_restore():
+    with Cluster(2) as cluster:
+        write(cluster.writer() / "file", b"content", sync=True)
+        follower, backup, copy = cluster.followers()[0], f"{cluster.base}/backup", f"{cluster.base}/copy"
+        protofs("backup", follower, backup)
+        run(["cp", "-r", "--no-preserve=mode", follower / "wal", copy])
+        for source, record in (backup, "roots/current"), (copy, min(os.listdir(copy))):
+            check_eq(json.loads(read(f"{source}/{record}")).get("follower"), True, f"the origin in {record}")
+            with Store(init=False) as store:
+                protofs("restore", source, store.dir)
+                with store.mount() as mnt:
+                    check_eq(read(mnt / "file"), b"content", "the file")
+
+
+@test
 def a_cluster_of_the_second_release_goes_on():
     with StoredCluster(os.path.join(CHECKOUT, "tests/e2e/stores/clusters/3.tar.xz")) as cluster:
         for member in reversed(cluster.members):
