@@ -29,7 +29,7 @@ struct memory_pipe {
 struct memory_wire {
 	pthread_mutex_t lock;
 	pthread_cond_t moved;
-	bool shut;
+	bool shut, shut_by[2];
 	unsigned ends;
 	struct memory_pipe pipes[2];
 };
@@ -73,6 +73,9 @@ static int memory_send(struct link *link, uint8_t type, const struct iovec *iov,
 	return r < 0 ? reterr_set(err, r, "the connection is lost") : 0;
 }
 
+/* What one end sent before it closed still arrives, as with TCP. Otherwise it may be lost. */
+static bool memory_lingers;
+
 static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_type,
 			  struct buf *ret, struct reterr *err)
 {
@@ -83,8 +86,9 @@ static int memory_receive(struct link *link, unsigned timeout_ms, uint8_t *ret_t
 	(void)pthread_mutex_lock(&l->wire->lock);
 	while (!pipe->first && !l->wire->shut && clock_now_ms() < until_ms)
 		wait_until(&l->wire->moved, &l->wire->lock, until_ms);
-	struct memory_frame *frame = l->wire->shut ? NULL : pipe->first;
-	int r = l->wire->shut ? -EPIPE : frame ? 0 : -ETIMEDOUT;
+	const bool cut = memory_lingers ? l->wire->shut_by[l->side] : l->wire->shut;
+	struct memory_frame *frame = cut ? NULL : pipe->first;
+	int r = frame ? 0 : l->wire->shut ? -EPIPE : -ETIMEDOUT;
 	if (frame) {
 		pipe->first = frame->next;
 		if (!frame->next)
@@ -106,7 +110,7 @@ static void memory_shut(struct link *link)
 	struct memory_wire *wire = ((struct memory_link *)link)->wire;
 
 	(void)pthread_mutex_lock(&wire->lock);
-	wire->shut = true;
+	wire->shut = wire->shut_by[((struct memory_link *)link)->side] = true;
 	(void)pthread_cond_broadcast(&wire->moved);
 	(void)pthread_mutex_unlock(&wire->lock);
 }

@@ -663,6 +663,7 @@ int main(void)
 	TCase *hang = tcase_create("hang");
 	tcase_add_test(hang, a_member_that_hangs_keeps_nobody_waiting);
 	suite_add_tcase(suite, hang);
+	memory_lingers = true; /* a removed member is told so just before it is disconnected */
 	SRunner *runner = srunner_create(suite);
 	srunner_run_all(runner, CK_ENV);
 	int failed = srunner_ntests_failed(runner);
