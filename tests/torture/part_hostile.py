@@ -164,7 +164,7 @@ def long_form(report, programs):
 def main(report):
     programs = fuzzers()
     work = part.build_dir() / "hostile"
-    lib.guard(1700 if report.short else report.seconds_left() + 3600)
+    lib.guard(lib.TIMEOUT if report.short else report.seconds_left() + 3600)
     if not report.short and programs:
         long_form(report, programs)
         return

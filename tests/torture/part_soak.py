@@ -230,7 +230,7 @@ def soak(report, server, store):
 def main(report):
     lib.PROTOFS = str(part.protofs())
     lib.rng.seed(report.seed)
-    lib.guard(240 if report.short else report.seconds_left() + 900)
+    lib.guard(lib.TIMEOUT if report.short else report.seconds_left() + 900)
     with FaultServer(seed=report.seed) as server, S3Store(server) as store:
         soak(report, server, store)
 

@@ -423,7 +423,7 @@ def fault_server_round(report, seed, seconds, disk_max):
 def main(report):
     lib.PROTOFS = str(part.protofs())
     lib.rng.seed(report.seed)
-    lib.guard(240 if report.short else report.seconds_left() + 600)
+    lib.guard(lib.TIMEOUT if report.short else report.seconds_left() + 600)
     base = report.seed * 1000
     guarded(report, "storm", fault_server_round, base, 5, False)
     guarded(report, "storm", fault_server_round, base + 1, 5, True)

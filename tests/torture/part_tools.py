@@ -525,7 +525,7 @@ def run_scripts(report):
 def main(report):
     if not os.path.exists("/dev/fuse"):
         raise part.Skip("no /dev/fuse")
-    lib.guard(280 if report.short else report.seconds_left() + 900)
+    lib.guard(lib.TIMEOUT if report.short else report.seconds_left() + 900)
     wanted = os.environ.get("TOOLS", "").split(",")
     chosen = [item for item in ALL if wanted == [""] or any(word in item[0].__name__ for word in wanted)]
     scale = 1
